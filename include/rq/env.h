@@ -3,10 +3,10 @@
  * Two drivers implement it: env_uv (libuv) and env_sim (simulation with virtual time and one seed).
  * No other module may call the C library for these services; a link check enforces that.
  *
- * Lanes. One LOOP thread runs all callbacks. Jobs run on the lanes LOG (one at a time, in order),
- * APPLY (one at a time, in order) and READ (several in parallel). Call each function only on the
- * LOOP, unless its comment says "run()". Memory that a job uses belongs to the job from submit
- * until its done().
+ * Lanes. The LOOP runs all callbacks, one at a time, but not always on the same thread. Jobs run on
+ * the lanes LOG (one at a time, in order), APPLY (one at a time, in order) and READ (several in
+ * parallel). Call each function only on the LOOP, unless its comment says "run()". Memory that a
+ * job uses belongs to the job from submit until its done().
  *
  * No callback runs inside the call that causes it. It runs in a later turn of the loop. Several
  * callbacks may run in one turn. The `env_turn` hooks run once at its end.
@@ -93,11 +93,12 @@ struct env_job {
     bool submitted;       /* private */
     uint64_t turn;        /* private */
 };
-/* Queue a job. It never fails. The caller limits the number of its jobs. */
+/* Queue a job. It may not start before the end of this turn. It never fails. The caller limits the
+ * number of its jobs. */
 void env_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
 /* Call in run(): the job has executed this number of steps since the last call (SQLite: virtual
- * machine instructions). It advances only a simulated clock, so that env_now_ns() can reach a
- * deadline within one job. */
+ * machine instructions). It advances a simulated clock, so that env_now_ns() can reach a
+ * deadline within one job. With env_uv a long READ job lets other threads use its core. */
 void env_job_computed(struct env *e, uint64_t steps);
 
 /* ---- files ----------------------------------------------------------------------------------- */

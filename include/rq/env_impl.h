@@ -46,7 +46,7 @@ struct env_ops {
     void (*turn_schedule)(struct env_turn *);
     void (*turn_cancel)(struct env_turn *);
     void (*job_submit)(struct env *, enum env_lane, struct env_job *);
-    void (*job_computed)(struct env *, uint64_t steps); /* NULL: not needed, real time passes */
+    void (*job_computed)(struct env *, uint64_t steps); /* may be NULL */
     int (*file_open)(struct env *, const char *, unsigned, struct env_file **);
     void (*file_close)(struct env_file *);
     int (*file_read)(struct env_file *, void *, size_t, uint64_t, size_t *);

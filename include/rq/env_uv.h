@@ -9,7 +9,8 @@ struct env_uv_config {
 };
 int env_uv_create(const struct env_uv_config *config, struct env **out,
                   struct err_text *why) MUST_USE;
-/* Run callbacks until env_uv_stop. The calling thread is the LOOP. */
+/* Run callbacks until env_uv_stop. They run on threads of e, while the caller waits. Before and
+ * after it, the thread that created e is the LOOP. */
 void env_uv_run(struct env *e);
 void env_uv_stop(struct env *e); /* Call it in a callback: env_uv_run returns after this turn. */
 /* Call fn on the LOOP for each signal signum (SIGINT, SIGTERM). SIGPIPE is always ignored. */

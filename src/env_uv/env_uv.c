@@ -63,6 +63,7 @@ static const struct env_ops uv_ops = {
     .turn_schedule = uv_env_turn_schedule,
     .turn_cancel = uv_env_turn_cancel,
     .job_submit = uv_env_job_submit,
+    .job_computed = uv_env_job_computed,
     .file_open = uv_env_file_open,
     .file_close = uv_env_file_close,
     .file_read = uv_env_file_read,
@@ -107,7 +108,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     if (!u)
         return err_set(why, ERR_NOMEM, "out of memory");
     u->base.ops = &uv_ops;
-    u->loop_thread = uv_thread_self();
+    u->creator = uv_thread_self();
     list_init(&u->streams);
     list_init(&u->listeners);
     list_init(&u->signals);
@@ -123,6 +124,8 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     uv_env_round_init(u);
     uv_env_timers_init(u);
     rc = uv_env_jobs_start(u, config->read_threads);
+    int workers_rc = uv_env_workers_start(u);
+    rc = rc ? rc : workers_rc;
     if (rc != 0) {
         env_uv_destroy(&u->base);
         return err_set(why, rc, "cannot start threads");
@@ -138,8 +141,8 @@ void env_uv_run(struct env *e)
     uv_env_check_loop(u);
     ASSERT(!u->running);
     u->running = true;
-    (void)uv_run(&u->loop, UV_RUN_DEFAULT);
-    u->running = false;
+    uv_env_workers_run(u);
+    u->running = u->stop_wanted = false;
 }
 
 void env_uv_stop(struct env *e)
@@ -147,6 +150,7 @@ void env_uv_stop(struct env *e)
     struct uv_env *u = uv_env_of(e);
 
     uv_env_check_loop(u);
+    u->stop_wanted = true;
     uv_stop(&u->loop);
 }
 
@@ -194,6 +198,7 @@ void env_uv_destroy(struct env *e)
 
     uv_env_check_loop(u);
     ASSERT(!u->running);
+    uv_env_workers_stop(u);
     uv_env_jobs_stop(u);
     u->destroying = true;
     for (struct list *item = u->streams.next; item != &u->streams; item = item->next)

@@ -1,14 +1,15 @@
 /* env_uv_int.h — private state and functions of the libuv driver.
  *
- * There is one loop thread, one thread each for the lanes LOG and APPLY, and several for READ. All
- * fields belong to the loop thread, except where a comment states otherwise. A file calls only
+ * Three threads share the LOOP and the lanes LOG and APPLY; READ has its own. All fields belong to
+ * the thread that runs the loop, except where a comment states otherwise. A file calls only
  * files on the same line or on lines below it:
  *
  *      env_uv.c                 creation, run, destruction; table of functions
+ *      worker.c                 the threads of the loop and of the lanes LOG and APPLY
  *      round.c   listen.c       one iteration of the loop; listeners
- *      job.c timer.c stream.c   lanes and completed jobs; timers; connections
+ *      job.c timer.c stream.c   lane READ and completed jobs; timers; connections
  *      turn.c                   end-of-turn hooks; work for the next turn
- *      file.c addr.c log.c */
+ *      load.c file.c addr.c log.c */
 #ifndef RQ_ENV_UV_INT_H
 #define RQ_ENV_UV_INT_H
 
@@ -26,18 +27,56 @@ enum {
     UV_READ_BYTES = 64 * 1024,
     UV_ADDR_TEXT_BYTES = 80, /* "[ipv6%scope]:port" */
     UV_RANDOM_WORDS = 64,
+    UV_SERIAL_LANES = ENV_LANE_READ, /* LOG and APPLY */
+    UV_WORKERS = UV_SERIAL_LANES + 1,
 };
 
-/* Queue of a lane. mutex protects head, tail and stopping. */
-struct uv_lane {
-    uv_mutex_t mutex;
-    uv_cond_t wake;
+struct uv_job_queue {
     struct env_job *head;
     struct env_job *tail;
+};
+
+/* The lane READ. mutex protects queue and stopping. */
+struct uv_read_lane {
+    uv_mutex_t mutex;
+    uv_cond_t wake;
+    struct uv_job_queue queue;
     bool stopping;
     unsigned thread_count;
     uv_thread_t *threads;
-    struct uv_env *owner;
+};
+
+enum uv_loop_state {
+    UV_LOOP_STOPPED,  /* outside env_uv_run */
+    UV_LOOP_STARTING, /* the next thread that wakes must run it */
+    UV_LOOP_TAKEN,    /* a thread runs it */
+    UV_LOOP_FREE,     /* an event wakes a thread for it */
+};
+
+struct uv_load {
+    unsigned inputs;        /* reads of sockets in this iteration */
+    uint64_t high_until_ms; /* loop time */
+    uintptr_t stream;       /* the last one with input */
+    uint64_t series;        /* its inputs in a row, without a job of LOG or APPLY */
+    unsigned polls_skipped, poll_backoff;
+    atomic_uint_fast64_t input_ms; /* loop time of the last input; read by READ threads */
+};
+
+struct uv_workers {
+    int poll_fd, wake_fd, timer_fd;
+    uv_thread_t threads[UV_WORKERS];
+    unsigned thread_count;
+
+    uv_mutex_t mutex; /* protects the fields below */
+    uv_cond_t stopped;
+    enum uv_loop_state loop;
+    struct uv_serial_lane {
+        struct uv_job_queue queue;
+        bool running;
+    } lanes[UV_SERIAL_LANES];
+    uint64_t timer_ms; /* loop time at which timer_fd expires; 0: it has */
+    bool keeps_loop;   /* high load: its thread runs no jobs. Only that thread changes it */
+    bool ending;
 };
 
 /* Work for a later turn. Part of its owner's memory. */
@@ -49,9 +88,13 @@ struct uv_deferred {
 struct uv_env {
     struct env base;
     uv_loop_t loop;
-    uv_thread_t loop_thread; /* set once, before the other threads start */
-    bool running;
+    uv_thread_t creator; /* the LOOP outside env_uv_run; constant */
+    bool running, stop_wanted;
     bool destroying; /* during env_uv_destroy: no callbacks any more */
+
+    /* worker.c */
+    struct uv_workers workers;
+    unsigned serial_jobs; /* of LOG and APPLY, from submit to done() */
 
     /* round.c */
     uv_prepare_t prepare;
@@ -75,18 +118,18 @@ struct uv_env {
     uint64_t timer_seq;
 
     /* job.c */
-    struct uv_lane lanes[ENV_LANE_COUNT];
+    struct uv_read_lane reads;
     uv_async_t finished_async;
     /* Lock-free stack: any thread pushes, the loop removes all. */
     _Atomic(struct env_job *) finished;
-    /* The loop blocks in the poll or is about to: a completed job must wake it. */
+    /* The loop blocks in the poll or is about to: a completed READ job must wake it. */
     atomic_bool asleep;
-    struct env_job *held_head; /* completed in the turn that submitted them */
-    struct env_job *held_tail;
+    struct uv_job_queue held; /* completed in the turn that submitted them */
 
     /* stream.c, listen.c */
     struct list streams;
     struct list listeners;
+    struct uv_load load;
     uint8_t *read_bytes; /* UV_READ_BYTES; borrowed by data() */
 
     struct list signals;
@@ -98,18 +141,34 @@ static inline struct uv_env *uv_env_of(struct env *e)
 {
     return (struct uv_env *)(void *)e;
 }
+
+/* The environment whose loop the calling thread runs now, or NULL. */
+extern _Thread_local const struct uv_env *uv_env_of_loop_thread;
+
 static inline bool uv_env_on_loop(const struct uv_env *u)
 {
+    if (uv_env_of_loop_thread == u)
+        return true;
     uv_thread_t self = uv_thread_self();
-    return uv_thread_equal(&self, &u->loop_thread) != 0;
+    return uv_thread_equal(&self, &u->creator) != 0;
 }
 static inline void uv_env_check_loop(const struct uv_env *u)
 {
     ASSERT(uv_env_on_loop(u));
 }
 
+/* worker.c */
+int uv_env_workers_start(struct uv_env *u);
+void uv_env_workers_run(struct uv_env *u);  /* returns when the loop has stopped */
+void uv_env_workers_stop(struct uv_env *u); /* waits for running jobs, discards queued ones */
+void uv_env_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
+
 /* round.c */
 void uv_env_round_init(struct uv_env *u);
+/* One iteration. With serial_jobs it waits for events only if workers.keeps_loop is set. */
+void uv_env_round_run(struct uv_env *u);
+/* Call between iterations. If it returns false, all further work is announced to libuv. */
+bool uv_env_round_has_work(struct uv_env *u);
 
 /* turn.c */
 void uv_env_turn_init(struct uv_env *u);
@@ -130,10 +189,23 @@ void uv_env_timer_disarm(struct env_timer *t);
 int uv_env_jobs_start(struct uv_env *u, unsigned read_threads);
 void uv_env_jobs_stop(struct uv_env *u); /* waits for running jobs, discards queued ones */
 void uv_env_jobs_release_held(struct uv_env *u);
-void uv_env_jobs_before_sleep(struct uv_env *u); /* last call before each poll */
+/* Last call before the loop waits. Returns false if a job has completed. */
+bool uv_env_jobs_allow_sleep(struct uv_env *u);
 /* After each poll: call done() of completed jobs. */
 void uv_env_jobs_deliver(struct uv_env *u);
-void uv_env_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
+void uv_env_job_computed(struct env *e, uint64_t steps);
+void uv_env_jobs_wake_loop(struct uv_env *u); /* any thread; no effect unless it waits */
+void uv_env_read_job_submit(struct uv_env *u, struct env_job *j);
+/* Any thread: run() has returned. Returns true if no other job waits for its done(). */
+bool uv_env_job_finished(struct uv_env *u, struct env_job *j);
+void uv_job_queue_push(struct uv_job_queue *q, struct env_job *j);
+struct env_job *uv_job_queue_pop(struct uv_job_queue *q); /* NULL: empty */
+
+/* load.c */
+void uv_env_load_input(struct uv_env *u, const void *stream); /* bytes have arrived */
+bool uv_env_load_is_high(struct uv_env *u);                   /* call after each iteration */
+void uv_env_load_poll(struct uv_env *u);                      /* call before the loop blocks */
+void uv_env_load_yield(struct uv_env *u);                     /* call often in a long job */
 
 /* file.c — blocking; only for lane threads */
 int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out);

@@ -50,10 +50,7 @@ static int error_of(int errnum)
 /* Asserts that the caller is not the running loop, which must not block. */
 static void check_may_block(struct env *e)
 {
-    const struct uv_env *u = uv_env_of(e);
-    uv_thread_t self = uv_thread_self();
-
-    ASSERT(!uv_thread_equal(&self, &u->loop_thread) || !u->running);
+    ASSERT(uv_env_of_loop_thread != uv_env_of(e));
 }
 
 static int open_again(const char *path, int flags, mode_t mode)

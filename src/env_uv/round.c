@@ -13,7 +13,14 @@
 
 static bool something_waits(const struct uv_env *u)
 {
-    return u->hooks_head || !list_empty(&u->deferred) || !list_empty(&u->ripe) || u->held_head;
+    return u->hooks_head || !list_empty(&u->deferred) || !list_empty(&u->ripe) || u->held.head;
+}
+
+bool uv_env_round_has_work(struct uv_env *u)
+{
+    uv_env_timers_set_alarm(u);
+    (void)uv_idle_stop(&u->idle);
+    return something_waits(u) || !uv_env_jobs_allow_sleep(u);
 }
 
 static void on_prepare(uv_prepare_t *handle)
@@ -23,18 +30,25 @@ static void on_prepare(uv_prepare_t *handle)
     uv_env_jobs_release_held(u);
     uv_env_ripe_run(u);
     uv_env_turn_end(u);
-    uv_env_timers_set_alarm(u);
-    if (something_waits(u))
+    if (uv_env_round_has_work(u) || (u->serial_jobs > 0 && !u->workers.keeps_loop))
         uv_env_turn_again(u);
     else
-        (void)uv_idle_stop(&u->idle);
-    uv_env_jobs_before_sleep(u);
+        uv_env_load_poll(u);
 }
 
 static void on_check(uv_check_t *handle)
 {
-    uv_env_jobs_deliver(handle->data);
-    uv_env_turn_end(handle->data);
+    struct uv_env *u = handle->data;
+
+    uv_env_jobs_deliver(u);
+    uv_env_turn_end(u);
+    if (u->hooks_head) /* usually they send what the first hooks have produced */
+        uv_env_turn_end(u);
+}
+
+void uv_env_round_run(struct uv_env *u)
+{
+    (void)uv_run(&u->loop, UV_RUN_ONCE);
 }
 
 void uv_env_round_init(struct uv_env *u)

@@ -14,6 +14,7 @@
  * the last response on its way (RFC 9112 §9.6). So after FIN, input is read and discarded until
  * the peer's FIN, for at most a second; then the socket is closed. */
 #include "env_uv_int.h"
+#include <errno.h>
 #include <netdb.h>
 
 enum {
@@ -150,6 +151,7 @@ static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
     if (s->closing || count == 0)
         return;
     if (count > 0) {
+        uv_env_load_input(s->u, s);
         if (!s->finishing)
             s->base.events->data(s->base.ctx, slice_of(bytes->base, (size_t)count));
         return;
@@ -272,6 +274,17 @@ static void start_write(struct uv_stream *s)
         s->write_busy = true;
 }
 
+/* uv_try_write, but a single part bypasses the file layer of the kernel. */
+static ssize_t try_write(struct uv_stream *s, const uv_buf_t *chunks, unsigned count)
+{
+    uv_os_fd_t fd;
+
+    if (count > 1 || uv_fileno((uv_handle_t *)&s->tcp, &fd) != 0)
+        return uv_try_write(transport(s), chunks, count);
+    ssize_t sent = send(fd, chunks->base, chunks->len, MSG_NOSIGNAL);
+    return sent >= 0 ? sent : errno == EINTR || errno == ENOBUFS ? UV_EAGAIN : -errno;
+}
+
 /* Write without blocking. Returns the number of bytes that the kernel accepted, or UV_E*. */
 static ssize_t write_now(struct uv_stream *s, const struct slice *parts, size_t count)
 {
@@ -288,7 +301,7 @@ static ssize_t write_now(struct uv_stream *s, const struct slice *parts, size_t 
         }
         if (!offered)
             continue;
-        int rc = uv_try_write(transport(s), chunks, n);
+        ssize_t rc = try_write(s, chunks, n);
         if (rc == UV_EAGAIN)
             break;
         if (rc < 0)

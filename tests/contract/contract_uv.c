@@ -1,6 +1,6 @@
 /* contract_uv.c — the contract against the real environment. */
 #include "env_contract.h"
-#include <pthread.h>
+#include "env_uv_int.h"
 #include <rq/env_uv.h>
 #include <signal.h>
 #include <stdio.h>
@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 static struct env *env;
-static pthread_t loop_thread;
 static char folder_text[80];
 static char scratch[64] = "/tmp/rq_contract_XXXXXX";
 
@@ -20,7 +19,6 @@ static struct env *uv_create(void)
     struct err_text why;
     static unsigned number;
 
-    loop_thread = pthread_self();
     CHECK(env_uv_create(&config, &env, &why) == 0);
     (void)snprintf(folder_text, sizeof(folder_text), "%s/%u", scratch, number++);
     return env;
@@ -90,7 +88,7 @@ static const char *uv_listen_addr(void)
 
 static bool uv_on_loop(void)
 {
-    return pthread_equal(pthread_self(), loop_thread) != 0;
+    return uv_env_of_loop_thread == uv_env_of(env);
 }
 
 static void uv_destroy(void)
@@ -211,6 +209,8 @@ static const struct contract_case uv_cases[] = {
     {"signal_is_delivered_on_the_loop", test_signal_is_delivered_on_the_loop},
     {"log_line_has_its_shape_and_stays_one_line", test_log_line_has_its_shape_and_stays_one_line},
     {"halt_prints_the_reason_and_exits_with_1", test_halt_prints_the_reason_and_exits_with_1},
+    {"loop_runs_beside_two_blocked_jobs", contract_loop_runs_beside_two_blocked_jobs},
+    {"chains_of_jobs_need_no_other_event", contract_chains_of_jobs_need_no_other_event},
     {NULL, NULL},
 };
 

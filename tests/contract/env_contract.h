@@ -45,6 +45,9 @@ extern const struct contract_case contract_time_cases[];
 extern const struct contract_case contract_file_cases[];
 extern const struct contract_case contract_stream_cases[];
 extern const struct contract_case contract_end_cases[];
+/* contract_workers.c: only for env_uv. */
+void contract_loop_runs_beside_two_blocked_jobs(struct contract *c);
+void contract_chains_of_jobs_need_no_other_event(struct contract *c);
 
 /* Runs all cases, or those with `only` in their name. Returns the exit status for main. */
 int contract_main(const struct contract_driver *driver, const char *only);
