@@ -110,6 +110,7 @@ struct db_columns {
  * error(...). If a batch must be executed again, reset() is called first: discard all results. */
 struct db_sink {
     const struct db_sink_ops *ops;
+    bool untimed; /* elapsed_ns is not needed, and may have any value */
 };
 enum db_note {
     /* The results are those of an earlier entry, `index`, with the same key. */
@@ -551,6 +552,10 @@ bool db_short_is_current(const struct db_short *s);
  * succeeded; the sink then has the results of db_query. Returns 0 after any error or limit: discard
  * the output of the sink, and use db_query. READ; also LOOP if the database is in memory. */
 uint32_t db_short_query(struct db_short *s, const struct db_query *q) MUST_USE;
+/* Queries between these two calls share one read transaction, which saves its locks. They see what
+ * was committed before the first call. If that fails, each has its own. Both in one job or turn. */
+void db_short_batch_begin(struct db_short *s);
+void db_short_batch_end(struct db_short *s);
 
 /* Returns in *read_only if each statement only reads (sqlite3_stmt_readonly), so that a read
  * connection can execute the request. EXPLAIN counts as a read; a statement that cannot be prepared

@@ -61,8 +61,8 @@ struct json_writer {
     struct buf *out;
     bool pretty;
     uint32_t depth;
-    uint32_t base_depth;  /* additional levels of indentation, for a part of a larger document */
-    uint8_t has_item[16]; /* private: one bit per level */
+    uint32_t base_depth; /* additional levels of indentation, for a part of a larger document */
+    bool has_item;       /* private: of the innermost array or object */
     bool after_key;
     bool not_finite; /* an infinity was written as null: the caller may refuse the document */
 };

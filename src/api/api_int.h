@@ -286,8 +286,11 @@ struct api {
     uint64_t conns_refused, conns_unused_closed; /* totals caused by conn_max */
     uint64_t conns_full_ns;                      /* time of the last log line about that; 0: none */
     size_t input_bytes;                          /* sum over all connections */
-    struct list stores;                          /* unused buffers (api_conn_buffers.c) */
-    uint32_t store_count;
+    struct api_spare_buffers {
+        struct list stores; /* unused buffers (api_conn_buffers.c) */
+        uint32_t store_count;
+        struct buf out, payload; /* api_conn_buffer_borrow */
+    } spare;
     void (*dispatch)(struct api_request *r); /* responds now or later, with api_reply */
     void (*conn_removed)(struct api *a);     /* a connection was removed from conns */
     uint64_t counters[API_COUNT_MAX_];
@@ -335,6 +338,10 @@ struct api_conn { /* api_conn.c */
 bool api_conn_buffers_take(struct api_conn *c) MUST_USE;
 /* Release them, if c has any, and discard their content. */
 void api_conn_buffers_give(struct api_conn *c);
+/* For buffers that are filled and emptied within one callback: all connections use the same memory,
+ * which stays in the CPU cache. Returning empties b, and is optional. */
+void api_conn_buffer_borrow(struct buf *b, struct buf *spare);
+void api_conn_buffer_return(struct buf *b, struct buf *spare);
 void api_conn_buffers_free_all(struct api *a);
 /* Count the input memory of c. Returns false if the total exceeds LIMIT_HTTP_INPUT_BYTES and c uses
  * more than LIMIT_HTTP_INPUT_SMALL_BYTES. */

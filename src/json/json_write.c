@@ -7,6 +7,7 @@
 #include "json_int.h"
 
 #include <rq/util/assert.h>
+#include <rq/util/decimal.h>
 
 enum { DEPTH_LIMIT = 128, INDENT = 4 };
 
@@ -20,8 +21,10 @@ void json_writer_init(struct json_writer *w, struct buf *out, bool pretty, uint3
 
 /* ---- layout ---------------------------------------------------------------------------------- */
 
-static void new_line(struct json_writer *w)
+static void new_line(struct json_writer *w, bool comma)
 {
+    if (comma)
+        (void)buf_append_byte(w->out, ',');
     size_t blanks = (size_t)INDENT * (w->depth + w->base_depth);
     uint8_t *p = buf_reserve(w->out, 1 + blanks);
     if (!p)
@@ -31,44 +34,52 @@ static void new_line(struct json_writer *w)
     buf_commit(w->out, 1 + blanks);
 }
 
-static bool has_item(const struct json_writer *w)
+/* Writes the separator before an item: comma, line end, indentation. Then adds len bytes, which the
+ * caller must fill. Returns them; NULL: the buffer has failed. */
+static inline uint8_t *item_add(struct json_writer *w, size_t len)
 {
-    uint32_t level = w->depth - 1;
-    return (w->has_item[level / 8] >> (level % 8)) & 1;
-}
+    bool separate = !w->after_key && w->depth > 0, comma = separate && w->has_item;
+    struct buf *out = w->out;
 
-/* Write the separator before an item: comma, line end, indentation. */
-static inline void item_begin(struct json_writer *w)
-{
-    if (w->after_key || w->depth == 0) {
-        w->after_key = false;
-        return;
+    w->after_key = false;
+    w->has_item = true;
+    if (w->pretty && separate) {
+        new_line(w, comma);
+        comma = false;
     }
-    uint32_t level = w->depth - 1;
-    if (has_item(w))
-        (void)buf_append_byte(w->out, ',');
-    w->has_item[level / 8] = (uint8_t)(w->has_item[level / 8] | 1U << (level % 8));
-    if (w->pretty)
-        new_line(w);
+    uint8_t *p = buf_reserve(out, comma + len);
+    if (!p)
+        return NULL;
+    buf_commit(out, comma + len);
+    if (comma)
+        *p++ = ',';
+    return p;
 }
 
-static void container_begin(struct json_writer *w, uint8_t bracket)
+static void item_begin(struct json_writer *w)
 {
-    ASSERT(w->depth < DEPTH_LIMIT);
-    item_begin(w);
-    (void)buf_append_byte(w->out, bracket);
-    uint32_t level = w->depth++;
-    w->has_item[level / 8] = (uint8_t)(w->has_item[level / 8] & ~(1U << (level % 8)));
+    (void)item_add(w, 0);
 }
 
-static void container_end(struct json_writer *w, uint8_t bracket)
+static inline void container_begin(struct json_writer *w, uint8_t bracket)
+{
+    uint8_t *p = item_add(w, 1);
+
+    ASSERT(w->depth < DEPTH_LIMIT);
+    w->depth++;
+    w->has_item = false;
+    if (p)
+        *p = bracket;
+}
+
+static inline void container_end(struct json_writer *w, uint8_t bracket)
 {
     ASSERT(w->depth > 0);
     ASSERT(!w->after_key);
-    bool filled = has_item(w);
     w->depth--;
-    if (filled && w->pretty)
-        new_line(w);
+    if (w->pretty && w->has_item)
+        new_line(w, false);
+    w->has_item = true;
     (void)buf_append_byte(w->out, bracket);
 }
 
@@ -96,7 +107,7 @@ void json_array_end(struct json_writer *w)
 
 /* Tests eight bytes at once. Returns a value other than 0 if one of them must be escaped or is not
  * ASCII. */
-static uint64_t written_plain_stop(const uint8_t *p)
+static inline uint64_t written_plain_stop(const uint8_t *p)
 {
     uint64_t ones = UINT64_C(0x0101010101010101);
     uint64_t tops = UINT64_C(0x8080808080808080);
@@ -200,12 +211,39 @@ static void put_string(struct buf *out, struct slice text)
     (void)buf_append_byte(out, '"');
 }
 
+/* Returns true for ASCII that needs no escape. The last test overlaps the one before it. */
+static inline bool all_plain(const uint8_t *s, size_t len)
+{
+    if (len < 8) {
+        while (len > 0 && is_plain_ascii(s[len - 1]))
+            len--;
+        return len == 0;
+    }
+    for (size_t i = 0; i < len - 8; i += 8)
+        if (written_plain_stop(s + i))
+            return false;
+    return written_plain_stop(s + len - 8) == 0;
+}
+
+FLATTEN void json_string(struct json_writer *w, struct slice text)
+{
+    if (text.len == 0 || !all_plain(text.data, text.len)) {
+        item_begin(w);
+        put_string(w->out, text);
+        return;
+    }
+    uint8_t *p = item_add(w, text.len + 2);
+    if (!p)
+        return;
+    p[0] = p[text.len + 1] = '"';
+    memcpy(p + 1, text.data, text.len);
+}
+
 void json_key(struct json_writer *w, struct slice key)
 {
     ASSERT(w->depth > 0);
     ASSERT(!w->after_key);
-    item_begin(w);
-    put_string(w->out, key);
+    json_string(w, key);
     (void)buf_append_byte(w->out, ':');
     if (w->pretty)
         (void)buf_append_byte(w->out, ' ');
@@ -217,12 +255,6 @@ void json_key_str(struct json_writer *w, const char *key)
     json_key(w, slice_str(key));
 }
 
-void json_string(struct json_writer *w, struct slice text)
-{
-    item_begin(w);
-    put_string(w->out, text);
-}
-
 void json_string_str(struct json_writer *w, const char *text)
 {
     json_string(w, slice_str(text));
@@ -232,8 +264,14 @@ void json_string_str(struct json_writer *w, const char *text)
 
 void json_i64(struct json_writer *w, int64_t v)
 {
-    item_begin(w);
-    (void)buf_append_i64(w->out, v);
+    uint64_t magnitude = v < 0 ? ~(uint64_t)v + 1 : (uint64_t)v;
+    size_t len = (v < 0) + decimal_len(magnitude);
+    uint8_t *p = item_add(w, len);
+
+    if (!p)
+        return;
+    p[0] = '-'; /* a digit replaces it if v >= 0 */
+    decimal_put(p + len, magnitude);
 }
 
 void json_u64(struct json_writer *w, uint64_t v)

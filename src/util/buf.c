@@ -1,6 +1,7 @@
 /* buf.c — growing byte buffer with a maximum size. Consumed space is reused when that is cheap. */
 #include <rq/util/assert.h>
 #include <rq/util/buf.h>
+#include <rq/util/decimal.h>
 #include <rq/util/mem.h>
 #include <stdio.h>
 
@@ -85,14 +86,14 @@ int buf_printf(struct buf *b, const char *fmt, ...)
 
 int buf_append_u64(struct buf *b, uint64_t v)
 {
-    char digits[20];
-    size_t at = sizeof(digits);
+    size_t len = decimal_len(v);
+    uint8_t *dst = buf_reserve(b, len);
 
-    do {
-        digits[--at] = (char)('0' + v % 10);
-        v /= 10;
-    } while (v);
-    return buf_append(b, digits + at, sizeof(digits) - at);
+    if (!dst)
+        return b->failed;
+    b->end += len;
+    decimal_put(dst + len, v);
+    return 0;
 }
 
 int buf_append_i64(struct buf *b, int64_t v)

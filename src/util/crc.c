@@ -20,6 +20,13 @@ __attribute__((target("sse4.2"))) static uint32_t crc_hw(uint32_t crc, const uin
         memcpy(&word, p, sizeof(word)); /* x86 is little-endian */
         c = __builtin_ia32_crc32di(c, word);
     }
+    if (len >= 4) {
+        uint32_t word;
+        memcpy(&word, p, sizeof(word));
+        c = __builtin_ia32_crc32si((uint32_t)c, word);
+        p += 4;
+        len -= 4;
+    }
     for (; len; p++, len--)
         c = __builtin_ia32_crc32qi((uint32_t)c, *p);
     return (uint32_t)c;

@@ -10,6 +10,8 @@
 #include <malloc.h>
 #endif
 
+enum { THREAD_CACHE_BYTES = 1024 }; /* glibc allocates blocks up to this size without a lock */
+
 static const struct mem_allocator libc_allocator = {malloc, realloc, free};
 static const struct mem_allocator *allocator = &libc_allocator;
 static unsigned long fault_countdown; /* 0: off */
@@ -46,11 +48,12 @@ void *mem_alloc(size_t len)
     return allocator->alloc(len ? len : 1);
 }
 
-/* calloc leaves large blocks untouched, so that their unused pages are not resident. */
+/* calloc leaves large blocks untouched, so that their unused pages are not resident. For small ones
+ * it is slower: glibc before 2.41 does not use the cache of the thread. */
 static void *alloc_zeroed(size_t len)
 {
-    if (allocator == &libc_allocator)
-        return calloc(1, len ? len : 1);
+    if (allocator == &libc_allocator && len > THREAD_CACHE_BYTES)
+        return calloc(1, len);
     void *p = allocator->alloc(len ? len : 1);
     return p ? memset(p, 0, len) : NULL;
 }
@@ -109,7 +112,7 @@ char *mem_strdup(const char *s)
     return copy;
 }
 
-enum { ARENA_CHUNK_BYTES = 4096 - 64, ARENA_ALIGN = 16 };
+enum { ARENA_CHUNK_BYTES = THREAD_CACHE_BYTES - 32, ARENA_ALIGN = 16 };
 
 struct arena_chunk {
     struct arena_chunk *next;

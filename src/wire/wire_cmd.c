@@ -354,18 +354,30 @@ static void take_param(struct wire_reader *r, struct wire_param *p)
         memcpy(&p->real, &bits, sizeof(bits));
 }
 
+/* Validates and skips parameters. A payload is traversed several times, and bound only once. */
+static inline void params_pass(struct wire_reader *r, uint32_t count)
+{
+    for (; count > 0 && !r->bad; count--) {
+        uint8_t type = wire_take_u8(r);
+        (void)wire_take(r, wire_take_u8(r));
+        if (type == WIRE_INTEGER || type == WIRE_REAL)
+            (void)wire_take(r, 8);
+        else if (type != WIRE_NULL)
+            (void)wire_take(r, wire_take_u32(r));
+        r->bad |= type > WIRE_BLOB;
+    }
+}
+
 /* Reads `count` statements with their parameters. */
 static void statements_pass(struct wire_reader *r, uint32_t count)
 {
-    struct wire_param param;
     struct slice sql;
 
     for (uint32_t i = 0; i < count && !r->bad; i++) {
         uint32_t params = take_statement(r, &sql);
         if (params > LIMIT_PARAMS_PER_STATEMENT)
             r->bad = true;
-        for (uint32_t j = 0; j < params && !r->bad; j++)
-            take_param(r, &param);
+        params_pass(r, params);
     }
 }
 
@@ -452,7 +464,7 @@ static int load_open(struct wire_cmd *c)
     return wire_reader_end(&r);
 }
 
-int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
+FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
 {
     const uint8_t *head = payload.data;
 
@@ -551,23 +563,20 @@ void wire_cmd_join(struct buf *b, struct slice payload)
     put_u64(head_of(b) + AT_OPEN_COUNT, 0); /* no parameter may follow */
 }
 
-int wire_cmd_next(struct wire_cmd *c, struct slice *sql, uint32_t *param_count)
+FLATTEN int wire_cmd_next(struct wire_cmd *c, struct slice *sql, uint32_t *param_count)
 {
-    struct wire_param skipped;
-
-    while (c->params_left > 0)
-        if (wire_cmd_next_param(c, &skipped))
-            UNREACHABLE();
-    if (c->rest.len == 0)
-        return ERR_EOF;
     struct wire_reader r = wire_reader_of(c->rest);
-    *param_count = take_statement(&r, sql);
-    c->params_left = *param_count;
+
+    params_pass(&r, c->params_left);
+    bool more = r.left > 0;
+    c->params_left = 0;
+    if (more)
+        *param_count = c->params_left = take_statement(&r, sql);
     keep_rest(c, &r);
-    return 0;
+    return more ? 0 : ERR_EOF;
 }
 
-int wire_cmd_next_param(struct wire_cmd *c, struct wire_param *p)
+FLATTEN int wire_cmd_next_param(struct wire_cmd *c, struct wire_param *p)
 {
     if (c->params_left == 0)
         return ERR_EOF;

@@ -242,7 +242,7 @@ static void head_write(struct encoder *e, const struct db_value *first)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static void row_default(struct encoder *e, const struct db_value *values)
+FLATTEN static void row_default(struct encoder *e, const struct db_value *values)
 {
     bool blob_array = encode_has(e, API_ENCODE_BLOB_ARRAY);
     json_array_begin(&e->writer);
@@ -339,8 +339,8 @@ static void sink_blank(struct db_sink *s, bool as_query)
     json_object_end(&e->writer);
 }
 
-static void sink_write(struct db_sink *s, int64_t last_insert_id, int64_t rows_affected,
-                       uint64_t elapsed_ns)
+FLATTEN static void sink_write(struct db_sink *s, int64_t last_insert_id, int64_t rows_affected,
+                               uint64_t elapsed_ns)
 {
     struct encoder *e = encoder_of(s);
     struct json_writer *w = &e->writer;
@@ -462,6 +462,7 @@ static struct db_sink *codec_new(uint32_t encode_options, struct buf *out)
     if (!e)
         return NULL;
     e->sink.ops = &sink_ops;
+    e->sink.untimed = !(encode_options & API_ENCODE_TIMINGS);
     e->out = out;
     e->initial_len = buf_len(out);
     e->begun_at = e->initial_len;

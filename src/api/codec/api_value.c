@@ -27,7 +27,7 @@ static bool type_is_text_like(struct slice type)
     return false;
 }
 
-void api_column_classify(struct api_column *c)
+FLATTEN void api_column_classify(struct api_column *c)
 {
     c->text_like = type_is_text_like(c->type);
     c->kind = API_COLUMN_PLAIN;

@@ -5,14 +5,14 @@
 #include "api_int.h"
 
 enum {
-    STORES_MAX = 64,        /* unused buffers that are kept */
+    STORES_MAX = 256,       /* unused buffers that are kept */
     KEEP_BYTES = 32 * 1024, /* larger buffers are not kept */
     BUFFER_MAX_BYTES = 64 * 1024 * 1024,
     ARENA_MAX_BYTES = 256 * 1024 * 1024,
 };
 
 struct api_conn_buffers {
-    struct list link; /* in api.stores while unused */
+    struct list link; /* in api.spare while unused */
     struct http_conn_parser *parser;
     struct buf in, out, payload, text;
     struct arena arena;
@@ -77,12 +77,12 @@ bool api_conn_buffers_take(struct api_conn *c)
     struct api *a = c->api;
     if (c->store)
         return true;
-    struct list *l = list_pop_front(&a->stores);
+    struct list *l = list_pop_front(&a->spare.stores);
     struct api_conn_buffers *s = l ? LIST_ENTRY(l, struct api_conn_buffers, link) : store_new();
     if (!s)
         return false;
     if (l)
-        a->store_count--;
+        a->spare.store_count--;
     c->store = s;
     c->parser = s->parser;
     c->in = s->in;
@@ -115,6 +115,27 @@ static void trim(struct buf *dst, struct buf *src)
     buf_init(src, 0); /* nothing may be written without buffers */
 }
 
+/* Exchanges the memory of two empty buffers. */
+static void exchange(struct buf *a, struct buf *b)
+{
+    const struct buf former = *a;
+    *a = (struct buf){.data = b->data, .cap = b->cap, .max_bytes = a->max_bytes};
+    *b = (struct buf){.data = former.data, .cap = former.cap, .max_bytes = b->max_bytes};
+}
+
+void api_conn_buffer_borrow(struct buf *b, struct buf *spare)
+{
+    if (b->cap == 0 && !b->failed)
+        exchange(b, spare);
+}
+
+void api_conn_buffer_return(struct buf *b, struct buf *spare)
+{
+    buf_reset(b, KEEP_BYTES);
+    if (spare->cap == 0)
+        exchange(b, spare);
+}
+
 void api_conn_buffers_give(struct api_conn *c)
 {
     struct api *a = c->api;
@@ -127,24 +148,27 @@ void api_conn_buffers_give(struct api_conn *c)
     s->arena = c->arena;
     arena_init(&c->arena, 0);
     trim(&s->in, &c->in);
+    api_conn_buffer_return(&c->out, &a->spare.out);
     trim(&s->out, &c->out);
     trim(&s->payload, &c->payload);
     trim(&s->text, &c->text);
     c->store = NULL;
     c->parser = NULL;
     /* After a refusal the parser cannot be used again. */
-    if (a->store_count >= STORES_MAX || !http_parser_idle(s->parser)) {
+    if (a->spare.store_count >= STORES_MAX || !http_parser_idle(s->parser)) {
         store_free(s);
         return;
     }
     /* At the front: the last one is most likely in the CPU cache. */
-    list_push_back(a->stores.next, &s->link);
-    a->store_count++;
+    list_push_back(a->spare.stores.next, &s->link);
+    a->spare.store_count++;
 }
 
 void api_conn_buffers_free_all(struct api *a)
 {
-    for (struct list *l; (l = list_pop_front(&a->stores));)
+    for (struct list *l; (l = list_pop_front(&a->spare.stores));)
         store_free(LIST_ENTRY(l, struct api_conn_buffers, link));
-    a->store_count = 0;
+    a->spare.store_count = 0;
+    buf_fini(&a->spare.out);
+    buf_fini(&a->spare.payload);
 }

@@ -5,24 +5,29 @@
 enum { PARAMS_MAX = 64 };
 static const int64_t default_timeout_ns = 30 * INT64_C(1000000000);
 
-static const struct {
-    const char *name;
-    enum api_flag flag;
-} flag_table[] = {
-#define FLAG_ROW(name, text) {text, API_FLAG_##name},
-    API_FLAG_TABLE(FLAG_ROW)
-#undef FLAG_ROW
+struct param_list {
+    uint32_t count;
+    uint64_t key_bits; /* key_bit() of all keys: most keys are absent, and need no search */
+    struct http_param at[PARAMS_MAX];
 };
 
-/* Returns the first parameter with this key; NULL: none. */
-static inline const struct http_param *param_find(const struct http_param *list, uint32_t count,
-                                                  const char *key)
+static inline uint64_t key_bit(struct slice key)
 {
-    for (uint32_t i = 0; i < count; i++)
-        if (list[i].key.len > 0 && list[i].key.data[0] == key[0] &&
-            slice_equal_str(list[i].key, key))
-            return &list[i];
+    return UINT64_C(1) << (key.len ? key.len * 7 + key.data[0] : 0) % 64;
+}
+
+static const struct http_param *param_search(const struct param_list *list, struct slice key)
+{
+    for (uint32_t i = 0; i < list->count; i++)
+        if (slice_equal(list->at[i].key, key))
+            return &list->at[i];
     return NULL;
+}
+
+/* Returns the first parameter with this key; NULL: none. */
+static inline const struct http_param *param_find(const struct param_list *list, const char *key)
+{
+    return list->key_bits & key_bit(slice_str(key)) ? param_search(list, slice_str(key)) : NULL;
 }
 
 /* Parses an optional sign and decimal digits that fit into 64 bits (Go's strconv.ParseInt, base
@@ -80,10 +85,10 @@ static enum wire_level level_parse(struct slice text)
 }
 
 /* Checks the rules of §2.2 in their order; the first error is reported. */
-static int params_validate(const struct http_param *list, uint32_t count, struct api_params *out,
+static int params_validate(const struct param_list *list, struct api_params *out,
                            struct err_text *why)
 {
-    if (api_params_has(out, API_FLAG_FRESHNESS_STRICT) && !param_find(list, count, "freshness"))
+    if (api_params_has(out, API_FLAG_FRESHNESS_STRICT) && !param_find(list, "freshness"))
         return err_set(why, ERR_INVALID, "freshness_strict requires freshness");
     const struct {
         const char *key;
@@ -96,24 +101,24 @@ static int params_validate(const struct http_param *list, uint32_t count, struct
                     {"trailing_logs", &out->trailing_logs},
                     {"wait_index", &out->wait_index}};
     for (size_t i = 0; i < sizeof(durations) / sizeof(durations[0]); i++) {
-        const struct http_param *p = param_find(list, count, durations[i].key);
+        const struct http_param *p = param_find(list, durations[i].key);
         if (p && http_duration_parse(p->value, durations[i].value) != 0)
             return err_set(why, ERR_INVALID, "%s is not a valid duration", durations[i].key);
     }
     for (size_t i = 0; i < sizeof(integers) / sizeof(integers[0]); i++) {
-        const struct http_param *p = param_find(list, count, integers[i].key);
+        const struct http_param *p = param_find(list, integers[i].key);
         if (p && integer_parse(p->value, integers[i].value) != 0)
             return err_set(why, ERR_INVALID, "%s is not a valid integer", integers[i].key);
     }
     if (out->wait_index < 0)
         return err_set(why, ERR_INVALID, "wait_index is not a valid integer");
-    const struct http_param *q = param_find(list, count, "q");
+    const struct http_param *q = param_find(list, "q");
     if (q && q->value.len == 0)
         return err_set(why, ERR_INVALID, "query parameter not set");
     return 0;
 }
 
-static void condition_take(const struct http_param *list, uint32_t count, struct api_params *out)
+static void condition_take(const struct param_list *list, struct api_params *out)
 {
     const struct {
         const char *key;
@@ -123,56 +128,58 @@ static void condition_take(const struct http_param *list, uint32_t count, struct
                  {"if", &out->has_if, &out->if_query},
                  {"is", &out->has_is, &out->is_rows}};
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
-        const struct http_param *p = param_find(list, count, parts[i].key);
+        const struct http_param *p = param_find(list, parts[i].key);
         *parts[i].has = p != NULL;
         if (p)
             *parts[i].value = p->value;
     }
 }
 
-int api_params_parse(struct slice query, struct arena *a, struct api_params *out,
-                     struct err_text *why)
+FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_params *out,
+                             struct err_text *why)
 {
     ASSERT(a != NULL && out != NULL);
-    struct http_param list[PARAMS_MAX];
-    uint32_t count = 0;
+    struct param_list parsed, *list = &parsed;
     memset(out, 0, sizeof(*out));
     out->level = WIRE_LEVEL_WEAK;
     out->timeout_ns = default_timeout_ns;
     if (query.len == 0)
         return 0;
-    int rc = http_query_parse(query, a, list, PARAMS_MAX, &count, why);
+    int rc = http_query_parse(query, a, list->at, PARAMS_MAX, &list->count, why);
     if (rc == ERR_TOO_BIG)
         return err_set(why, ERR_INVALID, "too many query parameters");
     if (rc != 0)
         return rc;
-    for (size_t i = 0; i < sizeof(flag_table) / sizeof(flag_table[0]); i++)
-        if (param_find(list, count, flag_table[i].name))
-            out->flags |= (uint32_t)flag_table[i].flag;
-    rc = params_validate(list, count, out, why);
+    list->key_bits = 0;
+    for (uint32_t i = 0; i < list->count; i++)
+        list->key_bits |= key_bit(list->at[i].key);
+#define FLAG_TAKE(name, text) out->flags |= param_find(list, text) ? (uint32_t)API_FLAG_##name : 0;
+    API_FLAG_TABLE(FLAG_TAKE)
+#undef FLAG_TAKE
+    rc = params_validate(list, out, why);
     if (rc != 0)
         return rc;
-    const struct http_param *p = param_find(list, count, "level");
+    const struct http_param *p = param_find(list, "level");
     if (p)
         out->level = level_parse(p->value);
-    if ((p = param_find(list, count, "q")) != NULL) {
+    if ((p = param_find(list, "q")) != NULL) {
         out->has_q = true;
         out->q = p->value;
     }
-    if ((p = param_find(list, count, "key")) != NULL) {
+    if ((p = param_find(list, "key")) != NULL) {
         out->has_key = true;
         out->key = p->value;
     }
-    if ((p = param_find(list, count, "ver")) != NULL)
+    if ((p = param_find(list, "ver")) != NULL)
         out->ver = p->value;
-    if ((p = param_find(list, count, "fmt")) != NULL)
+    if ((p = param_find(list, "fmt")) != NULL)
         out->fmt = p->value;
-    if ((p = param_find(list, count, "tables")) != NULL)
+    if ((p = param_find(list, "tables")) != NULL)
         out->tables = p->value;
-    condition_take(list, count, out);
-    out->has_freshness = param_find(list, count, "freshness") != NULL;
-    out->has_timeout = param_find(list, count, "timeout") != NULL;
-    out->has_linearizable_timeout = param_find(list, count, "linearizable_timeout") != NULL;
+    condition_take(list, out);
+    out->has_freshness = param_find(list, "freshness") != NULL;
+    out->has_timeout = param_find(list, "timeout") != NULL;
+    out->has_linearizable_timeout = param_find(list, "linearizable_timeout") != NULL;
     return 0;
 }
 

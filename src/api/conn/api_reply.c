@@ -17,7 +17,7 @@ static struct slice reply_date(struct api *a)
     return buf_slice(&a->date);
 }
 
-static void reply_head(struct buf *head, struct api *a, const struct api_reply *reply)
+FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api_reply *reply)
 {
     http_put_status(head, reply->status);
     buf_append_slice(head, buf_slice(&a->common));
@@ -65,6 +65,7 @@ void api_reply(struct api_request *r, const struct api_reply *reply)
 
     /* The header follows the responses that were collected before it. */
     struct buf *out = &c->out;
+    api_conn_buffer_borrow(out, &c->api->spare.out);
     reply_head(out, c->api, reply);
     http_put_header_u64(out, "Content-Length", body_len);
     reply_head_end(out, r, keep);

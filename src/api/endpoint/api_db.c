@@ -46,13 +46,20 @@ static void phases_write(struct json_writer *w, const struct node_answer *a, uin
     json_object_end(w);
 }
 
-/* Writes the text before the results, and from *split on the text after them, to c->text. */
-static void envelope_text(struct api_request *r, const struct envelope *v, size_t *split)
+/* Returns the text before the results, and from *split on the text after them. It may be in
+ * c->text. */
+static struct slice envelope_text(struct api_request *r, const struct envelope *v, size_t *split)
 {
     bool pretty = api_params_has(&r->params, API_FLAG_PRETTY);
     struct buf *text = &r->conn->text;
     struct json_writer w;
     buf_reset(text, 64 * 1024);
+    if (v->error.len == 0 && !(r->params.flags & (API_FLAG_PRETTY | API_FLAG_TIMINGS |
+                                                  API_FLAG_PHASES | API_FLAG_RAFT_INDEX))) {
+        const struct slice plain = slice_str("{\"results\":}");
+        *split = plain.len - 1;
+        return plain;
+    }
     json_writer_init(&w, text, pretty, 0);
     json_object_begin(&w);
     json_key_str(&w, "results");
@@ -73,14 +80,14 @@ static void envelope_text(struct api_request *r, const struct envelope *v, size_
         json_u64(&w, v->raft_index);
     }
     json_object_end(&w);
+    return buf_slice(text);
 }
 
 /* Sends the envelope. The results, which can be large, are not copied between its two halves. */
 static void envelope_reply(struct api_request *r, const struct envelope *v)
 {
     size_t split;
-    envelope_text(r, v, &split);
-    const struct slice all = buf_slice(&r->conn->text);
+    const struct slice all = envelope_text(r, v, &split);
     const struct slice tail = slice_of(all.data + split, v->more ? 0 : all.len - split);
     const struct api_reply reply = {
         .status = v->status ? v->status : 200,
@@ -102,8 +109,7 @@ static void envelope_reply(struct api_request *r, const struct envelope *v)
 static void envelope_end(struct api_request *r, const struct envelope *v)
 {
     size_t split;
-    envelope_text(r, v, &split);
-    const struct slice all = buf_slice(&r->conn->text);
+    const struct slice all = envelope_text(r, v, &split);
     if (r->conn->text.failed)
         api_reply_abort(r, err_text_of(r->conn->text.failed));
     else
@@ -349,6 +355,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
     api_conn_cancelable(c);
     int rc = c->api->node ? node_submit(c->api->node, &request, db_replied, c, &r->ticket)
                           : ERR_NOT_READY;
+    api_conn_buffer_return(&c->payload, &c->api->spare.payload); /* it was copied */
     if (rc != 0)
         refusal_reply(r, rc, NULL);
 }
@@ -363,6 +370,7 @@ static bool db_begin(struct api_request *r, const struct ask *ask)
 {
     struct err_text why;
     int rc = 0;
+    api_conn_buffer_borrow(&r->conn->payload, &r->conn->api->spare.payload);
     if (ask->cmd == WIRE_CMD_QUERY)
         wire_cmd_begin(&r->conn->payload, ask->cmd, cmd_flags(r), no_text);
     else

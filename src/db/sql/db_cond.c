@@ -199,7 +199,10 @@ int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, bool in_batch, st
     int rc = 0;
 
     ASSERT(in_batch != sqlite3_get_autocommit(d->writer));
-    *out = (struct db_cond){.in_batch = in_batch, .verdict = DB_CONDITION_MET};
+    out->in_batch = in_batch;
+    out->stopped = false;
+    out->verdict = DB_CONDITION_MET;
+    out->why.text[0] = '\0';
     if ((cmd->flags & WIRE_CMD_IF_INDEX) && d->changed_index > cmd->if_index)
         out->verdict = DB_CONDITION_UNMET;
     else if (cmd->flags & WIRE_CMD_IF)

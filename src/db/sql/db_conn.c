@@ -56,6 +56,8 @@ static int set_up(sqlite3 *conn, const struct db_config *config, const int64_t *
 {
     char sql[512];
 
+    /* Each execution of a statement allocates its cursors and values. */
+    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_LOOKASIDE, NULL, 1200, 24);
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     /* First, so that the limits and functions below replace those of an extension. */
     int rc = db_extensions_install(conn, why);

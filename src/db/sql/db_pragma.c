@@ -289,19 +289,14 @@ bool db_text_contains(struct slice text, const char *word)
 
 bool db_disallowed_pragma(struct slice payload)
 {
+    struct slice sql, previous = slice_of(NULL, 0);
     struct wire_cmd c;
-    struct wire_param p;
-    struct slice sql;
     uint32_t params;
 
     if (wire_cmd_open(payload, false, &c))
         return false;
-    while (wire_cmd_next(&c, &sql, &params) == 0) {
-        if (db_text_contains(sql, "pragma") && disallowed_text(sql))
+    for (; wire_cmd_next(&c, &sql, &params) == 0; previous = sql)
+        if (!slice_equal(sql, previous) && db_text_contains(sql, "pragma") && disallowed_text(sql))
             return true;
-        while (params--)
-            if (wire_cmd_next_param(&c, &p))
-                return false;
-    }
     return false;
 }

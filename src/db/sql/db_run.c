@@ -18,7 +18,7 @@ enum { RUN_COLUMNS_SMALL = 32 };
 
 static uint64_t clock_of(const struct db_run *r)
 {
-    return r->sink ? env_now_ns(r->env) : 0; /* the time is needed only if there is a sink */
+    return r->sink && !r->sink->untimed ? env_now_ns(r->env) : 0;
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -29,7 +29,7 @@ static void read_value(sqlite3_stmt *s, int i, struct db_value *v)
      * (sqlite.org/c3ref/value.html). */
     sqlite3_value *value = sqlite3_column_value(s, i);
 
-    memset(v, 0, sizeof(*v));
+    *v = (struct db_value){.type = DB_NULL};
     switch (sqlite3_value_type(value)) {
     case SQLITE_INTEGER:
         v->type = DB_INTEGER;
@@ -50,7 +50,6 @@ static void read_value(sqlite3_stmt *s, int i, struct db_value *v)
         v->bytes.len = (size_t)sqlite3_value_bytes(value);
         return;
     default:
-        v->type = DB_NULL;
         return;
     }
 }
@@ -112,7 +111,7 @@ static int report_columns(const struct db_run *r, sqlite3_stmt *s, int count,
     return 0;
 }
 
-static int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
+FLATTEN static int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
 {
     struct db_value small[RUN_COLUMNS_SMALL];
     struct db_value *values = small;

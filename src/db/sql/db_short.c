@@ -27,6 +27,7 @@ enum {
 
 struct db_short {
     struct db_reader *reader;
+    sqlite3_stmt *snapshot;  /* stepped once: it keeps a read transaction open */
     uint32_t checks;         /* calls of the progress handler for the current query */
     uint64_t refused_tables; /* one bit for each hash of a name */
     struct skipped_text {
@@ -105,6 +106,8 @@ static bool restrict_connection(struct db_short *s)
                           "PRAGMA cache_size=256;"
                           "SELECT name, sql FROM sqlite_schema WHERE type='table'",
                           table_inspect, s, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL);
     db_context_idle();
     (void)sqlite3_set_authorizer(conn, authorize, s);
     sqlite3_progress_handler(conn, STEPS_PER_CHECK, on_progress, s);
@@ -128,8 +131,10 @@ struct db_short *db_short_open(struct db *d)
 
 void db_short_close(struct db_short *s)
 {
-    if (s && s->reader)
+    if (s && s->reader) {
+        (void)sqlite3_finalize(s->snapshot);
         db_reader_close(s->reader);
+    }
     mem_free(s);
 }
 
@@ -139,6 +144,33 @@ bool db_short_is_current(const struct db_short *s)
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */
+
+static void limits_begin(struct db_short *s, int64_t wall_ns)
+{
+    db_context_query(wall_ns, 1); /* no allowed function uses the seed */
+    db_exec_context()->page_reads_max = PAGE_READS_MAX;
+    db_heap_limit(HEAP_BYTES_MAX);
+    s->checks = 0;
+}
+
+static void limits_end(void)
+{
+    db_heap_limit(0);
+    db_context_idle();
+}
+
+void db_short_batch_begin(struct db_short *s)
+{
+    limits_begin(s, 0);
+    if (sqlite3_step(s->snapshot) != SQLITE_ROW || db_exec_context()->machine_rc)
+        db_short_batch_end(s);
+    limits_end();
+}
+
+void db_short_batch_end(struct db_short *s)
+{
+    (void)sqlite3_reset(s->snapshot);
+}
 
 static bool text_run(struct db_short *s, struct db_run *run, struct slice sql)
 {
@@ -178,18 +210,14 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q)
     ASSERT(q->payload.len <= LIMIT_SHORT_REQUEST_BYTES);
     if (wire_cmd_open(q->payload, false, &cmd) || (cmd.flags & WIRE_CMD_TRANSACTION))
         return 0;
-    db_context_query(env_wall_ns(r->db->env), 1); /* no allowed function uses the seed */
-    db_exec_context()->page_reads_max = PAGE_READS_MAX;
-    db_heap_limit(HEAP_BYTES_MAX);
-    s->checks = 0;
+    limits_begin(s, env_wall_ns(r->db->env));
     while (ok && wire_cmd_next(&cmd, &sql, &params) == 0) {
         ok = db_params_read(&r->params, &cmd, params) == 0;
         run.params = r->params;
         ok = ok && text_run(s, &run, sql);
         count++;
     }
-    db_heap_limit(0);
-    db_context_idle();
+    limits_end();
     ASSERT(sqlite3_get_autocommit(r->conn));
     return ok ? count : 0;
 }

@@ -4,6 +4,7 @@
  * (db_run.c), so that a statement that the schema no longer allows fails while it is prepared, as
  * it would without a cache. */
 #include "db_int.h"
+#include <rq/util/crc.h>
 
 int db_stmts_init(struct db_stmts *c, uint32_t max)
 {
@@ -62,7 +63,7 @@ void db_stmts_fini(struct db_stmts *c)
 
 uint64_t db_stmts_hash(struct slice sql)
 {
-    return prng_hash(0, sql.data, sql.len);
+    return crc32c(0, sql.data, sql.len);
 }
 
 struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql, uint64_t hash)

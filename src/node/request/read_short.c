@@ -69,6 +69,11 @@ static struct request_pending *take(struct list *queue)
     return l ? LIST_ENTRY(l, struct request_pending, link) : NULL;
 }
 
+static bool has_several(const struct list *queue)
+{
+    return queue->next != queue->prev;
+}
+
 static void batch_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, request.short_reads.job);
@@ -79,8 +84,12 @@ static void batch_run(struct env_job *job)
         s->conn = db_short_open(n->db);
     }
     uint64_t now_ns = env_now_ns(n->env);
+    if (s->conn && has_several(&s->batch))
+        db_short_batch_begin(s->conn);
     for (struct list *l = s->batch.next; l != &s->batch; l = l->next)
         now_ns = try_query(LIST_ENTRY(l, struct request_pending, link), s->conn, now_ns);
+    if (s->conn)
+        db_short_batch_end(s->conn);
 }
 
 static void batch_done(struct env_job *job)
@@ -119,10 +128,13 @@ static void run_on_loop(struct node *n)
     struct list batch;
 
     list_init(&batch);
+    if (has_several(&s->queue))
+        db_short_batch_begin(s->conn);
     for (uint32_t i = 0; i < BATCH_MAX && now_ns < end_ns && (w = take(&s->queue)); i++) {
         now_ns = try_query(w, s->conn, now_ns);
         list_push_back(&batch, &w->link);
     }
+    db_short_batch_end(s->conn);
     while ((w = take(&batch)))
         tried(w);
     if (!list_empty(&s->queue))

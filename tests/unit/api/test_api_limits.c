@@ -136,7 +136,7 @@ static void test_an_idle_connection_keeps_no_buffers(void **state)
     assert_non_null(used);
     fake_reply(0, "R[]");
     assert_null(first_conn()->store);
-    assert_int_equal(api->store_count, 1);
+    assert_int_equal(api->spare.store_count, 1);
     fake_send(&conn, "GET /nope HT"); /* not idle: a request has begun */
     assert_ptr_equal(first_conn()->store, used);
     fake_send(&conn, "TP/1.1\r\nHost: h\r\n\r\n");

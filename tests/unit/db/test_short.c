@@ -84,8 +84,12 @@ static void test_each_limit_ends_a_query_and_leaves_the_connection_usable(void *
 
     (void)state;
     for (size_t i = 0; i < sizeof(queries) / sizeof(queries[0]); i++) {
+        db_short_batch_begin(conn);
         if (is_short(queries[i]))
             fail_msg("short: %s", queries[i]);
+        assert_true(is_short("SELECT * FROM t WHERE id = 150"));
+        db_short_batch_end(conn);
+        (void)apply(&node, 'e', "UPDATE t SET a = random() WHERE id = 150");
         assert_true(is_short("SELECT * FROM t WHERE id = 150"));
     }
 }
