@@ -236,6 +236,11 @@ def check_stream(field):
     want(body.startswith(f"id: {index + 2}\ndata: {{") and body.endswith("}\n\n"), body)
     for query in ("after=-1", "after=", "after=" + "9" * 20, "fmt=x"):
         want(node.ask("GET", "/db/changes?" + query).status == 400, query)
+    with urllib.request.urlopen(url + "?nofollow") as response:
+        cluster = response.headers["X-Rqlite-Cluster"]
+    want(cluster == node.ask("GET", "/status").json()["store"]["cluster_id"], cluster)
+    for given, status in ((cluster, 200), ("0" * 16, 409)):
+        want(node.ask("GET", "/db/changes?nofollow&cluster=" + given).status == status, given)
     for _ in range(8):
         node.execute("INSERT INTO a VALUES(zeroblob(15000))")
     files = os.path.join(node.folder, "cdc", "*.changes")

@@ -19,10 +19,12 @@ struct stream {
     struct api_op op;
     struct cdc_reader reader;
     struct env_timer timer;
-    bool events;       /* text/event-stream */
-    uint64_t end;      /* the response ends at this index or later */
-    size_t unsent;     /* output of the connection when the timer was armed */
-    struct buf tables; /* JSON strings, each with a line end; empty: all */
+    bool events;        /* text/event-stream */
+    uint64_t end;       /* the response ends at this index or later */
+    size_t unsent;      /* output of the connection when the timer was armed */
+    char cluster[17];   /* its ID, as in /status */
+    bool other_cluster; /* the index of the client is not one of this cluster */
+    struct buf tables;  /* JSON strings, each with a line end; empty: all */
 };
 
 static void stream_free(struct api_op *op)
@@ -120,15 +122,18 @@ static void stream_send(struct stream *s, struct slice text)
 {
     struct api_request *r = &s->op.conn->request;
     unsigned long long index = s->reader.after;
-    char position[128];
+    char position[128], headers[128];
 
     int len = s->events ? snprintf(position, sizeof(position), "id: %llu\ndata: ", index) : 0;
     (void)snprintf(position + len, sizeof(position) - (size_t)len,
                    "{\"index\":%llu,\"events\":[]}\n%s", index, s->events ? "\n" : "");
+    (void)snprintf(headers, sizeof(headers),
+                   "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\nX-Rqlite-Cluster: %s\r\n",
+                   s->cluster);
     const struct api_reply reply = {
         .status = 200,
         .content_type = s->events ? "text/event-stream" : "application/x-ndjson",
-        .headers = slice_str("Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n"),
+        .headers = slice_str(headers),
         .parts = {text.len > 0 ? text : slice_str(position)},
     };
     s->unsent = SIZE_MAX;
@@ -251,6 +256,8 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
     for (const struct http_param *p = list; p < list + count; p++) {
         if (slice_equal_str(p->key, "after") && !index_parse(p->value, &s->reader.after))
             return "after is not a valid index";
+        if (slice_equal_str(p->key, "cluster"))
+            s->other_cluster = !api_text_is(p->value, s->cluster);
         if (slice_equal_str(p->key, "nofollow"))
             s->end = applied;
     }
@@ -267,7 +274,7 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
 void api_changes(struct api_request *r)
 {
     struct api *a = r->conn->api;
-    uint64_t applied = a->cdc ? cdc_applied_index(a->cdc) : 0;
+    uint64_t applied = a->cdc && a->node ? cdc_applied_index(a->cdc) : 0;
     size_t unsent = 0;
 
     if (!a->facts.captures) {
@@ -287,9 +294,17 @@ void api_changes(struct api_request *r)
     list_init(&s->reader.link);
     env_timer_init(&s->timer, a->env, timer_fired, s);
     buf_init(&s->tables, LIMIT_HTTP_HEADER_BYTES);
+    struct node_status status;
+    node_status_get(a->node, &status);
+    (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx",
+                   (unsigned long long)status.cluster_id);
     const char *refusal = request_parse(r, s, applied);
     if (refusal)
         api_reply_text(stream_end(s), 400, refusal);
+    else if (s->other_cluster)
+        api_reply_text(stream_end(s), 409,
+                       "the index is of another cluster, for example from before a restore: copy "
+                       "the tables again");
     else if (s->reader.after >= applied)
         stream_send(s, slice_of(NULL, 0));
     else
