@@ -264,17 +264,14 @@ static uint32_t count_durable(struct sim *s, const struct promise *p, uint64_t t
 }
 
 /* A leader counts by the latest configuration in its log, committed or not (thesis §4.1). So it may
- * have committed the entry by a configuration whose own entry comes later in the log. */
+ * have committed the entry by a configuration whose own entry comes later in the log. That leader
+ * can have crashed by the time a follower passes its reply on. */
 static bool durable_in_latest_conf(struct sim *s, const struct promise *p, uint64_t term)
 {
-    struct sim_server *leader = sim_leader(s);
-    struct raft_view view;
+    const struct raft_conf *conf = sim_conf_uncommitted(s);
     uint32_t voters;
 
-    if (!leader)
-        return false;
-    raft_view_get(node_raft(leader->node), &view);
-    return count_durable(s, p, term, view.conf, &voters) > voters / 2;
+    return conf && count_durable(s, p, term, conf, &voters) > voters / 2;
 }
 
 static void check_write(struct sim *s, const struct promise *p)

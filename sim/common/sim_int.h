@@ -397,6 +397,8 @@ void sim_conf_restarted(struct sim *s, struct sim_server *v);
 void sim_conf_forced(struct sim *s);
 /* By the newest committed configuration. */
 uint32_t sim_conf_voters(const struct sim *s);
+/* The configuration that a leader appended last; NULL: it is committed. */
+const struct raft_conf *sim_conf_uncommitted(const struct sim *s);
 bool sim_conf_votes(const struct sim *s, const struct sim_server *v);
 bool sim_conf_has(const struct sim *s, const struct sim_server *v);
 

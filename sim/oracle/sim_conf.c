@@ -187,3 +187,11 @@ void sim_confs_destroy(struct sim *s)
     free(s->confs->seen);
     free(s->confs);
 }
+
+const struct raft_conf *sim_conf_uncommitted(const struct sim *s)
+{
+    const struct sim_conf_watch *w = s->confs;
+    const struct conf_seen *newest = w->count ? &w->seen[w->count - 1] : NULL;
+
+    return newest && newest->index > w->committed.index ? &newest->conf : NULL;
+}
