@@ -13,6 +13,7 @@ option(RQ_WERROR "warnings are errors" OFF)
 option(RQ_FUZZ "build fuzz targets (clang)" OFF)
 option(RQ_COVERAGE "counters for coverage" OFF)
 option(RQ_HARDEN "hardening flags" OFF)
+option(RQ_LTO "link-time optimization: the request path calls many small functions of other modules" OFF)
 set(RQ_SANITIZE "" CACHE STRING "sanitizers, comma-separated")
 set(RQ_VERSION "v10.3.0" CACHE STRING "version of rqlite that is reported to clients")
 
@@ -29,8 +30,6 @@ pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
 pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
 pkg_check_modules(EDIT REQUIRED IMPORTED_TARGET libedit)
 pkg_check_modules(CARES REQUIRED IMPORTED_TARGET libcares)
-find_library(HTTP_PARSER_LIB http_parser REQUIRED)
-find_file(HTTP_PARSER_HEADER http_parser.h REQUIRED)
 pkg_check_modules(CRYPT_INFO QUIET libcrypt) # its version only: for /licenses
 
 # Flags that all modules share.
@@ -60,6 +59,17 @@ if(RQ_HARDEN)
 endif()
 
 include(tools/cmake/sqlite.cmake)
+if(RQ_LTO) # after SQLite, which would be compiled again for each program
+  include(CheckIPOSupported)
+  check_ipo_supported(RESULT CMAKE_INTERPROCEDURAL_OPTIMIZATION)
+  target_compile_options(rq_flags INTERFACE -fno-plt)
+  # On x86, gcc clears and copies structs with "rep" instructions, which take long to start.
+  include(CheckCCompilerFlag)
+  check_c_compiler_flag(-mstringop-strategy=libcall RQ_HAS_STRINGOP_STRATEGY)
+  if(RQ_HAS_STRINGOP_STRATEGY)
+    target_compile_options(rq_flags INTERFACE -mstringop-strategy=libcall)
+  endif()
+endif()
 
 # The modules, lowest first. Pure modules use only util; I/O modules use env and pure modules; node connects them.
 rq_module(util DEPS PkgConfig::ZLIB)
@@ -67,7 +77,7 @@ rq_module(env DEPS rq_util)
 rq_module(raft DEPS rq_util)
 rq_module(json DEPS rq_util m)
 rq_module(sql DEPS rq_util)
-rq_module(http DEPS rq_util ${HTTP_PARSER_LIB})
+rq_module(http DEPS rq_util)
 rq_module(wire DEPS rq_util)
 rq_module(hrana DEPS rq_json rq_sql rq_wire rq_util)
 rq_module(auth DEPS rq_util PkgConfig::CJSON crypt)
@@ -87,16 +97,15 @@ add_custom_command(OUTPUT console_files.c DEPENDS ${console_web} tools/console
 target_sources(rq_console PRIVATE ${CMAKE_BINARY_DIR}/console_files.c)
 rq_module(api SUBDIRS conn codec queue endpoint DEPS rq_console rq_hrana rq_node rq_auth_queue rq_auth rq_http rq_json rq_sql rq_wire rq_env rq_util PkgConfig::CJSON)
 # Versions for /licenses, of libraries that the api module cannot query.
-file(STRINGS ${HTTP_PARSER_HEADER} http_parser_version REGEX "define HTTP_PARSER_VERSION_(MAJOR|MINOR|PATCH)")
-string(REGEX REPLACE "[^0-9]*([0-9]+)[^0-9]+([0-9]+)[^0-9]+([0-9]+).*" "\\1.\\2.\\3" http_parser_version
-       "${http_parser_version}")
 set_source_files_properties(src/api/endpoint/api_licenses.c PROPERTIES COMPILE_DEFINITIONS
-  "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\";RQ_HTTP_PARSER_VERSION=\"${http_parser_version}\"")
+  "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\"")
 rq_module(tls DEPS rq_env rq_util PkgConfig::OPENSSL) # not below api: the simulator links none of it
 rq_module(env_uv DEPS rq_env rq_util PkgConfig::UV Threads::Threads)
-rq_module(disco DEPS rq_env rq_http rq_util PkgConfig::CURL PkgConfig::CARES PkgConfig::CJSON PkgConfig::OPENSSL)
-rq_module(objstore DEPS rq_env rq_http rq_json rq_util PkgConfig::CURL PkgConfig::OPENSSL)
-rq_module(otlp DEPS rq_env rq_http rq_json rq_util PkgConfig::CURL)
+rq_module(libcurl DEPS rq_util Threads::Threads dl)
+target_include_directories(rq_libcurl SYSTEM PUBLIC ${CURL_INCLUDE_DIRS})
+rq_module(disco DEPS rq_env rq_http rq_util rq_libcurl PkgConfig::CARES PkgConfig::CJSON PkgConfig::OPENSSL)
+rq_module(objstore DEPS rq_env rq_http rq_json rq_util rq_libcurl PkgConfig::OPENSSL)
+rq_module(otlp DEPS rq_env rq_http rq_json rq_util rq_libcurl)
 rq_module(unpack DEPS rq_util PkgConfig::ZLIB)
 rq_module(cli DEPS rq_http rq_util)
 rq_module(archive DEPS rq_node rq_objstore)

@@ -1,5 +1,5 @@
 /* http.h — HTTP/1.1 messages (RFC 9112) for server and client, and URLs. Pure: no sockets, no
- * clock. Based on http_parser, with additional rules for framing and limits. */
+ * clock. */
 #ifndef RQ_HTTP_H
 #define RQ_HTTP_H
 
@@ -33,11 +33,11 @@ struct http_message {
     int minor;           /* HTTP/1.minor: 0 or 1 */
     bool keep_alive;     /* the connection stays open after this message */
     bool expect_continue;
-    struct http_header headers[HTTP_HEADERS_MAX];
-    uint32_t header_count;
     /* Complete and de-chunked. With HTTP_BODY: received bytes that http_parser_take has not
      * released. */
     struct slice body;
+    uint32_t header_count;
+    struct http_header headers[HTTP_HEADERS_MAX]; /* last: unused elements are not cleared */
 };
 /* Returns the first header with that name (case-insensitive); NULL: none. Borrowed like the
  * message. */

@@ -9,6 +9,7 @@
 
 #include <rq/db.h>
 #include <rq/env_uv.h>
+#include <rq/libcurl.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -149,11 +150,6 @@ static void log_start(struct env *e, const struct flags *f, int argc, char **arg
     env_log(e, "rqlited", "launch command: %s", line);
 }
 
-static void no_effect_line(void *ctx, const char *name)
-{
-    env_log(ctx, "rqlited", "-%s has no effect in this version", name);
-}
-
 static void finished(void *ctx, int status)
 {
     struct program *p = ctx;
@@ -274,12 +270,13 @@ static int run(struct flags *f, int argc, char **argv)
     else
         (void)snprintf(db_path, sizeof(db_path), "%s/db.sqlite", dir);
     log_start(p.env, f, argc, argv);
-    flags_without_effect(f, no_effect_line, p.env);
     profiles_create(f);
     const struct api_facts facts = facts_of(f, &machine, dir, db_path, (const char *const *)argv);
     struct daemon_config config = {
         .flags = f, .version = RQ_VERSION, .facts = &facts, .dir = dir, .read_jobs = jobs};
     int rc = db_library_init(false);
+    if (rc == 0 && transfers + clients > 0)
+        rc = libcurl_load(&why);
     if (rc == 0)
         rc = descriptors_reserve(p.env, &config.descriptors, &why);
     if (rc == 0)

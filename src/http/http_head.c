@@ -6,8 +6,6 @@
  * after an ambiguous message is never parsed. */
 #include "http_int.h"
 
-#include "http_lib.h"
-
 static const char bare_lf[] = "line end without carriage return";
 static const char bare_cr[] = "carriage return inside a line";
 static const char control[] = "control byte";
@@ -161,27 +159,27 @@ static bool status_line_parse(struct slice line, struct http_message *m,
 
 /* ---- header fields --------------------------------------------------------------------------- */
 
+/* lines: each ends with CRLF, and only the last one is empty. */
 static bool fields_parse(struct slice lines, struct http_message *m, struct http_refusal *refusal)
 {
-    struct http_lib_field fields[HTTP_HEADERS_MAX];
-    int rc = http_lib_fields(lines, fields, HTTP_HEADERS_MAX, &m->header_count);
-
-    if (rc == ERR_TOO_BIG)
-        return refuse(refusal, 431, "too many header fields");
-    if (rc)
-        return refuse(refusal, 400, "malformed header line");
-    for (uint32_t i = 0; i < m->header_count; i++) {
-        if (!all_token_chars(fields[i].name))
+    for (m->header_count = 0; lines.len > 2; m->header_count++) {
+        struct slice value = split_at(&lines, '\n');
+        struct slice name = split_at(&value, ':');
+        if (m->header_count == HTTP_HEADERS_MAX)
+            return refuse(refusal, 431, "too many header fields");
+        if (value.len == 0)
+            return refuse(refusal, 400, "malformed header line");
+        if (!all_token_chars(name))
             return refuse(refusal, 400, "malformed header name");
-        m->headers[i].name = fields[i].name;
-        m->headers[i].value = http_trim(fields[i].value);
+        value.len--; /* without its CR */
+        m->headers[m->header_count] = (struct http_header){.name = name, .value = http_trim(value)};
     }
     return true;
 }
 
 /* Returns the first field with that name, and the number of such fields. */
-static const struct http_header *only(const struct http_message *m, const char *name,
-                                      uint32_t *count)
+static inline const struct http_header *only(const struct http_message *m, const char *name,
+                                             uint32_t *count)
 {
     const struct http_header *first = NULL;
     *count = 0;
@@ -201,6 +199,12 @@ const struct http_header *http_header_find(const struct http_message *m, const c
     return only(m, name, &count);
 }
 
+static bool is_host_char(uint8_t c)
+{
+    return c != ' ' && c != '\t' && c != ',' && c != '/' && c != '?' && c != '#' && c != '@' &&
+           c != '\\';
+}
+
 static bool host_check(const struct http_message *m, struct http_refusal *refusal)
 {
     uint32_t count;
@@ -211,7 +215,7 @@ static bool host_check(const struct http_message *m, struct http_refusal *refusa
     if (!host && m->minor >= 1)
         return refuse(refusal, 400, "missing required Host header");
     for (size_t i = 0; host && i < host->value.len; i++)
-        if (strchr(" \t,/?#@\\", host->value.data[i]) != NULL)
+        if (!is_host_char(host->value.data[i]))
             return refuse(refusal, 400, "malformed Host header");
     return true;
 }
@@ -279,8 +283,8 @@ static void response_framing(const struct http_message *m, struct http_framing *
         framing->kind = HTTP_BODY_UNTIL_EOF;
 }
 
-bool http_head_parse(enum http_side side, struct slice head, struct http_message *m,
-                     struct http_framing *framing, struct http_refusal *refusal)
+FLATTEN bool http_head_parse(enum http_side side, struct slice head, struct http_message *m,
+                             struct http_framing *framing, struct http_refusal *refusal)
 {
     struct slice lines = head;
     struct slice first = split_at(&lines, '\n');

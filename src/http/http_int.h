@@ -13,6 +13,15 @@ static inline bool http_is_control(uint8_t c)
     return (c < 0x20 && c != '\t') || c == 0x7f;
 }
 
+/* Returns true if eight bytes are all printable ASCII, 0x20 to 0x7e. */
+static inline bool http_word_is_printable(const uint8_t *bytes)
+{
+    uint64_t ones = UINT64_C(0x0101010101010101), w;
+
+    memcpy(&w, bytes, sizeof(w));
+    return ((w | (w - ones * 0x20) | (w + ones)) & ones * 0x80) == 0;
+}
+
 static inline uint8_t http_to_lower(uint8_t c)
 {
     return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c;

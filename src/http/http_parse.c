@@ -10,8 +10,6 @@
  * body decide if it is delivered in parts. */
 #include "http_int.h"
 
-#include "http_lib.h"
-
 #include <rq/util/assert.h>
 
 enum phase { HEAD, BODY, READY, BAD };
@@ -30,8 +28,8 @@ struct http_conn_parser {
     struct buf head;
     struct buf content;
     struct http_body body;
-    struct http_message message;
     struct http_refusal refusal; /* set in phase BAD */
+    struct http_message message;
 };
 
 int http_parser_create(enum http_side side, const struct http_parser_limits *limits,
@@ -40,7 +38,6 @@ int http_parser_create(enum http_side side, const struct http_parser_limits *lim
     struct http_conn_parser *p = mem_zalloc(sizeof(*p));
     if (!p)
         return ERR_NOMEM;
-    http_lib_init();
     p->side = side;
     p->limits = *limits;
     buf_init(&p->head, limits->header_bytes_max);
@@ -69,7 +66,7 @@ void http_parser_next(struct http_conn_parser *p)
     p->leading_bytes = 0;
     buf_reset(&p->head, HEAD_KEEP_BYTES);
     buf_reset(&p->content, BODY_KEEP_BYTES);
-    memset(&p->message, 0, sizeof(p->message));
+    memset(&p->message, 0, offsetof(struct http_message, headers));
 }
 
 void http_parser_no_body(struct http_conn_parser *p)
@@ -102,19 +99,10 @@ static enum http_progress refuse(struct http_conn_parser *p, int status, const c
 
 /* ---- head ------------------------------------------------------------------------------------ */
 
-/* Returns true if eight bytes are all printable ASCII, 0x20 to 0x7e. */
-static bool word_is_printable(const uint8_t *bytes)
-{
-    uint64_t ones = UINT64_C(0x0101010101010101), w;
-
-    memcpy(&w, bytes, sizeof(w));
-    return ((w | (w - ones * 0x20) | (w + ones)) & ones * 0x80) == 0;
-}
-
 /* Returns the offset of the first byte from `at` on that is not printable ASCII, or `end`. */
 static size_t printable_end(const uint8_t *bytes, size_t at, size_t end)
 {
-    while (end - at >= 8 && word_is_printable(bytes + at))
+    while (end - at >= 8 && http_word_is_printable(bytes + at))
         at += 8;
     while (at < end && bytes[at] >= 0x20 && bytes[at] < 0x7f)
         at++;

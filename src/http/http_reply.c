@@ -68,7 +68,10 @@ static void put_line_safe(struct buf *out, struct slice text)
     uint8_t *p = buf_reserve(out, text.len);
     if (!p)
         return;
-    for (size_t i = 0; i < text.len; i++)
+    size_t i = 0;
+    for (; text.len - i >= 8 && http_word_is_printable(text.data + i); i += 8)
+        memcpy(p + i, text.data + i, 8);
+    for (; i < text.len; i++)
         p[i] = http_is_control(text.data[i]) ? ' ' : text.data[i];
     buf_commit(out, text.len);
 }

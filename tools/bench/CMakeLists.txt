@@ -9,4 +9,4 @@ add_executable(apply_rate apply_rate.c)
 target_link_libraries(apply_rate PRIVATE rq_db rq_env_uv)
 
 add_executable(read_probe read_probe.c)
-target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite ${HTTP_PARSER_LIB})
+target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite http_parser)

@@ -8,7 +8,8 @@ COPY . .
 RUN tools/prepare \
     && cmake --preset release >/dev/null && cmake --build --preset release --target rqlited \
     && mkdir -p /out/lib && cp build/release/rqlited /out/ \
-    && ldd /out/rqlited | awk '$3 ~ /^\// {print $3}' | grep -Ev '/(libc|libm|ld-linux[^/]*)\.so' | xargs -I{} cp -L {} /out/lib/
+    && cp -L "$(cc -print-file-name=libcurl.so.4)" /out/lib/ \
+    && ldd /out/rqlited /out/lib/libcurl.so.4 | awk '$3 ~ /^\// {print $3}' | grep -Ev '/(libc|libm|ld-linux[^/]*)\.so' | xargs -I{} cp -L {} /out/lib/
 
 FROM debian:12-slim
 RUN groupadd -g 1000 rqlite && useradd -u 1000 -g 1000 -M -d /rqlite rqlite \

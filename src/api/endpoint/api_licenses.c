@@ -26,9 +26,6 @@
 #ifndef RQ_CARES_VERSION
 #define RQ_CARES_VERSION ""
 #endif
-#ifndef RQ_HTTP_PARSER_VERSION
-#define RQ_HTTP_PARSER_VERSION ""
-#endif
 
 #define MIT_TERMS                                                                                  \
     "Permission is hereby granted, free of charge, to any person obtaining a copy of this\n"       \
@@ -65,10 +62,6 @@ static const struct notice notices[] = {
     {"libuv", RQ_UV_VERSION, "MIT", "https://libuv.org",
      "Copyright (c) 2015-present libuv project contributors.\n"
      "Copyright (c) 2011-2015 Joyent, Inc. and other Node contributors.\n"
-     "\n" MIT_TERMS},
-    {"http_parser", RQ_HTTP_PARSER_VERSION, "MIT", "https://github.com/nodejs/http-parser",
-     "Based on src/http/ngx_http_parse.c from NGINX, copyright Igor Sysoev.\n"
-     "Copyright (c) 2009-2013 Joyent, Inc. and other Node contributors. All rights reserved.\n"
      "\n" MIT_TERMS},
     {"cJSON", RQ_CJSON_VERSION, "MIT", "https://github.com/DaveGamble/cJSON",
      "Copyright (c) 2009-2017 Dave Gamble and cJSON contributors\n"

@@ -219,8 +219,8 @@ static void test_headers_that_are_refused(void **state)
     REFUSED(HEAD "X : a\r\n\r\n", "400 malformed header name");
     REFUSED(HEAD "X Y: a\r\n\r\n", "400 malformed header name");
     REFUSED(HEAD "X\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD ": a\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "X\xc3\xa9: a\r\n\r\n", "400 malformed header line");
+    REFUSED(HEAD ": a\r\n\r\n", "400 malformed header name");
+    REFUSED(HEAD "X\xc3\xa9: a\r\n\r\n", "400 malformed header name");
     REFUSED("GET / HTTP/1.1\r\n\r\n", "400 missing required Host header");
     REFUSED(HEAD "host: a\r\n\r\n", "400 too many Host headers");
     REFUSED("GET / HTTP/1.1\r\nHost: a b\r\n\r\n", "400 malformed Host header");
@@ -234,14 +234,14 @@ static void test_lengths_and_codings_that_are_refused(void **state)
             "400 both Content-Length and Transfer-Encoding");
     REFUSED(HEAD "Transfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n",
             "400 both Content-Length and Transfer-Encoding");
-    REFUSED(HEAD "Content-Length: 1\r\nContent-Length: 2\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length: 1, 1\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length: +1\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length: -1\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length: 1 1\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length: 0x1\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length:\r\n\r\n", "400 malformed header line");
-    REFUSED(HEAD "Content-Length: 18446744073709551616\r\n\r\n", "400 malformed header line");
+    REFUSED(HEAD "Content-Length: 1\r\nContent-Length: 2\r\n\r\n", "400 repeated Content-Length");
+    REFUSED(HEAD "Content-Length: 1, 1\r\n\r\n", "400 malformed Content-Length");
+    REFUSED(HEAD "Content-Length: +1\r\n\r\n", "400 malformed Content-Length");
+    REFUSED(HEAD "Content-Length: -1\r\n\r\n", "400 malformed Content-Length");
+    REFUSED(HEAD "Content-Length: 1 1\r\n\r\n", "400 malformed Content-Length");
+    REFUSED(HEAD "Content-Length: 0x1\r\n\r\n", "400 malformed Content-Length");
+    REFUSED(HEAD "Content-Length:\r\n\r\n", "400 malformed Content-Length");
+    REFUSED(HEAD "Content-Length: 18446744073709551616\r\n\r\n", "400 malformed Content-Length");
     REFUSED(HEAD "Content-Length: 1844674407370955160\r\n\r\n", "413 body larger than the limit");
     REFUSED(HEAD "Transfer-Encoding: gzip\r\n\r\n", "501 unsupported transfer encoding");
     REFUSED(HEAD "Transfer-Encoding: gzip, chunked\r\n\r\n", "501 unsupported transfer encoding");
