@@ -1,116 +1,88 @@
 #!/usr/bin/env python3
-"""Transactions over several requests: their rate, and what they cost other writers.
+"""transactions — transactions over several requests: their rate, and what they cost other writers.
 
-    tools/bench/transactions.py build/release/rqlited [--seconds 3]
+    tools/bench/transactions.py build/release [--seconds 1] [--rounds 5]
 
-Three nodes. One client sends three statements in one request, then as a transaction in five requests (begin, three statements,
-commit). Four clients write rows alone, then concurrently with eight clients with such transactions. Clients and nodes share
-the cores of this machine. The same transactions on another cluster show how much of the cost is due to that."""
+Three nodes; the clients are wrk. One client sends three statements in one request, then as a transaction in five requests (begin,
+three statements, commit). Then clients write rows alone, and beside eight clients that repeat such transactions without a pause.
+Clients and nodes share the cores of this machine: eight more plain writers show what any further load costs."""
 import argparse
-import functools
+import json
 import os
-import statistics
-import sys
+import signal
+import subprocess
 import time
-from multiprocessing import Process, Queue
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tests", "integration"))
-from nodes import Client, Field, wait_leader, want  # noqa: E402  (the directory of the real-process tests)
+from compare import HERE, INSERT, Bench, Run, result, url_of, want, wrk
 
-ROUND_TRIPS, ROUNDS = 5, 5
-WRITERS, SESSIONS = 4, 8
+ROUND_TRIPS, SESSIONS = 5, 8
+STATEMENTS = [["SELECT n FROM t WHERE id=?", 0], ["UPDATE t SET n=n+1 WHERE id=?", 0], ["SELECT n FROM t WHERE id=?", 0]]
 
 
-def statements(row):
-    return [["SELECT n FROM t WHERE id=?", row], ["UPDATE t SET n=n+1 WHERE id=?", row], ["SELECT n FROM t WHERE id=?", row]]
+def during(action, clients, script, url, *arguments):
+    """Calls action() while wrk runs. Returns its result, and the run of wrk."""
+    with subprocess.Popen(["wrk", f"-t{clients}", f"-c{clients}", "-d1h", "-s", os.path.join(HERE, script), url, "--", *arguments],
+                          stdout=subprocess.PIPE, text=True) as process:
+        try:
+            time.sleep(0.1)
+            value = action()
+        finally:
+            process.send_signal(signal.SIGINT)
+        count, us, *_, errors = map(float, process.communicate()[0].split("result")[-1].split())
+    want(errors == 0 and count > 0, f"{script}: {errors} errors")
+    return value, Run(count / us * 1e6, 0, int(count))
 
 
-def ask(client, path, body=None):
-    answer = client.ask("POST", path, body)
-    want(answer.status == 200 and b"error" not in answer.body, answer.body)
-    return answer
+def with_sessions(action, count, url):
+    def total():
+        return result(url + "/db/query?level=strong", '["SELECT sum(n) FROM t"]')["values"][0][0]
+
+    before = total()
+    value, run = during(action, count, "transactions.lua", url)
+    want(total() - before >= run.requests, "acknowledged transactions are missing")
+    return value, run
 
 
-def one_request(client, row):
-    ask(client, "/db/request?transaction", statements(row))
+def rates(b, url):
+    def whole():
+        run = wrk(url + "/db/request?transaction", 1, b.args.seconds, json.dumps(STATEMENTS))
+        return run._replace(rate=run.rate / ROUND_TRIPS)
+
+    b.compare("three statements, 1 client", {"transaction": lambda: with_sessions(lambda: time.sleep(b.args.seconds), 1, url)[1],
+                                             f"1 request / {ROUND_TRIPS}": whole}, lambda measure: measure())
 
 
-def transaction(client, row, pause_s=0):
-    time.sleep(pause_s)
-    path = "/db/transaction/" + ask(client, "/db/transaction").json()["transaction"]
-    for statement in statements(row):
-        time.sleep(pause_s)
-        ask(client, path, [statement])
-    time.sleep(pause_s)
-    ask(client, path + "/commit")
+def other_writers(b, url, clients):
+    session_rates = []
 
+    def alone():
+        return b.write(url, clients, check=False)
 
-def one_row(client, row):
-    ask(client, "/db/execute", [["INSERT INTO w(x) VALUES(?)", row]])
+    def beside_sessions():
+        run, sessions = with_sessions(alone, SESSIONS, url)
+        session_rates.append(sessions.rate)
+        return run
 
+    def beside_writers():
+        return during(alone, SESSIONS, "compare.lua", url + "/db/execute", json.dumps([INSERT]), "0")[0]
 
-def repeat(action, port, row, seconds, rates):
-    client, count, began = Client(port, 30), 0, time.monotonic()
-    while time.monotonic() - began < seconds:
-        action(client, row)
-        count += 1
-    rates.put(count / seconds)
-
-
-class Clients:
-    """Each has a row of its own. rate(): of all together, per second."""
-
-    def __init__(self, action, port, count, seconds):
-        self.rates = Queue()
-        self.processes = [Process(target=repeat, args=(action, port, i, seconds, self.rates)) for i in range(count)]
-        for process in self.processes:
-            process.start()
-
-    def rate(self):
-        total = sum(self.rates.get() for _ in self.processes)
-        for process in self.processes:
-            process.join()
-        return total
-
-
-def cluster_start(field):
-    """Returns the port of the leader."""
-    nodes = field.three()
-    for node in nodes:
-        node.wait_ready()
-    leader = wait_leader(nodes)
-    leader.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER)")
-    leader.execute("CREATE TABLE w(id INTEGER PRIMARY KEY, x)")
-    for i in range(SESSIONS):
-        leader.execute("INSERT INTO t VALUES(?, 0)", i)
-    return leader.http
-
-
-def ratio_beside(port, action, action_port, seconds):
-    alone = Clients(one_row, port, WRITERS, seconds).rate()
-    sessions = Clients(action, action_port, SESSIONS, seconds + 0.4)
-    time.sleep(0.2)
-    beside = Clients(one_row, port, WRITERS, seconds).rate()
-    sessions.rate()
-    return beside / alone
+    b.compare(f"one-row writes of {clients} clients beside", {f"{SESSIONS} sessions": beside_sessions, "nothing": alone,
+                                                             f"{SESSIONS} writers": beside_writers}, lambda measure: measure())
+    print(f"  the sessions committed {sum(session_rates) / len(session_rates):,.0f} transactions per second")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("rqlited")
-    parser.add_argument("--seconds", type=float, default=3)
-    given = parser.parse_args()
-    with Field(given.rqlited) as field, Field(given.rqlited) as other_field:
-        port, other_port = cluster_start(field), cluster_start(other_field)
-        whole = Clients(one_request, port, 1, given.seconds).rate()
-        steps = Clients(transaction, port, 1, given.seconds).rate()
-        print(f"three statements: {whole:.0f}/s in one request, {steps:.0f}/s in {ROUND_TRIPS}; "
-              f"of the first rate divided by {ROUND_TRIPS}: {steps * ROUND_TRIPS / whole:.2f}")
-        print(f"one-row writes of {WRITERS} clients beside {SESSIONS} clients with transactions, as a ratio to their rate alone")
-        for title, action, at in (("without pauses", transaction, port), ("the same on another cluster", transaction, other_port),
-                                  ("10 ms before each request", functools.partial(transaction, pause_s=0.01), port)):
-            ratios = [ratio_beside(port, action, at, given.seconds) for _ in range(ROUNDS)]
-            print(f"  {title}: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
+    parser.add_argument("build")
+    parser.add_argument("--seconds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=5)
+    with Bench(parser.parse_args()) as b:
+        url = b.filled(url_of(b.nodes(3)[0]))
+        result(url + "/db/execute", json.dumps(["CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER)"] +
+                                               [["INSERT INTO t VALUES(?, 0)", row] for row in range(SESSIONS)]))
+        rates(b, url)
+        for clients in (4, 16, 64, 256):
+            other_writers(b, url, clients)
 
 
 if __name__ == "__main__":
