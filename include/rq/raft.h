@@ -140,6 +140,9 @@ enum raft_in_kind {
     /* The process of `suspect` refused a new connection. If it is the leader, its last contact is
      * discarded, and this node starts a pre-vote soon. */
     RAFT_IN_SUSPECT,
+    /* There is a new connection to the member `connected`. A leader repeats unacknowledged entries
+     * now, not after a timeout: they may have been lost with the old one. */
+    RAFT_IN_CONNECTED,
     /* A snapshot up to snapshot.index is durable on this node (created or installed). The module
      * removes the log entries that it covers. */
     RAFT_IN_SNAPSHOT,
@@ -153,6 +156,9 @@ enum raft_in_kind {
 struct raft_in {
     enum raft_in_kind kind;
     uint64_t now_ms; /* monotonic clock; never less than before */
+    /* READ: the member that executes the read; 0: this node. It counts for the quorum, so it must
+     * discard the result if its own term is higher than this node's when the result arrives. */
+    raft_id reader;
     union {
         const struct raft_msg *msg; /* borrowed */
         struct {
@@ -164,7 +170,7 @@ struct raft_in {
         uint64_t applied_index;
         uint64_t read_token; /* chosen by the caller; returned in out.reads */
         raft_id transfer_to;
-        raft_id suspect;
+        raft_id suspect, connected;
         struct {
             uint64_t index, term;
             const struct raft_conf *conf; /* borrowed; the configuration at index */
@@ -249,6 +255,10 @@ struct raft_config {
     uint64_t campaign_ms;
     /* A leader without replies of a quorum for this long steps down (check-quorum). */
     uint64_t lease_ms;
+    /* While commits follow each other within this time, the commit index is sent only with entries,
+     * and peers that the quorum does not need get entries less often. When commits pause for this
+     * time, or for a read, everything is sent (docs/decisions/0020). 0: no message is delayed. */
+    uint64_t commit_delay_ms;
     uint32_t append_count_max; /* entries per APPEND_REQ, 1..RAFT_ENTRIES_PER_STEP */
     uint32_t append_bytes_max; /* bytes per APPEND_REQ; one entry may be larger */
     uint32_t window_msgs;      /* unacknowledged APPEND_REQs per peer, >= 1 */

@@ -126,6 +126,7 @@ static void fill_config(const struct sim_server *v, struct node_config *c)
     c->write_timeout_ns = 20 * ENV_S_NS;
     c->replication.append_count_max = p->append_count_max;
     c->replication.window_msgs = p->window_msgs;
+    c->replication.delay_ms = p->delay_ms;
     c->entry_cache_bytes = p->entry_cache_bytes;
     c->reader_count = p->reader_count;
     c->reader_jobs = 2;

@@ -128,6 +128,8 @@ static void draw_node(struct sim_node_plan *n, struct prng *r, bool extreme)
         n->entry_cache_bytes = PICK(r, 1, 2000, 0);
     }
     n->wall_offset_ns = (int64_t)prng_range(r, 0, 7200) * 1000000000 - INT64_C(3600000000000);
+    /* With the longest delay, the few clients of a run make a series of commits. */
+    n->delay_ms = (const uint32_t[]){0, 5, 5, 25}[prng_mix((uint64_t)n->wall_offset_ns, 0) % 4];
     n->drift_ppm = (int32_t)prng_range(r, 0, 1000) - 500;
     n->cpu_percent = (uint32_t)PICK(r, 50, 100, 100, 300);
     n->snapshot_entries = PICK(r, 0, 10, 50, 200);

@@ -74,7 +74,7 @@ struct sim_node_plan {
     bool on_disk;
     bool replica; /* never votes */
     uint32_t batch_max, statement_cache, cache_pages, segment_bytes;
-    uint32_t append_count_max, window_msgs;
+    uint32_t append_count_max, window_msgs, delay_ms;
     uint32_t reader_count, part_bytes, load_chunk_bytes;
     uint64_t entry_cache_bytes;
     uint64_t snapshot_entries, snapshot_trailing, snapshot_wal_bytes, snapshot_interval_ms;

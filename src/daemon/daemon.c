@@ -436,6 +436,7 @@ static void daemon_open_node(struct daemon *d)
         .heartbeat_timeout_ms = ms_of(timing.heartbeat),
         .election_timeout_ms = ms_of(timing.election),
         .lease_timeout_ms = ms_of(timing.lease),
+        .replication.delay_ms = replication_delay_ms(&timing),
         .apply_timeout_ms = ms_of(timing.apply),
         .connect_timeout_ms = ms_of(f->cluster_connect_timeout),
         .reader_count = reader_count(f->db_max_ro_conns),

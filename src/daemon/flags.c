@@ -101,18 +101,3 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
 }
 
 /* ---- flags without effect -------------------------------------------------------------------- */
-
-void flags_without_effect(const struct flags *f, void (*line)(void *ctx, const char *name),
-                          void *ctx)
-{
-    const struct flags *d = &flag_defaults;
-    const struct {
-        const char *name;
-        bool changed;
-    } rows[] = {
-        {"raft-commit-timeout", f->raft_commit_timeout != d->raft_commit_timeout},
-    };
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
-        if (rows[i].changed)
-            line(ctx, rows[i].name);
-}

@@ -131,9 +131,6 @@ enum flags_outcome {
 enum flags_outcome flags_parse(int argc, const char *const *argv,
                                bool (*path_exists)(const char *path), struct flags *out,
                                struct err_text *why);
-/* Calls line() for each flag that was set but has no effect. */
-void flags_without_effect(const struct flags *f, void (*line)(void *ctx, const char *name),
-                          void *ctx);
 /* Calls line() with each line of the usage text. */
 void flags_usage(void (*line)(void *ctx, const char *text), void *ctx);
 

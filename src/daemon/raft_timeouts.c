@@ -65,3 +65,10 @@ int raft_timeouts_of(const struct flags *f, struct raft_timeouts *out, struct er
     int rc = check_floors(out, why);
     return rc != 0 ? rc : check_order(out, why);
 }
+
+uint32_t replication_delay_ms(const struct raft_timeouts *t)
+{
+    int64_t ms = t->commit / FLAGS_MS / 10;
+
+    return ms < 5 ? (uint32_t)ms : 5;
+}

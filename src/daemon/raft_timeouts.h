@@ -11,5 +11,7 @@ struct raft_timeouts { /* nanoseconds, with defaults */
 /* Returns 0, or ERR_INVALID with the text. */
 int raft_timeouts_of(const struct flags *f, struct raft_timeouts *out,
                      struct err_text *why) MUST_USE;
+/* Returns node_config.replication.delay_ms. All delays together stay below t->commit. */
+uint32_t replication_delay_ms(const struct raft_timeouts *t);
 
 #endif

@@ -118,6 +118,7 @@ static void init_state(struct node *n)
     list_init(&n->request.forwarding);
     read_index_init(n);
     request_retry_init(n);
+    request_write_init(n);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
     list_init(&n->request.authorizing);

@@ -96,6 +96,8 @@ static void repaired(struct node *n)
 /* A job of a lane has ended: continues everything that waits for this. */
 static void job_ended(struct node *n)
 {
+    if (env_timer_armed(&n->request.collect_timer))
+        request_write_resume(n);
     request_exec_check(n);
     wal_limit_check(n);
     snapshot_policy_check(n);

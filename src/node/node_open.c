@@ -260,6 +260,7 @@ static int create_raft(struct node *n)
                            ? n->config.election_timeout_ms
                            : 0,
         .lease_ms = n->config.lease_timeout_ms,
+        .commit_delay_ms = n->config.replication.delay_ms,
         .append_count_max = n->config.replication.append_count_max,
         .append_bytes_max = n->config.replication.append_bytes_max,
         .window_msgs = n->config.replication.window_msgs,

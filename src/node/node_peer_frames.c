@@ -84,6 +84,9 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     raft_logging_peer(n, peer_conns_find(n, c), false);
     if (dialled)
         request_retry_now(n);
+    if (n->view.role == RAFT_LEADER && peer_conns_to(n, h->id) == c)
+        (void)raft_driver_step(n,
+                               &(struct raft_in){.kind = RAFT_IN_CONNECTED, .u.connected = h->id});
     return 0;
 }
 

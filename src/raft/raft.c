@@ -303,9 +303,12 @@ static int step_input(struct raft *r, const struct raft_in *in)
         r->applied_index = max_u64(r->applied_index, in->u.applied_index);
         return 0;
     case RAFT_IN_READ:
-        return r->role == RAFT_LEADER ? read_add(r, in->u.read_token) : ERR_NOT_LEADER;
+        return r->role == RAFT_LEADER ? read_add(r, in->u.read_token, in->reader) : ERR_NOT_LEADER;
     case RAFT_IN_TRANSFER:
         return leader_transfer(r, in->u.transfer_to);
+    case RAFT_IN_CONNECTED:
+        leader_connected(r, in->u.connected);
+        return 0;
     case RAFT_IN_SUSPECT:
         election_suspect(r, in->u.suspect);
         return 0;

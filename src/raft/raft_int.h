@@ -135,6 +135,9 @@ struct peer {
     uint64_t probe_last;  /* PROBE: last entry of that message */
     uint32_t probe_bytes;
     uint64_t moved_ms;     /* when probe_sent was set, or the window last advanced */
+    uint64_t entries_ms;   /* when entries were last sent */
+    bool sent_all;         /* they ended with the last entry of the log */
+    bool in_quorum;        /* it had the entry when commit_index last advanced */
     uint64_t commit_sent;  /* newest commit index that was sent to the peer */
     uint64_t offered;      /* SNAPSHOT: index of the offered snapshot */
     struct flight *window; /* ring buffer of config.window_msgs, in raft.windows */
@@ -213,7 +216,12 @@ struct raft {
     struct flight *windows;    /* memory of peers[].window */
     uint64_t term_start_index; /* index of this leader's no-op */
     uint64_t beat_ms;          /* time of the next heartbeat */
-    raft_id transfer_to;       /* target of the leadership transfer; 0: none */
+    uint64_t commit_ms;        /* when commit_index last advanced */
+    uint32_t commit_series;    /* +1 for an advance within config.commit_delay_ms, else halved */
+    uint64_t
+        urgent_index;    /* peers get the entries and the commit index up to here without a delay */
+    bool peer_reads;     /* a read for a follower waits for its round */
+    raft_id transfer_to; /* target of the leadership transfer; 0: none */
     uint64_t transfer_deadline_ms;
     bool transfer_any; /* no target was named: transfer_to may change until TIMEOUT_NOW is sent */
     bool timeout_now_sent; /* TIMEOUT_NOW was sent */
@@ -269,7 +277,7 @@ uint64_t commit_round(const struct raft *r);
 bool commit_in_term(const struct raft *r);
 
 /* raft_read.c */
-int read_add(struct raft *r, uint64_t token);
+int read_add(struct raft *r, uint64_t token, raft_id reader);
 bool read_begin(struct raft *r); /* true: a new round began; send it to the voters */
 void read_confirm(struct raft *r);
 void read_serve(struct raft *r);
@@ -283,6 +291,7 @@ int leader_conf(struct raft *r, const struct raft_conf *conf);
 int leader_transfer(struct raft *r, raft_id to);
 void leader_answered(struct raft *r, const struct raft_msg *m);
 void leader_snapshot_answered(struct raft *r, const struct raft_msg *m);
+void leader_connected(struct raft *r, raft_id id);
 void leader_snapshot_sent(struct raft *r, raft_id to, bool ok);
 void leader_tick(struct raft *r);
 void leader_work(struct raft *r); /* end of a step: commit, confirm reads, send messages */

@@ -7,6 +7,11 @@
 #include "raft_int.h"
 #include <string.h>
 
+enum {
+    COMMIT_SERIES = 32, /* shorter series, as from a script, reach all followers without a delay */
+    ENTRY_DELAYS = 4,   /* a peer outside the quorum gets entries every so many commit_delay_ms */
+};
+
 static struct peer *peer_find(struct raft *r, raft_id id)
 {
     for (uint32_t i = 0; i < r->peer_count; i++)
@@ -199,10 +204,14 @@ static void window_push(struct raft *r, struct peer *p, uint64_t last_index, uin
     p->flight_count++;
     p->flight_bytes += bytes;
     p->next = last_index + 1;
+    p->entries_ms = r->now_ms;
+    p->sent_all = last_index == r->terms.last_index;
 }
 
 static void peer_replicate_window(struct raft *r, struct peer *p)
 {
+    if (p->next > r->terms.last_index)
+        peer_send(r, p, 0); /* only the commit index */
     while (p->next <= r->terms.last_index && window_is_open(r, p) && output_has_space(r)) {
         uint32_t bytes = 0;
         uint32_t count = peer_batch(r, p, &bytes);
@@ -210,6 +219,28 @@ static void peer_replicate_window(struct raft *r, struct peer *p)
         peer_send(r, p, count);
         window_push(r, p, p->next - 1 + count, bytes);
     }
+}
+
+/* Returns the time at which a peer in state REPLICATE gets its next APPEND_REQ; UINT64_MAX: it
+ * needs none, or must reply first. During a series of commits, messages that no client waits for
+ * are combined (docs/decisions/0020). They leave when the series pauses, whatever the reason is. */
+static uint64_t peer_due_ms(const struct raft *r, const struct peer *p)
+{
+    bool has_entries = p->next <= r->terms.last_index;
+    uint64_t pause_ms = r->commit_ms + r->config.commit_delay_ms;
+
+    if (p->state != PEER_REPLICATE || !window_is_open(r, p))
+        return UINT64_MAX;
+    if (!has_entries && (p->flight_count > 0 || p->commit_sent >= r->commit_index))
+        return UINT64_MAX;
+    if (r->commit_series < COMMIT_SERIES || r->transfer_to || r->confs.pending_count > 0 ||
+        p->commit_sent < r->urgent_index)
+        return r->now_ms;
+    if (!has_entries)
+        return pause_ms;
+    if (p->in_quorum || !p->sent_all)
+        return r->now_ms;
+    return min_u64(pause_ms, p->entries_ms + ENTRY_DELAYS * r->config.commit_delay_ms);
 }
 
 static void peer_replicate(struct raft *r, struct peer *p)
@@ -222,10 +253,8 @@ static void peer_replicate(struct raft *r, struct peer *p)
         peer_probe(r, p, p->match + 1); /* a snapshot replaced entries that the peer needs */
     if (p->state == PEER_PROBE && !p->probe_sent)
         peer_replicate_probe(r, p);
-    else if (p->state == PEER_REPLICATE)
+    else if (peer_due_ms(r, p) <= r->now_ms)
         peer_replicate_window(r, p);
-    if (p->state == PEER_REPLICATE && p->flight_count == 0 && p->commit_sent < r->commit_index)
-        peer_send(r, p, 0); /* no other message would send the new commit index soon */
     if (!output_has_space(r))
         r->output.more = true;
 }
@@ -352,8 +381,6 @@ void leader_snapshot_sent(struct raft *r, raft_id to, bool ok)
  * window. A message that was received, but is not durable yet, is not repeated. */
 static void peer_retry(struct raft *r, struct peer *p)
 {
-    if (r->now_ms - p->moved_ms < RETRY_HEARTBEATS * r->config.heartbeat_ms)
-        return;
     if (p->state == PEER_PROBE)
         p->probe_sent = false;
     else if (p->state == PEER_SNAPSHOT)
@@ -362,11 +389,24 @@ static void peer_retry(struct raft *r, struct peer *p)
         peer_probe(r, p, p->received + 1);
 }
 
-static void beat_all(struct raft *r, bool voters_only)
+void leader_connected(struct raft *r, raft_id id)
 {
-    for (uint32_t i = 0; i < r->peer_count; i++)
-        if (r->peers[i].voter || !voters_only)
-            peer_beat(r, &r->peers[i]);
+    struct peer *p = peer_find(r, id); /* only a leader has peers */
+
+    if (p && p->state != PEER_SNAPSHOT)
+        peer_retry(r, p);
+}
+
+/* A peer with delayed entries gets the new round together with them. */
+static void beat_for_reads(struct raft *r)
+{
+    r->peer_reads = false;
+    for (uint32_t i = 0; i < r->peer_count; i++) {
+        struct peer *p = &r->peers[i];
+        uint64_t due_ms = p->next <= r->terms.last_index ? peer_due_ms(r, p) : UINT64_MAX;
+        if (p->voter && (due_ms <= r->now_ms || due_ms == UINT64_MAX))
+            peer_beat(r, p);
+    }
 }
 
 static void transfer_end(struct raft *r)
@@ -385,8 +425,11 @@ void leader_tick(struct raft *r)
         return;
     r->beat_ms = r->now_ms + r->config.heartbeat_ms;
     for (uint32_t i = 0; i < r->peer_count; i++)
-        peer_retry(r, &r->peers[i]);
-    beat_all(r, false);
+        if (r->now_ms - r->peers[i].moved_ms >= RETRY_HEARTBEATS * r->config.heartbeat_ms)
+            peer_retry(r, &r->peers[i]);
+    r->urgent_index = r->commit_index; /* a follower judges its freshness by this contact */
+    for (uint32_t i = 0; i < r->peer_count; i++)
+        peer_beat(r, &r->peers[i]);
 }
 
 uint64_t leader_wake_ms(const struct raft *r)
@@ -395,6 +438,8 @@ uint64_t leader_wake_ms(const struct raft *r)
 
     if (r->transfer_to)
         wake = min_u64(wake, r->transfer_deadline_ms);
+    for (uint32_t i = 0; i < r->peer_count; i++)
+        wake = min_u64(wake, peer_due_ms(r, &r->peers[i]));
     return r->output.more ? r->now_ms : wake;
 }
 
@@ -424,6 +469,7 @@ void leader_end(struct raft *r)
         r->peers[i].window = NULL;
     r->peer_count = 0;
     r->term_start_index = 0;
+    r->commit_series = 0;
 }
 
 /* Returns true if a configuration without this node as a voter is committed. */
@@ -550,14 +596,33 @@ static void transfer_work(struct raft *r)
     r->timeout_now_sent = true;
 }
 
+static void commit_work(struct raft *r)
+{
+    bool changes_conf = r->confs.pending_count > 0;
+
+    if (!commit_advance(r))
+        return;
+    if (changes_conf)
+        r->commit_series = 0;
+    else if (r->now_ms - r->commit_ms >= r->config.commit_delay_ms)
+        r->commit_series /= 2;
+    else if (r->commit_series < 2 * COMMIT_SERIES)
+        r->commit_series++;
+    r->commit_ms = r->now_ms;
+    for (uint32_t i = 0; i < r->peer_count; i++)
+        r->peers[i].in_quorum = r->peers[i].voter && r->peers[i].match >= r->commit_index;
+}
+
 void leader_work(struct raft *r)
 {
     ASSERT(r->role == RAFT_LEADER);
-    commit_advance(r);
+    commit_work(r);
+    if (r->peer_reads)
+        r->urgent_index = r->commit_index;
     for (uint32_t i = 0; i < r->peer_count; i++)
         peer_replicate(r, &r->peers[i]);
     if (read_begin(r))
-        beat_all(r, true);
+        beat_for_reads(r);
     read_confirm(r);
     transfer_work(r);
 }

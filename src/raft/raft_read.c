@@ -7,7 +7,10 @@
  *
  * The round number is assigned after the read arrived, and is part of all messages sent after
  * that. A reply to an older message has an older number and does not confirm this read. Any node
- * that has applied the index may then execute the read. The caller waits for that. */
+ * that has applied the index may then execute the read. The caller waits for that.
+ *
+ * A round shows that a quorum had no newer term after the read began. A follower knows that of
+ * itself. So if it is a quorum together with the leader, its reads need no round. */
 #include "raft_int.h"
 
 static struct read_waiting *waiting_at(struct reads *q, uint32_t i)
@@ -15,14 +18,29 @@ static struct read_waiting *waiting_at(struct reads *q, uint32_t i)
     return &q->ring[(q->head + i) % RAFT_READS_MAX];
 }
 
-int read_add(struct raft *r, uint64_t token)
+static bool is_quorum_with(const struct raft *r, raft_id reader)
+{
+    const struct raft_conf *c = conf_active(r);
+
+    return reader != r->config.id && conf_has_voter(c, reader) && conf_has_voter(c, r->config.id) &&
+           conf_voter_count(c) <= 3;
+}
+
+int read_add(struct raft *r, uint64_t token, raft_id reader)
 {
     struct reads *q = &r->reads;
 
     ASSERT(r->role == RAFT_LEADER);
     if (q->count == RAFT_READS_MAX)
         return ERR_FULL;
+    if (is_quorum_with(r, reader) && commit_in_term(r)) {
+        r->urgent_index = r->commit_index;
+        r->output.reads[r->output.read_count++] =
+            (struct raft_read){.token = token, .ok = true, .index = r->commit_index};
+        return 0;
+    }
     struct read_waiting *w = waiting_at(q, q->count++);
+    r->peer_reads |= reader != 0;
     w->token = token;
     w->index = 0;
     w->round = 0;

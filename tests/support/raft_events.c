@@ -107,10 +107,13 @@ int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes)
     return rworld_step(w, &w->nodes[id], &in, NULL);
 }
 
-int rworld_read(struct world *w, raft_id id)
+int rworld_read(struct world *w, raft_id id, raft_id reader)
 {
     struct raft_in in = {.kind = RAFT_IN_READ};
 
+    /* A reader with a higher term would discard the result. */
+    if (reader && w->nodes[reader].disk_hard.term <= w->nodes[id].view.hard.term)
+        in.reader = reader;
     if (w->read_next == WORLD_READS)
         return 0;
     in.u.read_token = w->read_next;

@@ -5,7 +5,7 @@
  * first. */
 #include "node_int.h"
 
-enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024 };
+enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, COLLECT_COUNT = 512 };
 
 void log_apply_run(struct node *n)
 {
@@ -256,6 +256,20 @@ bool log_apply_held_committed(const struct node *n)
            raft_term_at(n->replication.raft, x->last_index) == x->term;
 }
 
+/* Returns true if a follower waits for entries that it already has, but that are not committed. One
+ * COMMIT costs as much as ten small entries. The next step of Raft, or any request, ends the wait.
+ */
+static bool apply_collects(struct node *n)
+{
+    struct log_apply *a = &n->request.apply;
+
+    a->collecting =
+        n->view.role == RAFT_FOLLOWER && n->request.table.live_count == 0 &&
+        n->view.last_index > a->target && a->target - n->applied_index < COLLECT_COUNT &&
+        env_now_ns(n->env) - a->started_ns < 2 * ENV_MS_NS * n->config.replication.delay_ms;
+    return a->collecting;
+}
+
 void log_apply_start_next(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
@@ -274,7 +288,7 @@ void log_apply_start_next(struct node *n)
         return;
     }
     if (!held && (a->busy || !database_access_allows(n, USE_WRITER) || n->request.apply.paused ||
-                  request_tentative_before_apply(n)))
+                  request_tentative_before_apply(n) || apply_collects(n)))
         return;
     apply_reserve(a);
     while (index <= last && a->count < a->cap && (held || bytes < APPLY_BYTES_MAX)) {

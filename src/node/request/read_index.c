@@ -8,18 +8,16 @@
  *
  * One request to the leader is pending at a time. Its reply is valid for the reads that arrived
  * before it was sent, and for no others: a later read may have started after a write that the reply
- * does not include. The leader confirms each request with messages that it sends after the request
- * arrived, and replies only to members. "Applied" means that the COMMIT of the batch has returned.
+ * does not include. The leader confirms its leadership for each request (raft_read.c), and replies
+ * only to members. "Applied" means that the COMMIT of the batch has returned.
  *
  * If there is no leader when a read arrives, it fails at once. If the leader is lost later, the
  * read waits for the next one until its timeout. */
 #include "node_int.h"
 
-/* Set in tokens for requests of other nodes. In tokens for requests of this node
- * (request_pending_ticket) this bit is clear. */
+/* Set in tokens for requests of other nodes; clear in those for a group of reads of this node. */
 #define PEER_BIT (UINT64_C(1) << 31)
-_Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0 && LIMIT_NODE_PENDING_COUNT < 1 << 30,
-               "a token holds a slot");
+_Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
 
 void read_index_init(struct node *n)
 {
@@ -67,6 +65,10 @@ void read_index_wait(struct request_pending *w, uint64_t index)
            LIST_ENTRY(after, struct request_pending, link)->read_index.awaited > index)
         after = after->prev; /* most reads need a recent index, so the loop is short */
     list_push_back(after->next, &w->link);
+    if (index == w->options.wait_index && index > w->node->view.commit_index) {
+        w->node->request.read_index.wanted = true;
+        env_turn_schedule(&w->node->request.turn);
+    }
 }
 
 void read_index_on_applied(struct node *n)
@@ -87,16 +89,43 @@ void read_index_on_applied(struct node *n)
 static void want_here(struct request_pending *w)
 {
     struct node *n = w->node;
-    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = request_pending_ticket(w)};
 
-    ASSERT((in.u.read_token & PEER_BIT) == 0);
     move(w, &n->request.confirming, REQUEST_CONFIRM);
-    w->read_index.confirm_ns = env_now_ns(n->env);
+    w->read_index.group = n->request.read_index.group;
     w->read_index.awaited = n->view.commit_index;
     request_pending_set_timeout(w, w->read_index.until_ns);
+    env_turn_schedule(&n->request.turn);
+}
+
+/* Returns the read of that link, if it is in the queue `confirming` and in this group. */
+static struct request_pending *of_group(struct node *n, struct list *l, uint32_t group)
+{
+    struct request_pending *w =
+        l == &n->request.confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
+
+    return w && w->read_index.group == group ? w : NULL;
+}
+
+/* On the leader: passes all reads that have arrived since the last call to Raft as one. */
+static void group_confirm(struct node *n)
+{
+    struct read_index_state *x = &n->request.read_index;
+    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)x->group << 32};
+    uint32_t group = x->group;
+    struct request_pending *w;
+    struct list refused;
+
+    if (!of_group(n, n->request.confirming.prev, group))
+        return;
+    x->group++;
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */
-    if (rc)
-        request_pending_fail(w, rc, NULL);
+    list_init(&refused);
+    while (rc && (w = of_group(n, n->request.confirming.prev, group)))
+        move(w, &refused, REQUEST_CONFIRM);
+    if (rc == ERR_NOT_LEADER)
+        dispatch_all(n, &refused);
+    for (struct list *l; (l = list_pop_front(&refused));)
+        request_pending_fail(LIST_ENTRY(l, struct request_pending, link), rc, NULL);
 }
 
 void read_index_request(struct request_pending *w)
@@ -105,9 +134,10 @@ void read_index_request(struct request_pending *w)
     bool under_way = w->read_index.until_ns != 0;
 
     w->read_index.index = w->read_index.term = 0;
+    w->read_index.confirm_ns = env_now_ns(n->env);
     if (!under_way)
         w->read_index.until_ns =
-            env_now_ns(n->env) + w->options.linearizable_timeout_ms * ENV_MS_NS;
+            w->read_index.confirm_ns + w->options.linearizable_timeout_ms * ENV_MS_NS;
     if (n->view.role == RAFT_LEADER) {
         want_here(w);
     } else if (w->options.forwarded) {
@@ -168,11 +198,13 @@ void read_index_end_of_turn(struct node *n)
     struct read_index_state *x = &n->request.read_index;
     struct err_text t;
 
+    group_confirm(n);
     if (x->late && x->in_flight)
         rpc_drop(n);
     x->late = false;
-    if (x->in_flight || list_empty(&x->unsent) || n->view.leader == 0)
+    if (x->in_flight || (list_empty(&x->unsent) && !x->wanted) || n->view.leader == 0)
         return;
+    x->wanted = false;
     if (n->view.role == RAFT_LEADER)
         dispatch_all(n, &x->unsent);
     else if (rpc_send(n))
@@ -215,7 +247,7 @@ void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f
     if (wire_index_get(f->body, &a))
         a.rc = ERR_PROTOCOL;
     if (a.rc == 0 && a.term < n->view.hard.term) {
-        rpc_drop(n); /* a newer term has started since */
+        rpc_drop(n); /* required: the leader has counted this node for its quorum */
         return;
     }
     x->in_flight = false;
@@ -278,6 +310,7 @@ static int rpc_confirm(struct node *n, raft_id id, peer_conn c, uint32_t stream)
                                           .token = ++n->request.read_index.next_token,
                                           .open = true};
     struct raft_in in = {.kind = RAFT_IN_READ,
+                         .reader = id,
                          .u.read_token = (uint64_t)q->token << 32 | PEER_BIT | slot};
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */
     if (rc)
@@ -318,16 +351,18 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
         rpc_confirmed(n, r);
         return;
     }
-    struct request_pending *w = request_pending_find(n, r->token);
-    if (!w || w->state != REQUEST_CONFIRM)
-        return; /* the request was canceled */
-    n->counters.confirm_last_ns = env_now_ns(n->env) - w->read_index.confirm_ns;
-    n->counters.reads_confirmed += r->ok;
-    n->counters.reads_unconfirmed += !r->ok;
-    w->read_index.index =
-        r->ok ? r->index : 0; /* 0: leadership was lost; the next leader is asked */
-    w->read_index.term = 0;
-    n->events->dispatch(w);
+    /* Raft answers in order. The group can be empty, if its requests were canceled. */
+    uint64_t now_ns = env_now_ns(n->env);
+    for (struct request_pending *w;
+         (w = of_group(n, n->request.confirming.next, (uint32_t)(r->token >> 32)));) {
+        list_remove(&w->link);
+        n->counters.confirm_last_ns = now_ns - w->read_index.confirm_ns;
+        n->counters.reads_confirmed += r->ok;
+        n->counters.reads_unconfirmed += !r->ok;
+        w->read_index.index = r->ok ? r->index : 0; /* 0: the next leader is asked */
+        w->read_index.term = 0;
+        n->events->dispatch(w);
+    }
 }
 
 void read_index_check(const struct node *n)

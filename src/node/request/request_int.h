@@ -42,6 +42,7 @@ struct request_read_index {
     uint64_t until_ns;    /* limit of a linearizable read; 0: not started */
     uint64_t index, term; /* confirmed commit index; 0: none. Term 0: confirmed on this node */
     uint64_t confirm_ns;  /* start of CONFIRM */
+    uint32_t group;       /* CONFIRM: the reads that Raft confirms together */
 };
 
 /* The part of a request for request_forward.c and request_retry.c. */
@@ -116,7 +117,7 @@ struct request_pending {
     bool in_lane;         /* a job uses the request: only its done() may free it */
     atomic_bool canceled; /* read by the job: the result is not needed */
     int rc;
-    struct err_text why;
+    struct err_text why; /* last: only its first byte is cleared */
 };
 
 struct request_table {
@@ -168,6 +169,7 @@ void request_route_dispatch(struct request_pending *w);
 
 /* ---- request_write.c ------------------------------------------------------------------------- */
 
+void request_write_init(struct node *n);
 void request_write_queue(struct request_pending *w);
 /* Queues a request before all others. */
 void request_write_again(struct request_pending *w);
@@ -255,7 +257,8 @@ struct read_index_state {
 
     /* On a follower: its request to the leader. */
     bool in_flight;
-    bool late; /* a read has timed out while it waited for the reply */
+    bool wanted; /* also without reads: it makes the leader send delayed entries, for wait_index */
+    bool late;   /* a read has timed out while it waited for the reply */
     raft_id leader;
     uint64_t term;
     peer_conn conn;
@@ -270,6 +273,7 @@ struct read_index_state {
         bool open;
     } peer_requests[RAFT_NODES_MAX];
     uint32_t next_token;
+    uint32_t group; /* of reads of this node that were not passed to Raft yet */
 };
 
 void read_index_init(struct node *n);
@@ -377,7 +381,9 @@ struct request_module {
     uint64_t undecided_index; /* nodes differ since, without a majority: no writes; 0: they agree */
 
     /* Writes. */
-    uint32_t *propose_bytes; /* sizes of the entries of one proposal */
+    uint32_t *propose_bytes;        /* sizes of the entries of one proposal */
+    uint64_t proposed_ns;           /* time of the last one */
+    struct env_timer collect_timer; /* armed: queued writes wait for more */
     struct log_apply apply;
     struct request_exec exec;
     struct request_tentative tentative;

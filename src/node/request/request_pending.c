@@ -171,7 +171,7 @@ static struct request_pending *slot_alloc(struct node *n)
         return NULL;
     t->slots[slot] = w;
     t->free_count--;
-    memset(w, 0, sizeof(*w));
+    memset(w, 0, offsetof(struct request_pending, why) + 1);
     w->slot = slot;
     w->generation = generation;
     w->node = n;
@@ -243,10 +243,11 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     /* One more attempt than the client requested: the first can fail on an old connection
      * (http-api.md §11.4). */
     w->forward.attempts_left = r->retries + 1;
-    w->until_ns = env_now_ns(n->env) + w->options.timeout_ms * ENV_MS_NS;
+    w->submitted_ns = env_now_ns(n->env);
+    w->until_ns = w->submitted_ns + w->options.timeout_ms * ENV_MS_NS;
     buf_init(&w->out, LIMIT_RESULT_BYTES);
     env_timer_init(&w->timer, n->env, timed_out, w);
-    request_pending_set_timeout(w, w->until_ns);
+    env_timer_arm(&w->timer, w->options.timeout_ms * ENV_MS_NS);
     t->live_count++;
     t->live_bytes += payload->len;
     w->state = REQUEST_SUBMITTED;
@@ -272,7 +273,6 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
         return rc;
     if (w->level == WIRE_LEVEL_AUTO)
         w->level = n->view.am_voter ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE;
-    w->submitted_ns = env_now_ns(n->env);
     w->state = REQUEST_SUBMITTED;
     list_push_back(&n->request.submitted, &w->link);
     env_turn_schedule(&n->request.turn);

@@ -184,6 +184,8 @@ void request_route_end_of_turn(struct env_turn *t)
     struct node *n = t->ctx;
     struct list arrived;
 
+    if (n->request.apply.collecting)
+        log_apply_start_next(n);
     request_retry_end_of_turn(n);
     list_init(&arrived);
     for (struct list *l; (l = list_pop_front(&n->request.submitted));)

@@ -10,10 +10,15 @@
  * The others wait, in their order. */
 #include "node_int.h"
 
+enum {
+    GROUP_COUNT = 64, /* so many writes never wait for more */
+    BUSY_COUNT = 16,  /* with fewer entries in progress, writes wait only for this node's sync */
+};
+
 void request_write_queue(struct request_pending *w)
 {
     struct node *n = w->node;
-    uint64_t limit_ns = env_now_ns(n->env) + n->config.apply_timeout_ms * ENV_MS_NS;
+    uint64_t limit_ns = n->config.apply_timeout_ms * ENV_MS_NS;
 
     if (!database_access_allows(n, USE_PROPOSE)) {
         request_pending_fail(w, ERR_NOT_READY, "the leader's database is being repaired");
@@ -37,8 +42,10 @@ void request_write_queue(struct request_pending *w)
     w->state = REQUEST_WRITE_QUEUED;
     list_remove(&w->link);
     list_push_back(&n->request.write_queue, &w->link);
-    request_pending_set_timeout(w, w->options.forwarded && w->until_ns < limit_ns ? w->until_ns
-                                                                                  : limit_ns);
+    if (w->options.forwarded && w->until_ns < env_now_ns(n->env) + limit_ns)
+        request_pending_set_timeout(w, w->until_ns);
+    else
+        env_timer_arm(&w->timer, limit_ns);
     env_turn_schedule(&n->request.turn);
 }
 
@@ -74,6 +81,45 @@ static void refuse_queued(struct node *n, uint32_t count, int rc)
     }
 }
 
+/* Returns how long after the last proposal `count` queued writes wait for more. Each proposal costs
+ * messages and a sync on each node (docs/decisions/0020). */
+static uint64_t collect_ns(const struct node *n, uint32_t count)
+{
+    uint64_t in_progress = n->view.last_index - n->applied_index;
+    uint64_t limit_ns = n->config.replication.delay_ms * ENV_MS_NS;
+
+    if (count >= GROUP_COUNT)
+        return 0;
+    if (n->view.durable_index < n->view.last_index)
+        return limit_ns; /* their own sync could not start anyway */
+    if (in_progress < BUSY_COUNT || in_progress <= count)
+        return 0;
+    if (n->view.commit_index == n->view.last_index)
+        return limit_ns;
+    /* Followers are waited for as long as their disks should take, but not for a slow network. */
+    uint64_t followers_ns = 3 * latency_sync_ns(n, n->view.last_index);
+    return followers_ns < limit_ns ? followers_ns : limit_ns;
+}
+
+static bool write_collects(struct node *n, uint32_t count)
+{
+    uint64_t now_ns = env_now_ns(n->env), end_ns = n->request.proposed_ns + collect_ns(n, count);
+
+    if (now_ns < end_ns)
+        env_timer_arm(&n->request.collect_timer, end_ns - now_ns);
+    return now_ns < end_ns;
+}
+
+static void collect_ended(struct env_timer *t)
+{
+    request_write_resume(t->ctx);
+}
+
+void request_write_init(struct node *n)
+{
+    env_timer_init(&n->request.collect_timer, n->env, collect_ended, n);
+}
+
 bool request_write_propose(struct node *n)
 {
     while (!list_empty(&n->request.write_queue) && !n->view.transferring) {
@@ -85,6 +131,8 @@ bool request_write_propose(struct node *n)
         uint32_t count = queued_sizes(n, rc != 0);
         if (count == 0)
             return true;
+        if (rc == 0 && write_collects(n, count))
+            return false;
         if (rc == 0) {
             struct raft_in in = {.kind = RAFT_IN_PROPOSE,
                                  .u.propose = {.count = count, .bytes = n->request.propose_bytes}};
@@ -164,6 +212,8 @@ void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
         list_push_back(&n->request.proposed, &w->link);
     }
     n->counters.commands_proposed += count;
+    n->request.proposed_ns = now_ns;
+    env_timer_disarm(&n->request.collect_timer);
 }
 
 struct request_pending *request_write_take(struct node *n, uint64_t index, uint64_t term)

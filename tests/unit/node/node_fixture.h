@@ -30,6 +30,7 @@ static struct {
     struct world *world;
     struct server a, b, c;
     uint32_t answered;
+    uint32_t delay_ms, segment_bytes; /* for struct node_config */
     bool compress, on_disk, cut;
     bool statements_may_fail;
     uint64_t step_ns;    /* world_config.step_ns; 0: the default */
@@ -161,6 +162,8 @@ static void server_init(struct server *s, const char *name, bool first)
         .heartbeat_timeout_ms = 1000,
         .election_timeout_ms = 1000,
         .apply_timeout_ms = 10000,
+        .replication.delay_ms = t.delay_ms,
+        .segment_bytes = t.segment_bytes,
         .reader_count = 2,
         .snapshot.entries = 1000000,
         .scrub_ms = 1000000,
@@ -251,6 +254,27 @@ static void world_begin(void)
         config.step_ns = t.step_ns;
     t.world = world_create(&config);
     world_on_log(t.world, logged, NULL);
+}
+
+static UNUSED void start_and_join(struct server *s)
+{
+    host_start(s->host, boot, s);
+    run_ms(500);
+    host_post(s->host, 0, join_now, s);
+    run_ms(5000);
+    assert_true(s->joined);
+}
+
+static UNUSED void three_begin(void)
+{
+    world_begin();
+    server_init(&t.a, "a", true);
+    server_init(&t.b, "b", false);
+    server_init(&t.c, "c", false);
+    host_start(t.a.host, boot, &t.a);
+    run_ms(3000);
+    start_and_join(&t.b);
+    start_and_join(&t.c);
 }
 
 #endif

@@ -2,28 +2,6 @@
  * attempt. */
 #include "node_fixture.h"
 
-static void join(struct server *s)
-{
-    host_start(s->host, boot, s);
-    run_ms(500);
-    host_post(s->host, 0, join_now, s);
-    run_ms(5000);
-    assert_true(s->joined);
-}
-
-static void begin(void)
-{
-    memset(&t, 0, sizeof(t));
-    world_begin();
-    server_init(&t.a, "a", true);
-    server_init(&t.b, "b", false);
-    server_init(&t.c, "c", false);
-    host_start(t.a.host, boot, &t.a);
-    run_ms(3000);
-    join(&t.b);
-    join(&t.c);
-}
-
 static void wipe_b(void)
 {
     host_crash(t.b.host, HOST_CRASH_POWER);
@@ -58,7 +36,8 @@ static void joins_again(void)
 static void test_wiped_member_is_added_again(void **state)
 {
     (void)state;
-    begin();
+    memset(&t, 0, sizeof(t));
+    three_begin();
     wipe_b();
     joins_again();
 }
@@ -66,7 +45,8 @@ static void test_wiped_member_is_added_again(void **state)
 static void test_wiped_member_is_added_again_after_a_truncated_addition(void **state)
 {
     (void)state;
-    begin();
+    memset(&t, 0, sizeof(t));
+    three_begin();
     wipe_b();
     host_post(t.b.host, 0, adopted_now, NULL);
     run_ms(1500); /* the earlier connections are closed by then */
@@ -96,7 +76,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     assert_int_equal(t.a.node->counters.recoveries, 1);
-    join(&t.b);
+    start_and_join(&t.b);
     execute("INSERT INTO t VALUES(2)");
     run_ms(5000);
     assert_int_equal(t.b.node->counters.installs, 0); /* by the log */
@@ -114,12 +94,44 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     world_destroy(t.world);
 }
 
+/* Nothing can be committed before b has the snapshot, which still names the former members. */
+static void test_recovered_member_gets_a_snapshot_before_any_commit(void **state)
+{
+    static const char peers[] =
+        "[{\"id\":\"a\",\"address\":\"a:4002\"},{\"id\":\"b\",\"address\":\"b:4002\"}]";
+
+    (void)state;
+    memset(&t, 0, sizeof(t));
+    t.segment_bytes = 4096; /* so that compaction deletes files */
+    three_begin();
+    host_crash(t.b.host, HOST_CRASH_PROCESS);
+    execute("CREATE TABLE t(x)");
+    for (int i = 0; i < 30; i++)
+        execute("INSERT INTO t VALUES(1)");
+    host_post(t.a.host, 0, snapshot_now, NULL);
+    run_ms(2000);
+    assert_true(t.cut);
+    host_crash(t.a.host, HOST_CRASH_PROCESS);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    struct server *members[] = {&t.a, &t.b};
+    for (int i = 0; i < 2; i++) {
+        sim_disk_file_put(host_disk(members[i]->host), "data/raft/peers.json", peers,
+                          sizeof(peers) - 1);
+        host_start(members[i]->host, boot, members[i]);
+    }
+    run_ms(20000);
+    assert_int_equal(t.b.node->counters.installs, 1);
+    execute("INSERT INTO t VALUES(2)");
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wiped_member_is_added_again),
         cmocka_unit_test(test_wiped_member_is_added_again_after_a_truncated_addition),
         cmocka_unit_test(test_joining_node_applies_entries_from_before_a_recovery),
+        cmocka_unit_test(test_recovered_member_gets_a_snapshot_before_any_commit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -121,6 +121,7 @@ static void ask_two_and_one(struct env *e, void *ctx)
     x->leader = LEADER;
     x->term = 4;
     read_index_request(&t.waits[2]);
+    read_index_end_of_turn(&t.node);
     read_index_check(&t.node);
 }
 

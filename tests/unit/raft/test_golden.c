@@ -12,9 +12,10 @@
  *   deliver [A>B] [KIND] [N|last]       first fitting message (or N of them, or the last)   all
  *   drop …  dup …                       likewise
  *   stored ID [quiet]                   stores the oldest batch (quiet: raft is not notified)
- *   applied ID | propose ID N [BYTES] | read ID | conf ID CHANGE TARGET | transfer ID TO
+ *   applied ID | propose ID N [BYTES] | read ID [READER] | conf ID CHANGE TARGET | transfer ID TO
  *   suspect ID PEER | snapshot ID INDEX | install ID [now] | sent ID TO ok|failed
  *   crash ID | restart ID [APPLIED] | cut A>B | heal | settle | dump | net
+ *   connected ID PEER
  *   silent COMMAND…                     the same without its trace */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -229,6 +230,9 @@ static void do_ids(struct world *w, const struct words *s)
     if (strcmp(word_at(s, 0), "suspect") == 0) {
         in.kind = RAFT_IN_SUSPECT;
         in.u.suspect = number_at(s, 2);
+    } else if (strcmp(word_at(s, 0), "connected") == 0) {
+        in.kind = RAFT_IN_CONNECTED;
+        in.u.connected = number_at(s, 2);
     } else if (strcmp(word_at(s, 0), "sent") == 0) {
         in.kind = RAFT_IN_SNAPSHOT_SENT;
         in.u.snapshot_sent.to = number_at(s, 2);
@@ -292,10 +296,10 @@ static void command(struct world *w, const struct words *s)
     else if (VERB("propose"))
         do_propose(w, s);
     else if (VERB("read"))
-        (void)rworld_read(w, number_at(s, 1));
+        (void)rworld_read(w, number_at(s, 1), number_at(s, 2));
     else if (VERB("conf"))
         do_conf(w, s);
-    else if (VERB("transfer") || VERB("suspect") || VERB("sent"))
+    else if (VERB("transfer") || VERB("suspect") || VERB("connected") || VERB("sent"))
         do_ids(w, s);
     else if (VERB("snapshot"))
         rworld_snapshot(w, number_at(s, 1), number_at(s, 2));

@@ -116,7 +116,7 @@ static void do_to_node(struct world *w, struct prng *p, struct event_mix *t, uin
         return;
     }
     if ((pick -= t->snapshot) < t->read) {
-        (void)rworld_read(w, id);
+        (void)rworld_read(w, id, w->read_next % (w->node_count + 1));
         return;
     }
     if (n->view.role == RAFT_LEADER && n->last + 80 < WORLD_LOG)
@@ -222,7 +222,7 @@ static void recover(struct world *w)
     assert_true(n->view.committed_in_term);
     uint64_t served = w->served;
     assert_int_equal(rworld_propose(w, leader, 1, 10), 0);
-    assert_int_equal(rworld_read(w, leader), 0);
+    assert_int_equal(rworld_read(w, leader, 0), 0);
     uint64_t last = n->last;
     rworld_run(w, 50);
     assert_int_equal(rworld_leader(w), leader);

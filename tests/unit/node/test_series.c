@@ -1,0 +1,140 @@
+/* test_series.c — under steady writes, messages, syncs and SQLite commits are combined. No read
+ * waits for that, and a write waits for at most one delay (docs/decisions/0020). */
+#include "node_fixture.h"
+
+enum { DELAY_MS = 20 }; /* several times a simulated sync */
+
+static struct {
+    bool writing, read;
+    uint64_t last_ns, longest_ns; /* of the replies to writes */
+} s;
+
+static void submit(struct node *n, struct node_request *r, const char *sql, node_reply_fn *reply)
+{
+    struct buf b;
+
+    buf_init(&b, 4096);
+    wire_cmd_begin(&b, r->f.kind == WIRE_QUERY ? WIRE_CMD_QUERY : WIRE_CMD_EXECUTE, 0,
+                   slice_of(NULL, 0));
+    wire_cmd_statement(&b, slice_str(sql));
+    assert_int_equal(wire_cmd_finish(&b), 0);
+    r->f.payload = buf_slice(&b);
+    r->f.timeout_ms = r->f.linearizable_timeout_ms = 30000;
+    assert_int_equal(node_submit(n, r, reply, NULL, NULL), 0);
+    buf_fini(&b);
+}
+
+static void write_next(void *ctx, const struct node_answer *a)
+{
+    uint64_t now_ns = env_now_ns(t.a.node->env);
+
+    replied(ctx, a);
+    if (s.last_ns && now_ns - s.last_ns > s.longest_ns)
+        s.longest_ns = now_ns - s.last_ns;
+    s.last_ns = now_ns;
+    if (s.writing)
+        submit(t.a.node, &(struct node_request){.f.kind = WIRE_EXECUTE}, "INSERT INTO t VALUES(1)",
+               write_next);
+}
+
+static void write_first(struct env *e, void *ctx)
+{
+    (void)e;
+    write_next(ctx, &(struct node_answer){0});
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    memset(&t, 0, sizeof(t));
+    memset(&s, 0, sizeof(s));
+    t.delay_ms = DELAY_MS;
+    three_begin();
+    execute("CREATE TABLE t(x)");
+    s.writing = true;
+    assert_true(host_call(t.a.host, write_first, NULL));
+    run_ms(500);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    world_destroy(t.world);
+    return 0;
+}
+
+/* Runs until a follower has just begun to lag, and returns it. */
+static struct server *lagging(void)
+{
+    for (int i = 0; i < 1000; i++, run_ms(1)) {
+        struct server *f = t.b.node->view.last_index < t.c.node->view.last_index ? &t.b : &t.c;
+        uint64_t behind = t.a.node->view.last_index - f->node->view.last_index;
+        if (behind == 3 || behind == 4)
+            return f;
+    }
+    fail_msg("no follower lags");
+    return NULL;
+}
+
+static void test_followers_combine_their_work_and_catch_up_in_a_pause(void **state)
+{
+    (void)state;
+    run_ms(2000);
+    assert_true(t.b.node->replication.log.stat.batch_count +
+                    t.c.node->replication.log.stat.batch_count <
+                t.answered * 3 / 2);
+    assert_true(t.b.node->counters.applies + t.c.node->counters.applies < t.answered / 2);
+    (void)lagging();
+    s.writing = false;
+    run_ms(DELAY_MS * 3 / 2);
+    assert_int_equal(t.b.node->applied_index, t.a.node->view.last_index);
+    assert_int_equal(t.c.node->applied_index, t.a.node->view.last_index);
+}
+
+static void test_losing_the_follower_of_the_quorum_costs_one_delay(void **state)
+{
+    (void)state;
+    host_crash(lagging() == &t.b ? t.c.host : t.b.host, HOST_CRASH_POWER);
+    s.longest_ns = 0;
+    run_ms(500);
+    assert_in_range(s.longest_ns / ENV_MS_NS, DELAY_MS / 2, DELAY_MS * 3 / 2);
+}
+
+static void read_done(void *ctx, const struct node_answer *a)
+{
+    replied(ctx, a);
+    s.read = true;
+}
+
+static void read_now(struct env *e, void *ctx)
+{
+    submit(e == t.b.node->env ? t.b.node : t.c.node, ctx, "SELECT 1", read_done);
+}
+
+static void test_reads_on_the_lagging_follower_do_not_wait_for_a_delay(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 10; i++) {
+        struct server *f = lagging();
+        uint64_t index = t.a.node->applied_index;
+        struct node_request r = {.f = {.kind = WIRE_QUERY,
+                                       .level = i % 2 ? WIRE_LEVEL_LINEARIZABLE : WIRE_LEVEL_NONE,
+                                       .wait_index = i % 2 ? 0 : index}};
+        s.read = false;
+        assert_true(host_call(f->host, read_now, &r));
+        run_ms(DELAY_MS / 2);
+        assert_true(s.read && f->node->applied_index >= index);
+    }
+}
+
+int main(void)
+{
+#define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+    const struct CMUnitTest tests[] = {
+        T(test_followers_combine_their_work_and_catch_up_in_a_pause),
+        T(test_losing_the_follower_of_the_quorum_costs_one_delay),
+        T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
