@@ -40,6 +40,9 @@ enum {
     BUSY_REST_FACTOR = 8,
     SPACE_CHECK_BYTES = 16 * 1024 * 1024,
     STEP_BYTES = 1024 * 1024,
+    SLICE_BYTES =
+        8 * 1024, /* of a step: compressed without an offer of the core to other threads */
+    SYNC_BYTES = 2 * 1024 * 1024,
     PART_BYTES_MAX = 4 * STEP_BYTES,
 };
 /* The node removes files of this kind when it opens its directory (request_backup.c). */
@@ -144,18 +147,26 @@ static int space_check(struct auto_backup *b)
                    b->config.dir);
 }
 
+/* Appends to one of the two files. They need not be durable. But left alone, the kernel would write
+ * hundreds of megabytes at once, and syncs of the log would wait for that. */
+static int append(struct auto_backup *b, struct env_file *f, struct slice part, uint64_t *size)
+{
+    uint64_t offset = *size;
+    int rc = space_check(b);
+    if (rc == 0 && part.len > 0)
+        rc = env_file_write(f, part.data, part.len, offset);
+    *size += part.len;
+    b->written += part.len;
+    return rc == 0 && offset / SYNC_BYTES != *size / SYNC_BYTES ? env_file_sync(f) : rc;
+}
+
 static void write_run(struct env_job *job)
 {
     struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
-    const struct slice part = buf_slice(&b->part);
     if (!b->file)
         b->rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
     if (b->rc == 0)
-        b->rc = space_check(b);
-    if (b->rc == 0 && part.len > 0)
-        b->rc = env_file_write(b->file, part.data, part.len, b->copied);
-    b->copied += part.len;
-    b->written += part.len;
+        b->rc = append(b, b->file, buf_slice(&b->part), &b->copied);
     if (b->rc != 0 && b->why.text[0] == '\0')
         (void)err_set(&b->why, b->rc, "%s: %s", b->copy_path, err_text_of(b->rc));
 }
@@ -179,15 +190,14 @@ static void compress_run(struct env_job *job)
     b->compressed += got;
     if (b->rc == 0 && got == 0)
         b->rc = ERR_IO;
+    for (size_t at = 0, len; b->rc == 0 && at < got; at += len) {
+        len = got - at < SLICE_BYTES ? got - at : SLICE_BYTES;
+        b->rc = gzip_add(b->gzip, slice_of(to + at, len),
+                         b->compressed == b->copied && at + len == got, &b->packed_part);
+        env_job_computed(b->env, len); /* a byte takes about as long as an instruction of SQLite */
+    }
     if (b->rc == 0)
-        b->rc = gzip_add(b->gzip, slice_of(to, got), b->compressed == b->copied, &b->packed_part);
-    const struct slice part = buf_slice(&b->packed_part);
-    if (b->rc == 0)
-        b->rc = space_check(b);
-    if (b->rc == 0 && part.len > 0)
-        b->rc = env_file_write(b->packed, part.data, part.len, b->packed_bytes);
-    b->packed_bytes += part.len;
-    b->written += part.len;
+        b->rc = append(b, b->packed, buf_slice(&b->packed_part), &b->packed_bytes);
 }
 
 static void copy_close(struct auto_backup *b)

@@ -1,23 +1,25 @@
 #!/usr/bin/env python3
-"""auto_backup: memory and write rate of a node while it uploads automatic backups of a large database.
+"""auto_backup: memory and write rate of a node during one complete automatic backup of a large database.
 
-    tools/bench/auto_backup.py BUILD_DIRECTORY [--gigabytes 2] [--seconds 20] [--rounds 3] [--no-compress]
+    tools/bench/auto_backup.py BUILD_DIRECTORY [--gigabytes 2] [--no-compress]          about ten minutes
 
-The node has its database on disk. In each round rqbench inserts with 16 connections: once without -auto-backup, once while
-backups to a directory follow one another. Printed: both rates, the ratio, the highest memory that is not mapped from files,
-and how many backups were complete. Exit status 1: the median ratio is below 0.9, or memory grew by more than 64 MB."""
+Two nodes have the same database on disk; one makes a backup to a directory. They take turns: one gets inserts of 16 connections,
+the other is stopped. Printed: the ratio of their rates for each phase and for the whole backup, and their highest memory that is
+not mapped from files. Exit status 1: the ratio is below 0.9, or the backup needs more than 64 MB."""
 import argparse
+import collections
+import concurrent.futures
+import glob
 import json
 import os
+import signal
 import sqlite3
-import statistics
 import subprocess
 import sys
-import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from nodes import Field  # noqa: E402
+from compare import INSERT, TABLE, Field, url_of, want, wrk
 
+TURN_SECONDS = 4
 RATIO_MIN, MEMORY_MAX_MB = 0.9, 64
 
 
@@ -27,6 +29,7 @@ def database_make(path, gigabytes):
         db.execute("PRAGMA page_size=4096")
         db.execute("PRAGMA synchronous=OFF")
         db.execute("PRAGMA journal_mode=OFF")
+        db.execute(TABLE)
         db.execute("CREATE TABLE big(v)")
         db.execute("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT ?) "
                    "INSERT INTO big SELECT randomblob(1900) || zeroblob(1900) FROM n", [int(gigabytes * 1e9 / 4096)])
@@ -37,59 +40,66 @@ def private_mb(node):
         return next(int(line.split()[1]) for line in f if line.startswith("RssAnon")) / 1024
 
 
-def measure(given, field, flags):
-    """(requests per second, highest memory, backups)"""
-    node = field.nodes[0]
-    node.flags = ["-on-disk", *flags]
-    node.start()
-    node.wait_ready(300)
-    most, over = [private_mb(node)], threading.Event()
+def turn(node, seconds):
+    """Returns the write rate, the highest memory, and the counters of backups."""
+    node.process.send_signal(signal.SIGCONT)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        run, memory = pool.submit(wrk, url_of(node) + "/db/execute", 16, seconds, json.dumps([INSERT])), 0
+        while concurrent.futures.wait([run], 0.05).not_done:
+            memory = max(memory, private_mb(node))
+    counters = node.ask("GET", "/debug/vars?key=uploader").json()["uploader"]
+    node.process.send_signal(signal.SIGSTOP)
+    return run.result().rate, memory, counters
 
-    def look():
-        while not over.wait(0.05):
-            most[0] = max(most[0], private_mb(node))
 
-    watcher = threading.Thread(target=look)
-    watcher.start()
-    done = subprocess.run([os.path.join(given.build, "rqbench"), "-a", f"localhost:{node.http}", "-c", "16", "-w", "3s", "-d", f"{given.seconds}s",
-                           "-workload", "insert", "-json"], capture_output=True, text=True, check=True)
-    backups = node.ask("GET", "/debug/vars?key=uploader").json()["uploader"]["num_uploads_ok"]
-    over.set()
-    watcher.join()
+def stopped_node(field, name, path, flags):
+    node = field.node(name, flags=["-on-disk"]).start()
+    node.wait_ready()
+    subprocess.run(["curl", "-sf", "-XPOST", url_of(node) + "/boot", "--upload-file", path], check=True)
     node.terminate(120)
-    return json.loads(done.stdout)["servers"][0]["requests_per_second"], most[0], backups
+    node.flags = ["-on-disk", *flags]
+    node.start().wait_ready(300)
+    node.process.send_signal(signal.SIGSTOP)
+    return node
+
+
+def phase_of(node, target):
+    files = glob.glob(os.path.join(node.folder, "rqlite-backup-upload*"))
+    return "upload" if os.path.isdir(target) and os.listdir(target) else "compression" if len(files) == 2 else "copy"
+
+
+def measure(plain, busy, target):
+    rates, memory, counters = collections.defaultdict(list), (0, 0), {}
+    while not counters.get("num_uploads_ok"):
+        phase = phase_of(busy, target)
+        without, less, _ = turn(plain, 1)
+        beside, more, counters = turn(busy, TURN_SECONDS)
+        want(counters["num_uploads_fail"] == 0, "the backup has failed")
+        memory = max(memory[0], less), max(memory[1], more)
+        rates[phase].append((beside, without))
+        print(f"{phase}: {beside:,.0f}/s, without a backup {without:,.0f}/s", file=sys.stderr)
+    for phase, pairs in {**rates, "whole backup": sum(rates.values(), [])}.items():
+        ratio = sum(beside for beside, _ in pairs) / sum(without for _, without in pairs)
+        print(f"{phase}: {len(pairs) * TURN_SECONDS} s, ratio {ratio:.2f}")
+    print(f"memory: {memory[1]:.0f} MB, without a backup {memory[0]:.0f} MB")
+    return ratio >= RATIO_MIN and memory[1] - memory[0] <= MEMORY_MAX_MB
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("build")
     parser.add_argument("--gigabytes", type=float, default=2)
-    parser.add_argument("--seconds", type=int, default=20)
-    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--no-compress", action="store_true")
     given = parser.parse_args()
     with Field(os.path.join(given.build, "rqlited")) as field:
-        path, config = os.path.join(field.root, "big.db"), os.path.join(field.root, "backup.json")
+        path, config, target = (os.path.join(field.root, name) for name in ("big.db", "backup.json", "out"))
         with open(config, "w", encoding="utf-8") as f:
-            json.dump({"type": "file", "interval": "100ms", "no_compress": given.no_compress,
-                       "sub": {"dir": os.path.join(field.root, "out"), "name": "db"}}, f)
+            json.dump({"type": "file", "interval": "100ms", "no_compress": given.no_compress, "sub": {"dir": target, "name": "db"}}, f)
         database_make(path, given.gigabytes)
-        node = field.node("1", flags=["-on-disk"]).start()
-        node.wait_ready()
-        subprocess.run(["curl", "-sf", "-XPOST", f"http://localhost:{node.http}/boot", "--upload-file", path], check=True)
-        node.terminate(120)
+        nodes = stopped_node(field, "plain", path, []), stopped_node(field, "busy", path, ["-auto-backup", config])
         os.remove(path)
-        ratios, growths = [], []
-        for _ in range(given.rounds):
-            plain, memory, _ = measure(given, field, [])
-            beside, more, backups = measure(given, field, ["-auto-backup", config])
-            ratios.append(beside / plain)
-            growths.append(more - memory)
-            print(f"without: {plain:.0f}/s, {memory:.0f} MB; with: {beside:.0f}/s, {more:.0f} MB, {backups} complete; "
-                  f"ratio {ratios[-1]:.2f}", flush=True)
-        good = statistics.median(ratios) >= RATIO_MIN and max(growths) <= MEMORY_MAX_MB
-        print(f"median ratio {statistics.median(ratios):.2f}, memory at most {max(growths):+.0f} MB")
-        return 0 if good else 1
+        os.sync()
+        return 0 if measure(*nodes, target) else 1
 
 
 if __name__ == "__main__":

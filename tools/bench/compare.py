@@ -28,7 +28,7 @@ import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "..", "tests", "integration"))
-from nodes import Field, free_ports, want  # noqa: E402
+from nodes import Field, free_ports, until, want  # noqa: E402
 
 ROWS = 10_000
 TABLE = "CREATE TABLE foo (id INTEGER NOT NULL PRIMARY KEY, name TEXT, age INTEGER)"
@@ -118,6 +118,15 @@ class Bench(contextlib.ExitStack):
         result(url + "/db/execute?db_timeout=5m", json.dumps(["DROP TABLE IF EXISTS foo", TABLE, fill_sql(rows)]))
         return url
 
+    def settled(self, count, rows):
+        """The URL of a cluster that has finished the work that a large table causes."""
+        nodes = self.nodes(count)
+        url = self.filled(url_of(nodes[0]), rows)
+        for node in nodes:
+            result(url_of(node) + "/db/query?level=linearizable&linearizable_timeout=5m", '["SELECT 1"]')
+            until(lambda: node.ask("POST", "/snapshot", timeout_s=300).status < 300, "a snapshot", 300)
+        return url
+
     def servers(self, count, flags=()):
         """{name: URL} of this build, then of the others"""
         named = [("rqlited", self.program)] + [other.split("=", 1) for other in self.args.other]
@@ -171,7 +180,7 @@ def levels(b):
 
 
 def scans(b):
-    url = b.filled(url_of(b.nodes(1)[0]), 1_000_000)
+    url = b.settled(1, 1_000_000)
 
     def measure(count):
         done = threading.Event()
@@ -201,7 +210,7 @@ def writes(b):
 
 
 def size(b):
-    tables = {f"{rows:,}": (b.filled(url_of(b.nodes(3)[0]), rows), rows) for rows in (10_000_000, ROWS)}
+    tables = {f"{rows:,}": (b.settled(3, rows), rows) for rows in (10_000_000, ROWS)}
     b.compare("point read by rows in the table, 64 clients", tables, lambda t: b.read(t[0], 64, rows=t[1]))
     b.compare("one-row writes by rows in the table, 64 clients", tables, lambda t: b.write(t[0], 64))
 
