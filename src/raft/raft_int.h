@@ -137,7 +137,7 @@ struct peer {
     uint64_t moved_ms;     /* when probe_sent was set, or the window last advanced */
     uint64_t entries_ms;   /* when entries were last sent */
     bool sent_all;         /* they ended with the last entry of the log */
-    bool in_quorum;        /* it had the entry when commit_index last advanced */
+    bool in_quorum;        /* its reply counted for the last commit or read round */
     uint64_t commit_sent;  /* newest commit index that was sent to the peer */
     uint64_t offered;      /* SNAPSHOT: index of the offered snapshot */
     struct flight *window; /* ring buffer of config.window_msgs, in raft.windows */
@@ -219,9 +219,11 @@ struct raft {
     uint64_t commit_ms;        /* when commit_index last advanced */
     uint32_t commit_series;    /* +1 for an advance within config.commit_delay_ms, else halved */
     uint64_t
-        urgent_index;    /* peers get the entries and the commit index up to here without a delay */
-    bool peer_reads;     /* a read for a follower waits for its round */
-    raft_id transfer_to; /* target of the leadership transfer; 0: none */
+        urgent_index; /* peers get the entries and the commit index up to here without a delay */
+    uint64_t quorum_until_ms; /* until then read rounds go only to peers with in_quorum */
+    bool round_is_partial;    /* an open round was sent like that */
+    bool peer_reads;          /* a read for a follower waits for its round */
+    raft_id transfer_to;      /* target of the leadership transfer; 0: none */
     uint64_t transfer_deadline_ms;
     bool transfer_any; /* no target was named: transfer_to may change until TIMEOUT_NOW is sent */
     bool timeout_now_sent; /* TIMEOUT_NOW was sent */

@@ -397,18 +397,6 @@ void leader_connected(struct raft *r, raft_id id)
         peer_retry(r, p);
 }
 
-/* A peer with delayed entries gets the new round together with them. */
-static void beat_for_reads(struct raft *r)
-{
-    r->peer_reads = false;
-    for (uint32_t i = 0; i < r->peer_count; i++) {
-        struct peer *p = &r->peers[i];
-        uint64_t due_ms = p->next <= r->terms.last_index ? peer_due_ms(r, p) : UINT64_MAX;
-        if (p->voter && (due_ms <= r->now_ms || due_ms == UINT64_MAX))
-            peer_beat(r, p);
-    }
-}
-
 static void transfer_end(struct raft *r)
 {
     r->output.transfer_changed = r->transfer_to != 0;
@@ -440,6 +428,8 @@ uint64_t leader_wake_ms(const struct raft *r)
         wake = min_u64(wake, r->transfer_deadline_ms);
     for (uint32_t i = 0; i < r->peer_count; i++)
         wake = min_u64(wake, peer_due_ms(r, &r->peers[i]));
+    if (r->round_is_partial)
+        wake = min_u64(wake, r->quorum_until_ms);
     return r->output.more ? r->now_ms : wake;
 }
 
@@ -470,6 +460,7 @@ void leader_end(struct raft *r)
     r->peer_count = 0;
     r->term_start_index = 0;
     r->commit_series = 0;
+    r->round_is_partial = r->peer_reads = false;
 }
 
 /* Returns true if a configuration without this node as a voter is committed. */
@@ -609,8 +600,31 @@ static void commit_work(struct raft *r)
     else if (r->commit_series < 2 * COMMIT_SERIES)
         r->commit_series++;
     r->commit_ms = r->now_ms;
+    r->quorum_until_ms = r->now_ms + r->config.commit_delay_ms;
     for (uint32_t i = 0; i < r->peer_count; i++)
         r->peers[i].in_quorum = r->peers[i].voter && r->peers[i].match >= r->commit_index;
+}
+
+/* While quorums reply quickly, a round goes only to the peers of the last one. */
+static void read_work(struct raft *r)
+{
+    bool begun = read_begin(r), quick = r->now_ms < r->quorum_until_ms;
+    bool overdue = r->round_is_partial && !quick;
+    uint32_t open_count = r->reads.open_count;
+
+    r->peer_reads &= !begun;
+    if (begun || overdue)
+        r->round_is_partial = quick;
+    for (uint32_t i = 0; (begun || overdue) && i < r->peer_count; i++)
+        if (r->peers[i].voter && (r->peers[i].in_quorum || !quick))
+            peer_beat(r, &r->peers[i]);
+    read_confirm(r);
+    if (r->reads.open_count == open_count)
+        return;
+    r->round_is_partial &= r->reads.open_count > 0;
+    r->quorum_until_ms = r->now_ms + r->config.commit_delay_ms;
+    for (uint32_t i = 0; i < r->peer_count; i++)
+        r->peers[i].in_quorum = r->peers[i].voter && r->peers[i].acked_round >= r->reads.confirmed;
 }
 
 void leader_work(struct raft *r)
@@ -621,8 +635,6 @@ void leader_work(struct raft *r)
         r->urgent_index = r->commit_index;
     for (uint32_t i = 0; i < r->peer_count; i++)
         peer_replicate(r, &r->peers[i]);
-    if (read_begin(r))
-        beat_for_reads(r);
-    read_confirm(r);
+    read_work(r);
     transfer_work(r);
 }

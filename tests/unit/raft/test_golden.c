@@ -4,7 +4,7 @@
  * also run in every step.
  *
  *   cluster NODES VOTERS [KEY=VALUE…]   config: heartbeat election campaign lease count bytes
- *                                       msgs window runs
+ *                                       msgs window runs delay
  *   disk ID term=T vote=V log=T,T,… [snapshot=I applied=I]
  *                                       sets the disk; without log= the log is kept
  *   start ID…                           from its disk
@@ -107,6 +107,7 @@ static void do_cluster(struct world *w, const struct words *s)
     w->config.append_bytes_max = (uint32_t)number_of(s, "bytes", 1000);
     w->config.window_msgs = (uint32_t)number_of(s, "msgs", 3);
     w->config.window_bytes = (uint32_t)number_of(s, "window", 2000);
+    w->config.commit_delay_ms = number_of(s, "delay", 0);
     w->config.term_runs_max = (uint32_t)number_of(s, "runs", 64);
 }
 
