@@ -93,8 +93,8 @@ struct env_job {
     bool submitted;       /* private */
     uint64_t turn;        /* private */
 };
-/* Queue a job. It may not start before the end of this turn. It never fails. The caller limits the
- * number of its jobs. */
+/* Queue a job. It might not start before the end of this turn. It never fails. The caller limits
+ * the number of its jobs. */
 void env_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
 /* Call in run(): the job has executed this number of steps since the last call (SQLite: virtual
  * machine instructions). It advances a simulated clock, so that env_now_ns() can reach a

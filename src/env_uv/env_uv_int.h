@@ -74,7 +74,7 @@ struct uv_workers {
         struct uv_job_queue queue;
         bool running;
     } lanes[UV_SERIAL_LANES];
-    uint64_t timer_ms; /* loop time at which timer_fd expires; 0: it has */
+    uint64_t timer_ms; /* when timer_fd expires; 0: it has */
     bool keeps_loop;   /* high load: its thread runs no jobs. Only that thread changes it */
     bool ending;
 };

@@ -49,6 +49,8 @@ static void on_check(uv_check_t *handle)
 void uv_env_round_run(struct uv_env *u)
 {
     (void)uv_run(&u->loop, UV_RUN_ONCE);
+    if (u->stop_wanted) /* libuv can run timers last */
+        uv_env_turn_end(u);
 }
 
 void uv_env_round_init(struct uv_env *u)

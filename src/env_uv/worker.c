@@ -44,7 +44,8 @@ static void watch_loop(struct uv_env *u, bool on)
 static void watch_timeout(struct uv_env *u, int timeout_ms)
 {
     struct uv_workers *w = &u->workers;
-    uint64_t due_ms = uv_now(&u->loop) + (uint64_t)timeout_ms;
+    /* Not uv_now(): that clock can be a coarse one, which lags behind that of timer_fd. */
+    uint64_t due_ms = uv_hrtime() / ENV_MS_NS + (uint64_t)timeout_ms;
     const struct itimerspec at = {.it_value = {.tv_sec = (time_t)(due_ms / 1000),
                                                .tv_nsec = (long)(due_ms % 1000 * ENV_MS_NS)}};
 
@@ -86,6 +87,7 @@ static struct uv_serial_lane *ready_lane(struct uv_workers *w)
 /* Returns the time until the loop has work unless an event arrives; 0: now; -1: never. */
 static int loop_timeout_ms(struct uv_env *u)
 {
+    uv_update_time(&u->loop);
     return uv_env_round_has_work(u) ? 0 : uv_backend_timeout(&u->loop);
 }
 

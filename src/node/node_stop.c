@@ -134,6 +134,7 @@ static void stop_now(struct node *n)
     forwarded_request_cancel_all(n);
     env_timer_disarm(&n->request.retry_timer);
     env_timer_disarm(&n->request.collect_timer);
+    env_timer_disarm(&n->request.apply.collect_timer);
     env_turn_cancel(&n->request.turn);
     address_check_cancel_all(n);
     member_change_on_step_down(n);

@@ -86,7 +86,8 @@ def check_sources(field, rot13, rot1):
     want(shown["names"] == names == status(node, "store.sqlite3.extensions"), f"{shown}")
     want("loaded extensions: " + ", ".join(names) in node.words(), node.tail())
     want(node.rows("SELECT rot13('hello')") == [["uryyb"]], "rot13")
-    want(all(node.rows("SELECT hex(1)") == [[0]] for _ in range(5)), "code of an extension ran on the loop thread")
+    want(all(node.rows("SELECT hex(1)") == [[0]] for _ in range(5)), "hex() was not replaced")
+    want(b"db_short_reads_total 0\n" in node.ask("GET", "/metrics").body, "code of an extension ran in the loop")
     fails(node, f"SELECT load_extension('{rot1}')", "not authorized")
     second = field.node("second")
     second.folder = node.folder

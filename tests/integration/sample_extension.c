@@ -1,9 +1,8 @@
 /* sample_extension.c — a SQLite extension for tests.
  *
  *   rot13(x)   rotates lower-case letters by SHIFT
- *   hex(x)     replaces the built-in function; 1 on the main thread, else 0
+ *   hex(x)     replaces the built-in function; returns 0
  *   process()  differs between nodes */
-#define _GNU_SOURCE
 #include <sqlite3ext.h>
 #include <unistd.h>
 SQLITE_EXTENSION_INIT1
@@ -13,11 +12,11 @@ SQLITE_EXTENSION_INIT1
 #define ENTRY sqlite3_extension_init
 #endif
 
-static void on_main_thread(sqlite3_context *c, int argc, sqlite3_value **argv)
+static void zero(sqlite3_context *c, int argc, sqlite3_value **argv)
 {
     (void)argc;
     (void)argv;
-    sqlite3_result_int(c, gettid() == getpid());
+    sqlite3_result_int(c, 0);
 }
 
 static void rotate(sqlite3_context *c, int argc, sqlite3_value **argv)
@@ -45,6 +44,6 @@ int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     (void)error;
     SQLITE_EXTENSION_INIT2(api);
     return sqlite3_create_function(db, "rot13", 1, pure, 0, rotate, 0, 0) ||
-           sqlite3_create_function(db, "hex", 1, pure, 0, on_main_thread, 0, 0) ||
+           sqlite3_create_function(db, "hex", 1, pure, 0, zero, 0, 0) ||
            sqlite3_create_function(db, "process", 0, SQLITE_UTF8, 0, process, 0, 0);
 }

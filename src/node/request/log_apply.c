@@ -257,17 +257,19 @@ bool log_apply_held_committed(const struct node *n)
 }
 
 /* Returns true if a follower waits for entries that it already has, but that are not committed. One
- * COMMIT costs as much as ten small entries. The next step of Raft, or any request, ends the wait.
- */
+ * COMMIT costs as much as ten small entries. Any request ends the wait. */
 static bool apply_collects(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
+    uint64_t end_ns = a->started_ns + 2 * ENV_MS_NS * n->config.replication.delay_ms;
 
-    a->collecting =
-        n->view.role == RAFT_FOLLOWER && n->request.table.live_count == 0 &&
-        n->view.last_index > a->target && a->target - n->applied_index < COLLECT_COUNT &&
-        env_now_ns(n->env) - a->started_ns < 2 * ENV_MS_NS * n->config.replication.delay_ms;
-    return a->collecting;
+    if (n->view.role != RAFT_FOLLOWER || n->request.table.live_count > 0 ||
+        n->view.last_index == a->target || a->target - n->applied_index >= COLLECT_COUNT)
+        return false;
+    uint64_t now_ns = env_now_ns(n->env);
+    if (now_ns < end_ns && !env_timer_armed(&a->collect_timer))
+        env_timer_arm(&a->collect_timer, end_ns - now_ns);
+    return now_ns < end_ns;
 }
 
 void log_apply_start_next(struct node *n)
@@ -290,6 +292,7 @@ void log_apply_start_next(struct node *n)
     if (!held && (a->busy || !database_access_allows(n, USE_WRITER) || n->request.apply.paused ||
                   request_tentative_before_apply(n) || apply_collects(n)))
         return;
+    env_timer_disarm(&a->collect_timer);
     apply_reserve(a);
     while (index <= last && a->count < a->cap && (held || bytes < APPLY_BYTES_MAX)) {
         struct log_entry *e = apply_source(n, index);
@@ -344,8 +347,14 @@ static void apply_loaded(struct log_reader *l)
         log_apply_start_next(l->node);
 }
 
+static void collect_ended(struct env_timer *t)
+{
+    log_apply_start_next(t->ctx);
+}
+
 void log_apply_init(struct node *n)
 {
+    env_timer_init(&n->request.apply.collect_timer, n->env, collect_ended, n);
     n->request.apply.job.run = apply_run;
     n->request.apply.job.done = apply_done;
     n->request.apply.load.done = apply_loaded;

@@ -48,13 +48,13 @@ struct log_apply {
     bool paused;     /* by a snapshot that restarts SQLite's WAL */
     uint64_t target; /* last committed entry */
     uint64_t started_ns;
-    bool collecting;             /* the next batch waits for more entries */
-    int64_t wall_ns;             /* end of the last batch; 0: none */
-    struct db_state state;       /* after the last batch */
-    struct log_reader load;      /* entries that are no longer in the cache */
-    atomic_uint file_operations; /* db_config.file_operations */
-    unsigned operation;          /* its value at the last check */
-    uint64_t operation_ns;       /* first check with that value */
+    struct env_timer collect_timer; /* armed: the next batch waits for more entries */
+    int64_t wall_ns;                /* end of the last batch; 0: none */
+    struct db_state state;          /* after the last batch */
+    struct log_reader load;         /* entries that are no longer in the cache */
+    atomic_uint file_operations;    /* db_config.file_operations */
+    unsigned operation;             /* its value at the last check */
+    uint64_t operation_ns;          /* first check with that value */
 
     /* The running batch. */
     uint32_t count, cap;

@@ -184,7 +184,7 @@ void request_route_end_of_turn(struct env_turn *t)
     struct node *n = t->ctx;
     struct list arrived;
 
-    if (n->request.apply.collecting)
+    if (env_timer_armed(&n->request.apply.collect_timer))
         log_apply_start_next(n);
     request_retry_end_of_turn(n);
     list_init(&arrived);

@@ -50,16 +50,17 @@ void request_write_queue(struct request_pending *w)
 }
 
 /* Returns the number of queued writes before the first that must be executed first, or of all. */
-static uint32_t queued_sizes(struct node *n, bool all)
+static uint32_t queued_sizes(struct node *n, bool all, bool *more)
 {
+    struct list *l = n->request.write_queue.next;
     uint32_t count = 0;
-    for (struct list *l = n->request.write_queue.next;
-         l != &n->request.write_queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
+    for (; l != &n->request.write_queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
         struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
         if (!all && !request_cost_limited(w))
             break;
         n->request.propose_bytes[count++] = w->payload->len;
     }
+    *more = l != &n->request.write_queue;
     return count;
 }
 
@@ -128,10 +129,11 @@ bool request_write_propose(struct node *n)
                                              : 0;
         if (rc == 0 && request_exec_blocks(&n->request.exec, n->applied_index))
             return false;
-        uint32_t count = queued_sizes(n, rc != 0);
+        bool more;
+        uint32_t count = queued_sizes(n, rc != 0, &more);
         if (count == 0)
             return true;
-        if (rc == 0 && write_collects(n, count))
+        if (rc == 0 && !more && write_collects(n, count))
             return false;
         if (rc == 0) {
             struct raft_in in = {.kind = RAFT_IN_PROPOSE,

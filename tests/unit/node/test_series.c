@@ -101,6 +101,18 @@ static void test_losing_the_follower_of_the_quorum_costs_one_delay(void **state)
     assert_in_range(s.longest_ns / ENV_MS_NS, DELAY_MS / 2, DELAY_MS * 3 / 2);
 }
 
+static void test_committed_entries_are_applied_without_a_further_message(void **state)
+{
+    (void)state;
+    const struct node *f = lagging() == &t.b ? t.c.node : t.b.node;
+    for (int i = 0; i < 100 && !env_timer_armed(&f->request.apply.collect_timer); i++)
+        run_ms(1);
+    assert_true(f->applied_index < f->view.commit_index);
+    host_crash(t.a.host, HOST_CRASH_POWER);
+    run_ms(DELAY_MS * 5 / 2);
+    assert_int_equal(f->applied_index, f->view.commit_index);
+}
+
 static void read_done(void *ctx, const struct node_answer *a)
 {
     replied(ctx, a);
@@ -134,6 +146,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(test_followers_combine_their_work_and_catch_up_in_a_pause),
         T(test_losing_the_follower_of_the_quorum_costs_one_delay),
+        T(test_committed_entries_are_applied_without_a_further_message),
         T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
