@@ -269,9 +269,16 @@ static uint32_t count_durable(struct sim *s, const struct promise *p, uint64_t t
 static bool durable_in_latest_conf(struct sim *s, const struct promise *p, uint64_t term)
 {
     const struct raft_conf *conf = sim_conf_uncommitted(s);
+    struct sim_server *leader = sim_leader(s);
+    struct raft_view view;
     uint32_t voters;
 
-    return conf && count_durable(s, p, term, conf, &voters) > voters / 2;
+    if (conf && count_durable(s, p, term, conf, &voters) > voters / 2)
+        return true;
+    if (!leader)
+        return false;
+    raft_view_get(node_raft(leader->node), &view); /* after a recovery, it is in no log */
+    return count_durable(s, p, term, view.conf, &voters) > voters / 2;
 }
 
 static void check_write(struct sim *s, const struct promise *p)
