@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { ROUNDS = 2000, WAIT_SECONDS = 60 };
+enum { ROUNDS = 2000, WAIT_SECONDS = 30 };
 
 static struct {
     struct env *env;

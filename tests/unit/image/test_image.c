@@ -362,6 +362,28 @@ static void test_a_full_disk_before_the_seal_changes_nothing(void **state)
     field_fini(&f);
 }
 
+/* The pages then read correctly from the cache, but no later sync writes them. */
+static void test_an_update_is_written_again_after_a_failed_sync(void **state)
+{
+    (void)state;
+    struct field f;
+    struct model m = {.state_bytes = 600, .page_bytes = {4096}};
+    field_init(&f, 10);
+    update(&f, &m, 1, 10, 0, 1);
+    struct model next = m;
+    model_step(&next, 2, 10, 0, 1);
+    assert_int_equal(update_seal(f.image, &m, &next), 0);
+    sim_disk_config(f.disk)->faults.sync_eio_mode = SIM_SYNC_EIO_CLEAN;
+    sim_disk_fail_once(f.disk, SIM_ONCE_SYNC_EIO, 0);
+    assert_int_equal(update_apply(f.image, UINT32_MAX), ERR_IO);
+    field_reopen(&f);
+    image_close(f.image);
+    sim_disk_power_cut(f.disk);
+    field_open(&f);
+    assert_null(model_differs(f.image, &next));
+    field_fini(&f);
+}
+
 static void test_a_failed_sync_is_final(void **state)
 {
     (void)state;
@@ -658,6 +680,7 @@ int main(void)
         cmocka_unit_test(test_with_a_damaged_table_only_another_image_helps),
         cmocka_unit_test(test_one_bad_record_is_repaired_two_are_not),
         cmocka_unit_test(test_a_full_disk_before_the_seal_changes_nothing),
+        cmocka_unit_test(test_an_update_is_written_again_after_a_failed_sync),
         cmocka_unit_test(test_a_failed_sync_is_final),
         cmocka_unit_test(test_a_transfer_gives_the_same_image),
         cmocka_unit_test(test_an_abandoned_receive_leaves_no_files),

@@ -92,13 +92,24 @@ static void test_followers_combine_their_work_and_catch_up_in_a_pause(void **sta
     assert_int_equal(t.c.node->applied_index, t.a.node->view.last_index);
 }
 
+/* Several times: a heartbeat can end the wait earlier. */
 static void test_losing_the_follower_of_the_quorum_costs_one_delay(void **state)
 {
+    uint64_t longest_ns = 0;
+
     (void)state;
-    host_crash(lagging() == &t.b ? t.c.host : t.b.host, HOST_CRASH_POWER);
-    s.longest_ns = 0;
-    run_ms(500);
-    assert_in_range(s.longest_ns / ENV_MS_NS, DELAY_MS / 2, DELAY_MS * 3 / 2);
+    for (int i = 0; i < 4; i++) {
+        for (int skipped = 0; skipped < i; skipped++, run_ms(DELAY_MS / 2))
+            (void)lagging();
+        struct server *f = lagging() == &t.b ? &t.c : &t.b;
+        host_crash(f->host, HOST_CRASH_POWER);
+        s.longest_ns = 0;
+        run_ms(5 * DELAY_MS);
+        longest_ns = s.longest_ns > longest_ns ? s.longest_ns : longest_ns;
+        host_start(f->host, boot, f);
+        run_ms(1030);
+    }
+    assert_in_range(longest_ns / ENV_MS_NS, DELAY_MS / 2, DELAY_MS * 3 / 2);
 }
 
 static void test_committed_entries_are_applied_without_a_further_message(void **state)
