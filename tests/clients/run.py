@@ -131,6 +131,16 @@ def supervise_client(client, leader):
     return counted
 
 
+def run_other(given):
+    """Another server takes the place of each node. Returns the exit status of the client."""
+    start, environment = command(given.library, library_folder(given.library, given.cache))
+    port = given.other_server
+    info = {"leader": port, "followers": [port, port], "guarded": port, "user": "none", "password": "none", "slow": given.slow,
+            "proxies": {role: dropping_proxy.start(port) for role in ("leader", "follower")}}
+    environment = dict(os.environ, **environment, RQ_TOLD=json.dumps(info), RQLITED_PATH=os.path.abspath(given.rqlited))
+    return subprocess.run(start, env=environment, timeout=3 * CLIENT_LIMIT_S, check=False).returncode
+
+
 def run(given):
     folder = library_folder(given.library, given.cache)
     start, environment = command(given.library, folder)
@@ -162,9 +172,10 @@ def main():
     parser.add_argument("--library", required=True, choices=sorted(PACKAGES))
     parser.add_argument("--cache", default=os.path.join(HERE, "..", "..", "build", "clients"))
     parser.add_argument("--slow", action="store_true", help="libsql_python: also wait until transactions expire")
+    parser.add_argument("--other-server", type=int, metavar="PORT", help="for comparison: use this empty libSQL server instead")
     given = parser.parse_args()
     given.cache = os.path.abspath(given.cache)
-    run(given)
+    sys.exit(run_other(given) if given.other_server else run(given))
 
 
 if __name__ == "__main__":

@@ -109,17 +109,31 @@ func expiry(db *sql.DB) {
 	wantRows(db, 0)
 }
 
+// passes reports the failure of a test, so that the others still run.
+func passes(db *sql.DB, number int, test func(*sql.DB)) (ok bool) {
+	defer func() {
+		if !ok {
+			fmt.Printf("FAIL test %d: %v\n", number+1, recover())
+		}
+	}()
+	test(db)
+	return true
+}
+
 func main() {
 	var cluster struct{ Proxies map[string]int }
 	check(json.Unmarshal([]byte(os.Getenv("RQ_TOLD")), &cluster))
-	count := 0
+	count, passed := 0, 0
 	for _, port := range cluster.Proxies {
 		db := must(sql.Open("libsql", fmt.Sprintf("http://127.0.0.1:%d", port)))
-		for _, test := range []func(*sql.DB){migrations, values, batch, commit, rollback, conflict, droppedConnection, expiry} {
-			test(db)
+		for i, test := range []func(*sql.DB){migrations, values, batch, commit, rollback, conflict, droppedConnection, expiry} {
+			if passes(db, i, test) {
+				passed++
+			}
 			must(db.Exec("DELETE FROM t"))
 			count++
 		}
 	}
-	fmt.Printf("%d of %d calls of a test case passed\n", count, count)
+	fmt.Printf("%d of %d calls of a test case passed\n", passed, count)
+	want(passed == count, "a test has failed")
 }
