@@ -103,7 +103,7 @@ static bool restrict_connection(struct db_short *s)
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     db_context_query(0, 1);
     int rc = sqlite3_exec(conn,
-                          "PRAGMA cache_size=256;"
+                          "PRAGMA cache_size=768;"
                           "SELECT name, sql FROM sqlite_schema WHERE type='table'",
                           table_inspect, s, NULL);
     if (rc == SQLITE_OK)
