@@ -118,9 +118,9 @@ class Bench(contextlib.ExitStack):
         result(url + "/db/execute?db_timeout=5m", json.dumps(["DROP TABLE IF EXISTS foo", TABLE, fill_sql(rows)]))
         return url
 
-    def settled(self, count, rows):
+    def settled(self, count, rows, program=None):
         """The URL of a cluster that has finished the work that a large table causes."""
-        nodes = self.nodes(count)
+        nodes = self.nodes(count, program)
         url = self.filled(url_of(nodes[0]), rows)
         for node in nodes:
             result(url_of(node) + "/db/query?level=linearizable&linearizable_timeout=5m", '["SELECT 1"]')
@@ -179,27 +179,33 @@ def levels(b):
                   lambda level: b.read(url_of(node), 64, level))
 
 
-def scans(b):
-    url = b.settled(1, 1_000_000)
+def beside_scans(b, url, count):
+    """With rqbench, which counts each request once. wrk weights a pause by its length: one pause of the machine would decide p99."""
+    done, finished = threading.Event(), []
 
-    def measure(count):
-        done = threading.Event()
+    def scan():
+        while not done.is_set():
+            finished.append(result(url + "/db/query?level=none", '["SELECT sum(length(name) * age) FROM foo"]'))
 
-        def scan():
-            while not done.is_set():
-                result(url + "/db/query?level=none", '["SELECT sum(length(name) * age) FROM foo"]')
-
-        threads = [threading.Thread(target=scan) for _ in range(count)]
+    threads = [threading.Thread(target=scan) for _ in range(count)]
+    for thread in threads:
+        thread.start()
+    try:
+        out = subprocess.check_output([os.path.join(b.args.build, "rqbench"), "-a", url.removeprefix("http://"), "-c", "16",
+                                       "-d", f"{b.args.seconds}s", "-workload", "read-none", "-json"])
+    finally:
+        done.set()
         for thread in threads:
-            thread.start()
-        try:
-            return b.read(url, 16)
-        finally:
-            done.set()
-            for thread in threads:
-                thread.join()
+            thread.join()
+    want(len(finished) >= count, "a scan has failed")
+    server = json.loads(out)["servers"][0]
+    return Run(server["requests_per_second"], server["latency_ns"]["p99"] / 1e3, 0)
 
-    b.compare("p99 of point reads, 16 clients", {"two scans": 2, "alone": 0}, measure, "p99_us")
+
+def scans(b):
+    for name, program in [("rqlited", None)] + [other.split("=", 1) for other in b.args.other if "://" not in other]:
+        url = b.settled(1, 1_000_000, program)
+        b.compare(f"p99 of point reads, 16 clients, {name}", {"two scans": 2, "alone": 0}, lambda count: beside_scans(b, url, count), "p99_us")
 
 
 def writes(b):
@@ -228,7 +234,7 @@ def memory(b):
 def main():
     groups = {f.__name__: f for f in (reads, disk, levels, scans, writes, size, memory)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("build", help="directory with rqlited, read_probe and limit_probe")
+    parser.add_argument("build", help="directory with rqlited, rqbench, read_probe and limit_probe")
     parser.add_argument("groups", nargs="*", help=", ".join(groups))
     parser.add_argument("--other", action="append", default=[], metavar="NAME=PROGRAM|URL")
     parser.add_argument("--seconds", type=int, default=2)
