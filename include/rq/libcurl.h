@@ -1,8 +1,7 @@
 /* libcurl.h — loads libcurl when it is first needed. With the thirty libraries that it depends on,
  * it would be a third of the memory of an idle node, and most nodes never use it.
  *
- * This module defines the functions of <curl/curl.h> that rqlited calls, and passes each call on.
- */
+ * This module defines the functions of <curl/curl.h> that rqlited calls, and forwards them. */
 #ifndef RQ_LIBCURL_H
 #define RQ_LIBCURL_H
 

@@ -122,7 +122,7 @@ struct uv_env {
     uv_async_t finished_async;
     /* Lock-free stack: any thread pushes, the loop removes all. */
     _Atomic(struct env_job *) finished;
-    /* The loop blocks in the poll or is about to: a completed READ job must wake it. */
+    /* The loop blocks in the poll or is about to: a completed job must wake it. */
     atomic_bool asleep;
     struct uv_job_queue held; /* completed in the turn that submitted them */
 

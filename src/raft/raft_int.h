@@ -218,12 +218,11 @@ struct raft {
     uint64_t beat_ms;          /* time of the next heartbeat */
     uint64_t commit_ms;        /* when commit_index last advanced */
     uint32_t commit_series;    /* +1 for an advance within config.commit_delay_ms, else halved */
-    uint64_t
-        urgent_index; /* peers get the entries and the commit index up to here without a delay */
-    uint64_t quorum_until_ms; /* until then read rounds go only to peers with in_quorum */
-    bool round_is_partial;    /* an open round was sent like that */
-    bool peer_reads;          /* a read for a follower waits for its round */
-    raft_id transfer_to;      /* target of the leadership transfer; 0: none */
+    uint64_t urgent_index;     /* up to here, entries and commit index are sent without a delay */
+    uint64_t quorum_until_ms;  /* until then read rounds go only to peers with in_quorum */
+    bool round_is_partial;     /* an open round was sent like that */
+    bool peer_reads;           /* a read for a follower waits for its round */
+    raft_id transfer_to;       /* target of the leadership transfer; 0: none */
     uint64_t transfer_deadline_ms;
     bool transfer_any; /* no target was named: transfer_to may change until TIMEOUT_NOW is sent */
     bool timeout_now_sent; /* TIMEOUT_NOW was sent */

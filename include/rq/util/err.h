@@ -9,7 +9,7 @@
 #include <stdarg.h>
 
 #define MUST_USE __attribute__((warn_unused_result))
-/* Inlines all calls in a function. Only where a profile shows a gain (docs/performance.md). */
+/* Inlines all calls in a function. Only for functions that run for each request or row. */
 #define FLATTEN __attribute__((flatten))
 #define PRINTF_LIKE(fmt, first) __attribute__((format(printf, fmt, first)))
 

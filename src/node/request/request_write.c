@@ -49,7 +49,8 @@ void request_write_queue(struct request_pending *w)
     env_turn_schedule(&n->request.turn);
 }
 
-/* Returns the number of queued writes before the first that must be executed first, or of all. */
+/* Returns the number of queued writes before the first that must be executed first, or of all.
+ * *more: others follow them. */
 static uint32_t queued_sizes(struct node *n, bool all, bool *more)
 {
     struct list *l = n->request.write_queue.next;
