@@ -40,8 +40,9 @@ class Shell:
 
     def start(self, text):
         """Commands that leave nodes in the background."""
+        script = text + "\ntrap '' TERM; wait"  # the shell ends after the nodes, when their ports are free
         with open(os.path.join(self.home, "log"), "ab") as log:
-            self.group = subprocess.Popen(["bash", "-c", text + "\nwait"], cwd=self.home, env=self.environment(), stdout=log,
+            self.group = subprocess.Popen(["bash", "-c", script], cwd=self.home, env=self.environment(), stdout=log,
                                           stderr=log, start_new_session=True)
 
     def environment(self):
