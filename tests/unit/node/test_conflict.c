@@ -3,27 +3,11 @@
  * another cluster. */
 #include "node_fixture.h"
 
-static void join(struct server *s)
-{
-    host_start(s->host, boot, s);
-    run_ms(500);
-    host_post(s->host, 0, join_now, s);
-    run_ms(5000);
-    assert_true(s->joined);
-}
-
 /* a bootstraps the cluster. b becomes leader, so that the cluster continues without a. */
 static void begin(void)
 {
     memset(&t, 0, sizeof(t));
-    world_begin();
-    server_init(&t.a, "a", true);
-    server_init(&t.b, "b", false);
-    server_init(&t.c, "c", false);
-    host_start(t.a.host, boot, &t.a);
-    run_ms(3000);
-    join(&t.b);
-    join(&t.c);
+    three_begin();
     execute("CREATE TABLE t(x)");
 }
 
