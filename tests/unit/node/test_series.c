@@ -124,6 +124,26 @@ static void test_committed_entries_are_applied_without_a_further_message(void **
     assert_int_equal(f->applied_index, f->view.commit_index);
 }
 
+/* freshness_strict relies on this. A heartbeat alone announces only what the follower already has.
+ */
+static void test_each_contact_announces_the_commit_index(void **state)
+{
+    const struct node *followers[] = {t.b.node, t.c.node};
+    enum { STEP_MS = 2 }; /* longer than a message takes */
+
+    (void)state;
+    for (int i = 0; i < 500; i++) {
+        const struct read_freshness *f = &followers[i % 2]->request.freshness;
+        uint64_t committed = t.a.node->view.commit_index;
+        run_ms(STEP_MS);
+        uint64_t contact_ns = f->contact_ns;
+        run_ms(STEP_MS + 1);
+        bool contacted = f->contact_ns != contact_ns;
+        run_ms(STEP_MS);
+        assert_true(!contacted || f->announced >= committed);
+    }
+}
+
 static void read_done(void *ctx, const struct node_answer *a)
 {
     replied(ctx, a);
@@ -158,6 +178,7 @@ int main(void)
         T(test_followers_combine_their_work_and_catch_up_in_a_pause),
         T(test_losing_the_follower_of_the_quorum_costs_one_delay),
         T(test_committed_entries_are_applied_without_a_further_message),
+        T(test_each_contact_announces_the_commit_index),
         T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
