@@ -47,7 +47,7 @@ static struct slice condition_of(const struct wire_cmd *cmd)
     return sql;
 }
 
-bool request_cost_limited(struct request_pending *w)
+static bool payload_limited(const struct request_pending *w)
 {
     struct examined examined = {.texts = 0};
     struct wire_cmd cmd;
@@ -69,6 +69,16 @@ bool request_cost_limited(struct request_pending *w)
         if (!statement_limited(w->node, sql, &examined))
             return false;
     return true;
+}
+
+/* A write that waits for others is examined in each turn, so the result is kept. */
+bool request_cost_limited(struct request_pending *w)
+{
+    uint64_t schema = 1 + w->node->request.apply.state.schema_index;
+
+    if (w->limited_with != schema || sqlite_build_mixed(w->node))
+        w->limited_with = payload_limited(w) ? schema : 0;
+    return w->limited_with != 0;
 }
 
 /* ---- unknown forms --------------------------------------------------------------------------- */

@@ -101,7 +101,8 @@ struct request_pending {
     void (*release)(struct request_pending *w);
 
     /* Requests that go through the log. */
-    bool executed; /* before it was proposed (request_exec.c) */
+    uint64_t limited_with; /* 1 + the schema_index with which its cost is limited; 0: none */
+    bool executed;         /* before it was proposed (request_exec.c) */
     uint64_t index, term;
     uint64_t proposed_ns, committed_ns;
     uint64_t strong_index; /* a strong read after its entry was applied; else 0 */
@@ -383,6 +384,7 @@ struct request_module {
     /* Writes. */
     uint32_t *propose_bytes;        /* sizes of the entries of one proposal */
     uint64_t proposed_ns;           /* time of the last one */
+    uint64_t peak_count;            /* recent maximum of writes without a reply */
     struct env_timer collect_timer; /* armed: queued writes wait for more */
     struct log_apply apply;
     struct request_exec exec;

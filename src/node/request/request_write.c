@@ -11,8 +11,11 @@
 #include "node_int.h"
 
 enum {
-    GROUP_COUNT = 64, /* so many writes never wait for more */
-    BUSY_COUNT = 16,  /* with fewer entries in progress, writes wait only for this node's sync */
+    GROUP_COUNT = 128, /* so many writes never wait for more */
+    PEAK_COUNT_MIN = 32,
+    GOAL_PERCENT = 45,
+    GOAL_WRITE_NS = 30 * 1000, /* about the CPU time of one write */
+    BUSY_COUNT = 16, /* with fewer entries in progress, writes wait only for this node's sync */
 };
 
 void request_write_queue(struct request_pending *w)
@@ -83,30 +86,54 @@ static void refuse_queued(struct node *n, uint32_t count, int rc)
     }
 }
 
-/* Returns how long after the last proposal `count` queued writes wait for more. Each proposal costs
- * messages and a sync on each node (docs/decisions/0020). */
-static uint64_t collect_ns(const struct node *n, uint32_t count)
+/* Returns how long after the last proposal `count` queued writes wait for the entries before them.
+ */
+static uint64_t earlier_entries_ns(const struct node *n, uint32_t count)
 {
     uint64_t in_progress = n->view.last_index - n->applied_index;
-    uint64_t limit_ns = n->config.replication.delay_ms * ENV_MS_NS;
 
     if (count >= GROUP_COUNT)
         return 0;
     if (n->view.durable_index < n->view.last_index)
-        return limit_ns; /* their own sync could not start anyway */
+        return UINT64_MAX; /* their own sync could not start anyway */
     if (in_progress < BUSY_COUNT || in_progress <= count)
         return 0;
     if (n->view.commit_index == n->view.last_index)
-        return limit_ns;
+        return UINT64_MAX;
     /* Followers are waited for as long as their disks should take, but not for a slow network. */
-    uint64_t followers_ns = 3 * latency_sync_ns(n, n->view.last_index);
-    return followers_ns < limit_ns ? followers_ns : limit_ns;
+    return 3 * latency_sync_ns(n, n->view.last_index);
+}
+
+/* Clients that wait for their replies need the least CPU time in two large groups: one is synced
+ * while the other gets its replies and sends again. Returns the size of a group; 0: few clients. */
+static uint32_t group_goal(const struct node *n)
+{
+    uint64_t goal = n->request.peak_count * GOAL_PERCENT / 100;
+
+    return n->request.peak_count < PEAK_COUNT_MIN ? 0
+           : goal < GROUP_COUNT                   ? (uint32_t)goal
+                                                  : GROUP_COUNT;
+}
+
+/* Returns how long after the last proposal `count` queued writes wait for more. Each proposal costs
+ * messages and a sync on each node (docs/decisions/0020). */
+static uint64_t collect_ns(const struct node *n, uint32_t count)
+{
+    uint64_t limit_ns = n->config.replication.delay_ms * ENV_MS_NS;
+    uint64_t goal = group_goal(n), ns = earlier_entries_ns(n, count);
+
+    if (count < goal && ns < goal * GOAL_WRITE_NS)
+        ns = goal * GOAL_WRITE_NS;
+    return ns < limit_ns ? ns : limit_ns;
 }
 
 static bool write_collects(struct node *n, uint32_t count)
 {
-    uint64_t now_ns = env_now_ns(n->env), end_ns = n->request.proposed_ns + collect_ns(n, count);
+    uint64_t unanswered = n->view.last_index - n->applied_index + count;
 
+    if (unanswered > n->request.peak_count)
+        n->request.peak_count = unanswered;
+    uint64_t now_ns = env_now_ns(n->env), end_ns = n->request.proposed_ns + collect_ns(n, count);
     if (now_ns < end_ns)
         env_timer_arm(&n->request.collect_timer, end_ns - now_ns);
     return now_ns < end_ns;
@@ -216,6 +243,8 @@ void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
     }
     n->counters.commands_proposed += count;
     n->request.proposed_ns = now_ns;
+    /* It decreases quickly if most clients have stopped. */
+    n->request.peak_count -= n->request.peak_count / (4 * count < group_goal(n) ? 2 : 32);
     env_timer_disarm(&n->request.collect_timer);
 }
 
