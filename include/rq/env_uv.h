@@ -6,6 +6,7 @@
 
 struct env_uv_config {
     unsigned read_threads; /* number of threads of lane READ, >= 1 */
+    bool io_uring;         /* under high load, use it for sockets if the kernel allows that */
 };
 int env_uv_create(const struct env_uv_config *config, struct env **out,
                   struct err_text *why) MUST_USE;

@@ -46,6 +46,7 @@
     X(BOOL, fk, "fk", false)                                                                       \
     X(INT, db_max_ro_conns, "db-max-ro-conns", 256)                                                \
     X(TIME, db_read_timeout, "db-read-timeout", 5 * 60 * FLAGS_S)                                  \
+    X(BOOL, io_uring, "io-uring", true)                                                            \
     X(TIME, db_write_timeout, "db-write-timeout", 10 * 60 * FLAGS_S)                               \
     X(TIME, auto_vacuum_int, "auto-vacuum-int", 0)                                                 \
     X(TIME, auto_optimize_int, "auto-optimize-int", 24 * 3600 * FLAGS_S)                           \

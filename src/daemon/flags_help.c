@@ -65,6 +65,8 @@ static const struct help help_table[] = {
     {"on-disk-path", "that file; unset: db.sqlite in the data directory"},
     {"on-disk-startup", "never build the database in memory first (it never is)"},
     {"fk", "enforce foreign keys; on all nodes or none"},
+    {"io-uring",
+     "under high load, serve many sockets with one system call if the kernel allows it"},
     {"db-write-timeout", "a write may compute for so long, unless it has db_timeout; 0: no limit"},
     {"db-max-ro-conns", "connections that read at the same time, at most; 0: no cap"},
     {"db-read-timeout", "a read may compute for so long, unless it has db_timeout; 0: no limit"},

@@ -259,7 +259,8 @@ static int run(struct flags *f, int argc, char **argv)
                        (f->otlp_endpoint[0] != '\0');
     const struct daemon_read_jobs jobs = read_jobs(machine.cpus);
     const struct env_uv_config uv = {.read_threads = jobs.of_short + jobs.of_long +
-                                                     OTHER_READ_JOBS + transfers + clients};
+                                                     OTHER_READ_JOBS + transfers + clients,
+                                     .io_uring = f->io_uring};
     if (env_uv_create(&uv, &p.env, &why) != 0) {
         fprintf(stderr, "fatal: %s\n", why.text);
         return 1;

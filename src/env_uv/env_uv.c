@@ -108,6 +108,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     if (!u)
         return err_set(why, ERR_NOMEM, "out of memory");
     u->base.ops = &uv_ops;
+    u->batches.allowed = config->io_uring;
     u->creator = uv_thread_self();
     list_init(&u->streams);
     list_init(&u->listeners);
@@ -216,6 +217,7 @@ void env_uv_destroy(struct env *e)
     ASSERT(list_empty(&u->streams));
     int rc = uv_loop_close(&u->loop);
     ASSERT(rc == 0);
+    uv_env_batches_fini(u);
     mem_free(u->heap);
     mem_free(u->read_bytes);
     mem_free(u);

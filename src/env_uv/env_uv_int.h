@@ -9,7 +9,7 @@
  *      round.c   listen.c       one iteration of the loop; listeners
  *      job.c timer.c stream.c   lane READ and completed jobs; timers; connections
  *      turn.c                   end-of-turn hooks; work for the next turn
- *      load.c file.c addr.c log.c */
+ *      batch.c load.c file.c addr.c log.c */
 #ifndef RQ_ENV_UV_INT_H
 #define RQ_ENV_UV_INT_H
 
@@ -25,7 +25,9 @@
 
 enum {
     UV_READ_BYTES = 64 * 1024,
-    UV_ADDR_TEXT_BYTES = 80, /* "[ipv6%scope]:port" */
+    UV_BATCH_MAX = 64,
+    UV_BATCH_TRANSFER_BYTES = 2000, /* no power of two, so that buffers use different cache sets */
+    UV_ADDR_TEXT_BYTES = 80,        /* "[ipv6%scope]:port" */
     UV_RANDOM_WORDS = 64,
     UV_SERIAL_LANES = ENV_LANE_READ, /* LOG and APPLY */
     UV_WORKERS = UV_SERIAL_LANES + 1,
@@ -60,6 +62,24 @@ struct uv_load {
     uint64_t series;        /* its inputs in a row, without a job of LOG or APPLY */
     unsigned polls_skipped, poll_backoff;
     atomic_uint_fast64_t input_ms; /* loop time of the last input; read by READ threads */
+};
+
+/* Short reads or short writes, at most one for each stream. Empty between two iterations. */
+struct uv_batch {
+    struct uv_transfer {
+        struct uv_stream *stream;
+        uint8_t *bytes;
+        size_t len;
+        int result; /* transferred bytes, or UV_E* */
+    } transfers[UV_BATCH_MAX];
+    unsigned count;
+    uint8_t *bytes; /* for all transfers; part of the ring */
+};
+
+struct uv_batches {
+    bool allowed;         /* by the configuration, and io_uring has not failed */
+    struct uv_ring *ring; /* NULL: not needed so far */
+    struct uv_batch input, output;
 };
 
 struct uv_workers {
@@ -130,6 +150,7 @@ struct uv_env {
     struct list streams;
     struct list listeners;
     struct uv_load load;
+    struct uv_batches batches;
     uint8_t *read_bytes; /* UV_READ_BYTES; borrowed by data() */
 
     struct list signals;
@@ -193,6 +214,7 @@ void uv_env_jobs_release_held(struct uv_env *u);
 bool uv_env_jobs_allow_sleep(struct uv_env *u);
 /* After each poll: call done() of completed jobs. */
 void uv_env_jobs_deliver(struct uv_env *u);
+void uv_env_serial_job_run(struct env_job *j); /* a thread of LOG or APPLY */
 void uv_env_job_computed(struct env *e, uint64_t steps);
 void uv_env_jobs_wake_loop(struct uv_env *u); /* any thread; no effect unless it waits */
 void uv_env_read_job_submit(struct uv_env *u, struct env_job *j);
@@ -200,6 +222,14 @@ void uv_env_read_job_submit(struct uv_env *u, struct env_job *j);
 bool uv_env_job_finished(struct uv_env *u, struct env_job *j);
 void uv_job_queue_push(struct uv_job_queue *q, struct env_job *j);
 struct env_job *uv_job_queue_pop(struct uv_job_queue *q); /* NULL: empty */
+
+/* batch.c */
+bool uv_env_batches_wanted(struct uv_env *u); /* true: transfers may be added now */
+/* Returns the buffer of the new transfer. */
+uint8_t *uv_env_batch_add(struct uv_batch *b, struct uv_stream *s, size_t len);
+/* Sets the results; UV_EAGAIN for transfers that were not tried. The caller empties b. */
+void uv_env_batch_run(struct uv_env *u, struct uv_batch *b);
+void uv_env_batches_fini(struct uv_env *u);
 
 /* load.c */
 void uv_env_load_input(struct uv_env *u, const void *stream); /* bytes have arrived */
@@ -256,8 +286,14 @@ struct uv_stream {
     struct uv_deferred deferred;
     int deferred_rc;
     struct env_timer linger;
-    struct buf sending; /* borrowed by libuv while write_busy */
-    struct buf waiting; /* data for the next write */
+    struct buf sending;        /* borrowed by libuv while write_busy */
+    struct buf waiting;        /* data for the next write */
+    struct buf unread;         /* received in a batch during which the owner stopped reading */
+    struct uv_deferred resume; /* delivers `unread` */
+    bool short_input;          /* the last read was short, so the next one may be part of a batch */
+    bool batches_output;       /* short writes may be part of a batch */
+    bool in_input_batch, in_output_batch;
+    bool sending_hidden; /* `sending` was already reported as sent */
     bool write_busy;
     bool lookup_busy;
     bool open;      /* connected */
@@ -275,6 +311,8 @@ struct uv_stream {
 struct uv_stream *uv_env_stream_new(struct uv_env *u); /* NULL: out of memory */
 void uv_env_stream_accepted(struct uv_stream *s);      /* call after uv_accept */
 void uv_env_stream_abandon(struct uv_stream *s);       /* close without callbacks */
+void uv_env_streams_receive(struct uv_env *u);         /* runs the input batch; calls data() */
+void uv_env_streams_send(struct uv_env *u);            /* runs the output batch; no callbacks */
 int uv_env_stream_connect(struct env *e, const char *addr, const struct env_stream_events *events,
                           void *ctx, struct env_stream **out);
 void uv_env_stream_read_start(struct env_stream *s);

@@ -30,6 +30,7 @@ static void on_prepare(uv_prepare_t *handle)
     uv_env_jobs_release_held(u);
     uv_env_ripe_run(u);
     uv_env_turn_end(u);
+    uv_env_streams_send(u);
     if (uv_env_round_has_work(u) || (u->serial_jobs > 0 && !u->workers.keeps_loop))
         uv_env_turn_again(u);
     else
@@ -40,6 +41,7 @@ static void on_check(uv_check_t *handle)
 {
     struct uv_env *u = handle->data;
 
+    uv_env_streams_receive(u);
     uv_env_jobs_deliver(u);
     uv_env_turn_end(u);
     if (u->hooks_head) /* usually they send what the first hooks have produced */
@@ -51,6 +53,7 @@ void uv_env_round_run(struct uv_env *u)
     (void)uv_run(&u->loop, UV_RUN_ONCE);
     if (u->stop_wanted) /* libuv can run timers last */
         uv_env_turn_end(u);
+    uv_env_streams_send(u);
 }
 
 void uv_env_round_init(struct uv_env *u)

@@ -10,6 +10,10 @@
  * collects new data. They are swapped when libuv has finished. So at most one write is active, and
  * each one is as large as possible.
  *
+ * Under high load, short reads and short writes of all streams are collected in two batches
+ * (batch.c). For the owner, a byte in a batch is like a byte in the buffers of the kernel.
+ * Dialed connections write at once, so that a message to another node overtakes the responses.
+ *
  * env_stream_finish: after a close with unread input, the kernel sends RST, which can destroy
  * the last response on its way (RFC 9112 §9.6). So after FIN, input is read and discarded until
  * the peer's FIN, for at most a second; then the socket is closed. */
@@ -33,6 +37,13 @@ static uv_stream_t *transport(struct uv_stream *s)
     return (uv_stream_t *)&s->tcp;
 }
 
+/* Call before anything that must follow the stream's last write. */
+static void send_batched(struct uv_stream *s)
+{
+    if (s->in_output_batch)
+        uv_env_streams_send(s->u);
+}
+
 /* ---- closing --------------------------------------------------------------------------------- */
 
 static void release(struct uv_stream *s)
@@ -44,6 +55,7 @@ static void release(struct uv_stream *s)
     list_remove(&s->link);
     buf_fini(&s->sending);
     buf_fini(&s->waiting);
+    buf_fini(&s->unread);
     mem_free(s);
 }
 
@@ -64,7 +76,9 @@ static void start_close(struct uv_stream *s)
 {
     if (s->closing)
         return;
+    send_batched(s);
     s->closing = true;
+    list_remove(&s->resume.link);
     list_remove(&s->deferred.link);
     env_timer_disarm(&s->linger);
     if (s->lookup_busy)
@@ -135,13 +149,69 @@ static void break_later(struct uv_stream *s)
 
 /* ---- input ----------------------------------------------------------------------------------- */
 
+static bool wants_data(const struct uv_stream *s)
+{
+    return s->open && s->want_read && !s->ended && !s->finishing && !s->closing;
+}
+
+static void deliver(struct uv_stream *s, struct slice bytes)
+{
+    uv_env_load_input(s->u, s);
+    s->short_input = bytes.len < UV_BATCH_TRANSFER_BYTES;
+    if (wants_data(s))
+        s->base.events->data(s->base.ctx, bytes);
+    else if (!s->finishing && buf_append_slice(&s->unread, bytes) != 0)
+        break_later(s);
+}
+
+static void deliver_unread(struct uv_deferred *d)
+{
+    struct uv_stream *s = LIST_ENTRY(d, struct uv_stream, resume);
+    struct buf bytes = s->unread;
+
+    buf_init(&s->unread, bytes.max_bytes);
+    deliver(s, buf_slice(&bytes));
+    buf_fini(&bytes);
+    reading_update(s);
+}
+
+void uv_env_streams_receive(struct uv_env *u)
+{
+    struct uv_batch *b = &u->batches.input;
+
+    uv_env_batch_run(u, b);
+    for (unsigned i = 0; i < b->count; i++) {
+        const struct uv_transfer *t = &b->transfers[i];
+        struct uv_stream *s = t->stream;
+        s->in_input_batch = s->short_input = false; /* libuv reads the end of the input again */
+        if (t->result > 0)
+            deliver(s, slice_of(t->bytes, (size_t)t->result));
+        else if (t->result < 0 && t->result != UV_EAGAIN)
+            break_later(s);
+    }
+    b->count = 0;
+}
+
+static void input_batch_add(struct uv_stream *s)
+{
+    struct uv_batch *b = &s->u->batches.input;
+
+    if (s->in_input_batch)
+        return;
+    s->in_input_batch = true;
+    (void)uv_env_batch_add(b, s, UV_BATCH_TRANSFER_BYTES);
+    if (b->count == UV_BATCH_MAX)
+        uv_env_streams_receive(s->u);
+}
+
+/* With an empty buffer libuv reads nothing, and calls on_read with UV_ENOBUFS (uv_alloc_cb). */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
 {
     struct uv_stream *s = handle->data;
 
     (void)suggested;
     out->base = (char *)s->u->read_bytes;
-    out->len = UV_READ_BYTES;
+    out->len = s->short_input && uv_env_batches_wanted(s->u) ? 0 : UV_READ_BYTES;
 }
 
 static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
@@ -151,9 +221,11 @@ static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
     if (s->closing || count == 0)
         return;
     if (count > 0) {
-        uv_env_load_input(s->u, s);
-        if (!s->finishing)
-            s->base.events->data(s->base.ctx, slice_of(bytes->base, (size_t)count));
+        deliver(s, slice_of(bytes->base, (size_t)count));
+        return;
+    }
+    if (count == UV_ENOBUFS && bytes->len == 0) {
+        input_batch_add(s);
         return;
     }
     if (count != UV_EOF) {
@@ -172,8 +244,10 @@ static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
 
 static void reading_update(struct uv_stream *s)
 {
-    bool wanted = s->open && s->want_read && !s->ended && !s->finishing && !s->closing;
+    bool wanted = wants_data(s) && buf_len(&s->unread) == 0;
 
+    if (wants_data(s) && !wanted && list_empty(&s->resume.link))
+        uv_env_defer(s->u, &s->resume);
     if (wanted == s->reading)
         return;
     s->reading = wanted;
@@ -206,7 +280,7 @@ void uv_env_stream_read_stop(struct env_stream *base)
 size_t uv_env_stream_pending(const struct env_stream *base)
 {
     const struct uv_stream *s = stream_of(base);
-    size_t sending = s->write_busy ? s->tcp.write_queue_size : 0;
+    size_t sending = s->write_busy && !s->sending_hidden ? s->tcp.write_queue_size : 0;
 
     return sending + buf_len(&s->waiting);
 }
@@ -240,8 +314,9 @@ static void start_write(struct uv_stream *s);
 static void on_written(uv_write_t *req, int status)
 {
     struct uv_stream *s = req->data;
+    bool hidden = s->sending_hidden;
 
-    s->write_busy = false;
+    s->write_busy = s->sending_hidden = false;
     if (s->closing)
         return;
     /* An idle stream keeps no buffer memory: there may be thousands of streams. */
@@ -254,7 +329,7 @@ static void on_written(uv_write_t *req, int status)
         start_write(s);
     else if (s->finishing)
         start_shutdown(s);
-    else if (!s->broken)
+    else if (!s->broken && !hidden)
         s->base.events->drained(s->base.ctx);
 }
 
@@ -327,31 +402,66 @@ static int keep_rest(struct uv_stream *s, const struct slice *parts, size_t coun
     return rc;
 }
 
+/* taken: the result of an attempt to send the parts. libuv sends the rest. */
+static void write_rest(struct uv_stream *s, const struct slice *parts, size_t count, ssize_t taken)
+{
+    if (taken < 0 || keep_rest(s, parts, count, (size_t)taken) != 0)
+        break_later(s);
+    else if (!s->write_busy && buf_len(&s->waiting) > 0)
+        start_write(s);
+}
+
+void uv_env_streams_send(struct uv_env *u)
+{
+    struct uv_batch *b = &u->batches.output;
+
+    uv_env_batch_run(u, b);
+    for (unsigned i = 0; i < b->count; i++) {
+        const struct uv_transfer *t = &b->transfers[i];
+        const struct slice bytes = slice_of(t->bytes, t->len);
+        struct uv_stream *s = t->stream;
+        s->in_output_batch = false;
+        write_rest(s, &bytes, 1, t->result == UV_EAGAIN ? 0 : t->result);
+        s->sending_hidden = s->write_busy;
+    }
+    b->count = 0;
+}
+
+static void output_batch_add(struct uv_stream *s, const struct slice *parts, size_t count,
+                             size_t total)
+{
+    struct uv_batch *b = &s->u->batches.output;
+    uint8_t *at = uv_env_batch_add(b, s, total);
+
+    for (size_t i = 0; i < count; at += parts[i++].len)
+        if (parts[i].len > 0)
+            memcpy(at, parts[i].data, parts[i].len);
+    s->in_output_batch = true;
+    if (b->count == UV_BATCH_MAX)
+        uv_env_streams_send(s->u);
+}
+
 int uv_env_stream_write(struct env_stream *base, const struct slice *parts, size_t count,
                         size_t pending_max)
 {
     struct uv_stream *s = stream_of(base);
     size_t pending = uv_env_stream_pending(base);
     size_t total = 0;
-    ssize_t taken = 0;
 
     uv_env_check_loop(s->u);
+    send_batched(s);
     if (!s->open || s->broken || s->finishing || s->closing)
         return ERR_RESET;
     for (size_t i = 0; i < count; i++)
         total += parts[i].len;
     if (pending > pending_max || total > pending_max - pending)
         return ERR_FULL;
-    if (!s->write_busy)
-        taken = write_now(s, parts, count);
-    if (taken >= 0 && (size_t)taken == total)
-        return 0;
-    if (taken < 0 || keep_rest(s, parts, count, (size_t)taken) != 0) {
-        break_later(s);
-        return ERR_RESET;
-    }
-    if (!s->write_busy)
-        start_write(s);
+    if (s->write_busy)
+        write_rest(s, parts, count, 0);
+    else if (total <= UV_BATCH_TRANSFER_BYTES && s->batches_output && uv_env_batches_wanted(s->u))
+        output_batch_add(s, parts, count, total);
+    else
+        write_rest(s, parts, count, write_now(s, parts, count));
     return s->broken ? ERR_RESET : 0;
 }
 
@@ -362,6 +472,7 @@ void uv_env_stream_finish(struct env_stream *base)
     uv_env_check_loop(s->u);
     ASSERT(!s->finishing);
     ASSERT(!s->close_called);
+    send_batched(s);
     s->finishing = true;
     list_remove(&s->deferred.link);
     reading_update(s);
@@ -389,6 +500,9 @@ struct uv_stream *uv_env_stream_new(struct uv_env *u)
     s->peer[0] = '?';
     s->deferred.run = run_deferred;
     list_init(&s->deferred.link);
+    s->resume.run = deliver_unread;
+    list_init(&s->resume.link);
+    buf_init(&s->unread, UV_READ_BYTES);
     env_timer_init(&s->linger, &u->base, on_lingered, s);
     buf_init(&s->sending, SIZE_MAX / 4); /* each write has its limit in pending_max */
     buf_init(&s->waiting, SIZE_MAX / 4);
@@ -411,6 +525,7 @@ static void set_open(struct uv_stream *s)
 
 void uv_env_stream_accepted(struct uv_stream *s)
 {
+    s->batches_output = true;
     set_open(s);
 }
 

@@ -160,7 +160,7 @@ static void worker_main(void *arg)
             wake_one(w);
         woken_by = j ? -1 : wait_for_work(u);
         if (j)
-            j->run(j);
+            uv_env_serial_job_run(j);
         uv_mutex_lock(&w->mutex);
         if (j)
             job_ended(u, j);

@@ -1,4 +1,4 @@
-/* contract_uv.c — the contract against the real environment. */
+/* contract_uv.c — the contract against the real environment: once idle, once as under high load. */
 #include "env_contract.h"
 #include "env_uv_int.h"
 #include <rq/env_uv.h>
@@ -13,13 +13,33 @@ static struct env *env;
 static char folder_text[80];
 static char scratch[64] = "/tmp/rq_contract_XXXXXX";
 
+static bool high_load;
+
+static void load_force(void)
+{
+    if (high_load)
+        uv_env_of(env)->load.high_until_ms = UINT64_MAX;
+}
+
+static void run_loop(void)
+{
+    struct uv_workers *w = &uv_env_of(env)->workers;
+
+    load_force();
+    uv_mutex_lock(&w->mutex);
+    w->keeps_loop = high_load; /* already in the first iteration */
+    uv_mutex_unlock(&w->mutex);
+    env_uv_run(env);
+}
+
 static struct env *uv_create(void)
 {
-    struct env_uv_config config = {.read_threads = 3};
+    struct env_uv_config config = {.read_threads = 3, .io_uring = true};
     struct err_text why;
     static unsigned number;
 
     CHECK(env_uv_create(&config, &env, &why) == 0);
+    load_force();
     (void)snprintf(folder_text, sizeof(folder_text), "%s/%u", scratch, number++);
     return env;
 }
@@ -54,7 +74,7 @@ static bool uv_run_until(bool (*met)(void *ctx), void *ctx, uint64_t after_ns)
 
     env_timer_init(&w.timer, env, on_wait, &w);
     env_timer_arm(&w.timer, 0);
-    env_uv_run(env);
+    run_loop();
     return w.held;
 }
 
@@ -78,7 +98,7 @@ static void uv_call(void (*fn)(void *ctx), void *ctx)
 
     env_timer_init(&call.timer, env, on_call, &call);
     env_timer_arm(&call.timer, 0);
-    env_uv_run(env);
+    run_loop();
 }
 
 static const char *uv_listen_addr(void)
@@ -211,6 +231,9 @@ static const struct contract_case uv_cases[] = {
     {"halt_prints_the_reason_and_exits_with_1", test_halt_prints_the_reason_and_exits_with_1},
     {"loop_runs_beside_two_blocked_jobs", contract_loop_runs_beside_two_blocked_jobs},
     {"chains_of_jobs_need_no_other_event", contract_chains_of_jobs_need_no_other_event},
+    {"many_inputs_are_high_load_for_a_short_time",
+     contract_many_inputs_are_high_load_for_a_short_time},
+    {"job_yields_until_its_time", contract_job_yields_until_its_time},
     {NULL, NULL},
 };
 
@@ -233,6 +256,11 @@ int main(int argc, char **argv)
 
     CHECK(mkdtemp(scratch) != NULL);
     int status = contract_main(&uv_driver, argc > 1 ? argv[1] : NULL);
+    struct contract_driver loaded = uv_driver;
+    loaded.name = "uv under high load";
+    loaded.own_cases = contract_load_cases;
+    high_load = true;
+    status &= contract_main(&loaded, argc > 1 ? argv[1] : NULL); /* 1: no case has that name */
     (void)snprintf(command, sizeof(command), "rm -rf '%s'", scratch);
     return system(command) == 0 ? status : 1;
 }

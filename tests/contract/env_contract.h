@@ -48,6 +48,10 @@ extern const struct contract_case contract_end_cases[];
 /* contract_workers.c: only for env_uv. */
 void contract_loop_runs_beside_two_blocked_jobs(struct contract *c);
 void contract_chains_of_jobs_need_no_other_event(struct contract *c);
+/* contract_load.c: only for env_uv. */
+extern const struct contract_case contract_load_cases[];
+void contract_many_inputs_are_high_load_for_a_short_time(struct contract *c);
+void contract_job_yields_until_its_time(struct contract *c);
 
 /* Runs all cases, or those with `only` in their name. Returns the exit status for main. */
 int contract_main(const struct contract_driver *driver, const char *only);

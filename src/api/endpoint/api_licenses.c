@@ -5,6 +5,9 @@
 #ifndef RQ_UV_VERSION
 #define RQ_UV_VERSION ""
 #endif
+#ifndef RQ_URING_VERSION
+#define RQ_URING_VERSION ""
+#endif
 #ifndef RQ_CJSON_VERSION
 #define RQ_CJSON_VERSION ""
 #endif
@@ -62,6 +65,9 @@ static const struct notice notices[] = {
     {"libuv", RQ_UV_VERSION, "MIT", "https://libuv.org",
      "Copyright (c) 2015-present libuv project contributors.\n"
      "Copyright (c) 2011-2015 Joyent, Inc. and other Node contributors.\n"
+     "\n" MIT_TERMS},
+    {"liburing", RQ_URING_VERSION, "MIT", "https://github.com/axboe/liburing",
+     "Copyright 2020 Jens Axboe\n"
      "\n" MIT_TERMS},
     {"cJSON", RQ_CJSON_VERSION, "MIT", "https://github.com/DaveGamble/cJSON",
      "Copyright (c) 2009-2017 Dave Gamble and cJSON contributors\n"

@@ -46,6 +46,7 @@
     X("disco-config", TEXT, "")                                                                    \
     X("fk", BOOL, "false")                                                                         \
     X("db-max-ro-conns", INT, "256")                                                               \
+    X("io-uring", BOOL, "true")                                                                    \
     X("db-write-timeout", TIME, "10m")                                                             \
     X("auto-vacuum-int", TIME, "0s")                                                               \
     X("auto-optimize-int", TIME, "24h")                                                            \
