@@ -6,6 +6,7 @@
 #include "node_int.h"
 
 enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, COLLECT_COUNT = 512 };
+enum { YIELD_COUNT_MIN = 32, YIELD_COUNT_MAX = 2 * APPLY_COUNT_MAX };
 
 void log_apply_run(struct node *n)
 {
@@ -223,6 +224,21 @@ static void apply_add(struct node *n, uint64_t index, struct log_entry *e)
     a->count++;
 }
 
+static bool is_follower_without_requests(const struct node *n)
+{
+    return n->view.role == RAFT_FOLLOWER && n->request.table.live_count == 0;
+}
+
+/* Returns true if the batch should not keep a core from work that clients wait for. A follower that
+ * falls behind stops yielding (docs/decisions/0020). */
+static bool apply_yields(const struct node *n)
+{
+    uint64_t waiting = n->request.apply.target - n->applied_index;
+
+    return is_follower_without_requests(n) && waiting >= YIELD_COUNT_MIN &&
+           waiting <= YIELD_COUNT_MAX;
+}
+
 void log_apply_repeat(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
@@ -230,6 +246,8 @@ void log_apply_repeat(struct node *n)
     ASSERT(!a->busy && a->count > 0);
     a->busy = true;
     a->started_ns = env_now_ns(n->env);
+    a->job.yields_until_ns =
+        apply_yields(n) ? a->started_ns + n->config.replication.delay_ms * ENV_MS_NS : 0;
     env_job_submit(n->env, ENV_LANE_APPLY, &a->job);
 }
 
@@ -263,8 +281,8 @@ static bool apply_collects(struct node *n)
     struct log_apply *a = &n->request.apply;
     uint64_t end_ns = a->started_ns + 2 * ENV_MS_NS * n->config.replication.delay_ms;
 
-    if (n->view.role != RAFT_FOLLOWER || n->request.table.live_count > 0 ||
-        n->view.last_index == a->target || a->target - n->applied_index >= COLLECT_COUNT)
+    if (!is_follower_without_requests(n) || n->view.last_index == a->target ||
+        a->target - n->applied_index >= COLLECT_COUNT)
         return false;
     uint64_t now_ns = env_now_ns(n->env);
     if (now_ns < end_ns && !env_timer_armed(&a->collect_timer))

@@ -171,6 +171,82 @@ static void test_reads_on_the_lagging_follower_do_not_wait_for_a_delay(void **st
     }
 }
 
+enum { CLIENTS = 200 };
+
+static void write_many(struct env *e, void *ctx)
+{
+    for (int i = 0; i < *(const int *)ctx; i++)
+        submit(t.a.node, &(struct node_request){.f.kind = WIRE_EXECUTE}, "INSERT INTO t VALUES(1)",
+               replied);
+    s.last_ns = env_now_ns(e);
+}
+
+/* Returns the microseconds from the submission to the proposal; returns after all replies. */
+static uint64_t group_waits_us(int count)
+{
+    assert_true(host_call(t.a.host, write_many, &count));
+    while (t.a.node->request.table.live_count > 0)
+        (void)world_run_for(t.world, 10 * 1000);
+    return (t.a.node->request.proposed_ns - s.last_ns) / 1000;
+}
+
+static void test_small_group_waits_only_soon_after_a_large_one(void **state)
+{
+    enum { AT_ONCE_US = 100 };
+
+    (void)state;
+    s.writing = false;
+    run_ms(100);
+    assert_in_range(group_waits_us(2 * CLIENTS), 0, AT_ONCE_US);
+    assert_in_range(group_waits_us(CLIENTS), 0, AT_ONCE_US);
+    (void)group_waits_us(CLIENTS / 5);
+    assert_in_range(group_waits_us(1), AT_ONCE_US, 4000);
+    for (int i = 0; i < 4; i++)
+        (void)group_waits_us(1);
+    assert_in_range(group_waits_us(1), 0, AT_ONCE_US);
+}
+
+/* Returns the number of batches of a follower that yield. */
+static int batches_yielding(int writes)
+{
+    const struct log_apply *a = &t.b.node->request.apply;
+    uint64_t last = t.a.node->view.last_index + (uint64_t)writes, seen_ns = a->started_ns;
+    int count = 0;
+
+    assert_true(host_call(t.a.host, write_many, &writes));
+    while (t.b.node->applied_index < last) {
+        (void)world_run_for(t.world, 10 * 1000);
+        assert_int_equal(t.a.node->request.apply.job.yields_until_ns, 0);
+        assert_true(a->job.yields_until_ns <= a->started_ns + DELAY_MS * ENV_MS_NS);
+        count += a->started_ns != seen_ns && a->job.yields_until_ns != 0;
+        seen_ns = a->started_ns;
+    }
+    return count;
+}
+
+static void apply_resume(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    t.b.node->request.apply.paused = false;
+    log_apply_start_next(t.b.node);
+    assert_true(t.b.node->request.apply.busy);
+    assert_int_equal(t.b.node->request.apply.job.yields_until_ns, 0);
+}
+
+static void test_follower_yields_in_large_batches_unless_it_is_far_behind(void **state)
+{
+    (void)state;
+    s.writing = false;
+    run_ms(100);
+    assert_int_equal(batches_yielding(5), 0);
+    assert_int_equal(batches_yielding(CLIENTS), 1);
+    t.b.node->request.apply.paused = true;
+    (void)group_waits_us(3000);
+    run_ms(200);
+    assert_true(host_call(t.b.host, apply_resume, NULL));
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -180,6 +256,8 @@ int main(void)
         T(test_committed_entries_are_applied_without_a_further_message),
         T(test_each_contact_announces_the_commit_index),
         T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
+        T(test_small_group_waits_only_soon_after_a_large_one),
+        T(test_follower_yields_in_large_batches_unless_it_is_far_behind),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
