@@ -10,3 +10,6 @@ target_link_libraries(apply_rate PRIVATE rq_db rq_env_uv)
 
 add_executable(read_probe read_probe.c)
 target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite http_parser)
+
+add_executable(point_load point_load.c)
+target_link_libraries(point_load PRIVATE rq_flags)

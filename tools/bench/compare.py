@@ -5,7 +5,8 @@
     tools/bench/compare.py build/release reads writes --other before=PATH/rqlited --other remote=http://127.0.0.1:4001
 
 Servers get the same load from wrk in alternating rounds, so that other work on the machine affects all of them. Each line has the
-median rate, and the median and range of the ratios of the rounds. Results are checked after the load.
+median rate, and the median and range of the ratios of the rounds. Results are checked after the load. One line uses point_load
+instead of wrk, because wrk needs more CPU time for a point read than P does.
 
     P   read_probe: one thread, one prepared SELECT
     L   limit_probe: three processes that do the minimum for a replicated, durable write
@@ -138,6 +139,15 @@ class Bench(contextlib.ExitStack):
         want(result(url, POINT.replace("ID", "1234"))["values"] == [[1234, "name of row 1234", 34]], f"{url}: wrong row")
         return run
 
+    def read_without_wrk(self, url, clients):
+        """The same requests from point_load, which also checks the id in each response."""
+        address, body = urllib.parse.urlsplit(url), POINT.replace("ID", "#" * len(str(ROWS)))
+        request = (f"POST /db/query?level=none HTTP/1.1\r\nHost: {address.netloc}\r\n"
+                   f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}")
+        arguments = map(str, (address.port, clients, self.args.seconds, ROWS, request))
+        requests, us = map(int, subprocess.check_output([os.path.join(self.args.build, "point_load"), *arguments]).split())
+        return Run(requests / us * 1e6, 0, requests)
+
     def scan(self, url):
         run = wrk(url + SCAN, 1, self.args.seconds)
         want(len(result(url + SCAN)["values"]) == ROWS, f"{url}: wrong number of rows")
@@ -162,6 +172,8 @@ class Bench(contextlib.ExitStack):
 
 def reads(b):
     servers = {**b.servers(1), "P": b.read_probe()}
+    local = {name: url for name, url in servers.items() if url.startswith("http://127.0.0.1:")}
+    b.compare("point read, level none, 64 clients of point_load", local, lambda url: b.read_without_wrk(url, 64))
     for clients in (64, 1):
         b.compare(f"point read, level none, {clients} clients", servers, lambda url: b.read(url, clients))
     b.compare(f"SELECT of {ROWS:,} rows, 1 client", servers, b.scan)
@@ -234,7 +246,7 @@ def memory(b):
 def main():
     groups = {f.__name__: f for f in (reads, disk, levels, scans, writes, size, memory)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("build", help="directory with rqlited, rqbench, read_probe and limit_probe")
+    parser.add_argument("build", help="directory with rqlited, rqbench, point_load, read_probe and limit_probe")
     parser.add_argument("groups", nargs="*", help=", ".join(groups))
     parser.add_argument("--other", action="append", default=[], metavar="NAME=PROGRAM|URL")
     parser.add_argument("--seconds", type=int, default=2)
