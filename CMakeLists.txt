@@ -59,17 +59,19 @@ if(RQ_HARDEN)
   target_link_options(rq_flags INTERFACE -pie -Wl,-z,relro,-z,now,-z,noexecstack)
 endif()
 
+# For SQLite, and with RQ_LTO for all code. On x86, gcc clears and copies structs with "rep" instructions, which take long to start.
+set(speed_options -fno-plt)
+include(CheckCCompilerFlag)
+check_c_compiler_flag(-mstringop-strategy=libcall RQ_HAS_STRINGOP_STRATEGY)
+if(RQ_HAS_STRINGOP_STRATEGY)
+  list(APPEND speed_options -mstringop-strategy=libcall)
+endif()
+
 include(tools/cmake/sqlite.cmake)
 if(RQ_LTO) # after SQLite, which would be compiled again for each program
   include(CheckIPOSupported)
   check_ipo_supported(RESULT CMAKE_INTERPROCEDURAL_OPTIMIZATION)
-  target_compile_options(rq_flags INTERFACE -fno-plt)
-  # On x86, gcc clears and copies structs with "rep" instructions, which take long to start.
-  include(CheckCCompilerFlag)
-  check_c_compiler_flag(-mstringop-strategy=libcall RQ_HAS_STRINGOP_STRATEGY)
-  if(RQ_HAS_STRINGOP_STRATEGY)
-    target_compile_options(rq_flags INTERFACE -mstringop-strategy=libcall)
-  endif()
+  target_compile_options(rq_flags INTERFACE ${speed_options})
 endif()
 
 # The modules, lowest first. Pure modules use only util; I/O modules use env and pure modules; node connects them.
