@@ -84,6 +84,21 @@ void json_null(struct json_writer *w);
 void json_raw(struct json_writer *w, struct slice value);
 void json_base64(struct json_writer *w, struct slice bytes); /* as a string, with padding */
 
+/* A faster way to write an array of scalars: the position is in a variable of the caller, and no
+ * function allocates. Between begin and end, nothing else may use the writer or its buffer. */
+struct json_cursor {
+    uint8_t *at, *end; /* private */
+};
+/* Begins an array. */
+struct json_cursor json_cursor_begin(const struct json_writer *w);
+/* Each adds an item, or returns false and adds nothing: if the writer is pretty, its buffer would
+ * have to grow, or the text is not ASCII or needs an escape. */
+bool json_cursor_i64(struct json_cursor *c, int64_t v) MUST_USE;
+bool json_cursor_string(struct json_cursor *c, struct slice text) MUST_USE;
+bool json_cursor_null(struct json_cursor *c) MUST_USE;
+/* Ends the array if `complete`. Otherwise the caller continues it with the writer. */
+void json_cursor_end(struct json_writer *w, struct json_cursor c, bool complete);
+
 /* Write the shortest decimal text that reads back as the same double, in the notation of §5.6.2. v:
  * finite. dst: at least 32 bytes. Returns the length. Independent of the locale. */
 size_t json_real_text(double v, char *dst);

@@ -161,14 +161,16 @@ enum api_column_kind { API_COLUMN_PLAIN, API_COLUMN_BOOLEAN, API_COLUMN_DATE };
 struct api_column {
     struct slice name, type; /* type: lower case; of the first row's value if none was declared */
     bool declared;
-    bool text_like; /* BLOBs are encoded as text (§5.6.4) */
     enum api_column_kind kind;
 };
-void api_column_classify(struct api_column *c); /* fills text_like and kind from type */
+void api_column_classify(struct api_column *c); /* fills kind from type */
 /* Returns the type of an undeclared column from its first value. */
 const char *api_value_type(const struct db_value *v);
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
                      bool blob_array);
+/* Writes an array of `count` values. */
+void api_row_write(struct json_writer *w, const struct api_column *columns,
+                   const struct db_value *values, uint32_t count, bool blob_array);
 
 enum { API_TIME_TEXT_MAX = 48 };
 /* RFC 3339 in UTC, fraction without trailing zeros; 0 if the year is outside of 0..9999. */

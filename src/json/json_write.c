@@ -21,7 +21,7 @@ void json_writer_init(struct json_writer *w, struct buf *out, bool pretty, uint3
 
 /* ---- layout ---------------------------------------------------------------------------------- */
 
-static void new_line(struct json_writer *w, bool comma)
+NOINLINE static void new_line(struct json_writer *w, bool comma)
 {
     if (comma)
         (void)buf_append_byte(w->out, ',');
@@ -196,7 +196,7 @@ static size_t put_escape(struct buf *out, const uint8_t *s, size_t len)
     return separator ? 3 : 1;
 }
 
-static void put_string(struct buf *out, struct slice text)
+NOINLINE static void put_string(struct buf *out, struct slice text)
 {
     size_t i = 0;
 
@@ -225,28 +225,41 @@ static inline bool all_plain(const uint8_t *s, size_t len)
     return written_plain_stop(s + len - 8) == 0;
 }
 
+/* Writes text in quotes. Returns the address after them. */
+static inline uint8_t *put_plain(uint8_t *p, struct slice text)
+{
+    *p++ = '"';
+    if (text.len > 0)
+        memcpy(p, text.data, text.len);
+    p[text.len] = '"';
+    return p + text.len + 1;
+}
+
 FLATTEN void json_string(struct json_writer *w, struct slice text)
 {
-    if (text.len == 0 || !all_plain(text.data, text.len)) {
+    if (!all_plain(text.data, text.len)) {
         item_begin(w);
         put_string(w->out, text);
         return;
     }
     uint8_t *p = item_add(w, text.len + 2);
-    if (!p)
-        return;
-    p[0] = p[text.len + 1] = '"';
-    memcpy(p + 1, text.data, text.len);
+    if (p)
+        (void)put_plain(p, text);
 }
 
 void json_key(struct json_writer *w, struct slice key)
 {
     ASSERT(w->depth > 0);
     ASSERT(!w->after_key);
-    json_string(w, key);
-    (void)buf_append_byte(w->out, ':');
-    if (w->pretty)
-        (void)buf_append_byte(w->out, ' ');
+    if (w->pretty || !all_plain(key.data, key.len)) {
+        item_begin(w);
+        put_string(w->out, key);
+        (void)buf_append_str(w->out, w->pretty ? ": " : ":");
+    } else {
+        uint8_t *p = item_add(w, key.len + 3);
+        if (p)
+            *put_plain(p, key) = ':';
+    }
     w->after_key = true;
 }
 
@@ -262,16 +275,29 @@ void json_string_str(struct json_writer *w, const char *text)
 
 /* ---- other scalars --------------------------------------------------------------------------- */
 
+static inline uint64_t magnitude_of(int64_t v)
+{
+    return v < 0 ? ~(uint64_t)v + 1 : (uint64_t)v;
+}
+
+static inline size_t i64_len(int64_t v)
+{
+    return (v < 0) + decimal_len(magnitude_of(v));
+}
+
+static inline void put_i64(uint8_t *p, size_t len, int64_t v)
+{
+    p[0] = '-'; /* a digit replaces it if v >= 0 */
+    decimal_put(p + len, magnitude_of(v));
+}
+
 void json_i64(struct json_writer *w, int64_t v)
 {
-    uint64_t magnitude = v < 0 ? ~(uint64_t)v + 1 : (uint64_t)v;
-    size_t len = (v < 0) + decimal_len(magnitude);
+    size_t len = i64_len(v);
     uint8_t *p = item_add(w, len);
 
-    if (!p)
-        return;
-    p[0] = '-'; /* a digit replaces it if v >= 0 */
-    decimal_put(p + len, magnitude);
+    if (p)
+        put_i64(p, len, v);
 }
 
 void json_u64(struct json_writer *w, uint64_t v)
@@ -338,4 +364,77 @@ void json_base64(struct json_writer *w, struct slice bytes)
         put_base64_group(p, bytes.data + i, bytes.len - i);
     *p = '"';
     buf_commit(w->out, text_len);
+}
+
+/* ---- cursor: each item is followed by a comma, and the last comma is removed ----------------- */
+
+struct json_cursor json_cursor_begin(const struct json_writer *w)
+{
+    size_t room = buf_room(w->out);
+
+    if (w->pretty || room < 2)
+        return (struct json_cursor){NULL, NULL};
+    uint8_t *p = w->out->data + w->out->end, *end = p + room;
+    if (!w->after_key && w->depth > 0 && w->has_item)
+        *p++ = ',';
+    *p++ = '[';
+    return (struct json_cursor){p, end};
+}
+
+/* Adds len bytes, which the caller must fill. Returns them; NULL: no space. */
+static inline uint8_t *cursor_add(struct json_cursor *c, size_t len)
+{
+    uint8_t *p = c->at;
+
+    if (!p || len >= (size_t)(c->end - p))
+        return NULL;
+    p[len] = ',';
+    c->at = p + len + 1;
+    return p;
+}
+
+bool json_cursor_i64(struct json_cursor *c, int64_t v)
+{
+    size_t len = i64_len(v);
+    uint8_t *p = cursor_add(c, len);
+
+    if (p)
+        put_i64(p, len, v);
+    return p != NULL;
+}
+
+bool json_cursor_string(struct json_cursor *c, struct slice text)
+{
+    uint8_t *p = c->at && all_plain(text.data, text.len) ? cursor_add(c, text.len + 2) : NULL;
+
+    if (p)
+        (void)put_plain(p, text);
+    return p != NULL;
+}
+
+bool json_cursor_null(struct json_cursor *c)
+{
+    static const uint8_t null[] = {'n', 'u', 'l', 'l'};
+    uint8_t *p = cursor_add(c, sizeof(null));
+
+    if (p)
+        memcpy(p, null, sizeof(null));
+    return p != NULL;
+}
+
+void json_cursor_end(struct json_writer *w, struct json_cursor c, bool complete)
+{
+    if (!c.at || c.at[-1] == '[') { /* no item was added */
+        json_array_begin(w);
+        if (complete)
+            json_array_end(w);
+        return;
+    }
+    w->out->end = (size_t)(c.at - w->out->data) - !complete;
+    w->after_key = false;
+    w->has_item = true;
+    if (complete)
+        c.at[-1] = ']';
+    else
+        w->depth++;
 }

@@ -55,7 +55,7 @@ static int buf_make_room(struct buf *b, size_t len)
     return 0;
 }
 
-uint8_t *buf_grow(struct buf *b, size_t len)
+NOINLINE uint8_t *buf_grow(struct buf *b, size_t len)
 {
     if (b->failed)
         return NULL;

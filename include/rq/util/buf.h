@@ -32,6 +32,13 @@ static inline struct slice buf_slice(const struct buf *b)
     return slice_of(b->start ? b->data + b->start : b->data, b->end - b->start);
 }
 
+/* Returns a number of bytes that buf_reserve would provide at once, at data + end. */
+static inline size_t buf_room(const struct buf *b)
+{
+    size_t limit = b->cap < b->max_bytes ? b->cap : b->max_bytes;
+
+    return b->failed || limit < b->end ? 0 : limit - b->end;
+}
 /* The part of buf_reserve that is not inline. */
 uint8_t *buf_grow(struct buf *b, size_t len) MUST_USE;
 /* Reserve space for len more bytes and return its address; then call buf_commit. NULL: b->failed is

@@ -11,6 +11,10 @@
 #define MUST_USE __attribute__((warn_unused_result))
 /* Inlines all calls in a function. Only for functions that run for each request or row. */
 #define FLATTEN __attribute__((flatten))
+/* Keeps a rare path out of such functions. */
+#define NOINLINE __attribute__((noinline))
+/* Before a loop over a constant table, so that the lengths of its strings become constants. */
+#define UNROLL _Pragma("GCC unroll 64")
 #define PRINTF_LIKE(fmt, first) __attribute__((format(printf, fmt, first)))
 
 /* X(name, HTTP status, text) */

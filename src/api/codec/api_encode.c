@@ -21,6 +21,8 @@
 
 #include <rq/util/endian.h>
 
+enum { COLUMNS_BYTES_MAX = 64 * 1024 * 1024 };
+
 struct encoder {
     struct db_sink sink; /* must be the first field */
     struct buf *out;
@@ -34,7 +36,7 @@ struct encoder {
     /* Length of out, and state of the writer, at the start of the current result. */
     size_t entry_at;
     struct json_writer entry_writer;
-    struct arena arena; /* columns of the current statement */
+    /* Of the current statement. One allocation: the columns, `order`, names and types. */
     struct api_column *columns;
     uint32_t *order; /* associative: columns ordered by name; of equal names only the last one */
     uint32_t column_count, order_count;
@@ -123,14 +125,15 @@ static void entry_fail(struct encoder *e, bool as_query, struct slice text)
 
 /* ---- columns --------------------------------------------------------------------------------- */
 
-static struct slice copy_lower(struct arena *a, struct slice text)
+/* Copies text to *at, and advances it. */
+static inline struct slice copy_text(uint8_t **at, struct slice text, bool lower)
 {
-    char *copy = arena_dup(a, text.data, text.len);
-    if (!copy)
-        return slice_of(NULL, 0);
-    for (size_t i = 0; i < text.len; i++)
-        if (copy[i] >= 'A' && copy[i] <= 'Z')
-            copy[i] = (char)(copy[i] + ('a' - 'A'));
+    uint8_t *copy = *at;
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        copy[i] = lower && c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
+    }
+    *at += text.len;
     return slice_of(copy, text.len);
 }
 
@@ -160,30 +163,29 @@ static void order_insert(struct encoder *e, uint32_t column)
     e->order_count++;
 }
 
-static void sink_columns(struct db_sink *s, const struct db_columns *c)
+FLATTEN static void sink_columns(struct db_sink *s, const struct db_columns *c)
 {
     struct encoder *e = encoder_of(s);
+    size_t bytes = c->count * (sizeof(*e->columns) + sizeof(*e->order));
+
+    for (uint32_t i = 0; i < c->count; i++)
+        bytes += c->names[i].len + c->decltypes[i].len;
     entry_begin(e);
-    arena_reset(&e->arena);
     e->column_count = 0;
     e->order_count = 0;
-    e->columns = arena_alloc(&e->arena, (c->count + 1) * sizeof(*e->columns));
-    e->order = arena_alloc(&e->arena, (c->count + 1) * sizeof(*e->order));
-    if (!e->columns || !e->order) {
+    mem_free(e->columns);
+    e->columns = bytes <= COLUMNS_BYTES_MAX ? mem_alloc(bytes) : NULL;
+    if (!e->columns) {
         e->out->failed = ERR_NOMEM;
         return;
     }
+    e->order = (void *)(e->columns + c->count);
+    uint8_t *texts = (void *)(e->order + c->count);
     for (uint32_t i = 0; i < c->count; i++) {
         struct api_column *column = &e->columns[i];
-        const struct slice name = c->names[i];
-        const char *copy = arena_dup(&e->arena, name.data, name.len);
-        if (!copy) {
-            e->out->failed = ERR_NOMEM;
-            return;
-        }
-        column->name = slice_of(copy, name.len);
+        column->name = copy_text(&texts, c->names[i], false);
         column->declared = c->decltypes[i].len > 0;
-        column->type = copy_lower(&e->arena, c->decltypes[i]);
+        column->type = copy_text(&texts, c->decltypes[i], true);
         api_column_classify(column);
         if (encode_has(e, API_ENCODE_ASSOCIATIVE))
             order_insert(e, i);
@@ -191,19 +193,26 @@ static void sink_columns(struct db_sink *s, const struct db_columns *c)
     e->column_count = c->count;
 }
 
-static void head_default(struct encoder *e)
+/* Writes the array of all types, or of all names. */
+static void head_array(struct encoder *e, bool types)
 {
-    struct json_writer *w = &e->writer;
-    json_key_str(w, "columns");
-    json_array_begin(w);
-    for (uint32_t i = 0; i < e->column_count; i++)
-        json_string(w, e->columns[i].name);
-    json_array_end(w);
-    json_key_str(w, "types");
-    json_array_begin(w);
-    for (uint32_t i = 0; i < e->column_count; i++)
-        json_string(w, e->columns[i].type);
-    json_array_end(w);
+    const struct api_column *c = e->columns, *end = c + e->column_count;
+    struct json_cursor cursor = json_cursor_begin(&e->writer);
+
+    while (c < end && json_cursor_string(&cursor, types ? c->type : c->name))
+        c++;
+    json_cursor_end(&e->writer, cursor, false);
+    for (; c < end; c++)
+        json_string(&e->writer, types ? c->type : c->name);
+    json_array_end(&e->writer);
+}
+
+FLATTEN static void head_default(struct encoder *e)
+{
+    json_key_str(&e->writer, "columns");
+    head_array(e, false);
+    json_key_str(&e->writer, "types");
+    head_array(e, true);
 }
 
 static void head_associative(struct encoder *e)
@@ -219,7 +228,7 @@ static void head_associative(struct encoder *e)
 }
 
 /* Writes names and types. first: values of the first row; NULL: no rows. */
-static void head_write(struct encoder *e, const struct db_value *first)
+NOINLINE static void head_write(struct encoder *e, const struct db_value *first)
 {
     for (uint32_t i = 0; first && i < e->column_count; i++) {
         if (e->columns[i].declared)
@@ -242,16 +251,7 @@ static void head_write(struct encoder *e, const struct db_value *first)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-FLATTEN static void row_default(struct encoder *e, const struct db_value *values)
-{
-    bool blob_array = encode_has(e, API_ENCODE_BLOB_ARRAY);
-    json_array_begin(&e->writer);
-    for (uint32_t i = 0; i < e->column_count; i++)
-        api_value_write(&e->writer, &e->columns[i], &values[i], blob_array);
-    json_array_end(&e->writer);
-}
-
-static void row_associative(struct encoder *e, const struct db_value *values)
+NOINLINE static void row_associative(struct encoder *e, const struct db_value *values)
 {
     bool blob_array = encode_has(e, API_ENCODE_BLOB_ARRAY);
     json_object_begin(&e->writer);
@@ -263,7 +263,7 @@ static void row_associative(struct encoder *e, const struct db_value *values)
     json_object_end(&e->writer);
 }
 
-static int sink_row(struct db_sink *s, const struct db_value *values, uint32_t count)
+FLATTEN static int sink_row(struct db_sink *s, const struct db_value *values, uint32_t count)
 {
     struct encoder *e = encoder_of(s);
     if (e->out->failed)
@@ -274,7 +274,7 @@ static int sink_row(struct db_sink *s, const struct db_value *values, uint32_t c
     if (encode_has(e, API_ENCODE_ASSOCIATIVE))
         row_associative(e, values);
     else
-        row_default(e, values);
+        api_row_write(&e->writer, e->columns, values, count, encode_has(e, API_ENCODE_BLOB_ARRAY));
     return e->out->failed;
 }
 
@@ -455,7 +455,6 @@ static const struct db_sink_ops sink_ops = {
 
 static struct db_sink *codec_new(uint32_t encode_options, struct buf *out)
 {
-    enum { COLUMNS_BYTES_MAX = 64 * 1024 * 1024 };
     if (encode_options & API_ENCODE_HRANA)
         return api_hrana_sink_new(out);
     struct encoder *e = mem_zalloc(sizeof(*e));
@@ -468,7 +467,6 @@ static struct db_sink *codec_new(uint32_t encode_options, struct buf *out)
     e->begun_at = e->initial_len;
     e->error_kind = API_BODY_ERROR;
     e->options = encode_options;
-    arena_init(&e->arena, COLUMNS_BYTES_MAX);
     encode_begin(e);
     return &e->sink;
 }
@@ -480,7 +478,7 @@ static void codec_free(struct db_sink *s)
         api_hrana_sink_free(s);
         return;
     }
-    arena_fini(&e->arena);
+    mem_free(e->columns);
     mem_free(e);
 }
 

@@ -29,7 +29,6 @@ static bool type_is_text_like(struct slice type)
 
 FLATTEN void api_column_classify(struct api_column *c)
 {
-    c->text_like = type_is_text_like(c->type);
     c->kind = API_COLUMN_PLAIN;
     if (slice_equal_str(c->type, "boolean"))
         c->kind = API_COLUMN_BOOLEAN;
@@ -102,7 +101,7 @@ static void value_text(struct json_writer *w, const struct api_column *c, struct
 static void value_blob(struct json_writer *w, const struct api_column *c, struct slice bytes,
                        bool blob_array)
 {
-    if (c->text_like) {
+    if (type_is_text_like(c->type)) {
         json_string(w, bytes);
         return;
     }
@@ -136,4 +135,35 @@ void api_value_write(struct json_writer *w, const struct api_column *c, const st
         break;
     }
     json_null(w);
+}
+
+static bool value_add(struct json_cursor *to, const struct api_column *c, const struct db_value *v)
+{
+    if (v->type == DB_INTEGER)
+        return c->kind == API_COLUMN_PLAIN && json_cursor_i64(to, v->integer);
+    if (v->type == DB_TEXT)
+        return c->kind == API_COLUMN_PLAIN && json_cursor_string(to, v->bytes);
+    return v->type == DB_NULL && json_cursor_null(to);
+}
+
+NOINLINE FLATTEN static void row_finish(struct json_writer *w, const struct api_column *columns,
+                                        const struct db_value *values, uint32_t count,
+                                        bool blob_array)
+{
+    for (uint32_t i = 0; i < count; i++)
+        api_value_write(w, &columns[i], &values[i], blob_array);
+    json_array_end(w);
+}
+
+FLATTEN void api_row_write(struct json_writer *w, const struct api_column *columns,
+                           const struct db_value *values, uint32_t count, bool blob_array)
+{
+    struct json_cursor cursor = json_cursor_begin(w);
+    uint32_t i = 0;
+
+    while (i < count && value_add(&cursor, &columns[i], &values[i]))
+        i++;
+    json_cursor_end(w, cursor, i == count);
+    if (i < count)
+        row_finish(w, columns + i, values + i, count - i, blob_array);
 }

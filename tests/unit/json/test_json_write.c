@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 #include <rq/json.h>
+#include <stdio.h>
 
 static struct buf out;
 
@@ -202,6 +203,87 @@ static int down(void **state)
     return 0;
 }
 
+static void test_integers_of_each_length(void **state)
+{
+    char text[32];
+
+    (void)state;
+    for (int64_t base = INT64_C(1000000000000000000); base > 0; base /= 10) {
+        for (int64_t v = base - 101; v <= base + 101; v++) {
+            struct json_writer w = start(false);
+            json_i64(&w, v);
+            (void)snprintf(text, sizeof(text), "%lld", (long long)v);
+            expect(slice_str(text));
+        }
+    }
+}
+
+/* Writes the first `count` of four items; with a cursor as far as possible, if `fast`. Returns the
+ * number that the cursor has accepted. */
+static int row_write(struct json_writer *w, int count, bool fast)
+{
+    const struct slice plain = slice_str("ends with ["), other = slice_str("<");
+    int done = 0;
+
+    if (fast) {
+        struct json_cursor c = json_cursor_begin(w);
+        done += count > 0 && json_cursor_i64(&c, INT64_MIN);
+        done += count > 1 && done == 1 && json_cursor_string(&c, plain);
+        done += count > 2 && done == 2 && json_cursor_null(&c);
+        done += count > 3 && done == 3 && json_cursor_string(&c, other);
+        json_cursor_end(w, c, done == count);
+    } else {
+        json_array_begin(w);
+    }
+    for (int i = done; i < count; i++) {
+        if (i == 0)
+            json_i64(w, INT64_MIN);
+        else if (i == 2)
+            json_null(w);
+        else
+            json_string(w, i == 1 ? plain : other);
+    }
+    if (!fast || done < count)
+        json_array_end(w);
+    return done;
+}
+
+/* The padding moves the rows over the end of the allocation, and over the limit. */
+static int rows_write(struct buf *b, size_t padding, bool pretty, bool fast)
+{
+    struct json_writer w;
+
+    buf_init(b, 500);
+    while (buf_len(b) < padding)
+        (void)buf_append_byte(b, ' ');
+    json_writer_init(&w, b, pretty, 0);
+    json_object_begin(&w);
+    json_key_str(&w, "a");
+    int accepted = row_write(&w, 3, fast);
+    json_key_str(&w, "b");
+    json_array_begin(&w);
+    for (int count = 4; count >= 0; count--)
+        accepted += row_write(&w, count, fast);
+    json_array_end(&w);
+    json_object_end(&w);
+    return accepted;
+}
+
+static void test_cursor_writes_the_same_bytes_as_the_writer(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < 1000; i++) {
+        struct buf fast, usual;
+        int accepted = rows_write(&fast, i / 2, i % 2, true);
+        (void)rows_write(&usual, i / 2, i % 2, false);
+        assert_true(i > 0 || accepted == 12);
+        assert_int_equal(fast.failed, usual.failed);
+        assert_true(slice_equal(buf_slice(&fast), buf_slice(&usual)));
+        buf_fini(&fast);
+        buf_fini(&usual);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -214,6 +296,8 @@ int main(void)
         cmocka_unit_test(test_infinity_is_null_and_reported),
         cmocka_unit_test(test_base64_is_padded),
         cmocka_unit_test(test_ceiling_of_the_buffer_is_kept),
+        cmocka_unit_test(test_integers_of_each_length),
+        cmocka_unit_test(test_cursor_writes_the_same_bytes_as_the_writer),
     };
     return cmocka_run_group_tests(tests, NULL, down);
 }
