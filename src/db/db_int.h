@@ -65,7 +65,8 @@ struct db_exec_context {
     bool active; /* an entry is being applied (writer), or a query runs (reader) */
     bool writer;
     int64_t wall_ns;      /* time of the entry; for a query the current time */
-    struct prng chance;   /* random generator of this statement */
+    struct prng chance;   /* private: see db_context_random */
+    bool seeded;          /* private: chance is that of this statement */
     uint64_t seed;        /* of the entry */
     uint64_t statement;   /* ordinal within the entry */
     int machine_rc;       /* first ERR_* of the VFS or the allocator since the statement started */
@@ -82,7 +83,8 @@ void db_context_entry(int64_t wall_ns, uint64_t seed, uint64_t index); /* before
 void db_context_statement(void);                                       /* before each statement */
 void db_context_query(int64_t wall_ns, uint64_t seed);
 void db_context_idle(void);
-int db_context_failed(int rc); /* records a system error; returns rc */
+struct prng *db_context_random(void); /* the random generator of this statement */
+int db_context_failed(int rc);        /* records a system error; returns rc */
 /* Register random() and randomblob(). On the writer, also register total_changes(), shifted by
  * *total_shift, and failing versions of the node-specific functions, because a DEFAULT calls a
  * function without the authorizer. */
@@ -148,7 +150,7 @@ void db_stmts_fini(struct db_stmts *c);
 void db_stmts_clear(struct db_stmts *c); /* after a schema change: the statements are stale */
 uint64_t db_stmts_hash(struct slice sql);
 /* Returns the cached `plain` statement for the complete text, or NULL. */
-struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql, uint64_t hash);
+struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql);
 void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most recently used */
 /* Prepare the first statement of sql. *tail is the remaining text. *out is NULL for comments and
  * blanks. The statement is cached if it is the complete text, and neither a PRAGMA nor of class

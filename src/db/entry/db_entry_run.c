@@ -579,7 +579,7 @@ int db_entry_run_apply(struct db *d, const struct db_entry *e, const struct db_e
  * need no check. */
 static bool text_runs_alone(const struct db *d, struct slice sql)
 {
-    if (d->stmts.count && db_stmts_find(&d->stmts, sql, db_stmts_hash(sql)))
+    if (db_stmts_find(&d->stmts, sql))
         return false;
     return sql_classify_all(sql) > SQL_CLASS_ORDINARY || db_text_contains(sql, "virtual") ||
            db_text_contains(sql, "deferred");

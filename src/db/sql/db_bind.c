@@ -2,7 +2,7 @@
  * §4.3. */
 #include "db_int.h"
 
-int db_params_read(struct db_params *p, struct wire_cmd *c, uint32_t count)
+FLATTEN int db_params_read(struct db_params *p, struct wire_cmd *c, uint32_t count)
 {
     ASSERT(count <= LIMIT_PARAMS_PER_STATEMENT);
     p->count = 0;

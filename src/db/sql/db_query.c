@@ -293,7 +293,7 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
         return db_pragma_reads(&p);
     if (sql_classify(sql) == SQL_CLASS_ALONE)
         return false;
-    s = db_stmts_find(&r->stmts, sql, db_stmts_hash(sql));
+    s = db_stmts_find(&r->stmts, sql);
     if (!s && db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) != SQLITE_OK)
         return false; /* cannot be prepared: counts as a write */
     if (!s)
@@ -307,7 +307,7 @@ static bool text_reads(struct db_reader *r, struct slice sql)
 {
     struct slice rest = sql, statement;
 
-    if (r->stmts.count && db_stmts_find(&r->stmts, sql, db_stmts_hash(sql)))
+    if (db_stmts_find(&r->stmts, sql))
         return statement_reads(r, sql);
     while (sql_split_next(&rest, &statement))
         if (!statement_reads(r, statement))

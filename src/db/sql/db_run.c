@@ -75,8 +75,8 @@ static struct slice column_name(const struct db_run *r, sqlite3_stmt *s, int i, 
 }
 
 /* description: NULL, or the description that the columns belong to. */
-static int report_columns(const struct db_run *r, sqlite3_stmt *s, int count,
-                          struct db_description *description)
+NOINLINE static int report_columns(const struct db_run *r, sqlite3_stmt *s, int count,
+                                   struct db_description *description)
 {
     struct slice small[3 * RUN_COLUMNS_SMALL];
     struct slice *names = small;
@@ -111,7 +111,7 @@ static int report_columns(const struct db_run *r, sqlite3_stmt *s, int count,
     return 0;
 }
 
-FLATTEN static int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
+static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
 {
     struct db_value small[RUN_COLUMNS_SMALL];
     struct db_value *values = small;
@@ -135,7 +135,7 @@ FLATTEN static int report_row(const struct db_run *r, sqlite3_stmt *s, int count
 /* Steps the statement to its end or to a pause, and sends the rows to the sink. If the sink is
  * full, an entry continues without it: it must end equally on all nodes, and most nodes have no
  * sink. */
-static void step_rows(struct db_run *r)
+FLATTEN static void step_rows(struct db_run *r)
 {
     struct db_run_at *at = &r->at;
     sqlite3_stmt *s = at->stmt->stmt;
@@ -212,7 +212,7 @@ static const char *error_message(const struct db_run *r, int rc)
     return sqlite3_errmsg(r->conn);
 }
 
-static void fold_outcome(const struct db_run *r, int sqlite_rc, uint64_t rows)
+FLATTEN static void fold_outcome(const struct db_run *r, int sqlite_rc, uint64_t rows)
 {
     if (!r->digest)
         return;
@@ -387,7 +387,7 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         *out = NULL;
         return trial == DB_TRIAL_DONE;
     }
-    *out = db_stmts_find(r->stmts, *rest, r->stmts->count ? db_stmts_hash(*rest) : 0);
+    *out = db_stmts_find(r->stmts, *rest);
     if (*out) {
         db_stmts_used(r->stmts, *out);
         *rest = tail;

@@ -66,10 +66,14 @@ uint64_t db_stmts_hash(struct slice sql)
     return crc32c(0, sql.data, sql.len);
 }
 
-struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql, uint64_t hash)
+struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql)
 {
     if (c->count == 0)
         return NULL;
+    struct db_stmt *newest = LIST_ENTRY(c->lru.prev, struct db_stmt, link);
+    if (slice_equal(sql, slice_of(newest->sql, newest->sql_len)))
+        return newest;
+    uint64_t hash = db_stmts_hash(sql);
     for (struct db_stmt *s = c->buckets[hash & (c->bucket_count - 1)]; s; s = s->bucket_next)
         if (s->hash == hash && slice_equal(sql, slice_of(s->sql, s->sql_len)))
             return s;
@@ -79,9 +83,11 @@ struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql, uint64
 void db_stmts_used(struct db_stmts *c, struct db_stmt *s)
 {
     ASSERT(s->cached);
+    c->hits++;
+    if (c->lru.prev == &s->link)
+        return;
     list_remove(&s->link);
     list_push_back(&c->lru, &s->link);
-    c->hits++;
 }
 
 static void cache_add(struct db_stmts *c, struct db_stmt *s)

@@ -21,7 +21,7 @@ void db_context_entry(int64_t wall_ns, uint64_t seed, uint64_t index)
     n->statement = 0;
     n->machine_rc = 0;
     n->refused = NULL;
-    prng_init(&n->chance, n->seed);
+    n->seeded = false;
 }
 
 /* Makes SQLite's random generator read a new seed from this VFS before each statement. Random
@@ -35,7 +35,7 @@ void db_context_statement(void)
     n->statement++;
     n->machine_rc = 0;
     n->refused = NULL;
-    prng_init(&n->chance, prng_mix(n->seed, n->statement));
+    n->seeded = false;
     if (n->writer)
         sqlite3_randomness(0, NULL);
 }
@@ -57,7 +57,20 @@ void db_context_idle(void)
     n->page_reads_max = n->page_reads = 0;
     n->machine_rc = 0;
     n->refused = NULL;
-    prng_init(&n->chance, 1);
+    n->seeded = false;
+}
+
+/* Most statements need no random number, so the first use seeds the generator. */
+struct prng *db_context_random(void)
+{
+    struct db_exec_context *n = &now_of_thread;
+
+    if (!n->seeded) {
+        uint64_t seed = n->statement ? prng_mix(n->seed, n->statement) : n->seed;
+        prng_init(&n->chance, n->active ? seed : 1);
+        n->seeded = true;
+    }
+    return &n->chance;
 }
 
 int db_context_failed(int rc)
@@ -74,7 +87,7 @@ static void sql_random(sqlite3_context *c, int argc, sqlite3_value **argv)
 {
     (void)argc;
     (void)argv;
-    sqlite3_result_int64(c, (sqlite3_int64)prng_u64(&now_of_thread.chance));
+    sqlite3_result_int64(c, (sqlite3_int64)prng_u64(db_context_random()));
 }
 
 static void sql_randomblob(sqlite3_context *c, int argc, sqlite3_value **argv)
@@ -93,7 +106,7 @@ static void sql_randomblob(sqlite3_context *c, int argc, sqlite3_value **argv)
         sqlite3_result_error_nomem(c);
         return;
     }
-    prng_fill(&now_of_thread.chance, bytes, (size_t)len);
+    prng_fill(db_context_random(), bytes, (size_t)len);
     sqlite3_result_blob64(c, bytes, (sqlite3_uint64)len, sqlite3_free);
 }
 

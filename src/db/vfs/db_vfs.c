@@ -332,7 +332,7 @@ enum { JULIAN_1970_MS_HIGH = 210866760 }; /* thousands of seconds, see below */
 static int vfs_randomness(sqlite3_vfs *vfs, int len, char *out)
 {
     (void)vfs;
-    prng_fill(&db_exec_context()->chance, out, (size_t)len);
+    prng_fill(db_context_random(), out, (size_t)len);
     return len;
 }
 

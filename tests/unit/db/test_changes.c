@@ -165,7 +165,7 @@ static void test_delete_of_all_rows_clears_the_table(void **state)
           " INSERT INTO t SELECT i FROM c");
     assert_string_equal(apply(&n, 'e', delete_all), "write 1000 1000\n");
     struct slice sql = slice_str(delete_all);
-    const struct db_stmt *s = db_stmts_find(&n.db->stmts, sql, db_stmts_hash(sql));
+    const struct db_stmt *s = db_stmts_find(&n.db->stmts, sql);
     assert_non_null(s);
     assert_true(sqlite3_stmt_status(s->stmt, SQLITE_STMTSTATUS_VM_STEP, 0) < 100);
     node_db_fini(&n);
