@@ -54,6 +54,8 @@ void env_timer_init(struct env_timer *t, struct env *e, void (*fire)(struct env_
                     void *ctx);
 /* Fire once, at now + after_ns or later. Arming an armed timer replaces its time. */
 void env_timer_arm(struct env_timer *t, uint64_t after_ns);
+/* The same for a time of env_now_ns, which may have passed. It does not read the clock. */
+void env_timer_arm_at(struct env_timer *t, uint64_t due_ns);
 /* The timer will not fire. No effect if it is not armed. */
 void env_timer_disarm(struct env_timer *t);
 static inline bool env_timer_armed(const struct env_timer *t)
@@ -203,7 +205,8 @@ void env_stream_read_stop(struct env_stream *s);
  * accepted; ERR_RESET: the connection has failed. */
 int env_stream_write(struct env_stream *s, const struct slice *parts, size_t count,
                      size_t pending_max) MUST_USE;
-/* Bytes that the kernel has not accepted yet. */
+/* Bytes that the kernel has not accepted yet. It grows only in env_stream_write, so one short write
+ * may not be counted (docs/decisions/0021). Only env_stream_finish ensures that all is sent. */
 size_t env_stream_pending(const struct env_stream *s);
 /* Address of the peer, "ip:port" ("?" if unknown); borrowed until closed(). */
 const char *env_stream_peer(const struct env_stream *s);

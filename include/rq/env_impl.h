@@ -41,7 +41,7 @@ struct env_ops {
     uint64_t (*now_ns)(struct env *);
     int64_t (*wall_ns)(struct env *);
     uint64_t (*random_u64)(struct env *);
-    void (*timer_arm)(struct env_timer *, uint64_t after_ns);
+    void (*timer_arm)(struct env_timer *, uint64_t due_ns);
     void (*timer_disarm)(struct env_timer *);
     void (*turn_schedule)(struct env_turn *);
     void (*turn_cancel)(struct env_turn *);

@@ -103,13 +103,13 @@ static void op_timer_disarm(struct env_timer *t)
     }
 }
 
-static void op_timer_arm(struct env_timer *t, uint64_t after_ns)
+static void op_timer_arm(struct env_timer *t, uint64_t due_ns)
 {
     struct scratch *s = of(t->env);
     if (t->heap_at)
         op_timer_disarm(t);
     call(t->env, "arm");
-    t->due_ns = s->now_ns + after_ns;
+    t->due_ns = due_ns;
     t->seq = s->seq++;
     t->heap_at = 1;
     t->impl = s->timers;

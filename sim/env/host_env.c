@@ -93,9 +93,10 @@ static void op_timer_disarm(struct env_timer *t)
     t->heap_at = 0;
 }
 
-static void op_timer_arm(struct env_timer *t, uint64_t after_ns)
+static void op_timer_arm(struct env_timer *t, uint64_t due_ns)
 {
-    struct host *h = note_loop(t->env, "arm", after_ns, 0);
+    struct host *h = note_loop(t->env, "arm", due_ns, 0);
+    uint64_t after_ns = due_ns > host_now_ns(h) ? due_ns - host_now_ns(h) : 0;
     static const uint64_t never_ns = UINT64_C(1) << 61;
 
     if (t->impl)

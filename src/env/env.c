@@ -41,11 +41,18 @@ void env_timer_init(struct env_timer *t, struct env *e, void (*fire)(struct env_
     t->ctx = ctx;
 }
 
-void env_timer_arm(struct env_timer *t, uint64_t after_ns)
+void env_timer_arm_at(struct env_timer *t, uint64_t due_ns)
 {
     ASSERT(t->fire != NULL);
-    ops_of(t->env)->timer_arm(t, after_ns);
+    ops_of(t->env)->timer_arm(t, due_ns);
     ASSERT(env_timer_armed(t));
+}
+
+void env_timer_arm(struct env_timer *t, uint64_t after_ns)
+{
+    uint64_t now = env_now_ns(t->env);
+
+    env_timer_arm_at(t, after_ns > UINT64_MAX - now ? UINT64_MAX : now + after_ns);
 }
 
 void env_timer_disarm(struct env_timer *t)

@@ -132,8 +132,9 @@ struct uv_env {
     /* timer.c */
     uv_timer_t alarm;
     uint64_t alarm_ms; /* loop time of the alarm; 0: off */
+    uint64_t alarm_fired_ns;
     struct env_timer **heap;
-    size_t heap_count;
+    size_t heap_count, heap_ordered;
     size_t heap_cap;
     uint64_t timer_seq;
 
@@ -203,7 +204,7 @@ void uv_env_turn_cancel(struct env_turn *t);
 /* timer.c */
 void uv_env_timers_init(struct uv_env *u);
 void uv_env_timers_set_alarm(struct uv_env *u); /* call before each poll */
-void uv_env_timer_arm(struct env_timer *t, uint64_t after_ns);
+void uv_env_timer_arm(struct env_timer *t, uint64_t due_ns);
 void uv_env_timer_disarm(struct env_timer *t);
 
 /* job.c */

@@ -5,7 +5,8 @@
  * milliseconds of the same clock. The due time is rounded up, and compared in nanoseconds when the
  * alarm fires. So a timer fires up to 1 ms late, never early.
  *
- * heap[1..heap_count] is ordered by (due_ns, seq); t->heap_at is the position of t. */
+ * heap[1..heap_ordered] is ordered by (due_ns, seq). New timers follow in any order, up to
+ * heap_count: most are disarmed before the order is needed. t->heap_at is the position of t. */
 #include "env_uv_int.h"
 
 static bool fires_before(const struct env_timer *a, const struct env_timer *b)
@@ -26,8 +27,8 @@ static void settle(struct uv_env *u, size_t at, struct env_timer *t)
         put(u, at, u->heap[at / 2]);
         at /= 2;
     }
-    for (size_t child = at * 2; child <= u->heap_count; child = at * 2) {
-        if (child < u->heap_count && fires_before(u->heap[child + 1], u->heap[child]))
+    for (size_t child = at * 2; child <= u->heap_ordered; child = at * 2) {
+        if (child < u->heap_ordered && fires_before(u->heap[child + 1], u->heap[child]))
             child++;
         if (!fires_before(u->heap[child], t))
             break;
@@ -58,26 +59,42 @@ void uv_env_timer_disarm(struct env_timer *t)
     uv_env_check_loop(u);
     ASSERT(at >= 1 && at <= u->heap_count);
     ASSERT(u->heap[at] == t);
-    struct env_timer *last = u->heap[u->heap_count--];
+    if (at <= u->heap_ordered) {
+        size_t last = u->heap_ordered--;
+        if (at != last)
+            settle(u, at, u->heap[last]);
+        at = last;
+    }
+    if (at != u->heap_count)
+        put(u, at, u->heap[u->heap_count]);
+    u->heap_count--;
     t->heap_at = 0;
-    if (last != t)
-        settle(u, at, last);
 }
 
-void uv_env_timer_arm(struct env_timer *t, uint64_t after_ns)
+void uv_env_timer_arm(struct env_timer *t, uint64_t due_ns)
 {
     struct uv_env *u = uv_env_of(t->env);
-    uint64_t now = uv_hrtime();
 
     uv_env_check_loop(u);
-    t->due_ns = after_ns > UINT64_MAX - now ? UINT64_MAX : now + after_ns;
+    /* A timer that is always armed for a past time must not stay ahead of the others. */
+    t->due_ns = due_ns > u->alarm_fired_ns ? due_ns : u->alarm_fired_ns + 1;
     t->seq = u->timer_seq++;
-    if (t->heap_at) {
+    if (!t->heap_at) {
+        make_room(u);
+        put(u, ++u->heap_count, t);
+    } else if (t->heap_at <= u->heap_ordered) {
         settle(u, t->heap_at, t);
-        return;
     }
-    make_room(u);
-    settle(u, ++u->heap_count, t);
+}
+
+/* Returns the timer that fires first; NULL: none is armed. */
+static struct env_timer *first(struct uv_env *u)
+{
+    while (u->heap_ordered < u->heap_count) {
+        size_t at = ++u->heap_ordered;
+        settle(u, at, u->heap[at]);
+    }
+    return u->heap_count ? u->heap[1] : NULL;
 }
 
 /* Fire the timers that are due. Timers armed by them fire in a later turn. */
@@ -88,9 +105,8 @@ static void on_alarm(uv_timer_t *alarm)
 
     uv_env_turn_end(u);
     u->alarm_ms = 0;
-    uint64_t seq_end = u->timer_seq;
-    while (u->heap_count && u->heap[1]->due_ns <= now && u->heap[1]->seq < seq_end) {
-        struct env_timer *t = u->heap[1];
+    u->alarm_fired_ns = now;
+    for (struct env_timer *t; (t = first(u)) && t->due_ns <= now;) {
         uv_env_timer_disarm(t);
         t->fire(t);
     }
@@ -98,13 +114,15 @@ static void on_alarm(uv_timer_t *alarm)
 
 void uv_env_timers_set_alarm(struct uv_env *u)
 {
-    if (!u->heap_count) {
+    const struct env_timer *t = first(u);
+
+    if (!t) {
         if (u->alarm_ms)
             (void)uv_timer_stop(&u->alarm);
         u->alarm_ms = 0;
         return;
     }
-    uint64_t due_ns = u->heap[1]->due_ns;
+    uint64_t due_ns = t->due_ns;
     uint64_t due_ms = due_ns / ENV_MS_NS + (due_ns % ENV_MS_NS != 0);
     if (due_ms == u->alarm_ms)
         return;

@@ -3,6 +3,7 @@
 #include "contract_link.h"
 #include "env_uv_int.h"
 #include <fcntl.h>
+#include <rq/util/prng.h>
 #include <sched.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -28,6 +29,7 @@ static void do_batch_output(void *link)
     struct link *l = link;
 
     CHECK(((struct uv_stream *)(void *)l->accepted.stream)->batches_output);
+    CHECK(!((struct uv_stream *)(void *)l->dialed.stream)->batches_output);
     ((struct uv_stream *)(void *)l->dialed.stream)->batches_output = true;
 }
 
@@ -228,6 +230,57 @@ void contract_many_inputs_are_high_load_for_a_short_time(struct contract *c)
     CHECK(u->load.high_until_ms == 0);
     links_open(c);
     CHECK(u->load.high_until_ms > 0 && u->load.high_until_ms < uv_now(&u->loop) + 1000);
+}
+
+void contract_io_uring_can_be_switched_off(struct contract *c)
+{
+    const struct env_uv_config config = {.read_threads = 1, .io_uring = false};
+    struct err_text why;
+    struct env *e;
+
+    (void)c;
+    CHECK(env_uv_create(&config, &e, &why) == 0);
+    struct uv_env *u = uv_env_of(e);
+    u->workers.keeps_loop = true;
+    CHECK(!uv_env_batches_wanted(u) && !u->batches.ring);
+    env_uv_destroy(e);
+}
+
+static void count_firing(struct env_timer *t)
+{
+    ++*(int *)t->ctx;
+}
+
+/* Random changes of ordered and of new timers, compared with a linear search. */
+void contract_alarm_is_that_of_the_earliest_timer(struct contract *c)
+{
+    enum { COUNT = 20 };
+    uint64_t base_ms = env_now_ns(c->env) / ENV_MS_NS + 1000;
+    struct env_timer timers[COUNT];
+    struct prng random;
+    int fired = 0;
+
+    prng_init(&random, 1);
+    for (int i = 0; i < COUNT; i++)
+        env_timer_init(&timers[i], c->env, count_firing, &fired);
+    for (int step = 0; step < 50000; step++) {
+        struct env_timer *t = &timers[prng_below(&random, COUNT)];
+        uint64_t first_ns = 0;
+        if (prng_below(&random, 2))
+            env_timer_arm_at(t, (base_ms + prng_below(&random, 100)) * ENV_MS_NS);
+        else
+            env_timer_disarm(t);
+        if (prng_below(&random, 8))
+            continue;
+        for (t = timers; t < timers + COUNT; t++)
+            if (env_timer_armed(t) && (first_ns == 0 || t->due_ns < first_ns))
+                first_ns = t->due_ns;
+        uv_env_timers_set_alarm(uv_env_of(c->env));
+        CHECK(uv_env_of(c->env)->alarm_ms == first_ns / ENV_MS_NS);
+    }
+    for (int i = 0; i < COUNT; i++)
+        env_timer_disarm(&timers[i]);
+    CHECK(fired == 0);
 }
 
 static _Thread_local unsigned yields;

@@ -189,6 +189,37 @@ static void test_due_timer_disarmed_by_another_does_not_fire(struct contract *c)
     CHECK(p.first.fired == 1);
 }
 
+/* Repeats itself until the first timer has fired. */
+static void on_past(struct env_timer *t)
+{
+    struct pair *p = t->ctx;
+
+    contract_callback(p->c);
+    CHECK(++p->second.fired < 10000);
+    if (!p->first.fired)
+        SUBMIT(p->c, env_timer_arm_at(t, 0));
+}
+
+static void arm_past_and_future(void *ctx)
+{
+    struct pair *p = ctx;
+
+    SUBMIT(p->c, env_timer_arm_at(&p->second.timer, 0));
+    alarm_arm(&p->first, 20 * ENV_MS_NS);
+}
+
+static void test_timer_for_a_past_time_fires_and_blocks_no_other(struct contract *c)
+{
+    struct pair p = {.c = c};
+
+    alarm_init(&p.first, c);
+    env_timer_init(&p.second.timer, c->env, on_past, &p);
+    contract_call(c, arm_past_and_future, &p);
+    contract_until(c, first_fired, &p);
+    contract_linger(c);
+    CHECK(p.second.fired > 0 && !env_timer_armed(&p.second.timer));
+}
+
 static void arm_short_then_long(void *ctx)
 {
     struct pair *p = ctx;
@@ -592,6 +623,8 @@ const struct contract_case contract_time_cases[] = {
     {"clock_never_decreases_on_any_lane", test_clock_never_decreases_on_any_lane},
     {"random_words_differ", test_random_words_differ},
     {"timer_fires_once_and_never_early", test_timer_fires_once_and_never_early},
+    {"timer_for_a_past_time_fires_and_blocks_no_other",
+     test_timer_for_a_past_time_fires_and_blocks_no_other},
     {"disarmed_timer_does_not_fire", test_disarmed_timer_does_not_fire},
     {"due_timer_disarmed_by_another_does_not_fire",
      test_due_timer_disarmed_by_another_does_not_fire},

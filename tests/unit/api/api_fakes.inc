@@ -26,11 +26,11 @@ static void f_timer_disarm(struct env_timer *t)
             fake.timers[i] = fake.timers[--fake.timer_count];
     t->heap_at = 0;
 }
-static void f_timer_arm(struct env_timer *t, uint64_t after_ns)
+static void f_timer_arm(struct env_timer *t, uint64_t due_ns)
 {
     f_timer_disarm(t);
     assert_true(fake.timer_count < FAKE_TIMERS_MAX);
-    t->due_ns = fake.now_ns + after_ns;
+    t->due_ns = due_ns;
     t->heap_at = 1;
     fake.timers[fake.timer_count++] = t;
 }

@@ -31,9 +31,9 @@ static uint64_t w_now(struct env *e)
     (void)e;
     return clock_ns += step_ns;
 }
-static void w_timer_arm(struct env_timer *t, uint64_t after_ns)
+static void w_timer_arm(struct env_timer *t, uint64_t due_ns)
 {
-    t->due_ns = clock_ns + after_ns;
+    t->due_ns = due_ns;
     t->heap_at = 1;
     timer = t;
 }

@@ -65,10 +65,10 @@ static void w_timer_disarm(struct env_timer *t)
             world.timers[i] = NULL;
     t->heap_at = 0;
 }
-static void w_timer_arm(struct env_timer *t, uint64_t after_ns)
+static void w_timer_arm(struct env_timer *t, uint64_t due_ns)
 {
     w_timer_disarm(t);
-    t->due_ns = world.now_ns + after_ns;
+    t->due_ns = due_ns;
     t->heap_at = 1;
     for (int i = 0; i < TIMERS_MAX; i++) {
         if (!world.timers[i]) {
