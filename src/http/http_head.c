@@ -82,6 +82,7 @@ static enum http_method method_of(struct slice text)
         {"DELETE", HTTP_METHOD_DELETE}, {"OPTIONS", HTTP_METHOD_OPTIONS},
         {"PATCH", HTTP_METHOD_PATCH},
     };
+    UNROLL
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++)
         if (slice_equal_str(text, table[i].text))
             return table[i].method;
@@ -208,7 +209,7 @@ static bool is_host_char(uint8_t c)
 static bool host_check(const struct http_message *m, struct http_refusal *refusal)
 {
     uint32_t count;
-    const struct http_header *host = only(m, "host", &count);
+    const struct http_header *host = only(m, "Host", &count);
 
     if (count > 1)
         return refuse(refusal, 400, "too many Host headers");
@@ -238,8 +239,8 @@ static bool framing_parse(const struct http_message *m, struct http_framing *fra
                           struct http_refusal *refusal)
 {
     uint32_t length_count, coding_count;
-    const struct http_header *length = only(m, "content-length", &length_count);
-    const struct http_header *coding = only(m, "transfer-encoding", &coding_count);
+    const struct http_header *length = only(m, "Content-Length", &length_count);
+    const struct http_header *coding = only(m, "Transfer-Encoding", &coding_count);
 
     framing->kind = HTTP_BODY_NONE;
     framing->length = 0;
@@ -264,7 +265,7 @@ static bool framing_parse(const struct http_message *m, struct http_framing *fra
 static bool connection_has(const struct http_message *m, const char *word)
 {
     for (uint32_t i = 0; i < m->header_count; i++) {
-        if (!http_equal_nocase(m->headers[i].name, "connection"))
+        if (!http_equal_nocase(m->headers[i].name, "Connection"))
             continue;
         struct slice rest = m->headers[i].value;
         while (rest.len > 0)
@@ -304,7 +305,7 @@ FLATTEN bool http_head_parse(enum http_side side, struct slice head, struct http
         m->keep_alive = m->keep_alive && framing->kind != HTTP_BODY_UNTIL_EOF;
         return true;
     }
-    const struct http_header *expect = http_header_find(m, "expect");
+    const struct http_header *expect = http_header_find(m, "Expect");
     bool body_to_come = framing->kind == HTTP_BODY_CHUNKED || framing->length > 0;
     m->expect_continue =
         expect && m->minor >= 1 && body_to_come && http_equal_nocase(expect->value, "100-continue");

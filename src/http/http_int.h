@@ -30,8 +30,7 @@ static inline uint8_t http_to_lower(uint8_t c)
 /* tchar, RFC 9110 §5.6.2 */
 static inline bool http_is_token_char(uint8_t c)
 {
-    uint8_t lower = http_to_lower(c);
-    if ((lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9') || c == '-')
+    if ((uint8_t)((c | 0x20) - 'a') < 26 || (c >= '0' && c <= '9') || c == '-')
         return true;
     return c != 0 && c < 0x80 && strchr("!#$%&'*+-.^_`|~", c) != NULL;
 }
@@ -40,6 +39,8 @@ static inline bool http_equal_nocase(struct slice a, const char *b)
 {
     if (strlen(b) != a.len)
         return false;
+    if (a.len > 0 && memcmp(a.data, b, a.len) == 0) /* most clients use the usual spelling */
+        return true;
     for (size_t i = 0; i < a.len; i++)
         if (http_to_lower(a.data[i]) != http_to_lower((uint8_t)b[i]))
             return false;

@@ -111,30 +111,34 @@ static size_t printable_end(const uint8_t *bytes, size_t at, size_t end)
 
 /* Validate bytes up to the end of the head. *kept: offset of the first byte after skipped empty
  * lines. */
-static enum http_progress head_scan(struct http_conn_parser *p, struct slice bytes, size_t *used,
-                                    size_t *kept)
+FLATTEN static enum http_progress head_scan(struct http_conn_parser *p, struct slice bytes,
+                                            size_t *used, size_t *kept)
 {
     size_t room = p->limits.header_bytes_max - buf_len(&p->head) - p->leading_bytes;
+    size_t at = 0, end = bytes.len < room ? bytes.len : room;
+    enum http_line_state line = p->line;
+    const char *error_text = NULL;
 
-    *kept = 0;
-    for (*used = 0; *used < bytes.len && p->line != HTTP_LINE_DONE; (*used)++) {
-        const char *error_text = NULL;
-        bool first_line = p->line < HTTP_LINE_START;
+    for (*kept = 0; at < end && line != HTTP_LINE_DONE; at++) {
         /* Inside a line such bytes do not change the state. */
-        if (p->line == HTTP_LINE_FIRST || p->line == HTTP_LINE_INSIDE)
-            *used = printable_end(bytes.data, *used, bytes.len <= room ? bytes.len - 1 : room);
-        if (*used == room)
-            return refuse(p, first_line && p->side == HTTP_SERVER ? 414 : 431,
-                          first_line ? "request line larger than the limit"
-                                     : "header larger than the limit");
-        p->line = http_line_step(p->line, bytes.data[*used], &error_text);
+        if (line == HTTP_LINE_FIRST || line == HTTP_LINE_INSIDE)
+            at = printable_end(bytes.data, at, end - 1);
+        line = http_line_step(line, bytes.data[at], &error_text);
         if (error_text)
-            return refuse(p, 400, error_text);
-        if (p->line <= HTTP_LINE_LEADING_CR)
-            *kept = *used + 1;
+            break;
+        if (line <= HTTP_LINE_LEADING_CR)
+            *kept = at + 1;
     }
+    *used = at;
+    p->line = line;
     p->leading_bytes += *kept;
-    return HTTP_NEED_MORE;
+    if (error_text)
+        return refuse(p, 400, error_text);
+    if (line == HTTP_LINE_DONE || at == bytes.len)
+        return HTTP_NEED_MORE;
+    if (line >= HTTP_LINE_START)
+        return refuse(p, 431, "header larger than the limit");
+    return refuse(p, p->side == HTTP_SERVER ? 414 : 431, "request line larger than the limit");
 }
 
 static enum http_progress head_understand(struct http_conn_parser *p)

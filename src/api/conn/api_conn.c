@@ -43,12 +43,16 @@ enum {
 
 /* ---- timeouts: one timer per connection, armed again if it fires too early ------------------- */
 
+static void conn_deadline_at(struct api_conn *c, uint64_t deadline_ns)
+{
+    c->deadline_ns = deadline_ns;
+    if (!env_timer_armed(&c->timer) || c->timer.due_ns > deadline_ns)
+        env_timer_arm_at(&c->timer, deadline_ns);
+}
+
 static void conn_deadline_set(struct api_conn *c, uint64_t after_ms)
 {
-    uint64_t now = env_now_ns(c->api->env);
-    c->deadline_ns = now + after_ms * ENV_MS_NS;
-    if (!env_timer_armed(&c->timer) || c->timer.due_ns > c->deadline_ns)
-        env_timer_arm(&c->timer, after_ms * ENV_MS_NS);
+    conn_deadline_at(c, env_now_ns(c->api->env) + after_ms * ENV_MS_NS);
 }
 
 static void conn_deadline_clear(struct api_conn *c)
@@ -87,7 +91,9 @@ static void conn_deadline_wait(struct api_conn *c, bool had_bytes)
         return;
     }
     c->unsent_then = 0;
-    if (!c->store)
+    if (!c->store && c->deadline_ns == UINT64_MAX) /* a response was just sent completely */
+        conn_deadline_at(c, c->unused_ns + LIMIT_HTTP_IDLE_MS * ENV_MS_NS);
+    else if (!c->store)
         conn_deadline_set(c, LIMIT_HTTP_IDLE_MS);
     else if (http_parser_in_body(c->parser))
         conn_deadline_set(c, LIMIT_HTTP_BODY_IDLE_MS);

@@ -110,8 +110,8 @@ bool api_conn_buffers_count(struct api_conn *c)
 
 static void trim(struct buf *dst, struct buf *src)
 {
-    buf_reset(src, KEEP_BYTES);
     *dst = *src;
+    buf_reset(dst, KEEP_BYTES);
     buf_init(src, 0); /* nothing may be written without buffers */
 }
 
@@ -144,12 +144,12 @@ void api_conn_buffers_give(struct api_conn *c)
         return;
     input_set(c, 0);
     http_parser_next(s->parser);
-    arena_reset(&c->arena);
     s->arena = c->arena;
+    arena_reset(&s->arena);
     arena_init(&c->arena, 0);
     trim(&s->in, &c->in);
-    api_conn_buffer_return(&c->out, &a->spare.out);
     trim(&s->out, &c->out);
+    api_conn_buffer_return(&s->out, &a->spare.out);
     trim(&s->payload, &c->payload);
     trim(&s->text, &c->text);
     c->store = NULL;

@@ -78,6 +78,7 @@ static enum wire_level level_parse(struct slice text)
                   {"linearizable", WIRE_LEVEL_LINEARIZABLE},
                   {"strong", WIRE_LEVEL_STRONG},
                   {"auto", WIRE_LEVEL_AUTO}};
+    UNROLL
     for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
         if (api_text_is(text, levels[i].name))
             return levels[i].level;
@@ -100,11 +101,13 @@ static int params_validate(const struct param_list *list, struct api_params *out
       integers[] = {{"retries", &out->retries},
                     {"trailing_logs", &out->trailing_logs},
                     {"wait_index", &out->wait_index}};
+    UNROLL
     for (size_t i = 0; i < sizeof(durations) / sizeof(durations[0]); i++) {
         const struct http_param *p = param_find(list, durations[i].key);
         if (p && http_duration_parse(p->value, durations[i].value) != 0)
             return err_set(why, ERR_INVALID, "%s is not a valid duration", durations[i].key);
     }
+    UNROLL
     for (size_t i = 0; i < sizeof(integers) / sizeof(integers[0]); i++) {
         const struct http_param *p = param_find(list, integers[i].key);
         if (p && integer_parse(p->value, integers[i].value) != 0)
@@ -127,6 +130,7 @@ static void condition_take(const struct param_list *list, struct api_params *out
     } parts[] = {{"if_index", &out->has_if_index, &out->if_index},
                  {"if", &out->has_if, &out->if_query},
                  {"is", &out->has_is, &out->is_rows}};
+    UNROLL
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
         const struct http_param *p = param_find(list, parts[i].key);
         *parts[i].has = p != NULL;

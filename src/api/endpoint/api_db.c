@@ -421,7 +421,7 @@ static void db_body_plain(struct api_request *r, struct slice sql, const struct 
 }
 
 /* §4.4: the content type starts with exactly this text. */
-static bool body_is_plain(const struct http_message *m)
+FLATTEN static bool body_is_plain(const struct http_message *m)
 {
     static const char plain[] = "text/plain";
     const struct http_header *h = http_header_find(m, "Content-Type");

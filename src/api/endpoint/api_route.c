@@ -64,6 +64,7 @@ static const struct api_route route_table[] = {
 
 static const struct api_route *route_find(struct slice path)
 {
+    UNROLL
     for (size_t i = 0; i < sizeof(route_table) / sizeof(route_table[0]); i++) {
         const struct api_route *route = &route_table[i];
         size_t len = strlen(route->path);

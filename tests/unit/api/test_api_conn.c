@@ -179,6 +179,8 @@ static void test_a_request_in_flight_has_no_connection_deadline(void **state)
     expect_has(fake_written(&conn), "200 OK");
     fake_pass(LIMIT_HTTP_IDLE_MS - 1);
     assert_false(conn.closed);
+    fake_pass(1);
+    assert_true(conn.closed);
 }
 
 static void test_bad_http_is_refused_and_closed(void **state)
