@@ -201,10 +201,7 @@ void node_destroy(struct node *n)
     log_writer_fini(n);
     entry_cache_fini(&n->replication.cache);
     ASSERT(n->request.table.live_count == 0);
-    for (uint32_t i = 0; i < n->request.table.cap; i++)
-        mem_free(n->request.table.slots[i]);
-    mem_free(n->request.table.slots);
-    mem_free(n->request.table.free_slots);
+    request_table_fini(&n->request.table);
     if (n->replication.raft)
         raft_destroy(n->replication.raft);
     peer_set_destroy(n->peers);

@@ -145,6 +145,7 @@ void request_pending_reply(struct request_pending *w, const struct node_answer *
 void request_pending_fail(struct request_pending *w, int rc, const char *text);
 void request_pending_discard(struct request_pending *w);
 void request_pending_free(struct request_pending *w);
+void request_table_fini(struct request_table *t); /* when no request is pending */
 /* Replies with a part. Returns true: continue when part_out is false, which it may be already.
  * Returns false: the request was abandoned, and has ended. */
 bool request_pending_part(struct request_pending *w, const struct node_answer *a);

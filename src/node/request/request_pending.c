@@ -3,7 +3,10 @@
  * pointer. */
 #include "node_int.h"
 
-enum { TABLE_FIRST_CAP = 256 };
+enum {
+    TABLE_FIRST_CAP = 256,
+    OUT_KEEP_BYTES = 256, /* a free slot keeps so much memory for the next result */
+};
 
 static int table_grow(struct request_table *t)
 {
@@ -22,6 +25,17 @@ static int table_grow(struct request_table *t)
     }
     t->cap = cap;
     return 0;
+}
+
+void request_table_fini(struct request_table *t)
+{
+    for (uint32_t i = 0; i < t->cap; i++) {
+        if (t->slots[i])
+            buf_fini(&t->slots[i]->out);
+        mem_free(t->slots[i]);
+    }
+    mem_free(t->slots);
+    mem_free(t->free_slots);
 }
 
 static int apply_timeout_text(uint64_t index, struct err_text *t)
@@ -119,9 +133,7 @@ static void timed_out(struct env_timer *timer)
 
 void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns)
 {
-    uint64_t now = env_now_ns(w->node->env);
-
-    env_timer_arm(&w->timer, at_ns > now ? at_ns - now : 0);
+    env_timer_arm_at(&w->timer, at_ns);
 }
 
 void request_pending_clear_timeout(struct request_pending *w)
@@ -165,6 +177,7 @@ static struct request_pending *slot_alloc(struct node *n)
     uint32_t slot = t->free_slots[t->free_count - 1];
     struct request_pending *w = t->slots[slot];
     uint32_t generation = w ? w->generation + 1 : 1;
+    struct buf out = w ? w->out : (struct buf){.max_bytes = LIMIT_RESULT_BYTES};
     if (!w)
         w = mem_alloc(sizeof(*w));
     if (!w)
@@ -172,6 +185,7 @@ static struct request_pending *slot_alloc(struct node *n)
     t->slots[slot] = w;
     t->free_count--;
     memset(w, 0, offsetof(struct request_pending, why) + 1);
+    w->out = out;
     w->slot = slot;
     w->generation = generation;
     w->node = n;
@@ -245,9 +259,8 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     w->forward.attempts_left = r->retries + 1;
     w->submitted_ns = env_now_ns(n->env);
     w->until_ns = w->submitted_ns + w->options.timeout_ms * ENV_MS_NS;
-    buf_init(&w->out, LIMIT_RESULT_BYTES);
     env_timer_init(&w->timer, n->env, timed_out, w);
-    env_timer_arm(&w->timer, w->options.timeout_ms * ENV_MS_NS);
+    env_timer_arm_at(&w->timer, w->until_ns);
     t->live_count++;
     t->live_bytes += payload->len;
     w->state = REQUEST_SUBMITTED;
@@ -301,7 +314,7 @@ void request_pending_free(struct request_pending *w)
     if (w->sink)
         n->config.codec->sink_free(w->sink);
     w->sink = NULL;
-    buf_fini(&w->out);
+    buf_reset(&w->out, OUT_KEEP_BYTES);
     n->request.table.live_bytes -= w->payload->len;
     n->request.table.live_count--;
     entry_cache_unref(w->payload);

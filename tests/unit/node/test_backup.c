@@ -161,10 +161,7 @@ static void free_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    for (uint32_t i = 0; i < t.node.request.table.cap; i++)
-        mem_free(t.node.request.table.slots[i]);
-    mem_free(t.node.request.table.slots);
-    mem_free(t.node.request.table.free_slots);
+    request_table_fini(&t.node.request.table);
 }
 
 static int tear_down(void **state)

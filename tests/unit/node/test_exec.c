@@ -399,6 +399,33 @@ static void test_a_node_stops_in_the_midst_of_a_write(void **state)
     }
 }
 
+static bool limited;
+
+static void cost_examine(struct env *e, void *ctx)
+{
+    (void)e;
+    limited = request_cost_limited(ctx);
+}
+
+static void test_cost_of_a_waiting_write_is_examined_again_with_a_new_schema(void **state)
+{
+    static const char sql[] = "INSERT INTO t(x) VALUES(1)";
+    struct outcome o = {0};
+
+    (void)state;
+    begin_alone(false);
+    execute(sql);
+    submit(&o, &t.a, sql);
+    struct request_pending waiting = {
+        .node = t.a.node,
+        .payload = entry_cache_ref(request_pending_find(t.a.node, o.ticket)->payload)};
+    await(&o);
+    assert_true(host_call(t.a.host, cost_examine, &waiting) && limited);
+    execute("CREATE TRIGGER slow AFTER INSERT ON t BEGIN UPDATE t SET x=x+1; END");
+    assert_true(host_call(t.a.host, cost_examine, &waiting) && !limited);
+    world_destroy(t.world); /* it frees all memory of the node */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -413,6 +440,7 @@ int main(void)
         cmocka_unit_test(test_a_full_disk_ends_the_open_transaction),
         cmocka_unit_test(test_a_follower_waits_as_long_as_its_leader_works),
         cmocka_unit_test(test_a_node_stops_in_the_midst_of_a_write),
+        cmocka_unit_test(test_cost_of_a_waiting_write_is_examined_again_with_a_new_schema),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
