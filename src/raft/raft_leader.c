@@ -590,11 +590,14 @@ static void transfer_work(struct raft *r)
 static void commit_work(struct raft *r)
 {
     bool changes_conf = r->confs.pending_count > 0;
+    uint64_t before = r->commit_index;
 
     if (!commit_advance(r))
         return;
     if (changes_conf)
         r->commit_series = 0;
+    else if (before >= r->term_start_index && r->commit_index - before >= COMMIT_SERIES)
+        r->commit_series = 2 * COMMIT_SERIES; /* large groups can be a delay apart */
     else if (r->now_ms - r->commit_ms >= r->config.commit_delay_ms)
         r->commit_series /= 2;
     else if (r->commit_series < 2 * COMMIT_SERIES)

@@ -4,6 +4,8 @@
 
 /* A follower that is further behind gets its entries from the disk, many with each read. */
 enum { ENTRIES_MAX = 12 * 1024 };
+/* Entries that all followers have stay only within this fraction of bytes_max. */
+enum { REPLICATED_DIVISOR = 32 };
 
 struct log_entry *entry_cache_new_entry(size_t len)
 {
@@ -45,8 +47,8 @@ void entry_cache_fini(struct entry_cache *c)
 {
     entry_cache_truncate(c, c->first);
     mem_free(c->ring);
-    c->ring = NULL;
-    c->cap = 0;
+    mem_free(c->evicted_sizes);
+    entry_cache_init(c, c->first, c->bytes_max);
 }
 
 static struct log_entry **cache_slot(const struct entry_cache *c, uint64_t index)
@@ -54,14 +56,18 @@ static struct log_entry **cache_slot(const struct entry_cache *c, uint64_t index
     return &c->ring[index & (c->cap - 1)];
 }
 
+void entry_cache_reset(struct entry_cache *c, uint64_t next_index)
+{
+    entry_cache_truncate(c, c->first);
+    c->first = next_index;
+    c->evicted_count = 0;
+}
+
 void entry_cache_truncate(struct entry_cache *c, uint64_t index)
 {
     /* The log is truncated before the first cached entry: drop all entries. */
-    if (index < c->first) {
-        entry_cache_truncate(c, c->first);
-        c->first = index;
-        return;
-    }
+    if (index < c->first)
+        entry_cache_reset(c, index);
     while (c->count && c->first + c->count > index) {
         struct log_entry *e = *cache_slot(c, c->first + c->count - 1);
         c->bytes -= e->len;
@@ -100,11 +106,30 @@ struct log_entry *entry_cache_get(const struct entry_cache *c, uint64_t index)
     return *cache_slot(c, index);
 }
 
-void entry_cache_evict(struct entry_cache *c, uint64_t keep_index)
+bool entry_cache_size(const struct entry_cache *c, uint64_t index, uint32_t *bytes)
 {
-    while (c->count && (c->bytes > c->bytes_max || c->count > ENTRIES_MAX) &&
-           c->first <= keep_index) {
+    const struct log_entry *e = entry_cache_get(c, index);
+
+    if (!e && (index >= c->first || c->first - index > c->evicted_count))
+        return false;
+    *bytes = e ? e->len : c->evicted_sizes[index % ENTRIES_MAX];
+    return true;
+}
+
+static bool cache_is_too_large(const struct entry_cache *c, uint64_t replicated_index)
+{
+    return c->count > ENTRIES_MAX || c->bytes > c->bytes_max ||
+           (c->first <= replicated_index && c->bytes > c->bytes_max / REPLICATED_DIVISOR);
+}
+
+void entry_cache_evict(struct entry_cache *c, uint64_t keep_index, uint64_t replicated_index)
+{
+    while (c->first <= keep_index && cache_is_too_large(c, replicated_index)) {
         struct log_entry *e = *cache_slot(c, c->first);
+        if (!c->evicted_sizes)
+            c->evicted_sizes = mem_must_alloc(ENTRIES_MAX * sizeof(*c->evicted_sizes));
+        c->evicted_sizes[c->first % ENTRIES_MAX] = e->len;
+        c->evicted_count += c->evicted_count < ENTRIES_MAX;
         c->bytes -= e->len;
         c->first++;
         c->count--;

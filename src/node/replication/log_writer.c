@@ -57,6 +57,17 @@ static void log_no_space(struct node *n)
     env_timer_arm(&l->retry, LOG_RETRY_MS * ENV_MS_NS);
 }
 
+/* Returns the last entry that this node has to send to no other. */
+static uint64_t replicated_index(const struct node *n)
+{
+    uint64_t index = n->view.last_index;
+
+    for (uint32_t i = 0; i < n->view.peer_count; i++)
+        if (n->view.peers[i].match < index)
+            index = n->view.peers[i].match;
+    return index;
+}
+
 static void log_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, replication.log.job);
@@ -89,7 +100,7 @@ static void log_done(struct env_job *job)
     }
     uint64_t durable = n->view.durable_index;
     entry_cache_evict(&n->replication.cache,
-                      durable < n->applied_index ? durable : n->applied_index);
+                      durable < n->applied_index ? durable : n->applied_index, replicated_index(n));
     log_writer_start_next(n);
     n->events->job_ended(n);
 }

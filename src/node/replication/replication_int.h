@@ -55,6 +55,8 @@ struct entry_cache {
     uint32_t count;
     uint64_t first;
     uint64_t bytes, bytes_max;
+    uint32_t *evicted_sizes; /* a ring, for the evicted_count entries before first */
+    uint32_t evicted_count;
 };
 
 struct log_entry *entry_cache_new_entry(size_t len); /* refs 1; NULL if memory is short */
@@ -64,12 +66,16 @@ void entry_cache_init(struct entry_cache *c, uint64_t next_index, uint64_t bytes
 void entry_cache_fini(struct entry_cache *c);
 /* Removes the entry at index and all after it. */
 void entry_cache_truncate(struct entry_cache *c, uint64_t index);
+void entry_cache_reset(struct entry_cache *c, uint64_t next_index); /* removes all entries */
 /* Appends e at first + count, with a new reference. */
 void entry_cache_push(struct entry_cache *c, struct log_entry *e);
 /* Returns a borrowed entry; NULL: not in memory. */
 struct log_entry *entry_cache_get(const struct entry_cache *c, uint64_t index);
-/* Removes the oldest entries while the cache is too large, but none after keep_index. */
-void entry_cache_evict(struct entry_cache *c, uint64_t keep_index);
+/* Returns true and the payload's size if the entry is in memory or was evicted recently. */
+bool entry_cache_size(const struct entry_cache *c, uint64_t index, uint32_t *bytes);
+/* Removes the oldest entries while the cache is too large, but none after keep_index. A lower limit
+ * applies up to replicated_index: those entries need not be sent again. */
+void entry_cache_evict(struct entry_cache *c, uint64_t keep_index, uint64_t replicated_index);
 
 static inline struct wire_entry entry_cache_wire(const struct log_entry *e)
 {

@@ -6,7 +6,7 @@
 #include "node_int.h"
 
 enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, COLLECT_COUNT = 512 };
-enum { YIELD_COUNT_MIN = 32, YIELD_COUNT_MAX = 2 * APPLY_COUNT_MAX };
+enum { YIELD_COUNT_MIN = 32, YIELD_BYTES_MIN = 16 * 1024, YIELD_COUNT_MAX = 2 * APPLY_COUNT_MAX };
 
 void log_apply_run(struct node *n)
 {
@@ -233,10 +233,15 @@ static bool is_follower_without_requests(const struct node *n)
  * falls behind stops yielding (docs/decisions/0020). */
 static bool apply_yields(const struct node *n)
 {
-    uint64_t waiting = n->request.apply.target - n->applied_index;
+    const struct log_apply *a = &n->request.apply;
+    uint64_t waiting = a->target - n->applied_index;
+    size_t bytes = 0;
 
-    return is_follower_without_requests(n) && waiting >= YIELD_COUNT_MIN &&
-           waiting <= YIELD_COUNT_MAX;
+    if (!is_follower_without_requests(n) || waiting > YIELD_COUNT_MAX)
+        return false;
+    for (uint32_t i = 0; i < a->count; i++)
+        bytes += a->entries[i].payload.len;
+    return waiting >= YIELD_COUNT_MIN || bytes >= YIELD_BYTES_MIN;
 }
 
 void log_apply_repeat(struct node *n)

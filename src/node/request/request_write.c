@@ -14,7 +14,7 @@ enum {
     GROUP_COUNT = 128, /* so many writes never wait for more */
     PEAK_COUNT_MIN = 32,
     GOAL_PERCENT = 45,
-    GOAL_WRITE_NS = 30 * 1000, /* about the CPU time of one write */
+    GOAL_WRITE_NS = 60 * 1000, /* more than the CPU time of one write on a slow machine */
     BUSY_COUNT = 16, /* with fewer entries in progress, writes wait only for this node's sync */
 };
 

@@ -2,7 +2,7 @@
  * before its index are kept, so that a follower that is slightly behind needs no snapshot. */
 #include "node_int.h"
 
-/* The size of entries that are not in memory is estimated by the average. */
+/* The size of entries that the cache does not know is estimated by the average. */
 uint64_t log_compact_default_index(const struct node *n, uint64_t image_index)
 {
     const struct rlog_stat *s = &n->replication.log.stat;
@@ -11,8 +11,8 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t image_index)
     uint64_t average = s->disk_bytes / (s->last_index - s->first_index + 2);
 
     for (uint64_t i = image_index; i > index; i--) {
-        const struct log_entry *e = entry_cache_get(&n->replication.cache, i);
-        bytes += e ? e->len : average;
+        uint32_t size;
+        bytes += entry_cache_size(&n->replication.cache, i, &size) ? size : average;
         if (bytes > LIMIT_LOG_TRAILING_BYTES)
             return i;
     }

@@ -64,8 +64,7 @@ void snapshot_install_on_log_reset(struct node *n)
     struct snapshot_install *x = &n->snapshot.install;
 
     ASSERT(x->step == INSTALL_RESET_LOG);
-    entry_cache_truncate(&n->replication.cache, n->replication.cache.first);
-    n->replication.cache.first = x->index + 1;
+    entry_cache_reset(&n->replication.cache, x->index + 1);
     n->replication.confs.count = 0;
     conf_history_push(&n->replication.confs, x->conf_index, &x->conf);
     notify_raft(n);

@@ -6,6 +6,7 @@ enum { DELAY_MS = 20 }; /* several times a simulated sync */
 
 static struct {
     bool writing, read;
+    int text_bytes;               /* minimum for the statements of write_many */
     uint64_t last_ns, longest_ns; /* of the replies to writes */
 } s;
 
@@ -175,9 +176,11 @@ enum { CLIENTS = 200 };
 
 static void write_many(struct env *e, void *ctx)
 {
+    char sql[4000];
+
+    (void)snprintf(sql, sizeof(sql), "%*s", s.text_bytes, "INSERT INTO t VALUES(1)");
     for (int i = 0; i < *(const int *)ctx; i++)
-        submit(t.a.node, &(struct node_request){.f.kind = WIRE_EXECUTE}, "INSERT INTO t VALUES(1)",
-               replied);
+        submit(t.a.node, &(struct node_request){.f.kind = WIRE_EXECUTE}, sql, replied);
     s.last_ns = env_now_ns(e);
 }
 
@@ -200,7 +203,7 @@ static void test_small_group_waits_only_soon_after_a_large_one(void **state)
     assert_in_range(group_waits_us(2 * CLIENTS), 0, AT_ONCE_US);
     assert_in_range(group_waits_us(CLIENTS), 0, AT_ONCE_US);
     (void)group_waits_us(CLIENTS / 5);
-    assert_in_range(group_waits_us(1), AT_ONCE_US, 4000);
+    assert_in_range(group_waits_us(1), AT_ONCE_US, 8000);
     for (int i = 0; i < 4; i++)
         (void)group_waits_us(1);
     assert_in_range(group_waits_us(1), 0, AT_ONCE_US);
@@ -241,10 +244,55 @@ static void test_follower_yields_in_large_batches_unless_it_is_far_behind(void *
     run_ms(100);
     assert_int_equal(batches_yielding(5), 0);
     assert_int_equal(batches_yielding(CLIENTS), 1);
+    s.text_bytes = 3500;
+    assert_int_equal(batches_yielding(5), 1);
+    s.text_bytes = 0;
     t.b.node->request.apply.paused = true;
     (void)group_waits_us(3000);
     run_ms(200);
     assert_true(host_call(t.b.host, apply_resume, NULL));
+}
+
+/* Returns true if the followers learn the commit index of a single group at once. */
+static bool commit_is_sent_at_once(int count)
+{
+    run_ms(2 * DELAY_MS);
+    (void)group_waits_us(count);
+    run_ms(DELAY_MS / 4);
+    return t.b.node->view.commit_index == t.a.node->view.last_index;
+}
+
+/* Several times: a heartbeat can end the wait earlier. */
+static void test_one_large_group_begins_a_series(void **state)
+{
+    int delayed = 0;
+
+    (void)state;
+    s.writing = false;
+    for (int i = 0; i < 8; i++)
+        assert_true(commit_is_sent_at_once(20) || i < 2);
+    for (int i = 0; i < 4; i++)
+        delayed += !commit_is_sent_at_once(40);
+    assert_in_range(delayed, 2, 4);
+}
+
+static void test_large_entries_stay_in_memory_only_for_a_follower(void **state)
+{
+    enum { MB = 1024 * 1024 };
+
+    (void)state;
+    s.writing = false;
+    s.text_bytes = 3500;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    for (int i = 0; i < 15; i++)
+        (void)group_waits_us(100);
+    assert_true(t.a.node->replication.cache.bytes > 5 * MB);
+    assert_true(t.b.node->replication.cache.bytes < 4 * MB);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(5000);
+    (void)group_waits_us(1);
+    run_ms(100);
+    assert_true(t.a.node->replication.cache.bytes <= 2 * MB);
 }
 
 int main(void)
@@ -258,6 +306,8 @@ int main(void)
         T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
         T(test_small_group_waits_only_soon_after_a_large_one),
         T(test_follower_yields_in_large_batches_unless_it_is_far_behind),
+        T(test_one_large_group_begins_a_series),
+        T(test_large_entries_stay_in_memory_only_for_a_follower),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
