@@ -13,3 +13,6 @@ target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite http_p
 
 add_executable(point_load point_load.c)
 target_link_libraries(point_load PRIVATE rq_flags)
+
+add_executable(insert_probe insert_probe.c)
+target_link_libraries(insert_probe PRIVATE rq_flags rq_sqlite)

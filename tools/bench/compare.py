@@ -10,6 +10,7 @@ instead of wrk, because wrk needs more CPU time for a point read than P does.
 
     P   read_probe: one thread, one prepared SELECT
     L   limit_probe: three processes that do the minimum for a replicated, durable write
+    S   insert_probe: SQLite alone, with a sync for each transaction
 
 --other takes a program with the flags of rqlite, or the URL of a running server with its API. The table foo is replaced there.
 """
@@ -160,6 +161,11 @@ class Bench(contextlib.ExitStack):
         want(not check or row_count(url) - before >= run.requests * batch, f"{url}: acknowledged rows are missing")
         return run._replace(rate=run.rate * batch)
 
+    def sqlite_alone(self, path, batch):
+        arguments = map(str, (path, self.args.seconds, batch, "DROP TABLE IF EXISTS foo;" + TABLE))
+        requests, us = map(int, subprocess.check_output([os.path.join(self.args.build, "insert_probe"), *arguments]).split())
+        return Run(requests * batch / us * 1e6, 0, requests)
+
     def compare(self, title, targets, measure, figure="rate"):
         """Calls measure(target) for each in turn. The ratios are those of the first target to the others."""
         rounds = [[getattr(measure(t), figure) for t in targets.values()] for _ in range(self.args.rounds)]
@@ -224,7 +230,12 @@ def writes(b):
     servers, probe = b.servers(3), b.limit_probe()
     for clients in (1, 16, 64, 256):
         b.compare(f"one-row writes, {clients} clients", {**servers, "L": probe}, lambda url: b.write(url, clients, check=url != probe))
-    b.compare("rows, 100 a request, 4 clients", servers, lambda url: b.write(url, 4, 100))
+
+
+def bulk(b):
+    files = {"S": os.path.join(b.enter_context(Field(b.program)).root, "alone.db"), "S in memory": ":memory:"}
+    b.compare("rows, 100 a request, 4 clients", {**b.servers(3), **files},
+              lambda target: b.write(target, 4, 100) if "://" in target else b.sqlite_alone(target, 100))
 
 
 def size(b):
@@ -244,9 +255,9 @@ def memory(b):
 
 
 def main():
-    groups = {f.__name__: f for f in (reads, disk, levels, scans, writes, size, memory)}
+    groups = {f.__name__: f for f in (reads, disk, levels, scans, writes, bulk, size, memory)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("build", help="directory with rqlited, rqbench, point_load, read_probe and limit_probe")
+    parser.add_argument("build", help="directory with rqlited, rqbench, point_load, and the three probes")
     parser.add_argument("groups", nargs="*", help=", ".join(groups))
     parser.add_argument("--other", action="append", default=[], metavar="NAME=PROGRAM|URL")
     parser.add_argument("--seconds", type=int, default=2)
