@@ -129,7 +129,8 @@ enum {
     /* Maximum time that a write waits while the leader executes a long one (-db-write-timeout);
      * then 503. */
     LIMIT_WRITE_QUEUED_MS = 60 * 60 * 1000,
-    /* Recent log entries in memory, while a follower lacks them; older ones are read from disk. */
+    /* Recent log entries in memory on a leader whose followers lack them; otherwise 1/32 of it.
+     * Older ones are read from disk. */
     LIMIT_ENTRY_CACHE_BYTES = 64 * 1024 * 1024,
     /* A read with a larger request or result gets a job of its own (docs/decisions/0015). */
     LIMIT_SHORT_REQUEST_BYTES = 2048,

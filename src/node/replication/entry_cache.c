@@ -4,7 +4,7 @@
 
 /* A follower that is further behind gets its entries from the disk, many with each read. */
 enum { ENTRIES_MAX = 12 * 1024 };
-/* Entries that all followers have stay only within this fraction of bytes_max. */
+/* Entries that this node need not send are evicted above this fraction of bytes_max. */
 enum { REPLICATED_DIVISOR = 32 };
 
 struct log_entry *entry_cache_new_entry(size_t len)
