@@ -8,6 +8,7 @@
 
 #include <rq/util/assert.h>
 #include <rq/util/decimal.h>
+#include <rq/util/endian.h>
 
 enum { DEPTH_LIMIT = 128, INDENT = 4 };
 
@@ -214,10 +215,12 @@ NOINLINE static void put_string(struct buf *out, struct slice text)
 /* Returns true for ASCII that needs no escape. The last test overlaps the one before it. */
 static inline bool all_plain(const uint8_t *s, size_t len)
 {
+    if (len < 4)
+        return len == 0 ||
+               (is_plain_ascii(s[0]) && is_plain_ascii(s[len / 2]) && is_plain_ascii(s[len - 1]));
     if (len < 8) {
-        while (len > 0 && is_plain_ascii(s[len - 1]))
-            len--;
-        return len == 0;
+        uint64_t both_ends = (uint64_t)get_u32(s) << 32 | get_u32(s + len - 4);
+        return written_plain_stop((const uint8_t *)&both_ends) == 0;
     }
     for (size_t i = 0; i < len - 8; i += 8)
         if (written_plain_stop(s + i))

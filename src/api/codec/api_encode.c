@@ -201,13 +201,15 @@ static void head_array(struct encoder *e, bool types)
 
     while (c < end && json_cursor_string(&cursor, types ? c->type : c->name))
         c++;
-    json_cursor_end(&e->writer, cursor, false);
+    json_cursor_end(&e->writer, cursor, c == end);
+    if (c == end)
+        return;
     for (; c < end; c++)
         json_string(&e->writer, types ? c->type : c->name);
     json_array_end(&e->writer);
 }
 
-FLATTEN static void head_default(struct encoder *e)
+static void head_default(struct encoder *e)
 {
     json_key_str(&e->writer, "columns");
     head_array(e, false);
@@ -215,7 +217,7 @@ FLATTEN static void head_default(struct encoder *e)
     head_array(e, true);
 }
 
-static void head_associative(struct encoder *e)
+NOINLINE static void head_associative(struct encoder *e)
 {
     struct json_writer *w = &e->writer;
     json_key_str(w, "types");
@@ -228,7 +230,7 @@ static void head_associative(struct encoder *e)
 }
 
 /* Writes names and types. first: values of the first row; NULL: no rows. */
-NOINLINE static void head_write(struct encoder *e, const struct db_value *first)
+NOINLINE FLATTEN static void head_write(struct encoder *e, const struct db_value *first)
 {
     for (uint32_t i = 0; first && i < e->column_count; i++) {
         if (e->columns[i].declared)
@@ -243,7 +245,10 @@ NOINLINE static void head_write(struct encoder *e, const struct db_value *first)
             head_default(e);
     }
     if (first) {
-        json_key_str(&e->writer, encode_has(e, API_ENCODE_ASSOCIATIVE) ? "rows" : "values");
+        if (encode_has(e, API_ENCODE_ASSOCIATIVE))
+            json_key_str(&e->writer, "rows");
+        else
+            json_key_str(&e->writer, "values");
         json_array_begin(&e->writer);
     }
     e->head_written = true;

@@ -203,6 +203,20 @@ static int down(void **state)
     return 0;
 }
 
+static void test_short_strings_are_checked_at_each_position(void **state)
+{
+    (void)state;
+    for (size_t len = 1; len <= 17; len++) {
+        for (size_t at = 0; at < len; at++) {
+            struct json_writer w = start(false);
+            char text[] = "abcdefghijklmnopq";
+            text[at] = '"';
+            json_string(&w, slice_of(text, len));
+            assert_int_equal(buf_len(&out), len + 3);
+        }
+    }
+}
+
 static void test_integers_of_each_length(void **state)
 {
     char text[32];
@@ -296,6 +310,7 @@ int main(void)
         cmocka_unit_test(test_infinity_is_null_and_reported),
         cmocka_unit_test(test_base64_is_padded),
         cmocka_unit_test(test_ceiling_of_the_buffer_is_kept),
+        cmocka_unit_test(test_short_strings_are_checked_at_each_position),
         cmocka_unit_test(test_integers_of_each_length),
         cmocka_unit_test(test_cursor_writes_the_same_bytes_as_the_writer),
     };
