@@ -1,14 +1,15 @@
 /* contract_load.c — env_uv under high load: batches of socket calls must be invisible to the owners
  * of streams. Where the kernel refuses io_uring, the same cases run without it. */
+#define _GNU_SOURCE /* liburing.h */
 #include "contract_link.h"
 #include "env_uv_int.h"
 #include <fcntl.h>
+#include <liburing.h>
 #include <rq/util/prng.h>
 #include <sched.h>
-#include <stdio.h>
 #include <unistd.h>
 
-enum { LINKS = UV_BATCH_MAX + 10, FDS_MAX = 1024 };
+enum { LINKS = UV_BATCH_MAX + 10 };
 
 static struct link links[LINKS];
 /* The next data() of an accepted end calls this for all other links. */
@@ -184,24 +185,21 @@ static void test_pending_output_grows_only_by_a_write(struct contract *c)
     CHECK(links->dialed.drained == (reported_pending > 0));
 }
 
-/* Replaces the descriptor of the ring, so that each call with it fails. */
-static void ring_break(void)
+/* Replaces the descriptor of the ring, so that each call with it fails. libuv 1.50 has a ring of
+ * its own, which must stay intact. */
+static void ring_break(const struct uv_env *u)
 {
+    const struct io_uring *queue = (const void *)u->batches.ring; /* its first field */
     int other = open("/dev/null", O_RDONLY);
 
-    for (int fd = 0; fd < FDS_MAX; fd++) {
-        char path[40], target[40] = "";
-        (void)snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-        if (readlink(path, target, sizeof(target) - 1) > 0 && strstr(target, "[io_uring]"))
-            CHECK(dup2(other, fd) == fd);
-    }
+    CHECK(!queue || dup2(other, queue->ring_fd) == queue->ring_fd);
     (void)close(other);
 }
 
 static void test_failure_of_io_uring_loses_no_byte(struct contract *c)
 {
     links_open(c);
-    ring_break();
+    ring_break(uv_env_of(c->env));
     each_in_one_turn(do_send_small);
     each_in_one_turn(do_send_and_end);
     check_complete_before_the_end();
