@@ -93,7 +93,8 @@ static int64_t status_contact_ns(const struct node *n)
         return 0;
     if (n->view.leader_contact_ms == 0)
         return -1;
-    return (int64_t)((node_now_ms(n) - n->view.leader_contact_ms) * ENV_MS_NS);
+    uint64_t ms = node_now_ms(n) - n->view.leader_contact_ms;
+    return (int64_t)((ms ? ms : 1) * ENV_MS_NS); /* 0 would mean the leader */
 }
 
 static void status_readers(const struct node *n, struct node_status *out)

@@ -295,6 +295,26 @@ static void test_large_entries_stay_in_memory_only_for_a_follower(void **state)
     assert_true(t.a.node->replication.cache.bytes <= 2 * MB);
 }
 
+static void contact_check(struct env *e, void *ctx)
+{
+    static struct node_status status;
+
+    (void)e;
+    (void)ctx;
+    node_status_get(t.b.node, &status);
+    assert_true(status.leader_contact_ns > 0);
+}
+
+/* An age of 0 means that the node is the leader. */
+static void test_follower_never_reports_a_contact_of_age_zero(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 1000; i++) {
+        (void)world_run_for(t.world, 200 * 1000);
+        assert_true(host_call(t.b.host, contact_check, NULL));
+    }
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -306,6 +326,7 @@ int main(void)
         T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
         T(test_small_group_waits_only_soon_after_a_large_one),
         T(test_follower_yields_in_large_batches_unless_it_is_far_behind),
+        T(test_follower_never_reports_a_contact_of_age_zero),
         T(test_one_large_group_begins_a_series),
         T(test_large_entries_stay_in_memory_only_for_a_follower),
     };
