@@ -21,7 +21,7 @@ import tempfile
 import time
 
 from browser import Browser, BrowserError, missing
-from nodes import Failed, Field, wait_leader, want
+from nodes import Failed, Field, until, wait_leader, want
 
 SKIPPED = 77
 AXE = "axe-core@4.14.1"
@@ -165,6 +165,100 @@ def test_sql(stage):
     page.click("=History")
     want("no such" not in page.text("dialog") and "SELECT nowhere" in page.text("dialog"), page.text("dialog"))
     page.click("=Close")
+
+
+def notes_open(stage):
+    """Opens the SQL view with a new table of three rows. Returns a function for the rows that other clients see."""
+    stage.leader.execute("DROP TABLE IF EXISTS notes; CREATE TABLE notes (id INTEGER PRIMARY KEY); INSERT INTO notes VALUES(1), (2), (3)")
+    stage.open("sql", ready=".editor textarea")
+    return lambda: [row[0] for row in stage.leader.rows("SELECT id FROM notes", "strong")]
+
+
+def test_transaction(stage):
+    """BEGIN, COMMIT and ROLLBACK use a transaction of the node, and a bar shows that it is open."""
+    page, ids = stage.browser, notes_open(stage)
+    stage.sql("BEGIN")
+    want("changed" not in page.text(".results") and "A transaction is open" in page.text(".transaction"), page.text("body"))
+    stage.sql("DELETE FROM notes", "dialog")
+    page.click("=Run anyway")
+    page.wait_text(".results", "3 rows changed in the open transaction")
+    stage.sql("SELECT count(*) FROM notes")
+    want((stage.cells(), ids()) == ([["0"]], [1, 2, 3]), f"inside {stage.cells()}, outside {ids()}")
+    stage.sql("ROLLBACK")
+    want(ids() == [1, 2, 3] and not page.find(".transaction"), f"after ROLLBACK: {ids()}")
+    for button, text, kept in (("Roll back", "Rolled back: this statement", [1, 2, 3]), ("Commit", "1 row changed", [2, 3])):
+        stage.sql("BEGIN; DELETE FROM notes WHERE id = 1;")
+        page.click(f"={button}")
+        page.until(lambda: not page.find(".transaction"), "the end of the transaction")
+        want(ids() == kept and text in page.text(".panel") and "open" not in page.text(".panel"), f"{button}: {ids()}, {page.text('.panel')}")
+    stage.sql("CREATE INDEX by_id ON notes(id)")
+    want("changed" not in page.text(".panel"), page.text(".panel"))
+    stage.sql("BEGIN")
+    page.run("location.hash = '#data/notes'")
+    page.click("=Add row")
+    page.click("=Add")
+    page.wait_text("dialog .error", "transaction is open")
+    page.click("=Cancel")
+    page.click("=Roll back")
+    page.until(lambda: not page.find(".transaction"), "the end of the transaction")
+    want(ids() == [2, 3], f"the form wrote beside the transaction: {ids()}")
+
+
+def test_transaction_ends(stage):
+    """After a transaction has expired, no statement runs without it; closing the page rolls it back."""
+    page, ids, node = stage.browser, notes_open(stage), stage.nodes[0]
+
+    def listed():
+        return node.ask("GET", "/db/running").json().get("transactions", [])
+    stage.sql("BEGIN; DELETE FROM notes WHERE id = 1")
+    for each in listed():
+        node.ask("DELETE", f"/db/transaction/{each['id']}")
+    for _ in range(2):
+        stage.sql("DELETE FROM notes WHERE id = 2", ".results .error")
+    want(ids() == [1, 2, 3] and "nothing was changed" in page.text(".transaction.failed"), f"{ids()}, {page.text('.transaction')}")
+    page.click("=Close")
+    stage.sql("BEGIN; DELETE FROM notes WHERE id = 1; SELECT count(*) FROM notes")
+    stage.leader.execute("INSERT INTO notes VALUES(4)")
+    stage.sql("COMMIT", ".results .error")
+    want(ids() == [1, 2, 3, 4] and "conflict" in page.text(".results"), f"{ids()}, {page.text('.results')}")
+    stage.sql("BEGIN; DELETE FROM notes WHERE id = 1")
+    want(len(listed()) == 1, f"{listed()}")
+    page.go("about:blank")
+    until(lambda: not listed(), lambda: "the transaction of the closed page is still open", 10)
+
+
+def test_scripts(stage):
+    """Several statements report only what is kept, and their PRAGMA settings do not reach other clients."""
+    page, ids = stage.browser, notes_open(stage)
+    first = "DELETE FROM notes WHERE id = 1"
+    for text, tab in ((f"{first}; INSERT INTO notes VALUES(2)", 1), (f"BEGIN; {first}; INSERT INTO notes VALUES(2); COMMIT; {first}", 2),
+                      (f"BEGIN; {first}; ROLLBACK", 2), (f"BEGIN; SAVEPOINT a; {first}; ROLLBACK TO a; COMMIT", 3)):
+        stage.sql(text)
+        page.click(f".tabs button:nth-child({tab})")
+        want(ids() == [1, 2, 3] and "Rolled back" in page.text(".panel") and not page.find(".transaction"), f"{text}: {ids()}, {page.text('main')}")
+    for text in (f"{first}; ROLLBACK", f"BEGIN {first}; {first}", f"SAVEPOINT a; {first}"):
+        stage.sql(text, ".results .error")
+        want(ids() == [1, 2, 3], f"{text}: {ids()}")
+    stage.sql("PRAGMA foreign_keys=ON; BEGIN; INSERT INTO notes VALUES(4); COMMIT;")
+    stage.sql("PRAGMA foreign_keys=ON; INSERT INTO orders(customer_id) VALUES(999);", ".results .error")
+    want(ids() == [1, 2, 3, 4] and "FOREIGN KEY" in page.text(".results"), f"{ids()}, {page.text('.results')}")
+    stage.leader.execute("INSERT INTO orders(customer_id) VALUES(999); DELETE FROM orders WHERE customer_id = 999")
+
+
+def test_questions(stage):
+    """The page asks before it changes every row, runs a part of a statement, or changes a setting for all clients."""
+    page, ids = stage.browser, notes_open(stage)
+    for text, title in (("SELECT 1; WITH n AS (SELECT 1 WHERE 1) UPDATE notes SET id = -id -- WHERE id = 1", "every row"), ("PRAGMA foreign_keys=ON", "all clients")):
+        stage.sql(text, "dialog")
+        page.wait_text("dialog h2", title)
+        page.click("=Cancel")
+    page.type(".editor textarea", "DELETE FROM notes WHERE id > 0 AND id < 2;")
+    page.run("document.querySelector('.editor textarea').setSelectionRange(0, 30)")
+    page.keys("Control", "Enter")
+    page.wait_text("dialog h2", "part of a statement")
+    page.click("=Cancel")
+    stage.sql("SELECT 1")
+    want(ids() == [1, 2, 3], f"{ids()}")
 
 
 def test_completion(stage):
@@ -560,8 +654,9 @@ def test_speed(stage):
         print(f"     first view with data, {cache} cache: best {min(times):.0f} ms, median {sorted(times)[5]:.0f} ms")
 
 
-QUICK = [test_sql, test_browse, test_edit, test_markup, test_permissions]
-ALL = [test_sql, test_completion, test_cancel, test_large_result, test_download, test_chart, test_browse, test_edit, test_markup, test_import, test_phone,
+QUICK = [test_sql, test_transaction, test_transaction_ends, test_scripts, test_questions, test_browse, test_edit, test_markup, test_permissions]
+ALL = [test_sql, test_transaction, test_transaction_ends, test_scripts, test_questions,
+       test_completion, test_cancel, test_large_result, test_download, test_chart, test_browse, test_edit, test_markup, test_import, test_phone,
        test_download_all, test_values, test_accessible, test_speed, test_permissions, test_running, test_backup, test_remove, test_cluster]
 
 

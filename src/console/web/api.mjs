@@ -27,13 +27,14 @@ export function signIn(user, password) {
 export const signOut = () => store.removeItem(KEY);
 export const signedIn = () => store.getItem(KEY) !== null;
 
-export async function request(method, path, { body, type, signal } = {}) {
+export async function request(method, path, { body, type, signal, keepalive, key } = {}) {
   const headers = {};
   if (signedIn()) headers.Authorization = store.getItem(KEY);
   if (type) headers['Content-Type'] = type;
+  if (key) headers['Idempotency-Key'] = key;
   let response;
   try {
-    response = await fetch(path, { method, headers, body, signal, credentials: 'omit', cache: 'no-store' });
+    response = await fetch(path, { method, headers, body, signal, keepalive, credentials: 'omit', cache: 'no-store' });
   } catch (error) {
     if (error.name === 'AbortError') throw error;
     throw new ApiError(0, 'This node does not answer.');
@@ -52,7 +53,8 @@ export async function text(method, path, options) {
 export const json = async (path) => parse(await text('GET', path));
 
 function failure(status, answer) {
-  return new ApiError(status, answer.trim() || { 401: 'You have no permission for this.', 503: 'The node is not ready.' }[status]
+  const error = /^\{"results":.*"error":/.test(answer) && parse(answer).error;
+  return new ApiError(status, error || answer.trim() || { 401: 'You have no permission for this.', 503: 'The node is not ready.' }[status]
     || `The node answered with status ${status}.`);
 }
 
@@ -71,14 +73,14 @@ export async function learnPermissions() {
 }
 
 // Run statements: texts, or arrays of a text and its parameters.
-//   endpoint  'query', 'execute' or 'request'
-//   options   level, transaction, signal; limit: of the time a statement runs, as '2s'; rowsMax: stop reading after so many rows; progress(results): rows have arrived
+//   endpoint  'query', 'execute', 'request', or 'transaction/ID'
+//   options   level, transaction, signal, key; limit: of the time a statement runs, as '2s'; rowsMax: stop reading after so many rows; progress(results): rows have arrived
 // Returns {results, phases, served, cut}. Each result has columns, types, rows, error, rows_affected, last_insert_id, time, as the API names them.
-export async function run(endpoint, list, { level, transaction, signal, limit, rowsMax = Infinity, progress } = {}) {
+export async function run(endpoint, list, { level, transaction, signal, key, limit, rowsMax = Infinity, progress } = {}) {
   const flags = ['timings', 'phases', 'blob_array', limit && `db_timeout=${limit}`, level && `level=${level}`, transaction && 'transaction'].filter(Boolean).join('&');
   const stop = new AbortController();
   signal?.addEventListener('abort', () => stop.abort());
-  const response = await request('POST', `/db/${endpoint}?${flags}`, { body: stringify(list), type: 'application/json', signal: stop.signal });
+  const response = await request('POST', `/db/${endpoint}?${flags}`, { body: stringify(list), type: 'application/json', signal: stop.signal, key });
   if (!response.ok) throw failure(response.status, await response.text());
   const results = [];
   let count = 0;

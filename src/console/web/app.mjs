@@ -3,6 +3,7 @@ import { learnPermissions, request, session, signedIn, signIn, signOut } from '.
 import { dialog, h } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
 import { readSchema } from './schema.mjs';
+import { transactionBar } from './transaction.mjs';
 import { ClusterView } from './view_cluster.mjs';
 import { DataView } from './view_data.mjs';
 import { SqlView } from './view_sql.mjs';
@@ -95,6 +96,7 @@ function open() {
 
 async function start() {
   document.querySelector('.tools').append(themeButton());
+  main.before(transactionBar());
   const early = readSchema().then(() => true, () => false); // most clusters ask for no password
   await authorize();
   views = VIEWS.filter((view) => session.may[view.may] || session.may[view.or]);

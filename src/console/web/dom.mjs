@@ -60,7 +60,7 @@ export function dialog(title, body, buttons = [['', 'Close', '']], check = () =>
       box.close(value);
     };
     const box = h('dialog', { 'aria-label': title, onkeydown: (event) => {
-      if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) box.querySelector('[type=submit]')?.click();
+      if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && !event.repeat) box.querySelector('[type=submit]')?.click();
       event.stopPropagation();
     }, onclose: () => { box.remove(); resolve(box.returnValue); } },
       h('form', { onsubmit: (event) => event.preventDefault() }, h('h2', {}, title), h('div', { class: 'body' }, body), problem,

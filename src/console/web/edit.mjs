@@ -4,12 +4,14 @@ import { spans } from './code.mjs';
 import { count, dialog, h, plural } from './dom.mjs';
 import { isBlob, isNumber as isNumeric } from './grid.mjs';
 import { affinity, isNumber, literal, name } from './sql.mjs';
+import { refuseInTransaction } from './transaction.mjs';
 import { blobParts } from './value.mjs';
 
 const COMPARED_MAX = 500; // characters of an old value that the condition names
 const SHOWN_MAX = 4000; // characters of SQL
 
 async function execute(sql) {
+  refuseInTransaction();
   const { results: [result] } = await run('execute', [sql]);
   if (result.error) throw new Error(result.error);
   return result.rows_affected;

@@ -35,10 +35,10 @@ export class Editor {
     this.paint();
   }
 
-  // The selected text, or all.
-  get chosen() {
+  // [from, to] of the selection; null if it is blank.
+  get selection() {
     const { value, selectionStart, selectionEnd } = this.area;
-    return value.slice(selectionStart, selectionEnd).trim() ? value.slice(selectionStart, selectionEnd) : value;
+    return value.slice(selectionStart, selectionEnd).trim() ? [selectionStart, selectionEnd] : null;
   }
 
   paint() {

@@ -6,6 +6,7 @@ import { count, dialog, h, plural, tell } from './dom.mjs';
 import { stringify } from './json.mjs';
 import { schema } from './schema.mjs';
 import { isNumber, name } from './sql.mjs';
+import { refuseInTransaction } from './transaction.mjs';
 
 const REQUEST_BYTES = 8e6;
 
@@ -36,6 +37,7 @@ export function plan(rows, titled, target, existing) {
 }
 
 async function send({ create, insert, rows }, progress) {
+  refuseInTransaction();
   let batch = create ? [create] : [];
   let size = 0;
   let sent = 0;

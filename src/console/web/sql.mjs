@@ -19,7 +19,7 @@ export const FUNCTIONS = ('abs avg changes char coalesce concat count date datet
 
 const GROUPS = ['comment', 'string', 'name', 'number', 'variable', 'word', 'space', 'other'];
 const TOKEN = new RegExp([
-  /(--[^\n]*|\/\*[^]*?(?:\*\/|$))/,
+  /(\ufeff|--[^\n]*|\/\*[^]*?(?:\*\/|$))/,
   /('[^']*(?:''[^']*)*(?:'|$))/,
   /("[^"]*(?:""[^"]*)*(?:"|$)|`[^`]*(?:`|$)|\[[^\]]*(?:\]|$))/,
   /(0x[\da-f]+|(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?)/,
@@ -43,49 +43,74 @@ export function tokens(text) {
 }
 
 const WRITES = new Set(['INSERT', 'UPDATE', 'DELETE', 'REPLACE']);
+const TRIGGER = /^(EXPLAIN (QUERY PLAN )?)?CREATE (TEMP |TEMPORARY )?TRIGGER /;
+const CONTROL = /^(?:(BEGIN)(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|(COMMIT|END)|(ROLLBACK))(?: TRANSACTION(?: \w+)?)?$/;
+// PRAGMAs whose value the cluster keeps for all clients.
+const SETTING = /^(?:EXPLAIN (?:QUERY PLAN )?)?PRAGMA (?:\w+ \. )?((?:DEFER_)?FOREIGN_KEYS|IGNORE_CHECK_CONSTRAINTS|LEGACY_ALTER_TABLE|RECURSIVE_TRIGGERS|WRITABLE_SCHEMA) [=(]/;
 
-// The statements of a text: {text, start, end, reads, variables}. reads: it certainly changes nothing.
+const unquoted = (word) => word.replace(/^['"`[]([^]*).$/, '$1');
+
+// What a statement does. words: its tokens in upper case, without those between parentheses.
+function meaning(words) {
+  const [first] = words;
+  const verb = first === 'WITH' ? words.find((word, i) => words[i - 1] === ')' && word !== 'AS' && word !== ',') : first;
+  const head = words.slice(0, 9).map(unquoted).join(' ');
+  const [, begins, commits, rollsBack] = CONTROL.exec(head) ?? [];
+  const setting = SETTING.exec(head)?.[1].toLowerCase();
+  return {
+    first,
+    setting,
+    reads: !setting && (['SELECT', 'VALUES', 'EXPLAIN'].includes(verb) || (first === 'PRAGMA' && !words.includes('='))),
+    changesRows: WRITES.has(verb),
+    unfiltered: (verb === 'UPDATE' || verb === 'DELETE') && !words.includes('WHERE'),
+    control: begins ?? (commits && 'COMMIT') ?? rollsBack,
+    savepoint: ['SAVEPOINT', 'RELEASE', 'ROLLBACK'].includes(first) && !rollsBack ? unquoted(words.at(-1)) : undefined,
+  };
+}
+
+// The statements of a text, divided as by sqlite3_complete. Each has text, start, end, variables, and:
+//   first        its first word
+//   reads        it certainly changes nothing
+//   changesRows  it is an INSERT, REPLACE, UPDATE or DELETE; unfiltered: one of the last two, without WHERE
+//   control      'BEGIN', 'COMMIT' or 'ROLLBACK' if it begins or ends a transaction
+//   savepoint    the name in SAVEPOINT, RELEASE and ROLLBACK TO
+//   setting      the name of a PRAGMA that it would set for all clients
 export function statements(text) {
   const found = [];
   let current = null;
-  let words = [];
-  let open = 0; // CASE without END, in the body of a trigger
-  let depth = 0;
   const finish = (end) => {
-    if (current) {
-      const [first] = words;
-      const setting = first === 'PRAGMA' && current.setting;
-      const reads = ['SELECT', 'VALUES', 'EXPLAIN'].includes(first) || (first === 'PRAGMA' && !setting) || (first === 'WITH' && !current.writes);
-      found.push({ text: text.slice(current.start, end), start: current.start, end, reads, first, variables: [...current.variables] });
-    }
+    if (current) found.push({ text: text.slice(current.start, end), start: current.start, end, last: current.last, variables: [...current.variables], ...meaning(current.words) });
     current = null;
-    words = [];
-    open = depth = 0;
   };
+  const inTrigger = ({ words }) => TRIGGER.test(`${words.slice(0, 6).join(' ')} `) && words.slice(-2).join('') !== ';END';
   for (const { kind, text: token, start } of tokens(text)) {
     if (kind === 'space' || kind === 'comment') continue;
-    const trigger = words[0] === 'CREATE' && words.slice(1, 3).includes('TRIGGER');
-    if (token === ';' && (!trigger || open < 0)) {
+    if (token === ';' && !(current && inTrigger(current))) {
       finish(start);
       continue;
     }
-    if (token === ';' && !current) continue;
-    current ??= { start, variables: new Set(), writes: false, setting: false };
+    current ??= { start, variables: new Set(), words: [], depth: 0 };
     current.last = start + token.length;
-    if (kind === 'keyword' || kind === 'word') {
-      const word = token.toUpperCase();
-      words.push(word);
-      if (word === 'CASE') open++;
-      if (word === 'END') open--;
-      if (depth === 0 && WRITES.has(word)) current.writes = true;
-    } else if (kind === 'variable') {
-      current.variables.add(token === '?' ? `?${current.variables.size + 1}` : token);
-    } else if (token === '(') depth++;
-    else if (token === ')') depth--;
-    else if (token === '=') current.setting = true;
+    if (kind === 'variable') current.variables.add(token === '?' ? `?${current.variables.size + 1}` : token);
+    if (token === ')') current.depth--;
+    if (current.depth <= 0) current.words.push(token.toUpperCase());
+    if (token === '(') current.depth++;
   }
   finish(current?.last);
   return found;
+}
+
+// The statements between two positions of a text. Those that are not a whole statement of the text have `partial`.
+export function selected(text, from, to) {
+  const whole = new Map(statements(text).map((each) => [each.start, each.last]));
+  return statements(text.slice(from, to)).map((each) => ({ ...each, partial: whole.get(from + each.start) !== from + each.last }));
+}
+
+// The statement that contains the position or ends on its line, otherwise the next one.
+export function statementAt(text, caret) {
+  const found = statements(text);
+  const before = found.findLast((each) => each.start <= caret);
+  return before && !text.slice(before.end, caret).includes('\n') ? before : found.find((each) => each.start > caret) ?? before;
 }
 
 // A name as SQL text; quoted only if it must be.

@@ -1,13 +1,16 @@
 // view_sql — the editor and what came of its statements.
-import { ApiError, run, session } from './api.mjs';
+import { ApiError, run } from './api.mjs';
 import { ofResult } from './chart.mjs';
+import { code } from './code.mjs';
 import { line } from './csv.mjs';
 import { count, dialog, download, h, plural, seconds, select, tell } from './dom.mjs';
 import { Editor } from './editor.mjs';
 import { Grid, sorted } from './grid.mjs';
 import { Digits, stringify } from './json.mjs';
 import { readSchema } from './schema.mjs';
-import { isNumber, statements } from './sql.mjs';
+import { isAtomic, refusal, runScript } from './script.mjs';
+import { isNumber, selected, statementAt, statements } from './sql.mjs';
+import { onTransaction, transaction } from './transaction.mjs';
 import { showValue } from './value.mjs';
 
 const ROWS_MAX = 100000; // read into the page; a download has no limit
@@ -15,7 +18,9 @@ const HISTORY_MAX = 200;
 const LEVELS = [
   ['weak', 'Read: leader'], ['linearizable', 'Read: linearizable'], ['strong', 'Read: strong'], ['none', 'Read: this node'],
 ];
-const OWN_TRANSACTION = ['BEGIN', 'COMMIT', 'END', 'ROLLBACK', 'SAVEPOINT', 'RELEASE', 'VACUUM', 'PRAGMA', 'ATTACH', 'DETACH'];
+// A longer text is not stored at all: its first part could end with half of a statement.
+const HISTORY_TEXT_MAX = 10000;
+const EDITOR_TEXT_MAX = 100000;
 
 const load = (key, preset) => {
   try {
@@ -50,6 +55,36 @@ function planTree(rows) {
   return h('div', { class: 'plan' }, children(0) ?? h('p', {}, 'SQLite needs no plan for this statement.'));
 }
 
+// Asks before statements whose effect the user may not expect. Resolves to true if they may run.
+async function confirmed(list) {
+  const questions = [
+    ['Run only a part of a statement?', 'The selection begins or ends inside a statement.', list.filter((each) => each.partial && !each.reads)],
+    ['Change every row?', 'An UPDATE or DELETE without WHERE applies to all rows of its table.', list.filter((each) => each.unfiltered)],
+    ['Change a setting for all clients?', 'To use it only for some statements, run it together with them.', list.length === 1 && !transaction() ? list.filter((each) => each.setting) : []],
+  ];
+  for (const [title, text, found] of questions) {
+    const shown = found.slice(0, 5).map((each) => code(each.text.slice(0, 500)));
+    if (found.length && !await dialog(title, [h('p', {}, text), ...shown, found.length > 5 && h('p', {}, `And ${count(found.length - 5)} more.`)],
+      [['', 'Cancel', ''], ['yes', 'Run anyway', 'danger']])) return false;
+  }
+  return true;
+}
+
+// The sentence for a result without rows. For statements other than INSERT, UPDATE and DELETE the node repeats an earlier count.
+function outcome(result, statement) {
+  if (result.message) return result.message;
+  const id = statement.first === 'INSERT' && result.rows_affected && result.last_insert_id ? `, last id ${result.last_insert_id}` : '';
+  const done = statement.changesRows ? `${plural(result.rows_affected ?? 0, 'row')} changed${id}` : 'Done';
+  return result.transaction?.state === 'open' ? `${done} in the open transaction` : done;
+}
+
+// The sentence for a statement whose effect was not kept, or ''.
+function notKept(result) {
+  const state = result.undone ? 'rolled back' : result.transaction?.state;
+  if (state === 'unknown') return 'The commit was not confirmed: this statement may or may not have taken effect.';
+  return state === 'rolled back' || state === 'failed' ? 'Rolled back: this statement has no effect.' : '';
+}
+
 export class SqlView {
   constructor() {
     this.typed = {}; // values of variables
@@ -69,6 +104,10 @@ export class SqlView {
       h('div', { class: 'bar' }, this.runButton, this.cancelButton, h('button', { onclick: () => this.explain() }, 'Plan'),
         this.level, this.atomicLabel, h('button', { onclick: () => this.history() }, 'History'), this.state), this.results);
     this.changed(this.editor.value);
+    onTransaction(() => {
+      this.changed(this.editor.value);
+      if (!this.stop) this.redraw?.();
+    });
   }
 
   show() {
@@ -86,10 +125,10 @@ export class SqlView {
 
   changed(text) {
     clearTimeout(this.saving);
-    this.saving = setTimeout(() => save('rqlite-sql', text.slice(0, 100000)), 500);
+    this.saving = setTimeout(() => save('rqlite-sql', text.length > EDITOR_TEXT_MAX ? '' : text), 500);
     if (!this.variables) return;
     const found = text.length > 50000 ? [] : statements(text);
-    this.atomicLabel.hidden = found.length < 2 || found.every((each) => each.reads);
+    this.atomicLabel.hidden = !isAtomic(found);
     const names = [...new Set(found.flatMap(({ variables }, n) => variables.map((each) => (positional(each) && found.length > 1 ? `${n + 1}: ${each}` : each))))];
     if (names.join() === this.names) return;
     this.names = names.join();
@@ -114,45 +153,48 @@ export class SqlView {
   // ---- running
 
   chosen(atCaret) {
-    const caret = this.editor.area.selectionStart;
-    const found = statements(atCaret ? this.editor.value : this.editor.chosen);
-    return atCaret ? [found.find((each) => caret <= each.end + 1) ?? found.at(-1)].filter(Boolean) : found;
+    const { value, selection, area } = this.editor;
+    if (atCaret) return [statementAt(value, area.selectionStart)].filter(Boolean);
+    return selection ? selected(value, ...selection) : statements(value);
   }
 
   async run(atCaret = false) {
     const list = this.chosen(atCaret);
     if (!list.length || this.stop) return;
-    const reads = list.every((each) => each.reads);
-    const endpoint = reads ? 'query' : session.may.query && list.some((each) => each.reads) ? 'request' : 'execute';
-    const transaction = !reads && list.length > 1 && this.atomic.checked && !list.some((each) => OWN_TRANSACTION.includes(each.first));
+    const refused = refusal(list);
+    if (!refused && !await confirmed(list)) return;
     const body = list.map((each, n) => this.bound(each, n, list.length > 1));
     await this.busy(async (signal, since) => {
+      if (refused) throw new ApiError(0, `${refused} Nothing was run.`);
       let drawn = 0;
-      const answer = await run(endpoint, body, {
-        level: endpoint === 'execute' ? undefined : this.level.value, transaction, signal, rowsMax: ROWS_MAX,
+      const answer = await runScript(list, body, {
+        level: this.level.value, atomic: this.atomic.checked, signal, rowsMax: ROWS_MAX,
         progress: (results) => {
           if (performance.now() - drawn < 200) return;
           drawn = performance.now();
           this.state.textContent = `${plural(results.reduce((sum, each) => sum + (each?.rows.length ?? 0), 0), 'row')} so far`;
         },
       });
-      this.present(list, answer, (performance.now() - since) / 1000, body);
+      this.present(answer.whole ? [] : list, answer, (performance.now() - since) / 1000, body);
       const failed = answer.results.some((each) => each.error);
       this.remember(list.map((each) => each.text).join(';\n'), failed);
-      if (!reads) readSchema().catch(() => {});
+      if (!list.every((each) => each.reads)) readSchema().catch(() => {});
     });
   }
 
   async busy(work) {
     this.stop = new AbortController();
+    this.redraw = null;
     const since = performance.now();
     const slow = setTimeout(() => { this.cancelButton.hidden = false; this.state.textContent = 'Running…'; }, 150);
     this.runButton.disabled = true;
     try {
       await work(this.stop.signal, since);
     } catch (error) {
-      if (error.name === 'AbortError') this.state.textContent = 'Canceled. A write may have taken effect.';
-      else {
+      if (error.name === 'AbortError') {
+        this.state.textContent = 'Canceled. A write may have taken effect.';
+        this.results.replaceChildren();
+      } else {
         this.state.textContent = '';
         this.results.replaceChildren(h('p', { class: 'error', role: 'alert' }, error.message));
         if (!(error instanceof ApiError)) throw error;
@@ -166,7 +208,7 @@ export class SqlView {
   }
 
   async explain() {
-    const [statement] = this.chosen(!this.editor.chosen || this.editor.chosen === this.editor.value);
+    const [statement] = this.chosen(!this.editor.selection);
     if (!statement || this.stop) return;
     await this.busy(async (signal) => {
       const text = statement.first === 'EXPLAIN' ? statement.text : `EXPLAIN QUERY PLAN ${statement.text}`;
@@ -187,7 +229,8 @@ export class SqlView {
     const place = h('div', { class: 'panel', role: panels.length > 1 ? 'tabpanel' : undefined });
     const open = (n) => {
       tabs.forEach((tab, i) => { tab.setAttribute('aria-selected', String(i === n)); tab.tabIndex = i === n ? 0 : -1; });
-      place.replaceChildren(...panels[n]());
+      this.redraw = () => place.replaceChildren(...panels[n]());
+      this.redraw();
     };
     const tabs = results.length < 2 ? [] : results.map((result, n) => h('button', {
       role: 'tab', class: result.error ? 'failed' : '', title: list[n]?.text.slice(0, 300), onclick: () => open(n),
@@ -204,11 +247,9 @@ export class SqlView {
   panel(result, { list, n, times, cut, body }) {
     if (result.unread) return [h('p', { class: 'done' }, 'This result is not shown, because a later one is too large for the page.')];
     if (result.error) return [h('p', { class: 'error', role: 'alert' }, result.error), list[n] && h('pre', { class: 'muted' }, list[n].text.slice(0, 2000))];
-    if (!result.columns) {
-      const done = 'rows_affected' in result ? `${plural(result.rows_affected, 'row')} changed` : 'Done';
-      const id = list[n]?.first === 'INSERT' && result.last_insert_id ? `, last id ${result.last_insert_id}` : '';
-      return [h('p', { class: 'done' }, done + id, h('small', { class: 'muted' }, times))];
-    }
+    const lost = !list[n]?.reads && !result.message && notKept(result);
+    if (lost) return [h('p', { class: 'done' }, lost)];
+    if (!result.columns) return [h('p', { class: 'done' }, outcome(result, list[n]), h('small', { class: 'muted' }, times))];
     const { columns, types, rows } = result;
     const grid = (shown, sort) => {
       const made = new Grid({
@@ -254,8 +295,9 @@ export class SqlView {
   // ---- history
 
   remember(sql, failed) {
+    if (sql.length > HISTORY_TEXT_MAX) return;
     const list = load('rqlite-history', []).filter((each) => each.sql !== sql);
-    save('rqlite-history', [{ sql: sql.slice(0, 10000), at: Date.now(), failed }, ...list].slice(0, HISTORY_MAX));
+    save('rqlite-history', [{ sql, at: Date.now(), failed }, ...list].slice(0, HISTORY_MAX));
   }
 
   history() {

@@ -6,7 +6,7 @@ import { columnType, plan } from '../../../src/console/web/import.mjs';
 import { deleteSql, insertSql, typedLiteral, updateSql } from '../../../src/console/web/edit.mjs';
 import { health } from '../../../src/console/web/health.mjs';
 import { metrics, quantile } from '../../../src/console/web/metrics.mjs';
-import { condition, literal, name, statements, tokens } from '../../../src/console/web/sql.mjs';
+import { condition, literal, name, selected, statementAt, statements, tokens } from '../../../src/console/web/sql.mjs';
 
 const tests = {
   exactIntegers() {
@@ -54,6 +54,32 @@ const tests = {
     assert.deepEqual(statements('PRAGMA foreign_keys; PRAGMA foreign_keys=1; EXPLAIN DELETE FROM a; VALUES(1)').map((each) => each.reads), [true, false, true, true]);
     assert.deepEqual(statements(' ; -- nothing\n'), []);
     assert.deepEqual(statements("SELECT 'open").map((each) => each.text), ["SELECT 'open"]);
+  },
+
+  triggersStayWhole() {
+    for (const trigger of ['CREATE TRIGGER g AFTER INSERT ON a BEGIN SELECT new.end; DELETE FROM a; END', 'CREATE TRIGGER g AFTER INSERT ON a SELECT 1; DELETE FROM a; END',
+      '\ufeffEXPLAIN QUERY PLAN CREATE TEMP TRIGGER g AFTER INSERT ON a BEGIN SELECT 1; DELETE FROM a; END']) {
+      assert.deepEqual(statements(`${trigger}; SELECT 1`).map((each) => each.text), [trigger.replace('\ufeff', ''), 'SELECT 1']);
+    }
+  },
+
+  meaningOfStatements() {
+    const of = (key, text) => statements(text).map((each) => each[key]);
+    assert.deepEqual(of('unfiltered', `/* WHERE */ delete from a -- WHERE x\n; UPDATE a SET x = (SELECT 1 WHERE 1), "where" = 'WHERE';
+      WITH replace(n) AS (SELECT 1 WHERE 1), b AS (SELECT 2) DELETE FROM a`), [true, true, true]);
+    assert.deepEqual(of('unfiltered', `DELETE FROM a WHERE x; INSERT INTO a VALUES(1) ON CONFLICT DO UPDATE SET x = 1; EXPLAIN DELETE FROM a;
+      CREATE TRIGGER g AFTER DELETE ON a BEGIN DELETE FROM b; END`), [false, false, false, false]);
+    assert.deepEqual(of('control', 'begin immediate transaction; END; ROLLBACK; ROLLBACK TO a; ROLLBACK TRANSACTION TO a; BEGIN DELETE FROM a'),
+      ['BEGIN', 'COMMIT', 'ROLLBACK', undefined, undefined, undefined]);
+    assert.deepEqual(of('setting', 'PRAGMA main."foreign_keys"(0); PRAGMA foreign_keys; PRAGMA user_version = 1'), ['foreign_keys', undefined, undefined]);
+    assert.deepEqual(of('changesRows', 'REPLACE INTO a VALUES(1); DROP TABLE a; WITH x AS (SELECT 1) SELECT replace(1, 2, 3)'), [true, false, false]);
+  },
+
+  selectionAndCaret() {
+    const text = 'SELECT 1;   \nDELETE FROM a\nWHERE x; -- DROP TABLE a';
+    const partial = (part) => selected(text, text.indexOf(part), text.indexOf(part) + part.length).map((each) => each.partial);
+    assert.deepEqual([partial('SELECT 1;   \nDELETE FROM a'), partial('\nDELETE FROM a\nWHERE x'), partial('DROP TABLE a')], [[false, true], [false], [true]]);
+    assert.deepEqual([12, 13, 27, text.length].map((caret) => statementAt(text, caret).first), ['SELECT', 'DELETE', 'DELETE', 'DELETE']);
   },
 
   tokensKeepTheText() {
