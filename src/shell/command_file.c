@@ -8,6 +8,7 @@
 #include <rq/util/mem.h>
 
 #include <errno.h>
+#include <sys/stat.h>
 
 enum { ARENA_MAX = 1 << 26 };
 static const char magic[] = "SQLite format"; /* 3\0 follows */
@@ -91,29 +92,36 @@ void command_dump(struct session *s, const struct statement_words *w)
 
 /* ---- upload ---------------------------------------------------------------------------------- */
 
-/* Opens a file and checks if it is an SQLite database. Returns NULL after printing a message. */
-static FILE *source_open(struct session *s, const char *path, bool *is_sqlite)
+enum source { SOURCE_TEXT, SOURCE_SQLITE, SOURCE_GZIP };
+
+/* Opens a file and determines its kind. Returns NULL after printing a message. */
+static FILE *source_open(struct session *s, const char *path, enum source *kind)
 {
-    char reason[REASON_MAX], head[sizeof(magic) - 1];
+    char reason[REASON_MAX], head[sizeof(magic) - 1] = "";
+    struct stat facts;
     FILE *f = fopen(path, "rb");
 
     if (!f) {
         session_error(s, "open %s: %s", path, reason_of(errno, reason));
         return NULL;
     }
-    size_t len = fread(head, 1, sizeof(head), f);
-    if (ferror(f)) {
+    if (fread(head, 1, sizeof(head), f) < sizeof(head) && ferror(f)) {
         session_error(s, "read %s: %s", path, reason_of(errno, reason));
-        (void)fclose(f);
-        return NULL;
+    } else if (fstat(fileno(f), &facts) != 0 || !S_ISREG(facts.st_mode)) {
+        /* Its size is unknown, and its first bytes cannot be read again. */
+        session_error(s, "%s is not a regular file: copy it to one, or run SQL with .read", path);
+    } else {
+        *kind = memcmp(head, magic, sizeof(head)) == 0 ? SOURCE_SQLITE
+                : memcmp(head, "\x1f\x8b", 2) == 0     ? SOURCE_GZIP
+                                                       : SOURCE_TEXT;
+        return f;
     }
-    *is_sqlite = len == sizeof(head) && memcmp(head, magic, sizeof(head)) == 0;
-    return f;
+    (void)fclose(f);
+    return NULL;
 }
 
-/* Reads from the status of the node if foreign keys are enforced. Returns false after printing a
- * message. */
-static bool status_check(struct session *s, bool *foreign_keys)
+/* Checks that the server is a node. Returns false after printing a message. */
+static bool status_check(struct session *s)
 {
     const struct client_request r = {.method = "GET", .path = "status"};
     struct client_reply reply;
@@ -122,11 +130,8 @@ static bool status_check(struct session *s, bool *foreign_keys)
 
     buf_init(&reply.body, 0);
     arena_init(&arena, ARENA_MAX);
-    bool fetched = session_fetch(s, &r, &reply);
-    if (fetched) {
+    if (session_fetch(s, &r, &reply)) {
         store = value_member(value_parse(buf_slice(&reply.body), &arena), "store");
-        *foreign_keys = slice_equal_str(
-            value_member_text(value_member(store, "sqlite3"), "fk_constraints"), "enabled");
         if (!store)
             session_error(s, "unexpected server response: store status not found");
     }
@@ -135,7 +140,7 @@ static bool status_check(struct session *s, bool *foreign_keys)
     return store != NULL;
 }
 
-static void say_restored(struct session *s, const struct client_reply *reply, bool is_sqlite)
+static void say_restored(struct session *s, const struct client_reply *reply, enum source kind)
 {
     struct arena arena;
 
@@ -151,10 +156,10 @@ static void say_restored(struct session *s, const struct client_reply *reply, bo
         (void)fprintf(s->errors, "%s%.*s\n", top ? "ERR! " : "Error: ", (int)text.len,
                       (const char *)text.data);
         session_fail(s, SESSION_FAILED);
-    } else if (!is_sqlite && !first) {
+    } else if (!results && kind != SOURCE_SQLITE) {
         session_error(s, "unexpected results length: 0");
     } else {
-        if (!is_sqlite)
+        if (first && kind != SOURCE_SQLITE)
             (void)printf("last inserted ID: %.*s\nrows affected: %.*s\n", id.len ? (int)id.len : 1,
                          id.len ? (const char *)id.data : "0", rows.len ? (int)rows.len : 1,
                          rows.len ? (const char *)rows.data : "0");
@@ -166,7 +171,7 @@ static void say_restored(struct session *s, const struct client_reply *reply, bo
 void command_restore(struct session *s, const struct statement_words *w)
 {
     struct client_reply reply;
-    bool foreign_keys = false, is_sqlite = false;
+    enum source kind = SOURCE_TEXT;
 
     if (w->count == 0) {
         session_error(s, "please specify an input file to restore from");
@@ -176,25 +181,21 @@ void command_restore(struct session *s, const struct statement_words *w)
         command_archive_list(s);
         return;
     }
-    FILE *f = status_check(s, &foreign_keys) ? source_open(s, w->all, &is_sqlite) : NULL;
+    FILE *f = status_check(s) ? source_open(s, w->all, &kind) : NULL;
     if (!f)
         return;
-    /* A dump usually turns foreign keys off. */
-    const char *tail = is_sqlite      ? ""
-                       : foreign_keys ? "\nPRAGMA foreign_keys=ON;"
-                                      : "\nPRAGMA foreign_keys=OFF;";
     buf_init(&reply.body, 0);
-    const struct client_request r = {.method = "POST",
-                                     .path = "db/load",
-                                     .upload = f,
-                                     .body = slice_str(tail),
-                                     .content_type =
-                                         is_sqlite ? "application/octet-stream" : "text/plain",
-                                     .once = true,
-                                     .label = w->all};
+    const struct client_request r = {
+        .method = "POST",
+        .path = "db/load",
+        .upload = f,
+        .body = slice_str(kind == SOURCE_TEXT ? s->load_tail : ""),
+        .content_type = kind == SOURCE_TEXT ? "text/plain" : "application/octet-stream",
+        .once = true,
+        .label = w->all};
     if (session_send(s, &r, &reply)) {
         if (reply.status == 200)
-            say_restored(s, &reply, is_sqlite);
+            say_restored(s, &reply, kind);
         else
             session_refused(s, &reply, "server responded with: ", ", ");
     }
@@ -205,13 +206,13 @@ void command_restore(struct session *s, const struct statement_words *w)
 void command_boot(struct session *s, const struct statement_words *w)
 {
     struct client_reply reply;
-    bool foreign_keys = false, is_sqlite = false;
+    enum source kind = SOURCE_TEXT;
 
     if (w->count == 0) {
         session_error(s, "please specify an input file to boot with");
         return;
     }
-    FILE *f = status_check(s, &foreign_keys) ? source_open(s, w->all, &is_sqlite) : NULL;
+    FILE *f = status_check(s) ? source_open(s, w->all, &kind) : NULL;
     if (!f)
         return;
     buf_init(&reply.body, 0);
@@ -221,9 +222,7 @@ void command_boot(struct session *s, const struct statement_words *w)
                                      .chunked = true,
                                      .once = true,
                                      .label = w->all};
-    if (!is_sqlite)
-        session_error(s, "%s is not a valid SQLite file", w->all);
-    else if (session_send(s, &r, &reply)) {
+    if (session_send(s, &r, &reply)) {
         if (reply.status == 200)
             (void)printf("Node booted successfully.\n");
         else

@@ -79,17 +79,30 @@ int connect_client(struct client **out, const struct options *o, struct connect_
     return client_create(out, &settings, why);
 }
 
-/* Returns true if the status shows that the server supports idempotency keys. Unknown without the
- * permission for the status. */
-static bool has_keys(const struct client_reply *reply)
+static bool is_true(const struct value *v)
+{
+    return v && v->kind == VALUE_TRUE;
+}
+
+/* Sets what the status shows about the server. Nothing is known without the permission for it. */
+static void learn(struct session *s, const struct client_reply *reply)
 {
     struct arena arena;
+
     arena_init(&arena, 1 << 28);
-    const struct value *root = value_parse(buf_slice(&reply->body), &arena);
-    const struct value *keys = value_member(value_member(root, "http"), "idempotency_keys");
-    bool has = reply->status == 200 && keys && keys->kind == VALUE_TRUE;
+    const struct value *root =
+        reply->status == 200 ? value_parse(buf_slice(&reply->body), &arena) : NULL;
+    const struct value *store = value_member(root, "store");
+    bool foreign_keys =
+        is_true(value_member(value_member(store, "db_conf"), "fk_constraints")) ||
+        slice_equal_str(value_member_text(value_member(store, "sqlite3"), "fk_constraints"),
+                        "enabled");
+    s->keys = is_true(value_member(value_member(root, "http"), "idempotency_keys"));
+    /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
+    s->load_tail = s->keys || !store ? ""
+                   : foreign_keys    ? "\nPRAGMA foreign_keys=ON;"
+                                     : "\nPRAGMA foreign_keys=OFF;";
     arena_fini(&arena);
-    return has;
 }
 
 bool connect_greet(struct session *s, struct client *c, const char *banner)
@@ -110,7 +123,7 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
         (void)printf("%sConnected to %s running version %s\n", banner, client_address(c),
                      reply.version[0] ? reply.version : "unknown");
     if (rc == 0)
-        s->keys = has_keys(&reply);
+        learn(s, &reply);
     buf_fini(&reply.body);
     return rc == 0;
 }

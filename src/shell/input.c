@@ -5,6 +5,7 @@
 #include "interrupt.h"
 #include "terminal.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@ void input_init(struct input *in, struct session *s, bool history, bool color)
     bool from_terminal = isatty(STDIN_FILENO), to_terminal = isatty(STDOUT_FILENO);
 
     *in = (struct input){.prompts = from_terminal || !to_terminal || !terminal_is_usable()};
+    buf_init(&in->edited, SIZE_MAX / 4);
     complete_init(&in->names, s);
     if (!from_terminal)
         return;
@@ -31,6 +33,7 @@ void input_fini(struct input *in)
     editor_destroy(in->editor);
     past_fini(&in->past);
     complete_fini(&in->names);
+    buf_fini(&in->edited);
     free(in->line); /* allocated by getline */
 }
 
@@ -40,6 +43,11 @@ static enum input_event edited(struct input *in, const char *prompt, struct slic
     switch (editor_next(in->editor, prompt, line)) {
     case EDITOR_LINE:
         past_add(&in->past, *line);
+        buf_reset(&in->edited, 1 << 16);
+        (void)buf_append_slice(&in->edited, *line);
+        if (buf_append_byte(&in->edited, '\n') != 0)
+            return INPUT_FAILED;
+        *line = buf_slice(&in->edited);
         return INPUT_LINE;
     case EDITOR_INTERRUPTED:
         return INPUT_INTERRUPTED;
@@ -63,11 +71,17 @@ enum input_event input_next(struct input *in, const char *prompt, struct slice *
         clearerr(stdin);
         return INPUT_INTERRUPTED;
     }
-    if (len < 0)
-        return INPUT_END;
+    if (ferror(stdin) || len < 0)
+        return feof(stdin) ? INPUT_END : INPUT_FAILED;
+    *line = slice_of(in->line, (size_t)len);
     while (len > 0 && (in->line[len - 1] == '\n' || in->line[len - 1] == '\r'))
         len--;
-    *line = slice_of(in->line, (size_t)len);
-    past_add(&in->past, *line);
+    past_add(&in->past, slice_of(in->line, (size_t)len));
     return INPUT_LINE;
+}
+
+bool input_is_waiting(void)
+{
+    struct pollfd in = {.fd = STDIN_FILENO, .events = POLLIN};
+    return poll(&in, 1, 0) > 0;
 }

@@ -13,6 +13,7 @@ struct input {
     struct past past;      /* only if standard input is a terminal */
     struct complete names; /* private: for completion */
     struct editor *editor; /* private; NULL: lines are read without editing */
+    struct buf edited;     /* private */
     char *line;            /* private */
     size_t line_cap;       /* private */
 };
@@ -23,10 +24,13 @@ void input_init(struct input *in, struct session *s, bool history, bool color);
 void input_fini(struct input *in);
 
 enum input_event {
-    INPUT_LINE,        /* *line is valid until the next call; its line end is removed */
+    INPUT_LINE,        /* *line is valid until the next call; it includes its line end */
+    INPUT_FAILED,      /* the input cannot be read */
     INPUT_END,         /* of the file, or Ctrl-D on an empty line */
     INPUT_INTERRUPTED, /* Ctrl-C: the typed text is discarded */
 };
 enum input_event input_next(struct input *in, const char *prompt, struct slice *line);
+/* True if the terminal has sent bytes that were not read yet, as it does during a paste. */
+bool input_is_waiting(void);
 
 #endif

@@ -5,6 +5,7 @@
 #include "prompt.h"
 #include "query.h"
 #include "run.h"
+#include "settings.h"
 
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
@@ -72,12 +73,12 @@ static void apply_options(struct session *s, const struct options *o)
 
 static void run_given(struct session *s, const struct options *o)
 {
-    s->scripted = o->transaction;
+    s->scripted = true;
     if (o->transaction)
-        run_text(s, slice_str("BEGIN"));
-    for (size_t i = 0; i < o->run_count && !s->leaving; i++) {
+        query_run(s, slice_str("BEGIN"));
+    s->transaction.forced = o->transaction;
+    for (size_t i = 0; i < o->run_count && session_continues(s); i++) {
         const struct options_run *run = &o->run[i];
-        s->scripted = o->transaction || run->is_file;
         s->input.direct = !run->is_file;
         if (!run->is_file) {
             run_text(s, slice_str(run->text));
@@ -91,9 +92,31 @@ static void run_given(struct session *s, const struct options *o)
         if (f && f != stdin)
             (void)fclose(f);
     }
-    if (o->transaction && s->outcome == SESSION_GOOD)
-        run_text(s, slice_str("COMMIT"));
-    s->scripted = false;
+}
+
+/* Ends the transaction of --transaction. */
+static void commit_forced(struct session *s)
+{
+    bool forced = s->transaction.forced;
+
+    s->transaction.forced = false;
+    if (forced && !s->input.stopped)
+        query_run(s, slice_str("COMMIT"));
+}
+
+/* Runs a line or a paste. The settings of a paste end with it, or with its transaction. */
+static void run_terminal(struct session *s, struct run_lines *lines, struct slice block)
+{
+    bool waited = s->input.waiting;
+
+    s->input.direct = !memchr(block.data, '\n', block.len - 1);
+    s->input.waiting = s->input.direct && input_is_waiting();
+    s->input.typed = s->input.direct && !waited && !s->input.waiting;
+    run_block(s, lines, block);
+    s->input.stopped = false;
+    if (!s->input.waiting && buf_len(&lines->text) == 0 &&
+        s->transaction.state == SESSION_TRANSACTION_NONE)
+        settings_end(s, (struct session_settings){0});
 }
 
 static void run_input(struct session *s, const struct options *o)
@@ -104,11 +127,16 @@ static void run_input(struct session *s, const struct options *o)
     struct slice line;
 
     input_init(&in, s, !o->no_history, wants_color(o, STDOUT_FILENO));
-    in.prompts = in.prompts && !s->batch;
+    const bool prompts = in.prompts && !s->batch;
     s->input.past = s->interactive ? &in.past : NULL;
+    s->input.stopped = s->input.stopped && !s->interactive;
+    s->scripted = !s->interactive;
     run_lines_init(&lines);
-    while (!s->leaving) {
+    while (session_continues(s)) {
         s->input.direct = false;
+        /* A dump from a pipe would get a prompt for each row. */
+        in.prompts =
+            prompts && (s->interactive || s->transaction.state == SESSION_TRANSACTION_NONE);
         prompt_build(s, buf_len(&lines.text) > 0, prompt);
         enum input_event event = input_next(&in, prompt, &line);
         if (event == INPUT_INTERRUPTED) {
@@ -116,14 +144,22 @@ static void run_input(struct session *s, const struct options *o)
             (void)printf("\n");
             s->leaving = !s->interactive;
             s->outcome = s->leaving ? SESSION_INTERRUPTED : s->outcome;
-        } else if (event == INPUT_END) {
-            run_text(s, buf_slice(&lines.text)); /* the server reports what is missing */
+        } else if (event == INPUT_FAILED) {
+            session_error(s, "standard input cannot be read");
             break;
+        } else if (event == INPUT_END) {
+            if (!s->interactive)
+                run_lines_end(s, &lines);
+            else if (buf_len(&lines.text) > 0) /* the connection to the terminal may be lost */
+                session_error(s, "the unfinished statement was not sent");
+            break;
+        } else if (s->interactive) {
+            run_terminal(s, &lines, line);
         } else {
-            s->input.direct = s->interactive && line.len > 0 && !memchr(line.data, '\n', line.len);
             run_block(s, &lines, line);
         }
     }
+    commit_forced(s);
     query_abandon(s);
     if (!s->batch)
         (void)printf("bye~\n");
@@ -132,11 +168,10 @@ static void run_input(struct session *s, const struct options *o)
     input_fini(&in);
 }
 
-/* rqlite exits with status 0 whatever the result of its statements; scripts rely on it. */
+/* Mistakes at a terminal do not count: the user has seen them. */
 static int exit_status(const struct session *s, const struct options *o)
 {
-    bool interrupted = s->outcome == SESSION_INTERRUPTED && !s->interactive;
-    return o->run_count > 0 || o->bail || s->bail || interrupted ? (int)s->outcome : 0;
+    return !s->interactive || o->run_count > 0 || o->bail || s->bail ? (int)s->outcome : 0;
 }
 
 static int shell_run(struct session *s, struct options *o)
@@ -154,9 +189,12 @@ static int shell_run(struct session *s, struct options *o)
         return o->run_count > 0 ? SESSION_USAGE : 1;
     s->bail = o->bail;
     run_given(s, o);
+    if (o->run_count > 0 || s->interactive) /* otherwise it is for the pipe */
+        commit_forced(s);
     if (o->run_count == 0 || o->interactive)
         run_input(s, o);
     query_abandon(s);
+    settings_end(s, (struct session_settings){0});
     return exit_status(s, o);
 }
 

@@ -27,7 +27,7 @@ static int put_escape(const struct session *s, char letter, char *to, size_t cap
     case 't':
         return snprintf(to, cap, "%s", marks[s->transaction.state]);
     case 'n':
-        return snprintf(to, cap, "%zu", s->transaction.count);
+        return snprintf(to, cap, "%zu", s->transaction.batch.count);
     default:
         return snprintf(to, cap, "%c", letter);
     }

@@ -1,14 +1,18 @@
 /* query.c — sends SQL to the server and prints the results. */
 #include "query.h"
 
+#include "batch.h"
 #include "queue.h"
+#include "settings.h"
 #include "transaction.h"
 
 #include <rq/json.h>
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/statement.h>
+#include <rq/shell_text/width.h>
 #include <rq/sql.h>
 #include <rq/util/mem.h>
+#include <sqlite3.h>
 
 enum { ARENA_MAX_GB = 8 };
 
@@ -21,9 +25,10 @@ static void put_time(struct buf *out, const struct value *result)
     (void)buf_printf(out, "%.6f", text.len ? json_real_parse(text) : 0.0);
 }
 
-static void put_write(struct session *s, struct buf *out, const struct value *result)
+/* counts: the statement changes rows. For others the server repeats an earlier number. */
+static void put_write(struct session *s, struct buf *out, const struct value *result, bool counts)
 {
-    const struct slice rows = value_member_text(result, "rows_affected");
+    const struct slice rows = counts ? value_member_text(result, "rows_affected") : slice_str("");
     const struct slice id = value_member_text(result, "last_insert_id");
     bool one = rows.len == 0 || slice_equal_str(rows, "0") || slice_equal_str(rows, "1");
 
@@ -63,7 +68,7 @@ static void put_failure(struct session *s, struct buf *out, struct slice message
     session_fail(s, SESSION_FAILED);
 }
 
-static void put_result(struct session *s, struct buf *out, const struct value *result)
+static void put_result(struct session *s, struct buf *out, const struct value *result, bool counts)
 {
     const struct value *error = value_member(result, "error");
 
@@ -73,7 +78,7 @@ static void put_result(struct session *s, struct buf *out, const struct value *r
     }
     if (!value_member(result, "columns") && !value_member(result, "types") &&
         !value_member(result, "values")) {
-        put_write(s, out, result);
+        put_write(s, out, result, counts);
         return;
     }
     if (!print_result(out, result, &s->style))
@@ -106,37 +111,56 @@ static const struct value *results_of(struct session *s, const struct client_rep
 }
 
 enum request_kind {
-    REQUEST_ONE,         /* a statement that was typed */
+    REQUEST_ROWS,        /* a statement of the user that changes rows */
+    REQUEST_ONE,         /* any other statement of the user */
     REQUEST_OWN,         /* an internal statement of the shell: its error is printed as "ERR!" */
     REQUEST_SAVEPOINT,   /* SAVEPOINT, RELEASE, ROLLBACK TO: only an error is printed */
-    REQUEST_TRANSACTION, /* several statements; all or none are applied */
+    REQUEST_TRANSACTION, /* the statements of the batch; all or none are applied */
 };
+
+static const char rolled_back_text[] = "the transaction was rolled back, nothing was changed";
+
+/* If a statement has failed, only its error is printed: the changes before it were not kept. */
+static void put_transaction(struct session *s, struct buf *out, const struct value *results)
+{
+    const struct session_batch *b = &s->transaction.batch;
+    const struct slice counts = buf_slice(&b->counts);
+    size_t i = 0;
+
+    for (const struct value *item = results->child; item; item = item->next) {
+        if (!value_member(item, "error"))
+            continue;
+        put_result(s, out, item, false);
+        session_write(s, out);
+        buf_reset(out, 0);
+        session_error(s, "%s", rolled_back_text);
+        return;
+    }
+    if (!b->load) {
+        for (const struct value *item = results->child; item; item = item->next, i++)
+            put_result(s, out, item, i < counts.len && counts.data[i]);
+        return;
+    }
+    (void)buf_printf(out, "%zu statement%s committed\n", b->count, b->count == 1 ? "" : "s");
+    if (b->has_reads)
+        (void)fputs("the results of queries in this transaction are not shown: run them after "
+                    "COMMIT\n",
+                    stderr);
+}
 
 static void put_results(struct session *s, struct buf *out, const struct value *results,
                         enum request_kind kind)
 {
     const struct value *error = value_member(results->child, "error");
-    bool failed = false;
 
-    if (kind != REQUEST_TRANSACTION && results->count != 1) {
+    if (kind == REQUEST_TRANSACTION)
+        put_transaction(s, out, results);
+    else if (results->count != 1)
         session_error(s, "unexpected results length: %u", results->count);
-        return;
-    }
-    if (kind == REQUEST_SAVEPOINT && !error)
-        return;
-    if (kind == REQUEST_OWN && error) {
+    else if (kind == REQUEST_OWN && error)
         session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
-        return;
-    }
-    for (const struct value *item = results->child; item; item = item->next) {
-        put_result(s, out, item);
-        failed = failed || value_member(item, "error");
-    }
-    if (kind == REQUEST_TRANSACTION && failed) {
-        session_write(s, out);
-        buf_reset(out, 0);
-        session_error(s, "the transaction was rolled back, nothing was changed");
-    }
+    else if (kind != REQUEST_SAVEPOINT || error)
+        put_result(s, out, results->child, kind == REQUEST_ROWS);
 }
 
 /* Sends the request and prints each result. Returns false if there are no results. */
@@ -195,7 +219,8 @@ bool query_send(struct session *s, const char *path, struct slice body, struct c
     return session_fetch(s, &r, reply);
 }
 
-static void send_statements(struct session *s, struct slice body, bool writes, bool transaction)
+static void send_statements(struct session *s, struct slice body, bool writes,
+                            enum request_kind kind)
 {
     struct buf path;
     char key[SESSION_KEY_MAX];
@@ -204,15 +229,32 @@ static void send_statements(struct session *s, struct slice body, bool writes, b
     (void)buf_printf(&path, "db/%s?level=%s",
                      s->forcewrites && !s->exporting ? "execute" : "request", s->level);
     put_flags(s, &path);
-    (void)buf_append_str(&path, transaction ? "&transaction=" : "");
+    (void)buf_append_str(&path, kind == REQUEST_TRANSACTION ? "&transaction=" : "");
     (void)buf_append_byte(&path, '\0');
     const struct client_request r = {.method = "POST",
                                      .path = (const char *)buf_slice(&path).data,
                                      .body = body,
                                      .key = s->keys && writes && session_key_make(key) ? key : NULL,
                                      .once = writes || s->forcewrites};
-    (void)run_request(s, &r, transaction ? REQUEST_TRANSACTION : REQUEST_ONE);
+    (void)run_request(s, &r, kind);
     buf_fini(&path);
+}
+
+/* Sends the batch as SQL text. /db/load ignores idempotency keys. */
+static void send_text(struct session *s, enum request_kind kind)
+{
+    struct session_batch *b = &s->transaction.batch;
+
+    if (!batch_finish(s, kind == REQUEST_TRANSACTION))
+        return;
+    const struct client_request r = {.method = "POST",
+                                     .path = "db/load?timings=",
+                                     .upload = b->spool,
+                                     .body = buf_slice(&b->text),
+                                     .content_type = "text/plain",
+                                     .once = true};
+    if (!run_request(s, &r, kind) && s->outcome == SESSION_UNAUTHORIZED)
+        session_error(s, "dumps, and writes after a PRAGMA setting, need the permission \"load\"");
 }
 
 static void say_line(const struct session *s, const char *text)
@@ -255,32 +297,84 @@ static void send_one(struct session *s, struct slice sql, enum request_kind kind
     else if (s->requests.queue && statement_kind_of(sql) == STATEMENT_WRITE)
         queue_send(s, buf_slice(&body));
     else
-        send_statements(s, buf_slice(&body), statement_kind_of(sql) != STATEMENT_READ, false);
+        send_statements(s, buf_slice(&body), statement_kind_of(sql) != STATEMENT_READ, kind);
     buf_fini(&body);
 }
 
-/* Returns true after the first line of a dump. Its transaction is too long for a request per row.
- */
-static bool dump_follows(const struct session *s)
+/* Returns true if JSON would change a token: it cannot contain invalid UTF-8. */
+static bool has_invalid_token(struct slice sql)
 {
-    return slice_equal_str(buf_slice(&s->last), "PRAGMA foreign_keys=OFF;");
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, sql);
+    for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
+         t = sql_tokens_next(&tokens))
+        if (!width_is_utf8(t.text))
+            return true;
+    return false;
 }
 
-/* A file cannot react to results, and it may be a large dump. One request for all its statements is
- * faster and has no conflicts. */
+/* Executes a statement at once. */
+static void run_now(struct session *s, struct slice sql, enum statement_kind kind)
+{
+    enum request_kind request = statement_changes_rows(sql) ? REQUEST_ROWS : REQUEST_ONE;
+    bool writes_alone = kind != STATEMENT_READ && s->transaction.state == SESSION_TRANSACTION_NONE;
+
+    if (s->explain && !s->exporting)
+        query_plan(s, sql, false);
+    buf_reset(&s->last, 1 << 16);
+    (void)buf_append_slice(&s->last, sql);
+    if (writes_alone && (s->settings.given || !width_is_utf8(sql))) {
+        batch_begin(s, false);
+        if (batch_add(s, sql))
+            send_text(s, request);
+        batch_reset(&s->transaction.batch);
+    } else if (has_invalid_token(sql)) {
+        session_error(s, "the statement is not valid UTF-8 and was not sent: write such a text as "
+                         "CAST(x'…' AS TEXT)");
+    } else {
+        send_one(s, sql, request);
+    }
+}
+
+/* ---- transactions ---------------------------------------------------------------------------- */
+
+/* Prints the syntax error of a statement that the shell does not send, such as a BEGIN whose
+ * semicolon is missing. Returns true if there is none. */
+static bool syntax_check(struct session *s, struct slice sql)
+{
+    sqlite3_stmt *prepared = NULL;
+    int len = sql.len < INT32_MAX ? (int)sql.len : INT32_MAX;
+    int rc = sqlite3_prepare_v2(s->parser, (const char *)sql.data, len, &prepared, NULL);
+    struct buf out;
+
+    (void)sqlite3_finalize(prepared);
+    if (rc == SQLITE_OK)
+        return true;
+    buf_init(&out, SIZE_MAX / 4);
+    put_failure(s, &out, slice_str(sqlite3_errmsg(s->parser)));
+    session_write(s, &out);
+    buf_fini(&out);
+    return false;
+}
+
+/* A script cannot react to results, and it may be a large dump. One request for all its statements
+ * is faster and has no conflicts. Settings cannot be part of a transaction of the server. */
 static void run_begin(struct session *s)
 {
     if (s->transaction.state != SESSION_TRANSACTION_NONE) {
         session_error(s, "a transaction is open already: COMMIT or ROLLBACK it first");
         return;
     }
-    if (s->scripted || s->read_depth > 0 || dump_follows(s))
+    if (s->scripted || s->settings.given)
         s->transaction.state = SESSION_TRANSACTION_COLLECTING;
     else
         transaction_begin(s);
-    if (s->transaction.state == SESSION_TRANSACTION_COLLECTING)
-        say_line(s, "Statements are collected now, and sent as one transaction at COMMIT. "
-                    "ROLLBACK drops them.");
+    if (s->transaction.state != SESSION_TRANSACTION_COLLECTING)
+        return;
+    batch_begin(s, true);
+    say_line(s, "Statements are collected now, and sent as one transaction at COMMIT. "
+                "ROLLBACK drops them.");
 }
 
 static void run_commit(struct session *s)
@@ -290,57 +384,167 @@ static void run_commit(struct session *s)
     if (t->state == SESSION_TRANSACTION_OPEN)
         transaction_commit(s);
     else if (t->state == SESSION_TRANSACTION_FAILED)
-        session_error(s, "the transaction was rolled back, nothing was changed");
-    else if (buf_append_byte(&t->collected, ']') != 0 || t->collected.failed)
-        session_error(s, "out of memory: the transaction is dropped, nothing was sent");
-    else if (t->count > 0)
-        send_statements(s, buf_slice(&t->collected), true, true);
+        session_error(s, "%s", rolled_back_text);
+    else if (t->batch.count > 0 && t->batch.load)
+        send_text(s, REQUEST_TRANSACTION);
+    else if (t->batch.count > 0 && batch_finish(s, true))
+        send_statements(s, buf_slice(&t->batch.json), true, REQUEST_TRANSACTION);
     transaction_drop(s);
 }
 
-/* Returns true if the text is one statement with this first word. */
-static bool is_one(struct slice sql, const char *word)
+/* BEGIN, COMMIT or ROLLBACK. */
+static void run_control(struct session *s, struct slice sql, enum statement_kind kind)
+{
+    struct session_transaction *t = &s->transaction;
+
+    if (t->forced) {
+        session_error(s, "with --transaction the input cannot begin or end a transaction itself");
+    } else if (!syntax_check(s, sql)) {
+        /* The statements after it were meant to be part of a transaction. */
+        if (kind == STATEMENT_BEGIN && !s->input.typed)
+            t->state = SESSION_TRANSACTION_FAILED;
+    } else if (kind == STATEMENT_BEGIN) {
+        run_begin(s);
+    } else if (kind == STATEMENT_COMMIT) {
+        run_commit(s);
+    } else {
+        if (t->state == SESSION_TRANSACTION_COLLECTING)
+            say_line(s, "transaction dropped, nothing was sent");
+        transaction_drop(s);
+    }
+}
+
+/* Copies the name of a SAVEPOINT or RELEASE statement: its last token, without quotes. */
+static void savepoint_name(struct slice sql, char *name, size_t cap)
 {
     struct sql_tokens tokens;
-    struct slice statement;
+    struct slice last = sql;
 
-    if (!sql_split_next(&sql, &statement))
+    sql_tokens_init(&tokens, sql);
+    for (struct sql_token t = sql_tokens_next(&tokens);
+         t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_SEMICOLON; t = sql_tokens_next(&tokens))
+        last = t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING
+                   ? slice_of(t.text.data + 1, t.text.len - 2)
+                   : t.text;
+    (void)snprintf(name, cap, "%.*s", (int)(last.len < cap ? last.len : cap),
+                   (const char *)last.data);
+}
+
+/* As in SQLite, a SAVEPOINT outside of a transaction begins one. Returns true if the statement is
+ * the RELEASE that commits it. */
+static bool savepoint_follow(struct session *s, struct slice sql)
+{
+    struct session_transaction *t = &s->transaction;
+    bool saves = statement_begins_with(sql, "SAVEPOINT");
+    char name[sizeof(t->savepoint)];
+
+    if (!saves && !statement_begins_with(sql, "RELEASE"))
         return false;
-    sql_tokens_init(&tokens, statement);
-    return sql_token_is(sql_tokens_next(&tokens), word) && !sql_split_next(&sql, &statement);
+    savepoint_name(sql, name, sizeof(name));
+    if (saves && t->state == SESSION_TRANSACTION_NONE) {
+        run_begin(s);
+        memcpy(t->savepoint, name, sizeof(name));
+    } else if (t->savepoint_depth == 0 || sqlite3_stricmp(name, t->savepoint) != 0) {
+        return false;
+    }
+    t->savepoint_depth = saves ? t->savepoint_depth + 1 : t->savepoint_depth - 1;
+    return t->savepoint_depth == 0;
+}
+
+static bool is_savepoint(struct slice sql)
+{
+    return statement_begins_with(sql, "SAVEPOINT") || statement_begins_with(sql, "RELEASE") ||
+           statement_begins_with(sql, "ROLLBACK");
+}
+
+/* A statement between BEGIN and COMMIT. */
+static void run_part(struct session *s, struct slice sql, enum statement_kind kind)
+{
+    struct session_transaction *t = &s->transaction;
+
+    if (t->state == SESSION_TRANSACTION_FAILED) {
+        if (s->input.typed) /* in a script, the error of COMMIT stands for all its statements */
+            session_error(s, "the transaction has failed: enter ROLLBACK, and repeat it");
+    } else if (t->state == SESSION_TRANSACTION_COLLECTING) {
+        if (!batch_add(s, sql))
+            t->state = SESSION_TRANSACTION_FAILED;
+    } else if (is_savepoint(sql)) {
+        send_one(s, sql, REQUEST_SAVEPOINT);
+    } else {
+        run_now(s, sql, kind);
+    }
+}
+
+/* Returns true if the statement is finished: it was a setting that the shell keeps for the script,
+ * or a query of such a setting. */
+static bool run_setting(struct session *s, struct slice sql)
+{
+    struct session_transaction *t = &s->transaction;
+    /* The first statements of --transaction count as being before its BEGIN. */
+    bool outside = t->state == SESSION_TRANSACTION_NONE || (t->forced && t->batch.count == 0);
+    struct setting setting;
+    char query[SETTINGS_QUERY_MAX];
+
+    if (!settings_parse(sql, &setting))
+        return false;
+    if (!setting.assigned) {
+        if (t->state != SESSION_TRANSACTION_NONE || !settings_query(s, &setting, query))
+            return false;
+        send_one(s, slice_str(query), REQUEST_ONE);
+    } else if (!outside && !setting.outlasts_transaction) {
+        return false;
+    } else if (s->input.typed && !s->settings.given) {
+        say_line(s, "This setting is for all clients of the cluster.");
+        return false;
+    } else if (t->state == SESSION_TRANSACTION_OPEN) {
+        session_error(s, "this setting would stay in effect for all clients: put it before BEGIN");
+    } else if (syntax_check(s, sql)) {
+        settings_set(s, &setting, sql);
+        if (outside && t->forced)
+            batch_begin(s, true);
+        t->batch.load = t->batch.load || t->state == SESSION_TRANSACTION_COLLECTING;
+        return outside;
+    }
+    return true;
 }
 
 void query_run(struct session *s, struct slice sql)
 {
     struct session_transaction *t = &s->transaction;
     enum statement_kind kind = statement_kind_of(sql);
-    bool begun = t->state != SESSION_TRANSACTION_NONE;
+    bool ends = kind == STATEMENT_COMMIT || kind == STATEMENT_ROLLBACK;
 
-    if (kind == STATEMENT_BEGIN) {
-        run_begin(s);
-    } else if (begun && kind == STATEMENT_COMMIT) {
-        run_commit(s);
-    } else if (begun && kind == STATEMENT_ROLLBACK) {
-        if (t->state == SESSION_TRANSACTION_COLLECTING)
-            say_line(s, "transaction dropped, nothing was sent");
-        transaction_drop(s);
-    } else if (t->state == SESSION_TRANSACTION_FAILED) {
-        session_error(s, "the transaction has failed: enter ROLLBACK, and repeat it");
-    } else if (t->state == SESSION_TRANSACTION_COLLECTING) {
-        (void)buf_append_byte(&t->collected, t->count++ ? ',' : '[');
-        params_statement(&s->params, sql, &t->collected);
-    } else if (!begun && is_one(sql, "SAVEPOINT")) { /* it would end with its request */
-        session_error(s, "a savepoint needs a transaction: enter BEGIN before it");
-    } else if (begun &&
-               (is_one(sql, "SAVEPOINT") || is_one(sql, "RELEASE") || is_one(sql, "ROLLBACK"))) {
-        send_one(s, sql, REQUEST_SAVEPOINT);
-    } else {
-        if (s->explain && !s->exporting)
-            query_plan(s, sql, false);
-        buf_reset(&s->last, 1 << 16);
-        (void)buf_append_slice(&s->last, sql);
-        send_one(s, sql, REQUEST_ONE);
+    if (kind == STATEMENT_BEGIN || (ends && t->state != SESSION_TRANSACTION_NONE)) {
+        run_control(s, sql, kind);
+        return;
     }
+    if (run_setting(s, sql))
+        return;
+    unsigned failures = s->failures;
+    bool commits = savepoint_follow(s, sql);
+    if (t->state == SESSION_TRANSACTION_NONE)
+        run_now(s, sql, kind);
+    else
+        run_part(s, sql, kind);
+    if (commits && (s->failures == failures || t->state == SESSION_TRANSACTION_FAILED))
+        run_commit(s);
+}
+
+void query_skip(struct session *s, struct slice sql)
+{
+    struct session_transaction *t = &s->transaction;
+    enum statement_kind kind = statement_kind_of(sql);
+    bool begun = t->state != SESSION_TRANSACTION_NONE;
+    bool begins = kind == STATEMENT_BEGIN || statement_begins_with(sql, "SAVEPOINT");
+    struct setting setting;
+
+    if (begun || begins) {
+        t->state = SESSION_TRANSACTION_FAILED;
+    }
+    /* Later statements depend on a setting, and on the end of the transaction. */
+    if (begun ? kind == STATEMENT_COMMIT || kind == STATEMENT_ROLLBACK
+              : settings_parse(sql, &setting) && setting.assigned)
+        query_run(s, sql);
 }
 
 void query_plan(struct session *s, struct slice sql, bool complain)
@@ -403,10 +607,12 @@ void query_show(struct session *s, const char *sql)
 
 void query_abandon(struct session *s)
 {
-    if (s->transaction.state == SESSION_TRANSACTION_OPEN)
-        session_error(s, "no COMMIT: the transaction was rolled back");
-    else if (s->transaction.count > 0)
+    const struct session_transaction *t = &s->transaction;
+
+    if (t->state == SESSION_TRANSACTION_COLLECTING)
         session_error(s, "no COMMIT: %zu statements of the transaction were not sent",
-                      s->transaction.count);
+                      t->batch.count);
+    else if (t->state != SESSION_TRANSACTION_NONE)
+        session_error(s, "no COMMIT: the transaction was rolled back");
     transaction_drop(s);
 }

@@ -4,9 +4,12 @@
 
 #include "session.h"
 
-/* Executes a complete input: one request, one result. After BEGIN it is part of a transaction
- * (enum session_transaction_state). */
+/* Executes one statement. After BEGIN it is part of a transaction (enum
+ * session_transaction_state). */
 void query_run(struct session *s, struct slice sql);
+/* Omits a statement because an earlier one of its input has failed. A transaction that it begins or
+ * belongs to fails. */
+void query_skip(struct session *s, struct slice sql);
 
 /* Executes an internal read of the shell, for example for .tables. sql is constant text. Errors are
  * printed as "ERR! …". */

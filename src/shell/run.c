@@ -7,9 +7,9 @@
 #include "interrupt.h"
 #include "query.h"
 #include "reason.h"
+#include "settings.h"
 #include "submit.h"
 
-#include <rq/sql.h>
 #include <rq/util/mem.h>
 
 #include <errno.h>
@@ -22,8 +22,8 @@ enum {
     TESTED_BYTES_MAX = 1 << 16
 };
 
-static command_fn command_begin, command_commit, command_exit, command_help, command_later,
-    command_once, command_read, command_rollback;
+static command_fn command_begin, command_commit, command_dbconfig, command_exit, command_help,
+    command_later, command_once, command_read, command_rollback;
 
 struct command {
     const char *synopsis; /* the first word is the name */
@@ -133,9 +133,8 @@ static const struct command more[] = {
 };
 /* Not printed by .help: other names, and planned commands. */
 static const struct command hidden[] = {
-    {".commit", "", command_commit},
-    {".rollback", "", command_rollback},
-    {".d", "", command_describe},
+    {".commit", "", command_commit}, {".rollback", "", command_rollback},
+    {".d", "", command_describe},    {".dbconfig", "", command_dbconfig},
     {".analyze", "", command_later},
 };
 enum {
@@ -209,6 +208,13 @@ static void command_once(struct session *s, const struct statement_words *w)
     s->once = s->out != stdout;
 }
 
+/* The output of .recover in the sqlite3 program begins with ".dbconfig defensive off". */
+static void command_dbconfig(struct session *s, const struct statement_words *w)
+{
+    if (strcmp(w->all, "defensive off") != 0)
+        session_error(s, "the configuration of SQLite cannot be changed");
+}
+
 /* Commands of the specification that are not implemented yet. */
 static void command_later(struct session *s, const struct statement_words *w)
 {
@@ -259,6 +265,8 @@ static const struct command *command_find(struct slice word)
 
     if (same_word(word, "quit") || same_word(word, "exit"))
         return &leave;
+    if (word.len == 0 || word.data[0] != '.')
+        return NULL;
     for (size_t i = 0; (c = command_at(i)) != NULL && !same_word(word, c->synopsis); i++)
         ;
     for (size_t i = 0; !c && i < sizeof(hidden) / sizeof(hidden[0]); i++)
@@ -336,6 +344,8 @@ static void run_command(struct session *s, const struct command *c, struct slice
              (c->run == command_connect || c->run == command_use || c->run == command_import ||
               c->run == command_restore || c->run == command_boot))
         session_error(s, "this command cannot be part of a transaction: COMMIT or ROLLBACK first");
+    else if (c->run == command_import && s->settings.given)
+        session_error(s, ".import cannot use the PRAGMA settings of a script: import before them");
     else if (!is_destructive(c, &words) || confirm_ask(s))
         c->run(s, &words);
     (void)fflush(stdout);
@@ -374,6 +384,7 @@ void run_text(struct session *s, struct slice text)
 
 void run_lines_init(struct run_lines *l)
 {
+    *l = (struct run_lines){0};
     buf_init(&l->text, SIZE_MAX / 4);
 }
 
@@ -385,9 +396,59 @@ void run_lines_fini(struct run_lines *l)
 void run_lines_clear(struct run_lines *l)
 {
     buf_reset(&l->text, 1 << 16);
+    l->scan = (struct statement_scan){0};
 }
 
-static bool is_complete(const struct session *s, struct slice sql)
+/* Ends a script whose rest cannot be read. */
+static void lines_abort(struct session *s, struct run_lines *l)
+{
+    run_lines_clear(l);
+    s->input.stopped = true;
+}
+
+static void lines_run(struct session *s, struct run_lines *l)
+{
+    static const char failed_dump[] = "ROLLBACK; -- due to errors";
+    const struct slice text = statement_trim(buf_slice(&l->text));
+
+    run_text(s, text);
+    if (slice_equal_str(text, failed_dump))
+        session_error(s, "the dump is incomplete: it ends with ROLLBACK; use .recover of the "
+                         "sqlite3 program");
+    run_lines_clear(l);
+}
+
+/* Adds a line, which includes its end, and runs the text if it is a command or a semicolon ends it.
+ * A command is recognized only between statements. */
+static void lines_add(struct session *s, struct run_lines *l, struct slice line)
+{
+    bool first = buf_len(&l->text) == 0;
+
+    if (first && line.len >= 3 && memcmp(line.data, "\xef\xbb\xbf", 3) == 0)
+        line = slice_of(line.data + 3, line.len - 3); /* a byte order mark */
+    const struct slice trimmed = statement_trim(line);
+    if (line.len > 0 && memchr(line.data, '\0', line.len)) {
+        session_error(s, "the input contains a NUL byte, so it is not SQL text: convert UTF-16 to "
+                         "UTF-8; load a database or a compressed file with .restore");
+        lines_abort(s, l);
+    } else if (first && trimmed.len > 0 &&
+               (trimmed.data[0] == '.' || command_find(first_word(trimmed)))) {
+        run_text(s, trimmed);
+    } else if (buf_append_slice(&l->text, line) != 0) {
+        session_error(s, "out of memory: the statement was not sent");
+        lines_abort(s, l);
+    } else {
+        statement_scan_line(&l->scan, line);
+        if (!l->scan.closer && !l->scan.last && !s->input.typed)
+            run_lines_clear(l); /* only comments */
+        else if (!l->scan.closer && l->scan.last == ';' &&
+                 statement_is_terminated(buf_slice(&l->text)))
+            lines_run(s, l);
+    }
+}
+
+/* Returns true if Enter runs a text that has no semicolon at its end. */
+static bool ends_with_line(const struct session *s, struct slice sql)
 {
     struct buf expanded;
 
@@ -395,78 +456,54 @@ static bool is_complete(const struct session *s, struct slice sql)
         return statement_is_terminated(sql);
     buf_init(&expanded, SIZE_MAX / 4);
     variables_expand(&s->variables, sql, &expanded);
-    bool open = statement_is_open(s->parser, expanded.failed ? sql : buf_slice(&expanded));
+    sql = buf_slice(&expanded);
+    /* Not every terminal marks a paste, so the waiting input may be the rest of a write. */
+    bool ends = !expanded.failed && !statement_is_open(s->parser, sql) &&
+                (!s->input.waiting || statement_kind_of(sql) != STATEMENT_WRITE);
     buf_fini(&expanded);
-    return !open;
-}
-
-bool run_lines_add(struct run_lines *l, const struct session *s, struct slice line)
-{
-    const struct slice trimmed = statement_trim(line);
-    bool first = buf_len(&l->text) == 0;
-
-    if (first) {
-        if (trimmed.len == 0)
-            return false;
-        if (trimmed.data[0] == '.' || command_find(first_word(trimmed))) {
-            (void)buf_append_slice(&l->text, trimmed);
-            return true;
-        }
-    } else {
-        (void)buf_append_byte(&l->text, '\n');
-    }
-    if (trimmed.len > 0 && trimmed.data[trimmed.len - 1] == '\\') {
-        (void)buf_append(&l->text, trimmed.data, trimmed.len - 1);
-        return false;
-    }
-    (void)buf_append_slice(&l->text, line);
-    /* Each test parses the whole text, so a long text is tested only where it seems to end. */
-    if (!first && buf_len(&l->text) > TESTED_BYTES_MAX &&
-        (trimmed.len == 0 || trimmed.data[trimmed.len - 1] != ';'))
-        return false;
-    return is_complete(s, buf_slice(&l->text));
-}
-
-/* Returns true if there are several lines, and one of them ends with a semicolon. */
-static bool has_semicolons(struct slice block)
-{
-    if (block.len == 0 || !memchr(block.data, '\n', block.len))
-        return false;
-    for (size_t i = 0; i + 1 < block.len; i++)
-        if (block.data[i] == ';' && block.data[i + 1] == '\n')
-            return true;
-    return block.data[block.len - 1] == ';';
+    return ends;
 }
 
 /* Removes the first line, with its end, from text and returns it. */
 static struct slice take_line(struct slice *text)
 {
     const uint8_t *end = memchr(text->data, '\n', text->len);
-    const struct slice line = slice_of(text->data, end ? (size_t)(end - text->data) : text->len);
-    *text = slice_of(text->data + line.len + (end != NULL), text->len - line.len - (end != NULL));
+    const struct slice line =
+        slice_of(text->data, end ? (size_t)(end + 1 - text->data) : text->len);
+    *text = slice_of(text->data + line.len, text->len - line.len);
     return line;
 }
 
 void run_block(struct session *s, struct run_lines *l, struct slice block)
 {
-    bool by_semicolon =
-        !s->input.multiline && has_semicolons(statement_trim(block)) && buf_len(&l->text) == 0;
-    struct slice statement;
+    const struct slice trimmed = statement_trim(block);
+    bool first = buf_len(&l->text) == 0;
 
-    while (block.len > 0 && !s->leaving) {
-        const struct slice trimmed = statement_trim(block);
-        if (by_semicolon && trimmed.len > 0 && trimmed.data[0] != '.') {
-            if (!sql_split_next(&block, &statement))
-                return;
-            run_text(s, statement);
-        } else if (run_lines_add(l, s, take_line(&block))) {
-            run_text(s, buf_slice(&l->text));
-            run_lines_clear(l);
-        }
+    /* A typed line that ends with a backslash continues on the next one. */
+    if (s->input.typed && trimmed.len > 0 && trimmed.data[trimmed.len - 1] == '\\' &&
+        (!first || trimmed.data[0] != '.')) {
+        const struct slice line = slice_of(trimmed.data, trimmed.len - 1);
+        statement_scan_line(&l->scan, line);
+        (void)buf_append_slice(&l->text, line);
+        (void)buf_append_byte(&l->text, '\n');
+        return;
     }
+    while (block.len > 0 && session_continues(s))
+        lines_add(s, l, take_line(&block));
+    /* Each test parses the whole text, so a long text of many lines needs its semicolon. */
+    if (s->interactive && buf_len(&l->text) > 0 &&
+        (first || buf_len(&l->text) <= TESTED_BYTES_MAX) && ends_with_line(s, buf_slice(&l->text)))
+        run_lines_end(s, l);
 }
 
-void run_file(struct session *s, FILE *f, const char *name)
+void run_lines_end(struct session *s, struct run_lines *l)
+{
+    if (session_continues(s))
+        lines_run(s, l);
+    run_lines_clear(l);
+}
+
+static void run_lines_of(struct session *s, FILE *f, const char *name)
 {
     struct run_lines lines;
     char *line = NULL;
@@ -474,26 +511,41 @@ void run_file(struct session *s, FILE *f, const char *name)
     ssize_t len;
 
     run_lines_init(&lines);
-    while (!s->leaving && !interrupt_pending() && (len = getline(&line, &cap, f)) >= 0) {
+    /* After an error of reading, getline returns the incomplete line. */
+    while (session_continues(s) && (len = getline(&line, &cap, f)) >= 0 && !ferror(f) &&
+           !interrupt_pending()) {
+        const unsigned failures = s->failures;
         number++;
-        while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r'))
-            len--;
-        const struct slice text = slice_of(line, (size_t)len), trimmed = statement_trim(text);
-        /* A comment before a statement would be a separate request. */
-        if (buf_len(&lines.text) == 0 && trimmed.len >= 2 && memcmp(trimmed.data, "--", 2) == 0)
-            continue;
-        if (!run_lines_add(&lines, s, text))
-            continue;
-        bool failed_before = s->outcome != SESSION_GOOD;
-        run_text(s, buf_slice(&lines.text));
-        run_lines_clear(&lines);
-        if (s->bail && !failed_before && s->outcome != SESSION_GOOD)
+        lines_add(s, &lines, slice_of(line, (size_t)len));
+        if (!session_continues(s) && s->failures != failures)
             (void)fprintf(stderr, "%s: stopped at line %zu\n", name, number);
     }
-    if (ferror(f) && !interrupt_pending())
+    if (interrupt_pending()) {
+        session_interrupted(s, false);
+    } else if (session_continues(s) && !feof(f)) {
         session_error(s, "%s: it cannot be read", name);
-    if (!s->leaving && buf_len(&lines.text) > 0)
-        run_text(s, buf_slice(&lines.text)); /* the server reports what is missing */
+        lines_abort(s, &lines);
+    }
+    run_lines_end(s, &lines);
     run_lines_fini(&lines);
     free(line);
+}
+
+void run_file(struct session *s, FILE *f, const char *name)
+{
+    const struct session_settings settings = s->settings;
+    const bool scripted = s->scripted, typed = s->input.typed;
+    const bool begun = s->transaction.state != SESSION_TRANSACTION_NONE;
+
+    s->scripted = true;
+    s->input.typed = false;
+    run_lines_of(s, f, name);
+    /* What follows the file must not become part of its transaction, or run without it. */
+    if (!begun && s->transaction.state != SESSION_TRANSACTION_NONE) {
+        query_abandon(s);
+        s->input.stopped = true;
+    }
+    s->scripted = scripted;
+    s->input.typed = typed;
+    settings_end(s, settings);
 }

@@ -18,7 +18,10 @@ void session_init(struct session *s)
     s->style =
         (struct print_style){.mode = PRINT_COLUMN, .null_text = s->null_text, .headers = true};
     s->out_name = mem_strdup("stdout");
-    buf_init(&s->transaction.collected, SIZE_MAX / 4);
+    s->load_tail = "";
+    buf_init(&s->transaction.batch.json, SIZE_MAX / 4);
+    buf_init(&s->transaction.batch.counts, SIZE_MAX / 4);
+    buf_init(&s->transaction.batch.text, SIZE_MAX / 4);
     buf_init(&s->last, SIZE_MAX / 4);
     params_init(&s->params);
 }
@@ -30,7 +33,9 @@ void session_fini(struct session *s)
     if (s->log)
         (void)fclose(s->log);
     mem_free(s->out_name);
-    buf_fini(&s->transaction.collected);
+    buf_fini(&s->transaction.batch.json);
+    buf_fini(&s->transaction.batch.counts);
+    buf_fini(&s->transaction.batch.text);
     buf_fini(&s->last);
     mem_free(s->storage);
     params_fini(&s->params);
@@ -44,6 +49,14 @@ void session_fail(struct session *s, enum session_outcome outcome)
     if (s->outcome == SESSION_GOOD)
         s->outcome = outcome;
     s->leaving = s->leaving || s->bail;
+    s->failures++;
+    if (s->scripted && s->transaction.state == SESSION_TRANSACTION_COLLECTING)
+        s->transaction.state = SESSION_TRANSACTION_FAILED;
+}
+
+bool session_continues(const struct session *s)
+{
+    return !s->leaving && !s->input.stopped;
 }
 
 void session_log(struct session *s, struct slice message)
@@ -153,7 +166,7 @@ void session_interrupted(struct session *s, bool writes)
     session_error(s, "interrupted%s",
                   writes ? ", the request may or may not have been applied" : "");
     s->outcome = SESSION_INTERRUPTED;
-    s->leaving = s->leaving || !s->interactive;
+    s->input.stopped = true;
     interrupt_clear();
 }
 

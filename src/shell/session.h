@@ -8,7 +8,7 @@
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/variables.h>
 
-/* Exit status with -e, -f, --bail and .bail on (docs/spec/shell-and-tools.md §1.18). */
+/* Exit status of a script (docs/spec/shell-and-tools.md §1.18). */
 enum session_outcome {
     SESSION_GOOD = 0,
     SESSION_FAILED = 1, /* a statement or command */
@@ -18,7 +18,8 @@ enum session_outcome {
     SESSION_INTERRUPTED = 130
 };
 
-/*   NONE ─ BEGIN ─► OPEN, COLLECTING or FAILED ─ COMMIT, ROLLBACK ─► NONE;   OPEN ─► FAILED */
+/*   NONE ─ BEGIN ─► OPEN, COLLECTING or FAILED ─ COMMIT, ROLLBACK ─► NONE
+ *   OPEN, COLLECTING ─► FAILED */
 enum session_transaction_state {
     SESSION_TRANSACTION_NONE,
     SESSION_TRANSACTION_OPEN,       /* the server executes each statement at once */
@@ -26,12 +27,32 @@ enum session_transaction_state {
     SESSION_TRANSACTION_FAILED,     /* statements are refused, so that none is applied alone */
 };
 
+/* Statements that are sent together (batch.h). */
+struct session_batch {
+    size_t count;      /* of statements */
+    bool load;         /* they are sent as text to /db/load; otherwise as JSON */
+    bool has_params;   /* one of them has values of .param */
+    bool has_reads;    /* one of them returns rows */
+    struct buf json;   /* without `load`: an array without its closing bracket */
+    struct buf counts; /* without `load`: for each statement 1 if it changes rows, otherwise 0 */
+    FILE *spool;       /* the first part of a long text; owned; NULL: none */
+    struct buf text;   /* the rest of the text */
+};
+
 struct session_transaction {
     enum session_transaction_state state;
-    char path[300];       /* "db/transaction/ID"; "": the server has no transaction */
-    char address[512];    /* of the node that has it */
-    struct buf collected; /* JSON array without its closing bracket */
-    size_t count;         /* of collected statements */
+    char path[300];           /* "db/transaction/ID"; "": the server has no transaction */
+    char address[512];        /* of the node that has it */
+    bool forced;              /* by --transaction: statements cannot end it */
+    char savepoint[128];      /* the savepoint that began it, without quotes */
+    unsigned savepoint_depth; /* open savepoints of this name; 0: BEGIN began it */
+    struct session_batch batch;
+};
+
+/* The PRAGMA settings of a script (settings.h). One bit for each. */
+struct session_settings {
+    uint8_t given, on;
+    bool unused; /* no write was sent with them */
 };
 
 enum { SESSION_KEY_MAX = 48 };
@@ -43,6 +64,9 @@ struct sqlite3;
 struct session_input {
     const struct past *past; /* borrowed; NULL: there is no history */
     bool direct;             /* the input is one line from the terminal, or the text of -e */
+    bool typed;              /* the input was typed at a terminal: it is not a script or a paste */
+    bool waiting;            /* the terminal has sent further input already */
+    bool stopped;            /* the rest of the script is not run */
     bool echo;               /* print each input */
     bool confirm;            /* see confirm.h */
     bool multiline;          /* only a semicolon ends a statement */
@@ -63,6 +87,8 @@ struct session {
     const char *version;             /* of the shell; constant */
 
     bool keys; /* the server supports idempotency keys */
+    /* SQL to append to a text for /db/load, if the server does not restore its settings itself. */
+    const char *load_tail;
 
     /* settings of dot-commands */
     bool blobarray, changes, forcewrites, timer, writetime, bail;
@@ -87,8 +113,9 @@ struct session {
     bool batch;       /* results only */
 
     enum session_outcome outcome; /* result of the first failure */
+    unsigned failures;            /* number of failures; it may wrap around */
     unsigned read_depth;          /* nesting level of .read */
-    bool scripted;                /* the input is that of -f or --transaction */
+    bool scripted;                /* the input is a file, a pipe or the text of -e */
     bool leaving;                 /* .quit, or a failure with bail */
 
     struct buf last;  /* the last SQL input, for .watch */
@@ -97,6 +124,7 @@ struct session {
     bool interrupted; /* by Ctrl-C, during the last request */
 
     struct session_transaction transaction;
+    struct session_settings settings;
 };
 
 /* Sets the defaults. The caller sets client, parser and the output files. */
@@ -108,8 +136,11 @@ void session_fini(struct session *s);
 void session_error(struct session *s, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Appends an error message to the file of .log, if there is one. */
 void session_log(struct session *s, struct slice message);
-/* Records a failure; with bail the session ends. */
+/* Records a failure; with bail the session ends. In a script, a transaction that is being collected
+ * fails too, so that its COMMIT does not apply a part of it. */
 void session_fail(struct session *s, enum session_outcome outcome);
+/* Returns true while further inputs of a script may run. */
+bool session_continues(const struct session *s);
 /* Writes to the output file of results, or to standard output. */
 void session_write(struct session *s, const struct buf *text);
 void session_say(const struct buf *text);

@@ -6,13 +6,34 @@
 #include "reason.h"
 
 #include <rq/shell_text/statement.h>
+#include <rq/sql.h>
 
 #include <errno.h>
+
+/* Runs the statements of one input up to the first that fails. */
+static void run_statements(struct session *s, struct slice sql)
+{
+    const unsigned failures = s->failures;
+    const bool typed = s->input.typed;
+    struct slice statement;
+
+    if (sql_classify(sql) == SQL_CLASS_EMPTY)
+        query_run(s, sql); /* rqlite's shell sends a comment too */
+    while (session_continues(s) && statement_next(&sql, &statement)) {
+        /* Several statements on a line are a script. */
+        s->input.typed = s->input.typed && sql_classify(sql) == SQL_CLASS_EMPTY;
+        if (s->failures == failures)
+            query_run(s, statement);
+        else
+            query_skip(s, statement);
+    }
+    s->input.typed = typed;
+}
 
 static void run(struct session *s, struct slice sql)
 {
     bool once = s->once && !s->exporting;
-    query_run(s, sql);
+    run_statements(s, sql);
     if (once && s->transaction.state != SESSION_TRANSACTION_COLLECTING) {
         s->once = false;
         session_output(s, NULL, false);
@@ -28,6 +49,11 @@ void submit_sql(struct session *s, struct slice sql)
     sql = buf_slice(&expanded);
     if (expanded.failed)
         session_error(s, "out of memory");
+    else if (sql.len > 0 && memchr(sql.data, '\0', sql.len))
+        session_error(s, "the statement contains a NUL byte and was not sent");
+    else if (!s->input.typed && statement_is_cut(sql))
+        session_error(s, "the input ends inside a quote, a comment or a trigger: its last "
+                         "statement was not sent");
     else if (s->exporting && statement_kind_of(sql) != STATEMENT_READ)
         session_error(s, "a variable makes the query a write: nothing was sent");
     else if (confirm_sql(s, sql))

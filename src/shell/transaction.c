@@ -2,6 +2,7 @@
  * which it began. Called by query.c. */
 #include "transaction.h"
 
+#include "batch.h"
 #include "interrupt.h"
 
 #include <rq/shell_text/value.h>
@@ -78,8 +79,8 @@ void transaction_drop(struct session *s)
     buf_fini(&reply.body);
     t->state = SESSION_TRANSACTION_NONE;
     t->path[0] = '\0';
-    t->count = 0;
-    buf_reset(&t->collected, 1 << 16);
+    t->savepoint_depth = 0;
+    batch_reset(&t->batch);
 }
 
 /* Sends COMMIT until its outcome is known. Returns false if it stays unknown. */

@@ -8,7 +8,9 @@ import base64
 import gzip
 import json
 import os
+import pty
 import re
+import select
 import ssl
 import subprocess
 import sys
@@ -34,12 +36,31 @@ class Played:
         return re.split(r"^(?:\S+:\d+\*?|\s+\.\.\.)> |(?<=> )(?:\S+:\d+\*?)> ", self.out, flags=re.M)[1:]
 
 
+def environment(more=None):
+    return {**{k: v for k, v in os.environ.items() if not k.startswith("RQLITE_") and not k.lower().endswith("_proxy")}, **(more or {})}
+
+
 def play(node, *lines, flags=(), env=None, folder=None):
-    """Run the shell on these lines; node None: the flags supply the address."""
+    """Pipes these lines to the shell, each SQL statement with a semicolon; node None: the flags supply the address."""
     address = ["-p", str(node.port)] if node else []
-    clean = {k: v for k, v in os.environ.items() if not k.startswith("RQLITE_") and not k.lower().endswith("_proxy")}
-    return Played(subprocess.run([SHELL, *address, *flags], input="\n".join(lines).encode(), capture_output=True, timeout=LIMIT_S,
-                                 env={**clean, **(env or {})}, cwd=folder, check=False))
+    text = "\n".join(line + ";" if re.match(r"[A-Z].*[^;]$|X$", line) else line for line in lines)
+    return Played(subprocess.run([SHELL, *address, *flags], input=text.encode(), capture_output=True, timeout=LIMIT_S,
+                                 env=environment(env), cwd=folder, check=False))
+
+
+def type_in(node, *lines, flags=()):
+    """Types each line at a terminal when the prompt is there, and then Ctrl-D. The output does not go to the terminal."""
+    near, far = pty.openpty()
+    keys, out = [line + "\n" for line in lines] + ["\x04"], b""
+    with subprocess.Popen([SHELL, "-p", str(node.port), "--no-history", *flags], stdin=far, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+                          env=environment()) as shell:
+        while select.select([shell.stdout], [], [], LIMIT_S)[0] and (more := os.read(shell.stdout.fileno(), 1 << 16)):
+            out += more
+            if keys and out.endswith(b"> "):
+                os.write(near, keys.pop(0).encode())
+        os.close(near)
+        os.close(far)
+    return Played(subprocess.CompletedProcess([], shell.returncode, out, b""))
 
 
 def short(value):
@@ -142,7 +163,7 @@ def check_credentials():
                     ".backup f", ".dump f", ".restore f", ".boot f", ".remove 1", ".snapshot", ".reap", ".stepdown", ".sysdump f"]
         done = play(node, *commands, folder=folder)
         same(done.out.count(b"> ERR! unauthorized\n"), len(commands))  # S1.16.2
-        same((os.listdir(folder), done.status), ([], 0))
+        same((os.listdir(folder), done.status), ([], 4))
         same(play(node, flags=["-e", "SELECT 1"]).status, 4)
 
 
@@ -152,12 +173,12 @@ def check_credentials():
 def check_statements():
     with FakeNode({"POST /db/request": ONE, "POST /db/execute": DONE, "GET /db/query": ONE}) as node:
         hostile = "  SELECT '\"\\ \t é日 \x01' -- x "
-        play(node, "", "   ", hostile, "SELECT 1; SELECT 2;", "-- c", "SELECT 1;")  # S4.16 S4.19
+        type_in(node, "", "   ", hostile, "SELECT 1; SELECT 2;", "-- c", "SELECT 1;")  # S4.16 S4.19
         asked = node.asked()
-        same([json.loads(r.body) for r in asked], [[hostile.strip()], ["SELECT 1; SELECT 2;"], ["-- c"], ["SELECT 1;"]])  # S4.20 S4.21
+        same([json.loads(r.body) for r in asked], [[hostile.strip()], ["SELECT 1;"], ["SELECT 2;"], ["-- c"], ["SELECT 1;"]])  # S4.20 S4.21
         same({(r.method, r.path.split("?")[0], r.headers["Content-Type"]) for r in asked}, {("POST", "/db/request", None)})  # S1.5.10 S1.11.1 S1.11.2 S1.11.3
         del node.requests[:]
-        long = "SELECT '" + "x" * 100000 + "'"
+        long = "SELECT '" + "x" * 100000 + "';"
         play(node, long)
         same([json.loads(r.body) for r in node.asked()], [[long]])  # S4.22
         del node.requests[:]
@@ -173,7 +194,7 @@ def check_statements():
 def check_read():
     """A file of any shape"""
     with FakeNode({"POST /db/request": ONE}) as node, tempfile.TemporaryDirectory() as folder:
-        long = "SELECT '" + "x" * 200000 + "'"
+        long = "SELECT '" + "x" * 200000 + "';"
         with open(os.path.join(folder, "a b"), "w", encoding="utf-8") as f:
             f.write(f"-- x\r\n\n.mode csv\r\n{long}\nSELECT\n  'a\n  b';\n.read c\nSELECT (1")
         with open(os.path.join(folder, "c"), "w", encoding="utf-8") as f:
@@ -193,9 +214,10 @@ def answer_to(reply, *lines, method="POST", path="/db/request"):
 def check_replies():
     def result(value):
         return Reply(body={"results": [value]})
-    same(answer_to(DONE, "X"), "2 rows affected (0.000080 sec)\n")  # S4.57 S4.58
+    same(answer_to(DONE, "DELETE"), "2 rows affected (0.000080 sec)\n")  # S4.57 S4.58
+    same(answer_to(DONE, "DROP"), "0 row affected (0.000080 sec)\n")
     same(answer_to(result({}), "X"), "0 row affected (0.000000 sec)\n")  # S1.13.6
-    same(answer_to(result({"rows_affected": 1}), "X"), "1 row affected (0.000000 sec)\n")
+    same(answer_to(result({"rows_affected": 1}), "DELETE"), "1 row affected (0.000000 sec)\n")
     same(answer_to(result({"error": "no such\x1b"}), "X"), "Error: no such\\x1b\n")  # S4.59
     same(answer_to(Reply(503, b"leader not found\n"), "X"), "ERR! server responded with 503 Service Unavailable: leader not found\n")  # S1.13.2
     same(answer_to(Reply(body={"error": "top"}), "X"), "ERR! top\n")  # S1.13.3
@@ -279,11 +301,20 @@ def check_uploads():
         prompt = f"127.0.0.1:{node.port}> "
         same(after_banner(done).split(prompt)[1:-1],
              ["Database restored successfully.\n", "last inserted ID: 4\nrows affected: 1\nDatabase restored successfully.\n",  # S1.12.12
-              "Node booted successfully.\n", "ERR! t is not a valid SQLite file\n"])  # S4.49
-        load, dump, boot = [r for r in node.asked() if r.method == "POST"]
+              "Node booted successfully.\n", "Node booted successfully.\n"])  # S4.49
+        load, dump, boot, boot_text = [r for r in node.asked() if r.method == "POST"]
         same((load.headers["Content-Type"], load.body), ("application/octet-stream", database))  # S4.47
         same((dump.headers["Content-Type"], dump.body), ("text/plain", text + b"\nPRAGMA foreign_keys=ON;"))  # S1.12.11
         same((boot.headers["Content-Type"], boot.headers["Transfer-Encoding"], boot.body), (None, "chunked", database))  # S1.12.13
+        same(boot_text.body, text)
+        with open(os.path.join(folder, "z"), "wb") as f:
+            f.write(packed := gzip.compress(text))
+        play(node, ".restore z", folder=folder)
+        same(node.requests[-1].body, packed)
+        node.replies["GET /status"] = Reply(body={**STATUS, "http": {"idempotency_keys": True}})
+        play(node, ".restore t", folder=folder)
+        same(node.requests[-1].body, text)
+        has(play(node, ".restore /dev/stdin").out, b"is not a regular file")
         node.replies["GET /status"] = Reply(body={})
         node.replies["POST /boot"] = Reply(400, b"no")
         has(play(node, ".restore d", folder=folder).out, b"ERR! unexpected server response: store status not found\n")  # S1.12.10
@@ -429,7 +460,7 @@ def check_lost_response():
             same((again.headers["Idempotency-Key"], again.body), (sent.headers["Idempotency-Key"], sent.body))  # S1.6.9
             del second.requests[:]
             play(first, "SELECT 1", flags=flags)
-            same((second.requests[0].headers["Idempotency-Key"], second.requests[0].body), (None, b'["SELECT 1"]'))
+            same((second.requests[0].headers["Idempotency-Key"], second.requests[0].body), (None, b'["SELECT 1;"]'))
     with FakeNode({"POST /db/request": Reply(disconnect=True)}) as node:
         keyed(node)
         has(play(node, "DELETE FROM t").out, b"ERR! no response from")
@@ -444,7 +475,7 @@ def check_redirects():
     with FakeNode({"POST /db/request": ONE}) as target, FakeNode() as node:
         node.replies["POST /db/request"] = Reply(301, b"", {"Location": f"http://127.0.0.1:{target.port}/db/request?x"})
         has(play(node, "SELECT 1").out, b"| one |")
-        same((target.requests[0].path, target.requests[0].body), ("/db/request?x", b'["SELECT 1"]'))  # S1.6.5
+        same((target.requests[0].path, target.requests[0].body), ("/db/request?x", b'["SELECT 1;"]'))  # S1.6.5
         node.replies["POST /db/request"] = Reply(301, b"", {"Location": f"http://127.0.0.1:{node.port}/db/request"})
         done = play(node, "SELECT 1")
         has(done.err, f"too many redirects from host: '127.0.0.1:{node.port}'".encode())  # S1.6.6
@@ -459,40 +490,58 @@ def transaction_node(step=DONE, commits=()):
 
 def check_commit_is_repeated_with_its_key():
     with transaction_node(commits=[Reply(disconnect=True), Reply(body={"results": []})]) as node:
-        same(play(node, "BEGIN", "DELETE FROM t", "COMMIT", flags=["--bail"]).status, 0)
+        same(type_in(node, "BEGIN", "DELETE FROM t", "COMMIT", flags=["--bail"]).status, 0)
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
         want(first and first == second, (first, second))
     with transaction_node(commits=[Reply(disconnect=True)] + [Reply(404, b"no such transaction")] * 3) as node:
-        has(play(node, "BEGIN", "DELETE FROM t", "COMMIT").out, b"may or may not have been committed")
+        has(type_in(node, "BEGIN", "DELETE FROM t", "COMMIT").out, b"may or may not have been committed")
     with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
-        has(play(node, "BEGIN", "COMMIT").out, b"ERR! conflict: x\n")
+        has(type_in(node, "BEGIN", "COMMIT").out, b"ERR! conflict: x\n")
 
 
 def check_failed_transaction_sends_nothing_more():
     for step in (Reply(409, {"error": "conflict: x"}), Reply(404, b""), Reply(disconnect=True)):
         with transaction_node(step) as node:
-            has(play(node, "BEGIN", "DELETE FROM t", "DELETE FROM u", "COMMIT").out, b"!> ERR! the transaction was rolled back")
+            has(type_in(node, "BEGIN", "DELETE FROM t", "DELETE FROM u", "COMMIT").out, b"!> ERR! the transaction was rolled back")
             same([r.method for r in node.asked()], ["POST", "POST", "DELETE"])
     with FakeNode({"POST /db/transaction": Reply(503, b"")}) as node:
-        play(node, "BEGIN", "DELETE FROM t", "COMMIT")
+        type_in(node, "BEGIN", "DELETE FROM t", "COMMIT")
         same(len(node.asked()), 1)
     with transaction_node() as node:
-        has(play(node, "BEGIN").out, b"ERR! no COMMIT")
+        has(type_in(node, "BEGIN").out, b"ERR! no COMMIT")
         same(node.asked()[-1].method, "DELETE")
 
 
 def check_statements_are_collected():
-    """With a server that has no /db/transaction, and in files."""
-    for fake, flags in ((FakeNode({"POST /db/request": DONE}), []), (transaction_node(), ["-f", "-"])):
+    """With a server that has no /db/transaction, and in scripts."""
+    lines = ("BEGIN;", "DELETE FROM s;", "ROLLBACK;", "BEGIN;", "DELETE FROM t;", "DELETE FROM u;", "COMMIT;")
+    for fake, send in ((FakeNode({"POST /db/request": DONE}), type_in), (transaction_node(), play)):
         with fake as node:
-            play(node, "BEGIN", "DELETE FROM s", "ROLLBACK", "BEGIN", "DELETE FROM t", "DELETE FROM u", "COMMIT", flags=flags)
-            same([r.body for r in node.asked("&transaction=")], [b'["DELETE FROM t","DELETE FROM u"]'])
+            send(node, *lines)
+            same([r.body for r in node.asked("&transaction=")], [b'["DELETE FROM t;","DELETE FROM u;"]'])
 
 
 def check_piped_dump_is_one_request():
-    with transaction_node() as node:
-        play(node, "PRAGMA foreign_keys=OFF;", "BEGIN TRANSACTION;", "DELETE FROM t;", "DELETE FROM u;", "COMMIT;")
-        same((len(node.asked("&transaction=")), node.asked("/db/transaction")), (1, []))
+    """S1.13.7. The fake node has no idempotency keys, so it is taken for rqlite, which does not restore its settings."""
+    with FakeNode({"POST /db/load": DONE}) as node:
+        rows_of = b"INSERT INTO t VALUES('\xff\r\n%s');\n" % (b"x" * 1000)
+        for count in (2, 20000):  # the second text is kept in a temporary file
+            del node.requests[:]
+            done = subprocess.run([SHELL, "-p", str(node.port)], capture_output=True, timeout=LIMIT_S, check=False,
+                                  input=b"/* a note */\n.dbconfig defensive off\nPRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n" + rows_of * count + b"COMMIT;\n")
+            same((done.returncode, [r.body for r in node.asked()]),
+                 (0, [b"PRAGMA foreign_keys=OFF;\nBEGIN;\n" + rows_of * count + b"COMMIT;\nPRAGMA foreign_keys=ON;"]))
+            has(done.stdout, b"%d statements committed\n" % count)
+        has(play(node, "PRAGMA foreign_keys=OFF", ".param set a 1", "DELETE FROM t WHERE x = :a").out, b"ERR! values of .param cannot be sent")
+        same(len(node.asked()), 1)
+
+
+def check_typed_setting():
+    with FakeNode({"POST /db/request": DONE}) as node:
+        has(type_in(node, "PRAGMA foreign_keys=ON").out, b"for all clients")
+        same([r.body for r in node.asked()], [b'["PRAGMA foreign_keys=ON"]'])
+        has(play(node, "PRAGMA foreign_keys=ON").err, b"have ended with it")
+        same(len(node.asked()), 1)
 
 
 def check_slow_download():

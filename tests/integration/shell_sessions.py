@@ -52,10 +52,14 @@ def typed(lines):
 
 
 def through_pipe(command, lines, folder):
-    """The output, and what it should be: nothing echoes what was typed."""
-    done = subprocess.run(command, input="\n".join(typed(lines)), capture_output=True, text=True, timeout=LIMIT_S, cwd=folder,
-                          check=False)
-    want(done.returncode == 0 and not done.stderr, f"status {done.returncode}, standard error {done.stderr!r}")
+    """The output, and what it should be: nothing echoes what was typed. In a pipe each statement needs its semicolon."""
+    text = ""
+    for match in filter(None, map(PROMPT.match, lines)):
+        text += ("\0" if "...>" not in match.group(1) else "") + match.group(2)
+    text = "".join(each if re.match(r"\.|(quit|exit|)$|.*;$", each, re.S | re.I) else each[:-1] + ";\n" for each in text.split("\0"))
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=LIMIT_S, cwd=folder, check=False)
+    failed = "ERR! " in done.stdout or "Error: " in done.stdout
+    want(done.returncode == failed and not done.stderr, f"status {done.returncode}, standard error {done.stderr!r}")
     return done.stdout, "".join(PROMPT.match(line).group(1) if PROMPT.match(line) else line for line in lines)
 
 
@@ -116,7 +120,10 @@ def main():
     failed = 0
     for name in names:
         commands = commands_read(name)
-        for way in ("pipe", "terminal") if any(c == "rqlite" for c, _ in commands) else ("pipe",):
+        ways = ["pipe", "terminal"] if any(c == "rqlite" for c, _ in commands) else ["pipe"]
+        if any("4001*> " in line for _, lines in commands for line in lines):
+            ways.remove("pipe")  # only a typed transaction shows each result at once
+        for way in ways:
             with Field(daemon) as field:
                 os.environ.update(HOME=field.root, VISUAL="sh editor")
                 node = field.node("1").start()

@@ -124,7 +124,7 @@ def check_interrupt(home):
         node.replies["POST /db/request"] = Reply(hang=True)
         del node.requests[:]
         piped = subprocess.Popen([SHELL, "-p", str(node.port)], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
-        piped.stdin.write(b"SELECT 1\nSELECT 2\n")
+        piped.stdin.write(b"SELECT 1;\nSELECT 2;\n")
         piped.stdin.flush()
         node.wait_asked("request")
         piped.send_signal(signal.SIGINT)
@@ -140,10 +140,10 @@ def check_paste(home):
         s = Session(node, home).type(paste("SELECT a,\n\tb\nFROM t;\nSELECT 2;")).until(lambda t: "SELECT 2;" in t.screen.text())
         same(node.asked(), [])
         s.type("\n").until(lambda t: len(node.asked()) == 2)
-        s.type(paste("SELECT 3\nSELECT\n4") + "\n").until(lambda t: len(node.asked()) == 4)
-        same([json.loads(r.body)[0] for r in node.asked()], ["SELECT a,\n\tb\nFROM t;", "SELECT 2;", "SELECT 3", "SELECT\n4"])
+        s.type(paste("SELECT 3;\nSELECT 4\n+ 1") + "\n").until(lambda t: len(node.asked()) == 4)
+        same([json.loads(r.body)[0] for r in node.asked()], ["SELECT a,\n\tb\nFROM t;", "SELECT 2;", "SELECT 3;", "SELECT 4\n+ 1"])
         s.leave()
-        same(history_of(home), ["SELECT a, \tb FROM t; SELECT 2;", "SELECT 3 SELECT 4"])
+        same(history_of(home), ["SELECT a, \tb FROM t; SELECT 2;", "SELECT 3; SELECT 4 + 1"])
 
 
 def check_long_results(home):
@@ -171,7 +171,7 @@ def check_pipes(home):
     """Only standard input or only standard output is a terminal."""
     with FakeNode({"POST /db/request": ONE}) as node:
         for term, prompts in (("xterm", 0), ("dumb", 2)):  # S4.15
-            t = Terminal(["/bin/sh", "-c", f"echo 'SELECT 1' | {SHELL} -p {node.port}"], {"TERM": term, "HOME": home})
+            t = Terminal(["/bin/sh", "-c", f"echo 'SELECT 1;' | {SHELL} -p {node.port}"], {"TERM": term, "HOME": home})
             t.end()
             same((t.screen.text().count("127.0.0.1"), t.screen.text().count(f":{node.port}> ")), (prompts + 1, prompts))
         path = os.path.join(home, "out")
@@ -190,7 +190,7 @@ def check_programs(home):
         s.type(".history r 40\n").shows("1  .shell expr 40 + 2\n    2  .history r 40\n" + s.prompt)
         s.type("\x1b[200~.print\n.shell touch bad\x1b[201~\n").shows("or use -e\n" + s.prompt)
         s.leave()
-        subprocess.run([SHELL, "-p", str(node.port)], input=b".shell touch bad\n", cwd=home, stdout=subprocess.DEVNULL, check=True)
+        subprocess.run([SHELL, "-p", str(node.port)], input=b".shell touch bad\n", cwd=home, stdout=subprocess.DEVNULL, check=False)
         same(os.path.exists(os.path.join(home, "bad")), False)
 
 

@@ -23,5 +23,7 @@ bool params_at(const struct params *p, size_t n, const char **name, const char *
 /* Append a statement as an item of a request's body: its text, or an array with its text and the
  * values of its parameters. A ? without a value is null; other names are missing then. */
 void params_statement(const struct params *p, struct slice sql, struct buf *out);
+/* True if params_statement would add values to this statement. */
+bool params_are_used(const struct params *p, struct slice sql);
 
 #endif

@@ -13,6 +13,26 @@ struct sqlite3;
 bool statement_is_open(struct sqlite3 *parser, struct slice text);
 /* True if a semicolon ends the last statement, or the text contains only closed comments. */
 bool statement_is_terminated(struct slice text);
+/* True if the text ends inside a quote, a comment or the body of a trigger. */
+bool statement_is_cut(struct slice text);
+
+/* Follows quotes and comments line by line, so that a long statement is not parsed again after each
+ * line. All zero at the start of a text. */
+struct statement_scan {
+    uint8_t closer; /* the byte that ends the open quote; '*' in a comment; 0: neither is open */
+    uint8_t last;   /* the last byte that is neither white space nor in a comment; 0: none */
+};
+/* line: one whole line, with or without its end. */
+void statement_scan_line(struct statement_scan *scan, struct slice line);
+
+/* Like sql_split_next, but a trigger extends to its END even if it has a syntax error, as for
+ * sqlite3_complete. So no part of its body is taken for a statement. */
+bool statement_next(struct slice *rest, struct slice *statement);
+/* True if the first token is this word. */
+bool statement_begins_with(struct slice text, const char *word);
+/* True for INSERT, REPLACE, UPDATE and DELETE, also after WITH. The server's count of changed rows
+ * belongs to the last such statement. */
+bool statement_changes_rows(struct slice statement);
 
 enum statement_kind {
     STATEMENT_READ,     /* SELECT, VALUES, EXPLAIN, PRAGMA, or nothing at all */

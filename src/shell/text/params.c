@@ -192,17 +192,23 @@ static struct needs needs_of(struct slice sql)
     return n;
 }
 
-void params_statement(const struct params *p, struct slice sql, struct buf *out)
+bool params_are_used(const struct params *p, struct slice sql)
 {
     const struct needs needs = buf_len(&p->pairs) > 0 ? needs_of(sql) : (struct needs){false, 0};
+    return needs.named || needs.positions > 0;
+}
+
+void params_statement(const struct params *p, struct slice sql, struct buf *out)
+{
     const char *name, *json;
     char position[24];
     size_t put = 0;
 
-    if (!needs.named && needs.positions == 0) {
+    if (!params_are_used(p, sql)) {
         print_json_string(out, sql);
         return;
     }
+    const struct needs needs = needs_of(sql);
     (void)buf_append_byte(out, '[');
     print_json_string(out, sql);
     for (size_t i = 0; needs.named && params_at(p, i, &name, &json); i++) {

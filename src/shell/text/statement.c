@@ -15,8 +15,7 @@ struct slice statement_trim(struct slice text)
 
 /* ---- complete? ------------------------------------------------------------------------------- */
 
-/* Returns true if a quote, a comment or the body of a trigger is not closed. */
-static bool token_is_open(struct slice text)
+bool statement_is_cut(struct slice text)
 {
     struct buf ended;
     buf_init(&ended, SIZE_MAX / 4);
@@ -38,6 +37,47 @@ bool statement_is_terminated(struct slice text)
     bool terminated = !copy.failed && sqlite3_complete((const char *)copy.data);
     buf_fini(&copy);
     return terminated;
+}
+
+void statement_scan_line(struct statement_scan *scan, struct slice line)
+{
+    for (size_t i = 0; i < line.len; i++) {
+        uint8_t c = line.data[i], next = i + 1 < line.len ? line.data[i + 1] : 0;
+        if (scan->closer == '*') {
+            scan->closer = c == '*' && next == '/' ? 0 : '*';
+            i += scan->closer == 0;
+        } else if (scan->closer) {
+            scan->closer = c == scan->closer ? 0 : scan->closer;
+        } else if (c == '-' && next == '-') {
+            return;
+        } else if (c == '/' && next == '*') {
+            scan->closer = '*';
+            i++;
+        } else if (c != ' ' && (c < '\t' || c > '\r')) {
+            scan->last = c;
+            scan->closer = c == '[' ? ']' : c == '\'' || c == '"' || c == '`' ? c : 0;
+        }
+    }
+}
+
+bool statement_begins_with(struct slice text, const char *word)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, text);
+    return sql_token_is(sql_tokens_next(&tokens), word);
+}
+
+bool statement_next(struct slice *rest, struct slice *statement)
+{
+    struct slice more;
+
+    if (!sql_split_next(rest, statement))
+        return false;
+    if (statement_begins_with(*statement, "CREATE") || statement_begins_with(*statement, "EXPLAIN"))
+        while (!statement_is_terminated(*statement) && sql_split_next(rest, &more))
+            statement->len = (size_t)(more.data + more.len - statement->data);
+    return true;
 }
 
 enum verdict { VERDICT_OPEN, VERDICT_WRONG, VERDICT_UNKNOWN };
@@ -72,10 +112,16 @@ bool statement_is_open(struct sqlite3 *parser, struct slice text)
         last = statement;
     if (parser && last.len > 0 && !sql_pragma_parse(last, &pragma)) /* preparing would execute it */
         verdict = parser_verdict(parser, last);
-    return verdict == VERDICT_OPEN || (verdict == VERDICT_UNKNOWN && token_is_open(text));
+    return verdict == VERDICT_OPEN || (verdict == VERDICT_UNKNOWN && statement_is_cut(text));
 }
 
 /* ---- kind ------------------------------------------------------------------------------------ */
+
+static bool is_row_verb(struct sql_token t)
+{
+    return sql_token_is(t, "INSERT") || sql_token_is(t, "UPDATE") || sql_token_is(t, "DELETE") ||
+           sql_token_is(t, "REPLACE");
+}
 
 /* For WITH … INSERT the verb comes later. It is found at any level, so a name with this text makes
  * a read count as a write, which is harmless. */
@@ -83,10 +129,18 @@ static bool with_writes(struct sql_tokens tokens)
 {
     for (struct sql_token t = sql_tokens_next(&tokens);
          t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_SEMICOLON; t = sql_tokens_next(&tokens))
-        if (sql_token_is(t, "INSERT") || sql_token_is(t, "UPDATE") || sql_token_is(t, "DELETE") ||
-            sql_token_is(t, "REPLACE"))
+        if (is_row_verb(t))
             return true;
     return false;
+}
+
+bool statement_changes_rows(struct slice statement)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, statement);
+    const struct sql_token first = sql_tokens_next(&tokens);
+    return sql_token_is(first, "WITH") ? with_writes(tokens) : is_row_verb(first);
 }
 
 static enum statement_kind kind_of_one(struct slice statement)

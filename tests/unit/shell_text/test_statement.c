@@ -64,6 +64,35 @@ static void test_open_statements_need_more_input(void **state)
             fail_msg("%s", texts[i]);
 }
 
+static void test_scan_follows_quotes_and_comments_over_lines(void **state)
+{
+    static const struct {
+        const char *line;
+        uint8_t closer, last;
+    } lines[] = {{" -- it's;\n", 0, 0},  {"/*/ ;\n", '*', 0},       {"**/ 'a'';\n", '\'', '\''},
+                 {"--' [x\n", ']', '['}, {"]; /* */ \r\n", 0, ';'}, {"\"`\" -", 0, '-'}};
+    struct statement_scan scan = {0};
+    (void)state;
+
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
+        statement_scan_line(&scan, slice_str(lines[i].line));
+        assert_int_equal(scan.closer, lines[i].closer);
+        assert_int_equal(scan.last, lines[i].last);
+    }
+}
+
+static void test_trigger_with_an_error_stays_one_statement(void **state)
+{
+    struct slice rest = slice_str("CREATE TRIGGER g; DELETE FROM t; END; SELECT 1"), statement;
+    (void)state;
+
+    assert_true(statement_next(&rest, &statement));
+    assert_true(slice_equal_str(statement, "CREATE TRIGGER g; DELETE FROM t; END;"));
+    assert_true(statement_next(&rest, &statement));
+    assert_true(slice_equal_str(statement, "SELECT 1"));
+    assert_false(statement_next(&rest, &statement));
+}
+
 static void test_kinds(void **state)
 {
     static const struct {
@@ -119,6 +148,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_complete_statements_run_at_once),
         cmocka_unit_test(test_open_statements_need_more_input),
+        cmocka_unit_test(test_scan_follows_quotes_and_comments_over_lines),
+        cmocka_unit_test(test_trigger_with_an_error_stays_one_statement),
         cmocka_unit_test(test_kinds),
         cmocka_unit_test(test_words),
     };

@@ -1,0 +1,121 @@
+/* batch.c — builds the body of a request from statements. Called by query.c, which sends it. */
+#include "batch.h"
+
+#include "reason.h"
+#include "settings.h"
+
+#include <rq/shell_text/statement.h>
+#include <rq/shell_text/width.h>
+#include <rq/sql.h>
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { MEMORY_BYTES_MAX = 16 << 20 }; /* of text; a longer one goes to the temporary file */
+
+void batch_reset(struct session_batch *b)
+{
+    if (b->spool)
+        (void)fclose(b->spool);
+    buf_reset(&b->json, 1 << 16);
+    buf_reset(&b->counts, 1 << 16);
+    buf_reset(&b->text, 1 << 16);
+    *b = (struct session_batch){.json = b->json, .counts = b->counts, .text = b->text};
+}
+
+void batch_begin(struct session *s, bool transaction)
+{
+    struct session_batch *b = &s->transaction.batch;
+
+    batch_reset(b);
+    b->load = !transaction || s->settings.given;
+    settings_put(s, &b->text);
+    (void)buf_append_str(&b->text, transaction ? "BEGIN;\n" : "");
+}
+
+/* Returns a file without a name; NULL with errno. */
+static FILE *spool_open(void)
+{
+    const char *folder = getenv("TMPDIR");
+    char path[PATH_MAX];
+
+    (void)snprintf(path, sizeof(path), "%s/rqlite-XXXXXX", folder && folder[0] ? folder : "/tmp");
+    int fd = mkstemp(path);
+    if (fd < 0)
+        return NULL;
+    (void)unlink(path);
+    FILE *f = fdopen(fd, "w+b");
+    if (!f)
+        (void)close(fd);
+    return f;
+}
+
+static bool spool_write(struct session *s, struct session_batch *b)
+{
+    const struct slice text = buf_slice(&b->text);
+    char reason[REASON_MAX];
+
+    b->spool = b->spool ? b->spool : spool_open();
+    if (!b->spool || fwrite(text.data, text.len, 1, b->spool) != 1 || fflush(b->spool) != 0) {
+        session_error(s,
+                      "the transaction cannot be written to a temporary file: %s; set TMPDIR, or "
+                      "use .restore",
+                      reason_of(errno, reason));
+        return false;
+    }
+    buf_consume(&b->text, text.len);
+    return true;
+}
+
+/* Returns false after printing a message. */
+static bool batch_check(struct session *s, const struct session_batch *b)
+{
+    if (b->text.failed || b->json.failed || b->counts.failed)
+        session_error(s, "out of memory: nothing was sent");
+    else if (b->load && b->has_params)
+        session_error(s, "values of .param cannot be sent with PRAGMA settings, invalid UTF-8 or a "
+                         "transaction of more than 16 MB: use .set");
+    else
+        return true;
+    return false;
+}
+
+static bool is_query(struct slice sql)
+{
+    struct sql_pragma pragma;
+    return statement_kind_of(sql) == STATEMENT_READ &&
+           (!sql_pragma_parse(sql, &pragma) || !pragma.has_value);
+}
+
+bool batch_add(struct session *s, struct slice sql)
+{
+    struct session_batch *b = &s->transaction.batch;
+    bool changes_rows = statement_changes_rows(sql);
+
+    (void)buf_append_slice(&b->text, sql);
+    (void)buf_append_str(&b->text, statement_is_terminated(sql) ? "\n" : "\n;\n");
+    bool large = buf_len(&b->text) > MEMORY_BYTES_MAX;
+    b->load = b->load || large || !width_is_utf8(sql);
+    b->has_params = b->has_params || params_are_used(&s->params, sql);
+    b->has_reads = b->has_reads || (!changes_rows && is_query(sql));
+    if (!b->load) {
+        (void)buf_append_byte(&b->json, b->count ? ',' : '[');
+        params_statement(&s->params, sql, &b->json);
+        (void)buf_append_byte(&b->counts, changes_rows);
+    }
+    b->count++;
+    return batch_check(s, b) && (!large || spool_write(s, b));
+}
+
+bool batch_finish(struct session *s, bool transaction)
+{
+    struct session_batch *b = &s->transaction.batch;
+
+    (void)buf_append_byte(&b->json, ']');
+    (void)buf_append_str(&b->text, transaction ? "COMMIT;" : "");
+    (void)buf_append_str(&b->text, s->load_tail);
+    settings_used(s);
+    return batch_check(s, b);
+}

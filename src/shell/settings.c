@@ -1,0 +1,102 @@
+/* settings.c — keeps the PRAGMA settings of a script in the shell. */
+#include "settings.h"
+
+#include <rq/sql.h>
+#include <sqlite3.h>
+
+enum { FOREIGN_KEYS, DEFER_FOREIGN_KEYS, WRITABLE_SCHEMA, SETTING_COUNT = 6 };
+
+static const char *const names[SETTING_COUNT] = {
+    [FOREIGN_KEYS] = "foreign_keys",
+    [DEFER_FOREIGN_KEYS] = "defer_foreign_keys",
+    [WRITABLE_SCHEMA] = "writable_schema",
+    "ignore_check_constraints",
+    "legacy_alter_table",
+    "recursive_triggers",
+};
+
+static uint8_t with_bit(uint8_t bits, unsigned index, bool on)
+{
+    return (uint8_t)(on ? bits | 1U << index : bits & ~(1U << index));
+}
+
+bool settings_parse(struct slice sql, struct setting *out)
+{
+    struct sql_pragma pragma;
+
+    if (!sql_pragma_parse(sql, &pragma))
+        return false;
+    for (unsigned i = 0; i < SETTING_COUNT; i++) {
+        if (!sql_token_is((struct sql_token){SQL_TOKEN_WORD, pragma.name}, names[i]))
+            continue;
+        /* Inside a transaction SQLite ignores the first of these, and COMMIT resets the second. */
+        *out = (struct setting){i, pragma.has_value, i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS};
+        return true;
+    }
+    return false;
+}
+
+/* Lets SQLite interpret the value, on the empty database of the shell. */
+static bool value_of(sqlite3 *parser, const char *name, struct slice sql)
+{
+    sqlite3_stmt *prepared = NULL;
+    char query[SETTINGS_QUERY_MAX];
+    int len = sql.len < INT32_MAX ? (int)sql.len : INT32_MAX;
+
+    /* Preparing executes these PRAGMAs. */
+    (void)sqlite3_prepare_v2(parser, (const char *)sql.data, len, &prepared, NULL);
+    (void)sqlite3_finalize(prepared);
+    (void)snprintf(query, sizeof(query), "PRAGMA %s", name);
+    (void)sqlite3_prepare_v2(parser, query, -1, &prepared, NULL);
+    bool on = sqlite3_step(prepared) == SQLITE_ROW && sqlite3_column_int(prepared, 0) != 0;
+    (void)sqlite3_finalize(prepared);
+    return on;
+}
+
+void settings_set(struct session *s, const struct setting *setting, struct slice sql)
+{
+    unsigned i = setting->index;
+    bool on = value_of(s->parser, names[i], sql);
+    bool off_at_server = i == DEFER_FOREIGN_KEYS || i == WRITABLE_SCHEMA;
+
+    s->settings.unused = s->settings.unused || s->settings.given == 0;
+    s->settings.given = with_bit(s->settings.given, i, on || !off_at_server);
+    s->settings.on = with_bit(s->settings.on, i, on);
+}
+
+bool settings_query(const struct session *s, const struct setting *setting,
+                    char query[SETTINGS_QUERY_MAX])
+{
+    unsigned i = setting->index;
+
+    (void)snprintf(query, SETTINGS_QUERY_MAX, "SELECT %d AS %s", s->settings.on >> i & 1, names[i]);
+    return s->settings.given >> i & 1;
+}
+
+void settings_put(const struct session *s, struct buf *out)
+{
+    for (unsigned i = 0; i < SETTING_COUNT; i++)
+        if (s->settings.given >> i & 1)
+            (void)buf_printf(out, "PRAGMA %s=%s;\n", names[i],
+                             s->settings.on >> i & 1 ? "ON" : "OFF");
+}
+
+void settings_used(struct session *s)
+{
+    s->settings.unused = false;
+    s->settings.given = with_bit(s->settings.given, DEFER_FOREIGN_KEYS, false);
+}
+
+void settings_end(struct session *s, struct session_settings before)
+{
+    const struct session_settings now = s->settings;
+    bool changed = now.given != before.given || (now.on ^ before.on) & now.given;
+
+    (void)fflush(stdout);
+    if (changed && (now.unused || !s->scripted))
+        (void)fputs("the PRAGMA settings of the script have ended with it; to change one for all "
+                    "clients, type it at the prompt\n",
+                    stderr);
+    s->settings = before;
+    s->settings.unused = before.unused && now.unused;
+}

@@ -1,0 +1,286 @@
+"""The shell and the web console never run half of a statement, and never report a change that they do not keep."""
+import gzip
+import os
+import pty
+import resource
+import select
+import shutil
+import socket
+import struct
+import subprocess
+import time
+
+import browser
+import cases
+import nodes
+
+ROUTES = ("-f", ".read", "pipe", "-f -")
+LIMIT_S = 300
+ROWS = "CREATE TABLE t(id INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'a'), (2, 'b'), (3, 'c')"
+FAMILY = ("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE);"
+          "INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
+
+
+class Shell:
+    """The shell beside the server's program, and one node."""
+
+    def __init__(self, field, flags=()):
+        self.node = field.node("1", flags=flags).start()
+        self.node.wait_ready()
+        self.folder = field.root
+        self.command = [os.path.join(os.path.dirname(field.binary), "rqlite"), "-p", str(self.node.http), "--no-history"]
+
+    def run(self, *flags, **given):
+        """(exit status, all output)"""
+        given = given if "stdin" in given else {"input": b"", **given}
+        done = subprocess.run([*self.command, *flags], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=self.folder, timeout=LIMIT_S,
+                              check=False, **given)
+        text = done.stdout.decode(errors="replace")
+        nodes.want(not any(report in text for report in nodes.REPORTS), text)
+        return done.returncode, text
+
+    def script(self, route, text, *flags):
+        text = text if isinstance(text, bytes) else text.encode()
+        with open(os.path.join(self.folder, "script"), "wb") as f:
+            f.write(text)
+        if route in ("pipe", "-f -"):
+            return self.run(*flags, *(route.split() if route != "pipe" else ()), input=text)
+        return self.run(*flags, *{"-f": ("-f", "script"), "-e": ("-e", text)}.get(route, ("-e", f"{route} script")))
+
+    def reset(self, sql):
+        """Drops all tables and views, then runs sql."""
+        for kind, name in self.node.rows("SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite_%' "
+                                         "ORDER BY name", "weak"):
+            self.node.execute(f'DROP {kind} IF EXISTS "{name}"')
+        self.node.execute(sql)
+
+    def column(self, sql):
+        return [row[0] for row in self.node.rows(sql, "weak")]
+
+    def ids(self):
+        return self.column("SELECT id FROM t ORDER BY id")
+
+    def enforces(self):
+        """Does another client get an error for a row without its parent?"""
+        return b"FOREIGN KEY constraint failed" in self.node.ask("POST", "/db/execute", ["INSERT INTO c VALUES(99)"]).body
+
+    def terminal(self, keys):
+        """Sends the keys at once to a shell at a terminal, and waits until they have ended it."""
+        near, far = pty.openpty()
+        process = subprocess.Popen(self.command, stdin=far, stdout=far, stderr=far, env=dict(os.environ, TERM="xterm"))
+        os.close(far)
+        screen, end = b"", time.monotonic() + 30
+        try:
+            while b"bye~" not in screen:
+                nodes.want(select.select([near], [], [], max(0, end - time.monotonic()))[0], f"the shell waits after {screen[-300:]!r}")
+                screen += os.read(near, 1 << 16)
+                if keys and b"> " in screen:
+                    os.write(near, keys.encode())
+                    keys = ""
+        finally:
+            process.kill()
+            process.wait()
+            os.close(near)
+
+
+def scripts_check(check, shell, scripts, routes=ROUTES):
+    """scripts: (what, text, exit status, the ids that table t has afterwards)"""
+    for what, text, status, ids in scripts:
+        seen = {}
+        for route in routes:
+            shell.reset(ROWS)
+            seen[route] = (shell.script(route, text)[0], shell.ids())
+        check(f"{what}: status and rows", dict.fromkeys(routes, (status, ids)), seen)
+
+
+@cases.case(23, "a statement over two lines in a file or a pipe", quick=True)
+def two_lines(check, field):
+    scripts_check(check, Shell(field), [("WHERE on the next line", "DELETE FROM t\nWHERE id=1;\n", 0, [2, 3]),
+                                        ("a script that fails", "DELETE FROM nosuch;\n", 1, [1, 2, 3])], (*ROUTES, "-e"))
+
+
+@cases.case(23, "sibling: only a semicolon or the end of the input ends a statement", quick=True)
+def statement_ends(check, field):
+    trigger = "CREATE TRIGGER g AFTER INSERT ON t {}\n  SELECT 1;\n  DELETE FROM t;\n{}"
+    scripts_check(check, Shell(field), [
+        ("blank lines and comments", "DELETE FROM t\n\n-- not all;\n/* ;\n.exit\n*/\nWHERE id=1", 0, [2, 3]),
+        ("lines like commands", "DELETE FROM t AS\nexit\nWHERE exit\n.id = 1 OR x = 'a;\n.quit\nquit\n';\n", 0, [2, 3]),
+        ("a command after a comment", "/* a\nb */\n.bail on\nDELETE FROM t WHERE id=1; -- c\n.exit\nDELETE FROM t;\n", 0, [2, 3]),
+        ("a statement that begins after another", "DELETE FROM t WHERE id=1; DELETE FROM t\nWHERE id=2;\n", 0, [3]),
+        ("a byte order mark", "\ufeff" + trigger.format("BEGIN", "END;\n"), 0, [1, 2, 3]),
+        ("a trigger without BEGIN", trigger.format("", "END;\n"), 1, [1, 2, 3]),
+        ("a trigger without END", trigger.format("BEGIN", ""), 1, [1, 2, 3]),
+        ("a string without its end", "UPDATE t SET x = 'a;\nDELETE FROM t;\n", 1, [1, 2, 3]),
+        ("a comment without its end", "DELETE FROM t /* only the fir", 1, [1, 2, 3]),
+        ("a NUL byte", "DELETE FROM t\0 WHERE id=1;\nDELETE FROM t;\n", 1, [1, 2, 3]),
+    ], ("-f", "pipe"))
+
+
+@cases.case(23, "sibling: no part of a transaction that fails is kept or reported", quick=True)
+def failed_transactions(check, field):
+    shell = Shell(field)
+    scripts_check(check, shell, [
+        ("a failed statement", "BEGIN;\nDELETE FROM t WHERE id=1;\nINSERT INTO t VALUES(2, 0);\nDELETE FROM t WHERE id=3;\nCOMMIT;\n", 1, [1, 2, 3]),
+        ("no COMMIT", "BEGIN; DELETE FROM t;\n", 1, [1, 2, 3]),
+        ("a BEGIN without its semicolon", "BEGIN\nDELETE FROM t WHERE id=1;\nDELETE FROM t WHERE id=2;\nCOMMIT;\n", 1, [1, 2, 3]),
+        ("a BEGIN after an error on its line", "SELEKT; BEGIN;\nDELETE FROM t;\nROLLBACK;\n", 1, [1, 2, 3]),
+        ("a savepoint without BEGIN", "SAVEPOINT a;\nDELETE FROM t;\nROLLBACK TO a;\nDELETE FROM t WHERE id=1;\nRELEASE \"A\";\n", 0, [2, 3]),
+    ], ("-f", "pipe", "-e"))
+    scripts_check(check, shell, [
+        ("a command that fails", "BEGIN;\nDELETE FROM t;\n.import nosuch t\nCOMMIT;\n", 1, [1, 2, 3]),
+        ("a dump that sqlite3 could not finish", "BEGIN TRANSACTION;\nDELETE FROM t;\nROLLBACK; -- due to errors\n", 1, [1, 2, 3]),
+    ], ("-f", "pipe"))
+    check("a COMMIT inside --transaction", (1, [1, 2, 3]),
+          (shell.script("-f", "DELETE FROM t WHERE id=1;\nCOMMIT;\nDELETE FROM t;\nSELEKT;\n", "--transaction")[0], shell.ids()))
+    shell.script("-f", "BEGIN;\nDELETE FROM t WHERE id=1;\n")
+    check("statements after a file that ends inside a transaction", (1, [1, 2, 3]),
+          (shell.run(input=b".read script\nDELETE FROM t;\nCOMMIT;\n")[0], shell.ids()))
+    check("changes reported by a failed transaction", 0, shell.script("-f", "BEGIN;\nDELETE FROM t;\nSELEKT;\nCOMMIT;\n")[1].count("affected"))
+    text = shell.script("-f", "DELETE FROM t;\nCREATE TABLE u(x);\nBEGIN;\nINSERT INTO u VALUES(1);\nDROP TABLE u;\nCOMMIT;\n")[1]
+    check("rows reported for DELETE, CREATE, INSERT, DROP", ["3", "0", "1", "0"], [line.split()[0] for line in text.splitlines()])
+
+
+@cases.case(23, "sibling: input that a read error cuts off", quick=True)
+def read_error(check, field):
+    shell = Shell(field)
+    for flags in ((), ("-f", "-")):
+        for cut in (b"DELETE FROM t", b"DELETE FROM t\n"):
+            shell.reset(ROWS)
+            with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as near:
+                far = server.accept()[0]
+                far.sendall(b"DELETE FROM t WHERE id=1;\n" + cut)
+                far.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                far.close()  # the reader gets the bytes, and then ECONNRESET
+                check(f"{flags} {cut}: status and rows", (1, [2, 3]), (shell.run(*flags, stdin=near)[0], shell.ids()))
+
+
+@cases.case(23, "sibling: lines pasted at a terminal", quick=True)
+def pasted(check, field):
+    shell = Shell(field, ["-fk"])
+    for what, keys in (("marked", "\x1b[200~{}\x1b[201~\r.exit\r"), ("not marked", "{}\r.exit\r")):
+        shell.reset(f"{ROWS}; {FAMILY}")
+        shell.terminal(keys.format("DELETE FROM t\rWHERE id=1" + ";" * (what != "marked")))
+        check(f"rows after a paste that is {what}", [2, 3], shell.ids())
+        shell.terminal(keys.format("PRAGMA foreign_keys=OFF;\rBEGIN;\rINSERT INTO c VALUES(7);\rCOMMIT;"))
+        check("a dump: its rows, and enforcement for others", ([1, 7], True), (shell.column("SELECT p FROM c"), shell.enforces()))
+
+
+@cases.case(28, "PRAGMA foreign_keys=OFF in a script holds for that script only", quick=True)
+def script_settings(check, field):
+    shell = Shell(field, ["-fk"])
+    rebuild = "CREATE TABLE n(id INTEGER PRIMARY KEY);\nINSERT INTO n SELECT * FROM p;\nDROP TABLE p;\nALTER TABLE n RENAME TO p;\n"
+    for route in (*ROUTES, "-e"):
+        for what, text in (("in a transaction", f"BEGIN TRANSACTION;\n{rebuild}COMMIT;\n"), ("without one", rebuild)):
+            shell.reset(FAMILY)
+            status = shell.script(route, "PRAGMA foreign_keys=OFF;\n" + text)[0]
+            check(f"{route}, a table is rebuilt {what}: status, children, enforcement", (0, [1], True),
+                  (status, shell.column("SELECT p FROM c"), shell.enforces()))
+    shell.reset(FAMILY)
+    with subprocess.Popen(shell.command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
+        process.stdin.write(b"PRAGMA foreign_keys=OFF;\nINSERT INTO c VALUES(7);\n")
+        process.stdin.flush()
+        nodes.until(lambda: 7 in shell.column("SELECT p FROM c"), lambda: "the row of the script")
+        check("enforcement while the script runs", True, shell.enforces())
+        process.kill()
+    check("enforcement after the shell was killed", True, shell.enforces())
+
+
+@cases.case(28, "sibling: the other settings of a script", quick=True)
+def other_settings(check, field):
+    shell = Shell(field)
+    shell.reset(f"{FAMILY}; CREATE TABLE k(x CHECK (x > 0)); CREATE TABLE r(x);"
+                "CREATE TRIGGER g AFTER INSERT ON r WHEN new.x % 10 < 3 BEGIN INSERT INTO r VALUES(new.x + 1); END")
+    status, text = shell.script("-f", "PRAGMA main.\"Foreign_Keys\"('yes');\nINSERT INTO c VALUES(7);\n.mode list\nPRAGMA foreign_keys;\n")
+    check("foreign_keys=ON: status, output, enforcement for others", (1, True, False),
+          (status, "FOREIGN KEY constraint failed" in text and text.endswith("foreign_keys\n1\n"), shell.enforces()))
+    status = shell.script("-f", "PRAGMA foreign_keys=ON;\nPRAGMA defer_foreign_keys=ON;\nBEGIN;\nINSERT INTO c VALUES(8);\nINSERT INTO p VALUES(8);\nCOMMIT;\n")[0]
+    check("defer_foreign_keys: status, parents", (0, [1, 8]), (status, shell.column("SELECT id FROM p")))
+    shell.script("-f", "BEGIN;\nPRAGMA foreign_keys=ON;\nPRAGMA defer_foreign_keys=ON;\nDELETE FROM k;\nCOMMIT;\nEXPLAIN PRAGMA foreign_keys=ON;\n")
+    check("enforcement for others after foreign_keys=ON inside a transaction, and behind EXPLAIN", False, shell.enforces())
+    for n, text in enumerate(("{};\n{};\n", "BEGIN;\n{};\n{};\nCOMMIT;\n", "BEGIN;\n{};\nCOMMIT;\n{};\n")):
+        shell.node.execute("DELETE FROM k; DELETE FROM r")
+        shell.script("pipe", text.format("PRAGMA ignore_check_constraints=1;\nPRAGMA recursive_triggers=1", "INSERT INTO k VALUES(-1);\nINSERT INTO r VALUES(0)"))
+        shell.node.ask("POST", "/db/execute", ["INSERT INTO k VALUES(-2)", "INSERT INTO r VALUES(10)"])
+        check(f"CHECK and triggers, script {n + 1}: its rows, then those of another client", ([-1], [0, 1, 2, 3, 10, 11]),
+              (shell.column("SELECT x FROM k"), shell.column("SELECT x FROM r ORDER BY x")))
+
+
+@cases.case(31, "line ends and backslashes inside strings pass through the shell", quick=True)
+def line_ends(check, field):
+    shell = Shell(field)
+    value = b"a\r\nb\\\n\n  -- c  \r\r\n"
+    for route in (*ROUTES, "-e"):
+        shell.reset("CREATE TABLE t(x)")
+        insert = b"INSERT INTO t VALUES('" + value + b"');\r\n"
+        shell.script(route, insert + b"BEGIN;\r\n" + insert + b"COMMIT;\r\n")
+        check(route, [value.hex().upper()] * 2, shell.column("SELECT hex(x) FROM t"))
+
+
+@cases.case(31, "invalid UTF-8 passes through the shell", quick=True)
+def invalid_utf8(check, field):
+    shell = Shell(field)
+    insert = b"INSERT INTO t VALUES('\xffA');\n"
+    for route in (*ROUTES, "-e"):
+        shell.reset("CREATE TABLE t(x)")
+        shell.script(route, insert + b"BEGIN;\n" + insert + b"COMMIT;\n")
+        check(route, ["FF41"] * 2, shell.column("SELECT hex(x) FROM t"))
+    check("status of a query whose text JSON would change", 1, shell.script("-f", b"SELECT * FROM t WHERE x = '\xffA';")[0])
+
+
+def dump_of(shell):
+    return shell.node.ask("GET", "/db/backup?fmt=sql").body
+
+
+@cases.case(23, "our dump with a view over several lines restores through the shell", quick=True)
+def own_dump(check, field):
+    shell = Shell(field, ["-fk"])
+    shell.reset(f"{FAMILY}; {ROWS}; CREATE VIEW v AS SELECT id FROM t\nWHERE id > 1\n\nORDER BY id;"
+                "CREATE TRIGGER g AFTER INSERT ON t BEGIN\nDELETE FROM c;\nEND")
+    dump, before = dump_of(shell), nodes.content(shell.node)
+    for route in (*ROUTES, ".restore"):
+        shell.reset("SELECT 1")
+        check(f"{route}: status, equal content, enforcement", (0, True, True),
+              (shell.script(route, dump)[0], nodes.content(shell.node) == before, shell.enforces()))
+        shell.reset("SELECT 1")
+        check(f"{route}, without its COMMIT: status, objects", (1, []),
+              (shell.script(route, dump[:dump.rindex(b"COMMIT")])[0], shell.column("SELECT name FROM sqlite_schema")))
+
+
+@cases.case(35, "sibling: dumps of sqlite3 and compressed files restore through the shell", quick=True)
+def other_dumps(check, field):
+    nodes.want(shutil.which("sqlite3"), "the program sqlite3 is not installed")
+    dump = subprocess.run(["sqlite3", ":memory:", "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, x); INSERT INTO t(x) VALUES(CAST(x'ff0d0a' AS TEXT));"
+                           "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('one two'); ANALYZE", ".dump"],
+                          capture_output=True, check=True, timeout=LIMIT_S).stdout
+    shell = Shell(field)
+    for route, text in (*((route, dump) for route in (*ROUTES, ".restore")), (".restore", gzip.compress(dump)), (".boot", dump), (".boot", gzip.compress(dump))):
+        shell.reset("SELECT 1")
+        status, output = shell.script(route, text)
+        if check(f"{route}{', compressed' * (text != dump)}: failure", "", output if status else ""):
+            check("content", ["FF0D0A", "one two"], shell.column("SELECT hex(x) FROM t UNION ALL SELECT a FROM f('two')"))
+
+
+@cases.case(36, "sibling: the shell restores a dump of 1,000,000 rows in linear time")
+def large_dump(check, field):
+    shell = Shell(field)
+    for route in ("-f", "pipe"):
+        seconds = []
+        for count in (100_000, 1_000_000):
+            shell.reset("SELECT 1")
+            rows = "".join(f"INSERT INTO t VALUES({i},'the text; of row number {i}');\n" for i in range(count))
+            before = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
+            status, text = shell.script(route, f"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE t(id INTEGER PRIMARY KEY, x);\n{rows}COMMIT;\n")
+            seconds.append(resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before)
+            check(f"{route}: status, short output, rows", (0, True, [count]), (status, len(text) < 1000, shell.column("SELECT count(*) FROM t")))
+        check(f"CPU seconds of the shell, {seconds[0]:.2f} and {seconds[1]:.2f}: less than 20 times", True, seconds[1] < 20 * seconds[0])
+
+
+@cases.case(27, "BEGIN, DELETE and ROLLBACK in the console")
+def console(check, field):
+    """tests/integration/console.py has the steps, and ctest runs them from there."""
+    if browser.missing():
+        print(f"  skipped: the program {browser.missing()} is not installed")
+        return
+    done = subprocess.run([os.path.join(nodes.HERE, "console.py"), field.binary, "transaction", "transaction_ends", "scripts", "questions"],
+                          timeout=LIMIT_S, check=False)
+    check("exit status of the tests in the browser", 0, done.returncode)
