@@ -53,6 +53,9 @@ enum {
     /* With -on-disk, a read that is older than a snapshot blocks it. After this time the read ends
      * with an error. */
     LIMIT_READ_BLOCKS_SNAPSHOT_MS = 20 * 1000,
+    /* A reader in another process cannot be ended. After this time, requests that wait for the
+     * snapshot get an error. */
+    LIMIT_SNAPSHOT_STALL_MS = 3 * 1000,
     /* Parallel backups of a node, one of them with `vacuum`; beyond: 503 + Retry-After. Each keeps
      * an SQLite snapshot open, like a paused read, but the limit for all parts is the second
      * value. */

@@ -29,6 +29,8 @@ static enum sim_op_end outcome_of(const struct sim_answer *a)
         "stale read",
     };
 
+    if (strstr(a->body, "the write is committed")) /* a cause from the list may follow */
+        return SIM_END_INFO;
     for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++)
         if (strstr(a->body, refused[i]))
             return SIM_END_FAIL;

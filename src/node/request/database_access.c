@@ -13,6 +13,8 @@ static const struct {
     [ACCESS_VACUUMING] = {"vacuuming", USE_READ_QUEUE | USE_READ_PAUSE | USE_PROPOSE |
                                            USE_SNAPSHOT_QUEUE | USE_SCRUB},
     [ACCESS_LOADING] = {"loading", USE_READ_QUEUE | USE_PROPOSE | USE_SNAPSHOT_QUEUE | USE_SCRUB},
+    [ACCESS_STALLED] = {"stalled", USE_READ_QUEUE | USE_READ_START | USE_READ_PAUSE | USE_BACKUP |
+                                       USE_SNAPSHOT | USE_SNAPSHOT_QUEUE | USE_SCRUB},
     [ACCESS_INSTALLING] = {"installing", USE_READ_QUEUE | USE_PROPOSE},
     [ACCESS_REPAIRING] = {"repairing", 0},
     [ACCESS_REPAIR_INSTALLING] = {"repair_installing", 0},

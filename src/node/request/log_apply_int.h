@@ -17,6 +17,7 @@ enum database_access {
     ACCESS_SERVING,
     ACCESS_VACUUMING,         /* VACUUM replaces the main file */
     ACCESS_LOADING,           /* a loaded file replaces the main file */
+    ACCESS_STALLED,           /* one of these two waits for a snapshot that cannot be taken now */
     ACCESS_INSTALLING,        /* a received snapshot replaces the database */
     ACCESS_REPAIRING,         /* the database is damaged, or differs from that of other nodes */
     ACCESS_REPAIR_INSTALLING, /* a received snapshot replaces such a database */

@@ -380,6 +380,7 @@ struct request_module {
 
     /* Set by the module snapshot. */
     enum database_access access;
+    const char *write_refusal; /* the response to writes while `access` does not allow them */
     uint64_t undecided_index; /* nodes differ since, without a majority: no writes; 0: they agree */
 
     /* Writes. */

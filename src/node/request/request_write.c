@@ -24,7 +24,7 @@ void request_write_queue(struct request_pending *w)
     uint64_t limit_ns = n->config.apply_timeout_ms * ENV_MS_NS;
 
     if (!database_access_allows(n, USE_PROPOSE)) {
-        request_pending_fail(w, ERR_NOT_READY, "the leader's database is being repaired");
+        request_pending_fail(w, ERR_NOT_READY, n->request.write_refusal);
         return;
     }
     if (n->request.undecided_index) {

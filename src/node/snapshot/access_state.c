@@ -10,6 +10,8 @@ enum database_access access_state(const struct node *n)
         return installing ? ACCESS_REPAIR_INSTALLING : ACCESS_REPAIRING;
     if (installing)
         return ACCESS_INSTALLING;
+    if (n->snapshot.replace.step == REPLACE_STALLED)
+        return ACCESS_STALLED;
     if (n->snapshot.replace.step != REPLACE_IDLE)
         return n->snapshot.replace.load ? ACCESS_LOADING : ACCESS_VACUUMING;
     return ACCESS_SERVING;
@@ -18,4 +20,7 @@ enum database_access access_state(const struct node *n)
 void access_state_update(struct node *n)
 {
     n->request.access = access_state(n);
+    n->request.write_refusal = n->request.access == ACCESS_STALLED
+                                   ? n->snapshot.replace.stall.text
+                                   : "the leader's database is being repaired";
 }

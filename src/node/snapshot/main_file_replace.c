@@ -9,11 +9,17 @@
  * the same, but more data is written. A load waits for reads like snapshot_install.c, and cancels
  * those that take too long.
  *
+ * The snapshot can fail for lack of disk space, or wait for a reader in another process, for any
+ * length of time. Then the entries are returned and the step is STALLED: the old database serves
+ * reads, writes are refused with the cause, and a leader transfers leadership. When a snapshot has
+ * succeeded, the entry is applied from the beginning. A VACUUM does not wait for another process:
+ * it runs in place.
+ *
  * If another snapshot is about to be installed, or the database is damaged, the entries are
  * returned: the new snapshot contains them, or they are applied afterwards. */
 #include "node_int.h"
 
-enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000 };
+enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000, TRANSFER_PAUSE_MS = 10000 };
 
 static void step_set(struct node *n, enum replace_step step)
 {
@@ -90,18 +96,55 @@ static void in_place(struct node *n)
     log_apply_repeat(n);
 }
 
-/* Returns true if the snapshot has the index before the entry. Otherwise a crash would lose the
- * entries between them. */
-static bool snapshot_is_current(struct node *n)
+/* The snapshot must have the index before the entry. Otherwise a crash would lose the entries
+ * between them. */
+static bool snapshot_is_current(const struct node *n)
 {
-    if (n->snapshot.image.index == n->applied_index)
-        return true;
-    if (!env_timer_armed(&n->snapshot.replace.timer)) {
-        env_timer_arm(&n->snapshot.replace.timer,
-                      AGAIN_MS * ENV_MS_NS); /* retry if the snapshot fails */
-        snapshot_take_begin(n);
+    return n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.image.index == n->applied_index;
+}
+
+static void stall(struct node *n)
+{
+    struct main_file_replace *r = &n->snapshot.replace;
+    const char *obstacle = n->snapshot.take.obstacle.text;
+    struct err_text why;
+
+    (void)err_set(&r->stall, ERR_NOT_READY,
+                  "writes are refused until a %s has been applied, which needs a snapshot: %s",
+                  r->load ? "load" : "VACUUM", obstacle);
+    env_log(n->env, "store", "%s", r->stall.text);
+    step_set(n, REPLACE_STALLED);
+    env_timer_arm(&r->timer, 0);
+    (void)err_set(&why, ERR_TIMEOUT,
+                  "the write is committed; it is applied here after a snapshot: %s", obstacle);
+    log_apply_abandon(n, ERR_TIMEOUT, why.text);
+    request_read_start_next(n);
+}
+
+/* If all nodes are stalled, each transfers leadership at most once in TRANSFER_PAUSE_MS. */
+static void stalled_retry(struct node *n)
+{
+    struct main_file_replace *r = &n->snapshot.replace;
+    struct raft_in in = {.kind = RAFT_IN_TRANSFER};
+    uint64_t now_ns = env_now_ns(n->env);
+
+    env_timer_arm(&r->timer, AGAIN_MS * ENV_MS_NS);
+    snapshot_take_request(n);
+    if (n->view.role == RAFT_LEADER && !n->view.transferring &&
+        (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
+        r->transfer_ns = now_ns;
+        (void)raft_driver_step(n, &in); /* refused if there is no other voter */
     }
-    return false;
+}
+
+static void stalled_progress(struct node *n)
+{
+    if (!snapshot_is_current(n))
+        return;
+    env_log(n->env, "store", "the snapshot has succeeded: writes are accepted");
+    env_timer_disarm(&n->snapshot.replace.timer);
+    step_set(n, REPLACE_IDLE);
+    log_apply_start_next(n);
 }
 
 void main_file_replace_progress(struct node *n)
@@ -111,19 +154,32 @@ void main_file_replace_progress(struct node *n)
     if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || n->request.apply.busy ||
         given_back(n, "the write is committed; the database of this node is being replaced"))
         return;
-    if (!r->load && n->request.parts_count > 0) {
+    if (r->step == REPLACE_STALLED) {
+        stalled_progress(n);
+        return;
+    }
+    bool stalled = snapshot_take_stalled(n);
+    if (!r->load && (n->request.parts_count > 0 ||
+                     (stalled && n->snapshot.take.step == SNAPSHOT_WAIT_READERS))) {
         in_place(n);
+        return;
+    }
+    if (stalled) {
+        stall(n);
         return;
     }
     if (in_use(n) || n->snapshot.take.step != SNAPSHOT_IDLE)
         return;
-    if (r->step == REPLACE_WAIT_READERS) {
-        step_set(n, REPLACE_WAIT_SNAPSHOT);
-        env_timer_disarm(&r->timer);
-    }
-    if (!snapshot_is_current(n))
-        return;
     env_timer_disarm(&r->timer);
+    if (!snapshot_is_current(n)) {
+        if (r->step == REPLACE_WAIT_SNAPSHOT) { /* it has failed */
+            stall(n);
+        } else {
+            step_set(n, REPLACE_WAIT_SNAPSHOT);
+            snapshot_take_begin(n);
+        }
+        return;
+    }
     step_set(n, REPLACE_APPLY);
     r->index = n->request.apply.entries[0].index;
     r->term = n->request.apply.entries[0].term;
@@ -141,6 +197,8 @@ static void timer_fired(struct env_timer *timer)
     }
     if (n->snapshot.replace.step == REPLACE_WAIT_READERS)
         request_read_cancel_all(n, true);
+    if (n->snapshot.replace.step == REPLACE_STALLED)
+        stalled_retry(n);
     main_file_replace_progress(n);
 }
 

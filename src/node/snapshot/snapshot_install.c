@@ -148,12 +148,12 @@ static void readers_close(struct image_task *t)
 
 /* ---- start ----------------------------------------------------------------------------------- */
 
-/* Continues when nothing uses the old database. A snapshot that waits for disk space does not end:
- * there is no space for the received one either. */
+/* Continues when nothing uses the old database. If a snapshot of this node is stalled, the received
+ * one is dropped, so that reads continue. */
 void snapshot_install_progress(struct node *n)
 {
     struct snapshot_install *x = &n->snapshot.install;
-    bool take_lacks_space = env_timer_armed(&n->snapshot.take.retry);
+    bool stalled = snapshot_take_stalled(n);
     bool late =
         n->snapshot.repair.exclusive ? x->index < n->applied_index : x->index <= n->applied_index;
     /* The sender follows a leader that this node has not had contact with. It will send again
@@ -163,14 +163,14 @@ void snapshot_install_progress(struct node *n)
     if (x->step != INSTALL_WAIT || n->phase != NODE_OPEN ||
         n->snapshot.replace.step != REPLACE_IDLE || n->request.apply.busy ||
         n->request.apply.load.busy || n->request.readers_busy || n->request.backup_count ||
-        (n->snapshot.take.step != SNAPSHOT_IDLE && !take_lacks_space))
+        (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
     step_set(n, INSTALL_SWITCH);
     if (early && !late)
         env_log(n->env, "snapshot",
                 "ignoring the snapshot of index %llu: its term is newer than the term of this node",
                 (unsigned long long)x->index);
-    if (late || early || n->view.role == RAFT_LEADER || take_lacks_space)
+    if (late || early || n->view.role == RAFT_LEADER || stalled)
         install_drop(n);
     else
         image_tasks_submit(n, &x->task, ENV_LANE_READ, readers_close, readers_closed);

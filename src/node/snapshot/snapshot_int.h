@@ -107,11 +107,11 @@ struct snapshot_take {
     uint32_t repeats;     /* snapshots directly before this one */
     uint64_t index, term; /* of the last CAPTURE */
     uint64_t captured_ns;
-    uint64_t new_bytes;             /* part of SQLite's WAL that the image does not contain */
-    struct env_timer retry;         /* armed while COPY or FINISH has no disk space */
-    struct env_timer blocked_timer; /* repeats a step that readers block */
-    uint64_t blocked_ns;            /* blocked since; 0: not blocked */
-    bool reader_warned;
+    uint64_t new_bytes;       /* part of SQLite's WAL that the image does not contain */
+    struct env_timer retry;   /* repeats a step that has no disk space, or that readers block */
+    uint64_t blocked_ns;      /* blocked since; 0: not blocked */
+    bool local_readers_ended; /* no query or backup is older than this snapshot */
+    struct err_text obstacle; /* why it cannot continue, or why it failed; else empty */
 
     /* Written by the jobs. */
     struct db_snapshot *pinned; /* from CAPTURE to RELEASE; else NULL */
@@ -131,6 +131,9 @@ void snapshot_take_resume(struct node *n);
 void snapshot_take_request(struct node *n);
 void snapshot_take_rewrite_all(struct node *n);
 void snapshot_take_cancel(struct node *n);
+/* Returns true if the snapshot in progress waits for something that this node does not control:
+ * disk space, or the end of a read in another process. `obstacle` then names it. */
+bool snapshot_take_stalled(const struct node *n);
 const char *snapshot_take_step_name(const struct node *n); /* for /status */
 
 /* Executes the current step, in its lane. */
@@ -251,6 +254,7 @@ enum replace_step {
     REPLACE_IDLE,
     REPLACE_WAIT_READERS,  /* until nothing uses the database */
     REPLACE_WAIT_SNAPSHOT, /* until the image has the index before the entry */
+    REPLACE_STALLED,       /* the same, but snapshots fail or cannot end: reads continue */
     REPLACE_APPLY,         /* jobs close the readers and apply the entry */
 };
 
@@ -262,6 +266,8 @@ struct main_file_replace {
     uint64_t index, term;   /* of the entry */
     char vacuum_path[DB_PATH_MAX + 32];
     struct db_replacer replacer;
+    struct err_text stall; /* the response to writes while the step is STALLED */
+    uint64_t transfer_ns;  /* of the last leadership transfer in that step; 0: none */
 
     /* Results of the job. */
     bool done; /* the image was replaced */

@@ -264,9 +264,9 @@ void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
 
     if (f->active && f->conn == 0 && f->from != from && !f->over)
         receiver_end(n, "another node is to send one");
-    /* A snapshot waits for disk space, so there is none for this one. */
+    /* Beside a stalled snapshot, the received one could not be installed. */
     if (f->active || n->snapshot.install.step != INSTALL_IDLE || n->phase != NODE_OPEN ||
-        env_timer_armed(&n->snapshot.take.retry))
+        snapshot_take_stalled(n))
         return;
     env_log(n->env, "snapshot", "requesting a snapshot of index %llu or later",
             (unsigned long long)index);

@@ -119,7 +119,8 @@ void snapshot_take_begin(struct node *n)
     c->journal = JOURNAL_NONE;
     c->result = SNAPSHOT_FAILED;
     c->blocked_ns = 0;
-    c->reader_warned = false;
+    c->local_readers_ended = false;
+    c->obstacle.text[0] = '\0';
     c->manual.started = c->manual.done != NULL;
     n->request.apply.paused = c->restart_wal = wal_is_long(n);
     step_start(c, SNAPSHOT_CAPTURE);
@@ -139,6 +140,7 @@ static void log_failure(struct snapshot_take *c)
     struct node *n = c->task.node;
 
     env_log(n->env, "snapshot", "%s", c->task.why.text);
+    c->obstacle = c->task.why;
     n->counters.snapshots_failed++;
     n->counters.snapshots_asked_failed += c->manual.started;
 }
@@ -152,7 +154,7 @@ static void end(struct snapshot_take *c)
     c->rewrite_all = false;
     apply_resume(n);
     if (c->manual.started && result == SNAPSHOT_FAILED)
-        manual_reply(c, ERR_IO, "the snapshot failed, see the log");
+        manual_reply(c, ERR_IO, c->obstacle.text[0] ? c->obstacle.text : "the snapshot failed");
     else if (c->manual.started)
         manual_reply(c, result == SNAPSHOT_DONE ? 0 : ERR_EXISTS, "");
     bool repeat = result == SNAPSHOT_DONE && !c->restart_wal && wal_is_long(n);
@@ -164,27 +166,56 @@ static void end(struct snapshot_take *c)
 
 /* ---- steps that cannot continue now ---------------------------------------------------------- */
 
+/* The wait has no limit, so a caller of node_snapshot gets an error. The snapshot continues when
+ * the obstacle is gone. */
+static void stall(struct snapshot_take *c, const struct err_text *obstacle)
+{
+    struct node *n = c->task.node;
+
+    if (c->obstacle.text[0] == '\0')
+        env_log(n->env, "snapshot", "waiting: %s", obstacle->text);
+    c->obstacle = *obstacle;
+    n->counters.snapshots_asked_failed += c->manual.done != NULL;
+    c->manual.started = false;
+    manual_reply(c, ERR_BUSY, obstacle->text);
+}
+
+bool snapshot_take_stalled(const struct node *n)
+{
+    const struct snapshot_take *c = &n->snapshot.take;
+
+    return c->step != SNAPSHOT_IDLE && c->step != SNAPSHOT_RELEASE && c->obstacle.text[0] != '\0';
+}
+
 /* A reader uses an older state. Queries of this process are canceled after a timeout. The snapshot
  * waits for backups and for readers in other processes. */
 static void blocked_by_reader(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
     uint64_t now_ns = env_now_ns(n->env);
+    struct err_text why;
 
     if (c->blocked_ns == 0)
         c->blocked_ns = now_ns;
-    if (now_ns - c->blocked_ns >= LIMIT_READ_BLOCKS_SNAPSHOT_MS * ENV_MS_NS) {
+    uint64_t blocked_ms = (now_ns - c->blocked_ns) / ENV_MS_NS;
+    if (blocked_ms >= LIMIT_READ_BLOCKS_SNAPSHOT_MS) {
         uint32_t ended = request_read_cancel_older(
             n, c->captured_ns, "the query was ended: it blocked a snapshot for too long");
         if (ended)
             env_log(n->env, "snapshot", "canceled %u queries that blocked a snapshot for %u s",
                     ended, LIMIT_READ_BLOCKS_SNAPSHOT_MS / 1000);
-        else if (!c->reader_warned)
-            env_log(n->env, "snapshot",
-                    "waiting: a backup or another process reads an older state of %s", n->db_path);
-        c->reader_warned = true;
     }
-    env_timer_arm(&c->blocked_timer, BLOCKED_POLL_MS * ENV_MS_NS);
+    env_timer_arm(&c->retry, BLOCKED_POLL_MS * ENV_MS_NS);
+    /* The attempt that failed began after local_readers_ended was set. */
+    bool external = c->local_readers_ended;
+    c->local_readers_ended |= n->request.readers_busy + n->request.backup_count == 0;
+    if (blocked_ms >= LIMIT_SNAPSHOT_STALL_MS + (external ? 0 : LIMIT_READ_BLOCKS_SNAPSHOT_MS)) {
+        (void)err_set(
+            &why, ERR_BUSY,
+            "%s has a read transaction open on %s; no snapshot can be taken until it ends",
+            external ? "another process" : "a backup or another process", n->db_path);
+        stall(c, &why);
+    }
 }
 
 /* Returns true if a step after the sealing of the journal has succeeded and the next one may start.
@@ -203,13 +234,13 @@ static bool step_succeeded(struct snapshot_take *c)
     }
     if (rc == ERR_CORRUPT && writes_files)
         env_halt(n->env, "the journal of the image is damaged");
-    if (rc && writes_files) {
-        env_timer_arm(&c->retry, ENV_S_NS);
-    } else if (rc == ERR_BUSY) {
+    if (rc == 0) {
+        c->obstacle.text[0] = '\0';
+    } else if (rc == ERR_BUSY && !writes_files) {
         blocked_by_reader(c);
-    } else if (rc) { /* a lack of space or memory can be temporary */
-        env_log(n->env, "snapshot", "%s", c->task.why.text);
-        env_timer_arm(&c->blocked_timer, ENV_S_NS);
+    } else { /* a lack of space or memory can be temporary */
+        env_timer_arm(&c->retry, ENV_S_NS);
+        stall(c, &c->task.why);
     }
     return rc == 0;
 }
@@ -255,7 +286,7 @@ static void captured(struct snapshot_take *c)
         apply_resume(n);
     /* All read locks of SQLite's WAL are in use. */
     if (c->task.rc == ERR_BUSY && n->phase == NODE_OPEN) {
-        env_timer_arm(&c->blocked_timer, BLOCKED_POLL_MS * ENV_MS_NS);
+        env_timer_arm(&c->retry, BLOCKED_POLL_MS * ENV_MS_NS);
         return;
     }
     if (c->task.rc) {
@@ -419,7 +450,6 @@ const char *snapshot_take_step_name(const struct node *n)
 void snapshot_take_cancel(struct node *n)
 {
     env_timer_disarm(&n->snapshot.take.retry);
-    env_timer_disarm(&n->snapshot.take.blocked_timer);
     io_throttle_stop(&n->snapshot.take.throttle);
     manual_reply(&n->snapshot.take, ERR_CANCELED, "the node is stopping");
 }
@@ -428,5 +458,4 @@ void snapshot_take_init(struct node *n)
 {
     io_throttle_init(&n->snapshot.take.throttle, n, &n->snapshot.take.task);
     env_timer_init(&n->snapshot.take.retry, n->env, timer_fired, &n->snapshot.take);
-    env_timer_init(&n->snapshot.take.blocked_timer, n->env, timer_fired, &n->snapshot.take);
 }

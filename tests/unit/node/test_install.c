@@ -93,7 +93,6 @@ static void fini_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    env_timer_disarm(&t.node.snapshot.take.retry);
     snapshot_install_stop(&t.node);
     image_tasks_fini(&t.node);
 }
@@ -165,7 +164,7 @@ static void cut_waits(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     t.node.snapshot.take.step = SNAPSHOT_COPY; /* sealed, and without space to continue */
-    env_timer_arm(&t.node.snapshot.take.retry, 3600 * ENV_S_NS);
+    (void)err_set(&t.node.snapshot.take.obstacle, ERR_NOSPC, "no space left on device");
 }
 
 static void test_a_received_image_is_dropped_if_a_snapshot_waits_for_space(void **state)

@@ -247,6 +247,70 @@ static void test_without_space_nothing_changes(void **state)
     }
 }
 
+static bool before_step(void *step)
+{
+    const struct node *n = t.a.node;
+
+    return n->snapshot.replace.step == REPLACE_IDLE ||
+           n->snapshot.take.step != *(enum snapshot_step *)step;
+}
+
+static void read_now(struct env *e, void *ctx)
+{
+    struct node_request r = {
+        .f = {.kind = WIRE_QUERY, .level = WIRE_LEVEL_NONE, .timeout_ms = 1000}};
+    struct buf b;
+
+    (void)e;
+    buf_init(&b, 4096);
+    wire_cmd_begin(&b, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
+    wire_cmd_statement(&b, slice_str(ctx));
+    assert_int_equal(wire_cmd_finish(&b), 0);
+    r.f.payload = buf_slice(&b);
+    assert_int_equal(node_submit(t.a.node, &r, replied, NULL, NULL), 0);
+    buf_fini(&b);
+}
+
+static void expect_read(const char *sql)
+{
+    uint32_t before = t.answered;
+
+    assert_true(host_call(t.a.host, read_now, (void *)(uintptr_t)sql));
+    run_ms(500);
+    assert_int_equal(t.answered, before + 1);
+}
+
+/* The load is committed, but the snapshot that must precede it fails (WRITE) or cannot end (COPY).
+ */
+static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluster(void **state)
+{
+    enum snapshot_step steps[] = {SNAPSHOT_WRITE, SNAPSHOT_COPY};
+
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        node_start(false);
+        server_init(&t.b, "b", false);
+        start_and_join(&t.b);
+        execute("CREATE TABLE old(a)");
+        upload_start(file_small, true);
+        (void)world_run_while(t.world, 10 * ENV_S_NS, before_step, &steps[i]);
+        assert_false(before_step(&steps[i]));
+        struct sim_disk *disk = host_disk(t.a.host);
+        sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk);
+        run_ms(3000);
+        expect_read("SELECT * FROM old");
+        assert_int_equal(up.done, 1);
+        assert_true(up.unknown);
+        assert_non_null(strstr(up.why, "no space left on device"));
+        assert_int_equal(t.b.node->view.role, RAFT_LEADER);
+        sim_disk_config(disk)->quota_bytes = 0;
+        run_ms(5000);
+        expect_read("SELECT * FROM t");
+        assert_int_equal(t.a.node->applied_index, t.b.node->applied_index);
+        world_destroy(t.world);
+    }
+}
+
 /* Then the disk must hold both the file and its chunks. */
 static void test_without_holes_twice_the_space_is_asked_for(void **state)
 {
@@ -362,6 +426,7 @@ int main(void)
         cmocka_unit_test(test_a_load_frees_the_space_of_data_already_read),
         cmocka_unit_test(test_a_file_with_another_page_size_is_rewritten),
         cmocka_unit_test(test_without_space_nothing_changes),
+        cmocka_unit_test(test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluster),
         cmocka_unit_test(test_without_holes_twice_the_space_is_asked_for),
         cmocka_unit_test(test_a_file_that_is_no_database_is_refused),
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
