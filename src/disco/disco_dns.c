@@ -5,12 +5,14 @@
 #include <arpa/inet.h>
 #include <arpa/nameser.h>
 #include <netdb.h>
-#include <sys/select.h>
+#include <poll.h>
 
-enum { TRIES = 2, TRY_MS = 1500, CHECK_MS = 100 };
+enum { TRIES = 2, TRY_MS = 1500, CHECK_MS = 100, SOCKETS_MAX = 32 };
 
 struct lookup {
     ares_channel channel;
+    struct pollfd sockets[SOCKETS_MAX];
+    uint32_t socket_count;
     const atomic_bool *abort;
     int status; /* of the last request */
     bool over;
@@ -39,29 +41,44 @@ static int ares_code(int status)
     }
 }
 
-/* Wait for the reply. */
+/* c-ares reports which events of a socket it waits for; none: the socket is closed. If the table is
+ * full, the request of that socket times out. */
+static void socket_changed(void *ctx, ares_socket_t fd, int readable, int writable)
+{
+    struct lookup *l = ctx;
+    uint32_t i = 0;
+
+    while (i < l->socket_count && l->sockets[i].fd != fd)
+        i++;
+    if (!readable && !writable) {
+        if (i < l->socket_count)
+            l->sockets[i] = l->sockets[--l->socket_count];
+    } else if (i < SOCKETS_MAX) {
+        l->socket_count += i == l->socket_count;
+        l->sockets[i] = (struct pollfd){
+            .fd = fd, .events = (short)((readable ? POLLIN : 0) | (writable ? POLLOUT : 0))};
+    }
+}
+
+/* Waits for the reply. select() would not accept descriptors above 1023. */
 static void lookup_wait(struct lookup *l)
 {
     while (!l->over) {
-        fd_set readable, writable;
-        FD_ZERO(&readable);
-        FD_ZERO(&writable);
+        ares_socket_t readable = ARES_SOCKET_BAD, writable = ARES_SOCKET_BAD;
+        struct timeval most = {0, CHECK_MS * 1000}, soon;
         if (atomic_load(l->abort)) {
             ares_cancel(l->channel);
             continue;
         }
-        int count = ares_fds(l->channel, &readable, &writable);
-        if (count == 0 && !l->over) { /* no request is running: impossible */
-            l->status = ARES_ESERVFAIL;
-            return;
+        int wait_ms = (int)(ares_timeout(l->channel, &most, &soon)->tv_usec + 999) / 1000;
+        bool ready = poll(l->sockets, l->socket_count, wait_ms) > 0;
+        for (uint32_t i = 0; ready && i < l->socket_count; i++) {
+            if (l->sockets[i].revents & ~POLLOUT)
+                readable = l->sockets[i].fd;
+            if (l->sockets[i].revents & POLLOUT)
+                writable = l->sockets[i].fd;
         }
-        struct timeval most = {0, CHECK_MS * 1000}, soon;
-        struct timeval *wait_time = ares_timeout(l->channel, &most, &soon);
-        if (select(count, &readable, &writable, NULL, wait_time) < 0) {
-            FD_ZERO(&readable);
-            FD_ZERO(&writable);
-        }
-        ares_process(l->channel, &readable, &writable);
+        ares_process_fd(l->channel, readable, writable); /* also handles timeouts */
     }
 }
 
@@ -148,9 +165,13 @@ int disco_resolve(const struct disco_settings *s, bool srv, const atomic_bool *a
                   struct disco_addrs *out, struct err_text *why)
 {
     struct lookup l = {.abort = abort, .out = out};
-    struct ares_options options = {.timeout = TRY_MS, .tries = TRIES};
+    struct ares_options options = {.timeout = TRY_MS,
+                                   .tries = TRIES,
+                                   .sock_state_cb = socket_changed,
+                                   .sock_state_cb_data = &l};
     out->count = 0;
-    int status = ares_init_options(&l.channel, &options, ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES);
+    int status = ares_init_options(&l.channel, &options,
+                                   ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB);
     if (status != ARES_SUCCESS)
         return err_set(why, ERR_NOMEM, "DNS: %s", ares_strerror(status));
     if (s->servers[0] != '\0')
