@@ -122,13 +122,21 @@ rq_module(sim DIR sim SUBDIRS common oracle cluster history client fault scenari
 target_sources(rq_sim PRIVATE src/daemon/leave.c) # the part of the shutdown that affects other nodes
 target_include_directories(rq_sim PRIVATE src/daemon)
 
+# <rq_commit.h>, for -version.
+set(commit_header ${CMAKE_BINARY_DIR}/generated/rq_commit.h)
+add_custom_target(commit_header BYPRODUCTS ${commit_header}
+  COMMAND ${CMAKE_COMMAND} -DSOURCE=${CMAKE_SOURCE_DIR} -DOUTPUT=${commit_header} -P ${CMAKE_SOURCE_DIR}/tools/cmake/commit.cmake)
+add_library(rq_commit INTERFACE)
+target_include_directories(rq_commit INTERFACE ${CMAKE_BINARY_DIR}/generated)
+add_dependencies(rq_commit commit_header)
+
 if(EXISTS ${CMAKE_SOURCE_DIR}/src/daemon/main.c)
   add_executable(rqlited src/daemon/main.c)
-  target_link_libraries(rqlited PRIVATE rq_daemon)
+  target_link_libraries(rqlited PRIVATE rq_daemon rq_commit)
   target_compile_definitions(rqlited PRIVATE RQ_VERSION="${RQ_VERSION}" RQ_RELEASE="${PROJECT_VERSION}")
 endif()
 add_executable(rqlite src/shell/main.c)
-target_link_libraries(rqlite PRIVATE rq_shell)
+target_link_libraries(rqlite PRIVATE rq_shell rq_commit)
 target_compile_definitions(rqlite PRIVATE RQ_VERSION="${RQ_VERSION}")
 add_executable(rqbench src/bench/main.c)
 target_link_libraries(rqbench PRIVATE rq_bench)

@@ -11,9 +11,10 @@
 #include <rq/env_uv.h>
 #include <rq/libcurl.h>
 
+#include <rq_commit.h>
+
 #include <errno.h>
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,9 +25,6 @@
 #ifndef RQ_VERSION
 #define RQ_VERSION "10"
 #define RQ_RELEASE "0"
-#endif
-#ifndef RQ_COMMIT
-#define RQ_COMMIT "unknown"
 #endif
 #if defined(__clang__)
 #define COMPILER "clang" __clang_version_short

@@ -9,15 +9,14 @@
 
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
+#include <rq_commit.h>
 #include <sqlite3.h>
 
+#include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#ifndef RQ_COMMIT
-#define RQ_COMMIT "unknown"
-#endif
 #ifndef RQ_BUILD_TIME
 #define RQ_BUILD_TIME "unknown"
 #endif
