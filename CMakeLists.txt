@@ -33,6 +33,20 @@ pkg_check_modules(EDIT REQUIRED IMPORTED_TARGET libedit)
 pkg_check_modules(CARES REQUIRED IMPORTED_TARGET libcares)
 pkg_check_modules(CRYPT_INFO QUIET libcrypt) # its version only: for /licenses
 
+# rq_append_supported(<list> <options…>): appends those options that the compiler accepts for its processor without a warning.
+include(CheckCCompilerFlag)
+function(rq_append_supported list)
+  set(CMAKE_REQUIRED_FLAGS -Werror)
+  foreach(option ${ARGN})
+    string(MAKE_C_IDENTIFIER RQ_HAS${option} supported)
+    check_c_compiler_flag(${option} ${supported})
+    if(${supported})
+      list(APPEND ${list} ${option})
+    endif()
+  endforeach()
+  set(${list} ${${list}} PARENT_SCOPE)
+endfunction()
+
 # Flags that all modules share.
 add_library(rq_flags INTERFACE)
 target_compile_options(rq_flags INTERFACE
@@ -54,18 +68,15 @@ if(RQ_COVERAGE)
   target_link_options(rq_flags INTERFACE --coverage)
 endif()
 if(RQ_HARDEN)
-  target_compile_options(rq_flags INTERFACE -D_FORTIFY_SOURCE=2 -fstack-protector-strong -fstack-clash-protection
-                                            -fcf-protection -fPIE)
+  set(hardening_options -D_FORTIFY_SOURCE=2 -fstack-protector-strong -fPIE)
+  rq_append_supported(hardening_options -fstack-clash-protection -fcf-protection -mbranch-protection=standard)
+  target_compile_options(rq_flags INTERFACE ${hardening_options})
   target_link_options(rq_flags INTERFACE -pie -Wl,-z,relro,-z,now,-z,noexecstack)
 endif()
 
 # For SQLite, and with RQ_LTO for all code. On x86, gcc clears and copies structs with "rep" instructions, which take long to start.
 set(speed_options -fno-plt)
-include(CheckCCompilerFlag)
-check_c_compiler_flag(-mstringop-strategy=libcall RQ_HAS_STRINGOP_STRATEGY)
-if(RQ_HAS_STRINGOP_STRATEGY)
-  list(APPEND speed_options -mstringop-strategy=libcall)
-endif()
+rq_append_supported(speed_options -mstringop-strategy=libcall)
 
 include(tools/cmake/sqlite.cmake)
 if(RQ_LTO) # after SQLite, which would be compiled again for each program
