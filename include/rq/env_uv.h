@@ -14,7 +14,8 @@ int env_uv_create(const struct env_uv_config *config, struct env **out,
  * after it, the thread that created e is the LOOP. */
 void env_uv_run(struct env *e);
 void env_uv_stop(struct env *e); /* Call it in a callback: env_uv_run returns after this turn. */
-/* Call fn on the LOOP for each signal signum (SIGINT, SIGTERM). SIGPIPE is always ignored. */
+/* Call fn on the LOOP for each signal signum such as SIGTERM. SIGPIPE and SIGXFSZ are always
+ * ignored. */
 void env_uv_on_signal(struct env *e, int signum, void (*fn)(void *ctx, int signum), void *ctx);
 /* Call after env_uv_run has returned. Waits for running jobs, discards queued ones, closes all
  * streams and listeners, and frees e. */

@@ -6,6 +6,7 @@
 
 #include "raft_timeouts.h"
 #include "secrets.h"
+#include "signals.h"
 
 #include <rq/db.h>
 #include <rq/env_uv.h>
@@ -58,6 +59,7 @@ struct program {
     struct env *env;
     struct secrets secrets;
     struct daemon *daemon;
+    struct signals signals;
     int status;
 };
 
@@ -153,14 +155,6 @@ static void finished(void *ctx, int status)
     struct program *p = ctx;
     p->status = status;
     env_uv_stop(p->env);
-}
-
-static void signaled(void *ctx, int signum)
-{
-    struct program *p = ctx;
-    env_log(p->env, "rqlited", "received signal \"%s\"",
-            signum == SIGINT ? "interrupt" : "terminated");
-    daemon_stop(p->daemon);
 }
 
 static struct daemon_read_jobs read_jobs(long cpus)
@@ -287,8 +281,8 @@ static int run(struct flags *f, int argc, char **argv)
     if (rc != 0) {
         env_log(p.env, "rqlited", "%s", why.text[0] != '\0' ? why.text : err_text_of(rc));
     } else {
-        env_uv_on_signal(p.env, SIGINT, signaled, &p);
-        env_uv_on_signal(p.env, SIGTERM, signaled, &p);
+        p.signals = (struct signals){.env = p.env, .daemon = p.daemon};
+        signals_watch(&p.signals);
         env_uv_run(p.env);
         daemon_destroy(p.daemon);
     }

@@ -121,6 +121,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
         return err_set(why, ERR_IO, "event loop: %s", uv_strerror(rc));
     }
     (void)signal(SIGPIPE, SIG_IGN);
+    (void)signal(SIGXFSZ, SIG_IGN); /* the write fails instead, and file.c logs the reason */
     uv_env_turn_init(u);
     uv_env_round_init(u);
     uv_env_timers_init(u);

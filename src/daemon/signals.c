@@ -1,0 +1,74 @@
+/* signals.c — stops the daemon on some signals, and logs the others. A process that a signal ends
+ * by default would leave no line in the log. */
+#include "signals.h"
+
+#include <rq/env_uv.h>
+
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+static const struct {
+    int number;
+    const char *name;    /* as rqlite logs it */
+    const char *ignored; /* the rest of the log line; NULL: the daemon stops */
+} watched[] = {
+    {SIGINT, "interrupt", NULL},
+    {SIGTERM, "terminated", NULL},
+    {SIGQUIT, "quit", NULL},
+    {SIGXCPU, "CPU time limit exceeded", NULL},
+    {SIGHUP, "hangup",
+     ": the node continues; changed certificates and keys are loaded without a signal, other files "
+     "at the next start"},
+    {SIGUSR1, "user defined signal 1", ": ignored"},
+    {SIGUSR2, "user defined signal 2", ": ignored"},
+    {SIGALRM, "alarm clock", ": ignored"},
+};
+
+#define FATAL(name)                                                                                \
+    {                                                                                              \
+        name, "[rqlited] FATAL: ended by signal " #name "\n"                                       \
+    }
+static const struct {
+    int number;
+    const char *line;
+} fatal[] = {FATAL(SIGSEGV), FATAL(SIGBUS), FATAL(SIGILL),
+             FATAL(SIGFPE),  FATAL(SIGSYS), FATAL(SIGABRT)};
+
+static void received(void *ctx, int number)
+{
+    struct signals *s = ctx;
+    size_t i = 0;
+
+    while (watched[i].number != number)
+        i++;
+    env_log(s->env, "rqlited", "received signal \"%s\"%s", watched[i].name,
+            watched[i].ignored ? watched[i].ignored : "");
+    if (!watched[i].ignored)
+        daemon_stop(s->daemon);
+}
+
+/* A signal handler. The default action, which may write a core file, follows when it returns. */
+static void crashed(int number)
+{
+    size_t i = 0;
+
+    while (fatal[i].number != number)
+        i++;
+    (void)!write(STDERR_FILENO, fatal[i].line, strlen(fatal[i].line));
+    (void)signal(number, SIG_DFL);
+    (void)raise(number);
+}
+
+void signals_watch(struct signals *s)
+{
+    const struct sigaction action = {.sa_handler = crashed};
+    struct sigaction before;
+
+    for (size_t i = 0; i < sizeof(watched) / sizeof(watched[0]); i++)
+        env_uv_on_signal(s->env, watched[i].number, received, s);
+    for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]);
+         i++) /* a sanitizer keeps its handler */
+        if (sigaction(fatal[i].number, NULL, &before) == 0 && before.sa_handler == SIG_DFL)
+            (void)sigaction(fatal[i].number, &action, NULL);
+}
