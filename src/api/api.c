@@ -43,14 +43,25 @@ static int api_strings_copy(struct api *a, const struct api_config *config)
     return 0;
 }
 
-static int api_common_headers(struct api *a)
+/* cors: a page of another origin may use the whole API. Otherwise the lists are those of rqlite. */
+static int api_common_headers(const struct api *a, bool cors, struct buf *b)
 {
-    struct buf *b = &a->common;
+    const char *methods = "OPTIONS, GET, POST";
+    const char *headers = a->auth_queue ? "Content-Type, Authorization" : "Content-Type";
+
     http_put_header(b, "X-Rqlite-Version", slice_str(a->version));
     http_put_header(b, "X-RQLITE-RAFT-ADDR", slice_str(a->raft_addr));
-    http_put_header(b, "Access-Control-Allow-Methods", slice_str("OPTIONS, GET, POST"));
-    http_put_header(b, "Access-Control-Allow-Headers",
-                    slice_str(a->auth_queue ? "Content-Type, Authorization" : "Content-Type"));
+    if (cors) {
+        methods = "OPTIONS, GET, POST, DELETE";
+        /* libSQL's clients send the last two, and Authorization also to a node without users. */
+        headers = "Content-Type, Authorization, Idempotency-Key, Last-Event-ID, "
+                  "X-Libsql-Client-Version, X-Turso-Encryption-Key";
+        http_put_header(b, "Access-Control-Expose-Headers",
+                        slice_str("Idempotency-Replayed, Location, Retry-After, WWW-Authenticate, "
+                                  "X-RQLITE-RAFT-ADDR, X-Rqlite-Served-By, X-Rqlite-Version"));
+    }
+    http_put_header(b, "Access-Control-Allow-Methods", slice_str(methods));
+    http_put_header(b, "Access-Control-Allow-Headers", slice_str(headers));
     if (a->auth_queue)
         http_put_header(b, "Access-Control-Allow-Credentials", slice_str("true"));
     if (a->allow_origin && a->allow_origin[0] != '\0')
@@ -66,6 +77,7 @@ static void api_accepted(void *ctx, struct env_stream *s)
 static void api_free(struct api *a)
 {
     buf_fini(&a->common);
+    buf_fini(&a->preflight);
     buf_fini(&a->date);
     arena_fini(&a->arena);
     api_queue_destroy(a);
@@ -121,6 +133,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     a->start_wall_ns = env_wall_ns(e);
     arena_init(&a->arena, STRINGS_MAX);
     buf_init(&a->common, STRINGS_MAX);
+    buf_init(&a->preflight, STRINGS_MAX);
     buf_init(&a->date, 4096);
     list_init(&a->conns);
     list_init(&a->spare.stores);
@@ -132,7 +145,9 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     if (rc == 0)
         rc = api_strings_copy(a, config);
     if (rc == 0)
-        rc = api_common_headers(a);
+        rc = api_common_headers(a, a->allow_origin && a->allow_origin[0] != '\0', &a->common);
+    if (rc == 0)
+        rc = api_common_headers(a, true, &a->preflight);
     if (rc != 0)
         err_set(why, rc, "%s", err_text_of(rc));
     else

@@ -274,8 +274,9 @@ struct api {
     const char *bind_addr, *adv_addr, *raft_addr, *version, *allow_origin;
     struct api_monitor monitor;
     struct api_facts facts;
-    struct buf common; /* headers that are the same in every response */
-    struct buf date;   /* the Date header of second date_s */
+    struct buf common;    /* headers that are the same in every response */
+    struct buf preflight; /* replaces them for a CORS preflight: a proxy may allow the origin */
+    struct buf date;      /* the Date header of second date_s */
     int64_t date_s;
     int64_t start_wall_ns;
     uint64_t start_ns;
@@ -384,7 +385,7 @@ enum { API_REPLY_PARTS_MAX = 3 };
 struct api_reply {
     int status;
     const char *content_type; /* NULL: none */
-    bool no_sniff, retry_after, replayed;
+    bool no_sniff, retry_after, replayed, preflight;
     const char *served_by; /* NULL: header absent */
     struct slice location; /* len 0: header absent */
     struct slice headers;  /* additional headers, each with its line end */

@@ -20,7 +20,7 @@ static struct slice reply_date(struct api *a)
 FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api_reply *reply)
 {
     http_put_status(head, reply->status);
-    buf_append_slice(head, buf_slice(&a->common));
+    buf_append_slice(head, buf_slice(reply->preflight ? &a->preflight : &a->common));
     if (a->auth_queue && !reply->no_challenge)
         http_put_header(head, "WWW-Authenticate", slice_str("Basic realm=\"rqlite\""));
     buf_append_slice(head, reply_date(a));

@@ -157,7 +157,8 @@ static int route_parse(struct api_request *r)
 void api_dispatch(struct api_request *r)
 {
     if (r->message->method == HTTP_METHOD_OPTIONS) {
-        api_reply_empty(r, 200);
+        bool preflight = http_header_find(r->message, "Access-Control-Request-Method") != NULL;
+        api_reply(r, &(struct api_reply){.status = 200, .preflight = preflight});
         return;
     }
     if (route_parse(r) != 0)
