@@ -110,7 +110,11 @@ void env_job_computed(struct env *e, uint64_t steps);
 
 /* Call these functions only in run(), on any lane. They block and transfer all bytes or return an
  * error. Paths are UTF-8 with '/', absolute or relative to the working directory. A file may be
- * open only once per environment. */
+ * open only once per environment.
+ *
+ * Each function that takes a path may also return the reason why the operating system refused it:
+ * ERR_PERMISSION, ERR_READ_ONLY, ERR_NOT_DIRECTORY, ERR_IS_DIRECTORY, ERR_NAME_TOO_LONG,
+ * ERR_LINK_LOOP, ERR_OPEN_FILES. Unlike ERR_IO, these do not mean that stored data is in doubt. */
 struct env_file;
 enum {
     /* Create the file if it does not exist. Its name is durable after env_dir_sync of its

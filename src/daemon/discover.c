@@ -14,14 +14,18 @@ static int config_open(struct env *e, const struct flags *f, struct disco **out,
                        struct err_text *why)
 {
     struct buf json;
-    struct err_text ignored;
+    struct err_text unread;
     struct slice host, port = slice_of(NULL, 0);
     unsigned number = 0;
     if (http_host_port_split(slice_str(f->raft_addr), &host, &port) == 0)
         for (size_t i = 0; i < port.len && number <= UINT16_MAX; i++)
             number = number * 10 + (unsigned)(port.data[i] - '0');
     buf_init(&json, CLI_PEM_MAX);
-    if (f->disco_config[0] != '\0' && cli_file_read(f->disco_config, &json, &ignored) != 0) {
+    if (f->disco_config[0] != '\0' && cli_file_read(f->disco_config, &json, &unread) != 0) {
+        if (!strchr("{[$", f->disco_config[strspn(f->disco_config, " \t\r\n")])) {
+            buf_fini(&json);
+            return err_set(why, ERR_INVALID, "neither JSON nor a readable file: %s", unread.text);
+        }
         buf_reset(&json, 0);
         (void)buf_append_str(&json, f->disco_config);
     }

@@ -63,10 +63,11 @@ struct program {
     int status;
 };
 
+/* Another error than ENOENT is reported, with its reason, when the path is opened. */
 static bool path_exists(const char *path)
 {
     struct stat st;
-    return stat(path, &st) == 0;
+    return stat(path, &st) == 0 || errno != ENOENT;
 }
 
 static void usage_line(void *ctx, const char *text)

@@ -2,6 +2,7 @@
  * §4.1–§4.3). Unknown keys are ignored. */
 #include "disco_int.h"
 
+#include <errno.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
 
@@ -169,8 +170,11 @@ static int read_tls(const cJSON *root, struct disco_tls *t, struct err_text *why
 static int token_from_file(const char *path, struct disco_settings *s, struct err_text *why)
 {
     FILE *f = fopen(path, "rb");
-    if (!f)
-        return err_set(why, ERR_NOT_FOUND, "token file %s cannot be read", path);
+    char reason[128] = "";
+    if (!f) {
+        (void)strerror_r(errno, reason, sizeof(reason));
+        return err_set(why, ERR_NOT_FOUND, "token file %s cannot be read: %s", path, reason);
+    }
     size_t got = fread(s->token, 1, sizeof(s->token) - 1, f);
     fclose(f);
     s->token[got] = '\0';

@@ -337,5 +337,7 @@ void uv_env_listeners_close(struct uv_env *u);
 void uv_env_log(struct env *e, const char *component, const char *fmt, va_list args)
     PRINTF_LIKE(3, 0);
 void uv_env_halt(struct env *e, const char *reason);
+/* Writes the text of an errno value, starting in lower case, and returns `text`. */
+const char *uv_env_errno_text(int number, char *text, size_t cap);
 
 #endif

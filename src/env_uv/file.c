@@ -1,7 +1,8 @@
 /* file.c — files and directories with blocking system calls; only for lane threads.
  *
- * Only this file translates errno. A failed sync is never repeated: the kernel may have discarded
- * the dirty pages, and the second call would succeed without writing them. */
+ * Only this file translates errno. It also logs the path and the text of errno, which a code cannot
+ * carry, unless the error is one that callers expect. A failed sync is never repeated: the kernel
+ * may have discarded the dirty pages, and the second call would succeed without writing them. */
 #define _GNU_SOURCE /* fallocate */
 #include "env_uv_int.h"
 #include <dirent.h>
@@ -18,6 +19,7 @@ enum { PATH_BYTES = 4096 };
 struct uv_file {
     struct env_file base;
     int fd;
+    char path[]; /* at the time of open; for log lines */
 };
 
 struct uv_lock {
@@ -42,9 +44,55 @@ static int error_of(int errnum)
         return ERR_EXISTS;
     case ENOMEM:
         return ERR_NOMEM;
+    case EACCES:
+    case EPERM:
+        return ERR_PERMISSION;
+    case EROFS:
+        return ERR_READ_ONLY;
+    case ENOTDIR:
+        return ERR_NOT_DIRECTORY;
+    case EISDIR:
+        return ERR_IS_DIRECTORY;
+    case ENAMETOOLONG:
+        return ERR_NAME_TOO_LONG;
+    case ELOOP:
+        return ERR_LINK_LOOP;
+    case EMFILE:
+    case ENFILE:
+        return ERR_OPEN_FILES;
     default:
         return ERR_IO;
     }
+}
+
+/* Logs errno, and returns rc. */
+static int logged(struct env *e, const char *call, const char *path, int rc)
+{
+    char text[128];
+
+    env_log(e, "disk", "%s %s: %s", call, path, uv_env_errno_text(errno, text, sizeof(text)));
+    return rc;
+}
+
+/* Returns the code for errno after a call that takes a path. */
+static int path_failed(struct env *e, const char *call, const char *path)
+{
+    int rc = error_of(errno);
+    bool expected = rc == ERR_NOT_FOUND || rc == ERR_EXISTS || rc == ERR_NOSPC;
+
+    return expected ? rc : logged(e, call, path, rc);
+}
+
+/* Returns ERR_IO after a call on an open file. */
+static int file_failed(const struct env_file *f, const char *call)
+{
+    return logged(f->env, call, ((const struct uv_file *)(const void *)f)->path, ERR_IO);
+}
+
+/* The same for a call that needs disk space: it may also return ERR_NOSPC. */
+static int growth_failed(const struct env_file *f, const char *call)
+{
+    return error_of(errno) == ERR_NOSPC ? ERR_NOSPC : file_failed(f, call);
 }
 
 /* Asserts that the caller is not the running loop, which must not block. */
@@ -72,13 +120,16 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
         how |= O_CREAT;
     if (flags & ENV_FILE_EXCLUSIVE)
         how |= O_EXCL;
-    struct uv_file *f = mem_zalloc(sizeof(*f));
+    size_t path_bytes = strlen(path) + 1;
+    struct uv_file *f = mem_zalloc(sizeof(*f) + path_bytes);
     if (!f)
         return ERR_NOMEM;
+    memcpy(f->path, path, path_bytes);
     f->base.env = e;
     f->fd = open_again(path, how, 0600);
     if (f->fd < 0) {
-        int rc = error_of(errno);
+        /* Certificates are read every second; their reader logs an error once. */
+        int rc = flags & ENV_FILE_READONLY ? error_of(errno) : path_failed(e, "open", path);
         mem_free(f);
         return rc;
     }
@@ -104,7 +155,7 @@ int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset,
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0)
-            return ERR_IO;
+            return file_failed(f, "read");
         if (n == 0)
             break;
         done += (size_t)n;
@@ -124,7 +175,7 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
         if (n < 0 && errno == EINTR)
             continue;
         if (n <= 0)
-            return n < 0 && error_of(errno) == ERR_NOSPC ? ERR_NOSPC : ERR_IO;
+            return n < 0 ? growth_failed(f, "write") : ERR_IO;
         done += (size_t)n;
     }
     return 0;
@@ -135,7 +186,7 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
 int uv_env_file_sync(struct env_file *f)
 {
     check_may_block(f->env);
-    return fdatasync(fd_of(f)) == 0 ? 0 : ERR_IO;
+    return fdatasync(fd_of(f)) == 0 ? 0 : file_failed(f, "sync");
 }
 
 int uv_env_file_truncate(struct env_file *f, uint64_t size)
@@ -146,9 +197,7 @@ int uv_env_file_truncate(struct env_file *f, uint64_t size)
     do
         rc = ftruncate(fd_of(f), (off_t)size);
     while (rc != 0 && errno == EINTR);
-    if (rc != 0)
-        return error_of(errno) == ERR_NOSPC ? ERR_NOSPC : ERR_IO;
-    return 0;
+    return rc == 0 ? 0 : growth_failed(f, "truncate");
 }
 
 int uv_env_file_size(struct env_file *f, uint64_t *out)
@@ -157,7 +206,7 @@ int uv_env_file_size(struct env_file *f, uint64_t *out)
 
     check_may_block(f->env);
     if (fstat(fd_of(f), &st) != 0)
-        return ERR_IO;
+        return file_failed(f, "stat");
     *out = (uint64_t)st.st_size;
     return 0;
 }
@@ -175,13 +224,13 @@ int uv_env_file_punch(struct env_file *f, uint64_t offset, uint64_t len)
         return 0;
     if (errno == EOPNOTSUPP || errno == ENOSYS)
         return ERR_NOT_SUPPORTED;
-    return error_of(errno) == ERR_NOSPC ? ERR_NOSPC : ERR_IO;
+    return growth_failed(f, "fallocate");
 }
 
 int uv_env_file_rename(struct env *e, const char *from, const char *to)
 {
     check_may_block(e);
-    return rename(from, to) == 0 ? 0 : error_of(errno);
+    return rename(from, to) == 0 ? 0 : path_failed(e, "rename to", to);
 }
 
 int uv_env_file_link(struct env *e, const char *from, const char *to)
@@ -190,7 +239,7 @@ int uv_env_file_link(struct env *e, const char *from, const char *to)
     if (link(from, to) == 0)
         return 0;
     return errno == EPERM || errno == EOPNOTSUPP || errno == EMLINK ? ERR_NOT_SUPPORTED
-                                                                    : error_of(errno);
+                                                                    : path_failed(e, "link to", to);
 }
 
 int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out)
@@ -216,13 +265,13 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
         return error_of(errno);
     mode_t mode = st.st_mode & 0777;
     mode = on ? mode & ~(mode_t)0222 : mode | 0200;
-    return chmod(path, mode) == 0 ? 0 : error_of(errno);
+    return chmod(path, mode) == 0 ? 0 : path_failed(e, "chmod", path);
 }
 
 int uv_env_file_remove(struct env *e, const char *path)
 {
     check_may_block(e);
-    return unlink(path) == 0 ? 0 : error_of(errno);
+    return unlink(path) == 0 ? 0 : path_failed(e, "remove", path);
 }
 
 /* ---- directories ----------------------------------------------------------------------------- */
@@ -232,8 +281,8 @@ int uv_env_dir_sync(struct env *e, const char *path)
     check_may_block(e);
     int fd = open_again(path, O_RDONLY | O_DIRECTORY, 0);
     if (fd < 0)
-        return error_of(errno);
-    int rc = fsync(fd) == 0 ? 0 : ERR_IO;
+        return path_failed(e, "open", path);
+    int rc = fsync(fd) == 0 ? 0 : logged(e, "sync", path, ERR_IO);
     (void)close(fd);
     return rc;
 }
@@ -246,9 +295,11 @@ static int dir_create_one(struct env *e, const char *path)
 
     bool made = mkdir(path, 0755) == 0;
     if (!made && errno != EEXIST)
-        return error_of(errno);
+        return path_failed(e, "mkdir", path);
+    if (!made && stat(path, &st) != 0)
+        return path_failed(e, "stat", path);
     if (!made)
-        return stat(path, &st) == 0 && S_ISDIR(st.st_mode) ? 0 : ERR_EXISTS;
+        return S_ISDIR(st.st_mode) ? 0 : ERR_NOT_DIRECTORY;
     const char *slash = strrchr(path, '/');
     if (!slash)
         return uv_env_dir_sync(e, ".");
@@ -267,7 +318,7 @@ int uv_env_dir_create(struct env *e, const char *path)
     while (len > 1 && path[len - 1] == '/')
         len--;
     if (len >= sizeof(prefix))
-        return ERR_INVALID;
+        return ERR_NAME_TOO_LONG;
     for (size_t i = 1; i <= len; i++) {
         if (i < len && (path[i] != '/' || path[i - 1] == '/'))
             continue;
@@ -303,7 +354,7 @@ int uv_env_dir_list(struct env *e, const char *path, void (*entry)(void *, const
             entry(ctx, item->d_name);
         errno = 0;
     }
-    int rc = errno == 0 ? 0 : ERR_IO;
+    int rc = errno == 0 ? 0 : logged(e, "list", path, ERR_IO);
     (void)closedir(dir);
     return rc;
 }
@@ -320,9 +371,9 @@ int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out)
         return ERR_NOMEM;
     l->base.env = e;
     l->fd = open_again(path, O_RDWR | O_CREAT, 0600);
-    int rc = l->fd < 0 ? error_of(errno) : 0;
+    int rc = l->fd < 0 ? path_failed(e, "open", path) : 0;
     if (rc == 0 && flock(l->fd, LOCK_EX | LOCK_NB) != 0)
-        rc = errno == EWOULDBLOCK ? ERR_BUSY : ERR_IO;
+        rc = errno == EWOULDBLOCK ? ERR_BUSY : logged(e, "lock", path, ERR_IO);
     if (rc == 0) {
         *out = &l->base;
         return 0;

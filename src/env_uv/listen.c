@@ -164,11 +164,8 @@ static int explain(struct err_text *why, const char *bind_addr, const struct uv_
 
     if (is_name_error(rc))
         return err_set(why, ERR_ADDRESS, "listen tcp: lookup %s: no such host", at->host);
-    if (strerror_r(-rc, error_text, sizeof(error_text)) != 0)
-        (void)snprintf(error_text, sizeof(error_text), "error %d", -rc);
-    if (error_text[0] >= 'A' && error_text[0] <= 'Z')
-        error_text[0] = (char)(error_text[0] - 'A' + 'a');
-    return err_set(why, ERR_ADDRESS, "listen tcp %s: bind: %s", bind_addr, error_text);
+    return err_set(why, ERR_ADDRESS, "listen tcp %s: bind: %s", bind_addr,
+                   uv_env_errno_text(-rc, error_text, sizeof(error_text)));
 }
 
 int uv_env_listen(struct env *e, const char *bind_addr,

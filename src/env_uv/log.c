@@ -43,6 +43,15 @@ void uv_env_log(struct env *e, const char *component, const char *fmt, va_list a
     (void)written; /* an error of stderr cannot be reported */
 }
 
+const char *uv_env_errno_text(int number, char *text, size_t cap)
+{
+    if (strerror_r(number, text, cap) != 0)
+        (void)snprintf(text, cap, "error %d", number);
+    if (text[0] >= 'A' && text[0] <= 'Z')
+        text[0] = (char)(text[0] - 'A' + 'a');
+    return text;
+}
+
 void uv_env_halt(struct env *e, const char *reason)
 {
     env_log(e, "rqlited", "FATAL: %s", reason);

@@ -62,7 +62,8 @@ int rlog_hard_inspect(struct rlog *l, struct rlog_hard_found *found, struct err_
         if (rc == ERR_NOT_FOUND)
             continue;
         if (rc)
-            return err_set(why, rc, "%s/%s: cannot be opened", l->dir, copy_name[i]);
+            return err_set(why, rc, "%s/%s: cannot be opened: %s", l->dir, copy_name[i],
+                           err_text_of(rc));
         found->there[i] = true;
         rc = copy_inspect(l, i, found, why);
         if (rc)

@@ -105,7 +105,7 @@ static int spare_inspect(struct recovery *r, uint32_t slot)
     env_file_close(f);
     if (rc == 0 && got == sizeof(sector) && rlog_seg_head_get(sector, &h) == 0)
         r->spare_number[slot] = h.number;
-    return rc ? err_set(r->why, rc, "%s/%s: cannot be read", l->dir, name) : 0;
+    return rc ? err_set(r->why, rc, "%s/%s: cannot be read: %s", l->dir, name, err_text_of(rc)) : 0;
 }
 
 static int spares_inspect(struct recovery *r)
@@ -306,7 +306,7 @@ static int segment_open(struct recovery *r, uint64_t number)
     int rc = env_file_open(l->env, path, 0, &s->file);
     mem_free(path);
     if (rc)
-        rc = err_set(r->why, rc, "%s/%s: cannot be opened", l->dir, name);
+        rc = err_set(r->why, rc, "%s/%s: cannot be opened: %s", l->dir, name, err_text_of(rc));
     if (rc == 0 && env_file_size(s->file, &size))
         rc = err_set(r->why, ERR_IO, "%s/%s: cannot be read", l->dir, name);
     if (rc == 0)

@@ -2,9 +2,12 @@
 #include "command.h"
 
 #include "document.h"
+#include "reason.h"
 
 #include <rq/shell_text/value.h>
 #include <rq/util/mem.h>
+
+#include <errno.h>
 
 enum { ARENA_MAX = 1 << 28 };
 
@@ -234,12 +237,13 @@ void command_sysdump(struct session *s, const struct statement_words *w)
         return;
     }
     if (document_fetch(s, &d, "nodes")) {
+        char reason[REASON_MAX];
         FILE *f = fopen(w->all, "wb");
         for (const struct value *node = f ? d.root->child : NULL; node; node = node->next)
             if (value_member_text(node, "api_addr").len > 0)
                 dump_node(s, f, value_member_text(node, "api_addr"));
         if (!f || fclose(f) != 0)
-            session_error(s, "open %s: it cannot be written", w->all);
+            session_error(s, "%s %s: %s", f ? "write" : "open", w->all, reason_of(errno, reason));
     }
     document_fini(&d);
 }

@@ -4,6 +4,7 @@
 #include "interrupt.h"
 #include "prompt.h"
 #include "query.h"
+#include "reason.h"
 #include "run.h"
 #include "settings.h"
 
@@ -87,7 +88,7 @@ static void run_given(struct session *s, const struct options *o)
         if (f)
             run_file(s, f, run->text);
         else
-            session_error(s, "open %s: it cannot be read", run->text);
+            session_error(s, "open %s: %s", run->text, reason_of(errno, (char[REASON_MAX]){0}));
         if (f && f != stdin)
             (void)fclose(f);
     }

@@ -35,6 +35,13 @@ static const int rc_of_number[] = {
     [26] = ERR_SQL,
     [27] = ERR_NOT_SUPPORTED,
     [28] = ERR_DENIED,
+    [29] = ERR_PERMISSION,
+    [30] = ERR_READ_ONLY,
+    [31] = ERR_NOT_DIRECTORY,
+    [32] = ERR_IS_DIRECTORY,
+    [33] = ERR_NAME_TOO_LONG,
+    [34] = ERR_LINK_LOOP,
+    [35] = ERR_OPEN_FILES,
 };
 
 enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };

@@ -46,7 +46,14 @@
     X(ERR_PROTOCOL, 400, "protocol error")                                                         \
     X(ERR_SQL, 200, "SQL error")                                                                   \
     X(ERR_NOT_SUPPORTED, 501, "not supported")                                                     \
-    X(ERR_DENIED, 401, "unauthorized")
+    X(ERR_DENIED, 401, "unauthorized")                                                             \
+    X(ERR_PERMISSION, 500, "permission denied")                                                    \
+    X(ERR_READ_ONLY, 500, "read-only file system")                                                 \
+    X(ERR_NOT_DIRECTORY, 500, "not a directory")                                                   \
+    X(ERR_IS_DIRECTORY, 500, "is a directory")                                                     \
+    X(ERR_NAME_TOO_LONG, 500, "file name too long")                                                \
+    X(ERR_LINK_LOOP, 500, "too many levels of symbolic links")                                     \
+    X(ERR_OPEN_FILES, 503, "too many open files")
 
 enum err {
     ERR_OK = 0,

@@ -62,6 +62,17 @@ static int error_of(int sqlite_rc)
     }
 }
 
+/* SQLite does not report why it cannot open a file, so the attempt is repeated. This process has no
+ * lock on that file, which closing it would release. */
+static int open_error(struct env *e, const char *path, bool create)
+{
+    struct env_file *file = NULL;
+    int rc = env_file_open(e, path, create ? ENV_FILE_CREATE : 0, &file);
+
+    env_file_close(file);
+    return rc ? rc : ERR_IO;
+}
+
 int db_shared_file_open(struct db_files *f, struct db_backing *store, bool create)
 {
     bool is_main = store == &f->stores[DB_SLOT_MAIN];
@@ -83,7 +94,9 @@ int db_shared_file_open(struct db_files *f, struct db_backing *store, bool creat
         if (os->pMethods)
             (void)os->pMethods->xClose(os);
         mem_free(os);
-        return error_of(rc);
+        return (rc & 0xFF) == SQLITE_CANTOPEN || (rc & 0xFF) == SQLITE_READONLY
+                   ? open_error(f->env, name, create)
+                   : error_of(rc);
     }
     store->os = os;
     store->is_wal = !is_main;

@@ -328,7 +328,7 @@ static void test_answer_round_trip(void **state)
     assert_true(g.rc == ERR_NOT_LEADER && g.cluster_id == 9);
     assert_true(slice_equal(g.leader_addr, a.leader_addr) && slice_equal(g.text, a.text));
     check_form(&b, answer_get);
-    assert_int_equal(get_changed(&b, 0, 29, answer_get), ERR_PROTOCOL); /* no such failure */
+    assert_int_equal(get_changed(&b, 0, 200, answer_get), ERR_PROTOCOL); /* no such failure */
     note("answer", &b);
     buf_fini(&b);
 }
