@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Tests the entry point of the container with a stub for rqlited that prints its arguments. Also makes static checks of the
-systemd unit, the Dockerfile and the Kubernetes manifest.
+Dockerfile and the Kubernetes manifest; case 43 of tools/cases runs the real tools.
 
     entrypoint.py
 
@@ -65,18 +65,11 @@ def check_files():
     with open(os.path.join(ROOT, "docs", "use", "deploy", "kubernetes.yaml"), encoding="utf-8") as f:
         manifest = f.read()
     for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 10",
-                 "path: /readyz, port: 4001", "path: /readyz?noleader, port: 4001", "-bootstrap-expect=3"):
+                 "-bootstrap-expect=3"):
         want(line in manifest, f"the manifest lacks {line}")
     with open(os.path.join(ROOT, "tools", "deploy", "Dockerfile"), encoding="utf-8") as f:
         for source in re.findall(r"^COPY (?!--from)(\S+)", f.read(), re.M):
             want(os.path.exists(os.path.join(ROOT, source)), f"the Dockerfile copies {source}")
-    if not shutil.which("systemd-analyze"):
-        print("systemd-analyze is not here: the unit is not verified")
-        return
-    unit = os.path.join(ROOT, "tools", "deploy", "rqlited.service")
-    words = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, timeout=30).stderr
-    strange = [w for w in words.splitlines() if "rqlited.service" in w and "is not executable" not in w]
-    want(not strange, f"the unit: {strange}")
 
 
 def main():

@@ -2,22 +2,25 @@
 #
 #   docker build -f tools/deploy/Dockerfile -t rqlited .
 #   docker run -p 4001:4001 -p 4002:4002 rqlited
+#
+# In a linked worktree, add --build-arg RQ_COMMIT=$(git rev-parse HEAD): its repository is not part of the context.
 FROM debian:12 AS build
+ARG RQ_COMMIT
 WORKDIR /src
 COPY . .
 RUN tools/prepare \
-    && cmake --preset release >/dev/null && cmake --build --preset release --target rqlited \
-    && mkdir -p /out/lib && cp build/release/rqlited /out/ \
-    && cp -L "$(cc -print-file-name=libcurl.so.4)" /out/lib/ \
-    && ldd /out/rqlited /out/lib/libcurl.so.4 | awk '$3 ~ /^\// {print $3}' | grep -Ev '/(libc|libm|ld-linux[^/]*)\.so' | xargs -I{} cp -L {} /out/lib/
+    && if [ -d .git ]; then mkdir -p .git/objects .git/refs; fi \
+    && cmake --preset release >/dev/null && cmake --build --preset release --target rqlited
 
+# libcurl is loaded when a flag needs it. It verifies HTTPS servers, such as object stores, with ca-certificates.
 FROM debian:12-slim
+RUN apt-get update -q && apt-get install -qy --no-install-recommends \
+        ca-certificates libc-ares2 libcjson1 libcrypt1 libcurl4 libssl3 liburing2 libuv1 libzstd1 zlib1g \
+    && rm -rf /var/lib/apt/lists/*
 RUN groupadd -g 1000 rqlite && useradd -u 1000 -g 1000 -M -d /rqlite rqlite \
     && mkdir -p /rqlite/file && chown -R rqlite:rqlite /rqlite
-COPY --from=build /out/lib/ /usr/local/lib/
-COPY --from=build /out/rqlited /bin/rqlited
+COPY --from=build /src/build/release/rqlited /bin/rqlited
 COPY tools/deploy/entrypoint /bin/entrypoint
-RUN ldconfig
 VOLUME /rqlite/file
 EXPOSE 4001 4002
 USER rqlite

@@ -63,7 +63,7 @@ spec:
             timeoutSeconds: 2
             initialDelaySeconds: 2
           livenessProbe:
-            httpGet: {path: /readyz?noleader, port: 4001}
+            httpGet: {path: "/readyz?noleader", port: 4001}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
