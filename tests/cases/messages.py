@@ -339,7 +339,10 @@ def on_disk(field):
 
 @case(44, "POST /snapshot, VACUUM, backups and a stop beside a read transaction of another process", quick=True)
 def snapshot_beside_reader(check, field):
+<<<<<<< HEAD
     """O7.6"""
+=======
+>>>>>>> 3483f16 (tests: cases 41 to 44 and their siblings)
     node = on_disk(field)
     with external_reader(node) as cause:
         node.execute("INSERT INTO t VALUES(1)")

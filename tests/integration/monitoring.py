@@ -3,7 +3,7 @@
 
     monitoring.py RQLITED
 
-If promtool is in PATH, it also checks the rules, the queries of the dashboard and the response of /metrics."""
+It needs promtool, which also checks the rules, the queries of the dashboard and the response of /metrics."""
 import json
 import pathlib
 import re
@@ -85,9 +85,6 @@ def check_documents(field, node):
         for name, labels in used:
             pairs = re.findall(r'\w+="\w+"', labels)
             want(any(s.split("{")[0] == name and all(p in s for p in pairs) for s in have), f"/metrics lacks {name} {pairs}")
-    if not shutil.which("promtool"):
-        print("promtool is not installed: its checks were skipped")
-        return
     rules = pathlib.Path(field.root, "queries.yaml")
     rules.write_text(json.dumps({"groups": [{"name": "dashboard", "rules": [
         {"record": f"query{i}", "expr": q.replace("$__rate_interval", "1m")} for i, q in enumerate(queries)]}]}))
