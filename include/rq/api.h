@@ -140,6 +140,10 @@ struct api_resolve_ask {
     uint64_t timeout_ms;
     struct env *https; /* environment for https:// URLs (tls_net); NULL: not supported */
 };
+/* The reason why a join fails if the other node is rqlite. */
+#define API_NODE_IS_RQLITE                                                                         \
+    "that node is rqlite, which has another protocol between nodes: the two programs cannot be "   \
+    "in one cluster; to migrate, load a backup into a new cluster"
 /* Returns 0: done() is called exactly once, later, unless canceled; *out is borrowed until then,
  * raft_addr during done(). ERR_INVALID (invalid URL), ERR_NOT_SUPPORTED (https), ERR_NOMEM: nothing
  * was started. */

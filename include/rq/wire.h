@@ -120,6 +120,7 @@ struct wire_hello {
     struct slice sqlite;
 };
 int wire_hello_put(struct buf *out, const struct wire_hello *h);
+size_t wire_hello_bytes(const struct wire_hello *h); /* that wire_hello_put appends */
 /* Returns 0 or ERR_PROTOCOL. Unknown bytes at the end are ignored if the sender supports a later
  * version. */
 int wire_hello_get(struct slice body, struct wire_hello *h) MUST_USE;

@@ -238,7 +238,7 @@ static void go_through_list(struct cluster *c, const struct node_status *status)
                           "not supported");
         return;
     }
-    int rc = probe_start(c->env, f->joins, f->join_count, probed, c, &c->probe);
+    int rc = probe_start(c->env, PROBE_HTTP, f->joins, f->join_count, probed, c, &c->probe);
     if (rc != 0)
         cluster_failed(c, err_text_of(rc));
 }

@@ -9,6 +9,7 @@
 #include "join.h"
 
 #include "flags.h"
+#include "probe.h"
 
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -27,6 +28,8 @@ struct join {
     int first_rc; /* JOIN_NOTIFY: the first failure */
     bool asking, canceled;
     struct api_resolve *resolve; /* NULL: not running */
+    struct probe *probe;         /* NULL: not running */
+    struct err_text failure;     /* of the request that the probe follows */
     struct env_timer timer;      /* between two passes, and for the first step */
     void (*done)(void *ctx, int rc, const char *addr);
     void *ctx;
@@ -96,10 +99,31 @@ static void join_failed(struct join *j, int rc, const char *why)
     join_next(j, addr);
 }
 
+static void join_probed(void *ctx, const char *rqlite_addr)
+{
+    struct join *j = ctx;
+    j->probe = NULL;
+    join_failed(j, rqlite_addr ? ERR_VERSION : ERR_RESET,
+                rqlite_addr ? API_NODE_IS_RQLITE : j->failure.text);
+}
+
+/* rqlite closes a connection of this program without a reply. Returns true if a probe has started
+ * that looks for this cause. */
+static bool join_probe(struct join *j, int rc, const char *why)
+{
+    if (rc != ERR_RESET || j->canceled || j->config.purpose != JOIN_MEMBER)
+        return false;
+    (void)err_set(&j->failure, rc, "%s", why ? why : "");
+    return probe_start(j->env, PROBE_RQLITE, &j->config.addrs[j->at], 1, join_probed, j,
+                       &j->probe) == 0;
+}
+
 static void join_joined(void *ctx, int rc, const char *why)
 {
     struct join *j = ctx;
     j->asking = false;
+    if (join_probe(j, rc, why))
+        return;
     if (rc != 0)
         join_failed(j, rc, why);
     else if (j->config.purpose == JOIN_NOTIFY && !j->canceled)
@@ -177,6 +201,7 @@ void join_cancel(struct join *j)
     if (!j)
         return;
     j->canceled = true;
+    probe_cancel(j->probe);
     if (j->resolve)
         api_resolve_cancel(j->resolve);
     if (!j->asking)

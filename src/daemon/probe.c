@@ -1,6 +1,9 @@
 /* probe.c — sends "GET /status" without TLS to all addresses at the same time, and waits at most
  * two seconds. A Raft port does not reply or closes the connection; an HTTPS port replies to plain
- * HTTP with status 400. The first bytes of the reply decide. */
+ * HTTP with status 400. The first bytes of the reply decide.
+ *
+ * PROBE_RQLITE sends rqlite's request for the metadata of a node instead. Its reply is a u64 length
+ * and a Protocol Buffers message that begins with field 1, the URL. */
 #include "probe.h"
 
 #include "flags.h"
@@ -16,13 +19,14 @@ struct probe_line {
     struct probe *probe;
     const char *addr;
     struct env_stream *stream; /* NULL: closed */
-    char head[5];
+    uint8_t head[9];
     uint8_t head_len;
     bool over; /* the result is known */
 };
 
 struct probe {
     struct env *env;
+    enum probe_kind kind;
     struct env_timer timer;
     struct probe_line *lines;
     uint32_t count, open;
@@ -76,8 +80,10 @@ static void line_over(struct probe_line *l)
 static void line_opened(void *ctx, int rc)
 {
     static const char request[] = "GET /status HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+    static const uint8_t of_rqlite[] = {2, 2, 0, 0, 0, 0, 0, 0, 0, 0x08, 1};
     struct probe_line *l = ctx;
-    const struct slice bytes = slice_of(request, sizeof(request) - 1);
+    const struct slice bytes =
+        l->probe->kind == PROBE_HTTP ? slice_str(request) : slice_of(of_rqlite, sizeof(of_rqlite));
     if (rc != 0 || env_stream_write(l->stream, &bytes, 1, sizeof(request)) != 0)
         line_over(l);
     else
@@ -88,10 +94,12 @@ static void line_data(void *ctx, struct slice bytes)
 {
     struct probe_line *l = ctx;
     for (size_t i = 0; i < bytes.len && l->head_len < sizeof(l->head); i++)
-        l->head[l->head_len++] = (char)bytes.data[i];
+        l->head[l->head_len++] = bytes.data[i];
     if (l->head_len < sizeof(l->head))
         return;
-    if (memcmp(l->head, "HTTP/", sizeof(l->head)) == 0 && !l->probe->ending) {
+    bool matches = l->probe->kind == PROBE_HTTP ? memcmp(l->head, "HTTP/", 5) == 0
+                                                : memcmp(l->head + 2, "\0\0\0\0\0\0\n", 7) == 0;
+    if (matches && !l->probe->ending) {
         l->probe->found = l->addr;
         probe_end(l->probe);
         return;
@@ -137,7 +145,7 @@ static void probe_timer(struct env_timer *t)
         probe_end(p);
 }
 
-int probe_start(struct env *e, const char *const *addrs, uint32_t count,
+int probe_start(struct env *e, enum probe_kind kind, const char *const *addrs, uint32_t count,
                 void (*done)(void *ctx, const char *addr), void *ctx, struct probe **out)
 {
     struct probe *p = mem_zalloc(sizeof(*p));
@@ -148,6 +156,7 @@ int probe_start(struct env *e, const char *const *addrs, uint32_t count,
         return ERR_NOMEM;
     }
     p->env = e;
+    p->kind = kind;
     p->lines = lines;
     p->done = done;
     p->ctx = ctx;

@@ -29,7 +29,10 @@ void peer_conn_end(struct peer_conn_state *line, int rc)
     line->state = PEER_CLOSING;
     env_timer_disarm(&line->timer);
     output_drop(line);
-    env_stream_close(line->stream);
+    if (line->explained && !line->dialled) /* the reply fits into the buffer of the socket */
+        env_stream_finish(line->stream);
+    else
+        env_stream_close(line->stream);
 }
 
 void peer_conn_send_bye(struct peer_conn_state *line)
@@ -243,6 +246,21 @@ static bool is_invalid_start(const struct peer_conn_state *line, struct slice by
            get_u32(bytes.data) > PEER_HELLO_BYTES_MAX;
 }
 
+/* As wire_frame_get; sets line->in_need. */
+static int frame_get(struct peer_conn_state *line, struct slice bytes, struct wire_frame *frame,
+                     size_t *len)
+{
+    int rc = line->state == PEER_HANDSHAKE && !line->dialled
+                 ? peer_handshake_detect_rqlite(line, bytes)
+                 : 0;
+
+    line->in_need = WIRE_FRAME_HEADER;
+    if (rc)
+        return rc;
+    rc = wire_frame_get(bytes, frame, len, &line->in_need);
+    return rc == ERR_EOF && is_invalid_start(line, bytes) ? ERR_TOO_BIG : rc;
+}
+
 /* Process complete frames at the start of bytes. *used: bytes that were processed; line->in_need:
  * size of the next frame. */
 static int frames_take(struct peer_conn_state *line, struct slice bytes, size_t *used)
@@ -254,9 +272,7 @@ static int frames_take(struct peer_conn_state *line, struct slice bytes, size_t 
     *used = 0;
     while (rc == 0 && line->state != PEER_CLOSING) {
         struct slice rest = slice_of(bytes.data + *used, bytes.len - *used);
-        rc = wire_frame_get(rest, &frame, &len, &line->in_need);
-        if (rc == ERR_EOF && is_invalid_start(line, rest))
-            rc = ERR_TOO_BIG;
+        rc = frame_get(line, rest, &frame, &len);
         if (rc)
             break;
         *used += len;

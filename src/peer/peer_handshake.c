@@ -1,12 +1,28 @@
 /* peer_handshake.c — creates and validates WIRE_HELLO. An address may now belong to another node,
  * or a node may have lost its data directory. Then no Raft message may be exchanged. */
 #include "peer_int.h"
+#include <rq/util/endian.h>
 #include <rq/util/mem.h>
+
+#include <stdio.h>
+
+/* A connection of rqlite begins with one byte that selects a service. Raft continues with the type
+ * of a request and a MessagePack map. The cluster service continues with a u64 length and a
+ * Protocol Buffers message whose first field is the command. */
+enum {
+    RQLITE_RAFT = 1,
+    RQLITE_CLUSTER = 2,
+    RQLITE_RAFT_TYPE_MAX = 4,
+    RQLITE_COMMAND_AT = 10,
+    RQLITE_NOTIFY = 7,
+    RQLITE_JOIN = 8,
+};
 
 int peer_handshake_put(struct peer_conn_state *line)
 {
     const struct peer_self *self = &line->set->self;
-    const struct wire_hello h = {
+    char padded[WIRE_TEXT_MAX + 1];
+    struct wire_hello h = {
         .protocol_min = line->set->config.protocol_min,
         .protocol_max = line->set->config.protocol_max,
         .cluster_id = self->cluster_id,
@@ -21,6 +37,13 @@ int peer_handshake_put(struct peer_conn_state *line)
         .sqlite = slice_str(self->sqlite),
     };
 
+    /* The frame begins with the low byte of its length. rqlite must not take that for a service:
+     * it would interpret the rest of the frame, and can fail. */
+    size_t low = wire_hello_bytes(&h) % 256;
+    if (low == RQLITE_RAFT || low == RQLITE_CLUSTER) {
+        (void)snprintf(padded, sizeof(padded), "%s  ", self->version);
+        h.version = slice_str(padded);
+    }
     (void)wire_hello_put(peer_output_begin(line, WIRE_HELLO, 0), &h);
     return peer_output_commit(line);
 }
@@ -30,14 +53,57 @@ static bool unlike(uint64_t expected, uint64_t actual)
     return expected != 0 && expected != actual;
 }
 
-/* Logs at most once per PEER_FOREIGN_MS, because the node will connect again and again. */
-static void foreign_log(struct peer_set *s, const struct wire_hello *h)
+/* Limits log lines to one per PEER_FOREIGN_MS, because the node will connect again and again. */
+static bool foreign_log_is_due(struct peer_set *s)
 {
     uint64_t now = env_now_ns(s->env);
 
     if (s->foreign_ns && now - s->foreign_ns < PEER_FOREIGN_MS * ENV_MS_NS)
-        return;
+        return false;
     s->foreign_ns = now;
+    return true;
+}
+
+/* Field 1 of the replies to JOIN and NOTIFY is an error text, which rqlite logs. */
+static void rqlite_reply(struct peer_conn_state *line)
+{
+    static const char text[] = "that node is another implementation with its own protocol between "
+                               "nodes: rqlite cannot be in one cluster with it";
+    uint8_t head[10] = {[8] = 0x0a, [9] = sizeof(text) - 1};
+    const struct slice parts[] = {slice_of(head, sizeof(head)), slice_str(text)};
+
+    _Static_assert(sizeof(text) <= 128, "the length is one byte");
+    put_u64(head, 2 + parts[1].len);
+    line->explained = env_stream_write(line->stream, parts, 2, PEER_HELLO_BYTES_MAX) == 0;
+}
+
+int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice bytes)
+{
+    const uint8_t *b = bytes.data;
+
+    if (bytes.len == 0 || (b[0] != RQLITE_RAFT && b[0] != RQLITE_CLUSTER))
+        return 0;
+    if (bytes.len <= RQLITE_COMMAND_AT)
+        return ERR_EOF;
+    /* A frame of an earlier release can begin with these bytes too. Its byte 2 is 0, and byte 8 is
+     * not. */
+    if (b[0] == RQLITE_RAFT ? b[1] > RQLITE_RAFT_TYPE_MAX || b[2] < 0x80 : get_u32(b + 5) != 0)
+        return 0;
+    bool joins = b[0] == RQLITE_CLUSTER &&
+                 (b[RQLITE_COMMAND_AT] == RQLITE_JOIN || b[RQLITE_COMMAND_AT] == RQLITE_NOTIFY);
+    if (joins)
+        rqlite_reply(line);
+    if ((joins || b[0] == RQLITE_RAFT) && foreign_log_is_due(line->set))
+        env_log(line->set->env, "cluster",
+                "refusing a node of rqlite: it has another protocol between nodes, so the two "
+                "programs cannot be in one cluster; to migrate, load a backup into a new cluster");
+    return ERR_VERSION;
+}
+
+static void foreign_log(struct peer_set *s, const struct wire_hello *h)
+{
+    if (!foreign_log_is_due(s))
+        return;
     env_log(
         s->env, "cluster",
         "refusing node %.*s at %.*s, version %.*s: it supports protocol versions %u to %u, this "

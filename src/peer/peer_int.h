@@ -43,9 +43,9 @@ struct peer_conn_state {
     bool bye_received;
     bool refused; /* peer_send was refused since the output was last below half of the limit */
     bool want_drained;
-    bool explained;    /* the other end refused the handshake; rejected() was called */
-    int end_rc;        /* reason of the end; 0: closed by this node */
-    raft_id id;        /* the other end; 0 before the handshake */
+    bool explained; /* dialled: rejected() was called. Accepted: a reply to rqlite is being sent. */
+    int end_rc;     /* reason of the end; 0: closed by this node */
+    raft_id id;     /* the other end; 0 before the handshake */
     uint16_t protocol; /* negotiated version; 0 before the handshake */
     raft_id expect_id;
     uint64_t expect_store_id;
@@ -94,7 +94,7 @@ struct peer_set {
     uint32_t turned_away; /* closing streams that exceeded the limit */
     peer_conn last_number;
     uint32_t last_stream;
-    uint64_t foreign_ns; /* last log line about an unsupported protocol version; 0: none */
+    uint64_t foreign_ns; /* last log line about an unsupported protocol; 0: none */
     struct peer_target *targets[RAFT_NODES_MAX];
     uint32_t target_count;
     bool stopping;
@@ -132,6 +132,10 @@ void peer_output_relieve(struct peer_conn_state *line);
 /* ---- peer_handshake.c: WIRE_HELLO ------------------------------------------------------------ */
 
 int peer_handshake_put(struct peer_conn_state *line);
+/* bytes: the start of an accepted connection. Returns 0: the sender is not rqlite; ERR_EOF: more
+ * bytes are necessary; ERR_VERSION: it is rqlite. Then the cause is logged, and sent if possible.
+ */
+int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice bytes);
 /* Returns 0 and the protocol version; ERR_IDENTITY; ERR_VERSION, which is logged. */
 int peer_handshake_check(const struct peer_conn_state *line, const struct wire_hello *h,
                          uint16_t *protocol);

@@ -80,6 +80,12 @@ int wire_hello_put(struct buf *out, const struct wire_hello *h)
     return out->failed;
 }
 
+size_t wire_hello_bytes(const struct wire_hello *h)
+{
+    return 2 * 2 + 5 * 8 + 5 * 2 + h->name.len + h->raft_addr.len + h->api_url.len +
+           h->version.len + h->sqlite.len;
+}
+
 int wire_hello_get(struct slice body, struct wire_hello *h)
 {
     struct wire_reader r = wire_reader_of(body);

@@ -38,6 +38,10 @@ static void resolve_message(struct api_resolve *v, const struct http_message *m)
 {
     const struct http_header *h = http_header_find(m, "X-RQLITE-RAFT-ADDR");
     char addr[WIRE_ADDR_MAX + 1];
+    if (!h && http_header_find(m, "X-RQLITE-VERSION")) {
+        resolve_end(v, ERR_VERSION, NULL, API_NODE_IS_RQLITE);
+        return;
+    }
     if (!h || h->value.len == 0 || h->value.len > WIRE_ADDR_MAX) {
         resolve_end(v, ERR_PROTOCOL, NULL, "the response contains no Raft address");
         return;
