@@ -359,6 +359,9 @@ struct db_state { /* read it in lane APPLY */
     /* Rolling digest: index, entry, result codes, row counts, changed rows, schema cookie. */
     uint64_t digest;
     uint64_t changed_index; /* last entry that changed data */
+    /* Fingerprint of the stored backup that the cluster was restored from (wire_load.origin).
+     * DB_ORIGIN_UNKNOWN after a LOAD_AWAIT entry; 0: there was no restore. */
+    uint64_t origin;
     /* Last entry that may have changed how statements are prepared: schema, settings,
      * statistics. */
     uint64_t schema_index;
@@ -379,6 +382,12 @@ struct db_state { /* read it in lane APPLY */
     struct db_counters counters;
 };
 void db_state(struct db *d, struct db_state *out);
+enum { DB_ORIGIN_UNKNOWN = 1 };
+/* Returns true if the cluster was created to restore a backup, and has no data yet. */
+static inline bool db_state_awaits_restore(const struct db_state *s)
+{
+    return s->origin != 0 && s->changed_index == 0;
+}
 /* Computes a hash of the schema and all rows in order, independent of the page layout. It is equal
  * on equal nodes. APPLY. */
 int db_content_hash(struct db *d, uint64_t *out) MUST_USE;

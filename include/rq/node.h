@@ -71,7 +71,9 @@ struct node_config {
     uint32_t bootstrap_expect; /* -bootstrap-expect; 0: no bootstrap with other nodes */
     /* -raft-shutdown-stepdown=false: a leader stops without a leadership transfer. */
     bool no_shutdown_transfer;
-    /* Until node_restored only loads are accepted, because a backup may replace the database. */
+    /* Until node_restored only the restore of a backup is accepted. A cluster that this node
+     * creates records that in its log: then no member accepts other requests until there is data.
+     */
     bool awaits_restore;
     /* -raft-remove-shutdown: after its removal from the cluster, the node stops Raft. */
     bool remove_shutdown;
@@ -254,6 +256,7 @@ struct node_upload;
 struct node_upload_config {
     bool boot;           /* this node is the complete cluster: a snapshot follows immediately */
     uint64_t bytes;      /* announced size; 0: unknown */
+    uint64_t origin;     /* as in struct wire_load; 0: this is not a restore */
     uint64_t timeout_ms; /* for each request to the leader */
     bool waits_while_connected; /* as in struct node_request */
     uint32_t retries;
@@ -274,8 +277,7 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last);
 /* The client has disconnected: stop as far as possible; done() is not called. */
 void node_upload_cancel(struct node_upload *u);
 
-/* No backup will replace the database: accept all requests from now on. No effect without
- * awaits_restore. */
+/* Clears node_config.awaits_restore. */
 void node_restored(struct node *n);
 
 /* ---- cluster --------------------------------------------------------------------------------- */
@@ -368,7 +370,7 @@ struct node_status {
     /* Open, leader known, and all entries that were committed at the start are applied. */
     bool ready;
     struct err_text not_ready; /* reason; "": ready */
-    bool awaits_restore;       /* ready, except that node_config.awaits_restore is set */
+    bool awaits_restore;       /* ready, except that it waits for the restore of a backup */
     enum raft_role role;
     bool shutdown; /* removed from the cluster, and Raft has stopped (remove_shutdown) */
     bool voter, has_leader;

@@ -20,9 +20,10 @@ enum objstore_use { OBJSTORE_BACKUP, OBJSTORE_RESTORE };
 struct objstore_config {
     int64_t interval_ns;                 /* backup: > 0 */
     bool vacuum, no_compress, timestamp; /* backup */
-    int64_t timeout_ns;                  /* restore: > 0 */
-    bool continue_on_failure;            /* restore */
-    bool archive; /* backup: also write the log archive (operations.md §12) */
+    uint64_t replace;         /* backup: fingerprint of an object that may be replaced; 0: none */
+    int64_t timeout_ns;       /* restore: > 0 */
+    bool continue_on_failure; /* restore */
+    bool archive;             /* backup: also write the log archive (operations.md §12) */
     int64_t archive_interval_ns, archive_snapshot_ns, archive_retention_ns; /* with archive: > 0 */
 };
 
@@ -48,22 +49,55 @@ struct objstore_mark {
     char cluster[OBJSTORE_ID_MAX]; /* cluster of the backup; "": unknown, as in backups of rqlite */
 };
 
+static inline bool objstore_mark_equal(const struct objstore_mark *a, const struct objstore_mark *b)
+{
+    return strcmp(a->id, b->id) == 0 && strcmp(a->cluster, b->cluster) == 0;
+}
+
+/* What the store has under the name of a backup. */
+enum { OBJSTORE_VERSION_MAX = 256 };
+struct objstore_found {
+    bool exists;
+    bool hidden; /* the account may not read the name; `exists` is false */
+    /* "": the object has none. If an object with a time in its name does not exist, a directory
+     * reports the mark of the last such object. */
+    struct objstore_mark mark;
+    char version[OBJSTORE_VERSION_MAX]; /* ETag, generation, or size and checksum */
+    uint64_t fingerprint;               /* changes with the object; > 1 if it exists, else 0 */
+};
+
 /* Text for log lines, e.g. "s3://bucket/path". Borrowed until objstore_free. Any thread. */
 const char *objstore_destination(const struct objstore *s);
 
 /* ---- transfers ------------------------------------------------------------------------------- */
 
-/* Store the file at path as the object.
- *   mark     metadata of the object
- *   wall_ns  time for the name of the object (operations.md §1.5); 0: the name as configured
- *   returns  0: the object is complete; otherwise an error with `why`, and no object was
- *            replaced. run() */
-int objstore_put(struct objstore *s, const char *path, const struct objstore_mark *mark,
-                 int64_t wall_ns, const atomic_bool *cancel, struct err_text *why) MUST_USE;
-/* Read the metadata of the object (the one without a time in its name). Returns 0; ERR_NOT_FOUND:
- * no object, or no id; another error with `why`. run() */
-int objstore_mark_get(struct objstore *s, struct objstore_mark *mark, const atomic_bool *cancel,
-                      struct err_text *why) MUST_USE;
+/* Read the state of the object.
+ *   wall_ns     time for the name of the object (operations.md §1.5); 0: the name as configured
+ *   timeout_ns  0: only the limits of each request
+ *   returns     0, also if there is no object; otherwise an error with `why`. run() */
+int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
+                  struct objstore_found *out, const atomic_bool *cancel,
+                  struct err_text *why) MUST_USE;
+
+struct objstore_upload { /* all borrowed */
+    const char *path;    /* of the file */
+    const struct objstore_mark *mark;
+    int64_t wall_ns;                       /* as for objstore_stat */
+    const struct objstore_found *expected; /* result of objstore_stat for that time */
+};
+/* Store a file as the object, if the object is still as expected (operations.md §1.6).
+ *   returns  0          the object is complete
+ *            ERR_STALE  another writer has changed the object, which stays as it is
+ *            another error with `why`: the object is unchanged, or complete. run() */
+int objstore_put(struct objstore *s, const struct objstore_upload *upload,
+                 const atomic_bool *cancel, struct err_text *why) MUST_USE;
+
+/* Record in the data directory that the stored object with this fingerprint has entries that this
+ * node's log does not have, and look that up. Indexes alone do not show it once the log has grown.
+ * run() */
+void objstore_conflict_record(struct env *e, const char *dir, uint64_t fingerprint);
+bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fingerprint);
+
 /* Copy the object into a new file at path, which is not synced.
  *   timeout_ns  limit for the whole download
  *   bytes       size of the object

@@ -378,7 +378,7 @@ int wire_digest_get(struct slice body, struct wire_digest *d) MUST_USE;
  *   rows:       flag ROWS: u32 n, n statements after the others: the rows that the entry changed
  *               (src/db/entry/db_rows.c)
  *   load:       CHUNK: u64 load, u64 offset, bytes; INSTALL: u64 load, u64 total bytes, u32 crc32c
- *               of all of them; DROP: u64 load
+ *               of all of them; DROP, AWAIT: u64 load. With flag RESTORE, u64 origin follows load.
  *
  * wire_cmd_seal sets wall, seed and crc on the leader that proposes the entry, so a forwarded
  * payload is not encoded again. wire_cmd_stamp sets build, the SQLite build of that leader. Its
@@ -397,6 +397,8 @@ enum wire_cmd_kind {
     WIRE_CMD_LOAD_CHUNK,
     WIRE_CMD_LOAD_INSTALL,
     WIRE_CMD_LOAD_DROP,
+    /* The cluster is created to restore a backup (docs/decisions/0024). */
+    WIRE_CMD_LOAD_AWAIT,
 };
 enum { /* flags */
        WIRE_CMD_TRANSACTION = 1,
@@ -418,6 +420,7 @@ enum { /* flags */
         * different when the entry is applied, nothing is changed. Set by the builder. */
        WIRE_CMD_RESULTS = 512,
        WIRE_CMD_EXTENSIONS = 4096, /* the leader has SQLite extensions */
+       WIRE_CMD_RESTORE = 16384,   /* LOAD_INSTALL with an origin. Set by the builder. */
 };
 /* The results that a client has received in a transaction (docs/decisions/0014). */
 struct wire_results {
@@ -480,12 +483,15 @@ void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint64_t seed)
 int64_t wire_cmd_wall_ns(struct slice payload);
 
 struct wire_load {
-    uint64_t id;        /* id of the load; never 0 */
+    uint64_t id; /* id of the load; never 0 */
+    /* INSTALL, unless 0: the file restores the stored backup with this fingerprint. It is installed
+     * only if no entry has changed the database. */
+    uint64_t origin;
     uint64_t at;        /* CHUNK: offset of the bytes in the file; INSTALL: size of the file */
     uint32_t digest;    /* INSTALL: crc32c of the file */
     struct slice bytes; /* CHUNK: 1 .. LIMIT_LOAD_CHUNK_BYTES bytes; borrowed */
 };
-/* Build a complete payload of one of the three load kinds on an empty buffer, not yet sealed.
+/* Build a complete payload of one of the load kinds on an empty buffer, not yet sealed.
  * Returns 0 or b->failed. */
 int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load *l);
 
@@ -507,7 +513,7 @@ struct wire_cmd { /* reader; slices are borrowed from the payload */
     uint32_t statement_count;
     struct slice rest;     /* private: unread statements */
     uint32_t params_left;  /* private: unread parameters of the current statement */
-    struct wire_load load; /* only for the three load kinds */
+    struct wire_load load; /* only for the load kinds */
 };
 static inline bool wire_cmd_loads(const struct wire_cmd *c)
 {

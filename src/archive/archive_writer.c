@@ -10,6 +10,7 @@
 #include "archive_int.h"
 
 #include <rq/util/list.h>
+#include <rq/util/prng.h>
 
 enum {
     LIST_ROUNDS = 60, /* between two listings, unless a round fails or the node becomes leader */
@@ -19,6 +20,10 @@ enum {
     PAUSE_MAX_MS = 200,
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
+
+static const char ahead_text[] =
+    "it has entries that this leader does not have; if the cluster was started from a copy of its "
+    "directories, configure another path";
 
 /* What the catalog contains. */
 struct summary {
@@ -50,7 +55,7 @@ struct archive {
     struct summary found;
     struct node_export_position position; /* at the start of the round */
     uint32_t rounds_to_list;
-    uint64_t listed_term;         /* in which this node has listed the store as leader */
+    uint64_t checked_term;        /* in which history_check has succeeded */
     uint64_t resume_index;        /* a snapshot after entries that the log no longer has */
     uint64_t other_build_index;   /* last archived entry that needs another build of SQLite */
     uint64_t spare_bytes;         /* of the disk, above the reserve of the node */
@@ -63,7 +68,6 @@ struct archive {
 
     void (*then)(struct archive *a); /* follows the job; NULL: no job is running */
     struct summary summary;          /* copy of `found` for the LOOP thread */
-    bool needs_snapshot;             /* the archive cannot be continued with entries alone */
     uint64_t step_ns;                /* start of the current part */
     uint64_t failures, failures_in_row, success_ms;
     struct err_text error; /* of the last round */
@@ -120,6 +124,30 @@ static void space_measure(struct archive *a)
             free_bytes > limit_disk_reserve(size) ? free_bytes - limit_disk_reserve(size) : 0;
 }
 
+/* Before the first upload of a term, the archive can only have entries of earlier terms. Later ones
+ * are of a newer leader, or this cluster was started from a copy of its directories. In that case a
+ * restore would mix the entries of two histories. */
+static int history_check(struct archive *a)
+{
+    char name[ARCHIVE_NAME_MAX];
+    const struct archive_object *newest = NULL;
+    for (size_t i = 0; i < a->catalog.count; i++) {
+        const struct archive_object *o = &a->catalog.at[i];
+        if (o->cluster_id == a->position.cluster_id && (!newest || o->last > newest->last))
+            newest = o;
+    }
+    if (!newest)
+        return 0;
+    uint64_t fingerprint = prng_hash(0, name, strlen(archive_object_name(newest, name)));
+    if (newest->last < a->position.term_start_index &&
+        !objstore_conflict_is_recorded(a->env, a->dir, fingerprint))
+        return 0;
+    /* A newer leader would have a higher term, and entries that this node has not applied. */
+    if (newest->term <= a->position.term || newest->last <= a->position.index)
+        objstore_conflict_record(a->env, a->dir, fingerprint);
+    return err_set(&a->why, ERR_STALE, "%s", ahead_text);
+}
+
 static int refresh_run(struct archive *a)
 {
     int rc = 0;
@@ -129,14 +157,15 @@ static int refresh_run(struct archive *a)
                            &a->why);
     if (rc == 0 && !a->settings.archive)
         rc = err_set(&a->why, ERR_INVALID, "%s has changed: restart the node", a->config_path);
-    bool elected = a->position.leads && a->position.term != a->listed_term;
+    bool elected = a->position.leads && a->position.term != a->checked_term;
     if (rc != 0 || (!elected && a->rounds_to_list-- > 0))
         return rc;
     a->rounds_to_list = LIST_ROUNDS;
-    a->listed_term = a->position.leads ? a->position.term : 0;
     rc = archive_catalog_list(&a->catalog, a->store, &a->cancel, &a->why);
     if (rc == 0)
         summarize(a);
+    if (rc == 0 && elected && (rc = history_check(a)) == 0)
+        a->checked_term = a->position.term;
     return rc;
 }
 
@@ -259,8 +288,7 @@ static bool snapshot_is_due(const struct archive *a)
 {
     const struct summary *s = &a->summary;
     return a->position.index > s->snapshot.last &&
-           (a->needs_snapshot || s->restorable < s->index ||
-            a->other_build_index > s->snapshot.last ||
+           (s->restorable < s->index || a->other_build_index > s->snapshot.last ||
             s->snapshot.build != db_build_id(a->position.sqlite) ||
             s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns));
 }
@@ -277,10 +305,8 @@ static void next_object(struct archive *a)
 
 static void uploaded(struct archive *a)
 {
-    if (a->is_snapshot) {
-        a->needs_snapshot = false;
+    if (a->is_snapshot)
         env_log(a->env, "archive", "archived a snapshot at index %" PRIu64, a->object.last);
-    }
     next_object(a);
 }
 
@@ -353,10 +379,8 @@ static void refreshed(struct archive *a)
     if (!a->position.leads) {
         succeed(a);
     } else if (a->summary.index > now.index) {
-        a->needs_snapshot = true;
-        fail(a, ERR_STALE,
-             "it is ahead of this leader; if the cluster was started from a copy of its "
-             "directories, configure another path");
+        a->checked_term = 0;
+        fail(a, ERR_STALE, ahead_text);
     } else {
         next_object(a);
     }
@@ -410,7 +434,7 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     a->job.run = job_run;
     a->job.done = job_done;
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
-    (void)snprintf(a->path, sizeof(a->path), "%s/rqlite-backup-archive", dir);
+    (void)snprintf(a->path, sizeof(a->path), "%s/rqlite-backup-temp-archive", dir);
     (void)snprintf(a->sqlite, sizeof(a->sqlite), "%s", node_export_position(n).sqlite);
     buf_init(&a->part, 0);
     env_timer_init(&a->round, e, round_begin, a);

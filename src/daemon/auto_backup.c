@@ -2,9 +2,9 @@
  *
  *   OPENING ─► IDLE ─► COMPARING ─► COPYING ⇄ WRITING ─► COMPRESSING ─► UPLOADING ─► IDLE
  *
- * COMPARING happens only before the first upload of this process: if the stored identifier is
- * equal, the upload is skipped. An interval is also skipped if this node is not leader, or nothing
- * changed.
+ * An interval is skipped if this node is not leader, or nothing changed. COMPARING reads the state
+ * of the stored object and decides if it may be replaced (docs/spec/operations.md §1.6). The upload
+ * succeeds only if the object still has that state.
  *
  * The copy is a file in the data directory, so that neither compression nor a slow server delays
  * the restart of the database's WAL. Its identifier is the index of the last entry that changed the
@@ -28,6 +28,7 @@
 #include <rq/util/mem.h>
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
 enum {
@@ -46,7 +47,7 @@ enum {
     PART_BYTES_MAX = 4 * STEP_BYTES,
 };
 /* The node removes files of this kind when it opens its directory (request_backup.c). */
-static const char copy_name[] = "rqlite-backup-upload";
+static const char copy_name[] = "rqlite-backup-temp-upload";
 
 enum state { OPENING, IDLE, COMPARING, COPYING, WRITING, COMPRESSING, UPLOADING, CLOSING };
 
@@ -56,6 +57,17 @@ struct backup_health {
     uint64_t age_from_ns;    /* the last check that left nothing to upload, or the start */
     int64_t current_wall_ns; /* when the stored backup last had all changes; 0: unknown */
     struct err_text error;   /* of the last upload since then; "": none */
+};
+
+/* The state of the leader at the last check. */
+struct backup_source {
+    struct objstore_mark mark;
+    uint64_t index; /* the index in mark */
+    uint64_t term, term_start_index;
+    uint64_t origin; /* see struct db_state */
+    struct node_former former;
+    bool alone;      /* the cluster has no other member */
+    int64_t wall_ns; /* for the name of the object; 0: none */
 };
 
 struct auto_backup {
@@ -86,14 +98,14 @@ struct auto_backup {
     uint64_t copied, compressed; /* bytes of the copy; bytes of it that are compressed */
     uint64_t packed_bytes, upload_bytes;
     uint64_t written, checked; /* bytes in both files; the same at the last check of free space */
-    struct objstore_mark stored;
+    struct objstore_found stored;
+    uint64_t accepted_term; /* in which the stored object was found to be replaceable */
     int rc;
     struct err_text why;
 
-    struct objstore_mark mark; /* of the current backup; the job reads it */
-    uint64_t index;            /* the index in mark */
-    uint64_t last_index;       /* of the last upload; 0: none by this process */
-    uint64_t ticket;           /* of the request that creates the copy; 0: none */
+    struct backup_source source; /* of the current backup; the job reads it */
+    uint64_t last_index;         /* of the last upload; 0: none by this process */
+    uint64_t ticket;             /* of the request that creates the copy; 0: none */
     int copy_rc; /* error of the request, received while a part was being written; 0: none */
     struct err_text copy_why;
     bool last_part;
@@ -126,10 +138,69 @@ static void open_run(struct env_job *job)
         objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store, &b->why);
 }
 
+static int refuse(struct auto_backup *b, const char *reason)
+{
+    return err_set(
+        &b->why, ERR_EXISTS,
+        "%s, and is not replaced. To keep it, configure another name. To replace it, add "
+        "\"replace\": \"%016llx\" to the file of -auto-backup and restart the nodes",
+        reason, (unsigned long long)b->stored.fingerprint);
+}
+
+/* Returns true if a backup of this cluster has entries that this leader does not have. Earlier
+ * leaders have written backups of indexes before this term. A later leader has written none below
+ * the index of this one. Any other index shows that the cluster was started from an older copy of
+ * its directories. That is recorded, because it does not show in the next term. */
+static bool is_newer(struct auto_backup *b, uint64_t index)
+{
+    const struct backup_source *s = &b->source;
+    bool conflict = index > s->index ? index < s->term_start_index || s->alone
+                                     : index >= s->term_start_index && b->accepted_term != s->term;
+    if (conflict)
+        objstore_conflict_record(b->env, b->config.dir, b->stored.fingerprint);
+    return conflict || index > s->index ||
+           objstore_conflict_is_recorded(b->env, b->config.dir, b->stored.fingerprint);
+}
+
+/* Returns 0 if the stored object may be replaced, else ERR_EXISTS. */
+static int replacement_check(struct auto_backup *b)
+{
+    const struct backup_source *s = &b->source;
+    const struct objstore_found *o = &b->stored;
+    uint64_t index = strtoull(o->mark.id, NULL, 10), cluster = strtoull(o->mark.cluster, NULL, 16);
+    struct err_text reason;
+    if (!o->exists || o->fingerprint == s->origin || o->fingerprint == b->settings.replace)
+        return 0;
+    if (cluster == 0)
+        return refuse(b, "the stored backup was written by rqlite or another program");
+    bool own = strcmp(o->mark.cluster, s->mark.cluster) == 0;
+    if (!own && cluster != s->former.cluster_id)
+        (void)err_set(&reason, ERR_EXISTS, "the stored backup belongs to another cluster, %016llx",
+                      (unsigned long long)cluster);
+    else if (own ? is_newer(b, index) : index > s->former.last_index)
+        (void)err_set(&reason, ERR_EXISTS,
+                      "the stored backup is newer: it has changes up to index %llu that this node "
+                      "does not have",
+                      (unsigned long long)index);
+    else
+        return 0;
+    return refuse(b, reason.text);
+}
+
+static bool is_stored(const struct auto_backup *b)
+{
+    return objstore_mark_equal(&b->source.mark, &b->stored.mark);
+}
+
 static void compare_run(struct env_job *job)
 {
     struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
-    b->rc = objstore_mark_get(b->store, &b->stored, &b->cancel, &b->why);
+    b->rc = objstore_stat(b->store, b->source.wall_ns, 0, &b->stored, &b->cancel, &b->why);
+    if (b->rc != 0 || is_stored(b))
+        return;
+    b->rc = replacement_check(b);
+    if (b->rc == 0)
+        b->accepted_term = b->source.term;
 }
 
 /* Checks that the copy does not use the node's reserve of disk space. */
@@ -224,8 +295,11 @@ static void upload_run(struct env_job *job)
     b->upload_bytes = packed ? b->packed_bytes : b->copied;
     if (packed) /* frees its disk space before the upload */
         (void)!env_file_remove(b->env, b->copy_path);
-    b->rc = objstore_put(b->store, packed ? b->packed_path : b->copy_path, &b->mark,
-                         b->settings.timestamp ? env_wall_ns(b->env) : 0, &b->cancel, &b->why);
+    const struct objstore_upload upload = {.path = packed ? b->packed_path : b->copy_path,
+                                           .mark = &b->source.mark,
+                                           .wall_ns = b->source.wall_ns,
+                                           .expected = &b->stored};
+    b->rc = objstore_put(b->store, &upload, &b->cancel, &b->why);
     copy_drop(b);
 }
 
@@ -268,9 +342,7 @@ static void upload_failed(struct auto_backup *b)
 
 static bool is_leader(const struct auto_backup *b)
 {
-    struct node_status status;
-    node_status_get(b->node, &status);
-    return status.role == RAFT_LEADER;
+    return node_export_position(b->node).leads;
 }
 
 static void copy_failed(struct auto_backup *b, int rc, const char *why)
@@ -339,32 +411,42 @@ static void copy_begin(struct auto_backup *b)
 
 /* ---- states ---------------------------------------------------------------------------------- */
 
+/* The time for the name is taken now, so that the upload of a former leader sorts before those of
+ * its successor, however late it ends. */
+static void source_note(struct auto_backup *b)
+{
+    struct node_status status;
+    struct backup_source *s = &b->source;
+    const struct node_export_position position = node_export_position(b->node);
+    node_status_get(b->node, &status);
+    *s = (struct backup_source){.index = status.db.changed_index,
+                                .term = status.term,
+                                .term_start_index = position.term_start_index,
+                                .origin = status.db.origin,
+                                .former = position.former,
+                                .alone = status.member_count == 1,
+                                .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
+    (void)snprintf(s->mark.id, sizeof(s->mark.id), "%llu", (unsigned long long)s->index);
+    (void)snprintf(s->mark.cluster, sizeof(s->mark.cluster), "%016llx",
+                   (unsigned long long)status.cluster_id);
+}
+
 static void check(struct env_timer *t)
 {
     struct auto_backup *b = t->ctx;
-    struct node_status status;
-    node_status_get(b->node, &status);
-    bool leader = status.role == RAFT_LEADER;
-    b->index = status.db.changed_index;
-    (void)snprintf(b->mark.id, sizeof(b->mark.id), "%llu", (unsigned long long)b->index);
-    (void)snprintf(b->mark.cluster, sizeof(b->mark.cluster), "%016llx",
-                   (unsigned long long)status.cluster_id);
+    bool leader = is_leader(b);
+    source_note(b);
     b->health.check_ns = env_now_ns(b->env);
-    if (leader && b->index <= b->last_index) {
-        b->counters.uploads_skipped++;
-        if (b->last_index > 0) /* else the database is new, and there is no backup */
-            mark_current(b);
-    }
-    if (!leader || b->index <= b->last_index) {
-        b->health.age_from_ns = b->health.check_ns;
-        b->attempt = 0;
-        rest(b);
+    if (leader && b->source.index > b->last_index) {
+        submit(b, COMPARING, compare_run);
         return;
     }
-    if (b->last_index == 0 && b->attempt == 0)
-        submit(b, COMPARING, compare_run);
-    else
-        copy_begin(b);
+    b->counters.uploads_skipped += leader;
+    if (leader && b->last_index > 0) /* else the database is new, and there is no backup */
+        mark_current(b);
+    b->health.age_from_ns = b->health.check_ns;
+    b->attempt = 0;
+    rest(b);
 }
 
 static void opened(struct auto_backup *b)
@@ -384,29 +466,21 @@ static void opened(struct auto_backup *b)
     rest(b);
 }
 
-/* backups of rqlite do not contain a cluster id */
-static bool is_stored(const struct auto_backup *b)
-{
-    return strcmp(b->mark.id, b->stored.id) == 0 &&
-           (b->stored.cluster[0] == '\0' || strcmp(b->mark.cluster, b->stored.cluster) == 0);
-}
-
 static void compared(struct auto_backup *b)
 {
-    if (b->rc == 0 && is_stored(b)) {
-        b->counters.uploads_skipped_id++;
-        mark_current(b);
-        rest(b);
+    if (b->rc == 0 && !is_stored(b)) {
+        copy_begin(b);
         return;
     }
-    if (b->rc != 0) {
-        b->counters.ids_failed++;
-        /* ERR_NOT_FOUND: there is no backup yet */
-        if (b->rc != ERR_NOT_FOUND)
-            env_log(b->env, "uploader", "failed to get the identifier stored at %s: %s",
-                    objstore_destination(b->store), error_text_of(b));
+    if (b->rc == 0) {
+        b->counters.uploads_skipped_id++;
+        mark_current(b);
+    } else {
+        b->counters.ids_failed += b->rc != ERR_EXISTS;
+        upload_failed(b);
     }
-    copy_begin(b);
+    b->attempt = 0;
+    rest(b);
 }
 
 /* Starts the next step of the copy after a pause. */
@@ -459,7 +533,7 @@ static void written(struct auto_backup *b)
     } else if (!b->last_part) {
         b->state = COPYING;
         step_later(b);
-    } else if (!is_leader(b)) { /* the new leader may have uploaded a newer backup */
+    } else if (!is_leader(b)) { /* the new leader uploads the next backup */
         submit(b, CLOSING, drop_run);
     } else if (b->settings.no_compress) {
         upload(b);
@@ -476,7 +550,7 @@ static void uploaded(struct auto_backup *b)
     if (b->rc != 0) {
         upload_failed(b);
     } else {
-        b->last_index = b->index;
+        b->last_index = b->source.index;
         b->last_ns = env_now_ns(b->env) - b->began_ns;
         b->counters.uploads++;
         mark_current(b);

@@ -1,12 +1,12 @@
-/* auto_restore.c — loads a backup through the log of a new cluster, once.
+/* auto_restore.c — loads a backup through the log of a new cluster (docs/decisions/0024).
  *
- *   new directory:      FETCHING ─► WAITING ─► leader: LOADING ─► CLEANING ─► OVER
- *   existing log:                   WAITING ─► leader, and no data: FETCHING ─► LOADING …
- *                                      └── another leader, or data exists: CLEANING ─► OVER
+ *   new directory:  FETCHING ─► WAITING ─► leader, and no data: (FETCHING ─►) LOADING ─► WAITING
+ *   existing log:               WAITING ─► data exists, or no restore is pending: CLEANING ─► OVER
  *
- * A log without data remains after a crash during an earlier restore: the database must not stay
- * empty then. Until the restore has ended the node accepts no writes (node_config.awaits_restore),
- * because the load would replace them. */
+ * The log of the cluster says that a restore is pending, and every node waits until there is data.
+ * So each leader repeats the restore of its predecessor. A leader without -auto-restore transfers
+ * its leadership instead. The last entry of a restore is refused if there is data, so a late one
+ * cannot replace later writes. */
 #include "auto_restore.h"
 
 #include <rq/http.h>
@@ -17,11 +17,14 @@
 #include <rq/util/mem.h>
 
 #include <stdio.h>
+#include <stdlib.h>
 
 enum {
     PATH_BYTES = 1024,
     CHECK_MS = 20,
-    BUSY_MS = 500,
+    RETRY_MS = 500,
+    FETCH_RETRY_MS = 2000,
+    LOAD_ATTEMPTS = 3, /* in one term */
     STEP_BYTES = 1024 * 1024,
     LOAD_TIMEOUT_MS = 30 * 1000,
 };
@@ -39,6 +42,7 @@ struct auto_restore {
     void (*stopped)(void *ctx);
     void *stopped_ctx;
     bool prepared;
+    bool wanted; /* this node restores the backup as leader, also if the log does not say so */
     atomic_bool cancel;
 
     struct env_job job; /* the job owns the fields from here to `why` while it runs */
@@ -52,11 +56,15 @@ struct auto_restore {
     /* Size of the database; number of bytes that were passed to the node. */
     uint64_t bytes, given;
     uint64_t downloaded;
+    uint64_t origin; /* see struct wire_load */
     int rc;
     struct err_text why;
 
     struct node_upload *upload;
     uint64_t began_ns;
+    uint64_t term;           /* of the last attempt to load or to transfer leadership */
+    uint32_t failures;       /* of loads in that term */
+    struct err_text failure; /* of the last load */
     struct api_transfers counters;
 };
 
@@ -162,7 +170,7 @@ static int unpack(struct auto_restore *r)
     return rc;
 }
 
-static bool is_sqlite(struct auto_restore *r)
+static bool has_sqlite_header(struct auto_restore *r)
 {
     static const char magic[] = "SQLite format 3";
     char first[sizeof(magic)] = "";
@@ -175,22 +183,41 @@ static bool is_sqlite(struct auto_restore *r)
     return same;
 }
 
-/* Validates the backup before a cluster is created, because the cluster would stay empty. */
+/* Validates a database file before a cluster is created for it. Any other content is left to
+ * node_upload, which loads it as SQL text. */
 static int examine(struct auto_restore *r)
 {
-    struct db_import facts = {.bytes = 0};
+    struct env_file_facts file = {.size = 0};
+    struct db_import facts;
     struct err_text reason = {""};
     int rc = unpack(r);
+    rc = rc ? rc : env_file_stat(r->env, r->path, &file);
     if (rc != 0)
         (void)err_set(&reason, rc, "%s: %s", r->download_path,
                       rc == ERR_INVALID ? "the compressed data is damaged" : err_text_of(rc));
-    else if (!is_sqlite(r))
-        rc = err_set(&reason, ERR_INVALID, "file %s is not a valid SQLite file", r->path);
-    else
+    else if (file.size == 0)
+        rc = err_set(&reason, ERR_INVALID, "the backup is empty");
+    else if (has_sqlite_header(r))
         rc = db_import_check(r->env, r->path, &facts, &reason);
-    r->bytes = facts.bytes;
+    r->bytes = rc ? 0 : file.size;
     return rc ? err_set(&r->why, rc, "failed to preload auto-restore data: %.400s", reason.text)
               : 0;
+}
+
+/* Identifies the backup, which the restored cluster may replace. It is read before the download: if
+ * the object changes in between, it is not replaced. */
+static int origin_read(struct auto_restore *r, struct objstore *store, struct err_text *why)
+{
+    struct objstore_found found;
+    uint64_t cluster = r->config.target.cluster_id;
+    int rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->cancel, why);
+    if (rc != 0)
+        return rc;
+    uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
+    bool is_origin = !uses_archive(r) || (stored != 0 && (cluster == 0 || cluster == stored));
+    r->origin = found.exists && is_origin ? found.fingerprint : DB_ORIGIN_UNKNOWN;
+    why->text[0] = '\0';
+    return 0;
 }
 
 static int replay(struct auto_restore *r, struct objstore *store, struct err_text *why)
@@ -215,13 +242,14 @@ static void fetch_run(struct env_job *job)
     if (r->rc == 0)
         r->rc =
             objstore_open(r->env, r->config.path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
-    if (r->rc == 0 && uses_archive(r)) {
-        r->rc = replay(r, store, &reason);
-    } else if (r->rc == 0) {
-        r->outcome = CANNOT_DOWNLOAD;
-        r->rc = objstore_get(store, r->download_path, r->settings.timeout_ns, &r->cancel,
-                             &r->downloaded, &reason);
+    if (r->rc == 0) {
+        r->outcome = uses_archive(r) ? CANNOT_START : CANNOT_DOWNLOAD;
+        r->rc = origin_read(r, store, &reason);
     }
+    if (r->rc == 0)
+        r->rc = uses_archive(r) ? replay(r, store, &reason)
+                                : objstore_get(store, r->download_path, r->settings.timeout_ns,
+                                               &r->cancel, &r->downloaded, &reason);
     objstore_free(store);
     if (r->rc != 0) {
         (void)err_set(&r->why, r->rc, "failed to %s: %.400s",
@@ -255,7 +283,8 @@ static void clean_run(struct env_job *job)
     struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
     env_file_close(r->file);
     r->file = NULL;
-    auto_restore_remove_leftovers(r->env, r->config.dir);
+    if (r->config.path[0] != '\0')
+        auto_restore_remove_leftovers(r->env, r->config.dir);
 }
 
 /* ---- loading --------------------------------------------------------------------------------- */
@@ -271,9 +300,12 @@ static void clean(struct auto_restore *r)
     submit(r, CLEANING, clean_run);
 }
 
+/* The next attempt reads the file again. */
 static void load_failed(struct auto_restore *r, const char *why)
 {
     r->counters.restores_failed++;
+    r->failures++;
+    (void)err_set(&r->failure, ERR_INVALID, "failed to preload auto-restore data: %.400s", why);
     env_log(r->env, "store", "failed to auto-restore from %s: %s", r->path, why);
 }
 
@@ -295,8 +327,8 @@ static void load_over(void *ctx, int rc, bool unknown, const char *why, const ch
     } else {
         load_failed(r, why && why[0] != '\0' ? why : err_text_of(rc));
     }
-    if (!r->job_out) /* otherwise done() of the job calls clean() */
-        clean(r);
+    if (!r->job_out) /* otherwise done() of the job continues */
+        check_after(r, rc == 0 ? 0 : RETRY_MS);
 }
 
 static void load(struct auto_restore *r, const struct node_status *status)
@@ -304,6 +336,7 @@ static void load(struct auto_restore *r, const struct node_status *status)
     const struct node_upload_config ask = {
         .boot = status->member_count == 1,
         .bytes = r->bytes,
+        .origin = r->origin,
         .timeout_ms = LOAD_TIMEOUT_MS,
         .waits_while_connected = true,
         .taken = load_taken,
@@ -313,28 +346,27 @@ static void load(struct auto_restore *r, const struct node_status *status)
     r->given = 0;
     r->state = LOADING;
     int rc = node_upload_begin(r->node, &ask, &r->upload);
-    if (rc == ERR_BUSY) {
-        check_after(r, BUSY_MS);
-    } else if (rc != 0) {
-        load_failed(r, err_text_of(rc));
-        clean(r);
-    } else {
+    if (rc == 0) {
         env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
+        return;
     }
+    if (rc != ERR_BUSY)
+        load_failed(r, err_text_of(rc));
+    check_after(r, RETRY_MS);
 }
 
 static void part_read(struct auto_restore *r)
 {
-    if (!r->upload) { /* the load has failed during the read */
-        clean(r);
-    } else if (r->rc != 0) {
+    if (r->upload && r->rc == 0) {
+        node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->bytes);
+        return;
+    }
+    if (r->upload) { /* else the load has failed during the read */
         node_upload_cancel(r->upload);
         r->upload = NULL;
         load_failed(r, err_text_of(r->rc));
-        clean(r);
-    } else {
-        node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->bytes);
     }
+    check_after(r, RETRY_MS);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */
@@ -346,28 +378,74 @@ static void fetch(struct auto_restore *r)
     submit(r, FETCHING, fetch_run);
 }
 
+static void transferred(void *ctx, int rc, const char *why)
+{
+    (void)ctx; /* after a failure, the next check tries again */
+    (void)rc;
+    (void)why;
+}
+
+/* This leader cannot restore. It does not know which member can, so it chooses one at random. */
+static void hand_over(struct auto_restore *r, const struct node_status *status, bool first)
+{
+    const struct node_member_view *m =
+        &status->members[env_random_u64(r->env) % status->member_count];
+    if (first)
+        env_log(
+            r->env, "store",
+            "the cluster waits for the restore of a backup, but this leader has no -auto-restore: "
+            "start a voter with that flag, or start all nodes with empty directories");
+    if (m->voter && m->connected)
+        (void)!node_transfer(r->node, slice_str(m->name), transferred, NULL);
+    check_after(r, RETRY_MS);
+}
+
+static void lead(struct auto_restore *r, const struct node_status *status)
+{
+    bool first = r->term != status->term;
+    r->term = status->term;
+    r->failures = first ? 0 : r->failures;
+    if (r->config.path[0] == '\0')
+        hand_over(r, status, first);
+    else if (r->failures >= LOAD_ATTEMPTS)
+        r->config.failed(r->config.ctx, r->failure.text);
+    else if (r->bytes > 0)
+        load(r, status);
+    else
+        fetch(r);
+}
+
+static void finish(struct auto_restore *r, const struct node_status *status)
+{
+    bool skips = r->wanted && r->counters.restores == 0;
+    if (skips && status->db.changed_index > 0 && r->config.state_found) {
+        env_log(r->env, "rqlited",
+                "auto-restore requested, but data already exists in %s, skipping", r->config.dir);
+    } else if (skips) {
+        r->counters.restores_skipped++;
+        env_log(r->env, "store", "different node became leader, not performing auto-restore");
+    }
+    clean(r);
+}
+
 static void decide(struct env_timer *t)
 {
     struct auto_restore *r = t->ctx;
-    struct node_status status = {.awaits_restore = false};
+    struct node_status status = {.ready = false};
     if (r->node)
         node_status_get(r->node, &status);
-    if (!status.awaits_restore) { /* there is no leader yet, or the log is being applied */
-        check_after(r, CHECK_MS);
-    } else if (status.db.changed_index > 0 &&
-               (r->config.state_found || status.role == RAFT_LEADER)) {
-        env_log(r->env, "rqlited",
-                "auto-restore requested, but data already exists in %s, skipping", r->config.dir);
-        clean(r);
-    } else if (status.role != RAFT_LEADER) {
-        r->counters.restores_skipped++;
-        env_log(r->env, "store", "different node became leader, not performing auto-restore");
-        clean(r);
-    } else if (r->bytes > 0) {
-        load(r, &status);
-    } else {
-        fetch(r);
-    }
+    bool leader = status.role == RAFT_LEADER;
+    /* A leader knows if there is data when it has applied an entry of its term. */
+    bool current = (status.ready || status.awaits_restore) &&
+                   (!leader || status.db.applied_term == status.term);
+    bool pending = db_state_awaits_restore(&status.db) ||
+                   (leader && r->wanted && status.db.changed_index == 0);
+    if (current && !pending)
+        finish(r, &status);
+    else if (current && leader)
+        lead(r, &status);
+    else
+        check_after(r, r->wanted ? CHECK_MS : RETRY_MS);
 }
 
 static void prepared(struct auto_restore *r)
@@ -377,12 +455,24 @@ static void prepared(struct auto_restore *r)
     r->config.prepared(r->config.ctx);
 }
 
+/* This node does not restore, unless the log says that a restore is pending. */
+static void release(struct auto_restore *r)
+{
+    bool wanted = r->wanted;
+    r->wanted = false;
+    if (r->node)
+        node_restored(r->node);
+    if (wanted)
+        r->config.finished(r->config.ctx);
+}
+
 static void fetched(struct auto_restore *r)
 {
     char took[32];
     bool continues = r->outcome == CANNOT_DOWNLOAD && r->settings.continue_on_failure;
     r->counters.downloads += r->outcome != CANNOT_DOWNLOAD && r->downloaded > 0;
     r->counters.download_bytes += r->downloaded;
+    r->downloaded = 0;
     if (r->outcome == DONE) {
         took[http_duration_text((int64_t)(env_now_ns(r->env) - r->began_ns), took)] = '\0';
         env_log(r->env, "rqlited", "auto-restore file downloaded in %s", took);
@@ -394,30 +484,21 @@ static void fetched(struct auto_restore *r)
         return;
     }
     if (continues) {
-        env_log(r->env, "rqlited", "%s, continuing with node startup anyway", r->why.text);
-        clean(r);
-    } else if (!r->prepared) {
-        prepared(r);
-    } else {
-        check_after(r, 0);
+        env_log(r->env, "rqlited", "%s, %s", r->why.text,
+                r->wanted ? "continuing with node startup anyway"
+                          : "trying again, because the restore has begun");
+        release(r);
     }
+    if (!r->prepared)
+        prepared(r);
+    else
+        check_after(r, continues ? FETCH_RETRY_MS : 0);
 }
 
 static void cleaned(struct auto_restore *r)
 {
-    if (uses_archive(r) && r->counters.restores_failed > 0) {
-        r->config.failed(r->config.ctx, "failed to restore from the archive: the database was not "
-                                        "loaded; start again with empty directories");
-        return;
-    }
     r->state = OVER;
-    if (r->node)
-        node_restored(r->node);
-    if (!r->prepared) {
-        r->prepared = true;
-        r->config.prepared(r->config.ctx);
-    }
-    r->config.finished(r->config.ctx);
+    release(r);
 }
 
 static void turn_ran(struct env_turn *t)
@@ -460,7 +541,8 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
     env_timer_init(&r->timer, e, decide, r);
     env_turn_init(&r->turn, e, turn_ran, r);
     *out = r;
-    if (config->state_found)
+    r->wanted = config->path[0] != '\0';
+    if (config->state_found || !r->wanted)
         env_turn_schedule(&r->turn);
     else
         fetch(r);
@@ -478,7 +560,7 @@ void auto_restore_node(struct auto_restore *r, struct node *n)
 
 bool auto_restore_is_finished(const struct auto_restore *r)
 {
-    return r->state == OVER;
+    return !r->wanted;
 }
 
 void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx)

@@ -9,7 +9,8 @@
 struct auto_restore;
 
 struct auto_restore_config {
-    /* path of the configuration file; borrowed until auto_restore_destroy, like dir. */
+    /* path of the configuration file; borrowed until auto_restore_destroy, like dir. "": this node
+     * cannot restore; as leader of a cluster that waits for a restore it transfers leadership. */
     const char *path;
     const char *dir;  /* data directory */
     bool state_found; /* the directory contains a log: download only if the log has no data */
@@ -20,8 +21,9 @@ struct auto_restore_config {
     /* The node must not start, or continue, without the backup. Called at most once, never within a
      * call of this module. */
     void (*failed)(void *ctx, const char *why);
-    /* The restore is complete, was not necessary, or has failed; node_restored was called. Called
-     * once, never within a call of this module. */
+    /* The restore is complete or not necessary, or the node continues after a failed download;
+     * node_restored was called. Called once if there is a path, never within a call of this module.
+     */
     void (*finished)(void *ctx);
     void *ctx;
 };

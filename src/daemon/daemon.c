@@ -14,6 +14,7 @@
 #include "auto_restore.h"
 #include "capture.h"
 #include "cluster.h"
+#include "data_dir.h"
 #include "extensions.h"
 #include "host_info.h"
 #include "leave.h"
@@ -36,7 +37,6 @@ enum {
     /* Used for a -raft-snap-int of 0; the size of the WAL is then not checked. */
     SNAPSHOT_INTERVAL_MS = 120 * 1000,
     SNAPSHOT_INTERVAL_MIN_MS = 5,
-    PATH_MAX_BYTES = 1024
 };
 static const uint64_t wal_limit_bytes = 64 * 1024 * 1024;
 
@@ -54,12 +54,12 @@ struct daemon {
     struct cluster *cluster;
     struct capture *capture;          /* NULL: no -cdc-config */
     struct auto_backup *backup;       /* NULL: not started */
-    struct auto_restore *restore;     /* NULL: not requested */
+    struct auto_restore *restore;     /* NULL: not started */
     bool clustered;                   /* cluster_ready was called */
     struct wire_conf initial_members; /* count 0: this node alone */
     struct env_job state_job;
-    bool state_found; /* written by the job */
-    bool checking;    /* the job is running */
+    struct data_dir found; /* written by the job */
+    bool checking;         /* the job is running */
     /* The node is, or was, created again with the first configuration of a cluster. */
     bool bootstrapping;
     /* With other nodes: limit for creating the cluster, after which their reservations may have
@@ -73,8 +73,8 @@ struct daemon {
     void *ctx;
     char api_url[300];
     struct monitor *monitor;
-    struct extensions *extensions;    /* written by state_job, as is the next field */
-    struct err_text extensions_error; /* "": none */
+    struct extensions *extensions; /* written by state_job, as is the next field */
+    struct err_text state_error;   /* "": none */
 };
 
 static void daemon_stop_begin(struct daemon *d);
@@ -247,7 +247,7 @@ static void backup_begin(struct daemon *d)
     const struct auto_backup_config config = {
         .path = d->flags->auto_backup, .dir = d->dir, .failed = backup_failed, .ctx = d};
     if (config.path[0] == '\0' || d->stopping || !d->clustered ||
-        (d->restore && !auto_restore_is_finished(d->restore)))
+        !auto_restore_is_finished(d->restore))
         return;
     int rc = auto_backup_start(d->env, d->node, &config, &d->backup);
     if (rc != 0)
@@ -297,8 +297,7 @@ static void cluster_create_requested(void *ctx, const struct wire_conf *initial_
     d->node_stopping = true;
     api_changes_set(d->api, NULL);
     api_node_set(d->api, NULL);
-    if (d->restore)
-        auto_restore_node(d->restore, NULL);
+    auto_restore_node(d->restore, NULL);
     node_stop(d->node, bootstrap_node_stopped, d);
 }
 
@@ -311,7 +310,7 @@ static void daemon_cluster(struct daemon *d)
         .flags = d->flags,
         .https = d->secrets.tls ? tls_net(d->secrets.tls) : NULL,
         .anonymous = d->secrets.join_user == NULL,
-        .state_found = d->state_found,
+        .state_found = d->found.has_state,
         .api_url = d->api_url,
     };
     if (d->bootstrapping)
@@ -412,12 +411,11 @@ static void daemon_open_node(struct daemon *d)
         .codec = api_codec(),
         .auth_queue = d->secrets.auth_queue,
         .non_voter = f->raft_non_voter,
-        .bootstrap = d->bootstrapping || (f->join_count == 0 && f->disco_mode[0] == '\0' &&
-                                          !f->raft_non_voter && !d->state_found),
+        .bootstrap = d->bootstrapping || d->found.creates_cluster,
         .initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL,
         .bootstrap_expect = f->bootstrap_expect > 0 ? (uint32_t)f->bootstrap_expect : 0,
         .no_shutdown_transfer = !f->raft_shutdown_stepdown,
-        .awaits_restore = d->restore && !auto_restore_is_finished(d->restore),
+        .awaits_restore = !auto_restore_is_finished(d->restore),
         .remove_shutdown = f->raft_remove_shutdown,
         .reap_voter_ms = ms_of(f->raft_reap_node_timeout),
         .reap_replica_ms = ms_of(f->raft_reap_read_only_node_timeout),
@@ -467,8 +465,7 @@ static void daemon_open_node(struct daemon *d)
     api_node_set(d->api, d->node);
     if (d->capture)
         api_changes_set(d->api, node_capture_enable(d->node, &d->capture->config));
-    if (d->restore)
-        auto_restore_node(d->restore, d->node);
+    auto_restore_node(d->restore, d->node);
 }
 
 /* ---- -auto-restore --------------------------------------------------------------------------- */
@@ -497,7 +494,7 @@ static void restore_begin(struct daemon *d)
     struct auto_restore_config config = {
         .path = d->flags->auto_restore,
         .dir = d->dir,
-        .state_found = d->state_found,
+        .state_found = d->found.has_state,
         .prepared = restore_prepared,
         .failed = restore_failed,
         .finished = restore_finished,
@@ -513,23 +510,15 @@ static void restore_begin(struct daemon *d)
 
 /* ---- check for existing state ---------------------------------------------------------------- */
 
-static void state_entry(void *ctx, const char *name)
-{
-    struct daemon *d = ctx;
-    (void)name;
-    d->state_found = true;
-}
-
 static void state_run(struct env_job *job)
 {
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
-    char path[PATH_MAX_BYTES];
-    (void)snprintf(path, sizeof(path), "%s/raft", d->dir);
-    if (env_dir_list(d->env, path, state_entry, d) != 0)
-        d->state_found = false; /* src/node reports errors of the directory */
+    if (data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error) != 0)
+        return;
     auto_restore_remove_leftovers(d->env, d->dir);
-    (void)!extensions_open(d->env, d->flags->extensions_path, d->dir, &d->extensions,
-                           &d->extensions_error);
+    if (d->found.owns_extensions)
+        (void)!extensions_open(d->env, d->flags->extensions_path, d->dir, &d->extensions,
+                               &d->state_error);
 }
 
 static void state_done(struct env_job *job)
@@ -540,19 +529,16 @@ static void state_done(struct env_job *job)
         env_turn_schedule(&d->stop_turn);
         return;
     }
-    if (d->extensions_error.text[0] != '\0') {
-        daemon_fail(d, d->extensions_error.text, "");
+    if (d->state_error.text[0] != '\0') {
+        daemon_fail(d, d->state_error.text, "");
         return;
     }
-    if (d->state_found)
+    if (d->found.has_state)
         env_log(d->env, "rqlited", "preexisting node state detected in %s", d->dir);
     else
         env_log(d->env, "rqlited",
                 "no preexisting node state detected in %s, node may be bootstrapping", d->dir);
-    if (d->flags->auto_restore[0] != '\0')
-        restore_begin(d);
-    else
-        daemon_open_node(d);
+    restore_begin(d);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */

@@ -12,7 +12,7 @@ int db_replace(struct db *d, const struct db_entry *e, struct err_text *why)
     uint8_t state[DB_STATE_BYTES] = {0};
     struct db_source source = {.ctx = NULL};
     struct db_snapshot_metadata m = {
-        .index = e->index, .term = e->term, .state = slice_of(state, sizeof(state))};
+        .index = e->index, .term = e->term, .state = slice_of(state, db_state_bytes(d))};
 
     ASSERT(d->next.set && e->prepared == DB_PREPARED && r);
     ASSERT(!d->stage.in_snapshot && !d->keys.in_transaction);

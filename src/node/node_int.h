@@ -86,6 +86,7 @@ struct node_start {
     struct err_text why;
     struct err_text damage;          /* of the image; "": none */
     struct rlog_recovered recovered; /* read from the log's files */
+    bool restore_logged;             /* the log has the LOAD_AWAIT entry */
     bool bootstrapped;               /* this start has created the cluster */
     struct raft_term_run *runs;      /* terms of the entries after the snapshot */
     uint32_t run_count, run_cap;
@@ -127,6 +128,7 @@ struct node {
     /* Values that all modules read. */
     raft_id id;
     uint64_t cluster_id, store_id;
+    struct node_former former;
     struct raft_view view;  /* after the last Raft step */
     uint64_t applied_index; /* the database contains the entries up to here */
     struct peer_set *peers;
@@ -163,6 +165,16 @@ static inline const struct wire_conf *node_conf(const struct node *n)
 static inline const struct wire_member *node_member(const struct node *n, raft_id id)
 {
     return conf_history_member_by_id(node_conf(n), id);
+}
+
+/* A cluster that is created to restore a backup has a LOAD_AWAIT entry at this index. */
+enum { NODE_AWAIT_INDEX = 2 };
+#define NODE_AWAITS_RESTORE_TEXT "the restore of a backup is not finished"
+/* Returns true if requests are refused, because a backup will replace the database. */
+static inline bool node_awaits_restore(const struct node *n)
+{
+    return n->config.awaits_restore || db_state_awaits_restore(&n->request.apply.state) ||
+           (n->start.restore_logged && n->applied_index < NODE_AWAIT_INDEX);
 }
 
 /* Members are dialled repeatedly, so a slow attempt is replaced by a new one. */

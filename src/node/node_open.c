@@ -14,7 +14,11 @@
 static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     struct node *n = ctx;
+    struct wire_cmd cmd;
 
+    if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
+        n->start.restore_logged =
+            wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
     if (!sqlite_build_executes(n, e->kind, e->payload))
         n->replication.builds.foreign_index = index;
     if (index <= n->snapshot.image.index) { /* the snapshot contains it */
@@ -64,31 +68,49 @@ static void first_conf(const struct node *n, struct wire_conf *conf)
     conf->cluster_id = n->cluster_id;
 }
 
-/* The configuration is the first entry of the log (thesis §4.4). */
+static int await_put(const struct node *n, struct buf *b)
+{
+    int rc = wire_cmd_load(b, WIRE_CMD_LOAD_AWAIT, &(struct wire_load){.id = 1});
+
+    if (rc == 0)
+        wire_cmd_seal(b->data + b->start, buf_len(b), env_wall_ns(n->env), 0);
+    return rc;
+}
+
+/* The configuration is the first entry of the log (thesis §4.4). A pending restore is the second,
+ * so that it precedes all requests and all new members. */
 static int bootstrap(struct node *n)
 {
     struct wire_conf conf = {.count = 0};
     struct raft_hard hard = {.term = 1};
-    struct buf b;
+    struct buf b, await;
+    uint32_t count = n->config.awaits_restore ? NODE_AWAIT_INDEX : 1;
 
     first_conf(n, &conf);
     ASSERT(conf_history_member_by_id(&conf, n->id) != NULL);
     buf_init(&b, LIMIT_ENTRY_BYTES);
+    buf_init(&await, LIMIT_ENTRY_BYTES);
     int rc = wire_conf_put(&b, &conf);
-    struct wire_entry e = {.term = 1, .kind = RAFT_ENTRY_CONF, .payload = buf_slice(&b)};
-    if (rc == 0)
-        rc = rlog_identity_save(n->replication.rlog, n->cluster_id);
+    if (rc == 0 && n->config.awaits_restore)
+        rc = await_put(n, &await);
+    const struct wire_entry e[NODE_AWAIT_INDEX] = {
+        {.term = 1, .kind = RAFT_ENTRY_CONF, .payload = buf_slice(&b)},
+        {.term = 1, .kind = RAFT_ENTRY_NORMAL, .payload = buf_slice(&await)}};
     if (rc == 0)
         rc = rlog_hard_save(n->replication.rlog, &hard);
     if (rc == 0)
-        rc = rlog_append(n->replication.rlog, 1, &e, 1);
+        rc = rlog_identity_save(n->replication.rlog, n->cluster_id);
+    if (rc == 0)
+        rc = rlog_append(n->replication.rlog, 1, e, count);
     if (rc == 0) {
         n->start.recovered.hard = hard;
-        n->start.recovered.last_index = 1;
+        n->start.recovered.last_index = count;
         n->start.recovered.identity.cluster_id = n->cluster_id;
-        rc = visit_entry(n, 1, &e);
     }
+    for (uint32_t i = 0; rc == 0 && i < count; i++)
+        rc = visit_entry(n, i + 1, &e[i]);
     buf_fini(&b);
+    buf_fini(&await);
     return rc;
 }
 
@@ -155,6 +177,7 @@ static int recover(struct node *n, const char *log_dir)
                                .store_id = n->start.recovered.identity.store_id,
                                .confs = &n->replication.confs,
                                .cluster_id = n->start.recovered.identity.cluster_id,
+                               .last_index = n->start.recovered.last_index,
                                .hard = n->start.recovered.hard};
 
     int rc = peers_recovery_run(&r, n->replication.rlog, &n->start.why);
@@ -162,6 +185,7 @@ static int recover(struct node *n, const char *log_dir)
         return rc;
     n->start.recovered.identity.cluster_id = r.cluster_id;
     n->start.recovered.hard = r.hard;
+    n->former = r.former;
     n->counters.recoveries += r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
     if (peers_recovery_confs(&r, &n->replication.confs, n->snapshot.image.index,
@@ -207,6 +231,9 @@ static int open_log(struct node *n)
     if (rc)
         return rc;
     n->store_id = n->start.recovered.identity.store_id;
+    /* Only bootstrap() stores term 1. Without entries it was interrupted, and no cluster exists. */
+    if (n->start.recovered.hard.term == 1 && n->start.recovered.last_index == 0)
+        n->start.recovered.identity.cluster_id = 0;
     bool empty = n->start.recovered.identity.cluster_id == 0 && n->start.recovered.last_index == 0;
     if (empty && n->config.bootstrap) {
         n->start.bootstrapped = true;

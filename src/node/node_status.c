@@ -57,14 +57,16 @@ static void status_ready(const struct node *n, struct node_status *out)
                       n->snapshot.repair.text.text);
     else if (n->view.leader == 0)
         (void)err_set(why, ERR_NO_LEADER, "no leader is known");
-    else if (n->applied_index < n->start.recovered.last_index)
+    else if (n->applied_index < n->start.recovered.last_index &&
+             n->applied_index < n->view.last_index) /* a leader may have removed entries */
         (void)err_set(why, ERR_NOT_READY,
                       "entries of the log from before the start are being applied: %llu of %llu",
                       (unsigned long long)n->applied_index,
                       (unsigned long long)n->start.recovered.last_index);
-    else if (n->config.awaits_restore)
-        out->awaits_restore =
-            err_set(why, ERR_NOT_READY, "the restore of a backup is not finished") != 0;
+    else if (n->applied_index < NODE_AWAIT_INDEX)
+        (void)err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
+    else if (node_awaits_restore(n))
+        out->awaits_restore = err_set(why, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT) != 0;
     else
         out->ready = true;
 }

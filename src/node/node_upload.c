@@ -425,7 +425,8 @@ static void upload_send(struct node_upload *u)
     if (buf_len(&u->bytes) == 0 && u->sent < u->total) {
         job_submit(u, ENV_LANE_READ, read_run);
     } else if (u->sent == u->total && u->in_flight == 0) {
-        const struct wire_load load = {.id = u->id, .at = u->total, .digest = u->digest};
+        const struct wire_load load = {
+            .id = u->id, .origin = u->config.origin, .at = u->total, .digest = u->digest};
         u->state = UPLOAD_INSTALLING;
         propose(u, WIRE_CMD_LOAD_INSTALL, &load);
     }
@@ -583,6 +584,8 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
     paths_fill(n, u->body_path, u->pages_path, sizeof(u->body_path));
     n->upload = u;
     *out = u;
+    if (node_awaits_restore(n) && config->origin == 0)
+        upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     job_submit(u, ENV_LANE_READ, open_run);
     return 0;
 }

@@ -4,8 +4,10 @@
 
 #include <curl/curl.h>
 #include <rq/http.h>
+#include <rq/util/prng.h>
+#include <stdlib.h>
 
-enum { RESTORE_TIMEOUT_S = 30 };
+enum { RESTORE_TIMEOUT_S = 30, FINGERPRINT_DIGITS = 16 };
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
@@ -72,6 +74,21 @@ static int archive_read(struct slice root, struct arena *a, struct objstore_conf
     return 0;
 }
 
+static int replace_read(struct slice root, struct arena *a, struct objstore_config *c,
+                        struct err_text *why)
+{
+    const char *text = "";
+    int rc = objstore_member_text(root, "replace", a, &text, why);
+    if (rc == ERR_NOMEM || (rc == 0 && text[0] == '\0'))
+        return rc;
+    if (rc != 0 || strlen(text) != FINGERPRINT_DIGITS ||
+        strspn(text, "0123456789abcdef") != FINGERPRINT_DIGITS)
+        return err_set(why, ERR_INVALID,
+                       "replace must be the 16 digits that the refused upload names");
+    c->replace = strtoull(text, NULL, 16);
+    return 0;
+}
+
 static int config_read(struct slice root, enum objstore_use use, struct arena *a,
                        struct objstore_config *c, struct err_text *why)
 {
@@ -96,6 +113,8 @@ static int config_read(struct slice root, enum objstore_use use, struct arena *a
         rc = err_set(why, ERR_INVALID, "invalid interval");
     if (rc == 0 && use == OBJSTORE_RESTORE && c->timeout_ns <= 0)
         rc = err_set(why, ERR_INVALID, "invalid timeout");
+    if (rc == 0 && use == OBJSTORE_BACKUP)
+        rc = replace_read(root, a, c, why);
     if (rc == 0 && use == OBJSTORE_BACKUP && c->archive)
         rc = archive_read(root, a, c, why);
     return rc;
@@ -204,28 +223,98 @@ const char *objstore_destination(const struct objstore *s)
 
 /* ---- transfers ------------------------------------------------------------------------------- */
 
-int objstore_put(struct objstore *s, const char *path, const struct objstore_mark *mark,
-                 int64_t wall_ns, const atomic_bool *cancel, struct err_text *why)
+/* Returns the name of the object with a time, in the new buffer b; NULL: b->failed is set. */
+static const char *name_make(const struct objstore *s, int64_t wall_ns, struct buf *b)
 {
-    const struct objstore_limits l = {.env = s->env, .cancel = cancel};
-    struct objstore_put p = {.name = s->name, .mark = mark, .wall_ns = wall_ns};
-    int rc = env_file_open(s->env, path, ENV_FILE_READONLY, &p.file);
-    if (rc == 0)
-        rc = env_file_size(p.file, &p.bytes);
-    if (rc != 0)
-        (void)err_set(why, rc, "%s: %s", path, err_text_of(rc));
-    else
-        rc = s->kind->put(s, &p, &l, why);
-    env_file_close(p.file);
+    buf_init(b, 2 * OBJSTORE_DESTINATION_MAX);
+    objstore_stamp(b, s->name, wall_ns);
+    return buf_append_byte(b, '\0') == 0 ? (const char *)buf_slice(b).data : NULL;
+}
+
+static int stat_named(struct objstore *s, const char *name, struct objstore_found *out,
+                      const struct objstore_limits *l, struct err_text *why)
+{
+    memset(out, 0, sizeof(*out));
+    int rc = s->kind->stat(s, name, out, l, why);
+    if (rc != 0 || !out->exists)
+        return rc;
+    uint64_t hash = prng_hash(0, out->version, strlen(out->version));
+    if (s->kind != &objstore_dir) { /* there the mark is in other files, which may be lost */
+        hash = prng_hash(hash, out->mark.id, strlen(out->mark.id));
+        hash = prng_hash(hash, out->mark.cluster, strlen(out->mark.cluster));
+    }
+    out->fingerprint = hash | 2;
+    return 0;
+}
+
+int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
+                  struct objstore_found *out, const atomic_bool *cancel, struct err_text *why)
+{
+    const struct objstore_limits l = {
+        .env = s->env,
+        .cancel = cancel,
+        .deadline_ns = timeout_ns ? env_now_ns(s->env) + (uint64_t)timeout_ns : 0};
+    struct buf b;
+    const char *name = name_make(s, wall_ns, &b);
+    int rc = name ? stat_named(s, name, out, &l, why) : b.failed;
+    buf_fini(&b);
     return rc;
 }
 
-int objstore_mark_get(struct objstore *s, struct objstore_mark *mark, const atomic_bool *cancel,
-                      struct err_text *why)
+static int changed(struct err_text *why)
+{
+    return err_set(
+        why, ERR_STALE,
+        "another node or program has written the backup in the meantime; it is not replaced");
+}
+
+/* The object is also compared before the upload, because some servers ignore conditions. */
+static int put_expected(struct objstore *s, struct objstore_put *p,
+                        const struct objstore_found *expected, const struct objstore_limits *l,
+                        struct err_text *why)
+{
+    struct objstore_found now;
+    int rc = stat_named(s, p->name, &now, l, why);
+    if (rc != 0 || !objstore_is_unchanged(&now, expected))
+        return rc ? rc : changed(why);
+    p->expected = s->unconditional ? NULL : expected;
+    int refusal = s->kind->put(s, p, l, why);
+    if (refusal != ERR_STALE && refusal != ERR_NOT_SUPPORTED)
+        return refusal;
+    rc = stat_named(s, p->name, &now, l, why);
+    if (rc != 0 || objstore_mark_equal(&now.mark, p->mark))
+        return rc; /* the response to an earlier attempt was lost */
+    if (now.hidden && (refusal == ERR_STALE || strcmp(p->name, s->name) == 0))
+        return err_set(why, ERR_DENIED,
+                       "the account may not read the backup, so its cluster is unknown and it is "
+                       "not replaced; allow reading, or set \"timestamp\": true");
+    if (!objstore_is_unchanged(&now, expected) || s->kind != &objstore_s3 || s->unconditional)
+        return changed(why);
+    env_log(
+        s->env, "uploader",
+        "%s does not support conditional writes: two uploads at the same time can end in any order",
+        s->destination);
+    s->unconditional = true;
+    p->expected = NULL;
+    return s->kind->put(s, p, l, why);
+}
+
+int objstore_put(struct objstore *s, const struct objstore_upload *upload,
+                 const atomic_bool *cancel, struct err_text *why)
 {
     const struct objstore_limits l = {.env = s->env, .cancel = cancel};
-    memset(mark, 0, sizeof(*mark));
-    return s->kind->mark_get(s, mark, &l, why);
+    struct buf b;
+    struct objstore_put p = {.name = name_make(s, upload->wall_ns, &b), .mark = upload->mark};
+    int rc = p.name ? env_file_open(s->env, upload->path, ENV_FILE_READONLY, &p.file) : b.failed;
+    if (rc == 0)
+        rc = env_file_size(p.file, &p.bytes);
+    if (rc != 0)
+        (void)err_set(why, rc, "%s: %s", upload->path, err_text_of(rc));
+    else
+        rc = put_expected(s, &p, upload->expected, &l, why);
+    env_file_close(p.file);
+    buf_fini(&b);
+    return rc;
 }
 
 int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,

@@ -1,12 +1,22 @@
-/* objstore_dir.c — stores backups in a local or mounted directory. Each file is written under a
- * temporary name, synced, then renamed. METADATA.json describes the last one (operations.md
- * §1.3). */
+/* objstore_dir.c — stores backups in a local or mounted directory (operations.md §1.3, §1.6). Each
+ * file is written under a temporary name, synced, then renamed.
+ *
+ *   NAME                            the backup; its version is its size and checksum
+ *   .NAME..mark-VERSION-CLUSTER-ID  empty. It is created before the rename, so a crash never leaves
+ *                                   a backup whose cluster is unknown.
+ *   .NAME..part-RANDOM              an upload in progress
+ *   METADATA.json                   describes the last backup in the directory, as in rqlite
+ *
+ * An upload creates its part file, removes those of other uploads, and only then compares the
+ * version. So of two concurrent uploads, either the earlier one cannot rename its file, or the
+ * later one sees the new version. Unlike with a lock, a paused process does not block others. */
 #include "objstore_int.h"
 
 #include <rq/json.h>
+#include <rq/util/crc.h>
 #include <stdio.h>
 
-enum { PATH_BYTES = 4096, STEP_BYTES = 1024 * 1024, REST_MAX_MS = 200 };
+enum { PATH_BYTES = 4096, NAME_BYTES = 1024, STEP_BYTES = 1024 * 1024, REST_MAX_MS = 200 };
 static const char metadata_name[] = "METADATA.json";
 
 static int path_make(char path[PATH_BYTES], const char *dir, const char *name, const char *end)
@@ -22,10 +32,11 @@ static int settle(struct env *e, const char *dir, const char *from, const char *
     return rc ? rc : env_dir_sync(e, dir);
 }
 
-/* durable: The directory may be on the disk of the node's log, whose syncs wait for earlier large
+/* to: NULL only computes *sum, which may be NULL too.
+ * durable: The directory may be on the disk of the node's log, whose syncs wait for earlier large
  * ones. So each step is synced, followed by a pause of the same duration. */
 static int copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool durable,
-                const struct objstore_limits *l)
+                uint32_t *sum, const struct objstore_limits *l)
 {
     uint8_t *step = mem_alloc(STEP_BYTES);
     int rc = step ? 0 : ERR_NOMEM;
@@ -38,8 +49,12 @@ static int copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool
             rc = ERR_TIMEOUT;
         else
             rc = env_file_read(from, step, STEP_BYTES, at, &got);
-        if (rc == 0)
-            rc = got > 0 ? env_file_write(to, step, got, at) : ERR_IO;
+        if (rc == 0 && got == 0)
+            rc = ERR_IO;
+        if (rc == 0 && to)
+            rc = env_file_write(to, step, got, at);
+        if (rc == 0 && sum)
+            *sum = crc32c(*sum, step, got);
         at += got;
         if (rc == 0 && durable && at < bytes) {
             rc = env_file_sync(to);
@@ -51,37 +66,117 @@ static int copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool
     return rc;
 }
 
-static int write_whole(struct objstore *s, const char *name, struct env_file *from, uint64_t bytes,
-                       const struct objstore_limits *l)
+/* ---- the hidden files of a backup -------------------------------------------------------------
+ */
+
+struct listing {
+    char prefix[NAME_BYTES];
+    struct buf names; /* of the files with that prefix, each with its NUL */
+};
+
+static void listing_visit(void *ctx, const char *name)
 {
-    char path[PATH_BYTES], part[PATH_BYTES];
-    struct env_file *to = NULL;
-    int rc = path_make(path, s->dir.dir, name, "");
-    if (rc == 0)
-        rc = path_make(part, s->dir.dir, name, ".part");
-    if (rc != 0)
-        return rc;
-    (void)!env_file_remove(l->env, part);
-    rc = env_file_open(l->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-    if (rc == 0)
-        rc = copy(from, bytes, to, true, l);
-    if (rc == 0)
-        rc = env_file_sync(to);
-    env_file_close(to);
-    if (rc == 0)
-        rc = settle(l->env, s->dir.dir, part, path);
-    if (rc != 0)
-        (void)!env_file_remove(l->env, part);
+    struct listing *g = ctx;
+    if (strncmp(name, g->prefix, strlen(g->prefix)) == 0)
+        (void)buf_append(&g->names, name, strlen(name) + 1);
+}
+
+/* Lists the files ".NAME..KIND-REST…". Call buf_fini for g->names, also after an error. */
+static int listing_make(struct objstore *s, const char *kind, const char *rest, struct listing *g)
+{
+    (void)snprintf(g->prefix, sizeof(g->prefix), ".%s..%s-%s", s->dir.name, kind, rest);
+    buf_init(&g->names, OBJSTORE_ANSWER_MAX);
+    int rc = env_dir_list(s->env, s->dir.dir, listing_visit, g);
+    return rc && rc != ERR_NOT_FOUND ? rc : g->names.failed;
+}
+
+/* Removes the listed files, except the one at the path `keep`. */
+static int listing_remove(struct objstore *s, const struct listing *g, const char *keep)
+{
+    char path[PATH_BYTES];
+    const char *names = (const char *)buf_slice(&g->names).data;
+    for (size_t at = 0; at < buf_len(&g->names); at += strlen(names + at) + 1) {
+        int rc = path_make(path, s->dir.dir, names + at, "");
+        if (rc == 0 && strcmp(path, keep) != 0)
+            rc = env_file_remove(s->env, path);
+        if (rc != 0 && rc != ERR_NOT_FOUND)
+            return rc;
+    }
+    return 0;
+}
+
+static int part_create(struct objstore *s, char path[PATH_BYTES], struct env_file **out)
+{
+    int len = snprintf(path, PATH_BYTES, "%s/.%s..part-%016llx", s->dir.dir, s->dir.name,
+                       (unsigned long long)env_random_u64(s->env));
+    return len < PATH_BYTES ? env_file_open(s->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out)
+                            : ERR_TOO_BIG;
+}
+
+static int mark_create(struct objstore *s, const char *version, const struct objstore_mark *mark,
+                       char path[PATH_BYTES])
+{
+    struct env_file *f = NULL;
+    int len = snprintf(path, PATH_BYTES, "%s/.%s..mark-%s-%s-%s", s->dir.dir, s->dir.name, version,
+                       mark->cluster, mark->id);
+    int rc = len < PATH_BYTES ? env_file_open(s->env, path, ENV_FILE_CREATE, &f) : ERR_TOO_BIG;
+    env_file_close(f);
+    return rc ? rc : env_dir_sync(s->env, s->dir.dir);
+}
+
+/* Several marks of one version describe equal content, so any of them is correct. */
+static int mark_find(struct objstore *s, struct objstore_found *out)
+{
+    struct listing g;
+    char rest[OBJSTORE_VERSION_MAX + 1];
+    (void)snprintf(rest, sizeof(rest), "%s-", out->version);
+    int rc = listing_make(s, "mark", rest, &g);
+    if (rc == 0 && buf_len(&g.names) > 0 &&
+        sscanf((const char *)buf_slice(&g.names).data + strlen(g.prefix), "%63[^-]-%63s",
+               out->mark.cluster, out->mark.id) != 2)
+        memset(&out->mark, 0, sizeof(out->mark));
+    buf_fini(&g.names);
     return rc;
 }
 
-static int write_metadata(struct objstore *s, const char *name, const struct objstore_mark *mark)
+/* ---- METADATA.json --------------------------------------------------------------------------- */
+
+struct metadata {
+    struct objstore_mark mark;
+    char name[NAME_BYTES];              /* without the directory */
+    char version[OBJSTORE_VERSION_MAX]; /* "": written by rqlite, or by an earlier release */
+};
+
+/* If the file is missing or invalid, all texts are empty. */
+static void metadata_read(struct objstore *s, struct metadata *out)
+{
+    char path[PATH_BYTES];
+    const char *name = "", *version = "";
+    struct arena a;
+    struct buf json;
+    arena_init(&a, OBJSTORE_ANSWER_MAX);
+    buf_init(&json, 2 * OBJSTORE_ANSWER_MAX);
+    memset(out, 0, sizeof(*out));
+    int rc = path_make(path, s->dir.dir, metadata_name, "");
+    rc = rc ? rc : objstore_file_read(s->env, path, &json);
+    rc = rc ? rc : objstore_member_text(buf_slice(&json), "name", &a, &name, NULL);
+    rc = rc ? rc : objstore_member_text(buf_slice(&json), "version", &a, &version, NULL);
+    if (rc == 0 && objstore_mark_read(buf_slice(&json), "id", "cluster", &out->mark, NULL) == 0) {
+        (void)snprintf(out->name, sizeof(out->name), "%s",
+                       strrchr(name, '/') ? strrchr(name, '/') + 1 : name);
+        (void)snprintf(out->version, sizeof(out->version), "%s", version);
+    }
+    buf_fini(&json);
+    arena_fini(&a);
+}
+
+static int metadata_write(struct objstore *s, const char *backup_path, const char *version,
+                          const struct objstore_mark *mark)
 {
     char path[PATH_BYTES], part[PATH_BYTES];
     struct json_writer w;
     struct buf text;
     struct env_file *f = NULL;
-    int rc = path_make(path, s->dir.dir, name, "");
     buf_init(&text, 4 * PATH_BYTES);
     json_writer_init(&w, &text, false, 0);
     json_object_begin(&w);
@@ -92,69 +187,167 @@ static int write_metadata(struct objstore *s, const char *name, const struct obj
     json_key_str(&w, "timestamp");
     json_i64(&w, env_wall_ns(s->env) / (int64_t)ENV_MS_NS);
     json_key_str(&w, "name");
-    json_string_str(&w, path);
+    json_string_str(&w, backup_path);
+    json_key_str(&w, "version");
+    json_string_str(&w, version);
     json_object_end(&w);
-    rc = rc ? rc : text.failed;
-    rc = rc ? rc : path_make(path, s->dir.dir, metadata_name, "");
-    rc = rc ? rc : path_make(part, s->dir.dir, metadata_name, ".part");
-    if (rc == 0) {
-        (void)!env_file_remove(s->env, part);
-        rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &f);
-    }
-    if (rc == 0)
-        rc = env_file_write(f, buf_slice(&text).data, buf_len(&text), 0);
-    if (rc == 0)
-        rc = env_file_sync(f);
+    int rc = text.failed ? text.failed : path_make(path, s->dir.dir, metadata_name, "");
+    rc = rc ? rc : part_create(s, part, &f);
+    rc = rc ? rc : env_file_write(f, buf_slice(&text).data, buf_len(&text), 0);
+    rc = rc ? rc : env_file_sync(f);
     env_file_close(f);
-    if (rc == 0)
-        rc = settle(s->env, s->dir.dir, part, path);
+    rc = rc ? rc : settle(s->env, s->dir.dir, part, path);
     buf_fini(&text);
     return rc;
 }
 
-static int archive_put(struct objstore *s, const struct objstore_put *p,
-                       const struct objstore_limits *l, struct err_text *why)
+/* ---- the backup ------------------------------------------------------------------------------ */
+
+static void version_make(uint64_t bytes, uint32_t sum, char out[OBJSTORE_VERSION_MAX])
 {
-    char folder[PATH_BYTES];
+    (void)snprintf(out, OBJSTORE_VERSION_MAX, "%llux%08x", (unsigned long long)bytes,
+                   (unsigned)sum);
+}
+
+/* The version depends only on the content, so it stays valid if the directory is copied. */
+static int version_read(struct objstore *s, const char *name, struct objstore_found *out,
+                        const struct objstore_limits *l)
+{
+    char path[PATH_BYTES];
+    struct env_file_facts facts;
+    struct env_file *f = NULL;
+    uint64_t bytes = 0;
+    uint32_t sum = 0;
+    int rc = path_make(path, s->dir.dir, name, "");
+    rc = rc ? rc : env_file_stat(s->env, path, &facts);
+    if (rc != 0)
+        return rc == ERR_NOT_FOUND ? 0 : rc;
+    if (memcmp(&facts, &s->dir.summed, sizeof(facts)) != 0) {
+        rc = env_file_open(s->env, path, ENV_FILE_READONLY, &f);
+        rc = rc ? rc : env_file_size(f, &bytes);
+        rc = rc ? rc : copy(f, bytes, NULL, false, &sum, l);
+        env_file_close(f);
+        if (rc != 0)
+            return rc;
+        s->dir.summed = facts;
+        s->dir.sum = sum;
+    }
+    out->exists = true;
+    version_make(facts.size, s->dir.sum, out->version);
+    return 0;
+}
+
+/* Returns true if both are the configured name with a time before it. */
+static bool both_have_times(const struct objstore *s, const char *a, const char *b)
+{
+    size_t len = strlen(a), time_len = len - strlen(s->dir.name);
+    return time_len > 0 && strlen(b) == len && strcmp(a + time_len, b + time_len) == 0;
+}
+
+static int dir_stat(struct objstore *s, const char *name, struct objstore_found *out,
+                    const struct objstore_limits *l, struct err_text *why)
+{
+    struct metadata last;
+    int rc = version_read(s, name, out, l);
+    if (rc == 0 && out->exists)
+        rc = mark_find(s, out);
+    if (rc != 0)
+        return err_set(why, rc, "%s/%s: %s", s->dir.dir, name, err_text_of(rc));
+    if (out->mark.id[0] != '\0')
+        return 0;
+    metadata_read(s, &last);
+    if (out->exists ? strcmp(last.name, name) == 0 &&
+                          (last.version[0] == '\0' || strcmp(last.version, out->version) == 0)
+                    : both_have_times(s, name, last.name))
+        out->mark = last.mark;
+    return 0;
+}
+
+/* Writes the complete backup to a new part file, and ends all other uploads. */
+static int part_write(struct objstore *s, const struct objstore_put *p, char part[PATH_BYTES],
+                      char version[OBJSTORE_VERSION_MAX], const struct objstore_limits *l)
+{
+    struct listing others;
+    struct env_file *to = NULL;
+    uint32_t sum = 0;
+    int rc = part_create(s, part, &to);
+    if (rc != 0)
+        return rc;
+    rc = listing_make(s, "part", "", &others);
+    rc = rc ? rc : listing_remove(s, &others, part);
+    buf_fini(&others.names);
+    rc = rc ? rc : copy(p->file, p->bytes, to, true, &sum, l);
+    rc = rc ? rc : env_file_sync(to);
+    env_file_close(to);
+    version_make(p->bytes, sum, version);
+    return rc;
+}
+
+/* A former leader may finish a backup with a time in its name after its successor. */
+static bool metadata_is_newer(struct objstore *s, const struct objstore_put *p)
+{
+    struct metadata last;
+    metadata_read(s, &last);
+    return both_have_times(s, p->name, last.name) && strcmp(last.name, p->name) > 0;
+}
+
+static int backup_put(struct objstore *s, const struct objstore_put *p,
+                      const struct objstore_limits *l)
+{
+    char path[PATH_BYTES], part[PATH_BYTES] = "", mark[PATH_BYTES] = "",
+                           version[OBJSTORE_VERSION_MAX];
+    struct objstore_found now = {.exists = false};
+    struct listing old_marks;
+    int rc = listing_make(s, "mark", "", &old_marks);
+    bool keeps_name = strcmp(p->name, s->dir.name) == 0;
+    rc = rc ? rc : path_make(path, s->dir.dir, p->name, "");
+    rc = rc ? rc : part_write(s, p, part, version, l);
+    rc = rc ? rc : version_read(s, p->name, &now, l);
+    if (rc == 0 && !objstore_is_unchanged(&now, p->expected))
+        rc = ERR_STALE;
+    if (rc == 0 && keeps_name)
+        rc = mark_create(s, version, p->mark, mark);
+    if (rc == 0 && (rc = settle(s->env, s->dir.dir, part, path)) == ERR_NOT_FOUND)
+        rc = ERR_STALE; /* a later upload has removed the part file */
+    if (rc != 0 && part[0] != '\0')
+        (void)!env_file_remove(s->env, part);
+    if (rc == 0 && keeps_name)
+        rc = listing_remove(s, &old_marks, mark);
+    buf_fini(&old_marks.names);
+    /* after the file: METADATA.json never refers to a missing backup */
+    return rc || metadata_is_newer(s, p) ? rc : metadata_write(s, path, version, p->mark);
+}
+
+/* ---- other operations ------------------------------------------------------------------------ */
+
+/* Two nodes never write the same name of the archive. */
+static int archive_put(struct objstore *s, const struct objstore_put *p,
+                       const struct objstore_limits *l)
+{
+    char folder[PATH_BYTES], path[PATH_BYTES], part[PATH_BYTES];
+    struct env_file *to = NULL;
     int rc = path_make(folder, s->dir.dir, s->name, OBJSTORE_ARCHIVE_FOLDER);
+    rc = rc ? rc : path_make(path, s->dir.dir, p->name, "");
+    rc = rc ? rc : path_make(part, s->dir.dir, p->name, ".part");
     rc = rc ? rc : env_dir_create(s->env, folder);
-    rc = rc ? rc : write_whole(s, p->name, p->file, p->bytes, l);
-    rc = rc ? rc : env_dir_sync(s->env, folder);
-    return rc ? err_set(why, rc, "%s: %s", folder, err_text_of(rc)) : 0;
+    if (rc != 0)
+        return rc;
+    (void)!env_file_remove(s->env, part);
+    rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
+    rc = rc ? rc : copy(p->file, p->bytes, to, true, NULL, l);
+    rc = rc ? rc : env_file_sync(to);
+    env_file_close(to);
+    rc = rc ? rc : settle(s->env, folder, part, path);
+    if (rc != 0)
+        (void)!env_file_remove(s->env, part);
+    return rc;
 }
 
 static int dir_put(struct objstore *s, const struct objstore_put *p,
                    const struct objstore_limits *l, struct err_text *why)
 {
-    struct buf name;
-    if (p->archive)
-        return archive_put(s, p, l, why);
-    buf_init(&name, PATH_BYTES);
-    objstore_stamp(&name, s->dir.name, p->wall_ns);
-    (void)buf_append_byte(&name, '\0');
-    const char *text = (const char *)buf_slice(&name).data;
-    int rc = name.failed ? name.failed : write_whole(s, text, p->file, p->bytes, l);
-    if (rc == 0) /* after the file: METADATA.json never refers to a missing backup */
-        rc = write_metadata(s, text, p->mark);
-    buf_fini(&name);
-    return rc ? err_set(why, rc, "%s: %s", s->dir.dir, err_text_of(rc)) : 0;
-}
-
-static int dir_mark_get(struct objstore *s, struct objstore_mark *mark,
-                        const struct objstore_limits *l, struct err_text *why)
-{
-    char path[PATH_BYTES];
-    struct buf json;
-    buf_init(&json, 2 * OBJSTORE_ANSWER_MAX);
-    int rc = path_make(path, s->dir.dir, metadata_name, "");
-    if (rc == 0)
-        rc = objstore_file_read(l->env, path, &json);
-    if (rc != 0)
-        (void)err_set(why, rc, "%s: %s", path, err_text_of(rc));
-    else
-        rc = objstore_mark_read(buf_slice(&json), "id", "cluster", mark, why);
-    buf_fini(&json);
-    return rc;
+    int rc = p->archive ? archive_put(s, p, l) : backup_put(s, p, l);
+    return rc ? err_set(why, rc, "%s/%s: %s", s->dir.dir, p->name, err_text_of(rc)) : 0;
 }
 
 static int dir_get(struct objstore *s, const char *name, struct env_file *into,
@@ -168,7 +361,7 @@ static int dir_get(struct objstore *s, const char *name, struct env_file *into,
     if (rc == 0)
         rc = env_file_size(from, bytes);
     if (rc == 0)
-        rc = copy(from, *bytes, into, false, l);
+        rc = copy(from, *bytes, into, false, NULL, l);
     env_file_close(from);
     return rc ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
@@ -207,14 +400,11 @@ static int try_writing(struct objstore *s, struct err_text *why)
     int rc = env_dir_create(s->env, s->dir.dir);
     if (rc != 0)
         return err_set(why, rc, "failed to create directory %s: %s", s->dir.dir, err_text_of(rc));
-    rc = path_make(path, s->dir.dir, ".rqlited-test", "");
-    if (rc == 0)
-        rc = env_file_open(s->env, path, ENV_FILE_CREATE, &f);
+    rc = part_create(s, path, &f);
     if (rc == 0)
         rc = env_file_write(f, "", 1, 0);
     env_file_close(f);
-    if (rc == 0)
-        rc = env_file_remove(s->env, path);
+    (void)!env_file_remove(s->env, path); /* an upload of another node may have removed it */
     return rc ? err_set(why, rc, "failed to test writing to directory %s: %s", s->dir.dir,
                         err_text_of(rc))
               : 0;
@@ -242,5 +432,5 @@ static int dir_open(struct objstore *s, struct slice sub, enum objstore_use use,
     return use == OBJSTORE_BACKUP ? try_writing(s, why) : 0;
 }
 
-const struct objstore_kind objstore_dir = {dir_open, dir_put,    dir_mark_get,
+const struct objstore_kind objstore_dir = {dir_open, dir_put,    dir_stat,
                                            dir_get,  dir_remove, dir_list};

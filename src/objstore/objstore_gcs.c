@@ -18,7 +18,9 @@ enum {
     STATUS_OK = 200,
     STATUS_NO_CONTENT = 204,
     STATUS_UNAUTHORIZED = 401,
+    STATUS_FORBIDDEN = 403,
     STATUS_NOT_FOUND = 404,
+    STATUS_PRECONDITION_FAILED = 412,
 };
 static const char token_url[] = "https://oauth2.googleapis.com/token";
 static const char scope[] = "https://www.googleapis.com/auth/devstorage.read_write";
@@ -127,9 +129,10 @@ static int token_keep(struct objstore *s, struct slice answer, int64_t now_s, st
 static int refused(const struct objstore_exchange *x, struct err_text *why)
 {
     const struct slice text = buf_slice(&x->answer);
-    int rc = x->status == STATUS_NOT_FOUND      ? ERR_NOT_FOUND
-             : x->status == STATUS_UNAUTHORIZED ? ERR_DENIED
-                                                : ERR_PROTOCOL;
+    int rc = x->status == STATUS_NOT_FOUND             ? ERR_NOT_FOUND
+             : x->status == STATUS_PRECONDITION_FAILED ? ERR_STALE
+             : x->status == STATUS_UNAUTHORIZED        ? ERR_DENIED
+                                                       : ERR_PROTOCOL;
     return err_set(why, rc, "%s %.*s: status %ld: %.*s", x->method, (int)strcspn(x->url, "?"),
                    x->url, x->status, (int)(text.len < 200 ? text.len : 200),
                    text.len ? (const char *)text.data : "");
@@ -238,15 +241,12 @@ static void object_url(struct call *c, const char *name)
 static int head_make(const struct objstore_put *p, struct buf *out)
 {
     struct json_writer w;
-    struct buf name;
-    buf_init(&name, TEXT_MAX);
-    objstore_stamp(&name, p->name, p->wall_ns);
     (void)buf_printf(out, "--%s\r\nContent-Type: application/json; charset=UTF-8\r\n\r\n",
                      boundary);
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
     json_key_str(&w, "name");
-    json_string(&w, buf_slice(&name));
+    json_string_str(&w, p->name);
     json_key_str(&w, "metadata");
     json_object_begin(&w);
     json_key_str(&w, "rqlite-auto-backup-id");
@@ -256,9 +256,7 @@ static int head_make(const struct objstore_put *p, struct buf *out)
     json_object_end(&w);
     json_object_end(&w);
     (void)buf_printf(out, "\r\n--%s\r\nContent-Type: application/octet-stream\r\n\r\n", boundary);
-    int rc = name.failed ? name.failed : out->failed;
-    buf_fini(&name);
-    return rc;
+    return out->failed;
 }
 
 static int gcs_put(struct objstore *s, const struct objstore_put *p,
@@ -274,6 +272,11 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
     (void)buf_printf(&c.url, "%s/upload/storage/v1/b/", s->gcs.endpoint);
     objstore_url_encode(&c.url, slice_str(s->gcs.bucket), false);
     (void)buf_append_str(&c.url, "/o?uploadType=multipart");
+    if (p->expected) { /* generation 0: there is no object */
+        (void)buf_append_str(&c.url, "&ifGenerationMatch=");
+        objstore_url_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
+                            false);
+    }
     c.x.head = buf_slice(&head);
     c.x.file = p->file;
     c.x.len = p->bytes;
@@ -285,25 +288,35 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
     return rc;
 }
 
-static int gcs_mark_get(struct objstore *s, struct objstore_mark *mark,
-                        const struct objstore_limits *l, struct err_text *why)
+static int found_read(struct slice json, struct objstore_found *out, struct err_text *why)
 {
-    struct call c;
     struct arena a;
     struct objstore_value metadata = {.kind = OBJSTORE_JSON_ABSENT};
+    const char *generation = "";
     arena_init(&a, OBJSTORE_ANSWER_MAX);
-    call_init(&c, s, "GET", l, why);
-    object_url(&c, s->name);
-    int rc = call_run(&c);
-    if (rc == 0)
-        rc = objstore_member(buf_slice(&c.x.answer), "metadata", &a, &metadata);
-    if (rc == 0)
-        rc = objstore_mark_read(metadata.kind == OBJSTORE_JSON_OBJECT ? metadata.text
-                                                                      : slice_str("{}"),
-                                "rqlite-auto-backup-id", "rqlite-auto-backup-cluster", mark, why);
-    call_fini(&c);
+    int rc = objstore_member_text(json, "generation", &a, &generation, why);
+    rc = rc ? rc : objstore_member(json, "metadata", &a, &metadata);
+    if (rc == 0 && metadata.kind == OBJSTORE_JSON_OBJECT)
+        rc = objstore_mark_read(metadata.text, "rqlite-auto-backup-id",
+                                "rqlite-auto-backup-cluster", &out->mark, why);
+    out->exists = rc == 0;
+    (void)snprintf(out->version, sizeof(out->version), "%s", rc ? "" : generation);
     arena_fini(&a);
     return rc;
+}
+
+static int gcs_stat(struct objstore *s, const char *name, struct objstore_found *out,
+                    const struct objstore_limits *l, struct err_text *why)
+{
+    struct call c;
+    call_init(&c, s, "GET", l, why);
+    object_url(&c, name);
+    int rc = call_run(&c);
+    if (rc == 0)
+        rc = found_read(buf_slice(&c.x.answer), out, why);
+    out->hidden = c.x.status == STATUS_FORBIDDEN;
+    call_fini(&c);
+    return out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc;
 }
 
 static int gcs_get(struct objstore *s, const char *name, struct env_file *into,
@@ -431,5 +444,5 @@ static int gcs_open(struct objstore *s, struct slice sub, enum objstore_use use,
     return account_read(s, credentials, why);
 }
 
-const struct objstore_kind objstore_gcs = {gcs_open, gcs_put,    gcs_mark_get,
+const struct objstore_kind objstore_gcs = {gcs_open, gcs_put,    gcs_stat,
                                            gcs_get,  gcs_remove, gcs_list};

@@ -1,6 +1,7 @@
 /* objstore_int.h — private functions of the objstore module. A file calls only files below it:
  *
  *      objstore.c   objstore_archive.c                   public functions
+ *      objstore_conflict.c
  *      objstore_s3.c   objstore_gcs.c   objstore_dir.c   the three kinds of stores
  *      objstore_keys.c                                   keys for S3, from the same sources as AWS
  *                                                        programs
@@ -92,7 +93,7 @@ struct objstore_limits {
     uint64_t deadline_ns; /* of env_now_ns; 0: none */
 };
 
-enum { OBJSTORE_HEADERS_MAX = 12, OBJSTORE_ETAG_MAX = 256 };
+enum { OBJSTORE_HEADERS_MAX = 12 };
 struct objstore_exchange {
     const char *method;
     const char *url;
@@ -110,7 +111,7 @@ struct objstore_exchange {
     /* Receives the body of a response with status 200; NULL: it is stored in `answer`. */
     struct env_file *into;
     uint64_t received; /* bytes in `into` */
-    char etag[OBJSTORE_ETAG_MAX];
+    char etag[OBJSTORE_VERSION_MAX];
     struct objstore_mark mark; /* x-amz-meta-x-rqlite-auto-backup-id, …-cluster */
     int file_rc;               /* why `file` or `into` failed; 0: they did not */
 };
@@ -145,8 +146,8 @@ const char *objstore_region_find(struct env *e, struct arena *a);
 /* Read a small file. 0, or an error of env_file_open; ERR_TOO_BIG. run() */
 int objstore_file_read(struct env *e, const char *path, struct buf *out) MUST_USE;
 
-/* id and cluster of a JSON object that has them below these keys. 0; ERR_NOT_FOUND: there is no id;
- * ERR_INVALID, ERR_NOMEM. */
+/* id and cluster of a JSON object that has them below these keys. The mark is empty if there is no
+ * id. 0, ERR_INVALID, ERR_NOMEM. */
 int objstore_mark_read(struct slice json, const char *id_key, const char *cluster_key,
                        struct objstore_mark *mark, struct err_text *why) MUST_USE;
 
@@ -160,14 +161,22 @@ struct objstore_put {
     struct env_file *file;
     uint64_t bytes;
     const struct objstore_mark *mark;
-    int64_t wall_ns;
+    /* NULL: no condition. If the object is different, put() returns ERR_STALE, or ERR_NOT_SUPPORTED
+     * if the server refuses conditions. */
+    const struct objstore_found *expected;
 };
+static inline bool objstore_is_unchanged(const struct objstore_found *a,
+                                         const struct objstore_found *b)
+{
+    return a->exists == b->exists && strcmp(a->version, b->version) == 0;
+}
 struct objstore_kind {
     int (*open)(struct objstore *s, struct slice sub, enum objstore_use use, struct err_text *why);
     int (*put)(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
                struct err_text *why);
-    int (*mark_get)(struct objstore *s, struct objstore_mark *mark, const struct objstore_limits *l,
-                    struct err_text *why);
+    /* Fills the zeroed *out, except for its fingerprint. */
+    int (*stat)(struct objstore *s, const char *name, struct objstore_found *out,
+                const struct objstore_limits *l, struct err_text *why);
     int (*get)(struct objstore *s, const char *name, struct env_file *into,
                const struct objstore_limits *l, uint64_t *bytes, struct err_text *why);
     int (*remove)(struct objstore *s, const char *name, const struct objstore_limits *l,
@@ -190,7 +199,8 @@ struct objstore {
     struct arena arena; /* texts of the configuration */
     const char *name;   /* of the backup */
     char destination[OBJSTORE_DESTINATION_MAX];
-    struct { /* as configured */
+    bool unconditional; /* the server has refused a condition that was met */
+    struct {            /* as configured */
         const char *id, *secret, *region, *bucket, *path, *endpoint;
         bool path_style;
         struct objstore_key_cache keys;
@@ -202,6 +212,8 @@ struct objstore {
     } gcs;
     struct {
         const char *dir, *name;
+        struct env_file_facts summed; /* the last file whose checksum was computed */
+        uint32_t sum;
     } dir;
 };
 

@@ -6,7 +6,7 @@
  *
  * An object becomes visible with the last request, so a failure never replaces a good backup.
  * Each request is repeated separately (objstore_http_repeat). The server compares each body with
- * its hash. */
+ * its hash. The last request has the condition: If-Match, or If-None-Match for a new object. */
 #include "objstore_int.h"
 
 #include <arpa/inet.h>
@@ -23,6 +23,8 @@ enum {
     STATUS_UNAUTHORIZED = 401,
     STATUS_FORBIDDEN = 403,
     STATUS_NOT_FOUND = 404,
+    STATUS_PRECONDITION_FAILED = 412,
+    STATUS_NOT_IMPLEMENTED = 501,
 };
 
 /* ---- address --------------------------------------------------------------------------------- */
@@ -93,8 +95,9 @@ struct call {
     const struct objstore_limits *l;
     struct err_text *why;
     const char *method, *key;
-    const char *query;                /* sorted, each name with '='; "": none */
-    const struct objstore_mark *mark; /* stored with the object; NULL: none */
+    const char *query;                     /* sorted, each name with '='; "": none */
+    const struct objstore_mark *mark;      /* stored with the object; NULL: none */
+    const struct objstore_found *expected; /* the condition; NULL: none */
     char hash[OBJSTORE_HASH_HEX];
     struct objstore_exchange x;
 };
@@ -119,6 +122,10 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
     objstore_time_text(env_wall_ns(c->l->env), time);
     x->header_count = 0;
     objstore_header_add(x, "host", (const char *)buf_slice(&a->host).data);
+    if (c->expected && !c->expected->exists)
+        objstore_header_add(x, "if-none-match", "*");
+    else if (c->expected && c->expected->version[0] != '\0')
+        objstore_header_add(x, "if-match", c->expected->version);
     objstore_header_add(x, "x-amz-content-sha256", c->hash);
     objstore_header_add(x, "x-amz-date", time);
     if (c->mark) {
@@ -185,6 +192,11 @@ static int refused(const struct call *c)
     int rc = x->status == STATUS_NOT_FOUND                                       ? ERR_NOT_FOUND
              : x->status == STATUS_FORBIDDEN || x->status == STATUS_UNAUTHORIZED ? ERR_DENIED
                                                                                  : ERR_PROTOCOL;
+    if (c->expected &&
+        (x->status == STATUS_PRECONDITION_FAILED || slice_equal_str(code, "PreconditionFailed")))
+        rc = ERR_STALE;
+    if (c->expected && x->status == STATUS_NOT_IMPLEMENTED)
+        rc = ERR_NOT_SUPPORTED;
     return err_set(c->why, rc, "%s %.200s: status %ld%s%.*s%s%.*s", c->method, c->key, x->status,
                    code.len ? ", " : "", (int)(code.len < 64 ? code.len : 64),
                    code.len ? (const char *)code.data : "", message.len ? ": " : "",
@@ -201,6 +213,24 @@ static int call_run(struct call *c)
     return c->x.status == STATUS_OK || c->x.status == STATUS_NO_CONTENT ? 0 : refused(c);
 }
 
+/* S3 also returns 403 for a missing object, if the account may not list the bucket. */
+static int s3_stat(struct objstore *s, const char *name, struct objstore_found *out,
+                   const struct objstore_limits *l, struct err_text *why)
+{
+    struct call c;
+    call_init(&c, s, l, why);
+    c.method = "HEAD";
+    c.key = name;
+    int rc = call_run(&c);
+    *out = (struct objstore_found){.exists = rc == 0, .hidden = c.x.status == STATUS_FORBIDDEN};
+    if (out->exists) {
+        out->mark = c.x.mark;
+        memcpy(out->version, c.x.etag, sizeof(out->version));
+    }
+    buf_fini(&c.x.answer);
+    return out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc;
+}
+
 /* ---- uploads --------------------------------------------------------------------------------- */
 
 static int put_range(struct call *c, struct env_file *f, uint64_t offset, uint64_t len)
@@ -213,13 +243,14 @@ static int put_range(struct call *c, struct env_file *f, uint64_t offset, uint64
     return rc ? err_set(c->why, rc, "the backup cannot be read: %s", err_text_of(rc)) : call_run(c);
 }
 
-static int put_whole(struct objstore *s, const struct objstore_put *p, const char *key,
+static int put_whole(struct objstore *s, const struct objstore_put *p,
                      const struct objstore_limits *l, struct err_text *why)
 {
     struct call c;
     call_init(&c, s, l, why);
-    c.key = key;
+    c.key = p->name;
     c.mark = p->mark;
+    c.expected = p->expected;
     int rc = put_range(&c, p->file, 0, p->bytes);
     buf_fini(&c.x.answer);
     return rc;
@@ -289,6 +320,7 @@ static int parts_end(struct parts *m)
     c.method = "POST";
     c.key = m->key;
     c.query = (const char *)buf_slice(&m->upload).data;
+    c.expected = m->p->expected;
     c.x.head = buf_slice(&m->list);
     objstore_hash(c.x.head, c.hash);
     int rc = call_run(&c);
@@ -298,12 +330,9 @@ static int parts_end(struct parts *m)
     if (rc == 0 || rc == ERR_CANCELED)
         return rc;
     struct err_text ignored;
-    call_init(&c, m->s, m->l, &ignored);
-    c.method = "HEAD";
-    c.key = m->key;
-    bool done = call_run(&c) == 0 && strcmp(c.x.mark.id, m->p->mark->id) == 0 &&
-                strcmp(c.x.mark.cluster, m->p->mark->cluster) == 0;
-    buf_fini(&c.x.answer);
+    struct objstore_found now;
+    bool done = s3_stat(m->s, m->key, &now, m->l, &ignored) == 0 &&
+                objstore_mark_equal(&now.mark, m->p->mark);
     return done ? 0 : rc;
 }
 
@@ -326,10 +355,10 @@ static void parts_drop(struct parts *m)
     buf_fini(&c.x.answer);
 }
 
-static int put_parts(struct objstore *s, const struct objstore_put *p, const char *key,
+static int put_parts(struct objstore *s, const struct objstore_put *p,
                      const struct objstore_limits *l, struct err_text *why)
 {
-    struct parts m = {.s = s, .p = p, .key = key, .l = l, .why = why};
+    struct parts m = {.s = s, .p = p, .key = p->name, .l = l, .why = why};
     uint64_t least = (p->bytes + PARTS_MAX - 1) / PARTS_MAX;
     uint64_t part = least > PART_BYTES ? least : PART_BYTES;
     uint32_t number = 0;
@@ -353,34 +382,10 @@ static int put_parts(struct objstore *s, const struct objstore_put *p, const cha
 static int s3_put(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
                   struct err_text *why)
 {
-    struct buf key;
-    buf_init(&key, URL_MAX);
-    objstore_stamp(&key, p->name, p->wall_ns);
-    (void)buf_append_byte(&key, '\0');
-    const char *text = (const char *)buf_slice(&key).data;
-    int rc = key.failed               ? key.failed
-             : p->bytes <= PART_BYTES ? put_whole(s, p, text, l, why)
-                                      : put_parts(s, p, text, l, why);
-    buf_fini(&key);
-    return rc;
+    return p->bytes <= PART_BYTES ? put_whole(s, p, l, why) : put_parts(s, p, l, why);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
-
-static int s3_mark_get(struct objstore *s, struct objstore_mark *mark,
-                       const struct objstore_limits *l, struct err_text *why)
-{
-    struct call c;
-    call_init(&c, s, l, why);
-    c.method = "HEAD";
-    c.key = s->s3.path;
-    int rc = call_run(&c);
-    if (rc == 0 && c.x.mark.id[0] == '\0')
-        rc = err_set(why, ERR_NOT_FOUND, "the object has no backup identifier");
-    *mark = c.x.mark;
-    buf_fini(&c.x.answer);
-    return rc;
-}
 
 static int s3_get(struct objstore *s, const char *name, struct env_file *into,
                   const struct objstore_limits *l, uint64_t *bytes, struct err_text *why)
@@ -507,4 +512,4 @@ static int s3_open(struct objstore *s, struct slice sub, enum objstore_use use,
     return endpoint_open(s, why);
 }
 
-const struct objstore_kind objstore_s3 = {s3_open, s3_put, s3_mark_get, s3_get, s3_remove, s3_list};
+const struct objstore_kind objstore_s3 = {s3_open, s3_put, s3_stat, s3_get, s3_remove, s3_list};

@@ -139,10 +139,8 @@ int objstore_mark_read(struct slice json, const char *id_key, const char *cluste
     int rc = objstore_member_text(json, id_key, &a, &id, why);
     if (rc == 0)
         rc = objstore_member_text(json, cluster_key, &a, &cluster, why);
-    if (rc == 0 &&
-        (id[0] == '\0' || strlen(id) >= OBJSTORE_ID_MAX || strlen(cluster) >= OBJSTORE_ID_MAX))
-        rc = err_set(why, ERR_NOT_FOUND, "the object has no backup identifier");
-    if (rc == 0) {
+    if (rc == 0 && id[0] != '\0' && strlen(id) < OBJSTORE_ID_MAX &&
+        strlen(cluster) < OBJSTORE_ID_MAX) {
         memcpy(mark->id, id, strlen(id));
         memcpy(mark->cluster, cluster, strlen(cluster));
     }

@@ -235,11 +235,14 @@ int wire_cmd_finish(struct buf *b)
 
 int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load *l)
 {
-    ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_DROP);
+    ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_AWAIT);
     ASSERT(l->id != 0);
-    head_begin(b, kind, 0, 0);
+    ASSERT(l->origin == 0 || kind == WIRE_CMD_LOAD_INSTALL);
+    head_begin(b, kind, l->origin ? WIRE_CMD_RESTORE : 0, 0);
     wire_give_u64(b, l->id);
-    if (kind != WIRE_CMD_LOAD_DROP)
+    if (l->origin)
+        wire_give_u64(b, l->origin);
+    if (kind < WIRE_CMD_LOAD_DROP)
         wire_give_u64(b, l->at);
     if (kind == WIRE_CMD_LOAD_INSTALL)
         wire_give_u32(b, l->digest);
@@ -412,8 +415,10 @@ static int head_check(const uint8_t *head)
 {
     uint16_t flags = get_u16(head + AT_FLAGS);
 
-    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_LOAD_DROP)
+    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_LOAD_AWAIT)
         return ERR_PROTOCOL;
+    if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
+        flags &= (uint16_t)~WIRE_CMD_RESTORE;
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         ((flags & ~CMD_STAMP) || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
@@ -450,7 +455,9 @@ static int load_open(struct wire_cmd *c)
     struct wire_load *l = &c->load;
 
     l->id = wire_take_u64(&r);
-    if (c->kind != WIRE_CMD_LOAD_DROP)
+    if ((c->flags & WIRE_CMD_RESTORE) && (l->origin = wire_take_u64(&r)) == 0)
+        r.bad = true;
+    if (c->kind < WIRE_CMD_LOAD_DROP)
         l->at = wire_take_u64(&r);
     if (c->kind == WIRE_CMD_LOAD_INSTALL)
         l->digest = wire_take_u32(&r);

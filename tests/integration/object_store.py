@@ -511,6 +511,7 @@ def test_minio(field):
         head = client.head_object(Bucket="nightly", Key=sub["path"])
         want(head["ContentLength"] > 16 * 1024 * 1024 and head["ETag"].endswith('-2"'), f"not in parts: {head}")
         want(head["Metadata"]["x-rqlite-auto-backup-id"] == str(last), f"{head}")
+        want("does not support conditional writes" not in node.words(), node.tail())
         want(client.list_multipart_uploads(Bucket="nightly").get("Uploads", []) == [], "an unfinished upload is left")
         rows = node.rows("SELECT count(*), sum(length(v)) FROM t")
         node.terminate()
@@ -577,7 +578,7 @@ def gcs(field, cache):
 
 
 def test_gcs(field):
-    """Token, upload with identifier, skipped upload after a restart, restore"""
+    """Token, upload with identifier, skipped upload after a restart, restore; then only the restored cluster uploads"""
     server, sub = gcs(field, CACHE)
     with running(server):
         node = started(field, "1", "-auto-backup", config(field, "b", type="gcs", interval="200ms", sub=sub))
@@ -594,6 +595,12 @@ def test_gcs(field):
         again = started(field, "2", "-auto-restore", config(field, "r", type="gcs", sub=sub))
         again.wait_ready()
         want(again.rows("SELECT v FROM t ORDER BY v") == [[1], [2]], again.tail())
+        again.terminate()
+        again.flags += node.flags
+        again.start().wait_ready()
+        wait_count(again, "num_uploads_ok", 1)
+        fill(node, 3)
+        until(lambda: "belongs to another cluster" in node.words(), node.tail)
 
 
 def main():

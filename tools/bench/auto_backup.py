@@ -64,7 +64,7 @@ def stopped_node(field, name, path, flags):
 
 
 def phase_of(node, target):
-    files = glob.glob(os.path.join(node.folder, "rqlite-backup-upload*"))
+    files = glob.glob(os.path.join(node.folder, "rqlite-backup-temp-upload*"))
     return "upload" if os.path.isdir(target) and os.listdir(target) else "compression" if len(files) == 2 else "copy"
 
 

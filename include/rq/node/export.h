@@ -11,12 +11,21 @@
 
 struct node;
 
+/* The cluster of a node before its last recovery with peers.json, and the last entry that the node
+ * had then; zeros: none. */
+struct node_former {
+    uint64_t cluster_id, last_index;
+};
+
 struct node_export_position {
-    /* The node is leader, has applied an entry of its term, and has no known damage. */
+    /* The node is leader, has applied an entry of its term, has no known damage, and does not wait
+     * for a restore. */
     bool leads;
     uint64_t cluster_id, term;
-    uint64_t index, digest; /* last applied entry, and the digest after it */
-    const char *sqlite;     /* identity of the build; borrowed until node_destroy */
+    struct node_former former;
+    uint64_t term_start_index; /* leader: the first entry of its term */
+    uint64_t index, digest;    /* last applied entry, and the digest after it */
+    const char *sqlite;        /* identity of the build; borrowed until node_destroy */
 };
 struct node_export_position node_export_position(const struct node *n);
 

@@ -162,10 +162,14 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
     *refused = install_refused(&d->stage.now, l);
     if (*refused)
         return 0;
-    int rc = staged_refused(d, &head, refused);
+    if (l->origin && d->changed_index > 0)
+        *refused = "the backup is not restored, because the database has data";
+    int rc = *refused ? 0 : staged_refused(d, &head, refused);
     if (rc == 0 && !*refused)
         rc = staged_open(d, refused);
     db_load_staging_drop(d); /* the image contains the chunks */
+    if (rc == 0 && !*refused && l->origin)
+        d->origin = l->origin;
     if (rc == 0 && !*refused)
         d->next =
             (struct db_next){.set = true, .by = DB_BY_LOAD, .schema_cookie = head.schema_cookie};
@@ -184,6 +188,8 @@ int db_load_entry_apply(struct db *d, const struct db_entry *e, const struct wir
         rc = db_load_staging_put(d, &cmd->load, e->index, &refused);
     else if (cmd->kind == WIRE_CMD_LOAD_INSTALL)
         rc = install(d, &cmd->load, &refused);
+    else if (cmd->kind == WIRE_CMD_LOAD_AWAIT)
+        d->origin = d->origin ? d->origin : DB_ORIGIN_UNKNOWN;
     else if (d->stage.now.id == cmd->load.id)
         db_load_staging_drop(d);
     if (rc)

@@ -15,17 +15,20 @@
  *   | PRAGMA bits | changed index | first wall | VACUUM: wall | index | ANALYZE: wall | index |
  *   112        120     128           136       144      148     152
  *   | load: id | bytes | chunk bytes | touched | digest | ended |
- *   152     160
- *   | build |   db_build_id of the SQLite that wrote the indexes; 0: unknown
+ *   152     160      168
+ *   | build | origin |   build: db_build_id of the SQLite that wrote the indexes; 0: unknown
  *
- * The current magic is 'RBD5'. 'RBD4' ends at 152, 'RBD3' at 112, 'RBD2' at 72; missing fields are
- * unknown. */
+ * The magic is 'RBD6' if there is an origin. Otherwise it is 'RBD5', which ends at 160, so that
+ * members with an earlier program can read the snapshot. 'RBD4' ends at 152, 'RBD3' at 112, 'RBD2'
+ * at 72; missing fields are unknown. */
 #include "db_int.h"
 #include <rq/util/endian.h>
 
 enum {
     STATE_BYTES = DB_STATE_BYTES,
-    STATE_MAGIC = 0x35444252,
+    STATE_MAGIC = 0x36444252,
+    STATE_BYTES_5 = 160,
+    STATE_MAGIC_5 = 0x35444252,
     STATE_BYTES_4 = 152,
     STATE_MAGIC_4 = 0x34444252,
     STATE_BYTES_3 = 112,
@@ -59,6 +62,11 @@ static uint64_t build_of(const struct db *d)
     return db_build_id(d->config.build ? d->config.build : db_library_identity());
 }
 
+size_t db_state_bytes(const struct db *d)
+{
+    return d->origin ? STATE_BYTES : STATE_BYTES_5;
+}
+
 int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
 {
     struct db_conn_state s;
@@ -66,7 +74,7 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     int rc = db_conn_settings_get(d, &bits);
 
     db_conn_state_save(d, &s);
-    put_u32(out, STATE_MAGIC);
+    put_u32(out, d->origin ? STATE_MAGIC : STATE_MAGIC_5);
     put_u64(out + 4, s.digest);
     put_u64(out + 12, (uint64_t)s.rowid);
     put_u64(out + 20, (uint64_t)s.changes);
@@ -83,12 +91,14 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     put_u64(out + 104, d->maintenance.optimize.index);
     stage_put(&d->stage.now, out);
     put_u64(out + DB_STATE_BUILD, build_of(d));
+    put_u64(out + 160, d->origin);
     return rc;
 }
 
 static bool state_is(struct slice s)
 {
     return (s.len == STATE_BYTES && get_u32(s.data) == STATE_MAGIC) ||
+           (s.len == STATE_BYTES_5 && get_u32(s.data) == STATE_MAGIC_5) ||
            (s.len == STATE_BYTES_4 && get_u32(s.data) == STATE_MAGIC_4) ||
            (s.len == STATE_BYTES_3 && get_u32(s.data) == STATE_MAGIC_3) ||
            (s.len == STATE_BYTES_2 && get_u32(s.data) == STATE_MAGIC_2);
@@ -134,6 +144,7 @@ static int state_get(struct db *d, struct slice state)
     d->stage.now = (struct db_load_staging_state){.id = 0};
     if (state.len >= STATE_BYTES_4)
         stage_get(&d->stage.now, in);
+    d->origin = state.len >= STATE_BYTES ? get_u64(in + 160) : 0;
     int rc = db_conn_settings_set(d, get_u32(in + 60));
     return rc ? rc : db_conn_state_restore(d, &s);
 }
@@ -162,7 +173,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
     }
     c->metadata = (struct db_snapshot_metadata){.index = d->applied_index,
                                                 .term = d->applied_term,
-                                                .state = slice_of(c->state, sizeof(c->state))};
+                                                .state = slice_of(c->state, db_state_bytes(d))};
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         c->metadata.page_bytes[i] = c->pin[i].page_bytes;
         c->metadata.page_count[i] = c->pin[i].page_count;
@@ -332,7 +343,7 @@ int db_source_fill(struct db *d, const struct db_source *source)
 int db_source_finalize(struct db *d, const struct db_source *source, struct err_text *why)
 {
     struct slice state = source->metadata.state;
-    bool same = state.len == STATE_BYTES && get_u64(state.data + DB_STATE_BUILD) == build_of(d);
+    bool same = state.len >= STATE_BYTES_5 && get_u64(state.data + DB_STATE_BUILD) == build_of(d);
     int rc = same ? 0 : db_reindex(d, why);
 
     if (rc)

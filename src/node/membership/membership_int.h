@@ -6,6 +6,7 @@
 #define RQ_MEMBERSHIP_INT_H
 
 #include "replication_int.h"
+#include <rq/node/export.h>
 #include <rq/util/list.h>
 
 typedef void node_done_fn(void *ctx, int rc, const char *why);
@@ -212,6 +213,8 @@ struct peers_recovery {
     const struct conf_history *confs; /* of image and log */
     uint64_t cluster_id;              /* changed by a recovery */
     struct raft_hard hard;            /* a recovery clears the record of missing entries */
+    uint64_t last_index;              /* of the log */
+    struct node_former former;        /* the file raft/former */
     bool forced_exists;               /* the file raft/forced */
     bool forced;                      /* its configuration `conf` is valid */
     struct wire_conf conf;

@@ -16,12 +16,20 @@
  * is the initial configuration.
  *
  *   raft/forced:  | 'RQF1' | crc32c of the rest | configuration (src/wire/wire_conf.c) |
- *                   u32      u32 */
+ *                   u32      u32
+ *
+ * raft/former names the cluster before the recovery, whose automatic backup the new cluster may
+ * replace unless it has later entries:  | cluster id u64 | last index u64 | */
 #include "node_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
-enum { FORCED_MAGIC = 0x31465152, FORCED_HEAD = 8, PEERS_BYTES_MAX = 1024 * 1024 };
+enum {
+    FORCED_MAGIC = 0x31465152,
+    FORCED_HEAD = 8,
+    FORMER_BYTES = 16,
+    PEERS_BYTES_MAX = 1024 * 1024
+};
 
 static void path_of(const struct peers_recovery *r, const char *name, char out[DB_PATH_MAX + 64])
 {
@@ -77,6 +85,27 @@ static int forced_write(const struct peers_recovery *r)
     }
     buf_fini(&b);
     return rc ? rc : log_dir_file_rename(r->env, r->dir, "forced.new", "forced");
+}
+
+/* Without a complete file no former cluster is known, and its backup is not replaced. */
+static void former_read(struct peers_recovery *r)
+{
+    struct buf b;
+
+    buf_init(&b, PEERS_BYTES_MAX);
+    if (log_dir_file_read(r->env, r->dir, "former", &b) == 0 && buf_len(&b) == FORMER_BYTES)
+        r->former =
+            (struct node_former){get_u64(buf_slice(&b).data), get_u64(buf_slice(&b).data + 8)};
+    buf_fini(&b);
+}
+
+static int former_write(const struct peers_recovery *r)
+{
+    uint8_t bytes[FORMER_BYTES];
+
+    put_u64(bytes, r->cluster_id);
+    put_u64(bytes + 8, r->last_index);
+    return log_dir_file_write(r->env, r->dir, "former", slice_of(bytes, sizeof(bytes)));
 }
 
 /* ---- the request of the operator ------------------------------------------------------------- */
@@ -187,7 +216,8 @@ static int force(struct peers_recovery *r, struct rlog *log, struct wire_conf *r
     if (!done_before(r, requested)) {
         conf_complete(r, requested);
         r->conf = *requested;
-        rc = forced_write(r);
+        rc = former_write(r);
+        rc = rc ? rc : forced_write(r);
     }
     if (rc == 0)
         rc = missing_give_up(r, log);
@@ -214,6 +244,8 @@ int peers_recovery_run(struct peers_recovery *r, struct rlog *log, struct err_te
         rc = peers_read(r, &requested_conf, &requested, why);
     if (rc == 0 && requested)
         rc = force(r, log, &requested_conf, why);
+    if (r->recovered || r->recovered_before)
+        former_read(r);
     /* the operator removed peers.json before the recovery took place */
     if (r->forced && r->conf.cluster_id != r->cluster_id)
         r->forced = false;

@@ -24,7 +24,7 @@ struct node_backup {      /* belongs to one request */
     char path[DB_PATH_MAX + 64]; /* path of a vacuumed copy */
 };
 
-static const char copy_prefix[] = "rqlite-backup-";
+static const char copy_prefix[] = "rqlite-backup-temp-";
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 

@@ -138,13 +138,22 @@ static bool must_classify(struct request_pending *w)
     return w->class == CLASS_UNKNOWN;
 }
 
+static bool is_part_of_file(const struct request_pending *w)
+{
+    struct wire_cmd cmd;
+
+    return w->kind == WIRE_LOAD &&
+           wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd) == 0 &&
+           wire_cmd_loads(&cmd);
+}
+
 void request_route_dispatch(struct request_pending *w)
 {
     bool leader = w->node->view.role == RAFT_LEADER;
 
     /* The restore would overwrite a write. */
-    if (w->node->config.awaits_restore && w->kind != WIRE_LOAD) {
-        request_pending_fail(w, ERR_NOT_READY, "the restore of a backup is not finished");
+    if (node_awaits_restore(w->node) && !is_part_of_file(w)) {
+        request_pending_fail(w, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
         return;
     }
     if (w->kind == WIRE_BACKUP) {

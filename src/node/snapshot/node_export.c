@@ -11,8 +11,10 @@ struct node_export_position node_export_position(const struct node *n)
     return (struct node_export_position){
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
                  n->applied_index >= n->view.term_start_index &&
-                 n->snapshot.repair.why == REPAIR_NONE,
+                 n->snapshot.repair.why == REPAIR_NONE && !node_awaits_restore(n),
+        .term_start_index = n->view.term_start_index,
         .cluster_id = n->cluster_id,
+        .former = n->former,
         .term = n->view.hard.term,
         .index = n->applied_index,
         .digest = n->request.apply.state.digest,

@@ -1,9 +1,9 @@
 /* Tests automatic restore and backup in the simulated world (docs/spec/operations.md §1, §2). A
- * node restores the file /store/db and backs its database up to /out/db, while its process and its
- * machine crash at random times.
+ * node restores the file /store/db and backs its database up to the same file, while its process
+ * and its machine crash at random times.
  *
- * After each crash, an existing backup must be a complete database with the restored row, and at
- * least as new as its identifier. At the end, the backup must contain the last write. */
+ * After each crash, the backup must be a complete database with the restored row, and no older than
+ * before. At the end, the backup must contain the last write. */
 #include "auto_backup.h"
 #include "auto_restore.h"
 
@@ -33,6 +33,7 @@ static struct {
     uint64_t seed;
     int64_t rows;          /* INSERTs that were sent */
     int64_t rows_answered; /* … that succeeded */
+    int64_t rows_stored;   /* in the backup after the last crash */
     bool writes;           /* it continues to write */
 } t;
 
@@ -76,10 +77,10 @@ static int64_t backup_rows(void)
     uint64_t size = 0;
     size_t got = 0;
     sqlite3 *db;
-    if (sim_disk_cache_size(disk(), "/out/db", &size) != 0)
+    if (sim_disk_cache_size(disk(), "/store/db", &size) != 0)
         return -1;
     assert_true(size <= sizeof(bytes));
-    if (size < 100 || sim_disk_cache_read(disk(), "/out/db", bytes, (size_t)size, 0, &got) != 0)
+    if (size < 100 || sim_disk_cache_read(disk(), "/store/db", bytes, (size_t)size, 0, &got) != 0)
         return -2;
     bytes[18] = bytes[19] = 1; /* a copy in memory cannot be in WAL mode */
     assert_int_equal(sqlite3_open(":memory:", &db), SQLITE_OK);
@@ -96,9 +97,10 @@ static int64_t backup_rows(void)
 static void check_invariants(void)
 {
     int64_t rows = backup_rows();
-    if (rows == -2 || rows > t.rows)
+    if (rows < t.rows_stored || rows > t.rows)
         fail_msg("seed %llu: the backup has %lld of %lld rows", (unsigned long long)t.seed,
                  (long long)rows, (long long)t.rows);
+    t.rows_stored = rows;
 }
 
 /* ---- the program ----------------------------------------------------------------------------- */
@@ -209,7 +211,7 @@ static void begin(uint64_t seed)
     static const char store[] =
         "{\"type\":\"file\",\"timeout\":\"1h\",\"sub\":{\"dir\":\"/store\",\"name\":\"db\"}}";
     static const char out[] = "{\"type\":\"file\",\"interval\":\"200ms\",\"no_compress\":true,"
-                              "\"sub\":{\"dir\":\"/out\",\"name\":\"db\"}}";
+                              "\"sub\":{\"dir\":\"/store\",\"name\":\"db\"}}";
     struct world_config config;
     memset(&t, 0, sizeof(t));
     t.seed = seed;

@@ -341,6 +341,39 @@ static void test_untouched_chunks_expire(void **state)
     free(f.bytes);
 }
 
+static const char *apply_restore(const struct payload *f, uint64_t origin)
+{
+    apply_load_chunks(f, 7, 10000);
+    return apply_load(
+        WIRE_CMD_LOAD_INSTALL,
+        (struct wire_load){
+            .id = 7, .origin = origin, .at = f->len, .digest = crc32c(0, f->bytes, f->len)});
+}
+
+static void test_restore_is_installed_only_without_data(void **state)
+{
+    (void)state;
+    struct payload f = file_make(4096, fresh_sql);
+    struct db_state s;
+
+    assert_non_null(strstr(apply_restore(&f, 40), "the database has data"));
+    assert_old();
+    node.db->changed_index = 0; /* as in a new cluster */
+    assert_string_equal(apply_load(WIRE_CMD_LOAD_AWAIT, (struct wire_load){.id = 1}),
+                        "write 0 0\n");
+    db_state(node.db, &s);
+    assert_true(db_state_awaits_restore(&s));
+    assert_string_equal(apply_restore(&f, 42), "write 0 0\n");
+    assert_fresh();
+    apply(&node, 'e', "INSERT INTO fresh(b) VALUES(1)");
+    assert_non_null(strstr(apply_restore(&f, 44), "the database has data"));
+    assert_rows("SELECT count(*) FROM fresh", "2001");
+    db_state(node.db, &s);
+    assert_false(db_state_awaits_restore(&s));
+    assert_int_equal(s.origin, 42);
+    free(f.bytes);
+}
+
 static void test_dropped_chunks_are_removed(void **state)
 {
     (void)state;
@@ -573,6 +606,7 @@ int main(void)
         T(test_newer_load_replaces_an_older_one),
         T(test_untouched_chunks_expire),
         T(test_dropped_chunks_are_removed),
+        T(test_restore_is_installed_only_without_data),
         T(test_unreadable_file_is_refused_at_install),
         T(test_dump_leaves_settings_as_they_were),
         T(test_truncated_dump_is_an_error),

@@ -94,8 +94,8 @@ static void sweep_run(struct env_job *j)
 {
     struct env_file *f;
     (void)j;
-    assert_int_equal(env_file_open(t.node.env, "n/rqlite-backup-77.sqlite", ENV_FILE_CREATE, &f),
-                     0);
+    assert_int_equal(
+        env_file_open(t.node.env, "n/rqlite-backup-temp-77.sqlite", ENV_FILE_CREATE, &f), 0);
     env_file_close(f);
     request_backup_remove_leftovers(&t.node);
 }

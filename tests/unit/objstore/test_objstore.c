@@ -310,12 +310,27 @@ static void expect_file(const char *path, const char *text)
     assert_string_equal(got, text);
 }
 
+static const atomic_bool cancel = false;
+
+static struct objstore_found found_at(struct objstore *s, int64_t wall_ns)
+{
+    struct objstore_found found;
+    assert_int_equal(objstore_stat(s, wall_ns, 0, &found, &cancel, &why), 0);
+    return found;
+}
+
+static int put(struct objstore *s, const char *path, struct objstore_mark mark, int64_t wall_ns,
+               struct objstore_found expected)
+{
+    const struct objstore_upload upload = {path, &mark, wall_ns, &expected};
+    return objstore_put(s, &upload, &cancel, &why);
+}
+
 static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
 {
-    static const atomic_bool cancel = false;
+    const int64_t wall_ns = INT64_C(1769903999) * (int64_t)ENV_S_NS;
     struct objstore_config c;
     char json[300], from[100], to[100], kept[100];
-    struct objstore_mark mark = {"7", "c1"};
     uint64_t bytes = 0;
     (void)state;
     (void)snprintf(
@@ -326,28 +341,32 @@ static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
     (void)snprintf(to, sizeof(to), "%s/to", folder);
     (void)snprintf(kept, sizeof(kept), "%s/new/dir/db", folder);
     struct objstore *s = opened(OBJSTORE_BACKUP, json, &c);
-    assert_int_equal(objstore_mark_get(s, &mark, &cancel, &why), ERR_NOT_FOUND);
-    mark = (struct objstore_mark){"7", "c1"};
+    const struct objstore_found none = found_at(s, 0);
+    assert_false(none.exists);
     assert_int_equal(objstore_get(s, to, INT64_C(1000000000), &cancel, &bytes, &why),
                      ERR_NOT_FOUND);
     assert_int_equal(remove(to), 0);
     file_make(from, "first");
-    assert_int_equal(objstore_put(s, from, &mark, 0, &cancel, &why), 0);
+    assert_int_equal(put(s, from, (struct objstore_mark){"7", "c1"}, 0, none), 0);
+    const struct objstore_found first = found_at(s, 0);
     file_make(from, "2nd");
-    mark = (struct objstore_mark){"12", "c1"};
-    assert_int_equal(objstore_put(s, from, &mark, 0, &cancel, &why), 0);
+    assert_int_equal(put(s, from, (struct objstore_mark){"12", "c1"}, 0, first), 0);
+    file_make(from, "late");
+    assert_int_equal(put(s, from, (struct objstore_mark){"9", "c1"}, 0, first), ERR_STALE);
+    assert_int_equal(put(s, from, (struct objstore_mark){"9", "c2"}, 0, none), ERR_STALE);
     expect_file(kept, "2nd");
-    memset(&mark, 0, sizeof(mark));
-    assert_int_equal(objstore_mark_get(s, &mark, &cancel, &why), 0);
-    assert_string_equal(mark.id, "12");
-    assert_string_equal(mark.cluster, "c1");
+    const struct objstore_found second = found_at(s, 0);
+    assert_string_equal(second.mark.id, "12");
+    assert_string_equal(second.mark.cluster, "c1");
+    assert_true(first.fingerprint > 1 && second.fingerprint != first.fingerprint);
     assert_int_equal(objstore_get(s, to, INT64_C(1000000000), &cancel, &bytes, &why), 0);
     assert_int_equal(bytes, 3);
     expect_file(to, "2nd");
     file_make(from, "third");
-    assert_int_equal(
-        objstore_put(s, from, &mark, INT64_C(1769903999) * (int64_t)ENV_S_NS, &cancel, &why), 0);
+    assert_int_equal(put(s, from, second.mark, wall_ns, found_at(s, wall_ns)), 0);
     expect_file(kept, "2nd");
+    file_make(kept, "of another program");
+    assert_string_equal(found_at(s, 0).mark.cluster, "");
     (void)snprintf(kept, sizeof(kept), "%s/new/dir/20260131235959_db", folder);
     expect_file(kept, "third");
     objstore_free(s);

@@ -69,12 +69,13 @@ static void test_loads_have_nothing_of_other_commands(void **state)
     (void)state;
     enum { KIND = 1, FLAGS = 2, COUNT = 24, KEY = 28, ID = WIRE_CMD_HEAD, AT_HIGH = ID + 15 };
 
-    for (enum wire_cmd_kind k = WIRE_CMD_LOAD_CHUNK; k <= WIRE_CMD_LOAD_DROP; k++) {
+    for (enum wire_cmd_kind k = WIRE_CMD_LOAD_CHUNK; k <= WIRE_CMD_LOAD_AWAIT; k++) {
         assert_int_equal(open_with(k, FLAGS, WIRE_CMD_TRANSACTION), ERR_PROTOCOL);
         assert_int_equal(open_with(k, COUNT, 1), ERR_PROTOCOL);
         assert_int_equal(open_with(k, KEY, 1), ERR_PROTOCOL);
         assert_int_equal(open_with(k, ID, 0), ERR_PROTOCOL);
-        assert_int_equal(open_with(k, KIND, WIRE_CMD_LOAD_DROP + 1), ERR_PROTOCOL);
+        assert_int_equal(open_with(k, KIND, WIRE_CMD_LOAD_AWAIT + 1), ERR_PROTOCOL);
+        assert_int_equal(open_with(k, FLAGS + 1, WIRE_CMD_RESTORE >> 8), ERR_PROTOCOL);
     }
     assert_int_equal(open_with(WIRE_CMD_LOAD_CHUNK, AT_HIGH, 1), ERR_PROTOCOL);
     assert_int_equal(open_with(WIRE_CMD_LOAD_INSTALL, KIND, WIRE_CMD_LOAD_DROP), ERR_PROTOCOL);

@@ -1,0 +1,25 @@
+/* data_dir.h — refuses a data directory with files of another program, before anything in it is
+ * changed (docs/spec/daemon.md §1.6). */
+#ifndef RQ_DAEMON_DATA_DIR_H
+#define RQ_DAEMON_DATA_DIR_H
+
+#include "flags.h"
+
+#include <rq/env.h>
+
+struct data_dir {
+    bool has_state; /* it contains the Raft state of a node */
+    /* The flags ask for a cluster of one node, and did so when the directory was new. If the log is
+     * empty, the node creates that cluster. */
+    bool creates_cluster;
+    bool owns_extensions; /* the folder "extensions" may be emptied */
+};
+
+/* Checks the directory and the other paths that the flags make the node write to, and records them
+ * as the node's own. Creates the directory if it is missing. run()
+ *   returns  0 and *out; otherwise why contains the complete log line. ERR_EXISTS: files of another
+ *            program were found, and nothing was changed. */
+int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct data_dir *out,
+                   struct err_text *why) MUST_USE;
+
+#endif
