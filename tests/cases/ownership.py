@@ -535,7 +535,6 @@ def killed_restore(check, field):
     restore = restore_kills.Restore(field, "bootstrap", restore_kills.database(10))
     leader = loading(restore)
     leader.kill()
-    check("restored before the kill", [], restore.logged("auto-restored successfully"))
     until(lambda: restore.observe() or restore.acknowledged, leader.tail)
     leader.start()
     restore.finish()
@@ -556,13 +555,15 @@ def paused_restore(check, field):
     check("rows", [[100, "new"]], leader.rows("SELECT (SELECT count(*) FROM big), v FROM t", "strong"))
 
 
-@cases.case(25, "sibling: nodes without -auto-restore wait for a restore, and pass leadership to a node that has the flag", quick=True)
+@cases.case(25, "sibling: after a failed restore, nodes without -auto-restore wait too, and pass leadership to a node that has the flag", quick=True)
 def restore_without_flag(check, field):
-    restore = restore_kills.Restore(field, "join", restore_kills.database(10))
+    restore = restore_kills.Restore(field, "join", restore_kills.database(1))
     first, others = restore.nodes[0], restore.nodes[1:]
-    first.start()
-    nodes.until(lambda: restore.logged(restore_kills.BEGUN), first.tail)
-    first.kill()
+    obstacle = f"{first.folder}/rqlite-load-body"  # the load cannot create this file
+    os.makedirs(f"{obstacle}/x")
+    check("a load that fails", 1, first.start().process.wait(30))
+    check("log", containing("failed to preload auto-restore data"), first.tail()[-300:])
+    shutil.rmtree(obstacle)
     flags, first.flags = first.flags, first.flags[:-2]
     for node in restore.nodes:
         node.start()

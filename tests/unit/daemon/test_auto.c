@@ -227,6 +227,10 @@ static void begin(uint64_t seed)
 
 static void end(void)
 {
+    for (int i = 0; i < 200 && t.rows_answered == 0; i++)
+        (void)world_run_for(t.world, 100 * ENV_MS_NS);
+    if (t.rows_answered == 0)
+        fail_msg("seed %llu: the restore does not end", (unsigned long long)t.seed);
     t.writes = false;
     int64_t rows = -1;
     for (int i = 0; i < 200 && (rows < t.rows_answered || i < 10); i++) {
