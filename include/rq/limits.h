@@ -152,6 +152,11 @@ enum {
     LIMIT_LOAD_CHUNK_BYTES = 256 * 1024,
     LIMIT_LOAD_WINDOW = 4,
     LIMIT_LOAD_IDLE_ENTRIES = 64 * 1024,
+    /* Loading SQL text. Up to the first size it is one log entry; a larger text is executed on a
+     * copy of the database, which is then loaded as a file. The second size limits one statement;
+     * it is SQLite's limit, and above that of the largest row in hexadecimal digits. */
+    LIMIT_LOAD_TEXT_BYTES = LIMIT_ENTRY_BYTES - 64 * 1024,
+    LIMIT_DUMP_STATEMENT_BYTES = 1000 * 1000 * 1000,
     /* Chunks without a snapshot; beyond, a snapshot starts. */
     LIMIT_LOAD_BYTES_SINCE_SNAPSHOT = 16 * 1024 * 1024,
     /* Beyond, further chunks wait for the snapshot, at most for the next value. */

@@ -29,8 +29,13 @@ void sql_tokens_init(struct sql_tokens *t, struct slice sql);
 /* Returns the next token. Comments and white space are skipped as in SQLite (tokenize.c). A NUL
  * byte ends the text, as in SQLite. */
 struct sql_token sql_tokens_next(struct sql_tokens *t);
+/* Like sql_tokens_next, but skips semicolons: returns the first token of the next statement. */
+struct sql_token sql_tokens_first(struct sql_tokens *t);
 /* Compares a token with a word, ignoring ASCII case. */
 bool sql_token_is(struct sql_token t, const char *word);
+
+/* Returns true if one of the tokens of sql is this word, ignoring ASCII case. */
+bool sql_has_word(struct slice sql, const char *word);
 
 /* Split off the first statement of *rest. Empty statements before it are skipped, as in SQLite. The
  * body of a CREATE TRIGGER is part of its statement. *statement includes the final semicolon, if

@@ -99,8 +99,10 @@ enum db_authorizer_mode {
     DB_AUTHORIZER_OFF,    /* internal SQL */
 };
 struct db_authorizer {
+    sqlite3 *conn;
     enum db_authorizer_mode mode;
     bool vacuum;      /* the statement being prepared or run is VACUUM */
+    bool defines;     /* it is ALTER or CREATE, and copies no rows */
     const char *into; /* target file of an internal VACUUM; NULL: none */
     /* The mode that PRAGMA auto_vacuum set for the next VACUUM, plus one; 0: not set. SQLite stores
      * it in the connection and does not report it. */
@@ -116,6 +118,7 @@ void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
 /* db_pragma.c: SQLITE_OK: SQLite executes it. SQLITE_IGNORE: no effect, no rows. SQLITE_DENY: an
  * error, *refusal is its text (static). value: NULL: none. The same on all nodes. */
 int db_pragma(struct db_authorizer *g, const char *name, const char *value, const char **refusal);
+bool db_pragma_exists(const char *name);
 /* Returns true if the value of this PRAGMA is an argument, as in table_info(t), not a setting. */
 bool db_pragma_has_argument(const char *name);
 /* Returns true if the text contains the lower-case word in any case, also within other tokens. */
@@ -124,6 +127,9 @@ bool db_text_contains(struct slice text, const char *word);
 bool db_pragma_reads(const struct sql_pragma *p);
 
 /* ---- statements (db_stmt.c) ------------------------------------------------------------------ */
+
+/* Up to this length, a text with several statements is prepared and looked up as a whole. */
+enum { DB_SHORT_TEXT_BYTES = 1024 };
 
 struct db_stmt {
     struct list link; /* LRU: newest last */
@@ -538,6 +544,10 @@ int db_extensions_install(sqlite3 *conn, struct err_text *why) MUST_USE;
 bool db_extensions_may_define(sqlite3 *conn, const char *call);
 /* Execute internal SQL. Every failure is a system error. */
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
+/* Like db_exec, on the connection of this authorizer, which does not check the statements. */
+int db_exec_internal(struct db_authorizer *g, const char *sql, struct err_text *why);
+/* Like db_exec_internal, for one statement; gets the first column of its first row, if any. */
+int db_query_integer(struct db_authorizer *g, const char *sql, int *out);
 int db_machine_code(int sqlite_rc); /* ERR_* for a SQLite code of internal SQL */
 
 /* ---- state for repeating a batch (db_conn_state.c) ------------------------------------------- */
@@ -726,8 +736,6 @@ int db_wal_begin(struct db *d);
 /* db_conn_settings.c: replicated settings of the writer, as bits. All return 0 or a system
  * error. */
 int db_conn_settings_get(struct db *d, uint32_t *bits);
-/* Run internal SQL and get its first column as an integer. */
-int db_conn_settings_ask(struct db *d, const char *sql, int *out);
 int db_conn_settings_set(struct db *d, uint32_t bits); /* on a new connection */
 /* Store the settings of the writer for readers. Call it before d->plans is incremented. */
 int db_conn_settings_publish(struct db *d);

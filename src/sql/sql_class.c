@@ -87,16 +87,6 @@ bool sql_split_next(struct slice *rest, struct slice *statement)
     return true;
 }
 
-/* Returns the first token of the first statement. */
-static struct sql_token first_token(struct sql_tokens *tokens)
-{
-    struct sql_token t;
-    do {
-        t = sql_tokens_next(tokens);
-    } while (t.kind == SQL_TOKEN_SEMICOLON);
-    return t;
-}
-
 enum sql_class sql_classify(struct slice sql)
 {
     static const struct {
@@ -114,7 +104,7 @@ enum sql_class sql_classify(struct slice sql)
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, sql);
-    struct sql_token t = first_token(&tokens);
+    struct sql_token t = sql_tokens_first(&tokens);
     if (t.kind == SQL_TOKEN_END)
         return SQL_CLASS_EMPTY;
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++)
@@ -172,7 +162,7 @@ static struct slice value_of(struct sql_tokens *tokens)
 /* Skip EXPLAIN [QUERY PLAN]. Returns true if the next token is PRAGMA. */
 static bool pragma_begins(struct sql_tokens *tokens)
 {
-    struct sql_token t = first_token(tokens);
+    struct sql_token t = sql_tokens_first(tokens);
     if (is_keyword(t, "EXPLAIN")) {
         t = sql_tokens_next(tokens);
         if (is_keyword(t, "QUERY")) {

@@ -286,10 +286,30 @@ struct sql_token sql_tokens_next(struct sql_tokens *t)
 
 bool sql_token_is(struct sql_token t, const char *word)
 {
-    if (strlen(word) != t.text.len)
-        return false;
     for (size_t i = 0; i < t.text.len; i++)
-        if (to_lower(t.text.data[i]) != to_lower((uint8_t)word[i]))
+        if (word[i] == '\0' || to_lower(t.text.data[i]) != to_lower((uint8_t)word[i]))
             return false;
-    return true;
+    return word[t.text.len] == '\0';
+}
+
+struct sql_token sql_tokens_first(struct sql_tokens *t)
+{
+    struct sql_token token;
+
+    do {
+        token = sql_tokens_next(t);
+    } while (token.kind == SQL_TOKEN_SEMICOLON);
+    return token;
+}
+
+bool sql_has_word(struct slice sql, const char *word)
+{
+    struct sql_tokens tokens;
+    struct sql_token t;
+
+    sql_tokens_init(&tokens, sql);
+    do {
+        t = sql_tokens_next(&tokens);
+    } while (t.kind != SQL_TOKEN_END && !sql_token_is(t, word));
+    return t.kind != SQL_TOKEN_END;
 }

@@ -24,15 +24,10 @@ int db_control(struct db *d, enum db_control which, int *refused)
 
 int db_schema_renew(struct db *d)
 {
-    enum db_authorizer_mode mode = d->authorizer.mode;
-
     if (!d->schema.touched && !d->schema.statistics_touched && !d->schema.old)
         return 0;
     d->schema.old = false;
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc = db_exec(d->writer, "PRAGMA writable_schema=RESET", NULL);
-    d->authorizer.mode = mode;
-    return rc;
+    return db_exec_internal(&d->authorizer, "PRAGMA writable_schema=RESET", NULL);
 }
 
 int db_roll_back(struct db *d)
@@ -581,8 +576,11 @@ static bool text_runs_alone(const struct db *d, struct slice sql)
 {
     if (db_stmts_find(&d->stmts, sql))
         return false;
-    return sql_classify_all(sql) > SQL_CLASS_ORDINARY || db_text_contains(sql, "virtual") ||
-           db_text_contains(sql, "deferred");
+    for (struct slice rest = sql, statement; sql_split_next(&rest, &statement);)
+        if (sql_classify(statement) != SQL_CLASS_ORDINARY &&
+            sql_classify_all(statement) > SQL_CLASS_ORDINARY)
+            return true;
+    return db_text_contains(sql, "virtual") || db_text_contains(sql, "deferred");
 }
 
 int db_entry_run_open(const struct db *d, const struct db_entry *e, struct db_entry_run *w)

@@ -20,7 +20,7 @@ int db_wal_begin(struct db *d)
     if (!d->files.spills || !db_pages_all_copied(&d->files))
         return 0;
     db_context_statement();
-    int rc = db_conn_settings_ask(d, "PRAGMA user_version", &version);
+    int rc = db_query_integer(&d->authorizer, "PRAGMA user_version", &version);
     /* Writes page 1 with its current content. */
     (void)snprintf(sql, sizeof(sql), "PRAGMA user_version=%d", version);
     d->authorizer.mode = DB_AUTHORIZER_OFF;

@@ -51,15 +51,32 @@ static int check_pragma(struct db_authorizer *g, const char *name, const char *v
     return refusal ? refuse(refusal) : verdict;
 }
 
-static int check_table(const struct db_authorizer *g, const char *name)
+/* Returns true if the name is that of a virtual table of SQLite that writes must not read. */
+static bool shows_node(const char *name)
 {
-    bool pragma = name && sqlite3_strnicmp(name, "pragma_", 7) == 0;
+    bool pragma = sqlite3_strnicmp(name, "pragma_", 7) == 0 && db_pragma_exists(name + 7);
 
-    if (g->mode == DB_AUTHORIZER_READER)
+    return LISTED(refused_tables, name) || (pragma && !LISTED(allowed_pragma_tables, name));
+}
+
+static int check_module(const struct db_authorizer *g, const char *name)
+{
+    return g->mode != DB_AUTHORIZER_READER && name && shows_node(name)
+               ? refuse("this table is not supported: it shows one node only")
+               : SQLITE_OK;
+}
+
+static int check_read(const struct db_authorizer *g, const char *name, const char *column)
+{
+    /* ALTER TABLE checks the rows against a new constraint with pragma_quick_check, and the CHECK
+     * of CREATE TABLE reads a table that is not in the schema yet. */
+    if (!name || g->defines || !shows_node(name))
         return SQLITE_OK;
-    if (LISTED(refused_tables, name) || (pragma && !LISTED(allowed_pragma_tables, name)))
-        return refuse("this table is not supported: it shows one node only");
-    return SQLITE_OK;
+    /* A table of the schema hides a virtual table of the same name. */
+    if (sqlite3_table_column_metadata(g->conn, "main", name, column && column[0] ? column : NULL,
+                                      NULL, NULL, NULL, NULL, NULL) == SQLITE_OK)
+        return SQLITE_OK;
+    return check_module(g, name);
 }
 
 static int check_function(const struct db_authorizer *g, const char *name)
@@ -124,9 +141,9 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     case SQLITE_FUNCTION:
         return check_function(g, b);
     case SQLITE_CREATE_VTABLE: /* b is the module */
-        return check_table(g, b);
+        return check_module(g, b);
     case SQLITE_READ:
-        return check_table(g, a);
+        return check_read(g, a, b);
     default:
         return SQLITE_OK;
     }
@@ -134,5 +151,6 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
 
 void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g)
 {
+    g->conn = conn;
     (void)sqlite3_set_authorizer(conn, authorize, g);
 }

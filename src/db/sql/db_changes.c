@@ -281,12 +281,9 @@ static bool creates_from_select(struct sql_tokens t)
 enum db_change_kind db_change_kind(struct slice sql)
 {
     struct sql_tokens tokens;
-    struct sql_token t;
 
     sql_tokens_init(&tokens, sql);
-    do {
-        t = sql_tokens_next(&tokens);
-    } while (t.kind == SQL_TOKEN_SEMICOLON);
+    struct sql_token t = sql_tokens_first(&tokens);
     if (sql_token_is(t, "CREATE"))
         return creates_from_select(tokens) ? DB_CHANGE_CREATED : DB_CHANGE_GIVEN;
     if (sql_token_is(t, "DELETE")) {

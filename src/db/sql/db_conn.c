@@ -33,6 +33,31 @@ int db_exec(sqlite3 *conn, const char *sql, struct err_text *why)
                            : err_set(why, db_machine_code(rc), "%s: %s", sql, sqlite3_errmsg(conn));
 }
 
+int db_exec_internal(struct db_authorizer *g, const char *sql, struct err_text *why)
+{
+    enum db_authorizer_mode mode = g->mode;
+
+    g->mode = DB_AUTHORIZER_OFF;
+    int rc = db_exec(g->conn, sql, why);
+    g->mode = mode;
+    return rc;
+}
+
+int db_query_integer(struct db_authorizer *g, const char *sql, int *out)
+{
+    sqlite3_stmt *s = NULL;
+    enum db_authorizer_mode mode = g->mode;
+
+    g->mode = DB_AUTHORIZER_OFF;
+    int rc = sqlite3_prepare_v2(g->conn, sql, -1, &s, NULL);
+    if (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
+        *out = sqlite3_column_int(s, 0);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_finalize(s);
+    g->mode = mode;
+    return rc == SQLITE_OK ? 0 : db_machine_code(rc);
+}
+
 /* Size limits of a statement. They are equal on all nodes, and low enough for every supported
  * machine. */
 static void set_limits(sqlite3 *conn)

@@ -7,26 +7,9 @@
 #include "db_int.h"
 
 static const char *const pragmas[] = {"foreign_keys", "recursive_triggers",
-                                      "ignore_check_constraints"};
+                                      "ignore_check_constraints", "legacy_alter_table"};
 enum { PRAGMA_COUNT = sizeof(pragmas) / sizeof(pragmas[0]) };
 enum { AUTO_VACUUM_SHIFT = 8 }; /* two bits: value for the next VACUUM, plus one; 0: none */
-
-/* Executes internal SQL on the writer's connection and returns an integer. The counters that SQL
- * can read do not change. */
-int db_conn_settings_ask(struct db *d, const char *sql, int *out)
-{
-    sqlite3_stmt *s = NULL;
-    enum db_authorizer_mode mode = d->authorizer.mode;
-
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc = sqlite3_prepare_v2(d->writer, sql, -1, &s, NULL);
-    if (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
-        *out = sqlite3_column_int(s, 0);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_finalize(s);
-    d->authorizer.mode = mode;
-    return rc == SQLITE_OK ? 0 : db_machine_code(rc);
-}
 
 int db_conn_settings_get(struct db *d, uint32_t *bits)
 {
@@ -35,7 +18,7 @@ int db_conn_settings_get(struct db *d, uint32_t *bits)
         char sql[64];
         int on = 0;
         (void)snprintf(sql, sizeof(sql), "PRAGMA %s", pragmas[i]);
-        int rc = db_conn_settings_ask(d, sql, &on);
+        int rc = db_query_integer(&d->authorizer, sql, &on);
         if (rc)
             return rc;
         *bits |= on ? 1U << i : 0;

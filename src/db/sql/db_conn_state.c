@@ -30,10 +30,7 @@ static int change_rows(struct db *d, int64_t count)
                    " ON CONFLICT DO UPDATE SET x=1;"
                    "DROP TABLE temp.rq_changes;",
                    (long long)count);
-    enum db_authorizer_mode mode = d->authorizer.mode;
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc = db_exec(d->writer, sql, NULL);
-    d->authorizer.mode = mode;
+    int rc = db_exec_internal(&d->authorizer, sql, NULL);
     ASSERT(rc || sqlite3_changes64(d->writer) == count);
     return rc;
 }

@@ -130,6 +130,7 @@ static const char *const result_options[] = {
     "SOUNDEX",
     "CASE_SENSITIVE_LIKE",
     "SECURE_DELETE",
+    "ENABLE_PERCENTILE",
 };
 
 const char *db_library_option(uint32_t i)

@@ -79,8 +79,7 @@ static const struct pragma_rule pragma_rules[] = {
     {"integrity_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"journal_mode", PLAIN_SHOW, VALUE_REFUSED, "journal_mode" MANAGED},
     {"journal_size_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"legacy_alter_table", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
-     "legacy_alter_table cannot be set: nodes would differ; ALTER TABLE works without it"},
+    {"legacy_alter_table", PLAIN_SHOW, VALUE_REPLICATED, NULL},
     {"locking_mode", PLAIN_SHOW, VALUE_REFUSED_IF_ON, "locking_mode" MANAGED},
     {"max_page_count", PLAIN_SHOW, VALUE_REFUSED,
      "max_page_count cannot be set: nodes would differ; delete rows and run VACUUM to free space"},
@@ -217,6 +216,11 @@ int db_pragma(struct db_authorizer *g, const char *name, const char *value, cons
                                            : query_check(rule, value, refusal);
 }
 
+bool db_pragma_exists(const char *name)
+{
+    return rule_find(name)->name[0] != '\0';
+}
+
 bool db_pragma_has_argument(const char *name)
 {
     return rule_find(name)->value == VALUE_ARGUMENT;
@@ -260,7 +264,9 @@ static bool disallowed_text(struct slice sql)
     struct sql_tokens t;
     size_t start = 0;
 
-    if (sql_classify_all(sql) < SQL_CLASS_PRAGMA)
+    /* This runs on the LOOP thread, and the text can be a dump of many megabytes. */
+    if (!db_text_contains(sql, "journal_mode") && !db_text_contains(sql, "wal_") &&
+        !db_text_contains(sql, "synchronous") && !db_text_contains(sql, "query_only"))
         return false;
     sql_tokens_init(&t, sql);
     for (;;) {

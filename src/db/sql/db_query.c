@@ -118,6 +118,17 @@ static void count_text(struct db_reader *r, int rc, bool ok)
     r->counts.errors += rc == 0 && !ok;
 }
 
+/* FTS5 checks its index against a structure that the connection has read earlier, and reports
+ * damage if another connection has changed the table since (findings/sqlite_fts5_stale_check.sh).
+ * A reset of the schema discards that structure. */
+static int virtual_tables_renew(struct db_reader *r, struct slice sql)
+{
+    if (!db_text_contains(sql, "integrity_check") && !db_text_contains(sql, "quick_check"))
+        return 0;
+    db_stmts_clear(&r->stmts);
+    return db_exec_internal(&r->authorizer, "PRAGMA writable_schema=RESET", NULL);
+}
+
 /* Runs the statements from the current position. */
 static int run_on(struct db_reader *r, uint64_t paused_ns)
 {
@@ -136,6 +147,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     while (rc == 0 && !r->interrupted && wire_cmd_next(&r->cmd, &sql, &params) == 0) {
         rc = db_params_read(&r->params, &r->cmd, params);
         r->run.params = r->params; /* the array may have been reallocated */
+        if (rc == 0)
+            rc = virtual_tables_renew(r, sql);
         if (rc == 0)
             rc = q->describe ? db_run_describe(&r->run, sql, &ok) : db_run_text(&r->run, sql, &ok);
         r->in_text = rc == DB_MORE;

@@ -324,30 +324,18 @@ static bool statement_end(const struct db_run *r)
 
 static bool begins_with(struct slice sql, const char *word)
 {
-    struct sql_token t;
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, sql);
-    do {
-        t = sql_tokens_next(&tokens);
-    } while (t.kind == SQL_TOKEN_SEMICOLON);
-    return sql_token_is(t, word);
+    return sql_token_is(sql_tokens_first(&tokens), word);
 }
 
 /* Returns true if the first statement has the keyword INTO. */
 static bool has_into(struct slice sql)
 {
     struct slice statement;
-    struct sql_tokens tokens;
-    struct sql_token t;
 
-    if (!sql_split_next(&sql, &statement))
-        return false;
-    sql_tokens_init(&tokens, statement);
-    do {
-        t = sql_tokens_next(&tokens);
-    } while (t.kind != SQL_TOKEN_END && !sql_token_is(t, "INTO"));
-    return t.kind != SQL_TOKEN_END;
+    return sql_split_next(&sql, &statement) && sql_has_word(statement, "INTO");
 }
 
 /* Prepares a statement and records how it changes rows. SQLite also calls the authorizer for
@@ -362,6 +350,8 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
     bool clears = kind == DB_CHANGE_ALL && g->may_clear;
     struct db *reporting = clears ? db_changes_suspend(r->conn) : NULL;
 
+    g->defines =
+        kind == DB_CHANGE_GIVEN && (begins_with(sql, "ALTER") || begins_with(sql, "CREATE"));
     g->statistics = g->triggers = false;
     g->writes = 0;
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
@@ -382,7 +372,7 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     struct slice tail = slice_of(rest->data + rest->len, 0);
     enum db_trial_action trial = r->trial ? db_trial_take(r->trial, r->conn, rest) : DB_TRIAL_RUN;
 
-    r->authorizer->vacuum = false;
+    r->authorizer->vacuum = r->authorizer->defines = false;
     if (trial != DB_TRIAL_RUN) {
         *out = NULL;
         return trial == DB_TRIAL_DONE;

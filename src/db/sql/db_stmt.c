@@ -110,12 +110,15 @@ static void stmt_describe(struct db_stmt *s, struct slice sql)
     struct sql_tokens t;
 
     ASSERT(s->stmt);
-    s->read_only = sqlite3_stmt_readonly(s->stmt) != 0;
     s->is_explain = sqlite3_stmt_isexplain(s->stmt) != 0;
     s->param_count = sqlite3_bind_parameter_count(s->stmt);
     s->column_count = sqlite3_column_count(s->stmt);
     sql_tokens_init(&t, sql);
-    struct sql_token first = sql_tokens_next(&t);
+    struct sql_token first = sql_tokens_first(&t);
+    /* SQLite reports DROP TRIGGER IF EXISTS and CREATE TRIGGER IF NOT EXISTS as read-only if they
+     * have no effect on the schema that the connection knows. That schema can be outdated. */
+    s->read_only = sqlite3_stmt_readonly(s->stmt) && !sql_token_is(first, "CREATE") &&
+                   !sql_token_is(first, "DROP");
     s->is_dml = !s->read_only && !s->is_explain &&
                 (sql_token_is(first, "INSERT") || sql_token_is(first, "REPLACE") ||
                  sql_token_is(first, "UPDATE") || sql_token_is(first, "DELETE") ||
@@ -132,6 +135,17 @@ static struct slice behind(struct slice sql, const char *rest)
     return slice_of(rest, (size_t)((const char *)(sql.data + sql.len) - rest));
 }
 
+/* SQLite copies a text that does not end with a NUL before it prepares the first statement. So it
+ * gets only that statement of a long text; otherwise a script would take quadratic time. */
+static struct slice text_to_prepare(struct slice sql)
+{
+    struct slice rest = sql, first;
+
+    return sql.len > DB_SHORT_TEXT_BYTES && sql_split_next(&rest, &first)
+               ? slice_of(sql.data, sql.len - rest.len)
+               : sql;
+}
+
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail)
 {
@@ -139,18 +153,18 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
 
     *out = NULL;
     *tail = slice_of(sql.data + sql.len, 0);
-    if (sql.len > LIMIT_ENTRY_BYTES)
+    struct slice text = text_to_prepare(sql);
+    if (text.len > LIMIT_DUMP_STATEMENT_BYTES)
         return SQLITE_TOOBIG;
-    struct db_stmt *s = mem_alloc(sizeof(*s) + sql.len);
+    bool keep = c->max > 0 && text.len == sql.len && sql_classify(sql) == SQL_CLASS_ORDINARY;
+    struct db_stmt *s = mem_alloc(sizeof(*s) + (keep ? sql.len : 0));
     if (!s) {
         (void)db_context_failed(ERR_NOMEM);
         return SQLITE_NOMEM;
     }
     memset(s, 0, sizeof(*s));
     list_init(&s->link);
-    enum sql_class class = sql_classify(sql);
-    bool keep = c->max > 0 && class == SQL_CLASS_ORDINARY;
-    int rc = sqlite3_prepare_v3(conn, (const char *)sql.data, (int)sql.len,
+    int rc = sqlite3_prepare_v3(conn, (const char *)text.data, (int)text.len,
                                 keep ? SQLITE_PREPARE_PERSISTENT : 0, &s->stmt, &rest);
     c->prepared++;
     if (rest)
@@ -160,7 +174,7 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
         return rc;
     }
     stmt_describe(s, sql);
-    if (keep && tail->len == 0 && s->plain) {
+    if (keep && tail->len == 0 && s->plain && !db_stmts_find(c, sql)) {
         s->sql_len = sql.len;
         s->hash = db_stmts_hash(sql);
         memcpy(s->sql, sql.data, sql.len);

@@ -15,17 +15,6 @@
 
 #define CLIENT_SAVEPOINT "rq_client"
 
-static struct sql_token first_token(struct slice sql, struct sql_tokens *tokens)
-{
-    struct sql_token t;
-
-    sql_tokens_init(tokens, sql);
-    do {
-        t = sql_tokens_next(tokens);
-    } while (t.kind == SQL_TOKEN_SEMICOLON);
-    return t;
-}
-
 /* ---- transactions of the client -------------------------------------------------------------- */
 
 static void client_begin(struct db_trial *t, sqlite3 *conn)
@@ -87,9 +76,10 @@ static void released(struct db_trial *t, sqlite3 *conn, const struct db_trial_na
 static bool control(struct db_trial *t, sqlite3 *conn, struct slice sql)
 {
     struct sql_tokens tokens;
-    struct sql_token word = first_token(sql, &tokens);
     struct db_trial_name name;
 
+    sql_tokens_init(&tokens, sql);
+    struct sql_token word = sql_tokens_first(&tokens);
     if (sql_token_is(word, "BEGIN")) {
         client_begin(t, conn);
     } else if (sql_token_is(word, "SAVEPOINT")) {
@@ -134,7 +124,8 @@ static bool is_on(struct slice value)
 static bool setting(const struct db_trial *t, sqlite3 *conn, struct slice sql)
 {
     static const char *const native[] = {"recursive_triggers", "ignore_check_constraints",
-                                         "defer_foreign_keys", "user_version", "application_id"};
+                                         "legacy_alter_table", "defer_foreign_keys",
+                                         "user_version",       "application_id"};
     struct sql_pragma p;
 
     if (!sql_pragma_parse(sql, &p) || !p.has_value)

@@ -1,5 +1,6 @@
 /* test_pragma.c — PRAGMAs on query connections, in entries, and in requests that only read. */
 #include "db_fixture.h"
+#include "db_int.h"
 
 static struct node_db node;
 static struct db_reader *reader;
@@ -211,7 +212,6 @@ static void test_dangerous_settings_are_refused_with_the_next_step(void **state)
         {"PRAGMA writable_schema(1)", "/db/load"},
         {"PRAGMA schema_version=7", "user_version"},
         {"PRAGMA max_page_count=7", "VACUUM"},
-        {"PRAGMA legacy_alter_table=yes", "ALTER TABLE works without it"},
         {"PRAGMA reverse_unordered_selects=01", "ORDER BY"},
         {"PRAGMA secure_delete=fast", "encrypt the disk"},
         {"PRAGMA journal_mode=OFF", "leave this statement out"},
@@ -227,8 +227,8 @@ static void test_dangerous_settings_are_refused_with_the_next_step(void **state)
 }
 
 /* Nodes of different builds and histories have other lists: neither the digest nor an outcome that
- * is kept may depend on them. Here two nodes have different plans, because one enforces foreign
- * keys. */
+ * is kept may depend on them. Here two nodes have different plans, because one ignores
+ * triggers. */
 static void test_node_specific_results_leave_no_trace(void **state)
 {
     static const char list[] = "PRAGMA compile_options", *const lists[] = {list};
@@ -238,10 +238,10 @@ static void test_node_specific_results_leave_no_trace(void **state)
     for (size_t i = 0; i < 2; i++) {
         struct node_db other;
         struct db_config c = config_default();
-        c.foreign_keys = i == 1;
         node_db_init(&other, 1, &c);
+        (void)sqlite3_db_config(other.db->writer, SQLITE_DBCONFIG_ENABLE_TRIGGER, (int)i, NULL);
         (void)apply(&other, 'e', "CREATE TABLE p(x PRIMARY KEY)");
-        (void)apply(&other, 'e', "CREATE TABLE c(x REFERENCES p)");
+        (void)apply(&other, 'e', "CREATE TRIGGER g AFTER DELETE ON p BEGIN SELECT 1; END");
         assert_non_null(strstr(apply(&other, 'r', "EXPLAIN DELETE FROM p"), "row 0|Init"));
         db_state(other.db, &is[i]);
         node_db_fini(&other);
