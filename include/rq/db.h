@@ -44,12 +44,15 @@ struct db_config {
     bool live; /* With on_disk: only snapshots (db_snapshot_copy) write to the main file. */
     /* With live: other processes may read the file with SQLite. Not in the simulator. */
     bool shared;
-    bool foreign_keys;                  /* -fk */
-    uint32_t statement_cache;           /* prepared statements cached per connection; 0: none */
-    uint32_t batch_max;                 /* entries per SQLite transaction, >= 1 */
-    uint32_t cache_pages;               /* page cache of each connection in pages, >= 10 */
-    uint64_t wal_limit_bytes;           /* a longer WAL is checkpointed */
-    const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */
+    /* -fk, and the last index of the log when this process started. Entries carry these values of
+     * their leader; the values here only decide what queries and db_state show. */
+    bool foreign_keys;
+    const _Atomic uint64_t *start_index; /* borrowed until db_close; NULL: 0 */
+    uint32_t statement_cache;            /* prepared statements cached per connection; 0: none */
+    uint32_t batch_max;                  /* entries per SQLite transaction, >= 1 */
+    uint32_t cache_pages;                /* page cache of each connection in pages, >= 10 */
+    uint64_t wal_limit_bytes;            /* a longer WAL is checkpointed */
+    const struct db_replacer *replacer;  /* borrowed until db_close; NULL: loads are not possible */
     /* Borrowed until db_close; NULL: changes are not captured. */
     const struct db_capture_sink *capture;
     /* Counts the file operations of the writer: odd while one is running. NULL: not counted.
@@ -378,7 +381,8 @@ struct db_state { /* read it in lane APPLY */
     uint64_t batches, batches_redone;
     uint64_t page_count, freelist_count; /* after the last commit */
     int64_t entry_wall_ns; /* clock of the leader when it proposed the last applied command */
-    bool foreign_keys;
+    bool foreign_keys;     /* enforced for the next write, if this node proposes it */
+    uint32_t settings;     /* all replicated settings for that write; opaque, for db_import_dump */
     struct db_counters counters;
 };
 void db_state(struct db *d, struct db_state *out);

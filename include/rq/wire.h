@@ -364,7 +364,7 @@ int wire_digest_get(struct slice body, struct wire_digest *d) MUST_USE;
  * statements, and a CRC32C over all of it.
  *
  *   0     1      2       4        8          16     24      28          30      32
- *   | ver | kind | flags | db id  | wall ns  | seed | count | key bytes | build |
+ *   | ver | kind | flags | start  | wall ns  | seed | count | key bytes | build |
  *     u8    u8     u16     u32      i64        u64    u32     u16         u16
  *   32
  *   | key … condition … statements … crc32c |
@@ -420,7 +420,9 @@ enum { /* flags */
         * different when the entry is applied, nothing is changed. Set by the builder. */
        WIRE_CMD_RESULTS = 512,
        WIRE_CMD_EXTENSIONS = 4096, /* the leader has SQLite extensions */
-       WIRE_CMD_RESTORE = 16384,   /* LOAD_INSTALL with an origin. Set by the builder. */
+       /* The leader runs with -fk. `start` is then the last index of its log when it started. */
+       WIRE_CMD_FOREIGN_KEYS = 8192,
+       WIRE_CMD_RESTORE = 16384, /* LOAD_INSTALL with an origin. Set by the builder. */
 };
 /* The results that a client has received in a transaction (docs/decisions/0014). */
 struct wire_results {
@@ -467,6 +469,9 @@ void wire_cmd_stamp(uint8_t *payload, uint16_t build, bool any_build);
 bool wire_cmd_is_for(struct slice payload, uint16_t build);
 /* Call after wire_cmd_stamp: sets WIRE_CMD_EXTENSIONS. */
 void wire_cmd_stamp_extensions(uint8_t *payload);
+/* Call after wire_cmd_stamp: sets WIRE_CMD_FOREIGN_KEYS and `start`, which is limited to 32 bits.
+ */
+void wire_cmd_stamp_foreign_keys(uint8_t *payload, uint64_t start_index);
 /* A second condition for an entry that wire_cmd_is_for has accepted: if the leader or this node
  * (`loaded`) has extensions, only the build of the leader may execute the statements. */
 bool wire_cmd_fits_extensions(struct slice payload, uint16_t build, bool loaded);
@@ -498,8 +503,8 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
 struct wire_cmd { /* reader; slices are borrowed from the payload */
     enum wire_cmd_kind kind;
     uint16_t flags;
-    uint16_t build; /* SQLite build of the leader that proposed it; 0: unknown */
-    uint32_t db_id;
+    uint16_t build;       /* SQLite build of the leader that proposed it; 0: unknown */
+    uint32_t start_index; /* flag FOREIGN_KEYS; else 0 */
     int64_t wall_ns;
     uint64_t seed;
     struct slice idempotency_key;

@@ -185,6 +185,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
         rc = db_idempotency_keys_open(&d->keys, &d->config, why);
     if (rc == 0 && source)
         rc = db_source_finalize(d, source, why);
+    if (rc == 0)
+        rc = db_conn_settings_publish(d);
     d->schema_index = d->applied_index;
     d->files.wal_may_begin = false;
     return rc ? rc : db_load_staging_open(d, source);
@@ -258,8 +260,6 @@ static void state_of_files(struct db_files *f, struct db_state *out)
 
 void db_state(struct db *d, struct db_state *out)
 {
-    int enforced = 0;
-
     memset(out, 0, sizeof(*out));
     if (!d->writer)
         return; /* replacing the main file has failed */
@@ -285,7 +285,7 @@ void db_state(struct db *d, struct db_state *out)
     out->page_count = d->files.page_count ? d->files.page_count : out->main_bytes / DB_PAGE_BYTES;
     out->freelist_count = d->files.freelist_count;
     out->entry_wall_ns = d->entry_wall_ns;
-    (void)sqlite3_db_config(d->writer, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
-    out->foreign_keys = enforced != 0;
+    out->settings = atomic_load(&d->reader_settings);
+    out->foreign_keys = (out->settings & DB_SETTING_FOREIGN_KEYS) != 0;
     out->counters = d->counters;
 }

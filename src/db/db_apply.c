@@ -23,7 +23,6 @@
 static int schema_inspect(struct db *d)
 {
     sqlite3_stmt *s = d->control[DB_SCHEMA];
-    int enforced = 0;
 
     if (d->schema.known)
         return 0;
@@ -34,9 +33,8 @@ static int schema_inspect(struct db *d)
     if (db_exec_context()->machine_rc || step != SQLITE_ROW)
         return db_exec_context()->machine_rc ? db_exec_context()->machine_rc
                                              : db_machine_code(step);
-    (void)sqlite3_db_config(d->writer, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
     d->schema.has_virtual = has_virtual;
-    d->schema.alone = has_virtual || (enforced && has_deferred);
+    d->schema.has_deferred = has_deferred;
     d->schema.known = true;
     return 0;
 }

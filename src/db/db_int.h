@@ -435,7 +435,13 @@ bool db_limit_reached(struct db *d);                           /* d->limit_rc ha
 
 /* ---- entries executed before they are in the log (db_hold.c) --------------------------------- */
 
+/* A client's PRAGMA foreign_keys that overrides the flag -fk (db_conn_settings.c). */
+struct db_foreign_keys {
+    uint64_t index; /* of its entry; 0: none, and `on` is false */
+    bool on;
+};
 struct db_conn_state { /* state outside the database that entries change */
+    struct db_foreign_keys foreign_keys;
     uint64_t digest, changed_index;
     int64_t rowid, changes, total; /* last_insert_rowid(), changes(), total_changes() */
 };
@@ -483,6 +489,7 @@ struct db {
     struct db_changes changes; /* of the current entry */
     /* Index of the last entry that changed anything (db_entry_run.c). Snapshots store it. */
     uint64_t changed_index;
+    struct db_foreign_keys foreign_keys;
     uint64_t origin; /* see struct db_state */
     struct db_maintenance maintenance;
     int64_t total_shift; /* corrects total_changes(), which also counts failed attempts */
@@ -491,7 +498,7 @@ struct db {
         bool statistics_touched; /* a statement changed sqlite_stat1 in this transaction */
         bool old;                /* one of them was set: db_schema_renew before the next plan */
         bool known;              /* the next two fields are up to date */
-        bool alone;              /* batches would change results: every entry runs alone */
+        bool has_deferred;       /* the schema may have deferred foreign keys */
         bool has_virtual;        /* the schema has virtual tables */
     } schema;
     uint32_t wal_frames;
@@ -509,7 +516,7 @@ struct db {
     uint32_t reader_count;
     /* Incremented when schema or statistics may have changed. Readers load it in their lanes. */
     atomic_uint plans;
-    atomic_uint reader_settings; /* bits of the settings that differ from a new connection */
+    atomic_uint reader_settings; /* bits of the settings for readers (db_conn_settings.c) */
 };
 
 struct db_reader {
@@ -733,14 +740,22 @@ int db_backup_vacuum_step(struct db_vacuum *v, struct buf *out, size_t bytes, st
  * in autocommit mode. Returns 0 or a system error. */
 int db_wal_begin(struct db *d);
 
+enum { DB_SETTING_FOREIGN_KEYS = 1 };
 /* db_conn_settings.c: replicated settings of the writer, as bits. All return 0 or a system
  * error. */
 int db_conn_settings_get(struct db *d, uint32_t *bits);
 int db_conn_settings_set(struct db *d, uint32_t bits); /* on a new connection */
 /* Store the settings of the writer for readers. Call it before d->plans is incremented. */
 int db_conn_settings_publish(struct db *d);
-/* Apply them to a new read connection. Any lane. */
-int db_conn_settings_copy(struct db *d, sqlite3 *reader);
+/* Apply a value of d->reader_settings to a new connection. Any lane. */
+int db_conn_settings_copy(sqlite3 *conn, uint32_t bits);
+/* Returns true if foreign keys are enforced for this entry. */
+bool db_foreign_keys_enforced(const struct db *d, const struct wire_cmd *cmd);
+/* Returns true if this entry ends the effect of a client's PRAGMA foreign_keys=OFF. */
+bool db_foreign_keys_resets(const struct db *d, const struct wire_cmd *cmd);
+/* Call them before and after the statements of the entry with this index. */
+void db_foreign_keys_begin(struct db *d, const struct wire_cmd *cmd, uint64_t index);
+void db_foreign_keys_end(struct db *d, const struct wire_cmd *cmd, uint64_t index);
 /* Restore the result of db_conn_settings_get, except auto_vacuum, which belongs to the file. Call
  * it in autocommit mode. */
 int db_conn_settings_restore(struct db *d, uint32_t before);
@@ -753,7 +768,7 @@ int db_reindex(struct db *d, struct err_text *why);
 /* db_snapshot.c */
 bool db_wal_has_free_tail(struct db *d);
 /* db_snapshot.c: the replicated state that a snapshot stores in addition to the pages. */
-enum { DB_STATE_BYTES = 168, DB_STATE_BUILD = 152 };
+enum { DB_STATE_BYTES = 176, DB_STATE_BUILD = 152 };
 size_t db_state_bytes(const struct db *d); /* that db_state_put uses */
 int db_state_put(struct db *d, uint8_t out[DB_STATE_BYTES]);
 /* Call the first before the connections are opened, and the second afterwards. */

@@ -378,6 +378,8 @@ static void open_log_done(struct env_job *job)
         env_log(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)
         env_log(n->env, "store", "repaired one damaged copy of term and vote from the other");
+    n->replication.start_index = n->start.recovered.last_index;
+    n->config.db.start_index = &n->replication.start_index;
     n->start.job.run = open_db_run;
     n->start.job.done = open_db_done;
     env_job_submit(n->env, ENV_LANE_APPLY, &n->start.job);

@@ -16,7 +16,7 @@ enum {
     CMD_CONDITION = WIRE_CMD_IF_INDEX | WIRE_CMD_IF | WIRE_CMD_IS | WIRE_CMD_RESULTS,
     CMD_FLAGS_GIVEN =
         WIRE_CMD_TRANSACTION | WIRE_CMD_QUEUED | WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT,
-    CMD_STAMP = WIRE_CMD_ANY_BUILD | WIRE_CMD_EXTENSIONS,
+    CMD_STAMP = WIRE_CMD_ANY_BUILD | WIRE_CMD_EXTENSIONS | WIRE_CMD_FOREIGN_KEYS,
     CMD_FLAGS = CMD_FLAGS_GIVEN | CMD_CONDITION | CMD_STAMP | WIRE_CMD_ROWS
 };
 
@@ -24,7 +24,7 @@ enum { /* offsets in the head */
        AT_VERSION = 0,
        AT_KIND = 1,
        AT_FLAGS = 2,
-       AT_DB = 4,
+       AT_START = 4,
        AT_WALL = 8,
        AT_SEED = 16,
        AT_COUNT = 24,
@@ -258,11 +258,18 @@ void wire_cmd_stamp(uint8_t *payload, uint16_t build, bool any_build)
 
     put_u16(payload + AT_FLAGS, any_build ? flags | WIRE_CMD_ANY_BUILD : flags);
     put_u16(payload + AT_BUILD, build);
+    put_u32(payload + AT_START, 0);
 }
 
 void wire_cmd_stamp_extensions(uint8_t *payload)
 {
     put_u16(payload + AT_FLAGS, get_u16(payload + AT_FLAGS) | WIRE_CMD_EXTENSIONS);
+}
+
+void wire_cmd_stamp_foreign_keys(uint8_t *payload, uint64_t start_index)
+{
+    put_u16(payload + AT_FLAGS, get_u16(payload + AT_FLAGS) | WIRE_CMD_FOREIGN_KEYS);
+    put_u32(payload + AT_START, start_index < UINT32_MAX ? (uint32_t)start_index : UINT32_MAX);
 }
 
 int wire_cmd_add_rows(struct buf *out, struct slice payload, struct slice rows)
@@ -433,8 +440,8 @@ static int head_check(const uint8_t *head)
          (flags & CMD_CONDITION) != WIRE_CMD_RESULTS))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_QUERY && get_u16(head + AT_KEY_LEN) > 0)
-        return ERR_PROTOCOL;        /* a read needs no idempotency key */
-    if (get_u32(head + AT_DB) != 0) /* reserved: there is only one database */
+        return ERR_PROTOCOL; /* a read needs no idempotency key */
+    if (get_u32(head + AT_START) != 0 && !(flags & WIRE_CMD_FOREIGN_KEYS))
         return ERR_PROTOCOL;
     return get_u32(head + AT_COUNT) > LIMIT_STATEMENTS ? ERR_PROTOCOL : 0;
 }
@@ -493,7 +500,7 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
     c->kind = (enum wire_cmd_kind)head[AT_KIND];
     c->flags = get_u16(head + AT_FLAGS);
     c->build = get_u16(head + AT_BUILD);
-    c->db_id = get_u32(head + AT_DB);
+    c->start_index = get_u32(head + AT_START);
     c->wall_ns = (int64_t)get_u64(head + AT_WALL);
     c->seed = get_u64(head + AT_SEED);
     c->idempotency_key = slice_of(head + WIRE_CMD_HEAD, key_len);

@@ -457,6 +457,7 @@ static int entry_apply(struct entry_run *x, const struct wire_cmd *cmd, struct d
         d->maintenance.first_wall_ns = x->cmd.wall_ns;
     counts_of(d, &x->cmd)->transactions += (x->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
     entry_begin(x, sink);
+    db_foreign_keys_begin(d, cmd, x->e->index);
     int rc = d->schema.old && !creates_only(cmd) ? db_schema_renew(d) : 0;
     if (rc)
         return rc;
@@ -468,6 +469,8 @@ static int entry_apply(struct entry_run *x, const struct wire_cmd *cmd, struct d
                                                                    : entry_run(x, in_batch);
     else if (rc == 0 && !cond.stopped)
         db_cond_report(&cond, sink);
+    if (d->schema.touched)
+        db_foreign_keys_end(d, cmd, x->e->index);
     if (rc == 0 && d->schema.touched && !x->run.stopped && !is_query(cmd))
         rc = digest_schema(d);
     d->schema.old |= d->schema.touched || d->schema.statistics_touched;
@@ -589,7 +592,7 @@ int db_entry_run_open(const struct db *d, const struct db_entry *e, struct db_en
     uint32_t params;
 
     ASSERT(d->schema.known);
-    w->alone = d->schema.alone;
+    w->alone = d->schema.has_virtual;
     w->replaces = false;
     if (e->kind != RAFT_ENTRY_NORMAL)
         return 0;
@@ -598,6 +601,9 @@ int db_entry_run_open(const struct db *d, const struct db_entry *e, struct db_en
     w->replaces = w->cmd.kind == WIRE_CMD_LOAD_INSTALL || db_vacuum_replace_may(d, &w->cmd);
     /* The first chunk of a load, and an entry that drops chunks, cannot be rolled back. */
     if (w->replaces || (wire_cmd_loads(&w->cmd) && w->cmd.load.at == 0))
+        w->alone = true;
+    if (db_foreign_keys_resets(d, &w->cmd) ||
+        (d->schema.has_deferred && db_foreign_keys_enforced(d, &w->cmd)))
         w->alone = true;
     struct wire_cmd c = w->cmd;
     while (!w->alone && wire_cmd_next(&c, &sql, &params) == 0)

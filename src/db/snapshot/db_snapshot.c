@@ -15,12 +15,14 @@
  *   | PRAGMA bits | changed index | first wall | VACUUM: wall | index | ANALYZE: wall | index |
  *   112        120     128           136       144      148     152
  *   | load: id | bytes | chunk bytes | touched | digest | ended |
- *   152     160      168
- *   | build | origin |   build: db_build_id of the SQLite that wrote the indexes; 0: unknown
+ *   152     160      168                 176
+ *   | build | origin | foreign keys index |
  *
- * The magic is 'RBD6' if there is an origin. Otherwise it is 'RBD5', which ends at 160, so that
- * members with an earlier program can read the snapshot. 'RBD4' ends at 152, 'RBD3' at 112, 'RBD2'
- * at 72; missing fields are unknown. */
+ * build: db_build_id of the SQLite that wrote the indexes; 0: unknown. The last field and the bit
+ * of foreign_keys are struct db_foreign_keys. The magic is 'RBD6' if one of the last two fields is
+ * not 0. Otherwise it is 'RBD5', which ends at 160, so that members with an earlier program can
+ * read the snapshot. 'RBD4' ends at 152, 'RBD3' at 112, 'RBD2' at 72; missing fields are unknown.
+ */
 #include "db_int.h"
 #include <rq/util/endian.h>
 
@@ -64,7 +66,7 @@ static uint64_t build_of(const struct db *d)
 
 size_t db_state_bytes(const struct db *d)
 {
-    return d->origin ? STATE_BYTES : STATE_BYTES_5;
+    return d->origin || d->foreign_keys.index ? STATE_BYTES : STATE_BYTES_5;
 }
 
 int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
@@ -74,7 +76,7 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     int rc = db_conn_settings_get(d, &bits);
 
     db_conn_state_save(d, &s);
-    put_u32(out, d->origin ? STATE_MAGIC : STATE_MAGIC_5);
+    put_u32(out, db_state_bytes(d) == STATE_BYTES ? STATE_MAGIC : STATE_MAGIC_5);
     put_u64(out + 4, s.digest);
     put_u64(out + 12, (uint64_t)s.rowid);
     put_u64(out + 20, (uint64_t)s.changes);
@@ -82,7 +84,8 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     put_u64(out + 36, d->keys.now.count);
     put_u64(out + 44, d->keys.now.bytes);
     put_u64(out + 52, (uint64_t)d->keys.now.wall_ns);
-    put_u32(out + 60, bits);
+    bits &= ~(uint32_t)DB_SETTING_FOREIGN_KEYS;
+    put_u32(out + 60, s.foreign_keys.on ? bits | DB_SETTING_FOREIGN_KEYS : bits);
     put_u64(out + 64, s.changed_index);
     put_u64(out + 72, (uint64_t)d->maintenance.first_wall_ns);
     put_u64(out + 80, (uint64_t)d->maintenance.vacuum.wall_ns);
@@ -92,6 +95,7 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     stage_put(&d->stage.now, out);
     put_u64(out + DB_STATE_BUILD, build_of(d));
     put_u64(out + 160, d->origin);
+    put_u64(out + 168, s.foreign_keys.index);
     return rc;
 }
 
@@ -145,7 +149,10 @@ static int state_get(struct db *d, struct slice state)
     if (state.len >= STATE_BYTES_4)
         stage_get(&d->stage.now, in);
     d->origin = state.len >= STATE_BYTES ? get_u64(in + 160) : 0;
-    int rc = db_conn_settings_set(d, get_u32(in + 60));
+    uint32_t bits = get_u32(in + 60);
+    s.foreign_keys.on = (bits & DB_SETTING_FOREIGN_KEYS) != 0;
+    s.foreign_keys.index = state.len >= STATE_BYTES ? get_u64(in + 168) : s.foreign_keys.on;
+    int rc = db_conn_settings_set(d, bits);
     return rc ? rc : db_conn_state_restore(d, &s);
 }
 

@@ -95,14 +95,14 @@ static int set_up(sqlite3 *conn, const struct db_config *config, const int64_t *
     (void)snprintf(sql, sizeof(sql),
                    "%sPRAGMA synchronous=OFF;PRAGMA cache_spill=%s;"
                    "PRAGMA temp_store=FILE;PRAGMA recursive_triggers=OFF;PRAGMA cache_size=%u;"
-                   "PRAGMA foreign_keys=%s;PRAGMA busy_timeout=5000;%s",
+                   "PRAGMA foreign_keys=OFF;PRAGMA busy_timeout=5000;%s",
                    /* A reader never commits, so the value 1000 has no effect. It is SQLite's
                     * default, which tools compare (http-api.md §19.5). */
                    /* The WAL is truncated to this size after a large commit. */
                    total_shift ? "PRAGMA journal_mode=WAL;PRAGMA wal_autocheckpoint=0;"
                                  "PRAGMA journal_size_limit=67108864;"
                                : "",
-                   spills ? "ON" : "OFF", config->cache_pages, config->foreign_keys ? "ON" : "OFF",
+                   spills ? "ON" : "OFF", config->cache_pages,
                    /* The first read of the schema fixes the text encoding. */
                    !total_shift ? "PRAGMA query_only=ON;"
                    : fresh      ? "PRAGMA user_version=0;SELECT 1 FROM sqlite_schema;"

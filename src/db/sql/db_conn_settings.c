@@ -3,7 +3,12 @@
  * (db_snapshot.c). A load of SQL text must not change them for later entries (db_entry_run.c).
  *
  * They are encoded as bits: one for each name below, in this order, then two for the value of
- * auto_vacuum that the next VACUUM applies. Bit 3 is ignored: it was case_sensitive_like. */
+ * auto_vacuum that the next VACUUM applies.
+ *
+ * Foreign keys are enforced if the leader that proposed an entry had the flag -fk, so a change of
+ * the flag never changes the result of an old entry. A client's PRAGMA foreign_keys overrides the
+ * flag for later entries. A leader with -fk that was started after that PRAGMA ends the override,
+ * as a restart of rqlite does; a mere change of leader during a migration does not. */
 #include "db_int.h"
 
 static const char *const pragmas[] = {"foreign_keys", "recursive_triggers",
@@ -40,12 +45,6 @@ static int auto_vacuum_set(struct db *d, uint32_t bits)
     return db_exec(d->writer, sql, NULL);
 }
 
-/* The bits of a new connection. */
-static uint32_t defaults(const struct db *d)
-{
-    return d->config.foreign_keys ? 1U : 0;
-}
-
 /* Sets the PRAGMAs that `which` selects to their values in `bits`. */
 static int pragmas_set(sqlite3 *conn, uint32_t which, uint32_t bits)
 {
@@ -70,7 +69,6 @@ int db_conn_settings_set(struct db *d, uint32_t bits)
     if (rc == 0)
         rc = auto_vacuum_set(d, bits);
     d->authorizer.mode = mode;
-    atomic_store(&d->reader_settings, bits ^ defaults(d));
     return rc;
 }
 
@@ -88,19 +86,86 @@ int db_conn_settings_restore(struct db *d, uint32_t before)
     return rc;
 }
 
-int db_conn_settings_publish(struct db *d)
+int db_conn_settings_copy(sqlite3 *conn, uint32_t bits)
 {
-    uint32_t bits;
-    int rc = db_conn_settings_get(d, &bits);
-
-    if (rc == 0)
-        atomic_store(&d->reader_settings, bits ^ defaults(d));
-    return rc;
+    return pragmas_set(conn, bits, bits);
 }
 
-int db_conn_settings_copy(struct db *d, sqlite3 *reader)
-{
-    uint32_t changed = atomic_load(&d->reader_settings);
+/* ---- foreign keys ---------------------------------------------------------------------------- */
 
-    return pragmas_set(reader, changed, changed ^ defaults(d));
+static bool overridden(const struct db *d, bool flag, uint64_t start_index)
+{
+    return d->foreign_keys.index > (flag ? start_index : 0);
+}
+
+static bool enforced(const struct db *d, bool flag, uint64_t start_index)
+{
+    return overridden(d, flag, start_index) ? d->foreign_keys.on : flag;
+}
+
+/* While members have different builds, entries do not have the flag. */
+static bool flag_of(const struct db *d, const struct wire_cmd *cmd)
+{
+    return cmd->flags & WIRE_CMD_ANY_BUILD ? d->config.foreign_keys
+                                           : (cmd->flags & WIRE_CMD_FOREIGN_KEYS) != 0;
+}
+
+/* on: 0 or 1 to set it; -1 to keep it. Unlike the PRAGMA, this also works inside a transaction. */
+static bool writer_enforces(const struct db *d, int on)
+{
+    (void)sqlite3_db_config(d->writer, SQLITE_DBCONFIG_ENABLE_FKEY, on, &on);
+    return on != 0;
+}
+
+bool db_foreign_keys_enforced(const struct db *d, const struct wire_cmd *cmd)
+{
+    return enforced(d, flag_of(d, cmd), cmd->start_index);
+}
+
+bool db_foreign_keys_resets(const struct db *d, const struct wire_cmd *cmd)
+{
+    bool writes = cmd->kind == WIRE_CMD_EXECUTE || cmd->kind == WIRE_CMD_REQUEST;
+
+    return writes && d->foreign_keys.index != 0 &&
+           !overridden(d, flag_of(d, cmd), cmd->start_index);
+}
+
+void db_foreign_keys_begin(struct db *d, const struct wire_cmd *cmd, uint64_t index)
+{
+    bool on = db_foreign_keys_enforced(d, cmd);
+
+    if (db_foreign_keys_resets(d, cmd)) {
+        d->foreign_keys = (struct db_foreign_keys){0};
+        d->schema.touched = true;
+    }
+    if (writer_enforces(d, -1) == on)
+        return;
+    (void)writer_enforces(d, on);
+    db_stmts_clear(&d->stmts);
+    d->schema_index = index;
+}
+
+void db_foreign_keys_end(struct db *d, const struct wire_cmd *cmd, uint64_t index)
+{
+    bool on = writer_enforces(d, -1);
+
+    if (on == db_foreign_keys_enforced(d, cmd))
+        return;
+    d->foreign_keys = on == flag_of(d, cmd) ? (struct db_foreign_keys){0}
+                                            : (struct db_foreign_keys){.index = index, .on = on};
+}
+
+int db_conn_settings_publish(struct db *d)
+{
+    bool on =
+        enforced(d, d->config.foreign_keys, d->config.start_index ? *d->config.start_index : 0);
+    uint32_t bits;
+
+    if (writer_enforces(d, -1) != on) /* the next entry probably needs this value */
+        db_stmts_clear(&d->stmts);
+    (void)writer_enforces(d, on);
+    int rc = db_conn_settings_get(d, &bits);
+    if (rc == 0)
+        atomic_store(&d->reader_settings, bits);
+    return rc;
 }

@@ -11,6 +11,7 @@ void db_conn_state_save(const struct db *d, struct db_conn_state *s)
 {
     ASSERT(d->writer);
     s->digest = d->digest;
+    s->foreign_keys = d->foreign_keys;
     s->changed_index = d->changed_index;
     s->rowid = sqlite3_last_insert_rowid(d->writer);
     s->changes = sqlite3_changes64(d->writer);
@@ -45,6 +46,7 @@ int db_conn_state_restore(struct db *d, const struct db_conn_state *s)
     sqlite3_set_last_insert_rowid(d->writer, s->rowid);
     d->total_shift = s->total - sqlite3_total_changes64(d->writer);
     d->digest = s->digest;
+    d->foreign_keys = s->foreign_keys;
     d->changed_index = s->changed_index;
     ASSERT(sqlite3_last_insert_rowid(d->writer) == s->rowid);
     return rc;

@@ -40,7 +40,7 @@ static int reader_connect(struct db_reader *r, struct err_text *why)
     r->plans = atomic_load(&r->db->plans);
     int rc = db_conn_open(&r->db->files, &r->db->config, NULL, &r->conn, why);
     if (rc == 0)
-        rc = db_conn_settings_copy(r->db, r->conn);
+        rc = db_conn_settings_copy(r->conn, atomic_load(&r->db->reader_settings));
     if (rc == 0)
         rc = db_stmts_init(&r->stmts, r->db->config.statement_cache);
     if (rc) {

@@ -40,6 +40,8 @@ static void process_append(struct node *n, const struct raft_out *out)
 {
     uint64_t first = out->append.first;
 
+    if (first <= n->replication.start_index)
+        n->replication.start_index = first - 1;
     entry_cache_truncate(&n->replication.cache, first);
     conf_history_truncate(&n->replication.confs, first);
     if (!out->append_from_msg && out->append_kind == RAFT_ENTRY_NORMAL) {

@@ -275,6 +275,8 @@ uint64_t latency_sync_ns(const struct node *n, uint64_t index);
 /* ---- state of the module --------------------------------------------------------------------- */
 
 struct replication_module {
+    /* The entries up to this index were in the log when the process started. */
+    _Atomic uint64_t start_index;
     struct raft *raft; /* NULL until the node is open */
     struct env_timer tick;
     bool stopped;             /* this node was removed, with -raft-remove-shutdown */

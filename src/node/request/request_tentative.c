@@ -76,6 +76,8 @@ bool request_tentative_start_next(struct node *n)
         request_pending_fail(w, ERR_NOMEM, NULL);
         return false;
     }
+    if (n->config.db.foreign_keys)
+        wire_cmd_stamp_foreign_keys(e->payload, n->replication.start_index);
     wire_cmd_seal(e->payload, e->len, 0, 0);
     t->db = n->db;
     t->running = w;

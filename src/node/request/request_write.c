@@ -212,6 +212,9 @@ void request_write_seal(const struct node *n, struct log_entry *e, int64_t wall_
     wire_cmd_stamp(e->payload, n->replication.builds.own, sqlite_build_mixed(n));
     if (db_extensions()->count > 0)
         wire_cmd_stamp_extensions(e->payload);
+    /* A member with another build may be an earlier program, which would refuse the entry. */
+    if (n->config.db.foreign_keys && !sqlite_build_mixed(n))
+        wire_cmd_stamp_foreign_keys(e->payload, n->replication.start_index);
     wire_cmd_seal(e->payload, e->len, wall_ns, env_random_u64(n->env));
 }
 

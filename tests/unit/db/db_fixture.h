@@ -378,6 +378,8 @@ static UNUSED const char *apply_many(struct node_db *n, char kind, const char *c
 {
     struct payload p = payload_make(kind, sql, count);
 
+    if (n->config.foreign_keys)
+        wire_cmd_stamp_foreign_keys(p.bytes, 0);
     wire_cmd_seal(p.bytes, p.len, 1700000000123456789 + (int64_t)n->next * 1000000000, n->next * 7);
     return apply_payload(n, p, 0);
 }

@@ -95,6 +95,8 @@ static bool equal_after(const struct change *c, bool differs, bool earlier_progr
         struct payload p = payload_make('e', &c->statement, 1);
         if (earlier_program)
             wire_cmd_stamp(p.bytes, 0, false);
+        if (c->foreign_keys)
+            wire_cmd_stamp_foreign_keys(p.bytes, 0);
         wire_cmd_seal(p.bytes, p.len, 1, 2);
         apply_payload(&n[i], p, 0);
         assert_null(strstr(n[i].last.text, "error"));

@@ -60,7 +60,8 @@ static void test_cmd_reads_back_what_was_built(void **state)
     cmd_make(&b);
     seal(&b);
     assert_int_equal(wire_cmd_open(buf_slice(&b), true, &c), 0);
-    assert_true(c.kind == WIRE_CMD_REQUEST && c.flags == WIRE_CMD_TRANSACTION && c.db_id == 0);
+    assert_true(c.kind == WIRE_CMD_REQUEST && c.flags == WIRE_CMD_TRANSACTION &&
+                c.start_index == 0);
     assert_true(c.wall_ns == 1234567890 && c.seed == 42 && c.statement_count == 2);
     assert_true(slice_equal_str(c.idempotency_key, "key"));
     assert_int_equal(wire_cmd_next(&c, &sql, &params), 0);
