@@ -575,6 +575,11 @@ void db_short_batch_end(struct db_short *s);
  * counts as a write. READ. */
 int db_classify(struct db_reader *r, struct slice payload, bool *read_only) MUST_USE;
 
+/* The error of a request that ends inside a transaction. */
+#define DB_UNENDED_TEXT                                                                            \
+    "the request ends inside a transaction, which was rolled back; statements before it are "      \
+    "kept: send BEGIN and COMMIT in one request, or use /db/transaction"
+
 /* Returns true if a statement must be refused according to http-api.md §8 ("disallowed pragma").
  * Only checks tokens; needs no connection; any lane. */
 bool db_disallowed_pragma(struct slice payload);

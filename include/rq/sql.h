@@ -42,6 +42,10 @@ bool sql_has_word(struct slice sql, const char *word);
  * any; *rest is advanced. Returns false if only white space, comments and semicolons were left. */
 bool sql_split_next(struct slice *rest, struct slice *statement);
 
+/* The output of .recover of the sqlite3 program begins with a line that is not SQL. Returns the
+ * length of that line if the text begins with it, else 0. */
+size_t sql_dump_preamble_bytes(struct slice text);
+
 enum sql_class {
     SQL_CLASS_EMPTY = 0,   /* only white space, comments and semicolons */
     SQL_CLASS_ORDINARY,    /* SELECT, INSERT, CREATE …: allowed in the transaction of a batch */
@@ -57,6 +61,9 @@ enum sql_class sql_classify(struct slice sql);
 /* Returns the class for a text with several statements: the highest one in the order of the enum.
  * EXPLAIN counts as ORDINARY, except EXPLAIN PRAGMA, which preparing executes. */
 enum sql_class sql_classify_all(struct slice sql);
+
+/* Returns true if the first statement is BEGIN, COMMIT, END, or ROLLBACK without TO. */
+bool sql_controls_transaction(struct slice statement);
 
 /* Computes the form of a text with one SELECT, INSERT, REPLACE, UPDATE or DELETE and no further
  * SELECT: its tokens without the constants. Statements with the same form are compiled in the same

@@ -190,7 +190,8 @@ struct db_run_at { /* position in the text */
     bool last, sink_stopped;
     bool paused;
     bool was_in_transaction;
-    int rc; /* SQLite code of its last step */
+    bool half_done; /* a failed statement may have left some of its changes */
+    int rc;         /* SQLite code of its last step */
     uint64_t row_count;
     uint64_t changes_before; /* db_changes.sum when the statement began */
     uint64_t began_ns;
@@ -237,7 +238,10 @@ struct db_run {
     bool *changed;              /* set after a change of anything but rows; may be NULL */
     bool in_batch;              /* stop if the enclosing transaction ends */
     bool stopped;               /* it has ended: the batch must be repeated */
+    bool as_autocommit;         /* also stop if a failed statement may not have been undone */
     struct db_trial *trial;     /* NULL: the statements are executed as they are */
+    bool dump;                  /* statements that only dumps contain are accepted */
+    struct err_text *failure;   /* receives the first error, if it is empty; may be NULL */
     struct db_params params;
     bool (*pause)(void *ctx); /* reads only: see struct db_query */
     void *pause_ctx;

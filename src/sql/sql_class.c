@@ -195,3 +195,25 @@ bool sql_pragma_parse(struct slice sql, struct sql_pragma *out)
     out->value = value_of(&tokens);
     return true;
 }
+
+size_t sql_dump_preamble_bytes(struct slice text)
+{
+    const struct slice line = slice_str(".dbconfig defensive off");
+
+    return text.len >= line.len && memcmp(text.data, line.data, line.len) == 0 ? line.len : 0;
+}
+
+bool sql_controls_transaction(struct slice statement)
+{
+    struct sql_tokens tokens;
+
+    if (sql_classify(statement) != SQL_CLASS_TRANSACTION)
+        return false;
+    sql_tokens_init(&tokens, statement);
+    struct sql_token t = sql_tokens_next(&tokens);
+    if (sql_token_is(t, "SAVEPOINT") || sql_token_is(t, "RELEASE"))
+        return false;
+    while (t.kind == SQL_TOKEN_WORD && !sql_token_is(t, "TO"))
+        t = sql_tokens_next(&tokens);
+    return t.kind != SQL_TOKEN_WORD; /* ROLLBACK TO */
+}

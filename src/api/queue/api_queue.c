@@ -2,6 +2,7 @@
  * and the payload of a batch. Called by api_queue_request.c (adding) and api_queue_flush.c
  * (batches). api_queue_check asserts its invariants. */
 #include "api_queue.h"
+#include <rq/sql.h>
 
 #include <rq/util/endian.h>
 
@@ -11,6 +12,8 @@ struct queue_item {
     struct list link;
     uint64_t sequence, entered_ns;
     uint32_t statement_count; /* 0: a marker */
+    /* It begins or ends a transaction, which must not include the writes of other requests. */
+    bool alone;
     size_t len, user_len, password_len;
     uint8_t bytes[]; /* payload, user, password */
 };
@@ -97,6 +100,29 @@ bool api_queue_has_room(const struct api_queue *q, size_t len)
     return q->count < q->config.capacity && q->bytes + item_bytes(len) <= LIMIT_QUEUE_BYTES;
 }
 
+enum api_queue_transaction api_queue_transaction_of(struct slice payload)
+{
+    enum api_queue_transaction use = API_QUEUE_TRANSACTION_UNUSED;
+    struct slice sql, statement;
+    struct sql_tokens tokens;
+    struct wire_cmd c;
+    uint32_t params;
+
+    if (wire_cmd_open(payload, false, &c))
+        return use;
+    while (wire_cmd_next(&c, &sql, &params) == 0) {
+        while (sql_split_next(&sql, &statement)) {
+            if (sql_classify(statement) != SQL_CLASS_TRANSACTION)
+                continue;
+            sql_tokens_init(&tokens, statement);
+            struct sql_token first = sql_tokens_first(&tokens);
+            bool begins = sql_token_is(first, "BEGIN") || sql_token_is(first, "SAVEPOINT");
+            use = begins ? API_QUEUE_TRANSACTION_UNENDED : API_QUEUE_TRANSACTION_USED;
+        }
+    }
+    return use;
+}
+
 static void bytes_copy(uint8_t *dst, struct slice s)
 {
     if (s.len > 0)
@@ -114,6 +140,7 @@ static struct queue_item *item_new(const struct api_queue_entry *e)
     if (!item)
         return NULL;
     item->statement_count = e->statement_count;
+    item->alone = api_queue_transaction_of(e->payload) != API_QUEUE_TRANSACTION_UNUSED;
     item->len = e->payload.len;
     item->user_len = user_len;
     item->password_len = password_len;
@@ -198,12 +225,14 @@ static uint32_t batch_measure(struct api_queue *q)
         bytes += item->len;
         if (b->request_count == most ||
             (b->request_count > 0 &&
-             (bytes > LIMIT_QUEUE_BATCH_BYTES || !same_client(author, item) ||
+             (bytes > LIMIT_QUEUE_BATCH_BYTES || item->alone || !same_client(author, item) ||
               b->statement_count + item->statement_count > LIMIT_STATEMENTS)))
             break;
         b->request_count++;
         b->statement_count += item->statement_count;
         b->sequence = item->sequence;
+        if (item->alone)
+            break;
     }
     return b->request_count;
 }

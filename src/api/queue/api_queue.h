@@ -13,8 +13,8 @@
  * its requests are sent one by one. Then only those are dropped that are refused alone.
  *
  * Order: requests are added in the order of their sequence numbers. A batch consists of consecutive
- * requests with the same credentials. The next batch is sent only when the one before is in the
- * log. */
+ * requests with the same credentials; a request with a transaction is a batch of its own. The next
+ * batch is sent only when the one before is in the log. */
 #ifndef RQ_API_QUEUE_H
 #define RQ_API_QUEUE_H
 
@@ -58,6 +58,13 @@ struct api_queue {
     uint32_t single_count;
     struct api_queue_batch batch;
 };
+
+enum api_queue_transaction {
+    API_QUEUE_TRANSACTION_UNUSED, /* no statement begins or ends a transaction or a savepoint */
+    API_QUEUE_TRANSACTION_USED,
+    API_QUEUE_TRANSACTION_UNENDED, /* the last of these statements is BEGIN or SAVEPOINT */
+};
+enum api_queue_transaction api_queue_transaction_of(struct slice payload);
 
 void api_queue_init(struct api_queue *q, const struct api_queue_config *config, uint64_t start);
 void api_queue_fini(struct api_queue *q); /* frees the remaining elements */

@@ -45,7 +45,7 @@ static void count_failure(struct api_queued *d, int rc)
 /* Returns true for errors that would also occur in the next attempt. */
 static bool refused_for_good(int rc)
 {
-    return rc == ERR_TOO_BIG || rc == ERR_INVALID || rc == ERR_DENIED;
+    return rc == ERR_TOO_BIG || rc == ERR_INVALID || rc == ERR_DENIED || rc == ERR_SQL;
 }
 
 /* The batch was refused because of its statements; nothing was written. One of its requests may be
@@ -96,6 +96,10 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
     }
     if (answer->rc != 0) {
         attempt_failed(d, answer->rc, answer->text);
+        return;
+    }
+    if (api_codec()->error_of(answer->body).len > 0) { /* its transaction was rolled back */
+        attempt_failed(d, ERR_SQL, "its transaction was not committed");
         return;
     }
     d->api->counters[API_COUNT_QUEUED_OK]++;

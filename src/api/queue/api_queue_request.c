@@ -230,6 +230,8 @@ void api_queue_execute(struct api_request *r)
         refusal_reply(r, rc);
     else if (db_disallowed_pragma(buf_slice(&c->payload)))
         envelope_reply(r, "disallowed pragma", 0);
+    else if (api_queue_transaction_of(buf_slice(&c->payload)) == API_QUEUE_TRANSACTION_UNENDED)
+        envelope_reply(r, DB_UNENDED_TEXT, 0);
     else
         request_enter(a->queued, r, count);
 }

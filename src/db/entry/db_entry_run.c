@@ -48,11 +48,13 @@ struct entry_run {
     const struct db_entry *e;
     struct wire_cmd cmd;
     struct db_run run;
-    bool vacuum_output; /* a VACUUM that creates a new main file */
-    bool failed;        /* a statement failed */
-    bool changed;       /* a statement changed more than rows */
-    bool keyed;         /* the entry has an idempotency key */
-    bool conflict;      /* the results differ from the results that the client has received */
+    bool vacuum_output;      /* a VACUUM that creates a new main file */
+    bool failed;             /* a statement failed */
+    bool uncommitted;        /* a text has succeeded in a transaction that is still open */
+    struct err_text failure; /* of the first statement that failed in that transaction */
+    bool changed;            /* a statement changed more than rows */
+    bool keyed;              /* the entry has an idempotency key */
+    bool conflict;           /* the results differ from the results that the client has received */
     struct db_results *results; /* NULL: the client has received no results */
     struct db_idempotency idempotency;
 };
@@ -109,6 +111,8 @@ static void entry_begin(struct entry_run *x, struct db_sink *sink)
         .statistics_touched = &d->schema.statistics_touched,
         .changed = &x->changed,
         .trial = d->trial,
+        .dump = (cmd->flags & WIRE_CMD_LOAD_TEXT) != 0,
+        .failure = &x->failure,
     };
     d->authorizer.mode = query ? DB_AUTHORIZER_STRONG : DB_AUTHORIZER_WRITER;
     d->authorizer.recorded = x->keyed;
@@ -161,21 +165,40 @@ static bool names_reserved_savepoint(struct slice sql)
     return false;
 }
 
+/* Returns true if the text contains COMMIT or ROLLBACK. */
+static bool ends_transaction(struct slice sql)
+{
+    for (struct slice statement; sql_split_next(&sql, &statement);)
+        if (sql_controls_transaction(statement) && !sql_has_word(statement, "BEGIN"))
+            return true;
+    return false;
+}
+
+/* Returns NULL, or the reason why the text is not executed. */
+static const char *text_refused(const struct entry_run *x, struct slice sql)
+{
+    /* An ordinary batch contains no transaction control: see text_runs_alone. */
+    if (x->run.in_batch && !x->run.trial && !x->results)
+        return NULL;
+    if (names_reserved_savepoint(sql))
+        return "savepoint names with rq_entry or rq_client are reserved";
+    if ((x->cmd.flags & WIRE_CMD_TRANSACTION) && !x->run.dump && ends_transaction(sql))
+        return "COMMIT and ROLLBACK cannot be used with the parameter transaction; nothing was "
+               "changed";
+    return NULL;
+}
+
 /* Executes, describes or refuses one text of the entry. */
 static int entry_text(struct entry_run *x, struct slice sql, bool *ok)
 {
-    /* An ordinary batch contains no savepoints: see text_runs_alone. */
-    bool may_have_savepoints = !x->run.in_batch || x->run.trial || x->results;
-
     *ok = false;
     if (x->results && !db_results_allow(x->results, sql))
         return 0;
-    if (may_have_savepoints && names_reserved_savepoint(sql)) {
+    const char *refused = text_refused(x, sql);
+    if (refused) {
         db_run_report_outcome(x->run.sink, x->d->writer, SQLITE_ERROR, false);
         if (x->run.sink)
-            x->run.sink->ops->error(
-                x->run.sink, false,
-                slice_str("savepoint names with rq_entry or rq_client are reserved"));
+            x->run.sink->ops->error(x->run.sink, false, slice_str(refused));
         return 0;
     }
     if (x->results && (x->e->sink_flags & DB_DESCRIBE) &&
@@ -202,6 +225,11 @@ static int entry_statements(struct entry_run *x, bool stop_at_failure)
         if (x->run.stopped || (x->d->phase == DB_PHASE_AHEAD && db_limit_reached(x->d)))
             return 0;
         counts->statements++;
+        x->uncommitted |= ok;
+        if (sqlite3_get_autocommit(x->d->writer)) {
+            x->uncommitted = false;
+            x->failure.text[0] = '\0';
+        }
         if (x->results && db_results_ended(x->results, ok)) {
             x->failed = x->conflict = true;
             return 0;
@@ -222,6 +250,21 @@ static void report_request_error(struct entry_run *x, int sqlite_rc)
     db_run_report_outcome(x->run.sink, x->d->writer, sqlite_rc, false);
     if (x->run.sink)
         x->run.sink->ops->request_error(x->run.sink, slice_str(sqlite3_errmsg(x->d->writer)));
+}
+
+/* Replaces the results of a request whose transaction is rolled back because the request ends: they
+ * report changes that are not kept. */
+static void report_unended(struct entry_run *x, const char *text)
+{
+    struct err_text error;
+
+    x->failed = true;
+    db_fold(&x->d->digest, SQLITE_ERROR);
+    if (!x->run.sink)
+        return;
+    (void)err_set(&error, 0, "%s%s%s", text,
+                  x->failure.text[0] ? "; a statement in it failed: " : "", x->failure.text);
+    x->run.sink->ops->request_error(x->run.sink, slice_str(error.text));
 }
 
 static void report_conflict(struct entry_run *x)
@@ -343,11 +386,14 @@ static int entry_run(struct entry_run *x, bool in_batch)
 
     ASSERT(in_batch != sqlite3_get_autocommit(d->writer));
     x->run.in_batch = in_batch;
+    x->run.as_autocommit = !transaction && !d->trial;
     if (is_query(&x->cmd))
         return query_run(x, in_batch);
     int rc = !transaction ? entry_statements(x, false)
              : in_batch   ? transaction_in_batch(x)
                           : transaction_alone(x);
+    if (rc == 0 && !in_batch && !transaction && x->uncommitted)
+        report_unended(x, DB_UNENDED_TEXT);
     /* Rolls back what failed, or a BEGIN without COMMIT: a transaction ends with its request. */
     if (rc == 0 && !in_batch)
         rc = db_roll_back(d);

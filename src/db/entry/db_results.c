@@ -165,28 +165,12 @@ bool db_results_ended(struct db_results *r, bool ok)
     return r->ended == r->expected.count && r->digest != r->expected.digest;
 }
 
-/* Returns true if the statement would end or start a transaction. */
-static bool statement_controls(struct slice statement)
-{
-    struct sql_tokens tokens;
-
-    if (sql_classify(statement) != SQL_CLASS_TRANSACTION)
-        return false;
-    sql_tokens_init(&tokens, statement);
-    struct sql_token t = sql_tokens_next(&tokens);
-    if (sql_token_is(t, "SAVEPOINT") || sql_token_is(t, "RELEASE"))
-        return false;
-    while (t.kind == SQL_TOKEN_WORD && !sql_token_is(t, "TO"))
-        t = sql_tokens_next(&tokens);
-    return t.kind != SQL_TOKEN_WORD; /* ROLLBACK TO */
-}
-
 /* Returns NULL, or the reason why the statement cannot be executed and rolled back. */
 static const char *statement_refused(struct slice statement)
 {
     struct sql_pragma p;
 
-    if (statement_controls(statement))
+    if (sql_controls_transaction(statement))
         return "BEGIN, COMMIT and ROLLBACK cannot be executed within this transaction";
     /* SQLite keeps the value for the next VACUUM in the connection, and cannot unset it. */
     if (sql_pragma_parse(statement, &p) && p.has_value &&

@@ -158,6 +158,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     }
     if (r->interrupted && rc == 0)
         return ERR_CANCELED;
+    if (rc == 0 && !q->transaction && !sqlite3_get_autocommit(r->conn))
+        q->sink->ops->request_error(q->sink, slice_str(DB_UNENDED_TEXT));
     r->counts.transactions += q->transaction && rc != DB_MORE;
     if (rc == 0 && q->transaction && db_run_late(&r->run))
         q->sink->ops->request_error(

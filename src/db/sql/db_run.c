@@ -238,6 +238,8 @@ static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const cha
      * order of rows. */
     if (r->changes && r->at.stmt && sqlite3_changes64(r->conn) == 0)
         r->changes->sum = r->at.changes_before;
+    if (r->failure && r->failure->text[0] == '\0')
+        (void)err_set(r->failure, 0, "%s", text);
     db_run_report_outcome(r->sink, r->conn, sqlite_rc, false);
     if (r->sink)
         r->sink->ops->error(r->sink, as_query, slice_str(text));
@@ -433,6 +435,15 @@ static bool statement_over(struct db_run *r, bool ok)
     return ok;
 }
 
+/* Inside a transaction, SQLite undoes a failed statement only if it expected that the statement can
+ * fail. It does not expect a value of the wrong type, for example, and keeps the earlier rows
+ * (findings/sqlite_half_statement.sh). In autocommit mode it undoes them. */
+static bool failure_is_undone(const struct db_run_at *at)
+{
+    return at->stmt->read_only ||
+           ((at->rc & 0xFF) == SQLITE_CONSTRAINT && at->rc != SQLITE_CONSTRAINT_DATATYPE);
+}
+
 /* Steps r->at.stmt to its end or to a pause. Returns false if it failed. */
 static bool run_on(struct db_run *r)
 {
@@ -443,6 +454,7 @@ static bool run_on(struct db_run *r)
     if (r->at.paused)
         return true;
     bool ok = statement_end(r);
+    r->at.half_done = !ok && !failure_is_undone(&r->at);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
     return statement_over(r, ok);
@@ -476,7 +488,8 @@ static int run_text(struct db_run *r, bool *ok)
         if (at->paused)
             return DB_MORE;
         ASSERT(!at->stmt);
-        r->stopped = r->in_batch && sqlite3_get_autocommit(r->conn);
+        r->stopped =
+            r->in_batch && (sqlite3_get_autocommit(r->conn) || (r->as_autocommit && at->half_done));
         if (!*ok || at->last || r->stopped || db_exec_context()->machine_rc)
             break;
         *ok = run_next(r);

@@ -82,6 +82,9 @@ static const struct request corpus[] = {
       "last_insert_rowid())"}},
     {'E', {"INSERT INTO counters(what) VALUES('lost')", "INSERT INTO auto(x) VALUES('none left')"}},
     /* what ends a transaction from inside */
+    {'e', {"CREATE TABLE typed(x INT) STRICT"}},
+    {'e', {"INSERT INTO typed VALUES(1),('SQLite keeps the first row inside a transaction')"}},
+    {'e', {"INSERT INTO typed VALUES(2)"}},
     {'e', {"CREATE TABLE u(x UNIQUE)", "INSERT INTO u VALUES(1),(2)"}},
     {'e', {"INSERT INTO u VALUES(10)"}},
     {'e', {"INSERT INTO counters(what,c,t) VALUES('c1', changes(), total_changes())"}},

@@ -62,11 +62,12 @@ static void test_transaction_control_statements_take_effect(void **state)
     assert_string_equal(apply(&node, 'E', "BEGIN"),
                         "error cannot start a transaction within a transaction\n");
     assert_string_equal(apply(&node, 'E', "ROLLBACK"),
-                        "request error cannot commit - no transaction is active\n");
+                        "error COMMIT and ROLLBACK cannot be used with the parameter transaction; "
+                        "nothing was changed\n");
     assert_string_equal(apply(&node, 'e', "COMMIT"),
                         "error cannot commit - no transaction is active\n");
     assert_string_equal(apply_many(&node, 'e', ARRAY("BEGIN", "INSERT INTO t VALUES(1)")),
-                        "write 0 0\nwrite 1 1\n");
+                        "request error " DB_UNENDED_TEXT "\n");
     assert_string_equal(
         apply(&node, 'r', "SELECT count(*) FROM t"),
         "columns count(*):\nrow 0\nend\n"); /* BEGIN left open ends with its request */

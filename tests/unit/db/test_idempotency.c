@@ -97,11 +97,9 @@ static void test_errors_and_rows_are_outcomes_too(void **state)
     assert_string_equal(once("q", 'r', "SELECT * FROM nowhere"), "error no such table: nowhere\n");
     assert_string_equal(once("q", 'r', "SELECT * FROM nowhere"),
                         "note replayed 4\nerror no such table: nowhere\n");
-    assert_string_equal(once("b", 'E', "ROLLBACK"),
-                        "request error cannot commit - no transaction is active\n");
-    assert_string_equal(
-        once("b", 'E', "ROLLBACK"),
-        "note replayed 6\nrequest error cannot commit - no transaction is active\n");
+    assert_string_equal(once("b", 'e', "BEGIN"), "request error " DB_UNENDED_TEXT "\n");
+    assert_string_equal(once("b", 'e', "BEGIN"),
+                        "note replayed 6\nrequest error " DB_UNENDED_TEXT "\n");
     assert_string_equal(once("empty", 'e', ""), "");
     assert_string_equal(once("empty", 'e', ""), "note replayed 8\n");
 }
