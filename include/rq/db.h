@@ -419,15 +419,47 @@ struct db_import {
     bool rewrite;   /* its page size is not DB_PAGE_BYTES: call db_import_rewrite first */
     /* Its header specified WAL mode: newer rows may be in a -wal file that was not sent. */
     bool wal;
+    bool unused; /* no table was ever stored in it; with `wal`, all may be in the -wal file */
 };
 int db_import_check(struct env *e, const char *path, struct db_import *out,
                     struct err_text *why) MUST_USE;
+/* Append to the reason in why how to copy a database in WAL mode. Returns ERR_INVALID. Any lane. */
+int db_import_explain_wal(struct err_text *why);
 void db_import_prepare(void *first, size_t len); /* len: at least 100 */
 /* Write the database to a new file `into`, with pages of DB_PAGE_BYTES. run() of APPLY, because
  * SQLite uses its random number generator, of which there is one per process. Returns 0;
  * ERR_INVALID, ERR_NOSPC, ERR_IO, ERR_NOMEM. */
 int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,
                       struct err_text *why) MUST_USE;
+
+/* Reasons why SQL text is not loaded. */
+#define DB_DUMP_EMPTY_TEXT "the body contains no SQL statement"
+#define DB_DUMP_NUL_TEXT                                                                           \
+    "the body contains NUL bytes: it is neither a SQLite database file nor SQL text"
+#define DB_DUMP_ROLLBACK_TEXT                                                                      \
+    "the dump is incomplete: it ends with ROLLBACK; use .recover of the sqlite3 program"
+#define DB_DUMP_UNENDED_TEXT                                                                       \
+    "the SQL text ends inside a transaction: it is incomplete, or its COMMIT is missing; the "     \
+    "transaction was rolled back"
+struct db_import_dump { /* all pointers are borrowed */
+    const char *text_path;
+    const char *database_path;   /* a backup of format DB_BACKUP_DELETE; created if it is missing */
+    const char *temp_dir;        /* for large sorts */
+    uint32_t settings;           /* of db_state; 0: the defaults of SQLite */
+    uint64_t seed;               /* of random() */
+    uint64_t bytes_max;          /* of the database; a statement that exceeds it fails */
+    uint64_t memory_bytes;       /* that SQLite may allocate; 0: no limit */
+    uint64_t timeout_ns;         /* of each statement; 0: none */
+    const atomic_bool *canceled; /* set by any thread */
+};
+/* Execute a file of SQL text on a database file, as an entry with WIRE_CMD_LOAD_TEXT would. After
+ * success that file has *bytes bytes and can be loaded without a check; after an error its content
+ * is undefined.
+ *   returns  0; ERR_SQL: a statement failed, why has its line; ERR_INVALID: the text is no complete
+ *            dump; ERR_CANCELED, ERR_NOSPC, ERR_NOMEM, ERR_IO
+ *   lane     READ */
+int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t *bytes,
+                   struct err_text *why) MUST_USE;
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 

@@ -124,7 +124,10 @@ struct node_config {
     struct node_maintenance_config {
         uint64_t vacuum_interval_ms, optimize_interval_ms;
     } maintenance;
-    size_t load_chunk_bytes; /* chunk of a database file in one entry; 0: LIMIT_LOAD_CHUNK_BYTES */
+    struct node_load_config {
+        size_t chunk_bytes; /* of a database file in one entry; 0: LIMIT_LOAD_CHUNK_BYTES */
+        size_t text_bytes;  /* largest SQL text in one entry; 0: LIMIT_LOAD_TEXT_BYTES */
+    } load;
     uint32_t image_chunk_bytes; /* chunk of a snapshot transfer, at most 512 KB; 0: 512 KB */
     /* Interval at which some pages of the image are verified; 0: 1000, with a pause after each
      * pass. */
@@ -247,7 +250,8 @@ int node_running_end(struct node *n, uint64_t id, struct err_text *why) MUST_USE
 
 /* Replaces the database by a file: the caller passes it in chunks. It is stored on disk, checked,
  * proposed in chunks and installed (rq/db.h), by this node or through its leader. One at a time on
- * a node. If two run in a cluster, the one that began later wins.
+ * a node. If two run in a cluster, the one that began later wins. The file is a database or SQL
+ * text, either of them possibly compressed with gzip. A database file is created from SQL text.
  *
  *   begin ─► taken ─► give ─► taken ─► give … ─► give(last) ─► done
  *
@@ -263,9 +267,14 @@ struct node_upload_config {
     struct slice user, password; /* as in struct wire_forward; copied */
     void (*taken)(void *ctx);    /* the next chunk can be passed */
     /* rc: 0; ERR_INVALID (the file cannot be loaded, or the entry was refused: nothing changed),
-     * ERR_NOSPC, ERR_NO_LEADER, ERR_DENIED, … as of node_submit. unknown: it may have been
-     * installed nevertheless. why: error text. served_by: as in struct node_answer. */
+     * ERR_SQL (a statement of SQL text failed: nothing changed), ERR_NOSPC, ERR_NO_LEADER,
+     * ERR_DENIED, … as of node_submit. unknown: it may have been installed nevertheless. why: error
+     * text. served_by: as in struct node_answer. */
     void (*done)(void *ctx, int rc, bool unknown, const char *why, const char *served_by);
+    /* NULL: SQL text is executed on an empty database. Otherwise it is executed on a copy of the
+     * current one, and the load fails if other writes change that meanwhile. But a text of at most
+     * load.text_bytes is passed to this function instead of done(); sql: borrowed. */
+    void (*text)(void *ctx, struct slice sql);
     void *ctx;
 };
 /* Returns 0: taken() or done() follows. ERR_BUSY: another load is running; ERR_TOO_BIG,

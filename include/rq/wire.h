@@ -378,7 +378,8 @@ int wire_digest_get(struct slice body, struct wire_digest *d) MUST_USE;
  *   rows:       flag ROWS: u32 n, n statements after the others: the rows that the entry changed
  *               (src/db/entry/db_rows.c)
  *   load:       CHUNK: u64 load, u64 offset, bytes; INSTALL: u64 load, u64 total bytes, u32 crc32c
- *               of all of them; DROP, AWAIT: u64 load. With flag RESTORE, u64 origin follows load.
+ *               of all of them, with flag IF_INDEX u64 index; DROP, AWAIT: u64 load. With flag
+ *               RESTORE, u64 origin follows load.
  *
  * wire_cmd_seal sets wall, seed and crc on the leader that proposes the entry, so a forwarded
  * payload is not encoded again. wire_cmd_stamp sets build, the SQLite build of that leader. Its
@@ -393,7 +394,7 @@ enum wire_cmd_kind {
     WIRE_CMD_EXECUTE = 1,
     WIRE_CMD_REQUEST,
     WIRE_CMD_QUERY,
-    /* Parts of a loaded database file (rq/db.h): without flags, key, condition and statements. */
+    /* Parts of a loaded database file (rq/db.h): without key and statements. */
     WIRE_CMD_LOAD_CHUNK,
     WIRE_CMD_LOAD_INSTALL,
     WIRE_CMD_LOAD_DROP,
@@ -494,6 +495,7 @@ struct wire_load {
     uint64_t origin;
     uint64_t at;        /* CHUNK: offset of the bytes in the file; INSTALL: size of the file */
     uint32_t digest;    /* INSTALL: crc32c of the file */
+    uint64_t if_index;  /* INSTALL: refused if an entry after this one changed data; 0: never */
     struct slice bytes; /* CHUNK: 1 .. LIMIT_LOAD_CHUNK_BYTES bytes; borrowed */
 };
 /* Build a complete payload of one of the load kinds on an empty buffer, not yet sealed.

@@ -6,10 +6,14 @@
  *
  * If the cluster has one node, half of the requests use /boot. Some files have another page
  * size, some are marked as WAL databases, and some are truncated or corrupt: the node must
- * refuse the last two. */
+ * refuse the last two. Some are compressed.
+ *
+ * Other requests are SQL text that only adds a table of its own. The node executes it on a copy of
+ * the database, so the other checks notice if the installation of that copy loses a write. */
 #include "sim_epoch.h"
 #include "sim_http_client.h"
 #include <rq/util/assert.h>
+#include <rq/util/gzip.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,7 +29,7 @@ struct sim_load_client {
     struct sim_http_client http;
     uint64_t loads; /* started so far */
     uint32_t process;
-    bool busy, bad, boot;
+    bool busy, bad, boot, adds;
     uint8_t *request; /* malloc'ed */
     size_t request_len;
     size_t history_at[SIM_KEYS_MAX];
@@ -96,23 +100,39 @@ static bool file_corrupt(struct sim_load_client *l, uint8_t *file, size_t *len)
     return true;
 }
 
-static void request_build(struct sim_load_client *l)
+static void request_build(struct sim_load_client *l, struct slice body, bool compress)
 {
+    struct buf packed;
     char head[200];
+
+    buf_init(&packed, SIZE_MAX);
+    if (compress) {
+        struct gzip *g = gzip_new();
+        int rc = g ? gzip_add(g, body, true, &packed) : ERR_NOMEM;
+        ASSERT(rc == 0);
+        gzip_free(g);
+        body = buf_slice(&packed);
+    }
+    int n = snprintf(head, sizeof(head),
+                     "POST %s?timeout=%ums HTTP/1.1\r\nHost: sim\r\nContent-Length: %zu\r\n\r\n",
+                     l->boot ? "/boot" : "/db/load", l->sim->plan.answer_ms, body.len);
+    free(l->request);
+    l->request_len = (size_t)n + body.len;
+    l->request = malloc(l->request_len);
+    ASSERT(l->request);
+    memcpy(l->request, head, (size_t)n);
+    memcpy(l->request + n, body.data, body.len);
+    buf_fini(&packed);
+}
+
+static void file_request_build(struct sim_load_client *l)
+{
     size_t len;
     uint8_t *file = file_make(l, &len);
 
     l->bad = file_corrupt(l, file, &len);
     l->boot = l->sim->plan.node_count == 1 && prng_chance_ppm(&l->rng, 500000);
-    int n = snprintf(head, sizeof(head),
-                     "POST %s?timeout=%ums HTTP/1.1\r\nHost: sim\r\nContent-Length: %zu\r\n\r\n",
-                     l->boot ? "/boot" : "/db/load", l->sim->plan.answer_ms, len);
-    free(l->request);
-    l->request_len = (size_t)n + len;
-    l->request = malloc(l->request_len);
-    ASSERT(l->request);
-    memcpy(l->request, head, (size_t)n);
-    memcpy(l->request + n, file, len);
+    request_build(l, slice_of(file, len), prng_chance_ppm(&l->rng, 200000));
     sqlite3_free(file);
 }
 
@@ -125,6 +145,9 @@ static void load_end(struct sim_load_client *l, enum sim_op_end end)
     ASSERT(l->busy);
     l->busy = false;
     env_timer_disarm(&l->timeout);
+    env_timer_arm(&l->think, prng_range(&l->rng, 1, 2 * THINK_MS) * ENV_MS_NS);
+    if (l->adds)
+        return;
     world_note(l->sim->world, "loaded", l->loads, (uint64_t)end);
     l->sim->result->loads_ok += end == SIM_END_OK;
     l->sim->result->boots_ok += end == SIM_END_OK && l->boot;
@@ -136,7 +159,6 @@ static void load_end(struct sim_load_client *l, enum sim_op_end end)
         sim_history_end(l->sim->histories[k], l->history_at[k], end, now_ns, value_of(l, k), false);
     if (end == SIM_END_INFO)
         l->process++; /* the result stays unknown: this process never ends its operation */
-    env_timer_arm(&l->think, prng_range(&l->rng, 1, 2 * THINK_MS) * ENV_MS_NS);
 }
 
 /* Only an error from before the last step of the load proves that it had no effect. */
@@ -205,17 +227,13 @@ static void op_begin(struct sim_load_client *l)
     l->client_op_at = sim_clients_record(l->sim, &l->client_op);
 }
 
-static void on_think(struct env_timer *t)
+static void load_begin(struct sim_load_client *l)
 {
-    struct sim_load_client *l = t->ctx;
     struct sim *s = l->sim;
 
-    if (s->stop_clients)
-        return;
     l->loads++;
-    l->busy = true;
     op_begin(l);
-    request_build(l);
+    file_request_build(l);
     for (uint32_t k = 0; k < s->plan.key_count; k++) {
         struct sim_op op = {.kind = SIM_OP_WRITE,
                             .invoke_ns = world_now_ns(s->world),
@@ -223,6 +241,25 @@ static void on_think(struct env_timer *t)
                             .value = value_of(l, k)};
         l->history_at[k] = sim_history_begin(s->histories[k], &op);
     }
+}
+
+static void on_think(struct env_timer *t)
+{
+    struct sim_load_client *l = t->ctx;
+    struct sim *s = l->sim;
+
+    if (s->stop_clients)
+        return;
+    l->busy = true;
+    l->bad = l->boot = false;
+    l->adds = prng_chance_ppm(&l->rng, 250000);
+    if (l->adds)
+        request_build(
+            l,
+            slice_str("CREATE TABLE IF NOT EXISTS added(x); INSERT INTO added VALUES(random());"),
+            true);
+    else
+        load_begin(l);
     struct sim_server *v = &s->servers[prng_below(&l->rng, s->plan.node_count)];
     world_note(s->world, "load", l->loads, v->at);
     env_timer_arm(&l->timeout, TIMEOUT_MS * ENV_MS_NS);

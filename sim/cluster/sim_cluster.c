@@ -133,7 +133,8 @@ static void fill_config(const struct sim_server *v, struct node_config *c)
     c->reader_long_jobs = 1;
     c->read_short_ms = v->at % 2; /* 1: many reads count as long; 0: default */
     c->part_bytes = p->part_bytes;
-    c->load_chunk_bytes = p->load_chunk_bytes;
+    c->load.chunk_bytes = p->load_chunk_bytes;
+    c->load.text_bytes = 1; /* compressed SQL text is always executed on a copy */
     c->snapshot.entries = p->snapshot_entries;
     c->snapshot.trailing = p->snapshot_trailing;
     c->snapshot.wal_bytes = p->snapshot_wal_bytes;

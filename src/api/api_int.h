@@ -113,7 +113,6 @@ int api_body_condition(struct slice query, const struct slice *rows, struct aren
 /* One text without parameters (§4.4, §4.5). */
 int api_body_plain(struct slice sql, enum wire_cmd_kind kind, uint16_t flags,
                    struct buf *payload) MUST_USE;
-bool api_utf8_valid(struct slice text);
 
 /* Parameters of a statement, of which some are JSON objects (api_slots.c). */
 struct api_slots {
@@ -369,9 +368,10 @@ void api_conn_close(struct api_conn *c);
 /* Close as soon as no request is in progress. */
 void api_conn_retire(struct api_conn *c);
 
-/* Streamed bodies: SQLite files for /db/load and /boot (§13.3, §13.4). */
+/* Streamed bodies: files and large texts for /db/load and /boot (§13.3, §13.4). */
 enum { API_BODY_START_BYTES = 14 };
 bool api_body_is_sqlite(struct slice start);
+uint64_t api_body_announced_bytes(const struct http_message *m); /* 0: unknown */
 bool api_body_streams(const struct http_message *m, struct slice start);
 
 /* Detect bodies in a form that no endpoint accepts (api_form.c). Both return the text for a 400, or
@@ -390,6 +390,7 @@ struct api_reply {
     struct slice location; /* len 0: header absent */
     struct slice headers;  /* additional headers, each with its line end */
     bool no_challenge;     /* omit WWW-Authenticate, which opens a browser's password dialog */
+    uint64_t total_bytes;  /* api_reply_begin: of the whole body; 0: unknown */
     struct slice parts[API_REPLY_PARTS_MAX]; /* the body, in order */
 };
 #define API_TYPE_JSON "application/json; charset=utf-8"
@@ -520,9 +521,9 @@ void api_root(struct api_request *r);
 bool api_console_sign_in(struct api_request *r);
 void api_licenses(struct api_request *r); /* api_licenses.c */
 void api_pprof(struct api_request *r);
-void api_backup(struct api_request *r);       /* api_backup.c */
-void api_load(struct api_request *r);         /* api_load.c */
-void api_db_load_text(struct api_request *r); /* api_db.c */
+void api_backup(struct api_request *r);                         /* api_backup.c */
+void api_load(struct api_request *r);                           /* api_load.c */
+void api_db_load_text(struct api_request *r, struct slice sql); /* api_db.c */
 void api_db_reply_nothing(struct api_request *r, const char *served_by);
 /* Respond with the results or the error. Not for responses in parts. */
 void api_db_reply(struct api_request *r, const struct node_answer *answer);

@@ -17,6 +17,7 @@
  *   db_capture.c           encodes changed rows for db_config.capture, with db_capture_table.c
  *   db_changes.c           hashes changed rows for the digest, and records them for db_rows.c
  *   db_bind.c              parameters
+ *   db_dump_statement.c    statements that only dumps contain
  *   db_run.c               executes one SQL text
  *   db_conn_state.c        saves and restores counters and digest
  *   db_outcome.c           records and replays outcomes
@@ -34,6 +35,7 @@
  *   db_backup.c            backups, with db_backup_pages.c, db_dump.c and db_backup_vacuum.c
  *   db_snapshot.c          the pages of the database at one point in time, with db_pages.c
  *   db_import.c            checks a database file of a client
+ *   db_import_dump.c       creates a database file from SQL text
  *   db.c                   open, close, state
  *   db_conn_settings.c     replicated settings of the writer's connection
  *   db_replace.c           replaces the main file
@@ -176,6 +178,21 @@ int db_params_read(struct db_params *p, struct wire_cmd *c, uint32_t count);
 /* Bind the parameters starting at `from`. Returns false with the error in text. */
 bool db_bind(struct db_stmt *s, const struct db_params *p, uint32_t from, char *text,
              size_t text_cap);
+
+/* ---- statements of dumps (db_dump_statement.c) ----------------------------------------------- */
+
+/* SQLite creates sqlite_sequence with the first AUTOINCREMENT table, and never drops it. */
+#define DB_SEQUENCE_CREATE_SQL                                                                     \
+    "CREATE TABLE \"rqlited sequence\"(i INTEGER PRIMARY KEY AUTOINCREMENT);\n"                    \
+    "DROP TABLE \"rqlited sequence\";\n"
+enum db_dump_action { DB_DUMP_RUN, DB_DUMP_DONE, DB_DUMP_FAIL };
+/* Decide about the first statement of sql. RUN: the caller executes it. DONE: it was handled, and
+ * may have changed the schema. FAIL: why has the error; nothing was changed. */
+enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
+                                      struct err_text *why);
+/* Call it after the statement could not be prepared. If that is because of the value Inf, returns a
+ * corrected copy, which the caller frees with sqlite3_free. Otherwise returns NULL. */
+char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement);
 
 /* ---- one SQL text (db_run.c) ----------------------------------------------------------------- */
 
@@ -548,7 +565,8 @@ int db_conn_open(struct db_files *files, const struct db_config *config, const i
                  sqlite3 **out, struct err_text *why);
 /* Open a reader that parses the schema as the writer does. SQLite skips CHECK constraints in a file
  * that is opened read-only. */
-int db_conn_open_with_checks(struct db_files *files, const struct db_config *config, sqlite3 **out);
+int db_conn_open_with_checks(struct db_files *files, const struct db_config *config, sqlite3 **out,
+                             struct err_text *why);
 /* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
 int db_extensions_install(sqlite3 *conn, struct err_text *why) MUST_USE;
 /* Returns false if no extension has added or replaced the function. call: "name(…". */
@@ -624,8 +642,20 @@ struct db_head {
 /* Returns NULL, or the reason why the file cannot be loaded. */
 const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
                          struct db_head *out);
+enum db_check_kind { DB_CHECK_ALL, DB_CHECK_WITHOUT_ORDER /* of indexes and primary keys */ };
 /* Run SQLite's integrity check, like db_integrity_check. */
-int db_check(sqlite3 *conn, struct err_text *why);
+int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why);
+
+/* ---- a file beside the database (db_import.c) ------------------------------------------------ */
+
+struct db_import_file {
+    struct db_files files, target; /* target: of VACUUM INTO */
+    sqlite3 *conn;
+};
+/* Open or create the file. The caller closes *out, also after a failure. */
+int db_import_open(struct env *e, const char *path, struct db_import_file **out,
+                   struct err_text *why);
+void db_import_close(struct db_import_file *i); /* i may be NULL */
 
 /* ---- replacing the main file (db_vacuum_replace.c, db_replace.c) ----------------------------- */
 
@@ -726,10 +756,19 @@ void db_backup_pages_fini(struct db_backup_pages *p);
 /* Append pages until out contains `bytes` bytes. Returns DB_MORE; 0: complete; ERR_*. */
 int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes);
 
+/* db_dump_value.c: one value of a row as SQL. Errors are stored in out->failed. */
+struct db_dump_value {
+    struct slice rest; /* of a large value: call db_dump_value_continue until it is empty */
+    bool hex, cast;
+};
+void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out);
+void db_dump_value_continue(struct db_dump_value *v, struct buf *out);
+
 /* db_dump.c: the database as SQL text, from a connection that holds a read transaction. */
 struct db_dump;
 /* tables: copied; none: all tables. Returns NULL if out of memory. */
-struct db_dump *db_dump_new(sqlite3 *conn, const struct slice *tables, uint32_t table_count);
+struct db_dump *db_dump_new(sqlite3 *conn, const struct db_config *config,
+                            const struct slice *tables, uint32_t table_count);
 void db_dump_free(struct db_dump *d); /* may be NULL */
 /* Like db_backup_pages_step. ERR_SQL: why has the error message of SQLite. */
 int db_dump_step(struct db_dump *d, struct buf *out, size_t bytes, struct err_text *why);

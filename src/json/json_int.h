@@ -1,13 +1,9 @@
-/* json_int.h — private functions of the json module: UTF-8, and integers of any size for exact
+/* json_int.h — private functions of the json module: plain text, and integers of any size for exact
  * numbers. */
 #ifndef RQ_JSON_INT_H
 #define RQ_JSON_INT_H
 
-#include <rq/util/slice.h>
-
-/* Returns the length (1..4) of the valid UTF-8 sequence at s, or 0 (RFC 3629: no overlong forms, no
- * surrogates, nothing above U+10FFFF). len > 0. */
-size_t json_utf8_len(const uint8_t *s, size_t len);
+#include <rq/util/utf8.h>
 
 /* Tests eight bytes at once. Returns a value other than 0 if one of them is below 0x20, above 0x7f,
  * or `"` or `\`. */

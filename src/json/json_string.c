@@ -135,7 +135,7 @@ static bool measure(struct slice s, size_t *inner_len, size_t *decoded_len, bool
             *verbatim = false;
             decoded += rune_len(rune);
         } else {
-            len = json_utf8_len(s.data + i, s.len - i);
+            len = utf8_len(s.data + i, s.len - i);
             decoded += len ? len : 3;
             *verbatim = *verbatim && len != 0;
             len = len ? len : 1;
@@ -159,7 +159,7 @@ static uint8_t *decode(uint8_t *p, struct slice s)
             p = rune_put(p, rune);
             continue;
         }
-        len = json_utf8_len(s.data + i, s.len - i);
+        len = utf8_len(s.data + i, s.len - i);
         if (len == 0) {
             i++;
             p = rune_put(p, REPLACEMENT);

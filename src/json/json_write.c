@@ -142,7 +142,7 @@ static size_t plain_len(const uint8_t *s, size_t len)
         if (i == len || s[i] < 0x80)
             break;
         uint8_t c = s[i];
-        size_t sequence = json_utf8_len(s + i, len - i);
+        size_t sequence = utf8_len(s + i, len - i);
         bool separator =
             sequence == 3 && c == 0xE2 && s[i + 1] == 0x80 && (s[i + 2] & 0xFE) == 0xA8;
         if (sequence == 0 || separator)
@@ -192,7 +192,7 @@ static size_t put_escape(struct buf *out, const uint8_t *s, size_t len)
     }
     /* At a valid sequence, plain_len stops only for U+2028 and U+2029. Otherwise the byte is
      * invalid UTF-8. */
-    bool separator = c == 0xE2 && json_utf8_len(s, len) == 3;
+    bool separator = c == 0xE2 && utf8_len(s, len) == 3;
     (void)buf_append_str(out, !separator ? "\\ufffd" : s[2] == 0xA8 ? "\\u2028" : "\\u2029");
     return separator ? 3 : 1;
 }

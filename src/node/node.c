@@ -69,7 +69,8 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
         c->reader_count = at_work + 1;
     DEFAULT_TO(c->peer_connection_max, LIMIT_PEER_CONNECTIONS);
     DEFAULT_TO(c->part_bytes, LIMIT_PART_BYTES);
-    DEFAULT_TO(c->load_chunk_bytes, LIMIT_LOAD_CHUNK_BYTES);
+    DEFAULT_TO(c->load.chunk_bytes, LIMIT_LOAD_CHUNK_BYTES);
+    DEFAULT_TO(c->load.text_bytes, LIMIT_LOAD_TEXT_BYTES);
     DEFAULT_TO(c->snapshot.entries, NODE_SNAPSHOT_ENTRIES);
     DEFAULT_TO(c->image_chunk_bytes, NODE_CHUNK_BYTES);
     (void)err_set(

@@ -1,23 +1,25 @@
 /* node_upload.c — loads a database file that a client sends.
  *
- *   OPENING ─► ASKING ⇄ WRITING ─► CHECKING ─► (REWRITING) ─► SENDING ─► INSTALLING ─► (CUTTING)
- *   ─► CLOSING ─► freed
+ *   OPENING ─► WAITING ⇄ WRITING ─► CHECKING ─┬─ a database ─► (REWRITING) ────────┐
+ *                                             └─ SQL text ─► (COPYING) ─► EXECUTING ┤
+ *   freed ◄─ CLOSING ◄─ (SNAPSHOT) ◄─ INSTALLING ◄─ SENDING ◄───────────────────────┘
  *
  * After a failure or cancellation in any state, pending proposals are awaited and the chunks are
  * dropped before CLOSING.
  *
- * The file is written to disk while it arrives, so memory does not depend on its size, and is
- * validated completely before anything is proposed. Then it is read back in chunks, one log entry
- * each. Up to LIMIT_LOAD_WINDOW of them are pending at a time, so other writes are proposed between
- * them. The disk space of a chunk is released after it was read: the received file and its chunks
- * together need the space of one of them. The first chunk is proposed alone, with the client's
- * credentials. If this node is not the leader, chunks are forwarded like all writes. If the outcome
- * of a chunk is unknown, the load fails, and nothing was installed. Only if the outcome of the
- * installation is unknown, the client does not know if the database was replaced.
+ * The file is decompressed and written to disk while it arrives, so memory does not depend on its
+ * size, and is validated completely before anything is proposed. Then it is read back in chunks,
+ * one log entry each. Up to LIMIT_LOAD_WINDOW of them are pending at a time, so other writes are
+ * proposed between them. The disk space of a chunk is released after it was read: the received file
+ * and its chunks together need the space of one of them. The first chunk is proposed alone, with
+ * the client's credentials. If this node is not the leader, chunks are forwarded like all writes.
+ * If the outcome of a chunk is unknown, the load fails, and nothing was installed. Only if the
+ * outcome of the installation is unknown, the client does not know if the database was replaced.
  *
  * The next start removes the files of a crashed process. */
 #include "node_int.h"
 #include <rq/util/crc.h>
+#include <rq/util/gzip.h>
 
 enum upload_state {
     UPLOAD_OPENING,
@@ -25,6 +27,8 @@ enum upload_state {
     UPLOAD_WRITING,
     UPLOAD_CHECKING,
     UPLOAD_REWRITING,
+    UPLOAD_COPYING, /* stores a backup of the database, on which SQL text is then executed */
+    UPLOAD_EXECUTING,
     UPLOAD_SENDING,
     UPLOAD_INSTALLING,
     UPLOAD_SNAPSHOT,
@@ -34,7 +38,8 @@ enum {
     INSTALL_BYTES_PER_MS = 10 * 1024,
     SPACE_CHECK_BYTES = 16 * 1024 * 1024,
     AHEAD_POLL_MS = 20,
-    HOLE_BYTES = 4096
+    HOLE_BYTES = 4096,
+    GUNZIP_BYTES = 256 * 1024
 };
 
 struct node_upload {
@@ -56,9 +61,16 @@ struct node_upload {
     struct env_file *file;
     struct buf bytes; /* received bytes that are being written, or the chunk that is being read */
     bool last;
+    struct gunzip *gunzip; /* NULL: the file is not compressed */
     struct db_import file_facts;
-    bool punches; /* the file system can release parts of a file */
-    uint64_t written, space_checked;
+    bool is_text, pass_text; /* the file is SQL text; it is in `bytes`, for config.text() */
+    atomic_bool canceled;
+    uint64_t copy_ticket; /* of the backup that is being stored; 0: none */
+    uint64_t copy_index;  /* the backup has all changes up to this index; 0: no backup */
+    struct db_import_dump dump;
+    bool punches;                    /* the file system can release parts of a file */
+    uint64_t written, space_checked; /* size of u->file now, and at the last space_check */
+    uint64_t spare_bytes;            /* free disk space beyond the need of that check */
     int rc;
     struct err_text why;
 
@@ -79,7 +91,10 @@ static void upload_notify(struct node_upload *u)
     if (u->notified)
         return;
     u->notified = true;
-    u->config.done(u->config.ctx, u->outcome, u->unknown, u->message, u->served_by);
+    if (u->outcome == 0 && u->pass_text)
+        u->config.text(u->config.ctx, buf_slice(&u->bytes));
+    else
+        u->config.done(u->config.ctx, u->outcome, u->unknown, u->message, u->served_by);
 }
 
 /* Sets the outcome; only the first one counts. done() is called when the next load may start, or at
@@ -89,6 +104,7 @@ static void upload_over(struct node_upload *u, int rc, bool unknown, const char 
     if (u->over)
         return;
     u->over = true;
+    atomic_store(&u->canceled, true);
     u->outcome = rc;
     u->unknown = unknown;
     (void)snprintf(u->message, sizeof(u->message), "%s",
@@ -169,6 +185,7 @@ static void upload_free(struct node_upload *u)
     n->upload = NULL;
     upload_notify(u);
     buf_fini(&u->bytes);
+    gunzip_free(u->gunzip);
     explicit_bzero(u->credentials, sizeof(u->credentials));
     mem_free(u);
     n->events->job_ended(n);
@@ -210,6 +227,7 @@ static int space_check(struct node_upload *u, uint64_t bytes)
     if (rc)
         return err_set(&u->why, rc, "the free disk space is not known: %s", err_text_of(rc));
     u->space_checked = u->written;
+    u->spare_bytes = free_bytes - need;
     if (free_bytes >= need)
         return 0;
     return err_set(&u->why, ERR_NOSPC, "loading needs %llu MB of free disk space, there are %llu",
@@ -246,34 +264,115 @@ static void open_run(struct env_job *job)
         (void)err_set(&u->why, u->rc, "%s: %s", u->body_path, err_text_of(u->rc));
 }
 
-/* Writes received bytes. They no longer count as free space. */
-static void write_run(struct env_job *job)
+/* Appends bytes to u->file. They no longer count as free space. */
+static void file_append(struct node_upload *u, struct slice bytes)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-    struct slice bytes = buf_slice(&u->bytes);
+    bool announced = u->config.bytes && !u->gunzip && u->state == UPLOAD_WRITING;
 
     if (bytes.len == 0)
         return;
     if (bytes.len > LIMIT_LOAD_BYTES - u->written)
         u->rc = err_set(&u->why, ERR_INVALID, "the database is larger than the limit");
     else if (u->written - u->space_checked >= SPACE_CHECK_BYTES)
-        u->rc = space_check(u, u->config.bytes ? 0 : chunks_bytes(u, u->written));
+        u->rc = space_check(u, announced ? 0 : chunks_bytes(u, u->written));
     if (u->rc)
         return;
     u->rc = env_file_write(u->file, bytes.data, bytes.len, u->written);
     u->written += bytes.len;
     if (u->rc)
-        (void)err_set(&u->why, u->rc, "%s: %s", u->body_path, err_text_of(u->rc));
+        (void)err_set(&u->why, u->rc, "a file in %s cannot be written: %s", u->node->dir,
+                      err_text_of(u->rc));
+}
+
+static void decompress(struct node_upload *u, struct slice bytes)
+{
+    struct buf plain;
+
+    buf_init(&plain, GUNZIP_BYTES);
+    do {
+        buf_truncate(&plain, 0);
+        u->rc = gunzip_step(u->gunzip, &bytes, GUNZIP_BYTES, &plain);
+        if (u->rc == ERR_INVALID)
+            (void)err_set(&u->why, u->rc, "the compressed file is damaged");
+        if (u->rc == 0)
+            file_append(u, buf_slice(&plain));
+    } while (u->rc == 0 && (bytes.len > 0 || buf_len(&plain) > 0));
+    buf_fini(&plain);
+    if (u->rc == 0 && u->last && !gunzip_is_complete(u->gunzip))
+        u->rc = err_set(&u->why, ERR_INVALID, "the compressed file is incomplete");
+}
+
+static void write_run(struct env_job *job)
+{
+    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct slice bytes = buf_slice(&u->bytes);
+
+    if (u->written == 0 && !u->gunzip && gzip_is_start(bytes) && !(u->gunzip = gunzip_new()))
+        u->rc = ERR_NOMEM;
+    else if (u->gunzip)
+        decompress(u, bytes);
+    else
+        file_append(u, bytes);
+}
+
+/* Reads len bytes of u->file into u->bytes. */
+static void file_read(struct node_upload *u, uint64_t offset, size_t len)
+{
+    size_t got = 0;
+
+    buf_reset(&u->bytes, len);
+    uint8_t *to = buf_reserve(&u->bytes, len);
+    u->rc = len == 0 ? 0 : to ? env_file_read(u->file, to, len, offset, &got) : ERR_NOMEM;
+    if (u->rc == 0 && got != len)
+        u->rc = ERR_IO;
+    if (u->rc)
+        (void)err_set(&u->why, u->rc, "the file that was received cannot be read: %s",
+                      err_text_of(u->rc));
+    else
+        buf_commit(&u->bytes, len);
 }
 
 static void check_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    const struct slice magic = slice_str("SQLite format");
+
+    file_read(u, 0, u->written < magic.len ? (size_t)u->written : magic.len);
+    u->is_text = !slice_equal(buf_slice(&u->bytes), magic);
+    u->pass_text = u->is_text && u->config.text && u->written <= u->node->config.load.text_bytes;
+    if (u->rc == 0 && u->pass_text)
+        file_read(u, 0, (size_t)u->written);
+    env_file_close(u->file);
+    u->file = NULL;
+    if (u->rc == 0 && !u->is_text)
+        u->rc = db_import_check(u->node->env, u->body_path, &u->file_facts, &u->why);
+    u->total = u->file_facts.bytes;
+}
+
+static void copy_run(struct env_job *job)
+{
+    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+
+    if (!u->file)
+        u->rc = env_file_open(u->node->env, u->pages_path, ENV_FILE_CREATE, &u->file);
+    if (u->rc == 0)
+        file_append(u, buf_slice(&u->bytes));
+}
+
+static void execute_run(struct env_job *job)
+{
+    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
     env_file_close(u->file);
     u->file = NULL;
-    u->rc = db_import_check(u->node->env, u->body_path, &u->file_facts, &u->why);
-    u->total = u->file_facts.bytes;
+    u->rc = space_check(u, 0);
+    if (u->rc)
+        return;
+    uint64_t bytes = u->written + u->spare_bytes / (u->punches ? 1 : 2);
+    u->dump.bytes_max = bytes < LIMIT_LOAD_BYTES ? bytes : LIMIT_LOAD_BYTES;
+    u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
+    /* If this fails, the file is removed at the end. */
+    (void)remove_path(u->node->env, u->body_path);
 }
 
 static void rewrite_run(struct env_job *job)
@@ -292,26 +391,16 @@ static void read_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
     uint64_t left = u->total - u->sent;
-    size_t max = u->node->config.load_chunk_bytes, got = 0;
-    size_t len = left < max ? (size_t)left : max;
+    size_t max = u->node->config.load.chunk_bytes, len = left < max ? (size_t)left : max;
+    const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
 
-    buf_reset(&u->bytes, len);
-    uint8_t *to = buf_reserve(&u->bytes, len);
-    if (!u->file)
-        u->rc = env_file_open(u->node->env, u->file_facts.rewrite ? u->pages_path : u->body_path, 0,
-                              &u->file);
-    if (u->rc == 0 && !to)
-        u->rc = ERR_NOMEM;
+    if (!u->file && (u->rc = env_file_open(u->node->env, path, 0, &u->file)) != 0)
+        (void)err_set(&u->why, u->rc, "%s: %s", path, err_text_of(u->rc));
     if (u->rc == 0)
-        u->rc = env_file_read(u->file, to, len, u->sent, &got);
-    if (u->rc == 0 && got != len)
-        u->rc = ERR_IO;
-    if (u->rc) {
-        (void)err_set(&u->why, u->rc, "the file that was received cannot be read: %s",
-                      err_text_of(u->rc));
+        file_read(u, u->sent, len);
+    if (u->rc)
         return;
-    }
-    buf_commit(&u->bytes, len);
+    uint8_t *to = u->bytes.data + u->bytes.start;
     if (u->punches && env_file_punch(u->file, u->sent, len) != 0)
         u->punches = false; /* continue without, if there is enough space */
     if (u->sent == 0)
@@ -416,7 +505,7 @@ static bool is_ahead(struct node_upload *u)
 
 static void upload_send(struct node_upload *u)
 {
-    uint32_t window = u->sent <= u->node->config.load_chunk_bytes ? 1 : LIMIT_LOAD_WINDOW;
+    uint32_t window = u->sent <= u->node->config.load.chunk_bytes ? 1 : LIMIT_LOAD_WINDOW;
 
     if (buf_len(&u->bytes) > 0 && u->in_flight < window && !is_ahead(u))
         chunk_send(u);
@@ -425,11 +514,83 @@ static void upload_send(struct node_upload *u)
     if (buf_len(&u->bytes) == 0 && u->sent < u->total) {
         job_submit(u, ENV_LANE_READ, read_run);
     } else if (u->sent == u->total && u->in_flight == 0) {
-        const struct wire_load load = {
-            .id = u->id, .origin = u->config.origin, .at = u->total, .digest = u->digest};
+        const struct wire_load load = {.id = u->id,
+                                       .origin = u->config.origin,
+                                       .at = u->total,
+                                       .digest = u->digest,
+                                       .if_index = u->copy_index};
         u->state = UPLOAD_INSTALLING;
         propose(u, WIRE_CMD_LOAD_INSTALL, &load);
     }
+}
+
+/* ---- SQL text -------------------------------------------------------------------------------- */
+
+static void execute_start(struct node_upload *u)
+{
+    const struct node *n = u->node;
+
+    u->state = UPLOAD_EXECUTING;
+    u->dump =
+        (struct db_import_dump){.text_path = u->body_path,
+                                .database_path = u->pages_path,
+                                .temp_dir = n->dir,
+                                .settings = u->config.text ? n->request.apply.state.settings : 0,
+                                .seed = env_random_u64(n->env),
+                                .memory_bytes = n->config.db.memory_bytes / 2,
+                                .timeout_ns = n->config.write_timeout_ns,
+                                .canceled = &u->canceled};
+    job_submit(u, ENV_LANE_READ, execute_run);
+}
+
+static void copy_received(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+
+    if (!a->more)
+        u->copy_ticket = 0;
+    if (a->rc == 0 && !u->over) {
+        buf_truncate(&u->bytes, 0);
+        if (buf_append_slice(&u->bytes, a->body) == 0) {
+            job_submit(u, ENV_LANE_READ, copy_run);
+            return;
+        }
+    }
+    upload_fail(u, a->rc ? a->rc : ERR_NOMEM, a->text);
+    env_turn_schedule(&u->turn);
+}
+
+/* The state of this node may be old. Then the installation is refused, like after other writes. */
+static void copy_start(struct node_upload *u)
+{
+    const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE};
+    struct node_request r = {.f = {.kind = WIRE_BACKUP,
+                                   .level = WIRE_LEVEL_NONE,
+                                   .timeout_ms = u->config.timeout_ms,
+                                   .in_parts = true}};
+
+    u->state = UPLOAD_COPYING;
+    u->copy_index = u->node->applied_index ? u->node->applied_index : 1;
+    buf_truncate(&u->bytes, 0);
+    int rc = wire_backup_put(&u->bytes, &backup);
+    r.f.payload = buf_slice(&u->bytes);
+    if (rc == 0)
+        rc = node_submit(u->node, &r, copy_received, u, &u->copy_ticket);
+    if (rc)
+        upload_fail(u, rc, NULL);
+}
+
+static void text_received(struct node_upload *u)
+{
+    if (u->pass_text) {
+        upload_over(u, 0, false, NULL);
+        return;
+    }
+    u->written = u->space_checked = 0;
+    if (u->config.text)
+        copy_start(u);
+    else
+        execute_start(u);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */
@@ -468,6 +629,9 @@ static void upload_installed(struct node_upload *u)
 /* Waits for running jobs and pending proposals before the files are closed. */
 static void upload_end(struct node_upload *u)
 {
+    if (u->copy_ticket)
+        node_abandon(u->node, u->copy_ticket);
+    u->copy_ticket = 0;
     if (u->job_out || u->in_flight > 0)
         return;
     u->state = UPLOAD_CLOSING;
@@ -483,6 +647,16 @@ static void upload_opened(struct node_upload *u)
 
 static void upload_checked(struct node_upload *u)
 {
+    if (u->state == UPLOAD_CHECKING && u->is_text) {
+        text_received(u);
+        return;
+    }
+    /* Such a file is probably copied without its -wal file, and would remove all data. */
+    if (u->file_facts.wal && u->file_facts.unused && u->node->request.apply.state.page_count > 1) {
+        (void)err_set(&u->why, ERR_INVALID, "the database has no tables");
+        upload_fail(u, db_import_explain_wal(&u->why), u->why.text);
+        return;
+    }
     if (u->state == UPLOAD_CHECKING && u->file_facts.rewrite) {
         u->state = UPLOAD_REWRITING;
         job_submit(u, ENV_LANE_APPLY, rewrite_run);
@@ -516,7 +690,14 @@ static void upload_step(struct node_upload *u)
         return;
     case UPLOAD_CHECKING:
     case UPLOAD_REWRITING:
+    case UPLOAD_EXECUTING:
         upload_checked(u);
+        return;
+    case UPLOAD_COPYING: /* a part was stored */
+        if (u->copy_ticket)
+            node_request_next_part(u->node, u->copy_ticket);
+        else
+            execute_start(u);
         return;
     case UPLOAD_SENDING:
         upload_send(u);

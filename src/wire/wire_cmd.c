@@ -237,8 +237,9 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
 {
     ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_AWAIT);
     ASSERT(l->id != 0);
-    ASSERT(l->origin == 0 || kind == WIRE_CMD_LOAD_INSTALL);
-    head_begin(b, kind, l->origin ? WIRE_CMD_RESTORE : 0, 0);
+    ASSERT((l->origin == 0 && l->if_index == 0) || kind == WIRE_CMD_LOAD_INSTALL);
+    head_begin(b, kind, (l->origin ? WIRE_CMD_RESTORE : 0) | (l->if_index ? WIRE_CMD_IF_INDEX : 0),
+               0);
     wire_give_u64(b, l->id);
     if (l->origin)
         wire_give_u64(b, l->origin);
@@ -246,6 +247,8 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
         wire_give_u64(b, l->at);
     if (kind == WIRE_CMD_LOAD_INSTALL)
         wire_give_u32(b, l->digest);
+    if (l->if_index)
+        wire_give_u64(b, l->if_index);
     if (kind == WIRE_CMD_LOAD_CHUNK)
         (void)buf_append_slice(b, l->bytes);
     wire_give_u32(b, 0); /* checksum, set by wire_cmd_seal */
@@ -425,7 +428,7 @@ static int head_check(const uint8_t *head)
     if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_LOAD_AWAIT)
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
-        flags &= (uint16_t)~WIRE_CMD_RESTORE;
+        flags &= (uint16_t) ~(WIRE_CMD_RESTORE | WIRE_CMD_IF_INDEX);
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         ((flags & ~CMD_STAMP) || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
@@ -468,6 +471,8 @@ static int load_open(struct wire_cmd *c)
         l->at = wire_take_u64(&r);
     if (c->kind == WIRE_CMD_LOAD_INSTALL)
         l->digest = wire_take_u32(&r);
+    if (c->flags & WIRE_CMD_IF_INDEX)
+        l->if_index = wire_take_u64(&r);
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
         l->bytes = wire_take_slice(&r, r.left);
         if (l->bytes.len == 0 || l->bytes.len > LIMIT_LOAD_CHUNK_BYTES)

@@ -80,11 +80,8 @@ def uploads_as_forms(check, field):
             ("/db/load", "multipart/form-data; boundary=x", part, "--data-binary"),
             ("/boot", "multipart/form-data; boundary=x", part, "--data-binary"),
             ("/db/load", urlencoded, b"SQLite format 3\x10\xff", "--data-binary"),
-            ("/db/load", "application/gzip", b"\x1f\x8b\x08\0", "gunzip"),
             ("/db/execute", "multipart/form-data; boundary=x", part, "JSON array"),
             ("/db/query", urlencoded, b"q=SELECT+1", "JSON array")):
         answer = node.send("POST", path, body, kind)
         check(f"{path} {kind}", 400, answer.status)
         check("text", lambda t: expected in t.decode(), answer.body)
-    latin1 = node.send("POST", "/db/load", "CREATE TABLE é(x);".encode("latin-1"), urlencoded).json()
-    check("SQL text in Latin-1", lambda e: "SQL text in UTF-8" in e, latin1.get("error", ""))

@@ -263,7 +263,7 @@ def test_slow_clients(nodes, limit_mb):
         response, body = fetch(node, "")
         want(response.status == 503 and response.getheader("Retry-After") == "1", f"one more: {response.status}")
         want(b"too many backups" in body, body)
-    want(fetch(follower, "noleader&fmt=sql&tables=none")[0].status == 200, "the follower itself makes none")
+    want(fetch(follower, "noleader&fmt=sql&tables=small")[0].status == 200, "the follower itself makes none")
     longest = other_clients_latency(nodes, 8)
     want(longest < 10, f"others waited for clients that do not read: {longest:.1f} s")
     total = read_all(answers[0], growth)
@@ -292,7 +292,7 @@ def test_one_vacuum(leader):
     copies = [f for f in os.listdir(leader.folder) if f.startswith("rqlite-backup-")]
     want(len(copies) == 1, f"copies: {copies}")
     want(fetch(leader, "vacuum")[0].status == 503, "a second vacuumed one")
-    want(fetch(leader, "fmt=sql&tables=none")[0].status == 200, "another kind")
+    want(fetch(leader, "fmt=sql&tables=small")[0].status == 200, "another kind")
     raw.close()
     end = time.monotonic() + 10
     while any(f.startswith("rqlite-backup-") for f in os.listdir(leader.folder)):

@@ -12,6 +12,12 @@ void gzip_free(struct gzip *g); /* may be NULL */
  * Returns 0 or out->failed. */
 int gzip_add(struct gzip *g, struct slice bytes, bool last, struct buf *out);
 
+/* Returns true if the bytes begin like a compressed stream. */
+static inline bool gzip_is_start(struct slice bytes)
+{
+    return bytes.len >= 2 && bytes.data[0] == 0x1f && bytes.data[1] == 0x8b;
+}
+
 /* Decompression. The input may contain several members. */
 struct gunzip;
 struct gunzip *gunzip_new(void);    /* NULL: out of memory */

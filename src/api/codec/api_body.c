@@ -450,36 +450,3 @@ int api_body_plain(struct slice sql, enum wire_cmd_kind kind, uint16_t flags, st
     wire_cmd_statement(payload, sql);
     return wire_cmd_finish(payload);
 }
-
-/* Returns the length of the UTF-8 sequence at p (RFC 3629), or 0 if it is invalid. */
-static size_t utf8_len(const uint8_t *p, size_t left)
-{
-    uint8_t c = p[0];
-    if (c < 0x80)
-        return 1;
-    size_t len = c >= 0xc2 && c <= 0xdf   ? 2
-                 : (c & 0xf0) == 0xe0     ? 3
-                 : c >= 0xf0 && c <= 0xf4 ? 4
-                                          : 0;
-    if (len == 0 || len > left)
-        return 0;
-    for (size_t i = 1; i < len; i++)
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-    if ((c == 0xe0 && p[1] < 0xa0) || (c == 0xed && p[1] > 0x9f) || (c == 0xf0 && p[1] < 0x90) ||
-        (c == 0xf4 && p[1] > 0x8f))
-        return 0;
-    return len;
-}
-
-bool api_utf8_valid(struct slice text)
-{
-    size_t at = 0;
-    while (at < text.len) {
-        size_t len = utf8_len(text.data + at, text.len - at);
-        if (len == 0)
-            return false;
-        at += len;
-    }
-    return true;
-}

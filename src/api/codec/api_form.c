@@ -1,5 +1,5 @@
 /* api_form.c — detects request bodies in a form that the endpoints do not accept: web forms (`curl
- * -F`, `curl -d`) and gzip. The error texts explain what is expected. Called by api_db.c,
+ * -F`, `curl -d`). The error texts explain what is expected. Called by api_db.c,
  * api_load.c and api_queue_request.c. No side effects. */
 #include "api_int.h"
 
@@ -60,8 +60,6 @@ const char *api_form_not_database(const struct http_message *m)
 {
     if (is_multipart(m))
         return "the body is a web form (multipart/form-data)" SEND_FILE;
-    if (body_begins(m, "\x1f\x8b", 2))
-        return "the body is compressed: run gunzip on the file, then send it";
     if (lacks_nul_bytes(m))
         return "the SQLite file lost bytes in transit, as with curl -d" SEND_FILE;
     return NULL;

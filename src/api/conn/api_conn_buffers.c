@@ -3,6 +3,7 @@
  * others when the next bytes arrive, usually some that are still in the CPU cache. Called by
  * api_conn.c. */
 #include "api_int.h"
+#include <rq/util/gzip.h>
 
 enum {
     STORES_MAX = 256,       /* unused buffers that are kept */
@@ -26,6 +27,15 @@ bool api_body_is_sqlite(struct slice start)
     return start.len > sizeof(magic) - 1 && memcmp(start.data, magic, sizeof(magic) - 1) == 0;
 }
 
+uint64_t api_body_announced_bytes(const struct http_message *m)
+{
+    const struct http_header *h = http_header_find(m, "Content-Length");
+    uint64_t bytes = 0;
+    for (size_t i = 0; h && i < h->value.len; i++) /* only digits: the parser has checked them */
+        bytes = bytes * 10 + (uint64_t)(h->value.data[i] - '0');
+    return bytes;
+}
+
 bool api_body_streams(const struct http_message *m, struct slice start)
 {
     static const char load[] = "/db/load", boot[] = "/boot";
@@ -34,7 +44,9 @@ bool api_body_streams(const struct http_message *m, struct slice start)
     bool loads = path.len >= sizeof(load) - 1 && memcmp(path.data, load, sizeof(load) - 1) == 0;
     if (m->method != HTTP_METHOD_POST || (!loads && !slice_equal_str(path, boot)))
         return false;
-    return start.len == 0 || api_body_is_sqlite(start);
+    uint64_t bytes = api_body_announced_bytes(m);
+    return start.len == 0 || !loads || api_body_is_sqlite(start) || gzip_is_start(start) ||
+           bytes == 0 || bytes > LIMIT_LOAD_TEXT_BYTES;
 }
 
 static void store_free(struct api_conn_buffers *s)

@@ -72,12 +72,28 @@ static void backup_over(struct api_request *r)
     a->backup_wall_ns = env_wall_ns(a->env);
 }
 
+/* Returns the size of the SQLite file that begins with these bytes; 0: it is no such file. With
+ * HTTP/1.0, which proxies use, only the length shows that a backup is incomplete.
+ * Source: https://sqlite.org/fileformat2.html §1.3 */
+static uint64_t file_bytes(struct slice start)
+{
+    enum { PAGE_SIZE_AT = 16, PAGE_COUNT_AT = 28, HEADER_BYTES = 100 };
+    uint64_t count = 0;
+
+    if (start.len < HEADER_BYTES || !api_body_is_sqlite(start))
+        return 0;
+    for (int i = 0; i < 4; i++)
+        count = count << 8 | start.data[PAGE_COUNT_AT + i];
+    return count * ((uint64_t)start.data[PAGE_SIZE_AT] << 8);
+}
+
 static void backup_first(struct api_request *r, const struct node_answer *answer)
 {
     const struct api_reply reply = {
         .status = 200,
         .content_type = format_of(&r->params) == WIRE_BACKUP_SQL ? "application/sql"
                                                                  : "application/octet-stream",
+        .total_bytes = file_bytes(answer->body),
         .parts = {answer->body},
     };
     if (answer->more) {

@@ -4,6 +4,7 @@
 #include "api_int.h"
 
 #include <rq/util/endian.h>
+#include <rq/util/utf8.h>
 
 static const struct slice no_text = {NULL, 0};
 
@@ -404,7 +405,7 @@ static void db_body_json(struct api_request *r, const struct ask *ask)
 static void db_body_plain(struct api_request *r, struct slice sql, const struct ask *ask)
 {
     struct api_conn *c = r->conn;
-    if (!api_utf8_valid(sql)) {
+    if (!utf8_valid(sql)) {
         error_reply(r, "string field contains invalid UTF-8");
         return;
     }
@@ -431,16 +432,11 @@ FLATTEN static bool body_is_plain(const struct http_message *m)
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
  * transaction is open at its end, the text is incomplete, and the entry fails. */
-void api_db_load_text(struct api_request *r)
+void api_db_load_text(struct api_request *r, struct slice sql)
 {
     static const struct ask ask = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};
     struct api_conn *c = r->conn;
-    if (!api_utf8_valid(r->message->body)) {
-        error_reply(r, "string field contains invalid UTF-8: send an SQLite file, or SQL text in "
-                       "UTF-8");
-        return;
-    }
-    int rc = api_body_plain(r->message->body, WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
+    int rc = api_body_plain(sql, WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
     if (rc != 0)
         refusal_reply(r, rc, NULL);
     else

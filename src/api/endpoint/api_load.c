@@ -1,14 +1,16 @@
-/* api_load.c — /db/load and /boot (http-api.md §13.3, §13.4). Determines if the body is SQL text or
- * a database file, and passes a file to src/node in chunks. The next bytes are requested only
- * when src/node has stored the last ones, so a client that is faster than the disk has to wait. SQL
- * text is handled in api_db.c. */
+/* api_load.c — /db/load and /boot (http-api.md §13.3, §13.4). Passes a database file, a compressed
+ * body or a large SQL text to src/node in chunks. The next bytes are requested only when src/node
+ * has stored the last ones, so a client that is faster than the disk has to wait. SQL text that
+ * fits into a log entry is handled in api_db.c. */
 #include "api_int.h"
 #include <rq/sql.h>
+#include <rq/util/gzip.h>
 
 struct load_op {
     struct api_op op; /* must be the first field */
     struct node_upload *upload;
     bool boot;
+    bool text; /* the body is SQL text that is not compressed */
 };
 
 static void load_disconnected(struct api_op *o)
@@ -56,6 +58,9 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
     case ERR_BUSY:
         api_reply_text(r, 503, "another load is in progress");
         return;
+    case ERR_SQL:
+        api_db_reply_error(r, 200, error_text);
+        return;
     case ERR_FULL:
     case ERR_NOMEM:
     case ERR_NOSPC:
@@ -81,22 +86,34 @@ static void boot_refused(struct api_request *r, int rc, const char *error_text)
                       "");
 }
 
+/* Clients expect one result for SQL text. */
+static void text_loaded(struct api_request *r, const char *served_by)
+{
+    static const uint8_t body[] = {API_BODY_RESULTS, '[', '{', '}', ']'};
+    const struct node_answer answer = {.body = slice_of(body, sizeof(body)),
+                                       .served_by = served_by};
+    api_db_reply(r, &answer);
+}
+
 static void load_done(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
 {
     struct load_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
-    bool boot = op->boot;
+    bool boot = op->boot, text = op->text;
     ASSERT(r != NULL); /* otherwise the request was canceled */
     mem_free(op);
     if (rc == ERR_TOO_BIG)
         api_reply_text(r, 413, "the database is larger than the limit");
     else if (rc == 0 && boot)
         api_reply_empty(r, 200);
+    else if (rc == 0 && text)
+        text_loaded(r, served_by);
     else if (rc == 0)
         api_db_reply_nothing(r, served_by ? served_by : r->conn->api->adv_addr);
     else if (unknown)
-        reply_message(r, boot ? 503 : 500, "", why,
-                      ": the database may have been loaded nevertheless");
+        reply_message(
+            r, boot ? 503 : 500, "", why,
+            strstr(why, "is committed") ? "" : ": the database may have been loaded nevertheless");
     else if (boot)
         boot_refused(r, rc, why);
     else
@@ -104,51 +121,6 @@ static void load_done(void *ctx, int rc, bool unknown, const char *why, const ch
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
-
-static uint64_t announced_bytes(const struct api_request *r)
-{
-    const struct http_header *h = http_header_find(r->message, "Content-Length");
-    uint64_t bytes = 0;
-    for (size_t i = 0; h && i < h->value.len; i++) /* only digits: the parser has checked them */
-        bytes = bytes * 10 + (uint64_t)(h->value.data[i] - '0');
-    return bytes;
-}
-
-static void upload_begin(struct api_request *r, bool boot)
-{
-    struct load_op *op = api_op_begin(r, sizeof(*op));
-    if (!op)
-        return;
-    const struct node_upload_config ask = {
-        .boot = boot,
-        .bytes = announced_bytes(r),
-        .timeout_ms = api_params_timeout_ms(&r->params),
-        .waits_while_connected = !r->params.has_timeout,
-        .retries = api_params_retries(&r->params),
-        .user = api_auth_user(r),
-        .password = api_auth_password(r),
-        .taken = load_taken,
-        .done = load_done,
-        .ctx = op,
-    };
-    op->boot = boot;
-    int rc = node_upload_begin(r->conn->api->node, &ask, &op->upload);
-    if (rc != 0) {
-        load_done(op, rc, false, err_text_of(rc), NULL);
-        return;
-    }
-    op->op.disconnected = load_disconnected;
-    r->body = load_body;
-}
-
-static bool status_get(const struct api_request *r, struct node_status *status)
-{
-    const struct api *a = r->conn->api;
-    memset(status, 0, sizeof(*status));
-    if (a->node)
-        node_status_get(a->node, status);
-    return status->open;
-}
 
 /* Returns true for the last line that the sqlite3 program writes if it cannot read all rows. */
 static bool is_failed_dump(struct slice body)
@@ -168,25 +140,99 @@ static const char *text_refused(struct slice body)
         return "the request has no body: send a SQLite database file or SQL text, for example with "
                "curl --data-binary @FILE";
     if (memchr(body.data, 0, body.len))
-        return "the body contains NUL bytes: it is neither a SQLite database file nor SQL text";
+        return DB_DUMP_NUL_TEXT;
     if (sql_classify(body) == SQL_CLASS_EMPTY)
-        return "the body contains no SQL statement";
+        return DB_DUMP_EMPTY_TEXT;
     if (is_failed_dump(body))
-        return "the dump is incomplete: it ends with ROLLBACK; use .recover of the sqlite3 program";
+        return DB_DUMP_ROLLBACK_TEXT;
     return NULL;
+}
+
+static void text_load(struct api_request *r, struct slice sql)
+{
+    const char *refused = text_refused(sql);
+    size_t skipped = sql_dump_preamble_bytes(sql);
+    if (refused)
+        api_reply_text(r, 400, refused);
+    else
+        api_db_load_text(r, slice_of(sql.data + skipped, sql.len - skipped));
+}
+
+static void text_received(void *ctx, struct slice sql)
+{
+    struct load_op *op = ctx;
+    struct api_request *r = api_op_end(&op->op);
+    ASSERT(r != NULL); /* otherwise the request was canceled */
+    mem_free(op);
+    text_load(r, sql);
+}
+
+static bool is_text(struct slice start)
+{
+    return !api_body_is_sqlite(start) && !gzip_is_start(start);
+}
+
+/* Returns true if the text begins like a script that creates a database: with a comment, a command
+ * of the sqlite3 program, or one of these statements. */
+static bool is_dump(struct slice start)
+{
+    static const char *const words[] = {".", "PRAGMA", "BEGIN", "CREATE", "DROP"};
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, start);
+    struct sql_token first = sql_tokens_first(&tokens);
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++)
+        if (sql_token_is(first, words[i]))
+            return true;
+    return first.kind == SQL_TOKEN_END && !memchr(start.data, 0, start.len);
+}
+
+static void upload_begin(struct api_request *r, bool boot)
+{
+    struct load_op *op = api_op_begin(r, sizeof(*op));
+    if (!op)
+        return;
+    const struct node_upload_config ask = {
+        .boot = boot,
+        .bytes = api_body_announced_bytes(r->message),
+        .timeout_ms = api_params_timeout_ms(&r->params),
+        .waits_while_connected = !r->params.has_timeout,
+        .retries = api_params_retries(&r->params),
+        .user = api_auth_user(r),
+        .password = api_auth_password(r),
+        .taken = load_taken,
+        .done = load_done,
+        .text = boot ? NULL : text_received,
+        .ctx = op,
+    };
+    op->boot = boot;
+    op->text = is_text(r->message->body);
+    int rc = node_upload_begin(r->conn->api->node, &ask, &op->upload);
+    if (rc != 0) {
+        load_done(op, rc, false, err_text_of(rc), NULL);
+        return;
+    }
+    op->op.disconnected = load_disconnected;
+    r->body = load_body;
+}
+
+static bool status_get(const struct api_request *r, struct node_status *status)
+{
+    const struct api *a = r->conn->api;
+    memset(status, 0, sizeof(*status));
+    if (a->node)
+        node_status_get(a->node, status);
+    return status->open;
 }
 
 void api_load(struct api_request *r)
 {
     struct node_status status;
-    bool text = !api_body_is_sqlite(r->message->body);
-    const char *refused = api_form_not_database(r->message);
-    if (!refused && text)
-        refused = text_refused(r->message->body);
-    if (refused)
-        api_reply_text(r, 400, refused);
-    else if (text)
-        api_db_load_text(r);
+    const char *form = api_form_not_database(r->message);
+    if (form)
+        api_reply_text(r, 400, form);
+    else if (is_text(r->message->body) && !r->body_open)
+        text_load(r, r->message->body);
     else if (!status_get(r, &status) || !status.has_leader)
         api_reply_text(r, 500, "store not ready");
     else if (status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
@@ -205,7 +251,7 @@ void api_boot(struct api_request *r)
         api_reply_text(r, 400, form);
     else if (!r->body_open && r->message->body.len < HEADER_BYTES)
         api_reply_text(r, 503, "EOF");
-    else if (!api_body_is_sqlite(r->message->body))
+    else if (is_text(r->message->body) && !is_dump(r->message->body))
         api_reply_text(r, 400, "invalid SQLite data");
     else if (!open)
         api_reply_text(r, 503, "store not open");

@@ -353,10 +353,6 @@ static int digest_schema(struct db *d)
     return step == SQLITE_ROW ? 0 : db_machine_code(step);
 }
 
-static const char unended_text[] =
-    "the SQL text ends inside a transaction: it is incomplete, or its COMMIT is missing; the "
-    "transaction was rolled back";
-
 /* Executes a read through the log. It is not part of the digest, so its outcome may differ between
  * nodes: it has limits, and returns an error if it exceeds them. */
 static int query_run(struct entry_run *x, bool in_batch)
@@ -415,12 +411,8 @@ static int load_text_run(struct entry_run *x)
     int rc = db_conn_settings_get(d, &settings);
     if (rc == 0)
         rc = entry_statements(x, (x->cmd.flags & WIRE_CMD_TRANSACTION) != 0);
-    if (rc == 0 && !x->failed && !sqlite3_get_autocommit(d->writer)) {
-        x->failed = true;
-        db_fold(&d->digest, SQLITE_ERROR);
-        if (x->run.sink)
-            x->run.sink->ops->request_error(x->run.sink, slice_str(unended_text));
-    }
+    if (rc == 0 && !x->failed && x->uncommitted)
+        report_unended(x, DB_DUMP_UNENDED_TEXT);
     if (rc == 0)
         rc = db_roll_back(d);
     return rc ? rc : db_conn_settings_restore(d, settings);

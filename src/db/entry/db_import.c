@@ -4,10 +4,12 @@
  *   header: magic, page size, file size ─► replace WAL mode in the header ─► integrity_check
  *   ─► page size other than DB_PAGE_BYTES: VACUUM INTO another file
  *
+ * Only damage of the file itself is refused: not rows that violate constraints, and not the content
+ * of virtual tables.
+ *
  * The -wal file of a database in WAL mode is not part of the request. If the main file alone is
- * damaged or has no tables, it is refused, and the error explains how to copy such a database. A
- * main file that is valid but older than its -wal file cannot be detected: the caller warns (struct
- * db_import, wal). */
+ * damaged, the error explains how to copy such a database. A main file that is valid but older than
+ * its -wal file cannot be detected: the caller decides (struct db_import). */
 #include "db_int.h"
 
 enum { WRITE_VERSION = 18, READ_VERSION = 19 };
@@ -51,14 +53,10 @@ void db_import_prepare(void *first, size_t len)
 
 /* ---- checks by SQLite ------------------------------------------------------------------------ */
 
-struct import {
-    struct db_files files, target;
-    sqlite3 *conn;
-};
-
-static int import_open(struct env *e, const char *path, struct import **out, struct err_text *why)
+int db_import_open(struct env *e, const char *path, struct db_import_file **out,
+                   struct err_text *why)
 {
-    struct import *i = mem_zalloc(sizeof(*i));
+    struct db_import_file *i = mem_zalloc(sizeof(*i));
     struct db_backing *store = i ? &i->files.stores[DB_SLOT_MAIN] : NULL;
 
     *out = i;
@@ -67,19 +65,19 @@ static int import_open(struct env *e, const char *path, struct import **out, str
     i->files.env = i->target.env = e;
     i->files.on_disk = i->target.on_disk = true;
     (void)snprintf(i->files.path, sizeof(i->files.path), "%s", path);
-    int rc = env_file_open(e, path, 0, &store->file);
+    int rc = env_file_open(e, path, ENV_FILE_CREATE, &store->file);
     if (rc == 0)
         rc = env_file_size(store->file, &store->size);
     store->exists = rc == 0;
     if (rc)
         return err_set(why, rc, "%s cannot be opened: %s", path, err_text_of(rc));
-    rc = db_conn_open(&i->files, &config, NULL, &i->conn, why);
+    rc = db_conn_open_with_checks(&i->files, &config, &i->conn, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA query_only=OFF;PRAGMA cache_spill=ON", why);
     return rc;
 }
 
-static void import_close(struct import *i)
+void db_import_close(struct db_import_file *i)
 {
     if (!i)
         return;
@@ -100,40 +98,44 @@ static int import_result(int rc)
     return rc == ERR_NOMEM ? rc : ERR_INVALID;
 }
 
-/* Returns 0 if the schema has an object, ERR_INVALID if it is empty, or the error of SQLite. */
-static int schema_inspect(sqlite3 *conn, struct err_text *why)
+static int compare_nothing(void *ctx, int a_len, const void *a, int b_len, const void *b)
 {
-    sqlite3_stmt *s = NULL;
-
-    int rc = sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_step(s);
-    (void)sqlite3_finalize(s);
-    if (rc == SQLITE_ROW)
-        return 0;
-    return rc == SQLITE_DONE ? err_set(why, ERR_INVALID, "the database has no tables")
-                             : err_set(why, db_machine_code(rc), "%s", sqlite3_errmsg(conn));
+    (void)ctx, (void)a_len, (void)a, (void)b_len, (void)b;
+    return 0;
 }
 
-static int content_check(struct env *e, const char *path, bool wal, struct err_text *why)
+static void on_collation_needed(void *ctx, sqlite3 *conn, int encoding, const char *name)
 {
-    struct import *i = NULL;
+    (void)ctx, (void)encoding;
+    (void)sqlite3_create_collation(conn, name, SQLITE_UTF8, NULL, compare_nothing);
+}
+
+static int content_check(struct env *e, const char *path, struct err_text *why)
+{
+    struct db_import_file *i = NULL;
 
     db_context_query(0, 1);
-    int rc = import_open(e, path, &i, why);
+    int rc = db_import_open(e, path, &i, why);
     if (rc == 0)
-        rc = db_check(i->conn, why);
-    if (rc == 0 && wal)
-        rc = schema_inspect(i->conn, why);
+        rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
+    if (rc == 0) {
+        (void)sqlite3_drop_modules(i->conn, NULL);
+        rc = db_check(i->conn, DB_CHECK_ALL, why);
+    }
+    /* The order of an index with a collation of another program cannot be checked. */
+    if (rc && i && i->conn && strstr(why->text, "no such collation sequence")) {
+        (void)sqlite3_collation_needed(i->conn, NULL, on_collation_needed);
+        rc = db_check(i->conn, DB_CHECK_WITHOUT_ORDER, why);
+    }
     rc = import_result(rc);
-    import_close(i);
+    db_import_close(i);
     db_context_idle();
     return rc;
 }
 
 /* The main file of a database in WAL mode is incomplete. Appends to the reason how to make a
  * complete copy. */
-static int explain_wal(struct err_text *why)
+int db_import_explain_wal(struct err_text *why)
 {
     struct err_text reason = *why;
 
@@ -156,25 +158,27 @@ int db_import_check(struct env *e, const char *path, struct db_import *out, stru
     rc = head_check(f, &out->bytes, &h, why);
     env_file_close(f);
     out->wal = is_wal(&h);
+    out->unused = h.encoding == 0;
     out->rewrite = h.page_bytes != DB_PAGE_BYTES;
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     if (rc == 0)
-        rc = content_check(e, path, out->wal, why);
+        rc = content_check(e, path, why);
     if (rc == ERR_INVALID && strstr(why->text, "unknown function")) {
         struct err_text reason = *why;
         return err_set(why, rc, "%.200s; load its extension with -extensions-path", reason.text);
     }
-    return rc == ERR_INVALID && out->wal && incomplete ? explain_wal(why) : rc;
+    return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }
 
 int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,
                       struct err_text *why)
 {
-    struct import *i = NULL;
+    struct db_import_file *i = NULL;
     char *sql = sqlite3_mprintf("PRAGMA page_size=%d;VACUUM INTO %Q", DB_PAGE_BYTES, into);
 
     db_context_query(0, 1);
-    int rc = sql ? import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
+    int rc =
+        sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
     if (rc == 0) {
         (void)snprintf(i->target.path, sizeof(i->target.path), "%s", into);
         db_vfs_opening(&i->target);
@@ -183,7 +187,12 @@ int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_
         *bytes = i->target.stores[DB_SLOT_MAIN].size;
     }
     rc = import_result(rc);
-    import_close(i);
+    if (rc == ERR_INVALID && i && i->conn)
+        (void)err_set(why, rc,
+                      "the page size cannot be changed: %.200s; execute PRAGMA page_size=%d and "
+                      "VACUUM in the program that created the file",
+                      sqlite3_errmsg(i->conn), DB_PAGE_BYTES);
+    db_import_close(i);
     db_context_idle();
     sqlite3_free(sql);
     return rc;

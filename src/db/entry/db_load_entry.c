@@ -142,7 +142,7 @@ static int staged_open(struct db *d, const char **refused)
     *store = (struct db_backing){
         .exists = true, .size = d->stage.now.bytes, .read = staged_read, .read_ctx = d};
     db_context_statement();
-    int rc = db_conn_open_with_checks(&d->staged, &d->config, &source);
+    int rc = db_conn_open_with_checks(&d->staged, &d->config, &source, NULL);
     if (rc == ERR_CORRUPT && db_exec_context()->machine_rc == 0) {
         *refused = "invalid SQLite data";
         rc = 0;
@@ -162,6 +162,9 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
     *refused = install_refused(&d->stage.now, l);
     if (*refused)
         return 0;
+    if (l->if_index && d->changed_index > l->if_index)
+        *refused = "another client changed the database while the SQL text was executed; nothing "
+                   "was loaded: stop the other writers, or send the text in parts below 60 MB";
     if (l->origin && d->changed_index > 0)
         *refused = "the backup is not restored, because the database has data";
     int rc = *refused ? 0 : staged_refused(d, &head, refused);

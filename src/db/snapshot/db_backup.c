@@ -34,7 +34,7 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
         return rc;
     db_backup_pages_init(&b->pages, &b->pin, c->format == DB_BACKUP_DELETE);
     if (c->format == DB_BACKUP_SQL) {
-        b->dump = db_dump_new(b->pin.conn, c->tables, c->table_count);
+        b->dump = db_dump_new(b->pin.conn, &d->config, c->tables, c->table_count);
         made = b->dump != NULL;
     }
     return made ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");

@@ -17,6 +17,8 @@ enum {
     READ_VERSION_AT = 19,
     CHANGE_COUNTER_AT = 24,
     PAGE_COUNT_AT = 28,
+    SCHEMA_FORMAT_AT = 44,
+    ENCODING_AT = 56,
     VALID_FOR_AT = 92,
 };
 
@@ -101,6 +103,12 @@ static void header_write(const struct db_backup_pages *p, uint8_t *page)
     for (int i = 0; i < 4; i++)
         page[PAGE_COUNT_AT + i] = (uint8_t)(p->pin->page_count >> (24 - 8 * i));
     memcpy(page + VALID_FOR_AT, page + CHANGE_COUNTER_AT, 4);
+    /* SQLite sets schema format and text encoding with the first table. Without them, the backup of
+     * an empty database would look like a file whose tables are all in its WAL (db_import.c). */
+    if (page[ENCODING_AT + 3] == 0) {
+        page[SCHEMA_FORMAT_AT + 3] = 4;
+        page[ENCODING_AT + 3] = 1;
+    }
 }
 
 int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes)

@@ -1,80 +1,94 @@
 /* db_dump.c — writes the database as SQL text (http-api.md §13.2) while it steps through the rows.
- * Called by db_backup.c, on a connection with an open read transaction.
+ * Called by db_backup.c, on a connection with an open read transaction. The memory is that of
+ * SQLite's current row and the caller's buffer.
  *
- *   HEAD ─► TABLES ⇄ ROWS ─► REST (indexes, triggers, views)
- *        ─► TABLES ⇄ ROWS (sqlite_stat1) ─► OVER
+ *   HEAD ─► OBJECTS ⇄ ROWS ─► OVER
  *
- * Large values are written in chunks, so the memory is that of SQLite's current row and the
- * caller's buffer. The text differs from rqlite's format where this is necessary to read it back:
- *   - sqlite_sequence follows the other tables, because it exists only after a table uses it;
+ * The text restores every value, rowid and definition, also into a database that has other tables.
+ * The objects come in the order of enum part:
+ *   - a virtual table is only its row of sqlite_schema, as in dumps of the sqlite3 program. Its
+ *     data is in ordinary tables, so neither side needs its module. It precedes them, so that
+ *     change capture recognizes them;
+ *   - sqlite_sequence follows the other tables, because their rows change it;
  *   - sqlite_stat1 follows the indexes, and ANALYZE follows its rows: SQLite reads statistics only
- *     with that command, and only those of existing indexes. Otherwise the connection that reads
- *     the dump would plan without them;
- *   - a virtual table has only its CREATE. CREATE VIRTUAL TABLE creates the shadow tables, which
- *     contain all data, so each of them has a DELETE instead of a CREATE, then its rows;
- *   - text that contains NUL is a CAST of a blob, an infinity is 9e999. */
+ *     with that command, and only those of existing indexes.
+ *
+ * PRAGMAs are used as statements, because a table of the user can hide a pragma_ table. */
 #include "db_int.h"
 
-enum { CHUNK_BYTES = 16 * 1024 };
+enum section { HEAD, OBJECTS, ROWS, OVER };
+enum part { PART_VIRTUAL, PART_TABLE, PART_SEQUENCE, PART_OTHER, PART_STATISTICS };
+enum { AT_PART, AT_NAME, AT_TABLE, AT_SQL };
 
-enum section { HEAD, TABLES, ROWS, REST, OVER };
+static const char objects_sql[] =
+    "SELECT CASE WHEN type<>'table' THEN 3 WHEN name='sqlite_sequence' THEN 2"
+    " WHEN name='sqlite_stat1' THEN 4 WHEN rootpage THEN 1 ELSE 0 END AS part, name, tbl_name, sql"
+    " FROM sqlite_schema WHERE sql NOT NULL AND (part<>1 OR name NOT GLOB 'sqlite_*')"
+    " ORDER BY part, iif(part=1, name, rowid)";
+
+/* Creates sqlite_stat1 if it does not exist, and makes SQLite read it; does not analyze tables. */
+static const char analyze[] = "ANALYZE \"sqlite_master\";\n";
 
 struct db_dump {
     sqlite3 *conn;
-    struct slice *tables; /* requested tables; NULL: all. One allocation with their names */
-    uint32_t table_count;
+    const struct db_config *config;
+    bool selects;      /* not all tables are dumped */
+    struct buf tables; /* names of the selected ones, each with a NUL */
     enum section section;
-    sqlite3_stmt *schema; /* TABLES, ROWS: the tables; REST: the other objects */
-    sqlite3_stmt *rows;   /* used in section ROWS */
-    sqlite3_stmt *quote;  /* formats a real like SQLite */
-    char *insert;         /* text before the values of a row */
-    int column;           /* index of the current value; -1: between two rows */
-    const uint8_t *bytes; /* remaining bytes of a TEXT or BLOB value */
-    size_t left;
-    bool hex, in_value;
-    bool statistics; /* in TABLES and ROWS: the current table is sqlite_stat1, the last one */
-    bool analyzed;   /* the dump contains sqlite_stat1 */
+    sqlite3_stmt *objects;
+    bool unchecked; /* the text has switched off CHECK constraints */
+    bool analyzed;  /* it contains sqlite_stat1 */
+    /* Section ROWS: */
+    sqlite3_stmt *rows;
+    char *insert;       /* text before the values of a row */
+    char *insert_rowid; /* the same with the rowid, which is column 0 of rows; NULL: not there */
+    int64_t last_rowid; /* SQLite would give the next row this value plus one */
+    bool by_table;      /* column 0 is the name of a table */
+    int column_count;   /* of those that are written */
+    int column;         /* the next one to write; -1: between two rows */
+    struct db_dump_value value;
 };
 
-struct db_dump *db_dump_new(sqlite3 *conn, const struct slice *tables, uint32_t table_count)
+struct db_dump *db_dump_new(sqlite3 *conn, const struct db_config *config,
+                            const struct slice *tables, uint32_t table_count)
 {
     struct db_dump *d = mem_zalloc(sizeof(*d));
-    size_t bytes = 0;
 
-    for (uint32_t i = 0; i < table_count; i++)
-        bytes += tables[i].len;
-    if (d && table_count)
-        d->tables = mem_alloc(table_count * sizeof(*tables) + bytes);
-    if (!d || (table_count && !d->tables)) {
-        mem_free(d);
+    if (!d)
         return NULL;
-    }
-    uint8_t *to = table_count ? (uint8_t *)(d->tables + table_count) : NULL;
+    *d = (struct db_dump){.conn = conn, .config = config, .selects = table_count > 0};
+    buf_init(&d->tables, LIMIT_ENTRY_BYTES);
     for (uint32_t i = 0; i < table_count; i++) {
-        d->tables[i] = slice_of(to, tables[i].len);
-        if (tables[i].len)
-            memcpy(to, tables[i].data, tables[i].len);
-        to += tables[i].len;
+        (void)buf_append_slice(&d->tables, tables[i]);
+        (void)buf_append_byte(&d->tables, 0);
     }
-    d->conn = conn;
-    d->table_count = table_count;
-    d->column = -1;
-    return d;
+    if (!d->tables.failed)
+        return d;
+    db_dump_free(d);
+    return NULL;
+}
+
+static void rows_end(struct db_dump *d)
+{
+    (void)sqlite3_finalize(d->rows);
+    sqlite3_free(d->insert);
+    sqlite3_free(d->insert_rowid);
+    d->rows = NULL;
+    d->insert = d->insert_rowid = NULL;
+    d->section = OBJECTS;
 }
 
 void db_dump_free(struct db_dump *d)
 {
     if (!d)
         return;
-    (void)sqlite3_finalize(d->schema);
-    (void)sqlite3_finalize(d->rows);
-    (void)sqlite3_finalize(d->quote);
-    sqlite3_free(d->insert);
-    mem_free(d->tables);
+    rows_end(d);
+    (void)sqlite3_finalize(d->objects);
+    buf_fini(&d->tables);
     mem_free(d);
 }
 
-/* ---- errors of SQLite ------------------------------------------------------------------------ */
+/* ---- calls of SQLite ------------------------------------------------------------------------- */
 
 static int refused(const struct db_dump *d, int rc, struct err_text *why)
 {
@@ -87,11 +101,38 @@ static int refused(const struct db_dump *d, int rc, struct err_text *why)
     return err_set(why, ERR_SQL, "%s", sqlite3_errmsg(d->conn));
 }
 
-static int prepare(const struct db_dump *d, const char *sql, sqlite3_stmt **out,
-                   struct err_text *why)
+static int unrestorable(const char *table, sqlite3 *conn, struct err_text *why)
 {
-    int rc = sqlite3_prepare_v2(d->conn, sql, -1, out, NULL);
+    return err_set(why, ERR_SQL,
+                   "table %s cannot be restored from SQL text: %s; make a binary backup, or select "
+                   "other tables",
+                   table, sqlite3_errmsg(conn));
+}
+
+/* format: as for sqlite3_mprintf. */
+static int prepare(const struct db_dump *d, sqlite3_stmt **out, struct err_text *why,
+                   const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    char *sql = sqlite3_vmprintf(format, args);
+    va_end(args);
+    int rc = sql ? sqlite3_prepare_v2(d->conn, sql, -1, out, NULL) : SQLITE_NOMEM;
+    sqlite3_free(sql);
     return rc == SQLITE_OK ? 0 : refused(d, rc, why);
+}
+
+/* format: as for sqlite3_mprintf. db_dump_step notices a lack of memory. */
+static void put(struct buf *out, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    char *text = sqlite3_vmprintf(format, args);
+    va_end(args);
+    (void)buf_append_str(out, text ? text : "");
+    sqlite3_free(text);
 }
 
 /* Returns 0 if there is a row, ERR_EOF after the last one, or the error. */
@@ -104,293 +145,378 @@ static int next_row(const struct db_dump *d, sqlite3_stmt *s, struct err_text *w
     return rc == SQLITE_DONE ? ERR_EOF : refused(d, rc, why);
 }
 
-static void put_column(struct buf *out, sqlite3_stmt *s, int column)
+/* Finalizes a statement after a loop over its rows that ended with rc. */
+static int finish(sqlite3_stmt *s, int rc)
 {
-    const void *bytes = sqlite3_column_text(s, column);
-    (void)buf_append(out, bytes, (size_t)sqlite3_column_bytes(s, column));
+    (void)sqlite3_finalize(s);
+    return rc == ERR_EOF ? 0 : rc;
 }
 
-/* ---- values ---------------------------------------------------------------------------------- */
-
-static int put_real(struct db_dump *d, double v, struct buf *out, struct err_text *why)
+static const char *text_of(sqlite3_stmt *s, int column)
 {
-    if (v > 1.7976931348623157e308 || v < -1.7976931348623157e308)
-        return buf_append_str(out, v > 0 ? "9e999" : "-9e999");
-    int rc = d->quote ? 0 : prepare(d, "SELECT quote(?)", &d->quote, why);
-    if (rc)
-        return rc;
-    (void)sqlite3_bind_double(d->quote, 1, v);
-    rc = next_row(d, d->quote, why);
+    const char *text = (const char *)sqlite3_column_text(s, column);
+    return text ? text : "";
+}
+
+/* ---- selected tables ------------------------------------------------------------------------- */
+
+static const char *name_at(const struct db_dump *d, size_t offset)
+{
+    return (const char *)buf_slice(&d->tables).data + offset;
+}
+
+static bool wanted(const struct db_dump *d, const char *table)
+{
+    for (size_t at = 0; at < buf_len(&d->tables); at += strlen(name_at(d, at)) + 1)
+        if (sqlite3_stricmp(name_at(d, at), table) == 0)
+            return true;
+    return !d->selects;
+}
+
+/* Returns true if the table may hold data of this virtual table. Modules of extensions do not
+ * report all their tables, so each one with the prefix counts. */
+static bool is_shadow(const char *table, const char *owner, struct slice owner_sql)
+{
+    static const char *const modules[] = {"fts3", "fts4", "fts5", "rtree", "rtree_i32", "geopoly"};
+    size_t len = strlen(owner);
+
+    if (sqlite3_strnicmp(table, owner, (int)len) != 0 || table[len] != '_')
+        return false;
+    for (size_t i = 0; i < sizeof(modules) / sizeof(modules[0]); i++)
+        if (sql_has_word(owner_sql, modules[i]))
+            return !strchr(table + len + 1, '_') && db_table_has_shadow_suffix(table);
+    return true;
+}
+
+static int shadows_select(struct db_dump *d, const char *owner, struct slice owner_sql,
+                          struct err_text *why)
+{
+    sqlite3_stmt *s = NULL;
+    int rc = prepare(d, &s, why, "SELECT name FROM sqlite_schema WHERE type='table' AND rootpage");
+
+    while (rc == 0 && (rc = next_row(d, s, why)) == 0)
+        if (is_shadow(text_of(s, 0), owner, owner_sql))
+            rc = buf_append(&d->tables, text_of(s, 0), strlen(text_of(s, 0)) + 1);
+    return finish(s, rc);
+}
+
+/* Checks that each name exists, and adds the tables that hold the data of virtual tables. */
+static int tables_resolve(struct db_dump *d, struct err_text *why)
+{
+    size_t end = buf_len(&d->tables);
+    int rc = 0;
+
+    for (size_t at = 0; rc == 0 && at < end; at += strlen(name_at(d, at)) + 1) {
+        sqlite3_stmt *s = NULL;
+        rc = prepare(d, &s, why,
+                     "SELECT name, sql, type='table' AND NOT rootpage FROM sqlite_schema"
+                     " WHERE type IN ('table','view') AND name=%Q COLLATE NOCASE",
+                     name_at(d, at));
+        if (rc == 0 && (rc = next_row(d, s, why)) == ERR_EOF)
+            rc = err_set(why, ERR_SQL, "no such table: %s", name_at(d, at));
+        if (rc == 0 && sqlite3_column_int(s, 2))
+            rc = shadows_select(d, text_of(s, 0), slice_str(text_of(s, 1)), why);
+        rc = finish(s, rc);
+    }
+    return rc;
+}
+
+/* A loaded file can use collations and functions of another program. SQL text cannot restore its
+ * tables, so each table and its indexes are created once in a database in memory. */
+static int definitions_check(const struct db_dump *d, struct err_text *why)
+{
+    struct db_files *files = mem_zalloc(sizeof(*files));
+    sqlite3_stmt *s = NULL;
+    sqlite3 *trial = NULL;
+
+    if (!files)
+        return refused(d, SQLITE_NOMEM, why);
+    (void)snprintf(files->path, sizeof(files->path), ":memory:");
+    int rc = db_conn_open_with_checks(files, d->config, &trial, why);
     if (rc == 0)
-        put_column(out, d->quote, 0);
-    (void)sqlite3_reset(d->quote);
-    return rc ? rc : out->failed;
-}
-
-static void bytes_begin(struct db_dump *d, int type, struct buf *out)
-{
-    d->bytes = type == SQLITE_BLOB ? sqlite3_column_blob(d->rows, d->column)
-                                   : sqlite3_column_text(d->rows, d->column);
-    d->left = d->bytes ? (size_t)sqlite3_column_bytes(d->rows, d->column) : 0;
-    bool nul = type == SQLITE_TEXT && d->left && memchr(d->bytes, 0, d->left);
-    d->hex = type == SQLITE_BLOB || nul;
-    (void)buf_append_str(out, nul ? "CAST(X'" : d->hex ? "X'" : "'");
-}
-
-static void put_hex(struct slice bytes, struct buf *out)
-{
-    static const char digits[] = "0123456789ABCDEF";
-    uint8_t *to = buf_reserve(out, bytes.len * 2);
-
-    if (!to)
-        return;
-    for (size_t i = 0; i < bytes.len; i++) {
-        *to++ = (uint8_t)digits[bytes.data[i] >> 4];
-        *to++ = (uint8_t)digits[bytes.data[i] & 15];
+        rc = db_exec(trial, "PRAGMA query_only=OFF;BEGIN", why);
+    if (rc == 0)
+        rc =
+            prepare(d, &s, why,
+                    "SELECT tbl_name, type='table', sql FROM sqlite_schema WHERE rootpage AND sql"
+                    " NOT NULL AND tbl_name NOT GLOB 'sqlite_*' ORDER BY 1 COLLATE NOCASE, 2 DESC");
+    while (rc == 0 && (rc = next_row(d, s, why)) == 0) {
+        if (!wanted(d, text_of(s, 0)))
+            continue;
+        if (sqlite3_column_int(s, 1))
+            rc = db_exec(trial, "ROLLBACK;BEGIN", why);
+        sqlite3_stmt *create = NULL;
+        if (rc == 0 && (sqlite3_prepare_v2(trial, text_of(s, 2), -1, &create, NULL) ||
+                        sqlite3_step(create) != SQLITE_DONE))
+            rc = unrestorable(text_of(s, 0), trial, why);
+        (void)sqlite3_finalize(create);
     }
-    buf_commit(out, bytes.len * 2);
-}
-
-static void put_quoted(struct slice bytes, struct buf *out)
-{
-    while (bytes.len) {
-        const uint8_t *quote = memchr(bytes.data, '\'', bytes.len);
-        size_t n = quote ? (size_t)(quote - bytes.data) + 1 : bytes.len;
-        (void)buf_append(out, bytes.data, n);
-        if (quote)
-            (void)buf_append_byte(out, '\'');
-        bytes = slice_of(bytes.data + n, bytes.len - n);
-    }
-}
-
-/* Writes the next chunk of a TEXT or BLOB value. */
-static void put_chunk(struct db_dump *d, struct buf *out)
-{
-    struct slice chunk = slice_of(d->bytes, d->left < CHUNK_BYTES ? d->left : CHUNK_BYTES);
-
-    if (d->hex)
-        put_hex(chunk, out);
-    else
-        put_quoted(chunk, out);
-    if (chunk.len)
-        d->bytes += chunk.len;
-    d->left -= chunk.len;
-    d->in_value = d->left > 0;
-    if (d->in_value)
-        return;
-    bool text = d->hex && sqlite3_column_type(d->rows, d->column) == SQLITE_TEXT;
-    (void)buf_append_str(out, text ? "' AS TEXT)" : "'");
-}
-
-static int put_value(struct db_dump *d, struct buf *out, struct err_text *why)
-{
-    int type = sqlite3_column_type(d->rows, d->column);
-
-    switch (type) {
-    case SQLITE_INTEGER:
-        return buf_append_i64(out, sqlite3_column_int64(d->rows, d->column));
-    case SQLITE_FLOAT:
-        return put_real(d, sqlite3_column_double(d->rows, d->column), out, why);
-    case SQLITE_TEXT:
-    case SQLITE_BLOB:
-        bytes_begin(d, type, out);
-        put_chunk(d, out);
-        return out->failed;
-    default:
-        return buf_append_str(out, "NULL");
-    }
+    (void)sqlite3_close(trial);
+    mem_free(files);
+    return finish(s, rc);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-/* Creates a SELECT of the columns that an INSERT accepts: no hidden and no generated ones. *sql is
- * NULL if there are none. */
-static int rows_sql(struct db_dump *d, const char *name, char **sql, struct err_text *why)
-{
-    sqlite3_str *s = sqlite3_str_new(d->conn);
-    sqlite3_stmt *columns = NULL;
-    const char *before = "SELECT ";
+static const char *const rowid_names[] = {"rowid", "_rowid_", "oid"};
+enum { ROWID_NAME_COUNT = sizeof(rowid_names) / sizeof(rowid_names[0]) };
 
-    int rc = prepare(d, "SELECT name FROM pragma_table_info(?)", &columns, why);
-    if (rc == 0)
-        (void)sqlite3_bind_text(columns, 1, name, -1, SQLITE_STATIC);
-    while (rc == 0 && (rc = next_row(d, columns, why)) == 0) {
-        sqlite3_str_appendf(s, "%s\"%w\"", before, sqlite3_column_text(columns, 0));
-        before = ",";
+/* Lists the columns that an INSERT accepts, and separately the virtual generated ones. *rowid: a
+ * name of the rowid that no column has; NULL if there is none, or if the rowid would be one column
+ * too many. */
+static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list,
+                        sqlite3_str *computed, const char **rowid, struct err_text *why)
+{
+    enum { AT_COLUMN = 1, AT_HIDDEN = 6, HIDDEN_VIRTUAL = 2 };
+    bool taken[ROWID_NAME_COUNT] = {false};
+    sqlite3_stmt *s = NULL;
+    int count = 0;
+
+    d->column_count = 0;
+    int rc = prepare(d, &s, why, "PRAGMA table_xinfo(%Q)", table);
+    while (rc == 0 && (rc = next_row(d, s, why)) == 0) {
+        for (size_t i = 0; i < ROWID_NAME_COUNT; i++)
+            taken[i] |= sqlite3_stricmp(text_of(s, AT_COLUMN), rowid_names[i]) == 0;
+        if (sqlite3_column_int(s, AT_HIDDEN) == 0)
+            sqlite3_str_appendf(list, "%s\"%w\"", d->column_count++ ? "," : "",
+                                text_of(s, AT_COLUMN));
+        if (sqlite3_column_int(s, AT_HIDDEN) == HIDDEN_VIRTUAL)
+            sqlite3_str_appendf(computed, ",\"%w\"", text_of(s, AT_COLUMN));
+        count++;
     }
-    (void)sqlite3_finalize(columns);
-    if (sqlite3_str_length(s)) /* with an index the rows would be in the order of the index */
-        sqlite3_str_appendf(s, " FROM \"%w\" NOT INDEXED", name);
-    int failed = sqlite3_str_errcode(s);
-    *sql = sqlite3_str_finish(s);
-    if (rc != ERR_EOF)
-        return rc;
-    return failed ? err_set(why, ERR_NOMEM, "no memory for the columns of a table") : 0;
+    *rowid = NULL;
+    for (size_t i = 0; !*rowid && i < ROWID_NAME_COUNT; i++)
+        if (!taken[i] && count < sqlite3_limit(d->conn, SQLITE_LIMIT_COLUMN, -1))
+            *rowid = rowid_names[i];
+    return finish(s, rc);
 }
 
-static int rows_begin(struct db_dump *d, const char *name, struct err_text *why)
+/* Returns false for WITHOUT ROWID, and if an INTEGER PRIMARY KEY is the rowid. */
+static bool rowid_is_hidden(const struct db_dump *d, const char *table, const char *rowid)
 {
-    char *sql = NULL;
-    int rc = rows_sql(d, name, &sql, why);
+    sqlite3_stmt *s = NULL;
 
-    if (rc == 0 && sql) {
-        sqlite3_free(d->insert);
-        d->insert = sqlite3_mprintf("INSERT INTO \"%w\" VALUES(", name);
-        rc = d->insert ? prepare(d, sql, &d->rows, why)
-                       : err_set(why, ERR_NOMEM, "no memory for a table");
-        d->section = ROWS;
+    if (prepare(d, &s, NULL, "SELECT %s FROM \"%w\"", rowid, table))
+        return false;
+    const char *origin = sqlite3_column_origin_name(s, 0);
+    bool hidden = origin && strcmp(origin, "rowid") == 0;
+    (void)sqlite3_finalize(s);
+    return hidden;
+}
+
+/* by_table: the table is one of SQLite, whose rows belong to other tables. Virtual generated
+ * columns are selected but not written: if their expression fails for a row, its INSERT would fail
+ * too. */
+static int rows_begin(struct db_dump *d, const char *table, bool by_table, struct err_text *why)
+{
+    sqlite3_str *list = sqlite3_str_new(d->conn), *computed_list = sqlite3_str_new(d->conn);
+    const char *rowid = NULL;
+
+    int rc = columns_read(d, table, list, computed_list, &rowid, why);
+    char *columns = sqlite3_str_finish(list), *computed = sqlite3_str_finish(computed_list);
+    if (rc == 0 && !by_table && rowid && rowid_is_hidden(d, table, rowid)) {
+        d->insert_rowid =
+            sqlite3_mprintf("INSERT INTO \"%w\"(%s,%s) VALUES(", table, rowid, columns);
+        d->column_count++;
     }
-    sqlite3_free(sql);
+    d->insert = sqlite3_mprintf("INSERT INTO \"%w\" VALUES(", table);
+    if (rc == 0 && (!d->insert || !columns))
+        rc = refused(d, SQLITE_NOMEM, why);
+    if (rc == 0) /* with an index the rows would be in the order of the index */
+        rc = prepare(d, &d->rows, why, "SELECT %s%s%s%s FROM \"%w\" NOT INDEXED",
+                     d->insert_rowid ? rowid : "", d->insert_rowid ? "," : "", columns,
+                     computed ? computed : "", table);
+    sqlite3_free(columns);
+    sqlite3_free(computed);
+    d->section = ROWS;
+    d->by_table = by_table;
+    d->last_rowid = 0;
+    d->column = -1;
     return rc;
+}
+
+/* The rowid is written only if SQLite would not choose the same one. */
+static void row_begin(struct db_dump *d, struct buf *out)
+{
+    int64_t rowid = d->insert_rowid ? sqlite3_column_int64(d->rows, 0) : 0;
+    bool with_rowid = d->insert_rowid && rowid != d->last_rowid + 1;
+
+    (void)buf_append_str(out, with_rowid ? d->insert_rowid : d->insert);
+    d->last_rowid = rowid;
+    d->column = d->insert_rowid && !with_rowid ? 1 : 0;
+    db_dump_value_begin(&d->value, d->rows, d->column++, out);
 }
 
 static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
-    if (d->in_value) {
-        put_chunk(d, out);
-        return out->failed;
-    }
-    if (d->column < 0) {
-        int rc = next_row(d, d->rows, why);
-        if (rc == ERR_EOF) {
-            (void)sqlite3_finalize(d->rows);
-            d->rows = NULL;
-            d->section = TABLES;
-        }
-        if (rc)
-            return rc == ERR_EOF ? 0 : rc;
-        (void)buf_append_str(out, d->insert);
-    }
-    if (++d->column == sqlite3_column_count(d->rows)) {
+    if (d->value.rest.len > 0) {
+        db_dump_value_continue(&d->value, out);
+    } else if (d->column == d->column_count) {
         d->column = -1;
-        return buf_append_str(out, ");\n");
-    }
-    if (d->column > 0)
+        (void)buf_append_str(out, ");\n");
+    } else if (d->column >= 0) {
         (void)buf_append_byte(out, ',');
-    return put_value(d, out, why);
+        db_dump_value_begin(&d->value, d->rows, d->column++, out);
+    } else {
+        int rc = next_row(d, d->rows, why);
+        if (rc == ERR_EOF)
+            rows_end(d);
+        else if (rc)
+            return rc == ERR_SQL ? unrestorable(text_of(d->objects, AT_NAME), d->conn, why) : rc;
+        else if (!d->by_table || !d->selects || wanted(d, text_of(d->rows, 0)))
+            row_begin(d, out);
+    }
+    return 0;
 }
 
 /* ---- the schema ------------------------------------------------------------------------------ */
 
-enum { AT_NAME, AT_SQL, AT_KIND };
-
-static bool has_prefix(struct slice s, const char *prefix)
+static bool ends_with_semicolon(struct slice sql)
 {
-    return s.len >= strlen(prefix) && memcmp(s.data, prefix, strlen(prefix)) == 0;
+    struct sql_token last = {.kind = SQL_TOKEN_END};
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, sql);
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
+        last = t;
+    return last.kind == SQL_TOKEN_SEMICOLON;
 }
 
-/* A request for a virtual table includes its shadow tables. */
-static bool wanted(const struct db_dump *d, struct slice name, bool shadow)
+/* A stored definition can end inside a comment, which must end before the semicolon. */
+static void put_definition(const char *sql, struct buf *out)
 {
-    for (uint32_t i = 0; i < d->table_count; i++) {
-        struct slice t = d->tables[i];
-        if (slice_equal(t, name) || (shadow && name.len > t.len && name.data[t.len] == '_' &&
-                                     memcmp(name.data, t.data, t.len) == 0))
-            return true;
+    static const char *const ends[] = {";\n", "\n;\n", "*/;\n"};
+    size_t start = buf_len(out);
+
+    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]) && !out->failed; i++) {
+        buf_truncate(out, start);
+        (void)buf_append_str(out, sql);
+        if (buf_append_str(out, ends[i]) == 0 &&
+            ends_with_semicolon(slice_of(buf_slice(out).data + start, buf_len(out) - start)))
+            return;
     }
-    return d->table_count == 0;
 }
 
-/* Creates sqlite_stat1 if it does not exist, and makes SQLite read it; does not analyze tables. */
-static const char analyze[] = "ANALYZE \"sqlite_master\";\n";
-
-static int table_begin(struct db_dump *d, struct buf *out, struct err_text *why)
+static int table_begin(struct db_dump *d, const char *name, const char *sql, struct buf *out,
+                       struct err_text *why)
 {
-    const char *text = (const char *)sqlite3_column_text(d->schema, AT_NAME);
-    const char *kind = (const char *)sqlite3_column_text(d->schema, AT_KIND);
+    /* Rows may violate a CHECK: it was switched off, or its result depends on the time. */
+    if (!d->unchecked && sql_has_word(slice_str(sql), "CHECK")) {
+        d->unchecked = true;
+        put(out, "PRAGMA ignore_check_constraints=ON;\n");
+    }
+    put_definition(sql, out);
+    return rows_begin(d, name, false, why);
+}
 
-    if (!text)
-        return refused(d, SQLITE_NOMEM, why);
-    struct slice name = slice_str(text);
-    bool shadow = kind && strcmp(kind, "shadow") == 0,
-         is_virtual = kind && strcmp(kind, "virtual") == 0;
-    bool sequence = slice_equal_str(name, "sqlite_sequence"),
-         stat = slice_equal_str(name, "sqlite_stat1");
-    if (!wanted(d, name, shadow) || (has_prefix(name, "sqlite_") && !sequence && !stat))
+/* Replaces the counters of the dumped tables, and keeps those of other tables in the target. */
+static int sequence_begin(struct db_dump *d, struct buf *out, struct err_text *why)
+{
+    sqlite3_stmt *s = NULL;
+    bool created = false;
+
+    int rc =
+        prepare(d, &s, why, "SELECT name, sql FROM sqlite_schema WHERE type='table' AND rootpage");
+    while (rc == 0 && (rc = next_row(d, s, why)) == 0) {
+        if (!wanted(d, text_of(s, 0)) || !sql_has_word(slice_str(text_of(s, 1)), "AUTOINCREMENT"))
+            continue;
+        put(out, "DELETE FROM \"sqlite_sequence\" WHERE name=%Q;\n", text_of(s, 0));
+        created = true;
+    }
+    rc = finish(s, rc);
+    if (rc || (!created && d->selects))
+        return rc;
+    if (!created)
+        put(out, DB_SEQUENCE_CREATE_SQL);
+    return rows_begin(d, "sqlite_sequence", true, why);
+}
+
+static int object_put(struct db_dump *d, struct buf *out, struct err_text *why)
+{
+    enum part part = (enum part)sqlite3_column_int(d->objects, AT_PART);
+    const char *name = text_of(d->objects, AT_NAME), *sql = text_of(d->objects, AT_SQL);
+    bool selected = wanted(d, text_of(d->objects, AT_TABLE));
+
+    switch (part) {
+    case PART_TABLE:
+        return selected ? table_begin(d, name, sql, out, why) : 0;
+    case PART_SEQUENCE:
+        return sequence_begin(d, out, why);
+    case PART_VIRTUAL:
+        if (selected)
+            put(out,
+                "PRAGMA writable_schema=ON;\n"
+                "INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql) "
+                "VALUES('table',%Q,%Q,0,%Q);\nPRAGMA writable_schema=RESET;\n",
+                name, name, sql);
         return 0;
-    if (shadow || sequence) {
-        char *quoted = sqlite3_mprintf("DELETE FROM \"%w\"", text);
-        (void)buf_append_str(out, quoted ? quoted : "");
-        sqlite3_free(quoted);
-        if (!quoted)
-            return refused(d, SQLITE_NOMEM, why);
-    } else if (stat) {
+    case PART_OTHER:
+        if (selected)
+            put_definition(sql, out);
+        return 0;
+    case PART_STATISTICS:
         d->analyzed = true;
-        (void)buf_append_str(out, analyze);
-        return rows_begin(d, text, why);
-    } else {
-        put_column(out, d->schema, AT_SQL);
+        put(out, analyze);
+        return rows_begin(d, name, true, why);
     }
-    (void)buf_append_str(out, ";\n");
-    return is_virtual ? out->failed : rows_begin(d, text, why);
+    UNREACHABLE();
 }
 
-static int head_step(struct db_dump *d, struct buf *out, struct err_text *why)
+static int header_value_put(const struct db_dump *d, const char *name, struct buf *out,
+                            struct err_text *why)
 {
-    d->section = TABLES;
-    (void)buf_append_str(out, "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n");
-    return prepare(d,
-                   "SELECT s.name, s.sql, l.type FROM sqlite_schema s"
-                   " LEFT JOIN pragma_table_list l ON l.schema='main' AND l.name=s.name"
-                   " WHERE s.sql NOT NULL AND s.type='table' AND s.name<>'sqlite_stat1'"
-                   " ORDER BY s.name='sqlite_sequence', s.name",
-                   &d->schema, why);
+    sqlite3_stmt *s = NULL;
+
+    int rc = prepare(d, &s, why, "PRAGMA %s", name);
+    if (rc == 0 && (rc = next_row(d, s, why)) == 0 && sqlite3_column_int(s, 0) != 0)
+        put(out, "PRAGMA %s=%d;\n", name, sqlite3_column_int(s, 0));
+    return finish(s, rc);
 }
 
-static int dump_end(struct db_dump *d, struct buf *out)
+static int dump_end(struct db_dump *d, struct buf *out, struct err_text *why)
 {
     d->section = OVER;
     if (d->analyzed)
-        (void)buf_append_str(out, analyze);
-    return buf_append_str(out, "COMMIT;\n");
+        put(out, analyze);
+    int rc = d->selects ? 0 : header_value_put(d, "user_version", out, why);
+    if (rc == 0 && !d->selects)
+        rc = header_value_put(d, "application_id", out, why);
+    if (d->unchecked)
+        put(out, "PRAGMA ignore_check_constraints=OFF;\n");
+    put(out, "COMMIT;\n");
+    return rc;
 }
 
-static int tables_step(struct db_dump *d, struct buf *out, struct err_text *why)
+static int objects_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
-    int rc = next_row(d, d->schema, why);
+    int rc = next_row(d, d->objects, why);
 
+    return rc == 0 ? object_put(d, out, why) : rc == ERR_EOF ? dump_end(d, out, why) : rc;
+}
+
+/* The sqlite3 program recognizes a dump by these two lines, and then allows its virtual tables. */
+static int head_step(struct db_dump *d, struct buf *out, struct err_text *why)
+{
+    d->section = OBJECTS;
+    put(out, "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n");
+    int rc = tables_resolve(d, why);
     if (rc == 0)
-        return table_begin(d, out, why);
-    if (rc != ERR_EOF)
-        return rc;
-    (void)sqlite3_finalize(d->schema);
-    d->schema = NULL;
-    if (d->statistics)
-        return dump_end(d, out);
-    d->section = REST;
-    return prepare(d,
-                   "SELECT name, sql FROM sqlite_schema WHERE sql NOT NULL"
-                   " AND type IN ('index','trigger','view')",
-                   &d->schema, why);
-}
-
-static int rest_step(struct db_dump *d, struct buf *out, struct err_text *why)
-{
-    int rc = next_row(d, d->schema, why);
-
-    if (rc == 0) {
-        put_column(out, d->schema, AT_SQL);
-        return buf_append_str(out, ";\n");
-    }
-    if (rc != ERR_EOF)
-        return rc;
-    (void)sqlite3_finalize(d->schema);
-    d->schema = NULL;
-    d->section = TABLES;
-    d->statistics = true;
-    return prepare(d, "SELECT name, sql, 'table' FROM sqlite_schema WHERE name='sqlite_stat1'",
-                   &d->schema, why);
+        rc = definitions_check(d, why);
+    return rc ? rc : prepare(d, &d->objects, why, "%s", objects_sql);
 }
 
 int db_dump_step(struct db_dump *d, struct buf *out, size_t bytes, struct err_text *why)
 {
     static int (*const step[])(struct db_dump *, struct buf *, struct err_text *) = {
-        [HEAD] = head_step, [TABLES] = tables_step, [ROWS] = rows_step, [REST] = rest_step};
+        [HEAD] = head_step, [OBJECTS] = objects_step, [ROWS] = rows_step};
     int rc = 0;
 
-    while (rc == 0 && d->section != OVER && buf_len(out) < bytes)
+    while (rc == 0 && d->section != OVER && buf_len(out) < bytes) {
         rc = step[d->section](d, out, why);
-    if (rc == 0 && out->failed)
-        rc = out->failed;
+        if (db_exec_context()->machine_rc)
+            rc = refused(d, SQLITE_NOMEM, why);
+        if (rc == 0)
+            rc = out->failed;
+    }
     return rc || d->section == OVER ? rc : DB_MORE;
 }

@@ -136,7 +136,8 @@ int db_conn_open(struct db_files *files, const struct db_config *config, const i
     return conn_open(files, config, total_shift, access, out, why);
 }
 
-int db_conn_open_with_checks(struct db_files *files, const struct db_config *config, sqlite3 **out)
+int db_conn_open_with_checks(struct db_files *files, const struct db_config *config, sqlite3 **out,
+                             struct err_text *why)
 {
-    return conn_open(files, config, NULL, SQLITE_OPEN_READWRITE, out, NULL);
+    return conn_open(files, config, NULL, SQLITE_OPEN_READWRITE, out, why);
 }

@@ -279,7 +279,7 @@ void db_cost_classify(struct db *d, const struct slice *sql, uint32_t count, boo
     if (d->held.on && d->schema.touched) /* other connections do not see its schema yet */
         return;
     db_context_query(0, 0);
-    if (db_conn_open_with_checks(&d->files, &d->config, &conn) == 0)
+    if (db_conn_open_with_checks(&d->files, &d->config, &conn, NULL) == 0)
         classify(d, conn, sql, count, limited);
     (void)sqlite3_close(conn);
     db_context_idle();

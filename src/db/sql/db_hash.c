@@ -93,19 +93,24 @@ static bool is_damage(const char *line)
     return true;
 }
 
-int db_check(sqlite3 *conn, struct err_text *why)
+int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why)
 {
     sqlite3_stmt *s = NULL;
     int result = 0;
 
-    int rc = sqlite3_prepare_v2(conn, "PRAGMA integrity_check(1000)", -1, &s, NULL);
+    bool all = kind == DB_CHECK_ALL;
+    int rc = sqlite3_prepare_v2(
+        conn, all ? "PRAGMA integrity_check(1000)" : "PRAGMA quick_check(1000)", -1, &s, NULL);
     while (rc == SQLITE_OK && result == 0 && (rc = sqlite3_step(s)) == SQLITE_ROW) {
         const char *line = (const char *)sqlite3_column_text(s, 0);
-        if (line && is_damage(line))
+        if (line && is_damage(line) && (all || !strstr(line, "not in PRIMARY KEY order")))
             result = err_set(why, ERR_CORRUPT, "%s", line);
         rc = SQLITE_OK;
     }
-    if (result == 0 && rc != SQLITE_DONE)
+    /* SQLite checks the pages of all tables first. A later error of an expression, such as that of
+     * a generated column that was added to existing rows, is no damage. */
+    bool by_expression = s && ((rc & 0xFF) == SQLITE_ERROR || rc == SQLITE_TOOBIG);
+    if (result == 0 && rc != SQLITE_DONE && !by_expression)
         result = err_set(why, db_machine_code(rc), "%s", sqlite3_errmsg(conn));
     (void)sqlite3_finalize(s);
     return result;
@@ -115,7 +120,7 @@ int db_integrity_check(struct db *d, struct err_text *why)
 {
     db_context_entry(0, 0, 0);
     d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc = db_check(d->writer, why);
+    int rc = db_check(d->writer, DB_CHECK_ALL, why);
     db_context_idle();
     return rc;
 }

@@ -18,6 +18,9 @@ static int rebuild(struct db *d, const char *name, struct err_text *why)
     int rc = sql ? db_exec(d->writer, sql, why) : ERR_NOMEM;
 
     sqlite3_free(sql);
+    /* A loaded file has a collation of another program. No statement can change this index. */
+    if (rc && sqlite3_extended_errcode(d->writer) == SQLITE_ERROR_MISSING_COLLSEQ)
+        return 0;
     /* UNIQUE: two values have become equal. */
     if (rc && sqlite3_errcode(d->writer) == SQLITE_CONSTRAINT)
         rc = err_set(why, ERR_VERSION,

@@ -366,6 +366,33 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
     return rc;
 }
 
+/* Like prepare, for the text of a dump. A statement that db_dump_statement.c has handled is
+ * replaced by one that is not plain and has no effect. */
+static int prepare_of_dump(const struct db_run *r, struct slice sql, struct db_stmt **out,
+                           struct slice *tail, struct err_text *why)
+{
+    struct slice rest = sql, statement, ignored;
+    enum db_dump_action action = db_dump_statement(r->authorizer, sql, why);
+
+    *out = NULL;
+    if (action == DB_DUMP_FAIL || db_exec_context()->machine_rc)
+        return SQLITE_ERROR;
+    int rc = action == DB_DUMP_RUN ? prepare(r, sql, out, tail) : SQLITE_ERROR;
+    if (rc != SQLITE_ERROR || !sql_split_next(&rest, &statement))
+        return rc;
+    *tail = rest;
+    if (action == DB_DUMP_DONE) {
+        if (r->changed)
+            *r->changed = true;
+        return prepare(r, slice_str("PRAGMA optimize"), out, &ignored);
+    }
+    char *corrected = db_dump_statement_with_infinity(r->conn, statement);
+    if (corrected)
+        rc = prepare(r, slice_str(corrected), out, &ignored);
+    sqlite3_free(corrected);
+    return rc;
+}
+
 /* Prepares the first statement of *rest, or takes it from the cache, and moves *rest after it.
  * Returns false if this fails or the machine failed. *out is NULL if the text contains only
  * comments. */
@@ -379,7 +406,10 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         *out = NULL;
         return trial == DB_TRIAL_DONE;
     }
-    *out = db_stmts_find(r->stmts, *rest);
+    /* A lookup reads all of *rest, so it must not be repeated for each statement of a script. */
+    *out = r->dump || (r->at.ran && rest->len > DB_SHORT_TEXT_BYTES)
+               ? NULL
+               : db_stmts_find(r->stmts, *rest);
     if (*out) {
         db_stmts_used(r->stmts, *out);
         *rest = tail;
@@ -393,7 +423,9 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
      * that never ends. */
     if (r->authorizer->vacuum && !r->authorizer->into && has_into(*rest))
         return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
-    int rc = prepare(r, *rest, out, &tail);
+    struct err_text why;
+    why.text[0] = '\0';
+    int rc = r->dump ? prepare_of_dump(r, *rest, out, &tail, &why) : prepare(r, *rest, out, &tail);
     if (db_exec_context()->machine_rc == 0 && rc == SQLITE_OK) {
         *rest = tail;
         return true;
@@ -405,7 +437,7 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     /* A PRAGMA may have been executed before the error was found. */
     if (r->schema_touched && sql_classify(*rest) > SQL_CLASS_TRANSACTION)
         *r->schema_touched = true;
-    return fail(r, r->mode == DB_RUN_QUERY, rc, error_message(r, rc));
+    return fail(r, r->mode == DB_RUN_QUERY, rc, why.text[0] ? why.text : error_message(r, rc));
 }
 
 /* Records that cached statements may be invalid, after a rollback or a statement that did more than

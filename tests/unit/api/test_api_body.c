@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include <cmocka.h>
+#include <rq/util/utf8.h>
 
 struct fixture {
     struct arena arena;
@@ -254,11 +255,11 @@ static void test_out_of_memory_is_reported(void **state)
 static void test_utf8_check_follows_rfc3629(void **state)
 {
     (void)state;
-    assert_true(api_utf8_valid(slice_str("a\xc3\xa9\xe6\xbc\xa2\xf0\x9f\x98\x80")));
-    assert_false(api_utf8_valid(slice_str("\xc0\x80")));
-    assert_false(api_utf8_valid(slice_str("\xed\xa0\x80")));
-    assert_false(api_utf8_valid(slice_str("\xf4\x90\x80\x80")));
-    assert_false(api_utf8_valid(slice_str("\xe6\xbc")));
+    assert_true(utf8_valid(slice_str("a\xc3\xa9\xe6\xbc\xa2\xf0\x9f\x98\x80")));
+    assert_false(utf8_valid(slice_str("\xc0\x80")));
+    assert_false(utf8_valid(slice_str("\xed\xa0\x80")));
+    assert_false(utf8_valid(slice_str("\xf4\x90\x80\x80")));
+    assert_false(utf8_valid(slice_str("\xe6\xbc")));
 }
 
 int main(void)

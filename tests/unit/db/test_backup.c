@@ -321,14 +321,14 @@ static const char all_kinds[] = HEAD "CREATE TABLE norowid(k PRIMARY KEY, v) WIT
                                      "INSERT INTO \"z\" VALUES(6,9e999);\n"
                                      "INSERT INTO \"z\" VALUES(7,-9e999);\n"
                                      "INSERT INTO \"z\" VALUES(8,0.1);\n"
-                                     "INSERT INTO \"z\" VALUES(9,1.0e+300);\n"
+                                     "INSERT INTO \"z\" VALUES(9,1e+300);\n"
                                      "INSERT INTO \"z\" VALUES(10,2.0);\n"
                                      "INSERT INTO \"z\" VALUES(11,'');\n"
                                      "INSERT INTO \"z\" VALUES(12,X'');\n"
                                      "INSERT INTO \"z\" VALUES(13,CAST(X'610062' AS TEXT));\n"
                                      "INSERT INTO \"z\" VALUES(14,'Grüße');\n"
                                      "INSERT INTO \"z\" VALUES(15,'two\nlines');\n"
-                                     "DELETE FROM \"sqlite_sequence\";\n"
+                                     "DELETE FROM \"sqlite_sequence\" WHERE name='z';\n"
                                      "INSERT INTO \"sqlite_sequence\" VALUES('z',15);\n"
                                      "CREATE INDEX scan_x ON scan(x);\n"
                                      "CREATE VIEW av AS SELECT 1;\n"
@@ -347,15 +347,18 @@ static void test_text_is_as_documented(void **state)
 
 static void test_only_these_tables(void **state)
 {
-    static const char *const tables[] = {"nowhere", "we\"ird", "NOROWID", NULL};
+    static const char *const tables[] = {"we\"ird", "SCAN", NULL};
 
     (void)state;
     make_all_kinds();
+    (void)apply(&n, 'e', "DELETE FROM scan WHERE x=1");
     struct buf some = take(&n, DB_BACKUP_SQL, tables, 1 << 20);
-    expect_text(&some, HEAD "CREATE TABLE \"we\"\"ird\"(\"a,b\", g AS (1), \"c\"\"d\");\n"
+    expect_text(&some, HEAD "CREATE TABLE scan(x);\n"
+                            "INSERT INTO \"scan\" VALUES(3);\n"
+                            "INSERT INTO \"scan\"(rowid,\"x\") VALUES(3,2);\n"
+                            "CREATE TABLE \"we\"\"ird\"(\"a,b\", g AS (1), \"c\"\"d\");\n"
                             "INSERT INTO \"we\"\"ird\" VALUES(1,2);\n"
                             "CREATE INDEX scan_x ON scan(x);\n"
-                            "CREATE VIEW av AS SELECT 1;\n"
                             "CREATE TRIGGER t1 AFTER INSERT ON scan BEGIN SELECT 1; END;\n"
                             "COMMIT;\n");
 }
@@ -387,7 +390,7 @@ static void expect_reads_back(void)
 
     (void)buf_append_byte(&first, 0);
     node_db_init(&other, 2, &config);
-    const char *answer = apply(&other, 'e', (const char *)buf_slice(&first).data);
+    const char *answer = apply(&other, 'l', (const char *)buf_slice(&first).data);
     if (strstr(answer, "error"))
         fail_msg("%s", answer);
     buf_truncate(&first, buf_len(&first) - 1);

@@ -518,9 +518,8 @@ static void test_wal_mode_file_without_its_rows_is_refused(void **state)
     struct err_text why;
     struct db_import facts;
 
-    assert_int_equal(check(&f, f.len, &facts, &why), ERR_INVALID);
-    assert_non_null(strstr(why.text, "no tables"));
-    assert_non_null(strstr(why.text, "VACUUM INTO"));
+    assert_int_equal(check(&f, f.len, &facts, &why), 0); /* node_upload.c decides */
+    assert_true(facts.wal && facts.unused);
     f.bytes[18] = f.bytes[19] = 1; /* an empty database that is complete */
     assert_int_equal(check(&f, f.len, &facts, &why), 0);
     assert_false(facts.wal);

@@ -16,7 +16,7 @@ static struct {
     uint64_t announced; /* bytes; 0: not */
     uint32_t taken, done;
     int rc;
-    bool unknown, empty_last;
+    bool unknown, empty_last, adds;
     char why[WIRE_TEXT_MAX + 1];
     uint64_t disk_most;
 } up;
@@ -71,10 +71,19 @@ static void upload_done(void *ctx, int rc, bool unknown, const char *why, const 
     (void)snprintf(up.why, sizeof(up.why), "%s", why ? why : "");
 }
 
+static void upload_text(void *ctx, struct slice sql)
+{
+    assert_true(slice_equal(sql, up.file));
+    upload_done(ctx, 0, false, "passed back", NULL);
+}
+
 static void begin_now(struct env *e, void *ctx)
 {
-    const struct node_upload_config ask = {
-        .bytes = up.announced, .timeout_ms = 30000, .taken = upload_taken, .done = upload_done};
+    const struct node_upload_config ask = {.bytes = up.announced,
+                                           .timeout_ms = 30000,
+                                           .taken = upload_taken,
+                                           .done = upload_done,
+                                           .text = up.adds ? upload_text : NULL};
     struct node_upload *second;
 
     (void)e;
@@ -169,7 +178,8 @@ static void node_start(bool on_disk)
     codec_here = codec;
     codec_here.error_of = no_error;
     t.a.config.codec = &codec_here;
-    t.a.config.load_chunk_bytes = PIECE_BYTES;
+    t.a.config.load.chunk_bytes = PIECE_BYTES;
+    t.a.config.load.text_bytes = 20;
     t.a.config.snapshot.trailing = 10;
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
@@ -332,6 +342,20 @@ static void test_without_holes_twice_the_space_is_asked_for(void **state)
     world_destroy(t.world);
 }
 
+/* The main file of a database in WAL mode whose tables are all in its -wal file. */
+static void unused_make(uint8_t page[4096])
+{
+    sqlite3 *conn;
+
+    assert_int_equal(sqlite3_open(":memory:", &conn), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(conn, "PRAGMA user_version=1", NULL, NULL, NULL), SQLITE_OK);
+    unsigned char *bytes = sqlite3_serialize(conn, "main", NULL, 0);
+    memcpy(page, bytes, 4096);
+    page[18] = page[19] = 2;
+    sqlite3_free(bytes);
+    assert_int_equal(sqlite3_close(conn), SQLITE_OK);
+}
+
 static void test_a_file_that_is_no_database_is_refused(void **state)
 {
     static uint8_t bytes[100000];
@@ -341,12 +365,15 @@ static void test_a_file_that_is_no_database_is_refused(void **state)
     upload_file(file_small, true);
     memset(bytes, 'x', sizeof(bytes));
     upload_file(slice_of(bytes, sizeof(bytes)), true);
-    expect_refused(ERR_INVALID, "");
+    expect_refused(ERR_SQL, "line 1: near");
     memcpy(bytes, file_small.data, sizeof(bytes)); /* the rest is missing */
     upload_file(slice_of(bytes, sizeof(bytes)), false);
     expect_refused(ERR_INVALID, "");
-    upload_file(slice_of(bytes, 10), false);
+    upload_file(slice_of(bytes, 20), false);
     expect_refused(ERR_INVALID, "");
+    unused_make(bytes);
+    upload_file(slice_of(bytes, 4096), false);
+    expect_refused(ERR_INVALID, "VACUUM INTO");
     expect_table();
     world_destroy(t.world);
 }
@@ -420,6 +447,68 @@ static void test_a_node_that_stops_ends_it(void **state)
     assert_true(ended > 3);
 }
 
+/* ---- SQL text -------------------------------------------------------------------------------- */
+
+static const char text_create[] = "CREATE TABLE added(x);\nINSERT INTO added SELECT id FROM t;";
+
+static void text_start(const char *sql)
+{
+    memset(&up, 0, sizeof(up));
+    up.file = slice_str(sql);
+    up.adds = true;
+    assert_true(host_call(t.a.host, begin_now, NULL));
+}
+
+static void text_add(const char *sql)
+{
+    text_start(sql);
+    upload_wait();
+}
+
+static uint64_t loads(void)
+{
+    return t.a.node->request.apply.state.counters.loads;
+}
+
+static void test_a_large_text_is_executed_on_a_copy(void **state)
+{
+    (void)state;
+    for (int on_disk = 0; on_disk < 2; on_disk++) {
+        node_start(on_disk);
+        upload_file(file_small, true);
+        text_add("SELECT 1");
+        assert_string_equal(up.why, "passed back");
+        text_add("DROP TABLE t;\n\nINSERT INTO missing VALUES(1);");
+        expect_refused(ERR_SQL, "line 3: no such table: missing");
+        text_add("ATTACH 'other' AS other;");
+        expect_refused(ERR_SQL, "ATTACH is not supported");
+        assert_int_equal(loads(), 1);
+        text_add(text_create);
+        assert_int_equal(up.rc, 0);
+        text_add(text_create);
+        expect_refused(ERR_SQL, "table added already exists");
+        world_destroy(t.world);
+    }
+}
+
+static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
+{
+    (void)state;
+    node_start(false);
+    upload_file(file_small, true);
+    for (uint64_t ns = 1000; up.done == 0 || ns == 1000; ns += ns / 4) {
+        text_start("CREATE TABLE IF NOT EXISTS added(x);");
+        (void)world_run_for(t.world, ns);
+        assert_true(host_call(t.a.host, cancel_now, NULL));
+        run_ms(1000);
+        assert_null(t.a.node->upload);
+        assert_int_equal(t.a.node->request.backup_count, 0);
+        expect_nothing_left();
+    }
+    assert_int_equal(up.rc, 0);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -431,6 +520,8 @@ int main(void)
         cmocka_unit_test(test_a_file_that_is_no_database_is_refused),
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
         cmocka_unit_test(test_a_node_that_stops_ends_it),
+        cmocka_unit_test(test_a_large_text_is_executed_on_a_copy),
+        cmocka_unit_test(test_a_text_canceled_at_any_time_leaves_nothing),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     sqlite3_free((void *)(uintptr_t)file_small.data);

@@ -1,12 +1,12 @@
-/* json_utf8.c — validates UTF-8 (RFC 3629 §4, the table of well-formed sequences). */
-#include "json_int.h"
+/* utf8.c — validates UTF-8 (RFC 3629 §4, the table of well-formed sequences). */
+#include <rq/util/utf8.h>
 
 static bool is_tail(const uint8_t *s, size_t len, size_t i)
 {
     return i < len && (s[i] & 0xC0) == 0x80;
 }
 
-size_t json_utf8_len(const uint8_t *s, size_t len)
+size_t utf8_len(const uint8_t *s, size_t len)
 {
     uint8_t c = s[0];
 
@@ -26,4 +26,13 @@ size_t json_utf8_len(const uint8_t *s, size_t len)
     bool overlong = c == 0xF0 && s[1] < 0x90;
     bool too_large = c == 0xF4 && s[1] >= 0x90;
     return overlong || too_large || !is_tail(s, len, 3) ? 0 : 4;
+}
+
+bool utf8_valid(struct slice text)
+{
+    size_t at = 0, len = 1;
+
+    while (at < text.len && (len = utf8_len(text.data + at, text.len - at)) > 0)
+        at += len;
+    return len > 0;
 }

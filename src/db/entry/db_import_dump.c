@@ -1,0 +1,197 @@
+/* db_import_dump.c — executes a file of SQL text on a database file of its own, which is then
+ * loaded like the file of a client. Called by src/node for a text that does not fit into a log
+ * entry, or that replaces the database. Independent of the open database.
+ *
+ * The text is read in pieces, so memory depends on its longest statement only. Its statements are
+ * accepted and refused as in a log entry. The first error ends the work, and the caller removes the
+ * file: nothing of the text is kept. */
+#include "db_int.h"
+
+enum { PIECE_BYTES = 1024 * 1024, REPORT_MS = 10 * 1000 };
+
+struct dump_run {
+    const struct db_import_dump *config;
+    struct env_file *text;
+    uint64_t size, offset; /* of the text; of its first byte that was not read yet */
+    struct buf unexecuted;
+    uint64_t line; /* of the first byte of `unexecuted` */
+    uint64_t reported_ns;
+    bool ran, rolled_back; /* there was a statement; the last one was ROLLBACK */
+    struct db_temp temp;
+    struct db_authorizer authorizer;
+    struct db_stmts stmts;
+    struct db_run run;
+    struct err_text failure;
+};
+
+static bool is_canceled(const struct dump_run *x)
+{
+    return atomic_load_explicit(x->config->canceled, memory_order_relaxed);
+}
+
+static int on_progress(void *ctx)
+{
+    const struct dump_run *x = ctx;
+
+    env_job_computed(x->run.env, DB_PROGRESS_STEPS);
+    return is_canceled(x) || db_run_late(&x->run);
+}
+
+static void consume(struct dump_run *x, size_t len)
+{
+    const uint8_t *at = buf_slice(&x->unexecuted).data, *end = at + len;
+
+    for (; (at = memchr(at, '\n', (size_t)(end - at))) != NULL; at++)
+        x->line++;
+    buf_consume(&x->unexecuted, len);
+}
+
+/* statement: part of x->unexecuted. */
+static int statement_run(struct dump_run *x, struct slice statement, struct err_text *why)
+{
+    bool ok = false;
+
+    consume(x, (size_t)(statement.data - buf_slice(&x->unexecuted).data));
+    if (x->config->timeout_ns)
+        x->run.deadline_ns = env_now_ns(x->run.env) + x->config->timeout_ns;
+    int rc = db_run_text(&x->run, statement, &ok);
+    if (is_canceled(x))
+        return err_set(why, ERR_CANCELED, "canceled");
+    if (rc)
+        return err_set(why, rc, "line %llu: %s", (unsigned long long)x->line, err_text_of(rc));
+    if (!ok)
+        return err_set(why, ERR_SQL, "line %llu: %s", (unsigned long long)x->line, x->failure.text);
+    x->ran = true;
+    x->rolled_back =
+        sql_classify(statement) == SQL_CLASS_TRANSACTION && sql_has_word(statement, "ROLLBACK");
+    consume(x, statement.len);
+    return 0;
+}
+
+/* Executes the statements that were read completely. */
+static int statements_run(struct dump_run *x, struct err_text *why)
+{
+    struct slice rest = buf_slice(&x->unexecuted), statement;
+    int rc = 0;
+
+    while (rc == 0 && sql_split_next(&rest, &statement) && (rest.len > 0 || x->offset == x->size))
+        rc = statement_run(x, statement, why);
+    return rc;
+}
+
+/* An incomplete statement is examined again after each read, so the reads grow with it. */
+static int piece_read(struct dump_run *x, struct err_text *why)
+{
+    size_t held = buf_len(&x->unexecuted), len = held < PIECE_BYTES ? PIECE_BYTES : held, got = 0;
+
+    if (len > x->size - x->offset)
+        len = (size_t)(x->size - x->offset);
+    uint8_t *to = buf_reserve(&x->unexecuted, len);
+    if (!to)
+        return err_set(why, ERR_SQL, "line %llu: the statement is too long, or a quote is missing",
+                       (unsigned long long)x->line);
+    if (env_file_read(x->text, to, len, x->offset, &got) || got != len)
+        return err_set(why, ERR_IO, "the text that was received cannot be read");
+    if (memchr(to, 0, len))
+        return err_set(why, ERR_INVALID, DB_DUMP_NUL_TEXT);
+    buf_commit(&x->unexecuted, len);
+    if (x->offset == 0)
+        consume(x, sql_dump_preamble_bytes(buf_slice(&x->unexecuted)));
+    x->offset += len;
+    return 0;
+}
+
+static int text_run(struct dump_run *x, struct err_text *why)
+{
+    int rc = 0;
+
+    x->reported_ns = env_now_ns(x->run.env);
+    while (rc == 0 && x->offset < x->size) {
+        rc = piece_read(x, why);
+        if (rc == 0)
+            rc = statements_run(x, why);
+        if (env_now_ns(x->run.env) - x->reported_ns < REPORT_MS * ENV_MS_NS)
+            continue;
+        x->reported_ns = env_now_ns(x->run.env);
+        env_log(x->run.env, "load", "executed %llu of %llu MB of SQL text",
+                (unsigned long long)(x->offset >> 20), (unsigned long long)(x->size >> 20));
+    }
+    if (rc)
+        return rc;
+    if (!x->ran)
+        return err_set(why, ERR_INVALID, DB_DUMP_EMPTY_TEXT);
+    if (!sqlite3_get_autocommit(x->run.conn))
+        return err_set(why, ERR_SQL, DB_DUMP_UNENDED_TEXT);
+    return x->rolled_back ? err_set(why, ERR_INVALID, DB_DUMP_ROLLBACK_TEXT) : 0;
+}
+
+/* With the journal in memory, SQLite does not use its random number generator, which belongs to the
+ * writer. The last statement gives an empty file its first page. */
+static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
+                             struct err_text *why)
+{
+    char sql[200];
+
+    (void)snprintf(sql, sizeof(sql), "PRAGMA journal_mode=MEMORY;PRAGMA max_page_count=%llu;%s",
+                   (unsigned long long)(x->config->bytes_max / DB_PAGE_BYTES + 1),
+                   bytes ? "" : "PRAGMA user_version=0");
+    int rc = db_exec(conn, sql, why);
+    if (rc == 0)
+        rc = db_conn_settings_copy(conn, x->config->settings);
+    (void)sqlite3_limit(conn, SQLITE_LIMIT_SQL_LENGTH, LIMIT_DUMP_STATEMENT_BYTES);
+    sqlite3_progress_handler(conn, DB_PROGRESS_STEPS, on_progress, x);
+    db_authorizer_install(conn, &x->authorizer);
+    x->run.conn = conn;
+    return rc;
+}
+
+static void dump_run_init(struct dump_run *x, struct env *e, const struct db_import_dump *config)
+{
+    x->config = config;
+    x->line = 1;
+    buf_init(&x->unexecuted, (size_t)2 * LIMIT_DUMP_STATEMENT_BYTES);
+    x->temp.env = e;
+    (void)snprintf(x->temp.dir, sizeof(x->temp.dir), "%s", config->temp_dir);
+    atomic_init(&x->temp.serial, 1U << 31); /* other names than those of the open database */
+    x->authorizer.mode = DB_AUTHORIZER_WRITER;
+    (void)db_stmts_init(&x->stmts, 0);
+    x->run = (struct db_run){.stmts = &x->stmts,
+                             .authorizer = &x->authorizer,
+                             .env = e,
+                             .mode = DB_RUN_EXECUTE,
+                             .timeout_text = "execute timeout",
+                             .dump = true,
+                             .failure = &x->failure};
+}
+
+int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t *bytes,
+                   struct err_text *why)
+{
+    struct dump_run x = {.config = config};
+    struct db_import_file *file = NULL;
+
+    dump_run_init(&x, e, config);
+    db_context_query(env_wall_ns(e), config->seed);
+    db_exec_context()->temp = &x.temp;
+    db_exec_context()->limited = true;
+    db_heap_limit(config->memory_bytes);
+    int rc = env_file_open(e, config->text_path, 0, &x.text);
+    if (rc == 0)
+        rc = env_file_size(x.text, &x.size);
+    if (rc)
+        (void)err_set(why, rc, "%s cannot be read: %s", config->text_path, err_text_of(rc));
+    if (rc == 0)
+        rc = db_import_open(e, config->database_path, &file, why);
+    if (rc == 0)
+        rc = connection_set_up(&x, file->conn, file->files.stores[DB_SLOT_MAIN].size, why);
+    if (rc == 0)
+        rc = text_run(&x, why);
+    if (rc == 0)
+        *bytes = file->files.stores[DB_SLOT_MAIN].size;
+    db_import_close(file);
+    env_file_close(x.text);
+    buf_fini(&x.unexecuted);
+    db_heap_limit(0);
+    db_context_idle();
+    return rc;
+}

@@ -1,0 +1,107 @@
+/* db_dump_value.c — writes one value as an SQL expression that gives exactly this value again, in
+ * this program and in the sqlite3 program of any version. Called by db_dump.c. Large values are
+ * written in chunks. */
+#include "db_int.h"
+#include <math.h>
+#include <rq/util/utf8.h>
+#include <stdlib.h>
+
+enum { CHUNK_BYTES = 16 * 1024 };
+
+/* SQLite does not round correctly when it reads a number that is almost in the middle between two
+ * doubles. So the text must also give v if its distance from v were a quarter larger. */
+static void put_digits(double v, struct buf *out)
+{
+    char text[40];
+
+    for (int digits = 15; digits <= 19; digits++) {
+        (void)snprintf(text, sizeof(text), "%.*g", digits, v);
+        long double read = strtold(text, NULL);
+        if ((double)(read + (read - v) / 4) == v)
+            break;
+    }
+    (void)buf_append_str(out, text);
+    if (text[strcspn(text, ".e")] == '\0')
+        (void)buf_append_str(out, ".0");
+}
+
+static void put_real(double v, struct buf *out)
+{
+    if (isinf(v)) {
+        (void)buf_append_str(out, v > 0 ? "9e999" : "-9e999");
+    } else if (v != 0 && fabs(v) < 1e-280) {
+        /* Older versions read the smallest numbers inexactly. A division by 2^62 is exact. */
+        put_digits(ldexp(v, 3 * 62), out);
+        for (int i = 0; i < 3; i++)
+            (void)buf_append_str(out, "/4611686018427387904");
+    } else {
+        put_digits(v, out);
+    }
+}
+
+static void put_hex(struct slice bytes, struct buf *out)
+{
+    static const char digits[] = "0123456789ABCDEF";
+    uint8_t *to = buf_reserve(out, bytes.len * 2);
+
+    if (!to)
+        return;
+    for (size_t i = 0; i < bytes.len; i++) {
+        *to++ = (uint8_t)digits[bytes.data[i] >> 4];
+        *to++ = (uint8_t)digits[bytes.data[i] & 15];
+    }
+    buf_commit(out, bytes.len * 2);
+}
+
+static void put_quoted(struct slice bytes, struct buf *out)
+{
+    while (bytes.len) {
+        const uint8_t *quote = memchr(bytes.data, '\'', bytes.len);
+        size_t n = quote ? (size_t)(quote - bytes.data) + 1 : bytes.len;
+        (void)buf_append(out, bytes.data, n);
+        if (quote)
+            (void)buf_append_byte(out, '\'');
+        bytes = slice_of(bytes.data + n, bytes.len - n);
+    }
+}
+
+/* A NUL ends SQL text, the sqlite3 program removes a CR at the end of a line, and many tools change
+ * invalid UTF-8. */
+static bool is_plain(struct slice text)
+{
+    return text.len == 0 || (!memchr(text.data, 0, text.len) &&
+                             !memchr(text.data, '\r', text.len) && utf8_valid(text));
+}
+
+void db_dump_value_continue(struct db_dump_value *v, struct buf *out)
+{
+    size_t len = v->rest.len < CHUNK_BYTES ? v->rest.len : CHUNK_BYTES;
+
+    (v->hex ? put_hex : put_quoted)(slice_of(v->rest.data, len), out);
+    if (len < v->rest.len) {
+        v->rest = slice_of(v->rest.data + len, v->rest.len - len);
+        return;
+    }
+    (void)buf_append_str(out, v->cast ? "' AS TEXT)" : "'");
+    v->rest.len = 0;
+}
+
+void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out)
+{
+    int type = sqlite3_column_type(row, column);
+
+    if (type == SQLITE_NULL) {
+        (void)buf_append_str(out, "NULL");
+    } else if (type == SQLITE_INTEGER) {
+        (void)buf_append_i64(out, sqlite3_column_int64(row, column));
+    } else if (type == SQLITE_FLOAT) {
+        put_real(sqlite3_column_double(row, column), out);
+    } else {
+        const void *bytes = sqlite3_column_blob(row, column);
+        v->rest = slice_of(bytes, bytes ? (size_t)sqlite3_column_bytes(row, column) : 0);
+        v->cast = type == SQLITE_TEXT && !is_plain(v->rest);
+        v->hex = type == SQLITE_BLOB || v->cast;
+        (void)buf_append_str(out, v->cast ? "CAST(X'" : v->hex ? "X'" : "'");
+        db_dump_value_continue(v, out);
+    }
+}

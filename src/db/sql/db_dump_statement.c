@@ -1,0 +1,203 @@
+/* db_dump_statement.c — handles the statements that dumps contain and that other SQL may not use.
+ * Called by db_run.c for the SQL text of a load.
+ *
+ *   PRAGMA writable_schema=…            no effect: each of the next two forms is checked instead
+ *   INSERT INTO sqlite_schema …         only the row of a virtual table; the dump itself creates
+ *                                       and fills the shadow tables
+ *   CREATE TABLE sqlite_sequence …      creates that table if it is missing; also sqlite_stat1
+ *   DELETE FROM sqlite_sequence         the same first: it is dumped even if no table uses it
+ *   CREATE or INSERT of sqlite_stat4    no effect: this build of SQLite does not read such samples
+ *   Inf as a value                      9e999 (findings/sqlite_dump_infinity.sh)
+ *
+ * Source: https://sqlite.org/cli.html#converting_an_entire_database_to_a_text_file */
+#include "db_int.h"
+
+/* Returns true if the token is this name, with or without quotes. */
+static bool is_name(struct sql_token t, const char *name)
+{
+    if (t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING)
+        t.text = slice_of(t.text.data + 1, t.text.len - 2);
+    return sql_token_is(t, name);
+}
+
+/* Moves *t after the tokens of `words` and returns true, if they come next. */
+static bool take(struct sql_tokens *t, const char *words)
+{
+    struct sql_tokens expected, at = *t;
+
+    sql_tokens_init(&expected, slice_str(words));
+    for (struct sql_token w; (w = sql_tokens_next(&expected)).kind != SQL_TOKEN_END;) {
+        struct slice found = sql_tokens_next(&at).text;
+        if (found.len != w.text.len ||
+            sqlite3_strnicmp((const char *)found.data, (const char *)w.text.data, (int)w.text.len))
+            return false;
+    }
+    *t = at;
+    return true;
+}
+
+/* sql: transferred; NULL: out of memory. Returns false after an error. */
+static bool run(struct db_authorizer *g, char *sql, struct err_text *why)
+{
+    int rc = sql ? db_exec_internal(g, sql, NULL) : ERR_NOMEM;
+
+    if (rc)
+        (void)err_set(why, rc, "%s", sqlite3_errmsg(g->conn));
+    sqlite3_free(sql);
+    return rc == 0;
+}
+
+/* Returns true if the schema has an object of this name, which is an SQL string with its quotes. */
+static bool exists(struct db_authorizer *g, struct slice name)
+{
+    char *sql = sqlite3_mprintf("SELECT count(*) FROM sqlite_schema WHERE type<>'trigger' AND "
+                                "name=%.*s COLLATE NOCASE",
+                                (int)name.len, name.data);
+    int count = 0;
+
+    if (sql)
+        (void)db_query_integer(g, sql, &count);
+    sqlite3_free(sql);
+    return count > 0;
+}
+
+/* ---- virtual tables -------------------------------------------------------------------------- */
+
+/* Reads the rest of INSERT INTO sqlite_schema. name and sql: SQL strings with their quotes. */
+static bool virtual_table_parse(struct sql_tokens *t, struct slice *name, struct slice *sql)
+{
+    static const char create[] = "'CREATE VIRTUAL TABLE ";
+
+    (void)take(t, "(type, name, tbl_name, rootpage, sql)");
+    if (!take(t, "VALUES('table',"))
+        return false;
+    *name = sql_tokens_next(t).text;
+    if (!take(t, ",") || !slice_equal(sql_tokens_next(t).text, *name) || !take(t, ", 0,"))
+        return false;
+    *sql = sql_tokens_next(t).text;
+    return take(t, ")") && sql_tokens_first(t).kind == SQL_TOKEN_END && name->data[0] == '\'' &&
+           sql->len > strlen(create) && memcmp(sql->data, create, strlen(create)) == 0;
+}
+
+/* Other connections read the schema again because its version changes. This connection reads it at
+ * once, so that a row that SQLite cannot parse is never committed. */
+static bool virtual_table_insert(struct db_authorizer *g, struct slice name, struct slice sql,
+                                 struct err_text *why)
+{
+    int version = 0;
+
+    if (db_query_integer(g, "PRAGMA schema_version", &version))
+        return err_set(why, 0, "%s", sqlite3_errmsg(g->conn));
+    struct db *reporting = db_changes_suspend(g->conn);
+    bool ok = run(g,
+                  sqlite3_mprintf("SAVEPOINT rq_entry_schema; PRAGMA writable_schema=ON;"
+                                  "INSERT INTO sqlite_schema VALUES('table',%.*s,%.*s,0,%.*s);"
+                                  "PRAGMA schema_version=%d; PRAGMA writable_schema=RESET;"
+                                  "SELECT 1 FROM sqlite_schema LIMIT 1; RELEASE rq_entry_schema",
+                                  (int)name.len, name.data, (int)name.len, name.data, (int)sql.len,
+                                  sql.data, (int)((unsigned)version + 1)),
+                  why);
+    db_changes_resume(g->conn, reporting);
+    if (!ok) {
+        (void)db_exec_internal(g, "ROLLBACK TO rq_entry_schema; RELEASE rq_entry_schema", NULL);
+        (void)db_exec_internal(g, "PRAGMA writable_schema=RESET", NULL);
+    }
+    return ok;
+}
+
+static bool virtual_table_add(struct db_authorizer *g, struct sql_tokens *t, struct err_text *why)
+{
+    struct slice name, sql;
+
+    if (!virtual_table_parse(t, &name, &sql))
+        return err_set(why, 0, "a dump may insert only virtual tables into sqlite_schema");
+    if (exists(g, name))
+        return err_set(why, 0, "table %.*s already exists", (int)name.len, (const char *)name.data);
+    return virtual_table_insert(g, name, sql, why);
+}
+
+/* ---- statements ------------------------------------------------------------------------------ */
+
+static bool sequence_create(struct db_authorizer *g, struct err_text *why)
+{
+    return exists(g, slice_str("'sqlite_sequence'")) ||
+           run(g, sqlite3_mprintf("%s", DB_SEQUENCE_CREATE_SQL), why);
+}
+
+static bool is_samples(struct sql_token table)
+{
+    return is_name(table, "sqlite_stat4") || is_name(table, "sqlite_stat3");
+}
+
+static enum db_dump_action create_take(struct db_authorizer *g, struct sql_token table,
+                                       struct err_text *why)
+{
+    bool ok = true;
+
+    if (is_name(table, "sqlite_sequence"))
+        ok = sequence_create(g, why);
+    else if (is_name(table, "sqlite_stat1"))
+        ok = run(g, sqlite3_mprintf("ANALYZE sqlite_schema"), why);
+    else if (!is_samples(table))
+        return DB_DUMP_RUN;
+    return ok ? DB_DUMP_DONE : DB_DUMP_FAIL;
+}
+
+static enum db_dump_action insert_take(struct db_authorizer *g, struct slice sql,
+                                       struct sql_tokens *t, struct err_text *why)
+{
+    struct sql_token table = sql_tokens_next(t);
+    struct slice rest = sql, statement;
+
+    if (is_samples(table))
+        return DB_DUMP_DONE;
+    if (!is_name(table, "sqlite_schema") && !is_name(table, "sqlite_master"))
+        return DB_DUMP_RUN;
+    (void)sql_split_next(&rest, &statement);
+    t->input.len = sql.len - rest.len;
+    return virtual_table_add(g, t, why) ? DB_DUMP_DONE : DB_DUMP_FAIL;
+}
+
+enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
+                                      struct err_text *why)
+{
+    struct sql_tokens t;
+    struct sql_pragma p;
+
+    sql_tokens_init(&t, sql);
+    struct sql_token first = sql_tokens_first(&t);
+    if (sql_token_is(first, "INSERT") && (take(&t, "INTO") || take(&t, "OR IGNORE INTO")))
+        return insert_take(g, sql, &t, why);
+    if (sql_token_is(first, "CREATE") && (take(&t, "TABLE IF NOT EXISTS") || take(&t, "TABLE")))
+        return create_take(g, sql_tokens_next(&t), why);
+    if (sql_token_is(first, "DELETE") && take(&t, "FROM") &&
+        is_name(sql_tokens_next(&t), "sqlite_sequence"))
+        return sequence_create(g, why) ? DB_DUMP_RUN : DB_DUMP_FAIL;
+    if (sql_pragma_parse(sql, &p) &&
+        sql_token_is((struct sql_token){SQL_TOKEN_WORD, p.name}, "writable_schema"))
+        return DB_DUMP_DONE;
+    return DB_DUMP_RUN;
+}
+
+char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement)
+{
+    const uint8_t *from = statement.data;
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, statement);
+    if (strcmp(sqlite3_errmsg(conn), "no such column: Inf") != 0 || !take(&tokens, "INSERT INTO"))
+        return NULL;
+    sqlite3_str *s = sqlite3_str_new(NULL);
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;) {
+        if (!sql_token_is(t, "VALUES") && from == statement.data)
+            continue; /* a table or a column may have that name */
+        sqlite3_str_append(s, (const char *)from, (int)(t.text.data - from));
+        from = t.text.data;
+        if (!slice_equal_str(t.text, "Inf"))
+            continue;
+        sqlite3_str_appendall(s, "9e999");
+        from += t.text.len;
+    }
+    sqlite3_str_append(s, (const char *)from, (int)(statement.data + statement.len - from));
+    return sqlite3_str_finish(s);
+}
