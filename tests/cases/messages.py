@@ -1,4 +1,5 @@
 """Cases 41 to 44: messages name the real cause, and the real tools accept the files that we ship."""
+import concurrent.futures
 import contextlib
 import glob
 import http.client
@@ -11,6 +12,7 @@ import signal
 import socket
 import sqlite3
 import subprocess
+import time
 
 from cases import case
 from discovery import Resolver
@@ -339,10 +341,7 @@ def on_disk(field):
 
 @case(44, "POST /snapshot, VACUUM, backups and a stop beside a read transaction of another process", quick=True)
 def snapshot_beside_reader(check, field):
-<<<<<<< HEAD
     """O7.6"""
-=======
->>>>>>> 3483f16 (tests: cases 41 to 44 and their siblings)
     node = on_disk(field)
     with external_reader(node) as cause:
         node.execute("INSERT INTO t VALUES(1)")
@@ -371,7 +370,11 @@ def load_beside_reader(check, field):
     for path in ("/db/load", "/boot"):
         with external_reader(node) as cause:
             node.execute("INSERT INTO t VALUES(1)")
-            check(path, cause, node.send("POST", path, empty, "application/octet-stream", timeout_s=15).body.decode())
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                load = pool.submit(node.send, "POST", path, empty, "application/octet-stream", timeout_s=15)
+                time.sleep(1)
+                check("a write behind the load is answered", True, bool(node.ask("POST", "/db/execute", ["DELETE FROM t WHERE 0"], 15).body))
+                check(path, cause, load.result().body.decode())
             check("a read", [[1]], node.rows("SELECT a FROM t", level="weak"))
             write = node.ask("POST", "/db/execute", ["INSERT INTO t VALUES(2)"])
             check("status of a write", 503, write.status)

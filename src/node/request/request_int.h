@@ -182,6 +182,8 @@ int request_write_list(struct node *n, struct request_pending **requests, uint32
 /* Adds the leader's SQLite build, clock and random seed to a payload. */
 void request_write_seal(const struct node *n, struct log_entry *e, int64_t wall_ns);
 void request_write_on_appended(struct node *n, uint64_t first, uint32_t count);
+/* Fails the writes that wait for their proposal. New ones must already be refused. */
+void request_write_refuse_all(struct node *n, const char *text);
 void request_write_on_step_down(struct node *n);
 /* Proposals may be possible again. */
 void request_write_resume(struct node *n);

@@ -86,6 +86,12 @@ static void refuse_queued(struct node *n, uint32_t count, int rc)
     }
 }
 
+void request_write_refuse_all(struct node *n, const char *text)
+{
+    for (struct list *l; (l = list_pop_front(&n->request.write_queue));)
+        request_pending_fail(LIST_ENTRY(l, struct request_pending, link), ERR_NOT_READY, text);
+}
+
 /* Returns how long after the last proposal `count` queued writes wait for the entries before them.
  */
 static uint64_t earlier_entries_ns(const struct node *n, uint32_t count)

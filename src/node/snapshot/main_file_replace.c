@@ -118,6 +118,7 @@ static void stall(struct node *n)
     (void)err_set(&why, ERR_TIMEOUT,
                   "the write is committed; it is applied here after a snapshot: %s", obstacle);
     log_apply_abandon(n, ERR_TIMEOUT, why.text);
+    request_write_refuse_all(n, r->stall.text);
     request_read_start_next(n);
 }
 
