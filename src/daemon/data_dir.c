@@ -212,12 +212,14 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
     struct err_text ignored;
     char path[PATH_BYTES];
 
-    (void)!env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c); /* may be missing */
+    int rc = env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c);
+    if (rc == ERR_PERMISSION || rc == ERR_IO) /* it may be missing, but must not look empty */
+        return err_set(why, rc, "failed to open store: %s: %s", path, err_text_of(rc));
     buf_init(&c.owned, OWNED_BYTES_MAX);
     bool listed = cli_file_read(path_of(&c, "owned", path), &c.owned, &ignored) == 0;
     size_t listed_bytes = buf_len(&c.owned);
     c.earlier = c.has_state && !listed;
-    int rc = others_check(&c);
+    rc = others_check(&c);
     if (rc == 0 && f->on_disk_path[0] != '\0')
         rc = database_claim(&c, f->on_disk_path);
     if (rc == 0 && f->extensions_path[0] != '\0')
