@@ -42,6 +42,8 @@ class Incrementer(threading.Thread):
         noted = self.ask(client, path, [["INSERT INTO done VALUES(?)", mark]])
         if "UNIQUE" in str(noted):
             return  # an earlier attempt was committed
+        if "error" in str(noted):
+            raise Lost(noted)
         read = self.ask(client, path, ["SELECT n FROM counter"])["results"]
         if not read or "values" not in read[0]:
             raise Lost(read)
