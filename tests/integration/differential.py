@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Executes the same random DDL and DML on three nodes and on plain SQLite of the same version, and compares rows, counts and errors.
+
+    differential.py PATH/TO/rqlited [--statements 3000] [--seed 1]
+
+The statements go to any node: alone to /db/request, to /db/transaction, and to a libSQL stream with and without BEGIN. Each seed is
+an empty database and 300 statements; a failure prints its seed, which --seed repeats. plain_sqlite must be beside rqlited."""
+import argparse
+import base64
+import collections
+import decimal
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+
+from nodes import Client, Failed, Field, want
+from random_sql import Generator, quoted
+
+STATEMENTS_PER_SEED = 300
+# The differences that docs/use/sql.md documents, and how the comparison treats them.
+DOCUMENTED = {
+    "setting": "a PRAGMA that sets a flag takes effect at the commit of a transaction: sent outside of transactions only",
+    "failure": "a failed write in a transaction never keeps some of its rows: the reference has a savepoint around it",
+    "text": "a full-text table whose content table is missing fails with that cause or with 'SQL logic error': both count as equal",
+    "commit": "a COMMIT that fails on a deferred foreign key ends the transaction: the reference is rolled back",
+}
+seen = collections.Counter()
+verbose = "--verbose" in sys.argv
+
+
+class Reference:
+    def __init__(self, program):
+        self.process = subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def run(self, sql):
+        print(sql.encode().hex(), file=self.process.stdin, flush=True)
+        result = json.loads(self.process.stdout.readline())
+        result["rows"] = [[self.value(v) for v in row] for row in result["rows"]]
+        result["error"] = result["error"] and bytes.fromhex(result["error"]).decode()
+        return result
+
+    @staticmethod
+    def value(v):
+        if not isinstance(v, str):
+            return v
+        return float.fromhex(v[1:]) if v[0] == "r" else bytes.fromhex(v[1:])
+
+    def close(self):
+        self.process.stdin.close()
+        self.process.wait()
+
+
+class Requests:
+    """/db/request, or a transaction."""
+
+    def __init__(self, client, transaction):
+        self.client = client
+        self.path = "/db/transaction/" + client.ask("POST", "/db/transaction").json()["transaction"] if transaction else "/db/request"
+
+    def run(self, sql):
+        end = {"COMMIT": "/commit", "ROLLBACK": "/rollback"}.get(sql)
+        answer = (self.client.ask("POST", self.path + end) if end else self.client.ask("POST", self.path + "?blob_array", [sql])).json()
+        result = (answer.get("results") or [{}])[0]
+        rows = [[bytes(v) if isinstance(v, list) else v for v in row] for row in result.get("values", [])]
+        return answer.get("error") or result.get("error"), rows, None if "columns" in result else result.get("rows_affected", 0)
+
+
+class Stream:
+    def __init__(self, client):
+        self.client, self.baton = client, None
+
+    def run(self, sql):
+        answer = self.client.ask("POST", "/v2/pipeline", {"baton": self.baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]}).json()
+        want("results" in answer, f"{sql}: {answer}")
+        self.baton, result = answer["baton"], answer["results"][0]
+        if result["type"] == "error":
+            return result["error"]["message"].removeprefix("SQLite error: "), [], None
+        result = result["response"]["result"]
+        return None, [[self.value(v) for v in row] for row in result["rows"]], result["affected_row_count"]
+
+    @staticmethod
+    def value(v):
+        if v["type"] == "blob":
+            return base64.b64decode(v["base64"] + "==")
+        return int(v["value"]) if v["type"] == "integer" else v.get("value")
+
+
+def shown(v):
+    """rqlite's JSON shows a real without a fraction like an integer, and a blob like text; other statements use typeof() and hex()."""
+    if isinstance(v, float) and v.is_integer():
+        return int(decimal.Decimal(repr(v)))
+    if isinstance(v, bytes):
+        v = v.decode(errors="replace")
+    return re.sub("\ufffd+", "\ufffd", v) if isinstance(v, str) else v
+
+
+def unordered(rows):
+    return sorted(repr([shown(v) for v in row]) for row in rows)
+
+
+def compare(route, reference, sql, transaction=False):
+    guarded = transaction and re.match("INSERT|UPDATE|DELETE", sql)
+    if guarded:
+        reference.run("SAVEPOINT statement")
+    expected = reference.run(sql)
+    if guarded and expected["error"]:
+        seen["failure"] += 1
+        reference.run("ROLLBACK TO statement")
+    if guarded:
+        reference.run("RELEASE statement")
+    error, rows, changes = route.run(sql)
+    if verbose:
+        print(f"{type(route).__name__}: {sql!r:.400} -> {error or changes}")
+    seen["statements"] += 1
+    seen["errors"] += error is not None
+    if sql == "COMMIT" and not expected["autocommit"]:
+        seen["commit"] += 1
+        reference.run("ROLLBACK")
+    if error and expected["error"] and error != expected["error"] and "SQL logic error" in (error, expected["error"]):
+        seen["text"] += 1
+        return
+    where = f"{type(route).__name__}: {sql[:600]}\n"
+    want(error == expected["error"], f"{where}error {error!r} instead of {expected['error']!r}")
+    if error is None:
+        want(unordered(rows) == unordered(expected["rows"]), f"{where}rows {rows!r:.600} instead of {expected['rows']!r:.600}")
+        if changes is not None and re.match("INSERT|UPDATE|DELETE", sql):
+            want(changes == expected["changes"], f"{where}{changes} changes instead of {expected['changes']}")
+
+
+def tables_of(reference):
+    return [quoted(name.decode()) for name, in reference.run("SELECT name FROM sqlite_schema WHERE type='table' AND rootpage")["rows"]]
+
+
+def run_seed(clients, reference, seed):
+    generator, choices = Generator(seed, comparable=True), random.Random(seed)
+    end = seen["statements"] + STATEMENTS_PER_SEED
+    while seen["statements"] < end:
+        client, stream, transaction = choices.choice(clients), choices.random() < 0.5, choices.random() < 0.5
+        route = Stream(client) if stream else Requests(client, transaction)
+        if transaction:
+            compare(route, reference, "BEGIN") if stream else reference.run("BEGIN")
+        for _ in range(choices.randrange(1, 12)):
+            sql = generator.statement(reads=30)
+            if transaction and choices.random() < 0.1:
+                sql = choices.choice(["SAVEPOINT s", "SAVEPOINT s", "RELEASE s", "ROLLBACK TO s"])
+            if transaction and re.match("PRAGMA .*=(ON|OFF)$", sql):
+                seen["setting"] += 1
+                continue
+            compare(route, reference, sql, transaction)
+        if transaction:
+            compare(route, reference, "COMMIT" if choices.random() < 0.8 else "ROLLBACK")
+    for table in tables_of(reference):
+        columns = [quoted(row[1].decode()) for row in reference.run(f"PRAGMA table_xinfo({table})")["rows"]]
+        if not re.search("_(data|idx|segdir|segments|stat)\"$", table):  # the layout of a full-text index follows from the transactions
+            compare(Stream(choices.choice(clients)), reference, f"SELECT {', '.join(f'typeof({c}), hex({c})' for c in columns)} FROM {table}")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("rqlited")
+    parser.add_argument("--statements", type=int, default=3000)
+    parser.add_argument("--seed", type=int, default=1, help="the first one")
+    parser.add_argument("--verbose", action="store_true", help="print each statement")
+    given = parser.parse_args()
+    with Field(given.rqlited) as field:
+        nodes = field.three()
+        for node in nodes:
+            node.wait_ready()
+        clients, empty = [Client(node.http, 60) for node in nodes], nodes[0].ask("GET", "/db/backup").body
+        seed = given.seed
+        while seen["statements"] < given.statements:
+            want(nodes[0].send("POST", "/db/load", empty, "application/octet-stream", 60).status == 200, nodes[0].tail())
+            nodes[0].execute("PRAGMA foreign_keys=OFF; PRAGMA ignore_check_constraints=OFF; PRAGMA legacy_alter_table=OFF; PRAGMA recursive_triggers=OFF")
+            reference = Reference(os.path.join(os.path.dirname(field.binary), "plain_sqlite"))
+            try:
+                run_seed(clients, reference, seed)
+            except Failed as failure:
+                raise Failed(f"--seed {seed}: {failure}") from None
+            finally:
+                reference.close()
+            seed += 1
+            if (seed - given.seed) % 50 == 0:
+                print(f"{seen['statements']} statements", flush=True)
+        want(not any("differs from the others" in node.words() for node in nodes), "the nodes differ")
+    print(f"ok: {seen['statements']} statements of seeds {given.seed} to {seed - 1}; {seen['errors']} of them are equal errors")
+    for kind, text in DOCUMENTED.items():
+        print(f"  {seen[kind]} times: {text}")
+
+
+if __name__ == "__main__":
+    main()

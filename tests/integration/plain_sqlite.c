@@ -1,0 +1,82 @@
+/* plain_sqlite.c — the reference of differential.py: the SQLite of this build with its defaults, on
+ * one connection to a database in memory.
+ *
+ * Each line of the input is a statement in hexadecimal digits. Each line of the output is a JSON
+ * object: {"rows":[…],"changes":N,"rowid":N,"error":"HEX"|null,"autocommit":0|1}. A value is null,
+ * an integer, or a string of a letter and the value: r and a hexadecimal float, t or b and bytes.
+ */
+#include <sqlite3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/types.h>
+
+static void print_bytes(const char *prefix, const unsigned char *bytes, int len)
+{
+    printf("\"%s", prefix);
+    for (int i = 0; i < len; i++)
+        printf("%02x", bytes[i]);
+    printf("\"");
+}
+
+static void print_value(sqlite3_stmt *s, int i)
+{
+    int type = sqlite3_column_type(s, i);
+
+    if (type == SQLITE_NULL) {
+        printf("null");
+    } else if (type == SQLITE_INTEGER) {
+        printf("%lld", sqlite3_column_int64(s, i));
+    } else if (type == SQLITE_FLOAT) {
+        printf("\"r%a\"", sqlite3_column_double(s, i));
+    } else {
+        const unsigned char *bytes = sqlite3_column_blob(s, i);
+        print_bytes(type == SQLITE_TEXT ? "t" : "b", bytes, sqlite3_column_bytes(s, i));
+    }
+}
+
+static void run(sqlite3 *conn, const char *sql)
+{
+    sqlite3_stmt *s = NULL;
+
+    printf("{\"rows\":[");
+    int rc = sqlite3_prepare_v2(conn, sql, -1, &s, NULL);
+    for (int row = 0; s && (rc = sqlite3_step(s)) == SQLITE_ROW; row++) {
+        printf("%s[", row ? "," : "");
+        for (int i = 0; i < sqlite3_column_count(s); i++) {
+            printf("%s", i ? "," : "");
+            print_value(s, i);
+        }
+        printf("]");
+    }
+    printf("],\"error\":");
+    if (rc == SQLITE_OK || rc == SQLITE_DONE)
+        printf("null");
+    else
+        print_bytes("", (const unsigned char *)sqlite3_errmsg(conn),
+                    (int)strlen(sqlite3_errmsg(conn)));
+    (void)sqlite3_finalize(s);
+    printf(",\"changes\":%d,\"rowid\":%lld,\"autocommit\":%d}\n", sqlite3_changes(conn),
+           sqlite3_last_insert_rowid(conn), sqlite3_get_autocommit(conn));
+    (void)fflush(stdout);
+}
+
+int main(void)
+{
+    sqlite3 *conn;
+    char *line = NULL;
+    size_t cap = 0;
+
+    if (sqlite3_open(":memory:", &conn) != SQLITE_OK)
+        return 1;
+    for (ssize_t len; (len = getline(&line, &cap, stdin)) > 0;) {
+        for (ssize_t i = 0; i < len / 2; i++) {
+            const char digits[] = {line[2 * i], line[2 * i + 1], '\0'};
+            line[i] = (char)strtol(digits, NULL, 16);
+        }
+        line[len / 2] = '\0';
+        run(conn, line);
+    }
+    free(line);
+    return sqlite3_close(conn);
+}

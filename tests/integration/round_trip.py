@@ -1,0 +1,283 @@
+#!/usr/bin/env python3
+"""Creates random databases, backs each one up in every form, restores it by every route, and compares every value, rowid and
+definition.
+
+    round_trip.py PATH/TO/rqlited [--databases 10] [--seed 1] [--sqlite3 PROGRAM ...] [--file DATABASE ...]
+
+Forms: binary, delete mode, vacuumed, SQL, SQL of some tables, each with or without gzip; automatic; archive. Routes: /db/load, /boot,
+the shell (.restore, .boot, -f, a pipe), -auto-restore, and each sqlite3 program, whose own dump is loaded too. The seed decides
+which form goes by which route. A failure prints its seed, which --seed repeats. --file tests existing databases instead."""
+import argparse
+import contextlib
+import json
+import os
+import random
+import re
+import shutil
+import sqlite3
+import subprocess
+import time
+
+from nodes import Failed, Field, free_ports, until, want
+from random_sql import Generator, quoted
+
+FORMS = {"binary": "", "delete": "fmt=delete", "vacuum": "vacuum", "sql": "fmt=sql"}
+
+
+# ---- the content of a database
+
+def content(query, rowids=True):
+    """Definitions, and the rows of all tables that are stored. query returns the rows of a statement."""
+    schema = query("SELECT type, name, tbl_name, sql, rootpage > 0 FROM sqlite_schema WHERE name NOT IN ('sqlite_stat3', 'sqlite_stat4')")
+    found = {("header",): [query("PRAGMA user_version"), query("PRAGMA application_id")],
+             ("order of triggers",): [name for kind, name, *_ in schema if kind == "trigger"]}
+    for kind, name, table, sql, stored in schema:
+        # SQLite stores a comment at the end of a definition, and a dump has to end that comment.
+        found["definition", table, kind, name] = sql and sql.rstrip("\n").removesuffix("*/")
+        if kind == "table" and stored:
+            columns = [row[1] for row in query(f"PRAGMA table_xinfo({quoted(name)})")]
+            values = [f"typeof({c}), iif(typeof({c}) IN ('text', 'blob'), hex({c}), {c})" for c in map(quoted, columns)]
+            if rowids and "WITHOUT ROWID" not in sql.upper() and not name.startswith("sqlite_"):
+                values += [rowid for rowid in ("rowid", "oid", "_rowid_") if rowid not in columns][:1]
+            found["rows", name] = sorted(query(f"SELECT {', '.join(values)} FROM {quoted(name)}"), key=repr)
+    return found
+
+
+def file_content(path, rowids=True):
+    with contextlib.closing(sqlite3.connect(f"file:{path}?immutable=1", uri=True)) as conn:
+        return content(lambda sql: [list(row) for row in conn.execute(sql)], rowids)
+
+
+def want_equal(found, expected, what):
+    for key in sorted(set(found) | set(expected)):
+        a, b = found.get(key, "nothing"), expected.get(key, "nothing")
+        if repr(a) != repr(b):  # repr also distinguishes 0.0 from -0.0
+            if key[0] == "rows" and "nothing" not in (a, b):
+                a, b = [r for r in a if repr(r) not in map(repr, b)][:3], [r for r in b if repr(r) not in map(repr, a)][:3]
+            raise Failed(f"{what}: {key}: {a!r:.700} instead of {b!r:.700}")
+
+
+def vacuumed(expected):
+    """VACUUM leaves out sqlite_sequence if no table needs it."""
+    needed = any("AUTOINCREMENT" in (sql or "") for key, sql in expected.items() if key[0] == "definition")
+    return {key: value for key, value in expected.items() if needed or "sqlite_sequence" not in key}
+
+
+def part_of(expected, found, selected):
+    """What a dump of the selected tables must restore. It may have further tables that hold the data of a virtual table."""
+    virtual = [name for name in selected if (expected.get(("definition", name, "table", name)) or "").startswith("CREATE VIRTUAL")]
+    tables = set(selected) | {key[1] for key in found if key[0] == "rows" and any(key[1].lower().startswith(f"{v.lower()}_") for v in virtual)}
+    lower = {name.lower() for name in tables}
+    part = {key: value for key, value in expected.items() if len(key) > 1 and key[1].lower() in lower}
+    part["header",] = [[[0]], [[0]]]
+    part["order of triggers",] = [name for name in expected["order of triggers",] if any(key[2:] == ("trigger", name) for key in part)]
+    counted = any("AUTOINCREMENT" in (part.get(("definition", name, "table", name)) or "") for name in tables)
+    for name in ["sqlite_stat1"] + ["sqlite_sequence"] * counted:
+        if ("rows", name) in expected:
+            part["definition", name, "table", name] = expected["definition", name, "table", name]
+            part["rows", name] = [row for row in expected["rows", name] if bytes.fromhex(row[1]).decode().lower() in lower]
+    return part
+
+
+# ---- routes
+
+class Routes:
+    """Each method restores the file at self.input, and leaves the restored database at self.output."""
+
+    def __init__(self, field, programs):
+        self.field, self.programs = field, programs
+        self.input, self.output = os.path.join(field.root, "input"), os.path.join(field.root, "output.db")
+        self.rqlite = os.path.join(os.path.dirname(field.binary), "rqlite")
+        self.target, self.ports = field.node("target").start(), free_ports(2)
+        self.target.wait_ready()
+        self.empty = self.target.ask("GET", "/db/backup").body
+
+    def post(self, path, body):
+        answer = self.target.send("POST", path, body, "application/octet-stream", 600)
+        want(answer.status == 200 and b'"error"' not in answer.body, f"{answer.status} {answer.body!r}")
+
+    def save(self, node):
+        with open(self.output, "wb") as f:
+            f.write(node.ask("GET", "/db/backup?fmt=delete", timeout_s=60).body)
+
+    def run(self, command):
+        with open(self.input, "rb") as f:
+            done = subprocess.run(command, stdin=f, capture_output=True, timeout=600, check=False)
+        want(done.returncode == 0, f"{command}: exit status {done.returncode}: {done.stderr!r:.600}")
+        return done.stdout
+
+    def restore(self, route, data, adds):
+        """adds: the route executes SQL text on the existing database."""
+        with open(self.input, "wb") as f:
+            f.write(data)
+        if adds:
+            self.post("/db/load", self.empty)
+        if route in ("/db/load", "/boot"):
+            self.post(route, data)
+        elif route in (".restore", ".boot", "-f", "pipe"):
+            options = {"-f": ["-f", self.input], "pipe": []}.get(route, ["-e", f"{route} {self.input}"])
+            self.run([self.rqlite, "-p", str(self.target.http), *options])
+        elif route == "-auto-restore":
+            return self.auto_restore(self.config("restore", self.field.root, "input"))
+        else:
+            with contextlib.suppress(FileNotFoundError):
+                os.remove(self.output)
+            self.run([route, "-bail", self.output])
+            return open(self.output, "ab").close()  # it creates no file for an empty dump
+        return self.save(self.target)
+
+    def config(self, name, folder, file, **keys):
+        path = os.path.join(self.field.root, f"{name}.json")
+        with open(path, "w", encoding="ascii") as f:
+            json.dump({"version": 1, "type": "file", "sub": {"dir": folder, "name": file}, **keys}, f)
+        return path
+
+    @contextlib.contextmanager
+    def new_node(self, name, flags, ports):
+        node = self.field.node(name, ports, flags).start()
+        node.wait_ready(600)
+        yield node
+        node.kill()
+        want("Sanitizer" not in node.words(), node.tail())
+        shutil.rmtree(node.folder)
+        os.remove(node.words_path)
+        self.field.nodes.remove(node)
+
+    def auto_restore(self, config, *flags):
+        with self.new_node("restored", ["-auto-restore", config, *flags], self.ports) as node:
+            self.save(node)
+
+
+# ---- one database
+
+def check_virtual_tables(source, target, expected):
+    for key, sql in expected.items():
+        if key[0] == "definition" and (sql or "").startswith("CREATE VIRTUAL"):
+            query = [f"SELECT count(*) FROM {quoted(key[1])}", f"SELECT count(*) FROM {quoted(key[1])}('one')"]
+            results = [node.ask("POST", "/db/query", query).json()["results"] for node in (source, target)]
+            want(results[0] == results[1], f"{query}: {results[1]} instead of {results[0]}")
+
+
+def backup(source, parameters):
+    answer = source.ask("GET", f"/db/backup?{parameters}", timeout_s=600)
+    want(answer.status == 200, f"/db/backup?{parameters}: {answer.status} {answer.body!r}")
+    return answer.body
+
+
+def check_backups(routes, source, choices):
+    routes.save(source)
+    expected = file_content(routes.output)
+    want(len(expected) > 200 or content(source.rows).keys() == expected.keys(), "the backup lacks an object of the node")
+    forms = list(FORMS) + ["sql"]
+    choices.shuffle(forms)
+    plan = list(zip(["/db/load", "/boot", ".restore", ".boot", "-auto-restore"], forms))
+    for route, form in plan + [(route, "sql") for route in ["-f", "pipe", *routes.programs]]:
+        parameters = FORMS[form] + ("&compress" if (route, form) in plan and choices.random() < 0.5 else "")
+        what = f"{parameters or form} by {route}"
+        try:
+            routes.restore(route, backup(source, parameters), adds=form == "sql" and route in ("/db/load", ".restore", "-f", "pipe"))
+        except Failed as failure:
+            raise Failed(f"{what}: {failure}") from None
+        want_equal(file_content(routes.output), vacuumed(expected) if form == "vacuum" else expected, what)
+        if route in ("/db/load", "-f"):
+            check_virtual_tables(source, routes.target, expected)
+    names = [key[1] for key in expected if key[0] == "definition" and key[2] in ("table", "view") and not key[1].startswith("sqlite_")]
+    selected = choices.sample(names, min(len(names), choices.randrange(1, 4)))
+    if selected:
+        route = choices.choice(["/db/load", ".restore", "-f", "pipe", *routes.programs])
+        names = "".join(f"%{byte:02x}" for byte in ",".join(selected).encode().swapcase())
+        routes.restore(route, backup(source, f"fmt=sql&tables={names}"), adds=True)
+        found = file_content(routes.output)
+        want_equal(found, part_of(expected, found, selected), f"tables={selected} by {route}")
+    return expected
+
+
+def check_dumps(routes, path, choices):
+    """A dump of the sqlite3 program gives the same database here as in that program. It has no rowids, and cuts text at a NUL."""
+    for program in routes.programs:
+        dump = subprocess.run([program, "-readonly", path, ".dump"], capture_output=True, check=True).stdout
+        route = choices.choice(["/db/load", "/boot", "-f"])
+        try:
+            want(sqlite3.complete_statement(dump.decode("latin-1")), "a comment hides the rest of the dump")
+            routes.restore(program, re.sub(rb"([(,]-?)Inf(?=[,)])", rb"\g<1>9e999", dump), adds=False)
+        except Failed:
+            continue  # the program does not restore its own dump
+        expected = without_reals(file_content(routes.output))
+        try:
+            routes.restore(route, dump, adds=True)
+        except Failed as failure:
+            raise Failed(f"dump of {program} by {route}: {failure}") from None
+        found = without_reals(file_content(routes.output))
+        want_equal(found, expected, f"dump of {program} by {route}")
+
+
+def without_reals(found):
+    """Versions of SQLite differ in the last digit when they read a real, and at the ends of the range."""
+    def rounded(v):
+        if not isinstance(v, float):
+            return {"real": "integer", b"real".hex().upper(): b"integer".hex().upper()}.get(v, v)
+        return 0 if abs(v) < 1e-300 else "large" if abs(v) > 1e308 else f"{v:.12g}"
+    return {key: sorted(([rounded(v) for v in row] for row in value), key=repr) if key[0] == "rows" else value for key, value in found.items()}
+
+
+def check_database(routes, seed, path):
+    choices, store = random.Random(seed), os.path.join(routes.field.root, "store")
+    shutil.rmtree(store, ignore_errors=True)
+    vacuum = choices.random() < 0.5
+    config = routes.config("backup", store, "db", interval="20ms", vacuum=vacuum, no_compress=choices.random() < 0.5,
+                           archive=True, archive_interval="20ms", archive_retention="1h", archive_snapshot_interval="1h")
+    with routes.new_node("source", ["-auto-backup", config] + ["-on-disk"] * choices.randrange(2) + ["-fk"] * choices.randrange(2), SOURCE_PORTS) as source:
+        if path:
+            with open(path, "rb") as f:
+                want(source.send("POST", "/db/load", f.read(), "application/octet-stream", 600).status == 200, source.tail())
+        generator = Generator(seed, comparable=False)
+        for _ in range(0 if path else choices.choice([0, 1, 3, 6, 10, 15])):
+            source.ask("POST", "/db/execute", [generator.statement(reads=0) for _ in range(10)], 60)
+        # The backups are complete when they contain this entry, which changes no value.
+        last = f"PRAGMA user_version={source.rows('PRAGMA user_version')[0][0]}"
+        index = source.ask("POST", "/db/execute?raft_index", [last], 60).json()["raft_index"]
+        expected = check_backups(routes, source, choices)
+        until(lambda: uploaded(source) >= index, source.tail, 60)
+        original = os.path.join(routes.field.root, "original.db")
+        routes.save(source)
+        os.replace(routes.output, original)
+    if path:
+        want_equal(expected, file_content(path), "the loaded file")
+    for what, flags in (("automatic", []), ("archive", ["-restore-index", str(index)])):
+        routes.auto_restore(config, *flags)
+        want_equal(file_content(routes.output), vacuumed(expected) if vacuum and not flags else expected, what)
+    check_dumps(routes, path or original, choices)
+
+
+def uploaded(source):
+    status = source.ask("GET", "/status").json().get("auto_backups", {})
+    return min(int(status.get("last_index") or 0), status.get("archive", {}).get("last_index", 0))
+
+
+SOURCE_PORTS = free_ports(2)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("rqlited")
+    parser.add_argument("--databases", type=int, default=10)
+    parser.add_argument("--seed", type=int, default=1, help="the first one")
+    parser.add_argument("--sqlite3", action="append", metavar="PROGRAM", help="default: sqlite3")
+    parser.add_argument("--file", action="append", metavar="DATABASE")
+    given = parser.parse_args()
+    work = list(enumerate(given.file or [None] * given.databases, given.seed))
+    with Field(given.rqlited) as field:
+        routes, reported = Routes(field, given.sqlite3 or ["sqlite3"]), time.monotonic()
+        for seed, path in work:
+            try:
+                check_database(routes, seed, path)
+            except Failed as failure:
+                raise Failed(f"--seed {seed} {path or ''}: {failure}") from None
+            if time.monotonic() - reported > 30:
+                reported = time.monotonic()
+                print(f"{seed - given.seed + 1} of {len(work)} databases", flush=True)
+    print(f"ok: {len(work)} databases, seeds {given.seed} to {work[-1][0]}")
+
+
+if __name__ == "__main__":
+    main()
