@@ -77,16 +77,21 @@ static bool batch_check(struct session *s, const struct session_batch *b)
     else if (b->load && b->has_params)
         session_error(s, "values of .param cannot be sent with PRAGMA settings, invalid UTF-8 or a "
                          "transaction of more than 16 MB: use .set");
+    else if (b->load && b->has_reads)
+        session_error(
+            s,
+            "nothing was sent: a write or transaction with PRAGMA settings, invalid UTF-8 or more "
+            "than 16 MB cannot return rows; run the query separately");
     else
         return true;
     return false;
 }
 
-static bool is_query(struct slice sql)
+static bool is_foreign_key_check(struct slice sql)
 {
     struct sql_pragma pragma;
-    return statement_kind_of(sql) == STATEMENT_READ &&
-           (!sql_pragma_parse(sql, &pragma) || !pragma.has_value);
+    return sql_pragma_parse(sql, &pragma) &&
+           sql_token_is((struct sql_token){SQL_TOKEN_WORD, pragma.name}, "foreign_key_check");
 }
 
 bool batch_add(struct session *s, struct slice sql)
@@ -99,7 +104,10 @@ bool batch_add(struct session *s, struct slice sql)
     bool large = buf_len(&b->text) > MEMORY_BYTES_MAX;
     b->load = b->load || large || !width_is_utf8(sql);
     b->has_params = b->has_params || params_are_used(&s->params, sql);
-    b->has_reads = b->has_reads || (!changes_rows && is_query(sql));
+    bool checks = !changes_rows && sql.len < sizeof(b->check) && is_foreign_key_check(sql);
+    b->has_reads = b->has_reads || b->check[0] != '\0' || (!checks && statement_returns_rows(sql));
+    (void)snprintf(b->check, sizeof(b->check), "%.*s", checks ? (int)sql.len : 0,
+                   (const char *)sql.data);
     if (!b->load) {
         (void)buf_append_byte(&b->json, b->count ? ',' : '[');
         params_statement(&s->params, sql, &b->json);

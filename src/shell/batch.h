@@ -3,7 +3,8 @@
  *
  * They are sent as JSON if possible, because then each has a result and may have parameters. They
  * are sent as text to /db/load if the script has settings, if they are not valid UTF-8, or if they
- * are large. A long text is kept in a temporary file. */
+ * are large. A long text is kept in a temporary file. /db/load returns no rows, so a statement that
+ * has rows is refused then. */
 #ifndef RQ_SHELL_BATCH_H
 #define RQ_SHELL_BATCH_H
 

@@ -50,11 +50,18 @@ struct client_request {
     FILE *download;    /* receives the body of a response with status 200; NULL: reply->body does */
     const char *label; /* of a progress line; NULL: none */
 };
+/* What is known of a download without reading its file again, which may be a pipe. */
+struct client_download {
+    uint64_t size;      /* in bytes */
+    uint8_t first[100]; /* its first and last bytes; zeros where it is shorter */
+    uint8_t last[16];
+};
 struct client_reply {
     int status;           /* 200, … */
     char status_text[80]; /* "200 OK" */
     char version[80];     /* X-Rqlite-Version; "" if the header is absent or given twice */
     struct buf body;      /* the caller initializes and frees it */
+    struct client_download download; /* only for a request with `download`; the caller zeroes it */
 };
 /* Sends a request and waits for the response.
  *    returns  0                any response; *reply is filled

@@ -27,6 +27,17 @@ struct exchange {
 
 /* ---- callbacks of libcurl -------------------------------------------------------------------- */
 
+static void download_note(struct client_download *d, const char *bytes, size_t len)
+{
+    size_t moved = len < sizeof(d->last) ? len : sizeof(d->last), kept = sizeof(d->last) - moved;
+
+    for (size_t i = 0; i < len && d->size + i < sizeof(d->first); i++)
+        d->first[d->size + i] = (uint8_t)bytes[i];
+    memmove(d->last, d->last + moved, kept);
+    memcpy(d->last + kept, bytes + len - moved, moved);
+    d->size += len;
+}
+
 static size_t take_body(char *bytes, size_t size, size_t count, void *context)
 {
     struct exchange *x = context;
@@ -34,6 +45,7 @@ static size_t take_body(char *bytes, size_t size, size_t count, void *context)
 
     if (!x->request->download || x->reply->status != 200)
         return buf_append(&x->reply->body, bytes, len) == 0 ? len : 0;
+    download_note(&x->reply->download, bytes, len);
     if (fwrite(bytes, 1, len, x->request->download) == len)
         return len;
     x->io_failed = true;

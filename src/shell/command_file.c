@@ -15,10 +15,30 @@ static const char magic[] = "SQLite format"; /* 3\0 follows */
 
 /* ---- download -------------------------------------------------------------------------------- */
 
-/* The file is replaced only after everything has been received. */
-static void download(struct session *s, const char *path, const char *file, const char *done)
+/* Compares the size with the header (https://sqlite.org/fileformat2.html, section 1.3). */
+static bool database_is_complete(const struct client_download *d)
 {
-    struct client_reply reply;
+    const uint8_t *h = d->first;
+    uint64_t page_bytes = (uint64_t)h[16] << 8 | (uint64_t)h[17] << 16; /* 00 01 means 65536 */
+    uint64_t pages = (uint64_t)h[28] << 24 | (uint64_t)h[29] << 16 | (uint64_t)h[30] << 8 | h[31];
+    bool pages_valid = memcmp(h + 24, h + 92, 4) == 0;
+
+    return memcmp(h, magic, sizeof(magic) - 1) == 0 && page_bytes > 0 &&
+           d->size % page_bytes == 0 && (!pages_valid || d->size >= pages * page_bytes);
+}
+
+static bool dump_is_complete(const struct client_download *d)
+{
+    static const char end[] = "\nCOMMIT;\n";
+    return memcmp(d->last + sizeof(d->last) - strlen(end), end, strlen(end)) == 0;
+}
+
+/* The file is replaced only by complete content. HTTP does not show that: a proxy that uses
+ * HTTP/1.0 towards the node ends its response normally when the node fails. */
+static void download(struct session *s, const char *path, const char *file,
+                     bool (*is_complete)(const struct client_download *), const char *done)
+{
+    struct client_reply reply = {0};
     struct err_text why;
     struct target t;
 
@@ -34,6 +54,12 @@ static void download(struct session *s, const char *path, const char *file, cons
     } else if (reply.status != 200) {
         target_abort(&t);
         session_refused(s, &reply, "server responded with: ", ", ");
+    } else if (!is_complete(&reply.download)) {
+        target_abort(&t);
+        session_error(s,
+                      "the response of %llu bytes is not a complete backup, and %s was not "
+                      "replaced: check the node and any proxy, and try again",
+                      (unsigned long long)reply.download.size, file);
     } else if (target_commit(&t, &why) != 0) {
         session_error(s, "%s", why.text);
     } else {
@@ -47,7 +73,7 @@ void command_backup(struct session *s, const struct statement_words *w)
     if (w->count == 0)
         session_error(s, "please specify an output file for the backup");
     else
-        download(s, "db/backup", w->all, "backup file written successfully");
+        download(s, "db/backup", w->all, database_is_complete, "backup file written successfully");
 }
 
 /* Appends the comma-separated names, without surrounding spaces, as one query parameter. */
@@ -85,7 +111,7 @@ void command_dump(struct session *s, const struct statement_words *w)
     (void)buf_append_str(&path, "db/backup?fmt=sql");
     put_tables(&path, w);
     (void)buf_append_byte(&path, '\0');
-    download(s, (const char *)buf_slice(&path).data, w->words[0],
+    download(s, (const char *)buf_slice(&path).data, w->words[0], dump_is_complete,
              "SQL text file written successfully");
     buf_fini(&path);
 }

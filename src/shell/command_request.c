@@ -43,7 +43,7 @@ void command_queue(struct session *s, const struct statement_words *w)
     if (w->count == 0)
         (void)printf("%s\n", s->requests.queue ? "on" : "off");
     else if (strcmp(w->all, "flush") == 0)
-        queue_flush(s);
+        (void)queue_flush(s);
     else if (strcmp(w->all, "on") == 0 || strcmp(w->all, "off") == 0)
         s->requests.queue = w->all[1] == 'n';
     else

@@ -17,7 +17,8 @@ static void toggle(struct session *s, const struct statement_words *w, bool *val
     else if (strcmp(w->all, "on") == 0 || strcmp(w->all, "off") == 0)
         *value = w->all[1] == 'n';
     else
-        session_error(s, "invalid option '%s'. Use 'on' or 'off' (default)", w->all);
+        session_error(s, "invalid option '%s'. Use 'on' or 'off'%s", w->all,
+                      value == &s->bail ? "" : " (default)");
 }
 
 void command_bail(struct session *s, const struct statement_words *w)
@@ -195,8 +196,8 @@ static void show_additional(const struct session *s)
 void command_show(struct session *s, const struct statement_words *w)
 {
     (void)w;
-    if (s->bail)
-        say("  bail: on");
+    if (!s->bail)
+        say("  bail: off");
     (void)printf("  blobarray: %s\n", on_off(s->blobarray));
     (void)printf("  changes: %s\n", on_off(s->changes));
     (void)printf("  consistency: %s\n", s->level);

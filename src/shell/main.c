@@ -4,6 +4,7 @@
 #include "interrupt.h"
 #include "prompt.h"
 #include "query.h"
+#include "queue.h"
 #include "reason.h"
 #include "run.h"
 #include "settings.h"
@@ -113,7 +114,10 @@ static void run_terminal(struct session *s, struct run_lines *lines, struct slic
     s->input.waiting = s->input.direct && input_is_waiting();
     s->input.typed = s->input.direct && !waited && !s->input.waiting;
     run_block(s, lines, block);
-    s->input.stopped = false;
+    /* The rest of a paste that has stopped is not run, so its transaction is incomplete. */
+    if (s->input.stopped && !s->input.typed && s->transaction.state != SESSION_TRANSACTION_NONE)
+        s->transaction.state = SESSION_TRANSACTION_FAILED;
+    s->input.stopped = s->input.stopped && s->input.waiting;
     if (!s->input.waiting && buf_len(&lines->text) == 0 &&
         s->transaction.state == SESSION_TRANSACTION_NONE)
         settings_end(s, (struct session_settings){0});
@@ -132,7 +136,7 @@ static void run_input(struct session *s, const struct options *o)
     s->input.stopped = s->input.stopped && !s->interactive;
     s->scripted = !s->interactive;
     run_lines_init(&lines);
-    while (session_continues(s)) {
+    while (s->interactive ? !s->leaving : session_continues(s)) {
         s->input.direct = false;
         /* A dump from a pipe would get a prompt for each row. */
         in.prompts =
@@ -142,6 +146,7 @@ static void run_input(struct session *s, const struct options *o)
         if (event == INPUT_INTERRUPTED) {
             run_lines_clear(&lines);
             (void)printf("\n");
+            s->input.stopped = false;
             s->leaving = !s->interactive;
             s->outcome = s->leaving ? SESSION_INTERRUPTED : s->outcome;
         } else if (event == INPUT_FAILED) {
@@ -161,6 +166,7 @@ static void run_input(struct session *s, const struct options *o)
     }
     commit_forced(s);
     query_abandon(s);
+    (void)queue_wait(s);
     if (!s->batch)
         (void)printf("bye~\n");
     run_lines_fini(&lines);
@@ -171,7 +177,7 @@ static void run_input(struct session *s, const struct options *o)
 /* Mistakes at a terminal do not count: the user has seen them. */
 static int exit_status(const struct session *s, const struct options *o)
 {
-    return !s->interactive || o->run_count > 0 || o->bail || s->bail ? (int)s->outcome : 0;
+    return !s->interactive || o->run_count > 0 ? (int)s->outcome : 0;
 }
 
 static int shell_run(struct session *s, struct options *o)
@@ -183,7 +189,7 @@ static int shell_run(struct session *s, struct options *o)
     s->style.escape = isatty(STDOUT_FILENO);
     s->pager = s->interactive && !s->batch && isatty(STDOUT_FILENO);
     if (!connect_greet(s, s->client, o->quiet ? NULL : banner))
-        return o->run_count > 0 || o->bail ? SESSION_NO_CONNECTION : 1;
+        return o->run_count > 0 ? SESSION_NO_CONNECTION : 1;
     apply_options(s, o);
     if (s->outcome != SESSION_GOOD)
         return o->run_count > 0 ? SESSION_USAGE : 1;
@@ -194,6 +200,7 @@ static int shell_run(struct session *s, struct options *o)
     if (o->run_count == 0 || o->interactive)
         run_input(s, o);
     query_abandon(s);
+    (void)queue_wait(s);
     settings_end(s, (struct session_settings){0});
     return exit_status(s, o);
 }

@@ -142,10 +142,6 @@ static void put_transaction(struct session *s, struct buf *out, const struct val
         return;
     }
     (void)buf_printf(out, "%zu statement%s committed\n", b->count, b->count == 1 ? "" : "s");
-    if (b->has_reads)
-        (void)fputs("the results of queries in this transaction are not shown: run them after "
-                    "COMMIT\n",
-                    stderr);
 }
 
 static void put_results(struct session *s, struct buf *out, const struct value *results,
@@ -174,7 +170,8 @@ static bool run_request(struct session *s, const struct client_request *r, enum 
     buf_init(&reply.body, 0);
     buf_init(&out, SIZE_MAX / 4);
     arena_init(&arena, (size_t)ARENA_MAX_GB << 30);
-    bool answered = r->address ? session_send(s, r, &reply) : session_fetch(s, r, &reply);
+    bool answered =
+        queue_wait(s) && (r->address ? session_send(s, r, &reply) : session_fetch(s, r, &reply));
     if (answered && reply.status != 200) {
         transaction_refused(s, &reply);
     } else if (answered) {
@@ -294,7 +291,8 @@ static void send_one(struct session *s, struct slice sql, enum request_kind kind
         session_error(s, "out of memory");
     else if (s->transaction.state == SESSION_TRANSACTION_OPEN)
         send_in_transaction(s, buf_slice(&body), kind);
-    else if (s->requests.queue && statement_kind_of(sql) == STATEMENT_WRITE)
+    else if (s->requests.queue && statement_kind_of(sql) == STATEMENT_WRITE &&
+             !statement_returns_rows(sql))
         queue_send(s, buf_slice(&body));
     else
         send_statements(s, buf_slice(&body), statement_kind_of(sql) != STATEMENT_READ, kind);
@@ -368,13 +366,27 @@ static void run_begin(struct session *s)
     }
     if (s->scripted || s->settings.given)
         s->transaction.state = SESSION_TRANSACTION_COLLECTING;
-    else
+    else if (queue_wait(s))
         transaction_begin(s);
+    else
+        s->transaction.state = SESSION_TRANSACTION_FAILED;
     if (s->transaction.state != SESSION_TRANSACTION_COLLECTING)
         return;
     batch_begin(s, true);
     say_line(s, "Statements are collected now, and sent as one transaction at COMMIT. "
                 "ROLLBACK drops them.");
+}
+
+/* /db/load returns no rows. The PRAGMA foreign_key_check that ends the rebuild of a table has the
+ * same result after COMMIT, so it is repeated then. */
+static void commit_text(struct session *s)
+{
+    const char *check = s->transaction.batch.check;
+    const unsigned failures = s->failures;
+
+    send_text(s, REQUEST_TRANSACTION);
+    if (check[0] != '\0' && s->failures == failures)
+        send_one(s, slice_str(check), REQUEST_ONE);
 }
 
 static void run_commit(struct session *s)
@@ -385,9 +397,11 @@ static void run_commit(struct session *s)
         transaction_commit(s);
     else if (t->state == SESSION_TRANSACTION_FAILED)
         session_error(s, "%s", rolled_back_text);
-    else if (t->batch.count > 0 && t->batch.load)
-        send_text(s, REQUEST_TRANSACTION);
-    else if (t->batch.count > 0 && batch_finish(s, true))
+    else if (t->batch.count == 0)
+        settings_used(s);
+    else if (t->batch.load)
+        commit_text(s);
+    else if (batch_finish(s, true))
         send_statements(s, buf_slice(&t->batch.json), true, REQUEST_TRANSACTION);
     transaction_drop(s);
 }

@@ -30,13 +30,14 @@ void queue_send(struct session *s, struct slice body)
 
     if (number == 0)
         return;
+    s->requests.queued = true;
     buf_init(&out, 1 << 10);
     (void)buf_printf(&out, "queued with sequence number %llu\n", (unsigned long long)number);
     session_write(s, &out);
     buf_fini(&out);
 }
 
-void queue_flush(struct session *s)
+bool queue_flush(struct session *s)
 {
     char path[80] = "db/execute?queue&wait";
     /* No other node is tried, because it has another queue. */
@@ -48,5 +49,11 @@ void queue_flush(struct session *s)
     if (s->requests.timeout_ms > 0)
         (void)snprintf(path, sizeof(path), "db/execute?queue&wait&timeout=%lldms",
                        (long long)s->requests.timeout_ms);
-    (void)exchange(s, &r);
+    s->requests.queued = false; /* after a failure, the user can still change to another node */
+    return exchange(s, &r) != 0;
+}
+
+bool queue_wait(struct session *s)
+{
+    return !s->requests.queued || queue_flush(s);
 }

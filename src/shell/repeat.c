@@ -68,7 +68,9 @@ void repeat_run(struct session *s, struct repeat r, repeat_fn *action, struct sl
     bool paged = s->pager;
 
     s->pager = false;
-    for (double n = 0; (r.count < 1 || n < r.count) && !interrupt_pending() && !s->leaving; n++) {
+    for (double n = 0; (r.count < 1 || n < r.count) && !interrupt_pending() &&
+                       (s->input.typed ? !s->leaving : session_continues(s));
+         n++) {
         int64_t next = progress_clock_ms() + (int64_t)(r.seconds * 1000);
         head(s, text, r.seconds);
         action(s, text);

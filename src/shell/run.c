@@ -6,6 +6,7 @@
 #include "confirm.h"
 #include "interrupt.h"
 #include "query.h"
+#include "queue.h"
 #include "reason.h"
 #include "settings.h"
 #include "submit.h"
@@ -73,7 +74,7 @@ static const struct command commands[] = {
 /* Not in rqlite. */
 static const struct command more[] = {
     {".align [on|off]", "Align numbers to the right in modes with a frame", command_align},
-    {".bail [on|off]", "Stop at the first error", command_bail},
+    {".bail [on|off]", "Stop a script at its first error; on by default", command_bail},
     {".begin", "Begin a transaction, as BEGIN does; also .commit and .rollback", command_begin},
     {".cd DIRECTORY", "Change the working directory", command_cd},
     {".columns TABLE", "Show the names and types of the columns", command_columns},
@@ -327,6 +328,20 @@ static bool is_destructive(const struct command *c, const struct statement_words
                             (c->run == command_restore && strcmp(w->all, "--list") != 0));
 }
 
+/* Returns true if the command would change the target, form or order of the results of collected
+ * statements, which are printed at COMMIT. */
+static bool disturbs_results(const struct session_batch *b, const struct command *c)
+{
+    command_fn *const forms[] = {command_blobarray, command_headers,   command_maxrows,
+                                 command_mode,      command_nullvalue, command_print,
+                                 command_separator, command_width};
+
+    for (size_t i = 0; b->has_reads && i < sizeof(forms) / sizeof(forms[0]); i++)
+        if (c->run == forms[i])
+            return true;
+    return c->run == command_once || (c->run == command_output && b->count > 0);
+}
+
 static void run_command(struct session *s, const struct command *c, struct slice argument)
 {
     struct statement_words words;
@@ -344,9 +359,14 @@ static void run_command(struct session *s, const struct command *c, struct slice
              (c->run == command_connect || c->run == command_use || c->run == command_import ||
               c->run == command_restore || c->run == command_boot))
         session_error(s, "this command cannot be part of a transaction: COMMIT or ROLLBACK first");
+    else if (s->transaction.state == SESSION_TRANSACTION_COLLECTING &&
+             disturbs_results(&s->transaction.batch, c))
+        session_error(s, "the results of this transaction are written at its COMMIT: put this "
+                         "command before BEGIN or after COMMIT");
     else if (c->run == command_import && s->settings.given)
         session_error(s, ".import cannot use the PRAGMA settings of a script: import before them");
-    else if (!is_destructive(c, &words) || confirm_ask(s))
+    else if ((c->run == command_queue || queue_wait(s)) &&
+             (!is_destructive(c, &words) || confirm_ask(s)))
         c->run(s, &words);
     (void)fflush(stdout);
     arena_fini(&storage);
@@ -479,6 +499,14 @@ void run_block(struct session *s, struct run_lines *l, struct slice block)
     const struct slice trimmed = statement_trim(block);
     bool first = buf_len(&l->text) == 0;
 
+    /* A paste that the terminal has not marked arrives line by line. */
+    if (s->input.stopped) {
+        const struct command *c = command_find(trimmed);
+        s->leaving = c && c->run == command_exit;
+        if (!s->leaving && trimmed.len > 0)
+            session_error(s, "not run, because an earlier line of the paste has failed");
+        return;
+    }
     /* A typed line that ends with a backslash continues on the next one. */
     if (s->input.typed && trimmed.len > 0 && trimmed.data[trimmed.len - 1] == '\\' &&
         (!first || trimmed.data[0] != '.')) {

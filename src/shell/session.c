@@ -48,7 +48,7 @@ void session_fail(struct session *s, enum session_outcome outcome)
 {
     if (s->outcome == SESSION_GOOD)
         s->outcome = outcome;
-    s->leaving = s->leaving || s->bail;
+    s->input.stopped = s->input.stopped || s->bail;
     s->failures++;
     if (s->scripted && s->transaction.state == SESSION_TRANSACTION_COLLECTING)
         s->transaction.state = SESSION_TRANSACTION_FAILED;

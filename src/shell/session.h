@@ -32,7 +32,8 @@ struct session_batch {
     size_t count;      /* of statements */
     bool load;         /* they are sent as text to /db/load; otherwise as JSON */
     bool has_params;   /* one of them has values of .param */
-    bool has_reads;    /* one of them returns rows */
+    bool has_reads;    /* one of them, other than `check`, returns rows */
+    char check[256];   /* the last of them, if it is PRAGMA foreign_key_check; otherwise "" */
     struct buf json;   /* without `load`: an array without its closing bracket */
     struct buf counts; /* without `load`: for each statement 1 if it changes rows, otherwise 0 */
     FILE *spool;       /* the first part of a long text; owned; NULL: none */
@@ -78,6 +79,7 @@ struct session_requests {
     int64_t freshness_ms; /* for the level none; 0: no limit */
     bool strict;          /* freshness_strict */
     bool queue;           /* writes outside of transactions are queued */
+    bool queued;          /* the queue of the node may still contain a write of this shell */
 };
 
 struct session {
@@ -116,7 +118,7 @@ struct session {
     unsigned failures;            /* number of failures; it may wrap around */
     unsigned read_depth;          /* nesting level of .read */
     bool scripted;                /* the input is a file, a pipe or the text of -e */
-    bool leaving;                 /* .quit, or a failure with bail */
+    bool leaving;                 /* .quit, or the output is closed */
 
     struct buf last;  /* the last SQL input, for .watch */
     bool exporting;   /* out receives rows only: no errors, plans or times */
@@ -136,7 +138,7 @@ void session_fini(struct session *s);
 void session_error(struct session *s, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Appends an error message to the file of .log, if there is one. */
 void session_log(struct session *s, struct slice message);
-/* Records a failure; with bail the session ends. In a script, a transaction that is being collected
+/* Records a failure; with bail the script stops. In a script, a transaction that is being collected
  * fails too, so that its COMMIT does not apply a part of it. */
 void session_fail(struct session *s, enum session_outcome outcome);
 /* Returns true while further inputs of a script may run. */

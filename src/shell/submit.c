@@ -19,7 +19,7 @@ static void run_statements(struct session *s, struct slice sql)
 
     if (sql_classify(sql) == SQL_CLASS_EMPTY)
         query_run(s, sql); /* rqlite's shell sends a comment too */
-    while (session_continues(s) && statement_next(&sql, &statement)) {
+    while (!s->leaving && statement_next(&sql, &statement)) {
         /* Several statements on a line are a script. */
         s->input.typed = s->input.typed && sql_classify(sql) == SQL_CLASS_EMPTY;
         if (s->failures == failures)

@@ -12,6 +12,7 @@ import time
 
 import browser
 import cases
+import fake_node
 import nodes
 
 ROUTES = ("-f", ".read", "pipe", "-f -")
@@ -119,6 +120,7 @@ def statement_ends(check, field):
 @cases.case(23, "sibling: no part of a transaction that fails is kept or reported", quick=True)
 def failed_transactions(check, field):
     shell = Shell(field)
+    shell.command.append("--bail=false")
     scripts_check(check, shell, [
         ("a failed statement", "BEGIN;\nDELETE FROM t WHERE id=1;\nINSERT INTO t VALUES(2, 0);\nDELETE FROM t WHERE id=3;\nCOMMIT;\n", 1, [1, 2, 3]),
         ("no COMMIT", "BEGIN; DELETE FROM t;\n", 1, [1, 2, 3]),
@@ -165,6 +167,86 @@ def pasted(check, field):
         check("a dump: its rows, and enforcement for others", ([1, 7], True), (shell.column("SELECT p FROM c"), shell.enforces()))
 
 
+@cases.case(23, "sibling: a script stops at its first error", quick=True)
+def first_error(check, field):
+    shell = Shell(field)
+    copy = "CREATE TABLE u AS SELECT * FROM t;\nCOMMIT;\nDELETE FROM t;\n"
+    scripts = [("a statement that only SQLite accepts", "CREATE TEMP TABLE u AS SELECT * FROM t;\nDELETE FROM t;\n", 1, [1, 2, 3]),
+               ("a transaction that is rolled back", "BEGIN;\nDROP TABLE u;\n" + copy, 1, [1, 2, 3]),
+               ("an unknown command in a transaction", "BEGIN;\n.progress 1000\n" + copy, 1, [1, 2, 3]),
+               ("an output file that cannot be opened", ".output no/such\nSELECT * FROM t;\nDELETE FROM t;\n", 1, [1, 2, 3])]
+    scripts_check(check, shell, scripts)
+    for what, text, _, ids in scripts:
+        for form, keys in (("marked", "\x1b[200~{}\x1b[201~\rCOMMIT;\r.exit\r"), ("not marked", "{}.exit\r")):
+            shell.reset(ROWS)
+            shell.terminal(keys.format(text.replace("\n", "\r")))
+            check(f"{what}, in a paste that is {form}: rows", ids, shell.ids())
+    shell.terminal("\x1b[200~BEGIN;\rDELETE FROM t;\rSELEKT;\rROLLBACK;\x1b[201~\rCOMMIT;\r.exit\r")
+    check("rows after the COMMIT of a paste that has stopped", [1, 2, 3], shell.ids())
+    shell.script("-f", "SELEKT;\n")
+    check("after a file of .read that fails", (1, [1, 2, 3]), (shell.run("-e", ".read script", "-e", "DELETE FROM t")[0], shell.ids()))
+    check("--bail=false", (1, [2, 3]), (shell.script("-f", "SELEKT;\nDELETE FROM t WHERE id=1;\n", "--bail=false")[0], shell.ids()))
+    check(".bail off", (1, [3]), (shell.script("pipe", ".bail off\nSELEKT;\nDELETE FROM t WHERE id=2;\n")[0], shell.ids()))
+
+
+@cases.case(23, "sibling: rows that a script exports are written, or they are not deleted", quick=True)
+def exports(check, field):
+    shell, path = Shell(field), os.path.join(field.root, "out")
+    query, setting, returning = "SELECT * FROM t;\n", "PRAGMA foreign_keys=ON;\n", ".output out\nDELETE FROM t RETURNING *;\n"
+    for text, works in ((f".output out\nBEGIN;\n{query}DELETE FROM t;\nCOMMIT;\n", True),
+                        (f"BEGIN;\n{returning}COMMIT;\n", True),
+                        (f".queue on\n{returning}", True),
+                        (f"{setting}.once out\n{query}DELETE FROM t;\n", True),
+                        (f"BEGIN;\n.output out\n{query}.output\nDELETE FROM t;\nCOMMIT;\n", False),
+                        (f"BEGIN;\n.once out\n{query}DELETE FROM t;\nCOMMIT;\n", False),
+                        (f".output out\nBEGIN;\n{query}.mode line\nDELETE FROM t;\nCOMMIT;\n", False),
+                        (f"{setting}.output out\nBEGIN;\n{query}DELETE FROM t;\nCOMMIT;\n", False),
+                        (f"{setting}BEGIN;\nPRAGMA table_info(t);\nDELETE FROM t;\nCOMMIT;\n", False),
+                        (f"{setting}BEGIN;\nPRAGMA foreign_key_check;\nDELETE FROM t;\nCOMMIT;\n", False),
+                        (f".output out\nBEGIN;\n{query}DELETE FROM t WHERE x != '\xff';\nCOMMIT;\n", False),
+                        (setting + returning, False)):
+        shell.reset(ROWS)
+        with open(path, "w+", encoding="utf-8") as f:
+            status = shell.script("-f", text.encode("latin-1"), "-m", "csv")[0]
+            check(f"{text!r}: status, exported, rows", (0, True, []) if works else (1, False, [1, 2, 3]),
+                  (status, "1,a\n2,b\n3,c\n" in f.read(), shell.ids()))
+    shell.reset(FAMILY)
+    status, text = shell.script("-f", "PRAGMA foreign_keys=OFF;\nBEGIN;\nDELETE FROM p;\nPRAGMA foreign_key_check;\nCOMMIT;\n", "-m", "csv")
+    check("foreign_key_check before COMMIT: status, last line", (0, "c,1,p,0"), (status, text.splitlines()[-1]))
+
+
+@cases.case(23, "sibling: queued writes keep their place in a script", quick=True)
+def queued(check, field):
+    shell = Shell(field, ["-write-queue-timeout", "300ms"])
+    insert = ".queue on\nINSERT INTO t VALUES(4, 'd');\n"
+    scripts_check(check, shell, [("a transaction", insert + "BEGIN;\nDELETE FROM t;\nCOMMIT;\n.queue flush\n", 0, []),
+                                 ("a write after a setting", insert + "PRAGMA foreign_keys=ON;\nDELETE FROM t;\n.queue flush\n", 0, []),
+                                 ("a write after .queue off", insert + ".queue off\nDELETE FROM t;\n.queue flush\n", 0, []),
+                                 ("the end of the script", insert, 0, [1, 2, 3, 4])], ("-f", "pipe"))
+    for read in ("SELECT * FROM t;", ".dump /dev/stdout"):
+        shell.reset(ROWS)
+        check(f"{read} shows the queued row", True, "4,'d'" in shell.script("-f", f"{insert}{read}\n", "-m", "insert")[1].replace(", ", ","))
+    shell.reset(ROWS)
+    shell.terminal(f"{insert}BEGIN;\nDELETE FROM t;\nCOMMIT;\n.queue flush\n.exit\n".replace("\n", "\r"))
+    check("rows after a transaction at a terminal", [], shell.ids())
+
+
+@cases.case(25, "sibling: a backup that a proxy ends early does not replace the file", quick=True)
+def cut_backups(check, field):
+    shell, path = Shell(field), os.path.join(field.root, "out")
+    for command in (".backup", ".dump"):
+        check(f"{command} of an empty database: status", 0, shell.run("-e", f"{command} out")[0])
+    check("the dump of an empty database: status and output", (0, ""), shell.run("-f", "out"))
+    shell.reset(ROWS)
+    for command, query in ((".backup", ""), (".dump", "?fmt=sql")):
+        whole = shell.node.ask("GET", "/db/backup" + query).body
+        for size in (len(whole), 0, 50, len(whole) // 2, len(whole) - 2):
+            with fake_node.FakeNode({"GET /db/backup": fake_node.Reply(body=whole[:size])}) as proxy:
+                status = shell.run("-p", str(proxy.port), "-e", f"{command} out")[0]
+            with open(path, "rb") as f:
+                check(f"{command}, {size} of {len(whole)} bytes: status, the file is complete", (int(size < len(whole)), True), (status, f.read() == whole))
+
+
 @cases.case(28, "PRAGMA foreign_keys=OFF in a script holds for that script only", quick=True)
 def script_settings(check, field):
     shell = Shell(field, ["-fk"])
@@ -190,7 +272,7 @@ def other_settings(check, field):
     shell = Shell(field)
     shell.reset(f"{FAMILY}; CREATE TABLE k(x CHECK (x > 0)); CREATE TABLE r(x);"
                 "CREATE TRIGGER g AFTER INSERT ON r WHEN new.x % 10 < 3 BEGIN INSERT INTO r VALUES(new.x + 1); END")
-    status, text = shell.script("-f", "PRAGMA main.\"Foreign_Keys\"('yes');\nINSERT INTO c VALUES(7);\n.mode list\nPRAGMA foreign_keys;\n")
+    status, text = shell.script("-f", ".bail off\nPRAGMA main.\"Foreign_Keys\"('yes');\nINSERT INTO c VALUES(7);\n.mode list\nPRAGMA foreign_keys;\n")
     check("foreign_keys=ON: status, output, enforcement for others", (1, True, False),
           (status, "FOREIGN KEY constraint failed" in text and text.endswith("foreign_keys\n1\n"), shell.enforces()))
     status = shell.script("-f", "PRAGMA foreign_keys=ON;\nPRAGMA defer_foreign_keys=ON;\nBEGIN;\nINSERT INTO c VALUES(8);\nINSERT INTO p VALUES(8);\nCOMMIT;\n")[0]

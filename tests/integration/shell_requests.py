@@ -41,10 +41,11 @@ def environment(more=None):
 
 
 def play(node, *lines, flags=(), env=None, folder=None):
-    """Pipes these lines to the shell, each SQL statement with a semicolon; node None: the flags supply the address."""
+    """Pipes these lines to the shell, each SQL statement with a semicolon; node None: the flags supply the address.
+    The shell continues after errors."""
     address = ["-p", str(node.port)] if node else []
     text = "\n".join(line + ";" if re.match(r"[A-Z].*[^;]$|X$", line) else line for line in lines)
-    return Played(subprocess.run([SHELL, *address, *flags], input=text.encode(), capture_output=True, timeout=LIMIT_S,
+    return Played(subprocess.run([SHELL, *address, "--bail=false", *flags], input=text.encode(), capture_output=True, timeout=LIMIT_S,
                                  env=environment(env), cwd=folder, check=False))
 
 
@@ -271,23 +272,25 @@ def check_nested():
 
 
 def check_downloads():
-    with tempfile.TemporaryDirectory() as folder, FakeNode({"GET /db/backup": Reply(body=b"SQLite format 3\0new")}) as node:
+    database = b"SQLite format 3\0\2".ljust(512, b"\0")
+    replies = {"GET /db/backup": Reply(body=database), "GET /db/backup?fmt=sql": Reply(body=b"BEGIN TRANSACTION;\nCOMMIT;\n")}
+    with tempfile.TemporaryDirectory() as folder, FakeNode(replies) as node:
         path = os.path.join(folder, "f")
         with open(path, "wb") as f:
             f.write(b"old" * 1000)
         has(play(node, ".backup f", folder=folder).out, b"backup file written successfully")
         with open(path, "rb") as f:
-            same(f.read(), b"SQLite format 3\0new")  # S4.45
+            same(f.read(), database)  # S4.45
         same(oct(os.stat(path).st_mode & 0o777), "0o644")  # S1.12.8
         play(node, ".dump f a, b,,", '.dump "g h" c', ".dump f x", folder=folder)
         same([r.path for r in node.asked()][1:], ["/db/backup?fmt=sql&tables=a%2Cb", "/db/backup?fmt=sql&tables=c",  # S4.44 S1.12.9
                                                   "/db/backup?fmt=sql&tables=x"])
         node.replies["GET /db/backup"] = Reply(503, b"")
         play(node, ".backup f", ".backup new", folder=folder)
-        same((sorted(os.listdir(folder)), os.stat(path).st_size), (["f", "g h"], 19))  # S4.46
+        same((sorted(os.listdir(folder)), os.stat(path).st_size), (["f", "g h"], 27))  # S4.46
         node.replies["GET /db/backup"] = Reply(disconnect=True)
         has(play(node, ".backup f", ".backup new", folder=folder).out, b"ERR! no response from")
-        same((sorted(os.listdir(folder)), os.stat(path).st_size), (["f", "g h"], 19))
+        same((sorted(os.listdir(folder)), os.stat(path).st_size), (["f", "g h"], 27))
 
 
 def check_uploads():

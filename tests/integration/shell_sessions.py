@@ -52,15 +52,17 @@ def typed(lines):
 
 
 def through_pipe(command, lines, folder):
-    """The output, and what it should be: nothing echoes what was typed. In a pipe each statement needs its semicolon."""
+    """The output, and what it should be: nothing echoes what was typed. In a pipe each statement needs its semicolon,
+    and an error would stop the shell."""
     text = ""
     for match in filter(None, map(PROMPT.match, lines)):
         text += ("\0" if "...>" not in match.group(1) else "") + match.group(2)
     text = "".join(each if re.match(r"\.|(quit|exit|)$|.*;$", each, re.S | re.I) else each[:-1] + ";\n" for each in text.split("\0"))
-    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=LIMIT_S, cwd=folder, check=False)
+    flags = ["--bail=false"] if any(line.startswith(("ERR! ", "Error: ")) for line in lines) else []
+    done = subprocess.run(command + flags, input=text, capture_output=True, text=True, timeout=LIMIT_S, cwd=folder, check=False)
     failed = "ERR! " in done.stdout or "Error: " in done.stdout
     want(done.returncode == failed and not done.stderr, f"status {done.returncode}, standard error {done.stderr!r}")
-    return done.stdout, "".join(PROMPT.match(line).group(1) if PROMPT.match(line) else line for line in lines)
+    return done.stdout.replace("  bail: off\n", ""), "".join(PROMPT.match(line).group(1) if PROMPT.match(line) else line for line in lines)
 
 
 def at_terminal(command, lines, folder, node):

@@ -33,6 +33,8 @@ bool statement_begins_with(struct slice text, const char *word);
 /* True for INSERT, REPLACE, UPDATE and DELETE, also after WITH. The server's count of changed rows
  * belongs to the last such statement. */
 bool statement_changes_rows(struct slice statement);
+/* Returns true for a query, and for a write with RETURNING. */
+bool statement_returns_rows(struct slice statement);
 
 enum statement_kind {
     STATEMENT_READ,     /* SELECT, VALUES, EXPLAIN, PRAGMA, or nothing at all */

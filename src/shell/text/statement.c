@@ -180,6 +180,36 @@ enum statement_kind statement_kind_of(struct slice text)
     return kind;
 }
 
+/* Returns true for the names of PRAGMAs whose argument is not a new value, such as table_info. */
+static bool names_report(struct slice name)
+{
+    static const char *const ends[] = {"info", "list", "check"};
+
+    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
+        size_t len = strlen(ends[i]);
+        if (name.len > len &&
+            sqlite3_strnicmp((const char *)name.data + name.len - len, ends[i], (int)len) == 0)
+            return true;
+    }
+    return false;
+}
+
+bool statement_returns_rows(struct slice statement)
+{
+    struct sql_tokens tokens;
+    struct sql_pragma pragma;
+
+    if (kind_of_one(statement) == STATEMENT_READ)
+        return !sql_pragma_parse(statement, &pragma) || !pragma.has_value ||
+               names_report(pragma.name);
+    sql_tokens_init(&tokens, statement);
+    for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
+         t = sql_tokens_next(&tokens))
+        if (t.kind == SQL_TOKEN_WORD && sql_token_is(t, "RETURNING"))
+            return true;
+    return false;
+}
+
 static bool one_is_destructive(struct slice statement)
 {
     struct sql_tokens tokens;
