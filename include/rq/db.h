@@ -365,6 +365,7 @@ struct db_state { /* read it in lane APPLY */
     /* Fingerprint of the stored backup that the cluster was restored from (wire_load.origin).
      * DB_ORIGIN_UNKNOWN after a LOAD_AWAIT entry; 0: there was no restore. */
     uint64_t origin;
+    uint64_t origin_index; /* entry that installed that backup; 0: none */
     /* Last entry that may have changed how statements are prepared: schema, settings,
      * statistics. */
     uint64_t schema_index;
@@ -391,6 +392,11 @@ enum { DB_ORIGIN_UNKNOWN = 1 };
 static inline bool db_state_awaits_restore(const struct db_state *s)
 {
     return s->origin != 0 && s->changed_index == 0;
+}
+/* Returns true if the cluster was created to restore a backup, and no client has changed data. */
+static inline bool db_state_is_only_restored(const struct db_state *s)
+{
+    return s->origin != 0 && s->changed_index == s->origin_index;
 }
 /* Computes a hash of the schema and all rows in order, independent of the page layout. It is equal
  * on equal nodes. APPLY. */

@@ -2,9 +2,9 @@
  *
  *   OPENING ─► IDLE ─► COMPARING ─► COPYING ⇄ WRITING ─► COMPRESSING ─► UPLOADING ─► IDLE
  *
- * An interval is skipped if this node is not leader, or nothing changed. COMPARING reads the state
- * of the stored object and decides if it may be replaced (docs/spec/operations.md §1.6). The upload
- * succeeds only if the object still has that state.
+ * An interval is skipped if this node is not leader, or nothing changed (a restore is no change).
+ * COMPARING reads the state of the stored object and decides if it may be replaced
+ * (docs/spec/operations.md §1.6). The upload succeeds only if the object still has that state.
  *
  * The copy is a file in the data directory, so that neither compression nor a slow server delays
  * the restart of the database's WAL. Its identifier is the index of the last entry that changed the

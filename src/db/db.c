@@ -268,6 +268,7 @@ void db_state(struct db *d, struct db_state *out)
     out->digest = d->digest;
     out->changed_index = d->changed_index;
     out->origin = d->origin;
+    out->origin_index = d->origin_index;
     out->schema_index = d->schema_index;
     out->maintenance = d->maintenance;
     out->sticky_last_insert_id = sqlite3_last_insert_rowid(d->writer);

@@ -511,7 +511,7 @@ struct db {
     /* Index of the last entry that changed anything (db_entry_run.c). Snapshots store it. */
     uint64_t changed_index;
     struct db_foreign_keys foreign_keys;
-    uint64_t origin; /* see struct db_state */
+    uint64_t origin, origin_index; /* see struct db_state */
     struct db_maintenance maintenance;
     int64_t total_shift; /* corrects total_changes(), which also counts failed attempts */
     struct db_schema_state {
@@ -811,7 +811,7 @@ int db_reindex(struct db *d, struct err_text *why);
 /* db_snapshot.c */
 bool db_wal_has_free_tail(struct db *d);
 /* db_snapshot.c: the replicated state that a snapshot stores in addition to the pages. */
-enum { DB_STATE_BYTES = 176, DB_STATE_BUILD = 152 };
+enum { DB_STATE_BYTES = 184, DB_STATE_BUILD = 152 };
 size_t db_state_bytes(const struct db *d); /* that db_state_put uses */
 int db_state_put(struct db *d, uint8_t out[DB_STATE_BYTES]);
 /* Call the first before the connections are opened, and the second afterwards. */

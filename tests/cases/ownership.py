@@ -12,6 +12,7 @@ import socket
 import sqlite3
 import struct
 import threading
+import time
 
 import cases
 import nodes
@@ -350,6 +351,35 @@ def backup_of_another_cluster(check, field):
     restored.flags += ["-auto-backup", store.config()]
     stores.fill(running(restored), "restored")
     check("restored from an earlier backup", containing("belongs to another cluster"), refusal(restored))
+    check("backup", [1, 2], stores.rows_of(store.get()))
+
+
+@cases.case(24, "sibling: a restore drill leaves backup and archive to the running cluster", quick=True)
+def drill(check, field):
+    store = Directory(field)
+    file = store.config(archive=True, archive_interval="50ms", archive_retention="1h", archive_snapshot_interval="1h")
+    live = running(field.node("live", flags=["-auto-backup", file]))
+    stores.fill(live, 1)
+    store.wait_rows(1)
+    until(lambda: live.ask("GET", "/status?key=auto_backups").json()["archive"]["lag_entries"] == 0, live.tail)
+    live.terminate()
+
+    def objects():
+        return {os.path.join(at, name): stores.read(os.path.join(at, name)) for at, _, names in os.walk(store.folder) for name in names}
+    before = objects()
+    second = field.node("drill", flags=["-on-disk", "-auto-backup", file, "-auto-restore", file, "-auto-vacuum-int", "100ms", "-auto-optimize-int", "100ms"])
+    running(second).execute("DELETE FROM t WHERE v = 'none'")
+    until(lambda: "database vacuumed" in second.words(), second.tail)
+    for start in ("first", "second"):
+        until(lambda: second.ask("GET", "/status?key=auto_backups.archive").json().get("ranges_time"), second.tail)
+        time.sleep(0.5)  # five intervals, in which nothing may happen
+        check(f"changed objects after the {start} start", [], sorted(name for name, _ in before.items() ^ objects().items()))
+        second.terminate()
+        running(second)
+    stores.fill(running(live), 2)
+    check("the running cluster continues", [1, 2], store.wait_rows(1, 2))
+    stores.fill(second, "drill")
+    check("a later write of the drill", containing("belongs to another cluster"), refusal(second))
     check("backup", [1, 2], stores.rows_of(store.get()))
 
 

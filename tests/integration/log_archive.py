@@ -104,6 +104,7 @@ def check(field, store, given):
 
     # The restored cluster archives to the same place. Its retention removes only its own objects.
     second = restored(then, "-restore-to", moment, "-auto-backup", stores.config(field, "c", archive_retention="10ms", **keys))
+    second.execute("INSERT INTO t(v) VALUES('first write')")
     before = archived(second)["last_index"]
     second.execute("DELETE FROM t")
     until(lambda: status(second)["ranges"][-1]["first_index"] > before, second.tail, 60)

@@ -598,6 +598,7 @@ def test_gcs(field):
         again.terminate()
         again.flags += node.flags
         again.start().wait_ready()
+        fill(again, 4)
         wait_count(again, "num_uploads_ok", 1)
         fill(node, 3)
         until(lambda: "belongs to another cluster" in node.words(), node.tail)

@@ -19,7 +19,8 @@ struct node_former {
 
 struct node_export_position {
     /* The node is leader, has applied an entry of its term, has no known damage, and does not wait
-     * for a restore. */
+     * for a restore. After a restore, a client has changed data: until then the cluster may be a
+     * test, and must leave the store to the cluster that wrote the backup. */
     bool leads;
     uint64_t cluster_id, term;
     struct node_former former;

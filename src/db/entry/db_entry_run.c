@@ -531,6 +531,8 @@ static int load_apply(struct db *d, const struct db_entry *e, const struct wire_
         return rc;
     d->next.build = cmd->build;
     d->changed_index = e->index;
+    if (cmd->load.origin)
+        d->origin_index = e->index;
     d->counters.loads++;
     return digest_schema(d);
 }

@@ -15,11 +15,11 @@
  *   | PRAGMA bits | changed index | first wall | VACUUM: wall | index | ANALYZE: wall | index |
  *   112        120     128           136       144      148     152
  *   | load: id | bytes | chunk bytes | touched | digest | ended |
- *   152     160      168                 176
- *   | build | origin | foreign keys index |
+ *   152     160      168                  176            184
+ *   | build | origin | foreign keys index | origin index |
  *
- * build: db_build_id of the SQLite that wrote the indexes; 0: unknown. The last field and the bit
- * of foreign_keys are struct db_foreign_keys. The magic is 'RBD6' if one of the last two fields is
+ * build: db_build_id of the SQLite that wrote the indexes; 0: unknown. The foreign keys index and
+ * the bit of foreign_keys are struct db_foreign_keys. The magic is 'RBD6' if a field after build is
  * not 0. Otherwise it is 'RBD5', which ends at 160, so that members with an earlier program can
  * read the snapshot. 'RBD4' ends at 152, 'RBD3' at 112, 'RBD2' at 72; missing fields are unknown.
  */
@@ -96,6 +96,7 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     put_u64(out + DB_STATE_BUILD, build_of(d));
     put_u64(out + 160, d->origin);
     put_u64(out + 168, s.foreign_keys.index);
+    put_u64(out + 176, d->origin_index);
     return rc;
 }
 
@@ -149,6 +150,7 @@ static int state_get(struct db *d, struct slice state)
     if (state.len >= STATE_BYTES_4)
         stage_get(&d->stage.now, in);
     d->origin = state.len >= STATE_BYTES ? get_u64(in + 160) : 0;
+    d->origin_index = state.len >= STATE_BYTES ? get_u64(in + 176) : 0;
     uint32_t bits = get_u32(in + 60);
     s.foreign_keys.on = (bits & DB_SETTING_FOREIGN_KEYS) != 0;
     s.foreign_keys.index = state.len >= STATE_BYTES ? get_u64(in + 168) : s.foreign_keys.on;
