@@ -34,6 +34,16 @@ struct db_capture_sink {
     void *ctx;
 };
 
+/* The origin of a database file, by its header. */
+enum db_file_origin {
+    DB_FILE_MARKED,  /* it has that db_config.mark, and no other program has changed the header */
+    DB_FILE_UNCLEAR, /* a file with a mark can become like this: by a power failure, or a checkpoint
+                        of another program */
+    DB_FILE_FOREIGN,
+};
+/* In run(). A file that cannot be read is foreign. */
+enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t mark);
+
 struct db_config {
     const char *path; /* Copied. On disk: path of the main file. In memory: a name for /status. */
     bool on_disk;     /* false: pages and WAL are in memory */
@@ -42,6 +52,9 @@ struct db_config {
     /* copied; directory for large temporary files; NULL: they stay in memory. */
     const char *temp_dir;
     bool live; /* With on_disk: only snapshots (db_snapshot_copy) write to the main file. */
+    /* With on_disk and without live: written to the header of the main file, for db_file_origin. 0:
+     * none. */
+    uint64_t mark;
     /* With live: other processes may read the file with SQLite. Not in the simulator. */
     bool shared;
     /* -fk, and the last index of the log when this process started. Entries carry these values of

@@ -64,7 +64,12 @@ int image_open(struct env *e, const char *dir, struct image **out, struct err_te
 struct image_place {
     const char *main_path; /* path of the live database; copied */
     bool live;             /* true: the main set is live from now on */
+    bool keeps; /* image_file_keep is called before the open replaces a file at main_path */
 };
+/* Give a database file that is about to be replaced, and that may be a user's, the further name
+ * <path>.kept-<number>, and log that. The same for its WAL. The old names may be lost. No effect if
+ * there is no file, or it has no tables. Returns 0, or the error of the file system. */
+int image_file_keep(struct env *e, const char *path, struct err_text *why) MUST_USE;
 int image_open_placed(struct env *e, const char *dir, const struct image_place *place,
                       struct image **out, struct err_text *why) MUST_USE;
 /* Functions of the database, which has the live file open between image_live_begin and

@@ -424,6 +424,7 @@ static void daemon_open_node(struct daemon *d)
         .join_password = d->secrets.join_password,
         .db = {.path = f->on_disk_path[0] != '\0' ? f->on_disk_path : NULL,
                .on_disk = f->on_disk,
+               .mark = d->found.mark,
                .shared = true, /* only if the database is at the default path */
                .foreign_keys = f->fk,
                .statement_cache = STATEMENT_CACHE,

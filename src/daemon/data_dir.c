@@ -4,18 +4,25 @@
  * the node would overwrite or that belong to a similar program are refused; all other files are
  * ignored.
  *
- * The node replaces the file of -on-disk-path and the content of two folders at each start. It does
+ * The node replaces its database file and the content of two folders. It does
  * so only if they were missing or empty when it first used them. The file `owned` lists them, one
  * per line. It is written before them, so a crash never makes the node refuse its own files. One
- * more line lets a single node repeat the creation of its cluster after a crash. */
+ * more line lets a single node repeat the creation of its cluster after a crash.
+ *
+ * A user may replace a database file later. The image verifies db.sqlite by its checksums. The file
+ * of -on-disk-path has none, so each start gives it a new random mark, which precedes the path in
+ * `owned`. */
 #include "data_dir.h"
 
 #include <rq/cli.h>
+#include <rq/db.h>
+#include <rq/image.h>
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-enum { PATH_BYTES = 8192, OWNED_BYTES_MAX = 1024 * 1024 };
+enum { PATH_BYTES = 8192, OWNED_BYTES_MAX = 1024 * 1024, MARK_DIGITS = 16 };
 
 static const char creator_line[] = "(first node)";
 
@@ -26,6 +33,9 @@ struct claim {
     bool has_state, has_peers, has_other; /* files in raft/: of the node, peers.json, any other */
     bool earlier;     /* an earlier release has used the directory, and has not written `owned` */
     struct buf owned; /* content of that file */
+    const char *database; /* path of the database file; NULL: in memory */
+    enum { FILE_STAYS, FILE_IS_REMOVED, FILE_IS_KEPT } fate; /* of the file at that path */
+    uint64_t old_mark, mark; /* of the last start with that path, and of this one; 0: none */
 };
 
 static const char *path_of(const struct claim *c, const char *name, char out[PATH_BYTES])
@@ -157,18 +167,69 @@ static int folder_claim(struct claim *c, const char *name)
     return buf_printf(&c->owned, "%s\n", name);
 }
 
-static int database_claim(struct claim *c, const char *path)
+/* Removes the line with the mark of the database from the list, and returns the mark; 0: none. */
+static uint64_t mark_take(struct claim *c)
+{
+    size_t len = MARK_DIGITS + 1 + strlen(c->database) + 1;
+    char *line = (char *)c->owned.data + c->owned.start, *next;
+
+    for (size_t left = buf_len(&c->owned); left >= len && (next = memchr(line, '\n', left));) {
+        size_t found = (size_t)(++next - line);
+        left -= found;
+        if (found == len && line[MARK_DIGITS] == ' ' &&
+            memcmp(line + MARK_DIGITS + 1, c->database, strlen(c->database)) == 0) {
+            uint64_t mark = strtoull(line, NULL, 16);
+            memmove(line, next, left);
+            buf_truncate(&c->owned, buf_len(&c->owned) - len);
+            return mark;
+        }
+        line = next;
+    }
+    return 0;
+}
+
+/* live: the image keeps its pages in the file. */
+static int database_claim(struct claim *c, bool live)
 {
     char other[PATH_BYTES];
+    bool of_image =
+        is_owned(c, "db.sqlite") && strcmp(c->database, path_of(c, "db.sqlite", other)) == 0;
+    bool has_data = has_content(c, c->database);
 
-    if (is_owned(c, path) || strcmp(path, path_of(c, "db.sqlite", other)) == 0)
+    c->old_mark = mark_take(c);
+    enum db_file_origin origin =
+        has_data ? db_file_origin(c->env, c->database, c->old_mark) : DB_FILE_FOREIGN;
+    (void)snprintf(other, sizeof(other), "%s-keys", c->database); /* only this program creates it */
+    if (origin == DB_FILE_MARKED || (!of_image && c->earlier && has_content(c, other)))
+        c->fate = FILE_IS_REMOVED;
+    else if (!of_image && origin == DB_FILE_UNCLEAR)
+        c->fate = FILE_IS_KEPT;
+    (void)snprintf(other, sizeof(other), "%s-wal", c->database);
+    if (!of_image && c->fate == FILE_STAYS &&
+        (has_data || (c->old_mark == 0 && has_content(c, other))))
+        return refuse_database(c, c->database);
+    if (live)
+        return of_image ? 0 : buf_printf(&c->owned, "db.sqlite\n");
+    c->mark = env_random_u64(c->env) | 1;
+    return buf_printf(&c->owned, "%016llx %s\n", (unsigned long long)c->mark, c->database);
+}
+
+static int database_clear(const struct claim *c)
+{
+    char wal[PATH_BYTES];
+
+    if (c->fate == FILE_STAYS)
         return 0;
-    (void)snprintf(other, sizeof(other), "%s-keys", path); /* only this program creates it */
-    bool own = c->earlier && has_content(c, other);
-    (void)snprintf(other, sizeof(other), "%s-wal", path);
-    if (!own && (has_content(c, path) || has_content(c, other)))
-        return refuse_database(c, path);
-    return buf_printf(&c->owned, "%s\n", path);
+    int rc = c->fate == FILE_IS_KEPT ? image_file_keep(c->env, c->database, c->why) : 0;
+    if (rc != 0)
+        return rc;
+    (void)snprintf(wal, sizeof(wal), "%s-wal", c->database);
+    (void)!env_file_remove(c->env, wal); /* it may be missing */
+    rc = env_file_remove(c->env, c->database);
+    return rc && rc != ERR_NOT_FOUND
+               ? err_set(c->why, rc, "failed to open store: cannot remove %.200s: %s", c->database,
+                         err_text_of(rc))
+               : 0;
 }
 
 static int owned_write(const struct claim *c)
@@ -188,7 +249,7 @@ static int owned_write(const struct claim *c)
 
 /* The lock shows that no node is running in the directory, whose temporary files the caller would
  * remove. The node reports other errors of the directory and of the lock when it opens them. */
-static int record(const struct claim *c, bool changed)
+static int record(struct claim *c, bool changed)
 {
     char path[PATH_BYTES];
     struct env_lock *lock = NULL;
@@ -199,10 +260,15 @@ static int record(const struct claim *c, bool changed)
         return err_set(c->why, rc, "failed to open store: %s is in use by another process", c->dir);
     if (rc != 0)
         return 0;
-    rc = changed ? owned_write(c) : 0;
+    rc = database_clear(c);
+    int written = rc == 0 && (changed || c->mark) ? owned_write(c) : 0;
     env_lock_release(lock);
-    return rc ? err_set(c->why, rc, "failed to open store: %s/owned: %s", c->dir, err_text_of(rc))
-              : 0;
+    if (written == ERR_NOSPC && !changed) /* a full disk must not prevent the start */
+        c->mark = c->old_mark;
+    else if (written != 0)
+        rc = err_set(c->why, written, "failed to open store: %s/owned: %s", c->dir,
+                     err_text_of(written));
+    return rc;
 }
 
 int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct data_dir *out,
@@ -220,8 +286,13 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
     size_t listed_bytes = buf_len(&c.owned);
     c.earlier = c.has_state && !listed;
     rc = others_check(&c);
-    if (rc == 0 && f->on_disk_path[0] != '\0')
-        rc = database_claim(&c, f->on_disk_path);
+    if (rc == 0 && c.earlier && exists(&c, "db.sqlite"))
+        rc = buf_printf(&c.owned, "db.sqlite\n");
+    bool live = f->on_disk_path[0] == '\0';
+    if (rc == 0 && f->on_disk) {
+        c.database = live ? path_of(&c, "db.sqlite", path) : f->on_disk_path;
+        rc = database_claim(&c, live);
+    }
     if (rc == 0 && f->extensions_path[0] != '\0')
         rc = folder_claim(&c, "extensions");
     if (rc == 0 && f->cdc_config[0] != '\0')
@@ -230,11 +301,12 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
     if (rc == 0 && alone && !c.has_state && !is_owned(&c, creator_line))
         rc = buf_printf(&c.owned, "%s\n", creator_line);
     if (rc == 0)
-        rc = record(&c, !listed || buf_len(&c.owned) > listed_bytes);
+        rc = record(&c, !listed || buf_len(&c.owned) != listed_bytes);
     if (c.owned.failed)
         rc = err_set(why, c.owned.failed, "failed to open store: %s/owned: %s", dir,
                      err_text_of(c.owned.failed));
     *out = (struct data_dir){.has_state = c.has_state,
+                             .mark = c.mark,
                              .creates_cluster = alone && is_owned(&c, creator_line),
                              .owns_extensions = is_owned(&c, "extensions")};
     buf_fini(&c.owned);

@@ -170,6 +170,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     d->authorizer = (struct db_authorizer){.mode = DB_AUTHORIZER_OFF};
     d->files.live.on = d->config.live;
     d->files.shared.on = d->config.shared;
+    d->files.stores[DB_SLOT_MAIN].mark = d->config.mark;
     d->files.spills = d->config.on_disk; /* in memory, spilling would free nothing */
     d->files.wal_may_begin = true;
     int rc = remove_old(&d->files, in_place, why);

@@ -24,6 +24,7 @@ struct db_backing {
     void *read_ctx;
     sqlite3_file *os; /* db_shared.c */
     bool is_wal;
+    uint64_t mark, unmarked; /* see db_config.mark; the bytes that it replaces in the file */
 };
 int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
 int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t offset);

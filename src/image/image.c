@@ -173,11 +173,39 @@ static int redo(struct image *im, bool *verified, struct err_text *why)
     return rc ? err_set(why, rc, "%s: cannot be recovered: %s", im->dir, err_text_of(rc)) : 0;
 }
 
+/* Before the main file is moved: the file at main_path may be a user's. If the image has its own,
+ * the other one is kept. Otherwise it is moved into the image only if it is valid. */
+static int place_check(struct image *im, struct err_text *why)
+{
+    struct env_file_facts own, placed;
+
+    if (!im->keeps || env_file_stat(im->env, im->main_path, &placed) != 0)
+        return 0;
+    if (image_own_is_there(im, im->now.number ? im->now.generation : 1, &own))
+        return im->live && own.inode != placed.inode ? image_file_keep(im->env, im->main_path, why)
+                                                     : 0;
+    if (im->live || im->now.number == 0 || im->update.phase == IMAGE_SEALED ||
+        image_main_is_known(im))
+        return 0;
+    im->live = true;
+    int rc = image_present_open(im, im->now.generation, false);
+    if (rc)
+        rc = err_set(why, rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc, "%s: cannot be recovered: %s",
+                     im->dir, err_text_of(rc));
+    rc = rc ? rc : image_sums_load(im, IMAGE_MAIN, why);
+    rc = rc ? rc : main_verify(im, why);
+    image_generation_close(im->set);
+    im->live = false;
+    return rc;
+}
+
 static int image_recover(struct image *im, struct image_records *found, struct err_text *why)
 {
     bool verified = false;
 
     int rc = record_choose(im, found, why);
+    if (rc == 0)
+        rc = place_check(im, why);
     if (rc)
         return rc;
     rc = recovered_sync(im);
@@ -222,6 +250,7 @@ int image_open_placed(struct env *e, const char *dir, const struct image_place *
     ASSERT(im->dir);
     list_init(&im->sends);
     im->live = place->live;
+    im->keeps = place->keeps;
     im->main_path = place->main_path ? mem_strdup(place->main_path) : NULL;
     ASSERT(!place->main_path == !im->main_path && (im->main_path || !im->live));
     int rc = files_open(im, why);

@@ -100,16 +100,16 @@ int image_present_open(struct image *im, uint64_t generation, bool empty)
     return rc;
 }
 
-int image_main_path_sync(struct image *im)
+int image_parent_sync(struct env *e, const char *path)
 {
-    const char *slash = strrchr(im->main_path, '/');
+    const char *slash = strrchr(path, '/');
 
     if (!slash)
-        return env_dir_sync(im->env, ".");
-    char *directory = mem_strdup(im->main_path);
+        return env_dir_sync(e, ".");
+    char *directory = mem_strdup(path);
     ASSERT(directory);
-    directory[slash == im->main_path ? 1 : slash - im->main_path] = '\0';
-    int rc = env_dir_sync(im->env, directory);
+    directory[slash == path ? 1 : slash - path] = '\0';
+    int rc = env_dir_sync(e, directory);
     mem_free(directory);
     return rc;
 }

@@ -59,6 +59,7 @@ struct image_window {
 struct image {
     struct env *env;
     char *dir, *main_path; /* main_path NULL: never live */
+    bool keeps;            /* see struct image_place */
     bool live;
     struct image_live database; /* .read NULL: the database does not have the live file open */
     bool poisoned, receiving;
@@ -96,7 +97,7 @@ void image_generation_remove(struct image *im, uint64_t generation);
 int image_set_sync(struct image_pages *set) MUST_USE;
 int image_generation_sync(struct image_pages set[IMAGE_SET_COUNT]) MUST_USE;
 /* Syncs the directory of the live file. */
-int image_main_path_sync(struct image *im) MUST_USE;
+int image_parent_sync(struct env *e, const char *path) MUST_USE;
 /* The caller frees it with mem_free. */
 char *image_path_of(const struct image *im, const char *name);
 int image_sums_load(struct image *im, enum image_set set, struct err_text *why) MUST_USE;
@@ -147,6 +148,9 @@ int image_place_move(struct image *im, uint64_t generation) MUST_USE;
 /* Store the attributes of the live main file in im->now; zeros if it is not live or not trusted. */
 int image_main_inspect(struct image *im, bool trusted) MUST_USE;
 bool image_main_is_there(struct image *im);
+/* Returns true if the main file of that generation is in the image's directory; then *facts is set.
+ */
+bool image_own_is_there(struct image *im, uint64_t generation, struct env_file_facts *facts);
 /* Returns true if the file has the attributes in the record: no other process changed it. */
 bool image_main_is_known(struct image *im);
 /* Verify all pages of a set. Returns 0; ERR_CORRUPT: why names the first damaged page. */

@@ -8,6 +8,8 @@
 #include "image_int.h"
 #include <stdio.h>
 
+enum { KEPT_PATH_MAX = 4096 + 32 };
+
 static bool is_borrowed(const struct image *im, enum image_set set)
 {
     return set == IMAGE_MAIN && im->live && !im->set[IMAGE_MAIN].pages;
@@ -130,7 +132,7 @@ static int place_change(struct image *im, const char *own)
     int rc = second_name(im, from, to);
 
     if (rc == 0)
-        rc = im->live ? image_main_path_sync(im) : env_dir_sync(im->env, im->dir);
+        rc = im->live ? image_parent_sync(im->env, im->main_path) : env_dir_sync(im->env, im->dir);
     if (rc == 0)
         rc = env_file_protect(im->env, to, false);
     /* If a power failure restores the old name, the next start moves the file again: both names
@@ -154,6 +156,76 @@ int image_place_move(struct image *im, uint64_t generation)
                  : 0;
     mem_free(own);
     return rc;
+}
+
+bool image_own_is_there(struct image *im, uint64_t generation, struct env_file_facts *facts)
+{
+    char name[IMAGE_NAME_MAX];
+
+    image_set_name(name, generation, IMAGE_MAIN, false);
+    char *own = image_path_of(im, name);
+    int rc = env_file_stat(im->env, own, facts);
+    mem_free(own);
+    return rc == 0;
+}
+
+/* Returns true if the header of that file or of its WAL allows for a table. The WAL of a node has
+ * no header. */
+static bool may_have_tables(struct env *e, const char *path, const char *wal, uint64_t size)
+{
+    uint8_t header[2][18] = {{0}};
+    const char *paths[2] = {path, wal};
+
+    for (unsigned i = 0; i < 2; i++) {
+        struct env_file *f = NULL;
+        size_t got = 0;
+        if (env_file_open(e, paths[i], ENV_FILE_READONLY, &f) == 0)
+            (void)!env_file_read(f, header[i], sizeof(header[i]), 0, &got);
+        env_file_close(f);
+    }
+    /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. */
+    return size > ((uint64_t)header[0][16] << 8 | header[0][17]) || header[1][0] != 0;
+}
+
+static int name_add(struct env *e, const char *from, const char *to)
+{
+    int rc = env_file_link(e, from, to);
+
+    if (rc == ERR_NOT_SUPPORTED)
+        rc = env_file_rename(e, from, to);
+    return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+int image_file_keep(struct env *e, const char *path, struct err_text *why)
+{
+    char wal[KEPT_PATH_MAX], kept[KEPT_PATH_MAX], kept_wal[KEPT_PATH_MAX + 8];
+    struct env_file_facts facts, other;
+
+    (void)snprintf(wal, sizeof(wal), "%s-wal", path);
+    if (env_file_stat(e, path, &facts) != 0 || !may_have_tables(e, path, wal, facts.size))
+        return 0;
+    for (unsigned long long number = facts.inode;; number++) {
+        (void)snprintf(kept, sizeof(kept), "%s.kept-%llu", path, number);
+        if (env_file_stat(e, kept, &other) != 0)
+            break;
+        if (other.inode == facts.inode) /* an earlier start has kept it */
+            return 0;
+    }
+    (void)snprintf(kept_wal, sizeof(kept_wal), "%s-wal", kept);
+    (void)!env_file_remove(e, kept_wal); /* left by a crash, or missing */
+    int rc = name_add(e, wal, kept_wal);
+    rc = rc ? rc : name_add(e, path, kept);
+    rc = rc ? rc : image_parent_sync(e, kept);
+    if (rc)
+        return err_set(why, rc,
+                       "%.200s may not be the database of this node, and cannot be kept under "
+                       "another name: %s. Move it away",
+                       path, err_text_of(rc));
+    env_log(e, "store",
+            "%s is damaged or is not the database of this node. It is kept as %s: remove that "
+            "file, or load it with POST /boot or POST /db/load",
+            path, kept);
+    return 0;
 }
 
 bool image_main_is_there(struct image *im)

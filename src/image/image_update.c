@@ -100,7 +100,7 @@ static int generation_begin(struct image *im)
         image_generation_close(im->set);
     if (rc == 0)
         rc = env_dir_sync(im->env, im->dir);
-    return rc || !im->live ? rc : image_main_path_sync(im);
+    return rc || !im->live ? rc : image_parent_sync(im->env, im->main_path);
 }
 
 static int update_failed(struct image *im, int rc)

@@ -123,7 +123,8 @@ static int open_image(struct node *n)
 
     (void)snprintf(path, sizeof(path), "%s/image", n->dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", n->dir);
-    struct image_place place = {.main_path = main_path, .live = n->live};
+    struct image_place place = {
+        .main_path = main_path, .live = n->live, .keeps = n->config.db.shared};
     int rc = image_open_placed(n->env, path, &place, &n->snapshot.image.image, &n->start.why);
     /* The record of the snapshot is valid, so index and members are known. */
     if (rc == ERR_CORRUPT && n->snapshot.image.image) {
@@ -243,10 +244,26 @@ static int open_log(struct node *n)
     return 0;
 }
 
+/* The database replaces db.sqlite unless the snapshot is in it, and a repair replaces it if it does
+ * not match the snapshot. In both cases it may be a file of the user. */
+static int main_file_keep(struct node *n)
+{
+    char path[DB_PATH_MAX + 32];
+    bool damaged = n->start.damage.text[0] != '\0';
+
+    (void)snprintf(path, sizeof(path), "%s/db.sqlite", n->dir);
+    bool replaced = damaged ? repair_possible(n) : !n->live || n->snapshot.image.index == 0;
+    return replaced && n->config.db.on_disk && n->config.db.shared && strcmp(path, n->db_path) == 0
+               ? image_file_keep(n->env, path, &n->start.why)
+               : 0;
+}
+
 static void open_log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, start.job);
     n->start.rc = open_log(n);
+    if (n->start.rc == 0)
+        n->start.rc = main_file_keep(n);
 }
 
 static void open_db_run(struct env_job *job)

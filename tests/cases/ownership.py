@@ -124,6 +124,96 @@ def files_beside_own(check, field):
                                 if not os.path.exists(f"{node.folder}/{name}") or stores.read(f"{node.folder}/{name}") != data])
 
 
+def replace_file(path, data):
+    """Overwrites a file in place, as cp does."""
+    with contextlib.suppress(FileNotFoundError):
+        os.chmod(path, 0o644)
+    write_files(os.path.dirname(path), {os.path.basename(path): data})
+
+
+def kept_files(path):
+    return [stores.read(name) for name in glob.glob(f"{path}.kept-*[0-9]")]
+
+
+@cases.case(24, "sibling: a database that is copied to a path that the node has used is refused and stays untouched", quick=True)
+def copied_database(check, field):
+    mine = database("mine")
+    for name in ("memory", "stopped", "killed", "removed", "to-memory"):
+        node = field.node(name)
+        path = f"{node.folder}/db.sqlite" if "memory" in name else f"{field.root}/{name}.db"
+        on_disk = ["-on-disk"] if "memory" in name else ["-on-disk", "-on-disk-path", path]
+        node.flags = [] if name == "memory" else on_disk
+        stores.fill(running(node), 1)
+        node.kill() if name == "killed" else node.terminate()
+        own = stores.read(path) if name == "to-memory" else None
+        for file in glob.glob(f"{path}*") if name == "removed" else []:
+            os.remove(file)
+        replace_file(path, mine)
+        node.flags = [] if own else on_disk
+        check(name, containing("status 1", "not as this node left it" if own else "is not the database of this node"), outcome(node))
+        check("the file is unchanged", True, os.path.exists(path) and stores.read(path) == mine)
+        node.kill()
+        replace_file(path, own) if own else os.remove(path)
+        check("without that file", [[1]], running(node).rows("SELECT v FROM t", "strong"))
+        node.kill()
+
+
+@cases.case(24, "sibling: a file that may be the node's or the user's is kept under another name", quick=True)
+def unclear_database(check, field):
+    def kept(what, node, path, data):
+        replace_file(path, data)
+        until(lambda: node.rows("SELECT v FROM t", "strong") == [[1]], running(node).tail)
+        check(what, True, data in kept_files(path))
+        check("log", True, f"is kept as {path}.kept-" in node.words().split("launch command")[-1])
+
+    node = field.node("1", flags=["-on-disk"])
+    stores.fill(running(node), 1)
+    node.kill()
+    kept("before the first snapshot", node, f"{node.folder}/db.sqlite", database("first"))
+    node.terminate()
+    node.flags = []
+    running(node).terminate()
+    node.flags = ["-on-disk"]
+    kept("on disk, in memory, on disk", node, f"{node.folder}/db.sqlite", database("second"))
+    node.terminate()
+    path = f"{field.root}/own.db"
+    node.flags += ["-on-disk-path", path]
+    running(node).terminate()
+    earlier = stores.read(path)
+    running(node).kill()
+    kept("a copy from an earlier start", node, path, earlier)
+    node.kill()
+    kept("a header that was not synced", node, path, bytes(4096) + earlier[4096:])
+    node.execute("CREATE TABLE u(v)")
+    node.kill()
+    with contextlib.closing(sqlite3.connect(path)) as db:  # the last connection runs a checkpoint
+        db.execute("SELECT * FROM u")
+    check("after another program has read it", "ready", outcome(node))
+    node.kill()
+    three = field.three(flags=[*FAST, "-on-disk"], prefix="m")
+    for node in three:
+        node.wait_ready()
+    stores.fill(nodes.wait_leader(three), 1)
+    until(lambda: node.rows("SELECT 1 FROM sqlite_schema"), node.tail)
+    node.ask("POST", "/snapshot")
+    node.terminate()
+    kept("a member that is repaired", node, f"{node.folder}/db.sqlite", database("third"))
+
+
+@cases.case(24, "sibling: the node knows its own file after each stop, kill and change of mode", quick=True)
+def own_database(check, field):
+    node = field.node("1")
+    modes = [[], ["-on-disk"], *(["-on-disk", "-on-disk-path", path] for path in (f"{field.root}/own.db", f"{node.folder}/db.sqlite"))]
+    count = 0
+    for stop in (node.kill, node.terminate):
+        for mode in (1, 1, 0, 1, 2, 2, 3, 3, 1, 3, 0, 2):
+            node.flags = modes[mode]
+            stores.fill(running(node), count := count + 1)
+            stop()
+    check("rows", [[count]], running(node).rows("SELECT count(*) FROM t", "strong"))
+    check("kept files", [], glob.glob(f"{field.root}/**/*.kept-*", recursive=True))
+
+
 @cases.case(24, "sibling: a single node starts again after a kill at each sync of its first start (needs strace)")
 def crash_of_first_start(check, field):
     for call in ("fsync", "fdatasync"):
