@@ -268,8 +268,8 @@ void db_state(struct db *d, struct db_state *out)
     out->applied_term = d->applied_term;
     out->digest = d->digest;
     out->changed_index = d->changed_index;
-    out->origin = d->origin;
-    out->origin_index = d->origin_index;
+    out->origin = d->origin.fingerprint;
+    out->origin_index = d->origin.index;
     out->schema_index = d->schema_index;
     out->maintenance = d->maintenance;
     out->sticky_last_insert_id = sqlite3_last_insert_rowid(d->writer);

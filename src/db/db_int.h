@@ -511,7 +511,9 @@ struct db {
     /* Index of the last entry that changed anything (db_entry_run.c). Snapshots store it. */
     uint64_t changed_index;
     struct db_foreign_keys foreign_keys;
-    uint64_t origin, origin_index; /* see struct db_state */
+    struct {
+        uint64_t fingerprint, index;
+    } origin; /* see struct db_state */
     struct db_maintenance maintenance;
     int64_t total_shift; /* corrects total_changes(), which also counts failed attempts */
     struct db_schema_state {

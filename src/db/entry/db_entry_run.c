@@ -532,7 +532,7 @@ static int load_apply(struct db *d, const struct db_entry *e, const struct wire_
     d->next.build = cmd->build;
     d->changed_index = e->index;
     if (cmd->load.origin)
-        d->origin_index = e->index;
+        d->origin.index = e->index;
     d->counters.loads++;
     return digest_schema(d);
 }

@@ -172,7 +172,7 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
         rc = staged_open(d, refused);
     db_load_staging_drop(d); /* the image contains the chunks */
     if (rc == 0 && !*refused && l->origin)
-        d->origin = l->origin;
+        d->origin.fingerprint = l->origin;
     if (rc == 0 && !*refused)
         d->next =
             (struct db_next){.set = true, .by = DB_BY_LOAD, .schema_cookie = head.schema_cookie};
@@ -192,7 +192,7 @@ int db_load_entry_apply(struct db *d, const struct db_entry *e, const struct wir
     else if (cmd->kind == WIRE_CMD_LOAD_INSTALL)
         rc = install(d, &cmd->load, &refused);
     else if (cmd->kind == WIRE_CMD_LOAD_AWAIT)
-        d->origin = d->origin ? d->origin : DB_ORIGIN_UNKNOWN;
+        d->origin.fingerprint = d->origin.fingerprint ? d->origin.fingerprint : DB_ORIGIN_UNKNOWN;
     else if (d->stage.now.id == cmd->load.id)
         db_load_staging_drop(d);
     if (rc)

@@ -66,7 +66,7 @@ static uint64_t build_of(const struct db *d)
 
 size_t db_state_bytes(const struct db *d)
 {
-    return d->origin || d->foreign_keys.index ? STATE_BYTES : STATE_BYTES_5;
+    return d->origin.fingerprint || d->foreign_keys.index ? STATE_BYTES : STATE_BYTES_5;
 }
 
 int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
@@ -94,9 +94,9 @@ int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
     put_u64(out + 104, d->maintenance.optimize.index);
     stage_put(&d->stage.now, out);
     put_u64(out + DB_STATE_BUILD, build_of(d));
-    put_u64(out + 160, d->origin);
+    put_u64(out + 160, d->origin.fingerprint);
     put_u64(out + 168, s.foreign_keys.index);
-    put_u64(out + 176, d->origin_index);
+    put_u64(out + 176, d->origin.index);
     return rc;
 }
 
@@ -149,8 +149,8 @@ static int state_get(struct db *d, struct slice state)
     d->stage.now = (struct db_load_staging_state){.id = 0};
     if (state.len >= STATE_BYTES_4)
         stage_get(&d->stage.now, in);
-    d->origin = state.len >= STATE_BYTES ? get_u64(in + 160) : 0;
-    d->origin_index = state.len >= STATE_BYTES ? get_u64(in + 176) : 0;
+    d->origin.fingerprint = state.len >= STATE_BYTES ? get_u64(in + 160) : 0;
+    d->origin.index = state.len >= STATE_BYTES ? get_u64(in + 176) : 0;
     uint32_t bits = get_u32(in + 60);
     s.foreign_keys.on = (bits & DB_SETTING_FOREIGN_KEYS) != 0;
     s.foreign_keys.index = state.len >= STATE_BYTES ? get_u64(in + 168) : s.foreign_keys.on;
