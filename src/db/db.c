@@ -237,6 +237,12 @@ void db_disconnect(struct db *d)
 
 void db_close(struct db *d)
 {
+    /* SQLite in another process would apply a remaining WAL to any file that a user copies here. */
+    if (d->config.mark && d->writer) {
+        db_context_query(0, 0);
+        (void)sqlite3_wal_checkpoint_v2(d->writer, NULL, SQLITE_CHECKPOINT_TRUNCATE, NULL, NULL);
+        db_context_idle();
+    }
     db_disconnect(d);
     files_fini(&d->files);
     files_fini(&d->keys.files);

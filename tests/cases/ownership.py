@@ -152,6 +152,9 @@ def copied_database(check, field):
         node.flags = [] if own else on_disk
         check(name, containing("status 1", "not as this node left it" if own else "is not the database of this node"), outcome(node))
         check("the file is unchanged", True, os.path.exists(path) and stores.read(path) == mine)
+        if name == "stopped":
+            with contextlib.closing(sqlite3.connect(path)) as db:
+                check("no WAL of the node is applied to it", [("mine",)], db.execute("SELECT v FROM t").fetchall())
         node.kill()
         replace_file(path, own) if own else os.remove(path)
         check("without that file", [[1]], running(node).rows("SELECT v FROM t", "strong"))
