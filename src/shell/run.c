@@ -363,8 +363,9 @@ static void run_command(struct session *s, const struct command *c, struct slice
              disturbs_results(&s->transaction.batch, c))
         session_error(s, "the results of this transaction are written at its COMMIT: put this "
                          "command before BEGIN or after COMMIT");
-    else if (c->run == command_import && s->settings.given)
-        session_error(s, ".import cannot use the PRAGMA settings of a script: import before them");
+    else if ((c->run == command_import || c->run == command_restore) && s->settings.given)
+        session_error(
+            s, "this command cannot use the PRAGMA settings of a script: run it before them");
     else if ((c->run == command_queue || queue_wait(s)) &&
              (!is_destructive(c, &words) || confirm_ask(s)))
         c->run(s, &words);
