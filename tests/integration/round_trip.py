@@ -196,28 +196,26 @@ def check_dumps(routes, path, choices):
     """A dump of the sqlite3 program gives the same database here as in that program. It has no rowids, and cuts text at a NUL."""
     for program in routes.programs:
         dump = subprocess.run([program, "-readonly", path, ".dump"], capture_output=True, check=True).stdout
+        dump = re.sub(rb"(?<=\d)e([-+])3(\d\d)\b", rb"e\g<1>2\g<2>", dump)  # old versions misread reals at the ends of the range
         route = choices.choice(["/db/load", "/boot", "-f"])
         try:
             want(sqlite3.complete_statement(dump.decode("latin-1")), "a comment hides the rest of the dump")
             routes.restore(program, re.sub(rb"([(,]-?)Inf(?=[,)])", rb"\g<1>9e999", dump), adds=False)
         except Failed:
             continue  # the program does not restore its own dump
-        expected = without_reals(file_content(routes.output))
+        expected = rounded(file_content(routes.output))
         try:
             routes.restore(route, dump, adds=True)
         except Failed as failure:
             raise Failed(f"dump of {program} by {route}: {failure}") from None
-        found = without_reals(file_content(routes.output))
+        found = rounded(file_content(routes.output))
         want_equal(found, expected, f"dump of {program} by {route}")
 
 
-def without_reals(found):
-    """Versions of SQLite differ in the last digit when they read a real, and at the ends of the range."""
-    def rounded(v):
-        if not isinstance(v, float):
-            return {"real": "integer", b"real".hex().upper(): b"integer".hex().upper()}.get(v, v)
-        return 0 if abs(v) < 1e-300 else "large" if abs(v) > 1e308 else f"{v:.12g}"
-    return {key: sorted(([rounded(v) for v in row] for row in value), key=repr) if key[0] == "rows" else value for key, value in found.items()}
+def rounded(found):
+    """Versions of SQLite differ in the last digit when they read a real."""
+    return {key: sorted(([f"{v:.12g}" if isinstance(v, float) else v for v in row] for row in value), key=repr) if key[0] == "rows" else value
+            for key, value in found.items()}
 
 
 def check_database(routes, seed, path):
