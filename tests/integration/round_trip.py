@@ -152,7 +152,7 @@ class Routes:
 
 def check_virtual_tables(source, target, expected):
     for key, sql in expected.items():
-        if key[0] == "definition" and (sql or "").startswith("CREATE VIRTUAL"):
+        if key[0] == "definition" and (sql or "").startswith("CREATE VIRTUAL") and "dbstat" not in sql:  # dbstat shows pages
             query = [f"SELECT count(*) FROM {quoted(key[1])}", f"SELECT count(*) FROM {quoted(key[1])}('one')"]
             results = [node.ask("POST", "/db/query", query).json()["results"] for node in (source, target)]
             want(results[0] == results[1], f"{query}: {results[1]} instead of {results[0]}")
@@ -234,8 +234,8 @@ def check_database(routes, seed, path):
         # The backups are complete when they contain this entry, which changes no value.
         last = f"PRAGMA user_version={source.rows('PRAGMA user_version')[0][0]}"
         index = source.ask("POST", "/db/execute?raft_index", [last], 60).json()["raft_index"]
-        expected = check_backups(routes, source, choices)
         until(lambda: uploaded(source) >= index, source.tail, 60)
+        expected = check_backups(routes, source, choices)
         original = os.path.join(routes.field.root, "original.db")
         routes.save(source)
         os.replace(routes.output, original)
