@@ -114,6 +114,14 @@ def unusable_directory(check, field):
         print("  skipped: this user cannot mount a read-only file system")
 
 
+@case(42, "sibling: a vacuumed backup in a directory that is not writable", quick=True)
+def unwritable_copy(check, field):
+    node = ready(field, wrapper=UNPRIVILEGED)
+    os.chmod(node.folder, 0o555)
+    check("the error", containing(node.folder, "permission denied"), node.ask("GET", "/db/backup?vacuum").body.decode())
+    os.chmod(node.folder, 0o755)
+
+
 @case(42, "sibling: each file of a data directory without permissions", quick=True)
 def unusable_files(check, field):
     node = ready(field, flags=["-on-disk"], wrapper=UNPRIVILEGED)

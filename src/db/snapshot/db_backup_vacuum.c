@@ -80,7 +80,7 @@ static int space_check(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
     return 0;
 }
 
-static int vacuum_failed(sqlite3 *conn, int rc, struct err_text *why)
+static int vacuum_failed(const struct db_vacuum *v, sqlite3 *conn, int rc, struct err_text *why)
 {
     if ((rc & 0xFF) == SQLITE_INTERRUPT)
         return err_set(why, ERR_CANCELED, "canceled");
@@ -88,6 +88,9 @@ static int vacuum_failed(sqlite3 *conn, int rc, struct err_text *why)
         return err_set(why, ERR_NOSPC, "no space for a vacuumed copy");
     if ((rc & 0xFF) == SQLITE_NOMEM)
         return err_set(why, ERR_NOMEM, "no memory for a vacuumed copy");
+    if ((rc & 0xFF) == SQLITE_CANTOPEN && db_exec_context()->machine_rc)
+        return err_set(why, ERR_SQL, "vacuum: %s cannot be created: %s", v->files.path,
+                       err_text_of(db_exec_context()->machine_rc));
     /* The error may come from either of the two files. Damage of the database is detected
      * elsewhere. */
     return err_set(why, ERR_SQL, "vacuum: %s", sqlite3_errmsg(conn));
@@ -104,7 +107,7 @@ static int vacuum_run(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
     int rc = sqlite3_exec(conn, sql, NULL, NULL, NULL);
     db_vfs_opening(NULL);
     sqlite3_free(sql);
-    return rc == SQLITE_OK ? 0 : vacuum_failed(conn, rc, why);
+    return rc == SQLITE_OK ? 0 : vacuum_failed(v, conn, rc, why);
 }
 
 static int vacuum_make(struct db_vacuum *v, struct err_text *why)
