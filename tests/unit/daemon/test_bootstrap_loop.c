@@ -304,7 +304,8 @@ static void test_a_reservation_for_a_crashed_node_expires(void **state)
         run_judged(prng_below(&rng, 150) * 20);
         host_crash(gone->host, HOST_CRASH_POWER);
         gone->node = NULL;
-        for (uint32_t k = 0; k < 150 && !living_done(gone); k++)
+        /* With refused connections, several reservations of 60 s may have to expire in turn. */
+        for (uint32_t k = 0; k < 400 && !living_done(gone); k++)
             run_judged(1000);
         if (!living_done(gone) && !adopted_from(gone))
             fail_msg("seed %llu: no cluster without %s", (unsigned long long)seed, gone->name);
