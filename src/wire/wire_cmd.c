@@ -471,8 +471,8 @@ static int load_open(struct wire_cmd *c)
         l->at = wire_take_u64(&r);
     if (c->kind == WIRE_CMD_LOAD_INSTALL)
         l->digest = wire_take_u32(&r);
-    if (c->flags & WIRE_CMD_IF_INDEX)
-        l->if_index = wire_take_u64(&r);
+    if ((c->flags & WIRE_CMD_IF_INDEX) && (l->if_index = wire_take_u64(&r)) == 0)
+        r.bad = true;
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
         l->bytes = wire_take_slice(&r, r.left);
         if (l->bytes.len == 0 || l->bytes.len > LIMIT_LOAD_CHUNK_BYTES)
