@@ -63,7 +63,7 @@ rq_waiting_test(triggers integration/snapshot_triggers.py $<TARGET_FILE:rqlited>
 rq_waiting_test(recovery integration/recovery.py $<TARGET_FILE:rqlited>)
 rq_process_test(other_sqlite_processes integration/other_sqlite_processes.py $<TARGET_FILE:rqlited>)
 rq_waiting_test(auto_maintenance integration/auto_maintenance.py $<TARGET_FILE:rqlited>)
-rq_waiting_test(idle ../tools/bench/idle.py $<TARGET_FILE:rqlited> --minutes 0.5)
+rq_waiting_test(idle ../tools/bench/idle.py $<TARGET_FILE:rqlited> --minutes 0.5 --percent 1) # sanitizers double the time
 set_tests_properties(process/idle PROPERTIES SKIP_RETURN_CODE 77 ENVIRONMENT RQ_TEST_FOLDER=) # counts bytes towards a disk
 rq_waiting_test(shutdown integration/shutdown.py $<TARGET_FILE:rqlited>)
 rq_waiting_test(auth integration/auth.py $<TARGET_FILE:rqlited>)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """idle — measures disk writes, processor time and system calls of an idle cluster of three nodes.
 
-    tools/bench/idle.py PATH/TO/rqlited [--minutes 10] [--modes memory,on-disk] [--no-trace]
+    tools/bench/idle.py PATH/TO/rqlited [--minutes 10] [--modes memory,on-disk] [--percent 0.5] [--no-trace]
 
 In each mode, two clusters are filled, left idle for 20 s, and then observed at the same time. One is only sampled before and
 after (/proc/PID/stat and io, its files, its output, its log positions), so that the measurement does not affect it. The other
@@ -22,7 +22,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from nodes import Field, wait_equal  # noqa: E402
 from storage_lib import written  # noqa: E402
 
-SETTLE_S, CORE_MAX, SKIPPED = 20, 0.005, 77
+SETTLE_S, SKIPPED = 20, 77
 CALL = re.compile(r"^\d+ +(?:<\.\.\. )?(\w+)(?:\(| resumed)(.*)")
 WRITES = {"write", "writev", "pwrite64", "pwritev", "pwritev2", "fsync", "fdatasync", "sync_file_range", "msync", "ftruncate",
           "fallocate", "copy_file_range", "sendfile"}
@@ -61,7 +61,7 @@ class Sample:
         self.at = time.monotonic()
 
 
-def compare(name, before, after):
+def compare(name, before, after, percent):
     """Prints the line for one node and returns its violations."""
     core = (after.processor_s - before.processor_s) / (after.at - before.at)
     changed = sorted(n for n in before.files.keys() | after.files.keys() if before.files.get(n) != after.files.get(n))
@@ -71,7 +71,7 @@ def compare(name, before, after):
         strange.append(f"{after.disk_bytes - before.disk_bytes} bytes were written")
     if after.words != before.words:
         strange.append(f"{after.words - before.words} characters were logged")
-    if core >= CORE_MAX:
+    if 100 * core >= percent:
         strange.append(f"{100 * core:.2f} % of a core is too much")
     print(f"{name:<22} {after.role:<9} {100 * core:5.2f} % of a core, {after.disk_bytes - before.disk_bytes} bytes towards the "
           f"disk, {len(changed)} files changed, log {'grew' if before.log != after.log else 'unchanged'}", flush=True)
@@ -130,6 +130,7 @@ def main():
     parser.add_argument("rqlited")
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--modes", default="memory,on-disk")
+    parser.add_argument("--percent", type=float, default=0.5, help="limit, in percent of a core")
     parser.add_argument("--no-trace", action="store_true")
     given = parser.parse_args()
     if not given.no_trace and not shutil.which("strace"):
@@ -145,7 +146,7 @@ def main():
         for t in tracers:
             ends.callback(t.process.kill)
         time.sleep(60 * given.minutes)
-        strange = [s for n, b in zip(quiet, before) for s in compare(n.name, b, Sample(n))]
+        strange = [s for n, b in zip(quiet, before) for s in compare(n.name, b, Sample(n), given.percent)]
         strange += [s for t in tracers for s in t.ended(60 * given.minutes)]
     for words in strange:
         print(f"MISS {words}")
