@@ -152,8 +152,10 @@ def after_kills(field, node, writer, count):
             with open(path_of(node), "rb") as f:
                 before = f.read()
             lines = run_external(path_of(node), *harmful[turn // 2 % len(harmful)])
-            want("error" not in lines[0], f"external write after the kill: {lines}")
-            refused(node)
+            # O7.7: the kill can interrupt the copy of a snapshot. Then the write fails, and the start completes the copy.
+            if "malformed" not in lines[0] or not os.path.exists(os.path.join(node.folder, "image", "cut")):
+                want("error" not in lines[0], f"external write after the kill: {lines}")
+                refused(node)
             os.chmod(path_of(node), 0o644)
             with open(path_of(node), "wb") as f:
                 f.write(before)
@@ -163,7 +165,7 @@ def after_kills(field, node, writer, count):
             node.start()
         node.wait_ready()
         check(node, acked)
-    return f"{count} kills, {len(acked)} acknowledged rows, none missing or twice; {count // 2} starts refused"
+    return f"{count} kills, {len(acked)} acknowledged rows, none missing or twice; {count // 2} external writes"
 
 
 def stopped(node, rows):
