@@ -96,7 +96,7 @@ void image_generation_close(struct image_pages set[IMAGE_SET_COUNT]);
 void image_generation_remove(struct image *im, uint64_t generation);
 int image_set_sync(struct image_pages *set) MUST_USE;
 int image_generation_sync(struct image_pages set[IMAGE_SET_COUNT]) MUST_USE;
-/* Syncs the directory of the live file. */
+/* Syncs the directory that contains path. */
 int image_parent_sync(struct env *e, const char *path) MUST_USE;
 /* The caller frees it with mem_free. */
 char *image_path_of(const struct image *im, const char *name);

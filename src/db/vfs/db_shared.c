@@ -22,7 +22,8 @@
  * The header of the WAL is written as zeros. Concurrent readers use the WAL index and never read
  * the header. After a crash, another process would use the header to recover the WAL, and would
  * copy pages into the main file that the snapshot does not contain. Without a header it finds an
- * empty WAL, and the database as of the last snapshot.
+ * empty WAL, and the database as of the last snapshot. If the crash interrupted the copy of a
+ * snapshot into the main file, it can find a malformed database until this node starts again.
  *
  * POSIX locks belong to the process, and are released when it closes any descriptor of the file. No
  * other code of this process may open these files while they are open here. The simulator does not
