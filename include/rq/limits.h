@@ -25,8 +25,7 @@ enum {
     /* … and beyond this number of such connections it is closed without a response. */
     LIMIT_HTTP_REFUSALS = 64,
     /* Temporary files of SQLite are in memory up to this size, then in the data directory. Beyond
-     * that number of files, a further one fails its statement, or stays in memory if a log entry is
-     * being applied. */
+     * that number of files, a further one fails its statement. */
     LIMIT_TEMP_MEMORY_BYTES = 1024 * 1024,
     LIMIT_TEMP_FILES = 48,
     /* File descriptors that are not available for clients and other nodes: log, database,
@@ -106,10 +105,12 @@ enum {
     /* Time without a request. For libSQL clients: LIMIT_STREAM_IDLE_MS. */
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
     LIMIT_TRANSACTION_MS = 5 * 60 * 1000,
-    /* Maximum time that one request of a transaction may use the writer of the node, including the
-     * statements before it. Other writes wait for it. Beyond: "execute timeout"; db_timeout sets
-     * another limit. */
-    LIMIT_TRANSACTION_STEP_MS = 10 * 1000,
+    /* While other writes wait, a transaction that holds the writer is rolled back after this time
+     * without a request (-tx-lock-idle), or after the second one in total (-tx-lock-timeout). */
+    LIMIT_HOLDER_IDLE_MS = 2 * 1000,
+    LIMIT_HOLDER_MS = 30 * 1000,
+    /* Maximum time that a write waits behind transactions (-tx-busy-timeout); then SQLITE_BUSY. */
+    LIMIT_WRITER_WAIT_MS = 60 * 1000,
     LIMIT_TRANSACTION_STATEMENTS = 10 * 1000,
     LIMIT_TRANSACTION_BYTES = 16 * 1024 * 1024,
     LIMIT_TRANSACTIONS_BYTES = 256 * 1024 * 1024, /* of all open ones */
@@ -120,6 +121,10 @@ enum {
     /* Log. Payload of one entry; a larger request gets 413. Beyond the limits for pending requests:
      * 503 + Retry-After. */
     LIMIT_ENTRY_BYTES = 64 * 1024 * 1024,
+    /* A transaction whose changed pages need more is a series of entries of about this size. */
+    LIMIT_DELTA_BYTES = 512 * 1024,
+    /* The writer waits while entries of this size are proposed and not yet applied. */
+    LIMIT_UNPUBLISHED_BYTES = 8 * 1024 * 1024,
     /* Log entries that are kept although a snapshot contains them, also limited by -raft-snap: for
      * followers that are a little behind. Followers that need older ones receive the snapshot. */
     LIMIT_LOG_TRAILING_BYTES = 64 * 1024 * 1024,

@@ -106,8 +106,16 @@ struct node_config {
     uint32_t reader_long_jobs;
     uint32_t read_short_ms;   /* 0: LIMIT_READ_SHORT_MS */
     uint64_t read_timeout_ns; /* limit for the execution of a read without db_timeout; 0: none */
-    /* Limit for the execution of a write without db_timeout before it is proposed; 0: none. */
+    /* Limit for the execution of a write without db_timeout; 0: none. */
     uint64_t write_timeout_ns;
+    /* While other writes wait, the leader rolls back a transaction that holds the writer after
+     * these times. */
+    struct node_transaction_config {
+        uint64_t idle_ms; /* without a request; 0: LIMIT_HOLDER_IDLE_MS */
+        uint64_t hold_ms; /* in total; 0: LIMIT_HOLDER_MS */
+        uint64_t wait_ms; /* limit of a wait behind transactions; 0: LIMIT_WRITER_WAIT_MS */
+    } transaction;
+    size_t unpublished_bytes;   /* 0: LIMIT_UNPUBLISHED_BYTES */
     size_t part_bytes;          /* 0: LIMIT_PART_BYTES */
     uint64_t entry_cache_bytes; /* 0: LIMIT_ENTRY_CACHE_BYTES */
     struct node_snapshot_config {
@@ -179,10 +187,9 @@ struct node_request {
      * f.timeout_ms, as if the client was connected to the leader. */
     bool waits_while_connected;
     bool health; /* QUERY of a health check, level none: it does not wait for other reads */
-    /* REQUEST with WIRE_CMD_RESULTS in its payload: it is executed on this node and rolled back
-     * (db_tentative). Level none; or linearizable: on a database that includes all writes
-     * acknowledged before. The reply has no parts. */
-    bool tentative;
+    /* f.step SNAPSHOT and READ: the results of the earlier reads, as the last reply returned them.
+     * SNAPSHOT: count and digest are 0. */
+    struct wire_results seen;
 };
 struct node_answer {
     /* Rc is 0, body is a part: call node_request_next_part, then reply runs again. Only with
@@ -203,7 +210,11 @@ struct node_answer {
      * not forwarded. */
     struct wire_phases phases;
     uint64_t forward_ns;
-    struct db_tentative tentative; /* rc is 0, of a tentative request */
+    struct wire_session session; /* rc is 0, not `more`: f.session after the request */
+    bool in_transaction;         /* rc is 0: the transaction of the request is still open */
+    /* Steps SNAPSHOT and READ, rc is 0. */
+    bool writes;              /* a statement may write: none was executed, and body is empty */
+    struct wire_results seen; /* of all reads so far */
 };
 typedef void node_reply_fn(void *ctx, const struct node_answer *a);
 
@@ -215,6 +226,33 @@ typedef void node_reply_fn(void *ctx, const struct node_answer *a);
  *         ERR_FULL, ERR_NOMEM, ERR_TOO_BIG, ERR_NOT_READY: reply never runs; nothing was done. */
 int node_submit(struct node *n, const struct node_request *r, node_reply_fn *reply, void *ctx,
                 uint64_t *ticket) MUST_USE;
+/* Transactions over several requests (docs/decisions/0027). One request of a transaction may be
+ * pending at a time, except ROLLBACK. Replies have no parts. BEGIN, COMMIT and ROLLBACK as SQL text
+ * fail as a statement; savepoints work. Replies by f.step:
+ *
+ *   BEGIN, CONTINUE  At once, without a log entry. in_transaction is false if a statement has
+ *                    rolled the transaction back (OR ROLLBACK, RAISE(ROLLBACK)); later statements
+ *                    of the request were not executed. After any rc other than 0 the transaction
+ *                    cannot continue and has changed nothing; send ROLLBACK to free the writer.
+ *                    ERR_BUSY: BEGIN waited too long. ERR_ABORTED: the text has the reason (idle,
+ *                    too long, another leader; "conflict: …" after WIRE_CMD_RESULTS).
+ *   COMMIT           When Raft has committed it; the body has no results. With a request error
+ *                    and in_transaction: a deferred foreign key is violated, and the transaction
+ *                    continues. ERR_ABORTED: nothing was changed. Other errors: as for a write.
+ *                    With an idempotency key any node may repeat it: the body is then that of a
+ *                    replayed request, or rc is ERR_ABORTED.
+ *   ROLLBACK         At once, also for an unknown transaction.
+ *   SNAPSHOT, READ   Executed on this node; the level of SNAPSHOT is linearizable or none. All
+ *                    statements count in `seen`, also those that fail. After any rc other than 0
+ *                    the snapshot has ended; ERR_ABORTED: this node had to end it earlier.
+ *                    Otherwise it stays open, also with `writes`, until node_snapshot_release. To
+ *                    write, send BEGIN with WIRE_CMD_RESULTS, the session of the first read, all
+ *                    earlier reads, and the new statements; the body has only their results. */
+
+/* End the read transaction of WIRE_STEP_SNAPSHOT. No effect if it has ended, or if one of its
+ * requests is pending: abandon that one instead. LOOP; may be called inside of reply. */
+void node_snapshot_release(struct node *n, uint64_t transaction);
+
 /* Request the next part after a reply with `more`. It arrives in another reply, later. May be
  * called inside of reply. An error after some parts is reported in rc. If this is not called within
  * LIMIT_PARTS_STALL_MS, the request ends with ERR_TIMEOUT. */
@@ -407,18 +445,17 @@ struct node_status {
         uint32_t max, open, busy; /* read connections */
     } readers;
     bool writer_busy;
-    uint64_t cache_bytes; /* recent entries in memory */
+    uint32_t writers_waiting; /* writes and transactions that wait for the writer */
+    uint64_t cache_bytes;     /* recent entries in memory */
     struct {
         uint64_t free_bytes, reserve_bytes; /* 0, 0: no write since the start */
         bool low;                           /* writes are refused */
     } disk;
     struct {
-        enum { NODE_WHOLE, NODE_DAMAGED, NODE_DIVERGED } state;
+        enum { NODE_WHOLE, NODE_DAMAGED } state;
         bool held;        /* requests are refused until it is repaired */
         const char *text; /* description of the damage; "": none. Borrowed for this turn. */
         int64_t since_ns; /* wall clock */
-        /* Nodes differ since this index, and no majority has the same data; 0: no. */
-        uint64_t undecided;
     } repair;
     /* Static texts (docs/internals/storage.md, "States"); NULL until the node is open. */
     const char *database_access, *snapshot_step;
@@ -445,8 +482,8 @@ struct node_counters {
     uint64_t asks_timed_out; /* requests of this node that timed out */
     /* as leader */
     uint64_t commands_proposed, command_bytes_proposed;
-    /* Writes executed before the proposal; part of them that was not proposed. */
-    uint64_t executions_first, executions_refused;
+    uint64_t executions_refused;   /* writes that exceeded a limit */
+    uint64_t transactions_aborted; /* rolled back because they made others wait */
     uint64_t joins, joins_ignored, removed_before_joins;
     uint64_t reads_confirmed, reads_unconfirmed; /* linearizable */
     uint64_t confirm_last_ns;                    /* duration of the last confirmation */
@@ -468,7 +505,7 @@ struct node_counters {
         uint64_t failed, resumed;
     } snapshot_receive, snapshot_send;
     uint64_t scrubbed_pages, scrub_passes, scrub_damaged; /* pages of the image; damaged ones */
-    uint64_t repairs_begun, repairs, divergences, digests_compared;
+    uint64_t repairs_begun, repairs;
     struct db_query_counts queries; /* of read connections; db_state has those of the writer */
     struct peer_counters peers;
 };
@@ -494,8 +531,9 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
 /* For oracles and tests: internal state, read-only; not for the api module. */
 const struct raft *node_raft(const struct node *n); /* NULL while opening */
 void node_check(const struct node *n);              /* asserts the invariants of the module */
-/* Simulator: fn is called after each batch of applied entries with index and digest. NULL: off. */
-void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint64_t digest),
+/* Simulator: fn is called after each batch of applied entries with index and checksum. NULL: off.
+ */
+void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint64_t checksum),
                      void *ctx);
 
 #endif

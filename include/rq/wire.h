@@ -21,13 +21,7 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum {
-    WIRE_PROTOCOL_MIN = 1,
-    WIRE_PROTOCOL_MAX = 3,
-    WIRE_PROTOCOL_NOTICES = 2, /* first version with WIRE_REFUSED after the handshake */
-    WIRE_PROTOCOL_USAGE = 3,   /* first version with wire_meta.usage */
-    WIRE_PROTOCOL_CDC = 3,     /* first version with WIRE_CDC */
-};
+enum { WIRE_PROTOCOL_MIN = 4, WIRE_PROTOCOL_MAX = 4 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -56,11 +50,10 @@ enum wire_kind {
     WIRE_IMAGE_RES,  /* one chunk (struct wire_image_res) */
     WIRE_NOTIFY_REQ, /* ready to bootstrap a cluster (struct wire_join) */
     WIRE_NOTIFY_RES,
-    WIRE_DIGEST, /* apply digest of the sender (struct wire_digest) */
-    /* Struct wire_answer with the reason. Instead of WIRE_HELLO: the connection is refused. Later
-     * (from WIRE_PROTOCOL_NOTICES on): the sender ignores the Raft messages of the receiver. */
-    WIRE_REFUSED,
-    /* From WIRE_PROTOCOL_CDC on. Delivery of changes (rq/cdc.h): u8 kind, u64 mark, u64 until. */
+    /* Struct wire_answer with the reason. Instead of WIRE_HELLO: the connection is refused. Later:
+       the sender ignores the Raft messages of the receiver. */
+    WIRE_REFUSED = 25, /* the same in all versions */
+    /* Delivery of changes (rq/cdc.h): u8 kind, u64 mark, u64 until. */
     WIRE_CDC,
     WIRE_KIND_MAX_
 };
@@ -116,7 +109,7 @@ struct wire_hello {
     struct slice raft_addr;   /* advertised address */
     struct slice api_url;     /* "http://host:port" */
     struct slice version;     /* "v10.x" of the program */
-    /* SQLite source id, hash of the options, architecture; must be equal (daemon.md §14). */
+    /* SQLite source id, hash of the options, architecture; may differ (daemon.md §14). */
     struct slice sqlite;
 };
 int wire_hello_put(struct buf *out, const struct wire_hello *h);
@@ -216,7 +209,7 @@ struct wire_behind {
 };
 const char *wire_behind_text(enum wire_behind_why why); /* a phrase, e.g. "it does not answer" */
 struct wire_usage {
-    bool known;            /* false with protocol versions before WIRE_PROTOCOL_USAGE */
+    bool known;            /* false: the other fields are not sent */
     uint64_t disk_bytes;   /* the log, and the database if it is on disk */
     uint64_t memory_bytes; /* resident; 0: unknown */
     uint64_t contact_ms; /* since the last message of a leader; 0 on a leader; UINT64_MAX: never */
@@ -226,7 +219,7 @@ struct wire_meta {
     bool leader, ready;
     struct slice api_url, version;
     struct wire_usage usage;
-    /* Only from a leader. 0 with protocol versions before WIRE_PROTOCOL_NOTICES. */
+    /* Only from a leader. */
     uint32_t behind_count;
     struct wire_behind behind[RAFT_NODES_MAX];
 };
@@ -259,6 +252,26 @@ enum wire_level {
     WIRE_LEVEL_STRONG,
     WIRE_LEVEL_AUTO
 };
+/* What SQLite keeps for a connection. A client that has a connection of its own (a libSQL stream,
+ * a transaction) sends it with each request, and gets it back with the reply. */
+struct wire_session {
+    bool own;          /* false: the state that all clients share is used; other fields are zero */
+    bool has_settings; /* the client has set a PRAGMA; false: the cluster's settings apply */
+    uint32_t settings; /* opaque (src/db/sql/db_conn_settings.c) */
+    int64_t last_insert_rowid, changes, total_changes;
+};
+/* The place of a request in a transaction over several requests. */
+enum wire_step {
+    WIRE_STEP_NONE,
+    /* On the leader, in one SQLite transaction of its writer. */
+    WIRE_STEP_BEGIN,    /* wait for the writer, begin, and execute the statements */
+    WIRE_STEP_CONTINUE, /* execute the statements */
+    WIRE_STEP_COMMIT,   /* the payload has no statements; it may have an idempotency key */
+    WIRE_STEP_ROLLBACK, /* the payload has no statements */
+    /* On the node of the client, in one read transaction. Never sent to another node. */
+    WIRE_STEP_SNAPSHOT, /* begin, and execute the statements */
+    WIRE_STEP_READ,     /* execute the statements */
+};
 struct wire_forward {
     enum wire_request_kind kind;
     enum wire_level level;
@@ -274,6 +287,9 @@ struct wire_forward {
     /* Credentials of the client, which the leader checks; user.len 0: none. */
     struct slice user, password;
     bool further; /* LOAD: not the first chunk; used to count loads */
+    struct wire_session session;
+    enum wire_step step;  /* other than NONE: the kind is REQUEST, and session.own is set */
+    uint64_t transaction; /* with a step: a random number, not 0, that the client's node chose */
 };
 int wire_forward_put(struct buf *out, const struct wire_forward *f);
 int wire_forward_get(struct slice body, struct wire_forward *f) MUST_USE;
@@ -293,8 +309,10 @@ struct wire_forward_answer {
     bool more;
     uint64_t raft_index; /* 0: not a log entry */
     struct wire_phases phases;
-    struct slice text; /* error text if rc != 0 */
-    struct slice body; /* results, as encoded by the api module of the leader */
+    struct wire_session session; /* after the request */
+    bool in_transaction;         /* the transaction of the request is still open */
+    struct slice text;           /* error text if rc != 0 */
+    struct slice body;           /* results, as encoded by the api module of the leader */
 };
 int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a);
 int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a) MUST_USE;
@@ -348,24 +366,15 @@ struct wire_image_res {
 int wire_image_res_put(struct buf *out, const struct wire_image_res *r);
 int wire_image_res_get(struct slice body, struct wire_image_res *r) MUST_USE;
 
-/* Digest after applying all entries up to index. It is equal on nodes with equal data
- * (docs/internals/storage.md, "Repair"). */
-struct wire_digest {
-    uint64_t index, digest; /* index not 0 */
-    /* Includes row values; comparable only with a digest of the same kind. */
-    bool rows;
-};
-int wire_digest_put(struct buf *out, const struct wire_digest *d);
-int wire_digest_get(struct slice body, struct wire_digest *d) MUST_USE;
+/* ---- commands -------------------------------------------------------------------------------- */
 
-/* ---- log payloads ---------------------------------------------------------------------------- */
-
-/* Payload of a NORMAL entry: a head of WIRE_CMD_HEAD bytes, the idempotency key, the condition, the
- * statements, and a CRC32C over all of it.
+/* Payload of a request, and of a NORMAL entry: a head of WIRE_CMD_HEAD bytes, a body and a CRC32C
+ * over all of it. The kinds EXECUTE and REQUEST are never in the log: the leader executes them, and
+ * proposes a DELTA (rq/wire/delta.h).
  *
- *   0     1      2       4        8          16     24      28          30      32
- *   | ver | kind | flags | start  | wall ns  | seed | count | key bytes | build |
- *     u8    u8     u16     u32      i64        u64    u32     u16         u16
+ *   0     1      2       4       8         16      24      28          30      32
+ *   | ver | kind | flags | zeros | wall ns | zeros | count | key bytes | build |
+ *     u8    u8     u16             i64               u32     u16         u16
  *   32
  *   | key … condition … statements … crc32c |
  *
@@ -375,16 +384,11 @@ int wire_digest_get(struct slice body, struct wire_digest *d) MUST_USE;
  *   statement:  u32 sql bytes, sql, u32 parameter count, parameters
  *   parameter:  u8 type, u8 name bytes, name, value: NULL -; INTEGER i64; REAL f64 bits;
  *               TEXT/BLOB u32 len, bytes
- *   rows:       flag ROWS: u32 n, n statements after the others: the rows that the entry changed
- *               (src/db/entry/db_rows.c)
  *   load:       CHUNK: u64 load, u64 offset, bytes; INSTALL: u64 load, u64 total bytes, u32 crc32c
- *               of all of them, with flag IF_INDEX u64 index; DROP, AWAIT: u64 load. With flag
- *               RESTORE, u64 origin follows load.
+ *               of all of them, u64 checksum of the database, with flag IF_INDEX u64 index; DROP,
+ *               AWAIT: u64 load. With flag RESTORE, u64 origin follows load.
  *
- * wire_cmd_seal sets wall, seed and crc on the leader that proposes the entry, so a forwarded
- * payload is not encoded again. wire_cmd_stamp sets build, the SQLite build of that leader. Its
- * values were returned to clients, so other nodes must compute the same ones. 0: unknown; the
- * entry is from an earlier program. */
+ * wire_cmd_seal sets wall, build and crc on the leader that proposes the entry. */
 enum { WIRE_CMD_HEAD = 32 };
 /* An idempotency key is possible for commands that may write: EXECUTE or REQUEST. Keys that nodes
  * create begin with this byte, which clients cannot send (only visible ASCII characters, at most
@@ -393,13 +397,14 @@ enum { WIRE_KEY_OF_NODE = 0x01 };
 enum wire_cmd_kind {
     WIRE_CMD_EXECUTE = 1,
     WIRE_CMD_REQUEST,
-    WIRE_CMD_QUERY,
+    WIRE_CMD_QUERY, /* in the log it only marks the place of a strong read */
     /* Parts of a loaded database file (rq/db.h): without key and statements. */
     WIRE_CMD_LOAD_CHUNK,
     WIRE_CMD_LOAD_INSTALL,
     WIRE_CMD_LOAD_DROP,
     /* The cluster is created to restore a backup (docs/decisions/0024). */
     WIRE_CMD_LOAD_AWAIT,
+    WIRE_CMD_DELTA, /* only in the log */
 };
 enum { /* flags */
        WIRE_CMD_TRANSACTION = 1,
@@ -412,25 +417,17 @@ enum { /* flags */
         * With TRANSACTION: its statements begin and end that transaction, and the first error ends
         * the entry. */
        WIRE_CMD_LOAD_TEXT = 64,
-       /* Members have different SQLite builds, and all of them execute the entry. Set by the
-        * leader. */
-       WIRE_CMD_ANY_BUILD = 128,
-       /* Nodes store the rows that the leader changed, instead of executing the statements. */
-       WIRE_CMD_ROWS = 256,
-       /* REQUEST with TRANSACTION: the client has received results of the statements. If they are
-        * different when the entry is applied, nothing is changed. Set by the builder. */
-       WIRE_CMD_RESULTS = 512,
-       WIRE_CMD_EXTENSIONS = 4096, /* the leader has SQLite extensions */
-       /* The leader runs with -fk. `start` is then the last index of its log when it started. */
-       WIRE_CMD_FOREIGN_KEYS = 8192,
-       WIRE_CMD_RESTORE = 16384, /* LOAD_INSTALL with an origin. Set by the builder. */
+       /* REQUEST: its first statements repeat the reads of a transaction. If their results differ
+        * from those that the client has received, nothing is changed. Set by the builder. */
+       WIRE_CMD_RESULTS = 128,
+       WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
 };
-/* The results that a client has received in a transaction (docs/decisions/0014). */
+/* The results that a client has received from the snapshot of a transaction. */
 struct wire_results {
     uint32_t count;  /* of statements, from the first one */
-    uint64_t digest; /* of their results (src/db/db_results.c) */
-    int64_t wall_ns; /* the clock for SQL functions, instead of the time of the entry */
-    uint64_t seed;   /* the same of random() */
+    uint64_t digest; /* of their results (src/db/sql/db_results.c) */
+    int64_t wall_ns; /* the clock for the SQL functions of these statements */
+    uint64_t seed;   /* the same for random() */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };
 
@@ -462,28 +459,11 @@ int wire_cmd_finish(struct buf *b);
 /* Append all statements of another finished payload, without its kind, flags and key. payload:
  * borrowed. An invalid payload gives ERR_PROTOCOL in b->failed. */
 void wire_cmd_join(struct buf *b, struct slice payload);
-/* Call before sealing: sets the leader's SQLite build, and whether nodes with other builds execute
- * the entry too. */
-void wire_cmd_stamp(uint8_t *payload, uint16_t build, bool any_build);
-/* Returns true if this SQLite build may execute the entry. Other builds can compute other values.
- * False for an invalid payload. */
-bool wire_cmd_is_for(struct slice payload, uint16_t build);
-/* Call after wire_cmd_stamp: sets WIRE_CMD_EXTENSIONS. */
-void wire_cmd_stamp_extensions(uint8_t *payload);
-/* Call after wire_cmd_stamp: sets WIRE_CMD_FOREIGN_KEYS and `start`, which is limited to 32 bits.
- */
-void wire_cmd_stamp_foreign_keys(uint8_t *payload, uint64_t start_index);
-/* A second condition for an entry that wire_cmd_is_for has accepted: if the leader or this node
- * (`loaded`) has extensions, only the build of the leader may execute the statements. */
-bool wire_cmd_fits_extensions(struct slice payload, uint16_t build, bool loaded);
-/* Append a sealed payload to an empty buffer, with the rows that its execution changed. rows: a
- * finished payload with a statement for each row. Returns 0, or ERR_TOO_BIG, ERR_NOMEM, also stored
- * in out->failed. */
-int wire_cmd_add_rows(struct buf *out, struct slice payload, struct slice rows);
 /* Change the kind of an unsealed REQUEST to QUERY, because all its statements are reads. */
 void wire_cmd_make_query(uint8_t *payload, size_t len);
-/* Set wall clock, seed and checksum in place. len: size of the finished payload. */
-void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint64_t seed);
+/* Set wall clock, SQLite build (db_build_id) and checksum in place. len: size of the finished
+ * payload. */
+void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build);
 
 /* For a sealed payload that wire_cmd_open has accepted. */
 int64_t wire_cmd_wall_ns(struct slice payload);
@@ -495,6 +475,7 @@ struct wire_load {
     uint64_t origin;
     uint64_t at;        /* CHUNK: offset of the bytes in the file; INSTALL: size of the file */
     uint32_t digest;    /* INSTALL: crc32c of the file */
+    uint64_t sum;       /* INSTALL: checksum of the database (struct db_checksum) */
     uint64_t if_index;  /* INSTALL: refused if an entry after this one changed data; 0: never */
     struct slice bytes; /* CHUNK: 1 .. LIMIT_LOAD_CHUNK_BYTES bytes; borrowed */
 };
@@ -505,18 +486,14 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
 struct wire_cmd { /* reader; slices are borrowed from the payload */
     enum wire_cmd_kind kind;
     uint16_t flags;
-    uint16_t build;       /* SQLite build of the leader that proposed it; 0: unknown */
-    uint32_t start_index; /* flag FOREIGN_KEYS; else 0 */
+    uint16_t build; /* SQLite build of the leader that proposed it; 0: unknown */
     int64_t wall_ns;
-    uint64_t seed;
     struct slice idempotency_key;
     struct slice body;           /* all bytes between key and checksum */
     struct wire_results results; /* flag RESULTS; else zeros */
     uint64_t if_index;           /* flag IF_INDEX; else 0 */
     uint32_t if_count;           /* flag IF: number of statements, query and rows */
     struct slice if_body;        /* private */
-    uint32_t rows_count;         /* flag ROWS; else 0 */
-    struct slice rows_body;      /* private */
     uint32_t statement_count;
     struct slice rest;     /* private: unread statements */
     uint32_t params_left;  /* private: unread parameters of the current statement */
@@ -524,17 +501,16 @@ struct wire_cmd { /* reader; slices are borrowed from the payload */
 };
 static inline bool wire_cmd_loads(const struct wire_cmd *c)
 {
-    return c->kind >= WIRE_CMD_LOAD_CHUNK;
+    return c->kind >= WIRE_CMD_LOAD_CHUNK && c->kind <= WIRE_CMD_LOAD_AWAIT;
 }
-/* Validate the payload with all statements, and the checksum if sealed. Returns 0, ERR_PROTOCOL,
+/* Validate the payload completely. sealed: it is that of a log entry, with a checksum; otherwise
+ * that of a request. Returns 0, ERR_PROTOCOL,
  * ERR_VERSION, ERR_CORRUPT. */
 int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c) MUST_USE;
 /* Create a reader for the condition: first the query, then each row. Flag IF must be set. */
 void wire_cmd_if_open(const struct wire_cmd *c, struct wire_cmd *condition);
-/* Create a reader for the changed rows. Flag ROWS must be set. */
-void wire_cmd_rows_open(const struct wire_cmd *c, struct wire_cmd *rows);
-/* Returns true if the command needs a log entry even if it only reads (key or condition). Reads
- * only the head. */
+/* Returns true if the command needs the writer even if it only reads (key or condition). Reads only
+ * the head. */
 bool wire_cmd_must_log(struct slice payload);
 /* Read the next statement: SQL text and number of parameters. Unread parameters of the previous one
  * are skipped. Returns 0, or ERR_EOF at the end. */

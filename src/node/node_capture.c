@@ -39,11 +39,8 @@ static int send_message(void *ctx, uint64_t to, const struct cdc_message *m)
 {
     struct node *n = ctx;
     peer_conn c = peer_conns_to(n, to);
-    uint16_t protocol = peer_protocol_of(n->peers, c);
     uint8_t body[MESSAGE_BYTES] = {(uint8_t)m->kind};
 
-    if (protocol < WIRE_PROTOCOL_CDC)
-        return protocol ? ERR_VERSION : ERR_NOT_FOUND;
     put_u64(body + AT_MARK, m->mark);
     put_u64(body + AT_UNTIL, m->until);
     return peer_send(n->peers, c, WIRE_CDC, 0, slice_of(body, sizeof(body)));

@@ -80,7 +80,6 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     sqlite_build_on_handshake(n, h);
     peer_rpc_on_connect(n, c);
     snapshot_receive_on_connect(n, c);
-    digest_compare_on_connect(n, c);
     raft_logging_peer(n, peer_conns_find(n, c), false);
     if (dialled)
         request_retry_now(n);
@@ -280,10 +279,6 @@ static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
     if (!out)
         return;
     peer_rpc_fill_member_info(n, &m);
-    if (peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_NOTICES)
-        m.behind_count = 0;
-    if (peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_USAGE)
-        m.usage.known = false;
     (void)wire_meta_put(out, &m);
     (void)peer_frame_send(n->peers, c);
     n->counters.served.meta_replies++;
@@ -306,10 +301,6 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     case WIRE_IMAGE_RES:
         snapshot_receive_on_reply(n, c, f);
-        return;
-    case WIRE_DIGEST:
-        if (accepts_raft(n, from) && !peer_conns_is_another(n, from))
-            digest_compare_on_message(n, c, from->id, f);
         return;
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))

@@ -1,5 +1,5 @@
-/* wire_cmd.c — payload of NORMAL log entries: statements with typed parameters. wire.h specifies
- * the format.
+/* wire_cmd.c — payload of requests and of NORMAL log entries: statements with typed parameters.
+ * wire.h specifies the format.
  *
  * The api module decodes JSON directly into the builder (hot path: one buffer reservation per
  * statement and per parameter; counts are updated in place). The node module seals the payload, the
@@ -11,28 +11,26 @@
 #include <rq/wire.h>
 
 enum {
-    CMD_VERSION = 1,
+    CMD_VERSION = 2,
     CMD_CRC = 4,
     CMD_CONDITION = WIRE_CMD_IF_INDEX | WIRE_CMD_IF | WIRE_CMD_IS | WIRE_CMD_RESULTS,
     CMD_FLAGS_GIVEN =
         WIRE_CMD_TRANSACTION | WIRE_CMD_QUEUED | WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT,
-    CMD_STAMP = WIRE_CMD_ANY_BUILD | WIRE_CMD_EXTENSIONS | WIRE_CMD_FOREIGN_KEYS,
-    CMD_FLAGS = CMD_FLAGS_GIVEN | CMD_CONDITION | CMD_STAMP | WIRE_CMD_ROWS
+    CMD_FLAGS = CMD_FLAGS_GIVEN | CMD_CONDITION
 };
 
 enum { /* offsets in the head */
        AT_VERSION = 0,
        AT_KIND = 1,
        AT_FLAGS = 2,
-       AT_START = 4,
+       AT_ZEROS = 4,
        AT_WALL = 8,
-       AT_SEED = 16,
        AT_COUNT = 24,
        AT_KEY_LEN = 28,
        AT_BUILD = 30,
-       /* During construction, the seed field contains the offset of the last statement's parameter
-        * count … */
-       AT_OPEN_COUNT = AT_SEED,
+       /* During construction, the second field of zeros contains the offset of the last statement's
+        * parameter count … */
+       AT_OPEN_COUNT = 16,
        /* … and the wall clock field the offset of the condition's count. */
        AT_OPEN_IF = AT_WALL,
 };
@@ -44,7 +42,7 @@ static uint8_t *head_of(const struct buf *b)
     return b->data + b->start;
 }
 
-static void head_begin(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_t key_len)
+void wire_cmd_head(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_t key_len)
 {
     uint8_t *head = buf_reserve(b, WIRE_CMD_HEAD);
 
@@ -64,7 +62,7 @@ void wire_cmd_begin(struct buf *b, enum wire_cmd_kind kind, uint16_t flags,
 {
     ASSERT(kind >= WIRE_CMD_EXECUTE && kind <= WIRE_CMD_QUERY);
     ASSERT((flags & ~CMD_FLAGS_GIVEN) == 0);
-    head_begin(b, kind, flags, idempotency_key.len);
+    wire_cmd_head(b, kind, flags, idempotency_key.len);
     (void)buf_append_slice(b, idempotency_key);
     if (idempotency_key.len > LIMIT_KEY_BYTES)
         wire_fail(b, ERR_INVALID);
@@ -238,62 +236,23 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_AWAIT);
     ASSERT(l->id != 0);
     ASSERT((l->origin == 0 && l->if_index == 0) || kind == WIRE_CMD_LOAD_INSTALL);
-    head_begin(b, kind, (l->origin ? WIRE_CMD_RESTORE : 0) | (l->if_index ? WIRE_CMD_IF_INDEX : 0),
-               0);
+    wire_cmd_head(b, kind,
+                  (l->origin ? WIRE_CMD_RESTORE : 0) | (l->if_index ? WIRE_CMD_IF_INDEX : 0), 0);
     wire_give_u64(b, l->id);
     if (l->origin)
         wire_give_u64(b, l->origin);
     if (kind < WIRE_CMD_LOAD_DROP)
         wire_give_u64(b, l->at);
-    if (kind == WIRE_CMD_LOAD_INSTALL)
+    if (kind == WIRE_CMD_LOAD_INSTALL) {
         wire_give_u32(b, l->digest);
+        wire_give_u64(b, l->sum);
+    }
     if (l->if_index)
         wire_give_u64(b, l->if_index);
     if (kind == WIRE_CMD_LOAD_CHUNK)
         (void)buf_append_slice(b, l->bytes);
     wire_give_u32(b, 0); /* checksum, set by wire_cmd_seal */
     return b->failed;
-}
-
-void wire_cmd_stamp(uint8_t *payload, uint16_t build, bool any_build)
-{
-    uint16_t flags = get_u16(payload + AT_FLAGS) & (uint16_t)~CMD_STAMP;
-
-    put_u16(payload + AT_FLAGS, any_build ? flags | WIRE_CMD_ANY_BUILD : flags);
-    put_u16(payload + AT_BUILD, build);
-    put_u32(payload + AT_START, 0);
-}
-
-void wire_cmd_stamp_extensions(uint8_t *payload)
-{
-    put_u16(payload + AT_FLAGS, get_u16(payload + AT_FLAGS) | WIRE_CMD_EXTENSIONS);
-}
-
-void wire_cmd_stamp_foreign_keys(uint8_t *payload, uint64_t start_index)
-{
-    put_u16(payload + AT_FLAGS, get_u16(payload + AT_FLAGS) | WIRE_CMD_FOREIGN_KEYS);
-    put_u32(payload + AT_START, start_index < UINT32_MAX ? (uint32_t)start_index : UINT32_MAX);
-}
-
-int wire_cmd_add_rows(struct buf *out, struct slice payload, struct slice rows)
-{
-    struct wire_cmd c;
-
-    ASSERT(buf_len(out) == 0 && payload.len >= WIRE_CMD_HEAD + CMD_CRC);
-    if (wire_cmd_open(rows, false, &c))
-        UNREACHABLE(); /* the caller has just built it */
-    (void)buf_append(out, payload.data, payload.len - CMD_CRC);
-    wire_give_u32(out, c.statement_count);
-    (void)buf_append_slice(out, c.rest);
-    wire_give_u32(out, 0);
-    if (!out->failed && buf_len(out) > LIMIT_ENTRY_BYTES)
-        wire_fail(out, ERR_TOO_BIG);
-    if (out->failed)
-        return out->failed;
-    flag_set(out, WIRE_CMD_ROWS);
-    uint8_t *crc = out->data + out->start + buf_len(out) - CMD_CRC;
-    put_u32(crc, crc32c(0, head_of(out), buf_len(out) - CMD_CRC));
-    return 0;
 }
 
 void wire_cmd_make_query(uint8_t *payload, size_t len)
@@ -303,12 +262,12 @@ void wire_cmd_make_query(uint8_t *payload, size_t len)
     payload[AT_KIND] = WIRE_CMD_QUERY;
 }
 
-void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint64_t seed)
+void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build)
 {
     ASSERT(len >= WIRE_CMD_HEAD + CMD_CRC);
     ASSERT(payload[AT_VERSION] == CMD_VERSION);
     put_u64(payload + AT_WALL, (uint64_t)wall_ns);
-    put_u64(payload + AT_SEED, seed);
+    put_u16(payload + AT_BUILD, build);
     put_u32(payload + len - CMD_CRC, crc32c(0, payload, len - CMD_CRC));
 }
 
@@ -318,27 +277,6 @@ int64_t wire_cmd_wall_ns(struct slice payload)
 {
     ASSERT(payload.len >= WIRE_CMD_HEAD);
     return (int64_t)get_u64(payload.data + AT_WALL);
-}
-
-bool wire_cmd_is_for(struct slice payload, uint16_t build)
-{
-    if (payload.len < WIRE_CMD_HEAD)
-        return false;
-    /* A read changes no data, and a load contains complete pages. */
-    return payload.data[AT_KIND] >= WIRE_CMD_QUERY || get_u16(payload.data + AT_BUILD) == build ||
-           (get_u16(payload.data + AT_FLAGS) & WIRE_CMD_ANY_BUILD) != 0;
-}
-
-bool wire_cmd_fits_extensions(struct slice payload, uint16_t build, bool loaded)
-{
-    ASSERT(payload.len >= WIRE_CMD_HEAD);
-    uint16_t flags = get_u16(payload.data + AT_FLAGS);
-
-    if (payload.data[AT_KIND] >= WIRE_CMD_QUERY || (flags & WIRE_CMD_ROWS))
-        return true;
-    if (flags & WIRE_CMD_EXTENSIONS)
-        return loaded && get_u16(payload.data + AT_BUILD) == build;
-    return !loaded;
 }
 
 static uint32_t take_statement(struct wire_reader *r, struct slice *sql)
@@ -421,16 +359,17 @@ static void condition_take(struct wire_reader *r, struct wire_cmd *c)
     c->if_body = slice_of(from, r->bad ? 0 : (size_t)(r->at - from));
 }
 
-static int head_check(const uint8_t *head)
+static int head_check(const uint8_t *head, bool sealed)
 {
     uint16_t flags = get_u16(head + AT_FLAGS);
 
-    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_LOAD_AWAIT)
+    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_DELTA ||
+        (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
         flags &= (uint16_t) ~(WIRE_CMD_RESTORE | WIRE_CMD_IF_INDEX);
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
-        ((flags & ~CMD_STAMP) || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
+        (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
     if (flags & ~CMD_FLAGS)
         return ERR_PROTOCOL;
@@ -439,24 +378,13 @@ static int head_check(const uint8_t *head)
     if ((flags & WIRE_CMD_IS) && !(flags & WIRE_CMD_IF))
         return ERR_PROTOCOL;
     if ((flags & WIRE_CMD_RESULTS) &&
-        (head[AT_KIND] != WIRE_CMD_REQUEST || !(flags & WIRE_CMD_TRANSACTION) ||
-         (flags & CMD_CONDITION) != WIRE_CMD_RESULTS))
+        (head[AT_KIND] != WIRE_CMD_REQUEST || (flags & CMD_CONDITION) != WIRE_CMD_RESULTS))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_QUERY && get_u16(head + AT_KEY_LEN) > 0)
         return ERR_PROTOCOL; /* a read needs no idempotency key */
-    if (get_u32(head + AT_START) != 0 && !(flags & WIRE_CMD_FOREIGN_KEYS))
+    if (get_u32(head + AT_ZEROS) != 0)
         return ERR_PROTOCOL;
     return get_u32(head + AT_COUNT) > LIMIT_STATEMENTS ? ERR_PROTOCOL : 0;
-}
-
-static void rows_take(struct wire_reader *r, struct wire_cmd *c)
-{
-    c->rows_count = (c->flags & WIRE_CMD_ROWS) ? wire_take_u32(r) : 0;
-    if (c->rows_count > LIMIT_STATEMENTS)
-        r->bad = true;
-    const uint8_t *from = r->at;
-    statements_pass(r, c->rows_count);
-    c->rows_body = slice_of(from, r->bad ? 0 : (size_t)(r->at - from));
 }
 
 static int load_open(struct wire_cmd *c)
@@ -469,8 +397,10 @@ static int load_open(struct wire_cmd *c)
         r.bad = true;
     if (c->kind < WIRE_CMD_LOAD_DROP)
         l->at = wire_take_u64(&r);
-    if (c->kind == WIRE_CMD_LOAD_INSTALL)
+    if (c->kind == WIRE_CMD_LOAD_INSTALL) {
         l->digest = wire_take_u32(&r);
+        l->sum = wire_take_u64(&r);
+    }
     if ((c->flags & WIRE_CMD_IF_INDEX) && (l->if_index = wire_take_u64(&r)) == 0)
         r.bad = true;
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
@@ -491,12 +421,10 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
         return ERR_PROTOCOL;
     if (head[AT_VERSION] != CMD_VERSION)
         return ERR_VERSION;
-    if (!sealed && (get_u16(head + AT_FLAGS) & WIRE_CMD_ROWS))
-        return ERR_PROTOCOL; /* only a leader adds rows, and then seals the payload */
     size_t body_len = payload.len - CMD_CRC;
     if (sealed && get_u32(head + body_len) != crc32c(0, head, body_len))
         return ERR_CORRUPT;
-    int rc = head_check(head);
+    int rc = head_check(head, sealed);
     if (rc)
         return rc;
     size_t key_len = get_u16(head + AT_KEY_LEN);
@@ -505,19 +433,18 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
     c->kind = (enum wire_cmd_kind)head[AT_KIND];
     c->flags = get_u16(head + AT_FLAGS);
     c->build = get_u16(head + AT_BUILD);
-    c->start_index = get_u32(head + AT_START);
     c->wall_ns = (int64_t)get_u64(head + AT_WALL);
-    c->seed = get_u64(head + AT_SEED);
     c->idempotency_key = slice_of(head + WIRE_CMD_HEAD, key_len);
     c->statement_count = get_u32(head + AT_COUNT);
     c->params_left = 0;
     c->body = slice_of(head + WIRE_CMD_HEAD + key_len, body_len - WIRE_CMD_HEAD - key_len);
     c->load = (struct wire_load){0};
-    if (wire_cmd_loads(c)) {
+    if (c->kind > WIRE_CMD_QUERY) {
+        c->results = (struct wire_results){0};
         c->if_index = 0;
         c->if_count = 0;
         c->rest = slice_of(NULL, 0);
-        return load_open(c);
+        return c->kind == WIRE_CMD_DELTA ? wire_delta_check(c->body) : load_open(c);
     }
     struct wire_reader r = wire_reader_of(c->body);
     condition_take(&r, c);
@@ -526,18 +453,7 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
     if (r.bad)
         return ERR_PROTOCOL;
     c->rest = slice_of(from, (size_t)(r.at - from));
-    c->body.len = (size_t)(r.at - c->body.data);
-    rows_take(&r, c);
     return wire_reader_end(&r);
-}
-
-void wire_cmd_rows_open(const struct wire_cmd *c, struct wire_cmd *rows)
-{
-    ASSERT(c->flags & WIRE_CMD_ROWS);
-    *rows = *c;
-    rows->statement_count = c->rows_count;
-    rows->params_left = 0;
-    rows->rest = c->rows_body;
 }
 
 void wire_cmd_if_open(const struct wire_cmd *c, struct wire_cmd *condition)

@@ -8,6 +8,7 @@
 #include <rq/util/buf.h>
 #include <rq/util/endian.h>
 #include <rq/util/slice.h>
+#include <rq/wire.h>
 
 struct wire_reader {
     const uint8_t *at; /* next byte */
@@ -147,5 +148,10 @@ static inline void wire_give_text(struct buf *b, struct slice s, size_t max)
     wire_give_u16(b, (uint16_t)s.len);
     (void)buf_append_slice(b, s);
 }
+
+/* wire_cmd.c: starts a payload on an empty buffer. */
+void wire_cmd_head(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_t key_len);
+/* wire_delta.c: returns 0 if the body of a DELTA is valid, else ERR_PROTOCOL. */
+int wire_delta_check(struct slice body);
 
 #endif

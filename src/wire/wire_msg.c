@@ -6,7 +6,6 @@
  *   image    u64 transfer, u64 index, u32 next chunk, u8 window, u8 flags (1 zstd)
  *   image reply
  *            u16 rc, u64 transfer, u32 chunk, u8 flags (1 packed), T error text, B bytes
- *   digest   u64 index, u64 digest, u8 flags (1 includes rows)
  *   hello    u16 lowest protocol version, u16 highest, u64 cluster, u64 store, u64 id, u64 expected
  *            id, u64 expected store, T name, T raft address, T api url, T version, T sqlite; later
  *            versions may append fields
@@ -17,12 +16,14 @@
  *            if members are behind: u8 count, and for each u64 id, u64 entries, u8 why
  *   member   T name, T user, T password
  *   index    u16 rc, u64 term, u64 index
- *   forward  u8 kind, u8 level, u8 flags (1 further, 2 in parts), u8 0, u32 encode options,
- *            u64 timeout ms, u64 linearizable timeout ms, u64 db timeout ns, u64 wait index, T
- *            user, T password, B log payload
+ *   session  u8 flags (1 own, 2 has settings); if own: u32 settings, i64 rowid, i64 changes, i64
+ *            total changes
+ *   forward  u8 kind, u8 level, u8 flags (1 further, 2 in parts), u8 step, u32 encode options,
+ *            u64 timeout ms, u64 linearizable timeout ms, u64 db timeout ns, u64 wait index, u64
+ *            transaction, session, T user, T password, B command
  *   forward reply
- *            u16 rc, u8 flags (1 more), u64 raft index, u64 queue, u64 sync, u64 quorum, u64 apply,
- *            u64 wait, u64 run ns, B error text, B encoded results
+ *            u16 rc, u8 flags (1 more, 2 in transaction), session, u64 raft index, u64 queue, u64
+ *            sync, u64 quorum, u64 apply, u64 wait, u64 run ns, B error text, B encoded results
  *   forward pull
  *            u8 flags (1 stop, 2 cancel) */
 #include "wire_int.h"
@@ -33,11 +34,11 @@
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
 enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4 };
 enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2 };
-enum { FLAG_MORE = 1 };
+enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
+enum { FLAG_OWN = 1, FLAG_SETTINGS = 2 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
 enum { FLAG_ZSTD = 1 };
 enum { FLAG_PACKED = 1 };
-enum { FLAG_ROWS = 1 };
 
 /* u32 length and bytes. More bytes than a frame can contain are refused immediately. */
 static void give_bytes(struct buf *out, struct slice s)
@@ -299,6 +300,33 @@ int wire_index_get(struct slice body, struct wire_index *a)
     return wire_reader_end(&r);
 }
 
+static void give_session(struct buf *out, const struct wire_session *s)
+{
+    wire_give_u8(out, (uint8_t)((s->own ? FLAG_OWN : 0) | (s->has_settings ? FLAG_SETTINGS : 0)));
+    if (!s->own)
+        return;
+    wire_give_u32(out, s->settings);
+    wire_give_u64(out, (uint64_t)s->last_insert_rowid);
+    wire_give_u64(out, (uint64_t)s->changes);
+    wire_give_u64(out, (uint64_t)s->total_changes);
+}
+
+static void take_session(struct wire_reader *r, struct wire_session *s)
+{
+    uint8_t flags = wire_take_flags(r, FLAG_OWN | FLAG_SETTINGS);
+
+    *s = (struct wire_session){.own = (flags & FLAG_OWN) != 0,
+                               .has_settings = (flags & FLAG_SETTINGS) != 0};
+    if (!s->own) {
+        r->bad |= s->has_settings;
+        return;
+    }
+    s->settings = wire_take_u32(r);
+    s->last_insert_rowid = (int64_t)wire_take_u64(r);
+    s->changes = (int64_t)wire_take_u64(r);
+    s->total_changes = (int64_t)wire_take_u64(r);
+}
+
 int wire_forward_put(struct buf *out, const struct wire_forward *f)
 {
     ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_BACKUP);
@@ -307,12 +335,14 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u8(out, (uint8_t)f->level);
     wire_give_u8(out,
                  (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0)));
-    wire_give_u8(out, 0);
+    wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
     wire_give_u64(out, f->timeout_ms);
     wire_give_u64(out, f->linearizable_timeout_ms);
     wire_give_u64(out, f->db_timeout_ns);
     wire_give_u64(out, f->wait_index);
+    wire_give_u64(out, f->transaction);
+    give_session(out, &f->session);
     wire_give_text(out, f->user, WIRE_USER_MAX);
     wire_give_text(out, f->password, WIRE_PASSWORD_MAX);
     give_bytes(out, f->payload);
@@ -328,18 +358,24 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS);
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
-    wire_take_zeros(&r, 1);
+    uint8_t step = wire_take_u8(&r);
     f->encode_options = wire_take_u32(&r);
     f->timeout_ms = wire_take_u64(&r);
     f->linearizable_timeout_ms = wire_take_u64(&r);
     f->db_timeout_ns = wire_take_u64(&r);
     f->wait_index = wire_take_u64(&r);
+    f->transaction = wire_take_u64(&r);
+    take_session(&r, &f->session);
     f->user = wire_take_text(&r, WIRE_USER_MAX);
     f->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
     f->payload = take_bytes(&r);
     if (kind < WIRE_EXECUTE || kind > WIRE_BACKUP || level > WIRE_LEVEL_AUTO ||
         f->wait_index > INT64_MAX)
         return ERR_PROTOCOL;
+    if (step > WIRE_STEP_ROLLBACK || (step != 0) != (f->transaction != 0) ||
+        (step != 0 && (kind != WIRE_REQUEST || !f->session.own)))
+        return ERR_PROTOCOL;
+    f->step = (enum wire_step)step;
     f->kind = (enum wire_request_kind)kind;
     f->level = (enum wire_level)level;
     return wire_reader_end(&r);
@@ -349,7 +385,9 @@ int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a
 {
     ASSERT(a->rc == 0 || !a->more);
     wire_give_u16(out, wire_rc_put(a->rc));
-    wire_give_u8(out, a->more ? FLAG_MORE : 0);
+    wire_give_u8(
+        out, (uint8_t)((a->more ? FLAG_MORE : 0) | (a->in_transaction ? FLAG_IN_TRANSACTION : 0)));
+    give_session(out, &a->session);
     wire_give_u64(out, a->raft_index);
     wire_give_u64(out, a->phases.queue_ns);
     wire_give_u64(out, a->phases.sync_ns);
@@ -367,7 +405,10 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     struct wire_reader r = wire_reader_of(body);
 
     a->rc = take_rc(&r);
-    a->more = wire_take_flags(&r, FLAG_MORE) != 0;
+    uint8_t flags = wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION);
+    a->more = (flags & FLAG_MORE) != 0;
+    a->in_transaction = (flags & FLAG_IN_TRANSACTION) != 0;
+    take_session(&r, &a->session);
     a->raft_index = wire_take_u64(&r);
     a->phases.queue_ns = wire_take_u64(&r);
     a->phases.sync_ns = wire_take_u64(&r);
@@ -445,26 +486,6 @@ int wire_image_res_get(struct slice body, struct wire_image_res *res)
     res->text = wire_take_text(&r, WIRE_TEXT_MAX);
     res->chunk = take_bytes(&r);
     if (res->rc ? res->chunk.len != 0 : res->chunk.len == 0 || res->transfer == 0)
-        r.bad = true;
-    return wire_reader_end(&r);
-}
-
-int wire_digest_put(struct buf *out, const struct wire_digest *d)
-{
-    wire_give_u64(out, d->index);
-    wire_give_u64(out, d->digest);
-    wire_give_u8(out, d->rows ? FLAG_ROWS : 0);
-    return out->failed;
-}
-
-int wire_digest_get(struct slice body, struct wire_digest *d)
-{
-    struct wire_reader r = wire_reader_of(body);
-
-    d->index = wire_take_u64(&r);
-    d->digest = wire_take_u64(&r);
-    d->rows = wire_take_flags(&r, FLAG_ROWS) != 0;
-    if (d->index == 0)
         r.bad = true;
     return wire_reader_end(&r);
 }

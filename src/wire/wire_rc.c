@@ -42,6 +42,7 @@ static const int rc_of_number[] = {
     [33] = ERR_NAME_TOO_LONG,
     [34] = ERR_LINK_LOOP,
     [35] = ERR_OPEN_FILES,
+    [36] = ERR_ABORTED,
 };
 
 enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };

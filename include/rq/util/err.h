@@ -53,7 +53,8 @@
     X(ERR_IS_DIRECTORY, 500, "is a directory")                                                     \
     X(ERR_NAME_TOO_LONG, 500, "file name too long")                                                \
     X(ERR_LINK_LOOP, 500, "too many levels of symbolic links")                                     \
-    X(ERR_OPEN_FILES, 503, "too many open files")
+    X(ERR_OPEN_FILES, 503, "too many open files")                                                  \
+    X(ERR_ABORTED, 409, "the transaction was rolled back")
 
 enum err {
     ERR_OK = 0,

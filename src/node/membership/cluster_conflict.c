@@ -322,8 +322,7 @@ void cluster_conflict_notify_removed(struct node *n, const struct peer_conns_ent
                                   .text = slice_str("no member of this cluster")};
     struct buf *out = NULL;
 
-    if (n->view.leader && n->view.conf_committed &&
-        peer_protocol_of(n->peers, to->conn) >= WIRE_PROTOCOL_NOTICES)
+    if (n->view.leader && n->view.conf_committed)
         out = peer_frame_begin(n->peers, to->conn, WIRE_REFUSED, 0);
     if (!out)
         return;

@@ -102,8 +102,12 @@ static void unsent_send(struct forwarded_reply *r)
                        &r->link); /* the replies on one connection take turns */
         return;
     }
-    struct wire_forward_answer a = {
-        .more = r->more, .raft_index = r->raft_index, .phases = r->phases, .body = left};
+    struct wire_forward_answer a = {.more = r->more,
+                                    .raft_index = r->raft_index,
+                                    .phases = r->phases,
+                                    .session = r->session,
+                                    .in_transaction = r->in_transaction,
+                                    .body = left};
     bool sent = answer_send(r, &a);
     buf_reset(&r->unsent, 0);
     answer_over(r, sent);
@@ -135,6 +139,8 @@ static void unsent_begin(struct forwarded_reply *r, const struct node_answer *a)
 {
     r->raft_index = a->raft_index;
     r->phases = a->phases;
+    r->session = a->session;
+    r->in_transaction = a->in_transaction;
     if (!peer_conns_find(r->node, r->conn)) {
         reply_drop(r); /* a lost connection never becomes idle */
         return;
@@ -157,6 +163,8 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
         .more = a->more,
         .raft_index = a->raft_index,
         .phases = a->phases,
+        .session = a->session,
+        .in_transaction = a->in_transaction,
         .text = a->text ? slice_str(a->text) : slice_of(NULL, 0),
         .body = a->body,
     };

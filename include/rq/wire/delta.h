@@ -1,0 +1,65 @@
+/* delta.h — the log entry for writes that the leader has executed: the bytes of pages that changed
+ * (docs/decisions/0026). Pure: any thread.
+ *
+ * It is a command of kind WIRE_CMD_DELTA (rq/wire.h) with this body:
+ *
+ *   | flags | page bytes | pages … | state bytes | state | event bytes | events | commands … |
+ *     u8      u32                    u32                   u32
+ *                                  └── only with flag LAST ─────────────────────────────────┘
+ *   page:     u8 file, u32 number, u32 crc32c of the resulting page, u16 edit bytes, edits
+ *   edit:     u16 offset, u16 length, the bytes; or u16 offset, u16 length + 0x8000, u16 offset of
+ *             the bytes in the old page
+ *   command:  u16 user bytes, user, u16 text bytes, text
+ *
+ * A large transaction is a series of entries: the first has flag FIRST, the last has flag LAST. A
+ * page occurs once in a series. Its edits refer to its content before the series, or to zeros if
+ * the file was shorter. */
+#ifndef RQ_WIRE_DELTA_H
+#define RQ_WIRE_DELTA_H
+
+#include <rq/wire.h>
+
+enum { WIRE_PAGE_BYTES = 4096, WIRE_DELTA_FILES = 2, WIRE_COMMAND_TEXT_MAX = 1024 };
+enum { /* flags */
+       WIRE_DELTA_FIRST = 1,
+       WIRE_DELTA_LAST = 2,
+       WIRE_DELTA_CAPTURED = 4, /* with LAST: the leader captures row changes */
+};
+
+struct wire_page {
+    uint8_t file;       /* below WIRE_DELTA_FILES */
+    uint32_t number;    /* from 1 */
+    uint32_t crc;       /* of the page after the edits */
+    struct slice edits; /* borrowed; set by wire_delta_next_page */
+};
+/* All slices are borrowed. Without flag LAST only `pages` has bytes. */
+struct wire_delta {
+    uint8_t flags;
+    struct slice pages;    /* read it with wire_delta_next_page */
+    struct slice state;    /* replicated state after the transaction; src/db defines it */
+    struct slice events;   /* changed rows: JSON objects with commas between them, in one line */
+    struct slice commands; /* who sent which SQL; read it with wire_delta_next_command */
+};
+
+/* Builder. Call order, on an empty buffer: begin, any number of pages, finish, wire_cmd_seal.
+ * Errors are stored in b->failed. */
+void wire_delta_begin(struct buf *b);
+/* Append the edits that turn `old` into `now`; both have WIRE_PAGE_BYTES, and old NULL means zeros.
+ * Returns false if the page has not changed: then nothing was appended. */
+bool wire_delta_page(struct buf *b, const struct wire_page *p, const uint8_t *old,
+                     const uint8_t *now);
+/* d: copied; d->pages is not used. Returns 0, ERR_TOO_BIG or ERR_NOMEM. */
+int wire_delta_finish(struct buf *b, const struct wire_delta *d) MUST_USE;
+/* Append to a buffer for wire_delta.commands. A longer text than WIRE_COMMAND_TEXT_MAX is cut. */
+void wire_delta_command(struct buf *commands, struct slice user, struct slice sql);
+
+/* Reader. c: of kind WIRE_CMD_DELTA, accepted by wire_cmd_open, so no later call can fail. */
+void wire_delta_open(const struct wire_cmd *c, struct wire_delta *out);
+/* Both remove the first element, and return false if there is none. */
+bool wire_delta_next_page(struct slice *pages, struct wire_page *out);
+bool wire_delta_next_command(struct slice *commands, struct slice *user, struct slice *sql);
+/* Write the edited page to `now`. old: WIRE_PAGE_BYTES, not overlapping. The caller compares the
+ * checksum. */
+void wire_page_apply(const struct wire_page *p, const uint8_t *old, uint8_t *now);
+
+#endif
