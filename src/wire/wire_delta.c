@@ -6,6 +6,7 @@
  * changed bytes are searched in the old page, and copied from there if they are found. */
 #include "wire_int.h"
 
+#include <rq/util/assert.h>
 #include <rq/wire/delta.h>
 
 enum {
