@@ -35,6 +35,10 @@ endfunction()
 # Inputs that once failed. The longer ones run by hand: tools/cases.
 rq_process_test(cases ../tools/cases $<TARGET_FILE:rqlited> --quick --timed no)
 rq_timed_test(cases_timed ../tools/cases $<TARGET_FILE:rqlited> --quick --timed yes)
+# The memory of a program with sanitizers cannot be limited; the long tests run without them.
+rq_process_test(cases_memory ../tools/cases $<TARGET_FILE:rqlited> 50)
+set_tests_properties(process/cases_memory PROPERTIES LABELS "process;long")
+add_dependencies(long_tests rqlited)
 rq_timed_test(bad_input integration/bad_input.py $<TARGET_FILE:rqlited>)
 rq_timed_test(diagnostics integration/diagnostics.py $<TARGET_FILE:rqlited>)
 rq_process_test(compat compat/run.py --daemon $<TARGET_FILE:rqlited>)
