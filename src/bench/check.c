@@ -56,3 +56,24 @@ bool check_reply(const struct conn_reply *reply, bool status_only, char *reason,
                  !contains(reply->body, "\"error\"");
     return status_only || plain || check_results(reply->body, reason, reason_max);
 }
+
+bool check_begun(const struct conn_reply *reply, char id[CHECK_ID_MAX], char *reason,
+                 size_t reason_max)
+{
+    if (!check_reply(reply, true, reason, reason_max))
+        return false;
+    cJSON *root = cJSON_ParseWithLength((const char *)reply->body.data, reply->body.len);
+    const char *text = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(root, "transaction"));
+    bool good = text && strlen(text) < CHECK_ID_MAX && !strpbrk(text, " \r\n");
+    if (good)
+        (void)snprintf(id, CHECK_ID_MAX, "%s", text);
+    else
+        (void)snprintf(reason, reason_max, "the response has no ID of a transaction");
+    cJSON_Delete(root);
+    return good;
+}
+
+bool check_committed(const struct conn_reply *reply, char *reason, size_t reason_max)
+{
+    return check_reply(reply, !contains(reply->body, "\"error\""), reason, reason_max);
+}

@@ -10,6 +10,12 @@
 
 enum { REQUEST_MAX = 1 << 30, TICK_NS = 200000 };
 
+/* What the request of a connection does. A transaction counts as one request in the results:
+ *
+ *   BEGIN ─► STATEMENT … ─► COMMIT
+ *               └─ failure ─► ROLLBACK */
+enum step { STEP_WHOLE, STEP_BEGIN, STEP_STATEMENT, STEP_COMMIT, STEP_ROLLBACK };
+
 struct sender { /* a connection and its request */
     struct run *run;
     struct sender *next_idle;
@@ -17,6 +23,10 @@ struct sender { /* a connection and its request */
     struct buf request, body;
     uint64_t planned_ns;
     uint32_t statements;
+    enum step step;
+    struct slice unsent;           /* lines of body that the transaction has not sent yet */
+    char id[CHECK_ID_MAX];         /* of the transaction */
+    char reason[RUN_REASON_BYTES]; /* of the failure */
 };
 struct run {
     const struct run_config *config;
@@ -52,17 +62,14 @@ static void failure_count(struct run_result *r, const char *text)
 }
 
 /* Returns false if the run ends now. */
-static bool result_add(const struct run *run, const struct sender *s,
-                       const struct conn_reply *reply)
+static bool result_add(const struct run *run, const struct sender *s, bool good)
 {
     const struct run_config *c = run->config;
     struct run_result *r = run->result;
-    char reason[sizeof(r->reasons[0].text)];
-    bool good = check_reply(reply, c->status_only, reason, sizeof(reason));
     uint64_t now = env_now_ns(run->env);
 
     if (!good && (!c->keep_going || s->planned_ns >= run->counted_ns))
-        failure_count(r, reason);
+        failure_count(r, s->reason);
     if (s->planned_ns >= run->counted_ns)
         r->elapsed_ns = run->elapsed_before_ns + now - run->counted_ns;
     if (!good || s->planned_ns < run->counted_ns)
@@ -77,21 +84,66 @@ static bool result_add(const struct run *run, const struct sender *s,
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void request_build(struct sender *s)
+static void request_send(struct sender *s, enum step step, struct slice path, struct slice body)
 {
     const struct run_config *c = s->run->config;
-    buf_reset(&s->body, SIZE_MAX);
+    s->step = step;
     buf_reset(&s->request, SIZE_MAX);
-    const struct workload_entry *e = workload_next(c->workload, &s->body);
-    http_put_request(&s->request, "POST", e->path, c->host);
+    http_put_request(&s->request, "POST", path, c->host);
     (void)buf_append_str(&s->request, c->authorization);
     http_put_header(&s->request, "Content-Type", slice_str("application/json"));
-    http_put_header_u64(&s->request, "Content-Length", buf_len(&s->body));
+    http_put_header_u64(&s->request, "Content-Length", body.len);
     http_put_end(&s->request);
-    (void)buf_append_slice(&s->request, buf_slice(&s->body));
-    ASSERT(!s->body.failed);
+    (void)buf_append_slice(&s->request, body);
     ASSERT(!s->request.failed);
-    s->statements = e->batch;
+    conn_send(&s->conn, buf_slice(&s->request));
+}
+
+static void entry_send(struct sender *s)
+{
+    buf_reset(&s->body, SIZE_MAX);
+    const struct workload_entry *e = workload_next(s->run->config->workload, &s->body);
+    ASSERT(!s->body.failed);
+    s->statements = e->batch * e->statement_count;
+    s->unsent = buf_slice(&s->body);
+    if (e->interactive)
+        request_send(s, STEP_BEGIN, e->path, slice_str(""));
+    else
+        request_send(s, STEP_WHOLE, e->path, s->unsent);
+}
+
+/* Sends the next request of a transaction. good: the previous one succeeded. */
+static void transaction_continue(struct sender *s, bool good)
+{
+    const enum step step = !good ? STEP_ROLLBACK : s->unsent.len > 0 ? STEP_STATEMENT : STEP_COMMIT;
+    char path[CHECK_ID_MAX + 32];
+    struct slice body = slice_str("");
+    (void)snprintf(path, sizeof(path), "/db/transaction/%s%s", s->id,
+                   step == STEP_ROLLBACK ? "/rollback"
+                   : step == STEP_COMMIT ? "/commit"
+                                         : "");
+    if (step == STEP_STATEMENT) {
+        const uint8_t *end = memchr(s->unsent.data, '\n', s->unsent.len);
+        body = slice_of(s->unsent.data, (size_t)(end - s->unsent.data));
+        s->unsent = slice_of(end + 1, s->unsent.len - body.len - 1);
+    }
+    request_send(s, step, slice_str(path), body);
+}
+
+static bool step_succeeded(struct sender *s, const struct conn_reply *reply)
+{
+    switch (s->step) {
+    case STEP_WHOLE:
+    case STEP_STATEMENT:
+        return check_reply(reply, s->run->config->status_only, s->reason, sizeof(s->reason));
+    case STEP_BEGIN:
+        return check_begun(reply, s->id, s->reason, sizeof(s->reason));
+    case STEP_COMMIT:
+        return check_committed(reply, s->reason, sizeof(s->reason));
+    case STEP_ROLLBACK:
+        break; /* the reason is that of the statement */
+    }
+    return false;
 }
 
 /* Returns true if the last request was sent. planned_ns: time of the next one. */
@@ -135,8 +187,7 @@ static void send_due(struct run *run)
         s->planned_ns = planned;
         run->sent += planned >= run->counted_ns;
         run->busy++;
-        request_build(s);
-        conn_send(&s->conn, buf_slice(&s->request));
+        entry_send(s);
     }
     if (run->busy == 0 && is_over(run, rate > 0 ? run->planned_ns : now))
         finish(run);
@@ -146,10 +197,15 @@ static void on_replied(struct conn *c, const struct conn_reply *reply)
 {
     struct sender *s = c->ctx;
     struct run *run = s->run;
+    const bool good = step_succeeded(s, reply);
+    if (s->step == STEP_STATEMENT || (s->step == STEP_BEGIN && good)) {
+        transaction_continue(s, good);
+        return;
+    }
     run->busy--;
     s->next_idle = run->idle;
     run->idle = s;
-    if (result_add(run, s, reply))
+    if (result_add(run, s, good))
         send_due(run);
     else
         finish(run);

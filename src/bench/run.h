@@ -11,10 +11,10 @@
 #include "latency.h"
 #include "workload.h"
 
-enum { RUN_REASONS_MAX = 16 };
+enum { RUN_REASONS_MAX = 16, RUN_REASON_BYTES = 200 };
 
 struct run_reason { /* a text of failures */
-    char text[200];
+    char text[RUN_REASON_BYTES];
     uint64_t count;
 };
 struct run_result {

@@ -26,34 +26,61 @@ void workload_fini(struct workload *w)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void put_text(struct json_writer *json, struct prng *prng, int64_t len)
+static void put_text(struct json_writer *json, struct prng *prng, int64_t len, const char *alphabet)
 {
     char letters[256];
+    const size_t choices = strlen(alphabet);
     struct buf text;
     buf_init(&text, STR_MAX);
     for (int64_t at = 0; at < len; at += (int64_t)sizeof(letters)) {
         size_t part = len - at < (int64_t)sizeof(letters) ? (size_t)(len - at) : sizeof(letters);
         for (size_t i = 0; i < part; i++)
-            letters[i] = (char)('a' + prng_below(prng, 26));
+            letters[i] = alphabet[prng_below(prng, choices)];
         (void)buf_append(&text, letters, part);
     }
     json_string(json, buf_slice(&text));
     buf_fini(&text);
 }
 
-static void put_value(struct workload *w, struct json_writer *json, const struct workload_value *v)
+/* integers: the values of the entry so far; receives this one. */
+static void put_value(struct workload *w, struct json_writer *json, const struct workload_entry *e,
+                      uint32_t at, int64_t *integers)
 {
+    const struct workload_value *v = &e->values[at];
     switch (v->kind) {
-    case WORKLOAD_SEQ:
-        json_i64(json, w->seq++);
-        return;
-    case WORKLOAD_RAND:
-        json_i64(json, v->low + (int64_t)prng_below(&w->prng, (uint64_t)(v->high - v->low) + 1));
-        return;
     case WORKLOAD_STR:
-        put_text(json, &w->prng, v->high);
+        put_text(json, &w->prng, v->high, "abcdefghijklmnopqrstuvwxyz");
+        return;
+    case WORKLOAD_HEX:
+        put_text(json, &w->prng, v->high, "0123456789ABCDEF");
+        return;
+    case WORKLOAD_SEQ:
+        integers[at] = w->seq++;
+        break;
+    case WORKLOAD_RAND:
+        integers[at] = v->low + (int64_t)prng_below(&w->prng, (uint64_t)(v->high - v->low) + 1);
+        break;
+    case WORKLOAD_SAME:
+        integers[at] = integers[v->high - 1];
+        break;
+    }
+    json_i64(json, integers[at]);
+}
+
+static void put_statement(struct workload *w, struct json_writer *json,
+                          const struct workload_entry *e, uint32_t number, int64_t *integers)
+{
+    const struct workload_statement *s = &e->statements[number];
+    const uint32_t first = number > 0 ? s[-1].values_end : 0;
+    if (first == s->values_end) {
+        json_string(json, s->sql);
         return;
     }
+    json_array_begin(json);
+    json_string(json, s->sql);
+    for (uint32_t i = first; i < s->values_end; i++)
+        put_value(w, json, e, i, integers);
+    json_array_end(json);
 }
 
 static const struct workload_entry *entry_choose(struct workload *w)
@@ -69,23 +96,18 @@ const struct workload_entry *workload_next(struct workload *w, struct buf *body)
 {
     ASSERT(w->entry_count > 0);
     const struct workload_entry *e = entry_choose(w);
-    struct json_writer json;
-    if (e->batch == 0)
-        return e;
-    json_writer_init(&json, body, false, 0);
-    json_array_begin(&json);
-    for (uint32_t n = 0; n < e->batch; n++) {
-        if (e->value_count == 0) {
-            json_string(&json, e->sql);
-            continue;
-        }
+    const uint32_t total = e->batch * e->statement_count, each = e->interactive ? 1 : total;
+    int64_t integers[WORKLOAD_VALUES_MAX] = {0};
+    for (uint32_t first = 0; first < total; first += each) {
+        struct json_writer json;
+        json_writer_init(&json, body, false, 0);
         json_array_begin(&json);
-        json_string(&json, e->sql);
-        for (uint32_t i = 0; i < e->value_count; i++)
-            put_value(w, &json, &e->values[i]);
+        for (uint32_t n = first; n < first + each; n++)
+            put_statement(w, &json, e, n % e->statement_count, integers);
         json_array_end(&json);
+        if (e->interactive)
+            (void)buf_append_byte(body, '\n');
     }
-    json_array_end(&json);
     return e;
 }
 
@@ -118,7 +140,13 @@ static bool take_number(struct slice *from, int64_t max, int64_t *out)
     return true;
 }
 
-/* Parses :seq, :rand(A,B) or :str(N) at the start of text. */
+/* Parses "N)". */
+static bool take_count(struct slice *from, int64_t *out)
+{
+    return take_number(from, STR_MAX, out) && take(from, ")") && *out >= 0;
+}
+
+/* Parses a value, such as :rand(A,B), at the start of text. */
 static bool take_value(struct slice *text, struct workload_value *v)
 {
     static const int64_t limit = INT64_C(1) << 53; /* all JSON parsers represent it exactly */
@@ -134,20 +162,35 @@ static bool take_value(struct slice *text, struct workload_value *v)
              take(&s, ")") && v->low <= v->high;
     } else if (take(&s, ":str(")) {
         v->kind = WORKLOAD_STR;
-        ok = take_number(&s, STR_MAX, &v->high) && take(&s, ")") && v->high >= 0;
+        ok = take_count(&s, &v->high);
+    } else if (take(&s, ":hex(")) {
+        v->kind = WORKLOAD_HEX;
+        ok = take_count(&s, &v->high);
+    } else if (take(&s, ":same(")) {
+        v->kind = WORKLOAD_SAME;
+        ok = take_count(&s, &v->high);
     }
     if (ok)
         *text = s;
     return ok;
 }
 
-/* Copies sql with a ? in place of each value; text in quotes is not changed. */
+static bool is_earlier_integer(const struct workload_entry *e, int64_t number)
+{
+    return number >= 1 && number <= e->value_count && e->values[number - 1].kind != WORKLOAD_STR &&
+           e->values[number - 1].kind != WORKLOAD_HEX;
+}
+
+/* Adds sql to the entry, with a ? in place of each value; text in quotes is not changed. */
 static int sql_store(struct workload *w, struct workload_entry *e, struct slice sql,
                      struct err_text *why)
 {
     struct buf out;
     bool quoted = false;
     int rc = 0;
+    if (e->statement_count == WORKLOAD_STATEMENTS_MAX)
+        return err_set(why, ERR_INVALID, "more than %d statements in an entry",
+                       WORKLOAD_STATEMENTS_MAX);
     buf_init(&out, TEXT_MAX);
     while (sql.len > 0 && rc == 0) {
         struct workload_value v;
@@ -156,8 +199,9 @@ static int sql_store(struct workload *w, struct workload_entry *e, struct slice 
             (void)buf_append_byte(&out, sql.data[0]);
             sql = slice_of(sql.data + 1, sql.len - 1);
         } else if (e->value_count == WORKLOAD_VALUES_MAX) {
-            rc = err_set(why, ERR_INVALID, "more than %d values in a statement",
-                         WORKLOAD_VALUES_MAX);
+            rc = err_set(why, ERR_INVALID, "more than %d values in an entry", WORKLOAD_VALUES_MAX);
+        } else if (v.kind == WORKLOAD_SAME && !is_earlier_integer(e, v.high)) {
+            rc = err_set(why, ERR_INVALID, ":same needs the number of an earlier integer value");
         } else {
             e->values[e->value_count++] = v;
             (void)buf_append_byte(&out, '?');
@@ -166,7 +210,8 @@ static int sql_store(struct workload *w, struct workload_entry *e, struct slice 
     const char *copy = arena_dup(&w->arena, buf_slice(&out).data, buf_len(&out));
     if (rc == 0 && (out.failed || !copy))
         rc = err_set(why, ERR_NOMEM, "the workload is too large");
-    e->sql = slice_of(copy, buf_len(&out));
+    e->statements[e->statement_count++] =
+        (struct workload_statement){slice_of(copy, buf_len(&out)), e->value_count};
     buf_fini(&out);
     return rc;
 }
@@ -180,6 +225,7 @@ static int entry_add(struct workload *w, struct slice path, uint32_t weight, uin
     *out = &w->entries[w->entry_count++];
     memset(*out, 0, sizeof(**out));
     (*out)->path = slice_of(copy, path.len);
+    (*out)->interactive = take(&path, "/db/transaction");
     (*out)->weight = weight;
     (*out)->batch = batch;
     w->weight_sum += weight;
@@ -192,7 +238,7 @@ int workload_add(struct workload *w, struct slice path, struct slice sql, uint32
     const char *copy = arena_dup(&w->arena, sql.data, sql.len);
     int rc = copy ? entry_add(w, path, 1, batch, &e) : ERR_NOMEM;
     if (rc == 0)
-        e->sql = slice_of(copy, sql.len);
+        e->statements[e->statement_count++].sql = slice_of(copy, sql.len);
     return rc;
 }
 
@@ -206,6 +252,10 @@ static int line_parse(struct workload *w, struct slice line, struct err_text *wh
 {
     int64_t weight = 0, batch = 1;
     struct workload_entry *e = NULL;
+    if (w->entry_count > 0 && take(&line, "+ ")) {
+        spaces_skip(&line);
+        return sql_store(w, &w->entries[w->entry_count - 1], line, why);
+    }
     if (!take_number(&line, WEIGHT_MAX, &weight) || weight < 1 ||
         (take(&line, "*") && (!take_number(&line, BATCH_MAX, &batch) || batch < 1)))
         return err_set(why, ERR_INVALID, "expected \"setup SQL\" or \"WEIGHT[*BATCH] PATH SQL\"");

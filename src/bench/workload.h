@@ -5,9 +5,10 @@
  *      setup SQL                       executed once, before the run
  *      WEIGHT[*BATCH] PATH SQL         sent with this weight to this endpoint, BATCH times per
  *                                      request
+ *      + SQL                           a further statement of the entry above
  * In SQL, :seq is an integer that was not used before, :rand(A,B) a random integer, :str(N) a text
- * of N letters. They are sent as parameters, so the server always receives the same text. No side
- * effects. */
+ * of N letters, :hex(N) one of N hexadecimal digits, :same(N) the Nth value of the entry again.
+ * They are sent as parameters, so the server always receives the same text. No side effects. */
 #ifndef BENCH_WORKLOAD_H
 #define BENCH_WORKLOAD_H
 
@@ -15,17 +16,30 @@
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
 
-enum { WORKLOAD_ENTRIES_MAX = 64, WORKLOAD_VALUES_MAX = 32, WORKLOAD_SETUP_MAX = 64 };
+enum {
+    WORKLOAD_ENTRIES_MAX = 64,
+    WORKLOAD_STATEMENTS_MAX = 16, /* of an entry */
+    WORKLOAD_VALUES_MAX = 32,     /* of an entry */
+    WORKLOAD_SETUP_MAX = 64
+};
 
-enum workload_kind { WORKLOAD_SEQ, WORKLOAD_RAND, WORKLOAD_STR };
+enum workload_kind { WORKLOAD_SEQ, WORKLOAD_RAND, WORKLOAD_STR, WORKLOAD_HEX, WORKLOAD_SAME };
 struct workload_value {
     enum workload_kind kind;
-    int64_t low, high; /* RAND: limits; STR: high is the length */
+    /* RAND: limits. STR, HEX: high is the length. SAME: high is the number of an earlier integer,
+     * from 1. */
+    int64_t low, high;
+};
+struct workload_statement {
+    struct slice sql;    /* with a ? for each value */
+    uint32_t values_end; /* its values end here in the entry's, and follow those of the previous */
 };
 struct workload_entry {
-    struct slice path, sql; /* sql: with a ? for each value */
+    struct slice path;
+    bool interactive; /* path begins a transaction; each statement is a request of its own */
     uint32_t weight, batch;
-    uint32_t value_count;
+    uint32_t statement_count, value_count;
+    struct workload_statement statements[WORKLOAD_STATEMENTS_MAX];
     struct workload_value values[WORKLOAD_VALUES_MAX];
 };
 struct workload {
@@ -49,8 +63,9 @@ int workload_add(struct workload *w, struct slice path, struct slice sql, uint32
 int workload_parse(struct workload *w, struct slice text, struct err_text *why) MUST_USE;
 /* Returns the text form of a named workload; NULL if there is none. */
 const char *workload_named(const char *name);
-/* Selects an entry by weight and appends its body, a JSON array of statements or nothing. An error
- * is stored in body->failed. */
+/* Selects an entry by weight and appends its body, a JSON array of statements or nothing. For an
+ * interactive entry it appends one line with such an array for each statement. An error is stored
+ * in body->failed. */
 const struct workload_entry *workload_next(struct workload *w, struct buf *body);
 
 #endif

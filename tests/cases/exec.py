@@ -1,4 +1,4 @@
-"""Cases 9 and 10: long or endless writes with concurrent writers. Also used by tools/bench/long_write.py."""
+"""Cases 9 and 10: long or endless writes with concurrent writers."""
 import http.client
 import json
 import threading

@@ -9,6 +9,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 import time
 
 from fake_node import FakeNode, Reply
@@ -73,6 +74,42 @@ def check_failures():
     want(done.returncode == 1 and done.stdout.endswith("failed to run test: connection refused\n"), done)
 
 
+def run_workload(port, text, *words):
+    with tempfile.NamedTemporaryFile("w", encoding="ascii") as f:
+        f.write(text)
+        f.flush()
+        return bench(port, "-workload", f.name, *words)
+
+
+def check_entries_with_several_statements():
+    statements = "SELECT :hex(8), :rand(1,1000000)\n+ SELECT 1\n+ SELECT :same(2)\n"
+    with FakeNode({"POST /db/execute": GOOD}) as node:
+        run_workload(node.port, "1*2 /db/execute " + statements, "-n", "1")
+        sent = json.loads(node.asked()[0].body)
+        want(len(sent) == 6 and re.fullmatch("[0-9A-F]{8}", sent[0][1]) and sent[0][1:] != sent[3][1:], sent)
+        want([sent[2][1], sent[5][1]] == [sent[0][2], sent[3][2]], sent)
+    for text in ("+ SELECT 1", "1 / SELECT :same(1)", "1 / SELECT :str(1), :same(1)", "1 / SELECT 1" + "\n+ SELECT 1" * 16):
+        done = run_workload(None, text)
+        want(done.returncode == 1 and done.stderr.startswith("line "), done)
+
+
+def check_transactions():
+    """The second transaction fails at a statement, the third at its commit, the fourth at its begin."""
+    begun, path = Reply(body={"transaction": "x"}), "/db/transaction"
+    begins, commits = iter([begun] * 3 + [Reply(body={})]), iter([Reply(body={}), Reply(body={"error": "b"})])
+    steps = iter([GOOD, GOOD, Reply(body={"results": [{"error": "a"}]}), GOOD, GOOD])
+    with FakeNode({f"POST {path}": lambda _: next(begins), f"POST {path}/x": lambda _: next(steps),
+                   f"POST {path}/x/commit": lambda _: next(commits), f"POST {path}/x/rollback": GOOD}) as node:
+        done = run_workload(node.port, f"1 {path}?mode=write SELECT 1\n+ SELECT 2", "-n", "4", "-k", "-json")
+        begin, one, two = ("?mode=write", b""), ("/x", b'["SELECT 1"]'), ("/x", b'["SELECT 2"]')
+        whole = [begin, one, two, ("/x/commit", b"")]
+        want([(r.path.removeprefix(path), r.body) for r in node.asked()] == [*whole, begin, one, ("/x/rollback", b""), *whole, begin],
+             node.asked())
+        server = json.loads(done.stdout)["servers"][0]
+        want(server["requests"] == 1 and server["failures"] == {
+            "received error: a": 1, "received error: b": 1, "the response has no ID of a transaction": 1}, done)
+
+
 def check_waiting_requests_count_as_slow():
     """A server that stops for 0.5 s in a run of 1 s: with planned times a third of all latencies and more shows it."""
     begun = []
@@ -104,7 +141,8 @@ def check_a_real_node(field):
 
 
 def main():
-    for check in (check_options, check_requests, check_failures, check_waiting_requests_count_as_slow):
+    for check in (check_options, check_requests, check_failures, check_entries_with_several_statements, check_transactions,
+                  check_waiting_requests_count_as_slow):
         check()
         print(f"{check.__name__}: ok", flush=True)
     with Field(sys.argv[1]) as field:

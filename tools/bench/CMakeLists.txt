@@ -5,8 +5,8 @@ target_link_libraries(lane_latency PRIVATE rq_env_uv)
 add_executable(limit_probe limit_probe.c)
 target_link_libraries(limit_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite)
 
-add_executable(apply_rate apply_rate.c)
-target_link_libraries(apply_rate PRIVATE rq_db rq_env_uv)
+add_executable(delay_relay delay_relay.c)
+target_link_libraries(delay_relay PRIVATE rq_flags Threads::Threads)
 
 add_executable(read_probe read_probe.c)
 target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite http_parser)

@@ -1,0 +1,72 @@
+"""PostgreSQL as a reference for applications.py: a primary and two standbys; each commit is synced on two of the three."""
+import contextlib
+import glob
+import math
+import os
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+
+from nodes import free_ports, until, want
+
+SCHEMA = """
+CREATE TABLE account(id int PRIMARY KEY, balance bigint); INSERT INTO account SELECT generate_series(1, 50000), 0;
+CREATE TABLE branch(id int PRIMARY KEY, balance bigint); INSERT INTO branch SELECT generate_series(1, 10), 0;
+CREATE TABLE history(account int, delta int, at timestamp);
+CREATE TABLE person(id serial PRIMARY KEY, mail text); CREATE TABLE profile(id serial PRIMARY KEY, person int, bio text)"""
+# Scripts of pgbench for the workloads of the same names, with one round trip for each statement.
+SCRIPTS = {
+    "tx_bank": r"""\set delta random(0, 999)
+\set account random(1, 50000)
+\set branch random(1, 10)
+BEGIN;
+UPDATE account SET balance=balance+:delta WHERE id=:account;
+SELECT balance FROM account WHERE id=:account;
+UPDATE branch SET balance=balance+:delta WHERE id=:branch;
+INSERT INTO history VALUES(:account, :delta, now());
+COMMIT;""",
+    "tx_sign_up": """BEGIN;
+INSERT INTO person(mail) VALUES('abcdefghijklmnopqrs') RETURNING id;
+INSERT INTO profile(person, bio) VALUES(lastval(), 'x');
+COMMIT;""",
+}
+
+
+class Postgres(contextlib.ExitStack):
+    def start(self):
+        folders = glob.glob("/usr/lib/postgresql/*/bin")
+        want(folders, "PostgreSQL is not installed (Debian: package postgresql)")
+        self.programs, self.ports = max(folders), free_ports(3)
+        self.root = self.enter_context(tempfile.TemporaryDirectory(prefix="rqlited-postgres.", dir=os.environ.get("RQ_TEST_FOLDER") or None))
+        self.how = {"cwd": self.root, "env": dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(self.ports[0]), PGDATABASE="postgres")}
+        if os.getuid() == 0:  # the server refuses to run as root
+            self.how["user"] = "postgres"
+            shutil.chown(self.root, "postgres")
+        self.run("initdb", "--auth=trust", "--no-sync", "0")
+        self.serve(0, "-c", "synchronous_standby_names=ANY 1 (*)")
+        until(lambda: self.run("pg_isready", check=False).returncode == 0, lambda: "PostgreSQL starts")
+        for number in (1, 2):
+            self.run("pg_basebackup", "--checkpoint=fast", "--write-recovery-conf", "-D", str(number))
+            self.serve(number)
+        standbys = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
+        until(lambda: self.run("psql", "-Atc", standbys).stdout == "2\n", lambda: "two standbys connect")
+        self.run("psql", "-c", SCHEMA)
+        return self
+
+    def run(self, program, *arguments, check=True, **more):
+        done = subprocess.run([os.path.join(self.programs, program), *arguments], capture_output=True, text=True, timeout=600,
+                              check=False, **self.how, **more)
+        want(done.returncode == 0 or not check, f"{program}: {done.stderr}")
+        return done
+
+    def serve(self, number, *arguments):
+        command = [os.path.join(self.programs, "postgres"), "-D", str(number), "-p", str(self.ports[number]), "-k", self.root]
+        server = self.enter_context(subprocess.Popen([*command, *arguments], stderr=subprocess.DEVNULL, **self.how))
+        self.callback(server.send_signal, signal.SIGQUIT)
+
+    def rate(self, workload, clients, seconds):
+        """Transactions per second."""
+        done = self.run("pgbench", "-n", "-c", str(clients), "-T", str(math.ceil(seconds)), "-f", "-", input=SCRIPTS[workload])
+        return float(re.search(r"^tps = ([\d.]+)", done.stdout, re.MULTILINE)[1])
