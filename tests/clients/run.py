@@ -11,9 +11,11 @@ If the registry is unreachable, the test and its calls are reported as skipped (
 (CI=true) it fails after a second attempt.
 """
 import argparse
+import contextlib
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 
@@ -44,8 +46,9 @@ PACKAGES = {
 }
 PROGRAMS = {"python": "python.py", "sqlalchemy20": "sqlalchemy_orm.py", "sqlalchemy21": "sqlalchemy_orm.py",
             "javascript": "javascript.mjs", "libsql_js": "libsql.mjs", "libsql_python": "libsql_package.py",
-            "libsql_orm": "libsql_orm.mjs"}
-IN_NODE_JS = ("javascript", "libsql_js", "libsql_orm")
+            "libsql_orm": "libsql_orm.mjs", "sign_ups": "sign_ups.mjs"}
+INSTALLED_AS = {"sign_ups": "libsql_orm"}
+IN_NODE_JS = ("javascript", "libsql_js", "libsql_orm", "sign_ups")
 IN_GO = ("go", "libsql_go")
 
 
@@ -83,6 +86,7 @@ def install(library, cache):
 
 
 def library_folder(library, cache):
+    library = INSTALLED_AS.get(library, library)
     strict = os.environ.get("CI") == "true"
     for _ in range(2 if strict else 1):
         folder, why = install(library, cache)
@@ -117,6 +121,20 @@ def guarded_node(field):
     return field.node("guarded", flags=["-auth", path]).start()
 
 
+def start_balancer(stack, field, three):
+    """HAProxy sends each request to the next node. Returns its port."""
+    nodes.want(shutil.which("haproxy"), "HAProxy is not installed (Debian: package haproxy)")
+    listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+    path = os.path.join(field.root, "haproxy.cfg")
+    with open(path, "w", encoding="ascii") as f:
+        print("global", "maxconn 400", "listen nodes", f"bind fd@{listener.fileno()}", "mode http", "balance roundrobin",
+              "timeout connect 10s", "timeout client 2m", "timeout server 2m",
+              *(f"server {n.name} 127.0.0.1:{n.http}" for n in three), sep="\n", file=f)
+    haproxy = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", path], pass_fds=[listener.fileno()]))
+    stack.callback(haproxy.kill)
+    return listener.getsockname()[1]
+
+
 def supervise_client(client, leader):
     """Prints the output of the client and kills the leader at its request. Returns whether the client reported its calls."""
     counted = False
@@ -144,7 +162,7 @@ def run_other(given):
 def run(given):
     folder = library_folder(given.library, given.cache)
     start, environment = command(given.library, folder)
-    with nodes.Field(given.rqlited) as field:
+    with nodes.Field(given.rqlited) as field, contextlib.ExitStack() as stack:
         three = field.three()
         for node in three:
             node.wait_ready()
@@ -152,6 +170,8 @@ def run(given):
         guarded.wait_ready()
         leader, cluster_info = addresses(three, guarded)
         cluster_info["slow"] = given.slow
+        if given.library == "sign_ups":
+            cluster_info["balancer"] = start_balancer(stack, field, three)
         environment = dict(os.environ, **environment, RQ_TOLD=json.dumps(cluster_info), RQLITED_PATH=field.binary)
         client = subprocess.Popen(start, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         try:
@@ -169,7 +189,7 @@ def run(given):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rqlited")
-    parser.add_argument("--library", required=True, choices=sorted(PACKAGES))
+    parser.add_argument("--library", required=True, choices=sorted({*PACKAGES, *INSTALLED_AS}))
     parser.add_argument("--cache", default=os.path.join(HERE, "..", "..", "build", "clients"))
     parser.add_argument("--slow", action="store_true", help="libsql_python: also wait until transactions expire")
     parser.add_argument("--other-server", type=int, metavar="PORT", help="for comparison: use this empty libSQL server instead")
