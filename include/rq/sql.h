@@ -77,6 +77,30 @@ struct sql_form {
 };
 bool sql_form(struct slice sql, struct sql_form *out);
 
+enum sql_transaction_mode { SQL_TRANSACTION_WRITE, SQL_TRANSACTION_DEFERRED, SQL_TRANSACTION_READ };
+const char *sql_transaction_mode_name(enum sql_transaction_mode mode); /* "write", …; static */
+
+struct sql_control {
+    enum sql_control_kind {
+        SQL_CONTROL_NONE, /* another statement, or a syntax error */
+        SQL_CONTROL_BEGIN,
+        SQL_CONTROL_COMMIT, /* also END */
+        SQL_CONTROL_ROLLBACK,
+        SQL_CONTROL_SAVEPOINT, /* this one and the following ones have a name */
+        SQL_CONTROL_RELEASE,
+        SQL_CONTROL_ROLLBACK_TO,
+    } kind;
+    /* BEGIN IMMEDIATE or EXCLUSIVE: WRITE; libSQL's BEGIN TRANSACTION READONLY: READ. */
+    enum sql_transaction_mode mode;
+    uint64_t name; /* a hash; equal for names that SQLite treats as equal */
+};
+/* Parses the first statement as one that controls a transaction. */
+struct sql_control sql_control_parse(struct slice sql);
+
+/* What the first word of the first statement shows. For UNKNOWN, SQLite must prepare it. */
+enum sql_effect { SQL_EFFECT_UNKNOWN, SQL_EFFECT_READS, SQL_EFFECT_WRITES };
+enum sql_effect sql_effect_of(struct slice sql);
+
 /* Parses a PRAGMA statement (also after EXPLAIN, because preparing executes it there, too). Returns
  * false if the first statement of the text is not one. For several statements use
  * sql_split_next. */

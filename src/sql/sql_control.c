@@ -1,0 +1,118 @@
+/* sql_control.c — parses the statements that control a transaction
+ * (https://sqlite.org/lang_transaction.html, https://sqlite.org/lang_savepoint.html). */
+#include <rq/sql.h>
+#include <rq/util/prng.h>
+
+struct parser {
+    struct sql_tokens tokens;
+    struct sql_token next;
+};
+
+static bool is_word(struct sql_token t, const char *word)
+{
+    return t.kind == SQL_TOKEN_WORD && sql_token_is(t, word);
+}
+
+static bool take_word(struct parser *p, const char *word)
+{
+    if (!is_word(p->next, word))
+        return false;
+    p->next = sql_tokens_next(&p->tokens);
+    return true;
+}
+
+/* Returns a hash of the name, without its quotes and in lower case; 0: the token is no name. */
+static uint64_t take_name(struct parser *p)
+{
+    const struct sql_token t = p->next;
+    size_t quoted = t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING;
+    uint64_t hash = 0;
+
+    if (!quoted && t.kind != SQL_TOKEN_WORD)
+        return 0;
+    for (size_t i = quoted; i + quoted < t.text.len; i++) {
+        uint8_t c = t.text.data[i];
+        hash = prng_mix(hash, c >= 'A' && c <= 'Z' ? c | 0x20U : c);
+        i += quoted && c == t.text.data[0] && c != '['; /* a quote in a name is doubled */
+    }
+    p->next = sql_tokens_next(&p->tokens);
+    return hash | 1;
+}
+
+/* Skips "TRANSACTION [name]". Returns true if the name is libSQL's READONLY. */
+static bool take_transaction(struct parser *p)
+{
+    if (!take_word(p, "TRANSACTION") || is_word(p->next, "TO"))
+        return false;
+    if (take_word(p, "READONLY"))
+        return true;
+    (void)take_name(p);
+    return false;
+}
+
+static enum sql_transaction_mode take_mode(struct parser *p)
+{
+    enum sql_transaction_mode mode = SQL_TRANSACTION_DEFERRED;
+
+    if (take_word(p, "IMMEDIATE") || take_word(p, "EXCLUSIVE"))
+        mode = SQL_TRANSACTION_WRITE;
+    else if (take_word(p, "READONLY"))
+        mode = SQL_TRANSACTION_READ;
+    else
+        (void)take_word(p, "DEFERRED");
+    return take_transaction(p) ? SQL_TRANSACTION_READ : mode;
+}
+
+struct sql_control sql_control_parse(struct slice sql)
+{
+    struct sql_control c = {.kind = SQL_CONTROL_NONE, .mode = SQL_TRANSACTION_DEFERRED};
+    struct parser p;
+
+    sql_tokens_init(&p.tokens, sql);
+    p.next = sql_tokens_first(&p.tokens);
+    if (take_word(&p, "BEGIN")) {
+        c.kind = SQL_CONTROL_BEGIN;
+        c.mode = take_mode(&p);
+    } else if (take_word(&p, "COMMIT") || take_word(&p, "END")) {
+        c.kind = SQL_CONTROL_COMMIT;
+        (void)take_transaction(&p);
+    } else if (take_word(&p, "ROLLBACK")) {
+        (void)take_transaction(&p);
+        c.kind = take_word(&p, "TO") ? SQL_CONTROL_ROLLBACK_TO : SQL_CONTROL_ROLLBACK;
+    } else if (take_word(&p, "SAVEPOINT")) {
+        c.kind = SQL_CONTROL_SAVEPOINT;
+    } else if (take_word(&p, "RELEASE")) {
+        c.kind = SQL_CONTROL_RELEASE;
+    }
+    if (c.kind > SQL_CONTROL_SAVEPOINT)
+        (void)take_word(&p, "SAVEPOINT");
+    if (c.kind >= SQL_CONTROL_SAVEPOINT && (c.name = take_name(&p)) == 0)
+        c.kind = SQL_CONTROL_NONE;
+    if (p.next.kind != SQL_TOKEN_END && p.next.kind != SQL_TOKEN_SEMICOLON)
+        c.kind = SQL_CONTROL_NONE;
+    return c;
+}
+
+const char *sql_transaction_mode_name(enum sql_transaction_mode mode)
+{
+    static const char *const names[] = {[SQL_TRANSACTION_WRITE] = "write",
+                                        [SQL_TRANSACTION_DEFERRED] = "deferred",
+                                        [SQL_TRANSACTION_READ] = "read"};
+    return names[mode];
+}
+
+enum sql_effect sql_effect_of(struct slice sql)
+{
+    static const char *const writes[] = {"INSERT", "UPDATE", "DELETE", "REPLACE",
+                                         "CREATE", "DROP",   "ALTER"};
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, sql);
+    const struct sql_token first = sql_tokens_first(&tokens);
+    if (is_word(first, "SELECT") || is_word(first, "VALUES"))
+        return SQL_EFFECT_READS;
+    for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++)
+        if (is_word(first, writes[i]))
+            return SQL_EFFECT_WRITES;
+    return SQL_EFFECT_UNKNOWN;
+}
