@@ -32,7 +32,7 @@ HEADER_MODULE = {"limits": "util", "env_impl": "env"}
 TYPES_ONLY = {("wire", "raft"), ("rlog", "raft")}
 # Public headers for certain modules only.
 ONLY_FOR = {
-    "rq/env_impl.h": {"env", "env_uv", "env_sim", "tls"},
+    "rq/env_impl.h": {"env", "env_uv", "env_sim", "tls", "node"},
     "rq/env_uv.h": {"env_uv", "daemon", "bench"},
 }
 

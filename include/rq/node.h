@@ -284,6 +284,22 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
  *         ERR_NOT_FOUND: it has ended. ERR_INVALID: it cannot be ended, and continues. */
 int node_running_end(struct node *n, uint64_t id, struct err_text *why) MUST_USE;
 
+/* ---- streams between members -----------------------------------------------------------------
+ *
+ * The api module relays an HTTP request to the node that has its transaction. The streams use the
+ * connections between nodes, and behave as in rq/env.h, except: there is no opened(); reading
+ * cannot be stopped; ended() always has ERR_RESET, and nothing can be sent after it. */
+
+/* Returns the number under which other members reach this node. It depends only on its name. */
+uint32_t node_relay_address(const struct node *n);
+/* Accept streams of other members, as env_listen does. accepted NULL: they are refused. */
+void node_relay_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s),
+                       void *ctx);
+/* Open a stream to another member. Returns 0 and *out, which accepts output at once; ERR_NOT_FOUND:
+ * no member has this address; ERR_UNREACHABLE: it is not connected; ERR_NOT_READY, ERR_NOMEM. */
+int node_relay_open(struct node *n, uint32_t address, const struct env_stream_events *events,
+                    void *ctx, struct env_stream **out) MUST_USE;
+
 /* ---- loading a database file ----------------------------------------------------------------- */
 
 /* Replaces the database by a file: the caller passes it in chunks. It is stored on disk, checked,

@@ -55,6 +55,7 @@ enum wire_kind {
     WIRE_REFUSED = 25, /* the same in all versions */
     /* Delivery of changes (rq/cdc.h): u8 kind, u64 mark, u64 until. */
     WIRE_CDC,
+    WIRE_RELAY, /* bytes of a stream between two api modules (src/node/node_relay.c) */
     WIRE_KIND_MAX_
 };
 

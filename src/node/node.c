@@ -122,6 +122,7 @@ static void init_state(struct node *n)
     request_write_init(n);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
+    list_init(&n->relay.streams);
     list_init(&n->request.authorizing);
     log_writer_init(n);
     log_apply_init(n);

@@ -139,6 +139,7 @@ static void stop_now(struct node *n)
     address_check_cancel_all(n);
     member_change_on_step_down(n);
     bootstrap_cancel(n);
+    node_relay_stop(n);
     peer_rpc_cancel_all(n);
     request_exec_lost(n);
     fail_all(&n->request.submitted);
