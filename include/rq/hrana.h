@@ -10,6 +10,7 @@
 #ifndef RQ_HRANA_H
 #define RQ_HRANA_H
 
+#include <rq/sql.h>
 #include <rq/util/err.h>
 #include <rq/util/mem.h>
 #include <rq/wire.h>
@@ -87,24 +88,15 @@ int hrana_parse(struct slice body, bool cursor, struct arena *arena, struct hran
 bool hrana_condition_met(const struct hrana_condition *c, const enum hrana_outcome *outcomes,
                          bool autocommit);
 
-/* Consecutive steps from BEGIN to COMMIT that are equivalent to one transaction that stops at its
- * first error: each step requires the success of the previous one. The fields are indexes of
- * steps. */
+/* Consecutive steps that are equivalent to one transaction that is rolled back at its first error:
+ * BEGIN, statements and COMMIT, each requiring the success of the previous step, and then a
+ * ROLLBACK if COMMIT did not succeed. */
 struct hrana_transaction {
-    uint32_t begin, commit; /* the statements are between these two */
-    uint32_t rollback;      /* executed if COMMIT failed; 0: none */
-    uint32_t end;           /* first step after the transaction */
-    /* PRAGMA foreign_keys=off precedes BEGIN, and =on follows the other steps, as in migrations. */
-    bool foreign_keys_off;
+    uint32_t begin, commit; /* indexes of steps; the statements are between these two */
+    enum sql_transaction_mode mode;
 };
-/* Returns true if such steps start at `from`. All SQL texts must be known (text.sql). */
+/* Returns true if such steps start at `from` < count. All SQL texts must be known (text.sql). */
 bool hrana_transaction_at(const struct hrana_step *steps, uint32_t count, uint32_t from,
                           struct hrana_transaction *out);
-
-/* Returns true if the first token of the statement is this word (upper case). Comments are
- * skipped. */
-bool hrana_begins_with(struct slice sql, const char *word);
-bool hrana_ends(struct slice sql);       /* COMMIT or END */
-bool hrana_rolls_back(struct slice sql); /* ROLLBACK of the whole transaction, not to a savepoint */
 
 #endif

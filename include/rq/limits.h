@@ -99,8 +99,10 @@ enum {
     LIMIT_STREAM_TEXTS = 150,
     LIMIT_STREAM_TEXT_BYTES = 8 * 1024 * 1024,
     LIMIT_STREAMS_TEXT_BYTES = 128 * 1024 * 1024, /* of all streams */
-    /* Transactions over several requests (docs/use/transactions.md): open ones, the age of one, its
-     * statements and their bytes. */
+    /* Nested savepoints of a transaction that a SAVEPOINT has begun; beyond: "SQLITE_FULL". */
+    LIMIT_STREAM_SAVEPOINTS = 1024,
+    /* Transactions over several requests (docs/use/transactions.md): open ones (-tx-max-open);
+     * beyond: 503. */
     LIMIT_TRANSACTIONS = 1024,
     /* Time without a request. For libSQL clients: LIMIT_STREAM_IDLE_MS. */
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
@@ -111,7 +113,8 @@ enum {
     LIMIT_HOLDER_MS = 30 * 1000,
     /* Maximum time that a write waits behind transactions (-tx-busy-timeout); then SQLITE_BUSY. */
     LIMIT_WRITER_WAIT_MS = 60 * 1000,
-    LIMIT_TRANSACTION_STATEMENTS = 10 * 1000,
+    /* The reads of a deferred transaction, which are repeated before its first write; at most
+     * LIMIT_STATEMENTS. Beyond, it can still read, but a write rolls it back. */
     LIMIT_TRANSACTION_BYTES = 16 * 1024 * 1024,
     LIMIT_TRANSACTIONS_BYTES = 256 * 1024 * 1024, /* of all open ones */
     /* One response to a libSQL client, which is created in memory. Beyond: 500

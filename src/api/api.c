@@ -100,6 +100,7 @@ static void api_conn_removed(struct api *a)
     if (!a->stopping || a->stopped_reported || a->conn_count > 0 || !api_queue_idle(a))
         return;
     a->stopped_reported = true;
+    api_streams_close_all(a); /* frees the leader's writer while the node still runs */
     env_timer_disarm(&a->grace);
     env_turn_schedule(&a->stopped_turn);
 }
@@ -164,7 +165,11 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
 
 void api_node_set(struct api *a, struct node *n)
 {
+    if (a->node)
+        node_relay_listen(a->node, NULL, NULL);
     a->node = n;
+    if (n)
+        node_relay_listen(n, api_accepted, a);
 }
 
 void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void *ctx)
@@ -194,5 +199,6 @@ void api_destroy(struct api *a)
         env_listener_close(a->listener);
     env_timer_disarm(&a->grace);
     env_turn_cancel(&a->stopped_turn);
+    a->node = NULL; /* it may have been destroyed */
     api_free(a);
 }

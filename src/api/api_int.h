@@ -12,6 +12,7 @@
  *   api_hrana.c          libSQL's protocol; api_hrana.h lists its other files
  *   api_misc.c, api_console.c, api_nodes.c, api_ready.c, api_vars.c, api_metrics.c
  *   api_status.c         calls api_status_store.c (calls api_status_image.c), api_json_tree.c
+ *   api_relay.c          passes a request to the node that has its transaction
  *   api_auth.c           credentials of the client
  *   api_member_meta.c    requests the metadata of a member, with retries
  *   api_reply.c          one response per request, complete or in parts
@@ -75,7 +76,7 @@ struct api_params { /* slices point into the query or the arena */
     bool has_q, has_key, has_freshness, has_timeout, has_linearizable_timeout;
     /* A condition (docs/use/api.md); parsed by api_write_options.c. */
     bool has_if_index, has_if, has_is;
-    struct slice q, key, ver, fmt, tables, if_index, if_query, is_rows;
+    struct slice q, key, ver, fmt, tables, mode, if_index, if_query, is_rows;
     enum wire_level level;
     int64_t timeout_ns; /* default 30 s */
     int64_t freshness_ns, db_timeout_ns, linearizable_timeout_ns;
@@ -143,7 +144,6 @@ enum {
     API_BODY_ERROR = 'E',      /* the text of the envelope's "error" */
     API_BODY_UNMET = 'U',      /* like ERROR, with status 412 */
     API_BODY_KEY_REUSED = 'K', /* like ERROR, with status 422 */
-    API_BODY_CONFLICT = 'C',   /* like ERROR, with status 409 */
     API_BODY_REPLAYED = 'P',   /* u64 index, little-endian, then one of the others */
     API_BODY_FAIL = 'F',       /* the text of a 500: the results cannot be encoded */
     API_BODY_HRANA = 'H',      /* records: api_hrana_encode.c */
@@ -298,7 +298,7 @@ struct api {
     uint64_t counters[API_COUNT_MAX_];
     struct api_queued *queued;   /* api_queue.h */
     struct api_streams *streams; /* api_hrana_stream.c */
-    size_t transaction_bytes;    /* size of the statements of open transactions */
+    size_t transaction_bytes;    /* size of the recorded reads of open transactions */
     uint32_t transaction_count;  /* open transactions (api_transaction.c) */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
@@ -446,6 +446,16 @@ void api_member_meta_ask(struct api_meta *m, struct api *a, const char *name,
 /* Stop further attempts. If no attempt is running, done() is called now. */
 void api_member_meta_give_up(struct api_meta *m);
 
+/* ---- requests for other nodes (api_relay.c) -------------------------------------------------- */
+
+/* Sends the response. rc ERR_RESET: the request may have been executed. Otherwise it was not sent;
+ * ERR_NOT_FOUND: the node is not a member. */
+typedef void api_relay_failed_fn(struct api_request *r, int rc);
+/* Respond with the response of the member with this address (node_relay_address); or call failed,
+ * possibly before this returns. The api must have a node. */
+void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed);
+const char *api_relay_text(int rc); /* for the client; static */
+
 /* ---- queued writes (api_queue_request.c; §12) ------------------------------------------------ */
 
 struct api_queue_view {
@@ -502,6 +512,7 @@ void api_hrana_pipeline(struct api_request *r); /* api_hrana.c */
 void api_hrana_cursor(struct api_request *r);
 void api_hrana_version(struct api_request *r);  /* GET /v2, /v3: this version is supported */
 int api_streams_create(struct api *a) MUST_USE; /* api_hrana_stream.c: a->streams */
+void api_streams_close_all(struct api *a);      /* no request may use one */
 void api_streams_destroy(struct api *a);
 void api_transaction_defaults(struct api_transaction_config *c); /* replaces zeros */
 void api_status(struct api_request *r);

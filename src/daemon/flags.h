@@ -72,8 +72,9 @@
     X(TIME, tx_idle_timeout, "tx-idle-timeout", 60 * FLAGS_S)                                      \
     X(TIME, tx_timeout, "tx-timeout", 5 * 60 * FLAGS_S)                                            \
     X(INT, tx_max_open, "tx-max-open", 1024)                                                       \
-    X(INT, tx_max_statements, "tx-max-statements", 10000)                                          \
-    X(INT, tx_max_bytes, "tx-max-bytes", 16777216)                                                 \
+    X(TIME, tx_lock_idle, "tx-lock-idle", 2 * FLAGS_S)                                             \
+    X(TIME, tx_lock_timeout, "tx-lock-timeout", 30 * FLAGS_S)                                      \
+    X(TIME, tx_busy_timeout, "tx-busy-timeout", 60 * FLAGS_S)                                      \
     X(TEXT, restore_to, "restore-to", "")                                                          \
     X(TEXT, restore_index, "restore-index", "")                                                    \
     X(TEXT, restore_cluster, "restore-cluster", "")                                                \

@@ -106,8 +106,9 @@ static const struct help help_table[] = {
     {"tx-idle-timeout", "a transaction is rolled back after so long without a request"},
     {"tx-timeout", "a transaction is rolled back so long after its beginning"},
     {"tx-max-open", "transactions that clients of this node may have open"},
-    {"tx-max-statements", "statements of one transaction"},
-    {"tx-max-bytes", "bytes of the statements and parameters of one transaction"},
+    {"tx-lock-idle", "while other writes wait, a writing transaction may be idle for so long"},
+    {"tx-lock-timeout", "while other writes wait, a transaction may hold the writer for so long"},
+    {"tx-busy-timeout", "a write waits for transactions at most so long"},
 
     {NULL, "Services"},
     {"auto-backup",

@@ -329,9 +329,6 @@ static void sink_note(struct db_sink *s, enum db_note note, uint64_t index)
     case DB_NOTE_KEY_REUSED:
         e->error_kind = API_BODY_KEY_REUSED;
         return;
-    case DB_NOTE_CONFLICT:
-        e->error_kind = API_BODY_CONFLICT;
-        return;
     }
 }
 

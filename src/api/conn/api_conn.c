@@ -169,7 +169,8 @@ static void conn_removed(struct api_conn *c)
 {
     struct api_request *r = &c->request;
 
-    if (r->in_parts && !r->part_due && r->parts_given == r->parts_seen) {
+    /* Without a ticket the request is relayed, and only the end of its stream cancels it. */
+    if (r->in_parts ? !r->part_due && r->parts_given == r->parts_seen : r->ticket == 0) {
         api_conn_close(c);
         return;
     }

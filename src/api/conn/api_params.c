@@ -178,6 +178,8 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
         out->ver = p->value;
     if ((p = param_find(list, "fmt")) != NULL)
         out->fmt = p->value;
+    if ((p = param_find(list, "mode")) != NULL)
+        out->mode = p->value;
     if ((p = param_find(list, "tables")) != NULL)
         out->tables = p->value;
     condition_take(list, out);

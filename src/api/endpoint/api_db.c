@@ -173,10 +173,8 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
     case API_BODY_ERROR:
     case API_BODY_UNMET:
     case API_BODY_KEY_REUSED:
-    case API_BODY_CONFLICT:
         v.status = body.data[0] == API_BODY_UNMET        ? 412
                    : body.data[0] == API_BODY_KEY_REUSED ? 422
-                   : body.data[0] == API_BODY_CONFLICT   ? 409
                                                          : 200;
         v.error = rest;
         envelope_reply(r, &v);
@@ -204,6 +202,10 @@ static void refusal_reply(struct api_request *r, int rc, const char *text)
     case ERR_STALE:
         error_reply(r, "stale read");
         return;
+    case ERR_ABORTED:
+        api_db_reply_error(r, 409, error_text);
+        return;
+    case ERR_BUSY:
     case ERR_FULL:
     case ERR_NOMEM:
     case ERR_NOSPC:

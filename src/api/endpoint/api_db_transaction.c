@@ -1,17 +1,25 @@
 /* api_db_transaction.c — /db/transaction: a transaction over several requests, for any HTTP client
  * (docs/use/transactions.md).
  *
- *   POST   /db/transaction               starts a transaction: {"transaction":"ID"}
+ *   POST   /db/transaction[?mode=…]      starts a transaction: {"transaction":"ID"}
  *   POST   /db/transaction/ID            executes statements in it; body and response as for
  *                                        /db/request
  *   POST   /db/transaction/ID/commit
  *   POST   /db/transaction/ID/rollback   or DELETE /db/transaction/ID
  *
- * ID is the baton of a stream (api_hrana_stream.c), which stays the same. Called by api_route.c.
- * LOOP. */
+ * ID is the baton of a stream (api_hrana_stream.c), which stays the same. A request with the ID of
+ * another node is relayed to it. Called by api_route.c. LOOP. */
 #include "api_hrana.h"
 
 #include <stdio.h>
+
+enum action { ACTION_INVALID, ACTION_EXECUTE, ACTION_COMMIT, ACTION_ROLLBACK, ACTION_TERMINATE };
+
+struct target {
+    struct slice id;
+    enum action action;
+    struct slice key; /* COMMIT: the idempotency key; may be empty */
+};
 
 struct step {
     struct api_op op; /* must be the first field */
@@ -19,243 +27,275 @@ struct step {
     bool commits, keyed;
 };
 
-static void stream_keep(struct api_stream *s)
-{
-    char baton[API_BATON_MAX];
+static const char path_start[] = "/db/transaction";
 
-    api_stream_keep(s, baton);
+/* Returns 0, or ERR_INVALID for an invalid key. */
+static int target_parse(const struct api_request *r, struct target *t, struct err_text *why)
+{
+    const size_t start = sizeof(path_start) - 1;
+    const struct slice rest = slice_of(r->path.data + start, r->path.len - start);
+    size_t len = rest.len < API_BATON_MAX ? rest.len : API_BATON_MAX;
+    const struct slice action = slice_of(rest.data + len, rest.len - len);
+    bool removes = r->message->method == HTTP_METHOD_DELETE;
+
+    *t = (struct target){0};
+    if (len > 0 && rest.data[0] == '/')
+        t->id = slice_of(rest.data + 1, len - 1);
+    if (action.len == 0)
+        t->action = removes ? ACTION_TERMINATE : ACTION_EXECUTE;
+    else if (slice_equal_str(action, "/rollback"))
+        t->action = ACTION_ROLLBACK;
+    else if (slice_equal_str(action, "/commit") && !removes)
+        t->action = ACTION_COMMIT;
+    return t->action == ACTION_COMMIT ? api_write_options_key(r, &t->key, why) : 0;
 }
 
-/* The client has disconnected, so the transaction ends. A COMMIT with a key continues, because the
- * client may repeat it. */
+/* For a request that api_db_transaction has accepted. */
+static struct target target_of(const struct api_request *r)
+{
+    struct target t;
+
+    if (target_parse(r, &t, NULL))
+        UNREACHABLE();
+    return t;
+}
+
+/* Responds to a COMMIT with a key that has failed with the error in *a. */
+static void reply_ask_again(struct api_request *r, const struct node_answer *a)
+{
+    struct err_text why;
+
+    (void)err_set(&why, 0, "the outcome of the transaction is not known, repeat this request: %s",
+                  a->text ? a->text : err_text_of(a->rc));
+    api_reply_text(r, 503, why.text);
+}
+
+/* ---- requests in a transaction of this node -------------------------------------------------- */
+
 static void step_disconnected(struct api_op *op)
 {
     struct step *s = LIST_ENTRY(op, struct step, op);
 
-    if (s->commits && s->keyed)
-        stream_keep(s->stream);
-    else
-        api_stream_close(s->stream);
+    api_stream_close(s->stream);
     mem_free(s);
 }
 
-static void replied(void *ctx, const struct node_answer *a)
+static void step_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_conn *c = ctx;
     struct step *s = LIST_ENTRY(c->request.op, struct step, op);
     struct api_request *r = api_op_end(&s->op);
+    const struct api_transaction *t = s->stream->transaction;
+    struct node_answer a = *answer;
+    struct err_text why;
+    bool may_repeat = s->keyed && t->state == API_TRANSACTION_UNKNOWN;
 
-    r->ticket = 0;
-    if (!s->commits && a->rc == 0)
-        (void)api_transaction_executed(s->stream->transaction, buf_slice(&c->payload),
-                                       &a->tentative);
-    if (s->commits && !s->keyed)
+    if (t->state == API_TRANSACTION_FAILED && a.rc != 0 && a.rc != ERR_DENIED) {
+        why = t->why;
+        a = (struct node_answer){.rc = ERR_ABORTED, .text = why.text};
+    }
+    /* Before the response, because the next request of the connection may start within it. */
+    if (s->commits && !api_transaction_is_open(t))
         api_stream_close(s->stream);
     else
-        stream_keep(s->stream);
+        api_stream_keep(s->stream);
     mem_free(s);
-    api_db_reply(r, a);
+    if (may_repeat)
+        reply_ask_again(r, &a);
+    else
+        api_db_reply(r, &a);
 }
 
-static void submit(struct api_request *r, struct api_stream *stream, struct node_request *request,
-                   bool commits, bool keyed)
+/* key: NULL to execute the payload of the connection, else to commit. */
+static void step_run(struct api_request *r, struct api_stream *stream, const struct slice *key)
 {
+    const struct api_transaction_request ask = {r, api_db_encode_options(r), step_replied};
     struct step *s = api_op_begin(r, sizeof(*s));
+    struct node_answer now;
 
     if (!s) {
-        stream_keep(stream);
+        api_stream_keep(stream);
         return;
     }
     s->op.disconnected = step_disconnected;
     s->stream = stream;
-    s->commits = commits;
-    s->keyed = keyed;
-    request->f.encode_options = api_db_encode_options(r);
-    request->f.user = api_auth_user(r);
-    request->f.password = api_auth_password(r);
+    s->commits = key != NULL;
+    s->keyed = key && key->len > 0;
     api_conn_cancelable(r->conn);
-    int rc = r->conn->api->node
-                 ? node_submit(r->conn->api->node, request, replied, r->conn, &r->ticket)
-                 : ERR_NOT_READY;
-    if (rc == 0)
-        return;
-    (void)api_op_end(&s->op);
-    mem_free(s);
-    stream_keep(stream);
-    api_db_reply(r, &(struct node_answer){.rc = rc});
+    if (!(key ? api_transaction_commit(stream->transaction, &ask, *key, &now)
+              : api_transaction_execute(stream->transaction, &ask, &now)))
+        step_replied(r->conn, &now);
 }
 
-/* ---- requests -------------------------------------------------------------------------------- */
+static void execute(struct api_request *r, struct api_stream *s)
+{
+    struct api_conn *c = r->conn;
+    struct err_text why;
+    uint32_t count;
+
+    wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, 0, slice_of(NULL, 0));
+    int rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &why);
+    if (rc == 0 && !db_disallowed_pragma(buf_slice(&c->payload))) {
+        step_run(r, s, NULL);
+        return;
+    }
+    api_stream_keep(s);
+    if (rc == 0)
+        api_db_reply_error(r, 200, "disallowed pragma");
+    else
+        api_reply_text(r, err_http_status(rc), rc == ERR_INVALID ? why.text : err_text_of(rc));
+}
+
+static bool mode_parse(struct slice text, enum sql_transaction_mode *mode)
+{
+    for (*mode = SQL_TRANSACTION_WRITE; *mode <= SQL_TRANSACTION_READ; (*mode)++)
+        if (slice_equal_str(text, sql_transaction_mode_name(*mode)))
+            return true;
+    return false;
+}
 
 static void begin(struct api_request *r)
 {
-    struct api *a = r->conn->api;
-    struct api_stream *s = api_stream_open(r);
-    char baton[API_BATON_MAX], text[API_BATON_MAX + 32];
+    enum sql_transaction_mode mode = SQL_TRANSACTION_WRITE;
+    char text[API_BATON_MAX + 32];
 
+    if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
+        api_reply_text(r, 400, "mode must be write, deferred or read");
+        return;
+    }
+    struct api_stream *s = api_stream_open(r, true);
     if (s)
-        s->transaction = api_transaction_begin(a);
+        s->transaction = api_transaction_begin(
+            r, mode, api_baton_transaction(r, slice_str(s->baton)), &s->session);
     if (!s || !s->transaction) {
         if (s)
             api_stream_close(s);
         api_reply_text(r, 503, "too many transactions are open, try again");
         return;
     }
-    s->fixed = true;
-    api_stream_keep(s, baton);
-    (void)snprintf(text, sizeof(text), "{\"transaction\":\"%s\"}", baton);
+    api_stream_keep(s);
+    (void)snprintf(text, sizeof(text), "{\"transaction\":\"%s\"}", s->baton);
     api_reply_json(r, slice_str(text));
 }
 
-static void execute(struct api_request *r, struct api_stream *s)
+/* Ends a transaction of any user and of either protocol. A pending request gets the reason. */
+static void terminate(struct api_request *r, struct api_stream *s)
 {
-    struct api_conn *c = r->conn;
-    const char *refused = api_transaction_refused(s->transaction);
-    struct node_request request;
-    struct err_text why;
-    uint32_t count;
-
-    if (refused) {
-        stream_keep(s);
-        api_db_reply_error(r, 409, refused);
-        return;
-    }
-    api_transaction_payload(s->transaction, &c->payload);
-    int rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &why);
-    refused = rc == 0 ? api_transaction_exceeded(s->transaction, buf_slice(&c->payload)) : NULL;
-    if (rc == 0 && !refused && !db_disallowed_pragma(buf_slice(&c->payload))) {
-        api_transaction_request(s->transaction, buf_slice(&c->payload), &request);
-        if (r->params.db_timeout_ns > 0)
-            request.f.db_timeout_ns = (uint64_t)r->params.db_timeout_ns;
-        submit(r, s, &request, false, false);
-        return;
-    }
-    stream_keep(s);
-    if (refused)
-        api_db_reply_error(r, 409, refused);
-    else if (rc == 0)
-        api_db_reply_error(r, 200, "disallowed pragma");
-    else
-        api_reply_text(r, err_http_status(rc), rc == ERR_INVALID ? why.text : err_text_of(rc));
-}
-
-/* The status is not 409, because a client repeats the transaction after that status. */
-static void refuse_sent(struct api_request *r)
-{
-    api_reply_text(r, 400,
-                   "COMMIT was sent for this transaction: repeat it with the same Idempotency-Key "
-                   "to get its outcome");
-}
-
-static void commit(struct api_request *r, struct api_stream *s)
-{
-    struct buf *payload = &r->conn->payload;
-    struct err_text why;
-    struct slice key;
-
-    int rc = api_write_options_key(r, &key, &why);
-    if (rc) {
-        stream_keep(s);
-        api_reply_text(r, 400, why.text);
-        return;
-    }
-    bool repeated = s->transaction->state == API_TRANSACTION_SENT;
-    if (repeated && !slice_equal_str(key, s->transaction->key)) {
-        stream_keep(s);
-        refuse_sent(r);
-        return;
-    }
-    const char *refused = repeated ? NULL : api_transaction_refused(s->transaction);
-    if (refused) {
+    if (s->idle_ns != 0) {
         api_stream_close(s);
-        api_db_reply_error(r, 409, refused);
+    } else if (s->transaction &&
+               !api_transaction_abort(s->transaction, "it was ended with DELETE /db/transaction")) {
+        api_reply_text(r, 400, "COMMIT was sent for this transaction and may have been applied");
         return;
     }
-    if (!repeated && key.len > 0)
-        api_transaction_sent(s->transaction, key);
-    if (api_transaction_reads(s->transaction)) {
-        if (key.len > 0)
-            stream_keep(s);
-        else
-            api_stream_close(s);
-        api_db_reply_nothing(r, NULL);
-        return;
-    }
-    api_transaction_commit(s->transaction, key, payload);
-    rc = wire_cmd_finish(payload);
-    struct node_request request = {.f = {.kind = WIRE_REQUEST,
-                                         .level = WIRE_LEVEL_LINEARIZABLE,
-                                         .timeout_ms = api_params_timeout_ms(&r->params),
-                                         .payload = buf_slice(payload)},
-                                   .retries = api_params_retries(&r->params),
-                                   .waits_while_connected = !r->params.has_timeout};
-    if (rc == 0) {
-        submit(r, s, &request, true, key.len > 0);
-        return;
-    }
-    api_stream_close(s);
-    api_reply_text(r, err_http_status(rc), err_text_of(rc));
+    api_db_reply_nothing(r, NULL);
+}
+
+/* ---- the outcome of a COMMIT with a key ------------------------------------------------------
+ *
+ * If the transaction cannot be found, the leader is asked. ROLLBACK comes first, so that an earlier
+ * COMMIT that is still on its way cannot succeed later. It also ensures that only the node which
+ * knows the state of a transaction commits it. The COMMIT then gets the stored outcome of its key,
+ * or ERR_ABORTED. */
+
+static void outcome_replied(void *ctx, const struct node_answer *a)
+{
+    struct api_request *r = &((struct api_conn *)ctx)->request;
+
+    r->ticket = 0;
+    if (a->rc == 0 || a->rc == ERR_ABORTED || a->rc == ERR_DENIED)
+        api_db_reply(r, a);
+    else
+        reply_ask_again(r, a);
+}
+
+static void outcome_submit(struct api_request *r, enum wire_step step, node_reply_fn *reply)
+{
+    const struct api_transaction_request ask = {r, api_db_encode_options(r), reply};
+    const struct target t = target_of(r);
+    int rc = api_transaction_submit(&ask, api_baton_transaction(r, t.id), step,
+                                    step == WIRE_STEP_COMMIT ? t.key : slice_of(NULL, 0));
+
+    if (rc)
+        reply_ask_again(r, &(struct node_answer){.rc = rc});
+}
+
+static void outcome_rolled_back(void *ctx, const struct node_answer *a)
+{
+    struct api_request *r = &((struct api_conn *)ctx)->request;
+
+    r->ticket = 0;
+    if (a->rc == 0)
+        outcome_submit(r, WIRE_STEP_COMMIT, outcome_replied);
+    else if (a->rc == ERR_DENIED)
+        api_db_reply(r, a);
+    else
+        reply_ask_again(r, a);
 }
 
 /* ---- dispatch -------------------------------------------------------------------------------- */
 
-static void refuse_unknown(struct api_request *r)
+static void relay_failed(struct api_request *r, int rc)
 {
-    api_reply_text(r, 404,
-                   "no such transaction: it has ended, it was idle for too long, it started at "
-                   "another node or with other credentials, or another request uses it now");
+    if (target_of(r).key.len > 0)
+        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+    else if (rc == ERR_RESET && target_of(r).action == ACTION_COMMIT)
+        api_db_reply_error(r, 200, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
+    else
+        api_reply_text(r,
+                       rc == ERR_NOT_FOUND ? 404
+                       : rc == ERR_RESET   ? 502
+                                           : 503,
+                       api_relay_text(rc));
 }
 
-/* Ends a transaction of any owner and of either protocol. */
-static void terminate(struct api_request *r, struct slice id)
+static void not_here(struct api_request *r, const struct target *t)
 {
-    struct api_stream *s = api_stream_find(r->conn->api, id);
+    uint32_t address;
+    enum api_baton_origin origin = api_baton_origin(r->conn->api, t->id, &address);
 
-    if (!s) {
-        refuse_unknown(r);
-    } else if (s->transaction && s->transaction->state == API_TRANSACTION_SENT) {
-        refuse_sent(r);
-    } else {
-        api_stream_close(s);
-        api_db_reply_nothing(r, NULL);
-    }
+    if (origin == API_BATON_OTHER_NODE)
+        api_relay(r, address, relay_failed);
+    else if (origin != API_BATON_INVALID && t->key.len > 0)
+        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+    else if (origin == API_BATON_EARLIER_START)
+        api_reply_text(r, 404, "no such transaction: the node that began it has restarted");
+    else
+        api_reply_text(r, 404,
+                       "no such transaction: it has ended, it was idle for too long, it started "
+                       "with other credentials, or another request uses it now");
 }
 
 void api_db_transaction(struct api_request *r)
 {
-    static const char path[] = "/db/transaction";
-    const struct slice rest =
-        slice_of(r->path.data + sizeof(path) - 1, r->path.len - (sizeof(path) - 1));
-    bool removes = r->message->method == HTTP_METHOD_DELETE;
+    struct err_text why;
+    struct target t;
 
-    if (rest.len == 0 && !removes) {
+    if (slice_equal_str(r->path, path_start) && r->message->method == HTTP_METHOD_POST) {
         begin(r);
         return;
     }
-    size_t len = rest.len < API_BATON_MAX ? rest.len : API_BATON_MAX;
-    const struct slice action = slice_of(rest.data + len, rest.len - len);
-    const struct slice id =
-        len > 0 && rest.data[0] == '/' ? slice_of(rest.data + 1, len - 1) : slice_of(NULL, 0);
-    if (removes && action.len == 0) {
-        terminate(r, id);
+    if (target_parse(r, &t, &why)) {
+        api_reply_text(r, 400, why.text);
         return;
     }
-    struct api_stream *s = api_stream_take(r, id, true);
-    if (!s) {
-        refuse_unknown(r);
-    } else if (slice_equal_str(action, "/commit") && !removes) {
-        commit(r, s);
-    } else if (s->transaction->state == API_TRANSACTION_SENT) {
-        stream_keep(s);
-        refuse_sent(r);
-    } else if (slice_equal_str(action, "/rollback")) {
-        api_stream_close(s);
-        api_db_reply_nothing(r, NULL);
-    } else if (action.len == 0) {
-        execute(r, s);
-    } else {
-        stream_keep(s);
+    if (t.action == ACTION_INVALID) {
         api_reply_text(r, 404,
                        "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
+        return;
+    }
+    struct api_stream *s = t.action == ACTION_TERMINATE ? api_stream_find(r->conn->api, t.id)
+                                                        : api_stream_take(r, t.id, true);
+    if (!s) {
+        not_here(r, &t);
+    } else if (t.action == ACTION_TERMINATE) {
+        terminate(r, s);
+    } else if (t.action == ACTION_EXECUTE) {
+        execute(r, s);
+    } else if (t.action == ACTION_COMMIT) {
+        step_run(r, s, &t.key);
+    } else {
+        api_stream_close(s);
+        api_db_reply_nothing(r, NULL);
     }
 }

@@ -1,14 +1,14 @@
 /* api_hrana.c — the endpoints for libSQL clients (docs/use/libsql.md). The requests of a body are
- * executed one after the other. Each statement is a read, or an entry of the log:
+ * executed one after the other. Each statement is one request to src/node:
  *
  *   body ─► next request ─► its next statement ─► node_submit ─► encoded records ─► response
  *              ▲                 ▲───────────────────────────────────┤
  *              └─────────────────────────────────────────────────────┘
  *
- * The steps of a batch from BEGIN to COMMIT are one entry. Called by api_route.c. LOOP thread. */
+ * The steps of a batch from BEGIN to COMMIT (a span) are one request. Other transactions use
+ * api_transaction.c. Called by api_route.c. LOOP thread. */
 #include "api_hrana.h"
 
-#include <rq/sql.h>
 #include <rq/util/endian.h>
 #include <stdio.h>
 
@@ -17,17 +17,18 @@ struct hrana {
     struct api_stream *stream;
     struct hrana_body body; /* in the arena of the connection */
     struct api_hrana_answer answer;
-    uint32_t at;      /* number of the current request */
-    uint32_t step;    /* BATCH: number of the current step */
-    bool begun;       /* the current request is started in the response */
-    bool failed;      /* the current request has failed as a whole */
-    bool closed;      /* the stream ends with this response */
-    bool waits;       /* a request to src/node is pending */
-    bool over;        /* the request to src/node has failed; its later records are ignored */
-    bool transaction; /* the request to src/node consists of the steps of `span` */
-    bool tentative;   /* … is a statement of the open transaction */
-    bool commits;     /* … commits the open transaction */
+    uint32_t at;   /* number of the current request */
+    uint32_t step; /* BATCH: number of the current step */
+    bool begun;    /* the current request is started in the response */
+    bool failed;   /* the current request has failed as a whole */
+    bool closed;   /* the stream ends with this response */
+    bool waits;    /* a request to src/node is pending */
+    bool over;     /* the request to src/node has failed; its later records are ignored */
+    bool in_span;  /* the request to src/node consists of the steps of `span` */
+    bool commits;  /* … commits the open transaction */
+    struct sql_control control; /* … is this statement of the open transaction */
     struct hrana_transaction span;
+    struct slice rest;            /* SEQUENCE: the statements that were not executed yet */
     enum hrana_outcome *outcomes; /* BATCH: outcomes of the steps */
 };
 
@@ -88,7 +89,7 @@ static void give_up(struct hrana *h, int status, const struct api_hrana_error *e
 
 static void finish(struct hrana *h)
 {
-    char baton[API_BATON_MAX], head[API_BATON_MAX + 64];
+    char head[API_BATON_MAX + 64];
 
     ASSERT(!h->waits);
     if (h->answer.out.failed) {
@@ -99,13 +100,15 @@ static void finish(struct hrana *h)
         return;
     }
     struct api_request *r = api_op_end(&h->op);
-    if (h->closed)
+    const char *after = h->answer.cursor ? "}\n" : ",\"results\":[";
+    if (h->closed) {
         api_stream_close(h->stream);
-    else
-        api_stream_keep(h->stream, baton);
-    (void)snprintf(head, sizeof(head), "{\"baton\":%s%s%s,\"base_url\":null%s",
-                   h->closed ? "" : "\"", h->closed ? "null" : baton, h->closed ? "" : "\"",
-                   h->answer.cursor ? "}\n" : ",\"results\":[");
+        (void)snprintf(head, sizeof(head), "{\"baton\":null,\"base_url\":null%s", after);
+    } else {
+        api_stream_keep(h->stream);
+        (void)snprintf(head, sizeof(head), "{\"baton\":\"%s\",\"base_url\":null%s",
+                       h->stream->baton, after);
+    }
     const struct api_reply reply = {.status = 200,
                                     .content_type = "application/json",
                                     .parts = {slice_str(head), buf_slice(&h->answer.out),
@@ -121,11 +124,6 @@ static bool is_batch(const struct hrana *h)
     return h->body.requests[h->at].kind == HRANA_BATCH;
 }
 
-static bool is_describe(const struct hrana *h)
-{
-    return h->body.requests[h->at].kind == HRANA_DESCRIBE;
-}
-
 static void outcome_set(struct hrana *h, enum hrana_outcome outcome)
 {
     if (is_batch(h))
@@ -134,7 +132,7 @@ static void outcome_set(struct hrana *h, enum hrana_outcome outcome)
 
 static void step_done(struct hrana *h, int64_t changes)
 {
-    api_hrana_done(&h->answer, changes, h->stream->last_insert_rowid);
+    api_hrana_done(&h->answer, changes, h->stream->session.last_insert_rowid);
     outcome_set(h, HRANA_OK);
 }
 
@@ -161,42 +159,33 @@ static const struct hrana_statement *statement_at_hand(const struct hrana *h)
     return q->kind == HRANA_BATCH ? &q->steps[h->step].statement : &q->statement;
 }
 
-/* Writes the result of BEGIN, when the first record of the transaction arrives. */
-static void transaction_begin(struct hrana *h)
+/* Writes the result of BEGIN, when the first record of the span arrives. */
+static void span_begin(struct hrana *h)
 {
-    if (!h->transaction || h->span.foreign_keys_off || h->step != h->span.begin)
-        return;
-    step_done(h, 0); /* BEGIN */
+    if (h->in_span && h->step == h->span.begin)
+        step_done(h, 0);
 }
 
 /* Writes the results of the remaining steps. failed: one of the steps has failed. */
-static void transaction_end(struct hrana *h, bool failed)
+static void span_end(struct hrana *h, bool failed)
 {
-    const struct hrana_transaction *t = &h->span;
+    uint32_t rollback = h->span.commit + 1;
 
-    transaction_begin(h);
-    while (h->step < t->end) {
-        bool executed = h->step == t->commit     ? !failed
-                        : h->step == t->rollback ? failed && t->rollback > 0
-                                                 : h->step > t->commit;
-        if (executed)
+    span_begin(h);
+    while (h->step <= rollback) {
+        if (h->step == (failed ? rollback : h->span.commit))
             step_done(h, 0);
         else
             step_skipped(h);
     }
-    h->transaction = false;
+    h->in_span = false;
 }
 
 /* ---- records --------------------------------------------------------------------------------- */
 
 static void record_done(struct hrana *h, struct slice counts)
 {
-    const struct slice sql = statement_at_hand(h)->text.sql;
-    bool inserts = hrana_begins_with(sql, "INSERT") || hrana_begins_with(sql, "REPLACE") ||
-                   hrana_begins_with(sql, "WITH");
-
-    if (inserts && get_u64(counts.data) > 0) /* otherwise the rowid belongs to another client */
-        h->stream->last_insert_rowid = (int64_t)get_u64(counts.data + 8);
+    h->stream->session.last_insert_rowid = (int64_t)get_u64(counts.data + 8);
     step_done(h, (int64_t)get_u64(counts.data));
 }
 
@@ -209,12 +198,9 @@ static void record_error(struct hrana *h, struct slice record)
                                       .text = text,
                                       .of_sqlite = code != 0 && !arguments};
 
-    if (h->transaction) {
-        step_failed(h, &e);
-        transaction_end(h, true);
-    } else {
-        step_failed(h, &e);
-    }
+    step_failed(h, &e);
+    if (h->in_span)
+        span_end(h, true);
 }
 
 static void record_take(struct hrana *h, uint8_t kind, struct slice record)
@@ -222,7 +208,7 @@ static void record_take(struct hrana *h, uint8_t kind, struct slice record)
     /* Rest of a request that has failed. */
     if (h->over)
         return;
-    transaction_begin(h);
+    span_begin(h);
     switch (kind) {
     case 'C':
         h->answer.want_rows = statement_at_hand(h)->want_rows;
@@ -264,25 +250,39 @@ static bool records_take(struct hrana *h, struct slice body)
     return true;
 }
 
-/* ---- requests to src/node -------------------------------------------------------------------- */
+/* ---- replies of src/node --------------------------------------------------------------------- */
 
-/* failed: the request failed with an error that has no record. */
-static void open_transaction_replied(struct hrana *h, const struct node_answer *a, bool failed)
+/* Clients repeat a transaction after SQLITE_BUSY, so that code requires that nothing was changed.
+ */
+static struct api_hrana_error error_of_answer(const struct node_answer *a)
 {
-    struct api_transaction *t = h->stream->transaction;
+    const char *code = a->rc == ERR_SQL                            ? "SQLITE_ERROR"
+                       : a->rc == ERR_ABORTED || a->rc == ERR_BUSY ? "SQLITE_BUSY"
+                       : a->rc == ERR_READ_ONLY                    ? "SQLITE_READONLY"
+                                                                   : err_name_of(a->rc) + 4;
 
-    if (h->tentative && !failed && !is_describe(h))
-        (void)api_transaction_executed(t, buf_slice(&h->op.conn->payload), &a->tentative);
-    if (h->commits && !h->over && !failed) {
+    return error_of(code, a->text ? a->text : err_text_of(a->rc));
+}
+
+/* Ends a request to src/node after its records. e: an error that has no record; NULL: none. */
+static void request_over(struct hrana *h, const struct api_hrana_error *e)
+{
+    struct api_stream *s = h->stream;
+    bool succeeded = !e && !h->over;
+
+    if (e && !h->over)
+        step_failed(h, e);
+    else if (h->commits && succeeded)
         step_done(h, 0);
-        api_transaction_end(t);
-        h->stream->transaction = NULL;
-    } else if (h->commits && failed) {
-        api_transaction_sent(t, slice_of(NULL, 0)); /* the outcome is unknown */
-    } else if (h->commits) {
-        t->state = API_TRANSACTION_FAILED; /* ROLLBACK is answered as usual */
-    }
-    h->tentative = h->commits = false;
+    if (h->in_span)
+        span_end(h, !succeeded);
+    api_stream_savepoints_follow(s, &h->control, succeeded);
+    /* After other failures the stream does not return to autocommit until ROLLBACK. */
+    if (s->transaction &&
+        (s->transaction->state == API_TRANSACTION_COMMITTED || s->transaction->by_statement))
+        api_stream_transaction_end(s);
+    h->waits = h->over = h->commits = false;
+    h->control.kind = SQL_CONTROL_NONE;
 }
 
 static void replied(void *ctx, const struct node_answer *a)
@@ -292,8 +292,10 @@ static void replied(void *ctx, const struct node_answer *a)
     struct hrana *h = hrana_of(r->op);
     struct api_hrana_error e = {0};
 
-    ASSERT(c->busy && h->waits && r->ticket != 0);
-    if (a->rc == 0 && !records_take(h, a->body))
+    ASSERT(c->busy && h->waits);
+    if (a->rc)
+        e = error_of_answer(a);
+    else if (!records_take(h, a->body))
         e = error_of("VERSION",
                      "the leader has another version of this program: upgrade all nodes");
     if (a->more && !e.code && !h->answer.out.failed) {
@@ -302,82 +304,37 @@ static void replied(void *ctx, const struct node_answer *a)
     }
     if (a->more)
         node_abandon(c->api->node, r->ticket);
+    else if (a->rc == 0 && a->session.own)
+        h->stream->session = a->session;
     r->ticket = 0;
     if (a->rc == ERR_CANCELED) {
-        e = error_of("CANCELED", a->text);
         give_up(h, 503, &e);
         return;
     }
-    if (a->rc)
-        e = error_of(a->rc == ERR_SQL ? "SQLITE_ERROR" : err_name_of(a->rc) + 4,
-                     a->text ? a->text : err_text_of(a->rc));
-    h->waits = false;
-    if (h->answer.out.failed) {
-        finish(h);
-        return;
-    }
-    if (h->tentative || h->commits)
-        open_transaction_replied(h, a, e.code != NULL);
-    if (e.code)
-        step_failed(h, &e);
-    if (h->transaction)
-        transaction_end(h, e.code != NULL);
+    request_over(h, e.code ? &e : NULL);
     run(h);
 }
 
-/* The payload is written to the buffer of the connection. */
-static void submit(struct hrana *h, enum wire_request_kind kind, uint32_t options)
+/* Handles an answer that needed no reply of src/node. */
+static void answered_now(struct hrana *h, const struct node_answer *a)
 {
-    struct api_conn *c = h->op.conn;
-    struct api_request *r = &c->request;
-    struct api_hrana_error e = {0};
-    int rc = wire_cmd_finish(&c->payload);
-    struct node_request request = {
-        .f = {.kind = kind,
-              .level = WIRE_LEVEL_LINEARIZABLE,
-              .encode_options = API_ENCODE_HRANA | options,
-              .timeout_ms = api_params_timeout_ms(&r->params),
-              .linearizable_timeout_ms = 10000,
-              .in_parts = true,
-              .payload = buf_slice(&c->payload),
-              .user = api_auth_user(r),
-              .password = api_auth_password(r)},
-        .waits_while_connected = true,
-    };
+    const struct api_hrana_error e = a->rc ? error_of_answer(a) : (struct api_hrana_error){0};
 
-    if (h->tentative) {
-        api_transaction_request(h->stream->transaction, buf_slice(&c->payload), &request);
-        request.f.encode_options = API_ENCODE_HRANA | options;
-    }
-    h->over = false;
-    const char *exceeded =
-        rc == 0 && h->tentative
-            ? api_transaction_exceeded(h->stream->transaction, buf_slice(&c->payload))
-            : NULL;
-    if (exceeded)
-        e = error_of("SQLITE_TOOBIG", exceeded);
-    else if (rc == 0 && db_disallowed_pragma(buf_slice(&c->payload)))
-        e = error_of("SQLITE_AUTH", "disallowed pragma");
-    else if (rc == 0)
-        rc = c->api->node ? node_submit(c->api->node, &request, replied, c, &r->ticket)
-                          : ERR_NOT_READY;
-    if (rc)
-        e = error_of(err_name_of(rc) + 4, err_text_of(rc));
-    h->waits = !e.code;
-    if (!e.code)
-        return;
-    h->tentative = h->commits = false;
-    step_failed(h, &e);
-    if (h->transaction)
-        transaction_end(h, true);
+    request_over(h, a->rc ? &e : NULL);
 }
 
-static struct buf *payload_begin(struct hrana *h, enum wire_cmd_kind kind, uint16_t flags)
+/* ---- requests to src/node -------------------------------------------------------------------- */
+
+static struct buf *payload_begin(struct hrana *h, enum wire_request_kind kind, uint16_t flags)
 {
     struct buf *payload = &h->op.conn->payload;
 
     buf_reset(payload, 64 * 1024);
-    wire_cmd_begin(payload, kind, flags, slice_of(NULL, 0));
+    wire_cmd_begin(payload,
+                   kind == WIRE_QUERY     ? WIRE_CMD_QUERY
+                   : kind == WIRE_EXECUTE ? WIRE_CMD_EXECUTE
+                                          : WIRE_CMD_REQUEST,
+                   flags, slice_of(NULL, 0));
     return payload;
 }
 
@@ -388,172 +345,198 @@ static void statement_put(struct buf *payload, const struct hrana_statement *s)
         wire_cmd_param(payload, &s->params[i]);
 }
 
-/* ---- statements ------------------------------------------------------------------------------ */
-
-/* Determines the kind of a statement from its first word. If this is not sufficient, src/node finds
- * out by preparing it (WIRE_REQUEST). */
-static enum wire_request_kind kind_of(struct slice sql)
-{
-    static const char *const writes[] = {"INSERT", "UPDATE", "DELETE", "REPLACE",
-                                         "CREATE", "DROP",   "ALTER"};
-
-    if (hrana_begins_with(sql, "SELECT") || hrana_begins_with(sql, "VALUES"))
-        return WIRE_QUERY;
-    for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++)
-        if (hrana_begins_with(sql, writes[i]))
-            return WIRE_EXECUTE;
-    return WIRE_REQUEST;
-}
-
-static enum wire_cmd_kind cmd_of(enum wire_request_kind kind)
-{
-    return kind == WIRE_QUERY     ? WIRE_CMD_QUERY
-           : kind == WIRE_EXECUTE ? WIRE_CMD_EXECUTE
-                                  : WIRE_CMD_REQUEST;
-}
-
-/* ---- the open transaction -------------------------------------------------------------------- */
-
-/* Fails the step and returns true if the transaction can only be rolled back. Clients repeat a
- * transaction after SQLITE_BUSY, so that code requires that nothing was changed. */
-static bool step_refused(struct hrana *h)
-{
-    static const char *const codes[] = {[API_TRANSACTION_OPEN] = "TRANSACTION_TIMEOUT",
-                                        [API_TRANSACTION_FAILED] = "SQLITE_BUSY",
-                                        [API_TRANSACTION_SENT] = "OUTCOME_UNKNOWN"};
-    const struct api_transaction *t = h->stream->transaction;
-    const char *refused = api_transaction_refused(t);
-
-    if (!refused)
-        return false;
-    const struct api_hrana_error e = error_of(codes[t->state], refused);
-    step_failed(h, &e);
-    return true;
-}
-
-/* In the transaction, behind the statements that it has executed. */
-static void tentative_run(struct hrana *h, const struct hrana_statement *s)
+/* Finishes the payload of the connection. Returns false if the step has failed instead. */
+static bool payload_finish(struct hrana *h)
 {
     struct buf *payload = &h->op.conn->payload;
+    const struct api_hrana_error refused = error_of("SQLITE_AUTH", "disallowed pragma");
+    int rc = wire_cmd_finish(payload);
 
-    if (step_refused(h))
-        return;
-    buf_reset(payload, 64 * 1024);
-    api_transaction_payload(h->stream->transaction, payload);
-    statement_put(payload, s);
-    h->tentative = true;
-    submit(h, WIRE_REQUEST, is_describe(h) ? API_ENCODE_DESCRIBE : 0);
+    if (rc)
+        answered_now(h, &(struct node_answer){.rc = rc});
+    else if (db_disallowed_pragma(buf_slice(payload)))
+        request_over(h, &refused);
+    else
+        return true;
+    return false;
 }
 
-static void commit_run(struct hrana *h)
+/* Submits the payload of the connection outside of an open transaction. */
+static void submit(struct hrana *h, enum wire_request_kind kind, uint32_t options)
+{
+    struct api_conn *c = h->op.conn;
+    struct api_request *r = &c->request;
+
+    if (!payload_finish(h))
+        return;
+    const struct node_request request = {
+        .f = {.kind = kind,
+              .level = WIRE_LEVEL_LINEARIZABLE,
+              .encode_options = API_ENCODE_HRANA | options,
+              .timeout_ms = api_params_timeout_ms(&r->params),
+              .linearizable_timeout_ms = 10000,
+              .in_parts = true,
+              .payload = buf_slice(&c->payload),
+              .user = api_auth_user(r),
+              .password = api_auth_password(r),
+              .session = h->stream->session},
+        .waits_while_connected = true,
+    };
+    int rc =
+        c->api->node ? node_submit(c->api->node, &request, replied, c, &r->ticket) : ERR_NOT_READY;
+    h->waits = rc == 0;
+    if (rc)
+        answered_now(h, &(struct node_answer){.rc = rc});
+}
+
+/* Executes a statement in the open transaction; s NULL: commits it. */
+static void transaction_step(struct hrana *h, const struct hrana_statement *s, uint32_t options)
 {
     struct api_transaction *t = h->stream->transaction;
-    struct buf *payload = &h->op.conn->payload;
+    const struct api_transaction_request ask = {&h->op.conn->request, API_ENCODE_HRANA | options,
+                                                replied};
+    struct node_answer now;
 
-    if (step_refused(h))
+    if (t->state == API_TRANSACTION_UNKNOWN) {
+        const struct api_hrana_error e = error_of("OUTCOME_UNKNOWN", t->why.text);
+        request_over(h, &e);
         return;
-    if (api_transaction_reads(t)) {
-        api_transaction_end(t);
-        h->stream->transaction = NULL;
-        step_done(h, 0);
-    } else {
-        buf_reset(payload, 64 * 1024);
-        api_transaction_commit(t, slice_of(NULL, 0), payload);
-        h->commits = true;
-        submit(h, WIRE_REQUEST, 0);
     }
+    if (s) {
+        statement_put(payload_begin(h, WIRE_REQUEST, 0), s);
+        if (!payload_finish(h))
+            return;
+    }
+    h->commits = !s;
+    h->waits = s ? api_transaction_execute(t, &ask, &now)
+                 : api_transaction_commit(t, &ask, slice_of(NULL, 0), &now);
+    if (!h->waits)
+        answered_now(h, &now);
 }
 
-/* BEGIN, COMMIT and ROLLBACK. */
-static void control_run(struct hrana *h, struct slice sql)
+/* ---- statements ------------------------------------------------------------------------------ */
+
+static enum wire_request_kind kind_of(struct slice sql)
+{
+    static const enum wire_request_kind kinds[] = {[SQL_EFFECT_UNKNOWN] = WIRE_REQUEST,
+                                                   [SQL_EFFECT_READS] = WIRE_QUERY,
+                                                   [SQL_EFFECT_WRITES] = WIRE_EXECUTE};
+    return kinds[sql_effect_of(sql)];
+}
+
+static void step_refused(struct hrana *h, const char *code, const char *text)
+{
+    const struct api_hrana_error e = error_of(code, text);
+
+    step_failed(h, &e);
+}
+
+static void statement_in_transaction(struct hrana *h, const struct hrana_statement *s,
+                                     const struct sql_control *c)
 {
     struct api_stream *stream = h->stream;
-    bool begins = hrana_begins_with(sql, "BEGIN"), ends = hrana_ends(sql),
-         open = stream->transaction != NULL;
-    struct api_hrana_error e = {0};
 
-    if (begins && !open)
-        stream->transaction = api_transaction_begin(h->op.conn->api);
-    if (open && ends) {
-        commit_run(h);
-        return;
+    if (c->kind == SQL_CONTROL_BEGIN) {
+        step_refused(h, "SQLITE_ERROR", "cannot start a transaction within a transaction");
+    } else if (c->kind == SQL_CONTROL_ROLLBACK) {
+        api_stream_transaction_end(stream);
+        step_done(h, 0);
+    } else if (c->kind == SQL_CONTROL_COMMIT ||
+               (c->kind == SQL_CONTROL_RELEASE &&
+                api_stream_savepoint_depth(stream, c->name) == 1)) {
+        transaction_step(h, NULL, 0);
+    } else if (c->kind == SQL_CONTROL_SAVEPOINT && buf_len(&stream->savepoints) > 0 &&
+               !api_stream_savepoint_push(stream, c->name)) {
+        step_refused(h, "SQLITE_FULL", "the transaction has too many savepoints");
+    } else {
+        h->control = *c;
+        transaction_step(h, s, 0);
     }
-    if (begins && open)
-        e = error_of("SQLITE_ERROR", "cannot start a transaction within a transaction");
-    else if (begins && !stream->transaction)
-        e = error_of("SQLITE_BUSY", "too many transactions are open, try again");
-    else if (!begins && !open)
-        e = error_of("SQLITE_ERROR", ends ? "cannot commit - no transaction is active"
-                                          : "cannot rollback - no transaction is active");
-    if (e.code) {
-        step_failed(h, &e);
-        return;
-    }
-    if (!begins) {
-        api_transaction_end(stream->transaction);
-        stream->transaction = NULL;
-    }
-    step_done(h, 0);
 }
 
-/* ---- all statements -------------------------------------------------------------------------- */
+/* BEGIN, or a SAVEPOINT outside of a transaction. */
+static void transaction_begin(struct hrana *h, const struct hrana_statement *s,
+                              const struct sql_control *c)
+{
+    struct api_conn *conn = h->op.conn;
+    struct api_stream *stream = h->stream;
+
+    stream->transaction = api_transaction_begin(
+        &conn->request, c->mode, env_random_u64(conn->api->env) | 1, &stream->session);
+    if (!stream->transaction ||
+        (c->kind == SQL_CONTROL_SAVEPOINT && !api_stream_savepoint_push(stream, c->name))) {
+        api_stream_transaction_end(stream);
+        step_refused(h, "SQLITE_BUSY", "too many transactions are open, try again");
+    } else if (c->kind == SQL_CONTROL_SAVEPOINT) {
+        h->control = *c;
+        transaction_step(h, s, 0);
+    } else {
+        step_done(h, 0);
+    }
+}
 
 static void statement_run(struct hrana *h, const struct hrana_statement *s)
 {
-    const struct slice sql = s->text.sql;
-    enum wire_request_kind kind = kind_of(sql);
+    const struct sql_control c = sql_control_parse(s->text.sql);
 
-    if (hrana_begins_with(sql, "BEGIN") || hrana_ends(sql) || hrana_rolls_back(sql)) {
-        control_run(h, sql);
-    } else if (h->stream->transaction) {
-        tentative_run(h, s);
-    } else if (sql_classify(sql) == SQL_CLASS_TRANSACTION) {
-        const struct api_hrana_error e =
-            error_of("SQLITE_ERROR", "a savepoint needs a transaction: send BEGIN before it");
-        step_failed(h, &e);
+    if (h->stream->transaction) {
+        statement_in_transaction(h, s, &c);
+    } else if (c.kind == SQL_CONTROL_BEGIN || c.kind == SQL_CONTROL_SAVEPOINT) {
+        transaction_begin(h, s, &c);
+    } else if (c.kind == SQL_CONTROL_COMMIT) {
+        step_refused(h, "SQLITE_ERROR", "cannot commit - no transaction is active");
+    } else if (c.kind == SQL_CONTROL_ROLLBACK) {
+        step_refused(h, "SQLITE_ERROR", "cannot rollback - no transaction is active");
+    } else if (c.kind != SQL_CONTROL_NONE) {
+        step_refused(h, "SQLITE_ERROR", "no such savepoint: no transaction is active");
     } else {
-        statement_put(payload_begin(h, cmd_of(kind), 0), s);
+        enum wire_request_kind kind = kind_of(s->text.sql);
+        statement_put(payload_begin(h, kind, 0), s);
         submit(h, kind, 0);
     }
 }
 
-static void transaction_run(struct hrana *h, const struct hrana_step *steps)
+static void span_run(struct hrana *h, const struct hrana_step *steps)
 {
     const struct hrana_transaction *t = &h->span;
     enum wire_request_kind kind = 0;
 
-    h->transaction = true;
+    h->in_span = true;
     if (t->commit == t->begin + 1) {
-        transaction_end(h, false);
+        span_end(h, false);
         return;
     }
     for (uint32_t i = t->begin + 1; i < t->commit; i++) {
         enum wire_request_kind k = kind_of(steps[i].statement.text.sql);
         kind = kind == 0 || kind == k ? k : WIRE_REQUEST;
     }
-    if (t->foreign_keys_off)
-        kind = WIRE_EXECUTE;
-    struct buf *payload = payload_begin(
-        h, cmd_of(kind), WIRE_CMD_TRANSACTION | (t->foreign_keys_off ? WIRE_CMD_LOAD_TEXT : 0));
-    uint32_t first = t->foreign_keys_off ? t->begin - 1 : t->begin + 1;
-    for (uint32_t i = first; i < t->commit + t->foreign_keys_off; i++)
+    if (t->mode == SQL_TRANSACTION_READ)
+        kind = WIRE_QUERY;
+    struct buf *payload = payload_begin(h, kind, WIRE_CMD_TRANSACTION);
+    for (uint32_t i = t->begin + 1; i < t->commit; i++)
         statement_put(payload, &steps[i].statement);
     submit(h, kind, 0);
 }
 
-static void step_run(struct hrana *h)
+/* Starts the next step of a batch, or the next statement of a sequence. Returns false if there is
+ * none. */
+static bool step_run(struct hrana *h)
 {
     const struct hrana_request *q = &h->body.requests[h->at];
-    const struct hrana_step *s = &q->steps[h->step];
-
     bool open = h->stream->transaction != NULL;
+    struct hrana_statement next = {0};
 
-    if (!open && hrana_transaction_at(q->steps, q->step_count, h->step, &h->span))
-        transaction_run(h, q->steps);
-    else if (hrana_condition_met(s->condition, h->outcomes, !open))
-        statement_run(h, &s->statement);
+    if (q->kind == HRANA_SEQUENCE && sql_split_next(&h->rest, &next.text.sql))
+        statement_run(h, &next);
+    else if (q->kind != HRANA_BATCH || h->step == q->step_count)
+        return false;
+    else if (!open && hrana_transaction_at(q->steps, q->step_count, h->step, &h->span))
+        span_run(h, q->steps);
+    else if (hrana_condition_met(q->steps[h->step].condition, h->outcomes, !open))
+        statement_run(h, &q->steps[h->step].statement);
     else
         step_skipped(h);
+    return true;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -590,24 +573,19 @@ static void batch_begin(struct hrana *h, struct hrana_request *q, struct api_hra
         found = text_find(h, &q->steps[i].statement.text, true, e);
 }
 
-static void text_run(struct hrana *h, const struct hrana_request *q)
+/* Only the writer knows the schema of a transaction that holds it. */
+static void describe(struct hrana *h, const struct hrana_text *text)
 {
-    bool describes = q->kind == HRANA_DESCRIBE;
     const struct api_transaction *t = h->stream->transaction;
+    const struct hrana_statement s = {.text = *text};
 
-    /* A reader describes a statement, unless that needs a schema which is not committed. */
-    if (t && (!describes || (api_transaction_changes_schema(t) &&
-                             sql_classify(q->text.sql) != SQL_CLASS_TRANSACTION))) {
-        const struct hrana_statement s = {.text = q->text};
-        tentative_run(h, &s);
+    if (t && t->state == API_TRANSACTION_WRITER &&
+        sql_classify(text->sql) != SQL_CLASS_TRANSACTION) {
+        transaction_step(h, &s, API_ENCODE_DESCRIBE);
         return;
     }
-    /* The statements of a sequence may start and end a transaction, and change settings. */
-    struct buf *payload = payload_begin(h, describes ? WIRE_CMD_QUERY : WIRE_CMD_EXECUTE,
-                                        describes ? 0 : WIRE_CMD_LOAD_TEXT);
-
-    wire_cmd_statement(payload, q->text.sql);
-    submit(h, describes ? WIRE_QUERY : WIRE_EXECUTE, describes ? API_ENCODE_DESCRIBE : 0);
+    statement_put(payload_begin(h, WIRE_QUERY, 0), &s);
+    submit(h, WIRE_QUERY, API_ENCODE_DESCRIBE);
 }
 
 static void text_store(struct hrana *h, const struct hrana_text *t, struct api_hrana_error *e)
@@ -637,9 +615,12 @@ static void request_begin(struct hrana *h)
         batch_begin(h, q, &e);
         break;
     case HRANA_SEQUENCE:
+        if (text_find(h, &q->text, false, &e))
+            h->rest = q->text.sql;
+        break;
     case HRANA_DESCRIBE:
-        if (text_find(h, &q->text, q->kind == HRANA_DESCRIBE, &e))
-            text_run(h, q);
+        if (text_find(h, &q->text, true, &e))
+            describe(h, &q->text);
         break;
     case HRANA_STORE_SQL:
         text_store(h, &q->text, &e);
@@ -662,12 +643,11 @@ static void request_begin(struct hrana *h)
 
 static void run(struct hrana *h)
 {
-    while (h->at < h->body.count) {
+    while (h->at < h->body.count && !h->answer.out.failed) {
         if (!h->begun)
             request_begin(h);
-        while (is_batch(h) && !h->failed && !h->waits &&
-               h->step < h->body.requests[h->at].step_count)
-            step_run(h);
+        while (!h->failed && !h->waits && !h->answer.out.failed && step_run(h))
+            continue;
         if (h->waits)
             return;
         if (!h->failed)
@@ -680,17 +660,36 @@ static void run(struct hrana *h)
 
 /* ---- endpoints ------------------------------------------------------------------------------- */
 
+static void relay_failed(struct api_request *r, int rc)
+{
+    const struct api_hrana_error e = error_of(rc == ERR_RESET       ? "OUTCOME_UNKNOWN"
+                                              : rc == ERR_NOT_FOUND ? "STREAM_EXPIRED"
+                                                                    : "NODE_UNREACHABLE",
+                                              api_relay_text(rc));
+
+    refuse(r, rc == ERR_RESET ? 502 : rc == ERR_NOT_FOUND ? 400 : 503, &e);
+}
+
+/* Returns NULL if the request is refused or relayed. */
 static struct api_stream *stream_of(struct api_request *r, struct slice baton)
 {
-    const struct api_hrana_error expired = error_of("STREAM_EXPIRED",
-                                                    "The stream has expired due to inactivity"),
-                                 full = error_of("TOO_MANY_STREAMS",
-                                                 "too many streams are in use, try again");
-    struct api_stream *s = baton.len > 0 ? api_stream_take(r, baton, false) : api_stream_open(r);
+    struct api_stream *s =
+        baton.len > 0 ? api_stream_take(r, baton, false) : api_stream_open(r, false);
+    uint32_t address;
 
-    if (!s)
-        refuse(r, baton.len > 0 ? 400 : 503, baton.len > 0 ? &expired : &full);
-    return s;
+    if (s)
+        return s;
+    enum api_baton_origin origin = api_baton_origin(r->conn->api, baton, &address);
+    const struct api_hrana_error e =
+        baton.len == 0 ? error_of("TOO_MANY_STREAMS", "too many streams are in use, try again")
+        : origin == API_BATON_EARLIER_START
+            ? error_of("STREAM_EXPIRED", "The stream has expired because its node has restarted")
+            : error_of("STREAM_EXPIRED", "The stream has expired due to inactivity");
+    if (origin == API_BATON_OTHER_NODE)
+        api_relay(r, address, relay_failed);
+    else
+        refuse(r, baton.len > 0 ? 400 : 503, &e);
+    return NULL;
 }
 
 static void start(struct api_request *r, bool cursor)

@@ -1,9 +1,14 @@
 /* api_hrana_stream.c — stores the streams of libSQL clients between their requests. A stream is
  * identified by its baton, which is valid once. It contains what a SQLite connection would: stored
- * texts and the last rowid.
+ * texts, settings, the last rowid and a transaction.
  *
  *   open ─► busy: a request uses it ─► keep: idle, with a new baton ─► take: busy …
  *                  └─► close              └─► closed if idle for too long, or if there are too many
+ *
+ * A baton has 40 hexadecimal digits:
+ *
+ *   0                   8                      12     16
+ *   | node_relay_address | start of the process | slot | secret |
  *
  * LOOP thread. */
 #include "api_hrana.h"
@@ -12,8 +17,12 @@
 #include <rq/util/prng.h>
 #include <stdio.h>
 
+enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16 };
+_Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
+
 struct api_streams {
     struct api *api;
+    uint16_t start;            /* random; only selects the text of an error */
     struct api_stream **slots; /* by number; NULL: unused */
     uint32_t cap, count;
     size_t text_bytes; /* size of the stored texts of all streams */
@@ -39,17 +48,8 @@ void api_stream_close(struct api_stream *s)
     api_transaction_end(s->transaction);
     all->text_bytes -= s->text_bytes;
     stream_texts_free(s);
+    buf_fini(&s->savepoints);
     mem_free(s);
-}
-
-static bool is_sent(const struct api_stream *s)
-{
-    return s->transaction && s->transaction->state == API_TRANSACTION_SENT;
-}
-
-static bool has_open_transaction(const struct api_stream *s)
-{
-    return s->transaction && !is_sent(s);
 }
 
 /* Returns the time at which an idle stream is closed. Requests to a transaction that is too old do
@@ -59,7 +59,7 @@ static uint64_t deadline_ns(const struct api_stream *s)
     const struct api_transaction_config *c = &s->all->api->transactions;
     uint64_t from_ns = s->idle_ns;
 
-    if (has_open_transaction(s) && from_ns - s->transaction->began_ns > c->age_ms * ENV_MS_NS)
+    if (s->transaction && from_ns - s->transaction->began_ns > c->age_ms * ENV_MS_NS)
         from_ns = s->transaction->began_ns + c->age_ms * ENV_MS_NS;
     return from_ns + (s->fixed ? c->idle_ms : LIMIT_STREAM_IDLE_MS) * ENV_MS_NS;
 }
@@ -88,9 +88,17 @@ int api_streams_create(struct api *a)
     if (!a->streams)
         return ERR_NOMEM;
     a->streams->api = a;
+    a->streams->start = (uint16_t)env_random_u64(a->env);
     list_init(&a->streams->idle);
     env_timer_init(&a->streams->timer, a->env, idle_check, a->streams);
     return 0;
+}
+
+void api_streams_close_all(struct api *a)
+{
+    for (uint32_t i = 0; i < a->streams->cap; i++)
+        if (a->streams->slots[i])
+            api_stream_close(a->streams->slots[i]);
 }
 
 void api_streams_destroy(struct api *a)
@@ -100,33 +108,15 @@ void api_streams_destroy(struct api *a)
     if (!all)
         return;
     env_timer_disarm(&all->timer);
-    for (uint32_t i = 0; i < all->cap; i++)
-        if (all->slots[i])
-            api_stream_close(all->slots[i]);
+    api_streams_close_all(a);
     mem_free(all->slots);
     mem_free(all);
     a->streams = NULL;
 }
 
-/* Closes the oldest transactions that are kept only for a repeated COMMIT, while slots or memory
- * for open transactions are short. */
-static void sent_evict(struct api_streams *all)
-{
-    for (struct list *l = all->idle.next, *next; l != &all->idle; l = next) {
-        struct api_stream *s = LIST_ENTRY(l, struct api_stream, link);
-        if (all->count < LIMIT_STREAMS &&
-            all->api->transaction_bytes <= LIMIT_TRANSACTIONS_BYTES / 2)
-            return;
-        next = l->next;
-        if (is_sent(s))
-            api_stream_close(s);
-    }
-}
-
 /* Returns an unused slot; UINT32_MAX if memory is short or all streams are in use. */
 static uint32_t slot_find(struct api_streams *all)
 {
-    sent_evict(all);
     if (all->count == LIMIT_STREAMS) {
         if (list_empty(&all->idle))
             return UINT32_MAX;
@@ -159,7 +149,16 @@ static uint64_t owner_of(const struct api_request *r)
     return prng_hash(prng_hash(user.len, user.data, user.len), password.data, password.len);
 }
 
-struct api_stream *api_stream_open(const struct api_request *r)
+static void baton_renew(struct api_stream *s)
+{
+    const struct api *a = s->all->api;
+
+    (void)snprintf(s->baton, sizeof(s->baton), "%08x%04x%04x%016llx%08x",
+                   a->node ? node_relay_address(a->node) : 0, s->all->start, (uint16_t)s->slot,
+                   (unsigned long long)env_random_u64(a->env), (uint32_t)env_random_u64(a->env));
+}
+
+struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
 {
     struct api_streams *all = r->conn->api->streams;
     struct api_stream *s = mem_zalloc(sizeof(*s));
@@ -172,6 +171,10 @@ struct api_stream *api_stream_open(const struct api_request *r)
     s->all = all;
     s->slot = slot;
     s->owner = owner_of(r);
+    s->fixed = fixed;
+    s->session.own = true;
+    buf_init(&s->savepoints, LIMIT_STREAM_SAVEPOINTS * sizeof(uint64_t));
+    baton_renew(s);
     list_init(&s->link);
     all->slots[slot] = s;
     all->count++;
@@ -180,26 +183,17 @@ struct api_stream *api_stream_open(const struct api_request *r)
 
 /* ---- batons ---------------------------------------------------------------------------------- */
 
-static void baton_write(const struct api_stream *s, char baton[API_BATON_MAX])
-{
-    (void)snprintf(baton, API_BATON_MAX, "%08x%016llx%016llx", s->slot,
-                   (unsigned long long)s->secret[0], (unsigned long long)s->secret[1]);
-}
-
-void api_stream_keep(struct api_stream *s, char baton[API_BATON_MAX])
+void api_stream_keep(struct api_stream *s)
 {
     struct api_streams *all = s->all;
 
     ASSERT(s->idle_ns == 0);
-    if (!s->fixed || (s->secret[0] | s->secret[1]) == 0) {
-        s->secret[0] = env_random_u64(all->api->env);
-        s->secret[1] = env_random_u64(all->api->env);
-    }
+    if (!s->fixed)
+        baton_renew(s);
     s->idle_ns = env_now_ns(all->api->env);
     list_push_back(&all->idle, &s->link);
     if (!env_timer_armed(&all->timer) || all->timer.due_ns > deadline_ns(s))
         env_timer_arm(&all->timer, deadline_ns(s) > s->idle_ns ? deadline_ns(s) - s->idle_ns : 0);
-    baton_write(s, baton);
 }
 
 /* Compares in constant time. */
@@ -212,30 +206,58 @@ static bool baton_equal(struct slice given, const char *baton)
     return differs == 0;
 }
 
+static bool baton_valid(struct slice baton)
+{
+    for (size_t i = 0; i < baton.len; i++)
+        if ((baton.data[i] < '0' || baton.data[i] > '9') &&
+            (baton.data[i] < 'a' || baton.data[i] > 'f'))
+            return false;
+    return baton.len == API_BATON_MAX - 1;
+}
+
+static uint32_t baton_field(struct slice baton, size_t from, size_t to)
+{
+    uint32_t value = 0;
+
+    for (size_t i = from; i < to; i++) {
+        uint8_t c = baton.data[i];
+        value = value << 4 | (uint32_t)(c <= '9' ? c - '0' : c - 'a' + 10);
+    }
+    return value;
+}
+
+enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, uint32_t *address)
+{
+    if (!baton_valid(baton))
+        return API_BATON_INVALID;
+    *address = baton_field(baton, 0, AT_START);
+    if (a->node && *address != node_relay_address(a->node))
+        return API_BATON_OTHER_NODE;
+    return baton_field(baton, AT_START, AT_SLOT) == a->streams->start ? API_BATON_THIS_START
+                                                                      : API_BATON_EARLIER_START;
+}
+
+uint64_t api_baton_transaction(const struct api_request *r, struct slice baton)
+{
+    return prng_hash(owner_of(r), baton.data, baton.len) | 1;
+}
+
 struct api_stream *api_stream_find(struct api *a, struct slice baton)
 {
     struct api_streams *all = a->streams;
-    char expected[API_BATON_MAX];
-    uint32_t slot = 0;
 
-    if (baton.len != API_BATON_MAX - 1)
+    if (!baton_valid(baton))
         return NULL;
-    for (size_t i = 0; i < 8; i++) {
-        uint8_t c = baton.data[i];
-        slot = slot << 4 | (uint32_t)(c <= '9' ? c - '0' : c - 'a' + 10);
-    }
+    uint32_t slot = baton_field(baton, AT_SLOT, AT_SECRET);
     struct api_stream *s = slot < all->cap ? all->slots[slot] : NULL;
-    if (!s || s->idle_ns == 0)
-        return NULL;
-    baton_write(s, expected);
-    return baton_equal(baton, expected) ? s : NULL;
+    return s && baton_equal(baton, s->baton) ? s : NULL;
 }
 
 struct api_stream *api_stream_take(const struct api_request *r, struct slice baton, bool fixed)
 {
     struct api_stream *s = api_stream_find(r->conn->api, baton);
 
-    if (!s || s->fixed != fixed || s->owner != owner_of(r))
+    if (!s || s->idle_ns == 0 || s->fixed != fixed || s->owner != owner_of(r))
         return NULL;
     s->idle_ns = 0;
     list_remove(&s->link);
@@ -295,25 +317,68 @@ bool api_stream_text(struct api_stream *s, int32_t id, struct slice *sql)
     return t != NULL;
 }
 
+/* ---- the transaction and its savepoints ------------------------------------------------------ */
+
+void api_stream_transaction_end(struct api_stream *s)
+{
+    api_transaction_end(s->transaction);
+    s->transaction = NULL;
+    buf_reset(&s->savepoints, 0);
+}
+
+size_t api_stream_savepoint_depth(const struct api_stream *s, uint64_t name)
+{
+    const struct slice all = buf_slice(&s->savepoints);
+    size_t depth = all.len / sizeof(name);
+
+    while (depth > 0 && memcmp(all.data + (depth - 1) * sizeof(name), &name, sizeof(name)) != 0)
+        depth--;
+    return depth;
+}
+
+bool api_stream_savepoint_push(struct api_stream *s, uint64_t name)
+{
+    if (buf_append(&s->savepoints, &name, sizeof(name)) == 0)
+        return true;
+    buf_truncate(&s->savepoints, buf_len(&s->savepoints)); /* clears the error */
+    return false;
+}
+
+void api_stream_savepoints_follow(struct api_stream *s, const struct sql_control *c, bool succeeded)
+{
+    size_t depth = c->kind >= SQL_CONTROL_SAVEPOINT ? api_stream_savepoint_depth(s, c->name) : 0;
+    bool removes = c->kind == SQL_CONTROL_SAVEPOINT ? !succeeded : succeeded;
+
+    if (depth == 0 || !removes)
+        return;
+    depth -= c->kind != SQL_CONTROL_ROLLBACK_TO;
+    if (depth == 0)
+        api_stream_transaction_end(s);
+    else
+        buf_truncate(&s->savepoints, depth * sizeof(c->name));
+}
+
 /* ---- /status --------------------------------------------------------------------------------- */
 
 static void transaction_show(cJSON *list, const struct api_stream *s, bool with_sql)
 {
+    const struct api_transaction *t = s->transaction;
     uint64_t now = env_now_ns(s->all->api->env);
-    const struct slice last = api_transaction_last(s->transaction);
-    char baton[API_BATON_MAX], text[200];
+    bool waits = t->pending.request && t->pending_step == WIRE_STEP_BEGIN;
     cJSON *item = cJSON_CreateObject();
 
-    baton_write(s, baton);
-    (void)snprintf(text, sizeof(text), "%.*s",
-                   last.len < sizeof(text) ? (int)last.len : (int)sizeof(text) - 1,
-                   last.len > 0 ? (const char *)last.data : "");
-    api_json_tree_duration(item, "age", (int64_t)(now - s->transaction->began_ns));
-    api_json_tree_text(item, "id", baton);
+    api_json_tree_duration(item, "age", (int64_t)(now - t->began_ns));
+    api_json_tree_text(item, "id", s->baton);
     api_json_tree_duration(item, "idle", s->idle_ns ? (int64_t)(now - s->idle_ns) : 0);
     if (with_sql)
-        api_json_tree_text(item, "last_statement", text);
-    api_json_tree_u64(item, "statements", s->transaction->seen.count);
+        api_json_tree_text(item, "last_statement", t->last_statement);
+    api_json_tree_text(item, "mode", sql_transaction_mode_name(t->mode));
+    api_json_tree_text(item, "state",
+                       t->state == API_TRANSACTION_NEW        ? "new"
+                       : t->state == API_TRANSACTION_SNAPSHOT ? "reading"
+                       : waits                                ? "waiting"
+                                                              : "writing");
+    api_json_tree_u64(item, "statements", t->statement_count);
     cJSON_AddItemToArray(list, item);
 }
 
@@ -323,6 +388,7 @@ void api_streams_show(const struct api *a, cJSON *parent, bool with_sql)
     cJSON *list = a->transaction_count > 0 ? cJSON_AddArrayToObject(parent, "transactions") : NULL;
 
     for (uint32_t i = 0; list && i < all->cap; i++)
-        if (all->slots[i] && has_open_transaction(all->slots[i]))
+        if (all->slots[i] && all->slots[i]->transaction &&
+            api_transaction_is_open(all->slots[i]->transaction))
             transaction_show(list, all->slots[i], with_sql);
 }

@@ -1,194 +1,388 @@
-/* api_transaction.c — stores the statements of an open transaction, and the digest of their
- * results. */
+/* api_transaction.c — the states of a transaction over several requests, for both protocols. */
 #include "api_transaction.h"
 
-#include <rq/hrana.h>
-#include <rq/sql.h>
+#include <stdio.h>
+
+static const struct slice no_key = {NULL, 0};
 
 void api_transaction_defaults(struct api_transaction_config *c)
 {
     c->idle_ms = c->idle_ms ? c->idle_ms : LIMIT_TRANSACTION_IDLE_MS;
     c->age_ms = c->age_ms ? c->age_ms : LIMIT_TRANSACTION_MS;
     c->open_max = c->open_max ? c->open_max : LIMIT_TRANSACTIONS;
-    c->statements_max = c->statements_max ? c->statements_max : LIMIT_TRANSACTION_STATEMENTS;
-    c->bytes_max = c->bytes_max ? c->bytes_max : LIMIT_TRANSACTION_BYTES;
 }
 
-struct api_transaction *api_transaction_begin(struct api *a)
-{
-    struct api_transaction *t =
-        a->transaction_count < a->transactions.open_max ? mem_zalloc(sizeof(*t)) : NULL;
+/* ---- requests to src/node -------------------------------------------------------------------- */
 
+static struct node_request request_of(const struct api_transaction_request *ask, uint64_t number,
+                                      enum wire_step step, struct slice payload)
+{
+    const struct api_request *r = ask->request;
+    const struct api_params *p = &r->params;
+
+    return (struct node_request){
+        .f = {.kind = WIRE_REQUEST,
+              .level = WIRE_LEVEL_LINEARIZABLE,
+              .encode_options = ask->encode_options,
+              .timeout_ms = api_params_timeout_ms(p),
+              .linearizable_timeout_ms = 10000,
+              .db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0,
+              .payload = payload,
+              .user = api_auth_user(r),
+              .password = api_auth_password(r),
+              .session = {.own = true},
+              .step = step,
+              .transaction = number},
+        .retries = api_params_retries(p),
+        .waits_while_connected = !p->has_timeout,
+    };
+}
+
+static int submit(struct api *a, const struct node_request *request, node_reply_fn *reply,
+                  void *ctx, uint64_t *ticket)
+{
+    return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
+}
+
+/* Builds a payload without statements. */
+static int payload_empty(struct buf *payload, struct slice key)
+{
+    buf_reset(payload, 64 * 1024);
+    wire_cmd_begin(payload, WIRE_CMD_REQUEST, 0, key);
+    return wire_cmd_finish(payload);
+}
+
+int api_transaction_submit(const struct api_transaction_request *ask, uint64_t number,
+                           enum wire_step step, struct slice key)
+{
+    struct api_conn *c = ask->request->conn;
+    int rc = payload_empty(&c->payload, key);
+    const struct node_request request = request_of(ask, number, step, buf_slice(&c->payload));
+
+    return rc ? rc : submit(c->api, &request, ask->reply, c, &ask->request->ticket);
+}
+
+static void reply_ignore(void *ctx, const struct node_answer *a)
+{
+    (void)ctx;
+    (void)a;
+}
+
+/* If this fails, the leader ends the transaction when another write waits (-tx-lock-idle). */
+static void writer_release(const struct api_transaction *t)
+{
+    struct buf payload;
+
+    buf_init(&payload, 256);
+    int rc = payload_empty(&payload, no_key);
+    const struct node_request request = {.f = {.kind = WIRE_REQUEST,
+                                               .level = WIRE_LEVEL_LINEARIZABLE,
+                                               .timeout_ms = LIMIT_HOLDER_IDLE_MS,
+                                               .payload = buf_slice(&payload),
+                                               .user = t->user,
+                                               .password = t->password,
+                                               .session = {.own = true},
+                                               .step = WIRE_STEP_ROLLBACK,
+                                               .transaction = t->number}};
+    if (rc == 0)
+        (void)submit(t->api, &request, reply_ignore, NULL, NULL);
+    buf_fini(&payload);
+}
+
+/* ---- the reads of a deferred transaction ----------------------------------------------------- */
+
+static void reads_drop(struct api_transaction *t)
+{
+    t->api->transaction_bytes -= buf_len(&t->reads);
+    buf_reset(&t->reads, 0);
+}
+
+static void reads_append(struct api_transaction *t, struct slice payload)
+{
+    size_t before = buf_len(&t->reads);
+
+    if (t->mode != SQL_TRANSACTION_DEFERRED || t->reads.failed)
+        return;
+    if (before == 0)
+        wire_cmd_begin(&t->reads, WIRE_CMD_REQUEST, 0, no_key);
+    wire_cmd_join(&t->reads, payload);
+    t->api->transaction_bytes += buf_len(&t->reads) - before;
+    if (t->reads.failed || t->api->transaction_bytes > LIMIT_TRANSACTIONS_BYTES) {
+        reads_drop(t);
+        t->reads.failed = ERR_TOO_BIG;
+    }
+}
+
+/* Builds the payload that repeats the reads before the new statements. No read can follow. */
+static int reads_repeat(struct api_transaction *t, struct slice statements, struct buf *out)
+{
+    size_t before = buf_len(&t->reads);
+    int rc = wire_cmd_finish(&t->reads);
+
+    t->api->transaction_bytes += buf_len(&t->reads) - before;
+    if (rc)
+        return rc;
+    wire_cmd_begin(out, WIRE_CMD_REQUEST, 0, no_key);
+    wire_cmd_results(out, &t->seen);
+    wire_cmd_join(out, buf_slice(&t->reads));
+    wire_cmd_join(out, statements);
+    return wire_cmd_finish(out);
+}
+
+/* ---- begin and end --------------------------------------------------------------------------- */
+
+static struct slice copy_to(uint8_t *at, struct slice text)
+{
+    if (text.len > 0)
+        memcpy(at, text.data, text.len);
+    return slice_of(at, text.len);
+}
+
+struct api_transaction *api_transaction_begin(const struct api_request *r,
+                                              enum sql_transaction_mode mode, uint64_t number,
+                                              struct wire_session *session)
+{
+    struct api *a = r->conn->api;
+    const struct slice user = api_auth_user(r), password = api_auth_password(r);
+
+    ASSERT(number != 0 && session->own);
+    if (a->transaction_count >= a->transactions.open_max)
+        return NULL;
+    struct api_transaction *t = mem_zalloc(sizeof(*t) + user.len + password.len);
     if (!t)
         return NULL;
     t->api = a;
+    t->mode = mode;
+    t->number = number;
     t->began_ns = env_now_ns(a->env);
-    t->seen.wall_ns = env_wall_ns(a->env);
-    t->seen.seed = env_random_u64(a->env);
-    buf_init(&t->done, a->transactions.bytes_max);
+    t->session = session;
+    t->first_session = *session;
+    t->user = copy_to(t->credentials, user);
+    t->password = copy_to(t->credentials + user.len, password);
+    buf_init(&t->reads, LIMIT_TRANSACTION_BYTES);
     a->transaction_count++;
     return t;
+}
+
+/* Frees what t holds in its present state, and changes the state. */
+static void state_leave(struct api_transaction *t, enum api_transaction_state next)
+{
+    if (t->state == API_TRANSACTION_SNAPSHOT && t->api->node)
+        node_snapshot_release(t->api->node, t->number);
+    else if (t->state == API_TRANSACTION_WRITER && next != API_TRANSACTION_COMMITTED)
+        writer_release(t);
+    reads_drop(t);
+    t->state = next;
 }
 
 void api_transaction_end(struct api_transaction *t)
 {
     if (!t)
         return;
-    if (t->state != API_TRANSACTION_SENT) {
-        ASSERT(t->api->transaction_count > 0);
-        t->api->transaction_count--;
-    }
-    t->api->transaction_bytes -= buf_len(&t->done);
-    buf_fini(&t->done);
+    state_leave(t, API_TRANSACTION_FAILED);
+    ASSERT(t->api->transaction_count > 0);
+    t->api->transaction_count--;
+    explicit_bzero(t->credentials, t->user.len + t->password.len);
     mem_free(t);
 }
 
-static uint64_t age_ms(const struct api_transaction *t)
+static void fail(struct api_transaction *t, const char *reason)
 {
-    return (env_now_ns(t->api->env) - t->began_ns) / ENV_MS_NS;
+    state_leave(t, API_TRANSACTION_FAILED);
+    (void)err_set(&t->why, 0, "the transaction was rolled back, and nothing was changed: %s",
+                  reason);
 }
 
-const char *api_transaction_refused(const struct api_transaction *t)
+/* The request has ended the transaction with the error in *a. Adapts *a for the client. */
+static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
-    if (t->state == API_TRANSACTION_SENT)
-        return "COMMIT was sent for this transaction and may have been applied";
+    const char *text = a->text && a->text[0] ? a->text : err_text_of(a->rc);
+
+    fail(t, text);
+    if (a->rc == ERR_ABORTED)
+        (void)err_set(&t->why, 0, "%s", text); /* it states the consequence already */
+    else if (a->rc != ERR_SQL && a->rc != ERR_DENIED && a->rc != ERR_CANCELED)
+        a->rc = ERR_ABORTED;
+    a->text = t->why.text;
+}
+
+bool api_transaction_abort(struct api_transaction *t, const char *reason)
+{
     if (t->state == API_TRANSACTION_FAILED)
-        return "the transaction has failed, and nothing was changed: repeat it";
-    if (age_ms(t) >= t->api->transactions.age_ms)
-        return "the transaction was open for too long, and nothing was changed: repeat it";
-    return NULL;
-}
-
-const char *api_transaction_exceeded(const struct api_transaction *t, struct slice payload)
-{
-    const struct api *a = t->api;
-    struct wire_cmd cmd;
-
-    if (payload.len > a->transactions.bytes_max)
-        return "the transaction would be too large (-tx-max-bytes)";
-    if (wire_cmd_open(payload, false, &cmd) == 0 &&
-        cmd.statement_count > a->transactions.statements_max)
-        return "the transaction would have too many statements (-tx-max-statements)";
-    return NULL;
-}
-
-void api_transaction_sent(struct api_transaction *t, struct slice key)
-{
-    ASSERT(t->state == API_TRANSACTION_OPEN);
-    ASSERT(key.len < sizeof(t->key));
-    if (key.len > 0)
-        memcpy(t->key, key.data, key.len);
-    t->state = API_TRANSACTION_SENT;
-    t->api->transaction_count--;
-}
-
-void api_transaction_commit(const struct api_transaction *t, struct slice key, struct buf *payload)
-{
-    wire_cmd_begin(payload, WIRE_CMD_REQUEST, WIRE_CMD_TRANSACTION, key);
-    wire_cmd_results(payload, &t->seen);
-    if (buf_len(&t->done) > 0)
-        wire_cmd_join(payload, buf_slice(&t->done));
-}
-
-void api_transaction_payload(const struct api_transaction *t, struct buf *payload)
-{
-    api_transaction_commit(t, slice_of(NULL, 0), payload);
-}
-
-void api_transaction_request(const struct api_transaction *t, struct slice payload,
-                             struct node_request *r)
-{
-    uint64_t left_ms = t->api->transactions.age_ms - age_ms(t);
-
-    *r = (struct node_request){
-        .f = {.kind = WIRE_REQUEST,
-              .level = t->started ? WIRE_LEVEL_NONE : WIRE_LEVEL_LINEARIZABLE,
-              .timeout_ms = left_ms,
-              .linearizable_timeout_ms = 10000,
-              .db_timeout_ns =
-                  (left_ms < LIMIT_TRANSACTION_STEP_MS ? left_ms : LIMIT_TRANSACTION_STEP_MS) *
-                  ENV_MS_NS,
-              .payload = payload},
-        .tentative = true,
-    };
-}
-
-int api_transaction_executed(struct api_transaction *t, struct slice payload,
-                             const struct db_tentative *result)
-{
-    struct wire_cmd cmd;
-
-    t->started = true;
-    if (result->conflict)
-        t->state = API_TRANSACTION_FAILED;
-    if (result->failed)
-        return 0;
-    if (wire_cmd_open(payload, false, &cmd))
-        UNREACHABLE(); /* src/node has executed it */
-    t->api->transaction_bytes -= buf_len(&t->done);
-    buf_reset(&t->done, SIZE_MAX);
-    wire_cmd_begin(&t->done, WIRE_CMD_REQUEST, 0, slice_of(NULL, 0));
-    wire_cmd_join(&t->done, payload);
-    int rc = wire_cmd_finish(&t->done);
-    t->api->transaction_bytes += buf_len(&t->done);
-    if (rc == 0 && t->api->transaction_bytes > LIMIT_TRANSACTIONS_BYTES)
-        rc = ERR_FULL;
-    t->seen.count = cmd.statement_count;
-    t->seen.digest = result->results;
-    if (rc != 0)
-        t->state = API_TRANSACTION_FAILED;
-    return rc;
-}
-
-struct slice api_transaction_last(const struct api_transaction *t)
-{
-    struct slice sql = slice_of(NULL, 0);
-    struct wire_cmd cmd;
-    uint32_t params;
-
-    if (buf_len(&t->done) == 0)
-        return sql;
-    if (wire_cmd_open(buf_slice(&t->done), false, &cmd))
-        UNREACHABLE();
-    while (wire_cmd_next(&cmd, &sql, &params) == 0)
-        continue;
-    return sql;
-}
-
-static bool all_statements(const struct api_transaction *t, bool (*holds)(struct slice statement))
-{
-    struct slice sql, statement;
-    struct wire_cmd cmd;
-    uint32_t params;
-
-    if (buf_len(&t->done) == 0)
         return true;
-    if (wire_cmd_open(buf_slice(&t->done), false, &cmd))
-        UNREACHABLE();
-    while (wire_cmd_next(&cmd, &sql, &params) == 0)
-        while (sql_split_next(&sql, &statement))
-            if (!holds(statement))
-                return false;
+    if (!api_transaction_is_open(t) || (t->pending.request && t->pending_step == WIRE_STEP_COMMIT))
+        return false;
+    fail(t, reason);
     return true;
 }
 
-static bool only_reads(struct slice statement)
+/* Returns true, and fills *now, if t accepts neither statements nor a COMMIT. */
+static bool refuses(struct api_transaction *t, struct node_answer *now)
 {
-    return hrana_begins_with(statement, "SELECT") || hrana_begins_with(statement, "VALUES");
+    ASSERT(!t->pending.request && t->state != API_TRANSACTION_COMMITTED);
+    if (env_now_ns(t->api->env) - t->began_ns >= t->api->transactions.age_ms * ENV_MS_NS)
+        (void)api_transaction_abort(t, "it was open for too long (-tx-timeout)");
+    if (api_transaction_is_open(t))
+        return false;
+    *now = (struct node_answer){.rc = t->state == API_TRANSACTION_FAILED ? ERR_ABORTED
+                                                                         : ERR_LEADERSHIP_LOST,
+                                .text = t->why.text};
+    return true;
 }
 
-static bool keeps_schema(struct slice statement)
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void replied(void *ctx, const struct node_answer *answer);
+
+/* Returns as api_transaction_execute. If it returns false, nothing was done. */
+static bool step_submit(struct api_transaction *t, const struct api_transaction_request *ask,
+                        enum wire_step step, struct slice payload, struct node_answer *now)
 {
-    return !hrana_begins_with(statement, "CREATE") && !hrana_begins_with(statement, "ALTER") &&
-           !hrana_begins_with(statement, "DROP");
+    struct node_request request = request_of(ask, t->number, step, payload);
+
+    request.f.session = step == WIRE_STEP_BEGIN ? t->first_session : *t->session;
+    if (step == WIRE_STEP_READ) {
+        request.f.level = WIRE_LEVEL_NONE;
+        request.seen = t->seen;
+    }
+    *now = (struct node_answer){.rc = submit(t->api, &request, replied, t, &ask->request->ticket)};
+    if (now->rc)
+        return false;
+    t->pending = *ask;
+    t->pending_step = step;
+    if (step == WIRE_STEP_SNAPSHOT)
+        t->state = API_TRANSACTION_SNAPSHOT;
+    else if (step == WIRE_STEP_BEGIN)
+        state_leave(t, API_TRANSACTION_WRITER);
+    return true;
 }
 
-bool api_transaction_reads(const struct api_transaction *t)
+/* Executes the first statements that need the writer. Returns as api_transaction_execute. */
+static bool writer_acquire(struct api_transaction *t, const struct api_transaction_request *ask,
+                           struct node_answer *now)
 {
-    return all_statements(t, only_reads);
+    const struct slice statements = buf_slice(&ask->request->conn->payload);
+    struct buf payload;
+
+    if (t->mode == SQL_TRANSACTION_READ) {
+        *now = (struct node_answer){.rc = ERR_READ_ONLY,
+                                    .text = "attempt to write in a read-only transaction"};
+        return false;
+    }
+    if (t->seen.count == 0)
+        return step_submit(t, ask, WIRE_STEP_BEGIN, statements, now);
+    buf_init(&payload, LIMIT_ENTRY_BYTES);
+    *now = (struct node_answer){.rc = ERR_SQL,
+                                .text = "it has too many reads to repeat them before its first "
+                                        "write; begin it in mode write (BEGIN IMMEDIATE)"};
+    bool sent = reads_repeat(t, statements, &payload) == 0 &&
+                step_submit(t, ask, WIRE_STEP_BEGIN, buf_slice(&payload), now);
+    buf_fini(&payload);
+    if (!sent)
+        fail_by(t, now);
+    return sent;
 }
 
-bool api_transaction_changes_schema(const struct api_transaction *t)
+/* Returns true if the error of a COMMIT shows that it was not proposed. */
+static bool changed_nothing(int rc)
 {
-    return !all_statements(t, keeps_schema);
+    return rc == ERR_ABORTED || rc == ERR_SQL || rc == ERR_NOSPC || rc == ERR_NO_LEADER ||
+           rc == ERR_NOT_LEADER || rc == ERR_DENIED;
+}
+
+static void commit_replied(struct api_transaction *t, struct node_answer *a)
+{
+    if (a->rc == 0 && !a->in_transaction) {
+        state_leave(t, API_TRANSACTION_COMMITTED);
+    } else if (changed_nothing(a->rc)) {
+        fail_by(t, a);
+    } else if (a->rc) {
+        state_leave(t, API_TRANSACTION_UNKNOWN);
+        (void)err_set(&t->why, 0, "COMMIT was sent for this transaction and may have been applied");
+    }
+}
+
+static void replied(void *ctx, const struct node_answer *answer)
+{
+    struct api_transaction *t = ctx;
+    const struct api_transaction_request ask = t->pending;
+    struct api_conn *c = ask.request->conn;
+    bool reads = t->pending_step >= WIRE_STEP_SNAPSHOT;
+    struct node_answer a = *answer;
+
+    t->pending.request = NULL;
+    ask.request->ticket = 0;
+    if (a.rc == 0 && !a.writes)
+        *t->session = a.session;
+    if (t->state == API_TRANSACTION_FAILED) { /* api_transaction_abort */
+        if (reads)
+            node_snapshot_release(t->api->node, t->number);
+        a = (struct node_answer){.rc = ERR_ABORTED, .text = t->why.text};
+    } else if (t->pending_step == WIRE_STEP_COMMIT) {
+        commit_replied(t, &a);
+    } else if (a.rc) {
+        fail_by(t, &a);
+    } else if (reads && a.writes) {
+        if (writer_acquire(t, &ask, &a))
+            return;
+    } else if (reads) {
+        t->seen = a.seen;
+        reads_append(t, buf_slice(&c->payload));
+    } else if (!a.in_transaction) {
+        fail(t, "a statement failed with the conflict resolution ROLLBACK");
+        t->by_statement = true;
+    }
+    ask.reply(c, &a);
+}
+
+/* Counts the statements for /status. Returns true if one of them certainly writes. */
+static bool statements_note(struct api_transaction *t, struct slice payload)
+{
+    struct slice sql = slice_str("");
+    struct wire_cmd cmd;
+    uint32_t params;
+    bool writes = false;
+
+    if (wire_cmd_open(payload, false, &cmd))
+        UNREACHABLE(); /* this node has built it */
+    t->statement_count += cmd.statement_count;
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        writes = writes || sql_effect_of(sql) == SQL_EFFECT_WRITES;
+    if (sql.len >= sizeof(t->last_statement))
+        sql.len = sizeof(t->last_statement) - 1;
+    t->last_statement[copy_to((uint8_t *)t->last_statement, sql).len] = '\0';
+    return writes;
+}
+
+bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
+                             struct node_answer *now)
+{
+    const struct slice payload = buf_slice(&ask->request->conn->payload);
+
+    if (refuses(t, now))
+        return false;
+    bool writes = statements_note(t, payload);
+    if (t->state == API_TRANSACTION_WRITER)
+        return step_submit(t, ask, WIRE_STEP_CONTINUE, payload, now);
+    if (writes || t->mode == SQL_TRANSACTION_WRITE)
+        return writer_acquire(t, ask, now);
+    return step_submit(t, ask,
+                       t->state == API_TRANSACTION_NEW ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ,
+                       payload, now);
+}
+
+bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,
+                            struct slice key, struct node_answer *now)
+{
+    struct buf *payload = &ask->request->conn->payload;
+
+    if (refuses(t, now))
+        return false;
+    *now = (struct node_answer){0};
+    if (t->state != API_TRANSACTION_WRITER) {
+        state_leave(t, API_TRANSACTION_COMMITTED);
+        return false;
+    }
+    now->rc = payload_empty(payload, key);
+    return now->rc == 0 && step_submit(t, ask, WIRE_STEP_COMMIT, buf_slice(payload), now);
 }

@@ -1,9 +1,12 @@
-/* api_transaction.h — transactions over several requests (docs/decisions/0014). A transaction is
- * the list of its statements, and the digest of the results that the client has seen. The node
- * executes the list with each request and rolls it back; COMMIT makes it one entry of the log. So
- * nothing is locked between requests, and any node can be used.
+/* api_transaction.h — the client's side of a transaction over several requests
+ * (docs/decisions/0027): chooses the step of each request to src/node, and frees the snapshot or
+ * the writer when the transaction ends.
  *
- *   begin ─► payload, request, executed (any number of times) ─► commit ─► end
+ *   NEW ──► SNAPSHOT ──► WRITER ──► COMMITTED
+ *    │ mode write, or a write ▲ └─► UNKNOWN
+ *    └────────────────────────┘
+ *
+ * NEW and SNAPSHOT commit without a request. The first three states can change to FAILED.
  *
  * Used by api_hrana.c and api_db_transaction.c. LOOP. */
 #ifndef RQ_API_TRANSACTION_H
@@ -11,50 +14,78 @@
 
 #include "api_int.h"
 
+#include <rq/sql.h>
+
 enum api_transaction_state {
-    API_TRANSACTION_OPEN,
-    API_TRANSACTION_FAILED, /* from OPEN. Nothing was changed; it can only be rolled back. */
-    /* From OPEN. Its COMMIT was submitted and may be applied. It does not count as open. */
-    API_TRANSACTION_SENT,
+    API_TRANSACTION_NEW,      /* src/node has not seen it */
+    API_TRANSACTION_SNAPSHOT, /* it reads a snapshot of this node */
+    API_TRANSACTION_WRITER,   /* it holds the leader's writer, or waits for it */
+    API_TRANSACTION_COMMITTED,
+    API_TRANSACTION_FAILED,  /* it was rolled back and has changed nothing */
+    API_TRANSACTION_UNKNOWN, /* its COMMIT was sent and may have been applied */
+};
+
+/* A request of the client in a transaction. */
+struct api_transaction_request {
+    struct api_request *request; /* its ticket is set while src/node works */
+    uint32_t encode_options;
+    node_reply_fn *reply; /* its context is the connection of the request */
 };
 
 struct api_transaction {
     struct api *api;
-    struct buf done;          /* payload with the statements executed so far; empty: none */
-    struct wire_results seen; /* … and their results */
-    uint64_t began_ns;
-    bool started; /* the first statement was executed */
+    enum sql_transaction_mode mode;
     enum api_transaction_state state;
-    char key[LIMIT_KEY_BYTES + 1]; /* SENT: the idempotency key of the COMMIT; "": none */
+    uint64_t number; /* wire_forward.transaction */
+    uint64_t began_ns;
+    struct wire_session *session;      /* borrowed until api_transaction_end */
+    struct wire_session first_session; /* its value before the first statement */
+    /* Mode deferred: an unfinished payload with the statements that were executed on the snapshot.
+     * It has failed if they exceed a limit; then the transaction cannot write. */
+    struct buf reads;
+    struct wire_results seen;
+    struct api_transaction_request pending; /* request NULL: none */
+    enum wire_step pending_step;
+    bool by_statement;   /* FAILED: a statement has rolled it back, by the rules of SQLite */
+    struct err_text why; /* FAILED, UNKNOWN: for the client */
+    uint64_t statement_count;
+    char last_statement[200];    /* its start, for /status */
+    struct slice user, password; /* in `credentials`, for a ROLLBACK without a request */
+    uint8_t credentials[];
 };
 
-/* NULL: too many are open, or memory is short. */
-struct api_transaction *api_transaction_begin(struct api *a);
-/* Frees t, which may be NULL. Its statements have no effect unless they were committed. */
+/* Begins a transaction with the credentials of r. number: unique in the cluster, not 0. Returns
+ * NULL if too many are open, or memory is short. */
+struct api_transaction *api_transaction_begin(const struct api_request *r,
+                                              enum sql_transaction_mode mode, uint64_t number,
+                                              struct wire_session *session);
+/* Rolls t back unless it has committed, and frees it. A pending request must have been abandoned.
+ * t may be NULL. */
 void api_transaction_end(struct api_transaction *t);
+/* Rolls t back, and keeps the reason for its pending and its later requests. Returns false and does
+ * nothing if its COMMIT was sent. */
+bool api_transaction_abort(struct api_transaction *t, const char *reason);
 
-/* Returns the reason why t accepts neither statements nor a first COMMIT, or NULL. */
-const char *api_transaction_refused(const struct api_transaction *t);
-/* Returns a text that names the limit which a finished payload exceeds, or NULL. */
-const char *api_transaction_exceeded(const struct api_transaction *t, struct slice payload);
-/* Changes the state from OPEN to SENT. key: copied; may be empty. */
-void api_transaction_sent(struct api_transaction *t, struct slice key);
-/* Starts the payload of the next statements. The caller appends them and finishes it. */
-void api_transaction_payload(const struct api_transaction *t, struct buf *payload);
-/* Fills r for node_submit: everything but encode_options. payload: finished, and borrowed by r. */
-void api_transaction_request(const struct api_transaction *t, struct slice payload,
-                             struct node_request *r);
-/* Records the executed statements of payload, unless one of them failed. Returns 0; ERR_NOMEM,
- * ERR_TOO_BIG, ERR_FULL: t has failed. */
-int api_transaction_executed(struct api_transaction *t, struct slice payload,
-                             const struct db_tentative *result);
-/* The text of the last statement, borrowed until the next one; empty: there is none. */
-struct slice api_transaction_last(const struct api_transaction *t);
-/* Returns true if t has only read, so that there is nothing to commit. */
-bool api_transaction_reads(const struct api_transaction *t);
-/* Returns true if t contains CREATE, ALTER or DROP. */
-bool api_transaction_changes_schema(const struct api_transaction *t);
-/* Builds the payload of the entry for a WIRE_REQUEST. The caller finishes it. key: may be empty. */
-void api_transaction_commit(const struct api_transaction *t, struct slice key, struct buf *payload);
+/* The next two functions return true if ask->reply runs later, or false with the answer in *now.
+ * The state of t shows if the transaction continues. If it is FAILED, rc is ERR_ABORTED; or, for
+ * the request that caused it, 0 (by_statement), ERR_SQL, ERR_DENIED or ERR_CANCELED. */
+
+/* Executes the finished payload of the request's connection, which has the kind REQUEST and must
+ * not change until the reply. In mode read, a payload that may write gets ERR_READ_ONLY. */
+bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
+                             struct node_answer *now);
+/* Commits. Overwrites the payload of the request's connection. key: borrowed; may be empty. */
+bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,
+                            struct slice key, struct node_answer *now);
+
+/* Submits a step without statements, COMMIT or ROLLBACK, for a transaction that this node does not
+ * have. Returns as node_submit. */
+int api_transaction_submit(const struct api_transaction_request *ask, uint64_t number,
+                           enum wire_step step, struct slice key) MUST_USE;
+
+static inline bool api_transaction_is_open(const struct api_transaction *t)
+{
+    return t->state <= API_TRANSACTION_WRITER;
+}
 
 #endif

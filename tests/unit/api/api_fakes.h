@@ -7,7 +7,7 @@
 
 #include <rq/env_impl.h>
 
-enum { FAKE_TIMERS_MAX = 64 };
+enum { FAKE_TIMERS_MAX = 64, FAKE_ADDRESS = 0xab };
 
 struct fake_stream {
     struct env_stream stream; /* first */
@@ -33,8 +33,13 @@ struct fake {
     /* the node */
     int submit_rc;
     uint32_t submitted, forgotten, pulled, canceled;
-    bool in_log; /* node_cancel has no effect */
-    struct node_request last;
+    bool in_log;              /* node_cancel has no effect */
+    struct node_request last; /* its payload is valid until the next one */
+    /* Steps ROLLBACK without a ticket, which are not counted above, and released snapshots. */
+    uint32_t rollbacks, releases;
+    struct node_request last_rollback;
+    int relay_rc;                /* of node_relay_open */
+    struct fake_stream *relayed; /* becomes the stream of node_relay_open */
     bool part_out;
     node_reply_fn *reply;
     void *reply_ctx;

@@ -156,15 +156,61 @@ static const struct env_ops fake_ops = {
 int node_submit(struct node *n, const struct node_request *r, node_reply_fn *reply, void *ctx,
                 uint64_t *ticket)
 {
+    static uint8_t payload[64 * 1024];
+
     (void)n;
+    if (r->f.step == WIRE_STEP_ROLLBACK && !ticket) {
+        fake.rollbacks++;
+        fake.last_rollback = *r;
+        return 0;
+    }
     fake.submitted++;
     fake.last = *r;
+    if (r->f.payload.len <= sizeof(payload))
+        fake.last.f.payload.data = memcpy(payload, r->f.payload.data, r->f.payload.len);
     if (fake.submit_rc != 0)
         return fake.submit_rc;
     fake.reply = reply;
     fake.reply_ctx = ctx;
     if (ticket)
         *ticket = 7;
+    return 0;
+}
+void node_snapshot_release(struct node *n, uint64_t transaction)
+{
+    (void)n;
+    assert_int_not_equal(transaction, 0);
+    fake.releases++;
+}
+uint32_t node_relay_address(const struct node *n)
+{
+    (void)n;
+    return FAKE_ADDRESS;
+}
+void node_relay_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx)
+{
+    (void)n;
+    (void)accepted;
+    (void)ctx;
+}
+static void stream_init(struct fake_stream *s)
+{
+    memset(s, 0, sizeof(*s));
+    s->stream.env = &fake.env;
+    buf_init(&s->written, 256 * 1024 * 1024);
+    streams[stream_count++] = s;
+}
+int node_relay_open(struct node *n, uint32_t address, const struct env_stream_events *events,
+                    void *ctx, struct env_stream **out)
+{
+    (void)n;
+    assert_int_not_equal(address, FAKE_ADDRESS);
+    if (fake.relay_rc != 0)
+        return fake.relay_rc;
+    stream_init(fake.relayed);
+    fake.relayed->reading = true;
+    *out = &fake.relayed->stream;
+    env_stream_attach(*out, events, ctx);
     return 0;
 }
 void node_abandon(struct node *n, uint64_t ticket)
@@ -353,10 +399,7 @@ struct api *fake_api(void)
 
 void fake_connect(struct fake_stream *s)
 {
-    memset(s, 0, sizeof(*s));
-    s->stream.env = &fake.env;
-    buf_init(&s->written, 256 * 1024 * 1024);
-    streams[stream_count++] = s;
+    stream_init(s);
     fake.accepted(fake.accepted_ctx, &s->stream);
     assert_non_null(s->stream.events);
 }

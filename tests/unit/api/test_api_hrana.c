@@ -86,7 +86,7 @@ static void test_requests_run_one_after_the_other(void **state)
     assert_int_equal(fake.pulled, 1);
     records_begin();
     record('R', "", 0, "[3]");
-    done(0, 99); /* another client's rowid */
+    done(0, 7);
     reply(false);
     const char *answer = fake_written(&conn);
     expect_starts(answer, 200, "pipeline");
@@ -250,45 +250,156 @@ static void test_an_invalid_request_is_refused(void **state)
     expect_starts(ask("GET", "/v3", "", NULL), 200, "version 3");
     expect_starts(ask("GET", "/v3-protobuf", "", NULL), 404, "Protobuf");
     expect_has(
-        post("/v2/pipeline", "{\"requests\":[" EXECUTE("COMMIT") "," EXECUTE("SAVEPOINT a") "]}"),
+        post("/v2/pipeline", "{\"requests\":[" EXECUTE("COMMIT") "," EXECUTE("RELEASE a") "]}"),
         "no transaction is active");
     expect_has(post("/v2/pipeline", "{\"requests\":[" EXECUTE("PRAGMA journal_mode=DELETE") "]}"),
                "disallowed pragma");
     assert_int_equal(fake.submitted, 0);
 }
 
-/* Its statements are executed with those before them; COMMIT has all of them. */
-static void test_a_transaction_over_several_requests(void **state)
+/* ---- transactions over several requests ------------------------------------------------------ */
+
+#define PIPELINE(requests) post("/v3/pipeline", "{\"requests\":[" requests "]}")
+#define AUTOCOMMIT "{\"type\":\"get_autocommit\"}"
+
+/* The node replies to a request, which must be this step, with the records so far. */
+static void step_replied(enum wire_step step, struct node_answer a)
+{
+    node_reply_fn *pending = fake.reply;
+
+    assert_non_null(pending);
+    assert_int_equal(fake.last.f.step, step);
+    fake.reply = NULL;
+    a.body = buf_slice(&records);
+    a.session.own = true;
+    pending(fake.reply_ctx, &a);
+    buf_fini(&records);
+}
+
+static void step_succeeded(enum wire_step step)
+{
+    records_begin();
+    if (step != WIRE_STEP_COMMIT)
+        done(0, 0);
+    step_replied(step, (struct node_answer){.in_transaction = step != WIRE_STEP_COMMIT});
+}
+
+static void step_failed_with(enum wire_step step, int rc)
+{
+    records_begin();
+    step_replied(step, (struct node_answer){.rc = rc, .text = "the reason"});
+}
+
+static void test_a_stream_has_its_own_session(void **state)
 {
     char baton[64];
     (void)state;
-    baton_find(
-        post("/v3/pipeline", "{\"requests\":[" EXECUTE("BEGIN") ",{\"type\":\"get_autocommit\"}]}"),
-        baton);
-    assert_int_equal(fake.submitted, 0);
-    with_baton(baton, EXECUTE("DELETE FROM t"));
-    assert_true(fake.last.tentative);
+    PIPELINE(EXECUTE("PRAGMA foreign_keys=off"));
+    assert_true(fake.last.f.session.own);
     records_begin();
-    done(1, 0);
-    reply(false);
+    done(0, 0);
+    step_replied(WIRE_STEP_NONE, (struct node_answer){.session.settings = 5});
     baton_find(fake_written(&conn), baton);
-    with_baton(baton, EXECUTE("COMMIT") ",{\"type\":\"get_autocommit\"}");
-    assert_false(fake.last.tentative);
-    records_begin();
-    record('Q', "\005\002\0\0", 4, "conflict");
-    reply(false);
-    const char *answer = fake_written(&conn);
-    expect_has(answer, "\"code\":\"SQLITE_BUSY\"");
-    expect_has(
-        answer,
-        "\"is_autocommit\":false"); /* until ROLLBACK: later statements must not autocommit */
-    baton_find(answer, baton);
-    uint32_t submitted = fake.submitted;
-    expect_has(with_baton(baton, EXECUTE("DELETE FROM t") "," EXECUTE(
-                                     "ROLLBACK") ",{\"type\":\"get_autocommit\"}"),
-               "\"is_autocommit\":true");
-    assert_int_equal(fake.submitted, submitted);
+    with_baton(baton, EXECUTE("SELECT 1"));
+    assert_int_equal(fake.last.f.session.settings, 5);
+    step_succeeded(WIRE_STEP_NONE);
+    PIPELINE(EXECUTE("SELECT 1"));
+    assert_int_equal(fake.last.f.session.settings, 0);
 }
+
+static void test_after_an_abort_nothing_runs_until_rollback(void **state)
+{
+    char baton[64];
+    (void)state;
+    PIPELINE(EXECUTE("BEGIN IMMEDIATE") "," EXECUTE("SELECT 1") "," EXECUTE(
+        "DELETE FROM t") "," EXECUTE("COMMIT") "," AUTOCOMMIT);
+    step_failed_with(WIRE_STEP_BEGIN, ERR_NO_LEADER);
+    const char *answer = fake_written(&conn);
+    expect_has(answer, "the reason\",\"code\":\"SQLITE_BUSY\"}},{\"type\":\"ok\"");
+    expect_has(answer, "\"is_autocommit\":false");
+    baton_find(answer, baton);
+    expect_has(with_baton(baton, EXECUTE("ROLLBACK") "," AUTOCOMMIT), "\"is_autocommit\":true");
+    assert_int_equal(fake.submitted, 1);
+    assert_int_equal(fake.rollbacks, 1);
+}
+
+static void test_a_statement_that_rolls_back_restores_autocommit(void **state)
+{
+    (void)state;
+    PIPELINE(EXECUTE("BEGIN") "," EXECUTE("INSERT OR ROLLBACK INTO t VALUES(1)") "," AUTOCOMMIT);
+    records_begin();
+    failed(19, "UNIQUE");
+    step_replied(WIRE_STEP_BEGIN, (struct node_answer){0});
+    expect_has(fake_written(&conn), "\"is_autocommit\":true");
+}
+
+static void test_a_commit_that_fails_on_a_deferred_key_can_be_repeated(void **state)
+{
+    (void)state;
+    PIPELINE(EXECUTE("BEGIN") "," EXECUTE("DELETE FROM t") "," EXECUTE("COMMIT") "," EXECUTE(
+        "END") "," AUTOCOMMIT);
+    step_succeeded(WIRE_STEP_BEGIN);
+    records_begin();
+    record('Q', "\023\003\0\0", 4, "FOREIGN KEY");
+    step_replied(WIRE_STEP_COMMIT, (struct node_answer){.in_transaction = true});
+    step_succeeded(WIRE_STEP_COMMIT);
+    const char *answer = fake_written(&conn);
+    expect_has(answer, "\"SQLITE_CONSTRAINT\"}}," EXECUTED(EMPTY));
+    expect_has(answer, "\"is_autocommit\":true");
+    assert_int_equal(fake.rollbacks, 0);
+}
+
+static void test_a_client_is_not_told_to_repeat_after_an_unknown_outcome(void **state)
+{
+    (void)state;
+    PIPELINE(
+        EXECUTE("BEGIN") "," EXECUTE("DELETE FROM t") "," EXECUTE("COMMIT") "," EXECUTE("COMMIT"));
+    step_succeeded(WIRE_STEP_BEGIN);
+    step_failed_with(WIRE_STEP_COMMIT, ERR_LEADERSHIP_LOST);
+    const char *answer = fake_written(&conn);
+    expect_has(answer, "OUTCOME_UNKNOWN");
+    expect_lacks(answer, "SQLITE_BUSY");
+}
+
+#define SEQUENCE(sql) "{\"type\":\"sequence\",\"sql\":\"" sql "\"}"
+
+static void test_the_release_of_the_first_savepoint_commits(void **state)
+{
+    (void)state;
+    PIPELINE(SEQUENCE("SAVEPOINT a; DELETE FROM t; SAVEPOINT b; SAVEPOINT A; RELEASE a; "
+                      "SAVEPOINT a; ROLLBACK TO b; RELEASE [a]") "," AUTOCOMMIT);
+    step_succeeded(WIRE_STEP_SNAPSHOT);
+    step_succeeded(WIRE_STEP_BEGIN);
+    for (int i = 0; i < 5; i++)
+        step_succeeded(WIRE_STEP_CONTINUE);
+    step_succeeded(WIRE_STEP_COMMIT);
+    expect_has(fake_written(&conn), "\"is_autocommit\":true");
+    PIPELINE(EXECUTE("SAVEPOINT a") "," AUTOCOMMIT);
+    step_failed_with(WIRE_STEP_SNAPSHOT, ERR_NO_LEADER);
+    expect_has(fake_written(&conn), "\"is_autocommit\":true");
+}
+
+static void test_a_sequence_ends_at_its_first_error(void **state)
+{
+    (void)state;
+    PIPELINE(SEQUENCE("BEGIN; DELETE FROM x; COMMIT") "," AUTOCOMMIT "," CLOSE);
+    records_begin();
+    failed(1, "no such table: x");
+    step_replied(WIRE_STEP_BEGIN, (struct node_answer){.in_transaction = true});
+    expect_has(fake_written(&conn), "\"is_autocommit\":false");
+    assert_int_equal(fake.rollbacks, 1); /* by `close` */
+}
+
+static void test_a_baton_of_another_node_is_relayed(void **state)
+{
+    (void)state;
+    fake.relay_rc = ERR_UNREACHABLE;
+    const char *answer = with_baton("1111111122223333444444444444444444444444", "");
+    expect_starts(answer, 503, "its node is down");
+    expect_has(answer, "NODE_UNREACHABLE");
+}
+
+/* ---- limits and disconnects ------------------------------------------------------------------ */
 
 /* The rest of its requests is not executed. */
 static void test_a_client_disconnect_ends_its_requests(void **state)
@@ -341,7 +452,14 @@ int main(void)
         TEST(test_a_stream_keeps_its_texts),
         TEST(test_an_idle_stream_ends),
         TEST(test_an_invalid_request_is_refused),
-        TEST(test_a_transaction_over_several_requests),
+        TEST(test_a_stream_has_its_own_session),
+        TEST(test_after_an_abort_nothing_runs_until_rollback),
+        TEST(test_a_statement_that_rolls_back_restores_autocommit),
+        TEST(test_a_commit_that_fails_on_a_deferred_key_can_be_repeated),
+        TEST(test_a_client_is_not_told_to_repeat_after_an_unknown_outcome),
+        TEST(test_the_release_of_the_first_savepoint_commits),
+        TEST(test_a_sequence_ends_at_its_first_error),
+        TEST(test_a_baton_of_another_node_is_relayed),
         TEST(test_a_client_disconnect_ends_its_requests),
         TEST(test_a_lost_connection_ends_its_requests),
         TEST(test_an_answer_has_a_limit),

@@ -173,25 +173,16 @@ static void test_transactions_are_found(void **state)
         &t));
     assert_int_equal(t.begin, 0);
     assert_int_equal(t.commit, 3);
-    assert_int_equal(t.rollback, 4);
-    assert_int_equal(t.end, 5);
-    assert_true(find(
-        BATCH(STEP("null", " /* x */ begin") "," STEP(OPEN(0), "INSERT") "," STEP(OPEN(1), "end")),
-        &t));
-    assert_int_equal(t.rollback, 0);
-    assert_int_equal(t.end, 3);
-    assert_true(find(
-        BATCH(STEP("null", "PRAGMA foreign_keys=off") "," STEP("null", "BEGIN") "," STEP(
-            OK(1),
-            "INSERT") "," STEP(OK(2),
-                               "COMMIT") "," STEP(NOT(OK(3)),
-                                                  "ROLLBACK") "," STEP("null",
-                                                                       "PRAGMA foreign_keys=on")),
-        &t));
-    assert_true(t.foreign_keys_off);
-    assert_int_equal(t.begin, 1);
-    assert_int_equal(t.end, 6);
+    assert_int_equal(t.mode, SQL_TRANSACTION_WRITE);
+    assert_true(find(BATCH(STEP("null", " /* x */ begin") "," STEP(OPEN(0), "INSERT") "," STEP(
+                         OPEN(1), "end") "," STEP(NOT(OK(2)), "rollback")),
+                     &t));
+    assert_int_equal(t.commit, 2);
 }
+
+#define FOUR_STEPS(if_1, sql_1, if_2, sql_2)                                                       \
+    BATCH(STEP("null", "BEGIN") "," STEP(if_1, sql_1) "," STEP(if_2, sql_2) "," STEP(NOT(OK(2)),   \
+                                                                                     "ROLLBACK"))
 
 /* Their effect is another one: each statement is executed by itself. */
 static void test_other_steps_are_no_transaction(void **state)
@@ -200,13 +191,13 @@ static void test_other_steps_are_no_transaction(void **state)
         BATCH(STEP("null", "INSERT")),
         BATCH(STEP("null", "BEGIN")),
         BATCH(STEP("null", "BEGIN") "," STEP(OK(0), "INSERT")),
-        BATCH(STEP("null", "BEGIN") "," STEP("null", "INSERT") "," STEP(OK(1), "COMMIT")),
-        BATCH(STEP("null", "BEGIN") "," STEP(OK(0), "INSERT") "," STEP(OK(0), "COMMIT")),
-        BATCH(STEP("null", "BEGIN") "," STEP(OK(0), "INSERT") "," STEP("null", "COMMIT")),
-        BATCH(STEP("null", "BEGIN") "," STEP(OK(0), "SAVEPOINT a") "," STEP(OK(1), "COMMIT")),
-        BATCH(STEP("null", "BEGIN") "," STEP(OK(0), "INSERT") "," STEP(OK(1), "ROLLBACK")),
-        BATCH(STEP("null", "PRAGMA foreign_keys=off") "," STEP("null", "BEGIN") "," STEP(OK(1),
-                                                                                         "COMMIT")),
+        /* After an error the transaction would stay open. */
+        BATCH(STEP("null", "BEGIN") "," STEP(OK(0), "INSERT") "," STEP(OK(1), "COMMIT")),
+        FOUR_STEPS("null", "INSERT", OK(1), "COMMIT"),
+        FOUR_STEPS(OK(0), "INSERT", OK(0), "COMMIT"),
+        FOUR_STEPS(OK(0), "INSERT", "null", "COMMIT"),
+        FOUR_STEPS(OK(0), "SAVEPOINT a", OK(1), "COMMIT"),
+        FOUR_STEPS(OK(0), "INSERT", OK(1), "ROLLBACK"),
     };
     struct hrana_transaction t;
 
