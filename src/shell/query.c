@@ -358,7 +358,7 @@ static bool syntax_check(struct session *s, struct slice sql)
 
 /* A script cannot react to results, and it may be a large dump. One request for all its statements
  * is faster and has no conflicts. Settings cannot be part of a transaction of the server. */
-static void run_begin(struct session *s)
+static void run_begin(struct session *s, struct slice sql)
 {
     if (s->transaction.state != SESSION_TRANSACTION_NONE) {
         session_error(s, "a transaction is open already: COMMIT or ROLLBACK it first");
@@ -367,7 +367,7 @@ static void run_begin(struct session *s)
     if (s->scripted || s->settings.given)
         s->transaction.state = SESSION_TRANSACTION_COLLECTING;
     else if (queue_wait(s))
-        transaction_begin(s);
+        transaction_begin(s, sql_control_parse(sql).mode);
     else
         s->transaction.state = SESSION_TRANSACTION_FAILED;
     if (s->transaction.state != SESSION_TRANSACTION_COLLECTING)
@@ -393,9 +393,11 @@ static void run_commit(struct session *s)
 {
     struct session_transaction *t = &s->transaction;
 
-    if (t->state == SESSION_TRANSACTION_OPEN)
+    if (t->state == SESSION_TRANSACTION_OPEN) {
         transaction_commit(s);
-    else if (t->state == SESSION_TRANSACTION_FAILED)
+        return;
+    }
+    if (t->state == SESSION_TRANSACTION_FAILED)
         session_error(s, "%s", rolled_back_text);
     else if (t->batch.count == 0)
         settings_used(s);
@@ -418,7 +420,7 @@ static void run_control(struct session *s, struct slice sql, enum statement_kind
         if (kind == STATEMENT_BEGIN && !s->input.typed)
             t->state = SESSION_TRANSACTION_FAILED;
     } else if (kind == STATEMENT_BEGIN) {
-        run_begin(s);
+        run_begin(s, sql);
     } else if (kind == STATEMENT_COMMIT) {
         run_commit(s);
     } else {
@@ -456,7 +458,7 @@ static bool savepoint_follow(struct session *s, struct slice sql)
         return false;
     savepoint_name(sql, name, sizeof(name));
     if (saves && t->state == SESSION_TRANSACTION_NONE) {
-        run_begin(s);
+        run_begin(s, sql);
         memcpy(t->savepoint, name, sizeof(name));
     } else if (t->savepoint_depth == 0 || sqlite3_stricmp(name, t->savepoint) != 0) {
         return false;

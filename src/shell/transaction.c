@@ -1,5 +1,5 @@
-/* transaction.c — requests to /db/transaction. All requests of a transaction go to the node at
- * which it began. Called by query.c. */
+/* transaction.c — requests to /db/transaction. The statements of a transaction go to the node at
+ * which it began; COMMIT may go to any node. Called by query.c. */
 #include "transaction.h"
 
 #include "batch.h"
@@ -53,9 +53,11 @@ static void begin_answered(struct session *s, const struct client_reply *reply)
     }
 }
 
-void transaction_begin(struct session *s)
+void transaction_begin(struct session *s, enum sql_transaction_mode mode)
 {
-    const struct client_request r = {.method = "POST", .path = "db/transaction"};
+    const struct client_request r = {
+        .method = "POST",
+        .path = mode == SQL_TRANSACTION_WRITE ? "db/transaction" : "db/transaction?mode=deferred"};
     struct client_reply reply;
 
     s->transaction.state = SESSION_TRANSACTION_FAILED;
@@ -91,15 +93,14 @@ static bool commit_send(struct session *s, const struct client_request *r,
 
     for (int tries = 1; r->key && tries < COMMIT_TRIES; tries++) {
         int rc = client_send(s->client, r, reply, &why);
-        /* After a lost response, 404 does not show that the transaction was rolled back. */
-        if (rc == 0 && reply->status < 500 && (reply->status != 404 || tries == 1))
+        if (rc == 0 && reply->status < 500)
             return true;
         if (rc == ERR_CANCELED)
             break; /* session_send reports it */
         if (tries > 1)
             (void)sleep(1);
     }
-    return session_send(s, r, reply) && reply->status < 500 && reply->status != 404;
+    return session_send(s, r, reply) && reply->status < 500;
 }
 
 void transaction_commit(struct session *s)
@@ -109,17 +110,19 @@ void transaction_commit(struct session *s)
     struct client_reply reply;
 
     (void)snprintf(path, sizeof(path), "%s/commit", t->path);
-    const struct client_request r = {.method = "POST",
-                                     .path = path,
-                                     .address = t->address,
-                                     .key = session_key_make(key) ? key : NULL,
-                                     .once = true};
+    const struct client_request r = {
+        .method = "POST", .path = path, .key = session_key_make(key) ? key : NULL, .once = true};
     buf_init(&reply.body, 0);
-    if (!commit_send(s, &r, &reply))
+    bool known = commit_send(s, &r, &reply);
+    /* With a key, this is only the response to a violated deferred foreign key. */
+    bool continues = known && reply.status == 200 && member_copy(&reply, "error", error);
+    if (!known)
         session_error(s, "the transaction may or may not have been committed");
-    else if (reply.status != 200 || member_copy(&reply, "error", error))
+    else if (reply.status != 200 || continues)
         transaction_refused(s, &reply);
     buf_fini(&reply.body);
+    if (continues)
+        return;
     t->path[0] = '\0';
     transaction_drop(s);
 }

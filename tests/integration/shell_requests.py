@@ -496,10 +496,18 @@ def check_commit_is_repeated_with_its_key():
         same(type_in(node, "BEGIN", "DELETE FROM t", "COMMIT", flags=["--bail"]).status, 0)
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
         want(first and first == second, (first, second))
-    with transaction_node(commits=[Reply(disconnect=True)] + [Reply(404, b"no such transaction")] * 3) as node:
+    with transaction_node(commits=[Reply(disconnect=True)] + [Reply(503, b"the outcome is not known")] * 3) as node:
         has(type_in(node, "BEGIN", "DELETE FROM t", "COMMIT").out, b"may or may not have been committed")
     with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
         has(type_in(node, "BEGIN", "COMMIT").out, b"ERR! conflict: x\n")
+
+
+def check_transaction_follows_sqlite():
+    for begin, path in (("BEGIN", "/db/transaction?mode=deferred"), ("BEGIN IMMEDIATE", "/db/transaction")):
+        with transaction_node(commits=[Reply(body={"error": "FOREIGN KEY constraint failed"}), Reply(body={"results": []})]) as node:
+            has(type_in(node, begin, "COMMIT", "DELETE FROM t", "COMMIT").out, b"ERR! FOREIGN KEY")
+            same(node.asked()[0].path, path)
+            same([r.path.split("?")[0][18:] for r in node.asked()[1:]], ["/commit", "", "/commit"])
 
 
 def check_failed_transaction_sends_nothing_more():
