@@ -64,13 +64,15 @@ async function runPart(list, body, { level, signal }) {
   if (!open) return (await runAlone(list, body, { level, signal })).results;
   const { results } = await execute(body, signal);
   markUndone(results);
-  results.forEach((result, n) => {
-    result.transaction = open;
-    if (list[n].first !== 'ROLLBACK') return;
-    const saved = list.findLastIndex((each, i) => i < n && each.first === 'SAVEPOINT' && each.savepoint === list[n].savepoint);
-    for (const each of results.slice(saved + 1, n)) each.undone = true;
-  });
+  for (const result of results) result.transaction = open;
   return results;
+}
+
+// Marks the results that the successful statement list[n] has undone, if it is a ROLLBACK TO.
+function markRolledBack(list, n, results) {
+  if (list[n].first !== 'ROLLBACK' || list[n].control) return;
+  const saved = list.findLastIndex((each, i) => i < n && (each.control || (each.first === 'SAVEPOINT' && each.savepoint === list[n].savepoint)));
+  for (const each of results.slice(saved + 1, n)) each.undone = true;
 }
 
 const CONTROLS = { BEGIN: [begin, 'The transaction has begun.'], COMMIT: [commit, 'Committed.'], ROLLBACK: [rollBack, 'Rolled back.'] };
@@ -80,13 +82,13 @@ async function runParts(list, body, options) {
   const before = transaction();
   const results = [];
   for (let from = 0, to; from < list.length; from = to) {
-    const next = list.findIndex((each, i) => i >= from && each.control);
+    const next = list.findIndex((each, i) => i >= from && (each.control || each.savepoint));
     to = next < 0 ? list.length : Math.max(next, from + 1);
     let part;
     try {
-      if (next === from) {
+      if (list[from].control) {
         const [action, message] = CONTROLS[list[from].control];
-        await action();
+        await action(list[from]);
         part = [{ message }];
       } else part = await runPart(list.slice(from, to), body.slice(from, to), options);
     } catch (error) {
@@ -98,6 +100,7 @@ async function runParts(list, body, options) {
       if (transaction() && transaction() !== before && to < list.length) await rollBack();
       break;
     }
+    markRolledBack(list, from, results);
   }
   return { results };
 }

@@ -64,6 +64,7 @@ function meaning(words) {
     changesRows: WRITES.has(verb),
     unfiltered: (verb === 'UPDATE' || verb === 'DELETE') && !words.includes('WHERE'),
     control: begins ?? (commits && 'COMMIT') ?? rollsBack,
+    immediate: Boolean(begins) && ['IMMEDIATE', 'EXCLUSIVE'].includes(words[1]),
     savepoint: ['SAVEPOINT', 'RELEASE', 'ROLLBACK'].includes(first) && !rollsBack ? unquoted(words.at(-1)) : undefined,
   };
 }
@@ -72,7 +73,7 @@ function meaning(words) {
 //   first        its first word
 //   reads        it certainly changes nothing
 //   changesRows  it is an INSERT, REPLACE, UPDATE or DELETE; unfiltered: one of the last two, without WHERE
-//   control      'BEGIN', 'COMMIT' or 'ROLLBACK' if it begins or ends a transaction
+//   control      'BEGIN', 'COMMIT' or 'ROLLBACK' if it begins or ends a transaction; immediate: a BEGIN that takes the writer
 //   savepoint    the name in SAVEPOINT, RELEASE and ROLLBACK TO
 //   setting      the name of a PRAGMA that it would set for all clients
 export function statements(text) {

@@ -25,8 +25,8 @@ export function refuseInTransaction() {
   if (current) throw new Error('A transaction is open, and this change would not be part of it. Commit or roll back first.');
 }
 
-export async function begin() {
-  change({}, { id: parse(await text('POST', '/db/transaction')).transaction, state: 'open' });
+export async function begin({ immediate }) {
+  change({}, { id: parse(await text('POST', `/db/transaction?mode=${immediate ? 'write' : 'deferred'}`)).transaction, state: 'open' });
 }
 
 // If this request is lost, the node ends the transaction at its idle timeout.
@@ -35,11 +35,12 @@ const discard = ({ id }) => request('DELETE', `/db/transaction/${id}`, { keepali
 const reasonOf = (error) => (error.status === 404 ? 'The node has ended the transaction, probably because it was idle for too long.' : error.message);
 
 // Runs statements like run() of api.mjs. If one fails, none of them has an effect, and the transaction stays open.
+// A statement for savepoints must be alone.
 export async function execute(body, signal) {
   const of = current;
   change(of, { busy: true });
   try {
-    return await run(`transaction/${of.id}`, body, { signal });
+    return await run(`transaction/${of.id}`, body, { signal, transaction: body.length > 1 });
   } catch (error) {
     if (error.status !== 200) { // without a response it is unknown whether the statements are part of the transaction
       discard(of);
@@ -56,12 +57,14 @@ export async function commit() {
   change(of, { busy: true });
   try {
     // A browser repeats a request if a kept connection breaks. With the key it gets the first outcome.
-    const { results } = await run(`transaction/${of.id}/commit`, [], { key: `console-${of.id}` });
-    const failed = results.find((each) => each.error);
-    if (failed) throw new ApiError(409, failed.error);
+    await run(`transaction/${of.id}/commit`, [], { key: `console-${of.id}` });
     change(of, { state: 'committed' });
   } catch (error) {
-    const refused = (error.status >= 400 && error.status < 500) || /constraint failed/.test(error.message);
+    if (error.status === 200 && /constraint failed/.test(error.message)) {
+      change(of, { busy: false });
+      throw new ApiError(200, `Not committed; the transaction is still open. ${error.message}`);
+    }
+    const refused = error.status >= 400 && error.status < 500;
     change(of, { state: refused ? 'rolled back' : 'unknown' });
     throw new ApiError(error.status, `${refused ? 'Not committed, nothing was changed.' : 'The transaction may or may not have been committed.'} ${reasonOf(error)}`);
   }
@@ -76,7 +79,11 @@ export function rollBack() {
 export function transactionBar() {
   const bar = h('section', { hidden: true, 'aria-label': 'Transaction' });
   let problem = ''; // of the last commit by the button
-  const commitNow = () => commit().then(() => { tell('Committed'); readSchema().catch(() => {}); }, (error) => { problem = error.message; draw(); });
+  const commitNow = () => commit().then(() => { tell('Committed'); readSchema().catch(() => {}); }, (error) => {
+    if (current) tell(error.message);
+    problem = error.message;
+    draw();
+  });
   const draw = () => {
     if (current) problem = '';
     const open = current?.state === 'open';
@@ -84,7 +91,7 @@ export function transactionBar() {
     bar.className = `bar transaction${open ? '' : ' failed'}`;
     if (open) {
       bar.replaceChildren(h('p', { role: 'status' }, h('strong', {}, 'A transaction is open.'), ' Only the SQL view sees its changes. ',
-        'It is rolled back if you close this page, and by default after a minute without a statement.'),
+        'After its first write, other writes wait for it. It is rolled back if you close this page, and by default after a minute without a statement, or after 2 seconds if another write waits.'),
       h('button', { class: 'primary', disabled: current.busy, onclick: commitNow }, 'Commit'), h('button', { disabled: current.busy, onclick: rollBack }, 'Roll back'));
     } else if (current) {
       bar.replaceChildren(h('p', { role: 'alert' }, h('strong', {}, 'The transaction was rolled back, and nothing was changed.'), ` ${current.reason} Close this to run statements again.`),
