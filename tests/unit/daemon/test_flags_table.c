@@ -48,6 +48,12 @@
     X("db-max-ro-conns", INT, "256")                                                               \
     X("io-uring", BOOL, "true")                                                                    \
     X("db-write-timeout", TIME, "10m")                                                             \
+    X("tx-idle-timeout", TIME, "1m")                                                               \
+    X("tx-timeout", TIME, "5m")                                                                    \
+    X("tx-max-open", INT, "1024")                                                                  \
+    X("tx-lock-idle", TIME, "2s")                                                                  \
+    X("tx-lock-timeout", TIME, "30s")                                                              \
+    X("tx-busy-timeout", TIME, "1m")                                                               \
     X("auto-vacuum-int", TIME, "0s")                                                               \
     X("auto-optimize-int", TIME, "24h")                                                            \
     X("raft-log-level", TEXT, "WARN")                                                              \
