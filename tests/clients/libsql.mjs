@@ -138,15 +138,18 @@ const tests = {
     given.close()
     const reads = await db.transaction('read')
     assert.equal(await first('SELECT count(*) FROM accounts', reads), 0)
+    await assert.rejects(reads.execute('DELETE FROM accounts'), refusedWith('SQLITE_READONLY'))
     await reads.commit()
+    await assert.rejects(db.batch(['INSERT INTO accounts(n) VALUES(1)'], 'read'))
+    assert.equal(await first('SELECT count(*) FROM accounts'), 0)
   },
 
-  // Each client reads the counter and writes the next number. It retries after a conflict with another write.
+  // Each client reads the counter and writes the next number. Only a deferred transaction can get a conflict.
   async noIncrementIsLost () {
     await db.batch(['CREATE TABLE counter (n INTEGER)', 'INSERT INTO counter VALUES(0)'], 'write')
     let conflicts = 0
-    const increment = async (client) => {
-      const tx = await client.transaction('write')
+    const increment = async (client, mode) => {
+      const tx = await client.transaction(mode)
       try {
         const n = await first('SELECT n FROM counter', tx)
         await tx.execute({ sql: 'UPDATE counter SET n = ?', args: [n + 1] })
@@ -160,11 +163,13 @@ const tests = {
         tx.close()
       }
     }
-    await Promise.all(ports.map(async (port) => {
-      for (let done = 0; done < 20;) done += await increment(open(port)) ? 1 : 0
-    }))
-    assert.equal(await first('SELECT n FROM counter'), 60)
-    assert.ok(conflicts > 0)
+    for (const mode of ['write', 'deferred']) {
+      await Promise.all(ports.map(async (port) => {
+        for (let done = 0; done < 20;) done += await increment(open(port), mode) ? 1 : 0
+      }))
+      assert.equal(conflicts > 0, mode === 'deferred')
+    }
+    assert.equal(await first('SELECT n FROM counter'), 120)
   },
 
   async aTransactionExpires () {

@@ -154,11 +154,8 @@ const cases = {
     assert.ok(await stored(row))
   },
   rollback: (l) => expectNoEffect(l, () => { throw new Error('on purpose') }, /on purpose/),
-  conflict: (l) => expectNoEffect(l, async (tx) => {
-    const { id } = newRow()
-    await l.find(tx, id)
-    await observer.execute(`INSERT INTO Account(id, balance) VALUES(${id}, 0)`)
-  }, /conflict: another client/),
+  // The other write waits until the node rolls the idle transaction back.
+  'idle writer': (l) => expectNoEffect(l, () => observer.execute(`INSERT INTO Account(id, balance) VALUES(${newRow().id}, 0)`), /rolled back/),
   'dropped connection': (l) => expectNoEffect(l, (tx) => l.insert(tx, newRow({ owner: 'drop_connection' })), /fetch failed|socket hang up|closed/),
   expiry: (l) => expectNoEffect(l, () => sleep(12000), /expired/),
 }

@@ -104,12 +104,13 @@ def batch(db):
     no_pets()
 
 
-def conflict(db):
+def idle_writer(db):
+    """The second write waits until the node rolls the idle transaction back."""
     other = connect(PORTS[2])
     for connection in (db, other):
         run(connection, "DELETE FROM many")
     other.commit()
-    fails(db.commit, "conflict:")
+    fails(db.commit, "rolled back")
 
 
 def dropped_connection(db):
@@ -132,7 +133,7 @@ def credentials(_):
 
 
 FAILED = 0
-TESTS = [values_of_all_types, writes_are_transactions, errors, many_rows, migrations, batch, conflict, dropped_connection, credentials]
+TESTS = [values_of_all_types, writes_are_transactions, errors, many_rows, migrations, batch, idle_writer, dropped_connection, credentials]
 TESTS += [expiry] if CLUSTER["slow"] else []
 for role, proxy in CLUSTER["proxies"].items():
     for table in ("given", "many", "final"):

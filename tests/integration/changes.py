@@ -148,8 +148,10 @@ def check_delivery(field):
         want(node.send("POST", path, node.ask("GET", "/db/backup").body, "application/octet-stream").status == 200, path)
         insert(node)
     node.execute("VACUUM")
-    tentative = node.ask("POST", "/db/transaction/" + node.ask("POST", "/db/transaction").json()["transaction"], ["DELETE FROM a"])
-    want(b'"rows_affected":54' in tentative.body, tentative.body)
+    transaction = "/db/transaction/" + node.ask("POST", "/db/transaction").json()["transaction"]
+    deleted = node.ask("POST", transaction, ["DELETE FROM a"])
+    want(b'"rows_affected":54' in deleted.body, deleted.body)
+    node.ask("DELETE", transaction)
     insert(node)
     r.wait(55)
     want(len(r.groups) == count + 3, r.groups[count:])  # O3.8

@@ -1,22 +1,24 @@
 #!/usr/bin/env python3
-"""Tests the rules of docs/use/transactions.md at a follower: owners, repeated commits, limits, and unusual SQL.
+"""Tests the rules of docs/use/transactions.md at a follower: owners, repeated commits, the queue for the writer, and unusual SQL.
 
     transaction_rules.py PATH/TO/rqlited [CHECK…]
 
 Exit status 0: all passed."""
+import concurrent.futures
 import http.client
 import json
 import os
 import sys
 
-from nodes import Failed, Field, wait_equal, wait_leader, want
+from nodes import Failed, Field, until, wait_equal, wait_leader, want
 
 ANN, BOB, EVE = "ann:a", "0123456789abcdef", "fedcba9876543210"
 USERS = [{"username": "ann", "password": "a", "perms": ["all"]},
          {"username": "bob", "token": BOB, "perms": ["query", "execute"]},
          {"username": "eve", "token": EVE, "perms": ["query", "execute"]},
          {"username": "*", "perms": ["ready", "status", "join", "query", "backup"]}]
-LIMITS = ["-tx-max-open", "8", "-tx-max-statements", "20", "-tx-max-bytes", "4096"]
+LIMITS = ["-tx-max-open", "8", "-tx-lock-idle", "1m"]
+NODES = []
 
 
 def ask(node, path, body=None, status=200, token=ANN, key=None, method="POST"):
@@ -40,8 +42,8 @@ def has(text, part):
     want(part in text, f"{part!r} is not in {text!r}")
 
 
-def begin(node, *statements, **more):
-    path = "/db/transaction/" + json.loads(ask(node, "/db/transaction", **more))["transaction"]
+def begin(node, *statements, mode="write", **more):
+    path = "/db/transaction/" + json.loads(ask(node, f"/db/transaction?mode={mode}", **more))["transaction"]
     for sql in statements:
         succeed(node, path, [sql], **more)
     return path
@@ -56,6 +58,15 @@ def want_count(node, count, table="t"):
     want(found == [[count]], f"{table} has {found} rows, not {count}")
 
 
+def others(node):
+    return [n for n in NODES if n is not node]
+
+
+def wait_waiting(count):
+    leader = wait_leader(NODES)
+    until(lambda: leader.ask("GET", "/status").json()["store"]["writers_waiting"] == count, lambda: f"{count} writes wait")
+
+
 def check_tokens(node):
     succeed(node, "/db/execute", ["INSERT INTO t VALUES(1)"], token=BOB)  # the leader checks it too
     ask(node, "/snapshot", status=401, token=BOB)
@@ -64,49 +75,93 @@ def check_tokens(node):
 
 
 def check_another_user(node):
-    for owner, other in ((ANN, EVE), (BOB, EVE)):
+    for owner, other, at in ((ANN, EVE, node), (BOB, EVE, others(node)[0])):
         path = begin(node, "INSERT INTO t VALUES(1)", token=owner)
         for action in ("", "/commit", "/rollback"):
-            ask(node, path + action, ["SELECT * FROM t"], status=404, token=other)
-        succeed(node, path + "/commit", token=owner)
+            ask(at, path + action, ["SELECT * FROM t"], status=404, token=other)
+        ask(at, path + "/commit", status=409, token=other, key="stolen")
+        succeed(at, path + "/commit", token=owner)
         baton = json.loads(pipeline(node, None, "BEGIN", token=owner))["baton"]
-        pipeline(node, baton, "COMMIT", status=400, token=other)
-        succeed(node, "/db/transaction/" + baton, method="DELETE", token=other)  # an operator
-        pipeline(node, baton, "COMMIT", status=400, token=owner)
+        pipeline(at, baton, "COMMIT", status=400, token=other)
+        succeed(at, "/db/transaction/" + baton, method="DELETE", token=other)  # an operator
+        pipeline(at, baton, "COMMIT", status=400, token=owner)
+    want_count(node, 2)
 
 
 def check_repeated_commit(node):
     succeed(node, "/db/execute", ["INSERT INTO t VALUES(0)"])
     path = begin(node, "UPDATE t SET n = n + 1")
     succeed(node, path + "/commit", key="one")
-    for action, key in (("/commit", None), ("/commit", "two"), ("", None), ("/rollback", None)):
-        has(ask(node, path + action, ["SELECT 1"], status=400, key=key), "COMMIT was sent")
-    succeed(node, path + "/commit", key="one")
+    for action in ("/commit", "", "/rollback"):
+        ask(node, path + action, ["SELECT 1"], status=404)
+    for at in NODES:
+        succeed(at, path + "/commit", key="one")
+    ask(node, begin(node, "UPDATE t SET n = n + 1") + "/commit", status=422, key="one")
+    succeed(node, "/db/execute?timeout=10s", ["DELETE FROM t WHERE 0"])  # the writer is free
     want_count(node, 1, "t WHERE n = 1")
 
 
-def check_repeated_conflict(node):
-    path = begin(node, "SELECT * FROM t", "INSERT INTO t VALUES(1)")
+def check_repeated_commit_without_its_node(node):
+    committed = begin(node, "INSERT INTO t VALUES(1)")
+    succeed(node, committed + "/commit", key="before")
+    unsent = begin(node, "INSERT INTO t VALUES(2)")
+    node.kill()
+    for at in others(node):
+        succeed(at, committed + "/commit", key="before")
+        ask(at, unsent + "/commit", status=409, key="after")
+    node.start().wait_ready()
+    succeed(node, committed + "/commit", key="before")
+    ask(node, unsent + "/commit", status=409, key="after")
+    want_count(node, 1)
+
+
+def check_conflict(node):
+    path = begin(node, "SELECT * FROM t", mode="deferred")
     succeed(node, "/db/execute", ["INSERT INTO t VALUES(0)"])
+    has(ask(node, path, ["INSERT INTO t VALUES(1)"], status=409), "conflict:")
     has(ask(node, path + "/commit", status=409, key="conflict"), "conflict:")
-    succeed(node, "/db/execute", ["DELETE FROM t"])
-    has(ask(node, path + "/commit", status=409, key="conflict"), "conflict:")
-    want_count(node, 0)
+    ask(node, path + "/commit", status=409, key="conflict")
+    want_count(node, 1)
 
 
 def check_reads_commit_without_conflict(node):
-    for key in (None, "read"):
-        path = begin(node, "SELECT * FROM t")
+    for mode, key in (("deferred", None), ("read", "read")):
+        path = begin(node, "SELECT * FROM t", mode=mode)
         succeed(node, "/db/execute", ["INSERT INTO t VALUES(0)"])
         succeed(node, path + "/commit", key=key)
-    succeed(node, path + "/commit", key=key)
 
 
-def check_limits_of_one_request(node):
-    path = begin(node, "INSERT INTO t VALUES(1)")
-    has(ask(node, path, ["INSERT INTO t VALUES(2)"] * 20, status=409), "-tx-max-statements")
-    has(ask(node, path, [["INSERT INTO t VALUES(?)", "x" * 5000]], status=409), "-tx-max-bytes")
-    succeed(node, path + "/commit")
+def check_writers_wait_in_order(node):
+    first = begin(node, "INSERT INTO t VALUES(0)")
+    with concurrent.futures.ThreadPoolExecutor(3) as clients:
+        waiting = []
+        for number, at in enumerate(NODES, 1):
+            waiting.append(clients.submit(lambda n=number, at=at: succeed(at, begin(at, f"INSERT INTO t VALUES({n})") + "/commit")))
+            wait_waiting(number)
+        succeed(node, first + "/commit")
+        for each in waiting:
+            each.result()
+    want(node.rows("SELECT n FROM t", "strong") == [[0], [1], [2], [3]], node.rows("SELECT n FROM t", "strong"))
+
+
+def check_every_end_frees_the_writer(node):
+    """With -tx-lock-idle of a minute, the write would otherwise exceed the time limit of ask()."""
+    for at in NODES:
+        succeed(at, begin(node, "INSERT INTO t VALUES(1)") + "/rollback")
+        succeed(at, begin(node, "INSERT INTO t VALUES(1)"), method="DELETE")
+        baton = json.loads(pipeline(node, None, "BEGIN", "INSERT INTO t VALUES(1)"))["baton"]
+        ask(at, "/v2/pipeline", {"baton": baton, "requests": [{"type": "close"}]})
+        holder, waiter = begin(node, "INSERT INTO t VALUES(1)"), begin(node)
+        connection = http.client.HTTPConnection("127.0.0.1", at.http, timeout=30)
+        connection.request("POST", waiter, '["INSERT INTO t VALUES(1)"]', {"Authorization": f"Bearer {ANN}"})
+        wait_waiting(1)
+        connection.close()
+        wait_waiting(0)
+        succeed(at, holder + "/rollback")
+    begin(node, "INSERT INTO t VALUES(1)")
+    node.terminate()
+    succeed(others(node)[0], "/db/execute", ["INSERT INTO t VALUES(2)"])
+    node.start().wait_ready()
     want_count(node, 1)
 
 
@@ -114,13 +169,23 @@ def check_schema_changes(node):
     path = begin(node, "CREATE TABLE a(n)", "INSERT INTO a VALUES(1)", "ALTER TABLE a RENAME TO b", "CREATE INDEX i ON b(n)",
                  "CREATE VIRTUAL TABLE f USING fts5(x)", "INSERT INTO f VALUES('y')", "SELECT * FROM f('y')", "ANALYZE")
     want_count(node, 0, "sqlite_schema WHERE name IN ('a', 'b', 'f')")
-    for sql in ("VACUUM", "COMMIT", "SELECT 1; END", "INSERT OR ROLLBACK INTO b(rowid) VALUES(1)", "RELEASE nothing"):
+    for sql in ("VACUUM", "COMMIT", "SELECT 1; END", "ROLLBACK", "RELEASE nothing"):
         has(ask(node, path, [sql]), '"error"')
     succeed(node, path + "/commit")
     want_count(node, 1, "b")
-    path = begin(node, "INSERT INTO b VALUES(2)")
+    path = begin(node, "SELECT * FROM b", mode="deferred")
     succeed(node, "/db/execute", ["DROP TABLE b", "DROP TABLE f"])
-    ask(node, path + "/commit", status=409)
+    ask(node, path, ["INSERT INTO t VALUES(1)"], status=409)
+    succeed(node, path + "/rollback")
+
+
+def check_describe_sees_the_schema_of_the_transaction(node):
+    baton = json.loads(pipeline(node, None, "BEGIN", "CREATE TABLE d(only_here)"))["baton"]
+    requests = [{"type": "describe", "sql": "INSERT INTO d VALUES(1) RETURNING only_here"},
+                {"type": "execute", "stmt": {"sql": "SELECT * FROM d"}}, {"type": "close"}]
+    described, selected, _ = json.loads(succeed(node, "/v2/pipeline", {"baton": baton, "requests": requests}))["results"]
+    want(described["response"]["result"]["cols"][0]["name"] == "only_here", described)
+    want(selected["response"]["result"]["rows"] == [], selected)
 
 
 def check_reserved_savepoints(node):
@@ -128,7 +193,6 @@ def check_reserved_savepoints(node):
     path = begin(node, "INSERT INTO t VALUES(1)")
     for sql in ("RELEASE rq_entry", 'ROLLBACK TO "RQ_entry"', "SAVEPOINT [rq_entry]"):
         has(ask(node, path, [sql]), "reserved")
-        has(ask(node, "/db/execute?transaction", [sql]), "reserved")
     succeed(node, path + "/commit")
     want_count(node, 1)
 
@@ -143,7 +207,10 @@ def check_deferred_foreign_keys(node):
     for clause, first in (("", ["PRAGMA defer_foreign_keys=ON"]), ("DEFERRABLE INITIALLY DEFERRED", [])):
         succeed(node, "/db/execute", ["CREATE TABLE p(id INTEGER PRIMARY KEY)", f"CREATE TABLE c(p REFERENCES p {clause})"])
         succeed(node, begin(node, *first, "INSERT INTO c VALUES(1)", "INSERT INTO p VALUES(1)") + "/commit")
-        has(ask(node, begin(node, *first, "INSERT INTO c VALUES(2)") + "/commit"), "FOREIGN KEY")
+        path = begin(node, *first, "INSERT INTO c VALUES(2)")
+        has(ask(node, path + "/commit", key=f"deferred-{len(first)}"), "FOREIGN KEY")
+        succeed(node, path, ["DELETE FROM c WHERE p = 2"])
+        succeed(node, path + "/commit", key=f"deferred-{len(first)}")
         results = json.loads(pipeline(node, None, "BEGIN", *first, "INSERT INTO c VALUES(2)", "COMMIT", "ROLLBACK"))["results"]
         want([r["type"] for r in results[-3:]] == ["ok", "error", "ok"], results)
         want_count(node, 1, "c")
@@ -174,9 +241,9 @@ def main():
         nodes = field.three(flags=["-fk", "-auth", users, *LIMITS])
         for node in nodes:
             node.wait_ready()
-        leader = wait_leader(nodes)
-        follower = next(n for n in nodes if n is not leader)
+        NODES.extend(nodes)
         for name in sys.argv[2:] or [n[6:] for n in globals() if n.startswith("check_")]:
+            follower = others(wait_leader(nodes))[0]
             succeed(follower, "/db/execute", ["DROP TABLE IF EXISTS t", "CREATE TABLE t(n)"])
             try:
                 globals()["check_" + name](follower)

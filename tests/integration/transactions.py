@@ -3,65 +3,77 @@
 
     transactions.py PATH/TO/rqlited [--increments 200] [--kills 2] [--clients 2]
 
-Each transaction notes its number, reads the counter, and writes the next value. If its outcome is unknown it is repeated, and finds
-the number if it was committed. At the end the counter is exact, and all nodes have equal data. Exit status 0: all passed."""
+Each transaction reads the counter and writes the next value, alternately in the modes write and deferred. Each request goes to
+another node. A COMMIT has an idempotency key, and is repeated until its outcome is known. At the end the counter is exact, and all
+nodes have equal data. Exit status 0: all passed."""
 import argparse
 import http.client
+import itertools
+import json
 import threading
 import time
 
-from nodes import Client, Field, wait_equal, wait_leader, want
+from nodes import Field, wait_equal, wait_leader, want
 
 ANSWER_LIMIT_S = 10
 
 
 class Lost(Exception):
-    """The outcome of the transaction is unknown, or it must be repeated."""
+    """The transaction was not committed."""
 
 
 class Incrementer(threading.Thread):
-    def __init__(self, nodes, number, count):
+    def __init__(self, nodes, count):
         super().__init__(daemon=True)
-        self.nodes, self.number, self.count = nodes, number, count
+        self.nodes, self.count = itertools.cycle(nodes), count
         self.done = self.conflicts = self.lost = 0
         self.strange = None
 
-    def ask(self, client, path, body=None):
+    def post(self, path, body=None, headers=()):
+        """Returns status and body; the status of a lost response is 503."""
+        connection = http.client.HTTPConnection("127.0.0.1", next(self.nodes).http, timeout=ANSWER_LIMIT_S)
         try:
-            answer = client.ask("POST", path, body)
-        except (OSError, http.client.HTTPException) as why:
-            raise Lost(str(why)) from why
-        if answer.status == 409:
-            self.conflicts += 1
-        if answer.status != 200:
-            raise Lost(answer.body)
-        return answer.json()
+            connection.request("POST", path, json.dumps(body), dict(headers))
+            answer = connection.getresponse()
+            return answer.status, answer.read()
+        except (OSError, http.client.HTTPException):
+            return 503, b""
+        finally:
+            connection.close()
 
-    def increment(self, client, mark):
-        path = "/db/transaction/" + self.ask(client, "/db/transaction")["transaction"]
-        noted = self.ask(client, path, [["INSERT INTO done VALUES(?)", mark]])
-        if "UNIQUE" in str(noted):
-            return  # an earlier attempt was committed
-        if "error" in str(noted):
-            raise Lost(noted)
-        read = self.ask(client, path, ["SELECT n FROM counter"])["results"]
-        if not read or "values" not in read[0]:
-            raise Lost(read)
-        written = self.ask(client, path, [["UPDATE counter SET n = ?", read[0]["values"][0][0] + 1]])
-        if "error" in str(written) or "error" in self.ask(client, path + "/commit"):
-            raise Lost("it was not committed")
+    def ask(self, path, body=None):
+        status, text = self.post(path, body)
+        self.conflicts += b"conflict:" in text
+        if status != 200:
+            raise Lost()
+        want(b'"error"' not in text, text)
+        return json.loads(text)
+
+    def increment(self):
+        mode = ("write", "deferred")[(self.done + self.lost) % 2]
+        path = "/db/transaction/" + self.ask(f"/db/transaction?mode={mode}")["transaction"]
+        try:
+            read = self.ask(path, ["SELECT n FROM counter"])["results"]
+            self.ask(path, [["UPDATE counter SET n = ?", read[0]["values"][0][0] + 1]])
+        except Lost:
+            self.post(path + "/rollback")
+            raise
+        status, text = 503, b""
+        while status == 503:
+            status, text = self.post(path + "/commit", None, {"Idempotency-Key": path})
+            time.sleep(0.01 if status == 503 else 0)
+        if status == 409:
+            raise Lost()
+        want((status, text) == (200, b'{"results":[]}'), f"COMMIT: {status} {text}")
 
     def run(self):
-        clients = [Client(n.http, ANSWER_LIMIT_S) for n in self.nodes]
-        at = self.number
         try:
             while self.done < self.count:
                 try:
-                    self.increment(clients[at % len(clients)], self.number * 1_000_000 + self.done)
+                    self.increment()
                     self.done += 1
                 except Lost:
                     self.lost += 1
-                    at += 1  # another node
                     time.sleep(0.002)
         except Exception as why:  # reported by the main thread
             self.strange = why
@@ -91,10 +103,9 @@ def main():
         for node in nodes:
             node.wait_ready()
         nodes[0].execute("CREATE TABLE counter(n INTEGER)")
-        nodes[0].execute("CREATE TABLE done(mark INTEGER PRIMARY KEY)")
         nodes[0].execute("INSERT INTO counter VALUES(0)")
         began = time.monotonic()
-        threads = [Incrementer(nodes, i, given.increments // given.clients) for i in range(given.clients)]
+        threads = [Incrementer(nodes, given.increments // given.clients) for _ in range(given.clients)]
         for t in threads:
             t.start()
         kill_leaders(nodes, threads, given.kills, given.increments)
@@ -103,8 +114,8 @@ def main():
         took = time.monotonic() - began
         want(not any(t.strange for t in threads), f"a client failed: {[t.strange for t in threads]}")
         count = sum(t.done for t in threads)
-        found = nodes[0].rows("SELECT n, (SELECT count(*) FROM done) FROM counter", "strong")
-        want(found == [[count, count]], f"{count} increments; counter and marks are {found}")
+        found = nodes[0].rows("SELECT n FROM counter", "strong")
+        want(found == [[count]], f"{count} increments; the counter is {found}")
         wait_equal(nodes)
         print(f"{count} increments in {took:.1f} s by {given.clients} clients, {given.kills} leaders killed: the counter is {found[0][0]}; "
               f"{sum(t.conflicts for t in threads)} conflicts, {sum(t.lost for t in threads)} attempts repeated")

@@ -86,11 +86,12 @@ func rollback(db *sql.DB) {
 	wantRows(db, 0)
 }
 
-func conflict(db *sql.DB) {
+// The second write waits until the node rolls the idle transaction back.
+func idleWriter(db *sql.DB) {
 	tx := begin(db)
 	must(db.Exec("INSERT INTO t(i) VALUES(2)"))
 	err := tx.Commit()
-	want(err != nil && strings.Contains(err.Error(), "conflict:"), err)
+	want(err != nil && strings.Contains(err.Error(), "rolled back"), err)
 	wantRows(db, 1)
 	check(must(db.Begin()).Rollback()) // the connection is back in the pool, without a ROLLBACK
 }
@@ -126,7 +127,7 @@ func main() {
 	count, passed := 0, 0
 	for _, port := range cluster.Proxies {
 		db := must(sql.Open("libsql", fmt.Sprintf("http://127.0.0.1:%d", port)))
-		for i, test := range []func(*sql.DB){migrations, values, batch, commit, rollback, conflict, droppedConnection, expiry} {
+		for i, test := range []func(*sql.DB){migrations, values, batch, commit, rollback, idleWriter, droppedConnection, expiry} {
 			if passes(db, i, test) {
 				passed++
 			}
