@@ -1,10 +1,12 @@
-/* db.h — applies log entries to an SQLite database deterministically, and executes queries. See
- * docs/architecture.md for the path of a write and a read.
+/* db.h — one replica of an SQLite database. The leader executes writes and turns their changed
+ * pages into log entries; every node applies these entries, and executes queries. See
+ * docs/decisions/0026-replicate-pages.md, and docs/architecture.md for the path of a request.
  *
- * There is one writer connection, used only in lane APPLY. Each reader is a separate connection,
- * used by one READ job at a time. All SQLite files use the VFS of this module: pages in memory, or
- * files of env.h. Time, random numbers and all other inputs of a statement are part of the entry
- * (docs/internals/determinism.md). */
+ * The database has two views. The tip is what the writer's connection sees; it is used only in lane
+ * APPLY. The published view contains the applied entries; readers, backups, snapshots and other
+ * processes see it. Each reader is a separate connection, used by one READ job at a time. All
+ * SQLite files use the VFS of this module: pages in memory, or files of env.h. Every page is
+ * compared with its checksum when it is read; a damaged one gives ERR_CORRUPT. */
 #ifndef RQ_DB_H
 #define RQ_DB_H
 
@@ -16,13 +18,13 @@ struct db;
 struct db_reader;
 enum {
     DB_MORE = 1, /* the operation is incomplete: call again */
-    DB_PREPARE,  /* db_apply: the next entry needs a preparation, see enum db_prepared */
-    DB_NOT_HELD  /* db_hold_begin: nothing is held; the entry may be proposed */
+    DB_PREPARE,  /* db_apply: the next entry needs a preparation, see db_entry.prepared */
 };
 
 enum { DB_PATH_MAX = 1024 };
 
-/* Receives the rows that committed entries changed (operations.md §3). Called in APPLY. */
+/* Receives the rows that committed entries changed (operations.md §3). The first two fields select
+ * what the leader puts into its entries. Called in APPLY. */
 struct db_capture_sink {
     bool row_ids_only;
     bool (*wanted)(void *ctx, const char *table);
@@ -57,12 +59,11 @@ struct db_config {
     uint64_t mark;
     /* With live: other processes may read the file with SQLite. Not in the simulator. */
     bool shared;
-    /* -fk, and the last index of the log when this process started. Entries carry these values of
-     * their leader; the values here only decide what queries and db_state show. */
+    /* -fk, and the last index of the log when this process started (src/db/sql/db_session.c). */
     bool foreign_keys;
     const _Atomic uint64_t *start_index; /* borrowed until db_close; NULL: 0 */
     uint32_t statement_cache;            /* prepared statements cached per connection; 0: none */
-    uint32_t batch_max;                  /* entries per SQLite transaction, >= 1 */
+    uint32_t delta_bytes;                /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
     uint32_t cache_pages;                /* page cache of each connection in pages, >= 10 */
     uint64_t wal_limit_bytes;            /* a longer WAL is checkpointed */
     const struct db_replacer *replacer;  /* borrowed until db_close; NULL: loads are not possible */
@@ -83,10 +84,10 @@ const char *db_library_option(uint32_t i); /* returns compile option i; NULL aft
 /* Identity of the SQLite build: "3.54.1 ", source id, options that change results, CPU
  * architecture. Nodes exchange it in the handshake. */
 const char *db_library_identity(void);
-/* Returns true if the digest includes changed rows. False if the system's SQLite does not have the
+/* Returns true if row changes can be captured. False if the system's SQLite does not have the
  * pre-update hook. Any thread. */
 bool db_library_reports_rows(void);
-/* Returns a number for the identity, for log entries (rq/wire.h) and snapshots. Never 0, which
+/* Returns a number for the identity, for log entries (rq/wire.h). Never 0, which
  * means unknown. Any thread. */
 uint16_t db_build_id(const char *identity);
 
@@ -133,8 +134,6 @@ enum db_note {
     DB_NOTE_REPLAYED = 1,
     DB_NOTE_KEY_REUSED, /* the request error that follows: another request has the same key */
     DB_NOTE_UNMET,      /* the request error that follows: the condition was not met */
-    /* The request error that follows: the results differ from the expected ones (wire_results). */
-    DB_NOTE_CONFLICT,
 };
 /* Result of a statement, in SQLite's terms. */
 struct db_outcome {
@@ -181,7 +180,7 @@ enum { DB_SET_MAIN, DB_SET_KEYS, DB_SET_LOAD, DB_SET_COUNT };
 struct db_snapshot_metadata {
     uint64_t index, term; /* last applied entry */
     uint32_t page_bytes[DB_SET_COUNT], page_count[DB_SET_COUNT];
-    struct slice state; /* other replicated state: counters, digest, connection state; opaque */
+    struct slice state; /* other replicated state: checksums, counters, settings; opaque */
 };
 /* A snapshot to open. */
 struct db_source {
@@ -190,17 +189,24 @@ struct db_source {
     int (*page)(void *ctx, unsigned set, uint32_t number, void *dst);
     void *ctx;
     /* Live: the main file already has the content of the snapshot and is not changed. crc32c of its
-     * pages (borrowed during db_open): each page is verified when it is first read; a damaged one
-     * fails the read (ERR_CORRUPT). Otherwise NULL. */
+     * pages (borrowed during db_open): its pages are not read now. Otherwise NULL. */
     const uint32_t *main_sums;
 };
 
 /* Open the database with the content of source; NULL: an empty database. Existing files at path are
  * removed first: only the source and the log determine the content (docs/internals/storage.md,
- * "Start"). run() of APPLY. Returns 0; ERR_IO, ERR_NOSPC, ERR_NOMEM; ERR_CORRUPT: invalid state;
+ * "Start"). run() of APPLY. Returns 0; ERR_IO, ERR_NOSPC, ERR_NOMEM; ERR_CORRUPT: invalid state,
+ * or other pages than its checksums describe; ERR_VERSION: the state of an earlier program;
  * the error of source->page; ERR_BUSY: shared, and another process has the file open. */
 int db_open(struct env *e, const struct db_config *config, const struct db_source *source,
             struct db **out, struct err_text *why) MUST_USE;
+/* Check the crc32c of the pages of a snapshot against the checksums in its state, which come from
+ * the log. sums: page_count of them for each set. Returns 0, ERR_CORRUPT, ERR_VERSION. Any lane. */
+int db_snapshot_check(const struct db_snapshot_metadata *m,
+                      const uint32_t *const sums[DB_SET_LOAD]) MUST_USE;
+/* Returns true if the state of a snapshot is that of a program that replicated SQL text. Any lane.
+ */
+bool db_snapshot_is_older(struct slice state);
 /* All readers must be closed before. run() of APPLY. */
 void db_close(struct db *d);
 
@@ -213,141 +219,121 @@ struct db_settings {
     struct db_pragmas ro, rw;
     int64_t page_size, max_page_count, cache_size, hard_heap_limit, soft_heap_limit;
 };
-/* Call it between calls of db_apply. run() of APPLY. */
+/* Call it after the database was opened or replaced, before any write. run() of APPLY. */
 void db_settings(struct db *d, struct db_settings *out);
 
 /* ---- replacement of the main file ------------------------------------------------------------ */
 
-/* A load, and VACUUM on disk, create a complete new file. The owner of the image replaces the main
- * file with it. So no data is copied, and no reader sees a mixture of both. Called inside
- * db_apply. */
-enum db_replacement {
-    DB_BY_LOAD, /* by the pages of DB_SET_LOAD */
-    DB_BY_FILE, /* by the file at vacuum_path, with pages of DB_PAGE_BYTES */
-};
+/* A load creates a complete new file. The owner of the image replaces the main file with it. So no
+ * data is copied, and no reader sees a mixture of both. Called inside db_apply. */
 struct db_replacer {
     void *ctx;
-    /* Path for the new file; NULL: VACUUM rewrites the database in place. */
-    const char *vacuum_path;
     /* Read a page of the loaded file; the image contains all of them. Returns 0; ERR_CORRUPT or
      * another error, which db_apply returns. */
     int (*load_page)(void *ctx, uint32_t number, void *dst, struct err_text *why);
-    /* Replace the main set of the image durably, and set its metadata to index, term and state of
-     * m. Fills source as for db_open, borrowed until db_apply returns. The database has no file
-     * open during the call. */
-    int (*replace)(void *ctx, enum db_replacement by, const struct db_snapshot_metadata *m,
-                   struct db_source *source, struct err_text *why);
+    /* Replace the main set of the image durably by DB_SET_LOAD, and set its metadata to index, term
+     * and state of m. Fills source as for db_open, borrowed until db_apply returns. The database
+     * has no file open during the call. */
+    int (*replace)(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
+                   struct err_text *why);
 };
 
-/* ---- apply ----------------------------------------------------------------------------------- */
+/* ---- writes: on the leader ------------------------------------------------------------------- */
 
 /* Conditions that interrupt the writer's current statement. */
 struct db_limit {
     uint64_t deadline_ns;        /* in time of env_now_ns; 0: none */
     const atomic_bool *canceled; /* set by any thread to interrupt; NULL: never; borrowed */
 };
+/* One request. All pointers are borrowed during db_write. */
+struct db_write {
+    struct slice payload; /* valid unsealed wire_cmd of kind EXECUTE or REQUEST */
+    struct slice user;    /* for the commands of the entry; at most WIRE_USER_MAX bytes */
+    struct db_sink *sink; /* may be NULL for WIRE_STEP_ROLLBACK */
+    bool qualify_columns;
+    bool describe; /* the statements are described, not executed */
+    struct db_limit limit;
+    struct wire_session session;
+    enum wire_step step;  /* at most WIRE_STEP_ROLLBACK */
+    uint64_t transaction; /* with a step: identifies its COMMIT for an idempotency key */
+    /* Results. */
+    struct wire_session session_after;
+    bool aborted; /* COMMIT without an open transaction, and with an unknown key */
+};
+struct db_batch {
+    uint64_t term; /* of the leader; an entry of this term is applied */
+    struct db_write *writes;
+    uint32_t count; /* 0: only an entry is needed; with a step: 1 */
+    /* Results. */
+    uint32_t done;       /* the first writes were executed; reset the sinks of the others */
+    bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */
+    bool has_entry;      /* db_write_entry must follow */
+};
+#define DB_KEY_AGE_NS (INT64_C(24) * 3600 * 1000000000)
+enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not applied yet */
+
+/* Execute writes on the tip. The first one runs within its limit. Others join it as long as they
+ * are quick and only change rows; each has the same results as if it had run alone. With has_entry,
+ * no result may be sent before that entry is applied.
+ *
+ * A request with an idempotency key is executed once. A later one with the same key gets the first
+ * result (note REPLAYED), or a request error if it is a different request. Keys are stored for
+ * DB_KEY_AGE_NS of the leaders' clocks, at most LIMIT_KEYS_COUNT of them with LIMIT_KEYS_BYTES of
+ * results. If the condition of a request is not met (note UNMET), or cannot be evaluated, it
+ * changes nothing and returns a request error. returns 0           also after errors of SQL, which
+ * the sinks get ERR_TIMEOUT, ERR_CANCELED (limit), ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot
+ * be read), ERR_ABORTED (WIRE_CMD_RESULTS differ): the first write has changed nothing, and its
+ * transaction was rolled back. *why: text for the client. ERR_CORRUPT a page is damaged; ERR_IO:
+ * the node must stop lane    APPLY */
+int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;
+/* Make the next entry of the executed writes. The caller must propose it with this index and the
+ * term of the batch, or never write again in that term. Fewer than DB_UNPUBLISHED_MAX entries may
+ * be unpublished. out     empty; receives a sealed payload of at most LIMIT_ENTRY_BYTES returns 0
+ * it is the last entry of the batch DB_MORE     call again for the next entry of the series
+ *           ERR_NOMEM, ERR_NOSPC, ERR_CORRUPT, ERR_IO: the writes were taken back. If a series was
+ *                       begun, the next entry of a batch ends it without effect.
+ *   lane    APPLY */
+int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_text *why) MUST_USE;
+
+/* ---- committed entries: on all nodes --------------------------------------------------------- */
+
 struct db_entry {
     uint64_t index, term;
     enum raft_entry_kind kind; /* NOOP and CONF only advance the index */
     struct slice payload;      /* borrowed: sealed wire_cmd */
-    struct db_sink *sink;      /* NULL: no client waits on this node. Called in this lane. */
-    uint32_t sink_flags;       /* DB_QUALIFY_COLUMNS, DB_DESCRIBE */
-    struct db_limit limit;     /* only for db_hold_begin, and in db_apply for strong reads */
-    /* db_hold_begin: NULL, or a buffer for the payload that must be proposed instead. It contains
-     * the changed rows (src/db/entry/db_rows.c). It stays empty if the entry changes other things
-     * as well. Borrowed. */
-    struct buf *with_rows;
-    enum db_prepared {
-        DB_UNPREPARED,
-        /* No reader and no snapshot is open; the image has the index before this entry. */
-        DB_PREPARED,
-        DB_IN_PLACE, /* VACUUM without that preparation; the result is the same */
-    } prepared;
+    /* LOAD_INSTALL: no reader and no snapshot is open; the image has the index before this entry.
+     */
+    bool prepared;
+    const char *refused; /* result of a load entry: NULL, or why it had no effect; static text */
 };
-enum {
-    DB_QUALIFY_COLUMNS = 1,
-    DB_DESCRIBE = 2, /* only for db_tentative: new statements are described, not executed */
-};
-#define DB_KEY_AGE_NS (INT64_C(24) * 3600 * 1000000000)
-
-/* An entry with an idempotency key is applied once. A later entry with the same key gets the first
- * result (note REPLAYED), or a request error if it is a different request. Keys are stored for
- * DB_KEY_AGE_NS of the entries' clocks, at most LIMIT_KEYS_COUNT of them with LIMIT_KEYS_BYTES of
- * results.
- *
- * If the condition of an entry is not met (note UNMET), or cannot be evaluated, it changes nothing
- * and returns a request error.
- *
- * Apply consecutive entries, starting with applied_index + 1, at most batch_max per SQLite
- * transaction. The result of each entry is the same as without batches
- * (docs/internals/determinism.md). After return 0 everything is committed and visible to readers,
- * and replies may be sent.
+/* Apply consecutive entries, starting with applied_index + 1, and publish each complete
+ * transaction. An entry of a newer term first takes back all that is unpublished.
  *   returns 0
  *           DB_PREPARE  The entries up to applied_index are applied. The next one replaces the main
  *                       file: call again with it, and with `prepared` set.
- *           ERR_IO, ERR_NOSPC, ERR_NOMEM  system error: the node must stop. The entries up to
- *                       applied_index are committed, nothing of the failed batch is.
- *           ERR_CORRUPT  a payload is not a sealed command, or SQLite found damage
+ *           ERR_NOSPC, ERR_NOMEM  the entries up to applied_index are applied; the call may be
+ *                       repeated with the others, unless the next one is `prepared`
+ *           ERR_CORRUPT a payload is invalid, or the pages of this node do not have the checksums
+ *                       of the log: the database must be replaced
+ *           ERR_IO      the node must stop
  *   lane    APPLY */
-int db_apply(struct db *d, const struct db_entry *entries, uint32_t count,
-             struct err_text *why) MUST_USE;
-
-/* ---- entries executed before they are in the log (docs/decisions/0011) -----------------------
- *
- * Execute entries that will be proposed: the first has the index applied_index + 1, the payloads
- * are sealed. Their transaction stays open ("held"). Until db_hold_commit or db_hold_drop, only
- * db_backup_begin and db_cost_classify may be called in APPLY. Readers continue and do not see the
- * changes.
- *   entries   1 <= count. The first one is executed within its limit; the others only if they can
- *             be added within group_ns
- *   returns 0             the first *held entries are held, at least one. Their sinks have the
- *                         results, as after db_apply.
- *           DB_NOT_HELD   The first entry needs autocommit mode, so it can only be executed when it
- *                         is applied. Its sink was not called. Its statements were tried within the
- *                         limit, except those with a cost that is limited by the size of the
- *                         database.
- *           ERR_TIMEOUT, ERR_CANCELED (limit), ERR_NOMEM, ERR_NOSPC, ERR_INVALID: nothing was
- *                         changed, and the first entry must not be proposed. *why: text for the
- *                         client.
- *           ERR_IO, ERR_CORRUPT: system error, as in db_apply
- *   sinks     of entries that are not held: undefined until reset
- *   lane      APPLY */
-int db_hold_begin(struct db *d, const struct db_entry *entries, uint32_t count, uint64_t group_ns,
-                  uint32_t *held, struct err_text *why) MUST_USE;
-/* The held entries were committed in the log: commit them. entries: as for db_apply, all *held.
- * Returns as db_apply. */
-int db_hold_commit(struct db *d, const struct db_entry *entries, uint32_t count,
-                   struct err_text *why) MUST_USE;
-/* The held entries were not committed in the log: roll back. Returns 0, or a system error. */
-int db_hold_drop(struct db *d, struct err_text *why) MUST_USE;
-
-/* ---- statements of an open client transaction (docs/decisions/0014) ---------------------------
- *
- * Execute a sealed payload with WIRE_CMD_RESULTS as if it was the next entry, and roll it back: the
- * database is unchanged. Only payload, sink, sink_flags and limit of the entry are used. The sink
- * gets the results of the statements after results.count.
- *   returns 0       out is filled. The sink has errors of statements, and the conflict
- *                   (DB_NOTE_CONFLICT)
- *           others  as db_hold_begin
- *   lane    APPLY, as db_hold_begin */
-struct db_tentative {
-    bool failed;      /* a statement failed, or there is a conflict */
-    bool conflict;    /* earlier statements have other results than the client received */
-    uint64_t results; /* digest of all results, for wire_results; valid if not failed */
-};
-int db_tentative(struct db *d, const struct db_entry *entry, struct db_tentative *out,
-                 struct err_text *why) MUST_USE;
-
-/* Returns in *limited if the form of each statement limits its cost, independent of the size of the
- * tables. Valid until schema_index of db_state changes. sql: texts for sql_form(). Also allowed
- * while an entry is held. APPLY. */
-void db_cost_classify(struct db *d, const struct slice *sql, uint32_t count, bool *limited);
+int db_apply(struct db *d, struct db_entry *entries, uint32_t count, struct err_text *why) MUST_USE;
+/* Like db_apply, for the first entries that need no file: those of db_write_entry, and those
+ * without content. It never waits, so a long write does not delay the entries before it. Any
+ * thread, but not during db_apply or db_close. Returns the number of applied entries, and fills
+ * *state if there are any. *busy: a job uses the published view; try again soon. */
+struct db_state;
+uint32_t db_publish(struct db *d, const struct db_entry *entries, uint32_t count,
+                    struct db_state *state, bool *busy);
+/* Pass the changes of entries that db_publish applied to db_config.capture. Returns the last index
+ * that the sink has received. APPLY. */
+uint64_t db_capture_flush(struct db *d);
 
 /* Number of statements and errors, for each kind of request. */
 struct db_query_counts {
     uint64_t statements, errors, transactions;
 };
-/* SQL of entries with WIRE_CMD_MAINTENANCE (automatic maintenance). They do not change
+/* SQL of requests with WIRE_CMD_MAINTENANCE (automatic maintenance). They do not change
  * changed_index. */
 #define DB_MAINTENANCE_VACUUM "VACUUM"
 #define DB_MAINTENANCE_OPTIMIZE "ANALYZE"
@@ -362,26 +348,25 @@ struct db_maintenance {                          /* equal on all nodes */
 struct db_maintenance_counts {
     uint64_t done, failed, last_ns;
 };
-struct db_counters { /* Since db_open. Each node counts, because each node applies all entries. */
-    struct db_query_counts executions, requests, strong_queries;
+struct db_counters { /* Since db_open. Only the leader counts writes. */
+    struct db_query_counts executions, requests;
     uint64_t loads; /* of database files */
     struct db_maintenance_counts vacuums, optimizes;
     uint64_t open_ns;
     uint64_t checkpoints, checkpoint_last_ns, checkpoint_busy, checkpoint_errors,
         checkpoint_partial;
 };
-struct db_state { /* read it in lane APPLY */
+struct db_state { /* of the published view */
     uint64_t applied_index, applied_term;
-    /* Rolling digest: index, entry, result codes, row counts, changed rows, schema cookie. */
-    uint64_t digest;
+    /* The applied entries after this one belong to an incomplete series. A snapshot has this index.
+     */
+    uint64_t complete_index;
+    uint64_t checksum;      /* of all pages of the database and of the idempotency keys */
     uint64_t changed_index; /* last entry that changed data */
     /* Fingerprint of the stored backup that the cluster was restored from (wire_load.origin).
      * DB_ORIGIN_UNKNOWN after a LOAD_AWAIT entry; 0: there was no restore. */
     uint64_t origin;
     uint64_t origin_index; /* entry that installed that backup; 0: none */
-    /* Last entry that may have changed how statements are prepared: schema, settings,
-     * statistics. */
-    uint64_t schema_index;
     struct db_maintenance maintenance;
     /* Values that the API returns again (http-api.md §6.8). */
     int64_t sticky_last_insert_id, sticky_rows_affected;
@@ -395,11 +380,11 @@ struct db_state { /* read it in lane APPLY */
     uint64_t batches, batches_redone;
     uint64_t page_count, freelist_count; /* after the last commit */
     int64_t entry_wall_ns; /* clock of the leader when it proposed the last applied command */
-    bool foreign_keys;     /* enforced for the next write, if this node proposes it */
+    bool foreign_keys;     /* enforced for the next write, if this node executes it */
     uint32_t settings;     /* all replicated settings for that write; opaque, for db_import_dump */
     struct db_counters counters;
 };
-void db_state(struct db *d, struct db_state *out);
+void db_state(struct db *d, struct db_state *out); /* APPLY */
 enum { DB_ORIGIN_UNKNOWN = 1 };
 /* Returns true if the cluster was created to restore a backup, and has no data yet. */
 static inline bool db_state_awaits_restore(const struct db_state *s)
@@ -421,7 +406,7 @@ int db_integrity_check(struct db *d, struct err_text *why) MUST_USE;
 
 /* Entries of kind LOAD_CHUNK contain the chunks of the file, in order. An entry of kind
  * LOAD_INSTALL replaces the database by it (struct db_replacer). Between snapshots, the chunks are
- * stored in separate files, then in DB_SET_LOAD. The sink gets a write, or a request error: then
+ * stored in separate files, then in DB_SET_LOAD. With db_entry.refused
  * nothing has changed. Chunks are not visible to users. They are deleted when another load begins,
  * and when no chunk follows for LIMIT_LOAD_IDLE_ENTRIES entries. Counters that SQL can read, and
  * settings of the connection, are kept.
@@ -442,11 +427,17 @@ struct db_import {
 };
 int db_import_check(struct env *e, const char *path, struct db_import *out,
                     struct err_text *why) MUST_USE;
+/* Computes wire_load.sum of a file with pages of 4096 bytes. Start with zeros, and add its bytes in
+ * order, after db_import_prepare. Any lane. */
+struct db_checksum {
+    uint64_t sum, bytes;
+    uint32_t crc; /* of the incomplete page */
+};
+void db_checksum_add(struct db_checksum *c, struct slice bytes);
 /* Append to the reason in why how to copy a database in WAL mode. Returns ERR_INVALID. Any lane. */
 int db_import_explain_wal(struct err_text *why);
 void db_import_prepare(void *first, size_t len); /* len: at least 100 */
-/* Write the database to a new file `into`, with pages of DB_PAGE_BYTES. run() of APPLY, because
- * SQLite uses its random number generator, of which there is one per process. Returns 0;
+/* Write the database to a new file `into`, with pages of DB_PAGE_BYTES. run() of READ. Returns 0;
  * ERR_INVALID, ERR_NOSPC, ERR_IO, ERR_NOMEM. */
 int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,
                       struct err_text *why) MUST_USE;
@@ -471,7 +462,7 @@ struct db_import_dump { /* all pointers are borrowed */
     uint64_t timeout_ns;         /* of each statement; 0: none */
     const atomic_bool *canceled; /* set by any thread */
 };
-/* Execute a file of SQL text on a database file, as an entry with WIRE_CMD_LOAD_TEXT would. After
+/* Execute a file of SQL text on a database file, as a write with WIRE_CMD_LOAD_TEXT would. After
  * success that file has *bytes bytes and can be loaded without a check; after an error its content
  * is undefined.
  *   returns  0; ERR_SQL: a statement failed, why has its line; ERR_INVALID: the text is no complete
@@ -482,17 +473,17 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
-/* Begin a snapshot of the current state. Reads continue and entries are applied, but the WAL only
- * grows. run() of APPLY, between calls of db_apply; at most one at a time. Returns 0; ERR_IO,
- * ERR_NOMEM. */
+/* Begin a snapshot of the published view, at db_state.complete_index. Reads continue and entries
+ * are applied, but the WAL only grows. run() of APPLY, between calls of db_apply; at most one at a
+ * time. Returns 0; ERR_IO, ERR_NOMEM. */
 struct db_snapshot;
 int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *why) MUST_USE;
 /* Borrowed until db_snapshot_end. */
 const struct db_snapshot_metadata *db_snapshot_metadata(const struct db_snapshot *c);
 /* Call page() for each page that changed since the last kept snapshot (or the source), and for
  * those above known_count. bytes: borrowed. Any lane, one call at a time. Returns 0; ERR_IO,
- * ERR_NOMEM; or the non-zero result of page(). After DB_MORE of page() the next call continues
- * after that page. */
+ * ERR_NOMEM, ERR_CORRUPT; or the non-zero result of page(). After DB_MORE of page() the next call
+ * continues after that page. */
 int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_COUNT],
                       int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
                       void *ctx) MUST_USE;
@@ -508,10 +499,10 @@ int db_snapshot_copy(struct db_snapshot *c) MUST_USE;
 uint64_t db_snapshot_new_bytes(const struct db_snapshot *c);
 /* kept: the caller has stored the pages durably. run() of APPLY. */
 void db_snapshot_end(struct db_snapshot *c, bool kept);
-/* Live: call it after a snapshot, if no entry was applied since it began. The next entry restarts
- * the WAL at its beginning, if all readers of an older state end within 20 ms; otherwise there is
- * no effect. A large WAL file can then be truncated with db_wal_truncate. Returns 0; ERR_IO,
- * ERR_NOMEM. run() of APPLY. */
+/* Live: call it after a snapshot, if no entry was applied since it began. Restarts the WAL at its
+ * beginning, if no transaction of db_write is open and all readers of an older state end within 20
+ * ms; otherwise there is no effect. A large WAL file can then be truncated with db_wal_truncate.
+ * Returns 0; ERR_IO. run() of APPLY. */
 int db_wal_restart(struct db *d) MUST_USE;
 /* Live: after a restart of the WAL, truncate its file in steps. Returns DB_MORE: call again; 0;
  * ERR_IO. Any lane. */
@@ -567,6 +558,11 @@ struct db_query {
     bool transaction;     /* all statements read the same state */
     bool qualify_columns;
     bool describe; /* statements are prepared and described, not executed */
+    struct wire_session session;
+    /* Not NULL: the query belongs to a transaction whose earlier reads had these results, and adds
+     * its own. All such queries see one snapshot, until db_query_end. ERR_ABORTED: it was lost.
+     * Borrowed until the query has ended; `pause` must be NULL. */
+    struct wire_results *seen;
     /* Time of env_now_ns at which the running statement is interrupted; 0: none. Pauses of the
      * query extend it. */
     uint64_t deadline_ns;
@@ -596,8 +592,8 @@ int db_query(struct db_reader *r, const struct db_query *q, struct err_text *why
  * has ended, and the connection has its initial state. */
 int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_text *why) MUST_USE;
 int db_query_resume(struct db_reader *r, struct err_text *why) MUST_USE; /* only after DB_MORE */
-/* End a paused query; its sink is not called any more. The connection has its initial state. No
- * effect if the query has ended. */
+/* End a paused query, whose sink is not called any more, or the snapshot of db_query.seen. The
+ * connection has its initial state. No effect if there is neither. */
 void db_query_end(struct db_reader *r);
 /* Returns the totals of this connection since it was opened. READ. */
 void db_reader_counts(const struct db_reader *r, struct db_query_counts *out);
@@ -636,8 +632,8 @@ int db_classify(struct db_reader *r, struct slice payload, bool *read_only) MUST
 bool db_disallowed_pragma(struct slice payload);
 
 /* Checks the condition of the payload. Returns NULL if it is allowed, or if there is none; else an
- * error text. Errors that only SQLite can find (unknown table, the query writes) are reported when
- * the entry is applied, equally on all nodes. Any lane. */
+ * error text. Errors that only SQLite can find (unknown table, the query writes) are reported by
+ * db_write. Any lane. */
 const char *db_condition_refused(struct slice payload);
 
 #endif

@@ -43,7 +43,7 @@ struct image_metadata {
         uint32_t page_bytes; /* 0 if page_count is 0 */
         uint32_t page_count;
     } set[IMAGE_SET_COUNT];
-    /* Data of the caller: membership, digest, settings; at most IMAGE_STATE_MAX. */
+    /* Data of the caller: membership, checksum, settings; at most IMAGE_STATE_MAX. */
     struct slice state;
 };
 
@@ -173,6 +173,8 @@ int image_receive_flush(struct image_receive *r) MUST_USE;
 /* Returns the metadata of the received image; only when complete. Borrowed until
  * image_receive_end. */
 const struct image_metadata *image_receive_metadata(const struct image_receive *r);
+/* Like image_sums, for the received image; only when complete. */
+const uint32_t *image_receive_sums(const struct image_receive *r, enum image_set set);
 /* Make the complete image durable in separate files. This is the slow part. Returns 0; ERR_NOSPC,
  * ERR_IO: call image_receive_end. */
 int image_receive_finalize(struct image_receive *r) MUST_USE;

@@ -65,18 +65,6 @@ enum sql_class sql_classify_all(struct slice sql);
 /* Returns true if the first statement is BEGIN, COMMIT, END, or ROLLBACK without TO. */
 bool sql_controls_transaction(struct slice statement);
 
-/* Computes the form of a text with one SELECT, INSERT, REPLACE, UPDATE or DELETE and no further
- * SELECT: its tokens without the constants. Statements with the same form are compiled in the same
- * way if the schema is the same. Returns false for other statements, for long ones, and if a
- * function is called whose cost is not limited by the length of its arguments (LIKE, replace(),
- * randomblob() of anything but a small number, …). */
-enum { SQL_FORM_MAX = 1024 };
-struct sql_form {
-    uint32_t len;
-    uint8_t text[SQL_FORM_MAX];
-};
-bool sql_form(struct slice sql, struct sql_form *out);
-
 enum sql_transaction_mode { SQL_TRANSACTION_WRITE, SQL_TRANSACTION_DEFERRED, SQL_TRANSACTION_READ };
 const char *sql_transaction_mode_name(enum sql_transaction_mode mode); /* "write", …; static */
 

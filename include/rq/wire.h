@@ -466,6 +466,10 @@ void wire_cmd_make_query(uint8_t *payload, size_t len);
  * payload. */
 void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build);
 
+/* Returns true if the payload has the format of an earlier program. */
+bool wire_cmd_is_older(struct slice payload);
+/* Reads only the head. Returns 0 if there is none. */
+enum wire_cmd_kind wire_cmd_kind_of(struct slice payload);
 /* For a sealed payload that wire_cmd_open has accepted. */
 int64_t wire_cmd_wall_ns(struct slice payload);
 

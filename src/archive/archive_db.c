@@ -29,12 +29,11 @@ static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why
     return image_page_read(ctx, IMAGE_LOAD, number, dst, why);
 }
 
-static int replace(void *ctx, enum db_replacement by, const struct db_snapshot_metadata *m,
-                   struct db_source *source, struct err_text *why)
+static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
+                   struct err_text *why)
 {
     const struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
     (void)why;
-    ASSERT(by == DB_BY_LOAD); /* there is no vacuum_path */
     int rc = image_replace(ctx, &next, NULL, PAGE_BYTES);
     *source = source_of(ctx);
     return rc;
@@ -48,8 +47,6 @@ int archive_db_open(struct archive_db *d, struct env *e, const char *dir, struct
     const struct db_config config = {.path = path,
                                      .on_disk = true,
                                      .temp_dir = dir,
-                                     .statement_cache = 256,
-                                     .batch_max = 256,
                                      .cache_pages = 2000,
                                      .wal_limit_bytes = 16 * 1024 * 1024,
                                      .replacer = &d->replacer};
@@ -63,7 +60,7 @@ static int update_page(void *ctx, unsigned set, uint32_t number, const void *byt
     return image_update_page(ctx, (enum image_set)set, number, bytes);
 }
 
-/* Updates the image to the applied index, which DB_PREPARED requires. */
+/* Updates the image to the applied index, which db_entry.prepared requires. */
 static int snapshot_take(struct archive_db *d, struct err_text *why)
 {
     struct db_snapshot *s;
@@ -95,7 +92,7 @@ int archive_db_apply(struct archive_db *d, struct db_entry *entries, uint32_t co
         db_state(d->db, &state);
         uint32_t done = (uint32_t)(state.applied_index + 1 - entries[0].index);
         ASSERT(done < count);
-        entries[done].prepared = DB_PREPARED;
+        entries[done].prepared = true;
         rc = snapshot_take(d, why);
         rc = rc ? rc : db_apply(d->db, entries + done, count - done, why);
     }

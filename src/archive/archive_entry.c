@@ -19,10 +19,3 @@ int archive_entry_take(struct slice *rest, struct db_entry *e, uint64_t *ms)
     *ms = archive_ms(cmd.wall_ns);
     return 0;
 }
-
-bool archive_entry_is_for(const struct db_entry *e, uint16_t build)
-{
-    return e->kind != RAFT_ENTRY_NORMAL ||
-           (wire_cmd_is_for(e->payload, build) &&
-            wire_cmd_fits_extensions(e->payload, build, db_extensions()->count > 0));
-}

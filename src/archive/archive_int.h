@@ -69,8 +69,6 @@ bool archive_catalog_range(const struct archive_catalog *c, size_t *position,
 
 /* Removes the first entry from *rest. *ms: its time; 0: it has none. Returns 0 or ERR_CORRUPT. */
 int archive_entry_take(struct slice *rest, struct db_entry *e, uint64_t *ms) MUST_USE;
-/* Returns false if that build of SQLite, with the loaded extensions, may get another result. */
-bool archive_entry_is_for(const struct db_entry *e, uint16_t build);
 
 /* ---- archive_file.c: run() ------------------------------------------------------------------- */
 

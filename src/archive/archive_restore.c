@@ -3,8 +3,8 @@
  *   list ─► find the range of the target ─► open its newest snapshot before the target
  *        ─► apply segments up to the target ─► save the database ─► apply the rest of the segment
  *
- * A segment ends with the digest of the original cluster. The rest of the last segment is applied
- * only to compare it. */
+ * A segment ends with the checksum of the original database. The rest of the last segment is
+ * applied only to compare it. */
 #include "archive_int.h"
 
 enum { BATCH_MAX = 256, PATH_BYTES = DB_PATH_MAX + 256 };
@@ -18,14 +18,13 @@ struct restore {
     struct archive_catalog catalog;
     struct archive_range range;
 
-    char name[ARCHIVE_NAME_MAX], sqlite[160]; /* of the current object */
+    char name[ARCHIVE_NAME_MAX]; /* of the current object */
     struct archive_file file;
     struct buf record;
     struct image_receive *receive;
     bool received;
 
     struct archive_db db;
-    uint16_t build;
     uint64_t index, term; /* of the last entry that is applied or in a batch */
     uint64_t saved_index; /* 0: the target is not reached yet */
 };
@@ -116,7 +115,7 @@ static const struct archive_object *snapshot_find(const struct restore *r)
 
 /* Downloads an object and calls part() for each of its parts. */
 static int object_read(struct restore *r, const struct archive_object *o,
-                       int (*part)(struct restore *r, struct slice bytes), uint64_t *digest)
+                       int (*part)(struct restore *r, struct slice bytes), uint64_t *checksum)
 {
     const struct archive_restore_config *c = r->config;
     enum archive_record kind = ARCHIVE_RECORD_HEAD;
@@ -128,8 +127,6 @@ static int object_read(struct restore *r, const struct archive_object *o,
     while (rc == 0 && kind != ARCHIVE_RECORD_END) {
         rc = atomic_load(c->cancel) ? ERR_CANCELED : archive_file_get(&r->file, &kind, &r->record);
         const struct slice b = buf_slice(&r->record);
-        if (rc == 0 && kind == ARCHIVE_RECORD_HEAD)
-            (void)snprintf(r->sqlite, sizeof(r->sqlite), "%.*s", (int)b.len, (const char *)b.data);
         if (rc == 0 && kind == ARCHIVE_RECORD_PART)
             rc = part(r, b);
     }
@@ -138,7 +135,7 @@ static int object_read(struct restore *r, const struct archive_object *o,
     const struct slice end = buf_slice(&r->record);
     if (end.len < 8 || !slice_equal_str(slice_of(end.data + 8, end.len - 8), r->name))
         return err_set(r->why, ERR_CORRUPT, "it was written with another name");
-    *digest = get_u64(end.data);
+    *checksum = get_u64(end.data);
     return 0;
 }
 
@@ -199,12 +196,6 @@ static int segment_part(struct restore *r, struct slice rest)
             rc = save(r);
         if (rc != 0)
             return rc;
-        if (!archive_entry_is_for(&e, r->build))
-            return err_set(r->why, ERR_VERSION,
-                           "another build of SQLite executed entry %" PRIu64
-                           ": restore with the rqlited of that time (archived by SQLite %s) and "
-                           "its extensions",
-                           e.index, r->sqlite);
         batch[count++] = e;
         r->index = e.index;
         r->term = e.term;
@@ -215,21 +206,15 @@ static int segment_part(struct restore *r, struct slice rest)
 static int segment_apply(struct restore *r, const struct archive_object *o)
 {
     struct db_state state;
-    uint64_t digest = 0;
-    int rc = object_read(r, o, segment_part, &digest);
-    if (rc == ERR_VERSION && r->saved_index != 0) {
-        env_log(r->env, "archive",
-                "the digest of the last segment is not compared: entries after the target need "
-                "another build of SQLite");
-        return 0;
-    }
+    uint64_t checksum = 0;
+    int rc = object_read(r, o, segment_part, &checksum);
     if (rc != 0)
         return rc;
     db_state(r->db.db, &state);
-    if (state.applied_index != o->last || state.digest != digest)
+    if (state.applied_index != o->last || state.checksum != checksum)
         return err_set(r->why, ERR_CORRUPT,
-                       "its entries have other results than in the original cluster: use the same "
-                       "rqlited and extensions, or a target up to index %" PRIu64,
+                       "its entries give another database than in the original cluster: use "
+                       "a target up to index %" PRIu64,
                        o->base);
     return 0;
 }
@@ -279,11 +264,7 @@ int archive_restore(struct env *e, const struct archive_restore_config *config,
                     struct err_text *why)
 {
     struct err_text reason = {""};
-    struct restore r = {.env = e,
-                        .config = config,
-                        .target = config->target,
-                        .why = &reason,
-                        .build = db_build_id(db_library_identity())};
+    struct restore r = {.env = e, .config = config, .target = config->target, .why = &reason};
     ASSERT(config->target.kind != ARCHIVE_TARGET_NONE);
     dir_make(config->dir, r.dir);
     buf_init(&r.record, NODE_EXPORT_PART_MAX);

@@ -57,7 +57,6 @@ struct archive {
     uint32_t rounds_to_list;
     uint64_t checked_term;        /* in which history_check has succeeded */
     uint64_t resume_index;        /* a snapshot after entries that the log no longer has */
-    uint64_t other_build_index;   /* last archived entry that needs another build of SQLite */
     uint64_t spare_bytes;         /* of the disk, above the reserve of the node */
     struct archive_object object; /* being written */
     struct archive_file file;
@@ -177,21 +176,10 @@ static int drop_run(struct archive *a)
     return 0;
 }
 
-static void other_builds_find(struct archive *a)
-{
-    struct db_entry e;
-    uint64_t ms;
-    for (struct slice part = buf_slice(&a->part); archive_entry_take(&part, &e, &ms) == 0;)
-        if (!archive_entry_is_for(&e, (uint16_t)a->object.build))
-            a->other_build_index = e.index;
-}
-
 static int append_run(struct archive *a)
 {
     int rc = 0;
     space_measure(a);
-    if (!a->is_snapshot)
-        other_builds_find(a);
     if (a->spare_bytes < 2 * buf_len(&a->part))
         rc = ERR_NOSPC;
     if (rc == 0 && !a->file.file) {
@@ -208,7 +196,7 @@ static int upload_run(struct archive *a)
 {
     uint8_t end[8 + ARCHIVE_NAME_MAX];
     const char *name = archive_object_name(&a->object, (char *)end + 8);
-    put_u64(end, a->is_snapshot ? 0 : a->position.digest);
+    put_u64(end, a->is_snapshot ? 0 : a->position.checksum);
     int rc = archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + strlen(name)));
     rc = rc ? rc
             : objstore_archive_put(a->store, name, a->file.file, a->file.offset, &a->cancel,
@@ -283,13 +271,11 @@ static void object_begin(struct archive *a, bool is_snapshot)
     env_timer_arm(&a->pause, 0);
 }
 
-/* A restore cannot apply the entries of two builds of SQLite, so each build needs a snapshot. */
 static bool snapshot_is_due(const struct archive *a)
 {
     const struct summary *s = &a->summary;
     return a->position.index > s->snapshot.last &&
-           (s->restorable < s->index || a->other_build_index > s->snapshot.last ||
-            s->snapshot.build != db_build_id(a->position.sqlite) ||
+           (s->restorable < s->index ||
             s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns));
 }
 

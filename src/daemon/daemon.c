@@ -31,7 +31,6 @@
 
 enum {
     STOP_GRACE_MS = 10 * 1000,
-    BATCH_MAX = 1000,
     STATEMENT_CACHE = 256,
     CACHE_PAGES = 2000,
     /* Used for a -raft-snap-int of 0; the size of the WAL is then not checked. */
@@ -428,7 +427,6 @@ static void daemon_open_node(struct daemon *d)
                .shared = true, /* only if the database is at the default path */
                .foreign_keys = f->fk,
                .statement_cache = STATEMENT_CACHE,
-               .batch_max = BATCH_MAX,
                .cache_pages = cache_pages(d->memory_bytes),
                .memory_bytes = d->memory_bytes,
                .wal_limit_bytes = f->raft_snap_wal_size ? f->raft_snap_wal_size : wal_limit_bytes},

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 /* Formats the flags like Go's net.Flags. */
@@ -185,5 +186,7 @@ uint64_t machine_memory_max(void)
     long pages = sysconf(_SC_PHYS_PAGES), page = sysconf(_SC_PAGESIZE);
     uint64_t machine = pages > 0 && page > 0 ? (uint64_t)pages * (uint64_t)page : 0;
     uint64_t group = groups_limit();
-    return group < machine ? group : machine;
+    uint64_t lowest = group < machine ? group : machine;
+    struct rlimit data;
+    return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur < lowest ? data.rlim_cur : lowest;
 }

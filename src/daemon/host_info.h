@@ -11,7 +11,7 @@ uint32_t host_info_interfaces(struct api_interface *out, uint32_t max);
 void host_info_memory(uint64_t *resident, uint64_t *mapped);
 
 /* Returns the memory that this process may use, in bytes: that of the machine, or the limit of the
- * control group (cgroups(7)). 0: unknown. */
+ * control group (cgroups(7)) or RLIMIT_DATA. 0: unknown. */
 uint64_t machine_memory_max(void);
 
 #endif

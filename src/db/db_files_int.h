@@ -3,13 +3,18 @@
 #ifndef RQ_DB_FILES_INT_H
 #define RQ_DB_FILES_INT_H
 
-#include "db_rows_int.h" /* includes sqlite3.h with the pre-update hook */
+#define SQLITE_ENABLE_PREUPDATE_HOOK 1 /* declares the hook; see RQ_SQLITE_HAS_PREUPDATE */
+#include <sqlite3.h>
+
 #include <rq/db.h>
 #include <rq/util/list.h>
+#include <rq/wire/delta.h>
 
 /* ---- content of a file (db_backing.c) -------------------------------------------------------- */
 
-enum { STORE_CHUNK_BYTES = 64 * 1024, DB_PAGE_BYTES = 4096 };
+enum { STORE_CHUNK_BYTES = 64 * 1024, DB_PAGE_BYTES = WIRE_PAGE_BYTES };
+/* SQLite never uses the page that contains this byte (sqlite.org/fileformat2.html §1.4). */
+enum { DB_LOCK_PAGE = 0x40000000 / DB_PAGE_BYTES + 1 };
 
 struct db_backing {
     bool exists;
@@ -22,8 +27,7 @@ struct db_backing {
     /* Reads borrowed content, which is complete and read-only. */
     int (*read)(void *ctx, void *dst, size_t len, uint64_t offset);
     void *read_ctx;
-    sqlite3_file *os; /* db_shared.c */
-    bool is_wal;
+    sqlite3_file *os;        /* db_shared.c */
     uint64_t mark, unmarked; /* see db_config.mark; the bytes that it replaces in the file */
 };
 int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
@@ -45,7 +49,6 @@ struct db_temp_file { /* used by one thread at a time */
     struct db_backing store;
     struct db_temp *temp; /* NULL: the file stays in memory */
     uint32_t number;
-    bool in_memory; /* the file stays in memory because the disk was full */
     uint64_t unchecked_bytes;
 };
 /* Remove the files of an earlier process. dir: copied; NULL: none. Returns 0; ERR_INVALID: the path
@@ -68,11 +71,6 @@ struct db_dirty {
 
 struct db_live {
     bool on;
-    uint32_t page_bytes;
-    /* For the pages that existed at open: the expected checksums, and which were not read yet. */
-    uint32_t *sums;
-    uint8_t *unread;
-    uint32_t count, unread_count;
     /* Indexed by page number: the page was written for the current snapshot. */
     uint8_t *copied;
     uint32_t copied_cap;
@@ -80,10 +78,43 @@ struct db_live {
     enum db_live_copy { DB_COPY_NONE, DB_COPY_DRY_RUN, DB_COPY_LAST } copy;
 };
 
+/* ---- the WAL of a replicated file (db_wal.c, db_page_sums.c) --------------------------------- */
+
+enum { DB_WAL_HEADER_BYTES = 32, DB_FRAME_HEADER_BYTES = 24 };
+enum { DB_FRAME_BYTES = DB_FRAME_HEADER_BYTES + DB_PAGE_BYTES };
+
+static inline uint64_t db_frame_offset(uint32_t frame) /* frames are numbered from 1 */
+{
+    return DB_WAL_HEADER_BYTES + (uint64_t)(frame - 1) * DB_FRAME_BYTES;
+}
+
+/* A state of the file. It stays valid when the WAL restarts, unless it is older than the published
+ * one. */
+struct db_position {
+    uint64_t frames; /* appended since the file was opened */
+    uint32_t page_count;
+};
+struct db_page_sums { /* crc32c of pages, by their number or that of their frame */
+    uint32_t *at, cap;
+};
+struct db_wal {
+    uint8_t *tip;     /* the writer's first region of the WAL index; NULL: not replicated */
+    uint64_t dropped; /* frames that restarts have removed */
+    struct db_page_sums main_sums, frame_sums;
+    sqlite3 *checkpointer; /* opened by the first checkpoint */
+    uint64_t wait_bytes;   /* a shorter WAL causes no wait for readers */
+    /* The space that the current writes may use. */
+    struct db_wal_room {
+        uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
+        uint64_t memory_bytes;  /* 0: no limit */
+        const char *dir;        /* of the log and the snapshot; "": no limit */
+    } room;
+};
+
 /* ---- state shared by the connections of one database ----------------------------------------- */
 
 enum db_slot { DB_SLOT_MAIN, DB_SLOT_WAL, DB_SLOT_JOURNAL, DB_SLOT_COUNT };
-enum { DB_SHM_REGIONS_MAX = 1024, DB_SHM_LOCKS = 8 };
+enum { DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 
 enum db_held { DB_HELD_NOT, DB_HELD_SHARED, DB_HELD_EXCLUSIVE };
 struct db_shared { /* state of the files that other processes can open */
@@ -97,26 +128,19 @@ struct db_files {
     struct env *env;
     bool on_disk;
     atomic_uint *operations; /* db_config.file_operations */
-    bool spills;             /* the writer's page cache writes frames before a commit (db_wal.c) */
-    bool wal_may_begin;      /* with spills: the writer's connection may restart the WAL */
     struct db_shared shared;
     char path[DB_PATH_MAX];
     sqlite3_mutex *mutex; /* protects all fields below; a no-op in single-thread mode */
     struct db_backing stores[DB_SLOT_COUNT];
-    /* The values last written to the WAL: pages of the database, and pages on its freelist.
-     * page_one_next: the next write is the content of page 1. */
-    uint32_t page_count, freelist_count;
-    bool page_one_next;
     /* locks of the main file: SQLite's five levels */
     uint32_t shared_count;
     const void *reserved, *pending, *exclusive; /* the handle that holds it */
-    struct db_dirty dirty;                      /* since the last snapshot */
+    struct db_dirty dirty; /* published since the last snapshot; db.view protects it instead */
+    struct db_wal wal;
     struct db_live live;
-    uint32_t wal_page_bytes;
-    uint64_t wal_end; /* end of the data written to the WAL since its header was written */
+    uint64_t wal_end; /* end of the data written to the WAL since its restart */
     /* WAL index */
     uint8_t *shm[DB_SHM_REGIONS_MAX];
-    uint32_t shm_region_bytes;
     uint32_t shm_shared[DB_SHM_LOCKS];
     const void *shm_exclusive[DB_SHM_LOCKS];
 };
@@ -128,9 +152,12 @@ struct db_file {
     struct db_backing *store;
     struct db_temp_file own; /* a temporary file */
     int lock;                /* SQLITE_LOCK_* held on the main file */
-    bool writes;             /* main file: the handle belongs to the writer */
+    bool writes;             /* main file: the handle belongs to the writer, and sees the tip */
     uint16_t shm_shared_mask, shm_exclusive_mask;
 };
+
+/* Create the file unless it is open. Returns 0 or ERR_*. */
+int db_backing_open(struct db_files *files, struct db_backing *s, const char *path);
 
 /* db_shared.c. The caller holds the mutex of the files, except for open and close. The lock and map
  * functions return SQLite codes. */
@@ -146,7 +173,12 @@ int db_shared_lock(struct db_files *f, uint16_t mask, bool exclusive);
 /* Call it when no connection of this process holds the locks any more. */
 void db_shared_unlock(struct db_files *f, uint16_t mask, bool exclusive);
 int db_shared_map(struct db_files *f, int region, int bytes, bool extend, void volatile **out);
-void db_shared_barrier(struct db_files *f);
+
+/* A full barrier. ThreadSanitizer does not support atomic_thread_fence. */
+static inline void db_memory_barrier(void)
+{
+    __sync_synchronize();
+}
 
 int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out);
 int db_shm_lock(sqlite3_file *f, int offset, int n, int flags);
@@ -157,36 +189,76 @@ int db_unlock(sqlite3_file *f, int level);
 int db_check_reserved(sqlite3_file *f, int *out);
 void db_shm_free(struct db_files *files);
 
-/* Record the page that a write by SQLite changes. The caller holds the mutex of the files. Returns
- * 0, ERR_NOMEM. */
-int db_dirty_note(struct db_files *files, const struct db_backing *store, const void *src,
-                  size_t len, uint64_t offset);
+/* Returns a region of the shared WAL index, and creates it if necessary; NULL: that has failed. */
+uint8_t *db_shm_region(struct db_files *files, uint32_t region);
+/* Lock out checkpoints and all readers of the WAL with the handle f, which has only `files` set.
+ * Returns false if there is one. db_shm_unmap releases the locks. */
+bool db_shm_exclude_readers(struct db_file *f);
+
+void db_dirty_note(struct db_dirty *d, uint32_t page);
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is emptied */
 
-/* Use the existing file. sums: borrowed. Returns 0; ERR_CORRUPT: the file is too short; ERR_*. */
-int db_live_adopt(struct db_files *files, uint32_t page_bytes, uint32_t page_count,
-                  const uint32_t *sums);
+/* Use the existing file. Returns 0; ERR_CORRUPT: the file is too short; ERR_*. */
+int db_live_adopt(struct db_files *files, uint32_t page_count);
 void db_live_fini(struct db_live *l);
-/* Like db_backing_read and db_backing_write, for any store. They also verify and track the pages of
- * the main file. The caller holds the mutex of the files. */
-int db_live_read(struct db_files *files, struct db_backing *store, void *dst, size_t len,
-                 uint64_t offset, size_t *got);
-int db_live_write(struct db_files *files, struct db_backing *store, const void *src, size_t len,
-                  uint64_t offset);
 /* A WAL is truncated in steps of this size, because other threads wait during a step. */
 enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
-/* Truncate a file for SQLite. Returns 0; ERR_IO, ERR_NOSPC. */
-int db_live_truncate(struct db_files *files, struct db_backing *store, uint64_t size);
-/* Like db_live_write, for writes by SQLite. Skips a page that is already copied. Returns
+/* Like db_page_sums_write, for writes by SQLite. Skips a page that is already copied. Returns
  * ERR_CANCELED during DB_COPY_DRY_RUN. */
 int db_live_write_sqlite(struct db_files *files, struct db_backing *store, const void *src,
                          size_t len, uint64_t offset);
 void db_live_copy_set(struct db_files *files, enum db_live_copy copy);
-/* Create and fill the main file. Returns 0, the error of page(), or ERR_*. */
-int db_pages_fill(struct db_files *files, uint32_t page_bytes, uint32_t page_count,
-                  int (*page)(void *ctx, uint32_t number, void *dst), void *ctx);
+/* db_page_sums.c. Like db_backing_read and db_backing_write, for any store; files may be NULL. They
+ * verify and record the checksums of whole pages of a replicated file: ERR_CORRUPT. The first takes
+ * the mutex of the files; the caller of the second holds it. */
+int db_page_sums_read(struct db_files *files, struct db_backing *store, void *dst, size_t len,
+                      uint64_t offset, size_t *got);
+int db_page_sums_write(struct db_files *files, struct db_backing *store, const void *src,
+                       size_t len, uint64_t offset);
+int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc); /* 0, ERR_NOMEM */
+/* Returns what a page adds to the checksum of its file. */
+uint64_t db_page_share(uint32_t number, uint32_t crc);
+
+/* db_wal.c. APPLY. Functions that use the published view need db.view; those with a result return 0
+ * or a system error. */
+int db_wal_init(struct db_files *f); /* from now on, pages have checksums */
+void db_wal_fini(struct db_files *f);
+/* Create both views of a main file with so many pages, before any connection is opened. */
+int db_wal_open(struct db_files *f, uint32_t page_count);
+struct db_position db_wal_tip(const struct db_files *f);
+struct db_position db_wal_published(const struct db_files *f);
+/* Returns the frames of the published view, and how many of them the main file contains. */
+uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied);
+uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame);
+/* Returns the last frame of the page in that state; 0: the page is in the main file. */
+uint32_t db_wal_find(const struct db_files *f, struct db_position at, uint32_t number);
+/* Both take a result of db_wal_find. */
+int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page);
+uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame);
+/* Returns the part of the checksum that a state loses if it shrinks to page_count. */
+uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t page_count);
+/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. db_wal_rewind must
+ * follow before the writer's connection is used. */
+int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame);
+/* Set the tip to a state that is not older than the published one. The writer has no transaction.
+ */
+void db_wal_rewind(struct db_files *f, struct db_position to);
+void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; never waits */
+/* Remove the published frames, if the main file contains them and no reader uses them. The writer
+ * has no transaction. *done: it has happened. */
+int db_wal_drop_copied(struct db_files *f, bool *done);
+
+/* The counter is odd during a file operation of lane APPLY, which alone writes it. Another thread
+ * can so detect a disk that does not respond. count: may be NULL. */
+static inline void db_files_count_operation(atomic_uint *count)
+{
+    if (count)
+        atomic_store_explicit(count, atomic_load_explicit(count, memory_order_relaxed) + 1,
+                              memory_order_relaxed);
+}
 
 int db_vfs_register(bool single_thread);
+/* A connection that is opened with the first one sees the tip. */
 extern const char db_vfs_writer_name[], db_vfs_reader_name[];
 /* Limit the net amount of memory that SQLite allocates in this thread from now on. Further
  * allocations return NULL (db_library.c). 0: no limit. */

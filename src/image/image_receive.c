@@ -280,3 +280,9 @@ void image_receive_end(struct image_receive *r)
     mem_free(r->state);
     mem_free(r);
 }
+
+const uint32_t *image_receive_sums(const struct image_receive *r, enum image_set set)
+{
+    ASSERT(r->complete);
+    return r->set[set].sums;
+}

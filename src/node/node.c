@@ -68,6 +68,10 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     if (c->reader_count <= at_work)
         c->reader_count = at_work + 1;
     DEFAULT_TO(c->peer_connection_max, LIMIT_PEER_CONNECTIONS);
+    DEFAULT_TO(c->transaction.idle_ms, LIMIT_HOLDER_IDLE_MS);
+    DEFAULT_TO(c->transaction.hold_ms, LIMIT_HOLDER_MS);
+    DEFAULT_TO(c->transaction.wait_ms, LIMIT_WRITER_WAIT_MS);
+    DEFAULT_TO(c->unpublished_bytes, LIMIT_UNPUBLISHED_BYTES);
     DEFAULT_TO(c->part_bytes, LIMIT_PART_BYTES);
     DEFAULT_TO(c->load.chunk_bytes, LIMIT_LOAD_CHUNK_BYTES);
     DEFAULT_TO(c->load.text_bytes, LIMIT_LOAD_TEXT_BYTES);
@@ -119,14 +123,15 @@ static void init_state(struct node *n)
     list_init(&n->request.forwarding);
     read_index_init(n);
     request_retry_init(n);
-    request_write_init(n);
+    list_init(&n->request.entry_queue);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
     list_init(&n->relay.streams);
     list_init(&n->request.authorizing);
     log_writer_init(n);
     log_apply_init(n);
-    request_tentative_init(n);
+    writer_init(n);
+    writer_holder_init(n);
     image_tasks_init(n);
     wal_truncate_init(n);
     snapshot_take_init(n);
@@ -139,7 +144,6 @@ static void init_state(struct node *n)
     main_file_replace_init(n);
     sqlite_build_init(n);
     repair_init(n);
-    digest_compare_init(n);
     cluster_conflict_init(n);
     member_change_init(n);
     n->id = wire_member_id(slice_str(n->name));
@@ -193,7 +197,7 @@ void node_destroy(struct node *n)
     ASSERT(n->phase == NODE_STOPPED);
     message_send_fini(n);
     forwarded_reply_fini(n);
-    request_exec_fini(n);
+    writer_fini(n);
     log_apply_fini(n);
     if (n->capture.cdc)
         cdc_destroy(n->capture.cdc);
@@ -232,7 +236,7 @@ const struct raft *node_raft(const struct node *n)
     return n->replication.raft;
 }
 
-void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint64_t digest),
+void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint64_t checksum),
                      void *ctx)
 {
     n->on_applied = fn;
@@ -250,12 +254,13 @@ void node_check(const struct node *n)
     ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);
     ASSERT(n->request.table.live_count + n->request.table.free_count == n->request.table.cap);
     ASSERT(n->request.access == access_state(n));
-    ASSERT(n->replication.next_index_reserved == (n->request.exec.state == EXEC_RUN));
+    ASSERT(!n->replication.next_index_reserved || n->request.writer.state != WRITER_IDLE);
+    ASSERT(n->view.role == RAFT_LEADER || n->request.holder.transaction == 0);
     read_index_check(n);
     uint64_t index = 0;
     for (const struct list *l = n->request.proposed.next; l != &n->request.proposed; l = l->next) {
         const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        ASSERT(w->index > index && w->term != 0);
+        ASSERT(w->index >= index && w->term != 0);
         index = w->index;
     }
 }

@@ -65,7 +65,7 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 void node_capture_update(struct node *n)
 {
     if (n->capture.cdc)
-        cdc_update(n->capture.cdc, n->applied_index, n->view.role == RAFT_LEADER);
+        cdc_update(n->capture.cdc, n->request.apply.captured_index, n->view.role == RAFT_LEADER);
 }
 
 static void job_ended(void *ctx)

@@ -17,10 +17,8 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
 {
     bool was_leader = was->role == RAFT_LEADER;
 
-    if (out->conf_changed)
-        digest_compare_on_members_changed(n);
     if (was_leader && n->view.role != RAFT_LEADER) {
-        request_exec_lost(n);
+        writer_on_step_down(n);
         request_write_on_step_down(n);
         member_change_on_step_down(n);
     }
@@ -30,10 +28,8 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         request_retry_now(n);
         request_write_resume(n);
     }
-    if (n->view.role == RAFT_LEADER && !was_leader) {
-        request_exec_elected(n);
+    if (n->view.role == RAFT_LEADER && !was_leader)
         env_log(n->env, "store", "this node (ID=%s, addr=%s) is now Leader", n->name, n->raft_addr);
-    }
     if (n->view.conf_committed)
         peer_rpc_on_conf_committed(n);
     member_reap_check_own_removal(n);
@@ -55,7 +51,7 @@ static uint64_t file_operation_ns(struct node *n, uint64_t now_ns)
     if (operation != a->operation || operation % 2 == 0)
         a->operation_ns = now_ns;
     a->operation = operation;
-    return a->busy ? now_ns - a->operation_ns : 0;
+    return a->busy || n->request.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
 }
 
 /* Transfers leadership if a disk does not respond for an election timeout while there is work. */
@@ -65,7 +61,7 @@ static void watch_lanes(struct node *n)
     uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
     bool log_stuck = n->replication.log.full ||
                      (n->replication.log.busy && now - n->replication.log.started_ns > limit_ns);
-    bool apply_stuck = file_operation_ns(n, now) > limit_ns;
+    bool apply_stuck = file_operation_ns(n, now) > limit_ns || n->request.apply.obstacle.text[0];
 
     if (n->view.role != RAFT_LEADER || !(log_stuck || apply_stuck) || n->view.transferring)
         return;
@@ -83,29 +79,18 @@ static void tick(struct node *n)
     address_change_check(n);
     cluster_conflict_check(n);
     member_lag_check(n);
-}
-
-/* A damaged or different database or snapshot was replaced. */
-static void repaired(struct node *n)
-{
-    if (n->snapshot.repair.exclusive)
-        digest_compare_discard(n);
-    repair_finish(n);
+    request_write_resume(n); /* a leadership transfer may have failed */
 }
 
 /* A job of a lane has ended: continues everything that waits for this. */
 static void job_ended(struct node *n)
 {
-    if (env_timer_armed(&n->request.collect_timer))
-        request_write_resume(n);
-    request_exec_check(n);
+    request_write_resume(n);
     wal_limit_check(n);
     snapshot_policy_check(n);
     wal_truncate_check(n);
     main_file_replace_progress(n);
     snapshot_install_progress(n);
-    if (list_empty(&n->request.write_queue)) /* else at the end of the turn, behind those writes */
-        (void)request_tentative_start_next(n);
     node_stop_progress(n);
 }
 
@@ -127,10 +112,10 @@ const struct node_events node_events_table = {
     .tick = tick,
     .log_reset = snapshot_install_on_log_reset,
     .dispatch = request_route_dispatch,
-    .applied = digest_compare_on_applied,
-    .writer_free = image_tasks_start_next,
+    .writer_free = member_change_progress,
+    .captured = node_capture_update,
     .needs_main_file = main_file_replace_begin,
     .damaged = repair_on_damaged_database,
-    .repaired = repaired,
+    .repaired = repair_finish,
     .database_disk_bytes = database_disk_bytes,
 };

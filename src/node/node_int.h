@@ -63,10 +63,10 @@ struct node_events {
 
     /* The condition that the request waited for is met. */
     void (*dispatch)(struct request_pending *w);
-    /* A batch of entries was applied to the database. */
-    void (*applied)(struct node *n);
-    /* The writer's connection may no longer have an open transaction. */
+    /* The writer no longer needs the next index of the log. */
     void (*writer_free)(struct node *n);
+    /* The store of captured rows has received further entries. */
+    void (*captured)(struct node *n);
     /* The next committed entry replaces the main file of the database. */
     void (*needs_main_file)(struct node *n);
     /* The database is damaged. Returns false if no member can replace it: the node must stop. */
@@ -155,7 +155,7 @@ struct node {
     struct node_capture capture;
     struct node_relay relay;
     struct node_upload *upload; /* NULL: none */
-    void (*on_applied)(void *ctx, uint64_t index, uint64_t digest);
+    void (*on_applied)(void *ctx, uint64_t index, uint64_t checksum);
     void *on_applied_ctx;
 };
 

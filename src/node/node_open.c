@@ -11,6 +11,18 @@
  * it would have been without the crash. */
 #include "node_int.h"
 
+/* The formats of entries and of the state beside the pages changed with docs/decisions/0026. */
+static int older_refuse(struct node *n)
+{
+    return err_set(
+        &n->start.why, ERR_VERSION,
+        "%s was written by an earlier rqlited, whose log contains SQL text instead of pages. "
+        "To migrate: start the cluster with the earlier program, save /db/backup to a file, "
+        "stop it, start this program with empty data directories, and send the file to "
+        "/db/load",
+        n->dir);
+}
+
 static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     struct node *n = ctx;
@@ -19,8 +31,8 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (!sqlite_build_executes(n, e->kind, e->payload))
-        n->replication.builds.foreign_index = index;
+    if (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_is_older(e->payload))
+        return older_refuse(n);
     if (index <= n->snapshot.image.index) { /* the snapshot contains it */
         if (index == n->snapshot.image.index)
             n->start.image_term = e->term;
@@ -137,6 +149,8 @@ static int open_image(struct node *n)
     if (image_tasks_decode_state(m->state, &conf_index, &conf, &db_state))
         return err_set(&n->start.why, ERR_CORRUPT, "%s: the state beside the pages is malformed",
                        path);
+    if (db_snapshot_is_older(db_state))
+        return older_refuse(n);
     n->snapshot.image.index = m->index;
     n->snapshot.image.term = m->term;
     conf_history_push(&n->replication.confs, conf_index, &conf);
@@ -161,7 +175,6 @@ static int fit_log(struct node *n)
             return err_set(&n->start.why, rc, "%s/raft: cannot be reset", n->dir);
         recovered->last_index = index;
         n->start.run_count = 0;
-        n->replication.builds.foreign_index = 0;
         conf_history_truncate(&n->replication.confs, index + 1);
     }
     recovered->compacted_index = index;
@@ -215,7 +228,6 @@ static int open_log(struct node *n)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_upload_remove_leftovers(n);
     request_backup_remove_leftovers(n);
-    main_file_replace_remove_leftovers(n);
     rc = open_image(n);
     if (rc)
         return rc;
@@ -226,9 +238,6 @@ static int open_log(struct node *n)
         rc = fit_log(n);
     if (rc == 0)
         rc = recover(n, path);
-    if (rc == 0)
-        rc = sqlite_build_check(n, path, n->snapshot.image.index, !repair_possible(n),
-                                &n->start.why);
     if (rc)
         return rc;
     n->store_id = n->start.recovered.identity.store_id;
@@ -284,7 +293,8 @@ static void open_db_run(struct env_job *job)
     if (n->start.damage.text[0]) {
         n->start.rc = repair_possible(n) ? 0 : ERR_CORRUPT;
         n->start.why = n->start.damage;
-        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.image.index};
+        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.image.index,
+                                                       .complete_index = n->snapshot.image.index};
     } else if (n->start.rc == 0) {
         db_settings(n->db, &n->db_settings);
         db_state(n->db, &n->request.apply.run_state);
@@ -341,6 +351,7 @@ static int start_running(struct node *n)
         return rc;
     n->request.apply.state = n->request.apply.run_state;
     n->applied_index = n->request.apply.target = n->snapshot.image.index;
+    n->request.apply.captured_index = n->applied_index;
     entry_cache_init(&n->replication.cache, n->start.recovered.last_index + 1,
                      n->config.entry_cache_bytes);
     n->membership.joining = n->cluster_id == 0;

@@ -55,6 +55,8 @@ static void status_ready(const struct node *n, struct node_status *out)
     else if (n->snapshot.repair.exclusive)
         (void)err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
                       n->snapshot.repair.text.text);
+    else if (n->request.apply.obstacle.text[0])
+        *why = n->request.apply.obstacle;
     else if (n->view.leader == 0)
         (void)err_set(why, ERR_NO_LEADER, "no leader is known");
     else if (n->applied_index < n->start.recovered.last_index &&
@@ -99,6 +101,15 @@ static int64_t status_contact_ns(const struct node *n)
     return (int64_t)((ms ? ms : 1) * ENV_MS_NS); /* 0 would mean the leader */
 }
 
+static uint32_t list_length(const struct list *list)
+{
+    uint32_t count = 0;
+
+    for (const struct list *l = list->next; l != list; l = l->next)
+        count++;
+    return count;
+}
+
 static void status_readers(const struct node *n, struct node_status *out)
 {
     out->readers.max = n->config.reader_count;
@@ -106,27 +117,18 @@ static void status_readers(const struct node *n, struct node_status *out)
         out->readers.open += n->request.readers[i].open;
         out->readers.busy += n->request.readers[i].busy;
     }
-    for (const struct list *l = n->request.read_queue.next; l != &n->request.read_queue;
-         l = l->next)
-        out->pending_reads++;
-    for (const struct list *l = n->request.reading.waiting.next; l != &n->request.reading.waiting;
-         l = l->next)
-        out->pending_reads++;
+    out->pending_reads =
+        list_length(&n->request.read_queue) + list_length(&n->request.reading.waiting);
 }
 
 static void status_repair(const struct node *n, struct node_status *out)
 {
     const struct repair *r = &n->snapshot.repair;
 
-    out->repair.state = r->why == REPAIR_DIVERGED || n->request.undecided_index ? NODE_DIVERGED
-                        : r->text.text[0]                                       ? NODE_DAMAGED
-                                                                                : NODE_WHOLE;
+    out->repair.state = r->text.text[0] ? NODE_DAMAGED : NODE_WHOLE;
     out->repair.held = r->exclusive;
-    out->repair.text = r->why == REPAIR_NONE && n->request.undecided_index
-                           ? n->snapshot.digest.text.text
-                           : r->text.text;
+    out->repair.text = r->text.text;
     out->repair.since_ns = r->since_ns;
-    out->repair.undecided = n->request.undecided_index;
     out->database_access = database_access_name(n);
     out->snapshot_step = snapshot_take_step_name(n);
     out->fetching = n->snapshot.receiver.active;
@@ -188,7 +190,10 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->pending_writes = n->request.table.live_count;
     out->pending_bytes = n->request.table.live_bytes;
     out->applied_wall_ns = n->request.apply.wall_ns;
-    out->writer_busy = n->request.apply.busy;
+    out->writer_busy = n->request.apply.busy || n->request.writer.state != WRITER_IDLE ||
+                       n->request.holder.transaction != 0;
+    out->writers_waiting =
+        list_length(&n->request.write_queue) + list_length(&n->request.holder.waiting);
     out->cache_bytes = n->replication.cache.bytes;
     out->disk.free_bytes = n->request.space.free_bytes;
     out->disk.reserve_bytes = n->request.space.reserve_bytes;

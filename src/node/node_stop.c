@@ -10,6 +10,7 @@ enum { STOP_SNAPSHOT_MS = 20 * 1000 };
 static bool lanes_idle(const struct node *n)
 {
     if (n->start.busy || n->replication.log.busy || n->request.apply.busy ||
+        n->request.apply.capture_busy || n->request.writer.state == WRITER_RUNNING ||
         n->request.apply.load.busy || n->membership.adopt_id || n->request.readers_busy ||
         n->request.backup_count || n->request.maintenance.in_lane || n->request.space.in_lane ||
         n->snapshot.image.running || n->upload || n->membership.address_check_count)
@@ -127,21 +128,18 @@ static void stop_now(struct node *n)
     snapshot_send_stop(n);
     repair_stop(n);
     scrub_stop(n);
-    digest_compare_stop(n);
     cluster_conflict_stop(n);
     snapshot_install_stop(n);
     main_file_replace_stop(n);
     forwarded_request_cancel_all(n);
     env_timer_disarm(&n->request.retry_timer);
-    env_timer_disarm(&n->request.collect_timer);
-    env_timer_disarm(&n->request.apply.collect_timer);
-    env_turn_cancel(&n->request.turn);
+    env_timer_disarm(&n->request.apply.retry);
     address_check_cancel_all(n);
     member_change_on_step_down(n);
     bootstrap_cancel(n);
     node_relay_stop(n);
     peer_rpc_cancel_all(n);
-    request_exec_lost(n);
+    writer_on_step_down(n);
     fail_all(&n->request.submitted);
     fail_all(&n->request.write_queue);
     fail_all(&n->request.proposed);
@@ -151,12 +149,14 @@ static void stop_now(struct node *n)
     fail_all(&n->request.read_queue);
     fail_all(&n->request.reading.waiting);
     fail_all(&n->request.paused);
-    fail_all(&n->request.tentative.queue);
+    fail_all(&n->request.entry_queue);
+    fail_all(&n->request.holder.waiting);
     fail_all(&n->request.forwarding);
     fail_all(&n->request.read_index.unsent);
     fail_all(&n->request.read_index.sent);
     fail_all(&n->request.read_index.indexed);
     fail_all(&n->request.retrying);
+    env_turn_cancel(&n->request.turn);
     peer_set_stop(n->peers, peers_stopped, n);
 }
 
@@ -190,8 +190,7 @@ static void stop_snapshot(struct env_timer *t)
     struct node *n = t->ctx;
 
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
-    request_exec_stop(n); /* a snapshot needs the writer's connection */
-    request_tentative_stop(n);
+    writer_stop(n); /* a snapshot needs its lane */
     if (n->phase == NODE_OPEN && snapshot_policy_final(n, stop_snapshot_ended, n))
         env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
     else

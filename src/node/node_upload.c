@@ -76,6 +76,7 @@ struct node_upload {
 
     uint64_t id, total, sent;
     uint32_t digest, in_flight;
+    struct db_checksum checksum;
     bool proposed;          /* a chunk was proposed */
     struct env_turn turn;   /* calls done() outside of the caller's functions */
     struct env_timer timer; /* next check if a snapshot contains the last chunks */
@@ -406,6 +407,7 @@ static void read_run(struct env_job *job)
     if (u->sent == 0)
         db_import_prepare(to, len);
     u->digest = crc32c(u->digest, to, len);
+    db_checksum_add(&u->checksum, slice_of(to, len));
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
@@ -518,6 +520,7 @@ static void upload_send(struct node_upload *u)
                                        .origin = u->config.origin,
                                        .at = u->total,
                                        .digest = u->digest,
+                                       .sum = u->checksum.sum,
                                        .if_index = u->copy_index};
         u->state = UPLOAD_INSTALLING;
         propose(u, WIRE_CMD_LOAD_INSTALL, &load);
@@ -659,7 +662,7 @@ static void upload_checked(struct node_upload *u)
     }
     if (u->state == UPLOAD_CHECKING && u->file_facts.rewrite) {
         u->state = UPLOAD_REWRITING;
-        job_submit(u, ENV_LANE_APPLY, rewrite_run);
+        job_submit(u, ENV_LANE_READ, rewrite_run);
         return;
     }
     u->state = UPLOAD_SENDING;

@@ -100,31 +100,33 @@ void command_top(struct session *s, const struct statement_words *w)
         repeat_run(s, r, top_show, slice_str("nodes"));
 }
 
-/* ---- digests --------------------------------------------------------------------------------- */
+/* ---- checksums ------------------------------------------------------------------------------- */
 
 /* Prints the result. Returns false if there is none, because the indexes differ. */
-static bool digests_compare(struct session *s, const struct members *m)
+static bool checksums_compare(struct session *s, const struct members *m)
 {
     const struct members_node *first = m->nodes;
     bool same_index = true;
 
     for (const struct members_node *n = first; n < first + m->count; n++) {
-        if (n->digest[0] == '\0' || n->digest[strspn(n->digest, "0123456789abcdef")] != '\0') {
+        if (n->checksum[0] == '\0' ||
+            n->checksum[strspn(n->checksum, "0123456789abcdef")] != '\0') {
             session_error(s, "node %s cannot be compared: %s", n->id,
-                          n->has_status ? "its status has no digest" : n->state);
+                          n->has_status ? "its status has no checksum" : n->state);
             return true;
         }
         for (const struct members_node *other = first; other < n; other++)
-            if (other->digest_index == n->digest_index && strcmp(other->digest, n->digest) != 0) {
+            if (other->checksum_index == n->checksum_index &&
+                strcmp(other->checksum, n->checksum) != 0) {
                 session_error(s, "the nodes %s and %s differ at index %" PRIu64 ": see .status",
-                              other->id, n->id, n->digest_index);
+                              other->id, n->id, n->checksum_index);
                 return true;
             }
-        same_index = same_index && n->digest_index == first->digest_index;
+        same_index = same_index && n->checksum_index == first->checksum_index;
     }
     if (same_index)
-        (void)printf("%zu of %zu nodes have the digest %s at index %" PRIu64 "\n", m->count,
-                     m->count, first->digest, first->digest_index);
+        (void)printf("%zu of %zu nodes have the checksum %s at index %" PRIu64 "\n", m->count,
+                     m->count, first->checksum, first->checksum_index);
     return same_index;
 }
 
@@ -135,7 +137,7 @@ void command_verify(struct session *s, const struct statement_words *w)
         return;
     }
     struct members *m = members_fetch(s);
-    for (int tries = 1; m && members_fetch_status(s, m) && !digests_compare(s, m); tries++) {
+    for (int tries = 1; m && members_fetch_status(s, m) && !checksums_compare(s, m); tries++) {
         if (tries == VERIFY_TRIES) {
             session_error(s, "the nodes are not at the same index: repeat this without writes");
             break;

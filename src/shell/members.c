@@ -60,13 +60,13 @@ static void status_store(struct members_node *n, const struct value *root, const
     const struct value *store = value_member(root, "store");
     const struct value *raft = value_member(store, "raft");
     const struct value *sqlite = value_member(store, "sqlite3");
-    const struct value *digest = value_member(store, "digest");
+    const struct value *checksum = value_member(store, "checksum");
 
     n->has_status = root != NULL;
     copy(n->state, sizeof(n->state), root ? value_member_text(raft, "state") : slice_str(failure));
     copy(n->version, sizeof(n->version), value_member_text(value_member(root, "build"), "version"));
-    copy(n->digest, sizeof(n->digest), value_member_text(digest, "digest"));
-    n->digest_index = value_member_u64(digest, "index");
+    copy(n->checksum, sizeof(n->checksum), value_member_text(checksum, "value"));
+    n->checksum_index = value_member_u64(checksum, "index");
     n->applied_index = value_member_u64(raft, "applied_index");
     n->commit_index = value_member_u64(raft, "commit_index");
     n->db_bytes = value_member_u64(sqlite, "db_size");

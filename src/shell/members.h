@@ -15,8 +15,8 @@ struct members_node {                                     /* longer texts are tr
     char state[80], version[40];          /* of Raft; of the server */
     uint64_t applied_index, commit_index; /* of Raft */
     uint64_t db_bytes, wal_bytes;         /* file sizes */
-    char digest[72];                      /* "": the server has none */
-    uint64_t digest_index;                /* last entry that the digest covers */
+    char checksum[72];                    /* "": the server has none */
+    uint64_t checksum_index;              /* last entry that the checksum covers */
 };
 struct members {
     size_t count;                /* 1 to MEMBERS_MAX */

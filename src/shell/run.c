@@ -123,7 +123,7 @@ static const struct command more[] = {
     {".top [SECONDS [COUNT]]", "Show state, lag and size of each node until Ctrl-C", command_top},
     {".triggers [TABLE]", "Show the names of all triggers", command_triggers},
     {".use leader|NODEID", "Continue with another node of this cluster", command_use},
-    {".verify", "Compare the digests of all nodes at the same index", command_verify},
+    {".verify", "Compare the checksums of all nodes at the same index", command_verify},
     {".version", "Show the versions of the shell and the node", command_version},
     {".views", "Show the names of all views", command_views},
     {".watch [SECONDS [COUNT]] [SQL]", "Repeat a query until Ctrl-C; without SQL the last one",

@@ -12,6 +12,8 @@ static uint32_t crc_byte(uint32_t crc, uint8_t byte)
 }
 
 #if defined(__x86_64__)
+#include <wmmintrin.h>
+
 __attribute__((target("sse4.2"))) static uint32_t crc_hw(uint32_t crc, const uint8_t *p, size_t len)
 {
     uint64_t c = crc;
@@ -30,6 +32,30 @@ __attribute__((target("sse4.2"))) static uint32_t crc_hw(uint32_t crc, const uin
     for (; len; p++, len--)
         c = __builtin_ia32_crc32qi((uint32_t)c, *p);
     return (uint32_t)c;
+}
+
+/* The instruction has a latency of three cycles, so three blocks are computed at once. A carry-less
+ * multiplication by x^(8n − 33) moves a checksum over n further bytes (Gopal et al., "Fast CRC
+ * Computation for iSCSI Polynomial Using CRC32 Instruction", 2011). */
+enum { BLOCK_BYTES = 1360, BLOCKS_BYTES = 3 * BLOCK_BYTES };
+
+__attribute__((target("sse4.2,pclmul"))) static uint32_t crc_blocks(uint32_t crc, const uint8_t *p)
+{
+    const __m128i factors = _mm_set_epi64x(0x3f70cc6fLL, 0x5aa1f3cfLL); /* one block, two blocks */
+    uint64_t c[3] = {crc, 0, 0}, word;
+
+    for (size_t at = 0; at < BLOCK_BYTES; at += sizeof(word)) {
+        memcpy(&word, p + at, sizeof(word));
+        c[0] = __builtin_ia32_crc32di(c[0], word);
+        memcpy(&word, p + at + BLOCK_BYTES, sizeof(word));
+        c[1] = __builtin_ia32_crc32di(c[1], word);
+        memcpy(&word, p + at + 2 * (size_t)BLOCK_BYTES, sizeof(word));
+        c[2] = __builtin_ia32_crc32di(c[2], word);
+    }
+    const __m128i both = _mm_set_epi64x((long long)c[1], (long long)c[0]);
+    const __m128i moved = _mm_xor_si128(_mm_clmulepi64_si128(both, factors, 0x00),
+                                        _mm_clmulepi64_si128(both, factors, 0x11));
+    return (uint32_t)(__builtin_ia32_crc32di(0, (uint64_t)_mm_cvtsi128_si64(moved)) ^ c[2]);
 }
 #endif
 
@@ -57,6 +83,10 @@ uint32_t crc32c(uint32_t seed, const void *data, size_t len)
     if (len == 1)
         return ~crc_byte(crc, *p);
 #if defined(__x86_64__)
+    for (; len >= BLOCKS_BYTES && __builtin_cpu_supports("pclmul") &&
+           __builtin_cpu_supports("sse4.2");
+         p += BLOCKS_BYTES, len -= BLOCKS_BYTES)
+        crc = crc_blocks(crc, p);
     if (__builtin_cpu_supports("sse4.2"))
         return ~crc_hw(crc, p, len);
 #endif

@@ -297,14 +297,12 @@ static void metrics_store(const struct metrics *m)
     family(m, "db_statements_total", "counter", "Statements run, by kind of request.");
     value_of(m, "db_statements_total", "kind", "execute", d->executions.statements);
     value_of(m, "db_statements_total", "kind", "request", d->requests.statements);
-    value_of(m, "db_statements_total", "kind", "query",
-             d->strong_queries.statements + m->c.queries.statements);
+    value_of(m, "db_statements_total", "kind", "query", m->c.queries.statements);
     family(m, "db_statement_errors_total", "counter",
            "Statements that failed, by kind of request.");
     value_of(m, "db_statement_errors_total", "kind", "execute", d->executions.errors);
     value_of(m, "db_statement_errors_total", "kind", "request", d->requests.errors);
-    value_of(m, "db_statement_errors_total", "kind", "query",
-             d->strong_queries.errors + m->c.queries.errors);
+    value_of(m, "db_statement_errors_total", "kind", "query", m->c.queries.errors);
     COUNTER("db_checkpoints_total", "Checkpoints of SQLite's write-ahead log.", d->checkpoints);
 }
 

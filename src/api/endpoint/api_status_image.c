@@ -1,20 +1,6 @@
-/* api_status_image.c — /status, store.image: is the data of this node undamaged and equal to that
- * of the other nodes, and how many snapshots were sent and received. */
+/* api_status_image.c — /status, store.image: whether the data of this node is undamaged, and how
+ * many snapshots were sent and received. */
 #include "api_json_tree.h"
-#include <rq/util/assert.h>
-
-static const char *state_text(const struct node_status *s)
-{
-    switch (s->repair.state) {
-    case NODE_WHOLE:
-        return "whole";
-    case NODE_DAMAGED:
-        return "damaged";
-    case NODE_DIVERGED:
-        return "differs";
-    }
-    UNREACHABLE();
-}
 
 void api_status_image(cJSON *store, const struct api *a, const struct node_status *s)
 {
@@ -22,9 +8,6 @@ void api_status_image(cJSON *store, const struct api *a, const struct node_statu
 
     node_counters_get(a->node, &c);
     cJSON *image = api_json_tree_object(store, "image");
-    cJSON *compared = api_json_tree_object(image, "digests");
-    api_json_tree_u64(compared, "compared", c.digests_compared);
-    api_json_tree_u64(compared, "differed", c.divergences);
     cJSON *repairs = api_json_tree_object(image, "repair");
     api_json_tree_u64(repairs, "begun", c.repairs_begun);
     api_json_tree_u64(repairs, "done", c.repairs);
@@ -33,7 +16,7 @@ void api_status_image(cJSON *store, const struct api *a, const struct node_statu
     api_json_tree_u64(scrub, "pages", c.scrubbed_pages);
     api_json_tree_u64(scrub, "passes", c.scrub_passes);
     api_json_tree_bool(image, "serving", !s->repair.held);
-    api_json_tree_text(image, "state", state_text(s));
+    api_json_tree_text(image, "state", s->repair.state == NODE_WHOLE ? "whole" : "damaged");
     if (s->repair.text && s->repair.text[0])
         api_json_tree_text(image, "trouble", s->repair.text);
     cJSON *transfers = api_json_tree_object(image, "transfers");
@@ -45,5 +28,4 @@ void api_status_image(cJSON *store, const struct api *a, const struct node_statu
     api_json_tree_u64(transfers, "sent_bytes", c.snapshot_send.bytes);
     api_json_tree_u64(transfers, "sent_failed", c.snapshot_send.failed);
     api_json_tree_u64(transfers, "sent_resumed", c.snapshot_send.resumed);
-    api_json_tree_bool(image, "writable", s->repair.undecided == 0);
 }

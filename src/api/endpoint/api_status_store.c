@@ -287,15 +287,11 @@ static void status_behind(cJSON *store, const struct node_status *s)
     }
 }
 
-static void status_digest(cJSON *store, const struct node_status *s)
+static void status_checksum(cJSON *store, const struct node_status *s)
 {
-    cJSON *digest = api_json_tree_object(store, "digest");
-    api_json_tree_text(digest, "changed_rows",
-                       db_library_reports_rows()
-                           ? "covered"
-                           : "not covered: the system's SQLite lacks the pre-update hook");
-    api_json_tree_hex(digest, "digest", s->db.digest);
-    api_json_tree_u64(digest, "index", s->db.applied_index);
+    cJSON *checksum = api_json_tree_object(store, "checksum");
+    api_json_tree_u64(checksum, "index", s->db.applied_index);
+    api_json_tree_hex(checksum, "value", s->db.checksum);
 }
 
 static void status_leader(cJSON *store, const struct node_status *s)
@@ -378,7 +374,7 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     cJSON *db_conf = api_json_tree_object(store, "db_conf");
     api_json_tree_bool(db_conf, "fk_constraints", f->foreign_keys);
     api_json_tree_bool(db_conf, "memory", !f->on_disk);
-    status_digest(store, s);
+    status_checksum(store, s);
     api_json_tree_text(store, "dir", f->dir);
     api_json_tree_u64(store, "dir_size", dir_bytes(a, s));
     api_json_tree_bytes(store, "dir_size_friendly", dir_bytes(a, s));

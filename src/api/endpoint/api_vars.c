@@ -229,9 +229,9 @@ static void vars_get(const struct api *a, struct vars *v)
     node_status_get(a->node, &status);
     node_counters_get(a->node, &v->n);
     v->d = status.db.counters;
-    v->queries = v->n.queries.statements + v->d.strong_queries.statements;
-    v->query_errors = v->n.queries.errors + v->d.strong_queries.errors;
-    v->query_transactions = v->n.queries.transactions + v->d.strong_queries.transactions;
+    v->queries = v->n.queries.statements;
+    v->query_errors = v->n.queries.errors;
+    v->query_transactions = v->n.queries.transactions;
     v->retries =
         v->n.retried.executions + v->n.retried.queries + v->n.retried.requests + v->n.retried.loads;
     v->vacuums_failed = v->d.vacuums.failed + v->n.vacuums_put_off;

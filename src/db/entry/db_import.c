@@ -71,7 +71,7 @@ int db_import_open(struct env *e, const char *path, struct db_import_file **out,
     store->exists = rc == 0;
     if (rc)
         return err_set(why, rc, "%s cannot be opened: %s", path, err_text_of(rc));
-    rc = db_conn_open_with_checks(&i->files, &config, &i->conn, why);
+    rc = db_conn_open(&i->files, &config, DB_CONN_CHECKING, &i->conn, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA query_only=OFF;PRAGMA cache_spill=ON", why);
     return rc;

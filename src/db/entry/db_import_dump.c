@@ -1,9 +1,9 @@
 /* db_import_dump.c — executes a file of SQL text on a database file of its own, which is then
- * loaded like the file of a client. Called by src/node for a text that does not fit into a log
- * entry, or that replaces the database. Independent of the open database.
+ * loaded like the file of a client. Called by src/node for a text that does not fit into one
+ * request, or that replaces the database. Independent of the open database.
  *
  * The text is read in pieces, so memory depends on its longest statement only. Its statements are
- * accepted and refused as in a log entry. The first error ends the work, and the caller removes the
+ * accepted and refused as in a write. The first error ends the work, and the caller removes the
  * file: nothing of the text is kept. */
 #include "db_int.h"
 
@@ -137,7 +137,7 @@ static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
                    bytes ? "" : "PRAGMA user_version=0");
     int rc = db_exec(conn, sql, why);
     if (rc == 0)
-        rc = db_conn_settings_copy(conn, x->config->settings);
+        rc = db_settings_apply(conn, 0, x->config->settings);
     (void)sqlite3_limit(conn, SQLITE_LIMIT_SQL_LENGTH, LIMIT_DUMP_STATEMENT_BYTES);
     sqlite3_progress_handler(conn, DB_PROGRESS_STEPS, on_progress, x);
     db_authorizer_install(conn, &x->authorizer);
@@ -173,7 +173,6 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
     dump_run_init(&x, e, config);
     db_context_query(env_wall_ns(e), config->seed);
     db_exec_context()->temp = &x.temp;
-    db_exec_context()->limited = true;
     db_heap_limit(config->memory_bytes);
     int rc = env_file_open(e, config->text_path, 0, &x.text);
     if (rc == 0)

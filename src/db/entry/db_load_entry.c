@@ -24,7 +24,7 @@ enum {
     READ = 19,
     CHANGED = 24,
     COUNT = 28,
-    COOKIE = 40,
+    FREELIST = 36,
     ENCODING = 56,
     VALID = 92
 };
@@ -51,7 +51,7 @@ const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
         return "invalid SQLite data: the file size does not match the header";
     out->page_count = (uint32_t)pages;
     out->encoding = be32(head + ENCODING);
-    out->schema_cookie = be32(head + COOKIE);
+    out->freelist_count = be32(head + FREELIST);
     if (out->encoding > 1)
         return "the text of the database is UTF-16, which is not supported: load it as SQL text";
     return NULL;
@@ -142,7 +142,7 @@ static int staged_open(struct db *d, const char **refused)
     *store = (struct db_backing){
         .exists = true, .size = d->stage.now.bytes, .read = staged_read, .read_ctx = d};
     db_context_statement();
-    int rc = db_conn_open_with_checks(&d->staged, &d->config, &source, NULL);
+    int rc = db_conn_open(&d->staged, &d->config, DB_CONN_CHECKING, &source, NULL);
     if (rc == ERR_CORRUPT && db_exec_context()->machine_rc == 0) {
         *refused = "invalid SQLite data";
         rc = 0;
@@ -155,52 +155,40 @@ static int staged_open(struct db *d, const char **refused)
     return rc;
 }
 
-static int install(struct db *d, const struct wire_load *l, const char **refused)
+static int install(struct db *d, const struct wire_load *l, const char **refused,
+                   struct db_head *head)
 {
-    struct db_head head;
-
     *refused = install_refused(&d->stage.now, l);
     if (*refused)
         return 0;
-    if (l->if_index && d->changed_index > l->if_index)
+    if (l->if_index && d->view.state.changed_index > l->if_index)
         *refused = "another client changed the database while the SQL text was executed; nothing "
                    "was loaded: stop the other writers, or send the text in parts below 60 MB";
-    if (l->origin && d->changed_index > 0)
+    if (l->origin && d->view.state.changed_index > 0)
         *refused = "the backup is not restored, because the database has data";
-    int rc = *refused ? 0 : staged_refused(d, &head, refused);
+    int rc = *refused ? 0 : staged_refused(d, head, refused);
     if (rc == 0 && !*refused)
         rc = staged_open(d, refused);
-    db_load_staging_drop(d); /* the image contains the chunks */
-    if (rc == 0 && !*refused && l->origin)
-        d->origin.fingerprint = l->origin;
-    if (rc == 0 && !*refused)
-        d->next =
-            (struct db_next){.set = true, .by = DB_BY_LOAD, .schema_cookie = head.schema_cookie};
+    if (rc == 0)
+        db_load_staging_drop(d); /* the image contains the chunks */
     return rc;
 }
 
 /* ---- the entry ------------------------------------------------------------------------------- */
 
-int db_load_entry_apply(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd)
+int db_load_entry_apply(struct db *d, struct db_entry *e, const struct wire_cmd *cmd,
+                        struct db_head *head)
 {
-    const char *refused = NULL;
-    int rc = 0;
+    struct db_origin *origin = &d->view.origin;
 
-    db_context_entry(cmd->wall_ns, cmd->seed, e->index);
+    db_context_query(cmd->wall_ns, 1);
     if (cmd->kind == WIRE_CMD_LOAD_CHUNK)
-        rc = db_load_staging_put(d, &cmd->load, e->index, &refused);
-    else if (cmd->kind == WIRE_CMD_LOAD_INSTALL)
-        rc = install(d, &cmd->load, &refused);
-    else if (cmd->kind == WIRE_CMD_LOAD_AWAIT)
-        d->origin.fingerprint = d->origin.fingerprint ? d->origin.fingerprint : DB_ORIGIN_UNKNOWN;
-    else if (d->stage.now.id == cmd->load.id)
+        return db_load_staging_put(d, &cmd->load, e->index, &e->refused);
+    if (cmd->kind == WIRE_CMD_LOAD_INSTALL)
+        return install(d, &cmd->load, &e->refused, head);
+    if (cmd->kind == WIRE_CMD_LOAD_AWAIT && origin->fingerprint == 0)
+        origin->fingerprint = DB_ORIGIN_UNKNOWN;
+    if (cmd->kind == WIRE_CMD_LOAD_DROP && d->stage.now.id == cmd->load.id)
         db_load_staging_drop(d);
-    if (rc)
-        return rc;
-    db_fold(&d->digest, prng_mix(refused != NULL, d->stage.now.bytes));
-    if (e->sink && refused)
-        e->sink->ops->request_error(e->sink, slice_str(refused));
-    else if (e->sink)
-        e->sink->ops->write(e->sink, 0, 0, 0);
     return 0;
 }

@@ -1,6 +1,6 @@
 /* db_backup.c — sends a copy of the database at one point in time to a client, in parts.
  *
- *   db_backup_begin (APPLY, between batches): starts a read transaction, which fixes the point in
+ *   db_backup_begin (APPLY): starts a read transaction, which fixes the point in
  *                   time
  *   db_backup_step  (READ): returns pages, or SQL text
  *   db_backup_end   (READ)
@@ -49,9 +49,12 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
         return err_set(why, ERR_NOMEM, "no memory for a backup");
     b->db = d;
     b->format = c->format;
-    b->index = d->applied_index;
+
     db_context_query(env_wall_ns(d->env), 1);
+    sqlite3_mutex_enter(d->view.mutex);
+    b->index = d->view.index;
     int rc = backup_set(b, c, why);
+    sqlite3_mutex_leave(d->view.mutex);
     db_context_idle();
     if (rc) {
         db_backup_end(b);

@@ -232,7 +232,7 @@ static int definitions_check(const struct db_dump *d, struct err_text *why)
     if (!files)
         return refused(d, SQLITE_NOMEM, why);
     (void)snprintf(files->path, sizeof(files->path), ":memory:");
-    int rc = db_conn_open_with_checks(files, d->config, &trial, why);
+    int rc = db_conn_open(files, d->config, DB_CONN_CHECKING, &trial, why);
     if (rc == 0)
         rc = db_exec(trial, "PRAGMA query_only=OFF;BEGIN", why);
     if (rc == 0)

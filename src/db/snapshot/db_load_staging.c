@@ -15,14 +15,9 @@
  *
  * A part starts at a page boundary. If older ends within a page, newest also contains the start of
  * that page.
- *
- * An entry that starts or ends a load runs alone (db_entry_run.c). So a batch that is rolled back
- * has only added chunks. */
+ */
 #include "db_int.h"
 #include <rq/util/crc.h>
-
-/* fileformat2.html §1.3: never passed to page(); it contains zeros. */
-enum { LOCK_PAGE = 0x40000000 / DB_PAGE_BYTES + 1 };
 
 static void path_of(const struct db *d, unsigned slot, char out[DB_PATH_MAX + 16])
 {
@@ -125,19 +120,6 @@ void db_load_staging_age(struct db *d, uint64_t index)
         db_load_staging_drop(d);
 }
 
-void db_load_staging_roll_back(struct db *d, const struct db_load_staging_state *before)
-{
-    struct db_load_staging *s = &d->stage;
-
-    if (s->now.id != before->id)
-        return; /* the load expired, and would expire again */
-    s->now = *before;
-    if (s->newest.to > before->bytes)
-        s->newest.to = before->bytes;
-    if (s->newest.to < s->newest.from)
-        s->newest.to = s->newest.from;
-}
-
 static const char *chunk_refused(const struct db_load_staging_state *s,
                                  const struct wire_load *chunk)
 {
@@ -165,11 +147,13 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
         *s = (struct db_load_staging_state){.id = chunk->id, .chunk_bytes = chunk->bytes.len};
     }
     int rc = part_write(d, &d->stage.newest, chunk->bytes.data, chunk->bytes.len);
+    if (rc)
+        return rc;
     s->ended = chunk->bytes.len < s->chunk_bytes;
     s->digest = crc32c(s->digest, chunk->bytes.data, chunk->bytes.len);
     s->bytes += chunk->bytes.len;
     s->touched = index;
-    return rc;
+    return 0;
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
@@ -268,7 +252,7 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
         if (rc == 0 && got != len)
             rc = ERR_IO;
         ++*given;
-        if (rc == 0 && number != LOCK_PAGE)
+        if (rc == 0 && number != DB_LOCK_PAGE)
             rc = page(ctx, DB_SET_LOAD, number, bytes);
     }
     return rc;

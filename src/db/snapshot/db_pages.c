@@ -1,4 +1,4 @@
-/* db_pages.c — reads the pages of a database as of one point in time, and writes them back. It uses
+/* db_pages.c — reads the pages of a database as of one point in time. It uses
  * the files of the VFS (db_backing.c, db_shm.c) and a pin, which is an open read transaction.
  * During the transaction SQLite does not restart the WAL over frames that the pin sees, and no
  * checkpoint goes beyond them (sqlite.org/walformat.html §2.3.1, §3.2).
@@ -18,7 +18,6 @@ enum {
     /* Two copies of the header, then the progress of checkpoints and the read marks. */
     WAL_INDEX_HEADER = 136,
     WAL_INDEX_PAGES = 4096, /* page numbers in each region, before its hash table */
-    PAGE_MAX = 65536,
 };
 
 /* ---- the pin --------------------------------------------------------------------------------- */
@@ -27,9 +26,7 @@ int db_pin_read(struct db_pin *p, enum db_slot slot, void *dst, size_t len, uint
 {
     size_t got;
 
-    sqlite3_mutex_enter(p->files->mutex);
-    int rc = db_live_read(p->files, &p->files->stores[slot], dst, len, offset, &got);
-    sqlite3_mutex_leave(p->files->mutex);
+    int rc = db_page_sums_read(p->files, &p->files->stores[slot], dst, len, offset, &got);
     /* The last page, if it is SQLite's lock page. */
     if (rc == 0 && got < len)
         memset((uint8_t *)dst + got, 0, len - got);
@@ -54,7 +51,6 @@ static void pin_read_wal_index(struct db_pin *p)
 {
     struct db_files *f = p->files;
     uint32_t word[WAL_INDEX_HEADER / 4];
-    const uint16_t *half = (const uint16_t *)(const void *)&word[3];
 
     sqlite3_mutex_enter(f->mutex);
     ASSERT(f->shm[0]); /* the WAL index exists: the database is in WAL mode and was read */
@@ -63,43 +59,24 @@ static void pin_read_wal_index(struct db_pin *p)
     uint32_t backfilled = word[24];
     p->frames = word[4] > backfilled ? word[4] : 0;
     p->first = backfilled + 1;
-    p->page_bytes = half[1] == 1 ? PAGE_MAX : half[1];
+    p->page_bytes = DB_PAGE_BYTES;
     p->page_count = word[5];
     p->exact = p->frames == 0 || pin_is_at(p, &word[25]);
-}
-
-/* Reads the page size from the main file: sqlite.org/fileformat2.html §1.3.2. */
-static int pin_read_main_header(struct db_pin *p)
-{
-    uint8_t field[2];
-    int rc = db_pin_read(p, DB_SLOT_MAIN, field, sizeof(field), 16);
-
-    p->page_bytes = (uint32_t)field[0] << 8 | field[1];
-    if (p->page_bytes == 1)
-        p->page_bytes = PAGE_MAX;
-    ASSERT(rc || p->page_bytes >= 512);
-    if (rc == 0)
-        p->page_count = (uint32_t)(p->files->stores[DB_SLOT_MAIN].size / p->page_bytes);
-    return rc;
 }
 
 int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why)
 {
     *p = (struct db_pin){.files = files};
-    int rc = db_conn_open(files, config, NULL, &p->conn, why);
+    int rc = db_conn_open(files, config, DB_CONN_READER, &p->conn, why);
     if (rc == 0)
         rc = db_exec(p->conn, "BEGIN;SELECT 1 FROM sqlite_schema", why);
     if (rc) {
         db_pin_release(p, true);
-        return rc;
+        return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
     }
     pin_read_wal_index(p);
-    if (p->page_count == 0) /* the WAL was never written */
-        rc = pin_read_main_header(p);
-    if (rc)
-        db_pin_release(p, true);
-    return rc;
+    return 0;
 }
 
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
@@ -157,8 +134,8 @@ static void frames_map(struct db_pin *p, uint32_t *frame_of)
 
 static bool wanted(const struct db_pin *p, uint32_t number, uint32_t known_count)
 {
-    if (number == 0x40000000U / p->page_bytes + 1)
-        return false; /* SQLite's lock page */
+    if (number == DB_LOCK_PAGE)
+        return false;
     return p->dirty.all || number > known_count || (number < p->dirty.cap && p->dirty.page[number]);
 }
 
@@ -213,7 +190,7 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
     int in_wal = 0, copied = 0;
 
     *refused = false;
-    int rc = db_conn_open(p->files, config, NULL, &conn, NULL);
+    int rc = db_conn_open(p->files, config, DB_CONN_READER, &conn, NULL);
     if (rc == 0)
         rc = db_exec(conn, "SELECT 1 FROM sqlite_schema", NULL);
     db_live_copy_set(p->files, copy);
@@ -262,36 +239,4 @@ int db_pin_copy(struct db_pin *p, const struct db_config *config)
     bool refused;
 
     return p->frames == 0 ? 0 : checkpoint(p, config, DB_COPY_LAST, &refused);
-}
-
-bool db_pages_all_copied(struct db_files *files)
-{
-    uint32_t word[WAL_INDEX_HEADER / 4];
-
-    sqlite3_mutex_enter(files->mutex);
-    memcpy(word, files->shm[0], sizeof(word));
-    sqlite3_mutex_leave(files->mutex);
-    return word[24] == word[4];
-}
-
-/* ---- writing pages back ---------------------------------------------------------------------- */
-
-int db_pages_fill(struct db_files *files, uint32_t page_bytes, uint32_t page_count,
-                  int (*page)(void *ctx, uint32_t number, void *dst), void *ctx)
-{
-    struct db_backing *store = &files->stores[DB_SLOT_MAIN];
-    uint8_t *bytes = mem_alloc(page_bytes);
-    int rc = bytes ? 0 : ERR_NOMEM;
-
-    ASSERT(!store->exists && page_count > 0);
-    if (rc == 0 && files->on_disk)
-        rc = env_file_open(files->env, files->path, ENV_FILE_CREATE, &store->file);
-    store->exists = true;
-    for (uint32_t n = 1; rc == 0 && n <= page_count; n++) {
-        rc = page(ctx, n, bytes);
-        if (rc == 0)
-            rc = db_backing_write(store, bytes, page_bytes, (uint64_t)(n - 1) * page_bytes);
-    }
-    mem_free(bytes);
-    return rc;
 }

@@ -1,188 +1,127 @@
-/* db_snapshot.c — creates a snapshot of the database at one log index, and restores one.
+/* db_snapshot.c — creates a snapshot of the published view, and restores one.
  *
- *   db_snapshot_begin (APPLY, between batches): starts read transactions, saves the state
+ *   db_snapshot_begin (APPLY): starts read transactions, saves the state
  *   db_snapshot_pages (any lane): returns the pages that changed since the last successful snapshot
  *   db_snapshot_end   (APPLY): ends the transactions. After a failure the pages count as changed
  *                     again
  *
- * The replicated state outside the pages is in `state`: the counters that SQL can read, the digest,
- * sums over the idempotency keys, and the PRAGMAs of the writer's connection
- * (docs/internals/determinism.md):
+ * The replicated state outside the pages is in `state`:
  *
- *   0       4        12      20        28      36          44          52         60
- *   | magic | digest | rowid | changes | total | key count | key bytes | key wall |
- *   60            64              72           80             88      96              104     112
- *   | PRAGMA bits | changed index | first wall | VACUUM: wall | index | ANALYZE: wall | index |
- *   112        120     128           136       144      148     152
+ *   | magic | struct db_replicated | origin | its index | time of the last entry |
+ *     u32                            u64      u64         i64
  *   | load: id | bytes | chunk bytes | touched | digest | ended |
- *   152     160      168                  176            184
- *   | build | origin | foreign keys index | origin index |
- *
- * build: db_build_id of the SQLite that wrote the indexes; 0: unknown. The foreign keys index and
- * the bit of foreign_keys are struct db_foreign_keys. The magic is 'RBD6' if a field after build is
- * not 0. Otherwise it is 'RBD5', which ends at 160, so that members with an earlier program can
- * read the snapshot. 'RBD4' ends at 152, 'RBD3' at 112, 'RBD2' at 72; missing fields are unknown.
- */
+ *     u64        u64     u64           u64       u32      u32 */
 #include "db_int.h"
+#include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
-enum {
-    STATE_BYTES = DB_STATE_BYTES,
-    STATE_MAGIC = 0x36444252,
-    STATE_BYTES_5 = 160,
-    STATE_MAGIC_5 = 0x35444252,
-    STATE_BYTES_4 = 152,
-    STATE_MAGIC_4 = 0x34444252,
-    STATE_BYTES_3 = 112,
-    STATE_MAGIC_3 = 0x33444252,
-    STATE_BYTES_2 = 72,
-    STATE_MAGIC_2 = 0x32444252
-};
+enum { STATE_MAGIC = 0x37444252 /* "RBD7" */, STATE_TAIL = 4 + DB_REPLICATED_BYTES };
 
 struct db_snapshot {
     struct db *db;
     struct db_pin pin[DB_SET_LOAD];
     uint32_t load_given;
     struct db_snapshot_metadata metadata;
-    uint8_t state[STATE_BYTES];
+    uint8_t state[DB_STATE_BYTES];
 };
 
 /* ---- state ----------------------------------------------------------------------------------- */
 
-static void stage_put(const struct db_load_staging_state *s, uint8_t *out)
+void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out[DB_STATE_BYTES])
 {
-    put_u64(out + 112, s->id);
-    put_u64(out + 120, s->bytes);
-    put_u64(out + 128, s->chunk_bytes);
-    put_u64(out + 136, s->touched);
-    put_u32(out + 144, s->digest);
-    put_u32(out + 148, s->ended);
+    const struct db_load_staging_state *s = &d->stage.now;
+    uint8_t *tail = out + STATE_TAIL;
+
+    put_u32(out, STATE_MAGIC);
+    db_replicated_put(r, out + 4);
+    put_u64(tail, d->view.origin.fingerprint);
+    put_u64(tail + 8, d->view.origin.index);
+    put_u64(tail + 16, (uint64_t)d->view.wall_ns);
+    put_u64(tail + 24, s->id);
+    put_u64(tail + 32, s->bytes);
+    put_u64(tail + 40, s->chunk_bytes);
+    put_u64(tail + 48, s->touched);
+    put_u32(tail + 56, s->digest);
+    put_u32(tail + 60, s->ended);
 }
 
-static uint64_t build_of(const struct db *d)
+static void tail_get(struct db *d, const uint8_t *tail)
 {
-    return db_build_id(d->config.build ? d->config.build : db_library_identity());
+    d->view.origin = (struct db_origin){.fingerprint = get_u64(tail), .index = get_u64(tail + 8)};
+    d->view.wall_ns = (int64_t)get_u64(tail + 16);
+    d->stage.now = (struct db_load_staging_state){
+        .id = get_u64(tail + 24),
+        .bytes = get_u64(tail + 32),
+        .chunk_bytes = get_u64(tail + 40),
+        .touched = get_u64(tail + 48),
+        .digest = get_u32(tail + 56),
+        .ended = get_u32(tail + 60) != 0,
+    };
 }
 
-size_t db_state_bytes(const struct db *d)
+bool db_snapshot_is_older(struct slice state)
 {
-    return d->origin.fingerprint || d->foreign_keys.index ? STATE_BYTES : STATE_BYTES_5;
+    return state.len >= 4 && memcmp(state.data, "RBD", 3) == 0 && get_u32(state.data) < STATE_MAGIC;
 }
 
-int db_state_put(struct db *d, uint8_t out[STATE_BYTES])
+/* Returns 0, ERR_CORRUPT, ERR_VERSION. */
+static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r)
 {
-    struct db_conn_state s;
-    uint32_t bits;
-    int rc = db_conn_settings_get(d, &bits);
+    if (db_snapshot_is_older(m->state))
+        return ERR_VERSION;
+    if (m->state.len != DB_STATE_BYTES || get_u32(m->state.data) != STATE_MAGIC ||
+        !db_replicated_get(slice_of(m->state.data + 4, DB_REPLICATED_BYTES), r))
+        return ERR_CORRUPT;
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        if (m->page_bytes[i] != DB_PAGE_BYTES || m->page_count[i] != r->files[i].page_count)
+            return ERR_CORRUPT;
+    return 0;
+}
 
-    db_conn_state_save(d, &s);
-    put_u32(out, db_state_bytes(d) == STATE_BYTES ? STATE_MAGIC : STATE_MAGIC_5);
-    put_u64(out + 4, s.digest);
-    put_u64(out + 12, (uint64_t)s.rowid);
-    put_u64(out + 20, (uint64_t)s.changes);
-    put_u64(out + 28, (uint64_t)s.total);
-    put_u64(out + 36, d->keys.now.count);
-    put_u64(out + 44, d->keys.now.bytes);
-    put_u64(out + 52, (uint64_t)d->keys.now.wall_ns);
-    bits &= ~(uint32_t)DB_SETTING_FOREIGN_KEYS;
-    put_u32(out + 60, s.foreign_keys.on ? bits | DB_SETTING_FOREIGN_KEYS : bits);
-    put_u64(out + 64, s.changed_index);
-    put_u64(out + 72, (uint64_t)d->maintenance.first_wall_ns);
-    put_u64(out + 80, (uint64_t)d->maintenance.vacuum.wall_ns);
-    put_u64(out + 88, d->maintenance.vacuum.index);
-    put_u64(out + 96, (uint64_t)d->maintenance.optimize.wall_ns);
-    put_u64(out + 104, d->maintenance.optimize.index);
-    stage_put(&d->stage.now, out);
-    put_u64(out + DB_STATE_BUILD, build_of(d));
-    put_u64(out + 160, d->origin.fingerprint);
-    put_u64(out + 168, s.foreign_keys.index);
-    put_u64(out + 176, d->origin.index);
+static uint64_t sum_of(const uint32_t *sums, uint32_t page_count)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; i < page_count; i++)
+        sum += db_page_share(i + 1, sums[i]);
+    return sum;
+}
+
+int db_snapshot_check(const struct db_snapshot_metadata *m, const uint32_t *const sums[DB_SET_LOAD])
+{
+    struct db_replicated r;
+    int rc = replicated_of(m, &r);
+
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
+        if (sum_of(sums[i], m->page_count[i]) != r.files[i].sum)
+            rc = ERR_CORRUPT;
     return rc;
-}
-
-static bool state_is(struct slice s)
-{
-    return (s.len == STATE_BYTES && get_u32(s.data) == STATE_MAGIC) ||
-           (s.len == STATE_BYTES_5 && get_u32(s.data) == STATE_MAGIC_5) ||
-           (s.len == STATE_BYTES_4 && get_u32(s.data) == STATE_MAGIC_4) ||
-           (s.len == STATE_BYTES_3 && get_u32(s.data) == STATE_MAGIC_3) ||
-           (s.len == STATE_BYTES_2 && get_u32(s.data) == STATE_MAGIC_2);
-}
-
-static void maintenance_get(struct db *d, const uint8_t *in)
-{
-    d->maintenance.first_wall_ns = (int64_t)get_u64(in + 72);
-    d->maintenance.vacuum.wall_ns = (int64_t)get_u64(in + 80);
-    d->maintenance.vacuum.index = get_u64(in + 88);
-    d->maintenance.optimize.wall_ns = (int64_t)get_u64(in + 96);
-    d->maintenance.optimize.index = get_u64(in + 104);
-}
-
-static void stage_get(struct db_load_staging_state *s, const uint8_t *in)
-{
-    *s = (struct db_load_staging_state){
-        .id = get_u64(in + 112),
-        .bytes = get_u64(in + 120),
-        .chunk_bytes = get_u64(in + 128),
-        .touched = get_u64(in + 136),
-        .digest = get_u32(in + 144),
-        .ended = get_u32(in + 148) != 0,
-    };
-}
-
-static int state_get(struct db *d, struct slice state)
-{
-    const uint8_t *in = state.data;
-    struct db_conn_state s = {
-        .digest = get_u64(in + 4),
-        .rowid = (int64_t)get_u64(in + 12),
-        .changes = (int64_t)get_u64(in + 20),
-        .total = (int64_t)get_u64(in + 28),
-        .changed_index = get_u64(in + 64),
-    };
-
-    d->keys.now.count = get_u64(in + 36);
-    d->keys.now.bytes = get_u64(in + 44);
-    d->keys.now.wall_ns = (int64_t)get_u64(in + 52);
-    if (state.len >= STATE_BYTES_3)
-        maintenance_get(d, in);
-    d->stage.now = (struct db_load_staging_state){.id = 0};
-    if (state.len >= STATE_BYTES_4)
-        stage_get(&d->stage.now, in);
-    d->origin.fingerprint = state.len >= STATE_BYTES ? get_u64(in + 160) : 0;
-    d->origin.index = state.len >= STATE_BYTES ? get_u64(in + 176) : 0;
-    uint32_t bits = get_u32(in + 60);
-    s.foreign_keys.on = (bits & DB_SETTING_FOREIGN_KEYS) != 0;
-    s.foreign_keys.index = state.len >= STATE_BYTES ? get_u64(in + 168) : s.foreign_keys.on;
-    int rc = db_conn_settings_set(d, bits);
-    return rc ? rc : db_conn_state_restore(d, &s);
 }
 
 /* ---- creating a snapshot --------------------------------------------------------------------- */
 
 int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *why)
 {
-    struct db_files *files[DB_SET_LOAD] = {&d->files, &d->keys.files};
     struct db_snapshot *c = mem_zalloc(sizeof(*c));
 
     if (!c)
         return err_set(why, ERR_NOMEM, "no memory for a snapshot");
-    ASSERT(sqlite3_get_autocommit(d->writer) && !d->keys.in_transaction);
     c->db = d;
     db_context_query(0, 0);
-    int rc = db_state_put(d, c->state);
-    if (rc == 0)
-        rc = db_load_staging_snapshot_begin(d);
+    sqlite3_mutex_enter(d->view.mutex);
+    db_state_put(d, &d->view.state, c->state);
+    c->metadata = (struct db_snapshot_metadata){.index = d->view.complete_index,
+                                                .term = d->view.complete_term,
+                                                .state = slice_of(c->state, sizeof(c->state))};
+    int rc = d->view.damaged ? ERR_CORRUPT : db_load_staging_snapshot_begin(d);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
-        rc = db_pin_take(&c->pin[i], files[i], &d->config, why);
+        rc = db_pin_take(&c->pin[i], db_files_of(d, i), &d->config, why);
+    sqlite3_mutex_leave(d->view.mutex);
     db_context_idle();
     if (rc) {
         db_snapshot_end(c, false);
         return rc;
     }
-    c->metadata = (struct db_snapshot_metadata){.index = d->applied_index,
-                                                .term = d->applied_term,
-                                                .state = slice_of(c->state, db_state_bytes(d))};
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         c->metadata.page_bytes[i] = c->pin[i].page_bytes;
         c->metadata.page_count[i] = c->pin[i].page_count;
@@ -250,9 +189,11 @@ uint64_t db_snapshot_new_bytes(const struct db_snapshot *c)
 void db_snapshot_end(struct db_snapshot *c, bool kept)
 {
     db_context_query(0, 0);
+    sqlite3_mutex_enter(c->db->view.mutex);
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         db_pin_release(&c->pin[i], kept);
+    sqlite3_mutex_leave(c->db->view.mutex);
     db_context_idle();
     mem_free(c);
 }
@@ -297,67 +238,97 @@ int db_wal_truncate(struct db *d)
     return rc;
 }
 
-int db_wal_restart(struct db *d)
-{
-    enum { WAIT_MS = 20, BUSY_MS = 5000 };
-
-    uint64_t limit = d->config.wal_limit_bytes, size = d->files.stores[DB_SLOT_WAL].size;
-    int mode = size / 2 > limit ? SQLITE_CHECKPOINT_TRUNCATE : SQLITE_CHECKPOINT_RESTART;
-
-    ASSERT(d->config.live);
-    if (!db_pages_all_copied(&d->files))
-        return 0;
-    db_context_entry(0, 0, d->applied_index);
-    (void)sqlite3_busy_timeout(d->writer, WAIT_MS);
-    int rc = sqlite3_wal_checkpoint_v2(d->writer, NULL, mode, NULL, NULL);
-    (void)sqlite3_busy_timeout(d->writer, BUSY_MS);
-    if (rc == SQLITE_OK)
-        d->wal_frames = 0;
-    rc = db_exec_context()->machine_rc;
-    db_context_idle();
-    return rc;
-}
-
 /* ---- restoring a snapshot -------------------------------------------------------------------- */
 
-struct taking {
-    const struct db_source *source;
-    unsigned set;
-};
-
-static int take_page(void *ctx, uint32_t number, void *dst)
+/* The only page of a new database, equal for all builds of SQLite: the header in WAL mode, and an
+ * empty table (sqlite.org/fileformat2.html §1.3, §1.6). */
+static int empty_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
-    struct taking *t = ctx;
-    return t->source->page(t->source->ctx, t->set, number, dst);
+    static const uint8_t start[108] = {'S',
+                                       'Q',
+                                       'L',
+                                       'i',
+                                       't',
+                                       'e',
+                                       ' ',
+                                       'f',
+                                       'o',
+                                       'r',
+                                       'm',
+                                       'a',
+                                       't',
+                                       ' ',
+                                       '3',
+                                       0,
+                                       DB_PAGE_BYTES >> 8,
+                                       0,
+                                       2,
+                                       2,
+                                       0,
+                                       64,
+                                       32,
+                                       32,
+                                       [27] = 1,
+                                       [31] = 1,
+                                       [95] = 1,
+                                       [100] = 13,
+                                       [105] = DB_PAGE_BYTES >> 8};
+
+    (void)ctx;
+    (void)set;
+    (void)number;
+    memset(dst, 0, DB_PAGE_BYTES);
+    memcpy(dst, start, sizeof(start));
+    return 0;
 }
 
-int db_source_fill(struct db *d, const struct db_source *source)
+static int file_fill(struct db_files *f, const struct db_source *source, unsigned set)
 {
-    struct db_files *files[DB_SET_LOAD] = {&d->files, &d->keys.files};
-    const struct db_snapshot_metadata *m = &source->metadata;
-    int rc = state_is(m->state) ? 0 : ERR_CORRUPT;
+    struct db_backing *store = &f->stores[DB_SLOT_MAIN];
+    uint32_t count = source->metadata.page_count[set];
+    uint8_t page[DB_PAGE_BYTES];
+    bool adopts = set == DB_SET_MAIN && source->main_sums;
+    int rc = adopts ? db_live_adopt(f, count) : db_backing_open(f, store, f->path);
 
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
-        struct taking t = {source, i};
-        if (m->page_count[i] == 0)
-            continue;
-        rc = i == DB_SET_MAIN && source->main_sums
-                 ? db_live_adopt(files[i], m->page_bytes[i], m->page_count[i], source->main_sums)
-                 : db_pages_fill(files[i], m->page_bytes[i], m->page_count[i], take_page, &t);
-        files[i]->dirty.all = false;
+    if (rc == 0)
+        rc = db_page_sums_set(&f->wal.main_sums, count, 0);
+    if (rc == 0 && adopts)
+        memcpy(f->wal.main_sums.at + 1, source->main_sums, count * sizeof(uint32_t));
+    for (uint32_t i = 0; rc == 0 && !adopts && i < count; i++) {
+        rc = source->page(source->ctx, set, i + 1, page);
+        if (rc == 0)
+            rc = db_page_sums_write(f, store, page, sizeof(page), (uint64_t)i * sizeof(page));
     }
-    return rc;
+    return rc ? rc : db_wal_open(f, count);
 }
 
-int db_source_finalize(struct db *d, const struct db_source *source, struct err_text *why)
+int db_source_fill(struct db *d, const struct db_source *source, struct err_text *why)
 {
-    struct slice state = source->metadata.state;
-    bool same = state.len >= STATE_BYTES_5 && get_u64(state.data + DB_STATE_BUILD) == build_of(d);
-    int rc = same ? 0 : db_reindex(d, why);
+    static const struct db_source empty = {.metadata.page_count = {1, 1}, .page = empty_page};
+    const struct db_snapshot_metadata *m = source ? &source->metadata : &empty.metadata;
+    struct db_view *v = &d->view;
+    int rc = source ? replicated_of(m, &v->state) : 0;
 
     if (rc)
-        return rc;
-    d->applied_index = source->metadata.index;
-    d->applied_term = source->metadata.term;
-    return state_get(d, state);
+        return err_set(why, rc, "the state of the snapshot cannot be read: %s", err_text_of(rc));
+    for (unsigned i = 0; i < DB_SET_LOAD; i++) {
+        struct db_files *f = db_files_of(d, i);
+        rc = file_fill(f, source ? source : &empty, i);
+        if (rc)
+            return err_set(why, rc, "%s cannot be filled: %s", f->path, err_text_of(rc));
+        uint64_t sum = sum_of(f->wal.main_sums.at + 1, m->page_count[i]);
+        if (source && sum != v->state.files[i].sum)
+            return err_set(
+                why, ERR_CORRUPT,
+                "%s: the pages of the snapshot of index %llu do not have the checksum of the log",
+                f->path, (unsigned long long)m->index);
+        v->state.files[i].sum = sum;
+        v->state.files[i].page_count = m->page_count[i];
+        f->dirty.all = !source;
+    }
+    if (source)
+        tail_get(d, m->state.data + STATE_TAIL);
+    v->index = v->complete_index = v->lines_after = m->index;
+    v->term = v->complete_term = m->term;
+    return 0;
 }

@@ -1,25 +1,20 @@
-/* db_capture.c — encodes the rows that entries change as JSON (operations.md §3.2).
+/* db_capture.c — encodes the rows that the writer changes as JSON (operations.md §3.2).
  *
- *   pre-update hook ─► events of the entry ─► groups of the transaction ─► COMMIT ─► sink
+ *   pre-update hook ─► events ─► the next entry of the log ─► the sink of each node (db_view.c)
  *
  * SQLite reports a row before it is known if the change stays. Events are removed again after:
  *
  *   a rollback of the transaction   SQLite's rollback hook reports it
  *   ROLLBACK TO                     this file has the length of the events at each savepoint
  *   a failed statement              unless its changes stay (OR FAIL): see struct probe
- *
- * Groups are discarded when their first index is executed again. This covers repeated batches,
- * entries that were executed before their proposal, and tentative statements.
- *
- * Capture never changes how a statement is executed, so nodes with and without it stay equal.
- * DELETE without WHERE reports no rows (db_changes.c); they are read before it. */
+ */
 #include "db_capture_int.h"
 #include <rq/json.h>
 #include <rq/util/crc.h>
 
 enum {
-    EVENTS_BYTES_MAX = 32 * 1024 * 1024, /* of one entry, and of one transaction */
-    SPARE_BYTES = 1024,                  /* for a GAP event, or the other fields of a group */
+    EVENTS_BYTES_MAX = 32 * 1024 * 1024, /* of one entry */
+    SPARE_BYTES = 1024,                  /* for a GAP event */
     KEEP_BYTES = 256 * 1024,
 };
 
@@ -40,8 +35,7 @@ struct savepoint {
 
 struct db_capture {
     struct db *db;
-    struct buf events; /* each followed by a comma */
-    struct buf groups;
+    struct buf events;     /* each followed by a comma */
     struct buf savepoints; /* struct savepoint, the newest last */
     /* Lengths of events: at the last commit; before the statement; after a GAP event, or 0. */
     size_t committed_len, statement_len, gap_len;
@@ -68,7 +62,7 @@ static sqlite3_value *value_of(struct db_capture *c, struct row r, uint32_t i)
     if (r.query)
         return sqlite3_column_value(r.query, (int)i);
 #if RQ_SQLITE_HAS_PREUPDATE
-    (void)(r.old ? sqlite3_preupdate_old : sqlite3_preupdate_new)(c->db->writer,
+    (void)(r.old ? sqlite3_preupdate_old : sqlite3_preupdate_new)(c->db->writer.conn,
                                                                   r.table->columns[i].number, &v);
 #else
     (void)c;
@@ -231,7 +225,7 @@ static bool probe_changed(struct db_capture *c)
 {
     const struct probe *p = &c->probe;
     bool has_key = p->table && (p->table->rowid || probe_key(p, 0));
-    sqlite3_stmt *s = has_key ? db_capture_table_select(c->db, p->table, true) : NULL;
+    sqlite3_stmt *s = has_key ? db_capture_table_select(c->db, p->table) : NULL;
 
     if (!s)
         return false;
@@ -246,10 +240,13 @@ static bool probe_changed(struct db_capture *c)
     return changed;
 }
 
-void db_capture_row(struct db_capture *c, int op, const char *table, int64_t old_rowid,
-                    int64_t new_rowid)
+static void on_row(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
+                   sqlite3_int64 old_rowid, sqlite3_int64 new_rowid)
 {
-    if (c->gap_len || c->db->trial)
+    struct db_capture *c = ctx;
+
+    (void)conn;
+    if (c->gap_len || strcmp(schema, "main") != 0)
         return;
     const struct db_capture_table *t = db_capture_table_get(c->db, &c->tables, table);
     if (!t)
@@ -306,7 +303,7 @@ void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
     struct sql_tokens tokens;
     struct sql_token first, t;
 
-    if (sqlite3_get_autocommit(c->db->writer)) {
+    if (sqlite3_get_autocommit(c->db->writer.conn)) {
         c->committed_len = buf_len(&c->events);
         buf_reset(&c->savepoints, KEEP_BYTES);
         return;
@@ -331,7 +328,7 @@ void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 
 /* ---- statements ------------------------------------------------------------------------------ */
 
-static void statement_reset(struct db_capture *c)
+void db_capture_statement_begin(struct db_capture *c)
 {
     probe_clear(&c->probe);
     if (c->tables_stale)
@@ -340,36 +337,19 @@ static void statement_reset(struct db_capture *c)
     c->statement_len = buf_len(&c->events);
 }
 
-void db_capture_statement_begin(struct db_capture *c, const struct db_stmt *s)
-{
-    statement_reset(c);
-    if (s->change != DB_CHANGE_ALL)
-        return;
-    const struct db_capture_table *t =
-        db_capture_table_of_delete(c->db, &c->tables, sqlite3_sql(s->stmt));
-    if (t && !t->wanted)
-        return;
-    const struct row r = {.table = t, .query = t ? db_capture_table_select(c->db, t, false) : NULL};
-    while (r.query && !c->gap_len && sqlite3_step(r.query) == SQLITE_ROW)
-        event_put(c, SQLITE_DELETE, r, sqlite3_column_int64(r.query, (int)t->count), 0);
-    if (!r.query || sqlite3_finalize(r.query) != SQLITE_OK)
-        gap_put(c, "a table cannot be read");
-}
-
 void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, bool ok)
 {
-    sqlite3 *conn = c->db->writer;
+    sqlite3 *conn = c->db->writer.conn;
     bool autocommit = sqlite3_get_autocommit(conn);
     size_t len = buf_len(&c->events);
 
     if (!ok && len > c->statement_len) {
         /* In autocommit mode, on_rollback would have removed the events. */
-        bool stays = s->change != DB_CHANGE_ALL &&
-                     (autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || probe_changed(c));
+        bool stays = autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || probe_changed(c);
         if (!stays)
             events_truncate(c, c->statement_len);
     }
-    if (ok && c->db->authorizer.vacuum && !c->gap_len) {
+    if (ok && c->db->writer.authorizer.vacuum && !c->gap_len) {
         (void)buf_append_str(&c->events, "{\"op\":\"VACUUM\"},");
         event_limit(c, len);
     }
@@ -380,54 +360,32 @@ void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, boo
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-void db_capture_entry_begin(struct db_capture *c, uint64_t index)
+struct slice db_capture_events(const struct db_capture *c, bool *failed)
 {
-    if (index == c->db->applied_index + 1)
-        buf_reset(&c->groups, KEEP_BYTES);
-    buf_reset(&c->events, KEEP_BYTES);
+    *failed = c->no_memory || c->events.failed;
+    return buf_slice(&c->events);
+}
+
+void db_capture_truncate(struct db_capture *c, size_t len)
+{
+    events_truncate(c, len);
+    if (len == 0) {
+        buf_reset(&c->events, KEEP_BYTES);
+        c->no_memory = false;
+    }
     buf_reset(&c->savepoints, KEEP_BYTES);
-    c->committed_len = c->gap_len = 0;
-    c->no_memory = false;
-    statement_reset(c);
-}
-
-int db_capture_entry_end(struct db_capture *c, uint64_t index, bool *redo)
-{
-    const struct db *d = c->db;
-
-    if (d->next.set && d->next.by == DB_BY_LOAD)
-        (void)buf_append_str(&c->events, "{\"op\":\"LOAD\"},");
-    if (c->no_memory || c->events.failed)
-        return ERR_NOMEM;
-    const struct slice events = buf_slice(&c->events);
-    if (events.len == 0)
-        return 0;
-    *redo = buf_len(&c->groups) > 0 && buf_len(&c->groups) + events.len > EVENTS_BYTES_MAX;
-    if (*redo)
-        return 0;
-    (void)buf_append_str(&c->groups, "{\"index\":");
-    (void)buf_append_u64(&c->groups, index);
-    (void)buf_append_str(&c->groups, ",\"commit_timestamp\":");
-    (void)buf_append_i64(&c->groups, d->entry_wall_ns / (int64_t)ENV_MS_NS);
-    (void)buf_append_str(&c->groups, ",\"events\":[");
-    (void)buf_append(&c->groups, events.data, events.len - 1);
-    buf_reset(&c->events, KEEP_BYTES);
-    return buf_append_str(&c->groups, "]}\n");
-}
-
-void db_capture_publish(struct db_capture *c, uint64_t through)
-{
-    const struct db_capture_sink *sink = c->db->config.capture;
-
-    ASSERT(through > c->db->applied_index);
-    sink->append(sink->ctx, c->db->applied_index, through, buf_slice(&c->groups));
-    buf_reset(&c->groups, KEEP_BYTES);
+    c->committed_len = buf_len(&c->events);
 }
 
 void db_capture_install(struct db_capture *c)
 {
     c->tables_stale = true;
-    (void)sqlite3_rollback_hook(c->db->writer, on_rollback, c);
+    (void)sqlite3_rollback_hook(c->db->writer.conn, on_rollback, c);
+#if RQ_SQLITE_HAS_PREUPDATE
+    (void)sqlite3_preupdate_hook(c->db->writer.conn, on_row, c);
+#else
+    (void)on_row;
+#endif
 }
 
 struct db_capture *db_capture_create(struct db *d)
@@ -438,7 +396,6 @@ struct db_capture *db_capture_create(struct db *d)
         return NULL;
     c->db = d;
     buf_init(&c->events, EVENTS_BYTES_MAX + SPARE_BYTES);
-    buf_init(&c->groups, EVENTS_BYTES_MAX + 2 * SPARE_BYTES);
     buf_init(&c->savepoints, INT32_MAX); /* the size of an entry limits it */
     buf_init(&c->probe.key, KEEP_BYTES);
     return c;
@@ -450,7 +407,6 @@ void db_capture_destroy(struct db_capture *c)
     db_capture_tables_free(&c->tables);
     buf_fini(&c->probe.key);
     buf_fini(&c->savepoints);
-    buf_fini(&c->groups);
     buf_fini(&c->events);
     mem_free(c);
 }

@@ -22,12 +22,9 @@ struct db_capture_table {
  * schema changes. Returns NULL after a failure. */
 const struct db_capture_table *db_capture_table_get(struct db *d, struct db_capture_table **list,
                                                     const char *name);
-/* The same for the table of a statement "DELETE FROM name". */
-const struct db_capture_table *
-db_capture_table_of_delete(struct db *d, struct db_capture_table **list, const char *sql);
 void db_capture_tables_free(struct db_capture_table **list);
-/* Prepares a query for t->columns and the rowid (0 if there is none). one_row: its parameters are
+/* Prepares a query for t->columns and the rowid (0 if there is none). Its parameters are
  * the rowid, or else the key columns. Returns NULL after a failure. */
-sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_table *t, bool one_row);
+sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_table *t);
 
 #endif

@@ -1,6 +1,6 @@
 /* db_capture_table.c — reads the names and keys of tables for db_capture.c. The queries run on the
  * writer, also within its pre-update hook, as those of SQLite's session extension do. They change
- * nothing that SQL or the digest can observe. */
+ * nothing that SQL can observe. */
 #include "db_capture_int.h"
 
 /* Returns a GLOB pattern for the modules whose data tables have the suffix of this table; NULL:
@@ -29,13 +29,13 @@ bool db_table_has_shadow_suffix(const char *table)
 /* sql: transferred; may be NULL. */
 static sqlite3_stmt *prepare(struct db *d, char *sql)
 {
-    enum db_authorizer_mode mode = d->authorizer.mode;
+    enum db_authorizer_mode mode = d->writer.authorizer.mode;
     sqlite3_stmt *s = NULL;
 
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
+    d->writer.authorizer.mode = DB_AUTHORIZER_OFF;
     if (sql)
-        (void)sqlite3_prepare_v2(d->writer, sql, -1, &s, NULL);
-    d->authorizer.mode = mode;
+        (void)sqlite3_prepare_v2(d->writer.conn, sql, -1, &s, NULL);
+    d->writer.authorizer.mode = mode;
     sqlite3_free(sql);
     return s;
 }
@@ -142,22 +142,7 @@ const struct db_capture_table *db_capture_table_get(struct db *d, struct db_capt
     return t;
 }
 
-const struct db_capture_table *
-db_capture_table_of_delete(struct db *d, struct db_capture_table **list, const char *sql)
-{
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, slice_str(sql));
-    while (sql_tokens_next(&tokens).kind == SQL_TOKEN_SEMICOLON)
-        continue; /* ends after DELETE */
-    sqlite3_stmt *s = prepare(d, sqlite3_mprintf("SELECT * %s", sql + tokens.at));
-    const char *name = s ? sqlite3_column_table_name(s, 0) : NULL;
-    const struct db_capture_table *t = name ? db_capture_table_get(d, list, name) : NULL;
-    (void)sqlite3_finalize(s);
-    return t;
-}
-
-sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_table *t, bool one_row)
+sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_table *t)
 {
     sqlite3_str *sql = sqlite3_str_new(NULL);
 
@@ -167,9 +152,9 @@ sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_tabl
         sqlite3_str_appendf(sql, "\"%w\",", t->columns[i].name);
     sqlite3_str_appendf(sql, "%s FROM main.\"%w\" NOT INDEXED WHERE 1", t->rowid ? t->rowid : "0",
                         t->name);
-    if (one_row && t->rowid)
+    if (t->rowid)
         sqlite3_str_appendf(sql, " AND %s=?", t->rowid);
-    for (uint32_t i = 0; one_row && !t->rowid && i < t->count; i++)
+    for (uint32_t i = 0; !t->rowid && i < t->count; i++)
         if (t->columns[i].key)
             sqlite3_str_appendf(sql, " AND \"%w\"=?", t->columns[i].name);
     return prepare(d, sqlite3_str_finish(sql));

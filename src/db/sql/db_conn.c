@@ -1,11 +1,5 @@
-/* db_conn.c — opens a connection with the settings of this module, and executes internal SQL. db.c
- * opens the writer's connection with it, db_query.c those of the readers. */
+/* db_conn.c — opens a connection with the settings of this module, and executes internal SQL. */
 #include "db_int.h"
-
-void db_fold(uint64_t *digest, uint64_t value)
-{
-    *digest = prng_mix(*digest, value);
-}
 
 int db_machine_code(int sqlite_rc)
 {
@@ -58,8 +52,7 @@ int db_query_integer(struct db_authorizer *g, const char *sql, int *out)
     return rc == SQLITE_OK ? 0 : db_machine_code(rc);
 }
 
-/* Size limits of a statement. They are equal on all nodes, and low enough for every supported
- * machine. */
+/* Size limits of a statement. They are low enough for every supported machine. */
 static void set_limits(sqlite3 *conn)
 {
     (void)sqlite3_limit(conn, SQLITE_LIMIT_LENGTH, LIMIT_ENTRY_BYTES * 4);
@@ -76,10 +69,9 @@ static void set_limits(sqlite3 *conn)
     (void)sqlite3_limit(conn, SQLITE_LIMIT_WORKER_THREADS, 0);
 }
 
-static int set_up(sqlite3 *conn, const struct db_config *config, const int64_t *total_shift,
-                  bool fresh, bool spills, struct err_text *why)
+static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, struct err_text *why)
 {
-    char sql[512];
+    char sql[256];
 
     /* Each execution of a statement allocates its cursors and values. */
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_LOOKASIDE, NULL, 1200, 24);
@@ -89,55 +81,34 @@ static int set_up(sqlite3 *conn, const struct db_config *config, const int64_t *
     if (rc)
         return rc;
     set_limits(conn);
-    if (db_functions_install(conn, total_shift))
+    if (db_functions_install(conn))
         return err_set(why, ERR_NOMEM, "cannot install functions");
     (void)sqlite3_extended_result_codes(conn, 1);
+    /* A reader never commits, so it keeps SQLite's default of wal_autocheckpoint, which tools
+     * compare (http-api.md §19.5). The first read of the schema fixes the text encoding. */
     (void)snprintf(sql, sizeof(sql),
-                   "%sPRAGMA synchronous=OFF;PRAGMA cache_spill=%s;"
-                   "PRAGMA temp_store=FILE;PRAGMA recursive_triggers=OFF;PRAGMA cache_size=%u;"
-                   "PRAGMA foreign_keys=OFF;PRAGMA busy_timeout=5000;%s",
-                   /* A reader never commits, so the value 1000 has no effect. It is SQLite's
-                    * default, which tools compare (http-api.md §19.5). */
-                   /* The WAL is truncated to this size after a large commit. */
-                   total_shift ? "PRAGMA journal_mode=WAL;PRAGMA wal_autocheckpoint=0;"
-                                 "PRAGMA journal_size_limit=67108864;"
-                               : "",
-                   spills ? "ON" : "OFF", config->cache_pages,
-                   /* The first read of the schema fixes the text encoding. */
-                   !total_shift ? "PRAGMA query_only=ON;"
-                   : fresh      ? "PRAGMA user_version=0;SELECT 1 FROM sqlite_schema;"
-                                : "SELECT 1 FROM sqlite_schema;");
+                   "PRAGMA synchronous=OFF;PRAGMA temp_store=FILE;PRAGMA recursive_triggers=OFF;"
+                   "PRAGMA cache_size=%u;PRAGMA foreign_keys=OFF;PRAGMA busy_timeout=5000;%s",
+                   config->cache_pages,
+                   writer ? "PRAGMA wal_autocheckpoint=0;SELECT 1 FROM sqlite_schema"
+                          : "PRAGMA cache_spill=OFF;PRAGMA query_only=ON");
     return db_exec(conn, sql, why);
 }
 
-static int conn_open(struct db_files *files, const struct db_config *config,
-                     const int64_t *total_shift, int access, sqlite3 **out, struct err_text *why)
+int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
+                 sqlite3 **out, struct err_text *why)
 {
-    bool writer = total_shift != NULL, fresh = files->stores[DB_SLOT_MAIN].size == 0;
-    int flags = SQLITE_OPEN_NOMUTEX | access;
+    bool writer = kind == DB_CONN_WRITER;
+    int access = kind == DB_CONN_READER ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE;
 
     db_vfs_opening(files);
-    int rc =
-        sqlite3_open_v2(files->path, out, flags, writer ? db_vfs_writer_name : db_vfs_reader_name);
-    rc = rc == SQLITE_OK ? set_up(*out, config, total_shift, fresh, writer && files->spills, why)
+    int rc = sqlite3_open_v2(files->path, out, SQLITE_OPEN_NOMUTEX | access,
+                             writer ? db_vfs_writer_name : db_vfs_reader_name);
+    rc = rc == SQLITE_OK ? set_up(*out, config, writer, why)
                          : err_set(why, db_machine_code(rc), "cannot open the database: %s",
                                    sqlite3_errstr(rc));
     db_vfs_opening(NULL);
     /* Recorded by the VFS or the allocator; more precise than SQLite's code. */
     int machine = db_exec_context()->machine_rc;
     return machine ? machine : rc;
-}
-
-int db_conn_open(struct db_files *files, const struct db_config *config, const int64_t *total_shift,
-                 sqlite3 **out, struct err_text *why)
-{
-    int access = total_shift ? SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE : SQLITE_OPEN_READONLY;
-
-    return conn_open(files, config, total_shift, access, out, why);
-}
-
-int db_conn_open_with_checks(struct db_files *files, const struct db_config *config, sqlite3 **out,
-                             struct err_text *why)
-{
-    return conn_open(files, config, NULL, SQLITE_OPEN_READWRITE, out, why);
 }

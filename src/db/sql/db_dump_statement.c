@@ -88,7 +88,6 @@ static bool virtual_table_insert(struct db_authorizer *g, struct slice name, str
 
     if (db_query_integer(g, "PRAGMA schema_version", &version))
         return err_set(why, 0, "%s", sqlite3_errmsg(g->conn));
-    struct db *reporting = db_changes_suspend(g->conn);
     bool ok = run(g,
                   sqlite3_mprintf("SAVEPOINT rq_entry_schema; PRAGMA writable_schema=ON;"
                                   "INSERT INTO sqlite_schema VALUES('table',%.*s,%.*s,0,%.*s);"
@@ -97,7 +96,6 @@ static bool virtual_table_insert(struct db_authorizer *g, struct slice name, str
                                   (int)name.len, name.data, (int)name.len, name.data, (int)sql.len,
                                   sql.data, (int)((unsigned)version + 1)),
                   why);
-    db_changes_resume(g->conn, reporting);
     if (!ok) {
         (void)db_exec_internal(g, "ROLLBACK TO rq_entry_schema; RELEASE rq_entry_schema", NULL);
         (void)db_exec_internal(g, "PRAGMA writable_schema=RESET", NULL);

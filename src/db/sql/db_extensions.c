@@ -57,18 +57,3 @@ void db_extensions_close(void)
     (void)sqlite3_close_v2(loaded.conn);
     memset(&loaded, 0, sizeof(loaded));
 }
-
-bool db_extensions_may_define(sqlite3 *conn, const char *call)
-{
-    static const char sql[] = "SELECT 1 FROM pragma_function_list() WHERE NOT builtin"
-                              " AND instr(lower(?1), lower(name)||'(')=1";
-    sqlite3_stmt *s = NULL;
-
-    if (loaded.set.count == 0)
-        return false;
-    bool builtin = sqlite3_prepare_v2(conn, sql, -1, &s, NULL) == SQLITE_OK &&
-                   sqlite3_bind_text(s, 1, call, -1, SQLITE_STATIC) == SQLITE_OK &&
-                   sqlite3_step(s) == SQLITE_DONE;
-    (void)sqlite3_finalize(s);
-    return !builtin;
-}

@@ -15,9 +15,9 @@ static void fold_row(uint64_t *h, sqlite3_stmt *s)
         uint8_t bits[8];
         double real = sqlite3_column_double(s, i);
         int type = sqlite3_column_type(s, i);
-        db_fold(h, (uint64_t)type);
+        *h = prng_mix(*h, (uint64_t)type);
         if (type == SQLITE_INTEGER)
-            db_fold(h, (uint64_t)sqlite3_column_int64(s, i));
+            *h = prng_mix(*h, (uint64_t)sqlite3_column_int64(s, i));
         else if (type == SQLITE_FLOAT)
             memcpy(bits, &real, sizeof(bits)), fold_bytes(h, bits, sizeof(bits));
         else if (type != SQLITE_NULL)
@@ -25,11 +25,11 @@ static void fold_row(uint64_t *h, sqlite3_stmt *s)
     }
 }
 
-static int fold_select(struct db *d, const char *sql, uint64_t *h)
+static int fold_select(sqlite3 *conn, const char *sql, uint64_t *h)
 {
     sqlite3_stmt *s = NULL;
 
-    int rc = sqlite3_prepare_v2(d->writer, sql, -1, &s, NULL);
+    int rc = sqlite3_prepare_v2(conn, sql, -1, &s, NULL);
     while (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
         fold_row(h, s);
         rc = SQLITE_OK;
@@ -39,7 +39,7 @@ static int fold_select(struct db *d, const char *sql, uint64_t *h)
 }
 
 /* Reads the rows by rowid, or in the order of the primary key for a table without rowid. */
-static int fold_table(struct db *d, const char *name, uint64_t *h)
+static int fold_table(sqlite3 *conn, const char *name, uint64_t *h)
 {
     static const char *const forms[] = {"SELECT rowid,* FROM \"%w\" ORDER BY rowid",
                                         "SELECT * FROM \"%w\" NOT INDEXED"};
@@ -49,35 +49,44 @@ static int fold_table(struct db *d, const char *name, uint64_t *h)
     for (int i = 0; i < 2 && rc == SQLITE_ERROR; i++) {
         char *sql = sqlite3_mprintf(forms[i], name);
         folded = *h;
-        rc = sql ? fold_select(d, sql, &folded) : SQLITE_NOMEM;
+        rc = sql ? fold_select(conn, sql, &folded) : SQLITE_NOMEM;
         sqlite3_free(sql);
     }
     *h = folded;
     return rc;
 }
 
-int db_content_hash(struct db *d, uint64_t *out)
+static int content_hash(sqlite3 *conn, uint64_t *out)
 {
     sqlite3_stmt *tables = NULL;
     uint64_t h = 1;
 
-    db_context_entry(0, 0, 0);
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc =
-        fold_select(d, "SELECT type,name,tbl_name,sql FROM sqlite_schema ORDER BY type,name", &h);
+    int rc = fold_select(conn,
+                         "SELECT type,name,tbl_name,sql FROM sqlite_schema ORDER BY type,name", &h);
     if (rc == SQLITE_OK) /* the content of virtual tables is in their shadow tables */
         rc =
-            sqlite3_prepare_v2(d->writer,
+            sqlite3_prepare_v2(conn,
                                "SELECT name FROM sqlite_schema WHERE type='table' AND sql NOT LIKE "
                                "'CREATE VIRTUAL%' ORDER BY name",
                                -1, &tables, NULL);
     while (rc == SQLITE_OK && (rc = sqlite3_step(tables)) == SQLITE_ROW)
-        rc = fold_table(d, (const char *)sqlite3_column_text(tables, 0), &h);
+        rc = fold_table(conn, (const char *)sqlite3_column_text(tables, 0), &h);
     (void)sqlite3_finalize(tables);
     *out = h;
-    int machine = rc == SQLITE_DONE ? 0 : db_machine_code(rc);
+    return rc == SQLITE_DONE ? 0 : db_machine_code(rc);
+}
+
+int db_content_hash(struct db *d, uint64_t *out)
+{
+    sqlite3 *conn = NULL;
+
+    db_context_query(0, 1);
+    int rc = db_conn_open(&d->files, &d->config, DB_CONN_READER, &conn, NULL);
+    if (rc == 0)
+        rc = content_hash(conn, out);
+    (void)sqlite3_close(conn);
     db_context_idle();
-    return machine;
+    return rc;
 }
 
 /* A row that violates a constraint of its table is no damage: PRAGMA ignore_check_constraints
@@ -118,9 +127,13 @@ int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why)
 
 int db_integrity_check(struct db *d, struct err_text *why)
 {
-    db_context_entry(0, 0, 0);
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc = db_check(d->writer, DB_CHECK_ALL, why);
+    sqlite3 *conn = NULL;
+
+    db_context_query(0, 1);
+    int rc = db_conn_open(&d->files, &d->config, DB_CONN_CHECKING, &conn, why);
+    if (rc == 0)
+        rc = db_check(conn, DB_CHECK_ALL, why);
+    (void)sqlite3_close(conn);
     db_context_idle();
     return rc;
 }

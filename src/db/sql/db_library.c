@@ -17,10 +17,8 @@ void db_heap_limit(uint64_t bytes)
 
 static bool heap_take(int64_t len)
 {
-    if (len > 0 && heap_used + len > heap_max) {
-        db_exec_context()->exceeded = true;
+    if (len > 0 && heap_used + len > heap_max)
         return false;
-    }
     heap_used += len;
     return true;
 }
@@ -159,4 +157,9 @@ uint16_t db_build_id(const char *identity)
 {
     uint16_t id = (uint16_t)prng_hash(0, identity, strlen(identity));
     return id ? id : 1;
+}
+
+bool db_library_reports_rows(void)
+{
+    return RQ_SQLITE_HAS_PREUPDATE;
 }

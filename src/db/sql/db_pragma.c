@@ -1,32 +1,30 @@
-/* db_pragma.c — decides what each PRAGMA may do. It uses a compiled-in table, so the decision is
- * equal on all nodes (docs/internals/determinism.md). Called by the authorizer (db_authorizer.c),
+/* db_pragma.c — decides what each PRAGMA may do. Called by the authorizer (db_authorizer.c),
  * because SQLite executes some PRAGMAs while it prepares them, and by the classification of
  * requests (db_query.c).
  *
  * The table covers the PRAGMAs of SQLite 3.40 to 3.55 (https://sqlite.org/pragma.html). A name that
  * is not in the table has no effect and returns no rows, as in SQLite. Otherwise a PRAGMA of a
- * newer SQLite would take effect on some nodes only during a rolling upgrade. */
+ * newer SQLite could change the connection that all clients share. */
 #include "db_int.h"
 
 /* PRAGMA name, without a value. */
 enum plain {
-    PLAIN_SHOW = 0, /* returns a value, or rows whose size is equal on all nodes */
-    /* Returns a list that depends on the build or the history of the connection. */
-    PLAIN_LIST,
-    PLAIN_CHANGE, /* changes the file */
-    /* No effect: the effect in SQLite depends on the history of one node. */
-    PLAIN_NOTHING,
+    PLAIN_SHOW = 0, /* returns a value or rows */
+    PLAIN_CHANGE,   /* changes the file */
+    PLAIN_OPTIMIZE, /* like CHANGE, but a query ignores it */
+    PLAIN_NOTHING,  /* no effect */
 };
 /* PRAGMA name = value, or name(value); SQLite does not distinguish them. */
 enum value {
     VALUE_IGNORED = 0, /* a setting of one connection: accepted without effect */
     VALUE_ARGUMENT,    /* selects what to return */
-    /* In an entry: connection state that all nodes keep. In a query: ignored. */
+    /* In a write: a setting of the session (db_session.c). In a query: ignored. */
     VALUE_REPLICATED,
-    /* In an entry: stored in the file. In a query: an error, because the client would lose
+    /* In a write: stored in the file. In a query: an error, because the client would lose
      * it silently. */
     VALUE_CHANGE,
-    VALUE_REFUSED, /* in an entry: an error for every value. In a query: ignored */
+    VALUE_OPTIMIZE, /* like CHANGE, but a query ignores it */
+    VALUE_REFUSED,  /* in a write: an error for every value. In a query: ignored */
     /* Like VALUE_REFUSED, but switching it off is accepted, because it is never on. */
     VALUE_REFUSED_IF_ON
 };
@@ -54,11 +52,11 @@ static const struct pragma_rule pragma_rules[] = {
      "case_sensitive_like cannot be set: it invalidates indexes that use LIKE; use GLOB"},
     {"cell_size_check", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"checkpoint_fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"collation_list", PLAIN_LIST, VALUE_IGNORED, NULL},
-    {"compile_options", PLAIN_LIST, VALUE_IGNORED, NULL},
+    {"collation_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
+    {"compile_options", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"count_changes", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"data_version", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"database_list", PLAIN_LIST, VALUE_IGNORED, NULL},
+    {"database_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"default_cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"defer_foreign_keys", PLAIN_SHOW, VALUE_REPLICATED, NULL},
     {"empty_result_callbacks", PLAIN_SHOW, VALUE_IGNORED, NULL},
@@ -69,7 +67,7 @@ static const struct pragma_rule pragma_rules[] = {
     {"freelist_count", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"full_column_names", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"function_list", PLAIN_LIST, VALUE_IGNORED, NULL},
+    {"function_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"hard_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"ignore_check_constraints", PLAIN_SHOW, VALUE_REPLICATED, NULL},
     {"incremental_vacuum", PLAIN_CHANGE, VALUE_CHANGE, NULL},
@@ -82,19 +80,19 @@ static const struct pragma_rule pragma_rules[] = {
     {"legacy_alter_table", PLAIN_SHOW, VALUE_REPLICATED, NULL},
     {"locking_mode", PLAIN_SHOW, VALUE_REFUSED_IF_ON, "locking_mode" MANAGED},
     {"max_page_count", PLAIN_SHOW, VALUE_REFUSED,
-     "max_page_count cannot be set: nodes would differ; delete rows and run VACUUM to free space"},
+     "max_page_count cannot be set: it would limit all clients; delete rows and run VACUUM to free "
+     "space"},
     {"mmap_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"module_list", PLAIN_LIST, VALUE_IGNORED, NULL},
-    {"optimize", PLAIN_NOTHING, VALUE_IGNORED, NULL},
+    {"module_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
+    {"optimize", PLAIN_OPTIMIZE, VALUE_OPTIMIZE, NULL},
     {"page_count", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"page_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"pragma_list", PLAIN_LIST, VALUE_IGNORED, NULL},
+    {"pragma_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"query_only", PLAIN_SHOW, VALUE_REFUSED, "query_only" MANAGED},
     {"quick_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"read_uncommitted", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"recursive_triggers", PLAIN_SHOW, VALUE_REPLICATED, NULL},
-    {"reverse_unordered_selects", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
-     "reverse_unordered_selects cannot be set: nodes would differ; use ORDER BY"},
+    {"reverse_unordered_selects", PLAIN_SHOW, VALUE_REPLICATED, NULL},
     {"schema_version", PLAIN_SHOW, VALUE_REFUSED,
      "schema_version is counted by SQLite; use PRAGMA user_version for a version of your own"},
     {"secure_delete", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
@@ -105,10 +103,10 @@ static const struct pragma_rule pragma_rules[] = {
     {"soft_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"synchronous", PLAIN_SHOW, VALUE_REFUSED, "synchronous" MANAGED},
     {"table_info", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"table_list", PLAIN_LIST, VALUE_ARGUMENT, NULL},
+    {"table_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"table_xinfo", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"temp_store", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"temp_store_directory", PLAIN_LIST, VALUE_IGNORED, NULL},
+    {"temp_store_directory", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"threads", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"trusted_schema", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"user_version", PLAIN_SHOW, VALUE_CHANGE, NULL},
@@ -159,16 +157,10 @@ static int note_auto_vacuum(struct db_authorizer *g, const char *value, const ch
     return SQLITE_DENY;
 }
 
-/* Decides for an entry of the log. */
-static int entry_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
+static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                        const char **refusal)
 {
     if (!value) {
-        if (rule->plain == PLAIN_LIST && g->recorded) {
-            *refusal = "this PRAGMA shows one node only, so its answer cannot be kept for an "
-                       "idempotency key: send it to /db/query";
-            return SQLITE_DENY;
-        }
         if (rule->plain == PLAIN_CHANGE && rule->refusal) {
             *refusal = rule->refusal;
             return SQLITE_DENY;
@@ -176,8 +168,11 @@ static int entry_check(struct db_authorizer *g, const struct pragma_rule *rule, 
         return rule->plain == PLAIN_NOTHING ? SQLITE_IGNORE : SQLITE_OK;
     }
     switch (rule->value) {
-    case VALUE_ARGUMENT:
     case VALUE_REPLICATED:
+        g->settings = true;
+        return SQLITE_OK;
+    case VALUE_ARGUMENT:
+    case VALUE_OPTIMIZE:
         return SQLITE_OK;
     case VALUE_CHANGE:
         return sqlite3_stricmp(rule->name, "auto_vacuum") == 0 ? note_auto_vacuum(g, value, refusal)
@@ -204,7 +199,7 @@ static int query_check(const struct pragma_rule *rule, const char *value, const 
     }
     if (value)
         return rule->value == VALUE_ARGUMENT ? SQLITE_OK : SQLITE_IGNORE;
-    return rule->plain == PLAIN_NOTHING ? SQLITE_IGNORE : SQLITE_OK;
+    return rule->plain == PLAIN_SHOW ? SQLITE_OK : SQLITE_IGNORE;
 }
 
 int db_pragma(struct db_authorizer *g, const char *name, const char *value, const char **refusal)
@@ -212,31 +207,33 @@ int db_pragma(struct db_authorizer *g, const char *name, const char *value, cons
     const struct pragma_rule *rule = rule_find(name);
 
     ASSERT(g->mode != DB_AUTHORIZER_OFF);
-    return g->mode == DB_AUTHORIZER_WRITER ? entry_check(g, rule, value, refusal)
+    return g->mode == DB_AUTHORIZER_WRITER ? write_check(g, rule, value, refusal)
                                            : query_check(rule, value, refusal);
 }
 
-bool db_pragma_exists(const char *name)
+static const struct pragma_rule *rule_of(const struct sql_pragma *p)
 {
-    return rule_find(name)->name[0] != '\0';
+    char name[64];
+
+    (void)snprintf(name, sizeof(name), "%.*s", p->name.len < sizeof(name) ? (int)p->name.len : 0,
+                   (const char *)p->name.data);
+    return rule_find(name);
 }
 
-bool db_pragma_has_argument(const char *name)
+bool db_pragma_shows_content(const struct sql_pragma *p)
 {
-    return rule_find(name)->value == VALUE_ARGUMENT;
+    const struct pragma_rule *rule = rule_of(p);
+
+    return rule->value == VALUE_CHANGE ||
+           (rule->value == VALUE_ARGUMENT && strcmp(rule->name, "table_list") != 0);
 }
 
 bool db_pragma_reads(const struct sql_pragma *p)
 {
-    char name[64];
+    const struct pragma_rule *rule = rule_of(p);
 
-    if (p->name.len >= sizeof(name))
-        return true; /* unknown PRAGMA: no effect */
-    memcpy(name, p->name.data, p->name.len);
-    name[p->name.len] = '\0';
-    const struct pragma_rule *rule = rule_find(name);
     return p->has_value ? rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED
-                        : rule->plain != PLAIN_CHANGE;
+                        : rule->plain == PLAIN_SHOW || rule->plain == PLAIN_NOTHING;
 }
 
 /* ---- PRAGMAs for which the whole request is refused (http-api.md §8) ------------------------- */

@@ -6,7 +6,9 @@
  *     └── done or failed ┘◄─────────── end ──────────────┘
  *
  * Time and randomness of a statement are thread-local (db_exec_context.c). They are saved at a
- * pause and restored in the thread that resumes. Deadline and timings do not count the pause. */
+ * pause and restored in the thread that resumes. Deadline and timings do not count the pause.
+ *
+ * The queries of a transaction (db_query.seen) leave their read transaction open. */
 #include "db_int.h"
 
 enum { PROGRESS_STEPS = 1000 };
@@ -32,22 +34,35 @@ static void reader_disconnect(struct db_reader *r)
     int rc = sqlite3_close(r->conn);
     ASSERT(rc == SQLITE_OK);
     r->conn = NULL;
+    r->holds = false;
+}
+
+static int session_enter(struct db_reader *r, const struct wire_session *client)
+{
+    struct wire_session s = *client;
+
+    if (!s.has_settings)
+        s.settings = atomic_load(&r->db->reader_settings);
+    return db_session_enter(&r->session, &s);
 }
 
 static int reader_connect(struct db_reader *r, struct err_text *why)
 {
     ASSERT(!r->conn);
     r->plans = atomic_load(&r->db->plans);
-    int rc = db_conn_open(&r->db->files, &r->db->config, NULL, &r->conn, why);
+    int rc = db_conn_open(&r->db->files, &r->db->config, DB_CONN_READER, &r->conn, why);
+    if (rc == 0) {
+        db_authorizer_install(r->conn, &r->authorizer);
+        rc = db_session_open(&r->session, &r->authorizer);
+    }
     if (rc == 0)
-        rc = db_conn_settings_copy(r->conn, atomic_load(&r->db->reader_settings));
+        rc = session_enter(r, &(struct wire_session){.own = false});
     if (rc == 0)
         rc = db_stmts_init(&r->stmts, r->db->config.statement_cache);
     if (rc) {
         reader_disconnect(r);
         return rc;
     }
-    db_authorizer_install(r->conn, &r->authorizer);
     sqlite3_progress_handler(r->conn, PROGRESS_STEPS, on_progress, r);
     return 0;
 }
@@ -95,7 +110,6 @@ static uint64_t memory_max(const struct db_reader *r)
 static void query_limit(struct db_reader *r)
 {
     db_exec_context()->temp = &r->db->temp;
-    db_exec_context()->limited = true;
     db_heap_limit(memory_max(r));
 }
 
@@ -129,6 +143,21 @@ static int virtual_tables_renew(struct db_reader *r, struct slice sql)
     return db_exec_internal(&r->authorizer, "PRAGMA writable_schema=RESET", NULL);
 }
 
+static int text_run(struct db_reader *r, struct slice sql, bool *ok)
+{
+    if (r->query.describe)
+        return db_run_describe(&r->run, sql, ok);
+    if (!r->query.seen)
+        return db_run_text(&r->run, sql, ok);
+    const char *refusal = db_run_refusal_in_transaction(sql);
+    db_results_next(&r->results, sql);
+    if (!refusal)
+        return db_run_text(&r->run, sql, ok);
+    db_run_refuse(&r->run, refusal);
+    *ok = false;
+    return 0;
+}
+
 /* Runs the statements from the current position. */
 static int run_on(struct db_reader *r, uint64_t paused_ns)
 {
@@ -150,7 +179,7 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
         if (rc == 0)
             rc = virtual_tables_renew(r, sql);
         if (rc == 0)
-            rc = q->describe ? db_run_describe(&r->run, sql, &ok) : db_run_text(&r->run, sql, &ok);
+            rc = text_run(r, sql, &ok);
         r->in_text = rc == DB_MORE;
         count_text(r, rc, ok);
         if (rc == 0 && wants_pause(r))
@@ -158,6 +187,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     }
     if (r->interrupted && rc == 0)
         return ERR_CANCELED;
+    if (q->seen)
+        return rc == 0 && sqlite3_get_autocommit(r->conn) ? ERR_ABORTED : rc;
     if (rc == 0 && !q->transaction && !sqlite3_get_autocommit(r->conn))
         q->sink->ops->request_error(q->sink, slice_str(DB_UNENDED_TEXT));
     r->counts.transactions += q->transaction && rc != DB_MORE;
@@ -183,7 +214,7 @@ static void query_over(struct db_reader *r)
     db_run_end(&r->run);
     r->under_way = false;
     r->in_text = false;
-    if (r->conn)
+    if (r->conn && !r->holds)
         make_as_new(r);
     db_context_idle();
 }
@@ -205,6 +236,7 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         query_paused(r);
         return DB_MORE;
     }
+    r->holds = r->holds && rc == 0;
     query_over(r);
     if (rc == ERR_NOMEM && memory_max(r))
         return err_set(why, rc, "the query needs more memory than the %llu MB that one may use",
@@ -224,7 +256,8 @@ static void query_set(struct db_reader *r, const struct db_query *q)
         .env = r->db->env,
         .mode = DB_RUN_QUERY,
         .qualify = q->qualify_columns,
-        .sink = q->sink,
+        .sink = q->seen && !q->describe ? db_results_begin(&r->results, q->seen, q->sink) : q->sink,
+        .session = &r->session,
         .deadline_ns = q->deadline_ns,
         .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",
         .pause = q->pause,
@@ -242,19 +275,23 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     int rc = wire_cmd_open(q->payload, false, &r->cmd);
     if (rc)
         return err_set(why, rc, "the request is malformed");
-    if (q->deadline_ns && env_now_ns(e) >= q->deadline_ns) {
+    if (q->deadline_ns && !q->seen && env_now_ns(e) >= q->deadline_ns) {
         q->sink->ops->request_error(q->sink, slice_str("context deadline exceeded"));
         return 0;
     }
     db_context_query(env_wall_ns(e), prng_mix(env_now_ns(e), ++r->queries));
-    if (r->conn && r->plans != atomic_load(&r->db->plans))
+    ASSERT(q->seen ? !q->pause : !r->holds);
+    if (r->conn && !r->holds && r->plans != atomic_load(&r->db->plans))
         /* ANALYZE does not change the schema version, so SQLite would keep using the old
          * statistics. */
         reader_disconnect(r);
     if (!r->conn)
         rc = reader_connect(r, why);
-    if (rc == 0 && q->transaction)
-        rc = db_exec(r->conn, "BEGIN", why);
+    if (rc == 0)
+        rc = session_enter(r, &q->session);
+    if (rc == 0 && !r->holds && (q->transaction || q->seen))
+        rc = db_exec(r->conn, q->seen ? "BEGIN;SELECT 1 FROM sqlite_schema LIMIT 1" : "BEGIN", why);
+    r->holds = q->seen != NULL;
     query_set(r, q);
     query_limit(r);
     if (rc == 0)
@@ -275,6 +312,11 @@ int db_query_resume(struct db_reader *r, struct err_text *why)
 
 void db_query_end(struct db_reader *r)
 {
+    bool held = r->holds;
+
+    r->holds = false;
+    if (held)
+        make_as_new(r);
     if (!r->under_way)
         return;
     *db_exec_context() = r->now;

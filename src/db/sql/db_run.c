@@ -133,8 +133,7 @@ static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
 /* ---- executing a statement ------------------------------------------------------------------- */
 
 /* Steps the statement to its end or to a pause, and sends the rows to the sink. If the sink is
- * full, an entry continues without it: it must end equally on all nodes, and most nodes have no
- * sink. */
+ * full, a write continues without it. */
 FLATTEN static void step_rows(struct db_run *r)
 {
     struct db_run_at *at = &r->at;
@@ -149,8 +148,8 @@ FLATTEN static void step_rows(struct db_run *r)
         if (at->report && !at->sink_stopped)
             at->sink_stopped = report_row(r, s, count) != 0;
         at->row_count++;
-        if (at->sink_stopped && !r->digest)
-            return; /* a read is not part of the digest */
+        if (at->sink_stopped && at->stmt->read_only)
+            return;
         at->paused =
             at->report && r->pause && db_exec_context()->machine_rc == 0 && r->pause(r->pause_ctx);
         if (at->paused)
@@ -169,7 +168,7 @@ static bool gives_rows(const struct db_run *r, const struct db_stmt *s)
     return r->mode == DB_RUN_REQUEST && (s->read_only || s->is_explain);
 }
 
-static void step_all(struct db_run *r)
+static void step(struct db_run *r)
 {
     struct db_run_at *at = &r->at;
 
@@ -184,15 +183,6 @@ static void step_all(struct db_run *r)
     }
     while (at->rc == SQLITE_ROW)
         at->rc = sqlite3_step(at->stmt->stmt);
-}
-
-static void step(struct db_run *r)
-{
-    bool silent = r->at.stmt->change == DB_CHANGE_ALL || r->authorizer->vacuum;
-    struct db *reporting = silent ? db_changes_suspend(r->conn) : NULL;
-
-    step_all(r);
-    db_changes_resume(r->conn, reporting);
 }
 
 /* ---- outcomes -------------------------------------------------------------------------------- */
@@ -212,15 +202,6 @@ static const char *error_message(const struct db_run *r, int rc)
     return sqlite3_errmsg(r->conn);
 }
 
-FLATTEN static void fold_outcome(const struct db_run *r, int sqlite_rc, uint64_t rows)
-{
-    if (!r->digest)
-        return;
-    db_fold(r->digest, (uint64_t)(sqlite_rc & 0xFF) << 32 ^ rows);
-    db_fold(r->digest, (uint64_t)sqlite3_last_insert_rowid(r->conn));
-    db_fold(r->digest, (uint64_t)sqlite3_changes64(r->conn));
-}
-
 void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, bool counts)
 {
     if (!sink || !sink->ops->outcome)
@@ -234,17 +215,25 @@ void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, b
 /* Ends a statement that failed for another reason than a failure of the machine. */
 static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const char *text)
 {
-    /* A failed constraint rolls back the changes of the statement. Their number depends on the
-     * order of rows. */
-    if (r->changes && r->at.stmt && sqlite3_changes64(r->conn) == 0)
-        r->changes->sum = r->at.changes_before;
     if (r->failure && r->failure->text[0] == '\0')
         (void)err_set(r->failure, 0, "%s", text);
     db_run_report_outcome(r->sink, r->conn, sqlite_rc, false);
     if (r->sink)
         r->sink->ops->error(r->sink, as_query, slice_str(text));
-    fold_outcome(r, sqlite_rc, 0);
     return false;
+}
+
+void db_run_refuse(const struct db_run *r, const char *text)
+{
+    (void)fail(r, r->mode == DB_RUN_QUERY, SQLITE_ERROR, text);
+}
+
+const char *db_run_refusal_in_transaction(struct slice sql)
+{
+    for (struct slice statement; sql_split_next(&sql, &statement);)
+        if (sql_controls_transaction(statement))
+            return "BEGIN, COMMIT and ROLLBACK cannot be executed within this transaction";
+    return NULL;
 }
 
 bool db_run_late(const struct db_run *r)
@@ -275,14 +264,9 @@ static bool statement_begin(struct db_run *r)
     at->reported = false;
     at->sink_stopped = false;
     at->row_count = 0;
-    if (r->changes) {
-        /* A function of an extension can return another value on each node. */
-        r->changes->values = r->changes->any_build || db_extensions()->count > 0 ||
-                             at->stmt->change == DB_CHANGE_SELECTED;
-        at->changes_before = r->changes->sum;
-        if (at->stmt->change == DB_CHANGE_CREATED)
-            db_changes_creating(r->conn, r->changes);
-    }
+    at->total_before = sqlite3_total_changes64(r->conn);
+    if (r->session)
+        r->session->triggers = at->stmt->triggers;
     if (changes_in_query(r, at->stmt))
         return fail(r, true, SQLITE_READONLY, query_changes_text);
     if (db_run_late(r))
@@ -290,6 +274,19 @@ static bool statement_begin(struct db_run *r)
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
     return true;
+}
+
+/* Returns changes() of the client. SQLite's own value may be that of another client, until a
+ * statement sets it. */
+static int64_t changes_update(const struct db_run *r)
+{
+    int64_t changes = sqlite3_changes64(r->conn);
+
+    if (!r->session)
+        return changes;
+    if (r->at.stmt->is_dml || sqlite3_total_changes64(r->conn) != r->at.total_before)
+        r->session->changes = changes;
+    return r->session->changes;
 }
 
 /* Sends the outcome of a statement that was stepped to its end. Returns false if the statement or
@@ -300,26 +297,17 @@ static bool statement_end(const struct db_run *r)
 
     if (db_exec_context()->machine_rc)
         return false;
+    int64_t changes = changes_update(r);
     if (at->rc != SQLITE_DONE && at->rc != SQLITE_ROW)
         return fail(r, as_query(r, at->stmt), at->rc, error_message(r, at->rc));
     (void)sqlite3_reset(at->stmt->stmt);
-    if (r->changes && at->stmt->change == DB_CHANGE_CREATED) {
-        db_changes_created(r->conn, r->changes);
-        if (db_exec_context()->machine_rc)
-            return false;
-    }
-    /* PRAGMA and EXPLAIN change no rows, but their result can differ between builds of SQLite. */
-    bool shows = at->stmt->is_pragma || at->stmt->is_explain;
-    fold_outcome(r, at->rc, shows ? 0 : at->row_count);
-    if (r->changed && !at->stmt->read_only && !at->stmt->is_dml && !at->stmt->is_explain)
-        *r->changed = true;
     if (!at->last || !r->sink)
         return true;
     db_run_report_outcome(r->sink, r->conn, SQLITE_OK, at->stmt->is_dml);
     if (at->rows)
         r->sink->ops->end(r->sink, clock_of(r) - at->began_ns);
     else
-        r->sink->ops->write(r->sink, sqlite3_last_insert_rowid(r->conn), sqlite3_changes64(r->conn),
+        r->sink->ops->write(r->sink, sqlite3_last_insert_rowid(r->conn), changes,
                             clock_of(r) - at->began_ns);
     return true;
 }
@@ -340,28 +328,17 @@ static bool has_into(struct slice sql)
     return sql_split_next(&sql, &statement) && sql_has_word(statement, "INTO");
 }
 
-/* Prepares a statement and records how it changes rows. SQLite also calls the authorizer for
- * statements that it prepares internally: when it reads the schema, and when it connects a virtual
- * table. These calls depend on the history of the connection. So only facts are used that they
- * cannot contain: the names of triggers, and writes if there are no virtual tables. */
+/* Prepares a statement and records what the authorizer has seen. */
 static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **out,
                    struct slice *tail)
 {
     struct db_authorizer *g = r->authorizer;
-    enum db_change_kind kind = db_change_kind(sql);
-    bool clears = kind == DB_CHANGE_ALL && g->may_clear;
-    struct db *reporting = clears ? db_changes_suspend(r->conn) : NULL;
 
-    g->defines =
-        kind == DB_CHANGE_GIVEN && (begins_with(sql, "ALTER") || begins_with(sql, "CREATE"));
     g->statistics = g->triggers = false;
-    g->writes = 0;
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
-    db_changes_resume(r->conn, reporting);
     if (rc == SQLITE_OK && *out) {
-        bool more = g->triggers || (kind == DB_CHANGE_ALL && (!clears || g->writes != 1));
         (*out)->statistics = g->statistics;
-        (*out)->change = more ? DB_CHANGE_SELECTED : kind;
+        (*out)->triggers = g->triggers;
     }
     return rc;
 }
@@ -382,9 +359,9 @@ static int prepare_of_dump(const struct db_run *r, struct slice sql, struct db_s
         return rc;
     *tail = rest;
     if (action == DB_DUMP_DONE) {
-        if (r->changed)
-            *r->changed = true;
-        return prepare(r, slice_str("PRAGMA optimize"), out, &ignored);
+        if (r->plans_changed)
+            *r->plans_changed = true;
+        return prepare(r, slice_str("PRAGMA shrink_memory"), out, &ignored);
     }
     char *corrected = db_dump_statement_with_infinity(r->conn, statement);
     if (corrected)
@@ -399,13 +376,8 @@ static int prepare_of_dump(const struct db_run *r, struct slice sql, struct db_s
 static bool take_statement(const struct db_run *r, struct slice *rest, struct db_stmt **out)
 {
     struct slice tail = slice_of(rest->data + rest->len, 0);
-    enum db_trial_action trial = r->trial ? db_trial_take(r->trial, r->conn, rest) : DB_TRIAL_RUN;
 
-    r->authorizer->vacuum = r->authorizer->defines = false;
-    if (trial != DB_TRIAL_RUN) {
-        *out = NULL;
-        return trial == DB_TRIAL_DONE;
-    }
+    r->authorizer->vacuum = false;
     /* A lookup reads all of *rest, so it must not be repeated for each statement of a script. */
     *out = r->dump || (r->at.ran && rest->len > DB_SHORT_TEXT_BYTES)
                ? NULL
@@ -416,12 +388,11 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         return true;
     }
     r->authorizer->vacuum = begins_with(*rest, "VACUUM");
-    /* Preparing a VACUUM already uses random numbers. */
     if (r->authorizer->vacuum && r->mode == DB_RUN_QUERY)
         return fail(r, true, SQLITE_READONLY, query_changes_text);
     /* SQLite calls the authorizer only after it has computed the file name, which can be a query
      * that never ends. */
-    if (r->authorizer->vacuum && !r->authorizer->into && has_into(*rest))
+    if (r->authorizer->vacuum && has_into(*rest))
         return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
     struct err_text why;
     why.text[0] = '\0';
@@ -458,8 +429,8 @@ static bool statement_over(struct db_run *r, bool ok)
     bool plain = at->stmt->plain;
 
     ASSERT(!at->paused);
-    if (at->stmt->statistics && r->statistics_touched)
-        *r->statistics_touched = true;
+    if (r->plans_changed && (at->stmt->statistics || (!plain && !at->stmt->read_only)))
+        *r->plans_changed = true;
     at->from += (uint32_t)at->stmt->param_count;
     db_stmt_release(at->stmt);
     at->stmt = NULL;
@@ -481,7 +452,7 @@ static bool run_on(struct db_run *r)
 {
     ASSERT(r->at.stmt);
     if (r->capture)
-        db_capture_statement_begin(r->capture, r->at.stmt);
+        db_capture_statement_begin(r->capture);
     step(r);
     if (r->at.paused)
         return true;
@@ -520,8 +491,8 @@ static int run_text(struct db_run *r, bool *ok)
         if (at->paused)
             return DB_MORE;
         ASSERT(!at->stmt);
-        r->stopped =
-            r->in_batch && (sqlite3_get_autocommit(r->conn) || (r->as_autocommit && at->half_done));
+        r->stopped = r->in_transaction &&
+                     (sqlite3_get_autocommit(r->conn) || (r->as_autocommit && at->half_done));
         if (!*ok || at->last || r->stopped || db_exec_context()->machine_rc)
             break;
         *ok = run_next(r);

@@ -1,6 +1,6 @@
 /* db_backing.c — reads and writes the bytes of one SQLite file. The file is in memory (chunks that
  * are never moved), an env file, or a file that other processes can read. The caller holds
- * db_files.mutex.
+ * db_files.mutex, except for db_backing_open.
  *
  * db_config.mark is stored in reserved bytes of the header, which SQLite ignores. Only other
  * processes see it: reads return the bytes that were written. */
@@ -161,6 +161,22 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
                STORE_CHUNK_BYTES - size % STORE_CHUNK_BYTES);
     s->size = size;
     return 0;
+}
+
+int db_backing_open(struct db_files *files, struct db_backing *s, const char *path)
+{
+    int rc = 0;
+
+    sqlite3_mutex_enter(files->mutex);
+    bool on_disk = files->on_disk && s != &files->stores[DB_SLOT_JOURNAL];
+    if (!s->exists && on_disk && files->shared.on)
+        rc = db_shared_file_open(files, s, true);
+    else if (!s->exists && on_disk)
+        rc = env_file_open(files->env, path, ENV_FILE_CREATE, &s->file);
+    if (rc == 0)
+        s->exists = true;
+    sqlite3_mutex_leave(files->mutex);
+    return rc;
 }
 
 void db_backing_drop(struct db_backing *s)

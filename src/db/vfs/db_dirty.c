@@ -1,14 +1,5 @@
-/* db_dirty.c — records which pages changed since the last snapshot, when SQLite writes frames to
- * its WAL (sqlite.org/fileformat2.html §4.1). Pages of a transaction that was rolled back are
- * recorded as well; the snapshot then copies their unchanged content. */
+/* db_dirty.c — records which pages were published since the last snapshot. */
 #include "db_int.h"
-
-enum { WAL_HEADER = 32, WAL_FRAME = 24 };
-
-static uint32_t be32(const uint8_t *p)
-{
-    return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
-}
 
 static int dirty_grow(struct db_dirty *d, uint32_t page)
 {
@@ -27,27 +18,13 @@ static int dirty_grow(struct db_dirty *d, uint32_t page)
     return 0;
 }
 
-int db_dirty_note(struct db_files *files, const struct db_backing *store, const void *src,
-                  size_t len, uint64_t offset)
+void db_dirty_note(struct db_dirty *d, uint32_t page)
 {
-    if (store != &files->stores[DB_SLOT_WAL])
-        return 0;
-    if (offset == 0 && len == WAL_HEADER) {
-        files->wal_page_bytes = be32((const uint8_t *)src + 8);
-        files->wal_end = 0;
-    }
-    if (offset + len > files->wal_end)
-        files->wal_end = offset + len;
-    if (len != WAL_FRAME || offset < WAL_HEADER || files->wal_page_bytes == 0)
-        return 0;
-    if ((offset - WAL_HEADER) % (WAL_FRAME + (uint64_t)files->wal_page_bytes) != 0)
-        return 0;
-    uint32_t page = be32(src);
-    int rc = dirty_grow(&files->dirty, page);
-    if (rc == 0)
-        files->dirty.page[page] = 1;
-    files->dirty.bytes += WAL_FRAME + (uint64_t)files->wal_page_bytes;
-    return rc;
+    if (dirty_grow(d, page) == 0)
+        d->page[page] = 1;
+    else
+        d->all = true; /* no memory for the record */
+    d->bytes += DB_FRAME_BYTES;
 }
 
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from)

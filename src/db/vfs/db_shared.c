@@ -19,7 +19,7 @@
  * other processes therefore opens it read-only, and does not recover or checkpoint it after this
  * process has ended. Root can write nevertheless.
  *
- * The header of the WAL is written as zeros. Concurrent readers use the WAL index and never read
+ * The header of the WAL stays zero (db_vfs.c). Concurrent readers use the WAL index and never read
  * the header. After a crash, another process would use the header to recover the WAL, and would
  * copy pages into the main file that the snapshot does not contain. Without a header it finds an
  * empty WAL, and the database as of the last snapshot. If the crash interrupted the copy of a
@@ -35,7 +35,6 @@ enum {
     LOCK_RECOVER = 2,         /* the read locks follow */
     LOCK_LAST = DB_SHM_LOCKS - 1,
     SHM_REGION_BYTES = 32768,
-    WAL_HEADER_BYTES = 32, /* https://sqlite.org/fileformat2.html §4.1 */
     TRIES = 50,
     TRY_AGAIN_US = 100 * 1000,
 };
@@ -100,7 +99,6 @@ int db_shared_file_open(struct db_files *f, struct db_backing *store, bool creat
                    : error_of(rc);
     }
     store->os = os;
-    store->is_wal = !is_main;
     store->exists = true;
     store->size = (uint64_t)size;
     return 0;
@@ -115,10 +113,6 @@ int db_shared_read(struct db_backing *s, void *dst, size_t len, uint64_t offset,
 
 int db_shared_write(struct db_backing *s, const void *src, size_t len, uint64_t offset)
 {
-    static const uint8_t no_header[WAL_HEADER_BYTES];
-
-    if (s->is_wal && offset == 0 && len == sizeof(no_header))
-        src = no_header;
     return error_of(s->os->pMethods->xWrite(s->os, src, (int)len, (sqlite3_int64)offset));
 }
 
@@ -221,12 +215,6 @@ int db_shared_map(struct db_files *f, int region, int bytes, bool extend, void v
 {
     sqlite3_file *os = main_of(f);
     return os->pMethods->xShmMap(os, region, bytes, extend, out);
-}
-
-void db_shared_barrier(struct db_files *f)
-{
-    sqlite3_file *os = main_of(f);
-    os->pMethods->xShmBarrier(os);
 }
 
 /* ---- open and close -------------------------------------------------------------------------- */

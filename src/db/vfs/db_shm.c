@@ -1,40 +1,48 @@
 /* db_shm.c — WAL index in heap memory, and locks between the connections of this process.
  * Implements the state machines of sqlite.org/lockingv3.html and wal.html §2.3.1 without the
- * operating system. */
+ * operating system.
+ *
+ * The writer's connection has a first region of its own (db_wal.c), and needs no lock: there is no
+ * other writer, and its WAL restarts only between its transactions. No other connection gets the
+ * write lock. With it, a reader that finds a header half written would rebuild the index from the
+ * WAL, including unpublished frames; without it, the reader tries again. */
 #include "db_int.h"
 
 /* sqlite.org/walformat.html §2.3.1: locks for writer, checkpoint, recovery, then readers. */
-enum { LOCK_READ_FIRST = 1 << 3 };
+enum { LOCK_WRITE = 0, LOCK_CHECKPOINT = 1, LOCK_READ_WAL = 4, REGION_BYTES = 32768 };
 
 static struct db_file *self(sqlite3_file *f)
 {
     return (struct db_file *)(void *)f;
 }
 
+uint8_t *db_shm_region(struct db_files *s, uint32_t region)
+{
+    void volatile *at = NULL;
+
+    if (region >= DB_SHM_REGIONS_MAX)
+        return NULL;
+    sqlite3_mutex_enter(s->mutex);
+    if (!s->shm[region] && !s->shared.on)
+        s->shm[region] = mem_zalloc(REGION_BYTES);
+    else if (!s->shm[region] && db_shared_map(s, (int)region, REGION_BYTES, true, &at) == SQLITE_OK)
+        s->shm[region] = (uint8_t *)(uintptr_t)at;
+    uint8_t *mapped = s->shm[region];
+    sqlite3_mutex_leave(s->mutex);
+    return mapped;
+}
+
 int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out)
 {
     struct db_files *s = self(f)->files;
-    int rc = SQLITE_OK;
 
-    ASSERT(s);
-    *out = NULL;
-    if (region < 0 || region >= DB_SHM_REGIONS_MAX)
-        return SQLITE_IOERR_SHMMAP;
-    sqlite3_mutex_enter(s->mutex);
-    if (!s->shm[region] && s->shared.on) {
-        void volatile *at = NULL;
-        rc = db_shared_map(s, region, bytes, extend != 0, &at);
-        s->shm[region] = (uint8_t *)(uintptr_t)at;
-        s->shm_region_bytes = (uint32_t)bytes;
-    } else if (!s->shm[region] && extend) {
-        s->shm_region_bytes = (uint32_t)bytes;
-        s->shm[region] = mem_zalloc((size_t)bytes);
-        if (!s->shm[region])
-            rc = db_context_failed(ERR_NOMEM) ? SQLITE_IOERR_NOMEM : SQLITE_OK;
-    }
-    *out = s->shm[region];
-    sqlite3_mutex_leave(s->mutex);
-    return rc;
+    (void)extend;
+    ASSERT(s && region >= 0 && bytes == REGION_BYTES);
+    *out = region == 0 && self(f)->writes ? s->wal.tip : db_shm_region(s, (uint32_t)region);
+    if (*out)
+        return SQLITE_OK;
+    (void)db_context_failed(s->shared.on ? ERR_NOSPC : ERR_NOMEM);
+    return SQLITE_IOERR_SHMMAP;
 }
 
 /* Rules for the eight locks: one exclusive handle, or any number of shared handles. A handle counts
@@ -78,8 +86,6 @@ static int shm_lock_shared(struct db_file *f, uint16_t mask)
 {
     struct db_files *s = f->files;
 
-    if ((mask & LOCK_READ_FIRST) && f->writes && s->spills && !s->wal_may_begin)
-        return SQLITE_BUSY; /* SQLite then tries another read lock */
     for (int i = 0; i < DB_SHM_LOCKS; i++)
         if ((mask & (1U << i)) && s->shm_exclusive[i] && s->shm_exclusive[i] != f)
             return SQLITE_BUSY;
@@ -122,6 +128,10 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     int rc;
 
     ASSERT(offset >= 0 && n >= 1 && offset + n <= DB_SHM_LOCKS);
+    if (f->writes)
+        return SQLITE_OK;
+    if (offset == LOCK_WRITE && f->files->wal.tip && (flags & SQLITE_SHM_LOCK))
+        return SQLITE_BUSY;
     sqlite3_mutex_enter(f->files->mutex);
     if (flags & SQLITE_SHM_UNLOCK)
         rc = shm_unlock(f, mask, flags);
@@ -134,14 +144,18 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     return rc;
 }
 
+bool db_shm_exclude_readers(struct db_file *f)
+{
+    const int flags = SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE;
+
+    return db_shm_lock(&f->base, LOCK_CHECKPOINT, 1, flags) == SQLITE_OK &&
+           db_shm_lock(&f->base, LOCK_READ_WAL, DB_SHM_LOCKS - LOCK_READ_WAL, flags) == SQLITE_OK;
+}
+
 void db_shm_barrier(sqlite3_file *file)
 {
-    struct db_file *f = self(file);
-    /* Locking and unlocking a mutex is a memory barrier. */
-    sqlite3_mutex_enter(f->files->mutex);
-    if (f->files->shared.on)
-        db_shared_barrier(f->files);
-    sqlite3_mutex_leave(f->files->mutex);
+    (void)file;
+    db_memory_barrier();
 }
 
 int db_shm_unmap(sqlite3_file *file, int delete_flag)

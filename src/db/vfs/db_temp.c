@@ -1,10 +1,6 @@
 /* db_temp.c — SQLite's temporary files: sorts, temporary b-trees, statement journals. A small file
  * is in memory; a larger one is moved to the data directory. SQLite closes the file when the
- * statement ends, and it is removed then.
- *
- * For reads, and for writes before their proposal, a lack of disk space is an error of the
- * statement. A committed entry must not fail on one node only: the file then stays in memory, or is
- * moved back to memory. */
+ * statement ends, and it is removed then. A lack of disk space is an error of the statement. */
 #include "db_int.h"
 
 /* Bytes written between two checks of the free disk space. */
@@ -91,7 +87,7 @@ static int to_disk(struct db_temp_file *f)
         rc = env_file_open(t->env, path, ENV_FILE_CREATE, &disk.file);
     if (!disk.file) {
         atomic_fetch_sub(&t->file_count, 1);
-        return rc;
+        return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
     }
     rc = copy(&f->store, &disk);
     if (rc) {
@@ -100,22 +96,6 @@ static int to_disk(struct db_temp_file *f)
     }
     db_backing_drop(&f->store);
     f->store = disk;
-    return 0;
-}
-
-/* Returns 0, or an error; the file is on disk then. */
-static int to_memory(struct db_temp_file *f)
-{
-    struct db_backing memory = {.exists = true};
-
-    int rc = copy(&f->store, &memory);
-    if (rc) {
-        db_backing_drop(&memory);
-        return rc;
-    }
-    file_remove(f->temp, f->number, f->store.file);
-    f->store = memory;
-    f->in_memory = true;
     return 0;
 }
 
@@ -135,21 +115,11 @@ static int space_check(struct db_temp_file *f, size_t len)
 
 int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t offset)
 {
-    bool must = !db_exec_context()->limited;
     int rc = 0;
 
-    if (!f->store.file && f->temp && !f->in_memory && offset + len > LIMIT_TEMP_MEMORY_BYTES) {
+    if (!f->store.file && f->temp && offset + len > LIMIT_TEMP_MEMORY_BYTES)
         rc = to_disk(f);
-        f->in_memory = rc != 0;
-    }
-    if (rc == 0 && f->store.file && !must)
+    if (rc == 0 && f->store.file)
         rc = space_check(f, len);
-    if (rc && !must) {
-        db_exec_context()->exceeded = true;
-        return rc;
-    }
-    rc = db_backing_write(&f->store, src, len, offset);
-    if (rc && f->store.file && must && to_memory(f) == 0)
-        rc = db_backing_write(&f->store, src, len, offset);
-    return rc;
+    return rc ? rc : db_backing_write(&f->store, src, len, offset);
 }

@@ -1,8 +1,7 @@
 /* db_vfs.c — implements sqlite3_vfs: files, clock and random numbers.
  *
- * There are two VFSes, which differ only in the clock. The VFS of the writer returns the time of
- * the entry that is applied. It is the default VFS of the process, so SQLite's random generator
- * also gets its seed from the entry. The VFS of the readers returns the wall clock. Both are
+ * There are two VFSes: a connection that is opened with that of the writer sees the tip. Clock and
+ * random numbers come from the context of the thread (db_exec_context.c). Both are
  * registered once per process and have no state of a database. For a main file, the database is
  * passed in a thread-local variable around sqlite3_open_v2; for its WAL and journal it comes from
  * the handle of the main file. Errors are recorded with db_context_failed, so that a failure of the
@@ -35,18 +34,12 @@ static int io_error(int rc, int sqlite_rc)
     return sqlite_rc;
 }
 
-/* The counter is odd during a file operation of the writer. Another thread can so detect a disk
- * that does not respond. */
 static void count_operation(const struct db_file *f)
 {
-    atomic_uint *count = !db_exec_context()->writer ? NULL
-                         : f->files                 ? f->files->operations
-                         : f->own.temp              ? f->own.temp->operations
-                                                    : NULL;
-
-    if (count) /* only this thread writes it */
-        atomic_store_explicit(count, atomic_load_explicit(count, memory_order_relaxed) + 1,
-                              memory_order_relaxed);
+    if (db_exec_context()->writer)
+        db_files_count_operation(f->files      ? f->files->operations
+                                 : f->own.temp ? f->own.temp->operations
+                                               : NULL);
 }
 
 static void enter(struct db_file *f)
@@ -86,9 +79,9 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
 
     if (now->page_reads_max && ++now->page_reads > now->page_reads_max)
         return io_error(ERR_CANCELED, SQLITE_IOERR_READ);
-    enter(f);
-    int rc = db_live_read(f->files, f->store, dst, (size_t)len, (uint64_t)offset, &got);
-    leave(f);
+    count_operation(f);
+    int rc = db_page_sums_read(f->files, f->store, dst, (size_t)len, (uint64_t)offset, &got);
+    count_operation(f);
     if (rc)
         return io_error(rc, SQLITE_IOERR_READ);
     if (got == (size_t)len)
@@ -97,29 +90,22 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
     return SQLITE_IOERR_SHORT_READ; /* not an error: SQLite reads past the end */
 }
 
-static uint32_t get_be32(const uint8_t *p)
+/* Checks if the writer may extend its WAL to `end`. Changed pages are then stored three more times:
+ * in the log, in the journal of a snapshot, and in its page file. */
+static int room_check(struct db_files *s, uint64_t end)
 {
-    return __builtin_bswap32(get_u32(p));
-}
+    enum { CHECK_BYTES = 4 * 1024 * 1024, COPIES = 3 };
+    struct db_wal_room *r = &s->wal.room;
+    uint64_t bytes = end > r->from ? end - r->from : 0, free_bytes = 0;
 
-/* Reads the database size for /status from the data that SQLite writes to its WAL
- * (sqlite.org/fileformat2.html §4.1). A frame header has 24 bytes. It contains the page number and,
- * in the last frame of a commit, the size of the database in pages. The page follows; page 1 has
- * the length of the freelist at offset 36. */
-static void wal_write_note(struct db_files *s, const void *src, int len)
-{
-    enum { FRAME_HEADER_BYTES = 24, FREELIST_AT = 36 };
-    const uint8_t *bytes = src;
-
-    if (len == FRAME_HEADER_BYTES) {
-        if (get_be32(bytes + 4))
-            s->page_count = get_be32(bytes + 4);
-        s->page_one_next = get_be32(bytes) == 1;
-        return;
-    }
-    if (s->page_one_next && len > FREELIST_AT + 4)
-        s->freelist_count = get_be32(bytes + FREELIST_AT);
-    s->page_one_next = false;
+    if (r->memory_bytes && bytes > r->memory_bytes)
+        return ERR_NOMEM;
+    if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
+        return 0;
+    r->checked = end;
+    return env_disk_free(s->env, r->dir, &free_bytes) == 0 && free_bytes / COPIES < bytes
+               ? ERR_NOSPC
+               : 0;
 }
 
 static int file_write(sqlite3_file *file, const void *src, int len, sqlite3_int64 offset)
@@ -132,12 +118,14 @@ static int file_write(sqlite3_file *file, const void *src, int len, sqlite3_int6
         leave(f);
         return rc ? io_error(rc, SQLITE_IOERR_WRITE) : SQLITE_OK;
     }
+    bool to_tip = f->files->wal.tip && f->store == &f->files->stores[DB_SLOT_WAL];
+    /* Without a header, no other process recovers unpublished frames after a crash. */
+    if (to_tip && offset == 0)
+        return SQLITE_OK;
     enter(f);
-    int rc = db_dirty_note(f->files, f->store, src, (size_t)len, (uint64_t)offset);
+    int rc = to_tip ? room_check(f->files, (uint64_t)(offset + len)) : 0;
     if (rc == 0)
         rc = db_live_write_sqlite(f->files, f->store, src, (size_t)len, (uint64_t)offset);
-    if (rc == 0 && f->store == &f->files->stores[DB_SLOT_WAL])
-        wal_write_note(f->files, src, len);
     leave(f);
     if (rc == ERR_CANCELED)
         return SQLITE_INTERRUPT; /* a rehearsed checkpoint, which is not a failure */
@@ -149,7 +137,7 @@ static int file_truncate(sqlite3_file *file, sqlite3_int64 size)
     struct db_file *f = self(file);
 
     enter(f);
-    int rc = db_live_truncate(f->files, f->store, (uint64_t)size);
+    int rc = db_backing_truncate(f->store, (uint64_t)size);
     leave(f);
     return rc ? io_error(rc, SQLITE_IOERR_TRUNCATE) : SQLITE_OK;
 }
@@ -248,28 +236,11 @@ static struct db_backing *store_by_name(const char *name, struct db_files **file
     return strcmp(name, (*files)->path) == 0 ? &(*files)->stores[DB_SLOT_MAIN] : NULL;
 }
 
-static int store_open(struct db_files *s, struct db_backing *store, const char *name)
-{
-    int rc = 0;
-
-    sqlite3_mutex_enter(s->mutex);
-    bool on_disk = s->on_disk && store != &s->stores[DB_SLOT_JOURNAL];
-    if (!store->exists && on_disk && s->shared.on)
-        rc = db_shared_file_open(s, store, true);
-    else if (!store->exists && on_disk)
-        rc = env_file_open(s->env, name, ENV_FILE_CREATE, &store->file);
-    if (rc == 0)
-        store->exists = true;
-    sqlite3_mutex_leave(s->mutex);
-    return rc;
-}
-
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags,
                     int *out_flags)
 {
     struct db_file *f = self(file);
 
-    (void)vfs;
     memset(f, 0, sizeof(*f));
     if (!name || !(flags & (SQLITE_OPEN_MAIN_DB | SQLITE_OPEN_WAL | SQLITE_OPEN_MAIN_JOURNAL))) {
         f->store = &f->own.store;
@@ -279,8 +250,8 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int 
         if (!f->files)
             return SQLITE_CANTOPEN; /* a path that a client chose */
         f->store = store_by_flags(f->files, flags);
-        f->writes = (flags & SQLITE_OPEN_MAIN_DB) && (flags & SQLITE_OPEN_READWRITE);
-        int rc = store_open(f->files, f->store, name);
+        f->writes = (flags & SQLITE_OPEN_MAIN_DB) && vfs->zName == db_vfs_writer_name;
+        int rc = db_backing_open(f->files, f->store, name);
         if (rc)
             return io_error(rc, SQLITE_CANTOPEN);
     }
@@ -314,7 +285,12 @@ static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 
     (void)vfs;
     (void)flags;
-    *out = store && store->exists && store->size > 0;
+    *out = 0;
+    if (!store)
+        return SQLITE_OK;
+    sqlite3_mutex_enter(s->mutex);
+    *out = store->exists && store->size > 0;
+    sqlite3_mutex_leave(s->mutex);
     return SQLITE_OK;
 }
 

@@ -16,6 +16,7 @@ struct log_entry *entry_cache_new_entry(size_t len)
     e->refs = 1;
     e->kind = RAFT_ENTRY_NORMAL;
     e->term = 0;
+    e->of_writer = false;
     e->len = (uint32_t)len;
     return e;
 }

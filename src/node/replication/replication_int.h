@@ -44,6 +44,7 @@ struct log_entry {
     uint32_t refs; /* LOOP only */
     enum raft_entry_kind kind;
     uint64_t term;
+    bool of_writer; /* this process has made it: it counts in writer.unpublished_count */
     uint32_t len;
     uint8_t payload[];
 };
@@ -219,10 +220,7 @@ void message_send_release_deferred(struct node *n);
 /* ---- sqlite_build.c -------------------------------------------------------------------------- */
 
 struct node_builds {
-    uint16_t own;           /* db_build_id of this node */
-    bool accepted;          /* the operator allows executing entries of other builds again */
-    uint64_t foreign_index; /* upper bound of entries that another build executed; 0: none */
-    uint64_t own_index;     /* last entry of a client that this process applied; 0: none */
+    uint16_t own; /* db_build_id of this node */
     uint32_t count;
     struct sqlite_build_member { /* a node that has, or had, another build */
         raft_id id;
@@ -239,14 +237,6 @@ void sqlite_build_on_handshake(struct node *n, const struct wire_hello *h);
 /* Returns the version of a node with another build, valid until the next handshake; NULL: the same
  * build, or unknown. */
 const char *sqlite_build_other(const struct node *n, raft_id id);
-/* Returns true if a member has another build. Nodes without a handshake yet count as equal. */
-bool sqlite_build_mixed(const struct node *n);
-/* Returns true if the SQLite of this node may execute the entry. LOOP or LOG. */
-bool sqlite_build_executes(const struct node *n, enum raft_entry_kind kind, struct slice payload);
-/* At the start, after the log was read. alone: no other voter has the data. Returns 0; ERR_VERSION:
- * another build has executed entries after snapshot_index; ERR_IO. LOG. */
-int sqlite_build_check(struct node *n, const char *log_dir, uint64_t snapshot_index, bool alone,
-                       struct err_text *why);
 
 /* ---- latency.c ------------------------------------------------------------------------------- */
 

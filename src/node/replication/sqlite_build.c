@@ -1,26 +1,7 @@
-/* sqlite_build.c — detects members with different builds of SQLite, and entries that another build
- * has executed.
- *
- * Versions of SQLite compute different values from the same SQL: round(1.005,2), dates such as
- * 2024-02-30, the text of numbers. Clients have read the values that the leader computed. So each
- * entry contains the build of the leader that proposed it (rq/wire.h), and no other build executes
- * it again:
- *
- *   the next entry was executed by another build  (a start with another version after a crash)
- *     other voters   ─► the database is copied from one of them (repair.c)
- *     none           ─► the start is refused, or the operator accepts other values (raft/sqlite)
- *   members have different builds                 (a rolling upgrade)
- *     the leader executes new entries first and adds the changed rows ─► other nodes store them
- *     (db_rows.c)
- *     a change that rows cannot express ─► all nodes execute it, with row values in the digest ─► a
- *     node with another digest than the leader copies the leader's database (digest_compare.c)
- *
- * Extensions are part of the build: its version is then "3.54.1+digest". If the leader or this node
- * has extensions, a change that rows cannot express is not executed by another build; the database
- * is copied (docs/decisions/0018). */
+/* sqlite_build.c — detects members with other builds of SQLite or other extensions, for the log
+ * output and for /status. They store the same pages, but their queries, and their writes as the
+ * leader, can have other results. The version of a build with extensions is "3.54.1+digest". */
 #include "node_int.h"
-
-#define FILE_NAME "sqlite"
 
 const char *sqlite_build(const struct node *n)
 {
@@ -103,69 +84,6 @@ const char *sqlite_build_other(const struct node *n, raft_id id)
     return at < n->replication.builds.count && n->replication.builds.members[at].differs
                ? n->replication.builds.members[at].sqlite
                : NULL;
-}
-
-bool sqlite_build_mixed(const struct node *n)
-{
-    const struct wire_conf *conf = node_conf(n);
-    const struct node_builds *b = &n->replication.builds;
-
-    for (uint32_t i = 0; i < b->count; i++)
-        if (b->members[i].differs && conf_history_member_by_id(conf, b->members[i].id))
-            return true;
-    return false;
-}
-
-/* ---- entries --------------------------------------------------------------------------------- */
-
-bool sqlite_build_executes(const struct node *n, enum raft_entry_kind kind, struct slice payload)
-{
-    return kind != RAFT_ENTRY_NORMAL || n->replication.builds.accepted ||
-           (wire_cmd_is_for(payload, n->replication.builds.own) &&
-            wire_cmd_fits_extensions(payload, n->replication.builds.own,
-                                     db_extensions()->count > 0));
-}
-
-/* Sets builds.accepted if the operator has written the version of this program to raft/sqlite. */
-static int accepted_read(struct node *n, const char *log_dir)
-{
-    struct buf b;
-
-    buf_init(&b, NODE_FILE_BYTES_MAX);
-    int rc = log_dir_file_read(n->env, log_dir, FILE_NAME, &b);
-    struct slice text = buf_slice(&b);
-    while (text.len && text.data[text.len - 1] <= ' ')
-        text.len--;
-    n->replication.builds.accepted = slice_equal(text, version_of(slice_str(sqlite_build(n))));
-    buf_fini(&b);
-    return rc == ERR_NOT_FOUND ? 0 : rc;
-}
-
-int sqlite_build_check(struct node *n, const char *log_dir, uint64_t snapshot_index, bool alone,
-                       struct err_text *why)
-{
-    struct slice own = version_of(slice_str(sqlite_build(n)));
-    uint64_t foreign = n->replication.builds.foreign_index;
-
-    if (foreign <= snapshot_index)
-        return 0;
-    int rc = accepted_read(n, log_dir);
-    if (rc)
-        return err_set(why, rc, "%s/" FILE_NAME ": %s", log_dir, err_text_of(rc));
-    if (n->replication.builds.accepted)
-        env_log(n->env, "store",
-                "entries up to %llu of another version of SQLite are executed again",
-                (unsigned long long)foreign);
-    if (n->replication.builds.accepted || !alone)
-        return 0;
-    return err_set(
-        why, ERR_VERSION,
-        "%s contains writes that another version of SQLite executed before this node was "
-        "killed, or one with other extensions. This program has %.*s, which can compute other "
-        "values. Start the former program with its -extensions-path, stop it with SIGTERM, then "
-        "start this one. To accept other values: echo %.*s >%s/" FILE_NAME,
-        log_dir, (int)own.len, (const char *)own.data, (int)own.len, (const char *)own.data,
-        log_dir);
 }
 
 void sqlite_build_init(struct node *n)

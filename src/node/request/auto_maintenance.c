@@ -1,11 +1,11 @@
-/* auto_maintenance.c — automatic VACUUM and ANALYZE. The leader proposes an entry at intervals, so
- * that all nodes execute it at the same index. The interval starts at the last one, which every
+/* auto_maintenance.c — automatic VACUUM and ANALYZE. The leader executes them at intervals, like
+ * writes of clients. The interval starts at the last one, which every
  * node has from the log, or at the first write. Nothing is proposed if there was no write since.
  *
- *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► propose an entry ─► applied
+ *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
  *
- * A VACUUM writes the whole database again: to the WAL and, with the next snapshot, to the journal
- * of the image. */
+ * A VACUUM writes the whole database again: to a temporary file, the WAL, the log and, with the
+ * next snapshot, to the journal of the image. */
 #include "node_int.h"
 
 enum {
@@ -75,12 +75,12 @@ static void space_run(struct env_job *job)
         n->request.maintenance.free_bytes = UINT64_MAX;
 }
 
-/* A VACUUM needs 2.2 times the size of the database. One of them exists already: the image. If the
- * database is in memory, its WAL needs no disk space. */
+/* Temporary file, log and journal each take the size of the database, and so does a WAL on disk. */
 static uint64_t space_needed(const struct node *n)
 {
     uint64_t bytes = n->request.apply.state.page_count * (uint64_t)n->db_settings.page_size;
-    return n->config.db.on_disk ? bytes / 5 * 11 : bytes / 5 * 6;
+
+    return bytes * (n->config.db.on_disk ? 4 : 3);
 }
 
 static void space_known(struct env_job *job)

@@ -9,9 +9,6 @@ static const struct {
     [ACCESS_SERVING] = {"serving", USE_WRITER | USE_READ_QUEUE | USE_READ_START | USE_READ_PAUSE |
                                        USE_BACKUP | USE_PROPOSE | USE_SNAPSHOT |
                                        USE_SNAPSHOT_QUEUE | USE_SCRUB},
-    /* A read that pauses makes the VACUUM run in place. */
-    [ACCESS_VACUUMING] = {"vacuuming", USE_READ_QUEUE | USE_READ_PAUSE | USE_PROPOSE |
-                                           USE_SNAPSHOT_QUEUE | USE_SCRUB},
     [ACCESS_LOADING] = {"loading", USE_READ_QUEUE | USE_PROPOSE | USE_SNAPSHOT_QUEUE | USE_SCRUB},
     [ACCESS_STALLED] = {"stalled", USE_READ_QUEUE | USE_READ_START | USE_READ_PAUSE | USE_BACKUP |
                                        USE_SNAPSHOT | USE_SNAPSHOT_QUEUE | USE_SCRUB},

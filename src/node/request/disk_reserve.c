@@ -44,7 +44,7 @@ static void transfer_leadership(struct node *n)
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
     if (n->view.role != RAFT_LEADER || n->view.transferring ||
-        request_exec_blocks(&n->request.exec, n->applied_index) ||
+        n->request.writer.state != WRITER_IDLE ||
         (s->transfer_ns && s->transfer_term != term &&
          now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
         return;
@@ -129,9 +129,26 @@ static bool memory_is_low(const struct node *n)
            used > n->config.db.memory_bytes / 4 * 3;
 }
 
-const char *disk_reserve_refusal(struct node *n, const struct log_entry *e)
+/* A loaded file replaces the database. Log entries and chunks need memory beside it. */
+static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 {
+    const uint64_t others = 192 * 1024 * 1024, all = n->config.db.memory_bytes;
+    uint64_t max = all >= 4 * others ? all / 4 * 3 : all >= others / 3 * 4 ? all - others : all / 4;
+    struct wire_cmd c;
+
+    return !n->config.db.on_disk && all &&
+           wire_cmd_open(slice_of(e->payload, e->len), false, &c) == 0 && wire_cmd_loads(&c) &&
+           c.load.at + c.load.bytes.len > max;
+}
+
+const char *disk_reserve_refusal(struct node *n, const struct request_pending *w)
+{
+    const struct log_entry *e = w->payload;
+
     check_start(n);
+    if (w->kind == WIRE_LOAD && load_exceeds_memory(n, e))
+        return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
+               "less";
     bool memory = memory_is_low(n);
     if ((!n->request.space.low && !memory) || is_allowed(e))
         return NULL;

@@ -24,11 +24,17 @@ static uint32_t places(const struct node *n)
     return n->config.reader_jobs + n->config.reader_long_jobs;
 }
 
+/* Returns true if the read cannot start again on another connection. */
+static bool is_bound(const struct request_pending *w)
+{
+    return w->parts_end_ns != 0 || w->options.step != WIRE_STEP_NONE;
+}
+
 /* Returns true if the read may continue as a long one. */
 static bool has_place(const struct request_pending *w)
 {
     const struct node *n = w->node;
-    uint32_t borrowed = w->parts_end_ns ? n->config.reader_jobs - 1 : 0;
+    uint32_t borrowed = is_bound(w) ? n->config.reader_jobs - 1 : 0;
 
     return n->request.reading.long_count < n->config.reader_long_jobs + borrowed;
 }
@@ -45,7 +51,7 @@ static void too_long(struct request_pending *w)
         w->read.is_long = true;
         n->request.reads_running--;
         n->request.reading.long_count++;
-    } else if (w->parts_end_ns) {
+    } else if (is_bound(w)) {
         request_pending_fail(w, ERR_FULL, "too many long queries are running, try again later");
     } else {
         w->read.yields = true;

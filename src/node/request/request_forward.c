@@ -63,6 +63,9 @@ static void forward_send(struct request_pending *w, peer_conn c, struct buf *out
         .in_parts = w->options.in_parts,
         .payload = slice_of(w->payload->payload, w->payload->len),
         .further = w->options.further,
+        .session = w->session,
+        .step = w->options.step,
+        .transaction = w->options.transaction,
         .user = slice_of(w->forward.credentials, w->forward.user_len),
         .password =
             slice_of(w->forward.credentials ? w->forward.credentials + w->forward.user_len : NULL,
@@ -217,6 +220,8 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         .raft_index = got.raft_index,
         .served_by = m ? m->addr : "",
         .phases = got.phases,
+        .session = got.session,
+        .in_transaction = got.in_transaction,
         .forward_ns = env_now_ns(n->env) - w->forward.sent_ns,
     };
     if (a.more) {

@@ -10,18 +10,17 @@
 enum request_state {
     REQUEST_FREE = 0,
     REQUEST_SUBMITTED,    /* dispatched at the end of this turn */
-    REQUEST_WRITE_QUEUED, /* waits to be proposed */
-    REQUEST_EXECUTE,      /* in a job that executes it before it is proposed */
+    REQUEST_WRITE_QUEUED, /* waits for the writer, or to be proposed */
+    REQUEST_EXECUTE,      /* the writer executes it, or makes its entries */
     REQUEST_PROPOSED,     /* has a log index */
     REQUEST_CLASSIFY,     /* waits for, or is in, a READ job that checks if it only reads */
     REQUEST_CONFIRM,      /* linearizable, on the leader: Raft confirms the leadership */
     REQUEST_LEADER_INDEX, /* linearizable, on a follower: waits for the leader's commit index */
     REQUEST_INDEX,        /* waits until read_index.awaited is applied */
     REQUEST_READ,         /* waits for, or is in, a READ job that runs the query */
-    REQUEST_PAUSED,       /* the client is reading a part of the result */
+    REQUEST_PAUSED,       /* the client is reading a part, or it keeps a snapshot after its reply */
     REQUEST_FORWARD,      /* sent to the leader */
     REQUEST_RETRY,        /* the leader was not reachable: another attempt follows */
-    REQUEST_TENTATIVE,    /* waits for, or is in, a job that executes it and rolls it back */
 };
 
 enum request_class { CLASS_UNKNOWN, CLASS_READS, CLASS_WRITES };
@@ -29,11 +28,12 @@ enum request_class { CLASS_UNKNOWN, CLASS_READS, CLASS_WRITES };
 /* Copies of the fields of struct node_request. They do not change. */
 struct request_options {
     uint32_t encode;
-    bool forwarded, redirect, waits_while_connected, health, tentative, further, in_parts,
-        freshness_strict;
+    bool forwarded, redirect, waits_while_connected, health, further, in_parts, freshness_strict;
     int64_t freshness_ns;
     uint64_t linearizable_timeout_ms, db_timeout_ns, timeout_ms;
     uint64_t wait_index;
+    enum wire_step step;
+    uint64_t transaction;
 };
 
 /* The part of a request for read_index.c. */
@@ -63,6 +63,8 @@ struct request_read {
     bool replaced;             /* canceled, because the database is being replaced */
     bool is_long;              /* has a place for long reads, or waits for one */
     bool yields;               /* canceled, because no such place is free: it starts again */
+    bool kept;                 /* its connection counts in parts_count */
+    struct wire_results seen;  /* steps SNAPSHOT and READ */
     bool holds_wal;            /* wal_limit.c */
     uint64_t wal_bytes;        /* size of the WAL at its start */
     uint64_t deadline_ns;      /* of the statements; 0: none */
@@ -82,6 +84,7 @@ struct request_pending {
     enum wire_level level;
     enum request_class class;
     struct request_options options;
+    struct wire_session session; /* after its execution: the new one */
     struct log_entry *payload;
     struct env_timer timer;
     uint64_t submitted_ns;
@@ -101,8 +104,10 @@ struct request_pending {
     void (*release)(struct request_pending *w);
 
     /* Requests that go through the log. */
-    uint64_t limited_with; /* 1 + the schema_index with which its cost is limited; 0: none */
-    bool executed;         /* before it was proposed (request_exec.c) */
+    bool executed; /* the sink has its results */
+    bool aborted;  /* a COMMIT whose transaction and key are unknown */
+    int cancel_rc; /* writer_interrupt */
+    const char *cancel_text;
     uint64_t index, term;
     uint64_t proposed_ns, committed_ns;
     uint64_t strong_index; /* a strong read after its entry was applied; else 0 */
@@ -138,19 +143,22 @@ static inline uint64_t request_pending_ticket(const struct request_pending *w)
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc);
 struct request_pending *request_pending_find(struct node *n, uint64_t ticket); /* NULL: ended */
-/* Sets another payload. Returns the former one with its reference. */
-struct log_entry *request_pending_exchange(struct request_pending *w, struct log_entry *payload);
 /* These three end the request. It is freed now, or when its job has ended. */
 void request_pending_reply(struct request_pending *w, const struct node_answer *a);
 void request_pending_fail(struct request_pending *w, int rc, const char *text);
 void request_pending_discard(struct request_pending *w);
 void request_pending_free(struct request_pending *w);
+/* Replies, but the request stays until it is failed or discarded, which the client may do in the
+ * reply. Its timer is stopped. */
+void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a);
 void request_table_fini(struct request_table *t); /* when no request is pending */
 /* Replies with a part. Returns true: continue when part_out is false, which it may be already.
  * Returns false: the request was abandoned, and has ended. */
 bool request_pending_part(struct request_pending *w, const struct node_answer *a);
 void request_pending_next_part(struct request_pending *w);
 void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns);
+/* Sets the state WRITE_QUEUED and its timeout. */
+void request_pending_wait_for_writer(struct request_pending *w);
 /* The client's timeout does not limit the execution of SQL (http-api.md §2.3). A forwarded read
  * still ends when the other node has stopped waiting. */
 void request_pending_clear_timeout(struct request_pending *w);
@@ -171,24 +179,26 @@ void request_route_dispatch(struct request_pending *w);
 
 /* ---- request_write.c ------------------------------------------------------------------------- */
 
-void request_write_init(struct node *n);
-void request_write_queue(struct request_pending *w);
-/* Queues a request before all others. */
+/* Queues a request for the log: in `queue`, or with NULL in the one for its kind. It fails if the
+ * leader accepts no writes. */
+void request_write_queue(struct request_pending *w, struct list *queue);
+/* Queues an executed request before all others, without its results. */
 void request_write_again(struct request_pending *w);
-/* Proposes queued writes. Returns true if the next one must be executed first. */
-bool request_write_propose(struct node *n);
-/* Proposes sealed requests that are in no queue. After an error they are in none again. */
-int request_write_list(struct node *n, struct request_pending **requests, uint32_t count);
-/* Adds the leader's SQLite build, clock and random seed to a payload. */
-void request_write_seal(const struct node *n, struct log_entry *e, int64_t wall_ns);
+/* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
+void request_write_propose(struct node *n, bool loads);
+/* The request, which is in no queue, waits until entry `index` is applied. */
+void request_write_proposed(struct request_pending *w, uint64_t index);
 void request_write_on_appended(struct node *n, uint64_t first, uint32_t count);
-/* Fails the writes that wait for their proposal. New ones must already be refused. */
-void request_write_refuse_all(struct node *n, const char *text);
+/* Fails the writes that wait, or passes them to another leader (ERR_NOT_LEADER). text: may be NULL.
+ */
+void request_write_refuse_all(struct node *n, int rc, const char *text);
 void request_write_on_step_down(struct node *n);
 /* Proposals may be possible again. */
 void request_write_resume(struct node *n);
-/* Removes the request of a committed entry from its queue; NULL: there is none on this node. */
-struct request_pending *request_write_take(struct node *n, uint64_t index, uint64_t term);
+/* Replies to the requests of applied entries. entries: the last ones; count 0 after a snapshot. */
+void request_write_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
+/* Fails the requests of the entries up to index. */
+void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text);
 
 /* ---- request_read.c, read_long.c, wal_limit.c ------------------------------------------------ */
 
@@ -211,6 +221,8 @@ void request_read_init(struct node *n);
 /* Queues the request for a read connection. */
 void request_read_start(struct request_pending *w, bool classify);
 void request_read_start_next(struct node *n);
+/* Starts a request of step SNAPSHOT or READ. */
+void request_read_step(struct request_pending *w);
 /* Replies with rc, why and out of a read that has ended. */
 void request_read_reply(struct request_pending *w);
 void request_read_next_part(struct request_pending *w);
@@ -354,6 +366,8 @@ struct forwarded_reply {
     bool more;
     uint64_t raft_index;
     struct wire_phases phases;
+    struct wire_session session;
+    bool in_transaction;
     struct buf unsent; /* SENDING */
     void (*over)(struct forwarded_reply *r);
 };
@@ -376,23 +390,19 @@ void forwarded_reply_fini(struct node *n);
 struct request_module {
     struct request_table table;
     /* Queues of struct request_pending, by state. */
-    struct list submitted, write_queue, proposed, confirming, read_queue, paused, forwarding,
-        retrying;
+    struct list submitted, write_queue, entry_queue, proposed, confirming, read_queue, paused,
+        forwarding, retrying;
     struct env_turn turn; /* request_route_end_of_turn */
 
     /* Set by the module snapshot. */
     enum database_access access;
     const char *write_refusal; /* the response to writes while `access` does not allow them */
-    uint64_t undecided_index; /* nodes differ since, without a majority: no writes; 0: they agree */
 
     /* Writes. */
-    uint32_t *propose_bytes;        /* sizes of the entries of one proposal */
-    uint64_t proposed_ns;           /* time of the last one */
-    uint64_t peak_count;            /* recent maximum of writes without a reply */
-    struct env_timer collect_timer; /* armed: queued writes wait for more */
+    uint32_t *propose_bytes; /* sizes of the entries of one proposal */
     struct log_apply apply;
-    struct request_exec exec;
-    struct request_tentative tentative;
+    struct writer writer;
+    struct writer_holder holder;
     struct auto_maintenance maintenance;
     struct disk_reserve space;
 
@@ -400,7 +410,7 @@ struct request_module {
     struct read_connection *readers; /* config.reader_count */
     uint32_t readers_busy;           /* with a running or paused query */
     uint32_t reads_running;          /* short reads in a job */
-    uint32_t parts_count;            /* reads that have sent a part and are not complete */
+    uint32_t parts_count;            /* reads that keep their connection between two jobs */
     struct read_short short_reads;
     struct read_long reading;
     struct read_index_state read_index;

@@ -53,15 +53,39 @@ const char *request_pending_leader_text(const struct node *n, const char *before
     return t->text;
 }
 
-/* Returns true if a write waits because another one is being executed before its proposal. This
- * time does not count for its timeout, because each execution has a limit. */
-static bool is_held_up(const struct request_pending *w)
+/* A write waits as long as the writer works for others, because each of them has a limit. Returns 0
+ * if it continues to wait, or the error. */
+static int writer_wait(struct request_pending *w, struct err_text *t)
 {
     const struct node *n = w->node;
+    const struct writer *x = &n->request.writer;
+    const struct writer_holder *h = &n->request.holder;
+    uint64_t now_ns = env_now_ns(n->env), limit_ns = n->config.transaction.wait_ms * ENV_MS_NS;
+    bool transactions = h->transaction != 0 || !list_empty((struct list *)&h->waiting);
+    bool works = transactions || x->state != WRITER_IDLE || x->unpublished_count > 0 ||
+                 n->applied_index < x->barrier_index || n->applied_index < n->view.term_start_index;
 
-    return n->view.role == RAFT_LEADER && !n->view.transferring &&
-           request_exec_blocks(&n->request.exec, n->applied_index) &&
-           env_now_ns(n->env) - w->submitted_ns < LIMIT_WRITE_QUEUED_MS * ENV_MS_NS;
+    if (transactions && now_ns - w->submitted_ns >= limit_ns)
+        return err_set(t, ERR_BUSY,
+                       "database is locked: other transactions have used the writer for "
+                       "too long (-tx-busy-timeout); nothing was changed");
+    if (n->view.role != RAFT_LEADER || n->view.transferring || !works ||
+        now_ns - w->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
+        return err_set(t, ERR_TIMEOUT, "timed out enqueuing operation");
+    request_pending_wait_for_writer(w);
+    return 0;
+}
+
+void request_pending_wait_for_writer(struct request_pending *w)
+{
+    const struct node *n = w->node;
+    uint64_t now_ns = env_now_ns(n->env), at_ns = now_ns + n->config.apply_timeout_ms * ENV_MS_NS;
+    uint64_t busy_ns = w->submitted_ns + n->config.transaction.wait_ms * ENV_MS_NS;
+
+    if (w->options.forwarded && w->until_ns > now_ns && w->until_ns < at_ns)
+        at_ns = w->until_ns;
+    w->state = REQUEST_WRITE_QUEUED;
+    request_pending_set_timeout(w, busy_ns > now_ns && busy_ns < at_ns ? busy_ns : at_ns);
 }
 
 static void timed_out(struct env_timer *timer)
@@ -71,10 +95,6 @@ static void timed_out(struct env_timer *timer)
     struct err_text t;
     int rc = ERR_TIMEOUT;
 
-    if (w->state == REQUEST_WRITE_QUEUED && is_held_up(w)) {
-        request_pending_set_timeout(w, env_now_ns(n->env) + n->config.apply_timeout_ms * ENV_MS_NS);
-        return;
-    }
     if (w->part_out) {
         request_pending_fail(w, rc, "the client did not read the result");
         return;
@@ -102,7 +122,9 @@ static void timed_out(struct env_timer *timer)
         (void)request_pending_leader_text(n, "read tcp", "i/o timeout", &t);
         break;
     case REQUEST_WRITE_QUEUED:
-        (void)err_set(&t, rc, "timed out enqueuing operation");
+        rc = writer_wait(w, &t);
+        if (rc == 0)
+            return;
         break;
     case REQUEST_CLASSIFY:
     case REQUEST_READ:
@@ -113,19 +135,11 @@ static void timed_out(struct env_timer *timer)
                             "longer with the parameter timeout"
                           : "timed out waiting for a database connection");
         break;
-    case REQUEST_TENTATIVE:
-        (void)err_set(&t, rc, "timed out: the node is busy with other writes");
-        break;
     case REQUEST_EXECUTE:
-        (void)err_set(&t, rc, "timed out while it was executed: nothing is changed");
-        break;
     case REQUEST_FREE:
     case REQUEST_SUBMITTED:
     case REQUEST_PROPOSED:
-        (void)err_set(&t, rc, "%s",
-                      w->in_lane && w->options.db_timeout_ns
-                          ? "execute timeout"
-                          : "timed out; the outcome of a write is unknown");
+        (void)err_set(&t, rc, "timed out; the outcome of a write is unknown");
         break;
     }
     request_pending_fail(w, rc, t.text);
@@ -207,16 +221,6 @@ static int credentials_copy(struct request_pending *w, const struct wire_forward
     return 0;
 }
 
-struct log_entry *request_pending_exchange(struct request_pending *w, struct log_entry *payload)
-{
-    struct log_entry *former = w->payload;
-
-    w->node->request.table.live_bytes += payload->len;
-    w->node->request.table.live_bytes -= former->len;
-    w->payload = payload;
-    return former;
-}
-
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc)
 {
@@ -244,7 +248,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     w->options.forwarded = r->forwarded;
     w->options.redirect = r->redirect;
     w->options.waits_while_connected = r->waits_while_connected;
-    w->options.in_parts = r->f.in_parts;
+    w->options.in_parts = r->f.in_parts && r->f.step == WIRE_STEP_NONE;
     w->options.further = r->f.further;
     w->options.timeout_ms = r->f.timeout_ms;
     w->options.linearizable_timeout_ms = r->f.linearizable_timeout_ms;
@@ -253,7 +257,10 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     w->options.freshness_ns = r->freshness_ns;
     w->options.freshness_strict = r->freshness_strict;
     w->options.health = r->health;
-    w->options.tentative = r->tentative;
+    w->options.step = r->f.step;
+    w->options.transaction = r->f.transaction;
+    w->session = r->f.session;
+    w->read.seen = r->seen;
     /* One more attempt than the client requested: the first can fail on an old connection
      * (http-api.md §11.4). */
     w->forward.attempts_left = r->retries + 1;
@@ -350,6 +357,18 @@ void request_pending_reply(struct request_pending *w, const struct node_answer *
         w->reply(w->ctx, a);
     }
     release(w);
+}
+
+void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a)
+{
+    ASSERT(!w->answered && !w->abandoned);
+    env_timer_disarm(&w->timer);
+    w->answered = w->replying = true;
+    w->reply(w->ctx, a);
+    w->replying = false;
+    buf_reset(&w->out, 0);
+    if (w->abandoned)
+        release(w);
 }
 
 void request_pending_discard(struct request_pending *w)

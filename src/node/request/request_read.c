@@ -9,6 +9,9 @@
  * it keeps the connection, but not the lane. read_long.c limits the number of running reads. The
  * remaining connections of reader_count are for paused reads.
  *
+ * A read of a transaction also stays PAUSED after its reply, and keeps the connection with its
+ * snapshot. The next read of that transaction takes the connection over.
+ *
  * The client's timeout limits the time to wait for a connection. db_timeout, or
  * config.read_timeout_ns, limits the execution; this time starts when the read has a connection
  * (http-api.md §6.9). */
@@ -37,8 +40,8 @@ static void reader_give_back(struct request_pending *w)
     w->release = NULL;
     w->read.holds_wal = false;
     n->request.readers_busy--;
-    if (w->parts_end_ns)
-        n->request.parts_count--;
+    n->request.parts_count -= w->read.kept;
+    w->read.kept = false;
 }
 
 /* ---- in the READ lane ------------------------------------------------------------------------ */
@@ -80,6 +83,8 @@ static void read_query(struct request_pending *w)
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
         .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
         .describe = (w->options.encode & codec->describe_option) != 0,
+        .session = w->session,
+        .seen = w->options.step ? &w->read.seen : NULL,
         .deadline_ns = w->read.deadline_ns,
         .timeout_text = w->options.db_timeout_ns ? NULL : w->node->request.read_timeout_text.text,
         .sink = w->sink,
@@ -101,7 +106,8 @@ static void read_job_ends(struct request_pending *w, uint64_t began_ns)
 /* A request that was classified as a read: its level requires an index first. */
 static bool reads_later(const struct request_pending *w)
 {
-    return w->level == WIRE_LEVEL_LINEARIZABLE || w->level == WIRE_LEVEL_STRONG;
+    return w->options.step == WIRE_STEP_NONE &&
+           (w->level == WIRE_LEVEL_LINEARIZABLE || w->level == WIRE_LEVEL_STRONG);
 }
 
 static void read_run(struct env_job *job)
@@ -139,14 +145,15 @@ static void read_run_on(struct env_job *job)
 static void read_run_end(struct env_job *job)
 {
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    db_query_end(w->reader->reader);
+    if (w->reader->reader)
+        db_query_end(w->reader->reader);
 }
 
 /* ---- on the LOOP thread ---------------------------------------------------------------------- */
 
 void request_read_reply(struct request_pending *w)
 {
-    struct node_answer a = {.rc = w->rc, .raft_index = w->strong_index};
+    struct node_answer a = {.rc = w->rc, .raft_index = w->strong_index, .session = w->session};
 
     if (w->rc == 0 && w->out.failed) {
         a.rc = w->out.failed;
@@ -164,7 +171,14 @@ void request_read_reply(struct request_pending *w)
         histogram_add(&w->node->replication.latency.times.read_wait, a.phases.wait_ns);
         histogram_add(&w->node->replication.latency.times.read_run, a.phases.run_ns);
     }
-    request_pending_reply(w, &a);
+    if (a.rc || w->options.step == WIRE_STEP_NONE) {
+        request_pending_reply(w, &a);
+        return;
+    }
+    a.in_transaction = true;
+    a.writes = w->read.classify && !w->read.read_only;
+    a.seen = w->read.seen;
+    request_pending_reply_and_keep(w, &a);
 }
 
 static void read_ended(struct env_job *job)
@@ -202,28 +216,39 @@ static uint32_t parts_max(const struct node *n)
     return n->config.reader_count - n->config.reader_jobs - n->config.reader_long_jobs - 1;
 }
 
-/* The query pauses: sends the output to the requester, which then requests the next part. */
-static void read_paused(struct request_pending *w)
+/* The request keeps its connection after the job. Returns false if it has ended instead. */
+static bool read_keep(struct request_pending *w)
 {
     struct node *n = w->node;
-    struct node_answer a = {
-        .more = true, .body = buf_slice(&w->out), .raft_index = w->strong_index};
 
     if (w->abandoned) {
         request_read_end(w);
-        return;
-    }
-    if (!database_access_allows(n, USE_READ_PAUSE)) {
+    } else if (n->phase != NODE_OPEN) {
+        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+    } else if (w->read.replaced || !database_access_allows(n, USE_READ_PAUSE)) {
         request_pending_fail(w, ERR_CANCELED, replaced_text);
-        return;
+    } else if (!w->read.kept && n->request.parts_count >= parts_max(n)) {
+        request_pending_fail(w, ERR_FULL,
+                             w->options.step ? "too many transactions are reading, try again"
+                                             : "too many large results are being read, try again");
+    } else {
+        n->request.parts_count += !w->read.kept;
+        w->read.kept = true;
+        w->state = REQUEST_PAUSED;
+        list_push_back(&n->request.paused, &w->link);
+        return true;
     }
-    if (!w->parts_end_ns && n->request.parts_count >= parts_max(n)) {
-        request_pending_fail(w, ERR_FULL, "too many large results are being read, try again");
+    return false;
+}
+
+/* The query pauses: sends the output to the requester, which then requests the next part. */
+static void read_paused(struct request_pending *w)
+{
+    struct node_answer a = {
+        .more = true, .body = buf_slice(&w->out), .raft_index = w->strong_index};
+
+    if (!read_keep(w))
         return;
-    }
-    n->request.parts_count += !w->parts_end_ns;
-    w->state = REQUEST_PAUSED;
-    list_push_back(&n->request.paused, &w->link);
     if (!request_pending_part(w, &a))
         return;
     buf_reset(&w->out, 0);
@@ -276,8 +301,10 @@ static void read_done(struct env_job *job)
         read_again(w);
     else if (w->rc == DB_MORE)
         read_paused(w);
-    else
+    else if (w->options.step == WIRE_STEP_NONE)
         read_over(w);
+    else if (read_keep(w))
+        request_read_reply(w);
     request_read_start_next(n);
     n->events->job_ended(n);
 }
@@ -302,15 +329,17 @@ void request_read_start_next(struct node *n)
     for (struct request_pending *w; n->phase == NODE_OPEN &&
                                     database_access_allows(n, USE_READ_START) &&
                                     (w = read_long_start_next(n)) != NULL;) {
-        bool begins = !w->reader;
-        if (begins) {
+        bool begins = w->parts_end_ns == 0;
+        if (!w->reader) {
             w->reader = reader_take(n);
             w->release = request_read_end;
             wal_limit_hold(w);
             w->read.connected_ns = env_now_ns(n->env);
+        }
+        if (begins) {
             uint64_t limit_ns =
                 w->options.db_timeout_ns ? w->options.db_timeout_ns : n->config.read_timeout_ns;
-            w->read.deadline_ns = limit_ns ? w->read.connected_ns + limit_ns : 0;
+            w->read.deadline_ns = limit_ns ? env_now_ns(n->env) + limit_ns : 0;
         }
         if (w->read.queued_ns) {
             n->counters.reader_waits++;
@@ -370,6 +399,50 @@ void request_read_start(struct request_pending *w, bool classify)
     read_enqueue(w);
     if (!w->in_lane) /* all connections are busy */
         w->read.queued_ns = env_now_ns(w->node->env);
+}
+
+/* Returns the answered read that keeps the snapshot of a transaction; NULL: none. */
+static struct request_pending *snapshot_find(struct node *n, uint64_t transaction)
+{
+    for (struct list *l = n->request.paused.next; l != &n->request.paused; l = l->next) {
+        struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
+        if (w->options.step && w->options.transaction == transaction && !w->abandoned)
+            return w;
+    }
+    return NULL;
+}
+
+void request_read_step(struct request_pending *w)
+{
+    struct node *n = w->node;
+    bool first = w->options.step == WIRE_STEP_SNAPSHOT;
+    struct request_pending *last = first ? NULL : snapshot_find(n, w->options.transaction);
+
+    if (!first && !last) {
+        request_pending_fail(w, ERR_ABORTED,
+                             "the snapshot of the transaction has ended: it was open for too long "
+                             "while others wrote, or the database was replaced; nothing was "
+                             "changed: repeat the transaction");
+        return;
+    }
+    if (last) {
+        w->reader = last->reader;
+        w->release = request_read_end;
+        w->read.kept = w->read.holds_wal = true;
+        w->read.wal_bytes = last->read.wal_bytes;
+        w->read.connected_ns = last->read.connected_ns;
+        last->reader = NULL;
+        request_pending_free(last);
+    }
+    request_read_start(w, (w->options.encode & n->config.codec->describe_option) == 0);
+}
+
+void node_snapshot_release(struct node *n, uint64_t transaction)
+{
+    struct request_pending *w = snapshot_find(n, transaction);
+
+    if (w)
+        request_pending_discard(w);
 }
 
 void request_read_close_connections(struct node *n)

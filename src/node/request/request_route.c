@@ -11,10 +11,9 @@
  *
  * A REQUEST is first classified, on the node that would execute it as a read: if it only reads, its
  * level decides; otherwise it goes through the log. A forwarded request is never forwarded again. A
- * read waits for the client's wait_index on the node that executes it. A tentative request
- * is dispatched like a read, and is executed on the writer's connection. A REQUEST with an
- * idempotency key or a condition is treated like EXECUTE, because both are evaluated when the entry
- * is applied. */
+ * read waits for the client's wait_index on the node that executes it. The steps of a transaction
+ * go to the writer of the leader, except those that read its snapshot. A REQUEST with an
+ * idempotency key or a condition is treated like EXECUTE, because the writer evaluates both. */
 #include "node_int.h"
 
 void node_abandon(struct node *n, uint64_t ticket)
@@ -29,17 +28,17 @@ void node_abandon(struct node *n, uint64_t ticket)
 
 void node_cancel(struct node *n, uint64_t ticket)
 {
+    static const char text[] =
+        "the request was canceled, and has changed nothing: the client closed its "
+        "side of the connection before the answer came";
     struct request_pending *w = request_pending_find(n, ticket);
 
     if (!w || w->answered || w->abandoned || w->state == REQUEST_PROPOSED)
         return;
     if (w->state == REQUEST_FORWARD && w->kind != WIRE_QUERY && w->kind != WIRE_BACKUP)
         request_forward_cancel(w); /* the leader knows if the request is in the log */
-    else if (!request_exec_interrupt_in_group(w))
-        request_pending_fail(
-            w, ERR_CANCELED,
-            "the request was canceled, and has changed nothing: the client closed its "
-            "side of the connection before the answer came");
+    else if (!writer_interrupt(w, ERR_CANCELED, text))
+        request_pending_fail(w, ERR_CANCELED, text);
 }
 
 void node_request_next_part(struct node *n, uint64_t ticket)
@@ -71,8 +70,8 @@ static void dispatch_linearizable(struct request_pending *w)
         read_index_wait(w, w->read_index.index);
     else if (w->kind == WIRE_BACKUP)
         request_backup_start(w);
-    else if (w->options.tentative)
-        request_tentative_start(w);
+    else if (w->options.step)
+        request_read_step(w);
     else
         read_short_start(w);
 }
@@ -138,6 +137,18 @@ static bool must_classify(struct request_pending *w)
     return w->class == CLASS_UNKNOWN;
 }
 
+static void dispatch_step(struct request_pending *w, bool leader)
+{
+    if (w->options.step == WIRE_STEP_SNAPSHOT && w->level == WIRE_LEVEL_LINEARIZABLE)
+        dispatch_linearizable(w);
+    else if (w->options.step >= WIRE_STEP_SNAPSHOT)
+        request_read_step(w);
+    else if (leader)
+        writer_holder_dispatch(w);
+    else
+        request_forward(w);
+}
+
 static bool is_part_of_file(const struct request_pending *w)
 {
     struct wire_cmd cmd;
@@ -160,11 +171,8 @@ void request_route_dispatch(struct request_pending *w)
         dispatch_backup(w, leader);
         return;
     }
-    if (w->options.tentative) {
-        if (w->level == WIRE_LEVEL_LINEARIZABLE)
-            dispatch_linearizable(w);
-        else
-            request_tentative_start(w);
+    if (w->options.step) {
+        dispatch_step(w, leader);
         return;
     }
     /* The entry is applied: the read runs on this node, whichever node is leader now. */
@@ -183,7 +191,7 @@ void request_route_dispatch(struct request_pending *w)
     if (!log)
         dispatch_reads(w, leader);
     else if (leader)
-        request_write_queue(w);
+        request_write_queue(w, NULL);
     else
         request_forward(w);
 }
@@ -193,8 +201,7 @@ void request_route_end_of_turn(struct env_turn *t)
     struct node *n = t->ctx;
     struct list arrived;
 
-    if (env_timer_armed(&n->request.apply.collect_timer))
-        log_apply_start_next(n);
+    log_apply_end_of_turn(n);
     request_retry_end_of_turn(n);
     list_init(&arrived);
     for (struct list *l; (l = list_pop_front(&n->request.submitted));)
@@ -202,8 +209,6 @@ void request_route_end_of_turn(struct env_turn *t)
     for (struct list *l; (l = list_pop_front(&arrived));)
         request_route_dispatch(LIST_ENTRY(l, struct request_pending, link));
     read_index_end_of_turn(n);
-    if (request_write_propose(n))
-        request_exec_begin(n);
-    (void)request_tentative_start_next(n);
+    writer_end_of_turn(n);
     read_short_end_of_turn(n);
 }

@@ -27,7 +27,7 @@ static bool statements_get(const struct request_pending *w, struct node_running 
         wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &c) != 0 ||
         wire_cmd_loads(&c) || (c.flags & WIRE_CMD_MAINTENANCE))
         return false;
-    /* A request of a transaction begins with the statements of its earlier requests. */
+    /* The first write of a transaction begins with its earlier reads. */
     uint32_t earlier = c.results.count < c.statement_count ? c.results.count : 0;
     for (uint32_t i = 0; i <= earlier; i++)
         if (wire_cmd_next(&c, &out->sql, &params) != 0)
@@ -39,7 +39,7 @@ static bool statements_get(const struct request_pending *w, struct node_running 
 /* Only the first write of a group can take long, and only it can be interrupted. */
 static bool follows_in_group(const struct request_pending *w)
 {
-    return w->state == REQUEST_EXECUTE && w->node->request.exec.requests[0] != w;
+    return w->state == REQUEST_EXECUTE && w->node->request.writer.requests[0] != w;
 }
 
 static const char *state_text(const struct request_pending *w)
@@ -101,7 +101,7 @@ int node_running_end(struct node *n, uint64_t id, struct err_text *why)
     if (refusal)
         return err_set(why, ERR_INVALID, "%s", refusal);
     /* Not ERR_CANCELED: clients and the write queue repeat a request after that error. */
-    if (!request_exec_interrupt_in_group(w))
+    if (!writer_interrupt(w, ERR_SQL, ended_text))
         request_pending_fail(w, ERR_SQL, ended_text);
     return 0;
 }

@@ -13,7 +13,7 @@ enum database_access access_state(const struct node *n)
     if (n->snapshot.replace.step == REPLACE_STALLED)
         return ACCESS_STALLED;
     if (n->snapshot.replace.step != REPLACE_IDLE)
-        return n->snapshot.replace.load ? ACCESS_LOADING : ACCESS_VACUUMING;
+        return ACCESS_LOADING;
     return ACCESS_SERVING;
 }
 

@@ -8,13 +8,6 @@
 
 enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16, REPLACED_PAGE_BYTES = 4096 };
 
-/* A transaction is open between two jobs, or will be (request_exec.c): a task cannot start a read
- * transaction at a log index. */
-static bool writer_is_held(const struct node *n)
-{
-    return n->request.exec.state == EXEC_RUN || n->request.exec.state == EXEC_HELD;
-}
-
 static void task_run(struct env_job *job)
 {
     struct image_tasks *i = LIST_ENTRY(job, struct image_tasks, job);
@@ -45,8 +38,6 @@ void image_tasks_start_next(struct node *n)
     if (i->running || n->phase != NODE_OPEN || list_empty(&i->tasks))
         return;
     struct image_task *next = LIST_ENTRY(i->tasks.next, struct image_task, link);
-    if (next->lane == ENV_LANE_APPLY && writer_is_held(n))
-        return;
     list_remove(&next->link);
     i->running = next;
     i->job.run = task_run;
@@ -202,8 +193,8 @@ static int state_make(struct node *n, struct slice db_state)
               : image_tasks_encode_state(&n->snapshot.image.state, conf_index, &conf, db_state);
 }
 
-static int replace(void *ctx, enum db_replacement by, const struct db_snapshot_metadata *m,
-                   struct db_source *source, struct err_text *why)
+static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
+                   struct err_text *why)
 {
     struct node *n = ctx;
     struct image_metadata next = {.index = m->index, .term = m->term};
@@ -213,9 +204,7 @@ static int replace(void *ctx, enum db_replacement by, const struct db_snapshot_m
     int rc = state_make(n, m->state);
     next.state = buf_slice(&n->snapshot.image.state);
     if (rc == 0)
-        rc = image_replace(n->snapshot.image.image, &next,
-                           by == DB_BY_FILE ? n->snapshot.replace.vacuum_path : NULL,
-                           REPLACED_PAGE_BYTES);
+        rc = image_replace(n->snapshot.image.image, &next, NULL, REPLACED_PAGE_BYTES);
     if (rc)
         return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
                        err_text_of(rc));
@@ -232,15 +221,8 @@ static const struct db_replacer *replacer_fill(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
 
-    main_file_replace_path(n, r->vacuum_path, sizeof(r->vacuum_path));
-    r->replacer = (struct db_replacer){
-        .ctx = n, .vacuum_path = r->vacuum_path, .load_page = load_page, .replace = replace};
+    r->replacer = (struct db_replacer){.ctx = n, .load_page = load_page, .replace = replace};
     return &r->replacer;
-}
-
-void main_file_replace_path(const struct node *n, char *out, size_t cap)
-{
-    (void)snprintf(out, cap, "%s/rqlite-vacuum", n->dir);
 }
 
 /* ---- open, close ----------------------------------------------------------------------------- */

@@ -1,19 +1,17 @@
 /* main_file_replace.c — applies an entry that replaces the main file of the database: the end of a
- * load, or VACUUM on disk (rq/db.h, DB_PREPARE). No entry is applied until nothing uses the
+ * load (rq/db.h, DB_PREPARE). No entry is applied until nothing uses the
  * database and the snapshot has the index before this entry. Then the entry is applied within a
  * task of the image, which also opens the new file.
  *
  *   begin ─► reads and backups end ─► snapshot, if necessary ─► READ: close readers ─► APPLY ─► end
  *
- * If a VACUUM would have to end a backup or a long read, it runs in place instead: the outcome is
- * the same, but more data is written. A load waits for reads like snapshot_install.c, and cancels
+ * A load waits for reads like snapshot_install.c, and cancels
  * those that take too long.
  *
  * The snapshot can fail for lack of disk space, or wait for a reader in another process, for any
  * length of time. Then the entries are returned and the step is STALLED: the old database serves
  * reads, writes are refused with the cause, and a leader transfers leadership. When a snapshot has
- * succeeded, the entry is applied from the beginning. A VACUUM does not wait for another process:
- * it runs in place.
+ * succeeded, the entry is applied from the beginning.
  *
  * If another snapshot is about to be installed, or the database is damaged, the entries are
  * returned: the new snapshot contains them, or they are applied afterwards. */
@@ -68,10 +66,10 @@ static void replace_run(struct image_task *t)
 {
     struct node *n = t->node;
 
-    n->request.apply.entries[0].prepared = DB_PREPARED;
+    n->request.apply.entries[0].prepared = true;
     n->snapshot.replace.done = false; /* image_tasks.c sets it when the image was replaced */
     log_apply_run(n);
-    if (n->snapshot.replace.done && (n->request.apply.rc == 0 || n->request.apply.rc == DB_PREPARE))
+    if (n->snapshot.replace.done && n->request.apply.run_state.applied_index != 0)
         db_settings(n->db, &n->snapshot.replace.settings);
 }
 
@@ -88,14 +86,6 @@ static void readers_close(struct image_task *t)
     request_read_close_connections(t->node);
 }
 
-static void in_place(struct node *n)
-{
-    env_timer_disarm(&n->snapshot.replace.timer);
-    step_set(n, REPLACE_IDLE);
-    n->request.apply.entries[0].prepared = DB_IN_PLACE;
-    log_apply_repeat(n);
-}
-
 /* The snapshot must have the index before the entry. Otherwise a crash would lose the entries
  * between them. */
 static bool snapshot_is_current(const struct node *n)
@@ -110,15 +100,15 @@ static void stall(struct node *n)
     struct err_text why;
 
     (void)err_set(&r->stall, ERR_NOT_READY,
-                  "writes are refused until a %s has been applied, which needs a snapshot: %s",
-                  r->load ? "load" : "VACUUM", obstacle);
+                  "writes are refused until a load has been applied, which needs a snapshot: %s",
+                  obstacle);
     env_log(n->env, "store", "%s", r->stall.text);
     step_set(n, REPLACE_STALLED);
     env_timer_arm(&r->timer, 0);
     (void)err_set(&why, ERR_TIMEOUT,
                   "the write is committed; it is applied here after a snapshot: %s", obstacle);
     log_apply_abandon(n, ERR_TIMEOUT, why.text);
-    request_write_refuse_all(n, r->stall.text);
+    request_write_refuse_all(n, ERR_NOT_READY, r->stall.text);
     request_read_start_next(n);
 }
 
@@ -159,13 +149,7 @@ void main_file_replace_progress(struct node *n)
         stalled_progress(n);
         return;
     }
-    bool stalled = snapshot_take_stalled(n);
-    if (!r->load && (n->request.parts_count > 0 ||
-                     (stalled && n->snapshot.take.step == SNAPSHOT_WAIT_READERS))) {
-        in_place(n);
-        return;
-    }
-    if (stalled) {
+    if (snapshot_take_stalled(n)) {
         stall(n);
         return;
     }
@@ -191,11 +175,6 @@ static void timer_fired(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
 
-    if (n->snapshot.replace.step == REPLACE_WAIT_READERS && in_use(n) &&
-        !n->snapshot.replace.load) {
-        in_place(n);
-        return;
-    }
     if (n->snapshot.replace.step == REPLACE_WAIT_READERS)
         request_read_cancel_all(n, true);
     if (n->snapshot.replace.step == REPLACE_STALLED)
@@ -206,19 +185,10 @@ static void timer_fired(struct env_timer *timer)
 void main_file_replace_begin(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
-    struct wire_cmd cmd = {.kind = WIRE_CMD_EXECUTE};
 
     ASSERT(r->step == REPLACE_IDLE && !n->request.apply.busy && n->request.apply.count > 0);
-    int rc = wire_cmd_open(n->request.apply.entries[0].payload, true, &cmd);
-    ASSERT(rc == 0); /* the entry was decoded before */
-    r->load = cmd.kind == WIRE_CMD_LOAD_INSTALL;
     step_set(n, REPLACE_WAIT_READERS);
-    if (!r->load && (n->request.backup_count > 0 || n->request.parts_count > 0)) {
-        in_place(n);
-        return;
-    }
-    if (r->load)
-        request_read_cancel_all(n, false);
+    request_read_cancel_all(n, false);
     env_timer_arm(&r->timer, READS_TIMEOUT_MS * ENV_MS_NS);
     main_file_replace_progress(n);
 }
@@ -242,13 +212,4 @@ void main_file_replace_init(struct node *n)
 {
     n->snapshot.replace.task.node = n;
     env_timer_init(&n->snapshot.replace.timer, n->env, timer_fired, n);
-}
-
-void main_file_replace_remove_leftovers(struct node *n)
-{
-    char path[DB_PATH_MAX + 32];
-
-    main_file_replace_path(n, path, sizeof(path));
-    /* If this fails, the file is removed before the next VACUUM. */
-    (void)!env_file_remove(n->env, path);
 }

@@ -18,7 +18,7 @@ struct node_export_position node_export_position(const struct node *n)
         .former = n->former,
         .term = n->view.hard.term,
         .index = n->applied_index,
-        .digest = n->request.apply.state.digest,
+        .checksum = n->request.apply.state.checksum,
         .sqlite = sqlite_build(n),
     };
 }

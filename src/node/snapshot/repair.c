@@ -1,7 +1,6 @@
-/* repair.c — replaces the database of this node by that of another node if it is damaged or
- * different.
+/* repair.c — replaces the database of this node by that of another node if it is damaged.
  *
- *   damaged image at the start, different data, damage of a database on disk
+ *   damaged image at the start, a page without its checksum, damage of a database on disk
  *     ─► the database is not used ─► transfer leadership ─► receive a snapshot
  *     ─► snapshot_install.c ─► continue
  *   damaged image of a database in memory
@@ -16,15 +15,7 @@ enum { REPAIR_TRY_MS = 500 };
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
-static bool is_valid_source(const struct repair *r, raft_id id)
-{
-    for (uint32_t i = 0; i < r->source_count; i++)
-        if (r->sources[i] == id)
-            return true;
-    return r->source_count == 0;
-}
-
-/* Returns the leader if it has the correct data, otherwise each other node in turn; 0: none now. */
+/* Returns the leader, and sometimes each other node in turn; 0: none now. */
 static raft_id source_choose(struct node *n)
 {
     struct repair *r = &n->snapshot.repair;
@@ -33,26 +24,14 @@ static raft_id source_choose(struct node *n)
 
     if (leader == 0 || !conf)
         return 0; /* without a leader the commit index is unknown */
-    if (leader != n->id && is_valid_source(r, leader) && r->tries % 4 != 3)
+    if (leader != n->id && r->tries % 4 != 3)
         return leader;
     for (uint32_t i = 0; i < conf->count; i++) {
         raft_id id = conf->members[(r->tries + i) % conf->count].id;
-        if (id != n->id && is_valid_source(r, id) && peer_conns_to(n, id))
+        if (id != n->id && peer_conns_to(n, id))
             return id;
     }
     return 0;
-}
-
-/* Returns the index that the snapshot must include: entries that were applied on this node, and
- * those that another build of SQLite has executed (sqlite_build.c). Uncommitted entries of that
- * kind may have been removed from the log. */
-static uint64_t index_needed(const struct node *n)
-{
-    uint64_t foreign = n->replication.builds.foreign_index;
-
-    if (foreign > n->view.last_index)
-        foreign = n->view.last_index;
-    return foreign > n->applied_index ? foreign : n->applied_index;
 }
 
 static void receiver_try(struct node *n)
@@ -65,7 +44,7 @@ static void receiver_try(struct node *n)
     if (from == 0)
         return;
     r->tries++;
-    snapshot_receive_start(n, from, index_needed(n));
+    snapshot_receive_start(n, from, n->applied_index);
 }
 
 static void tried(struct env_timer *timer)
@@ -142,19 +121,6 @@ bool repair_on_damaged_database(struct node *n, const char *text)
     return n->snapshot.repair.exclusive;
 }
 
-void repair_on_different_data(struct node *n, const char *text, const raft_id *sources,
-                              uint32_t count)
-{
-    struct repair *r = &n->snapshot.repair;
-
-    if (r->exclusive)
-        return;
-    ASSERT(count > 0 && count <= RAFT_NODES_MAX);
-    memcpy(r->sources, sources, count * sizeof(*sources));
-    r->source_count = count;
-    repair_begin(n, REPAIR_DIVERGED, true, text);
-}
-
 void repair_finish(struct node *n)
 {
     struct repair *r = &n->snapshot.repair;
@@ -168,7 +134,6 @@ void repair_finish(struct node *n)
     r->why = REPAIR_NONE;
     r->exclusive = false;
     access_state_update(n);
-    r->source_count = 0;
     r->text.text[0] = '\0';
 }
 

@@ -51,7 +51,11 @@ static void notify_raft(struct node *n)
     if (rc)
         env_halt(n->env, "the image that was received contradicts the log");
     if (n->on_applied && x->index > before)
-        n->on_applied(n->on_applied_ctx, x->index, x->state.digest);
+        n->on_applied(n->on_applied_ctx, x->index, x->state.checksum);
+    n->request.apply.captured_index = x->index;
+    n->request.apply.obstacle.text[0] = '\0';
+    n->events->captured(n);
+    request_write_on_applied(n, NULL, 0);
     read_index_on_applied(n);
     env_log(n->env, "snapshot", "installed the snapshot of index %llu",
             (unsigned long long)x->index);
@@ -162,8 +166,9 @@ void snapshot_install_progress(struct node *n)
 
     if (x->step != INSTALL_WAIT || n->phase != NODE_OPEN ||
         n->snapshot.replace.step != REPLACE_IDLE || n->request.apply.busy ||
-        n->request.apply.load.busy || n->request.readers_busy || n->request.backup_count ||
-        (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
+        n->request.apply.load.busy || n->request.apply.capture_busy ||
+        n->request.writer.state == WRITER_RUNNING || n->request.readers_busy ||
+        n->request.backup_count || (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
     step_set(n, INSTALL_SWITCH);
     if (early && !late)
@@ -174,6 +179,20 @@ void snapshot_install_progress(struct node *n)
         install_drop(n);
     else
         image_tasks_submit(n, &x->task, ENV_LANE_READ, readers_close, readers_closed);
+}
+
+static bool has_checksums_of_log(const struct image_receive *receive, struct slice db_state)
+{
+    const struct image_metadata *m = image_receive_metadata(receive);
+    struct db_snapshot_metadata pages = {.state = db_state};
+    const uint32_t *sums[DB_SET_LOAD];
+
+    for (unsigned i = 0; i < DB_SET_LOAD; i++) {
+        pages.page_bytes[i] = m->set[i].page_bytes;
+        pages.page_count[i] = m->set[i].page_count;
+        sums[i] = image_receive_sums(receive, (enum image_set)i);
+    }
+    return db_snapshot_check(&pages, sums) == 0;
 }
 
 void snapshot_install_start(struct node *n, struct image_receive *receive)
@@ -191,6 +210,12 @@ void snapshot_install_start(struct node *n, struct image_receive *receive)
     if (image_tasks_decode_state(m->state, &x->conf_index, &x->conf, &db_state) ||
         x->conf.cluster_id != n->cluster_id) {
         env_log(n->env, "snapshot", "the state beside a received image is malformed");
+        x->index = 0;
+    } else if (!has_checksums_of_log(receive, db_state)) {
+        env_log(
+            n->env, "snapshot",
+            "refusing the snapshot of index %llu: its pages do not have the checksums of the log",
+            (unsigned long long)x->index);
         x->index = 0;
     }
     request_read_cancel_all(n, false);

@@ -262,9 +262,7 @@ struct main_file_replace {
     enum replace_step step;
     struct image_task task;
     struct env_timer timer; /* limits WAIT_READERS; repeats a failed snapshot */
-    bool load;              /* the entry is the end of a load; else a VACUUM */
     uint64_t index, term;   /* of the entry */
-    char vacuum_path[DB_PATH_MAX + 32];
     struct db_replacer replacer;
     struct err_text stall; /* the response to writes while the step is STALLED */
     uint64_t transfer_ns;  /* of the last leadership transfer in that step; 0: none */
@@ -279,14 +277,10 @@ void main_file_replace_init(struct node *n);
 void main_file_replace_begin(struct node *n);
 void main_file_replace_progress(struct node *n);
 void main_file_replace_stop(struct node *n);
-/* Returns the path of the file that VACUUM creates. */
-void main_file_replace_path(const struct node *n, char *out, size_t cap);
-/* Removes that file of a crashed process. LOG. */
-void main_file_replace_remove_leftovers(struct node *n);
 
 /* ---- repair.c, scrub.c ----------------------------------------------------------------------- */
 
-enum repair_reason { REPAIR_NONE, REPAIR_DAMAGED, REPAIR_DIVERGED };
+enum repair_reason { REPAIR_NONE, REPAIR_DAMAGED };
 
 struct repair {
     enum repair_reason why;
@@ -294,8 +288,6 @@ struct repair {
     struct err_text text; /* the damage; with NONE: damage that cannot be repaired */
     int64_t since_ns;     /* wall clock */
     uint32_t tries;
-    raft_id sources[RAFT_NODES_MAX]; /* nodes with the correct data */
-    uint32_t source_count;           /* 0: all other nodes */
     struct env_timer timer;
 };
 
@@ -314,46 +306,12 @@ void repair_init(struct node *n);
 void repair_on_damage(struct node *n, const char *text);
 /* Returns false if no other member can replace the database. */
 bool repair_on_damaged_database(struct node *n, const char *text);
-void repair_on_different_data(struct node *n, const char *text, const raft_id *sources,
-                              uint32_t count);
 /* Returns true if there is another voter. */
 bool repair_possible(const struct node *n);
 void repair_finish(struct node *n);
 void repair_stop(struct node *n);
 void scrub_start(struct node *n);
 void scrub_stop(struct node *n);
-
-/* ---- digest_compare.c ------------------------------------------------------------------------ */
-
-/* The digests of the nodes at one index. */
-struct digest_mark {
-    uint64_t index; /* 0: free */
-    uint64_t own;
-    bool own_known;
-    uint32_t other_count;
-    struct {
-        raft_id id;
-        uint64_t digest;
-    } others[RAFT_NODES_MAX];
-};
-
-enum { NODE_MARKS = 32 };
-struct digest_compare {
-    struct digest_mark marks[NODE_MARKS];
-    uint64_t marked;      /* newest index with a digest of this node */
-    uint64_t seen;        /* applied index when the timer last fired */
-    struct err_text text; /* the difference at request_module.undecided_index */
-    struct env_timer timer;
-};
-
-void digest_compare_init(struct node *n);
-void digest_compare_on_message(struct node *n, peer_conn c, raft_id from,
-                               const struct wire_frame *f);
-void digest_compare_on_applied(struct node *n);
-void digest_compare_on_connect(struct node *n, peer_conn c);
-void digest_compare_on_members_changed(struct node *n);
-void digest_compare_discard(struct node *n);
-void digest_compare_stop(struct node *n);
 
 /* ---- node_export.c --------------------------------------------------------------------------- */
 
@@ -385,7 +343,6 @@ struct snapshot_module {
     struct main_file_replace replace;
     struct repair repair;
     struct scrub scrub;
-    struct digest_compare digest;
     struct node_export exported;
 };
 

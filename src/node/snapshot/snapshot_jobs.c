@@ -109,14 +109,16 @@ static int pin(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
     const struct db_capture_sink *sink = n->config.db.capture;
-    int rc = 0;
+    int rc = db_snapshot_begin(n->db, &c->pinned, &c->task.why);
 
-    if (sink) {
-        struct db_state state;
-        db_state(n->db, &state);
-        rc = sink->sync(sink->ctx, state.applied_index);
+    if (rc || !sink)
+        return rc;
+    rc = sink->sync(sink->ctx, db_capture_flush(n->db));
+    if (rc) {
+        db_snapshot_end(c->pinned, false);
+        c->pinned = NULL;
     }
-    return rc ? rc : db_snapshot_begin(n->db, &c->pinned, &c->task.why);
+    return rc;
 }
 
 static int run_step(struct snapshot_take *c)

@@ -10,7 +10,8 @@ static bool due_by_entries(const struct node *n)
     uint64_t since = n->snapshot.take.index > n->snapshot.image.index ? n->snapshot.take.index
                                                                       : n->snapshot.image.index;
 
-    return n->applied_index > since && n->applied_index - since >= n->config.snapshot.entries;
+    return n->request.apply.state.complete_index > since &&
+           n->request.apply.state.complete_index - since >= n->config.snapshot.entries;
 }
 
 static bool due_by_bytes(const struct node *n)
@@ -36,7 +37,8 @@ static bool due_by_load(const struct node *n)
 
 static bool may_begin(const struct node *n)
 {
-    return snapshot_take_possible(n) && n->applied_index > n->snapshot.image.index;
+    return snapshot_take_possible(n) &&
+           n->request.apply.state.complete_index > n->snapshot.image.index;
 }
 
 static void check_now(struct node *n)
@@ -74,9 +76,7 @@ bool snapshot_policy_final(struct node *n, void (*done)(void *ctx, int rc, const
                            void *ctx)
 {
     n->snapshot.take.final = true;
-    /* Another build would refuse even an entry that changed nothing (sqlite_build.c). */
-    bool executed = n->replication.builds.own_index > n->snapshot.image.index;
-    return (n->request.apply.state.bytes_since_snapshot > 0 || executed) &&
+    return n->request.apply.state.bytes_since_snapshot > 0 &&
            n->snapshot.replace.step == REPLACE_IDLE &&
            node_snapshot(n, n->config.snapshot.trailing, done, ctx) == 0;
 }

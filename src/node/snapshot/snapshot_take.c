@@ -103,6 +103,7 @@ static void apply_resume(struct node *n)
         return;
     n->request.apply.paused = false;
     log_apply_start_next(n);
+    request_write_resume(n);
 }
 
 bool snapshot_take_possible(const struct node *n)
@@ -141,6 +142,8 @@ static void log_failure(struct snapshot_take *c)
 
     env_log(n->env, "snapshot", "%s", c->task.why.text);
     c->obstacle = c->task.why;
+    if (c->task.rc == ERR_CORRUPT)
+        (void)n->events->damaged(n, c->task.why.text);
     n->counters.snapshots_failed++;
     n->counters.snapshots_asked_failed += c->manual.started;
 }
@@ -232,8 +235,9 @@ static bool step_succeeded(struct snapshot_take *c)
         end(c);
         return false;
     }
-    if (rc == ERR_CORRUPT && writes_files)
-        env_halt(n->env, "the journal of the image is damaged");
+    if (rc == ERR_CORRUPT) /* the next start does not use the WAL */
+        env_halt(n->env,
+                 writes_files ? "the journal of the image is damaged" : "the WAL is damaged");
     if (rc == 0) {
         c->obstacle.text[0] = '\0';
     } else if (rc == ERR_BUSY && !writes_files) {
@@ -412,7 +416,8 @@ int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *c
         return ERR_NOT_READY;
     if (c->manual.done)
         return ERR_BUSY;
-    if (n->applied_index == n->snapshot.image.index && snapshot_take_possible(n))
+    if (n->request.apply.state.complete_index == n->snapshot.image.index &&
+        snapshot_take_possible(n))
         return ERR_EXISTS;
     c->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
     snapshot_take_resume(n);
@@ -430,7 +435,8 @@ void snapshot_take_resume(struct node *n)
 void snapshot_take_request(struct node *n)
 {
     if (snapshot_take_possible(n) &&
-        (n->applied_index > n->snapshot.image.index || n->snapshot.policy.wanted))
+        (n->request.apply.state.complete_index > n->snapshot.image.index ||
+         n->snapshot.policy.wanted))
         snapshot_take_begin(n);
 }
 

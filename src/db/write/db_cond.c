@@ -1,12 +1,10 @@
-/* db_cond.c — evaluates the condition of a write when the entry is applied, before its statements.
- * At this point all earlier entries are applied and no later one, so the result is equal on all
- * nodes.
+/* db_cond.c — evaluates the condition of a write on the tip, directly before its statements.
  *
- *   if_index   true if no entry after that index changed data (struct db, changed_index)
+ *   if_index   true if nothing has changed data after the request that returned this index
  *   if, is     true if the query returns exactly these rows; without `is`: at least one row
  *
- * The query runs like a read through the log: it changes nothing, and may read what entries may
- * read. */
+ * Several requests can share an entry. Its index then does not tell which of them a client has
+ * seen, so if_index is false for it. */
 #include "db_int.h"
 
 /* ---- validation ------------------------------------------------------------------------------ */
@@ -59,8 +57,7 @@ struct checker {
     struct wire_cmd rows; /* expected rows that were not compared yet */
     uint64_t count;       /* rows that matched */
     bool differs;
-    struct err_text *why;
-    bool failed;
+    struct err_text *why; /* stays empty unless the query fails */
 };
 
 static struct checker *checker_of(struct db_sink *s)
@@ -126,7 +123,6 @@ static void on_error(struct db_sink *s, bool as_query, struct slice text)
     (void)as_query;
     (void)err_set(j->why, ERR_SQL, "condition: %.*s",
                   text.len < ERR_TEXT_MAX ? (int)text.len : ERR_TEXT_MAX, (const char *)text.data);
-    j->failed = true;
 }
 
 static void on_columns(struct db_sink *s, const struct db_columns *c)
@@ -141,84 +137,64 @@ static void on_end(struct db_sink *s, uint64_t elapsed_ns)
     (void)elapsed_ns;
 }
 
-static enum db_cond_result verdict_of(struct checker *j)
+static bool is_met(struct checker *j)
 {
     struct slice none;
     uint32_t params;
 
-    if (j->failed)
-        return DB_CONDITION_FAILED;
     if (!j->exactly)
-        return j->count ? DB_CONDITION_MET : DB_CONDITION_UNMET;
-    if (j->differs || wire_cmd_next(&j->rows, &none, &params) == 0)
-        return DB_CONDITION_UNMET;
-    return DB_CONDITION_MET;
+        return j->count > 0;
+    return !j->differs && wire_cmd_next(&j->rows, &none, &params) != 0;
 }
 
 /* ---- evaluation ------------------------------------------------------------------------------ */
 
-static int query_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_cond *out)
+static int query_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_run *write, bool *met,
+                          struct err_text *why)
 {
     static const struct db_sink_ops ops = {
         .columns = on_columns, .row = on_row, .end = on_end, .error = on_error};
-    struct checker j = {.sink.ops = &ops, .exactly = cmd->flags & WIRE_CMD_IS, .why = &out->why};
-    struct db_run run = {
-        .conn = d->writer,
-        .stmts = &d->stmts,
-        .authorizer = &d->authorizer,
-        .env = d->env,
-        .mode = DB_RUN_QUERY,
-        .sink = &j.sink,
-        .timeout_text = "",
-        .schema_touched = &d->schema.touched,
-        .in_batch = out->in_batch,
-    };
+    struct checker j = {.sink.ops = &ops, .exactly = cmd->flags & WIRE_CMD_IS, .why = why};
+    struct db_run run = *write;
     uint32_t params;
     bool ok;
-
     struct slice sql = query_of(cmd, &j.rows, &params);
     const char *refused = text_refused(sql);
+
     if (refused) {
-        (void)err_set(&out->why, ERR_SQL, "%s", refused);
-        out->verdict = DB_CONDITION_FAILED;
+        (void)err_set(why, ERR_SQL, "%s", refused);
         return 0;
     }
-    int rc = db_params_read(&d->params, &j.rows, params);
-    run.params = d->params;
-    d->authorizer.mode = DB_AUTHORIZER_STRONG;
+    int rc = db_params_read(&d->writer.params, &j.rows, params);
+    run.params = d->writer.params;
+    run.mode = DB_RUN_QUERY;
+    run.sink = &j.sink;
+    run.failure = NULL;
     if (rc == 0)
         rc = db_run_text(&run, sql, &ok);
-    d->authorizer.mode = DB_AUTHORIZER_WRITER;
-    out->stopped = run.stopped;
-    out->verdict = verdict_of(&j);
+    write->stopped = run.stopped;
+    *met = why->text[0] == '\0' && is_met(&j);
     return rc;
 }
 
-int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, bool in_batch, struct db_cond *out)
+int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_run *run, bool *met)
 {
+    const struct db_replicated *s = &d->writer.state;
+    struct db_sink *sink = run->sink;
+    struct err_text why;
     int rc = 0;
 
-    ASSERT(in_batch != sqlite3_get_autocommit(d->writer));
-    out->in_batch = in_batch;
-    out->stopped = false;
-    out->verdict = DB_CONDITION_MET;
-    out->why.text[0] = '\0';
-    if ((cmd->flags & WIRE_CMD_IF_INDEX) && d->changed_index > cmd->if_index)
-        out->verdict = DB_CONDITION_UNMET;
-    else if (cmd->flags & WIRE_CMD_IF)
-        rc = query_evaluate(d, cmd, out);
-    if (cmd->flags & (WIRE_CMD_IF_INDEX | WIRE_CMD_IF))
-        db_fold(&d->digest, out->verdict);
-    return rc;
-}
-
-void db_cond_report(const struct db_cond *c, struct db_sink *sink)
-{
-    ASSERT(c->verdict != DB_CONDITION_MET);
-    if (!sink)
-        return;
-    if (c->verdict == DB_CONDITION_UNMET && sink->ops->note)
+    why.text[0] = '\0';
+    *met =
+        !(cmd->flags & WIRE_CMD_IF_INDEX) || s->changed_index + s->changed_by_many <= cmd->if_index;
+    if (*met && (cmd->flags & WIRE_CMD_IF)) {
+        *met = false;
+        rc = query_evaluate(d, cmd, run, met, &why);
+    }
+    if (rc || *met)
+        return rc;
+    if (why.text[0] == '\0' && sink->ops->note)
         sink->ops->note(sink, DB_NOTE_UNMET, 0);
-    sink->ops->request_error(sink, c->verdict == DB_CONDITION_UNMET ? slice_str("condition not met")
-                                                                    : slice_str(c->why.text));
+    sink->ops->request_error(sink, slice_str(why.text[0] ? why.text : "condition not met"));
+    return 0;
 }

@@ -1,5 +1,5 @@
-/* db_outcome.c — records the outcome of an entry with an idempotency key while it is sent to the
- * client, and sends it again later (db_idempotency.c). The record is equal on all nodes. It
+/* db_outcome.c — records the outcome of a write with an idempotency key while it is sent to the
+ * client, and sends it again later (db_idempotency.c). The record
  * contains all calls of the sink except execution times. It also contains the tables of the
  * columns, because only some clients request qualified names.
  *
@@ -12,8 +12,7 @@
  *   text:      u32 length, bytes
  *   value:     u8 type; INTEGER i64; REAL f64 bits; TEXT, BLOB as a text
  *
- * Integers are little-endian. Rows are recorded even if the client accepts no more of them, because
- * most nodes have no client. */
+ * Integers are little-endian. Rows are recorded even if the client accepts no more of them. */
 #include "db_int.h"
 #include <rq/util/endian.h>
 
@@ -109,8 +108,7 @@ static void on_reset(struct db_sink *s)
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client)
-        r->client->ops->reset(r->client);
+    r->client->ops->reset(r->client);
     buf_truncate(&r->bytes, 0);
     (void)buf_append_byte(&r->bytes, FORM_CALLS);
 }
@@ -119,8 +117,7 @@ static void on_blank(struct db_sink *s, bool as_query)
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client)
-        r->client->ops->blank(r->client, as_query);
+    r->client->ops->blank(r->client, as_query);
     (void)buf_append_byte(&r->bytes, 'b');
     (void)buf_append_byte(&r->bytes, as_query);
 }
@@ -130,8 +127,7 @@ static void on_write(struct db_sink *s, int64_t last_insert_id, int64_t rows_aff
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client)
-        r->client->ops->write(r->client, last_insert_id, rows_affected, elapsed_ns);
+    r->client->ops->write(r->client, last_insert_id, rows_affected, elapsed_ns);
     (void)buf_append_byte(&r->bytes, 'w');
     put_int(&r->bytes, (uint64_t)last_insert_id);
     put_int(&r->bytes, (uint64_t)rows_affected);
@@ -144,8 +140,7 @@ static void on_columns(struct db_sink *s, const struct db_columns *c)
     ASSERT(c->tables); /* `tables` of struct db_run was set */
     ASSERT(c->count <= CELLS_MAX);
     r->client_full = false;
-    if (r->client)
-        report_columns(r->client, r->qualify, c);
+    report_columns(r->client, r->qualify, c);
     (void)buf_append_byte(&r->bytes, 'c');
     put_count(&r->bytes, c->count);
     for (uint32_t i = 0; i < c->count; i++) {
@@ -159,20 +154,19 @@ static int on_row(struct db_sink *s, const struct db_value *values, uint32_t cou
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client && !r->client_full)
+    if (!r->client_full)
         r->client_full = r->client->ops->row(r->client, values, count) != 0;
     (void)buf_append_byte(&r->bytes, 'r');
     for (uint32_t i = 0; i < count && !r->bytes.failed; i++)
         put_value(&r->bytes, &values[i]);
-    return r->bytes.failed && (!r->client || r->client_full) ? r->bytes.failed : 0;
+    return r->bytes.failed && r->client_full ? r->bytes.failed : 0;
 }
 
 static void on_end(struct db_sink *s, uint64_t elapsed_ns)
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client)
-        r->client->ops->end(r->client, elapsed_ns);
+    r->client->ops->end(r->client, elapsed_ns);
     (void)buf_append_byte(&r->bytes, 'e');
 }
 
@@ -180,8 +174,7 @@ static void on_error(struct db_sink *s, bool as_query, struct slice text)
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client)
-        r->client->ops->error(r->client, as_query, text);
+    r->client->ops->error(r->client, as_query, text);
     (void)buf_append_byte(&r->bytes, 'x');
     (void)buf_append_byte(&r->bytes, as_query);
     put_text(&r->bytes, text);
@@ -191,7 +184,7 @@ static void on_note(struct db_sink *s, enum db_note note, uint64_t index)
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client && r->client->ops->note)
+    if (r->client->ops->note)
         r->client->ops->note(r->client, note, index);
     r->note = note;
 }
@@ -200,8 +193,7 @@ static void on_request_error(struct db_sink *s, struct slice text)
 {
     struct db_outcome_record *r = record_of(s);
 
-    if (r->client)
-        r->client->ops->request_error(r->client, text);
+    r->client->ops->request_error(r->client, text);
     buf_truncate(&r->bytes, 0);
     (void)buf_append_byte(&r->bytes, FORM_CALLS);
     (void)buf_append_byte(&r->bytes, 'X');

@@ -1,24 +1,19 @@
-/* db_maintenance.c — automatic VACUUM and ANALYZE, which the leader proposes at intervals
+/* db_maintenance.c — automatic VACUUM and ANALYZE, which the leader executes at intervals
  * (rq/db.h). The time of the last ones is part of the replicated state, so every later leader has
- * it. Called by db_entry_run.c.
+ * it. Called by db_request.c.
  *
- * ANALYZE reads a limited number of rows of each index. So its result depends only on the content,
- * as it must, and a large table costs no more than a small one. PRAGMA optimize would depend on the
- * statements that one connection has executed. */
+ * ANALYZE reads a limited number of rows of each index, so a large table costs no more than a small
+ * one. */
 #include "db_int.h"
 
 enum { ANALYSIS_ROWS = 1000 };
 
 static int analysis_limit(struct db *d, int rows)
 {
-    enum db_authorizer_mode mode = d->authorizer.mode;
     char sql[64];
 
     (void)snprintf(sql, sizeof(sql), "PRAGMA analysis_limit=%d", rows);
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    int rc = db_exec(d->writer, sql, NULL);
-    d->authorizer.mode = mode;
-    return rc;
+    return db_exec_internal(&d->writer.authorizer, sql, NULL);
 }
 
 static bool is_vacuum(const struct wire_cmd *cmd)
@@ -35,15 +30,15 @@ int db_maintenance_begin(struct db *d)
     return analysis_limit(d, ANALYSIS_ROWS);
 }
 
-int db_maintenance_end(struct db *d, uint64_t index, const struct wire_cmd *cmd, bool failed,
-                       uint64_t began_ns)
+int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns)
 {
     bool vacuum = is_vacuum(cmd);
-    struct db_maintenance_time *last = vacuum ? &d->maintenance.vacuum : &d->maintenance.optimize;
+    struct db_maintenance_time *last =
+        vacuum ? &d->writer.state.maintenance.vacuum : &d->writer.state.maintenance.optimize;
     struct db_maintenance_counts *counts = vacuum ? &d->counters.vacuums : &d->counters.optimizes;
 
-    last->wall_ns = cmd->wall_ns;
-    last->index = index;
+    last->wall_ns = d->writer.wall_ns;
+    last->index = DB_NEXT_ENTRY;
     counts->done += !failed;
     counts->failed += failed;
     counts->last_ns = env_now_ns(d->env) - began_ns;

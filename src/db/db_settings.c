@@ -39,23 +39,31 @@ static void pragmas_get(sqlite3 *conn, struct db_pragmas *p)
     pragma_text(conn, "wal_autocheckpoint", p->wal_autocheckpoint, sizeof(p->wal_autocheckpoint));
 }
 
+static void writer_get(struct db *d, struct db_settings *out)
+{
+    uint32_t settings = atomic_load(&d->reader_settings);
+    sqlite3 *conn = NULL;
+
+    db_context_query(0, 1);
+    if (db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &conn, NULL) == 0 &&
+        db_settings_apply(conn, 0, settings) == 0) {
+        pragmas_get(conn, &out->rw);
+        out->max_page_count = pragma_number(conn, "max_page_count");
+        out->cache_size = pragma_number(conn, "cache_size");
+        out->hard_heap_limit = pragma_number(conn, "hard_heap_limit");
+        out->soft_heap_limit = pragma_number(conn, "soft_heap_limit");
+    }
+    (void)sqlite3_close(conn);
+    db_context_idle();
+}
+
 void db_settings(struct db *d, struct db_settings *out)
 {
     struct db_reader *r = NULL;
 
-    ASSERT(sqlite3_get_autocommit(d->writer));
     memset(out, 0, sizeof(*out));
-    enum db_authorizer_mode mode = d->authorizer.mode;
-    d->authorizer.mode = DB_AUTHORIZER_OFF;
-    db_context_entry(0, 0, 0);
-    pragmas_get(d->writer, &out->rw);
-    out->page_size = pragma_number(d->writer, "page_size");
-    out->max_page_count = pragma_number(d->writer, "max_page_count");
-    out->cache_size = pragma_number(d->writer, "cache_size");
-    out->hard_heap_limit = pragma_number(d->writer, "hard_heap_limit");
-    out->soft_heap_limit = pragma_number(d->writer, "soft_heap_limit");
-    db_context_idle();
-    d->authorizer.mode = mode;
+    out->page_size = DB_PAGE_BYTES;
+    writer_get(d, out);
     if (db_reader_open(d, &r, NULL))
         return;
     r->authorizer.mode = DB_AUTHORIZER_OFF;

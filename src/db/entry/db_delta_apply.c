@@ -1,0 +1,117 @@
+/* db_delta_apply.c — applies the entries of another node's writer. Each page is built from its
+ * published content and appended to the WAL. The last entry of a transaction publishes them.
+ *
+ * The log is the authority: if a page, or the whole file, gets another checksum than the entry
+ * states, the database of this node is wrong. */
+#include "db_int.h"
+
+#include <rq/util/crc.h>
+
+void db_series_drop(struct db *d)
+{
+    for (unsigned i = 0; d->series.on && i < DB_SET_LOAD; i++)
+        db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));
+    d->series.on = false;
+}
+
+static void series_begin(struct db *d)
+{
+    db_series_drop(d);
+    d->series = (struct db_series){.on = true};
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        d->series.files[i].sum = d->view.state.files[i].sum;
+}
+
+static int page_apply(struct db *d, const struct wire_page *p)
+{
+    struct db_files *f = db_files_of(d, p->file);
+    const struct db_position base = db_wal_published(f);
+    struct db_series_file *s = &d->series.files[p->file];
+    uint8_t old[DB_PAGE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
+
+    if (p->number <= s->last || p->number == DB_LOCK_PAGE)
+        return ERR_CORRUPT;
+    s->last = p->number;
+    if (p->number <= base.page_count) {
+        uint32_t at = db_wal_find(f, base, p->number);
+        int rc = db_wal_read(f, p->number, at, old);
+        if (rc)
+            return rc;
+        s->sum -= db_page_share(p->number, db_wal_crc(f, p->number, at));
+    } else {
+        memset(old, 0, sizeof(old));
+        s->added++;
+    }
+    wire_page_apply(p, old, now);
+    int rc = db_wal_append(f, p->number, frame);
+    if (rc)
+        return rc;
+    s->sum += db_page_share(p->number, p->crc);
+    uint32_t appended = (uint32_t)(db_wal_tip(f).frames - f->wal.dropped);
+    return db_wal_crc(f, p->number, appended) == p->crc ? 0 : ERR_CORRUPT;
+}
+
+/* Returns true if the file has exactly the pages and the checksum of the state. */
+static bool file_is_complete(struct db *d, unsigned set, const struct db_replicated *state)
+{
+    struct db_files *f = db_files_of(d, set);
+    const struct db_series_file *s = &d->series.files[set];
+    const struct db_position base = db_wal_published(f);
+    uint32_t count = (uint32_t)state->files[set].page_count;
+    uint32_t added = count > base.page_count ? count - base.page_count : 0;
+
+    added -= base.page_count < DB_LOCK_PAGE && count >= DB_LOCK_PAGE;
+    return s->last <= count && s->added == added &&
+           s->sum - db_wal_share_after(f, base, count) == state->files[set].sum;
+}
+
+static int series_end(struct db *d, const struct db_entry *e, const struct wire_delta *delta)
+{
+    struct db_position at[DB_SET_LOAD];
+    struct db_replicated state;
+
+    if (!db_replicated_get(delta->state, &state))
+        return ERR_CORRUPT;
+    for (unsigned i = 0; i < DB_SET_LOAD; i++) {
+        if (!file_is_complete(d, i, &state))
+            return ERR_CORRUPT;
+        at[i] = (struct db_position){.frames = db_wal_tip(db_files_of(d, i)).frames,
+                                     .page_count = (uint32_t)state.files[i].page_count};
+    }
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        db_wal_rewind(db_files_of(d, i), at[i]);
+    d->series.on = false;
+    db_view_publish(d, e, at, &state, delta);
+    return 0;
+}
+
+int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_delta *delta,
+                   struct err_text *why)
+{
+    struct slice pages = delta->pages;
+    struct wire_page p;
+
+    if (delta->flags & WIRE_DELTA_FIRST)
+        series_begin(d);
+    const struct db_series before = d->series;
+    const struct db_position at[DB_SET_LOAD] = {db_wal_tip(&d->files), db_wal_tip(&d->keys.files)};
+    int rc = d->series.on ? 0 : ERR_CORRUPT;
+    while (rc == 0 && wire_delta_next_page(&pages, &p))
+        rc = page_apply(d, &p);
+    if (rc == 0 && (delta->flags & WIRE_DELTA_LAST))
+        rc = series_end(d, e, delta);
+    else if (rc == 0)
+        db_view_advance(d, e, false);
+    if (rc == 0)
+        return 0;
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        db_wal_rewind(db_files_of(d, i), at[i]);
+    d->series = before;
+    if (delta->flags & WIRE_DELTA_FIRST)
+        db_series_drop(d);
+    if (rc == ERR_CORRUPT)
+        (void)err_set(why, rc,
+                      "entry %llu: the pages of this node do not have the checksums of the log",
+                      (unsigned long long)e->index);
+    return rc;
+}

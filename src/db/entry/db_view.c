@@ -1,0 +1,199 @@
+/* db_view.c — the published view: the state of the applied entries, which readers see.
+ *
+ * The pages of an entry that this node's writer has made are in the WAL already, and its mark tells
+ * where they end. To publish them needs only memory, so the LOOP thread does it, while the writer
+ * may be executing the next write. */
+#include "db_int.h"
+
+/* db_publish leaves further entries to db_apply if so much waits for db_capture_flush. */
+enum { LINES_BYTES_MAX = 1024 * 1024 };
+
+/* ---- captured rows --------------------------------------------------------------------------- */
+
+void db_view_capture(struct db *d, uint64_t index, struct slice events)
+{
+    struct db_view *v = &d->view;
+
+    if (!d->config.capture || events.len == 0)
+        return;
+    (void)buf_append_str(&v->lines, "{\"index\":");
+    (void)buf_append_u64(&v->lines, index);
+    (void)buf_append_str(&v->lines, ",\"commit_timestamp\":");
+    (void)buf_append_i64(&v->lines, v->wall_ns / (int64_t)ENV_MS_NS);
+    (void)buf_append_str(&v->lines, ",\"events\":[");
+    (void)buf_append_slice(&v->lines, events);
+    if (buf_append_str(&v->lines, "]}\n")) { /* the sink reports these entries as missing */
+        buf_reset(&v->lines, 0);
+        v->lines_after = index;
+    }
+}
+
+uint64_t db_capture_flush(struct db *d)
+{
+    const struct db_capture_sink *sink = d->config.capture;
+    struct db_view *v = &d->view;
+
+    sqlite3_mutex_enter(v->mutex);
+    struct buf lines = v->lines;
+    uint64_t after = v->lines_after, through = v->index;
+    buf_init(&v->lines, lines.max_bytes);
+    v->lines_after = through;
+    sqlite3_mutex_leave(v->mutex);
+    if (sink && through > after)
+        sink->append(sink->ctx, after, through, buf_slice(&lines));
+    buf_fini(&lines);
+    return through;
+}
+
+/* ---- publishing ------------------------------------------------------------------------------ */
+
+void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
+{
+    struct db_view *v = &d->view;
+
+    ASSERT(e->index == v->index + 1 && e->term >= v->term);
+    v->index = e->index;
+    v->term = e->term;
+    if (complete) {
+        v->complete_index = e->index;
+        v->complete_term = e->term;
+    }
+}
+
+void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
+                     const struct db_replicated *state, const struct wire_delta *delta)
+{
+    static const char gap[] = "{\"op\":\"GAP\",\"error\":\"the changes of this entry are missing: "
+                              "its leader did not capture them\"}";
+    struct db_view *v = &d->view;
+    bool plans = state->plans_index != v->state.plans_index;
+
+    v->wall_ns = wire_cmd_wall_ns(e->payload);
+    if (delta->flags & WIRE_DELTA_CAPTURED)
+        db_view_capture(d, e->index, delta->events);
+    else if (state->changed_index == e->index)
+        db_view_capture(d, e->index, slice_str(gap));
+    v->state = *state;
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        db_wal_publish(db_files_of(d, i), at[i]);
+    if (plans) {
+        atomic_store(&d->reader_settings, db_settings_shared(&d->config, state));
+        atomic_fetch_add(&d->plans, 1);
+    }
+    db_view_advance(d, e, true);
+}
+
+static bool own_publish(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd)
+{
+    struct db_view *v = &d->view;
+    const struct db_mark *mark = &v->marks[v->mark_first];
+    struct db_replicated state;
+    struct wire_delta delta;
+
+    wire_delta_open(cmd, &delta);
+    if (!(delta.flags & WIRE_DELTA_LAST)) {
+        db_view_advance(d, e, false);
+        return true;
+    }
+    ASSERT(v->mark_count > 0 && mark->index == e->index);
+    if (!db_replicated_get(delta.state, &state))
+        UNREACHABLE();
+    db_view_publish(d, e, mark->at, &state, &delta);
+    v->mark_first = (v->mark_first + 1) % DB_UNPUBLISHED_MAX;
+    v->mark_count--;
+    return true;
+}
+
+bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd)
+{
+    struct db_view *v = &d->view;
+
+    if (e->kind == RAFT_ENTRY_NORMAL && cmd->kind != WIRE_CMD_QUERY)
+        return cmd->kind == WIRE_CMD_DELTA && e->term == v->own_term && e->index <= v->own_index &&
+               own_publish(d, e, cmd);
+    if (e->kind == RAFT_ENTRY_NORMAL)
+        v->wall_ns = cmd->wall_ns;
+    db_view_advance(d, e, v->complete_index == v->index || e->term > v->term);
+    return true;
+}
+
+/* ---- state ----------------------------------------------------------------------------------- */
+
+void db_view_report(struct db *d)
+{
+    struct db_state s = {.wal_has_free_tail = db_wal_has_free_tail(d),
+                         .statements_prepared = d->writer.stmts.prepared,
+                         .statements_cached = d->writer.stmts.hits,
+                         .batches = d->batches,
+                         .batches_redone = d->batches_redone,
+                         .counters = d->counters};
+
+    /* The sizes can also change in the READ lane: a snapshot copies frames to the main file. */
+    sqlite3_mutex_enter(d->files.mutex);
+    s.main_bytes = d->files.stores[DB_SLOT_MAIN].size;
+    s.wal_bytes = d->files.stores[DB_SLOT_WAL].size;
+    sqlite3_mutex_leave(d->files.mutex);
+    sqlite3_mutex_enter(d->view.mutex);
+    d->view.reported = s;
+    sqlite3_mutex_leave(d->view.mutex);
+}
+
+static void state_fill(struct db *d, struct db_state *out)
+{
+    const struct db_view *v = &d->view;
+
+    *out = v->reported;
+    out->applied_index = v->index;
+    out->applied_term = v->term;
+    out->complete_index = v->complete_index;
+    out->checksum = prng_mix(v->state.files[DB_SET_MAIN].sum, v->state.files[DB_SET_KEYS].sum);
+    out->changed_index = v->state.changed_index;
+    out->origin = v->origin.fingerprint;
+    out->origin_index = v->origin.index;
+    out->maintenance = v->state.maintenance;
+    out->sticky_last_insert_id = v->state.last_insert_rowid;
+    out->sticky_rows_affected = v->state.changes;
+    out->load_bytes_since_snapshot = db_load_staging_since_snapshot(d);
+    out->bytes_since_snapshot =
+        d->files.dirty.bytes + d->keys.files.dirty.bytes + out->load_bytes_since_snapshot;
+    out->wal_used_bytes = (uint64_t)db_wal_frames(&d->files, NULL) * DB_PAGE_BYTES;
+    out->page_count = v->state.files[DB_SET_MAIN].page_count;
+    out->freelist_count = v->state.freelist_count;
+    out->entry_wall_ns = v->wall_ns;
+    out->settings = atomic_load(&d->reader_settings);
+    out->foreign_keys = (out->settings & DB_SETTING_FOREIGN_KEYS) != 0;
+}
+
+void db_state(struct db *d, struct db_state *out)
+{
+    memset(out, 0, sizeof(*out));
+    if (!d->keys.files.shm[0])
+        return; /* replacing the main file has failed */
+    db_view_report(d);
+    sqlite3_mutex_enter(d->view.mutex);
+    state_fill(d, out);
+    sqlite3_mutex_leave(d->view.mutex);
+}
+
+uint32_t db_publish(struct db *d, const struct db_entry *entries, uint32_t count,
+                    struct db_state *state, bool *busy)
+{
+    struct db_view *v = &d->view;
+    uint32_t done = 0;
+
+    *busy = sqlite3_mutex_try(v->mutex) != SQLITE_OK;
+    if (*busy)
+        return 0;
+    for (; done < count && !v->damaged && buf_len(&v->lines) < LINES_BYTES_MAX; done++) {
+        const struct db_entry *e = &entries[done];
+        struct wire_cmd cmd;
+        if (e->term != v->own_term ||
+            (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_open(e->payload, true, &cmd)) ||
+            !db_view_apply(d, e, &cmd))
+            break;
+    }
+    if (done > 0)
+        state_fill(d, state);
+    sqlite3_mutex_leave(v->mutex);
+    return done;
+}

@@ -1,0 +1,45 @@
+/* db_replicated.c — the replicated state beside the pages. Entries and snapshots contain the fields
+ * of struct db_replicated in their order, little-endian. */
+#include "db_int.h"
+
+#include <rq/util/endian.h>
+
+_Static_assert(DB_REPLICATED_BYTES == 23 * 8, "the format of entries and snapshots");
+
+void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES])
+{
+    for (size_t at = 0; at < DB_REPLICATED_BYTES; at += sizeof(uint64_t)) {
+        uint64_t field;
+        memcpy(&field, (const uint8_t *)r + at, sizeof(field));
+        put_u64(out + at, field);
+    }
+}
+
+bool db_replicated_get(struct slice bytes, struct db_replicated *r)
+{
+    if (bytes.len != DB_REPLICATED_BYTES)
+        return false;
+    for (size_t at = 0; at < DB_REPLICATED_BYTES; at += sizeof(uint64_t)) {
+        uint64_t field = get_u64(bytes.data + at);
+        memcpy((uint8_t *)r + at, &field, sizeof(field));
+    }
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        if (r->files[i].page_count == 0 || r->files[i].page_count > UINT32_MAX / 2)
+            return false;
+    return r->auto_vacuum <= 3 && r->changed_by_many <= 1 && r->changed_index <= INT64_MAX &&
+           r->keys.count <= LIMIT_KEYS_COUNT && r->keys.bytes <= LIMIT_KEYS_BYTES;
+}
+
+/* The flag -fk of this node applies, unless a client's PRAGMA foreign_keys has overridden it. A
+ * node with -fk that was started after that PRAGMA ignores it, as after a restart of rqlite; a mere
+ * change of leader during a migration does not end it. */
+uint32_t db_settings_shared(const struct db_config *config, const struct db_replicated *r)
+{
+    uint64_t since = config->foreign_keys && config->start_index ? *config->start_index : 0;
+    uint32_t settings = (uint32_t)r->settings;
+
+    if (r->foreign_keys_index > since)
+        return settings;
+    return (settings & ~(uint32_t)DB_SETTING_FOREIGN_KEYS) |
+           (config->foreign_keys ? DB_SETTING_FOREIGN_KEYS : 0);
+}

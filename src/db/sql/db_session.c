@@ -1,0 +1,107 @@
+/* db_session.c — gives a connection the state that SQLite would keep for one client: some PRAGMAs,
+ * last_insert_rowid(), changes() and total_changes(). All clients use the same few connections, so
+ * this state travels with their requests (struct wire_session).
+ *
+ * The settings are bits, one for each name below. SQLite has no function that sets the two counts
+ * of changes, so their SQL functions are replaced. */
+#include "db_int.h"
+
+static const char *const pragmas[] = {"foreign_keys", "recursive_triggers",
+                                      "ignore_check_constraints", "legacy_alter_table",
+                                      "reverse_unordered_selects"};
+enum { PRAGMA_COUNT = sizeof(pragmas) / sizeof(pragmas[0]) };
+
+/* Within a trigger, the function counts the statements of the trigger. */
+static void sql_changes(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    const struct db_session *s = sqlite3_user_data(c);
+
+    (void)argc;
+    (void)argv;
+    sqlite3_result_int64(c, s->triggers ? sqlite3_changes64(s->authorizer->conn) : s->changes);
+}
+
+static int64_t total_of(const struct db_session *s)
+{
+    return (int64_t)((uint64_t)sqlite3_total_changes64(s->authorizer->conn) + s->total_shift);
+}
+
+static void sql_total_changes(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    (void)argc;
+    (void)argv;
+    sqlite3_result_int64(c, total_of(sqlite3_user_data(c)));
+}
+
+int db_session_open(struct db_session *s, struct db_authorizer *g)
+{
+    const int flags = SQLITE_UTF8 | SQLITE_INNOCUOUS;
+
+    *s = (struct db_session){.authorizer = g};
+    int rc = sqlite3_create_function(g->conn, "changes", 0, flags, s, sql_changes, NULL, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_create_function(g->conn, "total_changes", 0, flags, s, sql_total_changes, NULL,
+                                     NULL);
+    return rc == SQLITE_OK ? 0 : ERR_NOMEM;
+}
+
+int db_settings_apply(sqlite3 *conn, uint32_t from, uint32_t to)
+{
+    int rc = 0;
+
+    /* Unlike the PRAGMA, this also works inside a transaction. */
+    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_ENABLE_FKEY, (to & DB_SETTING_FOREIGN_KEYS) != 0,
+                            NULL);
+    for (unsigned i = 1; rc == 0 && i < PRAGMA_COUNT; i++) {
+        char sql[64];
+        if (((from ^ to) >> i & 1U) == 0)
+            continue;
+        (void)snprintf(sql, sizeof(sql), "PRAGMA %s=%u", pragmas[i], to >> i & 1U);
+        rc = db_exec(conn, sql, NULL);
+    }
+    return rc;
+}
+
+int db_session_enter(struct db_session *s, const struct wire_session *client)
+{
+    struct db_authorizer *g = s->authorizer;
+    enum db_authorizer_mode mode = g->mode;
+
+    sqlite3_set_last_insert_rowid(g->conn, client->last_insert_rowid);
+    s->changes = client->changes;
+    s->total_shift = (uint64_t)client->total_changes - (uint64_t)sqlite3_total_changes64(g->conn);
+    if (!g->settings && s->settings == client->settings)
+        return 0;
+    g->mode = DB_AUTHORIZER_OFF;
+    int rc =
+        db_settings_apply(g->conn, g->settings ? ~client->settings : s->settings, client->settings);
+    g->mode = mode;
+    g->settings = rc != 0; /* then they are unknown */
+    s->settings = client->settings;
+    return rc;
+}
+
+int db_session_leave(struct db_session *s, struct wire_session *client)
+{
+    struct db_authorizer *g = s->authorizer;
+
+    client->last_insert_rowid = sqlite3_last_insert_rowid(g->conn);
+    client->changes = s->changes;
+    client->total_changes = total_of(s);
+    if (!g->settings)
+        return 0;
+    s->settings = 0;
+    for (unsigned i = 0; i < PRAGMA_COUNT; i++) {
+        char sql[64];
+        int on = 0;
+        (void)snprintf(sql, sizeof(sql), "PRAGMA %s", pragmas[i]);
+        int rc = db_query_integer(g, sql, &on);
+        if (rc)
+            return rc;
+        s->settings |= on ? 1U << i : 0;
+    }
+    g->settings = false;
+    client->has_settings = true;
+    client->settings = s->settings;
+    return 0;
+}

@@ -1,0 +1,341 @@
+/* db_batch.c — executes the writes for one entry: waiting requests, or a step of a transaction.
+ *
+ *   together:  BEGIN ─► write ─► write ─► … ─► COMMIT
+ *                         │ it has ended the transaction, or may have left half of a statement
+ *                         └─► all are taken back, and executed singly
+ *   singly:    each in autocommit mode
+ *
+ * Every write has the results that it would have alone. So writes run singly if they control
+ * transactions or settings, and if the schema has deferred foreign keys: a transaction has only one
+ * counter of their violations. A write that joins others and takes long, or reaches a limit, is
+ * taken back and starts the next batch. */
+#include "db_int.h"
+
+enum {
+    JOIN_NS = 20 * 1000 * 1000,     /* for the batch, and then for the write that joins it last */
+    JOIN_BYTES_MAX = 64 * 1024,     /* of a write that joins */
+    EXTRAS_BYTES_MAX = 1024 * 1024, /* of keys, and of captured rows; then no write joins */
+    COMMANDS_MAX = 32,              /* in an entry */
+};
+
+/* ---- what may run together ------------------------------------------------------------------- */
+
+enum effect {
+    EFFECT_ROWS,
+    EFFECT_SCHEMA,    /* it has an entry of its own, so that a restore can stop before it */
+    EFFECT_CONNECTION /* the same, and it needs autocommit mode */
+};
+
+static enum effect statement_effect(struct slice statement)
+{
+    struct sql_tokens tokens;
+
+    if (sql_classify_all(statement) > SQL_CLASS_ORDINARY)
+        return EFFECT_CONNECTION;
+    sql_tokens_init(&tokens, statement);
+    struct sql_token t = sql_tokens_first(&tokens);
+    if (!sql_token_is(t, "CREATE") && !sql_token_is(t, "ALTER") && !sql_token_is(t, "DROP"))
+        return EFFECT_ROWS;
+    return db_text_contains(statement, "deferred") ? EFFECT_CONNECTION : EFFECT_SCHEMA;
+}
+
+static enum effect effect_of(const struct db *d, const struct wire_cmd *cmd)
+{
+    enum effect effect =
+        cmd->flags & (WIRE_CMD_LOAD_TEXT | WIRE_CMD_MAINTENANCE) ? EFFECT_SCHEMA : EFFECT_ROWS;
+    struct wire_cmd c = *cmd;
+    struct slice sql, statement;
+    uint32_t params;
+
+    while (effect != EFFECT_CONNECTION && wire_cmd_next(&c, &sql, &params) == 0) {
+        if (db_stmts_find(&d->writer.stmts, sql))
+            continue; /* cached statements only read or change rows */
+        while (effect != EFFECT_CONNECTION && sql_split_next(&sql, &statement)) {
+            enum effect e = statement_effect(statement);
+            effect = e > effect ? e : effect;
+        }
+    }
+    return effect;
+}
+
+/* Returns true also if the schema cannot be read. */
+static bool has_deferred_keys(struct db *d, const struct db_write *w)
+{
+    struct db_writer *writer = &d->writer;
+    int some = 0;
+
+    if (!(db_writer_settings(d, &w->session) & DB_SETTING_FOREIGN_KEYS))
+        return false;
+    if (writer->deferred_keys == DB_DEFERRED_UNKNOWN &&
+        db_query_integer(&writer->authorizer,
+                         "SELECT 1 FROM sqlite_schema WHERE instr(upper(sql),'DEFERRED')",
+                         &some) == 0)
+        writer->deferred_keys = some ? DB_DEFERRED_SOME : DB_DEFERRED_NONE;
+    return writer->deferred_keys != DB_DEFERRED_NONE;
+}
+
+static bool may_join(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
+                     bool together)
+{
+    bool failed = false;
+
+    return d->writer.conn && w->payload.len <= JOIN_BYTES_MAX &&
+           !(cmd->flags & WIRE_CMD_IF_INDEX) && buf_len(&d->writer.keys) < EXTRAS_BYTES_MAX &&
+           (!d->capture || db_capture_events(d->capture, &failed).len < EXTRAS_BYTES_MAX) &&
+           (cmd->idempotency_key.len == 0 || !db_idempotency_is_pending(d, cmd->idempotency_key)) &&
+           effect_of(d, cmd) == EFFECT_ROWS && !(together && has_deferred_keys(d, w));
+}
+
+/* ---- the commands of the entry --------------------------------------------------------------- */
+
+static void command_note(struct db_writer *w, struct slice user, struct slice sql)
+{
+    struct slice known = buf_slice(&w->commands), known_user, known_sql;
+
+    sql.len = sql.len < WIRE_COMMAND_TEXT_MAX ? sql.len : WIRE_COMMAND_TEXT_MAX;
+    while (wire_delta_next_command(&known, &known_user, &known_sql))
+        if (slice_equal(sql, known_sql) && slice_equal(user, known_user))
+            return;
+    wire_delta_command(&w->commands, user, sql);
+    w->command_count++;
+}
+
+static void commands_note(struct db_writer *writer, const struct db_write *w, struct wire_cmd cmd)
+{
+    struct slice sql;
+    uint32_t params;
+
+    for (uint32_t i = 0;
+         writer->command_count < COMMANDS_MAX && wire_cmd_next(&cmd, &sql, &params) == 0; i++)
+        if (i >= cmd.results.count)
+            command_note(writer, w->user, sql);
+}
+
+/* ---- waiting requests ------------------------------------------------------------------------ */
+
+struct group {
+    struct db_batch *batch;
+    uint32_t count; /* that may be tried */
+    bool together;
+};
+
+static void cmd_open(const struct db_write *w, struct wire_cmd *cmd)
+{
+    if (wire_cmd_open(w->payload, false, cmd))
+        UNREACHABLE();
+}
+
+/* Executes writes until one does not join, fails (the result) or is stopped. b->done is their
+ * number without that one. */
+static int writes_run(struct db *d, const struct group *g, bool *stopped)
+{
+    struct db_batch *b = g->batch;
+    uint64_t until_ns = env_now_ns(d->env) + JOIN_NS;
+    struct wire_cmd cmd;
+    int rc = 0;
+
+    *stopped = false;
+    for (b->done = 0; b->done < g->count; b->done++) {
+        struct db_write *w = &b->writes[b->done];
+        struct db_limit limit = w->limit;
+        cmd_open(w, &cmd);
+        if (b->done > 0 && (env_now_ns(d->env) >= until_ns || !may_join(d, w, &cmd, g->together)))
+            break;
+        if (b->done > 0 && (limit.deadline_ns == 0 || limit.deadline_ns > until_ns + JOIN_NS))
+            limit.deadline_ns = until_ns + JOIN_NS;
+        db_limit_set(d, &limit);
+        rc = db_request_run(d, w, &cmd, g->together ? DB_IN_GROUP : DB_ALONE, stopped);
+        db_limit_set(d, NULL);
+        if (rc || *stopped)
+            break;
+        commands_note(&d->writer, w, cmd);
+    }
+    return rc;
+}
+
+static int group_try(struct db *d, const struct group *g, bool *stopped)
+{
+    int refused = SQLITE_OK;
+    int rc = g->together ? db_control(d, DB_BEGIN, NULL) : 0;
+
+    if (rc == 0)
+        rc = writes_run(d, g, stopped);
+    if (rc || *stopped || !g->together)
+        return rc;
+    rc = db_control(d, DB_COMMIT, &refused);
+    *stopped = refused != SQLITE_OK;
+    if (rc || *stopped)
+        g->batch->done--;
+    return rc;
+}
+
+static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
+{
+    struct db_undo before;
+    struct wire_cmd first;
+
+    cmd_open(b->writes, &first);
+    enum effect effect = effect_of(d, &first);
+    struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
+    g.together = effect != EFFECT_CONNECTION &&
+                 (g.count > 1 || effect == EFFECT_SCHEMA || first.statement_count > 1 ||
+                  first.body.len > DB_SHORT_TEXT_BYTES) &&
+                 !has_deferred_keys(d, b->writes);
+    d->writer.maintenance = (first.flags & WIRE_CMD_MAINTENANCE) != 0;
+    db_undo_save(d, &before);
+    for (;;) {
+        bool stopped = false;
+        int rc = group_try(d, &g, &stopped);
+        d->batches++;
+        d->writer.shared = b->done > 1;
+        if (rc == 0 && !stopped)
+            return 0;
+        db_undo_restore(d, &before);
+        buf_truncate(&d->writer.commands, 0);
+        d->writer.command_count = 0;
+        if (rc == ERR_IO || rc == ERR_CORRUPT || (rc && b->done == 0))
+            return rc;
+        d->batches_redone++;
+        for (uint32_t i = 0; i <= b->done; i++)
+            b->writes[i].sink->ops->reset(b->writes[i].sink);
+        g.count = rc ? b->done : b->done + 1;
+        g.together = g.together && rc != 0;
+        b->done = 0;
+        rc = db_writer_open(d, why);
+        if (rc)
+            return rc;
+    }
+}
+
+/* ---- transactions of clients ----------------------------------------------------------------- */
+
+static int step_run(struct db *d, struct db_batch *b)
+{
+    struct db_writer *writer = &d->writer;
+    struct db_write *w = b->writes;
+    bool held = writer->step == DB_WRITER_HELD, stopped = false;
+    struct wire_cmd cmd;
+    int rc = 0;
+
+    ASSERT(b->count == 1 && w->step <= WIRE_STEP_ROLLBACK);
+    ASSERT(w->step == WIRE_STEP_COMMIT || held == (w->step != WIRE_STEP_BEGIN));
+    if (!held)
+        db_undo_save(d, &writer->held);
+    if (w->step != WIRE_STEP_ROLLBACK)
+        cmd_open(w, &cmd);
+    if (w->step == WIRE_STEP_BEGIN)
+        rc = db_control(d, DB_BEGIN, NULL);
+    if (w->step == WIRE_STEP_COMMIT) {
+        rc = db_request_commit(d, w, &cmd, &held);
+        b->has_entry = !held;
+    } else if (rc == 0 && w->step != WIRE_STEP_ROLLBACK) {
+        db_limit_set(d, &w->limit);
+        rc = db_request_run(d, w, &cmd, DB_IN_HELD, &stopped);
+        db_limit_set(d, NULL);
+        commands_note(writer, w, cmd);
+    }
+    b->done = 1;
+    b->in_transaction =
+        rc == 0 && w->step != WIRE_STEP_ROLLBACK && !sqlite3_get_autocommit(writer->conn);
+    if (rc || (!b->in_transaction && !b->has_entry))
+        db_undo_restore(d, &writer->held);
+    return rc;
+}
+
+/* ---- the batch ------------------------------------------------------------------------------- */
+
+/* A changed bit in the page cache would become part of a write, with a valid checksum. So the cache
+ * is filled again from verified pages after a short time. */
+static void cache_renew(struct db *d)
+{
+    uint64_t now_ns = env_now_ns(d->env);
+
+    if (now_ns - d->writer.cache_ns < ENV_S_NS)
+        return;
+    d->writer.cache_ns = now_ns;
+    (void)sqlite3_db_release_memory(d->writer.conn);
+}
+
+static int indexes_renew(struct db *d)
+{
+    struct db_replicated *state = &d->writer.state;
+    struct db_undo before;
+
+    if (state->build == d->build)
+        return 0;
+    db_undo_save(d, &before);
+    int rc = state->build ? db_reindex(d) : 0;
+    if (rc)
+        db_undo_restore(d, &before);
+    else
+        state->build = d->build;
+    return rc;
+}
+
+/* Prepares the writer while it has no transaction. */
+static int batch_begin(struct db *d, uint64_t term, struct err_text *why)
+{
+    if (d->writer.term == 0)
+        db_writer_begin(d, term);
+    ASSERT(d->writer.term == term);
+    int rc = d->view.damaged ? ERR_CORRUPT : db_checkpoint(d);
+    if (rc == 0)
+        rc = db_writer_open(d, why);
+    if (rc)
+        return rc;
+    cache_renew(d);
+    db_view_report(d);
+    db_limit_room(d);
+    d->writer.schema_touched = false;
+    return indexes_renew(d);
+}
+
+static int refusal_explain(int rc, struct err_text *why)
+{
+    switch (rc) {
+    case ERR_SQL:
+        return rc;
+    case ERR_TIMEOUT:
+        return err_set(why, rc, "execute timeout: nothing was changed; db_timeout sets the limit");
+    case ERR_CANCELED:
+        return err_set(why, rc, "canceled: nothing was changed");
+    case ERR_NOMEM:
+        return err_set(why, rc, "not enough memory to execute this: nothing was changed");
+    case ERR_NOSPC:
+        return err_set(why, rc, "not enough disk space to execute this: nothing was changed");
+    case ERR_ABORTED:
+        return err_set(why, rc,
+                       "conflict: another client has changed data that this transaction has "
+                       "used; nothing was changed: repeat the transaction");
+    default:
+        return err_set(why, rc == ERR_CORRUPT ? rc : ERR_IO, "executing a write: %s",
+                       err_text_of(rc));
+    }
+}
+
+int db_write(struct db *d, struct db_batch *b, struct err_text *why)
+{
+    struct db_writer *w = &d->writer;
+    bool steps = b->count > 0 && b->writes->step != WIRE_STEP_NONE;
+
+    ASSERT(w->step == DB_WRITER_IDLE || (w->step == DB_WRITER_HELD && steps));
+    b->done = 0;
+    b->in_transaction = false;
+    b->has_entry = !steps;
+    w->wall_ns = env_wall_ns(d->env);
+    db_context_write(w->wall_ns, env_random_u64(d->env));
+    db_exec_context()->temp = &d->temp;
+    int rc = w->step == DB_WRITER_IDLE ? batch_begin(d, b->term, why) : 0;
+    if (rc == 0 && b->count > 0)
+        rc = steps ? step_run(d, b) : requests_run(d, b, why);
+    if (rc)
+        b->has_entry = b->in_transaction = false;
+    if (b->in_transaction || b->has_entry)
+        w->step = b->in_transaction ? DB_WRITER_HELD : DB_WRITER_ENTRY;
+    else
+        db_writer_entry_reset(d);
+    if (!b->in_transaction && w->authorizer.temporary)
+        db_writer_close(d); /* temporary objects end here */
+    db_context_idle();
+    return rc ? refusal_explain(rc, why) : 0;
+}

@@ -1,0 +1,219 @@
+/* db_delta_make.c — turns what the writer has committed to the tip into log entries
+ * (rq/wire/delta.h).
+ *
+ *   frames after the last entry ─► the last frame of each page ─► compare with its former content
+ *
+ * The pages of the database fill entries of config.delta_bytes. The last entry also contains the
+ * idempotency keys, the state and the captured rows, because they need its index. Both versions of
+ * a page are verified when they are read, so damage in this node never becomes an entry. */
+#include "db_int.h"
+
+#include <rq/util/endian.h>
+#include <stdlib.h>
+
+/* ---- the changed pages of a file ------------------------------------------------------------- */
+
+static int compare(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return (x > y) - (x < y);
+}
+
+static int frames_list(struct db_files *f, struct db_position base, struct db_changed *c)
+{
+    const struct db_position tip = db_wal_tip(f);
+    uint32_t first = (uint32_t)(base.frames - f->wal.dropped) + 1;
+    uint32_t count = (uint32_t)(tip.frames - base.frames);
+
+    mem_free(c->pages);
+    *c = (struct db_changed){.pages = count ? mem_alloc(count * sizeof(*c->pages)) : NULL};
+    if (!c->pages)
+        return count ? ERR_NOMEM : 0;
+    for (uint32_t i = 0; i < count; i++)
+        c->pages[i] = (uint64_t)db_wal_page_of(f, first + i) << 32 | (first + i);
+    qsort(c->pages, count, sizeof(*c->pages), compare);
+    for (uint32_t i = 0; i < count && c->pages[i] >> 32 <= tip.page_count; i++)
+        if (i + 1 == count || c->pages[i + 1] >> 32 != c->pages[i] >> 32)
+            c->pages[c->count++] = c->pages[i];
+    return 0;
+}
+
+/* SQLite can extend a file by a free page that it never writes. Older content at that place differs
+ * between nodes, so such a page is written as zeros. *appended: there was one. */
+static int gaps_fill(struct db_files *f, struct db_position base, const struct db_changed *c,
+                     bool *appended)
+{
+    uint32_t page_count = db_wal_tip(f).page_count, i = c->count;
+    uint8_t frame[DB_FRAME_BYTES];
+    int rc = 0;
+
+    *appended = false;
+    for (uint32_t number = page_count; rc == 0 && number > base.page_count; number--) {
+        if (i > 0 && c->pages[i - 1] >> 32 == number) {
+            i--;
+        } else if (number != DB_LOCK_PAGE) {
+            memset(frame, 0, sizeof(frame));
+            rc = db_wal_append(f, number, frame);
+            *appended = true;
+        }
+    }
+    if (*appended)
+        db_wal_rewind(f, db_wal_tip(f));
+    return rc;
+}
+
+/* Lists the changed pages, and sets the size of the file in the state. */
+static int file_begin(struct db *d, unsigned set)
+{
+    struct db_writer *w = &d->writer;
+    struct db_files *f = db_files_of(d, set);
+    const struct db_position base = w->base.at[set];
+    bool appended = false;
+    int rc = frames_list(f, base, &w->changed);
+
+    if (rc == 0)
+        rc = gaps_fill(f, base, &w->changed, &appended);
+    if (rc == 0 && appended)
+        rc = frames_list(f, base, &w->changed);
+    w->state.files[set].page_count = db_wal_tip(f).page_count;
+    w->state.files[set].sum -= db_wal_share_after(f, base, db_wal_tip(f).page_count);
+    return rc;
+}
+
+static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out)
+{
+    enum { FREELIST_AT = 36 }; /* sqlite.org/fileformat2.html §1.3 */
+    struct db_writer *w = &d->writer;
+    struct db_files *f = db_files_of(d, set);
+    uint8_t old[DB_PAGE_BYTES], now[DB_PAGE_BYTES];
+    struct wire_page p = {.file = (uint8_t)set, .number = (uint32_t)(listed >> 32)};
+    bool existed = p.number <= w->base.at[set].page_count;
+    uint32_t old_frame = existed ? db_wal_find(f, w->base.at[set], p.number) : 0;
+    int rc = db_wal_read(f, p.number, (uint32_t)listed, now);
+
+    if (rc == 0 && existed)
+        rc = db_wal_read(f, p.number, old_frame, old);
+    if (rc)
+        return rc;
+    p.crc = db_wal_crc(f, p.number, (uint32_t)listed);
+    w->changed.differs |= wire_delta_page(out, &p, existed ? old : NULL, now);
+    w->state.files[set].sum += db_page_share(p.number, p.crc);
+    if (existed)
+        w->state.files[set].sum -= db_page_share(p.number, db_wal_crc(f, p.number, old_frame));
+    if (set == DB_SET_MAIN && p.number == 1)
+        w->state.freelist_count = __builtin_bswap32(get_u32(now + FREELIST_AT));
+    return out->failed;
+}
+
+/* Returns DB_MORE if pages are left when the entry has bytes_max. */
+static int pages_put(struct db *d, unsigned set, size_t bytes_max, struct buf *out)
+{
+    struct db_changed *c = &d->writer.changed;
+    size_t start = buf_len(out);
+
+    while (c->next < c->count) {
+        if (buf_len(out) - start >= bytes_max)
+            return DB_MORE;
+        int rc = page_put(d, set, c->pages[c->next++], out);
+        if (rc)
+            return rc;
+    }
+    return 0;
+}
+
+/* ---- the last entry -------------------------------------------------------------------------- */
+
+static void indexes_set(struct db_writer *w, uint64_t index)
+{
+    struct db_replicated *s = &w->state;
+    uint64_t *const fields[] = {&s->plans_index, &s->foreign_keys_index,
+                                &s->maintenance.vacuum.index, &s->maintenance.optimize.index};
+
+    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)
+        if (*fields[i] == DB_NEXT_ENTRY)
+            *fields[i] = index;
+    if (w->changed.differs && !w->maintenance) {
+        s->changed_index = index;
+        s->changed_by_many = w->shared;
+    }
+    if (s->maintenance.first_wall_ns == 0)
+        s->maintenance.first_wall_ns = w->wall_ns;
+}
+
+static int last_put(struct db *d, uint64_t index, uint8_t flags, struct buf *out)
+{
+    struct db_writer *w = &d->writer;
+    uint8_t state[DB_REPLICATED_BYTES] = {0};
+    struct wire_delta delta = {.flags = flags | WIRE_DELTA_LAST,
+                               .state = slice_of(state, sizeof(state)),
+                               .commands = buf_slice(&w->commands)};
+    bool failed = false;
+
+    indexes_set(w, index);
+    int rc = db_idempotency_store(d, index);
+    if (rc == 0)
+        rc = file_begin(d, DB_SET_KEYS);
+    if (rc == 0)
+        rc = pages_put(d, DB_SET_KEYS, SIZE_MAX, out);
+    if (d->capture) {
+        delta.flags |= WIRE_DELTA_CAPTURED;
+        delta.events = db_capture_events(d->capture, &failed);
+        delta.events.len -= delta.events.len > 0; /* the last comma */
+    }
+    db_replicated_put(&w->state, state);
+    if (rc == 0 && (failed || w->commands.failed))
+        rc = ERR_NOMEM;
+    return rc ? rc : wire_delta_finish(out, &delta);
+}
+
+/* The entry is on the tip. The last one of a transaction gets a mark. */
+static void entry_note(struct db *d, uint64_t index, bool last)
+{
+    struct db_view *v = &d->view;
+
+    if (last) {
+        db_writer_entry_reset(d);
+        db_undo_save(d, &d->writer.base);
+        db_view_report(d);
+    }
+    sqlite3_mutex_enter(v->mutex);
+    ASSERT(index > v->index && index > v->own_index && v->mark_count < DB_UNPUBLISHED_MAX);
+    v->own_index = index;
+    if (last) {
+        struct db_mark *m = &v->marks[(v->mark_first + v->mark_count++) % DB_UNPUBLISHED_MAX];
+        m->index = index;
+        memcpy(m->at, d->writer.base.at, sizeof(m->at));
+    }
+    sqlite3_mutex_leave(v->mutex);
+}
+
+int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_text *why)
+{
+    struct db_writer *w = &d->writer;
+    uint8_t flags = w->step == DB_WRITER_ENTRY ? WIRE_DELTA_FIRST : 0;
+
+    ASSERT(w->step == DB_WRITER_ENTRY || w->step == DB_WRITER_SERIES);
+    db_context_query(w->wall_ns, 1);
+    db_exec_context()->writer = true;
+    wire_delta_begin(out);
+    int rc = flags ? file_begin(d, DB_SET_MAIN) : 0;
+    if (rc == 0)
+        rc = pages_put(d, DB_SET_MAIN, d->config.delta_bytes, out);
+    bool more = rc == DB_MORE;
+    if (rc == 0 || more)
+        rc = more ? wire_delta_finish(out, &(struct wire_delta){.flags = flags})
+                  : last_put(d, index, flags, out);
+    if (rc == 0) {
+        wire_cmd_seal(out->data + out->start, buf_len(out), w->wall_ns, d->build);
+        w->step = DB_WRITER_SERIES;
+        entry_note(d, index, !more);
+    } else {
+        db_undo_restore(d, &w->base);
+        db_writer_entry_reset(d);
+        rc = err_set(why, rc == ERR_TOO_BIG ? ERR_NOMEM : rc,
+                     "the changes cannot be replicated (%s): nothing was changed", err_text_of(rc));
+    }
+    db_context_idle();
+    return rc == 0 && more ? DB_MORE : rc;
+}

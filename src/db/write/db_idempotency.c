@@ -1,0 +1,106 @@
+/* db_idempotency.c — executes a write with an idempotency key once. The keys are replicated with
+ * the changes of their requests, so a retry gets the first outcome from any later leader.
+ *
+ *   key unknown                execute, and store the outcome
+ *   known, same request        execute nothing; return the first outcome
+ *   known, another request     execute nothing; return a request error
+ *
+ * A key is stored with the index of its entry, which is known only when the entry is made. Until
+ * then it is pending: struct pending, the key and the outcome are in db_writer.keys. */
+#include "db_int.h"
+
+struct pending {
+    struct db_key seen;
+    size_t key_len;
+};
+
+static uint64_t print_of(const struct db_write *w, const struct wire_cmd *c)
+{
+    return prng_hash(prng_mix(prng_mix(c->kind, c->flags), w->transaction), c->body.data,
+                     c->body.len);
+}
+
+int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
+                         struct db_key *found, struct db_sink **sink)
+{
+    struct db_outcome_record *record = &d->writer.record;
+    uint64_t print = print_of(w, cmd);
+    int rc = db_idempotency_keys_open(&d->keys, &d->config);
+
+    if (rc == 0)
+        rc = db_idempotency_keys_find(&d->keys, cmd->idempotency_key, d->writer.wall_ns, found,
+                                      &record->bytes);
+    if (rc)
+        return rc;
+    if (!found->known) {
+        found->print = print;
+        *sink = db_outcome_begin(record, w->sink, w->qualify_columns);
+        return 0;
+    }
+    if (found->print == print)
+        return db_outcome_replay(buf_slice(&record->bytes), found->index, w->sink,
+                                 w->qualify_columns);
+    if (w->sink->ops->note)
+        w->sink->ops->note(w->sink, DB_NOTE_KEY_REUSED, found->index);
+    w->sink->ops->request_error(w->sink,
+                                slice_str("idempotency key was used for a different request"));
+    return 0;
+}
+
+int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found)
+{
+    struct pending p = {.seen = *found, .key_len = key.len};
+    struct slice outcome;
+    int rc = db_outcome_end(&d->writer.record, &outcome);
+
+    if (rc)
+        return rc;
+    p.seen.bytes = outcome.len;
+    (void)buf_append(&d->writer.keys, &p, sizeof(p));
+    (void)buf_append_slice(&d->writer.keys, key);
+    return buf_append_slice(&d->writer.keys, outcome) ? ERR_NOMEM : 0;
+}
+
+/* Removes the first pending key from *rest. Returns false if there is none. */
+static bool pending_next(struct slice *rest, struct db_key *seen, struct slice *key,
+                         struct slice *outcome)
+{
+    struct pending p;
+
+    if (rest->len == 0)
+        return false;
+    memcpy(&p, rest->data, sizeof(p));
+    *seen = p.seen;
+    *key = slice_of(rest->data + sizeof(p), p.key_len);
+    *outcome = slice_of(key->data + key->len, p.seen.bytes);
+    *rest = slice_of(outcome->data + outcome->len, rest->len - sizeof(p) - key->len - outcome->len);
+    return true;
+}
+
+bool db_idempotency_is_pending(const struct db *d, struct slice key)
+{
+    struct slice rest = buf_slice(&d->writer.keys), other, outcome;
+    struct db_key seen;
+
+    while (pending_next(&rest, &seen, &other, &outcome))
+        if (slice_equal(key, other))
+            return true;
+    return false;
+}
+
+int db_idempotency_store(struct db *d, uint64_t index)
+{
+    struct slice rest = buf_slice(&d->writer.keys), key, outcome;
+    struct db_key seen;
+
+    if (rest.len == 0)
+        return 0;
+    int rc = db_idempotency_keys_open(&d->keys, &d->config);
+    if (rc == 0)
+        rc = db_idempotency_keys_run(&d->keys, DB_KEYS_BEGIN);
+    while (rc == 0 && pending_next(&rest, &seen, &key, &outcome)) {
+        seen.index = index;
+        rc = db_idempotency_keys_put(&d->keys, key, d->writer.wall_ns, &seen, outcome);
+    }
+    return rc ? rc : db_idempotency_keys_run(&d->keys, DB_KEYS_COMMIT);
+}

@@ -1,0 +1,207 @@
+/* db_idempotency_keys.c — stores idempotency keys with the outcomes of their requests. The table is
+ * replicated, but clients must not access it, so it is in a second SQLite file. Entries and
+ * snapshots contain its pages like those of the database.
+ *
+ *   seen(row, entry, wall, key, print, outcome)
+ *     entry: index in the log; wall: the newest clock of any key so far
+ *
+ * Clocks of leaders can go back, but `wall` cannot, so the order of the rows is also the order of
+ * expiry. A key expires when the clock is more than DB_KEY_AGE_NS later, or when the limit of count
+ * or size is reached. */
+#include "db_int.h"
+
+enum { AGED_MAX = 8 };
+
+/* secure_delete would write zeros over deleted outcomes, which costs as much as writing them. */
+static const char schema_sql[] =
+    "PRAGMA secure_delete=OFF;"
+    "CREATE TABLE IF NOT EXISTS seen(row INTEGER PRIMARY KEY, entry INTEGER NOT NULL,"
+    " wall INTEGER NOT NULL,"
+    " key BLOB NOT NULL UNIQUE, print INTEGER NOT NULL,"
+    " outcome BLOB NOT NULL)";
+
+static int failed(int sqlite_rc)
+{
+    return db_exec_context()->machine_rc ? db_exec_context()->machine_rc
+                                         : db_machine_code(sqlite_rc);
+}
+
+int db_idempotency_keys_run(struct db_idempotency_keys *k, enum db_keys_sql which)
+{
+    ASSERT(which < DB_KEYS_SQL_COUNT);
+    ASSERT(k->sql[which]);
+    (void)sqlite3_step(k->sql[which]);
+    int rc = sqlite3_reset(k->sql[which]);
+
+    return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
+}
+
+static int keys_prepare(struct db_idempotency_keys *k)
+{
+    static const char *const sql[DB_KEYS_SQL_COUNT] = {
+        [DB_KEYS_BEGIN] = "BEGIN",
+        [DB_KEYS_COMMIT] = "COMMIT",
+        [DB_KEYS_FIND] = "SELECT row,wall,print,outcome,entry FROM seen WHERE key=?1",
+        [DB_KEYS_PUT] = "INSERT INTO seen VALUES(NULL,?1,?2,?3,?4,?5)",
+        [DB_KEYS_OLDEST] = "SELECT row,wall,length(outcome) FROM seen ORDER BY row LIMIT 1",
+        [DB_KEYS_DROP] = "DELETE FROM seen WHERE row=?1",
+    };
+
+    for (size_t i = 0; i < DB_KEYS_SQL_COUNT; i++)
+        if (sqlite3_prepare_v3(k->conn, sql[i], -1, SQLITE_PREPARE_PERSISTENT, &k->sql[i], NULL))
+            return ERR_NOMEM;
+    return 0;
+}
+
+int db_idempotency_keys_open(struct db_idempotency_keys *k, const struct db_config *config)
+{
+    if (k->conn)
+        return 0;
+    db_context_statement();
+    int rc = db_conn_open(&k->files, config, DB_CONN_WRITER, &k->conn, NULL);
+    if (rc == 0)
+        rc = db_exec(k->conn, schema_sql, NULL);
+    if (rc == 0)
+        rc = keys_prepare(k);
+    if (rc)
+        db_idempotency_keys_close(k);
+    return rc && db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
+}
+
+void db_idempotency_keys_close(struct db_idempotency_keys *k)
+{
+    for (size_t i = 0; i < DB_KEYS_SQL_COUNT; i++) {
+        (void)sqlite3_finalize(k->sql[i]);
+        k->sql[i] = NULL;
+    }
+    int rc = sqlite3_close(k->conn);
+    ASSERT(rc == SQLITE_OK);
+    k->conn = NULL;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+static bool too_old(const struct db_idempotency_keys *k, int64_t wall_ns, int64_t now_ns)
+{
+    return now_ns > wall_ns && (uint64_t)now_ns - (uint64_t)wall_ns > (uint64_t)k->limit.age_ns;
+}
+
+/* Returns the newest clock of the stored keys and of this one. */
+static int64_t clock_at(const struct db_idempotency_keys *k, int64_t wall_ns)
+{
+    return k->sum->wall_ns > wall_ns ? k->sum->wall_ns : wall_ns;
+}
+
+static void take_found(struct db_idempotency_keys *k, sqlite3_stmt *s, int64_t now_ns,
+                       struct db_key *found)
+{
+    ASSERT(k->sum->count > 0);
+    found->row = (uint64_t)sqlite3_column_int64(s, 0);
+    found->index = (uint64_t)sqlite3_column_int64(s, 4);
+    found->print = (uint64_t)sqlite3_column_int64(s, 2);
+    found->bytes = (uint64_t)sqlite3_column_bytes(s, 3);
+    found->known = !too_old(k, sqlite3_column_int64(s, 1), now_ns);
+}
+
+int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
+                             struct db_key *found, struct buf *outcome)
+{
+    sqlite3_stmt *s = k->sql[DB_KEYS_FIND];
+
+    ASSERT(key.len > 0);
+    memset(found, 0, sizeof(*found));
+    db_context_statement();
+    (void)sqlite3_bind_blob(s, 1, key.data, (int)key.len, SQLITE_STATIC);
+    if (sqlite3_step(s) == SQLITE_ROW) {
+        take_found(k, s, clock_at(k, wall_ns), found);
+        if (outcome)
+            buf_reset(outcome, LIMIT_KEY_OUTCOME_BYTES);
+        if (outcome && found->known && buf_append(outcome, sqlite3_column_blob(s, 3), found->bytes))
+            (void)db_context_failed(ERR_NOMEM);
+    }
+    int rc = sqlite3_reset(s);
+    (void)sqlite3_clear_bindings(s);
+    return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
+}
+
+static int drop(struct db_idempotency_keys *k, uint64_t row, uint64_t bytes)
+{
+    ASSERT(k->sum->count > 0 && k->sum->bytes >= bytes);
+    k->sum->count--;
+    k->sum->bytes -= bytes;
+    (void)sqlite3_bind_int64(k->sql[DB_KEYS_DROP], 1, (sqlite3_int64)row);
+    return db_idempotency_keys_run(k, DB_KEYS_DROP);
+}
+
+/* Drops the oldest key if it has expired or the limit is reached. */
+static int drop_oldest(struct db_idempotency_keys *k, int64_t now_ns, bool over_limit,
+                       bool *dropped)
+{
+    sqlite3_stmt *s = k->sql[DB_KEYS_OLDEST];
+
+    *dropped = false;
+    if (k->sum->count == 0)
+        return 0;
+    int step = sqlite3_step(s);
+    uint64_t row = (uint64_t)sqlite3_column_int64(s, 0);
+    uint64_t bytes = (uint64_t)sqlite3_column_int64(s, 2);
+    int64_t wall_ns = sqlite3_column_int64(s, 1);
+    int rc = sqlite3_reset(s);
+    if (step != SQLITE_ROW || db_exec_context()->machine_rc)
+        return failed(rc);
+    *dropped = over_limit || too_old(k, wall_ns, now_ns);
+    return *dropped ? drop(k, row, bytes) : 0;
+}
+
+/* Drops keys until the new one fits. Drops only a few expired keys at a time, so that one entry
+ * does not wait for the keys of a whole day. */
+static int make_room(struct db_idempotency_keys *k, uint64_t bytes, int64_t now_ns)
+{
+    bool dropped = true;
+    int rc = 0;
+
+    for (int aged = 0; rc == 0 && dropped;) {
+        bool over_limit = k->sum->count >= k->limit.count || k->sum->bytes + bytes > k->limit.bytes;
+        if (!over_limit && aged++ == AGED_MAX)
+            return 0;
+        rc = drop_oldest(k, now_ns, over_limit, &dropped);
+    }
+    return rc;
+}
+
+static int insert(struct db_idempotency_keys *k, struct slice key, const struct db_key *seen,
+                  struct slice outcome)
+{
+    sqlite3_stmt *s = k->sql[DB_KEYS_PUT];
+
+    ASSERT(!sqlite3_get_autocommit(k->conn));
+    ASSERT(outcome.len <= LIMIT_KEY_OUTCOME_BYTES);
+    (void)sqlite3_bind_int64(s, 1, (sqlite3_int64)seen->index);
+    (void)sqlite3_bind_int64(s, 2, k->sum->wall_ns);
+    (void)sqlite3_bind_blob(s, 3, key.data, (int)key.len, SQLITE_STATIC);
+    (void)sqlite3_bind_int64(s, 4, (sqlite3_int64)seen->print);
+    (void)sqlite3_bind_blob(s, 5, outcome.data, (int)outcome.len, SQLITE_STATIC);
+    int rc = db_idempotency_keys_run(k, DB_KEYS_PUT);
+    (void)sqlite3_clear_bindings(s);
+    return rc;
+}
+
+int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
+                            const struct db_key *seen, struct slice outcome)
+{
+    struct db_key expired = {.row = 0};
+
+    ASSERT(seen->index > 0);
+    /* Another key of this entry may have removed it. */
+    int rc = seen->row ? db_idempotency_keys_find(k, key, wall_ns, &expired, NULL) : 0;
+    if (rc == 0 && expired.row)
+        rc = drop(k, expired.row, expired.bytes);
+    int64_t now_ns = clock_at(k, wall_ns);
+    if (rc == 0)
+        rc = make_room(k, outcome.len, now_ns);
+    k->sum->wall_ns = now_ns;
+    k->sum->count++;
+    k->sum->bytes += outcome.len;
+    ASSERT(rc || (k->sum->count <= k->limit.count && k->sum->bytes <= k->limit.bytes));
+    return rc ? rc : insert(k, key, seen, outcome);
+}

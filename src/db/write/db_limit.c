@@ -1,0 +1,60 @@
+/* db_limit.c — limits time, memory and disk space of a write. The VFS checks the space for its
+ * pages (struct db_wal_room), the allocator its memory (db_heap_limit). */
+#include "db_int.h"
+
+enum { MEMORY_MIN_BYTES = 16 * 1024 * 1024 };
+
+/* For a database in memory, changed pages exist in the WAL and then also in the main file; the
+ * third part is for SQLite's own needs and for the entries. */
+static uint64_t memory_max(struct db *d)
+{
+    uint64_t all = d->config.memory_bytes;
+    uint64_t stored = d->view.reported.main_bytes + d->view.reported.wal_bytes;
+    uint64_t part = d->config.on_disk ? all / 2 : stored < all ? (all - stored) / 3 : 0;
+
+    return all == 0 ? 0 : part < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : part;
+}
+
+void db_limit_room(struct db *d)
+{
+    uint64_t from =
+        db_frame_offset((uint32_t)(db_wal_tip(&d->files).frames - d->files.wal.dropped) + 1);
+
+    d->files.wal.room = (struct db_wal_room){.from = from,
+                                             .checked = from,
+                                             .memory_bytes = d->config.on_disk ? 0 : memory_max(d),
+                                             .dir = d->temp.dir};
+}
+
+bool db_limit_reached(struct db *d)
+{
+    struct db_writer *w = &d->writer;
+
+    if (w->limit_rc)
+        return true;
+    if (w->limit.canceled && atomic_load_explicit(w->limit.canceled, memory_order_relaxed))
+        w->limit_rc = ERR_CANCELED;
+    else if (w->limit.deadline_ns && env_now_ns(d->env) >= w->limit.deadline_ns)
+        w->limit_rc = ERR_TIMEOUT;
+    return w->limit_rc != 0;
+}
+
+static int on_progress(void *ctx)
+{
+    struct db *d = ctx;
+
+    env_job_computed(d->env, DB_PROGRESS_STEPS);
+    return db_limit_reached(d);
+}
+
+void db_limit_install(struct db *d)
+{
+    sqlite3_progress_handler(d->writer.conn, DB_PROGRESS_STEPS, on_progress, d);
+}
+
+void db_limit_set(struct db *d, const struct db_limit *limit)
+{
+    d->writer.limit = limit ? *limit : (struct db_limit){.deadline_ns = 0};
+    d->writer.limit_rc = 0;
+    db_heap_limit(limit ? memory_max(d) : 0);
+}

@@ -1,0 +1,220 @@
+/* db_writer.c — the connection that writes, and how its changes are taken back.
+ *
+ * Within a transaction of SQLite, that is a rollback. After SQLite has committed, it is a rewind of
+ * the WAL. The connection is then closed, because it and its virtual tables keep copies of what
+ * they have read. */
+#include "db_int.h"
+
+enum { KEEP_BYTES = 64 * 1024 };
+
+/* ---- the connection -------------------------------------------------------------------------- */
+
+int db_control(struct db *d, enum db_control which, int *refused)
+{
+    sqlite3_stmt *s = d->writer.control[which];
+
+    db_context_statement();
+    int step = sqlite3_step(s), sqlite_rc = sqlite3_reset(s);
+    if (d->capture && step == SQLITE_DONE)
+        db_capture_control(d->capture, s);
+    if (refused)
+        *refused = step == SQLITE_DONE ? SQLITE_OK : step;
+    if (db_exec_context()->machine_rc)
+        return db_exec_context()->machine_rc;
+    return step == SQLITE_DONE || refused ? 0 : db_machine_code(sqlite_rc);
+}
+
+int db_roll_back(struct db *d)
+{
+    if (!d->writer.conn || sqlite3_get_autocommit(d->writer.conn))
+        return 0;
+    if (d->writer.schema_touched)
+        db_stmts_clear(&d->writer.stmts);
+    return db_control(d, DB_ROLLBACK, NULL);
+}
+
+static int controls_prepare(struct db_writer *w)
+{
+    static const char *const sql[DB_CONTROL_COUNT] = {
+        [DB_BEGIN] = "BEGIN",
+        [DB_COMMIT] = "COMMIT",
+        [DB_ROLLBACK] = "ROLLBACK",
+        [DB_SAVEPOINT] = "SAVEPOINT rq_entry",
+        [DB_RELEASE] = "RELEASE rq_entry",
+        [DB_ROLLBACK_TO] = "ROLLBACK TO rq_entry",
+    };
+
+    for (size_t i = 0; i < DB_CONTROL_COUNT; i++)
+        if (sqlite3_prepare_v3(w->conn, sql[i], -1, SQLITE_PREPARE_PERSISTENT, &w->control[i],
+                               NULL))
+            return ERR_NOMEM;
+    return 0;
+}
+
+/* Sets the value that the next VACUUM applies to the file. The PRAGMA is executed on the schema
+ * temp, because main may already have another value. */
+static int auto_vacuum_set(struct db_writer *w)
+{
+    char sql[64];
+
+    if (w->state.auto_vacuum == 0)
+        return 0;
+    (void)snprintf(sql, sizeof(sql), "PRAGMA temp.auto_vacuum=%u",
+                   (unsigned)w->state.auto_vacuum - 1);
+    return db_exec(w->conn, sql, NULL);
+}
+
+static int connect(struct db *d, struct err_text *why)
+{
+    struct db_writer *w = &d->writer;
+    uint64_t prepared = w->stmts.prepared, hits = w->stmts.hits;
+
+    db_context_statement();
+    int rc = db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &w->conn, why);
+    if (rc && db_exec_context()->machine_rc == 0)
+        return ERR_SQL;
+    if (rc == 0)
+        rc = controls_prepare(w);
+    if (rc == 0)
+        rc = auto_vacuum_set(w);
+    if (rc == 0)
+        rc = db_stmts_init(&w->stmts, d->config.statement_cache);
+    if (rc)
+        return rc;
+    w->stmts.prepared = prepared;
+    w->stmts.hits = hits;
+    w->authorizer = (struct db_authorizer){.mode = DB_AUTHORIZER_WRITER,
+                                           .auto_vacuum = (uint8_t)w->state.auto_vacuum};
+    w->deferred_keys = DB_DEFERRED_UNKNOWN;
+    db_authorizer_install(w->conn, &w->authorizer);
+    (void)sqlite3_db_config(w->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    db_limit_install(d);
+    if (d->capture)
+        db_capture_install(d->capture);
+    return db_session_open(&w->session, &w->authorizer);
+}
+
+int db_writer_open(struct db *d, struct err_text *why)
+{
+    int rc = d->writer.conn ? 0 : connect(d, why);
+
+    if (rc)
+        db_writer_close(d);
+    return rc;
+}
+
+void db_writer_close(struct db *d)
+{
+    struct db_writer *w = &d->writer;
+
+    db_stmts_fini(&w->stmts);
+    for (size_t i = 0; i < DB_CONTROL_COUNT; i++) {
+        (void)sqlite3_finalize(w->control[i]);
+        w->control[i] = NULL;
+    }
+    int rc = sqlite3_close(w->conn);
+    ASSERT(rc == SQLITE_OK); /* otherwise a statement was not finalized */
+    w->conn = NULL;
+    db_idempotency_keys_close(&d->keys);
+}
+
+uint32_t db_writer_settings(const struct db *d, const struct wire_session *client)
+{
+    return client->has_settings ? client->settings
+                                : db_settings_shared(&d->config, &d->writer.state);
+}
+
+/* ---- taking writes back ---------------------------------------------------------------------- */
+
+void db_undo_save(struct db *d, struct db_undo *u)
+{
+    bool failed;
+
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        u->at[i] = db_wal_tip(db_files_of(d, i));
+    u->state = d->writer.state;
+    u->counters = d->counters;
+    u->keys_len = buf_len(&d->writer.keys);
+    u->events_len = d->capture ? db_capture_events(d->capture, &failed).len : 0;
+}
+
+void db_undo_restore(struct db *d, const struct db_undo *u)
+{
+    struct db_writer *w = &d->writer;
+    bool rewinds = db_roll_back(d) != 0 || (d->keys.conn && !sqlite3_get_autocommit(d->keys.conn));
+
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        rewinds |= db_wal_tip(db_files_of(d, i)).frames != u->at[i].frames;
+    if (rewinds || w->authorizer.temporary || w->authorizer.auto_vacuum != u->state.auto_vacuum)
+        db_writer_close(d);
+    for (unsigned i = 0; !w->conn && !d->keys.conn && i < DB_SET_LOAD; i++)
+        db_wal_rewind(db_files_of(d, i), u->at[i]);
+    w->state = u->state;
+    w->deferred_keys = w->schema_touched ? DB_DEFERRED_UNKNOWN : w->deferred_keys;
+    d->counters.executions = u->counters.executions;
+    d->counters.requests = u->counters.requests;
+    d->counters.vacuums = u->counters.vacuums;
+    d->counters.optimizes = u->counters.optimizes;
+    buf_truncate(&w->keys, u->keys_len);
+    if (d->capture)
+        db_capture_truncate(d->capture, u->events_len);
+}
+
+void db_writer_entry_reset(struct db *d)
+{
+    struct db_writer *w = &d->writer;
+
+    mem_free(w->changed.pages);
+    w->changed = (struct db_changed){.pages = NULL};
+    buf_reset(&w->keys, KEEP_BYTES);
+    buf_reset(&w->commands, KEEP_BYTES);
+    w->command_count = 0;
+    w->shared = w->maintenance = false;
+    if (d->capture)
+        db_capture_truncate(d->capture, 0);
+    w->step = DB_WRITER_IDLE;
+}
+
+/* ---- terms ----------------------------------------------------------------------------------- */
+
+void db_writer_begin(struct db *d, uint64_t term)
+{
+    struct db_writer *w = &d->writer;
+
+    ASSERT(w->term == 0 && !d->series.on);
+    sqlite3_mutex_enter(d->view.mutex);
+    ASSERT(d->view.term == term && d->view.mark_count == 0);
+    d->view.own_term = w->term = term;
+    w->state = d->view.state;
+    sqlite3_mutex_leave(d->view.mutex);
+    db_undo_save(d, &w->base);
+}
+
+void db_writer_end(struct db *d)
+{
+    if (d->writer.term == 0)
+        return;
+    db_writer_close(d);
+    for (unsigned i = 0; i < DB_SET_LOAD; i++)
+        db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));
+    db_writer_entry_reset(d);
+    d->writer.term = d->view.own_term = d->view.own_index = 0;
+    d->view.mark_count = 0;
+}
+
+void db_writer_init(struct db_writer *w)
+{
+    list_init(&w->stmts.lru);
+    db_outcome_init(&w->record);
+    buf_init(&w->keys, LIMIT_ENTRY_BYTES);
+    buf_init(&w->commands, LIMIT_ENTRY_BYTES);
+}
+
+void db_writer_fini(struct db_writer *w)
+{
+    ASSERT(!w->conn);
+    db_outcome_fini(&w->record);
+    buf_fini(&w->keys);
+    buf_fini(&w->commands);
+    mem_free(w->params.at);
+}

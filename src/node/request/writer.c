@@ -1,0 +1,396 @@
+/* writer.c — executes writes on the leader, and proposes their changed pages (docs/decisions/0026).
+ *
+ *   IDLE ─► RUNNING: db_write, db_write_entry ─┬─► MADE ─► proposed ─┬─► IDLE
+ *              ▲                               │                     └─► SERIES ─┐
+ *              │                               └─► IDLE: refused, or a step      │
+ *              └──────────────────────── the next entry ─────────────────────────┘
+ *
+ * The next job starts without waiting for Raft, as long as few entries are unpublished. Batches of
+ * waiting requests alternate with transactions (writer_holder.c). A job that makes an entry is
+ * given its index, so nothing else is proposed meanwhile.
+ *
+ * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
+ * dispatched again. The database takes them back when it applies an entry of a newer term. */
+#include "node_int.h"
+
+enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES };
+
+static void state_set(struct node *n, enum writer_state state, bool reserves)
+{
+    n->request.writer.state = state;
+    n->replication.next_index_reserved = reserves;
+}
+
+/* Queues the requests from number `first` on again. The last one is first, so they keep their
+ * order. */
+static void give_back(struct writer *x, uint32_t first)
+{
+    while (x->count > first)
+        request_write_again(x->requests[--x->count]);
+}
+
+/* ---- in the APPLY lane ----------------------------------------------------------------------- */
+
+static void job_run(struct env_job *job)
+{
+    struct writer *x = LIST_ENTRY(job, struct writer, job);
+
+    x->rc = x->executes ? db_write(x->db, &x->batch, &x->why) : 0;
+    for (uint32_t i = 0; x->executes && x->rc == 0 && i < x->batch.done && i < x->count; i++)
+        x->requests[i]->node->config.codec->sink_finish(x->writes[i].sink);
+    if (x->rc == 0 && x->batch.has_entry)
+        x->rc = db_write_entry(x->db, x->index, &x->entry, &x->why);
+}
+
+/* ---- proposing ------------------------------------------------------------------------------- */
+
+struct log_entry *writer_on_appended(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+    bool last = x->rc != DB_MORE;
+
+    x->unpublished_count++;
+    x->unpublished_bytes += x->proposal->len;
+    x->needs_entry = !last;
+    buf_reset(&x->entry, ENTRY_KEEP_BYTES);
+    state_set(n, last ? WRITER_IDLE : WRITER_SERIES, false);
+    for (uint32_t i = 0; last && i < x->count; i++) {
+        struct request_pending *w = x->requests[i];
+        w->in_lane = false;
+        w->executed = true;
+        w->session = x->writes[i].session_after;
+        w->aborted = x->writes[i].aborted;
+        if (w->abandoned)
+            request_pending_free(w);
+        else
+            request_write_proposed(w, x->index);
+    }
+    x->count = last ? 0 : x->count;
+    return x->proposal;
+}
+
+/* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
+static void entry_propose(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+    struct log_entry *e = n->view.transferring ? NULL : entry_cache_new_entry(buf_len(&x->entry));
+
+    if (!e)
+        return;
+    ASSERT(x->index == n->view.last_index + 1 && x->batch.term == n->view.hard.term);
+    memcpy(e->payload, buf_slice(&x->entry).data, e->len);
+    e->of_writer = true;
+    struct raft_in in = {.kind = RAFT_IN_PROPOSE, .u.propose = {.count = 1, .bytes = &e->len}};
+    x->proposal = e;
+    int rc = raft_driver_step(n, &in); /* calls writer_on_appended */
+    x->proposal = NULL;
+    entry_cache_unref(e);
+    if (rc == 0)
+        n->events->writer_free(n);
+}
+
+/* ---- end of a job ---------------------------------------------------------------------------- */
+
+static void request_refuse(struct node *n, struct request_pending *w)
+{
+    const struct writer *x = &n->request.writer;
+    const char *ending = n->request.holder.ending;
+
+    w->in_lane = false;
+    if (x->rc != ERR_ABORTED && !ending) {
+        n->counters.executions_refused++;
+        env_log(n->env, "store", "a write was refused after %llu ms: %s",
+                (unsigned long long)((env_now_ns(n->env) - x->started_ns) / ENV_MS_NS),
+                x->why.text);
+    }
+    if (w->abandoned)
+        request_pending_free(w);
+    else if (x->rc == ERR_CANCELED && w->cancel_rc)
+        request_pending_fail(w, w->cancel_rc, w->cancel_text);
+    else if (x->rc == ERR_CANCELED && ending)
+        request_pending_fail(w, ERR_ABORTED, ending);
+    else /* not ERR_TIMEOUT and the like: those mean that the outcome is unknown */
+        request_pending_fail(w, x->rc == ERR_NOSPC || x->rc == ERR_ABORTED ? x->rc : ERR_SQL,
+                             x->why.text);
+}
+
+/* Nothing was changed. The first request has the blame, or all that were executed. */
+static void job_failed(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+
+    if (x->rc == ERR_IO || (x->rc == ERR_CORRUPT && !n->events->damaged(n, x->why.text))) {
+        env_log(n->env, "store", "%s", x->why.text);
+        env_halt(n->env, "a write could not be executed because the machine failed");
+    }
+    bool interrupted = x->lost || x->rc == ERR_CORRUPT || (x->stopping && x->rc == ERR_CANCELED);
+    give_back(x, interrupted ? 0 : x->batch.has_entry ? x->batch.done : 1);
+    while (x->count > 0)
+        request_refuse(n, x->requests[--x->count]);
+}
+
+/* Within a transaction, a client may see changes that Raft has not committed yet: its COMMIT
+ * follows them in the log. */
+static void step_reply(struct writer *x)
+{
+    struct request_pending *w = x->requests[--x->count];
+    struct node_answer a = {.rc = w->out.failed,
+                            .text = w->out.failed ? "the result is larger than the limit" : NULL,
+                            .body = w->out.failed ? slice_of(NULL, 0) : buf_slice(&w->out),
+                            .session = x->writes[0].session_after,
+                            .in_transaction = x->batch.in_transaction};
+
+    a.phases.wait_ns = x->started_ns - w->submitted_ns;
+    a.phases.run_ns = env_now_ns(w->node->env) - x->started_ns;
+    w->in_lane = false;
+    request_pending_reply(w, &a);
+}
+
+static void job_done(struct env_job *job)
+{
+    struct writer *x = LIST_ENTRY(job, struct writer, job);
+    struct node *n = LIST_ENTRY(x, struct node, request.writer);
+    struct writer_holder *h = &n->request.holder;
+    bool ok = x->rc == 0 || x->rc == DB_MORE, made = ok && !x->lost && x->batch.has_entry;
+
+    state_set(n, made ? WRITER_MADE : WRITER_IDLE, made);
+    h->idle_ns = env_now_ns(n->env);
+    if (!ok)
+        job_failed(n);
+    else
+        give_back(x, x->lost ? 0 : x->batch.done);
+    if (h->transaction && !x->batch.in_transaction)
+        writer_holder_end(n, made ? NULL : h->ending);
+    if (made)
+        entry_propose(n);
+    else
+        buf_reset(&x->entry, ENTRY_KEEP_BYTES);
+    if (!made && x->count > 0)
+        step_reply(x);
+    n->events->job_ended(n);
+}
+
+/* ---- start of a job -------------------------------------------------------------------------- */
+
+static void job_submit(struct node *n, bool executes)
+{
+    struct writer *x = &n->request.writer;
+    enum wire_step step = executes && x->batch.count > 0 ? x->writes[0].step : WIRE_STEP_NONE;
+
+    x->executes = executes;
+    x->lost = false;
+    x->db = n->db;
+    x->index = n->view.last_index + 1;
+    x->started_ns = executes ? env_now_ns(n->env) : x->started_ns;
+    state_set(n, WRITER_RUNNING, step == WIRE_STEP_NONE || step == WIRE_STEP_COMMIT);
+    env_job_submit(n->env, ENV_LANE_APPLY, &x->job);
+}
+
+static void batch_submit(struct node *n, uint32_t count)
+{
+    struct writer *x = &n->request.writer;
+
+    x->batch = (struct db_batch){.term = n->view.hard.term, .writes = x->writes, .count = count};
+    job_submit(n, true);
+}
+
+/* Adds the first request of a queue to the batch. */
+static void take(struct node *n, struct list *queue)
+{
+    struct request_pending *w = LIST_ENTRY(list_pop_front(queue), struct request_pending, link);
+    const struct node_codec *codec = n->config.codec;
+    struct writer *x = &n->request.writer;
+
+    w->sink = codec->sink_new(w->options.encode, &w->out);
+    if (!w->sink) {
+        request_pending_fail(w, ERR_NOMEM, NULL);
+        env_turn_schedule(&n->request.turn);
+        return;
+    }
+    w->state = REQUEST_EXECUTE;
+    w->in_lane = true;
+    request_pending_clear_timeout(w);
+    x->writes[x->count] = (struct db_write){
+        .payload = slice_of(w->payload->payload, w->payload->len),
+        .user = slice_of(w->forward.credentials, w->forward.user_len),
+        .sink = w->sink,
+        .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
+        .describe = w->options.step && (w->options.encode & codec->describe_option) != 0,
+        .limit = request_pending_db_limit(w),
+        .session = w->session,
+        .step = w->options.step,
+        .transaction = w->options.transaction};
+    x->requests[x->count++] = w;
+}
+
+static bool next_installs(const struct list *queue)
+{
+    const struct log_entry *e = LIST_ENTRY(queue->next, struct request_pending, link)->payload;
+
+    return wire_cmd_kind_of(slice_of(e->payload, e->len)) == WIRE_CMD_LOAD_INSTALL;
+}
+
+/* The end of a load replaces the pages that further writes would be based on. */
+static void install_propose(struct node *n)
+{
+    list_push_front(&n->request.entry_queue, list_pop_front(&n->request.write_queue));
+    request_write_propose(n, true);
+    if (n->view.role == RAFT_LEADER)
+        n->request.writer.barrier_index = n->view.last_index;
+}
+
+static void requests_start(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+    struct list *queue = &n->request.write_queue;
+
+    x->had_requests = true;
+    if (next_installs(queue)) {
+        install_propose(n);
+        return;
+    }
+    while (x->count < WRITER_BATCH_MAX && !list_empty(queue) && !next_installs(queue))
+        take(n, queue);
+    if (x->count > 0)
+        batch_submit(n, x->count);
+}
+
+static void transaction_start(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+
+    x->had_requests = false;
+    take(n, &n->request.holder.waiting);
+    if (x->count == 0)
+        return;
+    if (x->writes[0].step == WIRE_STEP_BEGIN)
+        writer_holder_begin(n, x->writes[0].transaction);
+    batch_submit(n, 1);
+}
+
+static void holder_continue(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+    struct writer_holder *h = &n->request.holder;
+
+    if (h->ending) {
+        x->writes[0] = (struct db_write){.step = WIRE_STEP_ROLLBACK};
+        batch_submit(n, 1);
+        return;
+    }
+    if (!list_empty(&h->steps))
+        take(n, &h->steps);
+    if (x->count > 0)
+        batch_submit(n, 1);
+}
+
+static bool may_make_entry(const struct node *n)
+{
+    const struct writer *x = &n->request.writer;
+
+    return !n->view.transferring && x->unpublished_count < DB_UNPUBLISHED_MAX &&
+           x->unpublished_bytes < n->config.unpublished_bytes;
+}
+
+/* The tip must contain all entries of earlier terms. While a snapshot pauses their publication, new
+ * writes would keep it from restarting the WAL. */
+static bool may_execute(const struct node *n)
+{
+    return may_make_entry(n) && !n->request.writer.stopping && !n->request.apply.paused &&
+           n->applied_index >= n->view.term_start_index &&
+           n->applied_index >= n->request.writer.barrier_index;
+}
+
+static void start_next(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+    bool requests = !list_empty(&n->request.write_queue);
+    bool transactions = !list_empty(&n->request.holder.waiting);
+
+    if (x->state == WRITER_SERIES && may_make_entry(n))
+        job_submit(n, false);
+    else if (x->state == WRITER_IDLE && n->request.holder.transaction)
+        holder_continue(n);
+    else if (x->state != WRITER_IDLE || !may_execute(n))
+        return;
+    else if (x->needs_entry)
+        batch_submit(n, 0);
+    else if (transactions && (x->had_requests || !requests))
+        transaction_start(n);
+    else if (requests)
+        requests_start(n);
+}
+
+void writer_end_of_turn(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+
+    if (n->phase != NODE_OPEN)
+        return;
+    if (n->view.role != RAFT_LEADER || n->replication.log.full)
+        request_write_refuse_all(n, n->view.role != RAFT_LEADER ? ERR_NOT_LEADER : ERR_NOSPC, NULL);
+    if (n->view.role != RAFT_LEADER)
+        return;
+    if (x->state == WRITER_MADE)
+        entry_propose(n);
+    if (!n->replication.next_index_reserved && !n->view.transferring)
+        request_write_propose(n, !x->needs_entry);
+    writer_holder_check(n);
+    if (n->view.role == RAFT_LEADER && database_access_allows(n, USE_WRITER))
+        start_next(n);
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static void job_interrupt(struct writer *x)
+{
+    for (uint32_t i = 0; x->state == WRITER_RUNNING && i < x->count; i++)
+        atomic_store_explicit(&x->requests[i]->canceled, true, memory_order_relaxed);
+}
+
+bool writer_interrupt(struct request_pending *w, int rc, const char *text)
+{
+    if (w->state != REQUEST_EXECUTE)
+        return false;
+    w->cancel_rc = rc;
+    w->cancel_text = text;
+    atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
+    return true;
+}
+
+void writer_on_step_down(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+
+    job_interrupt(x);
+    x->lost = true;
+    x->needs_entry = false;
+    x->barrier_index = x->unpublished_bytes = x->unpublished_count = 0;
+    writer_holder_end(n, NULL);
+    if (x->state == WRITER_RUNNING)
+        return;
+    state_set(n, WRITER_IDLE, false);
+    buf_reset(&x->entry, 0);
+    give_back(x, 0);
+}
+
+void writer_stop(struct node *n)
+{
+    n->request.writer.stopping = true;
+    job_interrupt(&n->request.writer);
+}
+
+void writer_init(struct node *n)
+{
+    struct writer *x = &n->request.writer;
+
+    buf_init(&x->entry, LIMIT_ENTRY_BYTES);
+    x->job.run = job_run;
+    x->job.done = job_done;
+}
+
+void writer_fini(struct node *n)
+{
+    ASSERT(n->request.writer.state == WRITER_IDLE);
+    buf_fini(&n->request.writer.entry);
+}

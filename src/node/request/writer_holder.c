@@ -1,0 +1,145 @@
+/* writer_holder.c — the transaction that holds the leader's writer between its requests, and those
+ * that wait for it (docs/decisions/0027). writer.c executes their steps.
+ *
+ * A holder may be idle or slow as long as no other write waits. Otherwise it is rolled back after
+ * config.transaction.idle_ms without a request, or after hold_ms in total. */
+#include "node_int.h"
+
+#define REPEAT "; nothing was changed: repeat the transaction"
+static const char unknown_text[] = "the transaction has ended, or the leader has changed" REPEAT;
+static const char idle_text[] =
+    "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle)" REPEAT;
+static const char long_text[] = "the transaction was rolled back: other writes waited too long for "
+                                "it (-tx-lock-timeout)" REPEAT;
+
+static const char *end_reason(const struct writer_holder *h, uint64_t transaction)
+{
+    if (transaction == h->transaction && h->ending)
+        return h->ending;
+    for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
+        if (h->ended[i].transaction == transaction)
+            return h->ended[i].reason;
+    return unknown_text;
+}
+
+/* Makes the writer roll the transaction back. A COMMIT that is running completes. */
+static void ending_set(struct node *n, const char *reason)
+{
+    struct writer *x = &n->request.writer;
+
+    n->request.holder.ending = reason;
+    if (x->state == WRITER_RUNNING && x->count > 0)
+        atomic_store_explicit(&x->requests[0]->canceled, true, memory_order_relaxed);
+    env_turn_schedule(&n->request.turn);
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static void roll_back(struct request_pending *w)
+{
+    struct node *n = w->node;
+    struct writer_holder *h = &n->request.holder;
+    const struct node_answer a = {.session = w->session};
+
+    if (h->transaction == w->options.transaction && !h->ending)
+        ending_set(n, unknown_text);
+    for (struct list *l = h->waiting.next; l != &h->waiting; l = l->next) {
+        struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
+        if (first->options.transaction == w->options.transaction) {
+            request_pending_fail(first, ERR_ABORTED, unknown_text);
+            break;
+        }
+    }
+    request_pending_reply(w, &a);
+}
+
+void writer_holder_dispatch(struct request_pending *w)
+{
+    struct node *n = w->node;
+    struct writer_holder *h = &n->request.holder;
+    const struct slice payload = slice_of(w->payload->payload, w->payload->len);
+    enum wire_step step = w->options.step;
+    bool holds = h->transaction == w->options.transaction;
+
+    if (wire_cmd_kind_of(payload) != WIRE_CMD_REQUEST || (holds && step == WIRE_STEP_BEGIN)) {
+        request_pending_fail(w, ERR_PROTOCOL, NULL);
+    } else if (step == WIRE_STEP_ROLLBACK) {
+        roll_back(w);
+    } else if (step == WIRE_STEP_BEGIN) {
+        request_write_queue(w, &h->waiting);
+    } else if (holds && !h->ending) {
+        request_write_queue(w, &h->steps);
+    } else if (step == WIRE_STEP_COMMIT && wire_cmd_must_log(payload)) {
+        /* An earlier attempt may have committed it. The writer looks up the key. */
+        w->cancel_text = end_reason(h, w->options.transaction);
+        request_write_queue(w, &h->waiting);
+    } else {
+        request_pending_fail(w, ERR_ABORTED, end_reason(h, w->options.transaction));
+    }
+}
+
+/* ---- the holder ------------------------------------------------------------------------------ */
+
+void writer_holder_begin(struct node *n, uint64_t transaction)
+{
+    struct writer_holder *h = &n->request.holder;
+
+    ASSERT(h->transaction == 0 && !h->ending && list_empty(&h->steps));
+    h->transaction = transaction;
+    h->began_ns = h->idle_ns = env_now_ns(n->env);
+}
+
+void writer_holder_end(struct node *n, const char *reason)
+{
+    struct writer_holder *h = &n->request.holder;
+
+    if (reason && reason != unknown_text) {
+        h->ended[h->ended_next].transaction = h->transaction;
+        h->ended[h->ended_next].reason = reason;
+        h->ended_next = (h->ended_next + 1) % HOLDER_ENDED_MAX;
+    }
+    h->transaction = 0;
+    h->ending = NULL;
+    env_timer_disarm(&h->timer);
+    for (struct list *l; (l = list_pop_front(&h->steps));) {
+        list_push_back(&n->request.submitted, l);
+        env_turn_schedule(&n->request.turn);
+    }
+}
+
+void writer_holder_check(struct node *n)
+{
+    struct writer_holder *h = &n->request.holder;
+
+    if (h->transaction == 0 || h->ending ||
+        (list_empty(&h->waiting) && list_empty(&n->request.write_queue)))
+        return;
+    bool idle = n->request.writer.state == WRITER_IDLE && list_empty(&h->steps);
+    uint64_t long_ns = h->began_ns + n->config.transaction.hold_ms * ENV_MS_NS;
+    uint64_t idle_ns = idle ? h->idle_ns + n->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
+    uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(n->env);
+    if (now_ns < end_ns) {
+        env_timer_arm_at(&h->timer, end_ns);
+        return;
+    }
+    n->counters.transactions_aborted++;
+    env_log(n->env, "store",
+            "rolling back a transaction after %llu ms: %s while other writes waited",
+            (unsigned long long)((now_ns - h->began_ns) / ENV_MS_NS),
+            idle_ns < long_ns ? "it was idle" : "it stayed open");
+    ending_set(n, idle_ns < long_ns ? idle_text : long_text);
+}
+
+static void timer_fired(struct env_timer *t)
+{
+    struct node *n = t->ctx;
+
+    env_turn_schedule(&n->request.turn); /* after the requests that have arrived in this turn */
+}
+
+void writer_holder_init(struct node *n)
+{
+    list_init(&n->request.holder.steps);
+    list_init(&n->request.holder.waiting);
+    env_timer_init(&n->request.holder.timer, n->env, timer_fired, n);
+}
