@@ -17,6 +17,8 @@
  * (http-api.md §6.9). */
 #include "node_int.h"
 
+#include <rq/sql.h>
+
 static struct read_connection *reader_take(struct node *n)
 {
     for (uint32_t i = 0; i < n->config.reader_count; i++) {
@@ -412,6 +414,23 @@ static struct request_pending *snapshot_find(struct node *n, uint64_t transactio
     return NULL;
 }
 
+/* Such statements are not classified. So one that cannot be prepared fails on the snapshot, and
+ * does not count as a write. */
+static bool only_selects(const struct request_pending *w)
+{
+    struct slice sql, statement;
+    struct wire_cmd cmd;
+    uint32_t params;
+
+    if (wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd))
+        return false;
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (sql_effect_of(statement) != SQL_EFFECT_READS)
+                return false;
+    return true;
+}
+
 void request_read_step(struct request_pending *w)
 {
     struct node *n = w->node;
@@ -434,7 +453,8 @@ void request_read_step(struct request_pending *w)
         last->reader = NULL;
         request_pending_free(last);
     }
-    request_read_start(w, (w->options.encode & n->config.codec->describe_option) == 0);
+    request_read_start(w,
+                       !(w->options.encode & n->config.codec->describe_option) && !only_selects(w));
 }
 
 void node_snapshot_release(struct node *n, uint64_t transaction)
