@@ -313,6 +313,11 @@ static void metrics_node(const struct metrics *m)
     GAUGE("pending_requests", "Client requests in progress in this node.", s->pending_writes);
     GAUGE("pending_request_bytes", "Their size.", s->pending_bytes);
     GAUGE("pending_reads", "Reads waiting for a connection to the database.", s->pending_reads);
+    GAUGE("writers_waiting", "Writes and transactions waiting for the leader's writer.",
+          s->writers_waiting);
+    COUNTER("transactions_aborted_total",
+            "Transactions that were rolled back because they made other writes wait.",
+            c->transactions_aborted);
     family(m, "read_connections", "gauge", "Connections to the database for reads.");
     value_of(m, "read_connections", "state", "busy", s->readers.busy);
     value_of(m, "read_connections", "state", "idle",
