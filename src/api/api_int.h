@@ -540,7 +540,8 @@ void api_db_reply_nothing(struct api_request *r, const char *served_by);
 void api_db_reply(struct api_request *r, const struct node_answer *answer);
 void api_db_reply_error(struct api_request *r, int status, const char *text);
 uint32_t api_db_encode_options(const struct api_request *r); /* of a REQUEST */
-void api_db_transaction(struct api_request *r);              /* api_db_transaction.c */
+uint16_t api_db_cmd_flags(const struct api_request *r);
+void api_db_transaction(struct api_request *r); /* api_db_transaction.c */
 void api_boot(struct api_request *r);
 void api_changes(struct api_request *r);
 void api_snapshot(struct api_request *r);

@@ -96,8 +96,9 @@ def check_repeated_commit(node):
         ask(node, path + action, ["SELECT 1"], status=404)
     for at in NODES:
         succeed(at, path + "/commit", key="one")
-    ask(node, begin(node, "UPDATE t SET n = n + 1") + "/commit", status=422, key="one")
-    succeed(node, "/db/execute?timeout=10s", ["DELETE FROM t WHERE 0"])  # the writer is free
+    path = begin(node, "UPDATE t SET n = n + 1")
+    ask(node, path + "/commit", status=422, key="one")
+    succeed(node, path + "/rollback")
     want_count(node, 1, "t WHERE n = 1")
 
 
@@ -129,6 +130,22 @@ def check_reads_commit_without_conflict(node):
         path = begin(node, "SELECT * FROM t", mode=mode)
         succeed(node, "/db/execute", ["INSERT INTO t VALUES(0)"])
         succeed(node, path + "/commit", key=key)
+
+
+def check_an_invalid_read_is_no_write(node):
+    path = begin(node, mode="read")
+    has(ask(node, path, ["SELECT x FROM t"]), "no such column")
+    has(ask(node, path, ["SELECT 1; DELETE FROM t"]), "read-only transaction")
+    succeed(node, path + "/commit")
+
+
+def check_parameter_transaction(node):
+    for mode in ("write", "deferred"):
+        path = begin(node, "SELECT * FROM t", mode=mode)
+        has(ask(node, path + "?transaction", ["INSERT INTO t VALUES(1)", "SELECT x", "INSERT INTO t VALUES(1)"]), "no such column")
+        has(ask(node, path, ["INSERT INTO t VALUES(2)", "SELECT x", "INSERT INTO t VALUES(2)"]), "no such column")
+        succeed(node, path + "/commit")
+    want(node.rows("SELECT n FROM t", "strong") == [[2]] * 4, node.rows("SELECT n FROM t", "strong"))
 
 
 def check_writers_wait_in_order(node):

@@ -363,7 +363,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
         refusal_reply(r, rc, NULL);
 }
 
-static uint16_t cmd_flags(const struct api_request *r)
+uint16_t api_db_cmd_flags(const struct api_request *r)
 {
     return api_params_has(&r->params, API_FLAG_TRANSACTION) ? WIRE_CMD_TRANSACTION : 0;
 }
@@ -375,9 +375,9 @@ static bool db_begin(struct api_request *r, const struct ask *ask)
     int rc = 0;
     api_conn_buffer_borrow(&r->conn->payload, &r->conn->api->spare.payload);
     if (ask->cmd == WIRE_CMD_QUERY)
-        wire_cmd_begin(&r->conn->payload, ask->cmd, cmd_flags(r), no_text);
+        wire_cmd_begin(&r->conn->payload, ask->cmd, api_db_cmd_flags(r), no_text);
     else
-        rc = api_write_options_begin(r, ask->cmd, cmd_flags(r), &why);
+        rc = api_write_options_begin(r, ask->cmd, api_db_cmd_flags(r), &why);
     if (rc != 0)
         refusal_reply(r, rc, rc == ERR_INVALID ? why.text : NULL);
     return rc == 0;

@@ -133,7 +133,7 @@ static void execute(struct api_request *r, struct api_stream *s)
     struct err_text why;
     uint32_t count;
 
-    wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, 0, slice_of(NULL, 0));
+    wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, api_db_cmd_flags(r), slice_of(NULL, 0));
     int rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &why);
     if (rc == 0 && !db_disallowed_pragma(buf_slice(&c->payload))) {
         step_run(r, s, NULL);

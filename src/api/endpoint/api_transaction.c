@@ -44,6 +44,15 @@ static int submit(struct api *a, const struct node_request *request, node_reply_
     return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
 }
 
+static struct wire_cmd cmd_of(struct slice payload)
+{
+    struct wire_cmd cmd;
+
+    if (wire_cmd_open(payload, false, &cmd))
+        UNREACHABLE(); /* this node has built it */
+    return cmd;
+}
+
 /* Builds a payload without statements. */
 static int payload_empty(struct buf *payload, struct slice key)
 {
@@ -122,7 +131,7 @@ static int reads_repeat(struct api_transaction *t, struct slice statements, stru
     t->api->transaction_bytes += buf_len(&t->reads) - before;
     if (rc)
         return rc;
-    wire_cmd_begin(out, WIRE_CMD_REQUEST, 0, no_key);
+    wire_cmd_begin(out, WIRE_CMD_REQUEST, cmd_of(statements).flags, no_key);
     wire_cmd_results(out, &t->seen);
     wire_cmd_join(out, buf_slice(&t->reads));
     wire_cmd_join(out, statements);
@@ -339,12 +348,10 @@ static void replied(void *ctx, const struct node_answer *answer)
 static bool statements_note(struct api_transaction *t, struct slice payload)
 {
     struct slice sql = slice_str("");
-    struct wire_cmd cmd;
+    struct wire_cmd cmd = cmd_of(payload);
     uint32_t params;
     bool writes = false;
 
-    if (wire_cmd_open(payload, false, &cmd))
-        UNREACHABLE(); /* this node has built it */
     t->statement_count += cmd.statement_count;
     while (wire_cmd_next(&cmd, &sql, &params) == 0)
         writes = writes || sql_effect_of(sql) == SQL_EFFECT_WRITES;
