@@ -51,10 +51,14 @@ struct node_config {
     const char *name;                  /* -node-id; all strings are copied */
     const char *dir;                   /* data directory */
     const char *raft_bind, *raft_addr; /* listen address, advertised address */
-    uint32_t peer_connection_max; /* connections accepted on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
-    /* Environment for connections between nodes (tls_net); NULL: the environment of the node.
-     * Borrowed until node_destroy. */
-    struct env *raft_net;
+    struct node_peers_config {         /* connections between nodes */
+        /* Their environment (tls_net); NULL: that of the node. Borrowed until node_destroy. */
+        struct env *net;
+        uint32_t accepted_max; /* on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
+        /* -cluster-connect-timeout: for nodes that are not members yet; 0: 30 s. Members are
+         * dialled repeatedly, for at most 2 s each time. */
+        uint64_t connect_timeout_ms;
+    } peers;
     const char *api_url;            /* advertised URL "http://host:port" */
     const char *version;            /* "v10.…" */
     const struct node_codec *codec; /* borrowed until node_destroy */
@@ -90,9 +94,6 @@ struct node_config {
     uint64_t election_timeout_ms;
     uint64_t lease_timeout_ms; /* -raft-leader-lease-timeout; 0: 500 */
     uint64_t apply_timeout_ms; /* -raft-apply-timeout */
-    /* -cluster-connect-timeout: for connections to nodes that are not members yet; 0: 30 s. Members
-     * are dialled repeatedly, for at most 2 s each time. */
-    uint64_t connect_timeout_ms;
     struct node_replication_config {
         uint32_t append_count_max, append_bytes_max, window_msgs, window_bytes; /* 0: defaults */
         /* raft_config.commit_delay_ms; also scales the waits for larger batches. 0: no delays. */
@@ -219,11 +220,12 @@ struct node_answer {
 typedef void node_reply_fn(void *ctx, const struct node_answer *a);
 
 /* Execute a request. BACKUP: on the leader, or with level none on this node; body contains the
- * bytes of the backup, and in_parts must be set. EXECUTE: through the log. QUERY: depends on the
- * level. REQUEST: like QUERY if it only reads, else through the log. returns 0: reply runs exactly
- * once without `more`, later, on the LOOP. *ticket (if not NULL) identifies the
- *            request for node_cancel and node_abandon.
- *         ERR_FULL, ERR_NOMEM, ERR_TOO_BIG, ERR_NOT_READY: reply never runs; nothing was done. */
+ * bytes of the backup, and in_parts must be set. EXECUTE: by the leader's writer. QUERY: depends on
+ * the level. REQUEST: like QUERY if it only reads, else like EXECUTE.
+ *   returns  0: reply runs exactly once without `more`, later, on the LOOP. *ticket (if not NULL)
+ *            identifies the request for node_cancel and node_abandon.
+ *            ERR_FULL, ERR_NOMEM, ERR_TOO_BIG, ERR_NOT_READY: reply never runs; nothing was done.
+ */
 int node_submit(struct node *n, const struct node_request *r, node_reply_fn *reply, void *ctx,
                 uint64_t *ticket) MUST_USE;
 /* Transactions over several requests (docs/decisions/0027). One request of a transaction may be
@@ -475,8 +477,10 @@ struct node_status {
     } repair;
     /* Static texts (docs/internals/storage.md, "States"); NULL until the node is open. */
     const char *database_access, *snapshot_step;
-    bool fetching; /* this node is receiving a snapshot */
-    uint32_t snapshots_sending;
+    struct {
+        bool receiving;
+        uint32_t sending;
+    } transfers; /* of snapshots */
 };
 void node_status_get(const struct node *n, struct node_status *out);
 

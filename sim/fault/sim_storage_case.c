@@ -223,7 +223,7 @@ static bool image_is_late(struct sim *s)
     for (int tries = 0; tries < 5 && !late && same_processes(x); tries++) {
         x->target = status_of(s, x->leader)->snapshot_index;
         (void)sim_go(s, 2 * ENV_S_NS, has_passed_target);
-        late = same_processes(x) && status_of(s, x->victim)->fetching &&
+        late = same_processes(x) && status_of(s, x->victim)->transfers.receiving &&
                applied_index(x->victim) > status_of(s, x->leader)->snapshot_index;
     }
     return late;
@@ -235,7 +235,7 @@ static void storage_case_late(struct sim *s)
     uint64_t timeout_ns = s->plan.heartbeat_timeout_ms * ENV_MS_NS;
 
     if (!make_outdated(s) || !sim_go(s, 20 * ENV_S_NS, chunks_arrive) || !same_processes(x) ||
-        !status_of(s, x->victim)->fetching)
+        !status_of(s, x->victim)->transfers.receiving)
         return;
     world_link_set(s->world, x->leader->host, x->victim->host, false);
     world_link_set(s->world, x->victim->host, x->leader->host, false);

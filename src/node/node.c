@@ -58,7 +58,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->segment_bytes, DEFAULT_SEGMENT_BYTES);
     DEFAULT_TO(c->entry_cache_bytes, LIMIT_ENTRY_CACHE_BYTES);
     DEFAULT_TO(c->lease_timeout_ms, DEFAULT_LEASE_MS);
-    DEFAULT_TO(c->connect_timeout_ms, DEFAULT_CONNECT_MS);
+    DEFAULT_TO(c->peers.connect_timeout_ms, DEFAULT_CONNECT_MS);
     DEFAULT_TO(c->raft_log, NODE_RAFT_LOG_WARN);
     DEFAULT_TO(c->reader_count, 1);
     DEFAULT_TO(c->reader_jobs, c->reader_count);
@@ -67,7 +67,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     uint32_t at_work = c->reader_jobs + c->reader_long_jobs + 1; /* plus one for a health check */
     if (c->reader_count <= at_work)
         c->reader_count = at_work + 1;
-    DEFAULT_TO(c->peer_connection_max, LIMIT_PEER_CONNECTIONS);
+    DEFAULT_TO(c->peers.accepted_max, LIMIT_PEER_CONNECTIONS);
     DEFAULT_TO(c->transaction.idle_ms, LIMIT_HOLDER_IDLE_MS);
     DEFAULT_TO(c->transaction.hold_ms, LIMIT_HOLDER_MS);
     DEFAULT_TO(c->transaction.wait_ms, LIMIT_WRITER_WAIT_MS);
@@ -90,14 +90,14 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
 static int create_peers(struct node *n)
 {
     struct peer_config config = {
-        .net = n->config.raft_net,
+        .net = n->config.peers.net,
         .dial_timeout_ms = node_member_dial_ms(n),
         .backoff_min_ms = 20,
         .backoff_max_ms = 1000,
         .hello_timeout_ms = NODE_HANDSHAKE_MS,
         .idle_timeout_ms = 2000,
         .output_bytes_max = LIMIT_PEER_OUTPUT_BYTES,
-        .accepted_max = n->config.peer_connection_max,
+        .accepted_max = n->config.peers.accepted_max,
     };
     struct peer_self self = {
         .id = n->id,

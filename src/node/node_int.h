@@ -190,7 +190,7 @@ static inline bool node_awaits_restore(const struct node *n)
 enum { NODE_MEMBER_DIAL_MS = 2000 };
 static inline uint64_t node_member_dial_ms(const struct node *n)
 {
-    uint64_t ms = n->config.connect_timeout_ms;
+    uint64_t ms = n->config.peers.connect_timeout_ms;
     return ms < NODE_MEMBER_DIAL_MS ? ms : NODE_MEMBER_DIAL_MS;
 }
 

@@ -131,8 +131,8 @@ static void status_repair(const struct node *n, struct node_status *out)
     out->repair.since_ns = r->since_ns;
     out->database_access = database_access_name(n);
     out->snapshot_step = snapshot_take_step_name(n);
-    out->fetching = n->snapshot.receiver.active;
-    out->snapshots_sending = n->snapshot.sender_count;
+    out->transfers.receiving = n->snapshot.receiver.active;
+    out->transfers.sending = n->snapshot.sender_count;
 }
 
 void node_counters_get(const struct node *n, struct node_counters *out)

@@ -23,8 +23,8 @@ void api_status_image(cJSON *store, const struct api *a, const struct node_statu
     api_json_tree_u64(transfers, "received_bytes", c.snapshot_receive.bytes);
     api_json_tree_u64(transfers, "received_failed", c.snapshot_receive.failed);
     api_json_tree_u64(transfers, "received_resumed", c.snapshot_receive.resumed);
-    api_json_tree_bool(transfers, "receiving", s->fetching);
-    api_json_tree_u64(transfers, "sending", s->snapshots_sending);
+    api_json_tree_bool(transfers, "receiving", s->transfers.receiving);
+    api_json_tree_u64(transfers, "sending", s->transfers.sending);
     api_json_tree_u64(transfers, "sent_bytes", c.snapshot_send.bytes);
     api_json_tree_u64(transfers, "sent_failed", c.snapshot_send.failed);
     api_json_tree_u64(transfers, "sent_resumed", c.snapshot_send.resumed);

@@ -112,7 +112,7 @@ int address_check(struct node *n, const char *addr, node_done_fn *done, void *ct
     list_init(&r->link);
     (void)snprintf(r->addr, sizeof(r->addr), "%s", addr);
     env_timer_init(&r->timer, n->env, check_timed_out, r);
-    struct env *net = n->config.raft_net ? n->config.raft_net : n->env;
+    struct env *net = n->config.peers.net ? n->config.peers.net : n->env;
     int rc = env_stream_connect(net, addr, &check_events, r, &r->stream);
     if (rc == 0) {
         list_push_back(&n->membership.address_checks, &r->link);

@@ -115,7 +115,7 @@ int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr
         return n->phase == NODE_OPEN ? ERR_FULL : ERR_NOT_READY;
     a->done = done;
     a->own_conn = true;
-    int rc = peer_dial(n->peers, raft_addr, n->config.connect_timeout_ms, &a->conn);
+    int rc = peer_dial(n->peers, raft_addr, n->config.peers.connect_timeout_ms, &a->conn);
     if (rc)
         rpc_free(a);
     return rc;
@@ -193,7 +193,7 @@ static void join_redirect(struct peer_rpc *a, const struct wire_answer *answer)
     a->conn = 0;
     a->stream = 0;
     peer_conn_close(a->node->peers, old);
-    int rc = peer_dial(a->node->peers, addr, a->node->config.connect_timeout_ms, &a->conn);
+    int rc = peer_dial(a->node->peers, addr, a->node->config.peers.connect_timeout_ms, &a->conn);
     if (rc)
         rpc_end(a, rc, NULL, NULL);
 }
