@@ -268,20 +268,6 @@ static void on_rollback(void *ctx)
     c->tables_stale = true;
 }
 
-/* SQLite compares names of savepoints without quotes and case. */
-static uint64_t name_hash(struct sql_token t)
-{
-    size_t quoted = t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING;
-    uint64_t hash = 0;
-
-    for (size_t i = quoted; i + quoted < t.text.len; i++) {
-        uint8_t byte = t.text.data[i];
-        hash = prng_mix(hash, byte >= 'A' && byte <= 'Z' ? byte | 0x20U : byte);
-        i += quoted && byte == t.text.data[t.text.len - 1]; /* a doubled quote */
-    }
-    return hash;
-}
-
 static void savepoint_end(struct db_capture *c, uint64_t hash, bool rollback)
 {
     struct savepoint p;
@@ -300,9 +286,6 @@ static void savepoint_end(struct db_capture *c, uint64_t hash, bool rollback)
 
 void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 {
-    struct sql_tokens tokens;
-    struct sql_token first, t;
-
     if (sqlite3_get_autocommit(c->db->writer.conn)) {
         c->committed_len = buf_len(&c->events);
         buf_reset(&c->savepoints, KEEP_BYTES);
@@ -310,20 +293,12 @@ void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
     }
     if (!sqlite3_stmt_readonly(s))
         return;
-    sql_tokens_init(&tokens, slice_str(sqlite3_sql(s)));
-    do {
-        first = sql_tokens_next(&tokens);
-    } while (first.kind == SQL_TOKEN_SEMICOLON);
-    bool begins = sql_token_is(first, "SAVEPOINT"), rollback = sql_token_is(first, "ROLLBACK");
-    if (!begins && !rollback && !sql_token_is(first, "RELEASE"))
-        return;
-    struct savepoint p = {.events_len = buf_len(&c->events)};
-    while ((t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_SEMICOLON)
-        p.name_hash = name_hash(t); /* the name is the last token */
-    if (begins)
+    const struct sql_control control = sql_control_parse(slice_str(sqlite3_sql(s)));
+    const struct savepoint p = {.name_hash = control.name, .events_len = buf_len(&c->events)};
+    if (control.kind == SQL_CONTROL_SAVEPOINT)
         c->no_memory |= buf_append(&c->savepoints, &p, sizeof(p)) != 0;
-    else
-        savepoint_end(c, p.name_hash, rollback);
+    else if (control.kind == SQL_CONTROL_RELEASE || control.kind == SQL_CONTROL_ROLLBACK_TO)
+        savepoint_end(c, control.name, control.kind == SQL_CONTROL_ROLLBACK_TO);
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */
