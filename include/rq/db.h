@@ -204,8 +204,7 @@ int db_open(struct env *e, const struct db_config *config, const struct db_sourc
  * the log. sums: page_count of them for each set. Returns 0, ERR_CORRUPT, ERR_VERSION. Any lane. */
 int db_snapshot_check(const struct db_snapshot_metadata *m,
                       const uint32_t *const sums[DB_SET_LOAD]) MUST_USE;
-/* Returns true if the state of a snapshot is that of a program that replicated SQL text. Any lane.
- */
+/* Returns true if a program that replicated SQL text wrote this state. Any lane. */
 bool db_snapshot_is_older(struct slice state);
 /* All readers must be closed before. run() of APPLY. */
 void db_close(struct db *d);
@@ -280,19 +279,22 @@ enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not app
  * result (note REPLAYED), or a request error if it is a different request. Keys are stored for
  * DB_KEY_AGE_NS of the leaders' clocks, at most LIMIT_KEYS_COUNT of them with LIMIT_KEYS_BYTES of
  * results. If the condition of a request is not met (note UNMET), or cannot be evaluated, it
- * changes nothing and returns a request error. returns 0           also after errors of SQL, which
- * the sinks get ERR_TIMEOUT, ERR_CANCELED (limit), ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot
- * be read), ERR_ABORTED (WIRE_CMD_RESULTS differ): the first write has changed nothing, and its
- * transaction was rolled back. *why: text for the client. ERR_CORRUPT a page is damaged; ERR_IO:
- * the node must stop lane    APPLY */
+ * changes nothing and returns a request error.
+ *   returns  0: also after errors of SQL, which the sinks get.
+ *            ERR_TIMEOUT, ERR_CANCELED (limit), ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot be
+ *            read), ERR_ABORTED (WIRE_CMD_RESULTS differ): the first write has changed nothing, and
+ *            its transaction was rolled back. *why: text for the client.
+ *            ERR_CORRUPT: a page is damaged. ERR_IO: the node must stop.
+ *   lane     APPLY */
 int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;
 /* Make the next entry of the executed writes. The caller must propose it with this index and the
  * term of the batch, or never write again in that term. Fewer than DB_UNPUBLISHED_MAX entries may
- * be unpublished. out     empty; receives a sealed payload of at most LIMIT_ENTRY_BYTES returns 0
- * it is the last entry of the batch DB_MORE     call again for the next entry of the series
- *           ERR_NOMEM, ERR_NOSPC, ERR_CORRUPT, ERR_IO: the writes were taken back. If a series was
- *                       begun, the next entry of a batch ends it without effect.
- *   lane    APPLY */
+ * be unpublished.
+ *   out      empty; receives a sealed payload of at most LIMIT_ENTRY_BYTES
+ *   returns  0: it is the last entry of the batch. DB_MORE: call again for the next of the series.
+ *            ERR_NOMEM, ERR_NOSPC, ERR_CORRUPT, ERR_IO: the writes were taken back. If a series was
+ *            begun, the next entry of a batch ends it without effect.
+ *   lane     APPLY */
 int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_text *why) MUST_USE;
 
 /* ---- committed entries: on all nodes --------------------------------------------------------- */
@@ -358,8 +360,7 @@ struct db_counters { /* Since db_open. Only the leader counts writes. */
 };
 struct db_state { /* of the published view */
     uint64_t applied_index, applied_term;
-    /* The applied entries after this one belong to an incomplete series. A snapshot has this index.
-     */
+    /* Later applied entries belong to an incomplete series. A snapshot has this index. */
     uint64_t complete_index;
     uint64_t checksum;      /* of all pages of the database and of the idempotency keys */
     uint64_t changed_index; /* last entry that changed data */
@@ -396,8 +397,8 @@ static inline bool db_state_is_only_restored(const struct db_state *s)
 {
     return s->origin != 0 && s->changed_index == s->origin_index;
 }
-/* Computes a hash of the schema and all rows in order, independent of the page layout. It is equal
- * on equal nodes. APPLY. */
+/* For tests and the simulator: computes a hash of the schema and all rows in order, independent of
+ * the page layout. APPLY. */
 int db_content_hash(struct db *d, uint64_t *out) MUST_USE;
 /* Returns 0; ERR_CORRUPT with SQLite's text. APPLY. */
 int db_integrity_check(struct db *d, struct err_text *why) MUST_USE;

@@ -10,7 +10,7 @@ enum {
      * connection is closed. */
     LIMIT_HTTP_HEADER_BYTES = 1024 * 1024,
     /* A decoded body; beyond: 413, and the connection is closed. A larger one would not fit into a
-     * log entry. */
+     * frame to the leader. */
     LIMIT_HTTP_BODY_BYTES = 64 * 1024 * 1024,
     /* Received data of all connections whose response is not sent yet. Beyond: 503 + Retry-After,
      * and the connection is closed, if it uses more than the second value. Small requests are still
@@ -121,8 +121,8 @@ enum {
      * "RESPONSE_TOO_LARGE". */
     LIMIT_HRANA_ANSWER_BYTES = 64 * 1024 * 1024,
 
-    /* Log. Payload of one entry; a larger request gets 413. Beyond the limits for pending requests:
-     * 503 + Retry-After. */
+    /* Log. Payload of one entry or request; a larger request gets 413. Beyond the limits for
+     * pending requests: 503 + Retry-After. */
     LIMIT_ENTRY_BYTES = 64 * 1024 * 1024,
     /* A transaction whose changed pages need more is a series of entries of about this size. */
     LIMIT_DELTA_BYTES = 512 * 1024,
@@ -160,7 +160,7 @@ enum {
     LIMIT_LOAD_CHUNK_BYTES = 256 * 1024,
     LIMIT_LOAD_WINDOW = 4,
     LIMIT_LOAD_IDLE_ENTRIES = 64 * 1024,
-    /* Loading SQL text. Up to the first size it is one log entry; a larger text is executed on a
+    /* Loading SQL text. Up to the first size it is one write; a larger text is executed on a
      * copy of the database, which is then loaded as a file. The second size limits one statement;
      * it is SQLite's limit, and above that of the largest row in hexadecimal digits. */
     LIMIT_LOAD_TEXT_BYTES = LIMIT_ENTRY_BYTES - 64 * 1024,

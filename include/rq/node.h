@@ -135,7 +135,7 @@ struct node_config {
     } maintenance;
     struct node_load_config {
         size_t chunk_bytes; /* of a database file in one entry; 0: LIMIT_LOAD_CHUNK_BYTES */
-        size_t text_bytes;  /* largest SQL text in one entry; 0: LIMIT_LOAD_TEXT_BYTES */
+        size_t text_bytes;  /* largest SQL text in one write; 0: LIMIT_LOAD_TEXT_BYTES */
     } load;
     uint32_t image_chunk_bytes; /* chunk of a snapshot transfer, at most 512 KB; 0: 512 KB */
     /* Interval at which some pages of the image are verified; 0: 1000, with a pause after each

@@ -258,7 +258,7 @@ enum wire_level {
 struct wire_session {
     bool own;          /* false: the state that all clients share is used; other fields are zero */
     bool has_settings; /* the client has set a PRAGMA; false: the cluster's settings apply */
-    uint32_t settings; /* opaque (src/db/sql/db_conn_settings.c) */
+    uint32_t settings; /* opaque (src/db/sql/db_session.c) */
     int64_t last_insert_rowid, changes, total_changes;
 };
 /* The place of a request in a transaction over several requests. */
@@ -297,10 +297,10 @@ int wire_forward_get(struct slice body, struct wire_forward *f) MUST_USE;
 /* Duration of the phases of a request, in nanoseconds. A write has the first four, a read the last
  * two. */
 struct wire_phases {
-    uint64_t queue_ns;  /* submitted → proposed */
+    uint64_t queue_ns;  /* submitted → executed and proposed */
     uint64_t sync_ns;   /* log write of the leader; 0: the reply did not wait for it */
     uint64_t quorum_ns; /* proposed → committed */
-    uint64_t apply_ns;  /* committed → COMMIT of its batch returned */
+    uint64_t apply_ns;  /* committed → published */
     uint64_t wait_ns;   /* submitted → execution began */
     uint64_t run_ns;
 };

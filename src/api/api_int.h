@@ -395,7 +395,6 @@ struct api_reply {
 };
 #define API_TYPE_JSON "application/json; charset=utf-8"
 #define API_TYPE_TEXT "text/plain; charset=utf-8"
-#define API_TYPE_HTML "text/html; charset=utf-8"
 
 void api_reply(struct api_request *r, const struct api_reply *reply);
 /* A response of unknown length: begin, any number of parts, end. api_conn_part requests each

@@ -300,8 +300,8 @@ int main(int argc, char **argv)
         flags_parse(argc - 1, (const char *const *)argv + 1, path_exists, &flags, &why);
     if (outcome != FLAGS_RUN)
         return flags_failed(outcome, &why);
-    /* The result of SQLite's localtime must be equal on all nodes. Set before the first thread
-     * starts. */
+    /* SQLite's localtime must not depend on the node that executes a statement. Set before the
+     * first thread starts. */
     if (setenv("TZ", "UTC0", 1) != 0) {
         fprintf(stderr, "fatal: cannot set the time zone: %s\n", strerror(errno));
         return 1;

@@ -249,7 +249,7 @@ struct db_results {
     struct db_sink sink;    /* must be the first field */
     struct db_sink *client; /* also receives the results; may be NULL */
     struct wire_results *seen;
-    bool counts;      /* the results of this text are equal on all nodes */
+    bool counts;      /* the results of this text do not depend on the node */
     bool client_full; /* the client accepts no more rows of this statement */
 };
 /* Returns a sink that adds results to *seen, which is borrowed while the sink is used. */

@@ -42,7 +42,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
 }
 
 /* Returns how long the current file operation of the database's writer has lasted; 0: none is
- * running. The duration of a statement does not matter, because it is similar on all nodes. */
+ * running. The duration of a statement does not matter: another leader would need as long. */
 static uint64_t file_operation_ns(struct node *n, uint64_t now_ns)
 {
     struct log_apply *a = &n->request.apply;

@@ -85,10 +85,14 @@ static void on_error(struct db_sink *s, bool as_query, struct slice text)
 struct db_sink *db_results_begin(struct db_results *r, struct wire_results *seen,
                                  struct db_sink *client)
 {
+    /* Only those that DB_RUN_QUERY calls. */
     static const struct db_sink_ops ops = {
-        /* those of DB_RUN_QUERY */
-        .outcome = on_outcome, .blank = on_blank, .columns = on_columns,
-        .row = on_row,         .end = on_end,     .error = on_error,
+        .outcome = on_outcome,
+        .blank = on_blank,
+        .columns = on_columns,
+        .row = on_row,
+        .end = on_end,
+        .error = on_error,
     };
 
     *r = (struct db_results){.sink.ops = &ops, .client = client, .seen = seen};

@@ -1,6 +1,6 @@
 /* auto_maintenance.c — automatic VACUUM and ANALYZE. The leader executes them at intervals, like
- * writes of clients. The interval starts at the last one, which every
- * node has from the log, or at the first write. Nothing is proposed if there was no write since.
+ * writes of clients. The interval starts at the last one, which every node has from the log, or at
+ * the first write. Nothing is executed if there was no write since.
  *
  *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
  *
@@ -32,7 +32,7 @@ static bool due(const struct node *n, const struct db_maintenance_time *last, ui
            (uint64_t)(now - base) / ENV_MS_NS >= interval_ms;
 }
 
-/* ---- proposing an entry ---------------------------------------------------------------------- */
+/* ---- submitting a write ---------------------------------------------------------------------- */
 
 static void answered(void *ctx, const struct node_answer *a)
 {
@@ -44,7 +44,7 @@ static void answered(void *ctx, const struct node_answer *a)
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));
 }
 
-static void propose(struct node *n, const char *sql)
+static void submit(struct node *n, const char *sql)
 {
     struct node_request r = {.forwarded = true}; /* no effect if this node is no longer leader */
     struct buf b;
@@ -97,7 +97,7 @@ static void space_known(struct env_job *job)
                 "automatic VACUUM put off: it needs %llu bytes of disk, %llu are free",
                 (unsigned long long)needed, (unsigned long long)u->free_bytes);
     } else if (may_check(n)) {
-        propose(n, DB_MAINTENANCE_VACUUM);
+        submit(n, DB_MAINTENANCE_VACUUM);
     }
     n->events->job_ended(n);
 }
@@ -129,7 +129,7 @@ static void check_fired(struct env_timer *timer)
         u->job.done = space_known;
         env_job_submit(n->env, ENV_LANE_READ, &u->job);
     } else if (due(n, &last->optimize, n->config.maintenance.optimize_interval_ms)) {
-        propose(n, DB_MAINTENANCE_OPTIMIZE);
+        submit(n, DB_MAINTENANCE_OPTIMIZE);
     }
 }
 

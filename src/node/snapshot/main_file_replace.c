@@ -1,12 +1,11 @@
 /* main_file_replace.c — applies an entry that replaces the main file of the database: the end of a
- * load (rq/db.h, DB_PREPARE). No entry is applied until nothing uses the
- * database and the snapshot has the index before this entry. Then the entry is applied within a
- * task of the image, which also opens the new file.
+ * load (rq/db.h, DB_PREPARE). No entry is applied until nothing uses the database and the snapshot
+ * has the index before this entry. Then the entry is applied within a task of the image, which also
+ * opens the new file.
  *
  *   begin ─► reads and backups end ─► snapshot, if necessary ─► READ: close readers ─► APPLY ─► end
  *
- * A load waits for reads like snapshot_install.c, and cancels
- * those that take too long.
+ * A load waits for reads like snapshot_install.c, and cancels those that take too long.
  *
  * The snapshot can fail for lack of disk space, or wait for a reader in another process, for any
  * length of time. Then the entries are returned and the step is STALLED: the old database serves
