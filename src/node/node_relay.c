@@ -24,6 +24,7 @@ enum relay_state { RELAY_OPEN, RELAY_ENDED, RELAY_CLOSING, RELAY_CLOSED };
 
 struct relay {
     struct env_stream stream; /* must be the first field */
+    struct env env;           /* of the stream; it has only the operations of streams */
     struct list link;         /* in node.relay.streams */
     struct node *node;
     peer_conn conn;
@@ -165,7 +166,6 @@ static const struct env_ops relay_ops = {
     .stream_finish = stream_finish,
     .stream_close = stream_close,
 };
-static struct env relay_env = {.ops = &relay_ops}; /* never changed */
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
@@ -175,7 +175,8 @@ static struct relay *relay_new(struct node *n, peer_conn c, uint32_t number)
 
     if (!r)
         return NULL;
-    r->stream.env = &relay_env;
+    r->env.ops = &relay_ops;
+    r->stream.env = &r->env;
     r->node = n;
     r->conn = c;
     r->number = number;
