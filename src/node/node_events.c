@@ -101,9 +101,17 @@ static uint64_t database_disk_bytes(const struct node *n)
     return n->config.db.on_disk ? db->main_bytes + db->wal_bytes : 0;
 }
 
+static void appended(struct node *n, uint64_t first, uint32_t count)
+{
+    if (n->request.writer.proposal)
+        writer_on_appended(n);
+    else
+        request_write_on_appended(n, first, count);
+}
+
 const struct node_events node_events_table = {
     .job_ended = job_ended,
-    .appended = request_write_on_appended,
+    .appended = appended,
     .committed = log_apply_on_committed,
     .view_updated = view_updated,
     .read_confirmed = read_index_on_confirmed,

@@ -118,8 +118,8 @@ void writer_init(struct node *n);
 void writer_fini(struct node *n);
 /* Proposes what waits, and starts the next job if possible. */
 void writer_end_of_turn(struct node *n);
-/* Raft has appended the proposal, which is returned. The same step may end the leadership. */
-struct log_entry *writer_on_appended(struct node *n);
+/* Raft has appended writer.proposal. The same step may end the leadership. */
+void writer_on_appended(struct node *n);
 void writer_on_step_down(struct node *n); /* also when the node stops */
 /* Before the shutdown: interrupts the running job; no other write starts. */
 void writer_stop(struct node *n);

@@ -188,6 +188,9 @@ void request_write_again(struct request_pending *w);
 void request_write_propose(struct node *n, bool loads);
 /* The request, which is in no queue, waits until entry `index` is applied. */
 void request_write_proposed(struct request_pending *w, uint64_t index);
+/* Passes a proposal that Raft has appended to the entry cache, which takes a reference. */
+void request_write_cache(struct node *n, struct log_entry *e);
+/* Raft has appended the entries of request_write_propose. */
 void request_write_on_appended(struct node *n, uint64_t first, uint32_t count);
 /* Fails the writes that wait, or passes them to another leader (ERR_NOT_LEADER). text: may be NULL.
  */

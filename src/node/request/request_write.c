@@ -118,20 +118,22 @@ void request_write_proposed(struct request_pending *w, uint64_t index)
     list_push_back(&n->request.proposed, &w->link);
 }
 
+void request_write_cache(struct node *n, struct log_entry *e)
+{
+    e->term = n->view.hard.term;
+    entry_cache_push(&n->replication.cache, e);
+    n->counters.command_bytes_proposed += e->len;
+}
+
 void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        struct request_pending *w =
-            n->request.writer.proposal ? NULL : first_of(&n->request.entry_queue);
-        struct log_entry *e = w ? w->payload : writer_on_appended(n);
-        if (w) {
-            list_remove(&w->link);
-            wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
-            request_write_proposed(w, first + i);
-        }
-        e->term = n->view.hard.term;
-        entry_cache_push(&n->replication.cache, e);
-        n->counters.command_bytes_proposed += e->len;
+        struct request_pending *w = first_of(&n->request.entry_queue);
+        struct log_entry *e = w->payload;
+        list_remove(&w->link);
+        wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
+        request_write_proposed(w, first + i);
+        request_write_cache(n, e);
     }
 }
 

@@ -44,7 +44,7 @@ static void job_run(struct env_job *job)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-struct log_entry *writer_on_appended(struct node *n)
+void writer_on_appended(struct node *n)
 {
     struct writer *x = &n->request.writer;
     bool last = x->rc != DB_MORE;
@@ -66,7 +66,7 @@ struct log_entry *writer_on_appended(struct node *n)
             request_write_proposed(w, x->index);
     }
     x->count = last ? 0 : x->count;
-    return x->proposal;
+    request_write_cache(n, x->proposal);
 }
 
 /* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
