@@ -75,7 +75,7 @@ def test_raft_log_level(field):
         seen = tuple(m for m in marks if any(f" {m} " in line or f" {m}  " in line for line in printed))
         want(seen == tuple(wanted), f"{level}: {seen}, not {wanted}:\n" + "\n".join(printed[:20]))
         want(("entering leader state: leader=\"Node at localhost" in one.words()) == ("[INFO]" in wanted), f"{level}")
-        want("[DEBUG]" not in wanted or any("connection made: " in line and "protocol=3" in line for line in printed), f"{level}: {printed}")
+        want("[DEBUG]" not in wanted or any("connection made: " in line and "protocol=4" in line for line in printed), f"{level}: {printed}")
         one.kill()
 
 

@@ -16,17 +16,10 @@ import re
 import subprocess
 import sys
 
-from nodes import Client, Failed, Field, want
+from nodes import Client, Failed, Field, wait_equal_bytes, want
 from random_sql import Generator, quoted
 
 STATEMENTS_PER_SEED = 300
-# The differences that docs/use/sql.md documents, and how the comparison treats them.
-DOCUMENTED = {
-    "setting": "a PRAGMA that sets a flag takes effect at the commit of a transaction: sent outside of transactions only",
-    "failure": "a failed write in a transaction never keeps some of its rows: the reference has a savepoint around it",
-    "text": "a full-text table whose content table is missing fails with that cause or with 'SQL logic error': both count as equal",
-    "commit": "a COMMIT that fails on a deferred foreign key ends the transaction: the reference is rolled back",
-}
 seen = collections.Counter()
 verbose = "--verbose" in sys.argv
 
@@ -101,33 +94,21 @@ def unordered(rows):
     return sorted(repr([shown(v) for v in row]) for row in rows)
 
 
-def compare(route, reference, sql, transaction=False):
-    guarded = transaction and re.match("INSERT|UPDATE|DELETE", sql)
-    if guarded:
-        reference.run("SAVEPOINT statement")
+def compare(route, reference, sql):
+    """Returns true if a transaction is open afterwards."""
     expected = reference.run(sql)
-    if guarded and expected["error"]:
-        seen["failure"] += 1
-        reference.run("ROLLBACK TO statement")
-    if guarded:
-        reference.run("RELEASE statement")
     error, rows, changes = route.run(sql)
     if verbose:
         print(f"{type(route).__name__}: {sql!r:.400} -> {error or changes}")
     seen["statements"] += 1
     seen["errors"] += error is not None
-    if sql == "COMMIT" and not expected["autocommit"]:
-        seen["commit"] += 1
-        reference.run("ROLLBACK")
-    if error and expected["error"] and error != expected["error"] and "SQL logic error" in (error, expected["error"]):
-        seen["text"] += 1
-        return
     where = f"{type(route).__name__}: {sql[:600]}\n"
     want(error == expected["error"], f"{where}error {error!r} instead of {expected['error']!r}")
     if error is None:
         want(unordered(rows) == unordered(expected["rows"]), f"{where}rows {rows!r:.600} instead of {expected['rows']!r:.600}")
         if changes is not None and re.match("INSERT|UPDATE|DELETE", sql):
             want(changes == expected["changes"], f"{where}{changes} changes instead of {expected['changes']}")
+    return not expected["autocommit"]
 
 
 def tables_of(reference):
@@ -146,12 +127,9 @@ def run_seed(clients, reference, seed):
             sql = generator.statement(reads=30)
             if transaction and choices.random() < 0.1:
                 sql = choices.choice(["SAVEPOINT s", "SAVEPOINT s", "RELEASE s", "ROLLBACK TO s"])
-            if transaction and re.match("PRAGMA .*=(ON|OFF)$", sql):
-                seen["setting"] += 1
-                continue
-            compare(route, reference, sql, transaction)
-        if transaction:
-            compare(route, reference, "COMMIT" if choices.random() < 0.8 else "ROLLBACK")
+            transaction = compare(route, reference, sql)
+        if transaction and compare(route, reference, "COMMIT" if choices.random() < 0.8 else "ROLLBACK"):
+            compare(route, reference, "ROLLBACK")  # a deferred foreign key has failed
     for table in tables_of(reference):
         columns = [quoted(row[1].decode()) for row in reference.run(f"PRAGMA table_xinfo({table})")["rows"]]
         if not re.search("_(data|idx|segdir|segments|stat)\"$", table):  # the layout of a full-text index follows from the transactions
@@ -177,6 +155,7 @@ def main():
             reference = Reference(os.path.join(os.path.dirname(field.binary), "plain_sqlite"))
             try:
                 run_seed(clients, reference, seed)
+                wait_equal_bytes(nodes)
             except Failed as failure:
                 raise Failed(f"--seed {seed}: {failure}") from None
             finally:
@@ -184,10 +163,7 @@ def main():
             seed += 1
             if (seed - given.seed) % 50 == 0:
                 print(f"{seen['statements']} statements", flush=True)
-        want(not any("differs from the others" in node.words() for node in nodes), "the nodes differ")
     print(f"ok: {seen['statements']} statements of seeds {given.seed} to {seed - 1}; {seen['errors']} of them are equal errors")
-    for kind, text in DOCUMENTED.items():
-        print(f"  {seen[kind]} times: {text}")
 
 
 if __name__ == "__main__":

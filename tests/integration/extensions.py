@@ -3,7 +3,7 @@
 
     extensions.py RQLITED [--quick]
 
-Needs cc and sqlite3ext.h. --quick omits the two longest parts."""
+Needs cc and sqlite3ext.h. --quick omits the longest part."""
 import io
 import os
 import subprocess
@@ -11,7 +11,7 @@ import sys
 import tarfile
 import zipfile
 
-from nodes import HERE, Client, Field, until, wait_leader, want
+from nodes import HERE, Field, until, wait_equal_bytes, wait_leader, want
 
 
 def compiled(field, name, shift, entry):
@@ -122,8 +122,13 @@ def check_every_connection(field, rot13, rot1):
     node.execute("CREATE TABLE t(a CHECK(rot13(a) > ''), b AS (rot13(a))); CREATE INDEX i ON t(rot13(a))")
     node.execute("INSERT INTO t VALUES('hello')")
     node.kill()
-    for other in ("", rot1):
-        refused(node, other, "other extensions")
+    for other in (rot1, ""):
+        has_rows(start(node, other), "SELECT a FROM t", b'[["hello"]]')
+        node.kill()
+    fails(start(node, ""), "INSERT INTO t VALUES('a')", "unknown function: rot13")
+    node.execute("CREATE TABLE other(a)")
+    want("the index i cannot be rebuilt" in node.words(), node.tail())
+    node.kill()
     start(node, rot13).execute("VACUUM")
     want(b"'hello'" in node.ask("GET", "/db/backup?fmt=sql").body, "dump")
     for backup, load in (("vacuum", "/boot"), ("fmt=delete", "/db/load")):
@@ -137,7 +142,9 @@ def check_every_connection(field, rot13, rot1):
     want(status(replica, "store.image.transfers.received_bytes") > 0, "no snapshot was sent")
     replica.kill()
     node.terminate()
-    refused(node, "", "the index i cannot be rebuilt")
+    start(node, rot1).execute("UPDATE t SET a='b'")  # fails unless the index was rebuilt with the other function
+    want(node.rows("PRAGMA integrity_check") == [["ok"]], "integrity_check")
+    node.kill()
 
 
 def check_different_members(field, rot13, rot1):
@@ -149,12 +156,12 @@ def check_different_members(field, rot13, rot1):
     digests = status(leader, "extensions.other_digests")
     want(digests == {"none": "none", "other": status(others[1], "extensions.digest")}, f"{digests}")
     want("node none has other SQLite extensions (none)" in leader.words(), leader.tail())
-    for table, rows in (("t", b'[["n"],["o"]]'), ("w", b'[["o"]]')):  # with the changed rows, and without
+    for table, rows in (("t", b'[["n"],["o"]]'), ("w", b'[["o"]]')):
         leader.execute(f"INSERT INTO {table} VALUES(rot13('b'))")
         for node in others:
             has_rows(node, f"SELECT a FROM {table}", rows)
+    wait_equal_bytes([leader, *others])
     for node in (leader, *others):
-        want(status(node, "store.image.digests.differed") == 0, f"{node.name} had other data for a while")
         node.kill()
 
 
@@ -176,7 +183,7 @@ def check_rolling_change(field, rot13):
     for node in nodes:
         has_rows(node, "SELECT group_concat(a) FROM t", b'[["n,n,n"]]')
     leader.execute("CREATE INDEX i ON t(rot13(a))")
-    want(follower.process.wait(30) == 1 and "the index i cannot be rebuilt" in follower.words(), follower.tail())
+    wait_equal_bytes(nodes)
     for node in nodes:
         node.kill()
 
@@ -185,11 +192,8 @@ def check_different_values(field, rot13):
     """O4.12"""
     leader = start(field.node("first"), rot13)
     replica = start(field.node("differs"), rot13, "-raft-non-voter", "-join", f"localhost:{leader.raft}")
-    leader.execute("CREATE TABLE t(a); CREATE TABLE u(a)")
+    leader.execute("CREATE TABLE t(a)")
     leader.execute("INSERT INTO t VALUES(process())")
-    client = Client(leader.http, 10)
-    for _ in range(1024):
-        client.ask("POST", "/db/execute", ["INSERT INTO u VALUES(1)"])
     has_rows(replica, "SELECT a FROM t", b"[[%d]]" % leader.process.pid)
 
 
@@ -201,9 +205,9 @@ def main():
         check_bad_files(field)
         check_every_connection(field, rot13, rot1)
         check_different_members(field, rot13, rot1)
+        check_different_values(field, rot13)
         if "--quick" not in sys.argv:
             check_rolling_change(field, rot13)
-            check_different_values(field, rot13)
     print("ok")
 
 

@@ -14,7 +14,7 @@ import random
 import threading
 import time
 
-from nodes import Client, Field, want, wait_equal
+from nodes import Client, Field, want, wait_equal, wait_equal_bytes
 
 SNAP_ENTRIES = 24
 SCHEMA = ("CREATE TABLE t(seq INTEGER PRIMARY KEY AUTOINCREMENT, round, writer, id, half, v)",
@@ -106,20 +106,8 @@ def check_writer(node, writer, rows):
 SUMS = "SELECT round, count(*), sum(id), sum(length(v)) FROM t GROUP BY 1 ORDER BY 1"
 
 
-def wait_digests(nodes, limit_s=30):
-    """Waits until all nodes have applied the same entries. Their digests must then be equal."""
-    end = time.monotonic() + limit_s
-    while True:
-        held = [n.ask("GET", "/status?key=store.digest").json() for n in nodes]
-        if len({h["index"] for h in held}) == 1:
-            want(len({h["digest"] for h in held}) == 1, f"digests differ: {held}")
-            return
-        want(time.monotonic() < end, f"applied indexes still differ after {limit_s} s: {held}")
-        time.sleep(0.02)
-
-
 def check(nodes, writers, turn, old):
-    wait_digests(nodes)
+    wait_equal_bytes(nodes)
     blobs = nodes[0].rows("SELECT k, hex(v) FROM blobs ORDER BY k")
     for node in nodes:
         want(node.rows("SELECT k, hex(v) FROM blobs ORDER BY k") == blobs, f"{node.name}: another content of blobs")
@@ -189,7 +177,7 @@ def campaign(field, mode, size, rounds, rng):
             nodes[0].execute("DELETE FROM t WHERE round < ? OR id % 3 = 0", turn - 6)
         if turn % 16 == 15:
             nodes[0].execute("VACUUM")
-        wait_digests(nodes)
+        wait_equal_bytes(nodes)
         old = nodes[0].rows(SUMS)
     wait_equal(nodes)
     for node in nodes:

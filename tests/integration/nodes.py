@@ -281,3 +281,17 @@ def wait_equal(nodes, limit_s=60):
             sizes = {n.name: {t: len(r) for t, r in h[1].items()} for n, h in zip(nodes, held)}
             raise Failed(f"nodes still differ after {limit_s} s: rows {sizes}")
         time.sleep(0.1)
+
+
+def wait_equal_bytes(nodes, limit_s=30):
+    """Waits until all nodes have applied the same entries. Their databases must then have equal checksums and bytes, without a repair.
+    No client may write meanwhile."""
+    def checksums():
+        return [n.ask("GET", "/status?key=store.checksum").json() for n in nodes]
+
+    until(lambda: len({c["index"] for c in checksums()}) == 1, lambda: f"equal applied indexes: {checksums()}", limit_s)
+    want(len({c["value"] for c in checksums()}) == 1, f"the checksums differ: {checksums()}")
+    files = [n.ask("GET", "/db/backup?noleader", timeout_s=60) for n in nodes]
+    want(all(f.status == 200 and f.body == files[0].body for f in files), f"the files differ: {[(f.status, len(f.body)) for f in files]}")
+    for node in nodes:
+        want(node.ask("GET", "/status?key=store.image.repair.begun").json() == 0, f"node {node.name} needed a repair:\n{node.tail()}")

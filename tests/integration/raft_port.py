@@ -21,7 +21,7 @@ from nodes import free_ports, wait_equal, want
 # ---- the protocol, as far as it is needed here (include/rq/wire.h, src/wire/wire_msg.c) ---------------------------------
 
 HELLO, JOIN_REQ, FORWARD_REQ, FORWARD_RES, REMOVE_REQ = 1, 3, 5, 6, 9
-PING, DIGEST, REFUSED = 12, 24, 25
+PING, REFUSED = 12, 25
 EXECUTE = 1
 
 
@@ -57,7 +57,7 @@ def text(value):
 UNKNOWN_NODE = "stranger"
 
 
-def hello(identity, name=UNKNOWN_NODE, protocol=(1, 1)):
+def hello(identity, name=UNKNOWN_NODE, protocol=(4, 4)):
     """identity: SQLite's, and the id that belongs to UNKNOWN_NODE."""
     sqlite, number = identity
     return frame(HELLO, struct.pack("<HHQQQQQ", *protocol, 0, 77, number, 0, 0) + text(name) + text("localhost:1") +
@@ -65,13 +65,13 @@ def hello(identity, name=UNKNOWN_NODE, protocol=(1, 1)):
 
 
 def command(sql):
-    head = struct.pack("<BBHIqQIHH", 1, EXECUTE, 0, 0, 0, 0, 1, 0, 0)
+    head = struct.pack("<BBHIqQIHH", 2, EXECUTE, 0, 0, 0, 0, 1, 0, 0)
     return head + struct.pack("<I", len(sql)) + sql.encode() + struct.pack("<I", 0) + bytes(4)
 
 
 def forward(sql, flags, user="", password=""):
     payload = command(sql)
-    return frame(FORWARD_REQ, struct.pack("<BBBBIQQQQ", EXECUTE, 1, flags, 0, 0, 5000, 5000, 0, 0) + text(user) + text(password) +
+    return frame(FORWARD_REQ, struct.pack("<BBBBIQQQQQB", EXECUTE, 1, flags, 0, 0, 5000, 5000, 0, 0, 0, 0) + text(user) + text(password) +
                  struct.pack("<I", len(payload)) + payload, 1)
 
 
@@ -92,7 +92,7 @@ class Connection:
             return None
         length, _, _, kind = struct.unpack("<IIBB", head[:10])
         body = self.bytes(length)
-        return self.frame() if kind in (PING, DIGEST) else (kind, body)  # the node sends these at any time
+        return self.frame() if kind == PING else (kind, body)  # the node sends these at any time
 
     def bytes(self, count):
         data = b""
@@ -302,21 +302,22 @@ def test_unknown_node_without_password(field):
 def test_other_versions(field):
     """A handshake with unsupported versions gets a reply with the supported ones; the node logs the refusal with the peer's
     name. A wider range is accepted"""
-    node = field.node("1").start()
-    node.wait_ready()
     identity = identity_of(field)
-    conn = Connection(node.raft)
-    conn.send(hello(identity, "from-the-future", (7, 9)))
-    kind, body = conn.frame()
-    want(kind == HELLO and struct.unpack("<HH", body[:4]) == (1, 3), f"its own versions: {body[:4]}")
-    conn.close()
-    words = "refusing node from-the-future at localhost:1, version v10.0.0: it supports protocol versions 7 to 9, this node 1 to 3"
-    until(lambda: words in node.words(), lambda: node.tail())
+    for name, lowest, highest in (("from-the-future", 7, 9), ("from-the-past", 1, 3)):
+        node = field.node(f"with-{name}").start()  # a node logs few refusals in a short time
+        node.wait_ready()
+        conn = Connection(node.raft)
+        conn.send(hello(identity, name, (lowest, highest)))
+        kind, body = conn.frame()
+        want(kind == HELLO and struct.unpack("<HH", body[:4]) == (4, 4), f"its own versions: {body[:4]}")
+        conn.close()
+        words = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 4 to 4"
+        until(lambda: words in node.words(), node.tail)
     conn = Connection(node.raft)
     conn.send(hello(identity, protocol=(1, 9)))
     want(conn.frame()[0] == HELLO, "a wider range")
     conn.send(frame(7, b"", 5))  # this request gets a reply only after a successful handshake
-    want(conn.frame()[0] == REFUSED, "a node that is not a member gets a notice, from version 2 on")
+    want(conn.frame()[0] == REFUSED, "a node that is not a member gets a notice")
     want(conn.frame()[0] == 8, "the common version is used")
     conn.close()
 

@@ -164,16 +164,14 @@ def edited(field, flags, prefix):
     victim.kill()
     edit(victim, "UPDATE t SET v = 'no longer ' || v WHERE id = 7")
     victim.start()
-    victim.wait_ready()
-    leader.execute("UPDATE t SET v = 'caught' WHERE v LIKE 'row 7 %'")
-    wait_words(victim, "this node differs from the others: digest")
     wait_words(victim, "repaired: the database is valid again")
-    wait_equal(nodes)
-    want(image_of(victim)["digests"]["differed"] == 1, f"/status: {image_of(victim)}")
-    want(image_of(leader)["state"] == "whole" and image_of(leader)["writable"], f"/status: {image_of(leader)}")
+    victim.wait_ready()
+    want(victim.rows("SELECT count(*) FROM t WHERE v LIKE 'no longer%'") == [[0]], "the edit has remained")
+    want(image_of(victim)["repair"] == {"begun": 1, "done": 1}, f"/status: {image_of(victim)}")
+    want(image_of(leader)["state"] == "whole" and image_of(leader)["repair"]["begun"] == 0, f"/status: {image_of(leader)}")
     leader.execute("INSERT INTO t(v) VALUES('goes on')")
     wait_equal(nodes)
-    return "caught at the first write whose result differs"
+    return "found at the start, by the checksum from the log"
 
 
 def alone(field, flags, prefix):
@@ -196,6 +194,7 @@ def main():
     given = parser.parse_args()
     rows = [("damaged page, in memory", damaged_page, [], "p"), ("damaged page, on disk", damaged_page, ["-on-disk"], "d"),
             ("damaged records", damaged_record, [], "r"), ("edited by hand", edited, [], "e"),
+            ("edited by hand, on disk", edited, ["-on-disk"], "f"),
             ("alone", alone, [], "a"),
             ("compressed transfers", damaged_page, ["-compress-snap-transport"], "z")]
     with Field(given.rqlited) as field:

@@ -366,8 +366,8 @@ def check_connect():
 
 
 def check_members():
-    def status(index, digest):
-        return Reply(body={"build": {"version": "v10"}, "store": {"digest": {"index": index, "digest": digest}, "sqlite3": {"db_size": 8, "wal_size": 0},
+    def status(index, checksum):
+        return Reply(body={"build": {"version": "v10"}, "store": {"checksum": {"index": index, "value": checksum}, "sqlite3": {"db_size": 8, "wal_size": 0},
                                                                   "raft": {"state": "Follower", "applied_index": index, "commit_index": index}}})
 
     def run(command):
@@ -380,7 +380,7 @@ def check_members():
         same(run(".top 0 2"), ("id|state|version|applied|lag|db_bytes|wal_bytes\na|Follower|v10|7|0|8|0\nb|Follower|v10|5|2|8|0\n" * 2, 0))
         states = [status(7, "aa"), status(5, "bb")]
         b.replies["GET /status"] = lambda request: states.pop()
-        same(run(".verify"), ("2 of 2 nodes have the digest aa at index 7\n", 0))
+        same(run(".verify"), ("2 of 2 nodes have the checksum aa at index 7\n", 0))
         b.replies["GET /status"] = status(7, "bb")
         same(run(".verify"), ("ERR! the nodes a and b differ at index 7: see .status\n", 1))
         nodes["b"]["api_addr"] = "file:///etc"
