@@ -10,7 +10,7 @@ import time
 
 HTTP_PORT, RAFT_PORT = 4001, 4002
 BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "ASSERT failed",
-             "is damaged", "digest")
+             "is damaged", "checksum")
 
 
 class Broken(Exception):
@@ -24,6 +24,7 @@ class Node:
         self.name = f"n{number}"
         self.folder, self.words_path = os.path.join(root, self.name), os.path.join(root, self.name + ".log")
         self.process, self.life = None, 0
+        self.environment = dict(os.environ)
         self.killed = False  # by the test
         self.join = None  # addresses, as long as it is no member
 
@@ -36,7 +37,7 @@ class Node:
     def start(self):
         self.life, self.killed = self.life + 1, False
         with open(self.words_path, "ab") as words:
-            self.process = subprocess.Popen(self.command(), stdout=words, stderr=words)
+            self.process = subprocess.Popen(self.command(), stdout=words, stderr=words, env=self.environment)
 
     def running(self):
         return self.process is not None and self.process.poll() is None

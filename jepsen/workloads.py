@@ -5,6 +5,10 @@
                                                                        checked by the ledger's order
     set        unique members; a whole set read now and then            checked set by set: none lost, none invented, none twice
 
+    floats     results of sin() that differ between processors         every acknowledged value is stored unchanged
+
+transactions.py has the workloads with transactions over several requests.
+
 The register and set workloads change to new keys regularly, so that a long run is checked in many small parts.
 
 An operation is "fail" only if it certainly had no effect: nothing was sent, or the node rejected it before proposing it. Every
@@ -15,6 +19,8 @@ import json
 import random
 import socket
 import threading
+
+import checkers
 
 ANSWER_LIMIT_S = 4.0
 PAUSE_S = 0.01
@@ -40,8 +46,8 @@ class Requester:
             self.connection.close()
         self.connection = None
 
-    def ask(self, path, statements):
-        """The results of a request, as the node gave them."""
+    def post(self, path, statements=None):
+        """Returns the status and the body of the response."""
         try:
             if self.connection is None:
                 self.connection = http.client.HTTPConnection(self.node.addr, self.node.http, timeout=ANSWER_LIMIT_S)
@@ -51,7 +57,7 @@ class Requester:
             self.close()
             raise Refused(str(e)) from None
         try:
-            self.connection.request("POST", path, json.dumps(statements), {"Content-Type": "application/json"})
+            self.connection.request("POST", path, statements and json.dumps(statements), {"Content-Type": "application/json"})
             answer = self.connection.getresponse()
             status, body = answer.status, answer.read()
             if answer.will_close:
@@ -59,6 +65,11 @@ class Requester:
         except (OSError, http.client.HTTPException) as e:
             self.close()
             raise Unknown(str(e)) from None
+        return status, body
+
+    def ask(self, path, statements):
+        """The results of a request, as the node gave them."""
+        status, body = self.post(path, statements)
         if status == 200:
             decoded = json.loads(body)
             results = decoded.get("results")
@@ -69,13 +80,14 @@ class Requester:
 
 class Workload:
     """Threads of clients over one history."""
-    name, tables = "", ()
+    name, tables, rows = "", (), ()  # statements that create the tables, and their first rows
+    check = None  # a function of checkers.py; None: `rqsim judge` checks the history
 
     def __init__(self, nodes, history, clients, seed):
         self.nodes, self.history = nodes, history
         self.processes, self.numbers = itertools.count(1), itertools.count(1)
         self.lock, self.stopping = threading.Lock(), threading.Event()
-        self.strange = []
+        self.strange, self.doubts = [], []  # violations; reasons why the run proves nothing
         self.threads = [threading.Thread(target=self.client, args=(f"{seed}/{self.name}/{i}",), daemon=True)
                         for i in range(clients)]
 
@@ -104,7 +116,7 @@ class Workload:
         try:
             while not self.stopping.is_set():
                 try:
-                    ended = self.step(rng, process, rng.choice(requesters))
+                    ended = self.step(rng, process, rng.sample(requesters, len(requesters)))
                 except (ValueError, KeyError, IndexError, TypeError) as e:
                     self.strange.append(f"malformed response: {e!r}")
                     ended = "info"
@@ -117,7 +129,7 @@ class Workload:
 
     def do(self, requester, path, statements, took, **fields):
         """Sends one request. took(results) returns the fields of a success. Reads are never "info"."""
-        reads = fields["f"] in ("read", "look", "members", "ledger")
+        reads = fields["f"] in ("read", "look", "members", "ledger", "final")
         named = {k: fields[k] for k in ("process", "f")}
         self.history.write(type="invoke", node=requester.node.number, **fields)
         try:
@@ -131,14 +143,20 @@ class Workload:
             self.history.write(type="fail" if reads else "info", **named, words=str(e)[:120])
             return "info"
 
+    def read_final(self, node, *queries):
+        """Records the rows of each query, for a checker of checkers.py."""
+        if self.do(Requester(node), "/db/query?level=strong", queries, lambda results: {"rows": [r.get("values", []) for r in results]},
+                   process=0, f="final") != "ok":
+            self.strange.append("the tables could not be read at the end")
+
 
 class Register(Workload):
     name = "register"
     tables = ("CREATE TABLE register(k INTEGER PRIMARY KEY, v INTEGER)",)
     KEYS, OPS_PER_KEY = 4, 150
 
-    def step(self, rng, process, requester):
-        number = self.number()
+    def step(self, rng, process, requesters):
+        number, requester = self.number(), requesters[0]
         key = number // (self.KEYS * self.OPS_PER_KEY) * self.KEYS + rng.randrange(self.KEYS)
         kind = rng.random()
         if kind < 0.5:
@@ -174,8 +192,8 @@ class Append(Workload):
               "CREATE TABLE kv(k INTEGER PRIMARY KEY, v INTEGER)")
     KEYS = 8
 
-    def step(self, rng, process, requester):
-        key = rng.randrange(self.KEYS)
+    def step(self, rng, process, requesters):
+        key, requester = rng.randrange(self.KEYS), requesters[0]
         if rng.random() < 0.5:
             number = self.number()
             return self.do(requester, "/db/request?transaction",
@@ -202,8 +220,8 @@ class Set(Workload):
     tables = ("CREATE TABLE members(s INTEGER, n INTEGER)", "CREATE INDEX members_of ON members(s)")
     SIZE = 500
 
-    def step(self, rng, process, requester):
-        number = self.number()
+    def step(self, rng, process, requesters):
+        number, requester = self.number(), requesters[0]
         if rng.random() < 0.9:
             return self.do(requester, "/db/execute", [["INSERT INTO members VALUES(?,?)", number // self.SIZE, number]], lambda r: {},
                            process=process, f="add", key=number // self.SIZE, number=number)
@@ -222,4 +240,28 @@ class Set(Workload):
                 self.strange.append(f"set {key} could not be read at the end")
 
 
-ALL = (Register, Append, Set)
+class Floats(Workload):
+    name = "floats"
+    tables = ("CREATE TABLE floats(number INTEGER PRIMARY KEY, v REAL)",)
+    check = staticmethod(checkers.floats)
+    EXACT = "printf('%!.20g', v)"
+    arguments = [692]
+
+    def start(self):
+        """Selects the arguments for which the nodes compute different results."""
+        sql = f"WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 20000) SELECT {self.EXACT} FROM (SELECT sin(i) v FROM c)"
+        computed = [json.loads(n.ask("POST", "/db/query?level=none", [sql], 60)[1])["results"][0]["values"] for n in self.nodes]
+        found = [i for i, values in enumerate(zip(*computed), 1) if any(v != values[0] for v in values)]
+        if not found:
+            self.doubts.append("all nodes compute the same values on this machine")
+        self.arguments = found or self.arguments
+        super().start()
+
+    def step(self, rng, process, requesters):
+        number = self.number()
+        return self.do(requesters[0], "/db/request",
+                       [[f"INSERT INTO floats VALUES(?, sin(?)) RETURNING {self.EXACT}", number, rng.choice(self.arguments)]],
+                       lambda r: {"value": r[0]["values"][0][0]}, process=process, f="store", number=number)
+
+    def finish(self, node):
+        self.read_final(node, f"SELECT number, {self.EXACT} FROM floats")

@@ -106,6 +106,7 @@ rq_process_test(backup integration/backup.py $<TARGET_FILE:rqlited>)
 rq_waiting_test(backup_on_disk integration/backup.py $<TARGET_FILE:rqlited> --on-disk --megabytes 40)
 
 # Chaos in network namespaces; needs root, iproute2, nftables.
+rq_waiting_test(chaos_checkers ../jepsen/test_checkers.py)
 rq_timed_test(chaos ../jepsen/run --seconds 15 --binary $<TARGET_FILE:rqlited> --rqsim $<TARGET_FILE:rqsim>)
 set_tests_properties(process/chaos PROPERTIES SKIP_RETURN_CODE 77)
 rq_waiting_test(node_tls integration/node_tls.py $<TARGET_FILE:rqlited>)

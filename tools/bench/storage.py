@@ -276,8 +276,8 @@ def join(bench):
     size = lib.db_bytes(node)
     rates.append(lib.copy_rate(bench.field.root, bench.size_mb))
     rate = sum(rates) / 2
-    digests = [lib.store(n)["digest"] for n in (node, new)]
-    want(digests[0] == digests[1], f"nodes differ: {digests}")
+    checksums = [lib.store(n)["checksum"] for n in (node, new)]
+    want(checksums[0] == checksums[1], f"nodes differ: {checksums}")
     report("join", f"{size / MB:.0f} MB under {writes:.0f} writes/s: equal after {took:.1f} s, {size / took / MB:.0f} MB/s; plain copy "
          f"{rates[0] / MB:.0f} and {rates[1] / MB:.0f} MB/s, ratio {size / took / rate:.2f}")
     report("join, memory of the new node", f"{watch.memory_first / MB:.0f} MB, most {watch.memory_most / MB:.0f} MB", watch.memory_most < 200 * MB)
