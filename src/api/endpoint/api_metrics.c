@@ -237,8 +237,7 @@ static void metrics_disk(const struct metrics *m)
     struct api_disk d = {.size_bytes = 0};
     GAUGE("snapshot_index", "Last entry in the stored snapshot; 0: none.", m->s.snapshot_index);
     COUNTER("snapshots_failed_total", "Snapshots that failed.", m->c.snapshots_failed);
-    GAUGE("db_damaged", "1 while the database is damaged or differs from other nodes.",
-          m->s.repair.state != NODE_WHOLE);
+    GAUGE("db_damaged", "1 while the database is damaged.", m->s.repair.state != NODE_WHOLE);
     if (m->a->monitor.disk)
         m->a->monitor.disk(m->a->monitor.ctx, &d);
     if (d.size_bytes == 0)
@@ -286,8 +285,9 @@ static void metrics_store(const struct metrics *m)
     GAUGE("db_bytes", "Size of the database as of its last commit.", s->db.page_count * page);
     GAUGE("db_free_bytes", "Part of it that is free pages.", s->db.freelist_count * page);
     GAUGE("db_wal_bytes", "Size of SQLite's write-ahead log.", s->db.wal_bytes);
-    COUNTER("db_batches_total", "SQLite transactions of several log entries.", s->db.batches);
-    COUNTER("db_batches_redone_total", "Batches that had to be run again entry by entry.",
+    COUNTER("db_batches_total", "Batches of writes that this node executed as the leader.",
+            s->db.batches);
+    COUNTER("db_batches_redone_total", "Batches that were taken back and executed again.",
             s->db.batches_redone);
     COUNTER("db_statements_prepared_total", "Statements the writer prepared.",
             s->db.statements_prepared);
@@ -322,9 +322,10 @@ static void metrics_node(const struct metrics *m)
     value_of(m, "read_connections", "state", "busy", s->readers.busy);
     value_of(m, "read_connections", "state", "idle",
              s->readers.open > s->readers.busy ? s->readers.open - s->readers.busy : 0);
-    COUNTER("commands_proposed_total", "Log entries this node proposed for clients.",
+    COUNTER("commands_proposed_total", "Requests whose log entry this node proposed.",
             c->commands_proposed);
-    COUNTER("command_bytes_proposed_total", "Their size.", c->command_bytes_proposed);
+    COUNTER("command_bytes_proposed_total", "Size of the log entries that it proposed.",
+            c->command_bytes_proposed);
     family(m, "forwarded_total", "counter", "Client requests forwarded to the leader.");
     value_of(m, "forwarded_total", "kind", "execute", c->forwarded.executions);
     value_of(m, "forwarded_total", "kind", "query", c->forwarded.queries);
@@ -372,10 +373,10 @@ static void metrics_backups(const struct metrics *m)
 
 static void metrics_times(const struct metrics *m, const struct node_times *t)
 {
-    histogram_put(m, "write_queue_seconds", "Writes: submitted to proposed.", &t->write_queue);
+    histogram_put(m, "write_queue_seconds", "Writes: submitted to executed and proposed.",
+                  &t->write_queue);
     histogram_put(m, "write_quorum_seconds", "Writes: proposed to committed.", &t->write_quorum);
-    histogram_put(m, "write_apply_seconds", "Writes: committed to COMMIT of their batch returned.",
-                  &t->write_apply);
+    histogram_put(m, "write_apply_seconds", "Writes: committed to published.", &t->write_apply);
     histogram_put(m, "log_sync_seconds", "Jobs of the Raft log: append and sync.", &t->log_sync);
     histogram_put(m, "read_wait_seconds", "Reads: submitted to started.", &t->read_wait);
     histogram_put(m, "read_run_seconds", "Reads: started to finished.", &t->read_run);
