@@ -1,4 +1,4 @@
-/* api_body.c — converts the statements of a request body to the payload of a log entry, without a
+/* api_body.c — converts the statements of a request body to the payload of a command, without a
  * tree in between (http-api.md §4).
  *
  * The body is read as a stream of events and written at once by the command builder; nothing is

@@ -1,12 +1,12 @@
 /* api_hrana_encode.c — converts results for libSQL clients to records. The encoder runs where the
  * rows are, possibly on another node. api_hrana.c writes the response from the records, because a
- * batch can consist of several log entries and reads.
+ * batch can consist of several writes and reads.
  *
  *   'H', then records: u8 kind, u32 length (little-endian), bytes
  *   'C' columns as JSON    'R' row as JSON
  *   'D' i64 changed rows, i64 last insert rowid: the statement succeeded
  *   'X' u32 SQLite's result code, text: the statement failed
- *   'Q' the same for the whole entry
+ *   'Q' the same for the whole request
  *   'P' description as JSON
  *
  * Part of the codec (api_encode.c). Any lane. */

@@ -433,7 +433,7 @@ FLATTEN static bool body_is_plain(const struct http_message *m)
 }
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
- * transaction is open at its end, the text is incomplete, and the entry fails. */
+ * transaction is open at its end, the text is incomplete, and the request fails. */
 void api_db_load_text(struct api_request *r, struct slice sql)
 {
     static const struct ask ask = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};

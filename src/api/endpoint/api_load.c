@@ -1,7 +1,7 @@
 /* api_load.c — /db/load and /boot (http-api.md §13.3, §13.4). Passes a database file, a compressed
  * body or a large SQL text to src/node in chunks. The next bytes are requested only when src/node
  * has stored the last ones, so a client that is faster than the disk has to wait. SQL text that
- * fits into a log entry is handled in api_db.c. */
+ * fits into one write is handled in api_db.c. */
 #include "api_int.h"
 #include <rq/sql.h>
 #include <rq/util/gzip.h>

@@ -47,8 +47,8 @@ static int sql_entries(struct json_writer *w, struct slice payload)
     return rc == ERR_EOF ? 0 : rc;
 }
 
-/* Statements are never rewritten: functions of time and random numbers use values of the log entry
- * instead. So "rewritten" is the original text. */
+/* Statements are never rewritten: only the leader executes functions of time and random numbers in
+ * a write. So "rewritten" is the original text. */
 void api_db_sql(struct api_request *r)
 {
     struct api_conn *c = r->conn;

@@ -94,7 +94,7 @@ void api_queue_fini(struct api_queue *q)
 
 bool api_queue_has_room(const struct api_queue *q, size_t len)
 {
-    /* Always, whatever its size: the limit of one entry is lower than that of the queue. */
+    /* Always, whatever its size: the limit of one request is lower than that of the queue. */
     if (q->count == 0)
         return true;
     return q->count < q->config.capacity && q->bytes + item_bytes(len) <= LIMIT_QUEUE_BYTES;

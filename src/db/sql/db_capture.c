@@ -371,7 +371,7 @@ struct db_capture *db_capture_create(struct db *d)
         return NULL;
     c->db = d;
     buf_init(&c->events, EVENTS_BYTES_MAX + SPARE_BYTES);
-    buf_init(&c->savepoints, INT32_MAX); /* the size of an entry limits it */
+    buf_init(&c->savepoints, INT32_MAX); /* SQLite's memory limits their number */
     buf_init(&c->probe.key, KEEP_BYTES);
     return c;
 }

@@ -1,6 +1,6 @@
 /* db_page_sums.c — the checksum of each page of a replicated file: one for each page of the main
  * file, and one for each frame of the WAL. A write records it, and every read compares it. So a
- * changed bit, in memory or on disk, reaches neither a client nor a log entry nor a snapshot.
+ * changed bit in these files, in memory or on disk, reaches no client, log entry or snapshot.
  *
  * The checksum of a whole file is the sum of db_page_share() over its pages. Each entry of the log
  * contains it. */
