@@ -204,8 +204,6 @@ int db_open(struct env *e, const struct db_config *config, const struct db_sourc
  * the log. sums: page_count of them for each set. Returns 0, ERR_CORRUPT, ERR_VERSION. Any lane. */
 int db_snapshot_check(const struct db_snapshot_metadata *m,
                       const uint32_t *const sums[DB_SET_LOAD]) MUST_USE;
-/* Returns true if a program that replicated SQL text wrote this state. Any lane. */
-bool db_snapshot_is_older(struct slice state);
 /* All readers must be closed before. run() of APPLY. */
 void db_close(struct db *d);
 

@@ -39,6 +39,10 @@ struct rlog_recovered {
     bool hard_repaired; /* one copy of the hard state was invalid and was rewritten */
 };
 
+/* Returns true if dir has a log in the format of an earlier program, which rlog_open would report
+ * as damaged. Changes nothing. */
+bool rlog_is_older(struct env *e, const char *dir);
+
 /* Open a log, or create it with the given store id. Calls visit() for each entry, in order; the
  * payload is borrowed. All recovered entries are durable on return: after a process crash, some may
  * have been only in the page cache.

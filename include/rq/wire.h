@@ -466,8 +466,6 @@ void wire_cmd_make_query(uint8_t *payload, size_t len);
  * payload. */
 void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build);
 
-/* Returns true if the payload has the format of an earlier program. */
-bool wire_cmd_is_older(struct slice payload);
 /* Reads only the head. Returns 0 if there is none. */
 enum wire_cmd_kind wire_cmd_kind_of(struct slice payload);
 /* For a sealed payload that wire_cmd_open has accepted. */

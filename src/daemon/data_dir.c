@@ -17,6 +17,7 @@
 #include <rq/cli.h>
 #include <rq/db.h>
 #include <rq/image.h>
+#include <rq/rlog.h>
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -84,6 +85,18 @@ static int refuse_rqlite(const struct claim *c, const char *name)
                    c->has_state ? ". If you have migrated, move rqlite's files away" : "");
 }
 
+/* docs/decisions/0026 */
+static int refuse_older(const struct claim *c)
+{
+    return err_set(
+        c->why, ERR_VERSION,
+        "failed to open store: %.150s was written by an earlier rqlited, whose log "
+        "contains SQL text instead of pages; nothing was changed. To migrate, start "
+        "the cluster with the earlier program and save GET /db/backup to a file. Then "
+        "start this program with empty directories, and load the file with POST /db/load",
+        c->dir);
+}
+
 static int refuse_database(const struct claim *c, const char *path)
 {
     return err_set(
@@ -108,7 +121,7 @@ static int others_check(const struct claim *c)
         if (exists(c, of_rqlite[i]))
             return refuse_rqlite(c, of_rqlite[i]);
     if (c->has_state)
-        return 0;
+        return rlog_is_older(c->env, path_of(c, "raft", path)) ? refuse_older(c) : 0;
     for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
         found = exists(c, of_others[i]) ? of_others[i] : found;
     if (found)

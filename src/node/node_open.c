@@ -11,18 +11,6 @@
  * it would have been without the crash. */
 #include "node_int.h"
 
-/* The formats of entries and of the state beside the pages changed with docs/decisions/0026. */
-static int older_refuse(struct node *n)
-{
-    return err_set(
-        &n->start.why, ERR_VERSION,
-        "%s was written by an earlier rqlited, whose log contains SQL text instead of pages. "
-        "To migrate: start the cluster with the earlier program, save /db/backup to a file, "
-        "stop it, start this program with empty data directories, and send the file to "
-        "/db/load",
-        n->dir);
-}
-
 static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     struct node *n = ctx;
@@ -31,8 +19,6 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_is_older(e->payload))
-        return older_refuse(n);
     if (index <= n->snapshot.image.index) { /* the snapshot contains it */
         if (index == n->snapshot.image.index)
             n->start.image_term = e->term;
@@ -149,8 +135,6 @@ static int open_image(struct node *n)
     if (image_tasks_decode_state(m->state, &conf_index, &conf, &db_state))
         return err_set(&n->start.why, ERR_CORRUPT, "%s: the state beside the pages is malformed",
                        path);
-    if (db_snapshot_is_older(db_state))
-        return older_refuse(n);
     n->snapshot.image.index = m->index;
     n->snapshot.image.term = m->term;
     conf_history_push(&n->replication.confs, conf_index, &conf);

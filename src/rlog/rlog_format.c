@@ -27,9 +27,14 @@ static uint32_t sector_end(uint8_t s[RLOG_SECTOR])
     return crc;
 }
 
+static bool sector_is_whole(const uint8_t s[RLOG_SECTOR], const char magic[8])
+{
+    return memcmp(s, magic, 8) == 0 && get_u32(s + 12) == sector_crc(s);
+}
+
 static int sector_check(const uint8_t s[RLOG_SECTOR], const char magic[8])
 {
-    if (memcmp(s, magic, 8) != 0 || get_u32(s + 12) != sector_crc(s))
+    if (!sector_is_whole(s, magic))
         return ERR_CORRUPT;
     if (get_u32(s + 8) > RLOG_VERSION)
         return ERR_VERSION;
@@ -85,6 +90,11 @@ void rlog_hard_rec_put(uint8_t out[RLOG_SECTOR], const struct rlog_hard_rec *h)
     put_u64(out + 64, h->hard.missing_index);
     put_u64(out + 72, h->hard.missing_term);
     sector_end(out);
+}
+
+bool rlog_hard_rec_is_older(const uint8_t in[RLOG_SECTOR])
+{
+    return sector_is_whole(in, "rqloghrd") && get_u32(in + 8) < RLOG_VERSION;
 }
 
 int rlog_hard_rec_get(const uint8_t in[RLOG_SECTOR], struct rlog_hard_rec *h)

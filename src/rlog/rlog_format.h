@@ -57,7 +57,7 @@
 #include <stdint.h>
 
 enum {
-    RLOG_VERSION = 1,
+    RLOG_VERSION = 2, /* 1 had the same layout, but its entries contained SQL text */
     RLOG_SECTOR = 512,
     RLOG_MARK_BYTES = 48,
     RLOG_MARK_OFFSET = 4096, /* offset of the commit mark in hard.a and hard.b */
@@ -110,6 +110,8 @@ void rlog_hard_rec_put(uint8_t out[RLOG_SECTOR], const struct rlog_hard_rec *h);
 int rlog_hard_rec_get(const uint8_t in[RLOG_SECTOR], struct rlog_hard_rec *h) MUST_USE;
 void rlog_mark_rec_put(uint8_t out[RLOG_SECTOR], const struct rlog_mark_rec *m);
 int rlog_mark_rec_get(const uint8_t in[RLOG_SECTOR], struct rlog_mark_rec *m) MUST_USE;
+/* Returns true for an undamaged hard state of an earlier version. */
+bool rlog_hard_rec_is_older(const uint8_t in[RLOG_SECTOR]);
 
 /* Encode r. prev_chain: chain value of the preceding mark. Sets r->check and r->chain. */
 void rlog_rec_put(uint8_t out[RLOG_MARK_BYTES], const struct rlog_seg_head *h, uint32_t prev_chain,

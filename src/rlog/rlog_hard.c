@@ -10,6 +10,7 @@
 #include "rlog_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <stdio.h>
 #include <string.h>
 
 static const char *const copy_name[2] = {"hard.a", "hard.b"};
@@ -70,6 +71,25 @@ int rlog_hard_inspect(struct rlog *l, struct rlog_hard_found *found, struct err_
             return rc;
     }
     return 0;
+}
+
+bool rlog_is_older(struct env *e, const char *dir)
+{
+    bool older = false;
+
+    for (unsigned i = 0; i < 2 && !older; i++) {
+        const size_t bytes = strlen(dir) + strlen(copy_name[i]) + 2;
+        char *path = mem_must_alloc(bytes);
+        struct env_file *f = NULL;
+        uint8_t sector[RLOG_SECTOR];
+
+        (void)snprintf(path, bytes, "%s/%s", dir, copy_name[i]);
+        older = env_file_open(e, path, 0, &f) == 0 && sector_read(f, 0, sector) == 0 &&
+                rlog_hard_rec_is_older(sector);
+        env_file_close(f);
+        mem_free(path);
+    }
+    return older;
 }
 
 void rlog_hard_close(struct rlog *l)

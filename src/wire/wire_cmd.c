@@ -273,11 +273,6 @@ void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build
 
 /* ---- reader ---------------------------------------------------------------------------------- */
 
-bool wire_cmd_is_older(struct slice payload)
-{
-    return payload.len >= WIRE_CMD_HEAD && payload.data[AT_VERSION] == CMD_VERSION - 1;
-}
-
 enum wire_cmd_kind wire_cmd_kind_of(struct slice payload)
 {
     return (enum wire_cmd_kind)(payload.len < WIRE_CMD_HEAD ? 0 : payload.data[AT_KIND]);
