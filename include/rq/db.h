@@ -407,8 +407,8 @@ int db_integrity_check(struct db *d, struct err_text *why) MUST_USE;
  * LOAD_INSTALL replaces the database by it (struct db_replacer). Between snapshots, the chunks are
  * stored in separate files, then in DB_SET_LOAD. With db_entry.refused
  * nothing has changed. Chunks are not visible to users. They are deleted when another load begins,
- * and when no chunk follows for LIMIT_LOAD_IDLE_ENTRIES entries. Counters that SQL can read, and
- * settings of the connection, are kept.
+ * and by a snapshot if no chunk has followed for LIMIT_LOAD_IDLE_ENTRIES entries. Counters that SQL
+ * can read, and settings of the connection, are kept.
  *
  * Check if the file at path is a complete database that can be loaded. The header of a WAL-mode
  * file is changed to rollback-journal mode. After the load it must specify WAL mode again: call

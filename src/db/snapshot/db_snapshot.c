@@ -110,6 +110,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
     c->db = d;
     db_context_query(0, 0);
     sqlite3_mutex_enter(d->view.mutex);
+    db_load_staging_age(d, d->view.complete_index);
     db_state_put(d, &d->view.state, c->state);
     c->metadata = (struct db_snapshot_metadata){.index = d->view.complete_index,
                                                 .term = d->view.complete_term,

@@ -177,7 +177,10 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     cmd_open(b->writes, &first);
     enum effect effect = effect_of(d, &first);
     struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
-    g.together = effect != EFFECT_CONNECTION &&
+    /* The COMMIT after a rollback to a savepoint can change the header of the file. */
+    bool own_transaction =
+        g.count == 1 && (first.flags & WIRE_CMD_TRANSACTION) && !(first.flags & WIRE_CMD_LOAD_TEXT);
+    g.together = effect != EFFECT_CONNECTION && !own_transaction &&
                  (g.count > 1 || effect == EFFECT_SCHEMA || first.statement_count > 1 ||
                   first.body.len > DB_SHORT_TEXT_BYTES) &&
                  !has_deferred_keys(d, b->writes);
