@@ -62,7 +62,7 @@ static void api_world_boot(struct env *e, void *ctx)
                                             .codec = api_codec(),
                                             .bootstrap = true,
                                             .db = {.statement_cache = 16,
-                                                   .batch_max = 64,
+
                                                    .cache_pages = 100,
                                                    .wal_limit_bytes = 256 * 1024},
                                             .heartbeat_timeout_ms = 1000,

@@ -1,5 +1,6 @@
-/* db_fixture.h — a node's database on a simulated disk, entries built from short texts, and a sink
- * that records all calls. Shared by the db tests. All definitions are static. */
+/* db_fixture.h — a node's database on a simulated disk, requests built from short texts, and a sink
+ * that records all calls. A node that executes writes has a follower, which applies its entries and
+ * must come to the same bytes. Shared by the db tests. All definitions are static. */
 #ifndef DB_FIXTURE_H
 #define DB_FIXTURE_H
 
@@ -12,6 +13,7 @@
 
 #include "env/env_sim.h"
 #include <rq/db.h>
+#include <rq/limits.h>
 #include <rq/util/crc.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
@@ -72,7 +74,7 @@ static void on_reset(struct db_sink *s)
 
 static void on_note(struct db_sink *s, enum db_note note, uint64_t index)
 {
-    static const char *const message[] = {"", "replayed", "key reused", "unmet", "conflict"};
+    static const char *const message[] = {"", "replayed", "key reused", "unmet"};
     struct record *r = (struct record *)s;
 
     assert_int_equal(r->len, r->notes); /* before all else */
@@ -169,6 +171,16 @@ struct payload {
     size_t len;
 };
 
+/* Frees the buffer. */
+static struct payload payload_take(struct buf *b)
+{
+    struct payload p = {malloc(buf_len(b)), buf_len(b)};
+
+    memcpy(p.bytes, buf_slice(b).data, p.len);
+    buf_fini(b);
+    return p;
+}
+
 static void add_param(struct buf *b, char *text)
 {
     struct wire_param p;
@@ -221,7 +233,6 @@ static UNUSED struct payload payload_make_keyed(char kind, struct slice key, con
                                                 size_t count)
 {
     struct buf b;
-    struct payload p;
     char lower = (char)(kind | 0x20);
 
     buf_init(&b, 16 * 1024 * 1024);
@@ -237,12 +248,7 @@ static UNUSED struct payload payload_make_keyed(char kind, struct slice key, con
     for (size_t i = 0; i < count; i++)
         add_statement(&b, sql[i]);
     assert_int_equal(wire_cmd_finish(&b), 0);
-    p.len = buf_len(&b);
-    p.bytes = malloc(p.len);
-    memcpy(p.bytes, buf_slice(&b).data, p.len);
-    wire_cmd_stamp(p.bytes, 1, false); /* as every leader */
-    buf_fini(&b);
-    return p;
+    return payload_take(&b);
 }
 
 static UNUSED struct payload payload_make(char kind, const char *const *sql, size_t count)
@@ -282,39 +288,135 @@ static UNUSED struct payload file_make(int page_bytes, const char *sql)
     return p;
 }
 
+/* Returns the entry that installs the file. */
+static UNUSED struct wire_load install_of(const struct payload *file, uint64_t id)
+{
+    struct db_checksum c = {0};
+
+    db_checksum_add(&c, slice_of(file->bytes, file->len));
+    return (struct wire_load){
+        .id = id, .at = file->len, .digest = crc32c(0, file->bytes, file->len), .sum = c.sum};
+}
+
 static UNUSED struct payload load_make(enum wire_cmd_kind kind, const struct wire_load *l)
 {
     struct buf b;
-    struct payload p;
 
     buf_init(&b, 16 * 1024 * 1024);
     assert_int_equal(wire_cmd_load(&b, kind, l), 0);
-    p.len = buf_len(&b);
-    p.bytes = malloc(p.len);
-    memcpy(p.bytes, buf_slice(&b).data, p.len);
-    buf_fini(&b);
-    return p;
+    wire_cmd_seal(b.data + b.start, buf_len(&b), 1700000000000000000, 0);
+    return payload_take(&b);
 }
 
 /* ---- a node ---------------------------------------------------------------------------------- */
+
+struct logged {
+    struct db_entry entry; /* owns its payload */
+    uint64_t checksum;     /* of its leader after it */
+};
 
 struct node_db {
     struct sim_disk *disk;
     struct env *env;
     struct db *db;
     struct db_config config;
-    uint64_t next; /* index */
     struct record last;
+    struct err_text why;
+    /* Replaces db_apply; NULL: it is called directly. */
+    int (*apply)(struct node_db *n, struct db_entry *entries, uint32_t count);
+    /* As a leader. log[i] has index i + 1; the entries from applied + 1 on are not committed. */
+    struct logged *log;
+    uint64_t log_count, applied, next, term;
+    struct db_batch batch; /* of the last write */
+    bool alone;            /* it has no follower */
+    struct node_db *follower;
 };
+
+static UNUSED struct db_state state_of(struct node_db *n)
+{
+    struct db_state s;
+
+    db_state(n->db, &s);
+    return s;
+}
+
+static int page_hash(void *ctx, unsigned set, uint32_t number, const void *bytes)
+{
+    uint64_t *hash = ctx;
+
+    if (set != DB_SET_LOAD)
+        *hash = prng_hash(prng_mix(*hash, number), bytes, 4096);
+    return 0;
+}
+
+/* Returns a hash of all published pages. No snapshot may be open. */
+static UNUSED uint64_t bytes_of(struct node_db *n)
+{
+    static const uint32_t none[DB_SET_COUNT];
+    struct db_snapshot *c;
+    uint64_t hash = 0;
+
+    assert_int_equal(db_snapshot_begin(n->db, &c, &n->why), 0);
+    assert_int_equal(db_snapshot_pages(c, none, page_hash, &hash), 0);
+    db_snapshot_end(c, false);
+    return hash;
+}
+
+static UNUSED uint64_t content_of(struct node_db *n)
+{
+    uint64_t hash;
+
+    assert_int_equal(db_content_hash(n->db, &hash), 0);
+    return hash;
+}
+
+static UNUSED void expect_intact(struct node_db *n)
+{
+    if (db_integrity_check(n->db, &n->why))
+        fail_msg("%s", n->why.text);
+}
+
+static UNUSED void expect_equal_nodes(struct node_db *a, struct node_db *b)
+{
+    assert_int_equal(state_of(a).checksum, state_of(b).checksum);
+    assert_int_equal(bytes_of(a), bytes_of(b));
+}
+
+static void node_db_fini(struct node_db *n);
+
+static UNUSED void follower_drop(struct node_db *n)
+{
+    if (n->follower)
+        node_db_fini(n->follower);
+    free(n->follower);
+    n->follower = NULL;
+    n->alone = true;
+}
+
+static void log_truncate(struct node_db *n, uint64_t index)
+{
+    for (; n->log_count > index; n->log_count--)
+        free((void *)(uintptr_t)n->log[n->log_count - 1].entry.payload.data);
+    n->next = index + 1;
+}
+
+/* Opens the database. The node forgets the entries after the source, and then also its follower. */
+static UNUSED void node_db_open_source(struct node_db *n, const struct db_source *source)
+{
+    uint64_t index = source ? source->metadata.index : 0;
+
+    n->db = NULL;
+    if (db_open(n->env, &n->config, source, &n->db, &n->why))
+        fail_msg("db_open: %s", n->why.text);
+    if (index < n->applied)
+        follower_drop(n);
+    log_truncate(n, index);
+    n->applied = index;
+}
 
 static UNUSED void node_db_open(struct node_db *n)
 {
-    struct err_text why = {{0}};
-    int rc = db_open(n->env, &n->config, NULL, &n->db, &why);
-    if (rc)
-        print_message("db_open: %s\n", why.text);
-    assert_int_equal(rc, 0);
-    n->next = 1;
+    node_db_open_source(n, NULL);
 }
 
 static UNUSED void node_db_init(struct node_db *n, uint64_t seed, const struct db_config *config)
@@ -339,49 +441,190 @@ static UNUSED void node_db_init(struct node_db *n, uint64_t seed, const struct d
 
 static UNUSED void node_db_fini(struct node_db *n)
 {
+    if (n->db && n->follower)
+        expect_equal_nodes(n, n->follower);
+    follower_drop(n);
     if (n->db)
         db_close(n->db);
     env_sim_destroy(n->env);
     sim_disk_destroy(n->disk);
     record_fini(&n->last);
+    log_truncate(n, 0);
+    free(n->log);
 }
 
 static UNUSED struct db_config config_default(void)
 {
     return (struct db_config){.path = "n/db.sqlite",
                               .statement_cache = 100,
-                              .batch_max = 64,
                               .cache_pages = 2000,
                               .wal_limit_bytes = 1 << 20};
 }
 
-/* Seals, applies and frees the payload. Returns the text that its sink recorded. */
-static UNUSED const char *apply_payload(struct node_db *n, struct payload p, uint32_t sink_flags)
-{
-    struct err_text why;
+/* ---- entries --------------------------------------------------------------------------------- */
 
-    on_reset(&n->last.sink);
-    struct db_entry e = {.index = n->next,
-                         .term = 1,
-                         .kind = RAFT_ENTRY_NORMAL,
-                         .payload = slice_of(p.bytes, p.len),
-                         .sink = &n->last.sink,
-                         .sink_flags = sink_flags};
-    assert_int_equal(db_apply(n->db, &e, 1, &why), 0);
-    n->next++;
+static int entries_apply(struct node_db *n, struct db_entry *entries, uint32_t count)
+{
+    return n->apply ? n->apply(n, entries, count) : db_apply(n->db, entries, count, &n->why);
+}
+
+/* Applies the next entry of a leader on another node. */
+static UNUSED int follow_one(struct node_db *n, const struct node_db *leader)
+{
+    struct db_entry e = leader->log[state_of(n).applied_index].entry;
+
+    e.prepared = false;
+    return entries_apply(n, &e, 1);
+}
+
+/* The same for all committed entries. */
+static UNUSED void follow(struct node_db *n, const struct node_db *leader)
+{
+    for (uint64_t i = state_of(n).applied_index; i < leader->applied; i++) {
+        if (follow_one(n, leader))
+            fail_msg("follower: %s", n->why.text);
+        assert_int_equal(state_of(n).checksum, leader->log[i].checksum);
+    }
+}
+
+/* Takes the payload. One without bytes is a NOOP. */
+static void propose(struct node_db *n, struct payload p)
+{
+    assert_int_equal(n->next, n->log_count + 1);
+    if (n->log_count % 256 == 0)
+        n->log = realloc(n->log, (n->log_count + 256) * sizeof(*n->log));
+    n->log[n->log_count++] =
+        (struct logged){.entry = {.index = n->next++,
+                                  .term = n->term,
+                                  .kind = p.bytes ? RAFT_ENTRY_NORMAL : RAFT_ENTRY_NOOP,
+                                  .payload = slice_of(p.bytes, p.len)}};
+}
+
+/* Applies the next proposed entry on the leader, by turns with db_publish, and on its follower. */
+static int commit_one(struct node_db *n)
+{
+    struct logged *l = &n->log[n->applied];
+    struct db_state s;
+    bool busy;
+
+    if (n->applied % 2 && db_publish(n->db, &l->entry, 1, &s, &busy)) {
+        (void)db_capture_flush(n->db);
+    } else {
+        int rc = entries_apply(n, &l->entry, 1);
+        if (rc)
+            return rc;
+    }
+    n->applied++;
+    l->checksum = state_of(n).checksum;
+    if (n->follower)
+        follow(n->follower, n);
+    return 0;
+}
+
+static void commit_to(struct node_db *n, uint64_t index)
+{
+    while (n->applied < index)
+        if (commit_one(n))
+            fail_msg("%s", n->why.text);
+}
+
+static void commit_all(struct node_db *n)
+{
+    commit_to(n, n->next - 1);
+}
+
+/* Starts a term with a NOOP. Entries that are not committed are lost. */
+static void term_begin(struct node_db *n)
+{
+    if (!n->follower && !n->alone && !n->config.replacer) {
+        struct db_config c = config_default();
+        c.wal_limit_bytes = 200 * 1024;
+        n->follower = malloc(sizeof(*n->follower));
+        node_db_init(n->follower, 99, &c);
+    }
+    log_truncate(n, n->applied);
+    n->term++;
+    propose(n, (struct payload){NULL, 0});
+    commit_all(n);
+}
+
+/* ---- writes ---------------------------------------------------------------------------------- */
+
+/* The first write of a node follows a NOOP, so it has index 2. */
+static void lead(struct node_db *n)
+{
+    if (n->applied == 0)
+        term_begin(n);
+}
+
+/* Calls db_write_entry once, and proposes the entry. Returns its result. */
+static int entry_make(struct node_db *n)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_ENTRY_BYTES);
+    int rc = db_write_entry(n->db, n->next, &b, &n->why);
+    if (rc == 0 || rc == DB_MORE)
+        propose(n, payload_take(&b));
+    else
+        buf_fini(&b);
+    return rc;
+}
+
+/* Only calls db_write. The results are in n->batch. */
+static int batch_execute(struct node_db *n, struct db_write *writes, uint32_t count)
+{
+    lead(n);
+    for (uint32_t i = 0; i < count; i++)
+        on_reset(writes[i].sink);
+    n->batch = (struct db_batch){.term = n->term, .writes = writes, .count = count};
+    return db_write(n->db, &n->batch, &n->why);
+}
+
+/* Executes a batch and proposes its entries, which are not committed yet. */
+static int batch_propose(struct node_db *n, struct db_write *writes, uint32_t count)
+{
+    int rc = batch_execute(n, writes, count);
+
+    while (rc == 0 && n->batch.has_entry && (rc = entry_make(n)) == DB_MORE) {
+        rc = 0;
+        if (n->next - n->applied >= DB_UNPUBLISHED_MAX)
+            commit_to(n, n->applied + 1);
+    }
+    return rc;
+}
+
+/* The same for one write with the options of w. Frees the payload. n->last gets the results. */
+static UNUSED int write_with(struct node_db *n, struct payload p, struct db_write *w)
+{
+    w->payload = slice_of(p.bytes, p.len);
+    w->sink = &n->last.sink;
+    int rc = batch_propose(n, w, 1);
     free(p.bytes);
+    return rc;
+}
+
+/* Executes a write, and leaves its entries uncommitted. Returns the text that its sink recorded. */
+static UNUSED const char *write_ahead(struct node_db *n, const char *sql)
+{
+    if (write_with(n, payload_make('r', &sql, 1), &(struct db_write){.sink = NULL}))
+        fail_msg("%s: %s", sql, n->why.text);
+    return n->last.text;
+}
+
+/* Executes and commits a write, and frees the payload. Returns the text that its sink recorded. */
+static UNUSED const char *apply_payload(struct node_db *n, struct payload p, bool qualify)
+{
+    if (write_with(n, p, &(struct db_write){.qualify_columns = qualify}))
+        fail_msg("%s", n->why.text);
+    commit_all(n);
     return n->last.text;
 }
 
 static UNUSED const char *apply_many(struct node_db *n, char kind, const char *const *sql,
                                      size_t count)
 {
-    struct payload p = payload_make(kind, sql, count);
-
-    if (n->config.foreign_keys)
-        wire_cmd_stamp_foreign_keys(p.bytes, 0);
-    wire_cmd_seal(p.bytes, p.len, 1700000000123456789 + (int64_t)n->next * 1000000000, n->next * 7);
-    return apply_payload(n, p, 0);
+    return apply_payload(n, payload_make(kind, sql, count), false);
 }
 
 static UNUSED const char *apply(struct node_db *n, char kind, const char *sql)
@@ -389,30 +632,38 @@ static UNUSED const char *apply(struct node_db *n, char kind, const char *sql)
     return apply_many(n, kind, &sql, 1);
 }
 
-/* Applies entries 1 … count, at_once per call. If sinks is set, reported[i] records the result of
- * each. Frees the payloads. */
-static UNUSED void apply_in_calls(struct node_db *n, struct payload *p, uint32_t count,
-                                  uint32_t at_once, struct record *reported, bool sinks)
+/* Executes and commits the payloads, of which at_once wait for each batch. reported[i] records the
+ * results of each. Frees the payloads. */
+static UNUSED void apply_in_batches(struct node_db *n, struct payload *p, uint32_t count,
+                                    uint32_t at_once, struct record *reported)
 {
-    struct db_entry *entries = calloc(count, sizeof(*entries));
-    struct err_text why;
+    struct db_write *writes = calloc(count, sizeof(*writes));
 
-    assert_non_null(entries);
+    assert_non_null(writes);
     for (uint32_t i = 0; i < count; i++) {
         record_init(&reported[i]);
-        entries[i] = (struct db_entry){.index = i + 1,
-                                       .term = 1,
-                                       .kind = RAFT_ENTRY_NORMAL,
-                                       .payload = slice_of(p[i].bytes, p[i].len),
-                                       .sink = sinks ? &reported[i].sink : NULL};
+        writes[i] =
+            (struct db_write){.payload = slice_of(p[i].bytes, p[i].len), .sink = &reported[i].sink};
     }
-    for (uint32_t i = 0; i < count; i += at_once)
-        assert_int_equal(
-            db_apply(n->db, entries + i, count - i < at_once ? count - i : at_once, &why), 0);
+    for (uint32_t i = 0; i < count; i += n->batch.done) {
+        if (batch_propose(n, writes + i, count - i < at_once ? count - i : at_once))
+            fail_msg("%s", n->why.text);
+        commit_all(n);
+    }
     for (uint32_t i = 0; i < count; i++)
         free(p[i].bytes);
-    free(entries);
+    free(writes);
 }
+
+/* Compares two recorded texts, except for the index in a note: batches change it. */
+static UNUSED bool results_equal(const char *a, const char *b)
+{
+    if (strncmp(a, "note ", 5) != 0 || strncmp(a, b, strcspn(a, "0123456789")) != 0)
+        return strcmp(a, b) == 0;
+    return strcmp(strchr(a, '\n'), strchr(b, '\n')) == 0;
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
 
 static UNUSED const char *query(struct db_reader *r, struct record *out, char kind, const char *sql)
 {
@@ -425,6 +676,20 @@ static UNUSED const char *query(struct db_reader *r, struct record *out, char ki
     assert_int_equal(db_query(r, &q, &why), 0);
     free(p.bytes);
     return out->text;
+}
+
+/* Executes a query on a new connection. Returns its first row, or else the recorded text. */
+static UNUSED const char *row_of(struct node_db *n, const char *sql)
+{
+    struct db_reader *r;
+
+    assert_int_equal(db_reader_open(n->db, &r, &n->why), 0);
+    char *row = strstr(query(r, &n->last, 'q', sql), "row ");
+    db_reader_close(r);
+    if (!row)
+        return n->last.text;
+    *strchr(row, '\n') = '\0';
+    return row + 4;
 }
 
 static UNUSED void library_once(void)

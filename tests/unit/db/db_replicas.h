@@ -1,6 +1,8 @@
-/* db_replicas.h — applies one log on a reference (one entry at a time, no caches) and on nodes that
- * differ in every setting that must not matter. At every index where a node stops, its results,
- * connection state, digest and content must equal those of the reference. */
+/* db_replicas.h — executes a list of requests on a reference (one at a time, no caches). Nodes that
+ * differ in every setting that must not matter then
+ *
+ *   follow  apply its entries, and must have its bytes wherever they stop;
+ *   lead    execute the requests themselves, and must give its results and come to its content. */
 #ifndef DB_REPLICAS_H
 #define DB_REPLICAS_H
 
@@ -13,23 +15,24 @@ static UNUSED uint64_t round_seed; /* named when something differs */
 struct replica_log {
     uint32_t count;
     struct payload at[LOG_MAX];
-    char kind[LOG_MAX];
+    char kind[LOG_MAX]; /* of payload_make; 'L': an entry of a load */
     /* what the reference made of them */
+    struct node_db reference;
     char *answer[LOG_MAX];
-    struct db_state state[LOG_MAX];
-    uint64_t content[LOG_MAX];
+    uint64_t index[LOG_MAX], bytes[LOG_MAX], content[LOG_MAX];
 };
+
+static void log_put(struct replica_log *l, char kind, struct payload p)
+{
+    assert_true(l->count < LOG_MAX);
+    l->kind[l->count] = kind;
+    l->at[l->count++] = p;
+}
 
 static UNUSED void log_add_keyed(struct replica_log *l, char kind, const char *key,
                                  const char *const *sql, size_t count)
 {
-    struct payload p = payload_make_keyed(kind, slice_str(key), sql, count);
-
-    assert_true(l->count < LOG_MAX);
-    wire_cmd_seal(p.bytes, p.len, 1600000000987654321 + (int64_t)l->count * 61000000007,
-                  prng_mix(l->count, 99));
-    l->kind[l->count] = kind;
-    l->at[l->count++] = p;
+    log_put(l, kind, payload_make_keyed(kind, slice_str(key), sql, count));
 }
 
 static UNUSED void log_add(struct replica_log *l, char kind, const char *const *sql, size_t count)
@@ -40,13 +43,20 @@ static UNUSED void log_add(struct replica_log *l, char kind, const char *const *
 static UNUSED void log_add_load(struct replica_log *l, enum wire_cmd_kind kind,
                                 const struct wire_load *load)
 {
-    struct payload p = load_make(kind, load);
+    log_put(l, 'L', load_make(kind, load));
+}
 
-    assert_true(l->count < LOG_MAX);
-    wire_cmd_seal(p.bytes, p.len, 1600000000987654321 + (int64_t)l->count * 61000000007,
-                  prng_mix(l->count, 99));
-    l->kind[l->count] = 'L';
-    l->at[l->count++] = p;
+/* Replaces the random functions in the last request by others of the same length. */
+static UNUSED void log_remove_random(struct replica_log *l)
+{
+    const struct payload *p = &l->at[l->count - 1];
+
+    for (uint8_t *at = p->bytes; at + 11 <= p->bytes + p->len; at++) {
+        if (memcmp(at, "random()", 8) == 0)
+            memcpy(at, "abs(123)", 8);
+        if (memcmp(at, "randomblob(", 11) == 0)
+            memcpy(at, "  zeroblob(", 11);
+    }
 }
 
 static UNUSED void log_fini(struct replica_log *l)
@@ -56,25 +66,16 @@ static UNUSED void log_fini(struct replica_log *l)
         free(l->answer[i]);
     }
     l->count = 0;
-}
-
-static struct db_entry entry_at(const struct replica_log *l, uint32_t i, struct record *r)
-{
-    return (struct db_entry){.index = i + 1,
-                             .term = 1 + i / 100,
-                             .kind = RAFT_ENTRY_NORMAL,
-                             .payload = slice_of(l->at[i].bytes, l->at[i].len),
-                             .sink = r ? &r->sink : NULL};
+    node_db_fini(&l->reference);
 }
 
 /* ---- a fake image that stores the pages of snapshots ----------------------------------------- */
 
 struct fake_image {
-    struct env *env;
     struct db_reader **reader;            /* to be closed before a replacement; NULL: none */
     struct db_snapshot **cut;             /* to be ended before a replacement */
     struct db_snapshot_metadata metadata; /* index 0: nothing yet */
-    uint8_t state[256];
+    uint8_t state[512];
     uint8_t *page[DB_SET_COUNT][4096];
     uint32_t given; /* by the last snapshot */
 };
@@ -132,9 +133,6 @@ static UNUSED void fake_image_snapshot_take(struct fake_image *s, struct db_snap
 
 /* ---- another main file ----------------------------------------------------------------------- */
 
-enum { FAKE_IMAGE_PAGE = 4096 };
-#define FAKE_IMAGE_VACUUM_PATH "vacuumed"
-
 static int fake_image_load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
     (void)why;
@@ -153,44 +151,14 @@ static void fake_image_set_move(struct fake_image *s, unsigned to, unsigned from
     s->metadata.page_count[from] = s->metadata.page_bytes[from] = 0;
 }
 
-static int fake_image_file_take(struct fake_image *s)
-{
-    struct env_file *f;
-    uint8_t page[FAKE_IMAGE_PAGE];
-    uint64_t size;
-    size_t got;
-    int rc = env_file_open(s->env, FAKE_IMAGE_VACUUM_PATH, 0, &f);
-
-    if (rc)
-        return rc;
-    assert_int_equal(env_file_size(f, &size), 0);
-    assert_true(size > 0 && size % FAKE_IMAGE_PAGE == 0);
-    s->metadata.page_bytes[0] = FAKE_IMAGE_PAGE;
-    s->metadata.page_count[0] = (uint32_t)(size / FAKE_IMAGE_PAGE);
-    for (uint32_t n = 1; rc == 0 && n <= s->metadata.page_count[0]; n++) {
-        rc = env_file_read(f, page, FAKE_IMAGE_PAGE, (uint64_t)(n - 1) * FAKE_IMAGE_PAGE, &got);
-        (void)fake_image_put(s, 0, n, page);
-    }
-    env_file_close(f);
-    return rc ? rc : env_file_remove(s->env, FAKE_IMAGE_VACUUM_PATH);
-}
-
-static int fake_image_replace(void *ctx, enum db_replacement by,
-                              const struct db_snapshot_metadata *m, struct db_source *source,
-                              struct err_text *why)
+static int fake_image_replace(void *ctx, const struct db_snapshot_metadata *m,
+                              struct db_source *source, struct err_text *why)
 {
     struct fake_image *s = ctx;
 
-    int rc = 0;
-
     (void)why;
     assert_int_equal(m->index, s->metadata.index + 1);
-    if (by == DB_BY_LOAD)
-        fake_image_set_move(s, DB_SET_MAIN, DB_SET_LOAD);
-    else
-        rc = fake_image_file_take(s);
-    if (rc)
-        return rc;
+    fake_image_set_move(s, DB_SET_MAIN, DB_SET_LOAD);
     s->metadata.index = m->index;
     s->metadata.term = m->term;
     memcpy(s->state, m->state.data, m->state.len);
@@ -199,14 +167,11 @@ static int fake_image_replace(void *ctx, enum db_replacement by,
     return 0;
 }
 
-/* Makes s the image of this database. r must stay valid as long. */
-static UNUSED void fake_image_serve(struct fake_image *s, struct db_replacer *r, struct env *e)
+/* Makes s the image of a database. r must stay valid as long. */
+static UNUSED void fake_image_serve(struct fake_image *s, struct db_replacer *r)
 {
-    s->env = e;
-    *r = (struct db_replacer){.ctx = s,
-                              .vacuum_path = FAKE_IMAGE_VACUUM_PATH,
-                              .load_page = fake_image_load_page,
-                              .replace = fake_image_replace};
+    *r = (struct db_replacer){
+        .ctx = s, .load_page = fake_image_load_page, .replace = fake_image_replace};
 }
 
 /* Applies entries as a node does: it updates the image before an entry that requires it. */
@@ -232,267 +197,297 @@ static UNUSED int fake_image_apply(struct fake_image *s, struct db *d, struct db
         rc = db_snapshot_begin(d, &cut, why);
         if (rc == 0)
             rc = fake_image_snapshot_try(s, cut);
-        entries[at].prepared = DB_PREPARED;
+        entries[at].prepared = true;
         if (rc == 0)
             rc = db_apply(d, entries + at, count - at, why);
     }
     return rc;
 }
 
+static int image_apply(struct node_db *n, struct db_entry *entries, uint32_t count)
+{
+    return fake_image_apply(n->config.replacer->ctx, n->db, entries, count, &n->why);
+}
+
+/* Like node_db_init, for a node that can apply loads. r must stay valid as long. */
+static UNUSED void node_db_init_image(struct node_db *n, uint64_t seed, struct db_config c,
+                                      struct fake_image *s, struct db_replacer *r)
+{
+    fake_image_fini(s);
+    fake_image_serve(s, r);
+    c.replacer = r;
+    node_db_init(n, seed, &c);
+    n->apply = image_apply;
+}
+
 static UNUSED void node_db_open_from(struct node_db *n, struct fake_image *s)
 {
-    struct err_text why = {{0}};
     struct db_source source = {.metadata = s->metadata, .page = fake_image_get, .ctx = s};
 
-    if (s->metadata.index == 0) {
-        node_db_open(n);
-        return;
-    }
-    int rc = db_open(n->env, &n->config, &source, &n->db, &why);
-    if (rc)
-        print_message("db_open: %s\n", why.text);
-    assert_int_equal(rc, 0);
-    n->next = s->metadata.index + 1;
+    node_db_open_source(n, s->metadata.index ? &source : NULL);
 }
 
-static UNUSED void reference_run(struct replica_log *l, const struct db_config *like)
-{
-    struct db_config c = *like;
-    struct node_db n;
-    struct err_text why;
-    static struct fake_image fake_image;
-    struct db_replacer replacer;
-
-    c.batch_max = 1;
-    c.statement_cache = 0;
-    c.on_disk = false;
-    c.replacer = &replacer;
-    node_db_init(&n, 1, &c);
-    fake_image_serve(&fake_image, &replacer, n.env);
-    for (uint32_t i = 0; i < l->count; i++) {
-        on_reset(&n.last.sink);
-        struct db_entry e = entry_at(l, i, &n.last);
-        if (fake_image_apply(&fake_image, n.db, &e, 1, &why))
-            fail_msg("%s", why.text);
-        l->answer[i] = strdup(n.last.text);
-        db_state(n.db, &l->state[i]);
-        int rc = db_content_hash(n.db, &l->content[i]);
-        if (rc)
-            print_message("content hash at %u: %d\n", i + 1, rc);
-        assert_int_equal(rc, 0);
-    }
-    assert_int_equal(db_integrity_check(n.db, &why), 0);
-    fake_image_fini(&fake_image);
-    node_db_fini(&n);
-}
-
-struct replica {
-    const char *name, *path;
-    bool on_disk, restart, readers, no_sinks, cuts;
-    uint32_t batch_max, cache, pages;
-    uint64_t wal_limit, seed;
-    bool fresh; /* restarts from a snapshot before each entry */
-    bool holds; /* each entry is executed before it is committed in the log, as on a leader */
-};
-
-static void replica_compare(const struct replica_log *l, const struct replica *v, struct node_db *n,
-                            uint32_t at)
-{
-    struct db_state s;
-    uint64_t content;
-
-    db_state(n->db, &s);
-    assert_int_equal(db_content_hash(n->db, &content), 0);
-    bool same = s.digest == l->state[at].digest && content == l->content[at] &&
-                s.sticky_last_insert_id == l->state[at].sticky_last_insert_id &&
-                s.sticky_rows_affected == l->state[at].sticky_rows_affected;
-    if (!same)
-        print_message("seed %llu, %s differs at index %u (digest %d, content %d): %.*s\n",
-                      (unsigned long long)round_seed, v->name, at + 1,
-                      s.digest == l->state[at].digest, content == l->content[at], 200,
-                      (const char *)l->at[at].bytes + WIRE_CMD_HEAD + 4);
-    assert_true(same);
-}
-
-/* As a leader: execute entries, then commit them; sometimes leadership is lost in between. *done:
- * of them, applied. */
-static UNUSED int hold_apply(struct fake_image *s, struct db *d, struct db_entry *e, uint32_t count,
-                             uint32_t *done, struct err_text *why)
-{
-    uint64_t group_ns = e->index % 5 * 100 * 1000;
-    struct db_state before, after;
-    uint32_t held;
-
-    db_state(d, &before);
-    int rc = db_hold_begin(d, e, count, group_ns, &held, why);
-    bool commits = rc == 0 && e->index % 3 > 0;
-    for (uint32_t i = commits ? held : 0; i < count; i++)
-        if (e[i].sink)
-            on_reset(e[i].sink);
-    *done = commits ? held : 1;
-    if (commits)
-        return db_hold_commit(d, e, held, why);
-    if (rc == 0)
-        assert_int_equal(db_hold_drop(d, why), 0);
-    else if (rc != DB_NOT_HELD)
-        return rc;
-    db_state(d, &after);
-    assert_int_equal(before.digest, after.digest);
-    assert_int_equal(before.applied_index, after.applied_index);
-    assert_int_equal(before.sticky_last_insert_id, after.sticky_last_insert_id);
-    assert_int_equal(before.sticky_rows_affected, after.sticky_rows_affected);
-    return fake_image_apply(s, d, e, 1, why);
-}
-
-/* Entries from..to-1 in one call. */
-static void replica_apply(const struct replica_log *l, const struct replica *v, struct node_db *n,
-                          struct fake_image *s, uint32_t from, uint32_t to)
-{
-    struct db_entry entries[64];
-    struct record reported[64];
-    struct err_text why;
-
-    for (uint32_t i = from; i < to; i++) {
-        record_init(&reported[i - from]);
-        entries[i - from] = entry_at(l, i, v->no_sinks ? NULL : &reported[i - from]);
-    }
-    for (uint32_t i = 0, done; v->holds && i < to - from; i += done)
-        assert_int_equal(hold_apply(s, n->db, &entries[i], to - from - i, &done, &why), 0);
-    if (!v->holds)
-        assert_int_equal(fake_image_apply(s, n->db, entries, to - from, &why), 0);
-    for (uint32_t i = from; i < to; i++) {
-        if (!v->no_sinks && strcmp(reported[i - from].text, l->answer[i])) {
-            print_message("seed %llu, %s, index %u: %.*s\n", (unsigned long long)round_seed,
-                          v->name, i + 1, 200, (const char *)l->at[i].bytes + WIRE_CMD_HEAD + 4);
-            assert_string_equal(reported[i - from].text, l->answer[i]);
-        }
-        record_fini(&reported[i - from]);
-    }
-    replica_compare(l, v, n, to - 1);
-}
-
-/* At random: starts a snapshot, cancels it, copies its pages (after more entries), or restarts from
- * the fake image. */
-static UNUSED uint32_t replica_snapshot(struct node_db *n, struct prng *p, struct fake_image *s,
-                                        struct db_snapshot **cut, uint32_t at)
-{
-    struct err_text why;
-
-    switch (prng_below(p, 5)) {
-    case 0:
-    case 1:
-        if (!*cut)
-            assert_int_equal(db_snapshot_begin(n->db, cut, &why), 0);
-        return at;
-    case 2:
-        if (*cut && prng_below(p, 3) == 0)
-            db_snapshot_end(*cut, false);
-        else if (*cut)
-            fake_image_snapshot_take(s, *cut);
-        *cut = NULL;
-        return at;
-    case 3:
-        if (*cut || s->metadata.index == 0)
-            return at;
-        db_close(n->db);
-        node_db_open_from(n, s);
-        return (uint32_t)s->metadata.index;
-    default:
-        return at;
-    }
-}
-
-static void replica_start_fresh(struct node_db *n, struct fake_image *s)
+/* Takes a snapshot, and starts from it. */
+static UNUSED void node_db_restart(struct node_db *n, struct fake_image *s)
 {
     struct db_snapshot *cut;
-    struct err_text why;
 
-    assert_int_equal(db_snapshot_begin(n->db, &cut, &why), 0);
+    assert_int_equal(db_snapshot_begin(n->db, &cut, &n->why), 0);
     fake_image_snapshot_take(s, cut);
     db_close(n->db);
     node_db_open_from(n, s);
 }
 
-static UNUSED void replica_run(const struct replica_log *l, const struct replica *v,
-                               const struct db_config *like)
-{
-    struct db_config c = *like;
-    struct node_db n;
-    struct prng p;
-    struct db_reader *reader = NULL;
-    struct record out;
-    struct err_text why;
-    bool restarted = !v->restart;
-    static struct fake_image fake_image;
-    struct db_replacer replacer;
-    struct db_snapshot *cut = NULL;
+/* ---- the reference --------------------------------------------------------------------------- */
 
+static bool is_write(char kind)
+{
+    return kind != 'L' && kind != 'q';
+}
+
+/* Proposes request i, which needs no writer: a part of a load, or the marker of a strong read. */
+static void log_propose(struct node_db *n, const struct replica_log *l, uint32_t i)
+{
+    struct payload p = {memcpy(malloc(l->at[i].len), l->at[i].bytes, l->at[i].len), l->at[i].len};
+
+    wire_cmd_seal(p.bytes, p.len, 1, 0);
+    propose(n, p);
+}
+
+/* Executes one batch from request `from` on, with at most `count`. Returns the result of
+ * batch_propose; n->batch.done is their number. */
+static int log_execute(struct node_db *n, const struct replica_log *l, uint32_t from,
+                       uint32_t count, struct record *reported)
+{
+    struct db_write writes[64];
+    uint32_t k = 0;
+
+    for (; k < count && from + k < l->count && is_write(l->kind[from + k]); k++)
+        writes[k] =
+            (struct db_write){.payload = slice_of(l->at[from + k].bytes, l->at[from + k].len),
+                              .sink = &reported[k].sink};
+    env_sim_wall_set(n->env, 1600000000987654321);
+    return batch_propose(n, writes, k);
+}
+
+static UNUSED void reference_run(struct replica_log *l, const struct db_config *like)
+{
+    static struct fake_image image;
+    static struct db_replacer replacer;
+    struct db_config c = *like;
+    struct node_db *n = &l->reference;
+
+    c.statement_cache = 0;
+    c.on_disk = false;
+    c.delta_bytes = 20000;
+    node_db_init_image(n, 1, c, &image, &replacer);
+    for (uint32_t i = 0; i < l->count; i++) {
+        if (i % 100 == 0)
+            term_begin(n);
+        on_reset(&n->last.sink);
+        if (!is_write(l->kind[i]))
+            log_propose(n, l, i);
+        else if (log_execute(n, l, i, 1, &n->last))
+            fail_msg("seed %llu, request %u: %s", (unsigned long long)round_seed, i, n->why.text);
+        commit_all(n);
+        l->answer[i] = strdup(n->last.text);
+        l->index[i] = n->applied;
+        l->bytes[i] = bytes_of(n);
+        l->content[i] = content_of(n);
+    }
+    expect_intact(n);
+    fake_image_fini(&image);
+}
+
+/* ---- other nodes ----------------------------------------------------------------------------- */
+
+enum {
+    REPLICA_DISK = 1,
+    REPLICA_READERS = 2,
+    REPLICA_SNAPSHOTS = 4, /* and restarts from them, at random */
+    REPLICA_FRESH = 8,     /* restarts from a snapshot after each step */
+    REPLICA_LOSES = 16,    /* as a leader, it often loses writes and executes them again */
+};
+struct replica {
+    const char *path;
+    unsigned flags;
+    uint32_t batch_max, cache, pages;
+    uint64_t wal_limit;
+};
+static UNUSED const struct replica replicas[] = {
+    {"memory/small", 0, 7, 3, 10, 1 << 14},
+    {"disk/readers", REPLICA_DISK | REPLICA_READERS, 60, 1000, 2000, 1 << 16},
+    {"disk/loses", REPLICA_DISK | REPLICA_LOSES, 2, 0, 10, 1 << 15},
+    {"memory/snapshots", REPLICA_SNAPSHOTS | REPLICA_LOSES, 7, 100, 100, 1 << 14},
+    {"disk/snapshots", REPLICA_DISK | REPLICA_SNAPSHOTS, 60, 3, 10, 1 << 13},
+    {"memory/fresh", REPLICA_FRESH, 3, 3, 100, 1 << 14},
+};
+enum { REPLICAS = sizeof(replicas) / sizeof(replicas[0]) };
+
+struct replica_run {
+    const struct replica_log *l;
+    const struct replica *v;
+    struct node_db n;
+    struct fake_image image;
+    struct db_replacer replacer;
+    struct db_reader *reader;
+    struct db_snapshot *cut;
+    struct prng p;
+};
+
+static struct replica_run *replica_begin(const struct replica_log *l, const struct replica *v)
+{
+    struct replica_run *r = calloc(1, sizeof(*r));
+    struct db_config c = l->reference.config;
+    uint64_t seed = 2 + (uint64_t)(v - replicas);
+
+    r->l = l;
+    r->v = v;
     c.path = v->path;
-    c.replacer = &replacer;
-    c.on_disk = v->on_disk;
-    c.batch_max = v->batch_max;
+    c.on_disk = v->flags & REPLICA_DISK;
     c.statement_cache = v->cache;
     c.cache_pages = v->pages;
     c.wal_limit_bytes = v->wal_limit;
-    record_init(&out);
-    node_db_init(&n, v->seed, &c);
-    fake_image_serve(&fake_image, &replacer, n.env);
-    fake_image.reader = &reader;
-    fake_image.cut = &cut;
-    prng_init(&p, v->seed);
-    for (uint32_t at = 0; at < l->count;) {
-        uint32_t step = v->fresh ? 1 : 1 + (uint32_t)prng_below(&p, v->batch_max > 7 ? 60 : 10);
-        uint32_t to = at + step < l->count ? at + step : l->count;
-        replica_apply(l, v, &n, &fake_image, at, to);
-        at = v->cuts ? replica_snapshot(&n, &p, &fake_image, &cut, to) : to;
-        if (v->fresh)
-            replica_start_fresh(&n, &fake_image);
-        if (v->readers && !reader)
-            assert_int_equal(db_reader_open(n.db, &reader, &why), 0);
-        if (reader)
-            query(reader, &out, 'q', "BEGIN; SELECT count(*), random() FROM sqlite_schema");
-        if (!restarted && at > l->count / 2) {
-            db_close(n.db);
-            fake_image_fini(&fake_image);
-            fake_image_serve(&fake_image, &replacer, n.env);
-            fake_image.reader = &reader;
-            fake_image.cut = &cut;
-            node_db_open(&n);
-            restarted = true;
-            at = 0;
-        }
-    }
-    if (cut)
-        db_snapshot_end(cut, false);
-    fake_image_fini(&fake_image);
-    assert_int_equal(db_integrity_check(n.db, &why), 0);
-    if (reader)
-        db_reader_close(reader);
-    record_fini(&out);
-    node_db_fini(&n);
+    node_db_init_image(&r->n, seed, c, &r->image, &r->replacer);
+    r->image.reader = &r->reader;
+    r->image.cut = &r->cut;
+    prng_init(&r->p, prng_mix(seed, round_seed));
+    return r;
 }
 
-static UNUSED const struct replica replicas[] = {
-    {"memory, batches of 7, cache of 3", "n1/db.sqlite", false, false, false, false, false, 7, 3,
-     10, 1 << 14, 2, false, false},
-    {"disk, batches of 1000, cache of 1000", "data/of/n2", true, false, true, false, false, 1000,
-     1000, 2000, 1 << 16, 3, false, false},
-    {"disk, batches of 2, no cache, restarted", "n3.db", true, true, false, false, false, 2, 0, 10,
-     1 << 15, 4, false, false},
-    {"memory, batches of 1000, no client waits", "x", false, false, true, true, false, 1000, 3, 100,
-     1 << 20, 5, false, false},
-    {"memory, batches of 1, cache of 1000", "yy", false, true, false, false, false, 1, 1000, 10,
-     1 << 13, 6, false, false},
-    {"memory, snapshots and restarts, batches of 7", "z1", false, false, false, false, true, 7, 100,
-     100, 1 << 14, 7, false, false},
-    {"disk, snapshots and restarts, batches of 1000", "z2", true, false, false, false, true, 1000,
-     3, 10, 1 << 13, 8, false, false},
-    {"memory, restarted for each entry", "w1", false, false, false, false, false, 1, 3, 100,
-     1 << 14, 9, true, false},
-    {"memory, executed before the log has it", "h1", false, false, true, false, false, 7, 100, 10,
-     1 << 14, 9, false, true},
-    {"disk, executed before the log has it, snapshots", "h2", true, false, false, false, true, 2, 3,
-     100, 1 << 13, 10, false, true},
-};
+static void replica_end(struct replica_run *r)
+{
+    if (r->cut)
+        db_snapshot_end(r->cut, false);
+    if (r->reader)
+        db_reader_close(r->reader);
+    expect_intact(&r->n);
+    fake_image_fini(&r->image);
+    node_db_fini(&r->n);
+    free(r);
+}
+
+static void replica_expect(const struct replica_run *r, bool same, const char *what, uint32_t i)
+{
+    if (!same)
+        fail_msg("seed %llu, %s: %s at request %u: %.200s", (unsigned long long)round_seed,
+                 r->v->path, what, i, (const char *)r->l->at[i].bytes + WIRE_CMD_HEAD + 4);
+}
+
+/* At random: starts a snapshot, cancels it, copies its pages (after more entries), or restarts from
+ * the fake image. */
+static void replica_snapshot(struct replica_run *r)
+{
+    uint64_t draw = prng_below(&r->p, 15);
+
+    if (draw < 6 && !r->cut) {
+        assert_int_equal(db_snapshot_begin(r->n.db, &r->cut, &r->n.why), 0);
+    } else if (draw >= 6 && draw < 12 && r->cut) {
+        if (draw == 6)
+            db_snapshot_end(r->cut, false);
+        else
+            fake_image_snapshot_take(&r->image, r->cut);
+        r->cut = NULL;
+    } else if (draw >= 12 && !r->cut && r->image.metadata.index) {
+        db_close(r->n.db);
+        node_db_open_from(&r->n, &r->image);
+    }
+}
+
+static void replica_read(struct replica_run *r)
+{
+    if ((r->v->flags & REPLICA_READERS) && !r->reader)
+        assert_int_equal(db_reader_open(r->n.db, &r->reader, &r->n.why), 0);
+    if (r->reader)
+        query(r->reader, &r->n.last, 'q', "BEGIN; SELECT count(*), random() FROM sqlite_schema");
+}
+
+/* It stops anywhere, also within a series. */
+static UNUSED void replica_follow(const struct replica_log *l, const struct replica *v)
+{
+    struct replica_run *r = replica_begin(l, v);
+    const struct node_db *leader = &l->reference;
+    struct db_entry entries[64];
+
+    for (uint64_t at = 0; at < leader->applied; at = state_of(&r->n).applied_index) {
+        uint32_t count = 1 + (uint32_t)prng_below(&r->p, v->batch_max), i = 0;
+        count = at + count < leader->applied ? count : (uint32_t)(leader->applied - at);
+        for (uint32_t k = 0; k < count; k++) {
+            entries[k] = leader->log[at + k].entry;
+            entries[k].prepared = false;
+        }
+        if (entries_apply(&r->n, entries, count))
+            fail_msg("seed %llu, %s: %s", (unsigned long long)round_seed, v->path, r->n.why.text);
+        struct db_state s = state_of(&r->n);
+        while (i + 1 < l->count && l->index[i + 1] <= s.applied_index)
+            i++;
+        replica_expect(r, s.checksum == leader->log[at + count - 1].checksum, "checksum", i);
+        if (s.applied_index >= l->index[0]) {
+            replica_expect(r, r->cut || bytes_of(&r->n) == l->bytes[i], "other bytes", i);
+            replica_expect(r, content_of(&r->n) == l->content[i], "other content", i);
+        }
+        if (v->flags & REPLICA_SNAPSHOTS)
+            replica_snapshot(r);
+        if ((v->flags & REPLICA_FRESH) && s.complete_index == s.applied_index)
+            node_db_restart(&r->n, &r->image);
+        replica_read(r);
+    }
+    replica_end(r);
+}
+
+/* Applies the committed entries of a leader on a new node, which must come to the same bytes. */
+static UNUSED void expect_log_is_complete(struct node_db *leader)
+{
+    static struct fake_image image;
+    struct db_replacer replacer;
+    struct node_db n;
+
+    node_db_init_image(&n, 98, config_default(), &image, &replacer);
+    follow(&n, leader);
+    expect_equal_nodes(&n, leader);
+    node_db_fini(&n);
+    fake_image_fini(&image);
+}
+
+/* The results of the requests must not depend on random numbers or on the node. */
+static UNUSED void replica_lead(const struct replica_log *l, const struct replica *v)
+{
+    struct replica_run *r = replica_begin(l, v);
+    struct node_db *n = &r->n;
+    struct record reported[64];
+
+    for (uint32_t k = 0; k < 64; k++)
+        record_init(&reported[k]);
+    lead(n);
+    for (uint32_t i = 0, committed = 0; i < l->count;) {
+        if (!is_write(l->kind[i])) {
+            log_propose(n, l, i++);
+        } else {
+            replica_expect(r, log_execute(n, l, i, v->batch_max, reported) == 0, n->why.text, i);
+            for (uint32_t k = 0; k < n->batch.done; k++, i++) {
+                bool same = results_equal(reported[k].text, l->answer[i]);
+                if (!same)
+                    print_message("%s-- expected:\n%s", reported[k].text, l->answer[i]);
+                replica_expect(r, same, "other results", i);
+            }
+        }
+        replica_read(r);
+        uint64_t draw = prng_below(&r->p, 4);
+        if (draw == 0 && (v->flags & REPLICA_LOSES)) {
+            term_begin(n);
+            i = committed;
+        } else if (draw < 3 || i == l->count || l->kind[i - 1] == 'L') {
+            commit_all(n);
+            committed = i;
+            replica_expect(r, content_of(n) == l->content[i - 1], "other content", i - 1);
+            if (v->flags & REPLICA_FRESH)
+                node_db_restart(n, &r->image);
+        }
+    }
+    for (uint32_t k = 0; k < 64; k++)
+        record_fini(&reported[k]);
+    expect_log_is_complete(n);
+    replica_end(r);
+}
 
 #endif

@@ -90,24 +90,6 @@ static void test_events_have_the_specified_form(void **state)
     node_db_fini(&n);
 }
 
-static void test_the_size_limit_applies_to_each_entry_of_a_batch(void **state)
-{
-    const char *sql = "CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(zeroblob(13000000))";
-    struct payload p[] = {payload_make('e', &sql, 1), payload_make('e', &sql, 1)};
-    struct record reported[2];
-    struct node_db n;
-
-    (void)state;
-    begin(&n, true);
-    wire_cmd_seal(p[0].bytes, p[0].len, 1, 1);
-    wire_cmd_seal(p[1].bytes, p[1].len, 1, 1);
-    apply_in_calls(&n, p, 2, 2, reported, false);
-    assert_int_equal(buf_len(&captured) / (13000000 / 3 * 4), 2);
-    record_fini(&reported[0]);
-    record_fini(&reported[1]);
-    node_db_fini(&n);
-}
-
 /* ---- random entries -------------------------------------------------------------------------- */
 
 enum { ENTRIES = 150, SEEDS = 4, KEYS = 8 };
@@ -136,8 +118,8 @@ static struct payload random_entry(struct prng *rng)
     return payload_make(prng_below(rng, 3) ? 'e' : 'E', sql, count);
 }
 
-/* Returns the digest. The last entry deletes all rows. */
-static uint64_t run(uint64_t seed, bool captures, uint32_t at_once)
+/* The last entry deletes all rows. */
+static void run(uint64_t seed, uint32_t at_once)
 {
     const char *first =
         "CREATE TABLE a(k INTEGER PRIMARY KEY, v); CREATE TABLE b(k PRIMARY KEY, v) WITHOUT ROWID;"
@@ -154,21 +136,20 @@ static uint64_t run(uint64_t seed, bool captures, uint32_t at_once)
     prng_init(&rng, seed);
     for (uint32_t i = 0; i < ENTRIES; i++) {
         p[i] = i % (ENTRIES - 1) ? random_entry(&rng) : payload_make('e', i ? &last : &first, 1);
-        wire_cmd_seal(p[i].bytes, p[i].len, 1, i);
     }
-    begin(&n, captures);
-    apply_in_calls(&n, p, ENTRIES, at_once, reported, false);
+    begin(&n, true);
+    apply_in_batches(&n, p, ENTRIES, at_once, reported);
     for (uint32_t i = 0; i < ENTRIES; i++)
         record_fini(&reported[i]);
     db_state(n.db, &state);
     assert_true(at_once == 1 || state.batches_redone > 0);
     node_db_fini(&n);
     assert_int_equal(buf_append_byte(&captured, 0), 0);
-    return state.digest;
 }
 
-/* Applies the events to a model: each "before" must be in it, and it must be empty at the end. */
-static void replay(const char *text)
+/* Applies the events to a model: each "before" must be in it, and it must be empty at the end.
+ * Returns the number of rows. */
+static int replay(const char *text)
 {
     char model[2][KEYS] = {{0}}, empty[2][KEYS] = {{0}};
     int table = 0, rows = 0;
@@ -186,6 +167,7 @@ static void replay(const char *text)
     }
     assert_true(rows > ENTRIES / 2);
     assert_memory_equal(model, empty, sizeof(model));
+    return rows;
 }
 
 /* O3.17, O3.18 */
@@ -193,49 +175,53 @@ static void test_events_are_exactly_the_committed_changes(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        uint64_t digest = run(seed, false, ENTRIES);
-        assert_int_equal(run(seed, true, 1), digest);
-        char *alone = strdup((const char *)captured.data);
-        replay(alone);
-        assert_int_equal(run(seed, true, ENTRIES), digest);
-        assert_true(strcmp(alone, (const char *)captured.data) == 0);
-        free(alone);
+        run(seed, 1);
+        int rows = replay((const char *)captured.data);
+        run(seed, ENTRIES);
+        assert_int_equal(replay((const char *)captured.data), rows);
     }
 }
 
-static void test_a_held_entry_has_events_only_after_its_commit(void **state)
+static void test_a_write_has_events_only_after_its_commit(void **state)
 {
-    const char *sql = "INSERT INTO t VALUES(1)";
-    struct payload p = payload_make('e', &sql, 1);
-    struct db_entry e = {
-        .index = 2, .term = 1, .kind = RAFT_ENTRY_NORMAL, .payload = slice_of(p.bytes, p.len)};
-    struct err_text why;
     struct node_db n;
-    uint32_t held;
 
     (void)state;
-    wire_cmd_seal(p.bytes, p.len, 1, 1);
     begin(&n, true);
     (void)events_of(&n, "CREATE TABLE t(x)");
-    assert_int_equal(db_hold_begin(n.db, &e, 1, 0, &held, &why), 0);
-    assert_int_equal(db_hold_drop(n.db, &why), 0);
-    assert_string_equal(events_of(&n, "SELECT 1"), "");
-    e.index++;
-    assert_int_equal(db_hold_begin(n.db, &e, 1, 0, &held, &why), 0);
+    (void)write_ahead(&n, "INSERT INTO t VALUES(1)");
+    term_begin(&n);
+    (void)write_ahead(&n, "INSERT INTO t VALUES(2)");
     assert_int_equal(buf_len(&captured), 0);
-    assert_int_equal(db_hold_commit(n.db, &e, 1, &why), 0);
-    assert_true(buf_len(&captured) > 0);
-    free(p.bytes);
+    assert_string_equal(events_of(&n, "CREATE TEMP TABLE u(x); INSERT INTO u VALUES(3)"),
+                        "{'op':'INSERT','table':'t','new_row_id':1,'after':{'x':2}}");
     node_db_fini(&n);
+}
+
+static void test_a_follower_gets_the_events_of_its_leader_or_a_gap(void **state)
+{
+    struct node_db leader, n;
+
+    (void)state;
+    for (int captures = 0; captures < 2; captures++) {
+        begin(&leader, captures);
+        (void)apply(&leader, 'e', "CREATE TABLE t(x); INSERT INTO t VALUES(7)");
+        begin(&n, true);
+        follow(&n, &leader);
+        assert_int_equal(buf_append_byte(&captured, 0), 0);
+        assert_non_null(strstr((const char *)captured.data, captures ? "{\"x\":7}" : "\"GAP\""));
+        node_db_fini(&n);
+        node_db_fini(&leader);
+    }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_events_have_the_specified_form),
-        cmocka_unit_test(test_the_size_limit_applies_to_each_entry_of_a_batch),
         cmocka_unit_test(test_events_are_exactly_the_committed_changes),
-        cmocka_unit_test(test_a_held_entry_has_events_only_after_its_commit),
+        cmocka_unit_test(test_a_write_has_events_only_after_its_commit),
+        cmocka_unit_test(test_a_follower_gets_the_events_of_its_leader_or_a_gap),
     };
     buf_init(&captured, 64 << 20);
     return db_library_reports_rows() ? cmocka_run_group_tests(tests, NULL, NULL) : 0;

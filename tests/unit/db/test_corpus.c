@@ -1,5 +1,6 @@
-/* test_corpus.c — SQL that could make nodes differ, applied by nodes that differ in clock, path,
- * backend, batch limit, cache sizes and restarts. */
+/* test_corpus.c — SQL whose result depends on the clock, on random numbers, on the node or on the
+ * state of a connection. Followers must get the bytes of the leader. Leaders that differ in
+ * backend, batches, caches and restarts must give equal results. */
 #include "db_replicas.h"
 #include <rq/limits.h>
 #include <sampling.h>
@@ -366,12 +367,26 @@ static const struct request corpus[] = {
     {'q', {"SELECT datetime('now'), random(), changes()"}},
 };
 
+/* Only statements whose results are the same on every leader are used. */
+static bool repeatable;
+
+/* A full-text table writes a segment for each transaction, and total_changes() counts its rows. */
+static bool depends_on_leader(const char *sql)
+{
+    return strstr(sql, " full(") || strstr(sql, "facts") || strstr(sql, "USING fts");
+}
+
 static void corpus_add(struct replica_log *l, size_t i, const char *key)
 {
+    const char *sql[8];
     size_t n = 0;
-    while (n < 8 && corpus[i].sql[n])
-        n++;
-    log_add_keyed(l, corpus[i].kind, (corpus[i].kind | 0x20) == 'q' ? "" : key, corpus[i].sql, n);
+
+    for (size_t k = 0; k < 8 && corpus[i].sql[k]; k++)
+        if (!repeatable || !depends_on_leader(corpus[i].sql[k]))
+            sql[n++] = corpus[i].sql[k];
+    log_add_keyed(l, corpus[i].kind, (corpus[i].kind | 0x20) == 'q' ? "" : key, sql, n);
+    if (repeatable)
+        log_remove_random(l);
 }
 
 static void corpus_load(struct replica_log *l)
@@ -418,119 +433,15 @@ static void run_corpus(bool foreign_keys, void (*load)(struct replica_log *l))
     library_once();
     run++;
     c.foreign_keys = foreign_keys;
-    load(&log_of_test);
-    reference_run(&log_of_test, &c);
-    for (size_t i = 0; i < sizeof(replicas) / sizeof(replicas[0]); i++)
-        if (replica_taken(i, run))
-            replica_run(&log_of_test, &replicas[i], &c);
-    log_fini(&log_of_test);
-}
-
-/* Runs as a leader with followers of other SQLite versions: adds the changed rows to the payloads.
- * Returns how many. */
-static uint32_t leader_run(struct replica_log *l, const struct db_config *like)
-{
-    struct db_config c = *like;
-    struct node_db n;
-    struct err_text why;
-    static struct fake_image fake_image;
-    struct db_replacer replacer;
-    struct buf with_rows;
-    uint32_t held, count = 0;
-
-    c.replacer = &replacer;
-    buf_init(&with_rows, LIMIT_ENTRY_BYTES);
-    node_db_init(&n, 1, &c);
-    fake_image_serve(&fake_image, &replacer, n.env);
-    for (uint32_t i = 0; i < l->count; i++) {
-        struct payload *p = &l->at[i];
-        wire_cmd_stamp(p->bytes, 7, true);
-        wire_cmd_seal(p->bytes, p->len, 1600000000987654321 + (int64_t)i * 61000000007, i);
-        on_reset(&n.last.sink);
-        buf_reset(&with_rows, 0);
-        struct db_entry e = entry_at(l, i, &n.last);
-        e.with_rows = &with_rows;
-        int rc = db_hold_begin(n.db, &e, 1, 0, &held, &why);
-        if (rc == 0 && buf_len(&with_rows) > 0) {
-            p->len = buf_len(&with_rows);
-            p->bytes = realloc(p->bytes, p->len);
-            memcpy(p->bytes, buf_slice(&with_rows).data, p->len);
-            e.payload = slice_of(p->bytes, p->len);
-            count++;
-        }
-        if (rc == 0)
-            rc = db_hold_commit(n.db, &e, 1, &why);
-        else if (rc == DB_NOT_HELD)
-            rc = fake_image_apply(&fake_image, n.db, &e, 1, &why);
-        assert_int_equal(rc, 0);
-        l->answer[i] = strdup(n.last.text);
-        db_state(n.db, &l->state[i]);
-        assert_int_equal(db_content_hash(n.db, &l->content[i]), 0);
+    for (int leads = 0; leads < 2; leads++) {
+        repeatable = leads;
+        load(&log_of_test);
+        reference_run(&log_of_test, &c);
+        for (size_t i = 0; i < REPLICAS; i++)
+            if (replica_taken(i, run))
+                (leads ? replica_lead : replica_follow)(&log_of_test, &replicas[i]);
+        log_fini(&log_of_test);
     }
-    buf_fini(&with_rows);
-    fake_image_fini(&fake_image);
-    node_db_fini(&n);
-    return count;
-}
-
-static void run_rows(bool foreign_keys, void (*load)(struct replica_log *l))
-{
-    static size_t run;
-    struct db_config c = config_default();
-
-    library_once();
-    run++;
-    c.foreign_keys = foreign_keys;
-    load(&log_of_test);
-    uint32_t count = leader_run(&log_of_test, &c);
-    print_message("%u of %u entries as rows\n", count, log_of_test.count);
-    assert_true(count > log_of_test.count / 4);
-    for (size_t i = 0; i < sizeof(replicas) / sizeof(replicas[0]); i++)
-        if (!replicas[i].holds && replica_taken(i, run))
-            replica_run(&log_of_test, &replicas[i], &c);
-    log_fini(&log_of_test);
-}
-
-static void test_corpus_as_rows_is_equal(void **state)
-{
-    (void)state;
-    run_rows(false, corpus_load);
-}
-
-static void test_corpus_as_rows_is_equal_with_foreign_keys(void **state)
-{
-    (void)state;
-    run_rows(true, corpus_load);
-}
-
-static void test_corpus_as_rows_is_equal_with_keys(void **state)
-{
-    (void)state;
-    run_rows(false, corpus_load_keyed);
-}
-
-/* Else equality of results would prove nothing. */
-static void test_clocks_of_the_nodes_differ(void **state)
-{
-    struct db_config c = config_default();
-    struct record out[2];
-    struct err_text why;
-
-    (void)state;
-    library_once();
-    for (int i = 0; i < 2; i++) {
-        struct node_db n;
-        struct db_reader *r;
-        record_init(&out[i]);
-        node_db_init(&n, 2 + (uint64_t)i, &c);
-        assert_int_equal(db_reader_open(n.db, &r, &why), 0);
-        query(r, &out[i], 'q', "SELECT datetime('now') AS n");
-        db_reader_close(r);
-        node_db_fini(&n);
-    }
-    assert_string_not_equal(out[0].text, out[1].text);
-    record_fini(&out[0]);
-    record_fini(&out[1]);
 }
 
 /* An open read connection keeps its old plans unless it is notified. SQLite checks only the schema
@@ -593,54 +504,6 @@ static void test_corpus_with_keys_is_equal_on_all_nodes(void **state)
     run_corpus(true, corpus_load_keyed);
 }
 
-static void test_time_comes_from_the_entry(void **state)
-{
-    struct db_config c = config_default();
-    struct node_db n;
-
-    (void)state;
-    library_once();
-    node_db_init(&n, 5, &c);
-    assert_string_equal(apply(&n, 'r', "SELECT strftime('%Y-%m-%d %H:%M:%f','now') AS t"),
-                        "columns t:\nrow 2023-11-14 22:13:21.123\nend\n");
-    node_db_fini(&n);
-}
-
-/* ANALYZE iterates over a hash table of SQLite, in an order that depends on the insertions. The
- * rollback of a batch rebuilds that table. */
-static void test_analyze_does_not_follow_history(void **state)
-{
-    static struct replica_log l;
-    struct db_config c = config_default();
-    struct prng p;
-    int live[64], count = 0;
-
-    (void)state;
-    library_once();
-    prng_init(&p, 3);
-    for (int i = 0; i < 60; i++) {
-        char text[100];
-        const char *sql = text;
-        if (count && prng_below(&p, 10) < 4) {
-            int at = (int)prng_below(&p, (uint64_t)count);
-            snprintf(text, sizeof(text), "DROP TABLE t%d", live[at]);
-            live[at] = live[--count];
-        } else {
-            live[count] = i * 977 % 1000;
-            snprintf(text, sizeof(text), "CREATE TABLE t%d AS SELECT 1", live[count++]);
-        }
-        log_add(&l, 'e', &sql, 1);
-    }
-    const char *more[] = {"CREATE TABLE u(x UNIQUE)", "INSERT INTO u VALUES(1)",
-                          "INSERT OR ROLLBACK INTO u VALUES(1)", "ANALYZE"};
-    for (int i = 0; i < 4; i++)
-        log_add(&l, 'e', &more[i], 1);
-    reference_run(&l, &c);
-    for (size_t i = 0; i < sizeof(replicas) / sizeof(replicas[0]); i++)
-        replica_run(&l, &replicas[i], &c);
-    log_fini(&l);
-}
-
 /* What PRAGMA auto_vacuum asks for waits in the connection; a node that begins with a snapshot in
  * between must make the same file of the VACUUM. */
 static void test_a_snapshot_holds_what_waits_for_a_vacuum(void **state)
@@ -653,8 +516,6 @@ static void test_a_snapshot_holds_what_waits_for_a_vacuum(void **state)
     library_once();
     for (size_t i = 0; i < 4; i++) {
         static struct fake_image fake_image;
-        struct db_snapshot *cut;
-        struct err_text why;
         struct node_db n;
         char sql[64], want[64];
 
@@ -666,10 +527,7 @@ static void test_a_snapshot_holds_what_waits_for_a_vacuum(void **state)
         }
         (void)snprintf(sql, sizeof(sql), "PRAGMA auto_vacuum=%s", asked[i]);
         (void)apply(&n, 'e', sql);
-        assert_int_equal(db_snapshot_begin(n.db, &cut, &why), 0);
-        fake_image_snapshot_take(&fake_image, cut);
-        db_close(n.db);
-        node_db_open_from(&n, &fake_image);
+        node_db_restart(&n, &fake_image);
         (void)apply(&n, 'e', "VACUUM");
         (void)snprintf(want, sizeof(want), "columns auto_vacuum:\nrow %s\nend\n", answers[i]);
         assert_string_equal(apply(&n, 'r', "PRAGMA auto_vacuum"), want);
@@ -678,46 +536,14 @@ static void test_a_snapshot_holds_what_waits_for_a_vacuum(void **state)
     }
 }
 
-/* On disk, VACUUM can be executed as VACUUM INTO, which gives no new rowids. */
-static void test_vacuum_gives_the_same_rowids_on_disk(void **state)
-{
-    static const char *const tables[] = {"CREATE TABLE t(a)", "CREATE TABLE t(a, _rowid_)",
-                                         "CREATE TABLE t(a UNIQUE)",
-                                         "CREATE TABLE t(a, id INTEGER PRIMARY KEY)"};
-    static struct replica_log l;
-    struct db_config c = config_default();
-
-    (void)state;
-    library_once();
-    for (size_t t = 0; t < sizeof(tables) / sizeof(tables[0]); t++) {
-        const char *sql[] = {tables[t],     "INSERT INTO t(a) VALUES('a'),('b'),('c')",
-                             "VACUUM",      "DELETE FROM t WHERE a='a'",
-                             "VACUUM",      "DELETE FROM t WHERE rowid=2",
-                             "DROP TABLE t"};
-        for (size_t i = 0; i < sizeof(sql) / sizeof(sql[0]); i++)
-            log_add(&l, 'e', &sql[i], 1);
-    }
-    reference_run(&l, &c);
-    for (size_t i = 0; i < sizeof(replicas) / sizeof(replicas[0]); i++)
-        replica_run(&l, &replicas[i], &c);
-    log_fini(&l);
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_clocks_of_the_nodes_differ),
-        cmocka_unit_test(test_time_comes_from_the_entry),
-        cmocka_unit_test(test_analyze_does_not_follow_history),
-        cmocka_unit_test(test_vacuum_gives_the_same_rowids_on_disk),
         cmocka_unit_test(test_a_snapshot_holds_what_waits_for_a_vacuum),
         cmocka_unit_test(test_readers_plan_with_new_statistics),
         cmocka_unit_test(test_corpus_is_equal_on_all_nodes),
         cmocka_unit_test(test_corpus_is_equal_with_foreign_keys),
         cmocka_unit_test(test_corpus_with_keys_is_equal_on_all_nodes),
-        cmocka_unit_test(test_corpus_as_rows_is_equal),
-        cmocka_unit_test(test_corpus_as_rows_is_equal_with_foreign_keys),
-        cmocka_unit_test(test_corpus_as_rows_is_equal_with_keys),
     };
     if (argc > 1 && strcmp(argv[1], "--show") == 0) { /* what the reference answers */
         struct db_config c = config_default();

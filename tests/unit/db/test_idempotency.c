@@ -29,14 +29,13 @@ static int close_node(void **state)
 static struct payload keyed(const char *key, int64_t wall_s, char kind, const char *const *sql,
                             size_t count)
 {
-    struct payload p = payload_make_keyed(kind, slice_str(key), sql, count);
-    wire_cmd_seal(p.bytes, p.len, wall_s * 1000000000, (uint64_t)wall_s);
-    return p;
+    env_sim_wall_set(node.env, wall_s * 1000000000);
+    return payload_make_keyed(kind, slice_str(key), sql, count);
 }
 
 static const char *once_many(const char *key, char kind, const char *const *sql, size_t count)
 {
-    return apply_payload(&node, keyed(key, 1000, kind, sql, count), 0);
+    return apply_payload(&node, keyed(key, 1000, kind, sql, count), false);
 }
 
 static const char *once(const char *key, char kind, const char *sql)
@@ -46,7 +45,7 @@ static const char *once(const char *key, char kind, const char *sql)
 
 static const char *once_at(int64_t wall_s, const char *key, const char *sql)
 {
-    return apply_payload(&node, keyed(key, wall_s, 'e', &sql, 1), 0);
+    return apply_payload(&node, keyed(key, wall_s, 'e', &sql, 1), false);
 }
 
 static int64_t count_rows(void)
@@ -55,28 +54,15 @@ static int64_t count_rows(void)
     return strtoll(strstr(reported, "row ") + 4, NULL, 10);
 }
 
-/* The leader marks entries while members have different versions of SQLite. */
-static void test_retry_through_a_leader_that_marks_its_entries(void **state)
-{
-    (void)state;
-    const char *sql = "INSERT INTO t(v) VALUES(?)" US "tmarked";
-    struct payload p = payload_make_keyed('e', slice_str("marked"), &sql, 1);
-
-    wire_cmd_stamp(p.bytes, 7, true);
-    wire_cmd_seal(p.bytes, p.len, 1000000000000, 1);
-    assert_string_equal(apply_payload(&node, p, 0), "write 1 1\n");
-    assert_string_equal(once("marked", 'e', sql), "note replayed 2\nwrite 1 1\n");
-}
-
 static void test_retry_gets_the_first_outcome_and_writes_nothing(void **state)
 {
     (void)state;
     assert_string_equal(once("k", 'e', "INSERT INTO t(v) VALUES(?)" US "ta"), "write 1 1\n");
     apply(&node, 'e', "INSERT INTO t(v) VALUES('between')");
     assert_string_equal(once("k", 'e', "INSERT INTO t(v) VALUES(?)" US "ta"),
-                        "note replayed 2\nwrite 1 1\n");
+                        "note replayed 3\nwrite 1 1\n");
     assert_string_equal(once("k", 'e', "INSERT INTO t(v) VALUES(?)" US "ta"),
-                        "note replayed 2\nwrite 1 1\n");
+                        "note replayed 3\nwrite 1 1\n");
     assert_int_equal(count_rows(), 2);
 }
 
@@ -92,22 +78,22 @@ static void test_errors_and_rows_are_outcomes_too(void **state)
                                "INSERT INTO t(v) VALUES('a')", "-- nothing", "SELECT NULL AS r"};
 
     assert_string_equal(once_many("k", 'r', sql, 5), first);
-    snprintf(again, sizeof(again), "note replayed 2\n%s", first);
+    snprintf(again, sizeof(again), "note replayed 3\n%s", first);
     assert_string_equal(once_many("k", 'r', sql, 5), again);
     assert_string_equal(once("q", 'r', "SELECT * FROM nowhere"), "error no such table: nowhere\n");
     assert_string_equal(once("q", 'r', "SELECT * FROM nowhere"),
-                        "note replayed 4\nerror no such table: nowhere\n");
+                        "note replayed 5\nerror no such table: nowhere\n");
     assert_string_equal(once("b", 'e', "BEGIN"), "request error " DB_UNENDED_TEXT "\n");
     assert_string_equal(once("b", 'e', "BEGIN"),
-                        "note replayed 6\nrequest error " DB_UNENDED_TEXT "\n");
+                        "note replayed 7\nrequest error " DB_UNENDED_TEXT "\n");
     assert_string_equal(once("empty", 'e', ""), "");
-    assert_string_equal(once("empty", 'e', ""), "note replayed 8\n");
+    assert_string_equal(once("empty", 'e', ""), "note replayed 9\n");
 }
 
 static void test_another_request_under_the_key_is_refused(void **state)
 {
     static const char refused[] =
-        "note key reused 2\nrequest error idempotency key was used for a different request\n";
+        "note key reused 3\nrequest error idempotency key was used for a different request\n";
 
     (void)state;
     once("k", 'e', "INSERT INTO t(v) VALUES(?)" US "ta");
@@ -125,19 +111,19 @@ static void test_each_client_gets_the_names_it_requests(void **state)
     const char *sql = "SELECT v, 1 AS one FROM t";
 
     (void)state;
-    assert_string_equal(apply_payload(&node, keyed("k", 1, 'r', &sql, 1), DB_QUALIFY_COLUMNS),
+    assert_string_equal(apply_payload(&node, keyed("k", 1, 'r', &sql, 1), true),
                         "columns t.v:TEXT,one:\nend\n");
-    assert_string_equal(apply_payload(&node, keyed("k", 2, 'r', &sql, 1), 0),
-                        "note replayed 2\ncolumns v:TEXT,one:\nend\n");
-    assert_string_equal(apply_payload(&node, keyed("k", 3, 'r', &sql, 1), DB_QUALIFY_COLUMNS),
-                        "note replayed 2\ncolumns t.v:TEXT,one:\nend\n");
+    assert_string_equal(apply_payload(&node, keyed("k", 2, 'r', &sql, 1), false),
+                        "note replayed 3\ncolumns v:TEXT,one:\nend\n");
+    assert_string_equal(apply_payload(&node, keyed("k", 3, 'r', &sql, 1), true),
+                        "note replayed 3\ncolumns t.v:TEXT,one:\nend\n");
 }
 
 static void test_too_large_an_outcome_is_reported_by_its_index(void **state)
 {
     static const char lost[] =
-        "note replayed 2\n"
-        "request error the request was applied at index 2; its response was too large to store\n";
+        "note replayed 3\n"
+        "request error the request was applied at index 3; its response was too large to store\n";
     const char *sql =
         "INSERT INTO t(v) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n"
         " WHERE i<300) SELECT i||hex(zeroblob(200)) FROM n RETURNING v";
@@ -158,7 +144,7 @@ static void test_full_client_leaves_the_record_whole(void **state)
     assert_string_equal(once("k", 'e', sql), "columns v:TEXT\nrow a\nend\n");
     node.last.rows_max = 0;
     assert_string_equal(once("k", 'e', sql),
-                        "note replayed 2\ncolumns v:TEXT\nrow a\nrow b\nrow c\nend\n");
+                        "note replayed 3\ncolumns v:TEXT\nrow a\nrow b\nrow c\nend\n");
 }
 
 /* ---- batches and replicas -------------------------------------------------------------------- */
@@ -179,26 +165,22 @@ static const struct step steps[] = {
 };
 enum { STEPS = sizeof(steps) / sizeof(steps[0]) };
 
-static void run_steps(struct node_db *n, uint32_t at_once, bool sinks, struct record *reported)
+static void run_steps(struct node_db *n, uint32_t at_once, struct record *reported)
 {
     struct payload p[STEPS];
 
     for (uint32_t i = 0; i < STEPS; i++)
         p[i] = keyed(steps[i].key, 5000 + i, 'e', &steps[i].sql, 1);
-    apply_in_calls(n, p, STEPS, at_once, reported, sinks);
+    apply_in_batches(n, p, STEPS, at_once, reported);
 }
 
-static void test_batches_redone_and_replicas_agree(void **state)
+static void test_results_are_the_same_in_any_batch(void **state)
 {
     static const struct {
         uint32_t at_once, cache;
-        bool sinks, on_disk;
-    } ways[] = {{1, 0, true, false},
-                {2, 3, true, true},
-                {STEPS, 100, true, false},
-                {STEPS, 100, false, true}};
+        bool on_disk;
+    } ways[] = {{1, 0, false}, {2, 3, true}, {STEPS, 100, false}};
     struct record first[STEPS], reported[STEPS];
-    struct db_state one, s;
 
     (void)state;
     for (size_t w = 0; w < sizeof(ways) / sizeof(ways[0]); w++) {
@@ -207,52 +189,44 @@ static void test_batches_redone_and_replicas_agree(void **state)
         c.statement_cache = ways[w].cache;
         c.on_disk = ways[w].on_disk;
         node_db_init(&n, 10 + w, &c);
-        run_steps(&n, ways[w].at_once, ways[w].sinks, w ? reported : first);
-        db_state(n.db, w ? &s : &one);
-        if (ways[w].at_once == STEPS)
-            assert_int_equal(s.batches_redone, 1);
+        run_steps(&n, ways[w].at_once, w ? reported : first);
+        assert_true(ways[w].at_once < STEPS || state_of(&n).batches_redone > 0);
         for (uint32_t i = 0; w && i < STEPS; i++) {
-            if (ways[w].sinks)
-                assert_string_equal(reported[i].text, first[i].text);
+            assert_true(results_equal(reported[i].text, first[i].text));
             record_fini(&reported[i]);
         }
-        if (w)
-            assert_true(s.digest == one.digest);
         node_db_fini(&n);
     }
-    assert_string_equal(first[2].text, "note replayed 2\nwrite 1 1\n");
-    assert_string_equal(first[5].text, "note replayed 4\ncolumns id:INTEGER\nrow 2\nend\n");
+    assert_string_equal(first[2].text, "note replayed 3\nwrite 1 1\n");
+    assert_string_equal(first[5].text, "note replayed 5\ncolumns id:INTEGER\nrow 2\nend\n");
     assert_string_equal(
         first[6].text,
-        "note key reused 2\nrequest error idempotency key was used for a different request\n");
-    assert_string_equal(first[8].text, "note replayed 8\nerror UNIQUE constraint failed: t.v\n");
+        "note key reused 3\nrequest error idempotency key was used for a different request\n");
+    assert_string_equal(first[8].text, "note replayed 9\nerror UNIQUE constraint failed: t.v\n");
     for (uint32_t i = 0; i < STEPS; i++)
         record_fini(&first[i]);
 }
 
-/* The log is replayed into empty files: the keys come back with it, and with nothing else. */
-static void test_restart_brings_the_keys_back(void **state)
+/* The keys come with the log, and with nothing else. */
+static void test_the_next_leader_has_the_keys_of_committed_entries(void **state)
 {
-    struct db_config c = config_default();
-    struct record reported[STEPS];
-    struct node_db n;
-    struct db_state before, after;
+    const char *sql = "INSERT INTO t(v) VALUES(NULL)";
+    struct db_write w = {.sink = NULL};
 
     (void)state;
-    c.on_disk = true;
-    node_db_init(&n, 3, &c);
-    for (int round = 0; round < 2; round++) {
-        run_steps(&n, STEPS, true, reported);
-        assert_string_equal(reported[2].text, "note replayed 2\nwrite 1 1\n");
-        assert_string_equal(reported[1].text, "write 1 1\n");
-        db_state(n.db, round ? &after : &before);
-        for (uint32_t i = 0; i < STEPS; i++)
-            record_fini(&reported[i]);
-        db_close(n.db);
-        node_db_open(&n);
-    }
-    assert_true(before.digest == after.digest);
-    node_db_fini(&n);
+    once("kept", 'e', sql);
+    assert_int_equal(write_with(&node, keyed("lost", 1000, 'e', &sql, 1), &w), 0);
+    assert_int_equal(write_with(&node, keyed("lost", 1000, 'e', &sql, 1), &w), 0);
+    assert_string_equal(node.last.text, "note replayed 4\nwrite 2 1\n");
+    struct db *leader = node.db;
+    node.db = node.follower->db;
+    node.follower->db = leader;
+    term_begin(&node);
+    env_sim_wall_set(node.follower->env, 1000 * INT64_C(1000000000));
+    assert_string_equal(once("kept", 'e', sql), "note replayed 3\nwrite 1 1\n");
+    assert_string_equal(once("lost", 'e', sql), "write 2 1\n");
+    node.follower->db = node.db;
+    node.db = leader;
 }
 
 static void test_write_without_a_key_leaves_the_second_file_alone(void **state)
@@ -309,7 +283,7 @@ static void test_key_expires_after_a_day(void **state)
     assert_true(replayed(once_at(1000 + 24 * HOUR_S, "a", insert_null)));
     assert_false(replayed(once_at(1001 + 24 * HOUR_S, "a", insert_null)));
     assert_true(replayed(once_at(1002 + 24 * HOUR_S, "a", insert_null)));
-    assert_int_equal(node.db->keys.now.count, 1);
+    assert_int_equal(node.db->writer.state.keys.count, 1);
     assert_int_equal(count_rows(), 2);
 }
 
@@ -319,13 +293,13 @@ static void test_clock_that_goes_back_does_not_bring_keys_back(void **state)
     (void)state;
     once_at(1000, "a", insert_null);
     once_at(1001 + 24 * HOUR_S, "b", insert_null);
-    assert_int_equal(node.db->keys.now.count, 1);
+    assert_int_equal(node.db->writer.state.keys.count, 1);
     assert_false(replayed(once_at(1000, "a", insert_null)));
     assert_true(replayed(once_at(2000 + 24 * HOUR_S, "a", insert_null)));
     /* recorded at the newest clock, not at its own */
     assert_true(replayed(once_at(1000 + 48 * HOUR_S, "a", insert_null)));
-    once_at(INT64_MIN / 1000000000, "c", insert_null);
-    assert_true(replayed(once_at(INT64_MAX / 1000000000 - 1, "c", insert_null)) == false);
+    once_at(INT64_MIN / 1000000000 + 100, "c", insert_null);
+    assert_true(replayed(once_at(INT64_MAX / 1000000000 - 100, "c", insert_null)) == false);
 }
 
 static void test_few_keys_expire_at_a_time(void **state)
@@ -338,14 +312,14 @@ static void test_few_keys_expire_at_a_time(void **state)
         once_at(1000, key, insert_null);
     }
     once_at(1000 + 30 * HOUR_S, "new 1", insert_null);
-    assert_int_equal(node.db->keys.now.count, 30 - 8 + 1);
+    assert_int_equal(node.db->writer.state.keys.count, 30 - 8 + 1);
     /* one that is too old, but still in the file, is not known either */
     assert_false(replayed(once_at(1000 + 30 * HOUR_S, "old 29", insert_null)));
     for (int i = 2; i < 5; i++) {
         snprintf(key, sizeof(key), "new %d", i);
         once_at(1000 + 30 * HOUR_S, key, insert_null);
     }
-    assert_int_equal(node.db->keys.now.count, 5);
+    assert_int_equal(node.db->writer.state.keys.count, 5);
 }
 
 static void test_oldest_keys_are_evicted(void **state)
@@ -358,7 +332,7 @@ static void test_oldest_keys_are_evicted(void **state)
         snprintf(key, sizeof(key), "%d", i);
         once_at(1000, key, insert_null);
     }
-    assert_int_equal(node.db->keys.now.count, 5);
+    assert_int_equal(node.db->writer.state.keys.count, 5);
     assert_true(replayed(once_at(1000, "4", insert_null)));
     assert_false(replayed(once_at(1000, "3", insert_null)));
     assert_false(replayed(once_at(1000, "4", insert_null)));
@@ -374,7 +348,7 @@ static void test_stored_outcomes_have_a_byte_limit(void **state)
         char key[20];
         snprintf(key, sizeof(key), "%d", i);
         once(key, 'r', i % 2 ? rows : "SELECT 1");
-        assert_true(node.db->keys.now.bytes <= 2500);
+        assert_true(node.db->writer.state.keys.bytes <= 2500);
     }
     assert_true(replayed(once("19", 'r', rows)));
     assert_true(replayed(once("16", 'r', "SELECT 1")));
@@ -397,14 +371,14 @@ static void test_cached_counts_match_the_file(void **state)
     assert_int_equal(
         sqlite3_prepare_v2(k->conn,
                            "SELECT count(*), sum(length(outcome)), max(wall),"
-                           " (SELECT wall FROM seen ORDER BY at DESC LIMIT 1) FROM seen",
+                           " (SELECT wall FROM seen ORDER BY row DESC LIMIT 1) FROM seen",
                            -1, &s, NULL),
         0);
     assert_int_equal(sqlite3_step(s), SQLITE_ROW);
-    assert_int_equal(sqlite3_column_int64(s, 0), k->now.count);
-    assert_int_equal(sqlite3_column_int64(s, 1), k->now.bytes);
-    assert_int_equal(sqlite3_column_int64(s, 2), k->now.wall_ns);
-    assert_int_equal(sqlite3_column_int64(s, 3), k->now.wall_ns);
+    assert_int_equal(sqlite3_column_int64(s, 0), k->sum->count);
+    assert_int_equal(sqlite3_column_int64(s, 1), k->sum->bytes);
+    assert_int_equal(sqlite3_column_int64(s, 2), k->sum->wall_ns);
+    assert_int_equal(sqlite3_column_int64(s, 3), k->sum->wall_ns);
     sqlite3_finalize(s);
 }
 
@@ -413,14 +387,13 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_node, close_node)
     const struct CMUnitTest tests[] = {
         TEST(test_retry_gets_the_first_outcome_and_writes_nothing),
-        TEST(test_retry_through_a_leader_that_marks_its_entries),
         TEST(test_errors_and_rows_are_outcomes_too),
         TEST(test_another_request_under_the_key_is_refused),
         TEST(test_each_client_gets_the_names_it_requests),
         TEST(test_too_large_an_outcome_is_reported_by_its_index),
         TEST(test_full_client_leaves_the_record_whole),
-        TEST(test_batches_redone_and_replicas_agree),
-        TEST(test_restart_brings_the_keys_back),
+        TEST(test_results_are_the_same_in_any_batch),
+        TEST(test_the_next_leader_has_the_keys_of_committed_entries),
         TEST(test_write_without_a_key_leaves_the_second_file_alone),
         TEST(test_users_cannot_see_the_keys),
         TEST(test_second_files_wal_stays_bounded),

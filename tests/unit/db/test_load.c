@@ -14,9 +14,7 @@ static int open_node(void **state)
 
     (void)state;
     library_once();
-    c.replacer = &replacer;
-    node_db_init(&node, 1, &c);
-    fake_image_serve(&image, &replacer, node.env);
+    node_db_init_image(&node, 1, c, &image, &replacer);
     apply(&node, 'e', "CREATE TABLE old(id INTEGER PRIMARY KEY, v)");
     apply(&node, 'e', "INSERT INTO old(v) VALUES(1),(2),(3)");
     return 0;
@@ -35,21 +33,13 @@ static const char fresh_sql[] = "CREATE TABLE fresh(a INTEGER PRIMARY KEY AUTOIN
                                 "INSERT INTO fresh(b) WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL "
                                 "SELECT i+1 FROM c WHERE i<2000) SELECT hex(i*7919) FROM c;";
 
+/* Returns why the entry was refused; "": it was not. */
 static const char *apply_load(enum wire_cmd_kind kind, struct wire_load l)
 {
-    struct payload p = load_make(kind, &l);
-    struct err_text why;
-
-    wire_cmd_seal(p.bytes, p.len, 1700000000000000000, node.next);
-    on_reset(&node.last.sink);
-    struct db_entry e = {.index = node.next++,
-                         .term = 1,
-                         .kind = RAFT_ENTRY_NORMAL,
-                         .payload = slice_of(p.bytes, p.len),
-                         .sink = &node.last.sink};
-    assert_int_equal(fake_image_apply(&image, node.db, &e, 1, &why), 0);
-    free(p.bytes);
-    return node.last.text;
+    propose(&node, load_make(kind, &l));
+    commit_all(&node);
+    const char *refused = node.log[node.applied - 1].entry.refused;
+    return refused ? refused : "";
 }
 
 static const char *apply_load_chunk(const struct payload *f, uint64_t id, uint64_t at, size_t len)
@@ -63,15 +53,13 @@ static const char *apply_load_chunk(const struct payload *f, uint64_t id, uint64
 
 static const char *apply_load_install(const struct payload *f, uint64_t id)
 {
-    return apply_load(
-        WIRE_CMD_LOAD_INSTALL,
-        (struct wire_load){.id = id, .at = f->len, .digest = crc32c(0, f->bytes, f->len)});
+    return apply_load(WIRE_CMD_LOAD_INSTALL, install_of(f, id));
 }
 
 static void apply_load_chunks(const struct payload *f, uint64_t id, size_t piece)
 {
     for (uint64_t at = 0; at < f->len; at += piece)
-        assert_string_equal(apply_load_chunk(f, id, at, piece), "write 0 0\n");
+        assert_string_equal(apply_load_chunk(f, id, at, piece), "");
 }
 
 static void assert_rows(const char *sql, const char *rows)
@@ -115,7 +103,7 @@ static void test_installed_file_is_the_database(void **state)
 
     apply_load_chunks(&f, 7, 10000);
     assert_old();
-    assert_string_equal(apply_load_install(&f, 7), "write 0 0\n");
+    assert_string_equal(apply_load_install(&f, 7), "");
     assert_fresh();
     assert_string_equal(apply(&node, 'e', "INSERT INTO fresh(b) VALUES(1)"), "write 2001 1\n");
     assert_string_equal(apply(&node, 'e', "INSERT INTO old(v) VALUES(1)"),
@@ -134,7 +122,7 @@ static void test_chunks_are_stored_once(void **state)
     assert_int_equal(db_load_staging_since_snapshot(node.db), f.len);
     fake_image_snapshot(&image);
     assert_true(db_load_staging_since_snapshot(node.db) < 4096);
-    assert_string_equal(apply_load_install(&f, 7), "write 0 0\n");
+    assert_string_equal(apply_load_install(&f, 7), "");
     assert_int_equal(db_load_staging_since_snapshot(node.db), 0);
     assert_int_equal(image.metadata.page_count[DB_SET_LOAD], 0);
     free(f.bytes);
@@ -150,11 +138,11 @@ static void test_counters_and_settings_outlive_a_load(void **state)
     apply(&node, 'e', "INSERT INTO old(v) VALUES(4),(5)");
     db_state(node.db, &before);
     apply_load_chunks(&f, 1, f.len);
-    assert_string_equal(apply_load_install(&f, 1), "write 0 0\n");
+    assert_string_equal(apply_load_install(&f, 1), "");
     db_state(node.db, &after);
     assert_int_equal(after.sticky_last_insert_id, before.sticky_last_insert_id);
     assert_int_equal(after.sticky_rows_affected, before.sticky_rows_affected);
-    assert_true(after.foreign_keys && after.digest != before.digest);
+    assert_true(after.foreign_keys && after.checksum != before.checksum);
     assert_int_equal(after.changed_index, node.next - 1);
     assert_rows("SELECT total_changes()", "5");
     free(f.bytes);
@@ -177,7 +165,7 @@ static void test_chunks_survive_a_snapshot_and_a_restart(void **state)
         start_from(&image);
     }
     assert_old();
-    assert_string_equal(apply_load_install(&f, 7), "write 0 0\n");
+    assert_string_equal(apply_load_install(&f, 7), "");
     fake_image_snapshot(&image);
     start_from(&image);
     assert_fresh();
@@ -192,10 +180,10 @@ static void test_snapshot_after_a_load_has_all_pages(void **state)
 
     fake_image_snapshot(&image);
     apply_load_chunks(&f, 7, 10000);
-    assert_string_equal(apply_load_install(&f, 7), "write 0 0\n");
+    assert_string_equal(apply_load_install(&f, 7), "");
     fake_image_snapshot(&image);
     apply_load_chunks(&g, 8, 10000);
-    assert_string_equal(apply_load_install(&g, 8), "write 0 0\n");
+    assert_string_equal(apply_load_install(&g, 8), "");
     apply(&node, 'e',
           "INSERT INTO g WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c"
           " WHERE i<3000) SELECT hex(zeroblob(20)) FROM c");
@@ -226,7 +214,7 @@ static void test_files_with_other_settings_stay_writable(void **state)
         file_reserve_bytes = 0;
         assert_int_equal(f.bytes[20], i % 3 ? 0 : 12);
         apply_load_chunks(&f, 1 + i, 10000);
-        assert_string_equal(apply_load_install(&f, 1 + i), "write 0 0\n");
+        assert_string_equal(apply_load_install(&f, 1 + i), "");
         assert_fresh();
         apply(&node, 'e', "DELETE FROM fresh WHERE a%3>0");
         apply(&node, 'e', "INSERT INTO fresh(b) SELECT hex(zeroblob(3000)) FROM fresh LIMIT 300");
@@ -260,7 +248,7 @@ static void test_reader_sees_old_or_new_only(void **state)
         image.reader = &r;
         if (!after) {
             apply_load_chunks(&f, 7, 4096);
-            assert_string_equal(apply_load_install(&f, 7), "write 0 0\n");
+            assert_string_equal(apply_load_install(&f, 7), "");
             assert_null(r);
         }
     }
@@ -275,10 +263,8 @@ static void test_missing_chunk_changes_nothing(void **state)
     struct payload f = file_make(4096, fresh_sql);
 
     apply_load_chunk(&f, 7, 0, 4096);
-    assert_string_equal(apply_load_chunk(&f, 7, 8192, 4096),
-                        "request error a chunk of the load is missing\n");
-    assert_string_equal(apply_load_install(&f, 7),
-                        "request error a chunk of the load is missing\n");
+    assert_string_equal(apply_load_chunk(&f, 7, 8192, 4096), "a chunk of the load is missing");
+    assert_string_equal(apply_load_install(&f, 7), "a chunk of the load is missing");
     assert_old();
     free(f.bytes);
 }
@@ -290,8 +276,7 @@ static void test_damaged_chunk_changes_nothing(void **state)
 
     apply_load_chunks(&f, 7, 10000);
     f.bytes[5000] ^= 1;
-    assert_string_equal(apply_load_install(&f, 7),
-                        "request error a chunk of the load is damaged\n");
+    assert_string_equal(apply_load_install(&f, 7), "a chunk of the load is damaged");
     assert_old();
     free(f.bytes);
 }
@@ -306,8 +291,8 @@ static void test_chunk_after_the_last_is_refused(void **state)
     assert_string_equal(
         apply_load(WIRE_CMD_LOAD_CHUNK,
                    (struct wire_load){.id = 7, .at = f.len, .bytes = slice_str("x")}),
-        "request error a chunk of the load is missing\n");
-    assert_string_equal(apply_load_install(&f, 7), "write 0 0\n");
+        "a chunk of the load is missing");
+    assert_string_equal(apply_load_install(&f, 7), "");
     free(f.bytes);
 }
 
@@ -319,8 +304,8 @@ static void test_newer_load_replaces_an_older_one(void **state)
     apply_load_chunk(&f, 7, 0, 4096);
     apply_load_chunks(&g, 8, 5000);
     const char *refused = apply_load_chunk(&f, 7, 4096, 4096);
-    assert_non_null(strstr(refused, "request error the load was canceled"));
-    assert_string_equal(apply_load_install(&g, 8), "write 0 0\n");
+    assert_non_null(strstr(refused, "the load was canceled"));
+    assert_string_equal(apply_load_install(&g, 8), "");
     assert_rows("SELECT count(*) FROM g", "0");
     free(f.bytes);
     free(g.bytes);
@@ -334,20 +319,22 @@ static void test_untouched_chunks_expire(void **state)
     apply_load_chunks(&f, 7, 10000);
     node.db->stage.now.touched -= LIMIT_LOAD_IDLE_ENTRIES;
     apply(&node, 'e', "INSERT INTO old(v) VALUES(1)");
+    fake_image_snapshot(&image);
     assert_true(node.db->stage.now.id == 0);
+    assert_int_equal(image.metadata.page_count[DB_SET_LOAD], 0);
     assert_int_equal(db_load_staging_since_snapshot(node.db), 0);
     const char *refused = apply_load_install(&f, 7);
-    assert_non_null(strstr(refused, "request error the load was canceled"));
+    assert_non_null(strstr(refused, "the load was canceled"));
     free(f.bytes);
 }
 
 static const char *apply_restore(const struct payload *f, uint64_t origin)
 {
+    struct wire_load install = install_of(f, 7);
+
+    install.origin = origin;
     apply_load_chunks(f, 7, 10000);
-    return apply_load(
-        WIRE_CMD_LOAD_INSTALL,
-        (struct wire_load){
-            .id = 7, .origin = origin, .at = f->len, .digest = crc32c(0, f->bytes, f->len)});
+    return apply_load(WIRE_CMD_LOAD_INSTALL, install);
 }
 
 static void test_restore_is_installed_only_without_data(void **state)
@@ -358,12 +345,14 @@ static void test_restore_is_installed_only_without_data(void **state)
 
     assert_non_null(strstr(apply_restore(&f, 40), "the database has data"));
     assert_old();
-    node.db->changed_index = 0; /* as in a new cluster */
-    assert_string_equal(apply_load(WIRE_CMD_LOAD_AWAIT, (struct wire_load){.id = 1}),
-                        "write 0 0\n");
+    db_close(node.db);
+    fake_image_fini(&image);
+    node_db_open(&node);
+    lead(&node);
+    assert_string_equal(apply_load(WIRE_CMD_LOAD_AWAIT, (struct wire_load){.id = 1}), "");
     db_state(node.db, &s);
     assert_true(db_state_awaits_restore(&s));
-    assert_string_equal(apply_restore(&f, 42), "write 0 0\n");
+    assert_string_equal(apply_restore(&f, 42), "");
     assert_fresh();
     apply(&node, 'e', "INSERT INTO fresh(b) VALUES(1)");
     assert_non_null(strstr(apply_restore(&f, 44), "the database has data"));
@@ -380,9 +369,9 @@ static void test_dropped_chunks_are_removed(void **state)
     struct payload f = file_make(4096, fresh_sql);
 
     apply_load_chunks(&f, 7, 10000);
-    assert_string_equal(apply_load(WIRE_CMD_LOAD_DROP, (struct wire_load){.id = 9}), "write 0 0\n");
+    assert_string_equal(apply_load(WIRE_CMD_LOAD_DROP, (struct wire_load){.id = 9}), "");
     assert_true(node.db->stage.now.id == 7);
-    assert_string_equal(apply_load(WIRE_CMD_LOAD_DROP, (struct wire_load){.id = 7}), "write 0 0\n");
+    assert_string_equal(apply_load(WIRE_CMD_LOAD_DROP, (struct wire_load){.id = 7}), "");
     assert_true(node.db->stage.now.id == 0);
     free(f.bytes);
 }
@@ -403,7 +392,7 @@ static void test_unreadable_file_is_refused_at_install(void **state)
         g.bytes[bad[i].at] = bad[i].byte;
         apply_load_chunks(&g, 10 + i, 10000);
         const char *reported = apply_load_install(&g, 10 + i);
-        if (!strstr(reported, "request error"))
+        if (reported[0] == '\0')
             fail_msg("byte %zu: %s", bad[i].at, reported);
         assert_true(node.db->stage.now.id == 0);
         assert_old();
@@ -569,7 +558,7 @@ static void test_other_page_sizes_are_rewritten(void **state)
         env_file_close(e);
         db_import_prepare(g.bytes, g.len);
         apply_load_chunks(&g, (uint64_t)page, 70000);
-        assert_string_equal(apply_load_install(&g, (uint64_t)page), "write 0 0\n");
+        assert_string_equal(apply_load_install(&g, (uint64_t)page), "");
         assert_fresh();
         free(g.bytes);
     }
@@ -583,8 +572,21 @@ static void test_file_with_an_invalid_check_is_refused(void **state)
                         "UPDATE sqlite_schema SET sql='CREATE TABLE t(a CHECK(missing>0))'");
 
     apply_load_chunks(&f, 1, 4096);
-    assert_non_null(strstr(apply_load_install(&f, 1), "request error invalid SQLite data"));
+    assert_non_null(strstr(apply_load_install(&f, 1), "invalid SQLite data"));
     assert_old();
+    free(f.bytes);
+}
+
+static void test_a_file_with_another_checksum_than_its_entry_is_damage(void **state)
+{
+    struct payload f = file_make(4096, fresh_sql);
+    struct wire_load install = install_of(&f, 7);
+
+    (void)state;
+    apply_load_chunks(&f, 7, 10000);
+    install.sum++;
+    propose(&node, load_make(WIRE_CMD_LOAD_INSTALL, &install));
+    assert_int_equal(commit_one(&node), ERR_CORRUPT);
     free(f.bytes);
 }
 
@@ -615,7 +617,7 @@ int main(void)
         T(test_utf16_is_refused),
         T(test_other_page_sizes_are_rewritten),
         T(test_file_with_an_invalid_check_is_refused),
-#undef T
+        T(test_a_file_with_another_checksum_than_its_entry_is_damage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

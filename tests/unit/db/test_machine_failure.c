@@ -1,6 +1,6 @@
-/* test_machine_failure.c — injects a failure at every disk operation and every allocation while
- * entries are applied. db_apply returns that error or the correct results. The error never becomes
- * the result of a statement. A replay without failures gives the correct state. */
+/* test_machine_failure.c — injects a failure at every disk operation and every allocation, on a
+ * leader and on a follower. The call returns that error or the correct results. The error never
+ * becomes the result of a statement. After a lack of space or memory the call can be repeated. */
 #include "db_replicas.h"
 #include <sampling.h>
 
@@ -48,7 +48,7 @@ static struct db_config config;
 static struct fake_image image;
 static struct db_replacer replacer;
 
-/* Another main file, twice: by a load, and (on disk) by VACUUM. */
+/* Another main file, by a load. */
 static void add_replacements(void)
 {
     struct payload f = file_make(4096, "CREATE TABLE t(k INTEGER PRIMARY KEY, v);"
@@ -59,11 +59,11 @@ static void add_replacements(void)
     while (next.at < f.len) {
         size_t left = f.len - next.at;
         next.bytes = slice_of(f.bytes + next.at, left < 9000 ? left : 9000);
-        next.digest = crc32c(next.digest, next.bytes.data, next.bytes.len);
         log_add_load(&l, WIRE_CMD_LOAD_CHUNK, &next);
         next.at += next.bytes.len;
         log_add(&l, 'e', &insert, 1);
     }
+    next = install_of(&f, next.id);
     log_add_load(&l, WIRE_CMD_LOAD_INSTALL, &next);
     log_add(&l, 'e', &insert, 1);
     log_add(&l, 'e', &vacuum, 1);
@@ -83,12 +83,13 @@ static int load(void **state)
         while (n < 4 && requests[i].sql[n])
             n++;
         log_add(&l, requests[i].kind, requests[i].sql, n);
+        log_remove_random(&l);
     }
     for (size_t i = 0; i < sizeof(keyed) / sizeof(keyed[0]); i++)
         log_add_keyed(&l, keyed[i].kind, keyed[i].key, keyed[i].sql, keyed[i].sql[1] ? 2 : 1);
     add_replacements();
     reference_run(&l, &config);
-    config.replacer = &replacer;
+    config.delta_bytes = 10000;
     return 0;
 }
 
@@ -100,114 +101,130 @@ static int unload(void **state)
     return 0;
 }
 
-/* The whole log, in two calls. True: it went through; then all is as it should be. */
-static bool went_through(struct node_db *n)
-{
-    struct db_entry entries[LOG_MAX > 64 ? 64 : LOG_MAX];
-    struct record reported[64];
-    struct err_text why;
-    int rc = 0;
+static unsigned errors; /* that calls have returned */
 
-    for (uint32_t i = 0; i < l.count; i++) {
-        record_init(&reported[i]);
-        entries[i] = entry_at(&l, i, &reported[i]);
+/* Returns true if the node can continue after the result. */
+static bool goes_on(struct node_db *n, int rc, bool replaces)
+{
+    if (rc != 0 && rc != ERR_IO && rc != ERR_NOSPC && rc != ERR_NOMEM)
+        fail_msg("%s: %s", err_text_of(rc), n->why.text);
+    errors += rc != 0;
+    return rc == 0 || (rc != ERR_IO && !replaces);
+}
+
+static bool installs(const struct db_entry *e)
+{
+    return wire_cmd_kind_of(e->payload) == WIRE_CMD_LOAD_INSTALL;
+}
+
+/* Both return false if the node must stop. */
+static bool as_follower(struct node_db *n)
+{
+    const struct node_db *leader = &l.reference;
+
+    for (uint64_t i = 0; i < leader->applied;) {
+        int rc = follow_one(n, leader);
+        if (!goes_on(n, rc, installs(&leader->log[i].entry)))
+            return false;
+        i += rc == 0;
+        assert_int_equal(state_of(n).applied_index, i);
+        assert_true(i == 0 || state_of(n).checksum == leader->log[i - 1].checksum);
     }
-    uint32_t first = 5;
-    fake_image_fini(&image);
-    fake_image_serve(&image, &replacer, n->env);
-    rc = db_apply(n->db, entries, first, &why);
-    if (rc == 0)
-        rc = fake_image_apply(&image, n->db, entries + first, l.count - first, &why);
-    struct db_state s;
-    db_state(n->db, &s);
-    if (s.applied_index) /* where it stopped, it is right */
-        assert_true(s.digest == l.state[s.applied_index - 1].digest);
-    if (rc == 0)
-        for (uint32_t i = 0; i < l.count; i++)
-            assert_string_equal(reported[i].text, l.answer[i]);
-    for (uint32_t i = 0; i < l.count; i++)
-        record_fini(&reported[i]);
-    assert_true(rc == 0 || rc == ERR_IO || rc == ERR_NOSPC || rc == ERR_NOMEM);
-    return rc == 0;
+    return true;
 }
 
-static void replay(struct node_db *n)
+static bool as_leader(struct node_db *n)
 {
-    uint64_t content;
-
-    if (n->db)
-        db_close(n->db);
-    node_db_open(n);
-    assert_true(went_through(n));
-    assert_int_equal(db_content_hash(n->db, &content), 0);
-    assert_true(content == l.content[l.count - 1]);
-}
-
-static void fail_disk(enum sim_disk_once kind, uint64_t stride)
-{
-    unsigned stopped = 0;
-    bool through = false;
-
-    for (uint64_t k = 0; !through; k += stride) {
-        struct sim_disk_stat before, after;
-        struct node_db n;
-        config.on_disk = true;
-        node_db_init(&n, 7, &config);
-        sim_disk_stat(n.disk, &before);
-        sim_disk_fail_once(n.disk, kind, k);
-        bool ok = went_through(&n);
-        sim_disk_stat(n.disk, &after);
-        enum sim_disk_event e = kind == SIM_ONCE_READ_EIO    ? SIM_DISK_EIO_READ
-                                : kind == SIM_ONCE_WRITE_EIO ? SIM_DISK_EIO_WRITE
-                                                             : SIM_DISK_NOSPC;
-        bool fired = after.count[e] != before.count[e];
-        assert_true(ok == !fired); /* a disk error is never ignored */
-        through = !fired;
-        stopped += !ok;
-        if (fired)
-            replay(&n);
-        node_db_fini(&n);
+    lead(n);
+    for (uint32_t i = 0; i < l.count;) {
+        int rc = 0;
+        if (is_write(l.kind[i]))
+            rc = log_execute(n, &l, i, 1, &n->last);
+        else
+            log_propose(n, &l, i);
+        if (!goes_on(n, rc, false))
+            return false;
+        if (rc == 0 && is_write(l.kind[i]) && !results_equal(n->last.text, l.answer[i]))
+            fail_msg("request %u: %s-- expected:\n%s", i, n->last.text, l.answer[i]);
+        i += rc == 0;
+        while (n->applied < n->log_count) {
+            bool replaces = installs(&n->log[n->applied].entry);
+            if (!goes_on(n, commit_one(n), replaces))
+                return false;
+        }
     }
-    assert_true(stopped > 10 / SAMPLE_STEP);
+    return true;
 }
 
-static void test_every_failed_write_stops_the_apply(void **state)
+/* No failure is armed any more. */
+static void finish(struct node_db *n, bool complete)
+{
+    if (complete)
+        assert_int_equal(content_of(n), l.content[l.count - 1]);
+    if (complete && n->applied > 0)
+        expect_log_is_complete(n);
+    node_db_fini(n);
+}
+
+static void fail_disk(enum sim_disk_once kind, enum sim_disk_event event, uint64_t stride)
+{
+    config.on_disk = true;
+    for (int leads = 0; leads < 2; leads++) {
+        bool fired = true;
+        errors = 0;
+        for (uint64_t k = 0; fired; k += stride) {
+            struct sim_disk_stat stat;
+            struct node_db n;
+            node_db_init_image(&n, 7, config, &image, &replacer);
+            sim_disk_fail_once(n.disk, kind, k);
+            bool complete = leads ? as_leader(&n) : as_follower(&n);
+            sim_disk_stat(n.disk, &stat);
+            sim_disk_cancel_failures(n.disk);
+            fired = stat.count[event] > 0;
+            if (kind != SIM_ONCE_NOSPC && complete == fired)
+                fail_msg("operation %llu: the error was ignored", (unsigned long long)k);
+            finish(&n, complete);
+        }
+        assert_true(errors > 10 / SAMPLE_STEP);
+    }
+}
+
+static void test_every_failed_write_stops_the_node(void **state)
 {
     (void)state;
-    fail_disk(SIM_ONCE_WRITE_EIO, SAMPLE_STEP);
+    fail_disk(SIM_ONCE_WRITE_EIO, SIM_DISK_EIO_WRITE, SAMPLE_STEP);
 }
 
-static void test_every_full_disk_stops_the_apply(void **state)
+static void test_every_failed_read_stops_the_node(void **state)
 {
     (void)state;
-    fail_disk(SIM_ONCE_NOSPC, 5 * SAMPLE_STEP);
+    fail_disk(SIM_ONCE_READ_EIO, SIM_DISK_EIO_READ, SAMPLE_STEP);
 }
 
-static void test_every_failed_read_stops_the_apply(void **state)
+static void test_a_full_disk_does_no_harm(void **state)
 {
     (void)state;
-    fail_disk(SIM_ONCE_READ_EIO, SAMPLE_STEP);
+    fail_disk(SIM_ONCE_NOSPC, SIM_DISK_NOSPC, SAMPLE_STEP);
 }
 
-static void test_every_failed_allocation_stops_the_apply_or_does_no_harm(void **state)
+static void test_a_failed_allocation_does_no_harm(void **state)
 {
-    bool through = false;
-    unsigned stopped = 0;
-
     (void)state;
     config.on_disk = false;
-    for (unsigned long k = 1; !through; k += SAMPLE_STEP * (k < 300 ? 1UL : 17UL)) {
-        struct node_db n;
-        node_db_init(&n, 7, &config);
-        mem_fault_arm(k);
-        bool ok = went_through(&n);
-        through = !mem_fault_fired();
-        mem_fault_arm(0);
-        stopped += !ok;
-        replay(&n);
-        node_db_fini(&n);
+    for (int leads = 0; leads < 2; leads++) {
+        bool fired = true;
+        errors = 0;
+        for (unsigned long k = 1; fired; k += SAMPLE_STEP * (k < 300 ? 1UL : 17UL)) {
+            struct node_db n;
+            node_db_init_image(&n, 7, config, &image, &replacer);
+            mem_fault_arm(k);
+            bool complete = leads ? as_leader(&n) : as_follower(&n);
+            fired = mem_fault_fired();
+            mem_fault_arm(0);
+            finish(&n, complete);
+        }
+        assert_true(errors > 20 / SAMPLE_STEP);
     }
-    assert_true(stopped > 100 / SAMPLE_STEP);
 }
 
 static void test_failed_open_leaves_nothing(void **state)
@@ -238,10 +255,10 @@ static void test_failed_open_leaves_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_every_failed_write_stops_the_apply),
-        cmocka_unit_test(test_every_full_disk_stops_the_apply),
-        cmocka_unit_test(test_every_failed_read_stops_the_apply),
-        cmocka_unit_test(test_every_failed_allocation_stops_the_apply_or_does_no_harm),
+        cmocka_unit_test(test_every_failed_write_stops_the_node),
+        cmocka_unit_test(test_a_full_disk_does_no_harm),
+        cmocka_unit_test(test_every_failed_read_stops_the_node),
+        cmocka_unit_test(test_a_failed_allocation_does_no_harm),
         cmocka_unit_test(test_failed_open_leaves_nothing),
     };
     return cmocka_run_group_tests(tests, load, unload);

@@ -2,13 +2,6 @@
  * about them. */
 #include "db_replicas.h"
 
-static struct db_state state_of(struct node_db *n)
-{
-    struct db_state s;
-    db_state(n->db, &s);
-    return s;
-}
-
 static const char *maintenance(struct node_db *n, const char *sql)
 {
     return apply_many(n, 'u', &sql, 1);
@@ -54,8 +47,6 @@ static void test_a_snapshot_stores_the_last_time(void **state)
 {
     static struct fake_image fake_image;
     struct db_config c = config_default();
-    struct db_snapshot *cut;
-    struct err_text why;
     struct node_db n;
 
     (void)state;
@@ -64,10 +55,7 @@ static void test_a_snapshot_stores_the_last_time(void **state)
     (void)maintenance(&n, DB_MAINTENANCE_VACUUM);
     (void)maintenance(&n, DB_MAINTENANCE_OPTIMIZE);
     struct db_maintenance before = state_of(&n).maintenance;
-    assert_int_equal(db_snapshot_begin(n.db, &cut, &why), 0);
-    fake_image_snapshot_take(&fake_image, cut);
-    db_close(n.db);
-    node_db_open_from(&n, &fake_image);
+    node_db_restart(&n, &fake_image);
     struct db_maintenance after = state_of(&n).maintenance;
     assert_int_equal(after.first_wall_ns, before.first_wall_ns);
     assert_int_equal(after.vacuum.wall_ns, before.vacuum.wall_ns);

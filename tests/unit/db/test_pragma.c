@@ -177,8 +177,6 @@ static void test_a_query_that_would_change_the_file_is_an_error(void **state)
     for (size_t i = 0; i < sizeof(changes) / sizeof(changes[0]); i++)
         assert_string_equal(ask(changes[i]),
                             "error query attempt to change database via query operation\n");
-    assert_string_equal(apply(&node, 'q', changes[0]),
-                        "error query attempt to change database via query operation\n");
 }
 
 static void test_settings_of_a_connection_are_accepted_in_entries(void **state)
@@ -212,7 +210,6 @@ static void test_dangerous_settings_are_refused_with_the_next_step(void **state)
         {"PRAGMA writable_schema(1)", "/db/load"},
         {"PRAGMA schema_version=7", "user_version"},
         {"PRAGMA max_page_count=7", "VACUUM"},
-        {"PRAGMA reverse_unordered_selects=01", "ORDER BY"},
         {"PRAGMA secure_delete=fast", "encrypt the disk"},
         {"PRAGMA journal_mode=OFF", "leave this statement out"},
         {"PRAGMA wal_checkpoint", "POST /snapshot"},
@@ -226,30 +223,14 @@ static void test_dangerous_settings_are_refused_with_the_next_step(void **state)
     }
 }
 
-/* Nodes of different builds and histories have other lists: neither the digest nor an outcome that
- * is kept may depend on them. Here two nodes have different plans, because one ignores
- * triggers. */
-static void test_node_specific_results_leave_no_trace(void **state)
+static void test_readers_show_replicated_settings(void **state)
 {
-    static const char list[] = "PRAGMA compile_options", *const lists[] = {list};
-    struct db_state is[2];
-
     (void)state;
-    for (size_t i = 0; i < 2; i++) {
-        struct node_db other;
-        struct db_config c = config_default();
-        node_db_init(&other, 1, &c);
-        (void)sqlite3_db_config(other.db->writer, SQLITE_DBCONFIG_ENABLE_TRIGGER, (int)i, NULL);
-        (void)apply(&other, 'e', "CREATE TABLE p(x PRIMARY KEY)");
-        (void)apply(&other, 'e', "CREATE TRIGGER g AFTER DELETE ON p BEGIN SELECT 1; END");
-        assert_non_null(strstr(apply(&other, 'r', "EXPLAIN DELETE FROM p"), "row 0|Init"));
-        db_state(other.db, &is[i]);
-        node_db_fini(&other);
-    }
-    assert_int_equal(is[0].digest, is[1].digest);
-    struct payload p = payload_make_keyed('r', slice_str("k"), lists, 1);
-    wire_cmd_seal(p.bytes, p.len, 1700000000000000000, 1);
-    assert_non_null(strstr(apply_payload(&node, p, 0), "send it to /db/query"));
+    (void)apply(&node, 'e', "PRAGMA foreign_keys=ON; PRAGMA recursive_triggers=ON");
+    assert_non_null(strstr(ask("PRAGMA foreign_keys"), "row 1\n"));
+    (void)apply(&node, 'e', "PRAGMA foreign_keys=OFF");
+    assert_non_null(strstr(ask("PRAGMA foreign_keys"), "row 0\n"));
+    assert_string_equal(row_of(node.follower, "PRAGMA recursive_triggers"), "1");
 }
 
 int main(void)
@@ -262,7 +243,7 @@ int main(void)
         T(test_a_query_that_would_change_the_file_is_an_error),
         T(test_settings_of_a_connection_are_accepted_in_entries),
         T(test_dangerous_settings_are_refused_with_the_next_step),
-        T(test_node_specific_results_leave_no_trace),
+        T(test_readers_show_replicated_settings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -164,17 +164,17 @@ static void coming_add(struct coming *c, struct prng *p, struct replica_log *l)
     if (next->at < c->file.len) {
         size_t left = c->file.len - next->at;
         next->bytes = slice_of(c->file.bytes + next->at, left < c->piece ? left : c->piece);
-        next->digest = crc32c(next->digest, next->bytes.data, next->bytes.len);
         log_add_load(l, WIRE_CMD_LOAD_CHUNK, next);
         next->at += next->bytes.len;
         return;
     }
+    *next = install_of(&c->file, next->id);
     log_add_load(l, prng_below(p, 8) ? WIRE_CMD_LOAD_INSTALL : WIRE_CMD_LOAD_DROP, next);
     free(c->file.bytes);
     c->file.bytes = NULL;
 }
 
-static void mix(struct replica_log *l, uint64_t seed)
+static void mix(struct replica_log *l, uint64_t seed, bool repeatable)
 {
     struct coming coming = {{0}, {0}, 0};
     static const char kinds[] = "eeeeeerrrEERq";
@@ -195,6 +195,8 @@ static void mix(struct replica_log *l, uint64_t seed)
         for (size_t k = 0; k < n; k++)
             statement(&p, text[k], sizeof(text[k]));
         log_add(l, kinds[prng_below(&p, sizeof(kinds) - 1)], sql, n);
+        if (repeatable)
+            log_remove_random(l);
     }
     free(coming.file.bytes);
 }
@@ -204,11 +206,13 @@ static void round_run(uint64_t seed)
     static struct replica_log l;
     struct db_config c = config_default();
 
-    mix(&l, seed);
-    reference_run(&l, &c);
-    for (size_t i = 0; i < sizeof(replicas) / sizeof(replicas[0]); i++)
-        replica_run(&l, &replicas[i], &c);
-    log_fini(&l);
+    for (int leads = 0; leads < 2; leads++) {
+        mix(&l, seed, leads);
+        reference_run(&l, &c);
+        for (size_t i = 0; i < REPLICAS; i++)
+            (leads ? replica_lead : replica_follow)(&l, &replicas[i]);
+        log_fini(&l);
+    }
 }
 
 static uint64_t first_seed = 1, rounds = 1 + 24 / SAMPLE_STEP;

@@ -1,4 +1,5 @@
-/* test_refused.c — tests SQL that is refused because its effect would depend on one connection. */
+/* test_refused.c — tests SQL that is refused to protect the node, and SQL that works although its
+ * effect depends on the node or the connection. The follower gets the same bytes. */
 #include "db_fixture.h"
 
 static struct node_db node;
@@ -39,24 +40,39 @@ static void test_statements_that_use_temp_internally_work(void **state)
                  "DROP TABLE temp"));
 }
 
-static void test_no_object_is_created_in_temp(void **state)
+static void test_temporary_objects_end_with_their_request(void **state)
 {
     (void)state;
-    expect("error temporary objects are not supported",
+    expect("write ",
            ARRAY("CREATE TABLE temp.z(a)", "CREATE TABLE \"TEMP\".z AS SELECT 1",
                  "CREATE VIEW [temp].z AS SELECT 1", "CREATE VIRTUAL TABLE 'temp'.z USING fts5(a)",
-                 "CREATE TRIGGER temp.z AFTER INSERT ON t BEGIN SELECT 1; END", "ANALYZE temp",
-                 "BEGIN; CREATE TABLE temp.z(a); COMMIT"));
-    expect("error ", ARRAY("CREATE INDEX temp.z ON t(a)", "ANALYZE sqlite_temp_master"));
+                 "CREATE TRIGGER temp.z AFTER INSERT ON t BEGIN DELETE FROM t; END", "ANALYZE temp",
+                 "BEGIN; CREATE TABLE temp.z(a); COMMIT",
+                 "CREATE TEMP TRIGGER z AFTER INSERT ON t BEGIN DELETE FROM t; END",
+                 "CREATE TEMP TABLE z AS SELECT 7; INSERT INTO t(a) SELECT * FROM z"));
     assert_non_null(
         strstr(apply(&node, 'r', "SELECT count(*) FROM temp.sqlite_schema"), "row 0\n"));
+    assert_string_equal(row_of(node.follower, "SELECT a FROM t"), "7");
 }
 
-static void test_properties_of_a_node_have_no_other_name(void **state)
+static void test_properties_of_the_leader_can_be_stored(void **state)
 {
     (void)state;
-    expect("error this table is not supported", ARRAY("CREATE VIRTUAL TABLE s USING DBSTAT"));
-    expect("error not authorized", ARRAY("INSERT INTO t(a) VALUES(fts5_source_id())"));
+    expect("write ", ARRAY("INSERT INTO t(a) SELECT file FROM pragma_database_list",
+                           "INSERT INTO t(a) VALUES(fts5_source_id()), (sqlite_source_id())",
+                           "INSERT INTO t(a) SELECT * FROM pragma_compile_options",
+                           "INSERT INTO t(a) VALUES(sin(692)), (datetime('now', 'localtime'))",
+                           "ALTER TABLE t ADD COLUMN c DEFAULT 1 CHECK(c > 0)",
+                           "CREATE TABLE s(a INT) STRICT; ALTER TABLE s ADD COLUMN b TEXT"));
+}
+
+static void test_other_files_code_and_shadow_tables_are_refused(void **state)
+{
+    (void)state;
+    expect("write ", ARRAY("CREATE VIRTUAL TABLE f USING fts5(a)"));
+    expect("error ", ARRAY("ATTACH 'other.db' AS o", "ATTACH '' AS o", "SELECT load_extension('x')",
+                           "SELECT fts3_tokenizer('simple')", "DELETE FROM f_data",
+                           "DELETE FROM sqlite_schema", "UPDATE sqlite_dbpage SET data=data"));
 }
 
 static void test_like_is_never_replaced(void **state)
@@ -82,8 +98,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_statements_that_use_temp_internally_work),
-        TEST(test_no_object_is_created_in_temp),
-        TEST(test_properties_of_a_node_have_no_other_name),
+        TEST(test_temporary_objects_end_with_their_request),
+        TEST(test_properties_of_the_leader_can_be_stored),
+        TEST(test_other_files_code_and_shadow_tables_are_refused),
         TEST(test_like_is_never_replaced),
         TEST(test_vacuum_into_is_refused_before_its_name_is_computed),
     };

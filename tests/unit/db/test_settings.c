@@ -91,8 +91,8 @@ static void test_counters_count_statements_by_kind(void **state)
     node_db_init(&n, 3, &c);
     apply(&n, 'e', "CREATE TABLE t(x)");
     apply_many(&n, 'e', two, 2);
+    env_sim_wall_set(n.env, 1700000000123456789);
     apply_many(&n, 'R', two, 2);
-    apply(&n, 'q', "SELECT * FROM nowhere");
     db_state(n.db, &s);
     assert_int_equal(s.counters.executions.statements, 3);
     assert_int_equal(s.counters.executions.errors, 1);
@@ -100,9 +100,7 @@ static void test_counters_count_statements_by_kind(void **state)
     assert_int_equal(s.counters.requests.statements, 2);
     assert_int_equal(s.counters.requests.errors, 1);
     assert_int_equal(s.counters.requests.transactions, 1);
-    assert_int_equal(s.counters.strong_queries.statements, 1);
-    assert_int_equal(s.counters.strong_queries.errors, 1);
-    assert_int_equal(s.entry_wall_ns, INT64_C(1700000000123456789) + 4 * INT64_C(1000000000));
+    assert_int_equal(s.entry_wall_ns, 1700000000123456789);
     assert_false(s.foreign_keys);
     apply(&n, 'e', "PRAGMA foreign_keys=ON");
     db_state(n.db, &s);
@@ -113,31 +111,21 @@ static void test_counters_count_statements_by_kind(void **state)
 static void test_a_batch_done_again_counts_once(void **state)
 {
     const char *sql[] = {"INSERT INTO t VALUES(1)", "INSERT OR ROLLBACK INTO t VALUES(1)"};
-    struct payload p[2];
-    struct db_entry e[2];
+    struct payload p[2] = {payload_make('e', &sql[0], 1), payload_make('e', &sql[1], 1)};
+    struct record reported[2];
     struct node_db n;
     struct db_config c = config_default();
     struct db_state s;
-    struct err_text why;
     (void)state;
     node_db_init(&n, 4, &c);
     apply(&n, 'e', "CREATE TABLE t(x UNIQUE)");
-    memset(e, 0, sizeof(e));
-    for (int i = 0; i < 2; i++) {
-        p[i] = payload_make('e', &sql[i], 1);
-        wire_cmd_seal(p[i].bytes, p[i].len, 1, 1);
-        e[i].index = n.next + (uint64_t)i;
-        e[i].term = 1;
-        e[i].kind = RAFT_ENTRY_NORMAL;
-        e[i].payload = slice_of(p[i].bytes, p[i].len);
-    }
-    assert_int_equal(db_apply(n.db, e, 2, &why), 0);
+    apply_in_batches(&n, p, 2, 2, reported);
     db_state(n.db, &s);
     assert_int_equal(s.batches_redone, 1);
     assert_int_equal(s.counters.executions.statements, 3);
     assert_int_equal(s.counters.executions.errors, 1);
-    free(p[0].bytes);
-    free(p[1].bytes);
+    record_fini(&reported[0]);
+    record_fini(&reported[1]);
     node_db_fini(&n);
 }
 

@@ -105,6 +105,26 @@ static void test_err_table_has_a_text_for_each_code(void **state)
     assert_int_equal(err_http_status(12345), 500);
 }
 
+/* Long inputs are computed in three blocks at once. */
+static void test_crc32c_matches_its_definition_at_any_length_and_alignment(void **state)
+{
+    static uint8_t bytes[3 * 4096 + 16];
+    struct prng p;
+
+    (void)state;
+    prng_init(&p, 7);
+    prng_fill(&p, bytes, sizeof(bytes));
+    for (size_t from = 0; from < 9; from++) {
+        uint32_t seed = (uint32_t)prng_u64(&p), crc = ~seed;
+        for (size_t len = 0; from + len < sizeof(bytes); len++) {
+            assert_int_equal(crc32c(seed, bytes + from, len), (uint32_t)~crc);
+            crc ^= bytes[from + len];
+            for (int bit = 0; bit < 8; bit++)
+                crc = crc >> 1 ^ (crc & 1 ? 0x82F63B78U : 0);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -115,6 +135,7 @@ int main(void)
         cmocka_unit_test(test_buf_survives_every_failed_allocation),
         cmocka_unit_test(test_arena_refuses_beyond_its_ceiling),
         cmocka_unit_test(test_err_table_has_a_text_for_each_code),
+        cmocka_unit_test(test_crc32c_matches_its_definition_at_any_length_and_alignment),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

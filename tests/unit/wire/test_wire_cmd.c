@@ -26,8 +26,13 @@ static void cmd_make(struct buf *b)
     assert_int_equal(wire_cmd_finish(b), 0);
 }
 
-static void seal(struct buf *b)
+/* Of the commands with statements, only the marker of a strong read is sealed. */
+static void cmd_make_sealed(struct buf *b)
 {
+    buf_init(b, 1024);
+    wire_cmd_begin(b, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
+    wire_cmd_statement(b, slice_str("SELECT 1"));
+    assert_int_equal(wire_cmd_finish(b), 0);
     wire_cmd_seal(b->data + b->start, buf_len(b), 1234567890, 42);
 }
 
@@ -58,11 +63,11 @@ static void test_cmd_reads_back_what_was_built(void **state)
     uint32_t params = 0;
 
     cmd_make(&b);
-    seal(&b);
-    assert_int_equal(wire_cmd_open(buf_slice(&b), true, &c), 0);
-    assert_true(c.kind == WIRE_CMD_REQUEST && c.flags == WIRE_CMD_TRANSACTION &&
-                c.start_index == 0);
-    assert_true(c.wall_ns == 1234567890 && c.seed == 42 && c.statement_count == 2);
+    wire_cmd_seal(b.data + b.start, buf_len(&b), 1234567890, 42);
+    assert_int_equal(wire_cmd_open(buf_slice(&b), true, &c), ERR_PROTOCOL); /* never in the log */
+    assert_int_equal(wire_cmd_open(buf_slice(&b), false, &c), 0);
+    assert_true(c.kind == WIRE_CMD_REQUEST && c.flags == WIRE_CMD_TRANSACTION);
+    assert_true(c.wall_ns == 1234567890 && c.build == 42 && c.statement_count == 2);
     assert_true(slice_equal_str(c.idempotency_key, "key"));
     assert_int_equal(wire_cmd_next(&c, &sql, &params), 0);
     assert_true(slice_equal_str(sql, "INSERT INTO t VALUES(?,:id,?,?,:b)"));
@@ -126,7 +131,8 @@ static void test_cmd_of_any_other_length_is_refused(void **state)
 
     cmd_make(&b);
     refuse_other_lengths(buf_slice(&b), open_and_walk);
-    seal(&b);
+    buf_fini(&b);
+    cmd_make_sealed(&b);
     refuse_other_lengths(buf_slice(&b), open_sealed);
     buf_fini(&b);
 }
@@ -136,14 +142,15 @@ static void test_cmd_with_any_flipped_bit_is_refused_when_sealed(void **state)
     (void)state;
     struct buf b;
 
-    cmd_make(&b);
-    seal(&b);
+    cmd_make_sealed(&b);
     for (size_t bit = 0; bit < buf_len(&b) * 8; bit++) {
         b.data[b.start + bit / 8] ^= (uint8_t)(1U << (bit % 8));
         int rc = open_sealed(buf_slice(&b));
         assert_int_equal(rc, bit < 8 ? ERR_VERSION : ERR_CORRUPT);
         b.data[b.start + bit / 8] ^= (uint8_t)(1U << (bit % 8));
     }
+    buf_fini(&b);
+    cmd_make(&b);
     survive_flips(buf_slice(&b), open_and_walk);
     buf_fini(&b);
 }
@@ -164,7 +171,7 @@ static void test_cmd_refuses_invalid_fields(void **state)
     (void)state;
     size_t first_param = WIRE_CMD_HEAD + 3 + 4 + 34 + 4;
 
-    assert_int_equal(open_with(0, 2), ERR_VERSION);
+    assert_int_equal(open_with(0, 1), ERR_VERSION);
     assert_int_equal(open_with(1, 0), ERR_PROTOCOL); /* kind */
     assert_int_equal(open_with(1, 4), ERR_PROTOCOL);
     assert_int_equal(open_with(2, 64), ERR_PROTOCOL);    /* flag */
@@ -316,27 +323,6 @@ static void test_cmd_join_keeps_the_limits_and_takes_payloads_only(void **state)
     buf_fini(&b);
 }
 
-static void test_cmd_is_for_the_build_that_proposed_it(void **state)
-{
-    (void)state;
-    struct buf b;
-    struct wire_cmd c;
-
-    cmd_make(&b);
-    uint8_t *payload = b.data + b.start;
-    wire_cmd_stamp(payload, 7, true);
-    assert_true(wire_cmd_is_for(buf_slice(&b), 8));
-    wire_cmd_stamp(payload, 7, false); /* the flag of another leader does not stay */
-    seal(&b);
-    assert_int_equal(wire_cmd_open(buf_slice(&b), true, &c), 0);
-    assert_int_equal(c.build, 7);
-    assert_int_equal(c.flags, WIRE_CMD_TRANSACTION);
-    assert_true(wire_cmd_is_for(buf_slice(&b), 7));
-    assert_false(wire_cmd_is_for(buf_slice(&b), 8));
-    assert_false(wire_cmd_is_for(slice_of(payload, 10), 7));
-    buf_fini(&b);
-}
-
 static void test_cmd_bytes_match_the_golden_file(void **state)
 {
     (void)state;
@@ -344,9 +330,10 @@ static void test_cmd_bytes_match_the_golden_file(void **state)
     struct buf b;
 
     cmd_make(&b);
-    golden_dump(text, sizeof(text), "log payload, not sealed", buf_slice(&b).data, buf_len(&b));
-    seal(&b);
-    golden_dump(text, sizeof(text), "log payload, sealed", buf_slice(&b).data, buf_len(&b));
+    golden_dump(text, sizeof(text), "request", buf_slice(&b).data, buf_len(&b));
+    buf_fini(&b);
+    cmd_make_sealed(&b);
+    golden_dump(text, sizeof(text), "marker of a strong read", buf_slice(&b).data, buf_len(&b));
     golden_check("wire_cmd.txt", text);
     buf_fini(&b);
 }
@@ -364,7 +351,6 @@ int main(void)
         cmocka_unit_test(test_cmd_builder_survives_every_failed_allocation),
         cmocka_unit_test(test_cmd_joined_is_as_if_built_in_one),
         cmocka_unit_test(test_cmd_join_keeps_the_limits_and_takes_payloads_only),
-        cmocka_unit_test(test_cmd_is_for_the_build_that_proposed_it),
         cmocka_unit_test(test_cmd_bytes_match_the_golden_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

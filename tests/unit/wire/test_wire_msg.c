@@ -542,7 +542,7 @@ static void test_forward_answer_round_trip(void **state)
     check_form(&b, forward_answer_get);
     assert_int_equal(get_changed(&b, 2, 1, forward_answer_get),
                      ERR_PROTOCOL); /* a failure has no more */
-    assert_int_equal(get_changed(&b, 2, 2, forward_answer_get), ERR_PROTOCOL);
+    assert_int_equal(get_changed(&b, 2, 4, forward_answer_get), ERR_PROTOCOL);
     note("forward answer", &b);
     buf_reset(&b, 0);
     a = (struct wire_forward_answer){.more = true, .body = slice_str("R[1")};
@@ -632,29 +632,6 @@ static void test_image_request_and_chunk_round_trip(void **state)
     buf_fini(&b);
 }
 
-static int digest_get(struct slice s)
-{
-    struct wire_digest d;
-    return wire_digest_get(s, &d);
-}
-
-static void test_digest_round_trip(void **state)
-{
-    (void)state;
-    struct wire_digest d = {1024, 0x1122334455667788, true}, g;
-    struct buf b;
-
-    buf_init(&b, 64);
-    assert_int_equal(wire_digest_put(&b, &d), 0);
-    assert_int_equal(wire_digest_get(buf_slice(&b), &g), 0);
-    assert_true(g.index == 1024 && g.digest == d.digest && g.rows);
-    check_form(&b, digest_get);
-    assert_int_equal(get_changed(&b, 1, 0, digest_get), ERR_PROTOCOL); /* index 0 */
-    assert_int_equal(get_changed(&b, 16, 2, digest_get), ERR_PROTOCOL);
-    note("digest", &b);
-    buf_fini(&b);
-}
-
 static void test_encoders_report_a_full_buffer(void **state)
 {
     (void)state;
@@ -700,7 +677,6 @@ int main(void)
         cmocka_unit_test(test_forward_answer_round_trip),
         cmocka_unit_test(test_forward_pull_round_trip),
         cmocka_unit_test(test_image_request_and_chunk_round_trip),
-        cmocka_unit_test(test_digest_round_trip),
         cmocka_unit_test(test_encoders_report_a_full_buffer),
         cmocka_unit_test(test_bodies_match_the_golden_file),
     };
