@@ -364,6 +364,7 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     cJSON *cdc = api_json_tree_object(store, "cdc");
     api_json_tree_bool(cdc, "enabled", f->captures);
     api_json_tree_bool(cdc, "registered", a->cdc != NULL);
+    status_checksum(store, s);
     api_json_tree_hex(store, "cluster_id", s->cluster_id);
     api_json_tree_duration(store, "commit_timeout", f->commit_timeout_ns);
     if (s->conflict_text)
@@ -374,7 +375,6 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     cJSON *db_conf = api_json_tree_object(store, "db_conf");
     api_json_tree_bool(db_conf, "fk_constraints", f->foreign_keys);
     api_json_tree_bool(db_conf, "memory", !f->on_disk);
-    status_checksum(store, s);
     api_json_tree_text(store, "dir", f->dir);
     api_json_tree_u64(store, "dir_size", dir_bytes(a, s));
     api_json_tree_bytes(store, "dir_size_friendly", dir_bytes(a, s));
