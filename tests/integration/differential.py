@@ -127,6 +127,8 @@ def run_seed(clients, reference, seed):
             sql = generator.statement(reads=30)
             if transaction and choices.random() < 0.1:
                 sql = choices.choice(["SAVEPOINT s", "SAVEPOINT s", "RELEASE s", "ROLLBACK TO s"])
+            if (stream or transaction) and re.match("PRAGMA .*=(ON|OFF)$", sql):
+                continue  # it would belong to that connection only; the reference has one for all
             transaction = compare(route, reference, sql)
         if transaction and compare(route, reference, "COMMIT" if choices.random() < 0.8 else "ROLLBACK"):
             compare(route, reference, "ROLLBACK")  # a deferred foreign key has failed

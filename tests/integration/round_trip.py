@@ -231,9 +231,10 @@ def check_database(routes, seed, path):
         generator = Generator(seed, comparable=False)
         for _ in range(0 if path else choices.choice([0, 1, 3, 6, 10, 15])):
             source.ask("POST", "/db/execute", [generator.statement(reads=0) for _ in range(10)], 60)
-        # The backups are complete when they contain this entry, which changes no value.
-        last = f"PRAGMA user_version={source.rows('PRAGMA user_version')[0][0]}"
-        index = source.ask("POST", "/db/execute?raft_index", [last], 60).json()["raft_index"]
+        # The backups are complete when they contain the last change. Only a write that changes a page causes an upload.
+        version = source.rows("PRAGMA user_version")[0][0]
+        source.execute(f"PRAGMA user_version={version ^ 1}")
+        index = source.ask("POST", "/db/execute?raft_index", [f"PRAGMA user_version={version}"], 60).json()["raft_index"]
         until(lambda: uploaded(source) >= index, source.tail, 60)
         expected = check_backups(routes, source, choices)
         original = os.path.join(routes.field.root, "original.db")
