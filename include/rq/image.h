@@ -11,7 +11,7 @@
  *
  * So an update writes each changed page twice, and recovery does not need SQLite's WAL. There are
  * two ways to replace more: a received image is written to new files, then the record selects them;
- * and image_replace replaces the main set by another existing file.
+ * and image_replace replaces the main set by the pages of a load.
  *
  * The pages of IMAGE_MAIN are in a file of the image, or they are "live": in the file that the
  * database has open. Only updates write to a live file, through functions of the database (struct
@@ -128,15 +128,11 @@ void image_update_drop(struct image *im); /* discards an unsealed update */
 
 /* ---- replacement of the main file ------------------------------------------------------------ */
 
-/* Replace the main set atomically and durably: by the pages of IMAGE_LOAD, which is empty
- * afterwards; or by the file at `from`. It must be on the same file system, and loses that name.
- * The other sets are unchanged. No update may be running. No page is copied. Running transfers end.
- * Live: no process may have main_path open.
- *   m           index, term and state are used (copied); index must increase
- *   page_bytes  of the file at `from`
- *   returns     0; ERR_IO: poisoned; ERR_NOSPC: nothing changed */
-int image_replace(struct image *im, const struct image_metadata *m, const char *from,
-                  uint32_t page_bytes) MUST_USE;
+/* Replace the main set atomically and durably by the pages of IMAGE_LOAD, which is empty
+ * afterwards. IMAGE_KEYS is unchanged. No update may be running. No page is copied. Running
+ * transfers end. Live: no process may have main_path open. m        index, term and state are used
+ * (copied); index must increase returns  0; ERR_IO: poisoned; ERR_NOSPC: nothing changed */
+int image_replace(struct image *im, const struct image_metadata *m) MUST_USE;
 
 /* ---- sending and receiving ------------------------------------------------------------------- */
 

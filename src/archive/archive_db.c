@@ -3,7 +3,7 @@
  * depend on its size. */
 #include "archive_int.h"
 
-enum { PAGE_BYTES = 4096, STEP_BYTES = 1024 * 1024 };
+enum { STEP_BYTES = 1024 * 1024 };
 
 static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
@@ -34,7 +34,7 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
 {
     const struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
     (void)why;
-    int rc = image_replace(ctx, &next, NULL, PAGE_BYTES);
+    int rc = image_replace(ctx, &next);
     *source = source_of(ctx);
     return rc;
 }

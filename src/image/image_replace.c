@@ -1,9 +1,7 @@
-/* image_replace.c — replaces the main file by that of a load, or by a given file. No page is
- * copied: the existing files get names of the next generation, and a new record selects that
- * generation.
+/* image_replace.c — replaces the main file by that of a load. No page is copied: the existing files
+ * get names of the next generation, and a new record selects that generation.
  *
- *   from: compute its checksums, write the table ─► sync
- *   add names: H.main = G.load or from;  H.keys = G.keys;  H.load = new, or G.load
+ *   add names: H.main = G.load;  H.keys = G.keys;  H.load = new
  *              ─► sync the directory
  *   record.a, sync, record.b, sync ─► remove the names of G
  *
@@ -17,7 +15,6 @@ enum { COPY_BYTES = 256 * 1024 };
 struct replacing {
     struct image *im;
     uint64_t generation; /* H in the diagram above */
-    const char *from;    /* NULL: use the file of IMAGE_LOAD */
     struct image_pages set[IMAGE_SET_COUNT];
     struct image_head head;
     uint8_t *state;
@@ -97,74 +94,19 @@ static int set_give(struct replacing *r, enum image_set to, enum image_set from)
     return rc ? rc : image_set_open(r->im, r->generation, to, false, &r->set[to]);
 }
 
-/* ---- replacement by a given file ------------------------------------------------------------- */
-
-static int sums_read(struct image_pages *set, uint32_t bytes, uint32_t count)
-{
-    uint8_t *page = mem_must_alloc(bytes);
-    size_t got = 0;
-    int rc = 0;
-
-    set->sums = mem_must_zalloc((size_t)image_sums_sectors(count) * IMAGE_SUMS_PER_SECTOR *
-                                sizeof(uint32_t));
-    for (uint32_t n = 0; rc == 0 && n < count; n++) {
-        rc = env_file_read(set->pages, page, bytes, (uint64_t)n * bytes, &got);
-        if (rc == 0 && got != bytes)
-            rc = ERR_IO;
-        set->sums[n] = crc32c(0, page, bytes);
-    }
-    mem_free(page);
-    return rc;
-}
-
-static int file_take(struct replacing *r, uint32_t page_bytes)
-{
-    struct image_pages *set = &r->set[IMAGE_MAIN];
-    char name[IMAGE_NAME_MAX];
-    uint64_t size = 0;
-
-    image_set_name(name, r->generation, IMAGE_MAIN, false);
-    char *path = image_path_of(r->im, name);
-    int rc = name_give(r->im, r->from, path);
-    mem_free(path);
-    if (rc == 0)
-        rc = image_file_open(r->im, name, 0, &set->pages);
-    image_set_name(name, r->generation, IMAGE_MAIN, true);
-    if (rc == 0)
-        rc = image_file_open(r->im, name, ENV_FILE_CREATE, &set->table);
-    if (rc == 0)
-        rc = env_file_truncate(set->table, 0);
-    if (rc == 0)
-        rc = env_file_size(set->pages, &size);
-    if (rc)
-        return rc;
-    ASSERT(size > 0 && size % page_bytes == 0 && size / page_bytes < UINT32_MAX);
-    r->head.metadata.set[IMAGE_MAIN].page_bytes = page_bytes;
-    r->head.metadata.set[IMAGE_MAIN].page_count = (uint32_t)(size / page_bytes);
-    rc = sums_read(set, page_bytes, (uint32_t)(size / page_bytes));
-    if (rc == 0)
-        rc = image_table_write(set, (uint32_t)(size / page_bytes));
-    return rc ? rc : image_set_sync(set);
-}
-
 /* ---- the complete replacement ---------------------------------------------------------------- */
 
-static int files_make(struct replacing *r, uint32_t page_bytes)
+static int files_make(struct replacing *r)
 {
     struct image_metadata *m = &r->head.metadata;
     int rc = set_give(r, IMAGE_KEYS, IMAGE_KEYS);
 
-    if (rc == 0 && r->from) {
-        rc = file_take(r, page_bytes);
-        if (rc == 0)
-            rc = set_give(r, IMAGE_LOAD, IMAGE_LOAD);
-    } else if (rc == 0) {
-        m->set[IMAGE_MAIN] = m->set[IMAGE_LOAD];
-        m->set[IMAGE_LOAD].page_bytes = m->set[IMAGE_LOAD].page_count = 0;
+    m->set[IMAGE_MAIN] = m->set[IMAGE_LOAD];
+    m->set[IMAGE_LOAD].page_bytes = m->set[IMAGE_LOAD].page_count = 0;
+    if (rc == 0)
         rc = set_give(r, IMAGE_MAIN, IMAGE_LOAD);
-        if (rc == 0)
-            rc = image_set_open(r->im, r->generation, IMAGE_LOAD, true, &r->set[IMAGE_LOAD]);
-    }
+    if (rc == 0)
+        rc = image_set_open(r->im, r->generation, IMAGE_LOAD, true, &r->set[IMAGE_LOAD]);
     return rc ? rc : env_dir_sync(r->im->env, r->im->dir);
 }
 
@@ -181,9 +123,8 @@ static int record_switch(struct replacing *r)
     uint64_t old = im->now.generation;
 
     sums_move(&r->set[IMAGE_KEYS], &im->set[IMAGE_KEYS]);
-    sums_move(&r->set[r->from ? IMAGE_LOAD : IMAGE_MAIN], &im->set[IMAGE_LOAD]);
-    if (!r->from)
-        r->set[IMAGE_LOAD].sums = mem_must_zalloc(sizeof(uint32_t));
+    sums_move(&r->set[IMAGE_MAIN], &im->set[IMAGE_LOAD]);
+    r->set[IMAGE_LOAD].sums = mem_must_zalloc(sizeof(uint32_t));
     image_sends_ended(im);
     image_generation_close(im->set);
     memcpy(im->set, r->set, sizeof(im->set));
@@ -195,8 +136,6 @@ static int record_switch(struct replacing *r)
         rc = image_record_write(im, 1);
     if (rc == 0)
         image_generation_remove(im, old);
-    if (rc == 0 && r->from)
-        rc = env_file_remove(im->env, r->from);
     return rc;
 }
 
@@ -215,16 +154,15 @@ static int files_discard(struct replacing *r)
     return rc;
 }
 
-int image_replace(struct image *im, const struct image_metadata *m, const char *from,
-                  uint32_t page_bytes)
+int image_replace(struct image *im, const struct image_metadata *m)
 {
-    struct replacing r = {.im = im, .from = from, .head = im->now};
+    struct replacing r = {.im = im, .head = im->now};
 
     if (im->poisoned)
         return ERR_IO;
     ASSERT(im->now.number != 0 && !im->damaged && im->update.phase == IMAGE_IDLE);
     ASSERT(!im->database.read && m->index > im->now.metadata.index);
-    ASSERT(from || im->now.metadata.set[IMAGE_LOAD].page_count > 0);
+    ASSERT(im->now.metadata.set[IMAGE_LOAD].page_count > 0);
     /* The next number belongs to the running receive. */
     r.generation = im->now.generation + 1 + im->receiving;
     r.head.number++;
@@ -237,7 +175,7 @@ int image_replace(struct image *im, const struct image_metadata *m, const char *
     r.state = mem_must_alloc(m->state.len);
     if (m->state.len)
         memcpy(r.state, m->state.data, m->state.len);
-    int rc = files_make(&r, page_bytes);
+    int rc = files_make(&r);
     if (rc) {
         bool back = files_discard(&r) == 0;
         return rc == ERR_NOSPC && back ? rc : image_poison(im, ERR_IO);

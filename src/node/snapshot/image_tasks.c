@@ -6,7 +6,7 @@
 #include "node_int.h"
 #include <rq/util/endian.h>
 
-enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16, REPLACED_PAGE_BYTES = 4096 };
+enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16 };
 
 static void task_run(struct env_job *job)
 {
@@ -204,7 +204,7 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     int rc = state_make(n, m->state);
     next.state = buf_slice(&n->snapshot.image.state);
     if (rc == 0)
-        rc = image_replace(n->snapshot.image.image, &next, NULL, REPLACED_PAGE_BYTES);
+        rc = image_replace(n->snapshot.image.image, &next);
     if (rc)
         return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
                        err_text_of(rc));

@@ -24,10 +24,7 @@
 #define UNUSED __attribute__((unused))
 
 enum { PAGES_MAX = 600 };
-enum {
-    OF_LOAD = 1 << 30,
-    OF_FILE = 1 << 29
-}; /* in a page's version: the set for which the page was generated */
+enum { OF_LOAD = 1 << 30 }; /* in a page's version: the set for which the page was generated */
 
 struct model { /* index 0: no image */
     uint64_t index, term;
@@ -40,7 +37,7 @@ static UNUSED void page_make(uint8_t *dst, unsigned set, uint32_t number, uint32
                              uint32_t bytes)
 {
     struct prng p;
-    uint64_t made_as = version & OF_LOAD ? IMAGE_LOAD : version & OF_FILE ? IMAGE_SET_COUNT : set;
+    uint64_t made_as = version & OF_LOAD ? IMAGE_LOAD : set;
     prng_init(&p, prng_mix(prng_mix(made_as, number), version));
     prng_fill(&p, dst, bytes);
 }
@@ -146,41 +143,24 @@ static UNUSED void model_step(struct model *m, uint64_t index, uint32_t main, ui
     model_step_all(m, index, count, stride);
 }
 
-/* Advances the model: the pages of the load, or of a file of file_pages, become the main set. */
-static UNUSED void model_replace(struct model *m, uint64_t index, uint32_t file_pages)
+/* Advances the model: the pages of the load become the main set. */
+static UNUSED void model_replace(struct model *m, uint64_t index)
 {
     m->index = index;
     m->term = 1 + index / 10;
-    for (uint32_t n = 0; n < file_pages; n++)
-        m->version[IMAGE_MAIN][n] = (uint32_t)index | OF_FILE;
-    if (file_pages) {
-        m->count[IMAGE_MAIN] = file_pages;
-        return;
-    }
     memcpy(m->version[IMAGE_MAIN], m->version[IMAGE_LOAD], sizeof(m->version[IMAGE_MAIN]));
     m->page_bytes[IMAGE_MAIN] = m->page_bytes[IMAGE_LOAD];
     m->count[IMAGE_MAIN] = m->count[IMAGE_LOAD];
     m->count[IMAGE_LOAD] = 0;
 }
 
-/* Replaces the main set of im to match the model. If a file is needed, creates it at path first. */
-static UNUSED int replace(struct env *e, struct image *im, const struct model *to, const char *path,
-                          uint32_t file_pages)
+/* Replaces the main set of im to match the model. */
+static UNUSED int replace(struct image *im, const struct model *to)
 {
-    static uint8_t page[IMAGE_PAGE_MAX], state[IMAGE_STATE_MAX];
+    static uint8_t state[IMAGE_STATE_MAX];
     struct image_metadata m = metadata_of(to, state);
-    struct env_file *f = NULL;
-    uint32_t bytes = to->page_bytes[IMAGE_MAIN];
-    int rc = file_pages ? env_file_open(e, path, ENV_FILE_CREATE, &f) : 0;
 
-    if (rc == 0 && f)
-        rc = env_file_truncate(f, 0);
-    for (uint32_t n = 1; rc == 0 && n <= file_pages; n++) {
-        page_make(page, IMAGE_MAIN, n, to->version[IMAGE_MAIN][n - 1], bytes);
-        rc = env_file_write(f, page, bytes, (uint64_t)(n - 1) * bytes);
-    }
-    env_file_close(f);
-    return rc ? rc : image_replace(im, &m, file_pages ? path : NULL, bytes);
+    return image_replace(im, &m);
 }
 
 #endif

@@ -11,7 +11,7 @@
 enum op_kind { OP_END, OP_UPDATE, OP_RECEIVE, OP_REPLACE };
 struct op {
     enum op_kind kind;
-    uint32_t main, keys, stride, load; /* REPLACE: main: pages of a file; 0: by the load */
+    uint32_t main, keys, stride, load;
 };
 #define OPS(...) ((const struct op[]){__VA_ARGS__, {.kind = OP_END}})
 
@@ -24,13 +24,11 @@ static const struct crash_second scripts[] = {
                                    {OP_RECEIVE, 1, 0, 1, 2}, {OP_UPDATE, 2, 0, 2, 0})},
     {"replace by a load", OPS({OP_UPDATE, 2, 1, 1, 1}, {OP_UPDATE, 2, 1, 2, 3},
                               {OP_REPLACE, 0, 0, 0, 0}, {OP_UPDATE, 2, 1, 2, 0})},
-    {"replace by a file, beside a load", OPS({OP_UPDATE, 2, 1, 1, 1}, {OP_REPLACE, 2, 0, 0, 0},
-                                             {OP_UPDATE, 3, 1, 2, 2}, {OP_REPLACE, 0, 0, 0, 0})},
 };
 enum {
     SCRIPT_COUNT = sizeof(scripts) / sizeof(scripts[0]),
     SCRIPT_RECEIVE = 2,
-    SCRIPT_REPLACE = 5
+    SCRIPT_REPLACE = 4
 };
 static const struct crash_second second = {"one more update", OPS({OP_UPDATE, 3, 1, 2, 0})};
 
@@ -50,9 +48,7 @@ static const struct crash_second second = {"one more update", OPS({OP_UPDATE, 3,
     X(RECEIVE_MAIN, "pages received")                                                              \
     X(RECEIVE_TABLE, "checksums of pages received")                                                \
     X(UPDATE_LOAD, "pages of a load")                                                              \
-    X(REPLACE_MAIN, "a file that becomes the main set")                                            \
-    X(REPLACE_TABLE, "its checksums")                                                              \
-    X(REPLACE_NAMES, "names of the generation it makes")                                           \
+    X(REPLACE_NAMES, "names of the generation of a load")                                          \
     X(RECORD_A, "record.a")                                                                        \
     X(RECORD_B, "record.b")                                                                        \
     X(OPEN_A, "record.a while opening")                                                            \
@@ -99,8 +95,6 @@ static int site_of_file(struct env_file *f, const char *name)
     bool table = strstr(name, ".sums") != NULL, main = strstr(name, ".main") != NULL;
     if (doing == DOING_RECEIVE)
         return table ? SITE_RECEIVE_TABLE : SITE_RECEIVE_MAIN;
-    if (doing == DOING_REPLACE)
-        return table ? SITE_REPLACE_TABLE : SITE_REPLACE_MAIN;
     if (strstr(name, ".load"))
         return SITE_UPDATE_LOAD;
     return table ? SITE_UPDATE_TABLE : main ? SITE_UPDATE_MAIN : SITE_UPDATE_KEYS;
@@ -133,15 +127,15 @@ static int receive(struct image *im, const struct model *m)
     return rc ? rc : image_receive_install(r);
 }
 
-static int op_run(struct env *e, struct image *im, const struct op *op, struct expectation *b)
+static int op_run(struct image *im, const struct op *op, struct expectation *b)
 {
     static struct model from;
 
     from = b->old;
     if (op->kind == OP_REPLACE) {
         doing = DOING_REPLACE;
-        model_replace(&b->new, b->new.index + 1, op->main);
-        int rc = replace(e, im, &b->new, "n1/made", op->main);
+        model_replace(&b->new, b->new.index + 1);
+        int rc = replace(im, &b->new);
         b->old = b->new;
         return rc;
     }
@@ -176,7 +170,7 @@ static void process_run(struct crash_run *l)
     }
     expectation_settle(l, im);
     for (const struct op *op = l->ops; op && !l->violation[0] && op->kind != OP_END; op++) {
-        rc = op_run(l->env, im, op, b);
+        rc = op_run(im, op, b);
         const char *differs = rc ? err_name_of(rc) : model_differs(im, &b->old);
         if (differs) {
             crash_violation(l, "operation failed: %s", differs);

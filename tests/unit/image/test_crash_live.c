@@ -11,7 +11,7 @@
 enum op_kind { OP_END, OP_UPDATE, OP_RECEIVE, OP_OWN, OP_REPLACE };
 struct op {
     enum op_kind kind; /* OWN, first: this run keeps the pages in the image's own file */
-    uint32_t main, keys, stride, load; /* REPLACE: main: pages of a file; 0: by the load */
+    uint32_t main, keys, stride, load;
 };
 #define OPS(...) ((const struct op[]){__VA_ARGS__, {.kind = OP_END}})
 
@@ -24,12 +24,10 @@ static const struct crash_second scripts[] = {
      OPS({OP_UPDATE, 2, 0, 1, 0}, {OP_RECEIVE, 3, 1, 1, 0}, {OP_UPDATE, 2, 0, 2, 0})},
     {"replace by a load",
      OPS({OP_UPDATE, 2, 1, 1, 3}, {OP_REPLACE, 0, 0, 0, 0}, {OP_UPDATE, 4, 1, 2, 0})},
-    {"replace by a file",
-     OPS({OP_UPDATE, 2, 1, 1, 0}, {OP_REPLACE, 3, 0, 0, 0}, {OP_UPDATE, 4, 1, 2, 0})},
     {"begin in the other mode",
      OPS({OP_OWN, 0, 0, 0, 0}, {OP_UPDATE, 2, 0, 1, 0}, {OP_UPDATE, 2, 1, 2, 0})},
 };
-enum { SCRIPT_COUNT = sizeof(scripts) / sizeof(scripts[0]), SCRIPT_RECEIVE = 2, SCRIPT_OWN = 6 };
+enum { SCRIPT_COUNT = sizeof(scripts) / sizeof(scripts[0]), SCRIPT_RECEIVE = 2, SCRIPT_OWN = 5 };
 static const struct crash_second seconds[] = {
     {"one more update", OPS({OP_UPDATE, 3, 1, 2, 0})},
     {"in the other mode", OPS({OP_OWN, 0, 0, 0, 0}, {OP_UPDATE, 3, 1, 2, 0})},
@@ -192,14 +190,14 @@ static int receive(struct image *im, struct expectation *b)
     return rc ? rc : db_begin(im);
 }
 
-static int put_in_place(struct env *e, struct image *im, struct expectation *b, uint32_t file_pages)
+static int put_in_place(struct image *im, struct expectation *b)
 {
     struct err_text why;
 
-    model_replace(&b->new, b->new.index + 1, file_pages);
+    model_replace(&b->new, b->new.index + 1);
     db_end(im);
     doing = DOING_REPLACE;
-    int rc = replace(e, im, &b->new, "n1/made", file_pages);
+    int rc = replace(im, &b->new);
     b->old = b->new;
     doing = DOING_PLACE;
     if (rc == 0)
@@ -244,7 +242,7 @@ static void process_run(struct crash_run *l)
     for (op = op && op->kind == OP_OWN ? op + 1 : op; op && !l->violation[0] && op->kind != OP_END;
          op++) {
         if (op->kind == OP_REPLACE) {
-            rc = put_in_place(l->env, im, b, op->main);
+            rc = put_in_place(im, b);
         } else {
             const uint32_t count[IMAGE_SET_COUNT] = {op->main, op->keys, op->load};
             model_step_all(&b->new, b->new.index + 1, count, op->stride);
