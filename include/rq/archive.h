@@ -63,7 +63,7 @@ struct archive_restore_config { /* all borrowed */
  *            ERR_NOT_FOUND  the archive does not cover the target
  *            ERR_INVALID    the target must name a cluster
  *            ERR_CORRUPT    an object is damaged, or the replay has another result
- *            ERR_VERSION    another build of SQLite is necessary
+ *            ERR_VERSION    an object has the format of another program version
  *            errors of the store and of files */
 int archive_restore(struct env *e, const struct archive_restore_config *config,
                     struct err_text *why) MUST_USE;

@@ -10,16 +10,15 @@ enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
     (void)snprintf(out, ARCHIVE_NAME_MAX,
-                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
-                   ".%s",
-                   o->cluster_id, o->base, o->last, o->ms, o->term, o->build,
+                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 ".%s",
+                   o->cluster_id, o->base, o->last, o->ms, o->term,
                    archive_is_snapshot(o) ? "snapshot" : "log");
     return out;
 }
 
 static bool name_parse(struct slice name, struct archive_object *o)
 {
-    uint64_t *const fields[] = {&o->base, &o->last, &o->ms, &o->term, &o->build};
+    uint64_t *const fields[] = {&o->base, &o->last, &o->ms, &o->term};
     char text[ARCHIVE_NAME_MAX] = "", *at;
     if (name.len >= sizeof(text))
         return false;

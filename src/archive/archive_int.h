@@ -31,9 +31,8 @@ const char *archive_time_text(uint64_t ms, char out[ARCHIVE_TIME_MAX]);
  * base == last. */
 struct archive_object {
     uint64_t cluster_id, base, last;
-    uint64_t ms;    /* upper bound of the times of its entries; 0: they have none */
-    uint64_t term;  /* of the leader that wrote it, so that two nodes never write one name */
-    uint64_t build; /* db_build_id of that leader */
+    uint64_t ms;   /* upper bound of the times of its entries; 0: they have none */
+    uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
 };
 static inline bool archive_is_snapshot(const struct archive_object *o)
 {
@@ -72,7 +71,7 @@ int archive_entry_take(struct slice *rest, struct db_entry *e, uint64_t *ms) MUS
 
 /* ---- archive_file.c: run() ------------------------------------------------------------------- */
 
-enum archive_record { ARCHIVE_RECORD_HEAD = 1, ARCHIVE_RECORD_PART, ARCHIVE_RECORD_END };
+enum archive_record { ARCHIVE_RECORD_PART = 1, ARCHIVE_RECORD_END };
 
 /* The local copy of an object. Zeroed at first. */
 struct archive_file {

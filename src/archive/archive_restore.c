@@ -118,7 +118,7 @@ static int object_read(struct restore *r, const struct archive_object *o,
                        int (*part)(struct restore *r, struct slice bytes), uint64_t *checksum)
 {
     const struct archive_restore_config *c = r->config;
-    enum archive_record kind = ARCHIVE_RECORD_HEAD;
+    enum archive_record kind = ARCHIVE_RECORD_PART;
     r->file = (struct archive_file){.file = r->file.file};
     int rc = objstore_archive_get(c->store, archive_object_name(o, r->name), r->file.file,
                                   c->timeout_ns, c->cancel, r->why);

@@ -41,7 +41,6 @@ struct archive {
     struct node *node; /* NULL after archive_stop */
     const char *config_path, *dir;
     char path[DB_PATH_MAX];
-    char sqlite[256]; /* copied, because a job may outlast the node */
     struct env_timer round, pause;
     void (*stopped)(void *ctx);
     void *stopped_ctx;
@@ -182,11 +181,8 @@ static int append_run(struct archive *a)
     space_measure(a);
     if (a->spare_bytes < 2 * buf_len(&a->part))
         rc = ERR_NOSPC;
-    if (rc == 0 && !a->file.file) {
+    if (rc == 0 && !a->file.file)
         rc = env_file_open(a->env, a->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &a->file.file);
-        rc = rc ? rc
-                : archive_file_put(&a->file, ARCHIVE_RECORD_HEAD, slice_str(a->position.sqlite));
-    }
     rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_PART, buf_slice(&a->part));
     buf_reset(&a->part, 0);
     return rc ? err_set(&a->why, rc, "%s: %s", a->path, err_text_of(rc)) : 0;
@@ -266,8 +262,7 @@ static void object_begin(struct archive *a, bool is_snapshot)
     a->object = (struct archive_object){.cluster_id = a->position.cluster_id,
                                         .base = a->summary.index,
                                         .last = a->summary.index,
-                                        .term = a->position.term,
-                                        .build = db_build_id(a->position.sqlite)};
+                                        .term = a->position.term};
     env_timer_arm(&a->pause, 0);
 }
 
@@ -379,7 +374,6 @@ static void round_begin(struct env_timer *t)
     if (now.cluster_id != a->position.cluster_id)
         a->rounds_to_list = 0;
     a->position = now;
-    a->position.sqlite = a->sqlite;
     submit(a, refresh_run, refreshed);
 }
 
@@ -421,7 +415,6 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     a->job.done = job_done;
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
     (void)snprintf(a->path, sizeof(a->path), "%s/rqlite-backup-temp-archive", dir);
-    (void)snprintf(a->sqlite, sizeof(a->sqlite), "%s", node_export_position(n).sqlite);
     buf_init(&a->part, 0);
     env_timer_init(&a->round, e, round_begin, a);
     env_timer_init(&a->pause, e, part_request, a);

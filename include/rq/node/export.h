@@ -26,7 +26,6 @@ struct node_export_position {
     struct node_former former;
     uint64_t term_start_index; /* leader: the first entry of its term */
     uint64_t index, checksum;  /* last applied entry, and db_state.checksum after it */
-    const char *sqlite;        /* identity of the build; borrowed until node_destroy */
 };
 struct node_export_position node_export_position(const struct node *n);
 

@@ -10,16 +10,14 @@ struct node_export_position node_export_position(const struct node *n)
 {
     return (struct node_export_position){
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
-                 n->applied_index >= n->view.term_start_index &&
-                 n->snapshot.repair.why == REPAIR_NONE && !node_awaits_restore(n) &&
-                 !db_state_is_only_restored(&n->request.apply.state),
+                 n->applied_index >= n->view.term_start_index && !n->snapshot.repair.active &&
+                 !node_awaits_restore(n) && !db_state_is_only_restored(&n->request.apply.state),
         .term_start_index = n->view.term_start_index,
         .cluster_id = n->cluster_id,
         .former = n->former,
         .term = n->view.hard.term,
         .index = n->applied_index,
         .checksum = n->request.apply.state.checksum,
-        .sqlite = sqlite_build(n),
     };
 }
 

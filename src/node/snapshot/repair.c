@@ -68,13 +68,13 @@ static void tried(struct env_timer *timer)
 
 /* ---- start and end of a repair --------------------------------------------------------------- */
 
-static void repair_begin(struct node *n, enum repair_reason why, bool exclusive, const char *text)
+static void repair_begin(struct node *n, bool exclusive, const char *text)
 {
     struct repair *r = &n->snapshot.repair;
 
-    if (r->why && (r->exclusive || !exclusive))
+    if (r->active && (r->exclusive || !exclusive))
         return;
-    r->why = why;
+    r->active = true;
     r->exclusive = exclusive;
     access_state_update(n);
     r->tries = 0;
@@ -102,7 +102,7 @@ bool repair_possible(const struct node *n)
 
 void repair_on_damage(struct node *n, const char *text)
 {
-    if (n->snapshot.repair.why || n->phase != NODE_OPEN)
+    if (n->snapshot.repair.active || n->phase != NODE_OPEN)
         return;
     if (n->config.db.on_disk && !repair_possible(n)) {
         if (!n->snapshot.repair.text.text[0]) /* log it once */
@@ -110,14 +110,14 @@ void repair_on_damage(struct node *n, const char *text)
         (void)err_set(&n->snapshot.repair.text, ERR_CORRUPT, "%s", text);
         return;
     }
-    repair_begin(n, REPAIR_DAMAGED, n->config.db.on_disk, text);
+    repair_begin(n, n->config.db.on_disk, text);
 }
 
 bool repair_on_damaged_database(struct node *n, const char *text)
 {
     if (n->phase != NODE_OPEN || !repair_possible(n))
         return false;
-    repair_begin(n, REPAIR_DAMAGED, true, text[0] ? text : "the database is damaged");
+    repair_begin(n, true, text[0] ? text : "the database is damaged");
     return n->snapshot.repair.exclusive;
 }
 
@@ -125,13 +125,13 @@ void repair_finish(struct node *n)
 {
     struct repair *r = &n->snapshot.repair;
 
-    if (!r->why)
+    if (!r->active)
         return;
     env_log(n->env, "repair", "repaired: the %s is valid again, at index %llu",
             r->exclusive ? "database" : "image", (unsigned long long)n->snapshot.image.index);
     n->counters.repairs++;
     env_timer_disarm(&r->timer);
-    r->why = REPAIR_NONE;
+    r->active = false;
     r->exclusive = false;
     access_state_update(n);
     r->text.text[0] = '\0';

@@ -66,7 +66,7 @@ static void scrub_due(struct env_timer *timer)
 
     if (n->phase != NODE_OPEN)
         return;
-    if (n->snapshot.repair.why || !database_access_allows(n, USE_SCRUB))
+    if (n->snapshot.repair.active || !database_access_allows(n, USE_SCRUB))
         env_timer_arm(timer, ENV_S_NS);
     else
         image_tasks_submit(n, &s->task, ENV_LANE_READ, scrub_run, scrubbed);

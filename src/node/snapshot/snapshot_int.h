@@ -280,12 +280,10 @@ void main_file_replace_stop(struct node *n);
 
 /* ---- repair.c, scrub.c ----------------------------------------------------------------------- */
 
-enum repair_reason { REPAIR_NONE, REPAIR_DAMAGED };
-
 struct repair {
-    enum repair_reason why;
+    bool active;
     bool exclusive;       /* the database must not be used; else only the image is damaged */
-    struct err_text text; /* the damage; with NONE: damage that cannot be repaired */
+    struct err_text text; /* the damage; if not active: damage that cannot be repaired */
     int64_t since_ns;     /* wall clock */
     uint32_t tries;
     struct env_timer timer;
