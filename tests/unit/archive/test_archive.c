@@ -10,6 +10,7 @@
 #include <env/world.h>
 #include <rq/api.h>
 #include <rq/util/crc.h>
+#include <rq/wire/delta.h>
 #include <sqlite3.h>
 
 #include <setjmp.h>
@@ -26,6 +27,7 @@ enum {
     PRIME = 1000003,
     LOADED = 7
 };
+#define UPDATE_HEAD "UPDATE t SET v = (v * 31 + "
 static const char schema[] = "CREATE TABLE IF NOT EXISTS t AS SELECT 0 AS v, 0 AS other";
 static uint64_t restores = RESTORES_PER_SEED, first_seed = 1;
 static const char *build; /* of the nodes; NULL: the real one */
@@ -143,7 +145,7 @@ int objstore_archive_remove(struct objstore *s, const char *name, const atomic_b
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
                           struct err_text *why)
 {
-    v.visit(v.ctx, slice_str("1-2-3-4-5-6.txt"));
+    v.visit(v.ctx, slice_str("1-2-3-4-5.txt"));
     for (size_t i = t.object_count; i-- > 0;) {
         struct object *o = &t.objects[i];
         if (o->visible)
@@ -156,9 +158,12 @@ int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const a
 
 /* ---- the cluster and the model --------------------------------------------------------------- */
 
+/* An entry lists the commands of its requests, also of those with a known key. */
 static void model_apply(const struct db_entry *e)
 {
+    struct wire_delta delta;
     struct wire_cmd cmd;
+    struct slice user, sql;
     assert_int_equal(e->index, ++t.last);
     assert_true(t.last < ENTRIES_MAX);
     int64_t *v = &t.value[t.last];
@@ -169,15 +174,20 @@ static void model_apply(const struct db_entry *e)
     t.ms[t.last] = archive_ms(cmd.wall_ns);
     if (cmd.kind == WIRE_CMD_LOAD_INSTALL)
         *v = LOADED;
-    if (cmd.idempotency_key.len == 0)
+    if (cmd.kind != WIRE_CMD_DELTA)
         return;
-    long id = strtol((const char *)cmd.idempotency_key.data, NULL, 10);
-    if (!t.key_used[id])
-        *v = (*v * 31 + id) % PRIME;
-    t.key_used[id] = true;
+    wire_delta_open(&cmd, &delta);
+    while (wire_delta_next_command(&delta.commands, &user, &sql)) {
+        if (sql.len < strlen(UPDATE_HEAD) || memcmp(sql.data, UPDATE_HEAD, strlen(UPDATE_HEAD)))
+            continue;
+        long id = strtol((const char *)sql.data + strlen(UPDATE_HEAD), NULL, 10);
+        if (!t.key_used[id])
+            *v = (*v * 31 + id) % PRIME;
+        t.key_used[id] = true;
+    }
 }
 
-static void applied(void *ctx, uint64_t index, uint64_t digest)
+static void applied(void *ctx, uint64_t index, uint64_t checksum)
 {
     const struct log_apply *a = &((struct node *)ctx)->request.apply;
     for (uint32_t i = 0; i < a->count && a->entries[i].index <= index; i++)
@@ -189,7 +199,7 @@ static void answered(void *ctx, const struct node_answer *a)
 {
 }
 
-/* Some requests repeat an old idempotency key. Only the digest checks the column `other`. */
+/* Some requests repeat an old idempotency key. Only the checksum checks the column `other`. */
 static void write_one(struct member *m)
 {
     unsigned id = t.next_id && chance(20) ? (unsigned)prng_below(&t.rng, t.next_id) : t.next_id++;
@@ -198,8 +208,8 @@ static void write_one(struct member *m)
     struct buf b;
     (void)snprintf(key, sizeof(key), "%uk", id);
     (void)snprintf(sql, sizeof(sql),
-                   "UPDATE t SET v = (v * 31 + %u) %% %d, other = random() || total_changes() || "
-                   "julianday() WHERE rowid = 1",
+                   UPDATE_HEAD "%u) %% %d, other = random() || total_changes() || "
+                               "julianday() WHERE rowid = 1",
                    id, PRIME);
     buf_init(&b, 4096);
     wire_cmd_begin(&b, WIRE_CMD_EXECUTE, 0, slice_str(vacuum ? "" : key));
@@ -272,7 +282,6 @@ static void boot(struct env *e, void *ctx)
         .db = {.build = build,
                .on_disk = world_seed(t.world) % 2,
                .statement_cache = 4,
-               .batch_max = 10,
                .cache_pages = 100,
                .wal_limit_bytes = 1 << 20},
         .snapshot = {.entries = 25, .trailing = t.trailing},
@@ -548,7 +557,7 @@ static void test_damage_is_refused(void **state)
     check_refused(target, ERR_CORRUPT, segment->name);
     segment->len++;
 
-    /* Another digest, with a valid checksum. */
+    /* Another checksum of the database, in a valid record. */
     uint8_t *last = segment->bytes, *before = last;
     for (uint8_t *at = last; at < segment->bytes + segment->len; at += 11 + get_u32(at + 4)) {
         before = last;
@@ -556,13 +565,8 @@ static void test_damage_is_refused(void **state)
     }
     last[11] ^= 1;
     put_u32(last, crc32c(get_u32(before), last + 4, 7 + get_u32(last + 4)));
-    check_refused(target, ERR_CORRUPT, "other results");
+    check_refused(target, ERR_CORRUPT, "another database");
     end();
-}
-
-static void snapshot_now(struct env *e, void *ctx)
-{
-    snapshot_take_request(((struct member *)ctx)->node);
 }
 
 /* Restarts all nodes with another SQLite and writes. Returns the last index before that. */
@@ -571,9 +575,6 @@ static uint64_t build_change(const char *next)
     t.writes = false;
     run_ms(500);
     uint64_t old = t.last;
-    for (int i = 0; i < NODES; i++)
-        (void)host_call(t.members[i].host, snapshot_now, &t.members[i]);
-    run_ms(500);
     build = next;
     for (int i = 0; i < NODES; i++) {
         host_crash(t.members[i].host, HOST_CRASH_PROCESS);
@@ -584,26 +585,13 @@ static uint64_t build_change(const char *next)
     return old;
 }
 
-static void test_another_sqlite_gets_a_snapshot(void **state)
+static void test_entries_of_another_sqlite_are_restored(void **state)
 {
     build = "3.0.0 older";
     begin(8, 3600, 10);
     uint64_t old = build_change(NULL);
     (void)settle(1);
-    check_refused(at_index(old - 1), ERR_VERSION, "3.0.0 older");
-    check_restore(at_index(t.last), t.last);
-    end();
-}
-
-static void test_an_upgrade_is_taken_back_before_it_is_archived(void **state)
-{
-    build = "3.0.0 older";
-    begin(8, 3600, 100000);
-    (void)build_change(NULL);
-    t.failure_percent = 100;
-    uint64_t before = build_change("4.0.0 newer");
-    assert_true(build_change(NULL) > before);
-    (void)settle(1);
+    check_restore(at_index(old - 1), old - 1);
     check_restore(at_index(t.last), t.last);
     end();
 }
@@ -648,8 +636,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_archive_continues_after_a_gap),
         cmocka_unit_test(test_retention_keeps_its_period),
         cmocka_unit_test(test_damage_is_refused),
-        cmocka_unit_test(test_another_sqlite_gets_a_snapshot),
-        cmocka_unit_test(test_an_upgrade_is_taken_back_before_it_is_archived),
+        cmocka_unit_test(test_entries_of_another_sqlite_are_restored),
     };
     if (argc > 1)
         restores = strtoull(argv[1], NULL, 10);

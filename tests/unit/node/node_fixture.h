@@ -1,4 +1,4 @@
-/* node_fixture.h — complete nodes in a simulated world, with a codec that produces no output. All
+/* node_fixture.h — complete nodes in a simulated world, with a minimal codec. All
  * definitions are static. */
 #ifndef NODE_WORLD_H
 #define NODE_WORLD_H
@@ -38,11 +38,20 @@ static struct {
     size_t log_len;
 } t;
 
-/* ---- a codec without output ------------------------------------------------------------------ */
+/* ---- a codec --------------------------------------------------------------------------------- */
+
+/* With this option, the output is the first value of each row as an int64_t. Else there is none. */
+enum { ENCODE_VALUES = 1 };
+struct values {
+    struct db_sink sink; /* first */
+    struct buf *out;     /* NULL: no output */
+};
 
 static void on_reset(struct db_sink *s)
 {
-    (void)s;
+    struct buf *out = ((struct values *)(void *)s)->out;
+    if (out)
+        buf_truncate(out, 0);
 }
 static void on_columns(struct db_sink *s, const struct db_columns *c)
 {
@@ -51,10 +60,9 @@ static void on_columns(struct db_sink *s, const struct db_columns *c)
 }
 static int on_row(struct db_sink *s, const struct db_value *v, uint32_t count)
 {
-    (void)s;
-    (void)v;
+    struct buf *out = ((struct values *)(void *)s)->out;
     (void)count;
-    return 0;
+    return out ? buf_append(out, &v->integer, sizeof(v->integer)) : 0;
 }
 static void on_end(struct db_sink *s, uint64_t ns)
 {
@@ -83,11 +91,10 @@ static const struct db_sink_ops ops = {.reset = on_reset,
                                        .error = on_error};
 static struct db_sink *codec_new(uint32_t options, struct buf *out)
 {
-    struct db_sink *s = mem_must_zalloc(sizeof(*s));
-    (void)options;
-    (void)out;
-    s->ops = &ops;
-    return s;
+    struct values *v = mem_must_zalloc(sizeof(*v));
+    v->sink.ops = &ops;
+    v->out = options & ENCODE_VALUES ? out : NULL;
+    return &v->sink;
 }
 static void codec_none(struct db_sink *s)
 {
@@ -155,10 +162,7 @@ static void server_init(struct server *s, const char *name, bool first)
         .version = "v10",
         .codec = &codec,
         .bootstrap = first,
-        .db = {.on_disk = t.on_disk,
-               .batch_max = 10,
-               .cache_pages = 10,
-               .wal_limit_bytes = 1 << 20},
+        .db = {.on_disk = t.on_disk, .cache_pages = 10, .wal_limit_bytes = 1 << 20},
         .heartbeat_timeout_ms = 1000,
         .election_timeout_ms = 1000,
         .apply_timeout_ms = 10000,

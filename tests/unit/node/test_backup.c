@@ -36,35 +36,55 @@ static void job_ended(struct node *n)
     (void)n;
 }
 
+static void apply(enum raft_entry_kind kind, struct slice payload)
+{
+    struct err_text why;
+    struct db_state s;
+
+    db_state(t.node.db, &s);
+    struct db_entry e = {.index = s.applied_index + 1, .term = 1, .kind = kind, .payload = payload};
+    assert_int_equal(db_apply(t.node.db, &e, 1, &why), 0);
+}
+
+static void on_write(struct db_sink *s, int64_t id, int64_t rows, uint64_t ns)
+{
+    (void)s;
+    (void)id;
+    (void)rows;
+    (void)ns;
+}
+
 static void apply_sql(const char *sql)
 {
-    struct err_text why = {""};
+    static const struct db_sink_ops ops = {.write = on_write};
+    struct err_text why;
+    struct db_state s;
     struct buf b;
 
-    buf_init(&b, 4096);
+    buf_init(&b, LIMIT_ENTRY_BYTES);
     wire_cmd_begin(&b, WIRE_CMD_EXECUTE, 0, slice_of(NULL, 0));
     wire_cmd_statement(&b, slice_str(sql));
     assert_int_equal(wire_cmd_finish(&b), 0);
-    wire_cmd_seal(b.data, buf_len(&b), 1, 1);
-    struct db_state s;
+    struct db_write w = {.payload = buf_slice(&b), .sink = &(struct db_sink){.ops = &ops}};
+    struct db_batch batch = {.term = 1, .writes = &w, .count = 1};
+    assert_int_equal(db_write(t.node.db, &batch, &why), 0);
+    buf_reset(&b, 0);
     db_state(t.node.db, &s);
-    struct db_entry e = {.index = s.applied_index + 1,
-                         .term = 1,
-                         .kind = RAFT_ENTRY_NORMAL,
-                         .payload = buf_slice(&b)};
-    assert_int_equal(db_apply(t.node.db, &e, 1, &why), 0);
+    assert_int_equal(db_write_entry(t.node.db, s.applied_index + 1, &b, &why), 0);
+    apply(RAFT_ENTRY_NORMAL, buf_slice(&b));
     buf_fini(&b);
 }
 
 static void open_run(struct env_job *j)
 {
     static const struct db_config config = {
-        .path = "memory", .batch_max = 1, .cache_pages = 10, .wal_limit_bytes = 1 << 20};
+        .path = "memory", .cache_pages = 10, .wal_limit_bytes = 1 << 20};
     struct err_text why;
 
     (void)j;
     assert_int_equal(env_dir_create(t.node.env, t.node.dir), 0);
     assert_int_equal(db_open(t.node.env, &config, NULL, &t.node.db, &why), 0);
+    apply(RAFT_ENTRY_NOOP, slice_of(NULL, 0));
     apply_sql("CREATE TABLE a(x)");
     apply_sql("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<200) "
               "INSERT INTO a SELECT zeroblob(3900) FROM n");

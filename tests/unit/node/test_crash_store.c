@@ -7,11 +7,21 @@
  * rlog/test_crash and image/test_crash* test each module alone. This file tests the invariants
  * between them: the log reaches back to the image, the image is not ahead of the log, and the
  * database contains no leftovers. */
-#include "../db/db_replicas.h"
-#include "crash_search.h"
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
 
+#include "crash_search.h"
+#include "env/env_sim.h"
+
+#include <cmocka.h>
+#include <rq/db.h>
 #include <rq/image.h>
 #include <rq/rlog.h>
+#include <rq/util/crc.h>
+#include <sqlite3.h>
+#include <stdlib.h>
 
 #define DIR "n1"
 #define MAIN DIR "/db.sqlite"
@@ -20,38 +30,32 @@ enum { ENTRIES = 14, STORE = 9, PIECE_BYTES = 4096 };
 
 /* ---- the entries and their expected results -------------------------------------------------- */
 
+struct payload {
+    uint8_t *bytes;
+    size_t len;
+};
 static struct {
     struct payload payload;
-    uint64_t digest, content; /* of the database after it */
-} entry[ENTRIES + 1];         /* by index */
+    uint64_t checksum, content; /* of the database after it */
+} entry[ENTRIES + 1];           /* by index */
 
-static void entry_sql(uint64_t index, const char *sql)
+/* Copies and empties b. */
+static struct payload payload_take(struct buf *b)
 {
-    entry[index].payload = payload_make('e', &sql, 1);
-}
+    struct payload p = {.bytes = malloc(buf_len(b)), .len = buf_len(b)};
 
-static void entry_load(uint64_t index, enum wire_cmd_kind kind, const struct wire_load *l)
-{
-    entry[index].payload = load_make(kind, l);
-}
-
-static uint64_t file_entries(uint64_t index, const struct payload *f, uint64_t id)
-{
-    for (uint64_t at = 0; at < f->len; at += PIECE_BYTES) {
-        struct wire_load l = {.id = id, .at = at, .bytes = slice_of(f->bytes + at, PIECE_BYTES)};
-        entry_load(index++, WIRE_CMD_LOAD_CHUNK, &l);
-    }
-    struct wire_load l = {.id = id, .at = f->len, .digest = crc32c(0, f->bytes, f->len)};
-    entry_load(index++, WIRE_CMD_LOAD_INSTALL, &l);
-    return index;
+    memcpy(p.bytes, buf_slice(b).data, p.len);
+    buf_reset(b, 0);
+    return p;
 }
 
 static struct db_config config_of(bool live)
 {
-    struct db_config c = config_default();
-    c.path = MAIN;
-    c.on_disk = c.live = live;
-    return c;
+    return (struct db_config){.path = MAIN,
+                              .on_disk = live,
+                              .live = live,
+                              .cache_pages = 2000,
+                              .wal_limit_bytes = 1 << 20};
 }
 
 static struct db_entry entry_of(uint64_t index)
@@ -99,7 +103,7 @@ static int snapshot_to_image(struct image *im, struct db *d, struct db_snapshot 
     return rc ? rc : image_update_seal(im);
 }
 
-static void image_make(struct node_db *n, struct sent *to)
+static void image_make(struct env *e, struct db *d, struct sent *to)
 {
     struct image *im;
     struct image_send *s;
@@ -110,9 +114,9 @@ static void image_make(struct node_db *n, struct sent *to)
     char dir[32];
 
     (void)snprintf(dir, sizeof(dir), "sent%u", (unsigned)to->index); /* each from nothing */
-    assert_int_equal(image_open(n->env, dir, &im, &why), 0);
-    assert_int_equal(snapshot_to_image(im, n->db, &c), 0);
-    db_snapshot_end(c, true);
+    assert_int_equal(image_open(e, dir, &im, &why), 0);
+    assert_int_equal(snapshot_to_image(im, d, &c), 0);
+    db_snapshot_end(c, false);
     while (!done)
         assert_int_equal(image_update_apply(im, UINT64_MAX, &done), 0);
     assert_int_equal(image_send_begin(im, &s), 0);
@@ -120,58 +124,11 @@ static void image_make(struct node_db *n, struct sent *to)
     while (!last) {
         assert_int_equal(image_send_next(s, 4096, &chunk, &last, &why), 0);
         assert_true(to->count < CHUNKS_MAX);
-        struct payload *p = &to->chunk[to->count++];
-        p->len = buf_len(&chunk);
-        p->bytes = malloc(p->len);
-        memcpy(p->bytes, buf_slice(&chunk).data, p->len);
+        to->chunk[to->count++] = payload_take(&chunk);
     }
     buf_fini(&chunk);
     image_send_end(s);
     image_close(im);
-}
-
-static void model_make(void)
-{
-    struct db_config c = config_of(false);
-    static struct node_db n;
-    static struct fake_image fake_image;
-    struct db_replacer replacer;
-    struct db_state s;
-    struct err_text why;
-
-    library_once();
-    c.replacer = &replacer;
-    struct payload f = file_make(4096, "CREATE TABLE t(id INTEGER PRIMARY KEY, v);"
-                                       "INSERT INTO t(v) VALUES('loaded'),(zeroblob(5000))");
-    struct payload g = file_make(4096, "CREATE TABLE t(id INTEGER PRIMARY KEY, v)");
-    entry_sql(1, "CREATE TABLE t(id INTEGER PRIMARY KEY, v)");
-    entry_sql(2, "INSERT INTO t(v) VALUES(zeroblob(3000)),(1),(2)");
-    entry_sql(3, "INSERT INTO t(v) VALUES(zeroblob(6000))");
-    entry_sql(4, "UPDATE t SET v=random() WHERE id<3");
-    uint64_t next = file_entries(5, &f, 7);
-    assert_int_equal(next, 9);
-    entry_sql(next++, "INSERT INTO t(v) VALUES('behind the load')");
-    entry_sql(next++, "DELETE FROM t WHERE id=2");
-    next = file_entries(next, &g, 8);
-    assert_int_equal(next, ENTRIES);
-    entry_sql(next, "INSERT INTO t(v) VALUES('last')");
-    node_db_init(&n, 1, &c);
-    fake_image_serve(&fake_image, &replacer, n.env);
-    for (uint64_t i = 1; i <= ENTRIES; i++) {
-        wire_cmd_seal(entry[i].payload.bytes, entry[i].payload.len, 1700000000000000000, i);
-        struct db_entry e = entry_of(i);
-        assert_int_equal(fake_image_apply(&fake_image, n.db, &e, 1, &why), 0);
-        db_state(n.db, &s);
-        entry[i].digest = s.digest;
-        assert_int_equal(db_content_hash(n.db, &entry[i].content), 0);
-        for (unsigned k = 0; k < SENT_COUNT; k++)
-            if (sent[k].index == i)
-                image_make(&n, &sent[k]);
-    }
-    fake_image_fini(&fake_image);
-    node_db_fini(&n);
-    free(f.bytes);
-    free(g.bytes);
 }
 
 /* ---- one process run ------------------------------------------------------------------------- */
@@ -259,15 +216,15 @@ static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why
     return image_page_read(n->image, IMAGE_LOAD, number, dst, why);
 }
 
-static int main_replace(void *ctx, enum db_replacement by, const struct db_snapshot_metadata *m,
-                        struct db_source *source, struct err_text *why)
+static int main_replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
+                        struct err_text *why)
 {
     struct node *n = ctx;
     const struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
 
     image_live_end(n->image);
     replacing = true;
-    int rc = image_replace(n->image, &next, by == DB_BY_FILE ? DIR "/vacuumed" : NULL, 4096);
+    int rc = image_replace(n->image, &next);
     replacing = false;
     if (rc == 0 && live_mode)
         rc = image_place_finalize(n->image, why);
@@ -278,7 +235,7 @@ static int main_replace(void *ctx, enum db_replacement by, const struct db_snaps
 }
 
 static const struct db_replacer replacer = {
-    .ctx = &node, .vacuum_path = DIR "/vacuumed", .load_page = load_page, .replace = main_replace};
+    .ctx = &node, .load_page = load_page, .replace = main_replace};
 
 static int database_open(struct node *n, struct err_text *why)
 {
@@ -319,7 +276,7 @@ static int apply_upto(struct node *n, uint64_t from, uint64_t to)
         rc = db_apply(n->db, &e, 1, &why);
         if (rc != DB_PREPARE)
             continue;
-        e.prepared = DB_PREPARED;
+        e.prepared = true;
         rc = image_now(n->image)->index == i - 1 ? 0 : update_image(n);
         rc = rc ? rc : db_apply(n->db, &e, 1, &why);
     }
@@ -361,8 +318,8 @@ static const char *database_differs(struct node *n)
     if (n->objection || n->last == 0)
         return n->objection;
     db_state(n->db, &s);
-    if (s.applied_index != n->last || s.digest != entry[n->last].digest)
-        return "another digest";
+    if (s.applied_index != n->last || s.checksum != entry[n->last].checksum)
+        return "another checksum";
     if (db_content_hash(n->db, &content) || content != entry[n->last].content)
         return "another content";
     return db_integrity_check(n->db, &why) ? "SQLite finds damage" : NULL;
@@ -494,6 +451,111 @@ static void process_run(struct crash_run *l)
         }
     }
     node_end(&node);
+}
+
+/* ---- a leader makes the entries -------------------------------------------------------------- */
+
+/* b: the next entry, sealed; it is emptied. */
+static void entry_add(struct buf *b)
+{
+    uint64_t index = ++node.last;
+    struct db_state s;
+
+    assert_true(index <= ENTRIES);
+    entry[index].payload = payload_take(b);
+    assert_int_equal(apply_upto(&node, index, index), 0);
+    db_state(node.db, &s);
+    entry[index].checksum = s.checksum;
+    assert_int_equal(db_content_hash(node.db, &entry[index].content), 0);
+    for (unsigned k = 0; k < SENT_COUNT; k++)
+        if (sent[k].index == index)
+            image_make(node.env, node.db, &sent[k]);
+}
+
+static void on_write(struct db_sink *s, int64_t id, int64_t rows, uint64_t ns)
+{
+    (void)s;
+    (void)id;
+    (void)rows;
+    (void)ns;
+}
+
+static void write_add(struct buf *b, const char *sql)
+{
+    static const struct db_sink_ops ops = {.write = on_write};
+    struct err_text why;
+
+    wire_cmd_begin(b, WIRE_CMD_EXECUTE, 0, slice_of(NULL, 0));
+    wire_cmd_statement(b, slice_str(sql));
+    assert_int_equal(wire_cmd_finish(b), 0);
+    struct db_write w = {.payload = buf_slice(b), .sink = &(struct db_sink){.ops = &ops}};
+    struct db_batch batch = {.term = 1, .writes = &w, .count = 1};
+    assert_int_equal(db_write(node.db, &batch, &why), 0);
+    buf_reset(b, 0);
+    assert_int_equal(db_write_entry(node.db, node.last + 1, b, &why), 0);
+    entry_add(b);
+}
+
+static void load_add(struct buf *b, enum wire_cmd_kind kind, const struct wire_load *l)
+{
+    assert_int_equal(wire_cmd_load(b, kind, l), 0);
+    wire_cmd_seal(b->data, buf_len(b), 1, 0);
+    entry_add(b);
+}
+
+static void file_add(struct buf *b, uint64_t id, const char *sql)
+{
+    struct db_checksum sum = {0};
+    sqlite3_int64 len;
+    sqlite3 *conn;
+
+    assert_int_equal(sqlite3_open(":memory:", &conn), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(conn, sql, NULL, NULL, NULL), SQLITE_OK);
+    uint8_t *bytes = sqlite3_serialize(conn, "main", &len, 0);
+    const struct slice file = slice_of(bytes, (size_t)len);
+    db_import_prepare(bytes, file.len);
+    db_checksum_add(&sum, file);
+    for (size_t at = 0; at < file.len; at += PIECE_BYTES)
+        load_add(
+            b, WIRE_CMD_LOAD_CHUNK,
+            &(struct wire_load){.id = id, .at = at, .bytes = slice_of(bytes + at, PIECE_BYTES)});
+    load_add(b, WIRE_CMD_LOAD_INSTALL,
+             &(struct wire_load){
+                 .id = id, .at = file.len, .digest = crc32c(0, bytes, file.len), .sum = sum.sum});
+    sqlite3_free(bytes);
+    assert_int_equal(sqlite3_close(conn), SQLITE_OK);
+}
+
+static void model_make(void)
+{
+    struct sim_disk_config config;
+    struct err_text why;
+    struct buf b;
+
+    assert_int_equal(db_library_init(true), 0);
+    sim_disk_config_default(&config, 1);
+    struct sim_disk *disk = sim_disk_create(&config);
+    node = (struct node){.env = env_sim_create(disk, 1)};
+    assert_int_equal(node_begin(&node, &why), 0);
+    buf_init(&b, LIMIT_ENTRY_BYTES);
+    load_add(&b, WIRE_CMD_LOAD_DROP, &(struct wire_load){.id = 1}); /* it begins the term */
+    write_add(&b, "CREATE TABLE t(id INTEGER PRIMARY KEY, v);"
+                  "INSERT INTO t(v) VALUES(zeroblob(3000)),(1),(2)");
+    write_add(&b, "INSERT INTO t(v) VALUES(zeroblob(6000))");
+    write_add(&b, "UPDATE t SET v=random() WHERE id<3");
+    file_add(&b, 7,
+             "CREATE TABLE t(id INTEGER PRIMARY KEY, v);"
+             "INSERT INTO t(v) VALUES('loaded'),(zeroblob(5000))");
+    assert_int_equal(node.last, 8);
+    write_add(&b, "INSERT INTO t(v) VALUES('behind the load')");
+    write_add(&b, "DELETE FROM t WHERE id=2");
+    file_add(&b, 8, "CREATE TABLE t(id INTEGER PRIMARY KEY, v)");
+    write_add(&b, "INSERT INTO t(v) VALUES('last')");
+    assert_int_equal(node.last, ENTRIES);
+    buf_fini(&b);
+    node_end(&node);
+    env_sim_destroy(node.env);
+    sim_disk_destroy(disk);
 }
 
 /* ---- the search ------------------------------------------------------------------------------ */

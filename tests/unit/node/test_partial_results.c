@@ -108,7 +108,7 @@ static void job_ended(struct node *n)
 static void open_run(struct env_job *j)
 {
     static const struct db_config config = {
-        .path = "memory", .batch_max = 1, .cache_pages = 10, .wal_limit_bytes = 1 << 20};
+        .path = "memory", .cache_pages = 10, .wal_limit_bytes = 1 << 20};
     struct err_text why;
 
     (void)j;

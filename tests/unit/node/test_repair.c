@@ -1,11 +1,13 @@
-/* test_repair.c — stops one of three nodes, corrupts or edits its files, and restarts it. */
+/* test_repair.c — corrupts or edits the files or the memory of one of three nodes. */
+#include "../db/db_int.h"
 #include "../image/image_format.h"
-#include "node_fixture.h"
+#include "node_client.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
 #define MAIN "data/image/0000000000000001.main"
 #define LIVE "data/db.sqlite"
+#define UNCHANGED "SELECT count(*) FROM t WHERE v GLOB 'changed by hand*'"
 
 static void join(struct server *s)
 {
@@ -63,9 +65,9 @@ static void expect_healed(struct server *s)
     execute("UPDATE t SET v = v || '.'");
     run_ms(10000);
     assert_true(s->open);
-    assert_int_equal(s->node->snapshot.repair.why, REPAIR_NONE);
+    assert_false(s->node->snapshot.repair.active);
     assert_int_equal(s->node->applied_index, t.a.node->applied_index);
-    assert_int_equal(s->node->request.apply.state.digest, t.a.node->request.apply.state.digest);
+    assert_int_equal(s->node->request.apply.state.checksum, t.a.node->request.apply.state.checksum);
     node_check(s->node);
 }
 
@@ -87,7 +89,7 @@ static void damaged_at(const char *path, uint64_t at, const char *logged, bool o
     flip(path, at);
     restart();
     if (on_disk) { /* found when it is first read */
-        assert_int_equal(t.c.node->snapshot.repair.why, REPAIR_NONE);
+        assert_false(t.c.node->snapshot.repair.active);
         execute("UPDATE t SET v = v || '!'");
         run_ms(10000);
     }
@@ -147,7 +149,7 @@ static void test_a_damaged_node_serves_nothing_but_still_votes(void **state)
     uint64_t last = t.c.node->view.last_index;
     host_start(t.a.host, boot, &t.a); /* two of three are a quorum: the damaged one votes */
     run_ms(20000);
-    assert_int_equal(t.c.node->snapshot.repair.why, REPAIR_NONE);
+    assert_false(t.c.node->snapshot.repair.active);
     assert_true(t.c.node->view.last_index > last);
     host_start(t.b.host, boot, &t.b);
     run_ms(5000);
@@ -188,7 +190,7 @@ static void test_damage_found_at_rest_is_rewritten_from_memory(void **state)
     assert_true(was_logged("offset 4096: page 2 is damaged"));
     assert_true(was_logged("repaired: the image is valid again"));
     assert_int_equal(t.c.node->counters.installs, 0);
-    assert_int_equal(t.c.node->snapshot.repair.why, REPAIR_NONE);
+    assert_false(t.c.node->snapshot.repair.active);
     uint64_t damaged = t.c.node->snapshot.scrub.damaged, pages = t.c.node->snapshot.scrub.pages;
     run_ms(5000);
     assert_int_equal(t.c.node->snapshot.scrub.damaged, damaged);
@@ -274,93 +276,134 @@ static void edit_boot(struct env *e, void *ctx)
     env_job_submit(e, ENV_LANE_READ, &job);
 }
 
-/* One value differs on the third node. The statement shows it. */
-static void different_until(const char *sql)
+/* The checksum of the whole database, which comes from the log, shows it at the start. */
+static void test_a_node_with_an_edited_snapshot_is_repaired(void **state)
 {
+    (void)state;
     begin(false);
-    execute("INSERT INTO t(v) VALUES('later in the alphabet')");
-    run_ms(1000);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     memset(&file_edit, 0, sizeof(file_edit));
     host_start(t.c.host, edit_boot, NULL);
     run_ms(1000);
     assert_true(file_edit.done);
     restart();
-    assert_true(t.c.open);
-    assert_int_equal(t.c.node->counters.repairs_begun, 0); /* nothing has shown it yet */
-    execute(sql);
+    expect_everywhere(UNCHANGED, 1);
+    assert_int_equal(t.c.node->counters.installs, 1);
+    assert_int_equal(repairs_begun(), 1);
+    end();
+}
+
+/* ---- damage of a running node ---------------------------------------------------------------- */
+
+/* Changes a bit in each stored copy of the first row, and waits until no cache has that row. */
+static void row_damage(struct server *s)
+{
+    static const char text[] = "changed by hand";
+    static const char *const paths[] = {[DB_SLOT_MAIN] = LIVE, [DB_SLOT_WAL] = LIVE "-wal"};
+    static uint8_t bytes[1 << 20];
+    uint32_t copies = 0;
+
+    for (unsigned slot = DB_SLOT_MAIN; slot <= DB_SLOT_WAL; slot++) {
+        struct db_backing *store = &s->node->db->files.stores[slot];
+        size_t len = 0;
+        if (t.on_disk)
+            assert_int_equal(
+                sim_disk_cache_read(host_disk(s->host), paths[slot], bytes, sizeof(bytes), 0, &len),
+                0);
+        else
+            assert_int_equal(db_backing_read(store, bytes, sizeof(bytes), 0, &len), 0);
+        for (size_t at = 0; at + strlen(text) <= len; at++) {
+            if (memcmp(bytes + at, text, strlen(text)) != 0)
+                continue;
+            copies++;
+            if (t.on_disk)
+                assert_int_equal(sim_disk_flip(host_disk(s->host), paths[slot], at, 5), 0);
+            else
+                store->chunks[at / STORE_CHUNK_BYTES][at % STORE_CHUNK_BYTES] ^= 1 << 5;
+        }
+    }
+    assert_true(copies > 0);
+    run_ms(2000);
+}
+
+static void expect_only_repaired(struct server *s)
+{
     run_ms(10000);
-    assert_true(was_logged("n3 this node differs from the others"));
-    assert_true(was_logged("2 of 3 voters have"));
-    assert_int_equal(t.c.node->counters.installs, 1);
-    expect_healed(&t.c);
-    assert_int_equal(t.a.node->request.undecided_index, 0);
-    assert_int_equal(t.a.node->counters.repairs_begun + t.b.node->counters.repairs_begun, 0);
-    end();
+    expect_everywhere(UNCHANGED, 1);
+    assert_int_equal(s->node->counters.repairs, 1);
+    assert_int_equal(repairs_begun(), 1);
 }
 
-static void test_a_node_with_edited_data_is_detected_and_repaired(void **state)
+/* The write is not based on the damaged page: another leader executes it. */
+static void test_a_damaged_leader_or_follower_is_repaired_at_a_write(void **state)
 {
     (void)state;
-    different_until("DELETE FROM t WHERE v = 'changed by hand'");
+    for (int i = 0; i < 4; i++) {
+        struct server *damaged = i < 2 ? &t.a : &t.b;
+        begin(i % 2);
+        t.statements_may_fail = true;
+        row_damage(damaged);
+        execute("UPDATE t SET v = v || '!' WHERE id = 1");
+        expect_only_repaired(damaged);
+        expect_everywhere("SELECT count(*) FROM t WHERE v = 'changed by hand!'", 1);
+        end();
+    }
 }
 
-/* Each node changes one row: another one on the third. */
-static void test_a_node_that_changes_another_row_is_detected_and_repaired(void **state)
+static void test_a_damaged_leader_or_follower_is_repaired_at_a_read(void **state)
+{
+    struct call read = {.is_query = true};
+
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        struct server *damaged = i < 2 ? &t.a : &t.b;
+        begin(i % 2);
+        t.statements_may_fail = true;
+        row_damage(damaged);
+        submit(&read, damaged, UNCHANGED);
+        assert_int_not_equal(await(&read), 0);
+        expect_only_repaired(damaged);
+        end();
+    }
+}
+
+/* Two nodes with the same wrong bit are a majority. */
+static void test_two_damaged_nodes_are_repaired_from_the_third(void **state)
 {
     (void)state;
-    if (db_library_reports_rows())
-        different_until("UPDATE t SET v = '' WHERE id ="
-                        " (SELECT id FROM t WHERE v >= 'changed by hand' ORDER BY v LIMIT 1)");
+    for (int on_disk = 0; on_disk < 2; on_disk++) {
+        struct call write = {0};
+        begin(on_disk);
+        t.statements_may_fail = true;
+        row_damage(&t.a);
+        row_damage(&t.b);
+        submit(&write, &t.a, "UPDATE t SET v = v || '!' WHERE id = 1");
+        (void)await(&write);
+        run_ms(60000);
+        execute("UPDATE t SET v = v || '?' WHERE id = 1");
+        run_ms(60000);
+        expect_everywhere(UNCHANGED, 1);
+        assert_int_equal(t.c.node->counters.repairs_begun, 0);
+        end();
+    }
 }
 
-static void failed(void *ctx, const struct node_answer *a)
-{
-    (void)ctx;
-    assert_int_equal(a->rc, ERR_NOT_READY);
-    t.answered++;
-}
-
-static void write_now(struct env *e, void *ctx)
-{
-    struct node_request r = {.f = {.kind = WIRE_EXECUTE, .timeout_ms = 30000}};
-    struct buf b;
-
-    (void)e;
-    (void)ctx;
-    buf_init(&b, 4096);
-    wire_cmd_begin(&b, WIRE_CMD_EXECUTE, 0, slice_of(NULL, 0));
-    wire_cmd_statement(&b, slice_str("DELETE FROM t"));
-    assert_int_equal(wire_cmd_finish(&b), 0);
-    r.f.payload = buf_slice(&b);
-    assert_int_equal(node_submit(t.a.node, &r, failed, NULL, NULL), 0);
-    buf_fini(&b);
-}
-
-static void test_without_a_majority_writes_stop_until_there_is_one(void **state)
+/* The leader finds the damage when it takes the snapshot. */
+static void test_a_damaged_leader_passes_no_snapshot_on(void **state)
 {
     (void)state;
-    begin(false);
-    host_crash(t.c.host, HOST_CRASH_PROCESS);
-    memset(&file_edit, 0, sizeof(file_edit));
-    host_start(t.c.host, edit_boot, NULL);
-    run_ms(1000);
-    restart();
-    host_crash(t.b.host, HOST_CRASH_PROCESS);
-    execute("DELETE FROM t WHERE v = 'changed by hand'");
-    run_ms(5000);
-    assert_true(t.a.node->request.undecided_index > 0 && t.c.node->request.undecided_index > 0);
-    assert_true(was_logged("n1 nodes differ: digest"));
-    uint32_t before = t.answered;
-    assert_true(host_call(t.a.host, write_now, NULL));
-    run_ms(1000);
-    assert_int_equal(t.answered, before + 1);
-    host_start(t.b.host, boot, &t.b); /* it has the casting vote */
-    run_ms(20000);
-    assert_int_equal(t.a.node->request.undecided_index, 0);
-    assert_int_equal(t.c.node->counters.installs, 1);
-    expect_healed(&t.c);
-    end();
+    for (int on_disk = 0; on_disk < 2; on_disk++) {
+        begin(on_disk);
+        row_damage(&t.a);
+        host_crash(t.c.host, HOST_CRASH_PROCESS);
+        flip(MAIN ".sums", 3);
+        restart();
+        run_ms(60000);
+        expect_everywhere(UNCHANGED, 1);
+        assert_int_equal(t.c.node->counters.repairs, 1);
+        assert_int_equal(t.b.node->counters.repairs_begun, 0);
+        end();
+    }
 }
 
 int main(void)
@@ -373,9 +416,11 @@ int main(void)
         cmocka_unit_test(test_alone_the_damage_is_named_and_the_start_refused),
         cmocka_unit_test(test_damage_found_at_rest_is_rewritten_from_memory),
         cmocka_unit_test(test_damage_found_at_rest_under_a_database_on_disk_is_fetched),
-        cmocka_unit_test(test_a_node_with_edited_data_is_detected_and_repaired),
-        cmocka_unit_test(test_a_node_that_changes_another_row_is_detected_and_repaired),
-        cmocka_unit_test(test_without_a_majority_writes_stop_until_there_is_one),
+        cmocka_unit_test(test_a_node_with_an_edited_snapshot_is_repaired),
+        cmocka_unit_test(test_a_damaged_leader_or_follower_is_repaired_at_a_write),
+        cmocka_unit_test(test_a_damaged_leader_or_follower_is_repaired_at_a_read),
+        cmocka_unit_test(test_two_damaged_nodes_are_repaired_from_the_third),
+        cmocka_unit_test(test_a_damaged_leader_passes_no_snapshot_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* test_series.c — under steady writes, messages, syncs and SQLite commits are combined. No read
+/* test_series.c — under steady writes, messages and syncs are combined. No read
  * waits for that, and a write waits for at most one delay (docs/decisions/0020). */
 #include "node_fixture.h"
 
@@ -6,7 +6,7 @@ enum { DELAY_MS = 20 }; /* several times a simulated sync */
 
 static struct {
     bool writing, read;
-    int text_bytes;               /* minimum for the statements of write_many */
+    int row_bytes;                /* of write_many */
     uint64_t last_ns, longest_ns; /* of the replies to writes */
 } s;
 
@@ -113,18 +113,6 @@ static void test_losing_the_follower_of_the_quorum_costs_one_delay(void **state)
     assert_in_range(longest_ns / ENV_MS_NS, DELAY_MS / 2, DELAY_MS * 3 / 2);
 }
 
-static void test_committed_entries_are_applied_without_a_further_message(void **state)
-{
-    (void)state;
-    const struct node *f = lagging() == &t.b ? t.c.node : t.b.node;
-    for (int i = 0; i < 100 && !env_timer_armed(&f->request.apply.collect_timer); i++)
-        run_ms(1);
-    assert_true(f->applied_index < f->view.commit_index);
-    host_crash(t.a.host, HOST_CRASH_POWER);
-    run_ms(DELAY_MS * 5 / 2);
-    assert_int_equal(f->applied_index, f->view.commit_index);
-}
-
 /* freshness_strict relies on this. A heartbeat alone announces only what the follower already has.
  */
 static void test_each_contact_announces_the_commit_index(void **state)
@@ -172,108 +160,22 @@ static void test_reads_on_the_lagging_follower_do_not_wait_for_a_delay(void **st
     }
 }
 
-enum { CLIENTS = 200 };
-
 static void write_many(struct env *e, void *ctx)
 {
-    char sql[4000];
+    char sql[100];
 
-    (void)snprintf(sql, sizeof(sql), "%*s", s.text_bytes, "INSERT INTO t VALUES(1)");
+    (void)e;
+    (void)snprintf(sql, sizeof(sql), "INSERT INTO t VALUES(randomblob(%d))", s.row_bytes);
     for (int i = 0; i < *(const int *)ctx; i++)
         submit(t.a.node, &(struct node_request){.f.kind = WIRE_EXECUTE}, sql, replied);
-    s.last_ns = env_now_ns(e);
 }
 
-/* Returns the microseconds from the submission to the proposal; returns after all replies. */
-static uint64_t group_waits_us(int count)
+/* Returns after all replies. */
+static void group_write(int count)
 {
     assert_true(host_call(t.a.host, write_many, &count));
     while (t.a.node->request.table.live_count > 0)
         (void)world_run_for(t.world, 10 * 1000);
-    return (t.a.node->request.proposed_ns - s.last_ns) / 1000;
-}
-
-static void test_small_group_waits_only_soon_after_a_large_one(void **state)
-{
-    enum { AT_ONCE_US = 100 };
-
-    (void)state;
-    s.writing = false;
-    run_ms(100);
-    assert_in_range(group_waits_us(2 * CLIENTS), 0, AT_ONCE_US);
-    assert_in_range(group_waits_us(CLIENTS), 0, AT_ONCE_US);
-    (void)group_waits_us(CLIENTS / 5);
-    assert_in_range(group_waits_us(1), AT_ONCE_US, 8000);
-    for (int i = 0; i < 4; i++)
-        (void)group_waits_us(1);
-    assert_in_range(group_waits_us(1), 0, AT_ONCE_US);
-}
-
-/* Returns the number of batches of a follower that yield. */
-static int batches_yielding(int writes)
-{
-    const struct log_apply *a = &t.b.node->request.apply;
-    uint64_t last = t.a.node->view.last_index + (uint64_t)writes, seen_ns = a->started_ns;
-    int count = 0;
-
-    assert_true(host_call(t.a.host, write_many, &writes));
-    while (t.b.node->applied_index < last) {
-        (void)world_run_for(t.world, 10 * 1000);
-        assert_int_equal(t.a.node->request.apply.job.yields_until_ns, 0);
-        assert_true(a->job.yields_until_ns <= a->started_ns + DELAY_MS * ENV_MS_NS);
-        count += a->started_ns != seen_ns && a->job.yields_until_ns != 0;
-        seen_ns = a->started_ns;
-    }
-    return count;
-}
-
-static void apply_resume(struct env *e, void *ctx)
-{
-    (void)e;
-    (void)ctx;
-    t.b.node->request.apply.paused = false;
-    log_apply_start_next(t.b.node);
-    assert_true(t.b.node->request.apply.busy);
-    assert_int_equal(t.b.node->request.apply.job.yields_until_ns, 0);
-}
-
-static void test_follower_yields_in_large_batches_unless_it_is_far_behind(void **state)
-{
-    (void)state;
-    s.writing = false;
-    run_ms(100);
-    assert_int_equal(batches_yielding(5), 0);
-    assert_int_equal(batches_yielding(CLIENTS), 1);
-    s.text_bytes = 3500;
-    assert_int_equal(batches_yielding(5), 1);
-    s.text_bytes = 0;
-    t.b.node->request.apply.paused = true;
-    (void)group_waits_us(3000);
-    run_ms(200);
-    assert_true(host_call(t.b.host, apply_resume, NULL));
-}
-
-/* Returns true if the followers learn the commit index of a single group at once. */
-static bool commit_is_sent_at_once(int count)
-{
-    run_ms(2 * DELAY_MS);
-    (void)group_waits_us(count);
-    run_ms(DELAY_MS / 4);
-    return t.b.node->view.commit_index == t.a.node->view.last_index;
-}
-
-/* Several times: a heartbeat can end the wait earlier. */
-static void test_one_large_group_begins_a_series(void **state)
-{
-    int delayed = 0;
-
-    (void)state;
-    s.writing = false;
-    for (int i = 0; i < 8; i++)
-        assert_true(commit_is_sent_at_once(20) || i < 2);
-    for (int i = 0; i < 4; i++)
-        delayed += !commit_is_sent_at_once(40);
-    assert_in_range(delayed, 2, 4);
 }
 
 static void test_large_entries_stay_in_memory_only_for_a_follower(void **state)
@@ -282,15 +184,15 @@ static void test_large_entries_stay_in_memory_only_for_a_follower(void **state)
 
     (void)state;
     s.writing = false;
-    s.text_bytes = 3500;
+    s.row_bytes = 3500;
     host_crash(t.c.host, HOST_CRASH_POWER);
     for (int i = 0; i < 15; i++)
-        (void)group_waits_us(100);
+        group_write(100);
     assert_true(t.a.node->replication.cache.bytes > 5 * MB);
     assert_true(t.b.node->replication.cache.bytes < 4 * MB);
     host_start(t.c.host, boot, &t.c);
     run_ms(5000);
-    (void)group_waits_us(1);
+    group_write(1);
     run_ms(100);
     assert_true(t.a.node->replication.cache.bytes <= 2 * MB);
 }
@@ -321,13 +223,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(test_followers_combine_their_work_and_catch_up_in_a_pause),
         T(test_losing_the_follower_of_the_quorum_costs_one_delay),
-        T(test_committed_entries_are_applied_without_a_further_message),
         T(test_each_contact_announces_the_commit_index),
         T(test_reads_on_the_lagging_follower_do_not_wait_for_a_delay),
-        T(test_small_group_waits_only_soon_after_a_large_one),
-        T(test_follower_yields_in_large_batches_unless_it_is_far_behind),
         T(test_follower_never_reports_a_contact_of_age_zero),
-        T(test_one_large_group_begins_a_series),
         T(test_large_entries_stay_in_memory_only_for_a_follower),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -47,7 +47,8 @@ static void expect_equal(void)
     run_ms(3000);
     assert_int_equal(t.b.node->counters.installs, 1);
     assert_int_equal(t.b.node->applied_index, t.a.node->applied_index);
-    assert_int_equal(t.b.node->request.apply.state.digest, t.a.node->request.apply.state.digest);
+    assert_int_equal(t.b.node->request.apply.state.checksum,
+                     t.a.node->request.apply.state.checksum);
     node_check(t.a.node);
     node_check(t.b.node);
 }
