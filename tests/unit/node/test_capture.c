@@ -21,14 +21,31 @@ static struct {
     uint64_t reader_row;      /* the last one that it received; 0: none since missing entries */
 } k;
 
-static uint64_t rowid_of(const char *group)
+/* Returns the next row id before `end` and moves *p behind it; 0: none. An entry has several. */
+static uint64_t rowid_next(const char **p, const char *end)
 {
-    return strtoull(strstr(group, "\"new_row_id\":") + strlen("\"new_row_id\":"), NULL, 10);
+    const char *at = strstr(*p, "\"new_row_id\":");
+
+    if (!at || (end && at > end))
+        return 0;
+    *p = at + strlen("\"new_row_id\":");
+    return strtoull(*p, NULL, 10);
+}
+
+static void row_receive(uint64_t row, uint64_t index)
+{
+    assert_true(row < ROWS_MAX);
+    if (row <= k.rows ? k.index_of[row] != index : row != k.rows + 1 && k.gaps == 0)
+        fail_msg("seed %llu: after row %llu: row %llu", (unsigned long long)k.seed,
+                 (unsigned long long)k.rows, (unsigned long long)row);
+    k.copies += row <= k.rows;
+    k.rows = row > k.rows ? row : k.rows;
+    k.index_of[row] = index;
 }
 
 static void receive(struct slice body)
 {
-    char text[4096];
+    char text[16384];
 
     (void)snprintf(text, sizeof(text), "%.*s", (int)body.len, (const char *)body.data);
     if (strstr(text, "undone") || (strstr(text, "GAP") && !k.gap_allowed))
@@ -38,14 +55,10 @@ static void receive(struct slice body)
         return;
     }
     for (const char *p = text; (p = strstr(p + 1, "{\"index\":")) != NULL;) {
-        uint64_t row = rowid_of(p), index = cdc_line_index(slice_str(p));
-        assert_true(row < ROWS_MAX);
-        if (row <= k.rows ? k.index_of[row] != index : row != k.rows + 1 && k.gaps == 0)
-            fail_msg("seed %llu: after row %llu: %s", (unsigned long long)k.seed,
-                     (unsigned long long)k.rows, p);
-        k.copies += row <= k.rows;
-        k.rows = row > k.rows ? row : k.rows;
-        k.index_of[row] = index;
+        const char *end = strstr(p + 1, "{\"index\":");
+        uint64_t index = cdc_line_index(slice_str(p));
+        for (uint64_t row; (row = rowid_next(&p, end)) != 0;)
+            row_receive(row, index);
     }
     k.last_seen |= strstr(text, "last") != NULL;
 }
@@ -68,10 +81,11 @@ static void consume(struct cdc_reader *r, const struct cdc_chunk *chunk)
 {
     for (struct slice lines = chunk->lines; lines.len > 0;) {
         const struct slice line = cdc_line_next(&lines);
-        char text[256];
+        char text[16384];
         (void)snprintf(text, sizeof(text), "%.*s", (int)line.len, (const char *)line.data);
-        assert_true(k.reader_row == 0 || rowid_of(text) == k.reader_row + 1);
-        k.reader_row = rowid_of(text);
+        const char *p = text;
+        for (uint64_t row; (row = rowid_next(&p, NULL)) != 0; k.reader_row = row)
+            assert_true(k.reader_row == 0 || row == k.reader_row + 1);
     }
     k.reader_row = chunk->missing ? 0 : k.reader_row;
     r->after = chunk->through;

@@ -18,9 +18,11 @@
 #include <cmocka.h>
 #include <rq/db.h>
 #include <rq/image.h>
+#include <rq/limits.h>
 #include <rq/rlog.h>
 #include <rq/util/crc.h>
 #include <sqlite3.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define DIR "n1"
