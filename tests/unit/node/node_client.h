@@ -113,10 +113,13 @@ static UNUSED void execute_at(struct server *at, const char *sql)
 static UNUSED int64_t number(struct server *at, const char *sql)
 {
     struct call c = {.is_query = true};
+    bool may_fail = t.statements_may_fail;
 
+    t.statements_may_fail = true; /* the attempt as a short read refuses most functions */
     submit(&c, at, sql);
-    if (await(&c))
+    if (await(&c) || c.reply.value == -1)
         fail_msg("%s: %s", sql, c.reply.text);
+    t.statements_may_fail = may_fail;
     return c.reply.value;
 }
 

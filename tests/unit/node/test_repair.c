@@ -90,7 +90,10 @@ static void damaged_at(const char *path, uint64_t at, const char *logged, bool o
     restart();
     if (on_disk) { /* found when it is first read */
         assert_false(t.c.node->snapshot.repair.active);
-        execute("UPDATE t SET v = v || '!'");
+        struct call read = {.is_query = true};
+        t.statements_may_fail = true;
+        submit(&read, &t.c, UNCHANGED);
+        assert_int_not_equal(await(&read), 0);
         run_ms(10000);
     }
     assert_true(was_logged(logged));
