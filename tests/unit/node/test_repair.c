@@ -298,34 +298,50 @@ static void test_a_node_with_an_edited_snapshot_is_repaired(void **state)
 
 /* ---- damage of a running node ---------------------------------------------------------------- */
 
-/* Changes a bit in each stored copy of the first row, and waits until no cache has that row. */
-static void row_damage(struct server *s)
+static struct {
+    struct env_job job;
+    struct db *db;
+    uint32_t copies;
+} damage;
+
+static void damage_run(struct env_job *job)
 {
     static const char text[] = "changed by hand";
-    static const char *const paths[] = {[DB_SLOT_MAIN] = LIVE, [DB_SLOT_WAL] = LIVE "-wal"};
     static uint8_t bytes[1 << 20];
-    uint32_t copies = 0;
 
+    (void)job;
     for (unsigned slot = DB_SLOT_MAIN; slot <= DB_SLOT_WAL; slot++) {
-        struct db_backing *store = &s->node->db->files.stores[slot];
+        struct db_backing *store = &damage.db->files.stores[slot];
         size_t len = 0;
-        if (t.on_disk)
-            assert_int_equal(
-                sim_disk_cache_read(host_disk(s->host), paths[slot], bytes, sizeof(bytes), 0, &len),
-                0);
-        else
-            assert_int_equal(db_backing_read(store, bytes, sizeof(bytes), 0, &len), 0);
+        assert_int_equal(db_backing_read(store, bytes, sizeof(bytes), 0, &len), 0);
         for (size_t at = 0; at + strlen(text) <= len; at++) {
-            if (memcmp(bytes + at, text, strlen(text)) != 0)
+            if (bytes[at] != text[0] || memcmp(bytes + at, text, strlen(text)) != 0)
                 continue;
-            copies++;
-            if (t.on_disk)
-                assert_int_equal(sim_disk_flip(host_disk(s->host), paths[slot], at, 5), 0);
-            else
-                store->chunks[at / STORE_CHUNK_BYTES][at % STORE_CHUNK_BYTES] ^= 1 << 5;
+            damage.copies++;
+            assert_int_equal(db_backing_write(store, "C", 1, at), 0);
         }
     }
-    assert_true(copies > 0);
+}
+
+static void damage_done(struct env_job *job)
+{
+    (void)job;
+    assert_true(damage.copies > 0);
+}
+
+static void damage_now(struct env *e, void *ctx)
+{
+    damage.job = (struct env_job){.run = damage_run, .done = damage_done};
+    damage.db = ((struct server *)ctx)->node->db;
+    damage.copies = 0;
+    env_job_submit(e, ENV_LANE_APPLY, &damage.job);
+}
+
+/* Changes a bit in each stored copy of the first row, and waits until the writer renews its cache.
+ */
+static void row_damage(struct server *s)
+{
+    assert_true(host_call(s->host, damage_now, s));
     run_ms(2000);
 }
 
