@@ -75,11 +75,6 @@
     X("write-queue-batch-size", INT, "128")                                                        \
     X("write-queue-timeout", TIME, "50ms")                                                         \
     X("write-queue-tx", BOOL, "false")                                                             \
-    X("tx-idle-timeout", TIME, "1m0s")                                                             \
-    X("tx-timeout", TIME, "5m0s")                                                                  \
-    X("tx-max-open", INT, "1024")                                                                  \
-    X("tx-max-statements", INT, "10000")                                                           \
-    X("tx-max-bytes", INT, "16777216")                                                             \
     X("auto-backup", TEXT, "")                                                                     \
     X("auto-restore", TEXT, "")                                                                    \
     X("cdc-config", TEXT, "")                                                                      \
