@@ -79,8 +79,11 @@ def check_another_user(node):
         path = begin(node, "INSERT INTO t VALUES(1)", token=owner)
         for action in ("", "/commit", "/rollback"):
             ask(at, path + action, ["SELECT * FROM t"], status=404, token=other)
-        ask(at, path + "/commit", status=409, token=other, key="stolen")
-        succeed(at, path + "/commit", token=owner)
+        with concurrent.futures.ThreadPoolExecutor() as clients:  # the writer looks up the key
+            stolen = clients.submit(ask, at, path + "/commit", status=409, token=other, key="stolen")
+            wait_waiting(1)
+            succeed(at, path + "/commit", token=owner)
+            stolen.result()
         baton = json.loads(pipeline(node, None, "BEGIN", token=owner))["baton"]
         pipeline(at, baton, "COMMIT", status=400, token=other)
         succeed(at, "/db/transaction/" + baton, method="DELETE", token=other)  # an operator

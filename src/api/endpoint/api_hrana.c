@@ -185,7 +185,8 @@ static void span_end(struct hrana *h, bool failed)
 
 static void record_done(struct hrana *h, struct slice counts)
 {
-    h->stream->session.last_insert_rowid = (int64_t)get_u64(counts.data + 8);
+    if (get_u64(counts.data) > 0) /* a short read runs without the session */
+        h->stream->session.last_insert_rowid = (int64_t)get_u64(counts.data + 8);
     step_done(h, (int64_t)get_u64(counts.data));
 }
 

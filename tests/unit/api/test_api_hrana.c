@@ -86,7 +86,7 @@ static void test_requests_run_one_after_the_other(void **state)
     assert_int_equal(fake.pulled, 1);
     records_begin();
     record('R', "", 0, "[3]");
-    done(0, 7);
+    done(0, 0); /* a read does not change the rowid of the stream */
     reply(false);
     const char *answer = fake_written(&conn);
     expect_starts(answer, 200, "pipeline");
