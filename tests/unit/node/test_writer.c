@@ -359,6 +359,7 @@ static void test_a_series_without_its_end_is_dropped_in_the_next_term(void **sta
         links_set(&t.a, false);
         if (i >= 2) { /* it applies the incomplete series again */
             host_crash(t.c.host, HOST_CRASH_POWER);
+            t.c.open = false;
             host_start(t.c.host, boot, &t.c);
         }
         expect_taken_back();
