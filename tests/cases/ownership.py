@@ -190,8 +190,9 @@ def unclear_database(check, field):
     node.execute("CREATE TABLE u(v)")
     node.kill()
     with contextlib.closing(sqlite3.connect(path)) as db:  # the last connection runs a checkpoint
-        db.execute("SELECT * FROM u")
+        db.execute("SELECT * FROM sqlite_schema")  # it may lack u: SQLite cannot recover frames that came from the log
     check("after another program has read it", "ready", outcome(node))
+    check("its last write", [[0]], node.rows("SELECT count(*) FROM u", "strong"))
     node.kill()
     three = field.three(flags=[*FAST, "-on-disk"], prefix="m")
     for node in three:

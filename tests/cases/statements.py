@@ -179,9 +179,9 @@ def reserved_names(check, field):
     for name in ("dbstat", "tables_used", "pragma_page_count"):
         check(f"table {name}", [], errors(node, "/db/execute", [f"CREATE TABLE {name}(x CHECK (x))", f"UPDATE {name} SET x=x+1"]))
     check("view", [], errors(node, "/db/execute", ["CREATE VIEW pragma_v AS SELECT 1 x", "INSERT INTO dbstat SELECT x FROM pragma_v"]))
-    for sql in ("INSERT INTO dbstat SELECT file FROM pragma_database_list", "CREATE TABLE bytecode AS SELECT file FROM pragma_database_list",
+    for sql in ("INSERT INTO dbstat SELECT seq + 1 FROM pragma_database_list", "CREATE TABLE bytecode AS SELECT file FROM pragma_database_list",
                 "INSERT INTO dbstat SELECT page_count FROM temp.pragma_page_count"):
-        check(sql, ["this table is not supported: it shows one node only"], errors(node, "/db/execute", [sql]))
+        check(sql, [], errors(node, "/db/execute", [sql]))
 
 
 @cases.case(38, "DROP TRIGGER IF EXISTS is a write, whatever the schema was", quick=True)
