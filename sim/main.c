@@ -10,7 +10,6 @@
 #include "sim_history_file.h"
 #include "sim_report.h"
 #include "sim_scenario.h"
-#include <rq/db.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -348,7 +347,7 @@ int main(int argc, char **argv)
     if (argc > 2 && strcmp(argv[1], "judge") == 0)
         return check_files(argv + 2, argc - 2);
     (void)setenv("TZ", "UTC", 1); /* before SQLite reads it */
-    if (db_library_init(true))
+    if (sim_library_init())
         return 2;
     if (argc > 2 && strcmp(argv[1], "scenario") == 0)
         return main_scenario(argc, argv);

@@ -1,6 +1,6 @@
 /* sim_final_check.c — the checks at the end of a run, after all faults have ended: every node
  * accepts writes again (L1), every acknowledged write exists exactly once (C2), all nodes have the
- * same data (S4), and the histories are linearizable (C1). */
+ * same data (S2, S4), and the histories are linearizable (C1). */
 #include "sim_epoch.h"
 #include "sim_int.h"
 #include <rq/util/assert.h>
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SERVE_LIMIT_S = 90, LEDGER_FIRST = 64 };
+enum { SERVE_LIMIT_S = 90, AGAIN_S = 5, COPY_ROUNDS = 8 };
 
 static bool is_available(const struct sim_server *v)
 {
@@ -69,23 +69,6 @@ static bool converged(struct sim *s)
     return true;
 }
 
-static bool all_equal(struct sim *s)
-{
-    for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (is_available(&s->servers[i]) && s->servers[i].differs)
-            return false;
-    return converged(s);
-}
-
-/* A repair at an unchanged index reports no digest. The next entry does. */
-static bool repaired(struct sim *s)
-{
-    if (sim_go(s, SERVE_LIMIT_S * ENV_S_NS, all_equal))
-        return true;
-    struct sim_server *leader = sim_leader(s);
-    return leader && serves(s, leader) && sim_go(s, 5 * ENV_S_NS, all_equal);
-}
-
 static void check_liveness(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
@@ -103,9 +86,6 @@ static void check_liveness(struct sim *s)
     sim_evaluated(s, SIM_L1);
     if (!sim_go(s, SERVE_LIMIT_S * ENV_S_NS, converged))
         sim_violate(s, SIM_L1, "the nodes did not converge within %d s", SERVE_LIMIT_S);
-    else if (!repaired(s))
-        sim_violate(s, SIM_S4, "a node with changed data was not repaired within %d s",
-                    SERVE_LIMIT_S);
 }
 
 /* Breaks all links of the leader in one direction. The other nodes must accept writes without
@@ -142,8 +122,9 @@ void sim_final_check_half_partitioned(struct sim *s)
 
 /* ---- S4 -------------------------------------------------------------------------------------- */
 
-/* A reset that was planned during the faults may still break the first connections, so the request
- * is repeated. */
+/* A reset that was planned during the faults may still break the first connections, a node may
+ * find damage only now, and abandoned transactions may have its read connections. So the request is
+ * repeated. */
 static char *dump(struct sim *s, struct sim_server *v, const char *query)
 {
     char target[256];
@@ -155,6 +136,7 @@ static char *dump(struct sim *s, struct sim_server *v, const char *query)
         if (answer && status == 200 && !strstr(answer, "\"error\""))
             return answer;
         free(answer);
+        (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
     }
     return NULL;
 }
@@ -182,6 +164,74 @@ static char *check_equal(struct sim *s, const char *query)
         }
     }
     return first;
+}
+
+/* ---- S2 -------------------------------------------------------------------------------------- */
+
+static uint64_t applied_index(const struct sim_server *v)
+{
+    struct raft_view view = {0};
+
+    if (v->node && v->open)
+        raft_view_get(node_raft(v->node), &view);
+    return view.applied_index;
+}
+
+/* Hashes the database file of a node. Returns false unless it is that of the index. */
+static bool file_hash(struct sim *s, struct sim_server *v, uint64_t index, uint64_t *hash)
+{
+    int status = 0;
+    char *file = sim_single_request(s, v, "GET", "/db/backup?noleader", "", 20 * ENV_S_NS, &status);
+    bool taken = file && status == 200;
+
+    if (taken)
+        *hash = prng_hash(0, file, sim_single_request_len(s));
+    else
+        (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
+    free(file);
+    return taken && applied_index(v) == index;
+}
+
+/* Returns false if an entry, such as an automatic VACUUM, was applied meanwhile. */
+static bool files_compare(struct sim *s, struct sim_server *first, struct sim_server *v,
+                          uint64_t *index, uint64_t *expected)
+{
+    uint64_t hash = 0;
+
+    if (!sim_go(s, SERVE_LIMIT_S * ENV_S_NS, converged))
+        return false;
+    uint64_t now = applied_index(first);
+    if (now != *index && !file_hash(s, first, now, expected)) {
+        *index = 0;
+        return false;
+    }
+    *index = now;
+    if (!file_hash(s, v, now, &hash))
+        return false;
+    sim_evaluated(s, SIM_S2);
+    if (hash != *expected)
+        sim_violate(s, SIM_S2, "%s and %s have different database files at index %llu", first->name,
+                    v->name, (unsigned long long)now);
+    return true;
+}
+
+/* Does not depend on the checksums of the nodes. */
+static void check_bytes(struct sim *s)
+{
+    struct sim_server *first = NULL;
+    uint64_t index = 0, expected = 0;
+
+    for (uint32_t i = 0; i < s->plan.node_count; i++) {
+        struct sim_server *v = &s->servers[i];
+        if (!is_available(v))
+            continue;
+        bool compared = first == NULL;
+        first = first ? first : v;
+        for (int round = 0; round < COPY_ROUNDS && !compared; round++)
+            compared = files_compare(s, first, v, &index, &expected);
+        if (!compared)
+            sim_violate(s, SIM_L1, "%s and %s serve no backup of one index", first->name, v->name);
+    }
 }
 
 /* ---- C2–C7, C9, C10 -------------------------------------------------------------------------- */
@@ -214,6 +264,8 @@ static void ledger_check(struct sim *s, struct sim_order *o, const struct sim_ep
         sim_violate(s, oracle, "%s", why.text);
     if (!s->result->violated)
         sim_backup_client_check(s, o, epochs);
+    if (!s->result->violated)
+        sim_changes_check(s, o, epochs);
 }
 
 static void check_order(struct sim *s, const char *answer)
@@ -229,6 +281,9 @@ static void check_order(struct sim *s, const char *answer)
         struct sim_client_op *d = &all->at[i];
         const struct sim_server *v = &s->servers[d->server];
         d->survived = host_up(v->host) && host_incarnation(v->host) == d->incarnation;
+        /* A repeated request may report the index of the repetition. */
+        if (d->raft_index && d->attempts == 1)
+            d->committed_ns = sim_raft_committed_ns(s, d->raft_index);
     }
     struct sim_epoch_row *last = ledger_read(answer, &rows);
     bool laid = sim_epochs_lay(all->at, all->count, last, rows, &epochs, &why);
@@ -263,6 +318,8 @@ void sim_final_check_final(struct sim *s)
     check_liveness(s);
     if (s->result->violated)
         return;
+    world_net(s->world)->cut = SIM_SPLIT_WHOLE; /* fewer events for the large responses */
+    check_bytes(s);
     free(check_equal(s, "SELECT+*+FROM+ledger+ORDER+BY+n"));
     free(check_equal(s, "SELECT+*+FROM+kv+ORDER+BY+k"));
     /* Without rootpage and rowid, which an automatic VACUUM between two of the reads changes. */

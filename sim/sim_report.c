@@ -6,6 +6,12 @@
 
 static const char *const level_names[SIM_LEVEL_COUNT] = {"none", "weak", "linearizable", "strong"};
 
+static const char *const situation_names[SIM_SITUATION_COUNT] = {
+#define SITUATION_NAME_(name, text) text,
+    SIM_SITUATION_TABLE(SITUATION_NAME_)
+#undef SITUATION_NAME_
+};
+
 static void print_counts(FILE *out, const char *title, const char *(*name)(int i),
                          const uint64_t *counts, int n)
 {
@@ -128,6 +134,8 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
         t->reads_ok[i] += r->reads_ok[i];
     for (int i = 0; i < SIM_CLIENT_OP_COUNT; i++)
         t->client_ops_ok[i] += r->client_ops_ok[i];
+    for (int i = 0; i < SIM_SITUATION_COUNT; i++)
+        t->situations[i] += r->situations[i];
     for (int i = 0; i < SIM_ORACLE_COUNT; i++)
         t->evaluations[i] += r->evaluations[i];
     for (int i = 0; i < WORLD_FAULT_COUNT; i++)
@@ -148,6 +156,7 @@ enum {
     LEAST_REQUESTS = 2000,  /* of each kind */
     LEAST_SENT_AGAIN = 150, /* keyed requests that were repeated: C7 */
     LEAST_RARE = 1000,      /* C9–C11: only one kind of request counts */
+    LEAST_SITUATIONS = 100,
     LEAST_EVALUATIONS = 10000,
     LEAST_R1 = 1000, /* also R4, S4, S6, L1: checked once or a few times per seed */
     LEAST_N4 = 20,
@@ -221,10 +230,12 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_C10:
     case SIM_C11:
     case SIM_C12:
+    case SIM_L5:
         return LEAST_RARE;
     case SIM_R1:
     case SIM_R12:
     case SIM_R4:
+    case SIM_S2:
     case SIM_S4:
     case SIM_S6:
     case SIM_L1:
@@ -282,6 +293,9 @@ bool sim_sums_print(FILE *out, const struct sim_sums *sums, enum sim_profile pro
         enough &= print_limit(out, what, count, scaled(sums, least));
     }
     enough &= print_limit(out, "pipelined requests", t->in_bursts, scaled(sums, LEAST_REQUESTS));
+    for (int i = 0; i < SIM_SITUATION_COUNT; i++)
+        enough &=
+            print_limit(out, situation_names[i], t->situations[i], scaled(sums, LEAST_SITUATIONS));
     for (int i = 0; i < SIM_LEVEL_COUNT; i++) {
         (void)snprintf(what, sizeof(what), "reads %s", level_names[i]);
         enough &= print_limit(out, what, t->reads_ok[i], scaled(sums, LEAST_READS));

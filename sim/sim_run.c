@@ -21,10 +21,7 @@ static bool formed(struct sim *s)
 
 static void create_tables(struct sim *s)
 {
-    static const char body[] =
-        "[\"CREATE TABLE kv(k INTEGER PRIMARY KEY, v INTEGER)\","
-        "\"CREATE TABLE ledger(n INTEGER PRIMARY KEY, op INTEGER, r INTEGER, t TEXT)\","
-        "\"" SIM_PICK_SQL "\"]";
+    static const char body[] = "[\"" SIM_SQL_SCHEMA "\"]";
     int status = 0;
     char *answer =
         sim_single_request(s, sim_leader(s), "POST", "/db/execute", body, 30 * ENV_S_NS, &status);
@@ -48,6 +45,7 @@ static void phase_form(struct sim *s)
 static void phase_faults(struct sim *s)
 {
     sim_clients_create(s);
+    sim_transaction_clients_create(s);
     sim_loader_create(s);
     sim_saver_create(s);
     if (s->plan.scenario) {
@@ -61,7 +59,7 @@ static void phase_faults(struct sim *s)
 static void phase_heal(struct sim *s)
 {
     sim_nemesis_heal(s);
-    s->faults_over = true;
+    s->disturbed = s->faults_over = true;
     sim_members_heal(s);
     if (s->plan.half_partitioned)
         sim_final_check_half_partitioned(s);
@@ -89,6 +87,8 @@ static void finish(struct sim *s)
     sim_power_loss_destroy(s);
     world_destroy(s->world);
     sim_clients_destroy(s);
+    sim_transaction_clients_destroy(s);
+    sim_changes_destroy(s);
     sim_loader_destroy(s);
     sim_saver_destroy(s);
     sim_requester_destroy(s);
@@ -141,6 +141,7 @@ void sim_run(const struct sim_plan *plan, struct sim_result *out)
     sim_storage_case_create(s);
     sim_members_create(s);
     sim_node_leave_create(s);
+    sim_changes_create(s);
     hooks_set(s);
     sim_cluster_create(s);
     sim_requester_create(s);

@@ -134,6 +134,12 @@ static bool is_ok(struct sim_backup_client *v, sqlite3_stmt *s)
     return text && strcmp(text, "ok") == 0;
 }
 
+static bool is_zero(struct sim_backup_client *v, sqlite3_stmt *s)
+{
+    (void)v;
+    return sqlite3_column_int64(s, 0) == 0;
+}
+
 static bool rows_take(struct sim_backup_client *v, sqlite3 *conn, const char *sql,
                       bool (*take)(struct sim_backup_client *v, sqlite3_stmt *s))
 {
@@ -171,7 +177,8 @@ static bool check_content(struct sim_backup_client *v, const uint8_t *bytes, siz
                 rows_take(v, conn, "PRAGMA integrity_check", is_ok);
     if (good && !(v->now.local && is_empty(conn))) /* a node that has not applied the schema yet */
         good = rows_take(v, conn, "SELECT n, op FROM ledger ORDER BY n", ledger_take) &&
-               rows_take(v, conn, "SELECT k, v FROM kv", value_take);
+               rows_take(v, conn, "SELECT k, v FROM kv", value_take) &&
+               rows_take(v, conn, "SELECT " SIM_SQL_DEFECTS, is_zero);
     (void)sqlite3_close(conn);
     return good;
 }
@@ -309,6 +316,10 @@ static bool is_prefix(struct sim *s, const struct sim_order *o, const struct sim
                         differs ? "not so in the ledger" : "it came later");
             return false;
         }
+        sim_evaluated(s, SIM_S7);
+        if (d->committed_ns > c->return_ns)
+            sim_violate(s, SIM_S7, "backup %llu has write %llu before its commit", (ULL)c->number,
+                        (ULL)d->number);
         replay(d, values);
     }
     for (uint32_t k = 0; k < SIM_ORDER_KEYS_MAX; k++)

@@ -11,11 +11,10 @@
 
 #define SET_VALUE                                                                                  \
     "[\"INSERT INTO kv(k,v) VALUES(?,?) ON CONFLICT(k) DO UPDATE SET v=excluded.v\",%u,%lld]"
-/* The second statement is executed before it is proposed (docs/decisions/0011). */
-#define ADD_ROW "[\"INSERT INTO ledger(op,r,t) VALUES(?,random(),strftime('%%s %%f','now'))\",%llu]"
-#define ADD_ROW_FIRST                                                                              \
-    "[\"INSERT INTO ledger(op,r,t) SELECT ?,random(),strftime('%%s %%f','now')\",%llu]"
-#define ROWS "(SELECT coalesce(max(n),0) FROM ledger)"
+#define ADD_ROW "[\"" SIM_SQL_ADD_ROW("?") "\",%llu]"
+#define THROUGH_TEMPORARY                                                                          \
+    "\"CREATE TEMP TABLE scratch AS SELECT %llu AS op\",\"" SIM_SQL_ADD_ROW(                       \
+        "(SELECT op FROM scratch)") "\""
 
 static const char *const level_names[SIM_LEVEL_COUNT] = {"none", "weak", "linearizable", "strong"};
 
@@ -35,8 +34,8 @@ static void PRINTF_LIKE(2, 3) text_add(struct text_buf *w, const char *fmt, ...)
     w->len += (size_t)n;
 }
 
-static void put(struct sim_http_request *q, const char *method, const char *target,
-                const char *header, const char *body)
+void sim_http_request_add(struct sim_http_request *q, const char *method, const char *target,
+                          const char *header, const char *body)
 {
     size_t room = sizeof(q->text) - q->len;
     int n = snprintf(q->text + q->len, room,
@@ -48,26 +47,34 @@ static void put(struct sim_http_request *q, const char *method, const char *targ
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-static void body_put(struct text_buf *b, const struct sim_client_op *d)
+static void body_put(struct text_buf *b, const struct sim_client_op *d, const struct sim_plan *plan)
 {
     ULL number = (ULL)d->number;
     long long value = (long long)d->value, expected = (long long)d->expected;
-    bool first = number % 4 == 0;
+    char bulk[SIM_SQL_MAX];
 
+    sim_sql_bulk(bulk, d->number, plan->bulk_rows_max);
     if (d->kind == SIM_CLIENT_OP_SWAP)
         text_add(b, "[[\"UPDATE kv SET v=? WHERE k=? AND v=?\",%lld,%u,%lld]," ADD_ROW "]", value,
                  d->key, expected, number);
     else if (d->kind == SIM_CLIENT_OP_MIXED)
-        text_add(b, "[" SET_VALUE "," ADD_ROW ",[\"SELECT ?,v FROM kv WHERE k=?\",%llu,%u]]",
+        text_add(b,
+                 "[\"" SIM_SQL_ORPHAN "\"," SET_VALUE "," ADD_ROW
+                 ",[\"SELECT ?,v FROM kv WHERE k=?\",%llu,%u]]",
                  d->key, value, number, number, d->key);
     else if (d->kind == SIM_CLIENT_OP_ABORTED)
-        text_add(b, "[" ADD_ROW "," SET_VALUE ",\"INSERT INTO nowhere VALUES(1)\"]", number, d->key,
-                 value);
-    else if (sim_client_op_queues(d->kind))
-        text_add(b, first ? "[" ADD_ROW_FIRST "]" : "[" ADD_ROW "]", number);
-    else
-        text_add(b, first ? "[" SET_VALUE "," ADD_ROW_FIRST "]" : "[" SET_VALUE "," ADD_ROW "]",
+        text_add(b, "[" ADD_ROW "," SET_VALUE ",\"%s\",\"INSERT INTO nowhere VALUES(1)\"]", number,
+                 d->key, value, number % 4 ? "DELETE FROM bulk" : bulk);
+    else if (d->kind == SIM_CLIENT_OP_BULK)
+        text_add(b, "[\"%s%s\"," SET_VALUE "," ADD_ROW "]",
+                 number % 3 ? "DELETE FROM bulk;" : "DROP TABLE bulk;" SIM_SQL_BULK_TABLE, bulk,
                  d->key, value, number);
+    else if (d->kind == SIM_CLIENT_OP_TEMPORARY)
+        text_add(b, "[" SET_VALUE "," THROUGH_TEMPORARY "]", d->key, value, number);
+    else if (sim_client_op_queues(d->kind))
+        text_add(b, "[" ADD_ROW "]", number);
+    else
+        text_add(b, "[" SET_VALUE "," ADD_ROW "]", d->key, value, number);
 }
 
 static void write_put(struct sim_http_request *q, const struct sim_client_op *d,
@@ -90,8 +97,8 @@ static void write_put(struct sim_http_request *q, const struct sim_client_op *d,
         text_add(&target, "&if_index=%llu", (ULL)d->wait_index);
     if (d->kind == SIM_CLIENT_OP_KEYED)
         text_add(&header, "Idempotency-Key: op-%llu\r\n", (ULL)d->number);
-    body_put(&body, d);
-    put(q, "POST", target.text, header.text, body.text);
+    body_put(&body, d, plan);
+    sim_http_request_add(q, "POST", target.text, header.text, body.text);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -99,19 +106,20 @@ static void write_put(struct sim_http_request *q, const struct sim_client_op *d,
 static void sql_put(struct text_buf *w, const struct sim_client_op *d, uint32_t large_rows)
 {
     if (d->kind == SIM_CLIENT_OP_LARGE && large_rows == 0)
-        text_add(w, "SELECT %llu,n," ROWS ",op FROM ledger ORDER BY n", (ULL)d->number);
+        text_add(w, "SELECT %llu,n," SIM_SQL_ROWS ",op FROM ledger ORDER BY n", (ULL)d->number);
     else if (d->kind == SIM_CLIENT_OP_LARGE)
         text_add(w,
                  "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c WHERE x<%u) "
-                 "SELECT %llu,x," ROWS ",hex(zeroblob(12)) FROM c",
+                 "SELECT %llu,x," SIM_SQL_ROWS ",hex(zeroblob(12)) FROM c",
                  large_rows, (ULL)d->number);
     else
-        text_add(w, "SELECT %llu,coalesce((SELECT v FROM kv WHERE k=%u),0)," ROWS, (ULL)d->number,
-                 d->key);
+        text_add(w, "SELECT %llu," SIM_SQL_VALUE "," SIM_SQL_END ",%s", (ULL)d->number, d->key,
+                 d->number % 4 ? "0" : SIM_SQL_DEFECTS);
 }
 
 static void plus_for_spaces(char *text)
 {
+    ASSERT(!strpbrk(text, "+&%#;"));
     for (; *text; text++)
         if (*text == ' ')
             *text = '+';
@@ -136,13 +144,13 @@ static void read_put(struct sim_http_request *q, const struct sim_client_op *d,
     if (get) {
         plus_for_spaces(sql.text);
         text_add(&target, "&q=%s", sql.text);
-        put(q, "GET", target.text, "", "");
+        sim_http_request_add(q, "GET", target.text, "", "");
         return;
     }
     /* Some requests leave a transaction open. The next request on that read connection must not be
      * affected. */
     text_add(&body, leave_open ? "[\"BEGIN\",\"%s\"]" : "[\"%s\"]", sql.text);
-    put(q, "POST", target.text, "", body.text);
+    sim_http_request_add(q, "POST", target.text, "", body.text);
 }
 
 void sim_http_request_put(struct sim_http_request *q, const struct sim_client_op *d,

@@ -49,11 +49,9 @@ static void file_sql(struct sim_load_client *l, char *sql, size_t cap)
 {
     static const unsigned page_bytes[] = {4096, 4096, 4096, 4096, 512, 16384};
     int n = snprintf(sql, cap,
-                     "PRAGMA page_size=%u;CREATE TABLE kv(k INTEGER PRIMARY KEY, v INTEGER);"
-                     "CREATE TABLE ledger(n INTEGER PRIMARY KEY, op INTEGER, r INTEGER, t TEXT);"
-                     "CREATE TABLE filler(x);%s"
+                     "PRAGMA page_size=%u;CREATE TABLE filler(x);%s"
                      "INSERT INTO ledger VALUES(%llu,%llu,0,'load');",
-                     page_bytes[prng_below(&l->rng, 6)], SIM_PICK_SQL,
+                     page_bytes[prng_below(&l->rng, 6)], SIM_SQL_SCHEMA,
                      (unsigned long long)(l->loads * SIM_EPOCH_ROWS),
                      (unsigned long long)l->client_op.number);
 

@@ -27,6 +27,7 @@ static enum sim_op_end outcome_of(const struct sim_answer *a)
         "no such table: nowhere",
         "write queue is full",
         "stale read",
+        SIM_NOTHING_CHANGED,
     };
 
     if (strstr(a->body, "the write is committed")) /* a cause from the list may follow */
@@ -50,6 +51,25 @@ static uint64_t last_number_after(const char *body, const char *name)
     for (const char *at = strstr(body, name); at; at = strstr(at + 1, name))
         found = strtoull(at + strlen(name), NULL, 10);
     return found;
+}
+
+void sim_outcome_check_error(struct sim *s, const char *text)
+{
+    bool corrupted = false;
+
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        corrupted = corrupted || s->servers[i].corrupted;
+    if (strstr(text, "scratch") || strstr(text, "FOREIGN KEY"))
+        sim_violate(s, SIM_C14, "a statement failed because of another client: %.200s", text);
+    else if (!corrupted && (strstr(text, "malformed") || strstr(text, "checksum")))
+        sim_violate(s, SIM_S5, "no data was changed, but a request failed: %.200s", text);
+}
+
+void sim_outcome_check_defects(struct sim *s, uint64_t defects)
+{
+    sim_evaluated(s, SIM_S3);
+    if (defects)
+        sim_violate(s, SIM_S3, "a read returned a part of a large write, or a changed bit");
 }
 
 /* ---- writes: expected result of each statement ----------------------------------------------- */
@@ -96,14 +116,17 @@ static bool write_fits(struct sim_client_op *d, const char *body)
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-static bool read_fits(struct sim_client_op *d, const char *body)
+static bool read_fits(struct sim *s, struct sim_client_op *d, const char *body)
 {
     const char *row = strstr(body, "\"values\":[[");
-    ULL mark, rows;
+    ULL mark, rows, last, defects;
     long long value;
 
-    if (!row || sscanf(row, "\"values\":[[%llu,%lld,%llu]]", &mark, &value, &rows) != 3)
+    if (!row || sscanf(row, "\"values\":[[%llu,%lld,%llu,%llu,%llu]]", &mark, &value, &rows, &last,
+                       &defects) != 5)
         return false;
+    sim_outcome_check_defects(s, defects);
+    d->last_write = last;
     d->value = value;
     d->position = rows;
     return mark == d->number;
@@ -164,13 +187,15 @@ enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t lar
         sim_violate(s, SIM_C7,
                     "keyed write %llu was repeated and treated as a different request: %.200s",
                     (ULL)d->number, a->body);
-    if (end != SIM_END_OK)
+    if (end != SIM_END_OK) {
+        sim_outcome_check_error(s, a->body);
         return end;
+    }
     sim_evaluated(s, large ? SIM_C11 : SIM_C8);
     bool fits = large && large_rows == 0        ? ledger_fits(d, a->body)
                 : large                         ? large_fits(d, large_rows, a->body)
                 : sim_client_op_writes(d->kind) ? write_fits(d, a->body)
-                                                : read_fits(d, a->body);
+                                                : read_fits(s, d, a->body);
     if (fits)
         return end;
     sim_violate(s, large ? SIM_C11 : SIM_C8, "%s %llu got an invalid response: %.200s",

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { REQUEST_BYTES_MAX = 20 * 1024 };
+enum { REQUEST_BYTES_MAX = 4096 };
 
 struct sim_requester {
     struct sim_http_client http;
@@ -17,16 +17,20 @@ struct sim_requester {
     bool done;
     int status;
     char *body;
+    size_t body_len;
 };
 
 static void on_answered(void *ctx, const struct sim_answer *a)
 {
     struct sim_requester *k = ctx;
 
+    if (world_tracing(k->http.sim->world))
+        world_trace(k->http.sim->world, "answer single: %d %.300s", a->status, a->body);
     k->status = a->status;
     free(k->body);
     k->body = malloc(a->len + 1);
     memcpy(k->body, a->body, a->len + 1);
+    k->body_len = a->len;
     k->done = true;
 }
 
@@ -65,11 +69,11 @@ static void stop(struct env *e, void *ctx)
 }
 
 static bool ask_begin(struct sim_requester *k, struct sim_server *v, const char *method,
-                      const char *target, const char *headers, const char *body)
+                      const char *target, const char *body)
 {
     int n = snprintf(k->request, sizeof(k->request),
-                     "%s %s HTTP/1.1\r\nHost: sim\r\n%sContent-Length: %zu\r\n\r\n%s", method,
-                     target, headers, strlen(body), body);
+                     "%s %s HTTP/1.1\r\nHost: sim\r\nContent-Length: %zu\r\n\r\n%s", method, target,
+                     strlen(body), body);
     ASSERT(n > 0 && (size_t)n < sizeof(k->request));
     k->request_len = (size_t)n;
     k->server = v;
@@ -94,23 +98,15 @@ char *sim_single_request(struct sim *s, struct sim_server *v, const char *method
 {
     struct sim_requester *k = s->requester;
 
-    if (!ask_begin(k, v, method, target, "", body))
+    if (!ask_begin(k, v, method, target, body))
         return NULL;
     (void)world_run_while(s->world, timeout_ns, unmet, k);
     return ask_end(k, status);
 }
 
-char *sim_single_request_keyed(struct sim_server *v, const char *target, const char *key,
-                               uint64_t timeout_ns, int *status)
+size_t sim_single_request_len(const struct sim *s)
 {
-    struct sim_requester *k = v->sim->requester;
-    char header[300];
-
-    (void)snprintf(header, sizeof(header), "Idempotency-Key: %s\r\n", key);
-    if (!ask_begin(k, v, "POST", target, header, ""))
-        return NULL;
-    (void)world_run_while(v->sim->world, timeout_ns, unmet, k);
-    return ask_end(k, status);
+    return s->requester->body_len;
 }
 
 static struct sim_requester *requester_new(struct sim *s, const char *name)
@@ -130,7 +126,7 @@ void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const
 {
     if (!s->long_requester)
         s->long_requester = requester_new(s, "long");
-    (void)ask_begin(s->long_requester, v, "POST", target, "", body);
+    (void)ask_begin(s->long_requester, v, "POST", target, body);
 }
 
 bool sim_ask_long_done(struct sim *s)

@@ -17,6 +17,7 @@
 enum {
     ATTEMPTS_MAX = 6,
     BURST_MAX = 3,
+    WAIT_SLACK_MS = 700, /* for network, disks, snapshots and loads */
     PROCESS_STRIDE = SIM_CLIENTS_MAX + SIM_SCRIPTED_CLIENTS + 1
 };
 
@@ -146,6 +147,26 @@ uint64_t sim_clients_number(struct sim *s)
     return ++s->shared->next_number;
 }
 
+int64_t sim_clients_value(struct sim *s)
+{
+    return ++s->shared->next_value;
+}
+
+/* The queue is fair, so each transaction client can hold the writer once before this request, and
+ * once more with a transaction that it has abandoned. */
+void sim_clients_check_wait(struct sim *s, uint64_t sent_ns)
+{
+    uint64_t waited_ms = (world_now_ns(s->world) - sent_ns) / ENV_MS_NS;
+    uint64_t limit_ms = 2 * s->plan.transaction_client_count * s->plan.holder_ms + WAIT_SLACK_MS;
+
+    if (s->disturbed)
+        return;
+    sim_evaluated(s, SIM_L5);
+    if (waited_ms > limit_ms)
+        sim_violate(s, SIM_L5, "a write has waited for %llu ms, at most %llu are allowed",
+                    (unsigned long long)waited_ms, (unsigned long long)limit_ms);
+}
+
 static void shared_update(struct sim_client *c)
 {
     struct clients_shared *g = c->sim->shared;
@@ -180,6 +201,8 @@ static void op_end(struct sim_client *c, enum sim_op_end end)
         d->leader_index = leader_index(c);
     if (d->kind == SIM_CLIENT_OP_FRESH && end == SIM_END_OK)
         check_fresh(c);
+    if (sim_client_op_writes(d->kind) && d->attempts == 1 && !sim_client_op_queues(d->kind))
+        sim_clients_check_wait(c->sim, d->invoke_ns);
     world_note(c->sim->world, "end", d->number, (uint64_t)end);
     (void)sim_clients_record(c->sim, d);
     shared_update(c);
@@ -252,12 +275,12 @@ static const uint8_t weights[SIM_CLIENT_OP_COUNT] = {
     [SIM_CLIENT_OP_ABORTED] = 3,   [SIM_CLIENT_OP_KEYED] = 8,  [SIM_CLIENT_OP_CONDITION] = 5,
     [SIM_CLIENT_OP_UNCHANGED] = 3, [SIM_CLIENT_OP_QUEUED] = 6, [SIM_CLIENT_OP_AWAITED] = 4,
     [SIM_CLIENT_OP_READ] = 36,     [SIM_CLIENT_OP_FRESH] = 3,  [SIM_CLIENT_OP_CAUGHT_UP] = 4,
-    [SIM_CLIENT_OP_LARGE] = 2,
+    [SIM_CLIENT_OP_LARGE] = 2,     [SIM_CLIENT_OP_BULK] = 2,   [SIM_CLIENT_OP_TEMPORARY] = 2,
 };
 
 bool sim_client_op_happens(enum sim_client_op_kind kind)
 {
-    return weights[kind] > 0;
+    return weights[kind] > 0 || kind == SIM_CLIENT_OP_TRANSACTION || kind == SIM_CLIENT_OP_SNAPSHOT;
 }
 
 static enum sim_client_op_kind kind_draw(struct sim_client *c)

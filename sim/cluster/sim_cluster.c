@@ -8,6 +8,7 @@
 #include <leave.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -39,6 +40,35 @@ struct sim_server *sim_leader(struct sim *s)
         }
     }
     return best;
+}
+
+/* ---- an extension with results that differ between nodes ------------------------------------- */
+
+/* An allowed global: SQLite passes no context to an automatic extension. */
+static struct world *current_world;
+
+static void node_value(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    const struct host *h = world_host_running(current_world);
+
+    (void)argc;
+    (void)argv;
+    sqlite3_result_int64(c, (sqlite3_int64)prng_mix(host_index(h), host_env_calls(h)));
+}
+
+static int extension_init(sqlite3 *conn, char **error, const sqlite3_api_routines *api)
+{
+    (void)error;
+    (void)api;
+    return sqlite3_create_function(conn, "node_value", 0, SQLITE_UTF8, NULL, node_value, NULL,
+                                   NULL);
+}
+
+int sim_library_init(void)
+{
+    int rc = db_library_init(true);
+
+    return rc ? rc : sqlite3_auto_extension((void (*)(void))extension_init) ? ERR_NOMEM : 0;
 }
 
 /* ---- the program on the host, as in daemon/main.c -------------------------------------------- */
@@ -79,10 +109,10 @@ static void join_once(struct env_timer *t)
         env_timer_arm(t, JOIN_AGAIN_MS * ENV_MS_NS);
 }
 
-static void on_applied(void *ctx, uint64_t index, uint64_t digest)
+static void on_applied(void *ctx, uint64_t index, uint64_t checksum)
 {
     struct sim_server *v = ctx;
-    sim_raft_applied(v->sim, v, index, digest);
+    sim_raft_applied(v->sim, v, index, checksum);
 }
 
 static void on_opened(void *ctx, int rc, const char *why)
@@ -114,9 +144,13 @@ static void fill_config(const struct sim_server *v, struct node_config *c)
     c->non_voter = p->replica;
     c->db.on_disk = p->on_disk;
     c->db.statement_cache = p->statement_cache;
-    c->db.batch_max = p->batch_max;
     c->db.cache_pages = p->cache_pages;
-    c->db.wal_limit_bytes = 256 * 1024;
+    c->db.wal_limit_bytes = p->wal_limit_bytes;
+    c->db.delta_bytes = p->delta_bytes;
+    c->unpublished_bytes = p->unpublished_bytes;
+    c->transaction.idle_ms = v->sim->plan.holder_idle_ms;
+    c->transaction.hold_ms = v->sim->plan.holder_ms;
+    c->transaction.wait_ms = v->sim->plan.writer_wait_ms;
     c->db.build = v->build;
     c->segment_bytes = p->segment_bytes;
     c->heartbeat_timeout_ms = v->sim->plan.heartbeat_timeout_ms;
@@ -169,6 +203,8 @@ static void boot(struct env *e, void *ctx)
         env_halt(e, why.text);
     node_on_applied(v->node, on_applied, v);
     api_node_set(v->api, v->node);
+    if (v->sim->plan.captures && !v->plan->replica)
+        api_changes_set(v->api, node_capture_enable(v->node, &v->capture));
 }
 
 void sim_server_start(struct sim_server *v)
@@ -258,6 +294,7 @@ static void api_stopped(void *ctx)
     v->open = false;
     env_timer_disarm(v->join_timer);
     api_node_set(v->api, NULL);
+    api_changes_set(v->api, NULL);
     v->rejoins = v->rejoins || v->plan->leaves; /* after a restart, if there is one */
     if (!v->plan->leaves || leave_start(host_env(v->host), v->node, NULL, NULL, left, v))
         node_stop(v->node, node_stopped, v);
@@ -347,6 +384,7 @@ void sim_server_move(struct sim_server *v)
 
 void sim_cluster_create(struct sim *s)
 {
+    current_world = s->world;
     world_on_end(s->world, on_end, s);
     world_on_halt(s->world, on_halt, s);
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
@@ -359,6 +397,7 @@ void sim_cluster_create(struct sim *s)
         v->bootstrap = i == 0;
         (void)snprintf(v->name, sizeof(v->name), "n%u", i + 1);
         raft_addr_set(v);
+        sim_changes_config(s, &v->capture);
         (void)snprintf(v->api_addr, sizeof(v->api_addr), "n%u:4001", i + 1);
         (void)snprintf(v->api_url, sizeof(v->api_url), "http://n%u:4001", i + 1);
         host_config_default(&c);

@@ -12,6 +12,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <rq/util/list.h>
+#include <rq/wire/delta.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -64,8 +65,16 @@ static struct promise *promise_note(struct sim *s, enum promise_kind kind, struc
 
 static int entry_seen(void *ctx, uint64_t index, const struct wire_entry *e)
 {
-    sim_raft_entry_seen(ctx, index, e->term,
-                        crc32c((uint32_t)e->kind, e->payload.data, e->payload.len));
+    struct sim *s = ctx;
+    struct wire_cmd cmd;
+    struct wire_delta delta;
+    uint32_t crc = crc32c((uint32_t)e->kind, e->payload.data, e->payload.len);
+
+    if (!sim_raft_entry_seen(s, index, e->term, crc) || e->kind != RAFT_ENTRY_NORMAL ||
+        wire_cmd_open(e->payload, true, &cmd) || cmd.kind != WIRE_CMD_DELTA)
+        return 0;
+    wire_delta_open(&cmd, &delta);
+    s->result->situations[SIM_SITUATION_SERIES] += delta.flags == WIRE_DELTA_FIRST;
     return 0;
 }
 

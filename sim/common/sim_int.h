@@ -5,9 +5,10 @@
  *
  *      sim_run.c                     start ─► faults ─► heal ─► quiet ─► final check
  *      sim_scenario.c sim_script*.c  instead of random faults: a scripted scenario (sim_scenario.h)
- *      sim_final_check.c             oracles S1, S4, C1–C11 and liveness, at the end of the run
+ *      sim_final_check.c             oracles S2, S4, C1–C13 and liveness, at the end of the run
  *      sim_nemesis.c                 injects faults within the fault budget
  *      sim_corrupt_image.c           damages or changes an image while its node is down
+ *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_split_vote.c              fault at a chosen time: two candidates in one term
  *      sim_leader_change.c           faults at a chosen time: around a change of leader
  *      sim_wipe.c                    replaces the disk of a node by an empty one
@@ -16,6 +17,7 @@
  *      sim_node_leave.c              nodes that change their address, are reaped, or leave at
  *                                    shutdown
  *      sim_membership.c              removes and adds members
+ *      sim_transaction_client.c      clients that run transactions over several requests
  *      sim_workload.c                HTTP clients: operations and histories (sim_workload_int.h)
  *      sim_load_client.c             a client that loads databases
  *      sim_backup_client.c           a client that makes backups, and oracle S6
@@ -26,6 +28,7 @@
  *      sim_step.c                    advances time, runs the oracles after every event
  *      sim_durability.c              oracles P1–P3: durable before confirmed
  *      sim_cluster.c                 hosts that run node and api (the shipped object code)
+ *      sim_changes.c                 oracle S8: the endpoint for captured changes
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
  *      sim_power_loss.c              what recovery would find after a power failure
  *      sim_violation.c               reports a violation
@@ -38,12 +41,29 @@
 #include "env/env_sim.h"
 #include "sim_order.h"
 #include "sim_plan.h"
+#include "sim_sql.h"
 #include <rq/api.h>
+#include <rq/cdc.h>
 #include <rq/node.h>
 
 enum { SIM_TRANSACTION_IDLE_MS = 10 * 1000 }; /* -tx-idle-timeout of the servers */
 
 /* ---- the result of a seed -------------------------------------------------------------------- */
+
+/* Situations of the write path that seeds must meet. */
+#define SIM_SITUATION_TABLE(X)                                                                     \
+    X(SERIES, "series of entries")                                                                 \
+    X(CONFLICT, "conflicts")                                                                       \
+    X(HOLDER_ENDED, "holders rolled back")                                                         \
+    X(COMMIT_REPEATED, "commits repeated")                                                         \
+    X(DEFERRED_COMMIT, "deferred commits")                                                         \
+    X(STREAM_COMMIT, "commits of streams")
+enum sim_situation {
+#define SIM_SITUATION_ENUM_(name, text) SIM_SITUATION_##name,
+    SIM_SITUATION_TABLE(SIM_SITUATION_ENUM_)
+#undef SIM_SITUATION_ENUM_
+        SIM_SITUATION_COUNT
+};
 
 struct sim_result {
     bool violated;
@@ -56,6 +76,7 @@ struct sim_result {
     uint64_t aborted;    /* ABORTED requests that were rolled back with the expected error */
     uint64_t in_bursts;  /* successful requests that were pipelined with others */
     uint64_t sent_again; /* KEYED requests that succeeded at a later attempt */
+    uint64_t situations[SIM_SITUATION_COUNT];
     uint64_t evaluations[SIM_ORACLE_COUNT];
     uint64_t faults[WORLD_FAULT_COUNT];
     uint64_t families[SIM_FAMILY_COUNT];            /* injections of each family */
@@ -98,9 +119,10 @@ struct sim_server {
     bool stays_down;       /* damaged beyond its own repair: stays down, within the fault budget */
     bool wiped;            /* its disk was replaced by an empty one; false again when it can vote */
     bool damaged;          /* bits of its durable log were flipped: recovery may refuse to start */
-    bool differs;          /* the nemesis changed its data, which is not repaired yet */
+    bool corrupted;        /* the nemesis changed its image or its pages: it may find damage */
     bool halt_expected;    /* its disk was made to fail: a halt is correct */
     uint64_t restart_at_ns; /* 0: no restart is planned */
+    struct cdc_config capture;
     /* of the current incarnation (in the host's pool; NULL when down) */
     struct node *node;
     struct api *api;
@@ -112,22 +134,24 @@ struct sim_server {
                                                 * the value that raft reports */
 };
 
-struct power_loss_cache;  /* sim_power_loss.c */
-struct sim_raft_watch;    /* sim_raft.c */
-struct sim_durability;    /* sim_durability.c */
-struct sim_client;        /* sim_workload.c */
-struct sim_nemesis;       /* sim_nemesis.c */
-struct sim_split_vote;    /* sim_split_vote.c */
-struct sim_leader_change; /* sim_leader_change.c */
-struct sim_wipe;          /* sim_wipe.c */
-struct sim_storage_case;  /* sim_storage_case.c */
-struct sim_members;       /* sim_membership.c */
-struct sim_leave_state;   /* sim_node_leave.c */
-struct sim_conf_watch;    /* sim_conf.c */
-struct clients_shared;    /* sim_workload.c */
-struct sim_load_client;   /* sim_load_client.c */
-struct sim_backup_client; /* sim_backup_client.c */
-struct sim_requester;     /* sim_single_request.c */
+struct power_loss_cache;       /* sim_power_loss.c */
+struct sim_raft_watch;         /* sim_raft.c */
+struct sim_durability;         /* sim_durability.c */
+struct sim_client;             /* sim_workload.c */
+struct sim_nemesis;            /* sim_nemesis.c */
+struct sim_split_vote;         /* sim_split_vote.c */
+struct sim_leader_change;      /* sim_leader_change.c */
+struct sim_wipe;               /* sim_wipe.c */
+struct sim_storage_case;       /* sim_storage_case.c */
+struct sim_members;            /* sim_membership.c */
+struct sim_leave_state;        /* sim_node_leave.c */
+struct sim_conf_watch;         /* sim_conf.c */
+struct clients_shared;         /* sim_workload.c */
+struct sim_load_client;        /* sim_load_client.c */
+struct sim_backup_client;      /* sim_backup_client.c */
+struct sim_transaction_client; /* sim_transaction_client.c */
+struct sim_changes;            /* sim_changes.c */
+struct sim_requester;          /* sim_single_request.c */
 
 /* Checks that a shutdown ends in time. */
 struct stop_watch {
@@ -143,7 +167,9 @@ struct sim {
     struct sim_client *clients[SIM_CLIENTS_MAX];
     struct sim_client *scripted_clients[SIM_SCRIPTED_CLIENTS]; /* scripted clients: send only the
                                                                 * operations that they are given */
-    struct power_loss_cache *power_loss_caches;                /* one per server */
+    struct sim_transaction_client *transaction_clients[SIM_TRANSACTION_CLIENTS_MAX];
+    struct sim_changes *changes;
+    struct power_loss_cache *power_loss_caches; /* one per server */
     struct sim_raft_watch *watch;
     struct sim_durability *durability;
     struct sim_nemesis *nemesis;
@@ -171,6 +197,7 @@ struct sim {
     void (*committed)(struct sim *s, struct sim_server *leader, uint64_t term);
     void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
     struct sim_server *watched; /* by the script of a scenario */
+    bool disturbed; /* a fault was injected, or a script or the final check may inject one */
     bool faults_over;
     bool stop_clients;
 };
@@ -192,6 +219,8 @@ bool sim_after_event(struct sim *s);
 bool sim_go(struct sim *s, uint64_t ns, bool (*met)(struct sim *s));
 
 /* sim_cluster.c */
+/* Sets up SQLite for the process, with the SQL function node_value(). Returns 0 or ERR_*. */
+int sim_library_init(void) MUST_USE;
 void sim_cluster_create(struct sim *s);
 void sim_server_start(struct sim_server *v);
 void sim_server_stop(struct sim_server *v);     /* like SIGTERM */
@@ -212,6 +241,9 @@ struct sim_client_ops {
 struct sim_client_ops *sim_clients_ops(struct sim *s);
 bool sim_client_op_happens(enum sim_client_op_kind kind); /* does any client ever send this kind */
 uint64_t sim_clients_number(struct sim *s);               /* next number of a write */
+int64_t sim_clients_value(struct sim *s);                 /* a value that no client has written */
+/* Oracle L5 for a request that needs the writer, was sent at sent_ns and has just ended. */
+void sim_clients_check_wait(struct sim *s, uint64_t sent_ns);
 /* returns its index in sim_clients_ops() */
 size_t sim_clients_record(struct sim *s, const struct sim_client_op *d);
 struct sim_scripted_op {
@@ -224,26 +256,24 @@ struct sim_scripted_op {
  * errand: copied. Returns false if all scripted clients are busy. */
 bool sim_scripted_client_send(struct sim *s, const struct sim_scripted_op *scripted_op);
 
+/* sim_transaction_client.c */
+void sim_transaction_clients_create(struct sim *s);
+void sim_transaction_clients_destroy(struct sim *s);
+
+/* sim_changes.c */
+void sim_changes_create(struct sim *s);
+void sim_changes_destroy(struct sim *s);
+void sim_changes_config(struct sim *s, struct cdc_config *out);
+struct sim_epochs;
+/* Check all delivered changes against the complete ledger, at the end of the run. */
+void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs);
+
 /* sim_load_client.c */
-/* Part of the schema. For each row of the ledger a trigger changes one other row; the query plan
- * determines which one. Every seventh row exchanges the statistics of two indexes, so that the plan
- * changes. The text contains no double quotes, because it is embedded in JSON. */
-#define SIM_PICK_SQL                                                                               \
-    "CREATE TABLE pick(id INTEGER PRIMARY KEY, a, b, x, y, mark);"                                 \
-    "INSERT INTO pick(a,b,x,y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n "      \
-    "WHERE i<60) SELECT i%2, i%6, i, -i FROM n;"                                                   \
-    "CREATE INDEX pick_b ON pick(b,y);CREATE INDEX pick_a ON pick(a,x);ANALYZE;"                   \
-    "CREATE TRIGGER pick_one AFTER INSERT ON ledger BEGIN "                                        \
-    "UPDATE pick SET mark=new.n WHERE id=(SELECT id FROM pick WHERE a=1 AND b=3 LIMIT 1);END;"     \
-    "CREATE TRIGGER pick_plan AFTER INSERT ON ledger WHEN new.n%7=0 BEGIN "                        \
-    "UPDATE sqlite_stat1 SET stat=CASE stat WHEN '60 30 1' THEN '60 10 1' ELSE '60 30 1' END "     \
-    "WHERE tbl='pick';END;"
 void sim_loader_create(struct sim *s);
 void sim_loader_destroy(struct sim *s);
 /* sim_backup_client.c */
 void sim_saver_create(struct sim *s);
 void sim_saver_destroy(struct sim *s);
-struct sim_epochs;
 /* Check all backups against the complete ledger, at the end of the run. */
 void sim_backup_client_check(struct sim *s, const struct sim_order *o,
                              const struct sim_epochs *epochs);
@@ -255,9 +285,7 @@ void sim_requester_destroy(struct sim *s);
  * Returns the body: NUL-terminated, the caller frees it; NULL if there was no response in time. */
 char *sim_single_request(struct sim *s, struct sim_server *v, const char *method,
                          const char *target, const char *body, uint64_t timeout_ns, int *status);
-/* The same for a POST with an idempotency key and without a body. */
-char *sim_single_request_keyed(struct sim_server *v, const char *target, const char *key,
-                               uint64_t timeout_ns, int *status);
+size_t sim_single_request_len(const struct sim *s); /* of the body that it returned last */
 
 /* One long request that runs while the caller makes others. Start it with sim_ask_long, let time
  * pass with other calls, and call sim_ask_long_end exactly once. sim_ask_long_done returns true
@@ -279,6 +307,11 @@ void sim_nemesis_ended(struct sim *s, struct sim_server *v, const char *reason);
 /* sim_corrupt_image.c */
 /* v is running; false: not possible now. */
 bool sim_corrupt_image(struct sim *s, struct sim_server *v, struct prng *r);
+
+/* sim_flip.c */
+uint8_t *sim_marker_find(uint8_t *bytes, size_t len); /* the first SIM_MARKER; NULL: none */
+/* v is running, and continues; false: nothing was changed. */
+bool sim_flip(struct sim_server *v, struct prng *r);
 
 /* sim_split_vote.c */
 void sim_split_vote_create(struct sim *s);
@@ -382,11 +415,13 @@ void sim_raft_inspect(struct sim *s);                         /* after every eve
 void sim_raft_restarted(struct sim *s, struct sim_server *v); /* a new incarnation begins */
 void sim_raft_wiped(struct sim *s, struct sim_server *v);     /* its disk is empty */
 void sim_raft_forced(struct sim *s); /* all are down, and a recovery starts another cluster */
-void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint64_t digest);
-void sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc);
+void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint64_t checksum);
+/* Returns true if the entry was not sent before. */
+bool sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc);
 void sim_raft_acked(struct sim *s, struct sim_server *v, uint64_t index, uint64_t term);
 void sim_raft_vote_seen(struct sim *s, uint32_t voter, uint64_t term, uint64_t candidate);
 uint64_t sim_raft_committed_term(const struct sim *s, uint64_t index); /* 0: not committed */
+uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index);   /* 0: not committed */
 
 /* sim_conf.c */
 void sim_confs_create(struct sim *s);

@@ -19,9 +19,14 @@
     X(R10, "applied <= commit <= last")                                                            \
     X(R11, "each index applied once, in order")                                                    \
     X(R12, "membership changes one at a time, and with the log")                                   \
-    X(S1, "equal digests at equal indexes")                                                        \
+    X(S1, "equal checksums at equal indexes")                                                      \
+    X(S2, "equal bytes at equal indexes")                                                          \
+    X(S3, "a read returns no part of a large write and no changed bit")                            \
     X(S4, "equal content on all nodes")                                                            \
+    X(S5, "only a node that was damaged finds damage")                                             \
     X(S6, "a backup has the state of one time between request and response")                       \
+    X(S7, "a change is not visible outside of a transaction before it is committed")               \
+    X(S8, "the captured changes are the committed ones, in order")                                 \
     X(C1, "per-key histories are linearizable")                                                    \
     X(C2, "acknowledged writes exist exactly once")                                                \
     X(C3, "a read returns a prefix of the history; on one node it never gets shorter")             \
@@ -34,13 +39,16 @@
     X(C10, "a read that waits for a write returns it")                                             \
     X(C11, "a large result is complete")                                                           \
     X(C12, "a read with a freshness limit comes from a node with leader contact within it")        \
+    X(C13, "a transaction reads one state and its own writes, and commits on that state")          \
+    X(C14, "settings, last_insert_rowid() and temporary tables belong to their client")            \
     X(N1, "a clean shutdown ends in time and leaks no memory")                                     \
     X(N4, "a node stops only for a listed reason")                                                 \
     X(N5, "a node with a full disk serves reads, refuses writes, and gives up leadership")         \
     X(L1, "after the faults the cluster accepts requests again in bounded time")                   \
     X(L2, "a leader without contact to a quorum steps down")                                       \
     X(L3, "an image transfer completes, however often its connection breaks")                      \
-    X(L4, "in a scenario the term changes no more often than necessary")
+    X(L4, "in a scenario the term changes no more often than necessary")                           \
+    X(L5, "without faults a write that waits for the writer is served in bounded time")
 enum sim_oracle {
 #define SIM_ORACLE_ENUM_(name, text) SIM_##name,
     SIM_ORACLE_TABLE(SIM_ORACLE_ENUM_)

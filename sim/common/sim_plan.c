@@ -9,7 +9,7 @@ static const char *const family_names[SIM_FAMILY_COUNT] = {
     "crash",      "power",    "crash_call", "pause", "partition", "reset",  "loss",
     "black_hole", "sync_eio", "write_eio",  "nospc", "stall",     "rot",    "wall_jump",
     "stop",       "transfer", "member",     "duel",  "overtake",  "depose", "heir",
-    "wipe",       "replace",  "move",       "reap",  "leave"};
+    "wipe",       "replace",  "move",       "reap",  "leave",     "flip"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -112,7 +112,6 @@ static void draw_replicas(struct sim_plan *p, struct prng *r)
 static void draw_node(struct sim_node_plan *n, struct prng *r, bool extreme)
 {
     n->on_disk = prng_chance_ppm(r, 300000);
-    n->batch_max = (uint32_t)PICK(r, 1, 2, 7, 1000);
     n->statement_cache = (uint32_t)PICK(r, 0, 3, 1000);
     n->cache_pages = (uint32_t)PICK(r, 10, 100, 2000);
     n->segment_bytes = (uint32_t)PICK(r, 16384, 65536, 262144);
@@ -233,6 +232,30 @@ static void draw_storage_case(struct sim_plan *p)
         p->storage_case = (enum sim_storage_case_kind)prng_range(&r, 1, SIM_STORAGE_CASE_COUNT - 1);
 }
 
+/* Limits are small, so that series of entries, flow control, restarts of the WAL and the rollback
+ * of holders are common. */
+static void draw_write_path(struct sim_plan *p)
+{
+    struct prng r;
+    bool slow = p->world.net.cut == SIM_SPLIT_BYTE;
+
+    prng_init(&r, prng_mix(p->seed, 0x70616765U));
+    for (uint32_t i = 0; i < SIM_NODES_MAX; i++) {
+        p->nodes[i].delta_bytes = (uint32_t)PICK(&r, 200, 2000, 10000, 0);
+        p->nodes[i].unpublished_bytes = (uint32_t)PICK(&r, 1, 3000, 30000, 0);
+        p->nodes[i].wal_limit_bytes = (uint32_t)PICK(&r, 16384, 65536, 262144);
+    }
+    p->transaction_client_count = slow ? 1 : (uint32_t)PICK(&r, 1, 2, 2, 3);
+    p->holder_idle_ms = PICK(&r, 10, 30, 100);
+    p->holder_ms = p->holder_idle_ms * PICK(&r, 2, 4);
+    p->writer_wait_ms = PICK(&r, 30, 300, 60000);
+    p->bulk_rows_max = slow ? 1 : (uint32_t)PICK(&r, 3, 15, 60);
+    p->captures = prng_chance_ppm(&r, 300000);
+    p->family[SIM_FAMILY_FLIP] = (p->profile == SIM_DISK_ONLY || p->profile == SIM_SWARM) &&
+                                 p->voter_count >= 3 && !p->family[SIM_FAMILY_MEMBER] &&
+                                 prng_chance_ppm(&r, 400000);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -288,4 +311,5 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_node_leave(p);
     draw_loads(p);
     draw_storage_case(p);
+    draw_write_path(p);
 }

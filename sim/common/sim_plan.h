@@ -21,6 +21,7 @@ const char *sim_profile_name(enum sim_profile p);
 bool sim_profile_parse(const char *text, enum sim_profile *out);
 
 enum { SIM_NODES_MAX = 7, SIM_CLIENTS_MAX = 8, SIM_SCRIPTED_CLIENTS = 4, SIM_KEYS_MAX = 8 };
+enum { SIM_TRANSACTION_CLIENTS_MAX = 4 };
 
 /* Families of faults; each on or off per seed. */
 enum sim_family {
@@ -54,6 +55,8 @@ enum sim_family {
     SIM_FAMILY_MOVE,    /* the same disk at a new address; counted when it is a member there */
     SIM_FAMILY_REAP,    /* down until the cluster removes it; counted if that happened */
     SIM_FAMILY_LEAVE,   /* leaves the cluster at shutdown; counted if it succeeded */
+    /* Only in profiles disk_only and swarm. */
+    SIM_FAMILY_FLIP, /* a bit changes in the pages or the WAL of a running node */
     SIM_FAMILY_COUNT
 };
 const char *sim_family_name(enum sim_family f);
@@ -73,9 +76,10 @@ struct sim_scenario;
 struct sim_node_plan {
     bool on_disk;
     bool replica; /* never votes */
-    uint32_t batch_max, statement_cache, cache_pages, segment_bytes;
+    uint32_t statement_cache, cache_pages, segment_bytes;
     uint32_t append_count_max, window_msgs, delay_ms;
     uint32_t reader_count, part_bytes, load_chunk_bytes;
+    uint32_t delta_bytes, unpublished_bytes, wal_limit_bytes;
     uint64_t entry_cache_bytes;
     uint64_t snapshot_entries, snapshot_trailing, snapshot_wal_bytes, snapshot_interval_ms;
     uint64_t vacuum_interval_ms, optimize_interval_ms;
@@ -97,6 +101,10 @@ struct sim_plan {
     uint64_t fault_every_ns; /* mean time between injections */
     uint64_t think_ns;       /* mean pause of a client between operations */
     uint64_t client_timeout_ns;
+    uint32_t transaction_client_count;
+    uint64_t holder_idle_ms, holder_ms, writer_wait_ms; /* node_config.transaction of all nodes */
+    uint32_t bulk_rows_max;                             /* of a large write, with 1 KB each; >= 1 */
+    bool captures;           /* the voters capture the changes of the ledger */
     uint32_t answer_ms;      /* parameter timeout= of requests */
     uint32_t power_loss_ppm; /* share of promises checked by a simulated power failure */
     bool hunt_leaders;       /* partitions each new leader soon after its election */

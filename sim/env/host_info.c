@@ -116,3 +116,13 @@ size_t host_pool_live(const struct host *h)
 {
     return h->up ? sim_pool_live_blocks(h->pool) : 0;
 }
+
+struct sim_pool *host_pool(const struct host *h)
+{
+    return h->pool;
+}
+
+struct host *world_host_running(const struct world *w)
+{
+    return w->running;
+}

@@ -150,6 +150,9 @@ void sim_disk_wipe(struct sim_disk *d); /* replaces it by an empty disk; no file
 /* Flip a durable bit. The cache shows it too, if it has the same page without changes.
  * Returns 0, ERR_NOT_FOUND, or ERR_INVALID for an offset after the end. */
 int sim_disk_flip(struct sim_disk *d, const char *path, uint64_t offset, unsigned bit) MUST_USE;
+/* The same for a bit in the cache only. */
+int sim_disk_flip_cached(struct sim_disk *d, const char *path, uint64_t offset,
+                         unsigned bit) MUST_USE;
 /* Flip a random bit of a durable file whose path contains `part` (NULL: any file). Returns false if
  * there is no such file. */
 bool sim_disk_rot(struct sim_disk *d, const char *part);

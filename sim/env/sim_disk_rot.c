@@ -30,6 +30,23 @@ int sim_disk_flip(struct sim_disk *d, const char *path, uint64_t offset, unsigne
     return 0;
 }
 
+int sim_disk_flip_cached(struct sim_disk *d, const char *path, uint64_t offset, unsigned bit)
+{
+    char p[SIM_PATH_MAX];
+    uint8_t byte;
+
+    disk_path(path, p);
+    struct sim_entry *en = disk_entry(d, p);
+    if (!en || !en->cache)
+        return ERR_NOT_FOUND;
+    if (bit > 7 || image_read(&en->cache->cache, &byte, 1, offset) == 0)
+        return ERR_INVALID;
+    byte = (uint8_t)(byte ^ (1U << bit));
+    image_write(&en->cache->cache, &byte, 1, offset);
+    disk_event(d, SIM_DISK_ROT, p, offset);
+    return 0;
+}
+
 bool sim_disk_rot(struct sim_disk *d, const char *part)
 {
     uint64_t total = 0;

@@ -180,6 +180,12 @@ void sim_pool_fail_at(struct sim_pool *p, uint64_t k)
         mem_fault_arm(1);
 }
 
+void sim_pool_each(struct sim_pool *p, void (*fn)(void *ctx, uint8_t *bytes, size_t len), void *ctx)
+{
+    for (struct block *b = p->blocks; b; b = b->next)
+        fn(ctx, (uint8_t *)(b + 1), b->len);
+}
+
 /* mem.h has one global countdown. It applies to the pool that is current. */
 static void fault_leave(struct sim_pool *p)
 {

@@ -26,6 +26,10 @@ uint64_t sim_pool_allocs(const struct sim_pool *p); /* total number of allocatio
  * mem_realloc, mem_strdup) returns NULL once. 0: off. */
 void sim_pool_fail_at(struct sim_pool *p, uint64_t k);
 
+/* Calls fn for each allocated block, which may change its bytes. */
+void sim_pool_each(struct sim_pool *p, void (*fn)(void *ctx, uint8_t *bytes, size_t len),
+                   void *ctx);
+
 /* Make p the current pool (NULL: none). Returns the previous one. */
 struct sim_pool *sim_pool_switch(struct sim_pool *p);
 struct sim_pool *sim_pool_current(void);

@@ -115,6 +115,7 @@ struct host *world_host_add(struct world *w, const char *name, const struct host
 struct host *world_host(const struct world *w, const char *name); /* NULL: none */
 struct host *world_host_at(const struct world *w, size_t i);
 size_t world_host_count(const struct world *w);
+struct host *world_host_running(const struct world *w); /* its code is on the stack; NULL: none */
 
 /* Start an incarnation: boot(env, ctx) runs as its first event, at the current virtual time. The
  * host must be DOWN. */
@@ -170,7 +171,8 @@ uint64_t host_now_ns(const struct host *h);    /* the value that env_now_ns woul
 int64_t host_wall_ns(const struct host *h);
 void host_wall_jump(struct host *h, int64_t by_ns);
 void host_cpu_set(struct host *h, uint32_t cpu_percent);
-size_t host_pool_live(const struct host *h); /* allocated blocks of the current incarnation */
+size_t host_pool_live(const struct host *h);      /* allocated blocks of the current incarnation */
+struct sim_pool *host_pool(const struct host *h); /* NULL when DOWN */
 /* See sim_pool_fail_at; reset at the end of the incarnation. */
 void host_alloc_fail_at(struct host *h, uint64_t k);
 
@@ -190,9 +192,10 @@ void host_alloc_fail_at(struct host *h, uint64_t k);
     X(LOSS, "loss")                                                                                \
     X(FLIP, "flip")                                                                                \
     X(WALL_JUMP, "wall_jump")                                                                      \
-    X(ALLOC, "alloc") X(ROT, "rot") X(READ_EIO, "read_eio") X(WRITE_EIO, "write_eio")              \
-        X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc") X(STALL, "stall") X(TORN, "torn")                \
-            X(DROPPED, "dropped")
+    X(ALLOC, "alloc")                                                                              \
+    X(ROT, "rot")                                                                                  \
+    X(READ_EIO, "read_eio") X(WRITE_EIO, "write_eio") X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc")    \
+        X(STALL, "stall") X(TORN, "torn") X(DROPPED, "dropped")
 enum world_fault {
 #define WORLD_FAULT_ENUM_(name, text) WORLD_FAULT_##name,
     WORLD_FAULT_TABLE(WORLD_FAULT_ENUM_)

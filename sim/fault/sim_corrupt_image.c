@@ -1,11 +1,12 @@
 /* sim_corrupt_image.c — changes the image of a node while the node is down. Either it flips a bit
- * in a page, in the page checksums or in one copy of the record; or it writes another digest with
- * correct checksums, as if rows had been edited. The node must detect this and repair itself from
- * the other nodes. Called by sim_nemesis.c. */
+ * in a page, in the page checksums or in one copy of the record; or it changes a page and its
+ * checksum, so that only the checksum of the database differs. The node must detect this and repair
+ * itself from the other nodes. Called by sim_nemesis.c. */
 #include "sim_int.h"
 #include <rq/image.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <rq/wire/delta.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -46,7 +47,7 @@ static bool damage(struct sim_server *v, struct prng *r)
     return true;
 }
 
-/* ---- another digest -------------------------------------------------------------------------- */
+/* ---- a changed page -------------------------------------------------------------------------- */
 
 struct edit { /* allocated from the host's pool */
     struct env_job job;
@@ -54,29 +55,26 @@ struct edit { /* allocated from the host's pool */
     struct sim_server *server;
 };
 
-/* An image update that changes only the digest, which is stored after this mark and a version
- * byte. */
-static int digest_edit(struct image *im)
+/* An image update that changes only the first page with a marker. */
+static int page_edit(struct image *im)
 {
-    static const uint8_t mark[3] = {'R', 'B', 'D'};
-    struct image_metadata m = *image_now(im);
-    uint8_t *state = mem_must_alloc(m.state.len + 1);
+    const struct image_metadata m = *image_now(im);
+    uint8_t page[WIRE_PAGE_BYTES], *marker = NULL;
+    struct err_text why;
+    uint32_t number = 0;
     bool done = false;
-    int rc = ERR_NOT_FOUND;
 
-    memcpy(state, m.state.data, m.state.len);
-    m.state.data = state;
-    for (size_t i = 0; rc == ERR_NOT_FOUND && i + 12 <= m.state.len; i++) {
-        if (memcmp(state + i, mark, sizeof(mark)) != 0)
-            continue;
-        state[i + 4] ^= 1;
-        rc = image_update_begin(im, &m);
-        if (rc == 0)
-            rc = image_update_seal(im);
-        while (rc == 0 && !done)
-            rc = image_update_apply(im, UINT64_MAX, &done);
-    }
-    mem_free(state);
+    while (!marker && ++number <= m.set[IMAGE_MAIN].page_count)
+        if (image_page_read(im, IMAGE_MAIN, number, page, &why) == 0)
+            marker = sim_marker_find(page, sizeof(page));
+    if (!marker)
+        return ERR_NOT_FOUND;
+    *marker ^= 1;
+    int rc = image_update_begin(im, &m);
+    rc = rc ? rc : image_update_page(im, IMAGE_MAIN, number, page);
+    rc = rc ? rc : image_update_seal(im);
+    while (rc == 0 && !done)
+        rc = image_update_apply(im, UINT64_MAX, &done);
     return rc;
 }
 
@@ -87,7 +85,7 @@ static void edit_run(struct env_job *job)
     struct err_text why;
 
     if (image_open(x->env, "data/image", &im, &why) == 0 && image_now(im)->index)
-        x->server->differs = digest_edit(im) == 0;
+        (void)page_edit(im);
     image_close(im);
 }
 

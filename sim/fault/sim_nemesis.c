@@ -342,7 +342,7 @@ static bool inject_rot(struct sim *s)
         return true;
     }
     if (prng_chance_ppm(&n->rng, 500000)) { /* repaired from other nodes */
-        n->damaged_one = sim_corrupt_image(s, v, &n->rng);
+        n->damaged_one = v->corrupted = sim_corrupt_image(s, v, &n->rng);
         return n->damaged_one;
     }
     sim_disk_list(c.disk, true, rot_file, &c);
@@ -356,6 +356,19 @@ static bool inject_rot(struct sim *s)
     v->damaged = true;
     v->halt_expected = true;
     host_crash(v->host, HOST_CRASH_PROCESS);
+    return true;
+}
+
+/* Within the same budget as inject_rot, but repeatedly on that node. */
+static bool inject_flip(struct sim *s)
+{
+    struct sim_nemesis *n = s->nemesis;
+    struct sim_server *v = prng_chance_ppm(&n->rng, 500000) ? sim_leader(s) : draw_server(s, true);
+
+    if (!v || !v->open || (n->damaged_one && !v->corrupted) || sim_wipe_pending(s) ||
+        !sim_flip(v, &n->rng))
+        return false;
+    n->damaged_one = v->corrupted = true;
     return true;
 }
 
@@ -413,6 +426,8 @@ static bool inject(struct sim *s, enum sim_family f)
         return inject_disk_once(s, SIM_ONCE_STALL);
     case SIM_FAMILY_ROT:
         return inject_rot(s);
+    case SIM_FAMILY_FLIP:
+        return inject_flip(s);
     case SIM_FAMILY_WALL_JUMP:
         return inject_wall_jump(s);
     case SIM_FAMILY_STOP:
@@ -463,6 +478,7 @@ static void next_injection(void *ctx)
     if (world_tracing(s->world))
         world_trace(s->world, "nemesis %s", sim_family_name(f));
     world_note(s->world, "nemesis", (uint64_t)f, 0);
+    s->disturbed = true;
     s->result->families[f] += inject(s, f);
     world_after(s->world,
                 prng_range(&n->rng, s->plan.fault_every_ns / 10, 2 * s->plan.fault_every_ns),

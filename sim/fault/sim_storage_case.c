@@ -312,15 +312,15 @@ static bool leads(const struct sim_server *v)
     return view.role == RAFT_LEADER;
 }
 
-/* A write that uses space in the log and changes no data. Returns -1 or 0 without a response. */
+/* A write that uses space in the log and changes no row that a client reads. Returns -1 or 0
+ * without a response. */
 static int fill(struct sim *s, struct sim_server *v, bool *for_space)
 {
-    static char body[FULL_BYTES + 100];
+    char body[100];
     int status = 0;
 
-    int n = snprintf(body, sizeof(body), "[\"UPDATE kv SET v=v WHERE k=-1 /* ");
-    memset(body + n, 'x', FULL_BYTES);
-    memcpy(body + n + FULL_BYTES, " */\"]", sizeof(" */\"]"));
+    (void)snprintf(body, sizeof(body), "[\"REPLACE INTO child VALUES(2,NULL,randomblob(%d))\"]",
+                   FULL_BYTES);
     char *answer =
         sim_single_request(s, v, "POST", "/db/execute?timeout=3s", body, 5 * ENV_S_NS, &status);
     *for_space = answer && strstr(answer, "no space left");

@@ -143,6 +143,19 @@ static bool check_unchanged(struct sight *s, const struct sim_client_op *d)
                   (ULL)d->number, (ULL)d->wait_index, (ULL)row, (ULL)before->raft_index);
 }
 
+/* Checks that a committed transaction has read the state directly before its own row. */
+static bool check_serial(struct sight *s, const struct sim_client_op *d)
+{
+    uint64_t before = s->row_of[d->number] - 1;
+
+    evaluated(s, SIM_C13);
+    if (s->unsure[before][d->read_key] || s->values[before][d->read_key] == d->expected)
+        return true;
+    return REFUSE(s, SIM_C13, "transaction %llu read %lld of key %u, but committed after %lld",
+                  (ULL)d->number, (long long)d->expected, d->read_key,
+                  (long long)s->values[before][d->read_key]);
+}
+
 static bool check_write(struct sight *s, const struct sim_client_op *d)
 {
     uint32_t times = s->times[d->number];
@@ -177,6 +190,8 @@ static bool check_write(struct sight *s, const struct sim_client_op *d)
             sim_client_op_name(d->kind), (ULL)d->number, d->key, (long long)d->value,
             d->swapped ? "found" : "did not find", (long long)d->expected, (ULL)row,
             (long long)s->values[row - 1][d->key]);
+    if (times && d->kind == SIM_CLIENT_OP_TRANSACTION)
+        return check_serial(s, d);
     return d->kind != SIM_CLIENT_OP_UNCHANGED || times == 0 || check_unchanged(s, d);
 }
 
@@ -201,6 +216,10 @@ static bool check_read(struct sight *s, const struct sim_client_op *d)
         return REFUSE(s, SIM_C3, "read %llu of key %u saw %lld after %llu rows, where it was %lld",
                       (ULL)d->number, d->key, (long long)d->value, (ULL)d->position,
                       (long long)s->values[d->position][d->key]);
+    uint64_t last = d->position ? s->o->ledger[d->position - 1] : 0;
+    if (last && d->last_write && last != d->last_write)
+        return REFUSE(s, SIM_C3, "read %llu saw write %llu in row %llu, which belongs to %llu",
+                      (ULL)d->number, (ULL)d->last_write, (ULL)d->position, (ULL)last);
     return true;
 }
 
@@ -388,6 +407,26 @@ static bool check_reads(struct sight *s)
     return true;
 }
 
+/* ---- S7 -------------------------------------------------------------------------------------- */
+
+/* No response may show a row before Raft has committed it. */
+static bool check_committed(struct sight *s)
+{
+    for (size_t i = 0; i < s->o->count; i++) {
+        const struct sim_client_op *d = &s->o->client_ops[i];
+        uint64_t row = binds(d) ? row_of(s, d) : 0;
+        const struct sim_client_op *write = row ? s->by_number[s->o->ledger[row - 1]] : NULL;
+        if (!write || !write->committed_ns)
+            continue;
+        evaluated(s, SIM_S7);
+        if (d->return_ns < write->committed_ns)
+            return REFUSE(s, SIM_S7, "%s %llu showed row %llu at %llu us, committed at %llu us",
+                          sim_client_op_name(d->kind), (ULL)d->number, (ULL)row,
+                          (ULL)(d->return_ns / 1000), (ULL)(write->committed_ns / 1000));
+    }
+    return true;
+}
+
 /* ---- C6 -------------------------------------------------------------------------------------- */
 
 /* In the order of rows, the numbers that one queue assigned must increase. */
@@ -429,7 +468,7 @@ static bool check_all(struct sight *s)
     qsort(by_end, n, sizeof(*by_end), compare_returns);
     bool good = ledger_replay(s) && check_writes(s) && check_reads(s) &&
                 check_times(s, by_start, by_end) && check_nodes(s, by_start, by_end) &&
-                check_queues(s);
+                check_committed(s) && check_queues(s);
     free(by_start);
     free(by_end);
     return good;

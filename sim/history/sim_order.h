@@ -20,15 +20,19 @@
     X(MIXED, "mixed")     /* WRITE and a SELECT of the written value in one request */             \
     X(ABORTED, "aborted") /* WRITE, then a statement that fails: everything is rolled back */      \
     X(KEYED, "keyed")     /* WRITE with an idempotency key, repeated until its result is known */  \
-    X(CONDITION, "condition") /* SWAP by if=, is= */                                               \
-    X(UNCHANGED, "unchanged") /* WRITE by if_index= */                                             \
-    X(QUEUED, "queued")       /* a row of the ledger through a write queue */                      \
-    X(AWAITED, "awaited")     /* as QUEUED, with wait */                                           \
+    X(CONDITION, "condition")     /* SWAP by if=, is= */                                           \
+    X(UNCHANGED, "unchanged")     /* WRITE by if_index= */                                         \
+    X(BULK, "bulk")               /* WRITE that also replaces many pages */                        \
+    X(TEMPORARY, "temporary")     /* WRITE through a temporary table */                            \
+    X(TRANSACTION, "transaction") /* over several requests: reads read_key, then WRITE */          \
+    X(QUEUED, "queued")           /* a row of the ledger through a write queue */                  \
+    X(AWAITED, "awaited")         /* as QUEUED, with wait */                                       \
     X(LOAD,                                                                                        \
       "load") /* replaces the database: the first `key` keys := value + key, an empty ledger */    \
     X(READ, "read")           /* reads one key, at any level */                                    \
     X(FRESH, "fresh")         /* level none, with freshness */                                     \
     X(CAUGHT_UP, "caught_up") /* level none, after an index is applied */                          \
+    X(SNAPSHOT, "snapshot")   /* READ in a transaction that changes nothing */                     \
     X(LARGE, "large")         /* reads many rows, at any level */
 enum sim_client_op_kind {
 #define SIM_CLIENT_OP_ENUM_(name, text) SIM_CLIENT_OP_##name,
@@ -60,10 +64,13 @@ struct sim_client_op {
     uint64_t incarnation; /* incarnation of that node */
     uint32_t key, attempts;
     int64_t value, expected; /* OK reads: the returned value */
+    uint32_t read_key;       /* TRANSACTION: it has read `expected` there */
     bool swapped;            /* SWAP, CONDITION, UNCHANGED that are OK: it took effect */
     /* From the response; 0: not reported. */
     uint64_t position, raft_index, sequence;
+    uint64_t last_write; /* reads: number of the write in the last row of the ledger */
     /* For the checks. */
+    uint64_t committed_ns; /* writes: when Raft committed raft_index; 0: unknown */
     /* Weak reads: the lowest index that a leader of that period had applied at the request. */
     uint64_t leader_index;
     uint64_t wait_index; /* CAUGHT_UP */

@@ -1,10 +1,10 @@
-/* sim_raft.c — oracles R1–R11, P5 and L2 (simulation.md §18.2), run after every event.
+/* sim_raft.c — oracles R1–R11, P5, S1, S5 and L2 (simulation.md §18.2), run after every event.
  *
  * Some tables are kept across restarts of a node: the leader of each term, the vote of each node
  * and term, the term of each committed index, the term before each (index, term), a checksum of the
- * entry at each (index, term), and the digest after each applied index. The log of each node is
- * mirrored as an array of terms, so that a truncation is found without scanning the whole log: by
- * R3 two logs that agree at one index agree at all lower ones. */
+ * entry at each (index, term), and the checksum of the database at each index. The log of each node
+ * is mirrored as an array of terms, so that a truncation is found without scanning the whole log:
+ * by R3 two logs that agree at one index agree at all lower ones. */
 #include "sim_int.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -74,10 +74,11 @@ struct sim_raft_watch {
     struct map votes;         /* (server + 1, term) → candidate */
     struct map previous;      /* (index, term) → term of index - 1, plus 1 */
     struct map entries;       /* (index, term) → checksum, plus 1 */
-    struct map digests;       /* index → digest */
+    struct map checksums;     /* index → checksum of the database */
     uint64_t *committed;      /* term of the entry, by index */
     uint64_t *committed_when; /* term of the node that committed it first */
-    uint64_t committed_cap, committed_when_cap, committed_last;
+    uint64_t *committed_ns;   /* time of that */
+    uint64_t committed_cap, committed_when_cap, committed_ns_cap, committed_last;
 };
 
 void sim_raft_watch_create(struct sim *s)
@@ -95,9 +96,10 @@ void sim_raft_watch_destroy(struct sim *s)
     free(w->votes.rows);
     free(w->previous.rows);
     free(w->entries.rows);
-    free(w->digests.rows);
+    free(w->checksums.rows);
     free(w->committed);
     free(w->committed_when);
+    free(w->committed_ns);
     free(w);
 }
 
@@ -163,6 +165,11 @@ void sim_raft_forced(struct sim *s)
 uint64_t sim_raft_committed_term(const struct sim *s, uint64_t index)
 {
     return index <= s->watch->committed_last ? s->watch->committed[index] : 0;
+}
+
+uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index)
+{
+    return index <= s->watch->committed_last ? s->watch->committed_ns[index] : 0;
 }
 
 /* ---- R1, R4 ---------------------------------------------------------------------------------- */
@@ -331,9 +338,11 @@ static void committed_record(struct sim *s, struct sim_server *v, const struct r
 
     reserve(&w->committed, &w->committed_cap, upto + 1);
     reserve(&w->committed_when, &w->committed_when_cap, upto + 1);
+    reserve(&w->committed_ns, &w->committed_ns_cap, upto + 1);
     for (uint64_t i = w->committed_last + 1; i <= upto; i++) {
         w->committed[i] = raft_term_at(r, i);
         w->committed_when[i] = term;
+        w->committed_ns[i] = world_now_ns(s->world);
         s->result->commits++;
     }
     if (upto > w->committed_last)
@@ -444,6 +453,19 @@ static void check_quorum_contact(struct sim *s, struct sim_server *v, const stru
                     (unsigned long long)((now - m->contact_at_ns) / ENV_MS_NS));
 }
 
+/* ---- S5 -------------------------------------------------------------------------------------- */
+
+/* A repair from another node would hide a wrong page from all other oracles. */
+static void check_undamaged(struct sim *s, struct sim_server *v)
+{
+    struct node_counters counters;
+
+    node_counters_get(v->node, &counters);
+    sim_evaluated(s, SIM_S5);
+    if (counters.repairs_begun && !v->corrupted && !v->damaged)
+        sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
+}
+
 static void inspect_server(struct sim *s, struct sim_server *v)
 {
     struct mirror *m = &s->watch->nodes[v->at];
@@ -457,8 +479,10 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     m->calls = calls;
     m->leads_commit = false;
     raft_view_get(r, &view);
-    if (m->inspections++ % 64 == 0)
+    if (m->inspections++ % 64 == 0) {
         node_check(v->node);
+        check_undamaged(s, v);
+    }
     if (!m->seen)
         check_acked(s, v, r, &view);
     m->seen = true;
@@ -497,7 +521,7 @@ void sim_raft_inspect(struct sim *s)
 
 /* ---- notifications of other files ------------------------------------------------------------ */
 
-void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint64_t digest)
+void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint64_t checksum)
 {
     struct mirror *m = &s->watch->nodes[v->at];
     bool fresh;
@@ -507,27 +531,19 @@ void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint6
         sim_violate(s, SIM_R11, "%s applied %llu after %llu", v->name, (unsigned long long)index,
                     (unsigned long long)m->applied);
     m->applied = index;
-    if (v->differs) {
-        uint64_t *right = map_find(&s->watch->digests, index, 0, &fresh);
-        v->differs = fresh || *right != digest; /* digest 0: so far only nodes with changed data
-                                                 * have reported this index */
-        if (fresh)
-            *right = 0;
-        return;
-    }
-    uint64_t *known = map_find(&s->watch->digests, index, 0, &fresh);
-    if (fresh || *known == 0) {
-        *known = digest;
+    uint64_t *known = map_find(&s->watch->checksums, index, 0, &fresh);
+    if (fresh) {
+        *known = checksum;
         return;
     }
     sim_evaluated(s, SIM_S1);
-    if (*known != digest)
-        sim_violate(s, SIM_S1, "%s has digest %016llx at index %llu, elsewhere it is %016llx",
-                    v->name, (unsigned long long)digest, (unsigned long long)index,
+    if (*known != checksum)
+        sim_violate(s, SIM_S1, "%s has checksum %016llx at index %llu, elsewhere it is %016llx",
+                    v->name, (unsigned long long)checksum, (unsigned long long)index,
                     (unsigned long long)*known);
 }
 
-void sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc)
+bool sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc)
 {
     bool fresh;
     uint64_t *known = map_find(&s->watch->entries, index, term, &fresh);
@@ -538,6 +554,7 @@ void sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t 
     else if (*known != (uint64_t)crc + 1)
         sim_violate(s, SIM_R3, "entry %llu of term %llu was sent with two different contents",
                     (unsigned long long)index, (unsigned long long)term);
+    return fresh;
 }
 
 void sim_raft_acked(struct sim *s, struct sim_server *v, uint64_t index, uint64_t term)

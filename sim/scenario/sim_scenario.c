@@ -34,6 +34,10 @@ void sim_scenario_draw(struct sim_plan *p, const struct sim_scenario *sc, uint64
     p->scenario = sc;
     p->client_count = 2;
     p->think_ns = 400 * ENV_MS_NS;
+    p->transaction_client_count = 1;
+    p->holder_idle_ms = 10; /* far below the limits of the scripts */
+    p->holder_ms = 20;
+    p->bulk_rows_max = 3;
     p->loads = false;
     p->storage_case = SIM_STORAGE_CASE_NONE;
     if (p->heartbeat_timeout_ms > HEARTBEAT_MAX_MS)

@@ -173,6 +173,7 @@ void sim_script_play(struct sim *s, const struct sim_scenario *sc)
     struct sim_script g;
 
     stage_set(&g, s);
+    s->disturbed = true;
     struct sim_server *leader = sim_script_leader(&g);
     if (leader)
         sc->play(&g, leader);

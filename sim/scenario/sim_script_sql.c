@@ -1,5 +1,5 @@
 /* sim_script_sql.c — scenarios with a statement that takes long or never ends, at the same time as
- * other writes (docs/decisions/0011). */
+ * other writes. */
 #include "sim_scenario.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,8 +44,7 @@ static struct sim_server *any_server(struct sim_script *g, struct sim_server *le
 
 /* ---- a long write ---------------------------------------------------------------------------- */
 
-/* Other writes wait and do not fail, and the term stays. The same must hold while the followers
- * execute the statement. */
+/* Other writes wait and do not fail, and the term stays. */
 static void play_long(struct sim_script *g, struct sim_server *leader)
 {
     struct sim *s = g->sim;

@@ -94,6 +94,12 @@ static void set(struct sim_client_op *d, const char *name, const char *value)
         d->survived = number != 0;
     else if (strcmp(name, "key") == 0)
         d->key = (uint32_t)number;
+    else if (strcmp(name, "read") == 0)
+        d->read_key = (uint32_t)number;
+    else if (strcmp(name, "last") == 0)
+        d->last_write = number;
+    else if (strcmp(name, "committed") == 0)
+        d->committed_ns = number;
     else if (strcmp(name, "node") == 0)
         d->server = (uint32_t)number;
     else if (strcmp(name, "life") == 0)

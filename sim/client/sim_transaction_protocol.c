@@ -1,0 +1,145 @@
+/* sim_transaction_protocol.c — encodes the requests of transactions and parses their responses
+ * (sim_transaction_protocol.h). */
+#include "sim_transaction_protocol.h"
+#include <cjson/cJSON.h>
+#include <rq/util/assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { BODY_MAX = SIM_STATEMENTS_MAX * (SIM_SQL_MAX + 4) + SIM_HANDLE_MAX };
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static void stream_put(const struct sim_session *x, const char *sql, bool closes,
+                       struct sim_http_request *q)
+{
+    const char *quote = x->handle[0] ? "\"" : "";
+    char body[BODY_MAX];
+
+    (void)snprintf(
+        body, sizeof(body),
+        "{\"baton\":%s%s%s,\"requests\":[{\"type\":\"execute\",\"stmt\":{\"sql\":\"%s\"}}%s]}",
+        quote, x->handle[0] ? x->handle : "null", quote, sql,
+        closes ? ",{\"type\":\"close\"}" : "");
+    q->len = 0;
+    sim_http_request_add(q, "POST", "/v2/pipeline", "", body);
+}
+
+static void transaction_put(const struct sim_session *x, const char *action, const char *header,
+                            const char *body, struct sim_http_request *q)
+{
+    char target[SIM_HANDLE_MAX + 64];
+
+    (void)snprintf(target, sizeof(target), "/db/transaction%s%s%s", x->handle[0] ? "/" : "",
+                   x->handle, action);
+    q->len = 0;
+    sim_http_request_add(q, "POST", target, header, body);
+}
+
+void sim_session_begin(const struct sim_session *x, enum sim_mode mode, struct sim_http_request *q)
+{
+    static const char *const statements[] = {"BEGIN IMMEDIATE", "BEGIN",
+                                             "BEGIN TRANSACTION READONLY"};
+    static const char *const parameters[] = {"", "?mode=deferred", "?mode=read"};
+
+    if (x->stream)
+        stream_put(x, statements[mode], false, q);
+    else
+        transaction_put(x, parameters[mode], "", "", q);
+}
+
+void sim_session_execute(const struct sim_session *x, char (*sql)[SIM_SQL_MAX], uint32_t count,
+                         struct sim_http_request *q)
+{
+    char body[BODY_MAX] = "[";
+    size_t len = 1;
+
+    ASSERT(count >= 1 && count <= (x->stream ? 1 : SIM_STATEMENTS_MAX));
+    if (x->stream) {
+        stream_put(x, sql[0], false, q);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        len += (size_t)snprintf(body + len, sizeof(body) - len, "\"%s\"%c", sql[i],
+                                i + 1 < count ? ',' : ']');
+    transaction_put(x, "", "", body, q);
+}
+
+void sim_session_commit(const struct sim_session *x, uint64_t key, struct sim_http_request *q)
+{
+    char header[64] = "";
+
+    if (key)
+        (void)snprintf(header, sizeof(header), "Idempotency-Key: op-%llu\r\n",
+                       (unsigned long long)key);
+    if (x->stream)
+        stream_put(x, "COMMIT", true, q);
+    else
+        transaction_put(x, "/commit?raft_index", header, "", q);
+}
+
+void sim_session_rollback(const struct sim_session *x, struct sim_http_request *q)
+{
+    if (x->stream)
+        stream_put(x, "ROLLBACK", true, q);
+    else
+        transaction_put(x, "/rollback", "", "", q);
+}
+
+/* ---- responses ------------------------------------------------------------------------------- */
+
+static const cJSON *member(const cJSON *object, const char *name)
+{
+    return cJSON_GetObjectItemCaseSensitive(object, name);
+}
+
+/* A stream has integers as {"value":"1"}. */
+static int64_t integer_of(const cJSON *value)
+{
+    const char *text = cJSON_GetStringValue(member(value, "value"));
+
+    return text ? strtoll(text, NULL, 10) : cJSON_IsNumber(value) ? (int64_t)value->valuedouble : 0;
+}
+
+static void fail(struct sim_results *out, const char *text)
+{
+    out->failed = true;
+    out->unchanged = strstr(text, SIM_NOTHING_CHANGED) != NULL;
+    (void)snprintf(out->error, sizeof(out->error), "%s", text);
+}
+
+static void result_read(const cJSON *result, bool stream, struct sim_results *out)
+{
+    const cJSON *error = member(result, "error");
+    const cJSON *rows = stream ? member(member(member(result, "response"), "result"), "rows")
+                               : member(result, "values");
+
+    if (error) {
+        const char *text = cJSON_GetStringValue(stream ? member(error, "message") : error);
+        fail(out, text ? text : "");
+        return;
+    }
+    for (int i = 0; i < SIM_COLUMNS_MAX; i++)
+        out->rows[out->count][i] = integer_of(cJSON_GetArrayItem(cJSON_GetArrayItem(rows, 0), i));
+    out->count++;
+}
+
+void sim_session_read(struct sim_session *x, const struct sim_answer *a, struct sim_results *out)
+{
+    cJSON *body = cJSON_Parse(a->body);
+    const char *handle = cJSON_GetStringValue(member(body, x->stream ? "baton" : "transaction"));
+    const cJSON *results = member(body, "results");
+    int count = cJSON_GetArraySize(results), count_max = x->stream ? 1 : SIM_STATEMENTS_MAX;
+
+    memset(out, 0, sizeof(*out));
+    ASSERT(!handle || strlen(handle) < sizeof(x->handle));
+    if (handle || x->stream)
+        (void)snprintf(x->handle, sizeof(x->handle), "%s", handle ? handle : "");
+    if (a->status != 200 || !body || member(body, "error"))
+        fail(out, a->body);
+    for (int i = 0; i < count && i < count_max && !out->failed; i++)
+        result_read(cJSON_GetArrayItem(results, i), x->stream, out);
+    out->unchanged = out->unchanged || a->status == 409;
+    out->raft_index = (uint64_t)integer_of(member(body, "raft_index"));
+    cJSON_Delete(body);
+}

@@ -1,0 +1,72 @@
+/* sim_flip.c — changes bits in the database of a running node: in its pages and its WAL, in memory
+ * or in the page cache of its disk. The bits belong to SIM_MARKER, so reads and backups notice if
+ * the node returns them or passes them on (S3, S6, S2). SQLite's own page cache is not changed,
+ * because no checksum protects it. Called by sim_nemesis.c. */
+#include "env/sim_mem.h"
+#include "sim_int.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { MARKER_BYTES = sizeof(SIM_MARKER) - 1, CHUNK_BYTES = 64 * 1024 /* of a file in memory */ };
+
+struct flips {
+    struct prng *rng;
+    struct sim_disk *disk;
+    const char *path; /* NULL: the bytes are in memory */
+    uint32_t ppm;     /* share of the markers that are changed */
+    uint32_t count;
+};
+
+uint8_t *sim_marker_find(uint8_t *bytes, size_t len)
+{
+    for (size_t at = 0; at + MARKER_BYTES <= len; at++)
+        if (bytes[at] == SIM_MARKER[0] && memcmp(bytes + at, SIM_MARKER, MARKER_BYTES) == 0)
+            return bytes + at;
+    return NULL;
+}
+
+static void markers_flip(struct flips *f, uint8_t *bytes, size_t len)
+{
+    for (uint8_t *at = bytes; (at = sim_marker_find(at, len - (size_t)(at - bytes))); at++) {
+        if (!prng_chance_ppm(f->rng, f->ppm))
+            continue;
+        size_t offset = (size_t)(at - bytes) + (size_t)prng_below(f->rng, MARKER_BYTES);
+        unsigned bit = (unsigned)prng_below(f->rng, 7);
+        bytes[offset] = (uint8_t)(bytes[offset] ^ 1U << bit);
+        f->count += !f->path || sim_disk_flip_cached(f->disk, f->path, offset, bit) == 0;
+    }
+}
+
+static void block_seen(void *ctx, uint8_t *bytes, size_t len)
+{
+    if (len == CHUNK_BYTES)
+        markers_flip(ctx, bytes, len);
+}
+
+static void file_flip(struct flips *f, const char *path)
+{
+    uint64_t size = 0;
+    size_t got = 0;
+
+    if (sim_disk_cache_size(f->disk, path, &size) || size == 0)
+        return;
+    uint8_t *bytes = malloc(size);
+    f->path = path;
+    if (sim_disk_cache_read(f->disk, path, bytes, size, 0, &got) == 0)
+        markers_flip(f, bytes, got);
+    free(bytes);
+}
+
+bool sim_flip(struct sim_server *v, struct prng *r)
+{
+    struct flips f = {
+        .rng = r, .disk = host_disk(v->host), .ppm = prng_below(r, 2) ? 1000000 : 400000};
+
+    if (v->plan->on_disk) {
+        file_flip(&f, "data/db.sqlite");
+        file_flip(&f, "data/db.sqlite-wal");
+    } else {
+        sim_pool_each(host_pool(v->host), block_seen, &f);
+    }
+    return f.count > 0;
+}
