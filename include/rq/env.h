@@ -89,9 +89,6 @@ struct env_job {
     void (*run)(struct env_job *j);
     /* On the LOOP, exactly once, after run(). It may free or submit j again. */
     void (*done)(struct env_job *j);
-    /* LOG and APPLY: until this time of env_now_ns, run() lets other threads use its core first, at
-     * its start and in env_job_computed. 0: never. */
-    uint64_t yields_until_ns;
     struct env_job *next; /* private */
     struct env *env;      /* private */
     enum env_lane lane;   /* private */

@@ -12,8 +12,7 @@
  * a missing one. A failure is logged and counted; the next interval tries again.
  *
  * Requests of clients have priority: after each step of a copy, the service pauses for as long as
- * the step took. While clients write at a high rate, the pauses of the compression are longer.
- * Those of the copy are not, because the WAL grows until it ends. */
+ * the step took. */
 #include "auto_backup.h"
 
 #include <rq/archive.h>
@@ -37,8 +36,6 @@ enum {
     COPY_ATTEMPTS = 10,
     COPY_PAUSE_MS = 500,
     REST_MAX_MS = 200,
-    BUSY_ENTRY_US = 1000, /* a node is busy if it applies more than one entry in this time */
-    BUSY_REST_FACTOR = 8,
     SPACE_CHECK_BYTES = 16 * 1024 * 1024,
     STEP_BYTES = 1024 * 1024,
     SLICE_BYTES =
@@ -78,9 +75,7 @@ struct auto_backup {
     enum state state;
     struct env_timer timer; /* the next check for a change */
     struct env_timer pause; /* the next step of a copy */
-    struct {
-        uint64_t ns, index; /* time and applied index at its start */
-    } step;
+    uint64_t step_began_ns;
     struct env_turn stop_turn;
     void (*stopped)(void *ctx);
     void *stopped_ctx;
@@ -393,7 +388,7 @@ static void copy_begin(struct auto_backup *b)
     };
     struct buf payload;
     b->copied = b->compressed = b->packed_bytes = b->written = b->checked = 0;
-    b->step.ns = env_now_ns(b->env);
+    b->step_began_ns = env_now_ns(b->env);
     b->copy_rc = 0;
     b->state = COPYING;
     buf_init(&payload, PATH_BYTES);
@@ -486,19 +481,15 @@ static void compared(struct auto_backup *b)
 /* Starts the next step of the copy after a pause. */
 static void step_later(struct auto_backup *b)
 {
-    uint64_t took_ns = env_now_ns(b->env) - b->step.ns;
+    uint64_t took_ns = env_now_ns(b->env) - b->step_began_ns;
     uint64_t most_ns = REST_MAX_MS * ENV_MS_NS;
-    uint64_t entries = node_export_position(b->node).index - b->step.index;
-    bool yields = b->state == COMPRESSING && entries * BUSY_ENTRY_US > took_ns / 1000;
-    uint64_t rest_ns = yields ? took_ns * BUSY_REST_FACTOR : took_ns;
-    env_timer_arm(&b->pause, rest_ns < most_ns ? rest_ns : most_ns);
+    env_timer_arm(&b->pause, took_ns < most_ns ? took_ns : most_ns);
 }
 
 static void step_next(struct env_timer *t)
 {
     struct auto_backup *b = t->ctx;
-    b->step.ns = env_now_ns(b->env);
-    b->step.index = node_export_position(b->node).index;
+    b->step_began_ns = env_now_ns(b->env);
     if (b->state == COPYING)
         node_request_next_part(b->node, b->ticket);
     else
@@ -538,7 +529,7 @@ static void written(struct auto_backup *b)
     } else if (b->settings.no_compress) {
         upload(b);
     } else {
-        b->step.ns = env_now_ns(b->env);
+        b->step_began_ns = env_now_ns(b->env);
         submit(b, COMPRESSING, compress_run);
     }
 }

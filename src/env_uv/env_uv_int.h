@@ -56,11 +56,8 @@ enum uv_loop_state {
 };
 
 struct uv_load {
-    unsigned inputs;        /* reads of sockets in this iteration */
-    uint64_t high_until_ms; /* loop time */
-    uintptr_t stream;       /* the last one with input */
-    uint64_t series;        /* its inputs in a row, without a job of LOG or APPLY */
-    unsigned polls_skipped, poll_backoff;
+    unsigned inputs;               /* reads of sockets in this iteration */
+    uint64_t high_until_ms;        /* loop time */
     atomic_uint_fast64_t input_ms; /* loop time of the last input; read by READ threads */
 };
 
@@ -215,7 +212,6 @@ void uv_env_jobs_release_held(struct uv_env *u);
 bool uv_env_jobs_allow_sleep(struct uv_env *u);
 /* After each poll: call done() of completed jobs. */
 void uv_env_jobs_deliver(struct uv_env *u);
-void uv_env_serial_job_run(struct env_job *j); /* a thread of LOG or APPLY */
 void uv_env_job_computed(struct env *e, uint64_t steps);
 void uv_env_jobs_wake_loop(struct uv_env *u); /* any thread; no effect unless it waits */
 void uv_env_read_job_submit(struct uv_env *u, struct env_job *j);
@@ -233,10 +229,9 @@ void uv_env_batch_run(struct uv_env *u, struct uv_batch *b);
 void uv_env_batches_fini(struct uv_env *u);
 
 /* load.c */
-void uv_env_load_input(struct uv_env *u, const void *stream); /* bytes have arrived */
-bool uv_env_load_is_high(struct uv_env *u);                   /* call after each iteration */
-void uv_env_load_poll(struct uv_env *u);                      /* call before the loop blocks */
-void uv_env_load_yield(struct uv_env *u);                     /* call often in a long job */
+void uv_env_load_input(struct uv_env *u);   /* bytes have arrived */
+bool uv_env_load_is_high(struct uv_env *u); /* call after each iteration */
+void uv_env_load_yield(struct uv_env *u);   /* call often in a long job */
 
 /* file.c — blocking; only for lane threads */
 int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out);

@@ -7,12 +7,10 @@
  * If a job completes in the turn that submitted it, its done() is delayed to the next turn, after
  * the end-of-turn hooks. */
 #include "env_uv_int.h"
-#include <sched.h>
 
 /* A step of env_job_computed takes 10 to 30 ns. */
 enum { LONG_STEPS = 10 * 1000, YIELD_STEPS = 3 * 1000 };
-static _Thread_local uint64_t steps_to_yield;  /* allowed global; 0: not a thread of READ */
-static _Thread_local uint64_t yields_until_ns; /* allowed global; of the running job */
+static _Thread_local uint64_t steps_to_yield; /* allowed global; 0: not a thread of READ */
 
 void uv_job_queue_push(struct uv_job_queue *q, struct env_job *j)
 {
@@ -93,23 +91,8 @@ void uv_env_jobs_wake_loop(struct uv_env *u)
         (void)uv_async_send(&u->finished_async);
 }
 
-static void yield_if_allowed(void)
-{
-    if (yields_until_ns != 0 && uv_hrtime() < yields_until_ns)
-        (void)sched_yield();
-}
-
-void uv_env_serial_job_run(struct env_job *j)
-{
-    yields_until_ns = j->yields_until_ns;
-    yield_if_allowed();
-    j->run(j);
-    yields_until_ns = 0;
-}
-
 void uv_env_job_computed(struct env *e, uint64_t steps)
 {
-    yield_if_allowed();
     if (steps_to_yield > steps) {
         steps_to_yield -= steps;
     } else if (steps_to_yield > 0) {

@@ -33,8 +33,6 @@ static void on_prepare(uv_prepare_t *handle)
     uv_env_streams_send(u);
     if (uv_env_round_has_work(u) || (u->serial_jobs > 0 && !u->workers.keeps_loop))
         uv_env_turn_again(u);
-    else
-        uv_env_load_poll(u);
 }
 
 static void on_check(uv_check_t *handle)

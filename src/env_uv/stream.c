@@ -156,7 +156,7 @@ static bool wants_data(const struct uv_stream *s)
 
 static void deliver(struct uv_stream *s, struct slice bytes)
 {
-    uv_env_load_input(s->u, s);
+    uv_env_load_input(s->u);
     s->short_input = bytes.len < UV_BATCH_TRANSFER_BYTES;
     if (wants_data(s))
         s->base.events->data(s->base.ctx, bytes);

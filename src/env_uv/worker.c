@@ -160,7 +160,7 @@ static void worker_main(void *arg)
             wake_one(w);
         woken_by = j ? -1 : wait_for_work(u);
         if (j)
-            uv_env_serial_job_run(j);
+            j->run(j);
         uv_mutex_lock(&w->mutex);
         if (j)
             job_ended(u, j);
@@ -183,7 +183,6 @@ void uv_env_job_submit(struct env *e, enum env_lane lane, struct env_job *j)
         return;
     }
     u->serial_jobs++;
-    u->load.series = 0;
     uv_mutex_lock(&w->mutex);
     uv_job_queue_push(&w->lanes[lane].queue, j);
     uv_mutex_unlock(&w->mutex);

@@ -280,36 +280,3 @@ void contract_alarm_is_that_of_the_earliest_timer(struct contract *c)
         env_timer_disarm(&timers[i]);
     CHECK(fired == 0);
 }
-
-static _Thread_local unsigned yields;
-
-/* Replaces the function of the C library. */
-int sched_yield(void)
-{
-    yields++;
-    return 0;
-}
-
-static void compute(struct env_job *j)
-{
-    unsigned before = yields;
-
-    env_job_computed(j->env, 1000);
-    CHECK(yields - before == (j->yields_until_ns == UINT64_MAX));
-}
-
-static void computed(struct env_job *j)
-{
-    env_uv_stop(j->env);
-}
-
-void contract_job_yields_until_its_time(struct contract *c)
-{
-    const uint64_t times[] = {UINT64_MAX, 0, env_now_ns(c->env)};
-
-    for (size_t i = 0; i < sizeof(times) / sizeof(times[0]); i++) {
-        struct env_job j = {.run = compute, .done = computed, .yields_until_ns = times[i]};
-        env_job_submit(c->env, ENV_LANE_APPLY, &j);
-        env_uv_run(c->env);
-    }
-}

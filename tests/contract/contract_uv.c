@@ -235,7 +235,6 @@ static const struct contract_case uv_cases[] = {
      contract_many_inputs_are_high_load_for_a_short_time},
     {"io_uring_can_be_switched_off", contract_io_uring_can_be_switched_off},
     {"alarm_is_that_of_the_earliest_timer", contract_alarm_is_that_of_the_earliest_timer},
-    {"job_yields_until_its_time", contract_job_yields_until_its_time},
     {NULL, NULL},
 };
 

@@ -53,7 +53,6 @@ extern const struct contract_case contract_load_cases[];
 void contract_many_inputs_are_high_load_for_a_short_time(struct contract *c);
 void contract_io_uring_can_be_switched_off(struct contract *c);
 void contract_alarm_is_that_of_the_earliest_timer(struct contract *c);
-void contract_job_yields_until_its_time(struct contract *c);
 
 /* Runs all cases, or those with `only` in their name. Returns the exit status for main. */
 int contract_main(const struct contract_driver *driver, const char *only);
