@@ -110,7 +110,7 @@ static void test_a_refused_request_leaves_no_key(void **state)
 static void test_a_canceled_write_is_never_a_machine_failure(void **state)
 {
     const atomic_bool canceled = true;
-    const struct db_limit limit = {.canceled = &canceled};
+    const struct db_limit limit = {.canceled = &canceled, .deadline_ns = soon().deadline_ns};
 
     (void)state;
     expect_refused(ERR_CANCELED, payload_make('e', ARRAY(ENDLESS "INSERT INTO t SELECT i FROM c")),
