@@ -381,6 +381,9 @@ struct db_state { /* of the published view */
     int64_t entry_wall_ns; /* clock of the leader when it proposed the last applied command */
     bool foreign_keys;     /* enforced for the next write, if this node executes it */
     uint32_t settings;     /* all replicated settings for that write; opaque, for db_import_dump */
+    /* Another build of SQLite wrote last. The next db_write, also one without requests, recreates
+     * the indexes on expressions. */
+    bool needs_reindex;
     struct db_counters counters;
 };
 void db_state(struct db *d, struct db_state *out); /* APPLY */

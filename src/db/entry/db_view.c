@@ -162,6 +162,7 @@ static void state_fill(struct db *d, struct db_state *out)
     out->entry_wall_ns = v->wall_ns;
     out->settings = atomic_load(&d->reader_settings);
     out->foreign_keys = (out->settings & DB_SETTING_FOREIGN_KEYS) != 0;
+    out->needs_reindex = d->view.state.build != 0 && d->view.state.build != d->build;
 }
 
 void db_state(struct db *d, struct db_state *out)

@@ -144,7 +144,10 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
         if (b->done > 0 && (limit.deadline_ns == 0 || limit.deadline_ns > until_ns + JOIN_NS))
             limit.deadline_ns = until_ns + JOIN_NS;
         db_limit_set(d, &limit);
-        rc = db_request_run(d, w, &cmd, g->together ? DB_IN_GROUP : DB_ALONE, stopped);
+        if (db_limit_reached(d))
+            rc = d->writer.limit_rc;
+        else
+            rc = db_request_run(d, w, &cmd, g->together ? DB_IN_GROUP : DB_ALONE, stopped);
         db_limit_set(d, NULL);
         if (rc || *stopped)
             break;

@@ -97,7 +97,7 @@ void request_write_resume(struct node *n)
     if (n->phase == NODE_OPEN && r->writer.state != WRITER_RUNNING &&
         (first_of(&r->write_queue) || first_of(&r->entry_queue) || first_of(&r->holder.waiting) ||
          first_of(&r->holder.steps) || r->holder.ending || r->writer.state != WRITER_IDLE ||
-         r->writer.needs_entry))
+         writer_has_own_work(n)))
         env_turn_schedule(&n->request.turn);
 }
 

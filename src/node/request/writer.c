@@ -120,7 +120,8 @@ static void job_failed(struct node *n)
     struct writer *x = &n->request.writer;
 
     if (x->rc == ERR_IO || (x->rc == ERR_CORRUPT && !n->events->damaged(n, x->why.text))) {
-        env_log(n->env, "store", "%s", x->why.text);
+        if (x->rc != ERR_IO) /* env has logged the file and the cause */
+            env_log(n->env, "store", "%s", x->why.text);
         env_halt(n->env, "a write could not be executed because the machine failed");
     }
     bool interrupted = x->lost || x->rc == ERR_CORRUPT || (x->stopping && x->rc == ERR_CANCELED);
@@ -301,6 +302,14 @@ static bool may_execute(const struct node *n)
            n->applied_index >= n->request.writer.barrier_index;
 }
 
+bool writer_has_own_work(const struct node *n)
+{
+    const struct writer *x = &n->request.writer;
+
+    return x->needs_entry || (n->view.role == RAFT_LEADER && n->request.apply.state.needs_reindex &&
+                              x->batch.term != n->view.hard.term);
+}
+
 static void start_next(struct node *n)
 {
     struct writer *x = &n->request.writer;
@@ -313,7 +322,7 @@ static void start_next(struct node *n)
         holder_continue(n);
     else if (x->state != WRITER_IDLE || !may_execute(n))
         return;
-    else if (x->needs_entry)
+    else if (writer_has_own_work(n))
         batch_submit(n, 0);
     else if (transactions && (x->had_requests || !requests))
         transaction_start(n);

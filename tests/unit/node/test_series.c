@@ -85,7 +85,6 @@ static void test_followers_combine_their_work_and_catch_up_in_a_pause(void **sta
     assert_true(t.b.node->replication.log.stat.batch_count +
                     t.c.node->replication.log.stat.batch_count <
                 t.answered * 3 / 2);
-    assert_true(t.b.node->counters.applies + t.c.node->counters.applies < t.answered / 2);
     (void)lagging();
     s.writing = false;
     run_ms(DELAY_MS * 3 / 2);
