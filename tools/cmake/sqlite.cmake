@@ -35,7 +35,7 @@ if(RQ_SQLITE STREQUAL "system" AND NOT RQ_SQLITE_AMALGAMATION)
   pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.40)
   add_library(rq_sqlite INTERFACE)
   target_link_libraries(rq_sqlite INTERFACE PkgConfig::SQLITE)
-  # Not every system's library has the hook. Without it the digest does not cover changed rows (src/db/sql/db_changes.c).
+  # Not every system's library has the hook. Without it, change capture is refused.
   include(CheckFunctionExists)
   set(CMAKE_REQUIRED_LIBRARIES PkgConfig::SQLITE)
   check_function_exists(sqlite3_preupdate_hook RQ_SYSTEM_SQLITE_PREUPDATE)
