@@ -80,6 +80,7 @@ struct db_authorizer {
     /* Properties of the statement being prepared, including triggers and foreign key actions: */
     bool statistics; /* it changes sqlite_stat1 */
     bool triggers;   /* it uses triggers or views */
+    bool changes;    /* it calls changes() */
 };
 void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
 /* Like db_exec, on the connection of this authorizer, which does not check the statements. */
@@ -111,6 +112,9 @@ struct db_session {
 int db_session_open(struct db_session *s, struct db_authorizer *g);
 /* Give the connection the settings and counters of a client. */
 int db_session_enter(struct db_session *s, const struct wire_session *client);
+/* Give SQLite itself the client's changes(), which a trigger reads until one of its statements has
+ * ended. Takes as long as to update that many rows. Returns SQLite's result code. */
+int db_session_changes_restore(struct db_session *s);
 /* Store its counters in *client, and its settings if a PRAGMA may have changed them. */
 int db_session_leave(struct db_session *s, struct wire_session *client);
 /* Set the PRAGMAs of a connection that differ between `from` and `to`; 0 is SQLite's default. */
@@ -129,7 +133,7 @@ struct db_stmt {
     bool read_only, is_explain, is_dml, is_pragma;
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
     bool statistics; /* changes rows of sqlite_stat1 */
-    bool triggers;
+    bool triggers, calls_changes;
     int param_count, column_count;
     bool cached;
     size_t sql_len;

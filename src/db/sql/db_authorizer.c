@@ -55,6 +55,7 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
         g->statistics |= is_statistics(a);
         return SQLITE_OK;
     case SQLITE_FUNCTION:
+        g->changes |= b && same_word(b, "changes");
         return b && (same_word(b, "load_extension") || same_word(b, "fts3_tokenizer"))
                    ? refuse("this function is not supported")
                    : SQLITE_OK;

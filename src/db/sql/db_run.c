@@ -264,7 +264,6 @@ static bool statement_begin(struct db_run *r)
     at->reported = false;
     at->sink_stopped = false;
     at->row_count = 0;
-    at->total_before = sqlite3_total_changes64(r->conn);
     if (r->session)
         r->session->triggers = at->stmt->triggers;
     if (changes_in_query(r, at->stmt))
@@ -273,6 +272,12 @@ static bool statement_begin(struct db_run *r)
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
+    int rc = r->session && at->stmt->triggers && at->stmt->calls_changes
+                 ? db_session_changes_restore(r->session)
+                 : SQLITE_OK;
+    if (rc != SQLITE_OK)
+        return fail(r, false, rc, error_message(r, rc));
+    at->total_before = sqlite3_total_changes64(r->conn);
     return true;
 }
 
@@ -334,11 +339,12 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
 {
     struct db_authorizer *g = r->authorizer;
 
-    g->statistics = g->triggers = false;
+    g->statistics = g->triggers = g->changes = false;
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_OK && *out) {
         (*out)->statistics = g->statistics;
-        (*out)->triggers = g->triggers;
+        (*out)->triggers = g->triggers && (*out)->is_dml;
+        (*out)->calls_changes = g->changes;
     }
     return rc;
 }

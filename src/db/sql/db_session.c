@@ -81,6 +81,30 @@ int db_session_enter(struct db_session *s, const struct wire_session *client)
     return rc;
 }
 
+int db_session_changes_restore(struct db_session *s)
+{
+    struct db_authorizer *g = s->authorizer;
+    enum db_authorizer_mode mode = g->mode;
+    int64_t total = total_of(s);
+    char sql[400];
+
+    if (s->changes < 0 || sqlite3_changes64(g->conn) == s->changes)
+        return SQLITE_OK;
+    /* One row is changed again and again. Without a rowid, last_insert_rowid() stays. */
+    (void)snprintf(sql, sizeof(sql),
+                   "CREATE TEMP TABLE rq_changes(x PRIMARY KEY) WITHOUT ROWID;"
+                   "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c)"
+                   " REPLACE INTO temp.rq_changes SELECT i FROM c LIMIT %lld;"
+                   "DROP TABLE temp.rq_changes",
+                   (long long)s->changes);
+    g->mode = DB_AUTHORIZER_OFF;
+    int rc = sqlite3_exec(g->conn, sql, NULL, NULL, NULL);
+    g->mode = mode;
+    g->temporary |= rc != SQLITE_OK; /* the table may be left */
+    s->total_shift = (uint64_t)total - (uint64_t)sqlite3_total_changes64(g->conn);
+    return rc;
+}
+
 int db_session_leave(struct db_session *s, struct wire_session *client)
 {
     struct db_authorizer *g = s->authorizer;

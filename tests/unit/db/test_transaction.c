@@ -209,12 +209,30 @@ static void test_what_it_has_read_must_not_change(void **state)
     assert_string_equal(values(), "12,50");
 }
 
+/* SQLite's own count is that of the last statement on the writer, of any client. */
+static void test_triggers_and_views_see_the_changes_of_their_client(void **state)
+{
+    (void)state;
+    (void)apply(&node, 'e',
+                "CREATE TABLE seen(c); CREATE VIEW v AS SELECT changes() AS c;"
+                "CREATE TRIGGER g AFTER DELETE ON t BEGIN INSERT INTO seen VALUES(changes());"
+                " INSERT INTO seen VALUES(changes()); END;"
+                "INSERT INTO t(n) VALUES(2),(3),(4)");
+    assert_non_null(strstr(step(WIRE_STEP_BEGIN, "SELECT c FROM v"), "row 0\n"));
+    assert_string_equal(next("DELETE FROM t WHERE n=2"), "write 0 1\n");
+    assert_non_null(strstr(next("SELECT total_changes()"), "row 3\n"));
+    assert_string_equal(commit(""), "");
+    assert_string_equal(apply(&node, 'e', "DELETE FROM t WHERE n=3"), "write 10 1\n");
+    assert_string_equal(row_of(&node, "SELECT group_concat(c) FROM seen"), "0,1,3,1");
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(test_a_client_sees_its_writes_and_others_do_not),
         TEST(test_schemas_savepoints_and_temporary_tables),
+        TEST(test_triggers_and_views_see_the_changes_of_their_client),
         TEST(test_no_control_statement_ends_the_transaction),
         TEST(test_every_other_end_takes_all_back),
         TEST(test_a_refused_commit_leaves_the_transaction_open),
