@@ -449,7 +449,14 @@ static UNUSED void expect_log_is_complete(struct node_db *leader)
     fake_image_fini(&image);
 }
 
-/* The results of the requests must not depend on random numbers or on the node. */
+/* SQLite reads sqlite_stat1 when a connection loads the schema, and with ANALYZE. After any other
+ * change of the statistics, a writer that has stayed open has other query plans than a new one, and
+ * a LIMIT without ORDER BY can select other rows. Both are correct. This statement makes them equal
+ * (sqlite.org/lang_analyze.html). */
+#define STATISTICS_RELOAD "ANALYZE sqlite_schema"
+
+/* The results of the requests must not depend on random numbers, on the node, or on statistics that
+ * were changed without STATISTICS_RELOAD. */
 static UNUSED void replica_lead(const struct replica_log *l, const struct replica *v)
 {
     struct replica_run *r = replica_begin(l, v);

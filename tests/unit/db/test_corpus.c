@@ -381,6 +381,8 @@ static void corpus_add(struct replica_log *l, size_t i, const char *key)
     const char *sql[8];
     size_t n = 0;
 
+    if (repeatable && strstr(corpus[i].sql[0], "SET mark="))
+        sql[n++] = STATISTICS_RELOAD;
     for (size_t k = 0; k < 8 && corpus[i].sql[k]; k++)
         if (!repeatable || !depends_on_leader(corpus[i].sql[k]))
             sql[n++] = corpus[i].sql[k];
