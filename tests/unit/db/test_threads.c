@@ -1,13 +1,13 @@
 /* test_threads.c — runs reader threads concurrently with the writer, as the real program does. No
- * read fails or returns a partial commit. The WAL stays bounded although a read is always active,
- * because the writer waits up to 20 ms for readers. The bound requires shorter reads, which a busy
- * machine may prevent. */
+ * read fails, or returns a partial commit or a write that is taken back. The WAL stays bounded
+ * although a read is always active, because the writer waits up to 20 ms for readers. The bound
+ * requires shorter reads, which a busy machine may prevent. */
 #include "db_fixture.h"
 #include <pthread.h>
 #include <stdatomic.h>
 #include <time.h>
 
-enum { READERS = 3, WRITES = 1500, WAL_LIMIT = 64 * 1024, LONG_READ_MS = 5 };
+enum { READERS = 3, WRITES = 1500, WAL_LIMIT = 64 * 1024, LONG_READ_MS = 5, LOST_EVERY = 7 };
 
 static struct node_db node;
 static atomic_int stop;
@@ -51,6 +51,17 @@ static void *read_on(void *ctx)
     return NULL;
 }
 
+/* The lost writes would change the sum. They are on the tip while sql is published, and during a
+ * possible checkpoint; then a new term takes them back. */
+static void apply_before_lost_writes(const char *sql)
+{
+    write_ahead(&node, sql);
+    write_ahead(&node, "INSERT INTO t VALUES(-1)");
+    commit_to(&node, node.applied + 1);
+    write_ahead(&node, "INSERT INTO t VALUES(-2)");
+    term_begin(&node);
+}
+
 static void test_readers_run_concurrently_with_the_writer(void **state)
 {
     struct db_config c = config_default();
@@ -70,7 +81,10 @@ static void test_readers_run_concurrently_with_the_writer(void **state)
     for (int i = 2; i < WRITES; i++) {
         char sql[80];
         snprintf(sql, sizeof(sql), "INSERT INTO t VALUES(%d)", i);
-        apply(&node, 'e', sql);
+        if (i % LOST_EVERY)
+            apply(&node, 'e', sql);
+        else
+            apply_before_lost_writes(sql);
         db_state(node.db, &s);
         wal_most = s.wal_bytes > wal_most ? s.wal_bytes : wal_most;
     }
