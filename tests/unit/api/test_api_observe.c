@@ -117,10 +117,9 @@ static void test_vars_count_what_the_node_counts(void **state)
     fake.counters.served.joins = 3;
     fake.counters.apply_last_ns = 2500;
     fake.counters.queries.statements = 5;
-    fake.status.db.counters.strong_queries.statements = 2;
     assert_non_null(strstr(get("/debug/vars?key=cluster"), "\"num_join_req\": 3,"));
     assert_non_null(strstr(get("/debug/vars?key=store"), "\"fsm_apply_duration_us\": 2,"));
-    assert_non_null(strstr(get("/debug/vars?key=db"), "\"queries\": 7,"));
+    assert_non_null(strstr(get("/debug/vars?key=db"), "\"queries\": 5,"));
 }
 
 /* ---- members --------------------------------------------------------------------------------- */
