@@ -3,6 +3,7 @@
 #include "node_fixture.h"
 
 enum { WRITES = 400, STEP_NS = 50 * 1000 };
+enum { AT_ONCE = 40 }; /* so many are canceled before any job can start */
 
 struct asked {
     struct server *at;
@@ -101,7 +102,8 @@ static void test_what_was_canceled_has_changed_nothing(void **state)
         *k = (struct asked){.at = i % 2 ? &t.b : &t.a, .kind = WIRE_REQUEST};
         (void)snprintf(sql, sizeof(sql), "INSERT INTO t VALUES(%d)", i);
         assert_true(host_call(k->at->host, submit_now, k));
-        (void)world_run_for(t.world, (uint64_t)i * STEP_NS);
+        if (i >= AT_ONCE)
+            (void)world_run_for(t.world, (uint64_t)(i - AT_ONCE) * STEP_NS);
         assert_true(host_call(k->at->host, cancel_now, k));
         run_ms(100);
         assert_true(k->answered);

@@ -103,17 +103,14 @@ static const char *states_after(void (*call)(struct env *, void *), void *ctx)
 
 static void test_states_follow_each_other_as_documented(void **state)
 {
-    static char vacuum[] = "VACUUM";
-
     (void)state;
     start(false);
     assert_string_equal(states_after(snapshot_now, NULL),
                         "capture write release copy finish idle ");
     world_destroy(t.world);
     start(true);
-    assert_string_equal(
-        states_after(execute_now, vacuum),
-        "vacuuming capture write wait_readers copy checkpoint release finish idle serving ");
+    assert_string_equal(states_after(snapshot_now, NULL),
+                        "capture write wait_readers copy checkpoint release finish idle ");
     world_destroy(t.world);
 }
 

@@ -157,16 +157,19 @@ static void test_a_long_wal_is_truncated_without_further_writes(void **state)
     world_destroy(t.world);
 }
 
-/* The snapshot needs space for the WAL, the journal and the main file. VACUUM then needs the main
- * file, the rest of the journal and the new file, which fits only after the WAL is truncated. */
-static void test_vacuum_uses_the_space_of_the_wal(void **state)
+/* The new pages are stored in the WAL, in the log, and in the journal of the next snapshot. SQLite
+ * also needs a temporary file. */
+static void test_vacuum_needs_five_times_the_database(void **state)
 {
     (void)state;
     filled();
     struct sim_disk *disk = host_disk(t.a.host);
-    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + LONG_BYTES / 100 * 215;
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + (uint64_t)LONG_BYTES / 10 * 52;
     execute("VACUUM");
     assert_int_equal(t.a.node->request.apply.state.counters.vacuums.failed, 0);
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    run_ms(10000);
+    assert_true(t.cut);
     assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }
@@ -177,7 +180,7 @@ int main(void)
         cmocka_unit_test(test_an_hour_of_writes_in_memory_stays_within_limits),
         cmocka_unit_test(test_an_hour_of_writes_on_disk_stays_within_limits),
         cmocka_unit_test(test_a_long_wal_is_truncated_without_further_writes),
-        cmocka_unit_test(test_vacuum_uses_the_space_of_the_wal),
+        cmocka_unit_test(test_vacuum_needs_five_times_the_database),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
