@@ -5,7 +5,7 @@
 
 #define WAL_PATH "n/db.sqlite-wal"
 
-enum { WAL_LIMIT = 16 * DB_PAGE_BYTES, FIRST_REGION_FRAMES = 4062 };
+enum { WAL_LIMIT = 16 * DB_PAGE_BYTES, FIRST_REGION_FRAMES = 4062, HASH_SLOTS = 8192 };
 
 /* All are on disk, and start with an empty table t that a has made. */
 static struct node_db a, b, c;
@@ -69,6 +69,18 @@ static const char *keys_of(struct node_db *n)
 static uint64_t unpublished_of(const struct node_db *n)
 {
     return db_wal_tip(&n->db->files).frames - db_wal_published(&n->db->files).frames;
+}
+
+/* Slots of lost frames do not change a search, but in the end they would fill the hash table. It is
+ * the second half of a region (sqlite.org/walformat.html §2.3). */
+static void expect_a_slot_for_each_frame(const struct node_db *n)
+{
+    const uint16_t *slots = (const uint16_t *)(const void *)n->db->files.wal.tip + HASH_SLOTS;
+    uint32_t used = 0;
+
+    for (uint32_t i = 0; i < HASH_SLOTS; i++)
+        used += slots[i] != 0;
+    assert_int_equal(used, db_wal_frames(&n->db->files, NULL));
 }
 
 /* Executes a write, and makes no entry yet. */
@@ -188,6 +200,7 @@ static void test_a_newer_term_ends_a_series(void **state)
     take_over(&b, &a);
     follow(&c, &b);
     assert_int_equal(unpublished_of(&c), 0);
+    expect_a_slot_for_each_frame(&c);
     assert_int_equal(state_of(&c).complete_index, b.applied);
     apply(&b, 'e', "INSERT INTO t VALUES(2, 0)");
     expect_follows(&a, &b);
