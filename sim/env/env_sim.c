@@ -15,7 +15,7 @@ struct scratch {
     struct sim_env sim;
     struct prng prng;
     struct sim_pool *pool;
-    uint64_t now_ns;
+    _Atomic uint64_t now_ns; /* some tests run readers on threads */
     int64_t wall_offset_ns;
     uint64_t crash_at_op, crash_at_call; /* countdowns; 0: off */
     jmp_buf *out;                        /* the active env_sim_run; NULL: none */

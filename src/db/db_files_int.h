@@ -27,7 +27,9 @@ struct db_backing {
     /* Reads borrowed content, which is complete and read-only. */
     int (*read)(void *ctx, void *dst, size_t len, uint64_t offset);
     void *read_ctx;
-    sqlite3_file *os;        /* db_shared.c */
+    sqlite3_file *os; /* db_shared.c */
+    struct env *os_env;
+    const char *os_path;     /* borrowed; for the log */
     uint64_t mark, unmarked; /* see db_config.mark; the bytes that it replaces in the file */
 };
 int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);

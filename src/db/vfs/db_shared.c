@@ -99,31 +99,52 @@ int db_shared_file_open(struct db_files *f, struct db_backing *store, bool creat
                    : error_of(rc);
     }
     store->os = os;
+    store->os_env = f->env;
+    store->os_path = name;
     store->exists = true;
     store->size = (uint64_t)size;
     return 0;
+}
+
+/* Returns rc. For ERR_IO it logs the path and the cause, as env does for its own files. */
+static int logged(const struct db_backing *s, const char *call, int rc)
+{
+    char text[128] = "";
+    int number = 0;
+
+    if (rc != ERR_IO)
+        return rc;
+    (void)s->os->pMethods->xFileControl(s->os, SQLITE_FCNTL_LAST_ERRNO, &number);
+    (void)strerror_r(number, text, sizeof(text));
+    if (text[0] >= 'A' && text[0] <= 'Z')
+        text[0] = (char)(text[0] - 'A' + 'a');
+    env_log(s->os_env, "disk", "%s %s: %s", call, s->os_path, text);
+    return rc;
 }
 
 int db_shared_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got)
 {
     *got = offset >= s->size ? 0 : s->size - offset < len ? (size_t)(s->size - offset) : len;
     int rc = s->os->pMethods->xRead(s->os, dst, (int)len, (sqlite3_int64)offset);
-    return rc == SQLITE_IOERR_SHORT_READ ? 0 : error_of(rc);
+    return rc == SQLITE_IOERR_SHORT_READ ? 0 : logged(s, "read", error_of(rc));
 }
 
 int db_shared_write(struct db_backing *s, const void *src, size_t len, uint64_t offset)
 {
-    return error_of(s->os->pMethods->xWrite(s->os, src, (int)len, (sqlite3_int64)offset));
+    return logged(s, "write",
+                  error_of(s->os->pMethods->xWrite(s->os, src, (int)len, (sqlite3_int64)offset)));
 }
 
 int db_shared_truncate(struct db_backing *s, uint64_t size)
 {
-    return error_of(s->os->pMethods->xTruncate(s->os, (sqlite3_int64)size));
+    return logged(s, "truncate", error_of(s->os->pMethods->xTruncate(s->os, (sqlite3_int64)size)));
 }
 
 int db_shared_sync(struct db_backing *s)
 {
-    return s->os->pMethods->xSync(s->os, SQLITE_SYNC_NORMAL) == SQLITE_OK ? 0 : ERR_IO;
+    return s->os->pMethods->xSync(s->os, SQLITE_SYNC_NORMAL) == SQLITE_OK
+               ? 0
+               : logged(s, "sync", ERR_IO);
 }
 
 void db_shared_file_close(struct db_backing *s)
