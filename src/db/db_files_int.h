@@ -239,8 +239,7 @@ int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *pa
 uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame);
 /* Returns the part of the checksum that a state loses if it shrinks to page_count. */
 uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t page_count);
-/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. db_wal_rewind must
- * follow before the writer's connection is used. */
+/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. */
 int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame);
 /* Set the tip to a state that is not older than the published one. The writer has no transaction.
  */

@@ -211,12 +211,13 @@ static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint
 
 int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame)
 {
-    struct index_header *tip = start_of(f->wal.tip)->header;
+    const struct index_header *tip = start_of(f->wal.tip)->header;
 
     if (!db_shm_region(f, region_of(tip->frames + 1)))
         return f->shared.on ? ERR_NOSPC : ERR_NOMEM;
     int rc = frame_write(f, tip->frames + 1, number, frame);
-    tip->frames += rc == 0;
+    if (rc == 0) /* SQLite would reset an index whose header has a wrong checksum */
+        header_write(f->wal.tip, tip->frames + 1, tip->page_count);
     return rc;
 }
 

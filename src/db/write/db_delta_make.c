@@ -58,8 +58,6 @@ static int gaps_fill(struct db_files *f, struct db_position base, const struct d
             *appended = true;
         }
     }
-    if (*appended)
-        db_wal_rewind(f, db_wal_tip(f));
     return rc;
 }
 

@@ -419,6 +419,8 @@ static UNUSED void replica_follow(const struct replica_log *l, const struct repl
         if (entries_apply(&r->n, entries, count))
             fail_msg("seed %llu, %s: %s", (unsigned long long)round_seed, v->path, r->n.why.text);
         struct db_state s = state_of(&r->n);
+        if (s.complete_index < s.applied_index) /* it opens a connection on the tip */
+            db_settings(r->n.db, &(struct db_settings){0});
         while (i + 1 < l->count && l->index[i + 1] <= s.applied_index)
             i++;
         replica_expect(r, s.checksum == leader->log[at + count - 1].checksum, "checksum", i);
