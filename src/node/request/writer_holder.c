@@ -45,7 +45,9 @@ static void roll_back(struct request_pending *w)
         ending_set(n, unknown_text);
     for (struct list *l = h->waiting.next; l != &h->waiting; l = l->next) {
         struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
-        if (first->options.transaction == w->options.transaction) {
+        /* A COMMIT that waits here asks for the outcome of an earlier one. */
+        if (first->options.transaction == w->options.transaction &&
+            first->options.step == WIRE_STEP_BEGIN) {
             request_pending_fail(first, ERR_ABORTED, unknown_text);
             break;
         }

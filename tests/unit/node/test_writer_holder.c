@@ -300,6 +300,24 @@ static void test_a_key_resolves_an_unknown_commit_at_another_node(void **state)
     }
 }
 
+static void test_a_late_rollback_does_not_deny_a_commit_with_a_key(void **state)
+{
+    struct call c, other, rollback;
+
+    (void)state;
+    hold(&c, &t.a, INSERT);
+    c.key = "key";
+    assert_int_equal(step(&c, WIRE_STEP_COMMIT, NULL), 0);
+    hold(&other, &t.a, INSERT);
+    step_submit(&c, WIRE_STEP_COMMIT, NULL);
+    run_ms(100);
+    rollback = (struct call){.at = &t.b, .transaction = c.transaction};
+    assert_int_equal(step(&rollback, WIRE_STEP_ROLLBACK, NULL), 0);
+    assert_int_equal(step(&other, WIRE_STEP_ROLLBACK, NULL), 0);
+    assert_int_equal(await(&c), 0);
+    expect_everywhere(ROWS, 1);
+}
+
 /* ---- changes of leader ----------------------------------------------------------------------- */
 
 /* Also if the same node leads again. One that only waited gets the writer of the new leader. */
@@ -376,6 +394,7 @@ int main(void)
         T(test_commit_frees_the_writer_before_raft_has_committed),
         T(test_a_reader_of_a_lost_change_does_not_commit),
         T(test_a_key_resolves_an_unknown_commit_at_another_node),
+        T(test_a_late_rollback_does_not_deny_a_commit_with_a_key),
         T(test_a_change_of_leader_ends_the_holder),
         T(test_a_snapshot_does_not_wait_for_the_holder),
         T(test_a_node_that_stops_ends_holder_and_waiters),
