@@ -232,10 +232,11 @@ static void paused(struct request_pending *w)
 static void part_done(struct env_job *job)
 {
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
+    struct node *n = w->node;
 
     w->in_lane = false;
-    if (w->rc == ERR_IO || w->rc == ERR_CORRUPT)
-        env_halt(w->node->env, "the database cannot be read for a backup: the machine failed");
+    if (w->rc == ERR_IO || (w->rc == ERR_CORRUPT && !n->events->damaged(n, w->why.text)))
+        env_halt(n->env, "the database cannot be read for a backup: the machine failed");
     if (w->rc == DB_MORE)
         paused(w);
     else

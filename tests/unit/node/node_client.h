@@ -10,7 +10,7 @@
 struct call {
     /* The caller may set these before submit(). */
     uint64_t db_timeout_ns;
-    bool waits_while_connected, is_query;
+    bool waits_while_connected, is_query, is_backup;
     enum wire_step step;
     uint64_t transaction;
     const char *key;
@@ -70,6 +70,12 @@ static void call_submit(struct env *e, void *ctx)
     if (c->sql)
         wire_cmd_statement(&b, slice_str(c->sql));
     assert_int_equal(wire_cmd_finish(&b), 0);
+    if (c->is_backup) {
+        buf_truncate(&b, 0);
+        assert_int_equal(wire_backup_put(&b, &(struct wire_backup){0}), 0);
+        r.f.kind = WIRE_BACKUP;
+        r.f.in_parts = true;
+    }
     r.f.payload = buf_slice(&b);
     assert_int_equal(node_submit(c->at->node, &r, call_replied, c, &c->ticket), 0);
     buf_fini(&b);

@@ -371,11 +371,10 @@ static void test_a_damaged_leader_or_follower_is_repaired_at_a_write(void **stat
 
 static void test_a_damaged_leader_or_follower_is_repaired_at_a_read(void **state)
 {
-    struct call read = {.is_query = true};
-
     (void)state;
-    for (int i = 0; i < 4; i++) {
-        struct server *damaged = i < 2 ? &t.a : &t.b;
+    for (int i = 0; i < 8; i++) {
+        struct call read = {.is_query = true, .is_backup = i >= 4};
+        struct server *damaged = i % 4 < 2 ? &t.a : &t.b;
         begin(i % 2);
         t.statements_may_fail = true;
         row_damage(damaged);
