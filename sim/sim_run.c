@@ -68,6 +68,7 @@ static void phase_heal(struct sim *s)
     s->stop_clients = true;
     /* every operation has ended by then */
     (void)sim_go(s, s->plan.client_timeout_ns + ENV_S_NS, NULL);
+    sim_members_heal(s); /* a removal may have waited for a stalled disk until now */
     sim_storage_case_quiet(s);
     sim_final_check_final(s);
 }

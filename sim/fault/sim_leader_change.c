@@ -50,8 +50,11 @@ static void case_end(void *ctx)
     if (a->until_ns == 0 || world_now_ns(s->world) < a->until_ns)
         return; /* the timer of an earlier case, or the end was postponed */
     a->until_ns = 0;
-    if (!s->faults_over)
-        world_links_heal(s->world);
+    if (s->faults_over)
+        return;
+    world_links_heal(s->world);
+    if (!a->struck && prng_chance_ppm(&a->rng, 750000)) /* other faults often prevent it */
+        sim_leader_change_begin(s, a->kind);
 }
 
 /* The case ends after this time, whether its situation occurred or not. */

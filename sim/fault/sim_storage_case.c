@@ -369,13 +369,14 @@ static void others_must_write(struct sim *s, const struct sim_server *full)
                     full->name, FULL_TAKES_OVER_S);
 }
 
-/* Not for an on-disk database, where a full disk is a machine failure. */
+/* Not for an on-disk database, where a full disk is a machine failure. Not for a damaged one, which
+ * serves no reads before its repair. */
 static void storage_case_full(struct sim *s)
 {
     struct sim_server *v = sim_leader(s);
     bool refused = false, for_space;
 
-    if (v->plan->on_disk)
+    if (v->plan->on_disk || v->corrupted)
         return;
     sim_disk_cancel_failures(host_disk(v->host)); /* they would stop the node */
     uint64_t room = s->plan.seed % 4 * SIM_PAGE_BYTES;
