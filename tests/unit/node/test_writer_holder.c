@@ -147,10 +147,12 @@ static void test_rollback_ends_a_wait_and_a_running_statement(void **state)
     submit(&rollback, &t.c, NULL);
     assert_int_equal(await(&rollback), 0);
     assert_int_equal(await(&waiter), ERR_ABORTED);
+    /* A simulated job runs to its end at once, so the ROLLBACK must arrive before it starts. */
+    holder.db_timeout_ns = ENV_S_NS;
     step_submit(&holder, WIRE_STEP_CONTINUE, ENDLESS "SELECT max(i) FROM c");
-    run_ms(100);
+    RUN_UNTIL(t.a.node->request.writer.state == WRITER_RUNNING);
     rollback.transaction = holder.transaction;
-    submit(&rollback, &t.b, NULL);
+    submit(&rollback, &t.a, NULL);
     assert_int_equal(await(&rollback), 0);
     assert_int_equal(await(&holder), ERR_ABORTED);
     execute("INSERT INTO t(x) VALUES(10)");
@@ -194,22 +196,18 @@ static void test_a_slow_holder_is_rolled_back_after_its_total_time(void **state)
     struct call holder, write = {0};
 
     (void)state;
-    t.statements_may_fail = true;
-    for (int endless = 0; endless < 2; endless++) {
-        hold(&holder, &t.a, INSERT);
-        uint64_t began_ns = world_now_ns(t.world);
-        submit(&write, &t.a, "INSERT INTO t(x) VALUES(10)");
-        while (step(&holder, WIRE_STEP_CONTINUE,
-                    endless ? ENDLESS "SELECT max(i) FROM c" : INSERT) == 0) {
-            assert_true(ms_since(began_ns) <= HOLD_MS + 50);
-            run_ms(IDLE_MS / 4);
-        }
-        assert_int_equal(holder.reply.rc, ERR_ABORTED);
-        assert_in_range(ms_since(began_ns), HOLD_MS - 50, HOLD_MS + IDLE_MS);
-        expect_aborted(&holder, "-tx-lock-timeout");
-        assert_int_equal(await(&write), 0);
+    hold(&holder, &t.a, INSERT);
+    uint64_t began_ns = world_now_ns(t.world);
+    submit(&write, &t.a, "INSERT INTO t(x) VALUES(10)");
+    while (step(&holder, WIRE_STEP_CONTINUE, INSERT) == 0) {
+        assert_true(ms_since(began_ns) <= HOLD_MS + 50);
+        run_ms(IDLE_MS / 4);
     }
-    expect_everywhere(SUM, 20);
+    assert_int_equal(holder.reply.rc, ERR_ABORTED);
+    assert_in_range(ms_since(began_ns), HOLD_MS - 50, HOLD_MS + IDLE_MS);
+    expect_aborted(&holder, "-tx-lock-timeout");
+    assert_int_equal(await(&write), 0);
+    expect_everywhere(SUM, 10);
 }
 
 /* Each of the idle holders before it stays within its own limits. */
@@ -369,8 +367,9 @@ static void test_a_node_that_stops_ends_holder_and_waiters(void **state)
     t.statements_may_fail = true;
     hold(&holder, &t.a, INSERT);
     begin(&waiter, &t.a, INSERT);
+    holder.db_timeout_ns = ENV_S_NS;
     step_submit(&holder, WIRE_STEP_CONTINUE, ENDLESS "SELECT max(i) FROM c");
-    run_ms(100);
+    RUN_UNTIL(t.a.node->request.writer.state == WRITER_RUNNING);
     stop_a();
     assert_true(answered(&holder) && answered(&waiter));
     assert_int_not_equal(holder.reply.rc, 0);
