@@ -54,6 +54,10 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     case SQLITE_DELETE:
         g->statistics |= is_statistics(a);
         return SQLITE_OK;
+    case SQLITE_READ: /* clients share connections */
+        return a && same_word(a, "sqlite_stmt")
+                   ? refuse("sqlite_stmt is not supported: it shows statements of other clients")
+                   : SQLITE_OK;
     case SQLITE_FUNCTION:
         g->changes |= b && same_word(b, "changes");
         return b && (same_word(b, "load_extension") || same_word(b, "fts3_tokenizer"))

@@ -446,11 +446,17 @@ static bool statement_over(struct db_run *r, bool ok)
 
 /* Inside a transaction, SQLite undoes a failed statement only if it expected that the statement can
  * fail. It does not expect a value of the wrong type, for example, and keeps the earlier rows
- * (findings/sqlite_half_statement.sh). In autocommit mode it undoes them. */
-static bool failure_is_undone(const struct db_run_at *at)
+ * (findings/sqlite_half_statement.sh). In autocommit mode it undoes them.
+ *
+ * A constraint without a description is that of a virtual table, which may have failed to store
+ * what an earlier statement wrote. */
+static bool failure_is_undone(const struct db_run *r)
 {
+    const struct db_run_at *at = &r->at;
+
     return at->stmt->read_only ||
-           ((at->rc & 0xFF) == SQLITE_CONSTRAINT && at->rc != SQLITE_CONSTRAINT_DATATYPE);
+           ((at->rc & 0xFF) == SQLITE_CONSTRAINT && at->rc != SQLITE_CONSTRAINT_DATATYPE &&
+            strcmp(sqlite3_errmsg(r->conn), sqlite3_errstr(SQLITE_CONSTRAINT)) != 0);
 }
 
 /* Steps r->at.stmt to its end or to a pause. Returns false if it failed. */
@@ -463,7 +469,7 @@ static bool run_on(struct db_run *r)
     if (r->at.paused)
         return true;
     bool ok = statement_end(r);
-    r->at.half_done = !ok && !failure_is_undone(&r->at);
+    r->at.half_done = !ok && !failure_is_undone(r);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
     return statement_over(r, ok);

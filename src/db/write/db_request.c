@@ -95,7 +95,16 @@ static bool names_reserved_savepoint(struct slice sql)
 static bool ends_transaction(struct slice sql)
 {
     for (struct slice statement; sql_split_next(&sql, &statement);)
-        if (sql_controls_transaction(statement) && !sql_has_word(statement, "BEGIN"))
+        if (sql_controls_transaction(statement) &&
+            sql_control_parse(statement).kind != SQL_CONTROL_BEGIN)
+            return true;
+    return false;
+}
+
+static bool has_savepoints(struct slice sql)
+{
+    for (struct slice statement; sql_split_next(&sql, &statement);)
+        if (sql_control_parse(statement).kind >= SQL_CONTROL_SAVEPOINT)
             return true;
     return false;
 }
@@ -107,6 +116,8 @@ static const char *text_refusal(const struct request *x, struct slice sql)
         return NULL; /* it contains no transaction control */
     if (names_reserved_savepoint(sql))
         return "savepoint names with rq_entry are reserved";
+    if (x->place == DB_IN_HELD && (x->cmd.flags & WIRE_CMD_TRANSACTION) && has_savepoints(sql))
+        return "savepoints cannot be used with the parameter transaction in an open transaction";
     if (x->place == DB_IN_HELD)
         return db_run_refusal_in_transaction(sql);
     if ((x->cmd.flags & WIRE_CMD_TRANSACTION) && !x->run.dump && ends_transaction(sql))
@@ -205,14 +216,15 @@ static void report_unended(struct request *x, const char *text)
     x->run.sink->ops->request_error(x->run.sink, slice_str(error.text));
 }
 
-/* The flag `transaction` within an enclosing transaction: a savepoint replaces it. */
+/* The flag `transaction` within an enclosing transaction: a savepoint replaces it. A full-text
+ * index writes its pending terms at a savepoint. If that fails, the enclosing transaction ends. */
 static int savepoint_run(struct request *x)
 {
     struct db *d = x->d;
     int refused = SQLITE_OK;
-    int rc = db_control(d, DB_SAVEPOINT, NULL);
+    int rc = db_control(d, DB_SAVEPOINT, &refused);
 
-    if (rc == 0)
+    if (rc == 0 && !refused)
         rc = statements_run(x, true);
     if (rc || x->run.stopped)
         return rc;
@@ -220,9 +232,13 @@ static int savepoint_run(struct request *x)
         db_stmts_clear(&d->writer.stmts);
     if (x->failed)
         rc = db_control(d, DB_ROLLBACK_TO, &refused);
-    if (rc == 0 && !refused) /* the client may have released an earlier savepoint */
+    if (rc == 0 && !refused)
         rc = db_control(d, DB_RELEASE, &refused);
-    return rc;
+    if (rc || !refused)
+        return rc;
+    commit_refused(d, x->run.sink, refused);
+    x->run.stopped = true;
+    return db_roll_back(d);
 }
 
 static int transaction_run(struct request *x)
@@ -361,6 +377,8 @@ int db_request_commit(struct db *d, struct db_write *w, const struct wire_cmd *c
     *open = !sqlite3_get_autocommit(d->writer.conn);
     if (rc == 0 && refused)
         commit_refused(d, w->sink, refused);
+    if (rc == 0 && refused && !*open) /* SQLite has rolled back */
+        db_undo_restore(d, &d->writer.held);
     if (rc || refused)
         return rc;
     d->counters.requests.transactions++;

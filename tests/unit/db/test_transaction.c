@@ -226,6 +226,85 @@ static void test_triggers_and_views_see_the_changes_of_their_client(void **state
     assert_string_equal(row_of(&node, "SELECT group_concat(c) FROM seen"), "0,1,3,1");
 }
 
+/* With the flag `transaction`. */
+static struct payload atomic(const char *sql)
+{
+    struct buf b;
+
+    buf_init(&b, 4096);
+    wire_cmd_begin(&b, WIRE_CMD_REQUEST, WIRE_CMD_TRANSACTION, slice_of(NULL, 0));
+    wire_cmd_statement(&b, slice_str(sql));
+    assert_int_equal(wire_cmd_finish(&b), 0);
+    return payload_take(&b);
+}
+
+/* An insert into f succeeds, but its terms cannot be stored. */
+static void full_text_table_break(void)
+{
+    (void)apply(&node, 'e',
+                "CREATE VIRTUAL TABLE f USING fts5(a); CREATE UNIQUE INDEX i ON f_idx((1))");
+    (void)apply(&node, 'e', "INSERT INTO f VALUES('a')");
+}
+
+static void test_a_savepoint_that_fails_ends_the_transaction(void **state)
+{
+    (void)state;
+    full_text_table_break();
+    (void)step(WIRE_STEP_BEGIN, "INSERT INTO t(n) VALUES(2); INSERT INTO f VALUES('b')");
+    assert_int_equal(step_try(WIRE_STEP_CONTINUE, atomic("INSERT INTO t(n) VALUES(3)"), 0), 0);
+    assert_non_null(strstr(node.last.text, "constraint failed"));
+    assert_false(node.batch.in_transaction);
+    assert_string_equal(values(), "1");
+}
+
+static void test_in_a_batch_a_full_text_table_fails_its_own_write(void **state)
+{
+    const char *sql[] = {"INSERT INTO f VALUES('b')", "INSERT INTO t(n) VALUES(2),(abs(3))",
+                         "INSERT INTO f VALUES('c')"};
+    struct db_write writes[2];
+    struct record results[2];
+
+    (void)state;
+    full_text_table_break();
+    for (int round = 0; round < 2; round++) {
+        struct payload p[] = {payload_make('r', &sql[2 * round], 1),
+                              round ? atomic("INSERT INTO t(n) VALUES(4)")
+                                    : payload_make('r', &sql[1], 1)};
+        for (int i = 0; i < 2; i++) {
+            record_init(&results[i]);
+            writes[i] = (struct db_write){.payload = slice_of(p[i].bytes, p[i].len),
+                                          .sink = &results[i].sink};
+        }
+        assert_int_equal(batch_propose(&node, writes, 2), 0);
+        commit_all(&node);
+        assert_non_null(strstr(results[0].text, "constraint failed"));
+        for (int i = 0; i < 2; i++) {
+            record_fini(&results[i]);
+            free(p[i].bytes);
+        }
+    }
+    assert_string_equal(values(), "1,2,3,4");
+}
+
+static void test_a_failed_request_with_the_flag_transaction_has_no_effect(void **state)
+{
+    (void)state;
+    (void)step(WIRE_STEP_BEGIN, "SAVEPOINT a");
+    assert_int_equal(
+        step_try(WIRE_STEP_CONTINUE, atomic("ROLLBACK TO a; INSERT INTO t(n) VALUES(2); bad"), 0),
+        0);
+    assert_string_equal(commit(""), "");
+    (void)apply_payload(&node, atomic("INSERT INTO t(n) VALUES(3); COMMIT TRANSACTION begin; bad"),
+                        false);
+    assert_string_equal(values(), "1");
+}
+
+static void test_statements_of_other_clients_are_not_shown(void **state)
+{
+    (void)state;
+    assert_non_null(strstr(apply(&node, 'r', "SELECT sql FROM sqlite_stmt"), "not supported"));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -238,6 +317,10 @@ int main(void)
         TEST(test_a_refused_commit_leaves_the_transaction_open),
         TEST(test_a_commit_with_a_key_can_be_repeated),
         TEST(test_what_it_has_read_must_not_change),
+        TEST(test_a_savepoint_that_fails_ends_the_transaction),
+        TEST(test_in_a_batch_a_full_text_table_fails_its_own_write),
+        TEST(test_a_failed_request_with_the_flag_transaction_has_no_effect),
+        TEST(test_statements_of_other_clients_are_not_shown),
     };
     library_once();
     return cmocka_run_group_tests(tests, NULL, NULL);
