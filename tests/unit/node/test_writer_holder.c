@@ -217,9 +217,11 @@ static void test_a_wait_behind_transactions_has_a_limit(void **state)
     struct call holders[COUNT], local, forwarded;
 
     (void)state;
-    for (int i = 0; i < COUNT; i++)
+    hold(&holders[0], &t.a, INSERT);
+    run_ms(IDLE_MS / 4); /* so the last holder gets the writer before its own wait ends */
+    for (int i = 1; i < COUNT; i++)
         begin(&holders[i], &t.a, INSERT);
-    run_ms(IDLE_MS / 2);
+    run_ms(IDLE_MS / 4);
     uint64_t began_ns = world_now_ns(t.world);
     begin(&local, &t.a, INSERT);
     begin(&forwarded, &t.b, INSERT);
