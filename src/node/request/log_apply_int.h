@@ -120,8 +120,6 @@ void writer_fini(struct node *n);
 void writer_end_of_turn(struct node *n);
 /* Raft has appended writer.proposal. The same step may end the leadership. */
 void writer_on_appended(struct node *n);
-/* Returns true if the next batch must run even without requests. */
-bool writer_has_own_work(const struct node *n);
 void writer_on_step_down(struct node *n); /* also when the node stops */
 /* Before the shutdown: interrupts the running job; no other write starts. */
 void writer_stop(struct node *n);

@@ -184,6 +184,8 @@ void request_route_dispatch(struct request_pending *w);
 void request_write_queue(struct request_pending *w, struct list *queue);
 /* Queues an executed request before all others, without its results. */
 void request_write_again(struct request_pending *w);
+/* Returns true if the next batch must run even without requests. */
+bool request_write_is_due(const struct node *n);
 /* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
 void request_write_propose(struct node *n, bool loads);
 /* The request, which is in no queue, waits until entry `index` is applied. */

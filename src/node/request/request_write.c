@@ -90,6 +90,14 @@ void request_write_refuse_all(struct node *n, int rc, const char *text)
     }
 }
 
+bool request_write_is_due(const struct node *n)
+{
+    const struct writer *x = &n->request.writer;
+
+    return x->needs_entry || (n->view.role == RAFT_LEADER && n->request.apply.state.needs_reindex &&
+                              x->batch.term != n->view.hard.term);
+}
+
 void request_write_resume(struct node *n)
 {
     const struct request_module *r = &n->request;
@@ -97,7 +105,7 @@ void request_write_resume(struct node *n)
     if (n->phase == NODE_OPEN && r->writer.state != WRITER_RUNNING &&
         (first_of(&r->write_queue) || first_of(&r->entry_queue) || first_of(&r->holder.waiting) ||
          first_of(&r->holder.steps) || r->holder.ending || r->writer.state != WRITER_IDLE ||
-         writer_has_own_work(n)))
+         request_write_is_due(n)))
         env_turn_schedule(&n->request.turn);
 }
 

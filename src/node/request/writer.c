@@ -302,14 +302,6 @@ static bool may_execute(const struct node *n)
            n->applied_index >= n->request.writer.barrier_index;
 }
 
-bool writer_has_own_work(const struct node *n)
-{
-    const struct writer *x = &n->request.writer;
-
-    return x->needs_entry || (n->view.role == RAFT_LEADER && n->request.apply.state.needs_reindex &&
-                              x->batch.term != n->view.hard.term);
-}
-
 static void start_next(struct node *n)
 {
     struct writer *x = &n->request.writer;
@@ -322,7 +314,7 @@ static void start_next(struct node *n)
         holder_continue(n);
     else if (x->state != WRITER_IDLE || !may_execute(n))
         return;
-    else if (writer_has_own_work(n))
+    else if (request_write_is_due(n))
         batch_submit(n, 0);
     else if (transactions && (x->had_requests || !requests))
         transaction_start(n);
