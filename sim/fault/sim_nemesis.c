@@ -475,6 +475,9 @@ static void next_injection(void *ctx)
     if (count == 0)
         return;
     enum sim_family f = on[prng_below(&n->rng, count)];
+    /* A seed has few injections, so a family that has not occurred yet is preferred. */
+    for (int again = 0; again < 2 && s->result->families[f] > 0; again++)
+        f = on[prng_below(&n->rng, count)];
     if (world_tracing(s->world))
         world_trace(s->world, "nemesis %s", sim_family_name(f));
     world_note(s->world, "nemesis", (uint64_t)f, 0);
