@@ -1,23 +1,10 @@
 /* sim_changes.c — the endpoint to which leaders deliver the captured rows of the ledger, in some
- * seeds. An event must be committed when it arrives (S7). At the end of the run each event must
- * have its row in the ledger, and no row before it may be missing without a GAP event (S8). */
-#include "sim_epoch.h"
-#include "sim_int.h"
+ * seeds. An event must be committed when it arrives (S7). */
+#include "sim_changes.h"
 #include <stdlib.h>
 #include <string.h>
 
 #define ULL unsigned long long
-
-struct change {
-    uint64_t row, op;
-    bool after_gap; /* the first one after a GAP event */
-};
-
-struct sim_changes {
-    struct change *at; /* in the order of arrival, with repetitions */
-    size_t count;
-    bool gap;
-};
 
 static bool starts_with(const char *text, const char *key, uint64_t *number)
 {
@@ -81,33 +68,6 @@ void sim_changes_config(struct sim *s, struct cdc_config *out)
                                .backoff_max_ns = ENV_S_NS,
                                .history_bytes = 65536,
                                .queue_bytes = 1 << 30};
-}
-
-void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs)
-{
-    uint64_t highest = 0; /* place in the whole ledger */
-    bool gap = false;
-
-    for (size_t i = 0; i < s->changes->count && !s->result->violated; i++) {
-        const struct change *c = &s->changes->at[i];
-        const struct sim_epoch *x = sim_epoch_of(epochs, c->row);
-        uint64_t in_epoch = c->row % SIM_EPOCH_ROWS + (c->row >= SIM_EPOCH_ROWS);
-        gap = gap || c->after_gap;
-        if (o->forgets && (!x || in_epoch > x->rows))
-            continue; /* a load has removed it before any response showed it */
-        uint64_t place = x ? x->base + in_epoch : UINT64_MAX;
-        uint64_t op = place <= o->rows ? o->ledger[place - 1] : UINT64_MAX;
-        sim_evaluated(s, SIM_S8);
-        if (op && op != c->op)
-            sim_violate(s, SIM_S8, "an event has write %llu in row %llu, but the ledger has not",
-                        (ULL)c->op, (ULL)c->row);
-        if (place <= highest)
-            continue;
-        if (place > highest + 1 && c->row % SIM_EPOCH_ROWS > 1 && !gap)
-            sim_violate(s, SIM_S8, "no event has the row before row %llu", (ULL)c->row);
-        highest = place;
-        gap = false;
-    }
 }
 
 void sim_changes_create(struct sim *s)
