@@ -62,6 +62,21 @@ def others(node):
     return [n for n in NODES if n is not node]
 
 
+def start_again(node):
+    """Returns when the other nodes have dialled it again, which they delay for up to a second."""
+    node.start().wait_ready()
+    path = begin(node, mode="read")
+
+    def relays(at):
+        try:
+            return succeed(at, path, ["SELECT 1"]) or True
+        except Failed:
+            return False
+
+    until(lambda: all(relays(at) for at in others(node)), lambda: "the other nodes pass requests to the node")
+    succeed(node, path + "/rollback")
+
+
 def wait_waiting(count):
     leader = wait_leader(NODES)
     until(lambda: leader.ask("GET", "/status").json()["store"]["writers_waiting"] == count, lambda: f"{count} writes wait")
@@ -113,7 +128,7 @@ def check_repeated_commit_without_its_node(node):
     for at in others(node):
         succeed(at, committed + "/commit", key="before")
         ask(at, unsent + "/commit", status=409, key="after")
-    node.start().wait_ready()
+    start_again(node)
     succeed(node, committed + "/commit", key="before")
     ask(node, unsent + "/commit", status=409, key="after")
     want_count(node, 1)
@@ -181,7 +196,7 @@ def check_every_end_frees_the_writer(node):
     begin(node, "INSERT INTO t VALUES(1)")
     node.terminate()
     succeed(others(node)[0], "/db/execute", ["INSERT INTO t VALUES(2)"])
-    node.start().wait_ready()
+    start_again(node)
     want_count(node, 1)
 
 
