@@ -23,9 +23,13 @@ static void create_tables(struct sim *s)
 {
     static const char body[] = "[\"" SIM_SQL_SCHEMA "\"]";
     int status = 0;
+
+    /* With one event per byte, this entry would take longer than the lease of the leader. */
+    if (s->plan.world.net.cut == SIM_SPLIT_BYTE)
+        world_net(s->world)->cut = SIM_SPLIT_WHOLE;
     char *answer =
         sim_single_request(s, sim_leader(s), "POST", "/db/execute", body, 30 * ENV_S_NS, &status);
-
+    world_net(s->world)->cut = s->plan.world.net.cut;
     if (!answer || status != 200 || strstr(answer, "\"error\""))
         sim_violate(s, SIM_L1, "the tables could not be created: %.200s",
                     answer ? answer : "no response");
