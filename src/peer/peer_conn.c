@@ -164,6 +164,16 @@ static int handshake_refuse(struct peer_conn_state *line, int rc, const struct w
     return 0;
 }
 
+/* A member that has connected is running again. Requests may already need the other direction. */
+static void redial_delay_end(struct peer_set *s, raft_id member)
+{
+    for (uint32_t i = 0; i < s->target_count; i++) {
+        struct peer_target *d = s->targets[i];
+        if (d->id == member && d->unreachable && !d->line)
+            env_timer_arm(&d->timer, 0);
+    }
+}
+
 /* Process WIRE_HELLO. The accepting end replies only to a valid one that its owner keeps. Its own
  * WIRE_HELLO is queued before handshake_done() is called, so that it precedes the frames of the
  * owner. After a refusal it is not sent. */
@@ -189,6 +199,8 @@ static int handshake_take(struct peer_conn_state *line, struct slice body)
         return handshake_refuse(line, rc, &h);
     line->reported = true;
     line->was_open = true;
+    if (!line->dialled)
+        redial_delay_end(s, h.id);
     return 0;
 }
 

@@ -5,7 +5,8 @@
  * other cases a delay follows: backoff_min, doubled after each failure, up to backoff_max. Half of
  * the delay is random, so that restarted nodes do not dial at the same time. If the connection was
  * open for longer than the last delay, the next delay is the shortest again: a leader must not lose
- * its quorum on a network that often resets connections. */
+ * its quorum on a network that often resets connections. The delay for an unreachable member
+ * ends when that member connects to this node (peer_conn.c). */
 #include "peer_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -80,6 +81,7 @@ static void target_conn_closed(struct peer_conn_state *line)
         return;
     }
     d->no_reply_count = 0;
+    d->unreachable = !line->was_open;
     d->fresh_loss = line->was_open && !line->bye_received && line->end_rc != 0;
     if (!line->explained)
         log_identity_error(d, line->end_rc);

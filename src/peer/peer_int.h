@@ -74,6 +74,7 @@ struct peer_target {
     uint32_t failures; /* consecutive failures */
     /* An open connection was lost without BYE; the next dial shows if the process runs. */
     bool fresh_loss;
+    bool unreachable;             /* the last dial did not lead to an open connection */
     uint32_t no_reply_count;      /* dials since then that were accepted and closed without data */
     bool identity_error_logged;   /* an identity error was logged since the last open connection */
     struct peer_conn_state *line; /* NULL: the timer starts the next dial */

@@ -63,7 +63,7 @@ def others(node):
 
 
 def start_again(node):
-    """Returns when the other nodes have dialled it again, which they delay for up to a second."""
+    """Returns when the other nodes have dialled it again."""
     node.start().wait_ready()
     path = begin(node, mode="read")
 

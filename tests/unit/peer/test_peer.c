@@ -321,6 +321,23 @@ static void test_crashed_member_is_suspected_at_once(void **state)
     world_destroy(t.world);
 }
 
+static void test_member_is_dialled_as_soon_as_it_is_back(void **state)
+{
+    (void)state;
+    struct cluster t;
+
+    cluster_make(&t, 2, 11);
+    cluster_start(&t);
+    for (int round = 1; round <= 5; round++) {
+        cluster_run(&t, MS(100));
+        assert_int_equal(t.apps[0].handshake_done, 2 * round);
+        host_crash(t.apps[1].host, HOST_CRASH_PROCESS);
+        cluster_run(&t, SEC(10));
+        app_start(&t.apps[1]);
+    }
+    world_destroy(t.world);
+}
+
 static void test_stopped_member_sends_bye_and_is_not_suspected(void **state)
 {
     (void)state;
@@ -702,6 +719,7 @@ int main(void)
         cmocka_unit_test(test_reset_connection_is_reported_and_dialled_again),
         cmocka_unit_test(test_redial_delay_stays_short_after_repeated_resets),
         cmocka_unit_test(test_crashed_member_is_suspected_at_once),
+        cmocka_unit_test(test_member_is_dialled_as_soon_as_it_is_back),
         cmocka_unit_test(test_stopped_member_sends_bye_and_is_not_suspected),
         cmocka_unit_test(test_bye_arrives_while_the_other_end_is_sending),
         cmocka_unit_test(test_two_that_leave_together_do_not_wait_for_each_other),
