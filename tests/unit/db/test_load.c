@@ -148,6 +148,20 @@ static void test_counters_and_settings_outlive_a_load(void **state)
     free(f.bytes);
 }
 
+/* The request was made for the former database. */
+static void test_a_requested_auto_vacuum_ends_with_a_load(void **state)
+{
+    struct payload f = file_make(4096, "CREATE TABLE x(y)");
+
+    (void)state;
+    apply(&node, 'e', "PRAGMA auto_vacuum=FULL");
+    apply_load_chunks(&f, 1, f.len);
+    assert_string_equal(apply_load_install(&f, 1), "");
+    apply(&node, 'e', "VACUUM");
+    assert_rows("PRAGMA auto_vacuum", "0");
+    free(f.bytes);
+}
+
 static void start_from(struct fake_image *s)
 {
     db_close(node.db);
@@ -597,6 +611,7 @@ int main(void)
         T(test_installed_file_is_the_database),
         T(test_chunks_are_stored_once),
         T(test_counters_and_settings_outlive_a_load),
+        T(test_a_requested_auto_vacuum_ends_with_a_load),
         T(test_chunks_survive_a_snapshot_and_a_restart),
         T(test_snapshot_after_a_load_has_all_pages),
         T(test_files_with_other_settings_stay_writable),
