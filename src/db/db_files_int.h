@@ -90,6 +90,13 @@ static inline uint64_t db_frame_offset(uint32_t frame) /* frames are numbered fr
     return DB_WAL_HEADER_BYTES + (uint64_t)(frame - 1) * DB_FRAME_BYTES;
 }
 
+/* Returns where a page is in the WAL, or in the main file if frame is 0. */
+static inline uint64_t db_page_offset(uint32_t number, uint32_t frame)
+{
+    return frame ? db_frame_offset(frame) + DB_FRAME_HEADER_BYTES
+                 : (uint64_t)(number - 1) * DB_PAGE_BYTES;
+}
+
 /* A state of the file. It stays valid when the WAL restarts, unless it is older than the published
  * one. */
 struct db_position {

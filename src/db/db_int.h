@@ -229,12 +229,12 @@ void db_import_close(struct db_import_file *i); /* i may be NULL */
 struct db_pin { /* db_pages.c: one file at one point in time */
     struct db_files *files;
     sqlite3 *conn; /* holds a read transaction */
-    uint32_t page_bytes, page_count;
+    uint32_t page_count;
     uint32_t frames;       /* WAL frames visible to the pin; 0: all pages are in the main file */
     uint32_t first;        /* first frame that is not in the main file */
     bool exact;            /* no checkpoint stops before the last visible frame */
     uint32_t given;        /* progress of db_pin_pages */
-    uint32_t *frame_of;    /* during db_pin_pages: last frame of each page; 0: in the main file */
+    uint32_t *frame_of;    /* NULL, or the last frame of each page; 0: in the main file */
     struct db_dirty dirty; /* pages changed between the last snapshot and this one */
 };
 /* The caller holds the mutex of the view, because the position is read from the WAL index, not from
@@ -245,8 +245,8 @@ int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config
  * and the pin is not exact. */
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why);
-/* Bytes after the end are read as zeros. */
-int db_pin_read(struct db_pin *p, enum db_slot slot, void *dst, size_t len, uint64_t offset);
+/* Read one page, up to p->page_count. Returns 0; ERR_CORRUPT; ERR_*. */
+int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page);
 int db_pin_pages(struct db_pin *p, uint32_t known_count,
                  int (*page)(void *ctx, uint32_t number, const void *bytes), void *ctx);
 /* Returns 0 if no reader needs the main file for a page that is in a frame up to p->frames;
@@ -259,19 +259,11 @@ void db_pin_release(struct db_pin *p, bool kept); /* also for a pin that failed 
 
 /* ---- backups --------------------------------------------------------------------------------- */
 
-/* db_backup_pages.c: all pages of a pin, in order. Memory use depends on the size of the WAL, not
- * of the database. */
-struct db_backup_pages {
-    struct db_pin *pin; /* borrowed */
-    bool delete_mode;   /* set journal mode DELETE in the header */
-    struct {
-        uint32_t page, frame;
-    } * frames;           /* hash table from page to its last frame; NULL: not read yet */
-    uint32_t frame_slots; /* power of two */
-    uint32_t next;        /* next page to append */
+struct db_backup_pages { /* db_backup_pages.c: all pages of a pin, in order */
+    struct db_pin *pin;  /* borrowed */
+    bool delete_mode;    /* set journal mode DELETE in the header */
+    uint32_t next;       /* next page to append */
 };
-void db_backup_pages_init(struct db_backup_pages *p, struct db_pin *pin, bool delete_mode);
-void db_backup_pages_fini(struct db_backup_pages *p);
 /* Append pages until out contains `bytes` bytes. Returns DB_MORE; 0: complete; ERR_*. */
 int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes);
 

@@ -32,7 +32,8 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
     int rc = db_pin_hold(&b->pin, &d->files, &d->config, why);
     if (rc)
         return rc;
-    db_backup_pages_init(&b->pages, &b->pin, c->format == DB_BACKUP_DELETE);
+    b->pages = (struct db_backup_pages){
+        .pin = &b->pin, .delete_mode = c->format == DB_BACKUP_DELETE, .next = 1};
     if (c->format == DB_BACKUP_SQL) {
         b->dump = db_dump_new(b->pin.conn, &d->config, c->tables, c->table_count);
         made = b->dump != NULL;
@@ -96,7 +97,6 @@ void db_backup_end(struct db_backup *b)
 {
     db_backup_vacuum_free(b->vacuum);
     db_dump_free(b->dump);
-    db_backup_pages_fini(&b->pages);
     if (b->pin.files)
         db_pin_release(&b->pin, true);
     mem_free(b);

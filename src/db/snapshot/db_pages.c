@@ -11,8 +11,6 @@
 #include "db_int.h"
 
 enum {
-    WAL_HEADER = 32,
-    WAL_FRAME = 24,
     LOCK_READ = 3, /* number of the first read lock; there are five */
     READ_MARKS = 5,
     /* Two copies of the header, then the progress of checkpoints and the read marks. */
@@ -21,17 +19,6 @@ enum {
 };
 
 /* ---- the pin --------------------------------------------------------------------------------- */
-
-int db_pin_read(struct db_pin *p, enum db_slot slot, void *dst, size_t len, uint64_t offset)
-{
-    size_t got;
-
-    int rc = db_page_sums_read(p->files, &p->files->stores[slot], dst, len, offset, &got);
-    /* The last page, if it is SQLite's lock page. */
-    if (rc == 0 && got < len)
-        memset((uint8_t *)dst + got, 0, len - got);
-    return rc;
-}
 
 /* Returns true if the read mark of the pin's lock is F (walformat.html §2.3.1). If all marks are in
  * use, SQLite shares a lock whose mark is older. A checkpoint then stops at that mark, before F. */
@@ -59,7 +46,6 @@ static void pin_read_wal_index(struct db_pin *p)
     uint32_t backfilled = word[24];
     p->frames = word[4] > backfilled ? word[4] : 0;
     p->first = backfilled + 1;
-    p->page_bytes = DB_PAGE_BYTES;
     p->page_count = word[5];
     p->exact = p->frames == 0 || pin_is_at(p, &word[25]);
 }
@@ -112,7 +98,7 @@ void db_pin_release(struct db_pin *p, bool kept)
 
 /* Finds the last frame up to F of each page that may not be in the main file. It uses the WAL index
  * (walformat.html §2.3.1, §2.3.2), in which frames up to F do not change during the transaction.
- * Reading the header of each frame instead took as long as reading all changed pages at once. Each
+ * The page numbers in the headers of the frames have no checksum, so they are not used. Each
  * region starts with 4096 page numbers; in the first region the header replaces some of them. */
 static void frames_map(struct db_pin *p, uint32_t *frame_of)
 {
@@ -139,43 +125,39 @@ static bool wanted(const struct db_pin *p, uint32_t number, uint32_t known_count
     return p->dirty.all || number > known_count || (number < p->dirty.cap && p->dirty.page[number]);
 }
 
-static int page_give(struct db_pin *p, uint32_t n, uint8_t *bytes,
-                     int (*page)(void *ctx, uint32_t number, const void *bytes), void *ctx)
+int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page)
 {
-    uint64_t step = WAL_FRAME + (uint64_t)p->page_bytes;
-    int rc = p->frame_of[n] ? db_pin_read(p, DB_SLOT_WAL, bytes, p->page_bytes,
-                                          WAL_HEADER + (p->frame_of[n] - 1) * step + WAL_FRAME)
-                            : db_pin_read(p, DB_SLOT_MAIN, bytes, p->page_bytes,
-                                          (uint64_t)(n - 1) * p->page_bytes);
-    return rc ? rc : page(ctx, n, bytes);
+    size_t got = 0;
+
+    if (!p->frame_of) {
+        p->frame_of = mem_zalloc(((size_t)p->page_count + 1) * sizeof(*p->frame_of));
+        if (!p->frame_of)
+            return ERR_NOMEM;
+        frames_map(p, p->frame_of);
+    }
+    uint32_t frame = p->frame_of[number];
+    int rc =
+        number == DB_LOCK_PAGE
+            ? 0
+            : db_page_sums_read(p->files, &p->files->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN],
+                                page, DB_PAGE_BYTES, db_page_offset(number, frame), &got);
+    memset(page + got, 0, DB_PAGE_BYTES - got);
+    return rc;
 }
 
 int db_pin_pages(struct db_pin *p, uint32_t known_count,
                  int (*page)(void *ctx, uint32_t number, const void *bytes), void *ctx)
 {
+    uint8_t bytes[DB_PAGE_BYTES];
     int rc = 0;
 
-    if (p->given == p->page_count)
-        return 0;
-    if (!p->frame_of) {
-        p->frame_of = mem_zalloc(((size_t)p->page_count + 1) * sizeof(*p->frame_of));
-        if (p->frame_of)
-            frames_map(p, p->frame_of);
-        else
-            rc = ERR_NOMEM;
-    }
-    uint8_t *bytes = mem_alloc(p->page_bytes);
-    if (!bytes)
-        rc = ERR_NOMEM;
     while (rc == 0 && p->given < p->page_count) {
-        uint32_t n = ++p->given;
-        if (wanted(p, n, known_count))
-            rc = page_give(p, n, bytes, page, ctx);
-    }
-    mem_free(bytes);
-    if (rc != DB_MORE) {
-        mem_free(p->frame_of);
-        p->frame_of = NULL;
+        uint32_t number = ++p->given;
+        if (!wanted(p, number, known_count))
+            continue;
+        rc = db_pin_page(p, number, bytes);
+        if (rc == 0)
+            rc = page(ctx, number, bytes);
     }
     return rc;
 }

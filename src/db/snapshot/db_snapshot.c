@@ -125,7 +125,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
         return rc;
     }
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
-        c->metadata.page_bytes[i] = c->pin[i].page_bytes;
+        c->metadata.page_bytes[i] = DB_PAGE_BYTES;
         c->metadata.page_count[i] = c->pin[i].page_count;
     }
     c->metadata.page_count[DB_SET_LOAD] = db_load_staging_pages(d);
@@ -185,7 +185,7 @@ int db_snapshot_copy(struct db_snapshot *c)
 uint64_t db_snapshot_new_bytes(const struct db_snapshot *c)
 {
     const struct db_pin *p = &c->pin[DB_SET_MAIN];
-    return p->frames ? (uint64_t)(p->frames - p->first + 1) * p->page_bytes : 0;
+    return p->frames ? (uint64_t)(p->frames - p->first + 1) * DB_PAGE_BYTES : 0;
 }
 
 void db_snapshot_end(struct db_snapshot *c, bool kept)

@@ -163,13 +163,11 @@ uint32_t db_wal_find(const struct db_files *f, struct db_position at, uint32_t n
 
 int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page)
 {
-    uint64_t offset = frame ? db_frame_offset(frame) + DB_FRAME_HEADER_BYTES
-                            : (uint64_t)(number - 1) * DB_PAGE_BYTES;
     size_t got = 0;
 
     db_files_count_operation(f->operations);
     int rc = db_page_sums_read(f, &f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN], page,
-                               DB_PAGE_BYTES, offset, &got);
+                               DB_PAGE_BYTES, db_page_offset(number, frame), &got);
     db_files_count_operation(f->operations);
     return rc == 0 && got != DB_PAGE_BYTES ? ERR_CORRUPT : rc;
 }

@@ -423,6 +423,33 @@ static void test_a_damaged_frame_is_not_moved(void **state)
     assert_int_equal(commit_one(&a), ERR_CORRUPT);
 }
 
+static uint64_t backup_hash(struct node_db *n)
+{
+    struct db_backup *backup;
+    struct buf file;
+
+    buf_init(&file, 1 << 20);
+    assert_int_equal(db_backup_begin(n->db, &(struct db_backup_config){.format = DB_BACKUP_WAL},
+                                     &backup, &n->why),
+                     0);
+    assert_int_equal(db_backup_step(backup, &file, SIZE_MAX, &n->why), 0);
+    db_backup_end(backup);
+    uint64_t hash = prng_hash(0, buf_slice(&file).data, buf_len(&file));
+    buf_fini(&file);
+    return hash;
+}
+
+/* The page number in the header of a frame has no checksum. */
+static void test_a_backup_does_not_use_the_headers_of_frames(void **state)
+{
+    (void)state;
+    apply(&a, 'e', "INSERT INTO t VALUES(1, 0)");
+    uint64_t before = backup_hash(&a);
+    uint64_t number_at = db_frame_offset(db_wal_frames(&a.db->files, NULL));
+    assert_int_equal(sim_disk_flip_cached(a.disk, WAL_PATH, number_at + 3, 6), 0);
+    assert_int_equal(backup_hash(&a), before);
+}
+
 /* ---- the size of the file -------------------------------------------------------------------- */
 
 static void test_the_file_shrinks_and_grows(void **state)
@@ -498,6 +525,7 @@ int main(void)
         TEST(test_a_damaged_frame_does_not_become_an_entry),
         TEST(test_a_damaged_frame_is_not_copied),
         TEST(test_a_damaged_frame_is_not_moved),
+        TEST(test_a_backup_does_not_use_the_headers_of_frames),
         TEST(test_the_file_shrinks_and_grows),
         TEST(test_pages_that_were_never_written_are_zeros),
     };
