@@ -56,6 +56,10 @@ def check_cluster(field, certs, prefix, flags_for):
     nodes[1].execute("CREATE TABLE foo(x)")  # a forwarded write
     for i in range(50):
         nodes[i % 3].execute("INSERT INTO foo VALUES(?)", i)
+    path = "/db/transaction/" + nodes[0].ask("POST", "/db/transaction").json()["transaction"]
+    for node, action, body in ((nodes[1], "", [["INSERT INTO foo VALUES(-length(?))", "x" * 300000]]), (nodes[2], "/commit", [])):
+        answer = node.ask("POST", path + action, body)  # passed to the node of the transaction
+        want(answer.status == 200 and b'"error"' not in answer.body, answer.body)
     want(nodes[0].ask("GET", "/status?key=mux.tls").json() == "enabled", "mux.tls")
     words = nodes[0].words()
     want("enabling node-to-node encryption with cert: " in words, words)
