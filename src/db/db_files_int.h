@@ -271,6 +271,7 @@ extern const char db_vfs_writer_name[], db_vfs_reader_name[];
 /* Limit the net amount of memory that SQLite allocates in this thread from now on. Further
  * allocations return NULL (db_library.c). 0: no limit. */
 void db_heap_limit(uint64_t bytes);
+int64_t db_heap_used(void); /* since that call */
 /* Set the files that the next sqlite3_open_v2 of this thread opens. */
 void db_vfs_opening(struct db_files *files);
 

@@ -128,7 +128,8 @@ struct db_writer {
     } deferred_keys;   /* of the schema */
     uint64_t cache_ns; /* when the page cache was emptied */
     struct db_limit limit;
-    int limit_rc; /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */
+    int64_t heap_bytes; /* HELD: what the earlier steps have allocated and not freed */
+    int limit_rc;       /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */
     struct db_outcome_record record;
     /* For the next entry. */
     int64_t wall_ns;
@@ -167,7 +168,7 @@ bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */
 
 /* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. Returns 0 or a
  * system error. */
-int db_reindex(struct db *d);
+int db_reindex(struct db *d, struct err_text *why);
 
 /* ---- one write (db_request.c, db_cond.c, db_maintenance.c) ---------------------------------- */
 

@@ -218,6 +218,31 @@ def data_limit(check, field):
     too_little_memory(check, field, ["sh", "-c", f'ulimit -d {MEMORY_MB * 1024}; exec "$@"', "sh"], TOO_LARGE)
 
 
+@case(50, "sibling: the reserve of memory, with transactions and a long WAL", quick=True)
+def memory_reserve(check, field):
+    if sanitized(field.binary):
+        print("  skipped: the memory of this program cannot be limited here")
+        return
+    node = field.node("1", wrapper=["sh", "-c", f'ulimit -d {4 * MEMORY_MB * 1024}; exec "$@"', "sh"]).start()
+    node.wait_ready()
+    node.execute("CREATE TABLE t(v)")
+    insert = [f"INSERT INTO t VALUES(zeroblob({4 * MB}))"]
+
+    def fill():
+        return next(filter(None, (refusal(node, "/db/execute", insert) for _ in range(MEMORY_MB))), "success")
+
+    fill()
+    node.execute("DELETE FROM t WHERE rowid <= 10")
+    reader = node.ask("POST", "/db/transaction?mode=read").json()["transaction"]
+    node.ask("POST", f"/db/transaction/{reader}", ["SELECT count(*) FROM t"])
+    check("writes while a reader keeps the WAL", containing("memory"), fill())
+    path = begin(node)
+    node.ask("POST", path, ["DELETE FROM t WHERE 0"])
+    check("a later step of a transaction", containing("memory"), refusal(node, path, insert) or "success")
+    node.ask("POST", f"/db/transaction/{reader}/commit")
+    until(lambda: not refusal(node, "/db/execute", ["INSERT INTO t VALUES(1)"]), lambda: "a write after the reader has ended")
+
+
 @case(50, "sibling: the same with the limit of a control group", quick=True)
 def group_limit(check, field):
     too_little_memory(check, field, with_memory("writes", MEMORY_MB), ["VACUUM", "a load", "25,000 inserts"])

@@ -9,6 +9,11 @@
  * that it freed. An allowed global: SQLite's allocator has no context. */
 static _Thread_local int64_t heap_used, heap_max = INT64_MAX;
 
+int64_t db_heap_used(void)
+{
+    return heap_used;
+}
+
 void db_heap_limit(uint64_t bytes)
 {
     heap_used = 0;

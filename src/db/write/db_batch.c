@@ -262,7 +262,7 @@ static void cache_renew(struct db *d)
     (void)sqlite3_db_release_memory(d->writer.conn);
 }
 
-static int indexes_renew(struct db *d)
+static int indexes_renew(struct db *d, struct err_text *why)
 {
     struct db_replicated *state = &d->writer.state;
     struct db_undo before;
@@ -270,7 +270,7 @@ static int indexes_renew(struct db *d)
     if (state->build == d->build)
         return 0;
     db_undo_save(d, &before);
-    int rc = state->build ? db_reindex(d) : 0;
+    int rc = state->build ? db_reindex(d, why) : 0;
     if (rc)
         db_undo_restore(d, &before);
     else
@@ -293,7 +293,7 @@ static int batch_begin(struct db *d, uint64_t term, struct err_text *why)
     db_view_report(d);
     db_limit_room(d);
     d->writer.schema_touched = false;
-    return indexes_renew(d);
+    return indexes_renew(d, why);
 }
 
 static int refusal_explain(int rc, struct err_text *why)
@@ -308,7 +308,9 @@ static int refusal_explain(int rc, struct err_text *why)
     case ERR_NOMEM:
         return err_set(why, rc, "not enough memory to execute this: nothing was changed");
     case ERR_NOSPC:
-        return err_set(why, rc, "not enough disk space to execute this: nothing was changed");
+        return err_set(why, rc,
+                       "not enough disk space to execute this: nothing was changed; the changed "
+                       "pages need space in the WAL, the log and the snapshot");
     case ERR_ABORTED:
         return err_set(why, rc,
                        "conflict: another client has changed data that this transaction has "

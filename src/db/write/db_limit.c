@@ -54,7 +54,14 @@ void db_limit_install(struct db *d)
 
 void db_limit_set(struct db *d, const struct db_limit *limit)
 {
-    d->writer.limit = limit ? *limit : (struct db_limit){.deadline_ns = 0};
-    d->writer.limit_rc = 0;
-    db_heap_limit(limit ? memory_max(d) : 0);
+    struct db_writer *w = &d->writer;
+    int64_t max = limit ? (int64_t)memory_max(d) : 0;
+
+    w->limit = limit ? *limit : (struct db_limit){.deadline_ns = 0};
+    w->limit_rc = 0;
+    if (!limit)
+        w->heap_bytes += db_heap_used();
+    else if (w->step != DB_WRITER_HELD)
+        w->heap_bytes = 0;
+    db_heap_limit(max == 0 ? 0 : max > w->heap_bytes ? (uint64_t)(max - w->heap_bytes) : 1);
 }

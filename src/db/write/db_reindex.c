@@ -13,23 +13,31 @@ static const char find_sql[] =
     " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)";
 
 /* An index that cannot be rebuilt stays as it is: all other writes remain possible. */
-static int rebuild(struct db *d, const char *name)
+static int rebuild(struct db *d, const char *name, struct err_text *why)
 {
     sqlite3 *conn = d->writer.conn;
     char *sql = sqlite3_mprintf("REINDEX main.\"%w\"", name);
-    int rc = sql ? sqlite3_exec(conn, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+    struct db_undo before;
 
+    db_undo_save(d, &before);
+    db_context_statement();
+    bool ok = sql && sqlite3_exec(conn, sql, NULL, NULL, NULL) == SQLITE_OK;
+    int rc = db_exec_context()->machine_rc;
     sqlite3_free(sql);
+    if (rc == ERR_IO || rc == ERR_CORRUPT)
+        return rc;
     /* A loaded file has a collation of another program. No statement can change this index. */
-    if (rc != SQLITE_OK && sqlite3_extended_errcode(conn) != SQLITE_ERROR_MISSING_COLLSEQ)
+    if (rc || (!ok && sqlite3_extended_errcode(conn) != SQLITE_ERROR_MISSING_COLLSEQ))
         env_log(d->env, "store",
                 "the index %s cannot be rebuilt for SQLite %s: %s. If it needs an extension, add "
-                "that to -extensions-path; otherwise correct the rows and run REINDEX",
-                name, sqlite3_libversion(), sqlite3_errmsg(conn));
-    return db_exec_context()->machine_rc;
+                "that to -extensions-path; otherwise remove the cause and run REINDEX",
+                name, sqlite3_libversion(), rc ? err_text_of(rc) : sqlite3_errmsg(conn));
+    if (rc)
+        db_undo_restore(d, &before);
+    return db_writer_open(d, why);
 }
 
-int db_reindex(struct db *d)
+int db_reindex(struct db *d, struct err_text *why)
 {
     enum db_authorizer_mode mode = d->writer.authorizer.mode;
     sqlite3_stmt *find = NULL;
@@ -43,11 +51,11 @@ int db_reindex(struct db *d)
             (void)buf_append(&names, sqlite3_column_text(find, 0),
                              (size_t)sqlite3_column_bytes(find, 0) + 1);
     (void)sqlite3_finalize(find);
+    d->writer.authorizer.mode = mode;
     rc = db_exec_context()->machine_rc ? db_exec_context()->machine_rc : names.failed;
     struct slice all = buf_slice(&names);
     for (size_t at = 0; rc == 0 && at < all.len; at += strlen((const char *)all.data + at) + 1)
-        rc = rebuild(d, (const char *)all.data + at);
-    d->writer.authorizer.mode = mode;
+        rc = rebuild(d, (const char *)all.data + at, why);
     buf_fini(&names);
     return rc;
 }

@@ -53,6 +53,17 @@ static void transfer_leadership(struct node *n)
     (void)raft_driver_step(n, &in); /* refused if there is no other voter */
 }
 
+/* Pages that a DELETE has freed are not counted, because SQLite uses them again. */
+static bool memory_is_low(const struct node *n)
+{
+    const struct db_state *s = &n->request.apply.state;
+    uint64_t used =
+        (s->page_count - s->freelist_count) * (uint64_t)n->db_settings.page_size + s->wal_bytes;
+
+    return !n->config.db.on_disk && n->config.db.memory_bytes &&
+           used > n->config.db.memory_bytes / 4 * 3;
+}
+
 static void check_done(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
@@ -72,6 +83,9 @@ static void check_done(struct env_job *job)
         env_log(n->env, "store", "there is free disk space again: writes are accepted");
     if (s->low)
         transfer_leadership(n);
+    /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
+    if (n->view.role == RAFT_LEADER && memory_is_low(n))
+        n->request.writer.needs_entry = true;
     n->events->job_ended(n);
 }
 
@@ -87,7 +101,7 @@ static void check_start(struct node *n)
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
 }
 
-static bool only_deletes(struct slice sql)
+static bool adds_nothing(struct slice sql)
 {
     struct slice statement;
     struct sql_tokens tokens;
@@ -95,7 +109,9 @@ static bool only_deletes(struct slice sql)
     while (sql_split_next(&sql, &statement)) {
         sql_tokens_init(&tokens, statement);
         const struct sql_token first = sql_tokens_next(&tokens);
-        if (!sql_token_is(first, "DELETE") && !sql_token_is(first, "DROP"))
+        if (!sql_token_is(first, "DELETE") && !sql_token_is(first, "DROP") &&
+            sql_effect_of(statement) != SQL_EFFECT_READS &&
+            sql_control_parse(statement).kind == SQL_CONTROL_NONE)
             return false;
     }
     return true;
@@ -113,20 +129,9 @@ static bool is_allowed(const struct log_entry *e)
         c.kind == WIRE_CMD_QUERY || (c.flags & WIRE_CMD_MAINTENANCE))
         return true;
     while (wire_cmd_next(&c, &sql, &params) == 0)
-        if (!only_deletes(sql))
+        if (!adds_nothing(sql))
             return false;
     return true;
-}
-
-/* Pages that a DELETE has freed are not counted, because SQLite uses them again. */
-static bool memory_is_low(const struct node *n)
-{
-    const struct db_state *s = &n->request.apply.state;
-    uint64_t used =
-        (s->page_count - s->freelist_count) * (uint64_t)n->db_settings.page_size + s->wal_bytes;
-
-    return !n->config.db.on_disk && n->config.db.memory_bytes &&
-           used > n->config.db.memory_bytes / 4 * 3;
 }
 
 /* A loaded file replaces the database. Log entries and chunks need memory beside it. */

@@ -92,7 +92,7 @@ enum writer_state {
 struct writer {
     enum writer_state state;
     bool stopping;              /* writer_stop */
-    bool needs_entry;           /* a series was given up; the next entry must end it */
+    bool needs_entry;           /* also without writes: to end a series, or for a checkpoint */
     bool had_requests;          /* the last batch was one of requests, so a transaction is next */
     uint64_t barrier_index;     /* nothing is executed before this entry is applied */
     uint32_t unpublished_count; /* its entries that are proposed and not applied */

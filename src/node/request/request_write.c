@@ -30,7 +30,7 @@ void request_write_queue(struct request_pending *w, struct list *queue)
 
     if (!database_access_allows(n, USE_PROPOSE)) {
         request_pending_fail(w, ERR_NOT_READY, n->request.write_refusal);
-    } else if (refusal && queue != &n->request.holder.steps) {
+    } else if (refusal) {
         request_pending_fail(w, ERR_NOSPC, refusal);
     } else if (n->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
         request_pending_fail(w, ERR_NOT_READY, n->membership.conflict.text.text);

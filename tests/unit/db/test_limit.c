@@ -161,6 +161,33 @@ static void test_a_write_has_a_limit_of_memory(void **state)
     assert_string_equal(apply(&node, 'e', LARGE), "write 21 20\n");
 }
 
+static void test_the_steps_of_a_transaction_share_the_limit(void **state)
+{
+    int rc = 0;
+
+    (void)state;
+    node.db->config.memory_bytes = 32 * 1024 * 1024;
+    for (int i = 0; rc == 0 && i < 100; i++) {
+        char savepoint[300000] = "SAVEPOINT ";
+        memset(savepoint + strlen(savepoint), 'a', sizeof(savepoint) - 20);
+        rc = write_with(
+            &node, payload_make('r', ARRAY(savepoint)),
+            &(struct db_write){.step = i ? WIRE_STEP_CONTINUE : WIRE_STEP_BEGIN, .transaction = 5});
+    }
+    assert_int_equal(rc, ERR_NOMEM);
+}
+
+/* Otherwise no write would ever succeed again. */
+static void test_an_index_that_cannot_be_rebuilt_blocks_no_write(void **state)
+{
+    (void)state;
+    (void)apply(&node, 'e', "CREATE INDEX large ON t(zeroblob(20000000) || x); CREATE TABLE u(x)");
+    node.db->config.memory_bytes = 32 * 1024 * 1024;
+    node.db->build++;
+    assert_string_equal(apply(&node, 'e', "INSERT INTO u VALUES(1)"), "write 1 1\n");
+    assert_false(state_of(&node).needs_reindex);
+}
+
 /* The pages of a write must also fit into the log and into the next snapshot. */
 static void test_a_write_has_a_limit_of_disk_space(void **state)
 {
@@ -192,6 +219,8 @@ int main(void)
         TEST(test_a_canceled_write_is_never_a_machine_failure),
         TEST(test_a_long_write_does_not_fail_those_before_it),
         TEST(test_a_write_has_a_limit_of_memory),
+        TEST(test_the_steps_of_a_transaction_share_the_limit),
+        TEST(test_an_index_that_cannot_be_rebuilt_blocks_no_write),
         TEST(test_a_write_has_a_limit_of_disk_space),
         TEST(test_a_client_cannot_release_the_internal_savepoint),
     };
