@@ -55,12 +55,10 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
     case ERR_DENIED:
         api_auth_denied_remote(r);
         return;
-    case ERR_BUSY:
-        api_reply_text(r, 503, "another load is in progress");
-        return;
     case ERR_SQL:
         api_db_reply_error(r, 200, error_text);
         return;
+    case ERR_BUSY:
     case ERR_FULL:
     case ERR_NOMEM:
     case ERR_NOSPC:
@@ -79,11 +77,8 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
 /* Every error has status 503 (§13.4). */
 static void boot_refused(struct api_request *r, int rc, const char *error_text)
 {
-    if (rc == ERR_BUSY)
-        api_reply_text(r, 503, "another load is in progress");
-    else
-        reply_message(r, 503, rc == ERR_INVALID ? "error swapping database file: " : "", error_text,
-                      "");
+    reply_message(r, 503, rc == ERR_INVALID ? "error swapping database file: " : "", error_text,
+                  "");
 }
 
 /* Clients expect one result for SQL text. */
@@ -209,7 +204,8 @@ static void upload_begin(struct api_request *r, bool boot)
     op->text = is_text(r->message->body);
     int rc = node_upload_begin(r->conn->api->node, &ask, &op->upload);
     if (rc != 0) {
-        load_done(op, rc, false, err_text_of(rc), NULL);
+        load_done(op, rc, false, rc == ERR_BUSY ? "another load is in progress" : err_text_of(rc),
+                  NULL);
         return;
     }
     op->op.disconnected = load_disconnected;
