@@ -561,6 +561,9 @@ struct db_query {
     bool qualify_columns;
     bool describe; /* statements are prepared and described, not executed */
     struct wire_session session;
+    /* Not NULL: PRAGMAs may change the settings of the session. Receives it when the query has
+     * ended. Must be NULL with `seen`. */
+    struct wire_session *session_after;
     /* Not NULL: the query belongs to a transaction whose earlier reads had these results, and adds
      * its own. All such queries see one snapshot, until db_query_end. ERR_ABORTED: it was lost.
      * Borrowed until the query has ended; `pause` must be NULL. */
@@ -621,8 +624,10 @@ void db_short_batch_end(struct db_short *s);
 
 /* Returns in *read_only if each statement only reads (sqlite3_stmt_readonly), so that a read
  * connection can execute the request. EXPLAIN counts as a read; a statement that cannot be prepared
- * counts as a write. READ. */
-int db_classify(struct db_reader *r, struct slice payload, bool *read_only) MUST_USE;
+ * counts as a write, unless its syntax is wrong. own_settings: a PRAGMA that changes only
+ * the session (db_query.session_after) counts as a read. READ. */
+int db_classify(struct db_reader *r, struct slice payload, bool own_settings,
+                bool *read_only) MUST_USE;
 
 /* The error of a request that ends inside a transaction. */
 #define DB_UNENDED_TEXT                                                                            \

@@ -88,6 +88,9 @@ struct sql_control sql_control_parse(struct slice sql);
 /* What the first word of the first statement shows. For UNKNOWN, SQLite must prepare it. */
 enum sql_effect { SQL_EFFECT_UNKNOWN, SQL_EFFECT_READS, SQL_EFFECT_WRITES };
 enum sql_effect sql_effect_of(struct slice sql);
+/* Returns true if the first statement is CREATE TEMP …, or creates an object named temp.…. */
+bool sql_creates_temporary(struct slice statement);
+#define SQL_TEMPORARY_TEXT "a temporary object would end with this statement: create it after BEGIN"
 
 /* Parses a PRAGMA statement (also after EXPLAIN, because preparing executes it there, too). Returns
  * false if the first statement of the text is not one. For several statements use

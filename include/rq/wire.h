@@ -429,6 +429,7 @@ struct wire_results {
     uint64_t digest; /* of their results (src/db/sql/db_results.c) */
     int64_t wall_ns; /* the clock for the SQL functions of these statements */
     uint64_t seed;   /* the same for random() */
+    bool timed_out;  /* a statement has, so they cannot be repeated; not encoded */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };
 

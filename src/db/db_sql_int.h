@@ -70,7 +70,8 @@ enum db_authorizer_mode {
 struct db_authorizer {
     sqlite3 *conn;
     enum db_authorizer_mode mode;
-    bool vacuum; /* the statement being prepared or run is VACUUM */
+    bool own_settings; /* READER: PRAGMAs of struct db_session take effect */
+    bool vacuum;       /* the statement being prepared or run is VACUUM */
     /* The mode that PRAGMA auto_vacuum set for the next VACUUM, plus one; 0: not set. SQLite stores
      * it in the connection and does not report it. */
     uint8_t auto_vacuum;
@@ -96,7 +97,7 @@ bool db_pragma_shows_content(const struct sql_pragma *p);
 /* Returns true if the text contains the lower-case word in any case, also within other tokens. */
 bool db_text_contains(struct slice text, const char *word);
 /* Returns true if this PRAGMA has the same result on a read connection as on the writer. */
-bool db_pragma_reads(const struct sql_pragma *p);
+bool db_pragma_reads(const struct sql_pragma *p, bool own_settings);
 
 /* ---- state of a connection (db_session.c) --------------------------------------------------- */
 

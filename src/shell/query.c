@@ -524,17 +524,6 @@ static bool run_setting(struct session *s, struct slice sql)
     return true;
 }
 
-static bool creates_temporary(struct slice sql)
-{
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, sql);
-    if (!sql_token_is(sql_tokens_first(&tokens), "CREATE"))
-        return false;
-    struct sql_token t = sql_tokens_next(&tokens);
-    return sql_token_is(t, "TEMP") || sql_token_is(t, "TEMPORARY");
-}
-
 void query_run(struct session *s, struct slice sql)
 {
     struct session_transaction *t = &s->transaction;
@@ -550,8 +539,8 @@ void query_run(struct session *s, struct slice sql)
     unsigned failures = s->failures;
     bool commits = savepoint_follow(s, sql);
     /* A script could copy rows to such a table and then delete them. */
-    if (t->state == SESSION_TRANSACTION_NONE && creates_temporary(sql))
-        session_error(s, "a temporary object would end with this statement: create it after BEGIN");
+    if (t->state == SESSION_TRANSACTION_NONE && sql_creates_temporary(sql))
+        session_error(s, SQL_TEMPORARY_TEXT);
     else if (t->state == SESSION_TRANSACTION_NONE)
         run_now(s, sql, kind);
     else

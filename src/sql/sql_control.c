@@ -116,3 +116,23 @@ enum sql_effect sql_effect_of(struct slice sql)
             return SQL_EFFECT_WRITES;
     return SQL_EFFECT_UNKNOWN;
 }
+
+bool sql_creates_temporary(struct slice statement)
+{
+    static const char *const before_name[] = {"VIRTUAL", "UNIQUE", "TABLE", "VIEW",  "INDEX",
+                                              "TRIGGER", "IF",     "NOT",   "EXISTS"};
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, statement);
+    if (!is_word(sql_tokens_first(&tokens), "CREATE"))
+        return false;
+    struct sql_token t = sql_tokens_next(&tokens);
+    if (is_word(t, "TEMP") || is_word(t, "TEMPORARY"))
+        return true;
+    for (size_t i = 0; i < sizeof(before_name) / sizeof(before_name[0]); i++)
+        if (is_word(t, before_name[i]))
+            t = sql_tokens_next(&tokens);
+    if (t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING)
+        t.text = slice_of(t.text.data + 1, t.text.len - 2);
+    return sql_token_is(t, "temp") && slice_equal_str(sql_tokens_next(&tokens).text, ".");
+}

@@ -8,7 +8,9 @@ import concurrent.futures
 import http.client
 import json
 import os
+import socket
 import sys
+import time
 
 from nodes import Failed, Field, until, wait_equal, wait_leader, want
 
@@ -19,6 +21,7 @@ USERS = [{"username": "ann", "password": "a", "perms": ["all"]},
          {"username": "*", "perms": ["ready", "status", "join", "query", "backup"]}]
 LIMITS = ["-tx-max-open", "8", "-tx-lock-idle", "1m"]
 NODES = []
+ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i FROM c) SELECT count(*) FROM c"
 
 
 def ask(node, path, body=None, status=200, token=ANN, key=None, method="POST"):
@@ -265,6 +268,88 @@ def check_an_id_is_no_baton(node):
     path = begin(node)
     pipeline(node, path[-40:], "ROLLBACK", status=400)
     succeed(node, path + "/commit")
+
+
+def check_clock_and_random_numbers(node):
+    seen = []
+    for mode in ("write", "deferred", "read") * 2:
+        path = begin(node, mode=mode)
+        now, number = json.loads(succeed(node, path, ["SELECT unixepoch(), random()"]))["results"][0]["values"][0]
+        want(abs(now - time.time()) < 600, f"mode {mode}: the time is {now}")
+        seen.append(number)
+        if mode != "read":
+            succeed(node, path, ["INSERT INTO t VALUES(1)"])
+        succeed(node, path + "/commit")
+    want(len(set(seen)) == len(seen), seen)
+
+
+def check_a_read_beyond_its_time_is_not_repeated(node):
+    path = begin(node, mode="deferred")
+    has(ask(node, path + "?db_timeout=50ms", [ENDLESS]), "timeout")
+    succeed(node, path, ["SELECT 1"])
+    has(ask(node, path, ["INSERT INTO t VALUES(1)"], status=409), "mode write")
+    succeed(node, path + "/rollback")
+
+
+def check_parameter_transaction_after_a_savepoint(node):
+    path = begin(node, "SAVEPOINT a", mode="deferred")
+    succeed(node, path + "?transaction", ["INSERT INTO t VALUES(1)"])
+    succeed(node, path + "/commit")
+
+
+def check_nothing_is_ignored(node):
+    ask(node, "/db/transaction", ["INSERT INTO t VALUES(1)"], status=400)
+    path = begin(node)
+    ask(node, path, ["INSERT INTO t VALUES(1)"], status=400, key="step")
+    for action in ("", "/commit"):
+        ask(node, path + action + "?if_index=1", ["INSERT INTO t VALUES(1)"], status=400)
+    succeed(node, path + "/commit")
+    want_count(node, 0)
+    has(ask(node, "/db/query", ["PRAGMA foreign_keys=OFF"]), "/db/execute")
+    succeed(node, "/db/query", ["PRAGMA foreign_keys=ON"])
+
+
+def check_settings_and_typos_do_not_wait(node):
+    path = begin(node, "INSERT INTO t VALUES(1)")
+    answer = json.loads(pipeline(node, None, "PRAGMA foreign_keys=OFF", "PRAGMA recursive_triggers=ON", "selec 1"))
+    want([r["type"] for r in answer["results"]] == ["ok", "ok", "error"], answer)
+    show = "SELECT foreign_keys || recursive_triggers FROM pragma_foreign_keys, pragma_recursive_triggers"
+    has(pipeline(node, answer["baton"], show), '"01"')
+    has(pipeline(node, None, show), '"10"')
+    succeed(node, path + "/commit")
+
+
+def check_temporary_objects_of_a_stream(node):
+    def sequence(sql):
+        return ask(node, "/v2/pipeline", {"requests": [{"type": "sequence", "sql": sql}]})
+
+    rebuild = "CREATE TEMP TABLE old AS SELECT * FROM t; DROP TABLE t; CREATE TABLE t(n); INSERT INTO t SELECT * FROM old"
+    for sql in ("INSERT INTO t VALUES(1); " + rebuild, f"BEGIN; {rebuild}; COMMIT"):
+        want('"error"' not in sequence(sql), sql)
+    has(sequence(rebuild.replace("DROP", "BEGIN; DROP") + "; COMMIT"), "after BEGIN")
+    for sql in ("CREATE TEMPORARY VIEW v AS SELECT 1", 'CREATE TABLE IF NOT EXISTS "temp" . t(n)'):
+        has(pipeline(node, None, sql), "after BEGIN")
+    want_count(node, 1)
+
+
+def check_streams_do_not_displace_a_transaction(node):
+    path = begin(node, "INSERT INTO t VALUES(1)")
+    connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=30)
+    for _ in range(4100):
+        connection.request("POST", "/v2/pipeline", '{"requests":[]}', {"Authorization": f"Bearer {BOB}"})
+        has(connection.getresponse().read().decode(), '"baton":"')
+    connection.close()
+    succeed(node, path + "/commit")
+
+
+def check_a_client_closes_during_a_statement(node):
+    body = json.dumps({"requests": [{"type": "execute", "stmt": {"sql": s}} for s in ("BEGIN", ENDLESS)]})
+    with socket.create_connection(("127.0.0.1", node.http), 30) as s:
+        s.sendall(f"POST /v2/pipeline HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {ANN}\r\n"
+                  f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        until(lambda: "count(*)" in ask(node, "/db/running", method="GET"), lambda: "the statement runs")
+        s.shutdown(socket.SHUT_WR)
+        has(s.makefile("rb").read().decode(), "rolled back")
 
 
 def main():

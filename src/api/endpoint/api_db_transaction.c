@@ -29,7 +29,7 @@ struct step {
 
 static const char path_start[] = "/db/transaction";
 
-/* Returns 0, or ERR_INVALID for an invalid key. */
+/* Returns 0, or ERR_INVALID for an invalid key or a condition. */
 static int target_parse(const struct api_request *r, struct target *t, struct err_text *why)
 {
     const size_t start = sizeof(path_start) - 1;
@@ -47,6 +47,13 @@ static int target_parse(const struct api_request *r, struct target *t, struct er
         t->action = ACTION_ROLLBACK;
     else if (slice_equal_str(action, "/commit") && !removes)
         t->action = ACTION_COMMIT;
+    if (r->params.has_if_index || r->params.has_if || r->params.has_is)
+        return err_set(why, ERR_INVALID,
+                       "a request of a transaction cannot have a condition: read in the "
+                       "transaction, and roll back");
+    if (t->action == ACTION_EXECUTE && http_header_find(r->message, "Idempotency-Key"))
+        return err_set(why, ERR_INVALID,
+                       "in a transaction only the commit can have an Idempotency-Key");
     return t->action == ACTION_COMMIT ? api_write_options_key(r, &t->key, why) : 0;
 }
 
@@ -163,6 +170,12 @@ static void begin(struct api_request *r)
 
     if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
         api_reply_text(r, 400, "mode must be write, deferred or read");
+        return;
+    }
+    if (r->message->body.len > 0 && memchr(r->message->body.data, '"', r->message->body.len)) {
+        api_reply_text(
+            r, 400,
+            "this request only begins a transaction: send statements to /db/transaction/ID");
         return;
     }
     struct api_stream *s = api_stream_open(r, true);

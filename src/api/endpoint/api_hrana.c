@@ -81,9 +81,12 @@ static void refuse(struct api_request *r, int status, const struct api_hrana_err
 static void give_up(struct hrana *h, int status, const struct api_hrana_error *e)
 {
     struct api_request *r = api_op_end(&h->op);
+    struct err_text text; /* e->text may belong to the transaction of the stream */
 
+    (void)err_set(&text, 0, "%.*s", (int)e->text.len, (const char *)e->text.data);
+    const struct api_hrana_error copy = error_of(e->code, text.text);
     api_stream_close(h->stream);
-    refuse(r, status, e);
+    refuse(r, status, &copy);
     hrana_free(h);
 }
 
@@ -94,8 +97,8 @@ static void finish(struct hrana *h)
     ASSERT(!h->waits);
     if (h->answer.out.failed) {
         const struct api_hrana_error e =
-            error_of("RESPONSE_TOO_LARGE",
-                     "the response is larger than 64 MB; the statements were executed");
+            error_of("RESPONSE_TOO_LARGE", "the response is larger than 64 MB; the statements were "
+                                           "executed, and an open transaction was rolled back");
         give_up(h, 500, &e);
         return;
     }
@@ -476,6 +479,27 @@ static void transaction_begin(struct hrana *h, const struct hrana_statement *s,
     }
 }
 
+/* A temporary object ends with its request to src/node. So the rest of a sequence becomes a part of
+ * that request. Otherwise a script could copy rows to such a table, and then delete them. */
+static void temporary_run(struct hrana *h, const struct hrana_statement *s)
+{
+    bool joins = h->body.requests[h->at].kind == HRANA_SEQUENCE;
+    struct slice rest = h->rest, statement;
+
+    while (joins && sql_split_next(&rest, &statement))
+        joins = sql_control_parse(statement).kind == SQL_CONTROL_NONE;
+    if (!joins) {
+        step_refused(h, "SQLITE_ERROR", SQL_TEMPORARY_TEXT);
+        return;
+    }
+    const struct slice whole = h->body.requests[h->at].text.sql;
+    wire_cmd_statement(
+        payload_begin(h, WIRE_EXECUTE, 0),
+        slice_of(s->text.sql.data, (size_t)(whole.data + whole.len - s->text.sql.data)));
+    h->rest.len = 0;
+    submit(h, WIRE_EXECUTE, 0);
+}
+
 static void statement_run(struct hrana *h, const struct hrana_statement *s)
 {
     const struct sql_control c = sql_control_parse(s->text.sql);
@@ -490,6 +514,8 @@ static void statement_run(struct hrana *h, const struct hrana_statement *s)
         step_refused(h, "SQLITE_ERROR", "cannot rollback - no transaction is active");
     } else if (c.kind != SQL_CONTROL_NONE) {
         step_refused(h, "SQLITE_ERROR", "no such savepoint: no transaction is active");
+    } else if (sql_creates_temporary(s->text.sql)) {
+        temporary_run(h, s);
     } else {
         enum wire_request_kind kind = kind_of(s->text.sql);
         statement_put(payload_begin(h, kind, 0), s);

@@ -117,10 +117,13 @@ void api_streams_destroy(struct api *a)
 /* Returns an unused slot; UINT32_MAX if memory is short or all streams are in use. */
 static uint32_t slot_find(struct api_streams *all)
 {
-    if (all->count == LIMIT_STREAMS) {
-        if (list_empty(&all->idle))
+    for (struct list *l = all->idle.next; all->count == LIMIT_STREAMS;) {
+        if (l == &all->idle)
             return UINT32_MAX;
-        api_stream_close(LIST_ENTRY(all->idle.next, struct api_stream, link));
+        struct api_stream *s = LIST_ENTRY(l, struct api_stream, link);
+        l = l->next;
+        if (!s->transaction)
+            api_stream_close(s);
     }
     if (all->count == all->cap) {
         uint32_t cap = all->cap ? all->cap * 2 : 16;

@@ -116,7 +116,8 @@ static void reads_append(struct api_transaction *t, struct slice payload)
         wire_cmd_begin(&t->reads, WIRE_CMD_REQUEST, 0, no_key);
     wire_cmd_join(&t->reads, payload);
     t->api->transaction_bytes += buf_len(&t->reads) - before;
-    if (t->reads.failed || t->api->transaction_bytes > LIMIT_TRANSACTIONS_BYTES) {
+    if (t->reads.failed || t->seen.timed_out ||
+        t->api->transaction_bytes > LIMIT_TRANSACTIONS_BYTES) {
         reads_drop(t);
         t->reads.failed = ERR_TOO_BIG;
     }
@@ -198,8 +199,8 @@ void api_transaction_end(struct api_transaction *t)
 static void fail(struct api_transaction *t, const char *reason)
 {
     state_leave(t, API_TRANSACTION_FAILED);
-    (void)err_set(&t->why, 0, "the transaction was rolled back, and nothing was changed: %s",
-                  reason);
+    (void)err_set(&t->why, 0, "the transaction was rolled back%s: %s",
+                  strstr(reason, "nothing was changed") ? "" : ", and nothing was changed", reason);
 }
 
 /* The request has ended the transaction with the error in *a. Adapts *a for the client. */
@@ -250,10 +251,12 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     struct node_request request = request_of(ask, t->number, step, payload);
 
     request.f.session = step == WIRE_STEP_BEGIN ? t->first_session : *t->session;
-    if (step == WIRE_STEP_READ) {
+    if (step == WIRE_STEP_SNAPSHOT)
+        t->seen = (struct wire_results){.wall_ns = env_wall_ns(t->api->env),
+                                        .seed = env_random_u64(t->api->env)};
+    if (step == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
-        request.seen = t->seen;
-    }
+    request.seen = t->seen;
     *now = (struct node_answer){.rc = submit(t->api, &request, replied, t, &ask->request->ticket)};
     if (now->rc)
         return false;
@@ -281,9 +284,10 @@ static bool writer_acquire(struct api_transaction *t, const struct api_transacti
     if (t->seen.count == 0)
         return step_submit(t, ask, WIRE_STEP_BEGIN, statements, now);
     buf_init(&payload, LIMIT_ENTRY_BYTES);
-    *now = (struct node_answer){.rc = ERR_SQL,
-                                .text = "it has too many reads to repeat them before its first "
-                                        "write; begin it in mode write (BEGIN IMMEDIATE)"};
+    *now = (struct node_answer){
+        .rc = ERR_SQL,
+        .text = "its reads are too many or too slow to repeat them before its first "
+                "write; begin it in mode write (BEGIN IMMEDIATE)"};
     bool sent = reads_repeat(t, statements, &payload) == 0 &&
                 step_submit(t, ask, WIRE_STEP_BEGIN, buf_slice(&payload), now);
     buf_fini(&payload);
@@ -326,6 +330,8 @@ static void replied(void *ctx, const struct node_answer *answer)
     if (t->state == API_TRANSACTION_FAILED) { /* api_transaction_abort */
         if (reads)
             node_snapshot_release(t->api->node, t->number);
+        else if (t->pending_step == WIRE_STEP_BEGIN) /* it may have arrived after the ROLLBACK */
+            writer_release(t);
         a = (struct node_answer){.rc = ERR_ABORTED, .text = t->why.text};
     } else if (t->pending_step == WIRE_STEP_COMMIT) {
         commit_replied(t, &a);

@@ -18,7 +18,8 @@ enum plain {
 enum value {
     VALUE_IGNORED = 0, /* a setting of one connection: accepted without effect */
     VALUE_ARGUMENT,    /* selects what to return */
-    /* In a write: a setting of the session (db_session.c). In a query: ignored. */
+    /* In a write: a setting of the session (db_session.c). In a query: ignored, unless the client
+     * has a session of its own. */
     VALUE_REPLICATED,
     /* In a write: stored in the file. In a query: an error, because the client would lose
      * it silently. */
@@ -191,8 +192,26 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
     return SQLITE_IGNORE;
 }
 
-static int query_check(const struct pragma_rule *rule, const char *value, const char **refusal)
+static bool is_of_session(const struct pragma_rule *rule)
 {
+    return rule->value == VALUE_REPLICATED && strcmp(rule->name, "defer_foreign_keys") != 0;
+}
+
+static int query_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
+                       const char **refusal)
+{
+    int enforced = 0;
+
+    if (value && g->own_settings && is_of_session(rule)) {
+        g->settings = true;
+        return SQLITE_OK;
+    }
+    /* A migration that relies on this would delete the child rows of the tables that it drops. */
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
+    if (value && enforced && !turns_on(value) && strcmp(rule->name, "foreign_keys") == 0) {
+        *refusal = "a query cannot switch foreign keys off: send this PRAGMA to /db/execute";
+        return SQLITE_DENY;
+    }
     if (value ? rule->value == VALUE_CHANGE : rule->plain == PLAIN_CHANGE) {
         *refusal = "attempt to change database via query operation";
         return SQLITE_DENY;
@@ -208,7 +227,7 @@ int db_pragma(struct db_authorizer *g, const char *name, const char *value, cons
 
     ASSERT(g->mode != DB_AUTHORIZER_OFF);
     return g->mode == DB_AUTHORIZER_WRITER ? write_check(g, rule, value, refusal)
-                                           : query_check(rule, value, refusal);
+                                           : query_check(g, rule, value, refusal);
 }
 
 static const struct pragma_rule *rule_of(const struct sql_pragma *p)
@@ -228,11 +247,12 @@ bool db_pragma_shows_content(const struct sql_pragma *p)
            (rule->value == VALUE_ARGUMENT && strcmp(rule->name, "table_list") != 0);
 }
 
-bool db_pragma_reads(const struct sql_pragma *p)
+bool db_pragma_reads(const struct sql_pragma *p, bool own_settings)
 {
     const struct pragma_rule *rule = rule_of(p);
 
-    return p->has_value ? rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED
+    return p->has_value ? rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED ||
+                              (own_settings && is_of_session(rule))
                         : rule->plain == PLAIN_SHOW || rule->plain == PLAIN_NOTHING;
 }
 

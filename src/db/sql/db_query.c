@@ -187,8 +187,12 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     }
     if (r->interrupted && rc == 0)
         return ERR_CANCELED;
-    if (q->seen)
+    if (q->seen) {
+        q->seen->timed_out |= db_run_late(&r->run);
         return rc == 0 && sqlite3_get_autocommit(r->conn) ? ERR_ABORTED : rc;
+    }
+    if (rc == 0 && q->session_after)
+        rc = db_session_leave(&r->session, q->session_after);
     if (rc == 0 && !q->transaction && !sqlite3_get_autocommit(r->conn))
         q->sink->ops->request_error(q->sink, slice_str(DB_UNENDED_TEXT));
     r->counts.transactions += q->transaction && rc != DB_MORE;
@@ -198,8 +202,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     return rc;
 }
 
-/* Resets the connection. The authorizer does not allow a reader to change a setting or attach a
- * file, but a transaction may be open. */
+/* Resets the connection. The next query sets the settings, and a reader cannot attach a file,
+ * but a transaction may be open. */
 static void make_as_new(struct db_reader *r)
 {
     if (!sqlite3_get_autocommit(r->conn))
@@ -263,6 +267,7 @@ static void query_set(struct db_reader *r, const struct db_query *q)
         .pause = q->pause,
         .pause_ctx = q->pause_ctx,
     };
+    r->authorizer.own_settings = q->session_after != NULL;
     r->interrupted = false;
     r->under_way = true;
 }
@@ -347,12 +352,14 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     struct db_stmt *s;
 
     if (sql_pragma_parse(sql, &p))
-        return db_pragma_reads(&p);
+        return db_pragma_reads(&p, r->authorizer.own_settings);
     if (sql_classify(sql) == SQL_CLASS_ALONE)
         return false;
     s = db_stmts_find(&r->stmts, sql);
-    if (!s && db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) != SQLITE_OK)
-        return false; /* cannot be prepared: counts as a write */
+    if (!s &&
+        db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) !=
+            SQLITE_OK) /* other errors depend on the schema, which may be newer on the leader */
+        return db_text_contains(slice_str(sqlite3_errmsg(r->conn)), ": syntax error");
     if (!s)
         return true; /* blank */
     bool reads = s->read_only || s->is_explain;
@@ -372,7 +379,7 @@ static bool text_reads(struct db_reader *r, struct slice sql)
     return true;
 }
 
-int db_classify(struct db_reader *r, struct slice payload, bool *read_only)
+int db_classify(struct db_reader *r, struct slice payload, bool own_settings, bool *read_only)
 {
     struct wire_cmd c;
     struct slice sql;
@@ -380,6 +387,7 @@ int db_classify(struct db_reader *r, struct slice payload, bool *read_only)
 
     ASSERT(!r->under_way);
     *read_only = true;
+    r->authorizer.own_settings = own_settings;
     int rc = wire_cmd_open(payload, false, &c);
     db_context_query(env_wall_ns(r->db->env), 1);
     if (rc == 0 && !r->conn)

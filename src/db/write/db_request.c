@@ -116,7 +116,8 @@ static const char *text_refusal(const struct request *x, struct slice sql)
         return NULL; /* it contains no transaction control */
     if (names_reserved_savepoint(sql))
         return "savepoint names with rq_entry are reserved";
-    if (x->place == DB_IN_HELD && (x->cmd.flags & WIRE_CMD_TRANSACTION) && has_savepoints(sql))
+    if (x->place == DB_IN_HELD && (x->cmd.flags & WIRE_CMD_TRANSACTION) &&
+        x->run.mode != DB_RUN_QUERY && has_savepoints(sql))
         return "savepoints cannot be used with the parameter transaction in an open transaction";
     if (x->place == DB_IN_HELD)
         return db_run_refusal_in_transaction(sql);

@@ -67,6 +67,12 @@ static void read_stepped(struct request_pending *w)
     }
 }
 
+/* Within a transaction only the writer changes settings. */
+static bool has_own_settings(const struct request_pending *w)
+{
+    return w->session.own && w->options.step == WIRE_STEP_NONE;
+}
+
 static void read_query(struct request_pending *w)
 {
     const struct node_codec *codec = w->node->config.codec;
@@ -86,6 +92,7 @@ static void read_query(struct request_pending *w)
         .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
         .describe = (w->options.encode & codec->describe_option) != 0,
         .session = w->session,
+        .session_after = has_own_settings(w) ? &w->session : NULL,
         .seen = w->options.step ? &w->read.seen : NULL,
         .deadline_ns = w->read.deadline_ns,
         .timeout_text = w->options.db_timeout_ns ? NULL : w->node->request.read_timeout_text.text,
@@ -123,7 +130,7 @@ static void read_run(struct env_job *job)
         w->rc = db_reader_open(w->node->db, &r->reader, &w->why);
     if (w->rc == 0 && w->read.classify)
         w->rc = db_classify(r->reader, slice_of(w->payload->payload, w->payload->len),
-                            &w->read.read_only);
+                            has_own_settings(w), &w->read.read_only);
     bool now = !w->read.classify || (w->read.read_only && !reads_later(w));
     if (w->rc == 0 && now)
         read_query(w);

@@ -324,7 +324,7 @@ static bool reads_only(struct db_reader *r, const char *sql)
     struct payload p = payload_make('r', &sql, 1);
     bool yes = false;
 
-    assert_int_equal(db_classify(r, slice_of(p.bytes, p.len), &yes), 0);
+    assert_int_equal(db_classify(r, slice_of(p.bytes, p.len), false, &yes), 0);
     free(p.bytes);
     return yes;
 }
@@ -339,11 +339,11 @@ static void test_classify_asks_sqlite_and_executes_nothing(void **state)
                                         "WITH a AS (SELECT 1) SELECT * FROM a",
                                         "SELECT 1; SELECT 2",
                                         "BEGIN",
+                                        "nonsense",
                                         "",
                                         "-- nothing"};
     static const char *const writes[] = {"INSERT INTO t VALUES(1)",
                                          "SELECT * FROM nowhere",
-                                         "nonsense",
                                          "PRAGMA user_version=7",
                                          "EXPLAIN PRAGMA user_version=7",
                                          "PRAGMA foreign_keys=ON",
