@@ -153,6 +153,8 @@ enum raft_in_kind {
     RAFT_IN_CAMPAIGN, /* start a pre-vote now (tests, start of a single node) */
 };
 
+enum { RAFT_DEFER_MS = 2 };
+
 struct raft_in {
     enum raft_in_kind kind;
     uint64_t now_ms; /* monotonic clock; never less than before */
@@ -164,6 +166,9 @@ struct raft_in {
         struct {
             uint32_t count;        /* 1..RAFT_ENTRIES_PER_STEP */
             const uint32_t *bytes; /* borrowed; payload size of each entry */
+            /* Another proposal follows soon. New entries are sent with the next proposal without
+             * this flag, but after RAFT_DEFER_MS or commit_delay_ms at the latest. */
+            bool more;
         } propose;
         const struct raft_conf *conf; /* borrowed */
         uint64_t stored_seq;
@@ -339,6 +344,7 @@ struct raft_view {
     uint64_t term_start_index; /* leader: index of its no-op; 0 otherwise */
     bool committed_in_term;    /* leader: an entry of this term is committed */
     bool transferring;
+    bool defers; /* leader: new entries wait for the next ones, so their sync may wait too */
     bool am_voter, am_member;
     uint32_t term_run_count; /* at most term_runs_max; create a snapshot before it is reached */
     /* Index of the active configuration; after an install: of the snapshot. */

@@ -291,7 +291,7 @@ static int step_input(struct raft *r, const struct raft_in *in)
         step_msg(r, in->u.msg);
         return 0;
     case RAFT_IN_PROPOSE:
-        return leader_propose(r, in->u.propose.count, in->u.propose.bytes);
+        return leader_propose(r, in->u.propose.count, in->u.propose.bytes, in->u.propose.more);
     case RAFT_IN_CONF:
         return leader_conf(r, in->u.conf);
     case RAFT_IN_STORED:
@@ -438,6 +438,7 @@ void raft_view_get(const struct raft *r, struct raft_view *out)
     out->term_start_index = r->term_start_index;
     out->committed_in_term = commit_in_term(r);
     out->transferring = r->transfer_to != 0;
+    out->defers = r->deferred_ms != 0;
     out->term_run_count = r->terms.run_count;
     out->conf = conf_active(r);
     out->conf_index = conf_active_index(r);

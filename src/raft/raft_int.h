@@ -219,6 +219,7 @@ struct raft {
     uint64_t commit_ms;        /* when commit_index last advanced */
     uint32_t commit_series;    /* high while commits are frequent or large: see commit_work */
     uint64_t urgent_index;     /* up to here, entries and commit index are sent without a delay */
+    uint64_t deferred_ms;      /* until then no entries are sent; 0: no delay */
     uint64_t quorum_until_ms;  /* until then read rounds go only to peers with in_quorum */
     bool round_is_partial;     /* an open round was sent like that */
     bool peer_reads;           /* a read for a follower waits for its round */
@@ -287,7 +288,7 @@ void read_fail_all(struct raft *r);
 /* raft_leader.c */
 void leader_begin(struct raft *r);
 void leader_end(struct raft *r);
-int leader_propose(struct raft *r, uint32_t count, const uint32_t *bytes);
+int leader_propose(struct raft *r, uint32_t count, const uint32_t *bytes, bool more);
 int leader_conf(struct raft *r, const struct raft_conf *conf);
 int leader_transfer(struct raft *r, raft_id to);
 void leader_answered(struct raft *r, const struct raft_msg *m);

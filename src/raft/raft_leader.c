@@ -233,6 +233,8 @@ static uint64_t peer_due_ms(const struct raft *r, const struct peer *p)
         return UINT64_MAX;
     if (!has_entries && (p->flight_count > 0 || p->commit_sent >= r->commit_index))
         return UINT64_MAX;
+    if (r->deferred_ms)
+        return r->deferred_ms;
     if (r->commit_series < COMMIT_SERIES || r->transfer_to || r->confs.pending_count > 0 ||
         p->commit_sent < r->urgent_index)
         return r->now_ms;
@@ -428,6 +430,8 @@ uint64_t leader_wake_ms(const struct raft *r)
         wake = min_u64(wake, r->transfer_deadline_ms);
     for (uint32_t i = 0; i < r->peer_count; i++)
         wake = min_u64(wake, peer_due_ms(r, &r->peers[i]));
+    if (r->deferred_ms)
+        wake = min_u64(wake, r->deferred_ms);
     if (r->round_is_partial)
         wake = min_u64(wake, r->quorum_until_ms);
     return r->output.more ? r->now_ms : wake;
@@ -458,7 +462,7 @@ void leader_end(struct raft *r)
     for (uint32_t i = 0; i < r->peer_count; i++)
         r->peers[i].window = NULL;
     r->peer_count = 0;
-    r->term_start_index = 0;
+    r->term_start_index = r->deferred_ms = 0;
     r->commit_series = 0;
     r->round_is_partial = r->peer_reads = false;
 }
@@ -516,7 +520,7 @@ void leader_transfer_on_removal(struct raft *r)
 
 /* ---- inputs ---------------------------------------------------------------------------------- */
 
-int leader_propose(struct raft *r, uint32_t count, const uint32_t *bytes)
+int leader_propose(struct raft *r, uint32_t count, const uint32_t *bytes, bool more)
 {
     ASSERT(count >= 1 && count <= RAFT_ENTRIES_PER_STEP && bytes);
     if (r->role != RAFT_LEADER || r->transfer_to)
@@ -524,6 +528,10 @@ int leader_propose(struct raft *r, uint32_t count, const uint32_t *bytes)
     if (r->terms.run_count >= r->terms.run_soft_max)
         return ERR_FULL;
     log_append_own(r, count, RAFT_ENTRY_NORMAL, bytes);
+    if (!more)
+        r->deferred_ms = 0;
+    else if (r->deferred_ms == 0)
+        r->deferred_ms = r->now_ms + min_u64(RAFT_DEFER_MS, r->config.commit_delay_ms);
     return 0;
 }
 
@@ -633,6 +641,8 @@ static void read_work(struct raft *r)
 void leader_work(struct raft *r)
 {
     ASSERT(r->role == RAFT_LEADER);
+    if (r->now_ms >= r->deferred_ms)
+        r->deferred_ms = 0;
     commit_work(r);
     if (r->peer_reads)
         r->urgent_index = r->commit_index;

@@ -116,7 +116,7 @@ void rworld_stored(struct world *w, raft_id id, bool notify);
 void rworld_deliver(struct world *w, uint32_t at);
 void rworld_duplicate(struct world *w, uint32_t at);
 void rworld_applied(struct world *w, raft_id id);
-int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes);
+int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes, bool more);
 int rworld_read(struct world *w, raft_id id, raft_id reader);
 int rworld_conf(struct world *w, raft_id id, const struct raft_conf *c);
 /* change: '+' add voter, '?' add learner or demote, '^' promote, '-' remove. Returns false if the

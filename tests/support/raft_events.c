@@ -94,7 +94,7 @@ void rworld_applied(struct world *w, raft_id id)
     rworld_step(w, n, &in, NULL);
 }
 
-int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes)
+int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes, bool more)
 {
     uint32_t sizes[64];
     struct raft_in in = {.kind = RAFT_IN_PROPOSE};
@@ -104,6 +104,7 @@ int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes)
         sizes[i] = bytes;
     in.u.propose.count = count;
     in.u.propose.bytes = sizes;
+    in.u.propose.more = more;
     return rworld_step(w, &w->nodes[id], &in, NULL);
 }
 

@@ -213,7 +213,8 @@ void log_writer_start_next(struct node *n)
 {
     struct log_writer *l = &n->replication.log;
 
-    if (n->phase != NODE_OPEN || l->busy || !log_has_work(l) || env_timer_armed(&l->retry))
+    if (n->phase != NODE_OPEN || l->busy || !log_has_work(l) || env_timer_armed(&l->retry) ||
+        n->view.defers)
         return;
     log_take_rest(l);
     l->run_range = l->range_pending;

@@ -13,7 +13,7 @@
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
 #include "node_int.h"
 
-enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES };
+enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
 
 static void state_set(struct node *n, enum writer_state state, bool reserves)
 {
@@ -69,6 +69,17 @@ void writer_on_appended(struct node *n)
     request_write_cache(n, x->proposal);
 }
 
+/* Returns true if so many transactions wait that the next entry follows soon. One message and one
+ * sync then serve several commits (docs/decisions/0020). */
+static bool many_wait(const struct writer_holder *h)
+{
+    const struct list *l = h->waiting.next;
+
+    for (int i = 1; i < MANY_TRANSACTIONS && l != &h->waiting; i++)
+        l = l->next;
+    return l != &h->waiting;
+}
+
 /* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
 static void entry_propose(struct node *n)
 {
@@ -81,6 +92,7 @@ static void entry_propose(struct node *n)
     memcpy(e->payload, buf_slice(&x->entry).data, e->len);
     e->of_writer = true;
     struct raft_in in = {.kind = RAFT_IN_PROPOSE, .u.propose = {.count = 1, .bytes = &e->len}};
+    in.u.propose.more = many_wait(&n->request.holder);
     x->proposal = e;
     int rc = raft_driver_step(n, &in); /* calls writer_on_appended */
     x->proposal = NULL;

@@ -12,7 +12,8 @@
  *   deliver [A>B] [KIND] [N|last]       first fitting message (or N of them, or the last)   all
  *   drop …  dup …                       likewise
  *   stored ID [quiet]                   stores the oldest batch (quiet: raft is not notified)
- *   applied ID | propose ID N [BYTES] | read ID [READER] | conf ID CHANGE TARGET | transfer ID TO
+ *   applied ID | propose ID N [BYTES [more]] | read ID [READER] | conf ID CHANGE TARGET
+ *   transfer ID TO
  *   suspect ID PEER | snapshot ID INDEX | install ID [now] | sent ID TO ok|failed
  *   crash ID | restart ID [APPLIED] | cut A>B | heal | settle | dump | net
  *   connected ID PEER
@@ -267,7 +268,7 @@ static void do_start(struct world *w, const struct words *s)
 static void do_propose(struct world *w, const struct words *s)
 {
     uint32_t bytes = s->count > 3 ? (uint32_t)number_at(s, 3) : 10;
-    (void)rworld_propose(w, number_at(s, 1), (uint32_t)number_at(s, 2), bytes);
+    (void)rworld_propose(w, number_at(s, 1), (uint32_t)number_at(s, 2), bytes, s->count > 4);
 }
 
 static void command(struct world *w, const struct words *s)

@@ -120,7 +120,8 @@ static void do_to_node(struct world *w, struct prng *p, struct event_mix *t, uin
         return;
     }
     if (n->view.role == RAFT_LEADER && n->last + 80 < WORLD_LOG)
-        (void)rworld_propose(w, id, (uint32_t)prng_range(p, 1, 6), (uint32_t)prng_below(p, 600));
+        (void)rworld_propose(w, id, (uint32_t)prng_range(p, 1, 6), (uint32_t)prng_below(p, 600),
+                             false);
 }
 
 static void do_snapshots(struct world *w, struct prng *p, raft_id id)
@@ -221,7 +222,7 @@ static void recover(struct world *w)
     struct world_node *n = &w->nodes[leader];
     assert_true(n->view.committed_in_term);
     uint64_t served = w->served;
-    assert_int_equal(rworld_propose(w, leader, 1, 10), 0);
+    assert_int_equal(rworld_propose(w, leader, 1, 10, false), 0);
     assert_int_equal(rworld_read(w, leader, 0), 0);
     uint64_t last = n->last;
     rworld_run(w, 50);
