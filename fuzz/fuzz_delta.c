@@ -1,7 +1,7 @@
 /* fuzz_delta.c — fuzzes the entries of wire/delta.h. The input is the body of one.
  *
- * The edits of an accepted entry stay within their page. The encoder must then find edits that give
- * the same page, and that the decoder accepts. */
+ * The edits of an accepted entry stay within their page and its base. The encoder must then find
+ * edits that give the same page, and that the decoder accepts. */
 #include "fuzz_int.h"
 #include <rq/util/assert.h>
 #include <rq/wire/delta.h>
@@ -40,11 +40,11 @@ static void encode(struct wire_page p, const uint8_t *old, const uint8_t *now)
 /* Each page is the base of the next one. */
 static void walk(struct wire_delta *d)
 {
-    uint8_t old[PAGE], now[PAGE];
+    uint8_t old[WIRE_BASE_BYTES], now[PAGE];
     struct slice user, sql;
     struct wire_page p;
 
-    for (size_t i = 0; i < PAGE; i++)
+    for (size_t i = 0; i < sizeof(old); i++)
         old[i] = (uint8_t)(i * i >> 9);
     while (wire_delta_next_page(&d->pages, &p)) {
         wire_page_apply(&p, old, now);

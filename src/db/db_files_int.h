@@ -244,6 +244,10 @@ uint32_t db_wal_find(const struct db_files *f, struct db_position at, uint32_t n
 /* Both take a result of db_wal_find. */
 int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page);
 uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame);
+/* Read the neighbors of p as they are in that state, to their places in `base`. ERR_CORRUPT also if
+ * the file has no such page. */
+int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
+                          uint8_t base[WIRE_BASE_BYTES]);
 /* Returns the part of the checksum that a state loses if it shrinks to page_count. */
 uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t page_count);
 /* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. */

@@ -106,8 +106,15 @@ enum db_writer_step {
 struct db_changed {
     uint64_t *pages; /* number << 32 | last frame; ascending */
     uint32_t count, next;
-    bool differs; /* a page has other bytes than before */
+    struct db_outer_cell *outer_cells; /* db_neighbors.c; NULL: not read */
+    bool differs;                      /* a page has other bytes than before */
 };
+void db_changed_reset(struct db_changed *c);
+/* Set the neighbors of p, which has none yet. old, now: its content in `base` and on the tip.
+ * Returns 0 or a system error. */
+int db_neighbors_find(struct db_files *f, struct db_position base, struct db_changed *c,
+                      const uint8_t *old, const uint8_t *now, struct wire_page *p);
+
 struct db_writer {
     uint64_t term; /* of the writes on the tip; 0: none */
     enum db_writer_step step;

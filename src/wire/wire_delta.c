@@ -3,7 +3,8 @@
  *
  * Most writes change a few bytes in place. But an insert into a b-tree page shifts its cell
  * pointers, and a split or a defragmentation moves cells (sqlite.org/fileformat2.html §1.6). So
- * changed bytes are searched in the old page, and copied from there if they are found. */
+ * changed bytes are searched in the old page and its neighbors, and copied from there if they are
+ * found. */
 #include "wire_int.h"
 
 #include <rq/util/assert.h>
@@ -14,6 +15,7 @@ enum {
     AT_FLAGS = WIRE_CMD_HEAD,
     AT_PAGES = AT_FLAGS + 1 + 4,
     PAGE_HEAD = 1 + 4 + 4 + 2,
+    NEIGHBOR = 16, /* in the field of the file */
     EDIT_HEAD = 4,
     EDIT_COPY = 0x8000,
     /* Every edit is followed by 8 equal bytes or by a copy, or is a copy of at least 12 bytes. */
@@ -22,17 +24,18 @@ enum {
     COPY_MIN = 12,
     POINTER_BYTES = 2,
     SEARCH_AFTER = 96, /* changed bytes that were not found; then the old page gets an index */
-    INDEX_BITS = 11,
+    INDEX_BITS = 12,
 };
 
 /* ---- finding the edits ----------------------------------------------------------------------- */
 
 struct differ {
     const uint8_t *old, *now;
+    size_t old_bytes;
     uint8_t *out;
     bool searches;   /* the old page has content */
     size_t searched; /* positions at which no copy was found */
-    /* By the hash of a word: its aligned offset in the old page. Valid after SEARCH_AFTER. */
+    /* By the hash of a word: its aligned offset in the base. Valid after SEARCH_AFTER. */
     uint16_t index[1U << INDEX_BITS];
 };
 
@@ -62,7 +65,7 @@ static size_t equal_bytes(const uint8_t *a, const uint8_t *b, size_t max)
     return n;
 }
 
-/* Returns an offset at which the old page has the word of the new page at `at`; PAGE: none. */
+/* Returns an offset at which the base has the word of the new page at `at`; SIZE_MAX: none. */
 static size_t source_of(struct differ *x, size_t at)
 {
     uint64_t word = word_at(x->now + at);
@@ -72,14 +75,14 @@ static size_t source_of(struct differ *x, size_t at)
     if (at + POINTER_BYTES + WORD <= PAGE && word_at(x->old + at + POINTER_BYTES) == word)
         return at + POINTER_BYTES;
     if (++x->searched < SEARCH_AFTER)
-        return PAGE;
+        return SIZE_MAX;
     if (x->searched == SEARCH_AFTER) {
         memset(x->index, 0, sizeof(x->index));
-        for (size_t i = PAGE; i > 0; i -= WORD)
+        for (size_t i = x->old_bytes; i > 0; i -= WORD)
             x->index[slot_of(word_at(x->old + i - WORD))] = (uint16_t)(i - WORD);
     }
     size_t from = x->index[slot_of(word)];
-    return word_at(x->old + from) == word ? from : PAGE;
+    return word_at(x->old + from) == word ? from : SIZE_MAX;
 }
 
 static void bytes_put(struct differ *x, size_t from, size_t to)
@@ -98,9 +101,10 @@ static size_t copy_put(struct differ *x, size_t start, size_t at)
 {
     size_t from = source_of(x, at);
 
-    if (from == PAGE)
+    if (from == SIZE_MAX)
         return 0;
-    size_t end = at + equal_bytes(x->old + from, x->now + at, PAGE - (from > at ? from : at));
+    size_t left = x->old_bytes - from;
+    size_t end = at + equal_bytes(x->old + from, x->now + at, left < PAGE - at ? left : PAGE - at);
     for (; at > start && from > 0 && x->old[from - 1] == x->now[at - 1]; at--)
         from--;
     if (end - at < COPY_MIN)
@@ -144,28 +148,33 @@ bool wire_delta_page(struct buf *b, const struct wire_page *p, const uint8_t *ol
                      const uint8_t *now)
 {
     static const uint8_t zeros[PAGE];
-    uint8_t *head = buf_reserve(b, PAGE_HEAD + EDITS_MAX);
+    size_t head_bytes = PAGE_HEAD + 4 * (size_t)p->neighbor_count;
+    uint8_t *head = buf_reserve(b, head_bytes + EDITS_MAX);
     struct differ x; /* its index is filled only if it is needed */
 
     ASSERT(p->file < WIRE_DELTA_FILES && p->number > 0);
+    ASSERT(p->neighbor_count <= (old ? WIRE_NEIGHBORS_MAX : 0));
     if (!head)
         return true;
     x.old = old ? old : zeros;
     x.now = now;
-    x.out = head + PAGE_HEAD;
+    x.old_bytes = (1 + (size_t)p->neighbor_count) * PAGE;
+    x.out = head + head_bytes;
     x.searches = old != NULL;
-    x.searched = 0;
+    x.searched = p->neighbor_count > 0 ? SEARCH_AFTER - 1 : 0;
     for (size_t at = 0; (at += equal_bytes(x.old + at, now + at, PAGE - at)) < PAGE;)
         at = change_put(&x, at);
-    size_t len = (size_t)(x.out - head) - PAGE_HEAD;
+    size_t len = (size_t)(x.out - head) - head_bytes;
     ASSERT(len <= EDITS_MAX);
     if (len == 0 && old)
         return false;
-    head[0] = p->file;
+    head[0] = (uint8_t)(p->file + NEIGHBOR * p->neighbor_count);
     put_u32(head + 1, p->number);
     put_u32(head + 5, p->crc);
     put_u16(head + 9, (uint16_t)len);
-    buf_commit(b, PAGE_HEAD + len);
+    for (size_t i = 0; i < p->neighbor_count; i++)
+        put_u32(head + PAGE_HEAD + 4 * i, p->neighbors[i]);
+    buf_commit(b, head_bytes + len);
     return true;
 }
 
@@ -227,11 +236,19 @@ void wire_delta_open(const struct wire_cmd *c, struct wire_delta *out)
 bool wire_delta_next_page(struct slice *pages, struct wire_page *out)
 {
     struct wire_reader r = wire_reader_of(*pages);
+    uint8_t first = wire_take_u8(&r);
 
-    out->file = wire_take_u8(&r);
+    out->file = first % NEIGHBOR;
+    out->neighbor_count = first / NEIGHBOR;
     out->number = wire_take_u32(&r);
     out->crc = wire_take_u32(&r);
-    out->edits = wire_take_slice(&r, wire_take_u16(&r));
+    size_t edit_bytes = wire_take_u16(&r);
+    r.bad |= out->neighbor_count > WIRE_NEIGHBORS_MAX;
+    for (size_t i = 0; !r.bad && i < out->neighbor_count; i++) {
+        out->neighbors[i] = wire_take_u32(&r);
+        r.bad |= out->neighbors[i] == 0;
+    }
+    out->edits = wire_take_slice(&r, edit_bytes);
     if (!r.bad)
         *pages = slice_of(r.at, r.left);
     return !r.bad;
@@ -249,14 +266,14 @@ bool wire_delta_next_command(struct slice *commands, struct slice *user, struct 
 }
 
 /* Edits are in ascending order and do not overlap, which limits the work for one page. */
-static bool edits_are_valid(struct slice edits)
+static bool edits_are_valid(const struct wire_page *p)
 {
-    struct wire_reader r = wire_reader_of(edits);
+    struct wire_reader r = wire_reader_of(p->edits);
 
     for (size_t end = 0; r.left > 0 && !r.bad;) {
         size_t at = wire_take_u16(&r), field = wire_take_u16(&r), len = field & ~(size_t)EDIT_COPY;
         if (field & EDIT_COPY)
-            r.bad |= wire_take_u16(&r) + len > PAGE;
+            r.bad |= wire_take_u16(&r) + len > (1 + (size_t)p->neighbor_count) * PAGE;
         else
             (void)wire_take(&r, len);
         r.bad |= at < end || len == 0 || at + len > PAGE;
@@ -274,7 +291,7 @@ int wire_delta_check(struct slice body)
     if (delta_take(body, &d) || (d.events.len && memchr(d.events.data, '\n', d.events.len)))
         return ERR_PROTOCOL;
     while (wire_delta_next_page(&d.pages, &p))
-        if (p.file >= WIRE_DELTA_FILES || p.number == 0 || !edits_are_valid(p.edits))
+        if (p.file >= WIRE_DELTA_FILES || p.number == 0 || !edits_are_valid(&p))
             return ERR_PROTOCOL;
     while (wire_delta_next_command(&d.commands, &user, &sql))
         if (user.len > WIRE_USER_MAX || sql.len > WIRE_COMMAND_TEXT_MAX)

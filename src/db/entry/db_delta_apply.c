@@ -27,7 +27,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     struct db_files *f = db_files_of(d, p->file);
     const struct db_position base = db_wal_published(f);
     struct db_series_file *s = &d->series.files[p->file];
-    uint8_t old[DB_PAGE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
+    uint8_t old[WIRE_BASE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
 
     if (p->number <= s->last || p->number == DB_LOCK_PAGE)
         return ERR_CORRUPT;
@@ -39,11 +39,14 @@ static int page_apply(struct db *d, const struct wire_page *p)
             return rc;
         s->sum -= db_page_share(p->number, db_wal_crc(f, p->number, at));
     } else {
-        memset(old, 0, sizeof(old));
+        memset(old, 0, DB_PAGE_BYTES);
         s->added++;
     }
+    int rc = db_wal_read_neighbors(f, base, p, old);
+    if (rc)
+        return rc;
     wire_page_apply(p, old, now);
-    int rc = db_wal_append(f, p->number, frame);
+    rc = db_wal_append(f, p->number, frame);
     if (rc)
         return rc;
     s->sum += db_page_share(p->number, p->crc);

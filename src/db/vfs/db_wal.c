@@ -172,6 +172,21 @@ int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *pa
     return rc == 0 && got != DB_PAGE_BYTES ? ERR_CORRUPT : rc;
 }
 
+int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
+                          uint8_t base[WIRE_BASE_BYTES])
+{
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < p->neighbor_count; i++) {
+        uint32_t number = p->neighbors[i];
+        rc = number > at.page_count || number == DB_LOCK_PAGE
+                 ? ERR_CORRUPT
+                 : db_wal_read(f, number, db_wal_find(f, at, number),
+                               base + (i + 1) * DB_PAGE_BYTES);
+    }
+    return rc;
+}
+
 uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame)
 {
     const struct db_page_sums *s = frame ? &f->wal.frame_sums : &f->wal.main_sums;

@@ -13,6 +13,13 @@
 
 /* ---- the changed pages of a file ------------------------------------------------------------- */
 
+void db_changed_reset(struct db_changed *c)
+{
+    mem_free(c->pages);
+    mem_free(c->outer_cells);
+    *c = (struct db_changed){.pages = NULL};
+}
+
 static int compare(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
@@ -26,8 +33,8 @@ static int frames_list(struct db_files *f, struct db_position base, struct db_ch
     uint32_t first = (uint32_t)(base.frames - f->wal.dropped) + 1;
     uint32_t count = (uint32_t)(tip.frames - base.frames);
 
-    mem_free(c->pages);
-    *c = (struct db_changed){.pages = count ? mem_alloc(count * sizeof(*c->pages)) : NULL};
+    db_changed_reset(c);
+    c->pages = count ? mem_alloc(count * sizeof(*c->pages)) : NULL;
     if (!c->pages)
         return count ? ERR_NOMEM : 0;
     for (uint32_t i = 0; i < count; i++)
@@ -84,7 +91,7 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     enum { FREELIST_AT = 36 }; /* sqlite.org/fileformat2.html §1.3 */
     struct db_writer *w = &d->writer;
     struct db_files *f = db_files_of(d, set);
-    uint8_t old[DB_PAGE_BYTES], now[DB_PAGE_BYTES];
+    uint8_t old[WIRE_BASE_BYTES], now[DB_PAGE_BYTES];
     struct wire_page p = {.file = (uint8_t)set, .number = (uint32_t)(listed >> 32)};
     bool existed = p.number <= w->base.at[set].page_count;
     uint32_t old_frame = existed ? db_wal_find(f, w->base.at[set], p.number) : 0;
@@ -92,10 +99,16 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
 
     if (rc == 0 && existed)
         rc = db_wal_read(f, p.number, old_frame, old);
+    else
+        memset(old, 0, DB_PAGE_BYTES);
+    if (rc == 0)
+        rc = db_neighbors_find(f, w->base.at[set], &w->changed, old, now, &p);
+    if (rc == 0)
+        rc = db_wal_read_neighbors(f, w->base.at[set], &p, old);
     if (rc)
         return rc;
     p.crc = db_wal_crc(f, p.number, (uint32_t)listed);
-    w->changed.differs |= wire_delta_page(out, &p, existed ? old : NULL, now);
+    w->changed.differs |= wire_delta_page(out, &p, existed || p.neighbor_count ? old : NULL, now);
     w->state.files[set].sum += db_page_share(p.number, p.crc);
     if (existed)
         w->state.files[set].sum -= db_page_share(p.number, db_wal_crc(f, p.number, old_frame));

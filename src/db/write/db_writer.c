@@ -164,8 +164,7 @@ void db_writer_entry_reset(struct db *d)
 {
     struct db_writer *w = &d->writer;
 
-    mem_free(w->changed.pages);
-    w->changed = (struct db_changed){.pages = NULL};
+    db_changed_reset(&w->changed);
     buf_reset(&w->keys, KEEP_BYTES);
     buf_reset(&w->commands, KEEP_BYTES);
     w->command_count = 0;

@@ -450,6 +450,24 @@ static void test_a_backup_does_not_use_the_headers_of_frames(void **state)
     assert_int_equal(backup_hash(&a), before);
 }
 
+/* ---- the size of entries --------------------------------------------------------------------- */
+
+static void test_cells_that_move_between_pages_are_not_sent(void **state)
+{
+    static const char insert[] = "INSERT INTO k WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT "
+                                 "i+1 FROM c LIMIT 10) SELECT hex(randomblob(16)) FROM c";
+    size_t bytes = 0;
+
+    (void)state;
+    apply(&a, 'e', "CREATE TABLE k(id PRIMARY KEY)");
+    for (int i = 0; i < 300; i++)
+        apply(&a, 'e', insert);
+    for (uint64_t i = a.log_count - 200; i < a.log_count; i++)
+        bytes += a.log[i].entry.payload.len;
+    assert_in_range(bytes / 2000, 64, 400);
+    expect_follows(&b, &a);
+}
+
 /* ---- the size of the file -------------------------------------------------------------------- */
 
 static void test_the_file_shrinks_and_grows(void **state)
@@ -526,6 +544,7 @@ int main(void)
         TEST(test_a_damaged_frame_is_not_copied),
         TEST(test_a_damaged_frame_is_not_moved),
         TEST(test_a_backup_does_not_use_the_headers_of_frames),
+        TEST(test_cells_that_move_between_pages_are_not_sent),
         TEST(test_the_file_shrinks_and_grows),
         TEST(test_pages_that_were_never_written_are_zeros),
     };

@@ -10,7 +10,8 @@
 
 enum { PAGE = WIRE_PAGE_BYTES, AT_FLAGS = WIRE_CMD_HEAD, AT_PAGES = AT_FLAGS + 5, COPY = 0x8000 };
 
-static uint8_t old[PAGE], now[PAGE];
+static uint8_t old[WIRE_BASE_BYTES], now[PAGE];
+static uint8_t neighbor_count;
 
 static int finish(struct buf *b, const struct wire_delta *d)
 {
@@ -26,7 +27,7 @@ static size_t round_trip(const uint8_t *base)
 {
     static const uint8_t zeros[PAGE];
     uint8_t got[PAGE];
-    struct wire_page p = {.number = 1};
+    struct wire_page p = {.number = 1, .neighbors = {8, 9}, .neighbor_count = neighbor_count};
     struct wire_delta d;
     struct wire_cmd c;
     struct buf b;
@@ -40,6 +41,8 @@ static size_t round_trip(const uint8_t *base)
     wire_delta_open(&c, &d);
     assert_int_equal(wire_delta_next_page(&d.pages, &p), changed);
     if (changed) {
+        assert_int_equal(p.neighbor_count, neighbor_count);
+        assert_true(neighbor_count < 2 || (p.neighbors[0] == 8 && p.neighbors[1] == 9));
         wire_page_apply(&p, base ? base : zeros, got);
         assert_true(memcmp(got, now, PAGE) == 0);
     }
@@ -49,7 +52,7 @@ static size_t round_trip(const uint8_t *base)
 
 static void pages_make(struct prng *p)
 {
-    prng_fill(p, old, PAGE);
+    prng_fill(p, old, sizeof(old));
     memcpy(now, old, PAGE);
 }
 
@@ -81,6 +84,20 @@ static void test_moved_bytes_are_copied(void **state)
     assert_in_range(round_trip(old), 6, 16);
     memcpy(now + 2001, old + 1003, 2000); /* cells, after a defragmentation */
     assert_in_range(round_trip(old), 12, 40);
+}
+
+static void test_bytes_of_neighbors_are_copied(void **state)
+{
+    struct prng p;
+
+    (void)state;
+    prng_init(&p, 4);
+    pages_make(&p);
+    memcpy(now + 100, old + PAGE + 3, 1000);
+    memcpy(now + 2000, old + sizeof(old) - 1000, 1000);
+    for (neighbor_count = 0; neighbor_count <= WIRE_NEIGHBORS_MAX; neighbor_count++)
+        assert_int_equal(round_trip(old) / 100, 20 - 10 * neighbor_count);
+    neighbor_count = 0;
 }
 
 /* Few different bytes, and changes at short intervals, give the most edits. */
@@ -191,6 +208,8 @@ static void test_invalid_fields_are_refused(void **state)
     assert_int_equal(get_changed(&b, AT_FLAGS, WIRE_DELTA_FIRST, open_and_apply), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, AT_FLAGS, 8 | WIRE_DELTA_LAST, open_and_apply), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, AT_PAGES, WIRE_DELTA_FILES, open_and_apply), ERR_PROTOCOL);
+    assert_int_equal(get_changed(&b, AT_PAGES, 16 * (WIRE_NEIGHBORS_MAX + 1), open_and_apply),
+                     ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, AT_PAGES + 1, 0, open_and_apply), ERR_PROTOCOL);
     size_t events = buf_len(&b) - 4 - (2 + 3 + 2 + 13) - 2;
     assert_int_equal(get_changed(&b, events, ' ', open_and_apply), 0);
@@ -263,6 +282,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_change_of_any_byte_is_small),
         cmocka_unit_test(test_moved_bytes_are_copied),
+        cmocka_unit_test(test_bytes_of_neighbors_are_copied),
         cmocka_unit_test(test_random_changes_are_reproduced),
         cmocka_unit_test(test_all_parts_read_back_and_match_the_golden_file),
         cmocka_unit_test(test_invalid_fields_are_refused),
