@@ -178,7 +178,9 @@ static void step_sql(const struct sim_transaction_client *c, enum step step, cha
     static const char *const constant[] = {
         [STEP_KEYS_ON] = "PRAGMA foreign_keys=ON",
         [STEP_KEYS_OFF] = "PRAGMA foreign_keys=OFF",
-        [STEP_NOISE] = "SELECT random()%1000,CAST(julianday('now')*86400000 AS INTEGER)",
+        /* It fails with an overflow if the clock is decades behind. */
+        [STEP_NOISE] = "SELECT random()%1000,CAST(julianday('now')*86400000 AS INTEGER)"
+                       "+0*(abs(-9223372036854775807-(unixepoch()<1e9))>0)",
         [STEP_BULK_DELETE] = "DELETE FROM bulk",
         [STEP_SAVEPOINT] = "SAVEPOINT s",
         [STEP_WRONG_ROW] = SIM_SQL_ADD_ROW("-1"),
