@@ -136,7 +136,7 @@ static void test_too_many_reads_prevent_only_a_write(void **state)
     expect_starts(answer(WIRE_STEP_READ, (struct node_answer){.seen.count = 2}), 200, "a read");
     const char *refusal = post("", "", "[\"DELETE FROM t\"]");
     expect_starts(refusal, 409, "a write");
-    expect_has(refusal, "too many reads");
+    expect_has(refusal, "reads are too many");
     assert_int_equal(fake.releases, 1);
 }
 
