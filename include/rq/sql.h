@@ -65,17 +65,32 @@ enum sql_class sql_classify_all(struct slice sql);
 /* Returns true if the first statement is BEGIN, COMMIT, END, or ROLLBACK without TO. */
 bool sql_controls_transaction(struct slice statement);
 
-/* Computes the form of a text with one SELECT, INSERT, REPLACE, UPDATE or DELETE and no further
- * SELECT: its tokens without the constants. Statements with the same form are compiled in the same
- * way if the schema is the same. Returns false for other statements, for long ones, and if a
- * function is called whose cost is not limited by the length of its arguments (LIKE, replace(),
- * randomblob() of anything but a small number, …). */
-enum { SQL_FORM_MAX = 1024 };
-struct sql_form {
-    uint32_t len;
-    uint8_t text[SQL_FORM_MAX];
+enum sql_transaction_mode { SQL_TRANSACTION_WRITE, SQL_TRANSACTION_DEFERRED, SQL_TRANSACTION_READ };
+const char *sql_transaction_mode_name(enum sql_transaction_mode mode); /* "write", …; static */
+
+struct sql_control {
+    enum sql_control_kind {
+        SQL_CONTROL_NONE, /* another statement, or a syntax error */
+        SQL_CONTROL_BEGIN,
+        SQL_CONTROL_COMMIT, /* also END */
+        SQL_CONTROL_ROLLBACK,
+        SQL_CONTROL_SAVEPOINT, /* this one and the following ones have a name */
+        SQL_CONTROL_RELEASE,
+        SQL_CONTROL_ROLLBACK_TO,
+    } kind;
+    /* BEGIN IMMEDIATE or EXCLUSIVE: WRITE; libSQL's BEGIN TRANSACTION READONLY: READ. */
+    enum sql_transaction_mode mode;
+    uint64_t name; /* a hash; equal for names that SQLite treats as equal */
 };
-bool sql_form(struct slice sql, struct sql_form *out);
+/* Parses the first statement as one that controls a transaction. */
+struct sql_control sql_control_parse(struct slice sql);
+
+/* What the first word of the first statement shows. For UNKNOWN, SQLite must prepare it. */
+enum sql_effect { SQL_EFFECT_UNKNOWN, SQL_EFFECT_READS, SQL_EFFECT_WRITES };
+enum sql_effect sql_effect_of(struct slice sql);
+/* Returns true if the first statement is CREATE TEMP …, or creates an object named temp.…. */
+bool sql_creates_temporary(struct slice statement);
+#define SQL_TEMPORARY_TEXT "a temporary object would end with this statement: create it after BEGIN"
 
 /* Parses a PRAGMA statement (also after EXPLAIN, because preparing executes it there, too). Returns
  * false if the first statement of the text is not one. For several statements use

@@ -47,7 +47,8 @@ struct sim_storage_case {
 static bool all_running(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (!s->servers[i].node || !s->servers[i].open || s->servers[i].stopping)
+        if (!s->servers[i].node || !s->servers[i].open || s->servers[i].stopping ||
+            s->servers[i].moving)
             return false;
     return sim_leader(s) != NULL;
 }
@@ -223,7 +224,7 @@ static bool image_is_late(struct sim *s)
     for (int tries = 0; tries < 5 && !late && same_processes(x); tries++) {
         x->target = status_of(s, x->leader)->snapshot_index;
         (void)sim_go(s, 2 * ENV_S_NS, has_passed_target);
-        late = same_processes(x) && status_of(s, x->victim)->fetching &&
+        late = same_processes(x) && status_of(s, x->victim)->transfers.receiving &&
                applied_index(x->victim) > status_of(s, x->leader)->snapshot_index;
     }
     return late;
@@ -235,7 +236,7 @@ static void storage_case_late(struct sim *s)
     uint64_t timeout_ns = s->plan.heartbeat_timeout_ms * ENV_MS_NS;
 
     if (!make_outdated(s) || !sim_go(s, 20 * ENV_S_NS, chunks_arrive) || !same_processes(x) ||
-        !status_of(s, x->victim)->fetching)
+        !status_of(s, x->victim)->transfers.receiving)
         return;
     world_link_set(s->world, x->leader->host, x->victim->host, false);
     world_link_set(s->world, x->victim->host, x->leader->host, false);
@@ -312,15 +313,15 @@ static bool leads(const struct sim_server *v)
     return view.role == RAFT_LEADER;
 }
 
-/* A write that uses space in the log and changes no data. Returns -1 or 0 without a response. */
+/* A write that uses space in the log and changes no row that a client reads. Returns -1 or 0
+ * without a response. */
 static int fill(struct sim *s, struct sim_server *v, bool *for_space)
 {
-    static char body[FULL_BYTES + 100];
+    char body[100];
     int status = 0;
 
-    int n = snprintf(body, sizeof(body), "[\"UPDATE kv SET v=v WHERE k=-1 /* ");
-    memset(body + n, 'x', FULL_BYTES);
-    memcpy(body + n + FULL_BYTES, " */\"]", sizeof(" */\"]"));
+    (void)snprintf(body, sizeof(body), "[\"REPLACE INTO child VALUES(2,NULL,randomblob(%d))\"]",
+                   FULL_BYTES);
     char *answer =
         sim_single_request(s, v, "POST", "/db/execute?timeout=3s", body, 5 * ENV_S_NS, &status);
     *for_space = answer && strstr(answer, "no space left");
@@ -369,13 +370,14 @@ static void others_must_write(struct sim *s, const struct sim_server *full)
                     full->name, FULL_TAKES_OVER_S);
 }
 
-/* Not for an on-disk database, where a full disk is a machine failure. */
+/* Not for an on-disk database, where a full disk is a machine failure. Not for a damaged one, which
+ * serves no reads before its repair. */
 static void storage_case_full(struct sim *s)
 {
     struct sim_server *v = sim_leader(s);
     bool refused = false, for_space;
 
-    if (v->plan->on_disk)
+    if (v->plan->on_disk || v->corrupted)
         return;
     sim_disk_cancel_failures(host_disk(v->host)); /* they would stop the node */
     uint64_t room = s->plan.seed % 4 * SIM_PAGE_BYTES;

@@ -31,9 +31,8 @@ const char *archive_time_text(uint64_t ms, char out[ARCHIVE_TIME_MAX]);
  * base == last. */
 struct archive_object {
     uint64_t cluster_id, base, last;
-    uint64_t ms;    /* upper bound of the times of its entries; 0: they have none */
-    uint64_t term;  /* of the leader that wrote it, so that two nodes never write one name */
-    uint64_t build; /* db_build_id of that leader */
+    uint64_t ms;   /* upper bound of the times of its entries; 0: they have none */
+    uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
 };
 static inline bool archive_is_snapshot(const struct archive_object *o)
 {
@@ -69,12 +68,10 @@ bool archive_catalog_range(const struct archive_catalog *c, size_t *position,
 
 /* Removes the first entry from *rest. *ms: its time; 0: it has none. Returns 0 or ERR_CORRUPT. */
 int archive_entry_take(struct slice *rest, struct db_entry *e, uint64_t *ms) MUST_USE;
-/* Returns false if that build of SQLite, with the loaded extensions, may get another result. */
-bool archive_entry_is_for(const struct db_entry *e, uint16_t build);
 
 /* ---- archive_file.c: run() ------------------------------------------------------------------- */
 
-enum archive_record { ARCHIVE_RECORD_HEAD = 1, ARCHIVE_RECORD_PART, ARCHIVE_RECORD_END };
+enum archive_record { ARCHIVE_RECORD_PART = 1, ARCHIVE_RECORD_END };
 
 /* The local copy of an object. Zeroed at first. */
 struct archive_file {

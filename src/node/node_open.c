@@ -19,8 +19,6 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (!sqlite_build_executes(n, e->kind, e->payload))
-        n->replication.builds.foreign_index = index;
     if (index <= n->snapshot.image.index) { /* the snapshot contains it */
         if (index == n->snapshot.image.index)
             n->start.image_term = e->term;
@@ -161,7 +159,6 @@ static int fit_log(struct node *n)
             return err_set(&n->start.why, rc, "%s/raft: cannot be reset", n->dir);
         recovered->last_index = index;
         n->start.run_count = 0;
-        n->replication.builds.foreign_index = 0;
         conf_history_truncate(&n->replication.confs, index + 1);
     }
     recovered->compacted_index = index;
@@ -215,7 +212,6 @@ static int open_log(struct node *n)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_upload_remove_leftovers(n);
     request_backup_remove_leftovers(n);
-    main_file_replace_remove_leftovers(n);
     rc = open_image(n);
     if (rc)
         return rc;
@@ -226,9 +222,6 @@ static int open_log(struct node *n)
         rc = fit_log(n);
     if (rc == 0)
         rc = recover(n, path);
-    if (rc == 0)
-        rc = sqlite_build_check(n, path, n->snapshot.image.index, !repair_possible(n),
-                                &n->start.why);
     if (rc)
         return rc;
     n->store_id = n->start.recovered.identity.store_id;
@@ -284,7 +277,8 @@ static void open_db_run(struct env_job *job)
     if (n->start.damage.text[0]) {
         n->start.rc = repair_possible(n) ? 0 : ERR_CORRUPT;
         n->start.why = n->start.damage;
-        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.image.index};
+        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.image.index,
+                                                       .complete_index = n->snapshot.image.index};
     } else if (n->start.rc == 0) {
         db_settings(n->db, &n->db_settings);
         db_state(n->db, &n->request.apply.run_state);
@@ -341,6 +335,7 @@ static int start_running(struct node *n)
         return rc;
     n->request.apply.state = n->request.apply.run_state;
     n->applied_index = n->request.apply.target = n->snapshot.image.index;
+    n->request.apply.captured_index = n->applied_index;
     entry_cache_init(&n->replication.cache, n->start.recovered.last_index + 1,
                      n->config.entry_cache_bytes);
     n->membership.joining = n->cluster_id == 0;

@@ -80,7 +80,6 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     sqlite_build_on_handshake(n, h);
     peer_rpc_on_connect(n, c);
     snapshot_receive_on_connect(n, c);
-    digest_compare_on_connect(n, c);
     raft_logging_peer(n, peer_conns_find(n, c), false);
     if (dialled)
         request_retry_now(n);
@@ -106,6 +105,7 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
     snapshot_receive_on_disconnect(n, c);
     snapshot_send_on_disconnect(n, c);
     peer_rpc_on_disconnect(n, c);
+    node_relay_on_disconnect(n, c);
 }
 
 static void on_refused(void *ctx, raft_id member)
@@ -133,6 +133,7 @@ static void on_drained(void *ctx, peer_conn c)
 {
     forwarded_reply_on_drained(ctx, c);
     snapshot_send_on_drained(ctx, c);
+    node_relay_on_drained(ctx, c);
 }
 
 /* ---- raft messages --------------------------------------------------------------------------- */
@@ -280,10 +281,6 @@ static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
     if (!out)
         return;
     peer_rpc_fill_member_info(n, &m);
-    if (peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_NOTICES)
-        m.behind_count = 0;
-    if (peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_USAGE)
-        m.usage.known = false;
     (void)wire_meta_put(out, &m);
     (void)peer_frame_send(n->peers, c);
     n->counters.served.meta_replies++;
@@ -307,13 +304,12 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_IMAGE_RES:
         snapshot_receive_on_reply(n, c, f);
         return;
-    case WIRE_DIGEST:
-        if (accepts_raft(n, from) && !peer_conns_is_another(n, from))
-            digest_compare_on_message(n, c, from->id, f);
-        return;
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             node_capture_on_message(n, from->id, f->body);
+        return;
+    case WIRE_RELAY:
+        node_relay_on_frame(n, from, f);
         return;
     case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:

@@ -366,8 +366,8 @@ def check_connect():
 
 
 def check_members():
-    def status(index, digest):
-        return Reply(body={"build": {"version": "v10"}, "store": {"digest": {"index": index, "digest": digest}, "sqlite3": {"db_size": 8, "wal_size": 0},
+    def status(index, checksum):
+        return Reply(body={"build": {"version": "v10"}, "store": {"checksum": {"index": index, "value": checksum}, "sqlite3": {"db_size": 8, "wal_size": 0},
                                                                   "raft": {"state": "Follower", "applied_index": index, "commit_index": index}}})
 
     def run(command):
@@ -380,7 +380,7 @@ def check_members():
         same(run(".top 0 2"), ("id|state|version|applied|lag|db_bytes|wal_bytes\na|Follower|v10|7|0|8|0\nb|Follower|v10|5|2|8|0\n" * 2, 0))
         states = [status(7, "aa"), status(5, "bb")]
         b.replies["GET /status"] = lambda request: states.pop()
-        same(run(".verify"), ("2 of 2 nodes have the digest aa at index 7\n", 0))
+        same(run(".verify"), ("2 of 2 nodes have the checksum aa at index 7\n", 0))
         b.replies["GET /status"] = status(7, "bb")
         same(run(".verify"), ("ERR! the nodes a and b differ at index 7: see .status\n", 1))
         nodes["b"]["api_addr"] = "file:///etc"
@@ -496,10 +496,18 @@ def check_commit_is_repeated_with_its_key():
         same(type_in(node, "BEGIN", "DELETE FROM t", "COMMIT", flags=["--bail"]).status, 0)
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
         want(first and first == second, (first, second))
-    with transaction_node(commits=[Reply(disconnect=True)] + [Reply(404, b"no such transaction")] * 3) as node:
+    with transaction_node(commits=[Reply(disconnect=True)] + [Reply(503, b"the outcome is not known")] * 3) as node:
         has(type_in(node, "BEGIN", "DELETE FROM t", "COMMIT").out, b"may or may not have been committed")
     with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
         has(type_in(node, "BEGIN", "COMMIT").out, b"ERR! conflict: x\n")
+
+
+def check_transaction_follows_sqlite():
+    for begin, path in (("BEGIN", "/db/transaction?mode=deferred"), ("BEGIN IMMEDIATE", "/db/transaction")):
+        with transaction_node(commits=[Reply(body={"error": "FOREIGN KEY constraint failed"}), Reply(body={"results": []})]) as node:
+            has(type_in(node, begin, "COMMIT", "DELETE FROM t", "COMMIT").out, b"ERR! FOREIGN KEY")
+            same(node.asked()[0].path, path)
+            same([r.path.split("?")[0][18:] for r in node.asked()[1:]], ["/commit", "", "/commit"])
 
 
 def check_failed_transaction_sends_nothing_more():

@@ -173,10 +173,8 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
     case API_BODY_ERROR:
     case API_BODY_UNMET:
     case API_BODY_KEY_REUSED:
-    case API_BODY_CONFLICT:
         v.status = body.data[0] == API_BODY_UNMET        ? 412
                    : body.data[0] == API_BODY_KEY_REUSED ? 422
-                   : body.data[0] == API_BODY_CONFLICT   ? 409
                                                          : 200;
         v.error = rest;
         envelope_reply(r, &v);
@@ -204,6 +202,10 @@ static void refusal_reply(struct api_request *r, int rc, const char *text)
     case ERR_STALE:
         error_reply(r, "stale read");
         return;
+    case ERR_ABORTED:
+        api_db_reply_error(r, 409, error_text);
+        return;
+    case ERR_BUSY:
     case ERR_FULL:
     case ERR_NOMEM:
     case ERR_NOSPC:
@@ -361,7 +363,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
         refusal_reply(r, rc, NULL);
 }
 
-static uint16_t cmd_flags(const struct api_request *r)
+uint16_t api_db_cmd_flags(const struct api_request *r)
 {
     return api_params_has(&r->params, API_FLAG_TRANSACTION) ? WIRE_CMD_TRANSACTION : 0;
 }
@@ -373,9 +375,9 @@ static bool db_begin(struct api_request *r, const struct ask *ask)
     int rc = 0;
     api_conn_buffer_borrow(&r->conn->payload, &r->conn->api->spare.payload);
     if (ask->cmd == WIRE_CMD_QUERY)
-        wire_cmd_begin(&r->conn->payload, ask->cmd, cmd_flags(r), no_text);
+        wire_cmd_begin(&r->conn->payload, ask->cmd, api_db_cmd_flags(r), no_text);
     else
-        rc = api_write_options_begin(r, ask->cmd, cmd_flags(r), &why);
+        rc = api_write_options_begin(r, ask->cmd, api_db_cmd_flags(r), &why);
     if (rc != 0)
         refusal_reply(r, rc, rc == ERR_INVALID ? why.text : NULL);
     return rc == 0;
@@ -431,7 +433,7 @@ FLATTEN static bool body_is_plain(const struct http_message *m)
 }
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
- * transaction is open at its end, the text is incomplete, and the entry fails. */
+ * transaction is open at its end, the text is incomplete, and the request fails. */
 void api_db_load_text(struct api_request *r, struct slice sql)
 {
     static const struct ask ask = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};

@@ -287,15 +287,11 @@ static void status_behind(cJSON *store, const struct node_status *s)
     }
 }
 
-static void status_digest(cJSON *store, const struct node_status *s)
+static void status_checksum(cJSON *store, const struct node_status *s)
 {
-    cJSON *digest = api_json_tree_object(store, "digest");
-    api_json_tree_text(digest, "changed_rows",
-                       db_library_reports_rows()
-                           ? "covered"
-                           : "not covered: the system's SQLite lacks the pre-update hook");
-    api_json_tree_hex(digest, "digest", s->db.digest);
-    api_json_tree_u64(digest, "index", s->db.applied_index);
+    cJSON *checksum = api_json_tree_object(store, "checksum");
+    api_json_tree_u64(checksum, "index", s->db.applied_index);
+    api_json_tree_hex(checksum, "value", s->db.checksum);
 }
 
 static void status_leader(cJSON *store, const struct node_status *s)
@@ -368,6 +364,7 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     cJSON *cdc = api_json_tree_object(store, "cdc");
     api_json_tree_bool(cdc, "enabled", f->captures);
     api_json_tree_bool(cdc, "registered", a->cdc != NULL);
+    status_checksum(store, s);
     api_json_tree_hex(store, "cluster_id", s->cluster_id);
     api_json_tree_duration(store, "commit_timeout", f->commit_timeout_ns);
     if (s->conflict_text)
@@ -378,7 +375,6 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     cJSON *db_conf = api_json_tree_object(store, "db_conf");
     api_json_tree_bool(db_conf, "fk_constraints", f->foreign_keys);
     api_json_tree_bool(db_conf, "memory", !f->on_disk);
-    status_digest(store, s);
     api_json_tree_text(store, "dir", f->dir);
     api_json_tree_u64(store, "dir_size", dir_bytes(a, s));
     api_json_tree_bytes(store, "dir_size_friendly", dir_bytes(a, s));
@@ -430,6 +426,7 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_hex(store, "store_id", s->store_id);
     api_json_tree_u64(store, "strong_read_term", s->strong_read_term);
     api_json_tree_u64(store, "trailing_logs", node_snapshot_trailing(f->snapshot_threshold));
+    api_json_tree_u64(store, "writers_waiting", s->writers_waiting);
 }
 
 void api_status_store(cJSON *root, const struct api *a, const struct node_status *s)

@@ -1,6 +1,6 @@
 /* db_backup.c — sends a copy of the database at one point in time to a client, in parts.
  *
- *   db_backup_begin (APPLY, between batches): starts a read transaction, which fixes the point in
+ *   db_backup_begin (APPLY): starts a read transaction, which fixes the point in
  *                   time
  *   db_backup_step  (READ): returns pages, or SQL text
  *   db_backup_end   (READ)
@@ -32,7 +32,8 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
     int rc = db_pin_hold(&b->pin, &d->files, &d->config, why);
     if (rc)
         return rc;
-    db_backup_pages_init(&b->pages, &b->pin, c->format == DB_BACKUP_DELETE);
+    b->pages = (struct db_backup_pages){
+        .pin = &b->pin, .delete_mode = c->format == DB_BACKUP_DELETE, .next = 1};
     if (c->format == DB_BACKUP_SQL) {
         b->dump = db_dump_new(b->pin.conn, &d->config, c->tables, c->table_count);
         made = b->dump != NULL;
@@ -49,9 +50,12 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
         return err_set(why, ERR_NOMEM, "no memory for a backup");
     b->db = d;
     b->format = c->format;
-    b->index = d->applied_index;
+
     db_context_query(env_wall_ns(d->env), 1);
+    sqlite3_mutex_enter(d->view.mutex);
+    b->index = d->view.index;
     int rc = backup_set(b, c, why);
+    sqlite3_mutex_leave(d->view.mutex);
     db_context_idle();
     if (rc) {
         db_backup_end(b);
@@ -93,7 +97,6 @@ void db_backup_end(struct db_backup *b)
 {
     db_backup_vacuum_free(b->vacuum);
     db_dump_free(b->dump);
-    db_backup_pages_fini(&b->pages);
     if (b->pin.files)
         db_pin_release(&b->pin, true);
     mem_free(b);

@@ -44,13 +44,24 @@ static void transfer_leadership(struct node *n)
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
     if (n->view.role != RAFT_LEADER || n->view.transferring ||
-        request_exec_blocks(&n->request.exec, n->applied_index) ||
+        n->request.writer.state != WRITER_IDLE ||
         (s->transfer_ns && s->transfer_term != term &&
          now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
         return;
     s->transfer_ns = now_ns;
     s->transfer_term = term;
     (void)raft_driver_step(n, &in); /* refused if there is no other voter */
+}
+
+/* Pages that a DELETE has freed are not counted, because SQLite uses them again. */
+static bool memory_is_low(const struct node *n)
+{
+    const struct db_state *s = &n->request.apply.state;
+    uint64_t used =
+        (s->page_count - s->freelist_count) * (uint64_t)n->db_settings.page_size + s->wal_bytes;
+
+    return !n->config.db.on_disk && n->config.db.memory_bytes &&
+           used > n->config.db.memory_bytes / 4 * 3;
 }
 
 static void check_done(struct env_job *job)
@@ -72,6 +83,9 @@ static void check_done(struct env_job *job)
         env_log(n->env, "store", "there is free disk space again: writes are accepted");
     if (s->low)
         transfer_leadership(n);
+    /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
+    if (n->view.role == RAFT_LEADER && memory_is_low(n))
+        n->request.writer.needs_entry = true;
     n->events->job_ended(n);
 }
 
@@ -87,7 +101,7 @@ static void check_start(struct node *n)
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
 }
 
-static bool only_deletes(struct slice sql)
+static bool adds_nothing(struct slice sql)
 {
     struct slice statement;
     struct sql_tokens tokens;
@@ -95,7 +109,9 @@ static bool only_deletes(struct slice sql)
     while (sql_split_next(&sql, &statement)) {
         sql_tokens_init(&tokens, statement);
         const struct sql_token first = sql_tokens_next(&tokens);
-        if (!sql_token_is(first, "DELETE") && !sql_token_is(first, "DROP"))
+        if (!sql_token_is(first, "DELETE") && !sql_token_is(first, "DROP") &&
+            sql_effect_of(statement) != SQL_EFFECT_READS &&
+            sql_control_parse(statement).kind == SQL_CONTROL_NONE)
             return false;
     }
     return true;
@@ -113,25 +129,31 @@ static bool is_allowed(const struct log_entry *e)
         c.kind == WIRE_CMD_QUERY || (c.flags & WIRE_CMD_MAINTENANCE))
         return true;
     while (wire_cmd_next(&c, &sql, &params) == 0)
-        if (!only_deletes(sql))
+        if (!adds_nothing(sql))
             return false;
     return true;
 }
 
-/* Pages that a DELETE has freed are not counted, because SQLite uses them again. */
-static bool memory_is_low(const struct node *n)
+/* A loaded file replaces the database. Log entries and chunks need memory beside it. */
+static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 {
-    const struct db_state *s = &n->request.apply.state;
-    uint64_t used =
-        (s->page_count - s->freelist_count) * (uint64_t)n->db_settings.page_size + s->wal_bytes;
+    const uint64_t others = 192 * 1024 * 1024, all = n->config.db.memory_bytes;
+    uint64_t max = all >= 4 * others ? all / 4 * 3 : all >= others / 3 * 4 ? all - others : all / 4;
+    struct wire_cmd c;
 
-    return !n->config.db.on_disk && n->config.db.memory_bytes &&
-           used > n->config.db.memory_bytes / 4 * 3;
+    return !n->config.db.on_disk && all &&
+           wire_cmd_open(slice_of(e->payload, e->len), false, &c) == 0 && wire_cmd_loads(&c) &&
+           c.load.at + c.load.bytes.len > max;
 }
 
-const char *disk_reserve_refusal(struct node *n, const struct log_entry *e)
+const char *disk_reserve_refusal(struct node *n, const struct request_pending *w)
 {
+    const struct log_entry *e = w->payload;
+
     check_start(n);
+    if (w->kind == WIRE_LOAD && load_exceeds_memory(n, e))
+        return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
+               "less";
     bool memory = memory_is_low(n);
     if ((!n->request.space.low && !memory) || is_allowed(e))
         return NULL;

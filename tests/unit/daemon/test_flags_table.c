@@ -48,6 +48,12 @@
     X("db-max-ro-conns", INT, "256")                                                               \
     X("io-uring", BOOL, "true")                                                                    \
     X("db-write-timeout", TIME, "10m")                                                             \
+    X("tx-idle-timeout", TIME, "1m")                                                               \
+    X("tx-timeout", TIME, "5m")                                                                    \
+    X("tx-max-open", INT, "1024")                                                                  \
+    X("tx-lock-idle", TIME, "2s")                                                                  \
+    X("tx-lock-timeout", TIME, "30s")                                                              \
+    X("tx-busy-timeout", TIME, "1m")                                                               \
     X("auto-vacuum-int", TIME, "0s")                                                               \
     X("auto-optimize-int", TIME, "24h")                                                            \
     X("raft-log-level", TEXT, "WARN")                                                              \
@@ -69,11 +75,6 @@
     X("write-queue-batch-size", INT, "128")                                                        \
     X("write-queue-timeout", TIME, "50ms")                                                         \
     X("write-queue-tx", BOOL, "false")                                                             \
-    X("tx-idle-timeout", TIME, "1m0s")                                                             \
-    X("tx-timeout", TIME, "5m0s")                                                                  \
-    X("tx-max-open", INT, "1024")                                                                  \
-    X("tx-max-statements", INT, "10000")                                                           \
-    X("tx-max-bytes", INT, "16777216")                                                             \
     X("auto-backup", TEXT, "")                                                                     \
     X("auto-restore", TEXT, "")                                                                    \
     X("cdc-config", TEXT, "")                                                                      \

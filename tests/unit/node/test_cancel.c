@@ -3,6 +3,7 @@
 #include "node_fixture.h"
 
 enum { WRITES = 400, STEP_NS = 50 * 1000 };
+enum { AT_ONCE = 40 }; /* so many are canceled before any job can start */
 
 struct asked {
     struct server *at;
@@ -101,7 +102,8 @@ static void test_what_was_canceled_has_changed_nothing(void **state)
         *k = (struct asked){.at = i % 2 ? &t.b : &t.a, .kind = WIRE_REQUEST};
         (void)snprintf(sql, sizeof(sql), "INSERT INTO t VALUES(%d)", i);
         assert_true(host_call(k->at->host, submit_now, k));
-        (void)world_run_for(t.world, (uint64_t)i * STEP_NS);
+        if (i >= AT_ONCE)
+            (void)world_run_for(t.world, (uint64_t)(i - AT_ONCE) * STEP_NS);
         assert_true(host_call(k->at->host, cancel_now, k));
         run_ms(100);
         assert_true(k->answered);
@@ -210,10 +212,10 @@ static void test_a_group_that_is_ended_too_late_reports_success(void **state)
     for (int way = 0; way < 3; way++) { /* by the first client, the second, an operator */
         begin();
         assert_true(host_call(t.a.host, submit_two_now, asked));
-        const struct request_exec *x = &t.a.node->request.exec;
-        while (x->held < 2 && !asked[0].answered)
+        const struct writer *x = &t.a.node->request.writer;
+        while (!(x->count == 2 && x->batch.done == 2) && !asked[0].answered)
             (void)world_run_for(t.world, 1000);
-        assert_int_equal(x->state, EXEC_RUN);
+        assert_int_equal(x->state, WRITER_RUNNING);
         assert_true(way < 2 ? host_call(t.a.host, cancel_now, &asked[way])
                             : host_call(t.a.host, end_all_now, &t.a));
         run_ms(100);
