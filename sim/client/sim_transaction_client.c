@@ -388,7 +388,8 @@ static void pause_begin(struct sim_transaction_client *c)
     uint64_t idle_ns = p->holder_idle_ms * ENV_MS_NS;
 
     env_timer_disarm(&c->timeout);
-    sim_clients_check_wait(c->sim, c->sent_ns);
+    if (c->t.mode == SIM_MODE_WRITE) /* a snapshot waits for its follower, not for the writer */
+        sim_clients_check_wait(c->sim, c->sent_ns);
     if (c->t.count && c->t.at == c->t.count)
         transaction_end(c, SIM_END_FAIL);
     env_timer_arm(&c->pause, c->t.count == 0 ? prng_range(&c->rng, 1, 4 * p->think_ns)

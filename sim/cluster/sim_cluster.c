@@ -364,7 +364,9 @@ static void on_halt(void *ctx, struct host *h, const char *reason)
     world_trace(s->world, "halt %s: %s", v->name, reason);
     /* a full disk prevents the start */
     bool no_room = !v->open && sim_disk_config(host_disk(h))->quota_bytes;
-    if (!v->halt_expected && !no_room)
+    /* A sealed snapshot cannot be abandoned; the next start completes it (storage.md, Repair). */
+    bool in_snapshot = v->wal_flipped && strcmp(reason, "the WAL is damaged") == 0;
+    if (!v->halt_expected && !no_room && !in_snapshot)
         sim_violate(s, SIM_N4, "%s stopped although its machine was sound: %s", v->name, reason);
 }
 

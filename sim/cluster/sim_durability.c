@@ -180,8 +180,15 @@ static void http_bytes_leave(struct sim *s, struct sim_server *v, const struct w
     while (at < b->len && b->data[at] >= '0' && b->data[at] <= '9')
         index = index * 10 + (uint64_t)(b->data[at++] - '0');
     struct promise *made = index ? promise_note(s, PROMISE_WRITE, v) : NULL;
-    if (made)
-        made->index = index;
+    if (!made)
+        return;
+    made->index = index;
+    /* The node may crash within this event, before sim_raft.c has seen its commit index. */
+    struct raft_view view = {.commit_index = 0};
+    if (v->node && node_raft(v->node))
+        raft_view_get(node_raft(v->node), &view);
+    if (view.commit_index >= index)
+        made->index_term = raft_term_at(node_raft(v->node), index);
 }
 
 static void on_bytes(void *ctx, const struct world_bytes *b)
@@ -296,6 +303,7 @@ static void check_write(struct sim *s, const struct promise *p)
     uint64_t term = sim_raft_committed_term(s, p->index);
 
     sim_evaluated(s, SIM_P3);
+    term = term ? term : p->index_term;
     if (term)
         have = count_durable(s, p, term, NULL, &voters);
     if (have <= voters / 2 && !(term && durable_in_latest_conf(s, p, term)))

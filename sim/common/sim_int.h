@@ -120,6 +120,7 @@ struct sim_server {
     bool wiped;            /* its disk was replaced by an empty one; false again when it can vote */
     bool damaged;          /* bits of its durable log were flipped: recovery may refuse to start */
     bool corrupted;        /* the nemesis changed its image or its pages: it may find damage */
+    bool wal_flipped;      /* sim_flip has changed the WAL of its -on-disk database */
     bool halt_expected;    /* its disk was made to fail: a halt is correct */
     uint64_t restart_at_ns; /* 0: no restart is planned */
     struct cdc_config capture;

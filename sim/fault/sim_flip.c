@@ -64,7 +64,9 @@ bool sim_flip(struct sim_server *v, struct prng *r)
 
     if (v->plan->on_disk) {
         file_flip(&f, "data/db.sqlite");
+        uint32_t before = f.count;
         file_flip(&f, "data/db.sqlite-wal");
+        v->wal_flipped |= f.count > before;
     } else {
         sim_pool_each(host_pool(v->host), block_seen, &f);
     }

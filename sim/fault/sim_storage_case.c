@@ -133,6 +133,7 @@ static void isolate(struct sim *s, const struct sim_server *v)
 {
     struct host *hosts[SIM_NODES_MAX];
 
+    s->disturbed = true;
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         hosts[i] = s->servers[i].host;
     world_partition_isolate(s->world, hosts, s->plan.node_count, v->at);
