@@ -178,9 +178,7 @@ static void step_sql(const struct sim_transaction_client *c, enum step step, cha
     static const char *const constant[] = {
         [STEP_KEYS_ON] = "PRAGMA foreign_keys=ON",
         [STEP_KEYS_OFF] = "PRAGMA foreign_keys=OFF",
-        /* It fails with an overflow if the clock is decades behind. */
-        [STEP_NOISE] = "SELECT random()%1000,CAST(julianday('now')*86400000 AS INTEGER)"
-                       "+0*(abs(-9223372036854775807-(unixepoch()<1e9))>0)",
+        [STEP_NOISE] = "SELECT random()%1000,CAST(julianday('now')*86400000 AS INTEGER)",
         [STEP_BULK_DELETE] = "DELETE FROM bulk",
         [STEP_SAVEPOINT] = "SAVEPOINT s",
         [STEP_WRONG_ROW] = SIM_SQL_ADD_ROW("-1"),
@@ -344,6 +342,8 @@ static void step_done(struct sim_transaction_client *c, const int64_t *row)
     }
     if (step == STEP_READ || step == STEP_READ_OWN)
         read_check(c, step, row);
+    if (step == STEP_NOISE) /* Julian day 2451545 is in January 2000 */
+        require(c, SIM_C13, row[1] / 86400000 > 2451545, "its clock is decades behind");
     if (step == STEP_KEYS_ON)
         t->foreign_keys = true;
     if (step == STEP_ROWID)
