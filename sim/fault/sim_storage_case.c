@@ -342,7 +342,9 @@ static void must_read(struct sim *s, struct sim_server *v)
             answer = sim_single_request(s, v, "GET",
                                         "/db/query?level=none&q=SELECT+count(*)+FROM+ledger", "",
                                         5 * ENV_S_NS, &status);
-        bool read = answer && status == 200 && !strstr(answer, "\"error\"");
+        /* With level none, a node that has just started may not have applied the schema yet. */
+        bool read = answer && status == 200 &&
+                    (!strstr(answer, "\"error\"") || strstr(answer, "no such table"));
         free(answer);
         sim_evaluated(s, SIM_N5);
         if (!host_up(v->host) || host_incarnation(v->host) != incarnation)
