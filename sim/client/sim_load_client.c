@@ -300,3 +300,8 @@ void sim_loader_destroy(struct sim *s)
         free(s->loader->request);
     free(s->loader);
 }
+
+bool sim_loader_is_busy(const struct sim *s)
+{
+    return s->loader && s->loader->busy;
+}

@@ -272,6 +272,7 @@ void sim_changes_check(struct sim *s, const struct sim_order *o, const struct si
 /* sim_load_client.c */
 void sim_loader_create(struct sim *s);
 void sim_loader_destroy(struct sim *s);
+bool sim_loader_is_busy(const struct sim *s);
 /* sim_backup_client.c */
 void sim_saver_create(struct sim *s);
 void sim_saver_destroy(struct sim *s);
