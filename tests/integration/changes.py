@@ -7,6 +7,7 @@ import glob
 import http.server
 import json
 import os
+import socket
 import ssl
 import subprocess
 import sys
@@ -223,6 +224,20 @@ def check_refusals(field):
         want(node.process.wait(30) == 1 and words in node.words(), node.tail())
 
 
+def check_nofollow_has_acknowledged_writes(field):
+    """The leader stores the rows of an entry after it has responded."""
+    node = start(field, "acknowledged", {"endpoint": "stream"})
+    insert(node)
+    index = changes(node, "after=0")[-1]["index"]
+    body = '["INSERT INTO a VALUES(12345)"]'
+    with socket.create_connection(("127.0.0.1", node.http), 30) as s:  # pipelined, so the second request follows at once
+        s.sendall(f"POST /db/execute HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+                  f"GET /db/changes?nofollow&after={index} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
+        responses = s.makefile("rb").read()
+    want(b":12345" in responses, responses)
+    stop(node)
+
+
 def check_stream(field):
     node = start(field, "stream", {"endpoint": "stream", "history_bytes": 65536})
     url = f"http://127.0.0.1:{node.http}/db/changes"
@@ -245,6 +260,7 @@ def check_stream(field):
         want(node.ask("GET", "/db/changes?nofollow&cluster=" + given).status == status, given)
     for _ in range(8):
         node.execute("INSERT INTO a VALUES(zeroblob(15000))")
+    changes(node, f"after={index + 9}")  # returns when the last rows are stored
     files = os.path.join(node.folder, "cdc", "*.changes")
     until(lambda: len(glob.glob(files)) == 4, "old changes are deleted")
     gone = node.ask("GET", "/db/changes?after=0")  # O3.20
@@ -264,7 +280,8 @@ def check_stream(field):
 def main():
     os.environ["no_proxy"] = "*"
     with Field(sys.argv[1]) as field, concurrent.futures.ThreadPoolExecutor(2) as pool:
-        list(pool.map(lambda check: check(field), [check_cluster, check_delivery, check_options, check_stream, check_refusals]))
+        list(pool.map(lambda check: check(field), [check_cluster, check_delivery, check_options, check_stream, check_refusals,
+                                                   check_nofollow_has_acknowledged_writes]))
     print("ok")
 
 

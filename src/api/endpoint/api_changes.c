@@ -298,6 +298,8 @@ void api_changes(struct api_request *r)
     node_status_get(a->node, &status);
     (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx",
                    (unsigned long long)status.cluster_id);
+    /* The leader may not have stored the rows of its last entries yet. */
+    applied = status.applied_index;
     const char *refusal = request_parse(r, s, applied);
     if (refusal)
         api_reply_text(stream_end(s), 400, refusal);
