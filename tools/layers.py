@@ -7,6 +7,7 @@ A module may include what it may link: the DEPS of its rq_module() line in CMake
 here as well, because an include alone links nothing:
   - a file includes public headers of its own module and of modules below it only;
   - private headers ("…") are included only from their own module;
+  - no module uses one in a higher folder of src/ (FOLDERS), and src/ has no other folder;
   - there is no include cycle;
   - a subdirectory of src/node uses no field of struct node that belongs to a higher one;
   - no struct has more than 45 fields.
@@ -25,6 +26,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 CYCLE_MAX = 2
 FIELDS_MAX = 45
 DOCUMENT = "docs/architecture.md"
+FOLDERS = ["util", "env", "raft", "format", "storage", "node", "api", "service", "cmd"]  # lowest first
 
 # Public headers whose name is not the one of their module.
 HEADER_MODULE = {"limits": "util", "env_impl": "env"}
@@ -259,6 +261,18 @@ def check_node_fields(m):
                 m.problem(f"{path} uses n->{field}, which belongs to a higher subdirectory")
 
 
+def check_folders(m):
+    found = sorted(os.listdir(os.path.join(ROOT, "src")))
+    if found != sorted(FOLDERS):
+        m.problem(f"src/ has {' '.join(found)}; expected {' '.join(FOLDERS)}")
+        return
+    rank = {name: FOLDERS.index(module.folder.split("/")[1]) for name, module in m.modules.items() if module.folder.startswith("src/")}
+    for name in rank:
+        for used in sorted(m.modules[name].below):
+            if rank[used] > rank[name]:
+                m.problem(f"{m.modules[name].folder} depends on {m.modules[used].folder}, which is in a higher folder")
+
+
 def check_struct_sizes(m):
     """Returns (fields, name) of the largest struct. An embedded struct counts as one field."""
     sizes = []
@@ -344,6 +358,7 @@ def main():
             m.problem(f"{header}: CMakeLists.txt has no module of that name")
     m.check_cycles()
     check_document(m, args.write)
+    check_folders(m)
     check_node_fields(m)
     largest = check_struct_sizes(m)
     print_map(m, args.dot)

@@ -1,12 +1,9 @@
-/* cli.h — common parts of the command-line programs: flags in the syntax of Go's flag package, and
- * reading of small files. Functions may be called from any thread before the environment runs. */
+/* cli.h — flags in the syntax of Go's flag package, for all programs. Pure: any thread. */
 #ifndef RQ_CLI_H
 #define RQ_CLI_H
 
 #include <rq/util/buf.h>
 #include <stddef.h>
-
-/* ---- flags ----------------------------------------------------------------------------------- */
 
 /* Type of a flag's value, and of the field that receives it. */
 enum cli_kind {
@@ -42,14 +39,5 @@ enum cli_outcome {
 enum cli_outcome cli_flag_parse(const struct cli_flags *flags, int argc, const char *const *argv,
                                 int *at, void *out, const struct cli_flag **taken,
                                 struct err_text *why);
-
-/* ---- files ----------------------------------------------------------------------------------- */
-
-enum { CLI_PEM_MAX = 1024 * 1024 }; /* bytes of a certificate or key file */
-
-/* Append the complete file to out; the maximum size of out is the limit. Returns 0; ERR_NOT_FOUND,
- * ERR_IO, ERR_TOO_BIG, ERR_NOMEM with a text such as "open PATH: no such file or directory". After
- * an error, out may contain a part of the file. */
-int cli_file_read(const char *path, struct buf *out, struct err_text *why) MUST_USE;
 
 #endif

@@ -1,7 +1,7 @@
 /* console.h — files of the web console, compiled into the program.
  *
- * They are in src/console/web/; tools/console converts them to C arrays during the build. Pure: no
- * state, any thread. The api module sends them (src/api/endpoint/api_console.c).
+ * They are in src/api/console/web/; tools/console converts them to C arrays during the build. Pure:
+ * no state, any thread. The api module sends them (src/api/admin/api_console.c).
  *
  * The name of each file except the page starts with "static/" and a hash of all contents, e.g.
  * "static/4c1f09aa/app.mjs". So browsers may cache them without limit, and never mix files of two

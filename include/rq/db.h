@@ -59,7 +59,8 @@ struct db_config {
     uint64_t mark;
     /* With live: other processes may read the file with SQLite. Not in the simulator. */
     bool shared;
-    /* -fk, and the last index of the log when this process started (src/db/sql/db_session.c). */
+    /* -fk, and the last index of the log when this process started
+     * (src/storage/db/sql/db_session.c). */
     bool foreign_keys;
     const _Atomic uint64_t *start_index; /* borrowed until db_close; NULL: 0 */
     uint32_t statement_cache;            /* prepared statements cached per connection; 0: none */

@@ -91,7 +91,8 @@ enum {
 
 /* Each wire_x_put appends to out and returns out->failed; a text longer than its maximum gives
  * ERR_TOO_BIG. Each wire_x_get accepts exactly what wire_x_put writes, and returns slices that are
- * borrowed from its input. Texts contain no NUL. The files in src/wire specify the formats. */
+ * borrowed from its input. Texts contain no NUL. The files in src/format/wire specify the formats.
+ */
 
 /* Numbers for ERR_* codes in messages. They never change. */
 uint16_t wire_rc_put(int rc);                           /* rc: 0 or an ERR_* */
@@ -258,7 +259,7 @@ enum wire_level {
 struct wire_session {
     bool own;          /* false: the state that all clients share is used; other fields are zero */
     bool has_settings; /* the client has set a PRAGMA; false: the cluster's settings apply */
-    uint32_t settings; /* opaque (src/db/sql/db_session.c) */
+    uint32_t settings; /* opaque (src/storage/db/sql/db_session.c) */
     int64_t last_insert_rowid, changes, total_changes;
 };
 /* The place of a request in a transaction over several requests. */
@@ -426,7 +427,7 @@ enum { /* flags */
 /* The results that a client has received from the snapshot of a transaction. */
 struct wire_results {
     uint32_t count;  /* of statements, from the first one */
-    uint64_t digest; /* of their results (src/db/sql/db_results.c) */
+    uint64_t digest; /* of their results (src/storage/db/sql/db_results.c) */
     int64_t wall_ns; /* the clock for the SQL functions of these statements */
     uint64_t seed;   /* the same for random() */
     bool timed_out;  /* a statement has, so they cannot be repeated; not encoded */

@@ -1,11 +1,11 @@
 /* sim_cluster.c — creates the simulated hosts and runs node and api on them, wired as in
- * daemon/main.c.
+ * src/cmd/rqlited.
  *
  * boot() and everything that it starts is production code and allocates from the host's memory
  * pool. struct sim_server belongs to the simulator. It only stores pointers to the objects of the
  * current incarnation. */
 #include "sim_int.h"
-#include <leave.h>
+#include <rq/cluster/leave.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <sqlite3.h>

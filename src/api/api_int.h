@@ -297,7 +297,7 @@ struct api {
     void (*conn_removed)(struct api *a);     /* a connection was removed from conns */
     uint64_t counters[API_COUNT_MAX_];
     struct api_queued *queued;   /* api_queue.h */
-    struct api_streams *streams; /* api_hrana_stream.c */
+    struct api_streams *streams; /* api_stream.c */
     size_t transaction_bytes;    /* size of the recorded reads of open transactions */
     uint32_t transaction_count;  /* open transactions (api_transaction.c) */
     struct api_transaction_config transactions;
@@ -510,7 +510,7 @@ void api_db_sql(struct api_request *r);         /* api_misc.c */
 void api_hrana_pipeline(struct api_request *r); /* api_hrana.c */
 void api_hrana_cursor(struct api_request *r);
 void api_hrana_version(struct api_request *r);  /* GET /v2, /v3: this version is supported */
-int api_streams_create(struct api *a) MUST_USE; /* api_hrana_stream.c: a->streams */
+int api_streams_create(struct api *a) MUST_USE; /* api_stream.c: a->streams */
 void api_streams_close_all(struct api *a);      /* no request may use one */
 void api_streams_destroy(struct api *a);
 void api_transaction_defaults(struct api_transaction_config *c); /* replaces zeros */

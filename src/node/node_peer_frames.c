@@ -350,7 +350,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     case WIRE_HELLO:
     case WIRE_BYE:
-    case WIRE_PING: /* handled by src/peer */
+    case WIRE_PING: /* handled by src/node/peer */
     case WIRE_PONG:
     case WIRE_KIND_MAX_:
         return;

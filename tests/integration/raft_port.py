@@ -18,7 +18,7 @@ from auth import ask, credentials
 from cluster_start import counter, main_of, three_by_join, until
 from nodes import free_ports, wait_equal, want
 
-# ---- the protocol, as far as it is needed here (include/rq/wire.h, src/wire/wire_msg.c) ---------------------------------
+# ---- the protocol, as far as it is needed here (include/rq/wire.h, src/format/wire/wire_msg.c) ---------------------------------
 
 HELLO, JOIN_REQ, FORWARD_REQ, FORWARD_RES, REMOVE_REQ = 1, 3, 5, 6, 9
 PING, REFUSED = 12, 25

@@ -11,7 +11,7 @@ set_property(CACHE RQ_SQLITE PROPERTY STRINGS pinned system)
 set(RQ_SQLITE_AMALGAMATION "" CACHE PATH "folder with sqlite3.c and sqlite3.h to compile in instead of the pinned version")
 set(RQ_SQLITE_ARCHIVE "$ENV{RQ_SQLITE_ARCHIVE}" CACHE FILEPATH "librq_sqlite.a of another build directory of the same tree")
 
-# What SQL can do. Options with an influence on results are part of what nodes compare (src/db/sql/db_library.c).
+# What SQL can do. Options with an influence on results are part of what nodes compare (src/storage/db/sql/db_library.c).
 set(sqlite_features
   SQLITE_ENABLE_COLUMN_METADATA # types of result columns
   SQLITE_ENABLE_DBSTAT_VTAB

@@ -41,7 +41,7 @@ struct wire_page {
 struct wire_delta {
     uint8_t flags;
     struct slice pages;    /* read it with wire_delta_next_page */
-    struct slice state;    /* replicated state after the transaction; src/db defines it */
+    struct slice state;    /* replicated state after the transaction; src/storage/db defines it */
     struct slice events;   /* changed rows: JSON objects with commas between them, in one line */
     struct slice commands; /* who sent which SQL; read it with wire_delta_next_command */
 };

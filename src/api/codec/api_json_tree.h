@@ -26,7 +26,7 @@ void api_json_tree_bytes(cJSON *parent, const char *key, uint64_t bytes);
  * converted to doubles (§15.1). */
 void api_json_tree_write(struct buf *text, const cJSON *root, const struct api_params *p);
 
-/* Adds "transactions": the open transactions; absent if there are none (api_hrana_stream.c). */
+/* Adds "transactions": the open transactions; absent if there are none (api_stream.c). */
 void api_streams_show(const struct api *a, cJSON *parent, bool with_sql);
 /* Adds store.image (api_status_image.c). */
 void api_status_image(cJSON *store, const struct api *a, const struct node_status *s);

@@ -1,6 +1,6 @@
 /* cluster_conflict.c — detects differences between the membership that this node has stored and the
- * answers of other nodes. Called by src/peer (a refused handshake), node_peer_frames.c (notices)
- * and node_events.c (at intervals).
+ * answers of other nodes. Called by src/node/peer (a refused handshake), node_peer_frames.c
+ * (notices) and node_events.c (at intervals).
  *
  *   another cluster  A member of cluster X connects to this node as a member of X, but this node
  *                    belongs to cluster Y. Usually this node lost its disk, was started without

@@ -15,7 +15,7 @@
  * both in the log and in a snapshot. Until a snapshot contains one of the new cluster, raft/forced
  * is the initial configuration.
  *
- *   raft/forced:  | 'RQF1' | crc32c of the rest | configuration (src/wire/wire_conf.c) |
+ *   raft/forced:  | 'RQF1' | crc32c of the rest | configuration (src/format/wire/wire_conf.c) |
  *                   u32      u32
  *
  * raft/former names the cluster before the recovery, whose automatic backup the new cluster may

@@ -1,12 +1,12 @@
 // Tests of the console's modules that need no browser: node tests/unit/console/modules.mjs
 import assert from 'node:assert/strict';
-import { Digits, parse, ResultReader, stringify } from '../../../src/console/web/json.mjs';
-import { delimiter, line, parse as parseCsv } from '../../../src/console/web/csv.mjs';
-import { columnType, plan } from '../../../src/console/web/import.mjs';
-import { deleteSql, insertSql, typedLiteral, updateSql } from '../../../src/console/web/edit.mjs';
-import { health } from '../../../src/console/web/health.mjs';
-import { metrics, quantile } from '../../../src/console/web/metrics.mjs';
-import { condition, literal, name, selected, statementAt, statements, tokens } from '../../../src/console/web/sql.mjs';
+import { Digits, parse, ResultReader, stringify } from '../../../src/api/console/web/json.mjs';
+import { delimiter, line, parse as parseCsv } from '../../../src/api/console/web/csv.mjs';
+import { columnType, plan } from '../../../src/api/console/web/import.mjs';
+import { deleteSql, insertSql, typedLiteral, updateSql } from '../../../src/api/console/web/edit.mjs';
+import { health } from '../../../src/api/console/web/health.mjs';
+import { metrics, quantile } from '../../../src/api/console/web/metrics.mjs';
+import { condition, literal, name, selected, statementAt, statements, tokens } from '../../../src/api/console/web/sql.mjs';
 
 const tests = {
   exactIntegers() {

@@ -120,8 +120,8 @@ static void test_join_lists_take_both_kinds(void **state)
     (void)state;
     assert_int_equal(parse("-join http://h:4001,h:4002,http://nonsense d"), FLAGS_RUN);
     assert_int_equal(flags.join_count, 3);
-    assert_true(flags_is_url(flags.joins[0]));
-    assert_false(flags_is_url(flags.joins[1]));
+    assert_true(cluster_address_is_url(flags.joins[0]));
+    assert_false(cluster_address_is_url(flags.joins[1]));
     assert_string_equal(flags.joins[1], "h:4002");
     assert_int_equal(
         parse(

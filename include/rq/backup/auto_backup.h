@@ -1,0 +1,34 @@
+/* auto_backup.h — automatic backups (-auto-backup; docs/spec/operations.md §1). LOOP thread. */
+#ifndef RQ_BACKUP_AUTO_BACKUP_H
+#define RQ_BACKUP_AUTO_BACKUP_H
+
+#include <rq/api.h>
+
+struct auto_backup;
+
+struct auto_backup_config {
+    /* path of the configuration file; borrowed until auto_backup_destroy, like dir. */
+    const char *path;
+    const char *dir; /* data directory; contains the copy of the database during an upload */
+    /* The configuration is invalid; why is the text after "failed to start auto-backups: ". Called
+     * at most once, never within a call of this module. */
+    void (*failed)(void *ctx, const char *why);
+    void *ctx;
+};
+
+/* Reads the configuration, then uploads backups of n until auto_backup_stop. n is borrowed until
+ * then. Jobs run in the READ lane, one at a time. Returns 0, or ERR_NOMEM if nothing was
+ * started. */
+int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_config *config,
+                      struct auto_backup **out) MUST_USE;
+/* Stops the backups. The node may stop after this call. stopped() is called once, in a later turn,
+ * when no job is running; then call auto_backup_destroy. */
+void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx);
+void auto_backup_destroy(struct auto_backup *b); /* may be NULL */
+
+/* Writes the object `auto_backups` of /status. */
+void auto_backup_status(const struct auto_backup *b, struct buf *out);
+/* Sets the counters of uploads. */
+void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out);
+
+#endif

@@ -1,0 +1,49 @@
+/* auto_restore.h — restores a backup into a new cluster (-auto-restore; docs/spec/operations.md
+ * §2). LOOP thread. */
+#ifndef RQ_BACKUP_AUTO_RESTORE_H
+#define RQ_BACKUP_AUTO_RESTORE_H
+
+#include <rq/api.h>
+#include <rq/archive.h>
+
+struct auto_restore;
+
+struct auto_restore_config {
+    /* path of the configuration file; borrowed until auto_restore_destroy, like dir. "": this node
+     * cannot restore; as leader of a cluster that waits for a restore it transfers leadership. */
+    const char *path;
+    const char *dir;  /* data directory */
+    bool state_found; /* the directory contains a log: download only if the log has no data */
+    struct archive_target target; /* unless NONE: restore the log archive, not the backup */
+    /* The node can be created now. Called once, never within a call of this module, unless failed()
+     * is called before. */
+    void (*prepared)(void *ctx);
+    /* The node must not start, or continue, without the backup. Called at most once, never within a
+     * call of this module. */
+    void (*failed)(void *ctx, const char *why);
+    /* The restore is complete or not necessary, or the node continues after a failed download;
+     * node_restored was called. Called once if there is a path, never within a call of this module.
+     */
+    void (*finished)(void *ctx);
+    void *ctx;
+};
+
+/* Downloads the backup if the directory is new. Returns 0, or ERR_NOMEM if nothing was started. */
+int auto_restore_start(struct env *e, const struct auto_restore_config *config,
+                       struct auto_restore **out) MUST_USE;
+/* Sets the node that was created with awaits_restore. Call it again if the node is created again.
+ * NULL: the node may stop. n: borrowed. */
+void auto_restore_node(struct auto_restore *r, struct node *n);
+bool auto_restore_is_finished(const struct auto_restore *r);
+/* Stops the restore. If there is a node, first call auto_restore_node(r, NULL). stopped() is called
+ * once, in a later turn, when no job is running; then call auto_restore_destroy. */
+void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx);
+void auto_restore_destroy(struct auto_restore *r); /* may be NULL */
+
+/* Sets the counters of downloads and restores. */
+void auto_restore_counters(const struct auto_restore *r, struct api_transfers *out);
+
+/* Removes files that a crashed process left. Runs in a job. */
+void auto_restore_remove_leftovers(struct env *e, const char *dir);
+
+#endif

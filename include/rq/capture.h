@@ -1,0 +1,29 @@
+/* capture.h — the value of -cdc-config (operations.md §3.1): capture_config.c reads it, and
+ * capture_endpoint.c delivers envelopes to a URL or to stdout. */
+#ifndef RQ_CAPTURE_H
+#define RQ_CAPTURE_H
+
+#include <regex.h>
+#include <rq/cdc.h>
+
+struct capture {
+    struct cdc_config config; /* its ctx is this struct */
+    struct cJSON *json;       /* owns the strings of a file */
+    const char *endpoint;
+    const char *ca_file, *cert_file, *key_file, *server_name; /* NULL: none */
+    bool insecure;
+    uint64_t timeout_ns;
+    regex_t filter;            /* if config.wanted is set */
+    struct capture_http *http; /* NULL: the endpoint is no URL */
+};
+
+/* value: borrowed until capture_destroy; "": *out is NULL. Reads files, so call it only at the
+ * start. Returns 0, or ERR_* and why. */
+int capture_create(const char *value, struct capture **out, struct err_text *why) MUST_USE;
+void capture_destroy(struct capture *c); /* may be NULL */
+
+/* Sets config.post and config.sink_name. Call close after a failure too. */
+int capture_endpoint_open(struct capture *c, struct err_text *why) MUST_USE;
+void capture_endpoint_close(struct capture *c);
+
+#endif

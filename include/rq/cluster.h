@@ -1,0 +1,54 @@
+/* cluster.h — makes an open node a member of its cluster, depending on its options and its stored
+ * state (daemon.md §3.1). LOOP thread. */
+#ifndef RQ_CLUSTER_H
+#define RQ_CLUSTER_H
+
+#include <rq/api.h>
+
+struct cluster;
+
+struct cluster_events {
+    void (*ready)(void *ctx);
+    void (*failed)(void *ctx, const char *message); /* words: text after "clustering failure: " */
+    /* Create the node again with this first configuration (NULL: only this node), then call
+     * cluster_reopened. */
+    void (*create_cluster)(void *ctx, const struct wire_conf *initial_members);
+};
+/* The flags of the same names (daemon.md §1.2). Texts are borrowed until cluster_destroy; times are
+ * in nanoseconds. */
+struct cluster_options {
+    const char *node_id, *raft_addr, *raft_adv_addr;
+    const char *const *joins;
+    uint32_t join_count;
+    int64_t join_attempts, join_interval, cluster_connect_timeout;
+    int64_t bootstrap_expect, bootstrap_expect_timeout;
+    bool raft_non_voter;
+    const char *disco_mode, *disco_key, *disco_config;
+};
+struct cluster_config {
+    struct cluster_options options;
+    struct env *https;   /* for https:// addresses; NULL: there are none */
+    bool anonymous;      /* requests to other nodes have no credentials */
+    bool state_found;    /* the data directory contained state */
+    const char *api_url; /* sent to Consul and etcd; borrowed until cluster_destroy */
+};
+
+/* Returns true if an element of -join begins with http:// or https://, in any case. Pure. */
+bool cluster_address_is_url(const char *address);
+
+/* Calls either ready() or failed() once, in a later turn, unless cluster_stop is called before.
+ * create_cluster() may be called before. */
+int cluster_start(struct env *e, struct node *n, const struct cluster_config *config,
+                  const struct cluster_events *events, void *ctx, struct cluster **out) MUST_USE;
+void cluster_reopened(struct cluster *c, struct node *n);
+/* Writes the object `disco` of /status; nothing if there is no discovery. */
+void cluster_status(const struct cluster *c, struct buf *out);
+/* Stops all events. Call it before the node is stopped. Returns true if neither ready() nor
+ * failed() was called yet; *words is then the text after "clustering failure: ". */
+bool cluster_stop(struct cluster *c, const char **message);
+/* Call it after cluster_stop. stopped() is called once, in a later turn, when all requests have
+ * ended; then call cluster_destroy. */
+void cluster_finish(struct cluster *c, void (*stopped)(void *ctx), void *ctx);
+void cluster_destroy(struct cluster *c); /* may be NULL */
+
+#endif

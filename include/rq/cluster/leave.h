@@ -1,0 +1,13 @@
+/* leave.h — removes this node from its cluster before it stops (daemon.md §3.9). LOOP thread. */
+#ifndef RQ_CLUSTER_LEAVE_H
+#define RQ_CLUSTER_LEAVE_H
+
+#include <rq/node.h>
+
+/* user, password: of -join-as; user NULL: none; borrowed until done(). done() is called exactly
+ * once, in a later turn. rc is 0 if the leader has removed this node, or if the node is the only
+ * member. */
+int leave_start(struct env *e, struct node *n, const char *user, const char *password,
+                void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
+
+#endif

@@ -1,0 +1,316 @@
+/* api_db_transaction.c — /db/transaction: a transaction over several requests, for any HTTP client
+ * (docs/use/transactions.md).
+ *
+ *   POST   /db/transaction[?mode=…]      starts a transaction: {"transaction":"ID"}
+ *   POST   /db/transaction/ID            executes statements in it; body and response as for
+ *                                        /db/request
+ *   POST   /db/transaction/ID/commit
+ *   POST   /db/transaction/ID/rollback   or DELETE /db/transaction/ID
+ *
+ * ID is the baton of a stream (api_stream.c), which stays the same. A request with the ID of
+ * another node is relayed to it. Called by api_route.c. LOOP. */
+#include "api_stream.h"
+
+#include <stdio.h>
+
+enum action { ACTION_INVALID, ACTION_EXECUTE, ACTION_COMMIT, ACTION_ROLLBACK, ACTION_TERMINATE };
+
+struct target {
+    struct slice id;
+    enum action action;
+    struct slice key; /* COMMIT: the idempotency key; may be empty */
+};
+
+struct step {
+    struct api_op op; /* must be the first field */
+    struct api_stream *stream;
+    bool commits, keyed;
+};
+
+static const char path_start[] = "/db/transaction";
+
+/* Returns 0, or ERR_INVALID for an invalid key or a condition. */
+static int target_parse(const struct api_request *r, struct target *t, struct err_text *why)
+{
+    const size_t start = sizeof(path_start) - 1;
+    const struct slice rest = slice_of(r->path.data + start, r->path.len - start);
+    size_t len = rest.len < API_BATON_MAX ? rest.len : API_BATON_MAX;
+    const struct slice action = slice_of(rest.data + len, rest.len - len);
+    bool removes = r->message->method == HTTP_METHOD_DELETE;
+
+    *t = (struct target){0};
+    if (len > 0 && rest.data[0] == '/')
+        t->id = slice_of(rest.data + 1, len - 1);
+    if (action.len == 0)
+        t->action = removes ? ACTION_TERMINATE : ACTION_EXECUTE;
+    else if (slice_equal_str(action, "/rollback"))
+        t->action = ACTION_ROLLBACK;
+    else if (slice_equal_str(action, "/commit") && !removes)
+        t->action = ACTION_COMMIT;
+    if (r->params.has_if_index || r->params.has_if || r->params.has_is)
+        return err_set(why, ERR_INVALID,
+                       "a request of a transaction cannot have a condition: read in the "
+                       "transaction, and roll back");
+    if (t->action == ACTION_EXECUTE && http_header_find(r->message, "Idempotency-Key"))
+        return err_set(why, ERR_INVALID,
+                       "in a transaction only the commit can have an Idempotency-Key");
+    return t->action == ACTION_COMMIT ? api_write_options_key(r, &t->key, why) : 0;
+}
+
+/* For a request that api_db_transaction has accepted. */
+static struct target target_of(const struct api_request *r)
+{
+    struct target t;
+
+    if (target_parse(r, &t, NULL))
+        UNREACHABLE();
+    return t;
+}
+
+/* Responds to a COMMIT with a key that has failed with the error in *a. */
+static void reply_ask_again(struct api_request *r, const struct node_answer *a)
+{
+    /* Such a text is about this attempt only. An earlier one may have committed. */
+    bool misleads = a->text && strstr(a->text, "nothing was changed");
+    struct err_text why;
+
+    (void)err_set(&why, 0, "the outcome of the transaction is not known, repeat this request: %s",
+                  a->text && !misleads ? a->text : err_text_of(a->rc));
+    api_reply_text(r, 503, why.text);
+}
+
+/* ---- requests in a transaction of this node -------------------------------------------------- */
+
+static void step_disconnected(struct api_op *op)
+{
+    struct step *s = LIST_ENTRY(op, struct step, op);
+
+    api_stream_close(s->stream);
+    mem_free(s);
+}
+
+static void step_replied(void *ctx, const struct node_answer *answer)
+{
+    struct api_conn *c = ctx;
+    struct step *s = LIST_ENTRY(c->request.op, struct step, op);
+    struct api_request *r = api_op_end(&s->op);
+    const struct api_transaction *t = s->stream->transaction;
+    struct node_answer a = *answer;
+    struct err_text why;
+    bool may_repeat = s->keyed && t->state == API_TRANSACTION_UNKNOWN;
+
+    if (t->state == API_TRANSACTION_FAILED && a.rc != 0 && a.rc != ERR_DENIED) {
+        why = t->why;
+        a = (struct node_answer){.rc = ERR_ABORTED, .text = why.text};
+    }
+    /* Before the response, because the next request of the connection may start within it. */
+    if (s->commits && !api_transaction_is_open(t))
+        api_stream_close(s->stream);
+    else
+        api_stream_keep(s->stream);
+    mem_free(s);
+    if (may_repeat)
+        reply_ask_again(r, &a);
+    else
+        api_db_reply(r, &a);
+}
+
+/* key: NULL to execute the payload of the connection, else to commit. */
+static void step_run(struct api_request *r, struct api_stream *stream, const struct slice *key)
+{
+    const struct api_transaction_request ask = {r, api_db_encode_options(r), step_replied};
+    struct step *s = api_op_begin(r, sizeof(*s));
+    struct node_answer now;
+
+    if (!s) {
+        api_stream_keep(stream);
+        return;
+    }
+    s->op.disconnected = step_disconnected;
+    s->stream = stream;
+    s->commits = key != NULL;
+    s->keyed = key && key->len > 0;
+    api_conn_cancelable(r->conn);
+    if (!(key ? api_transaction_commit(stream->transaction, &ask, *key, &now)
+              : api_transaction_execute(stream->transaction, &ask, &now)))
+        step_replied(r->conn, &now);
+}
+
+static void execute(struct api_request *r, struct api_stream *s)
+{
+    struct api_conn *c = r->conn;
+    struct err_text why;
+    uint32_t count;
+
+    wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, api_db_cmd_flags(r), slice_of(NULL, 0));
+    int rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &why);
+    if (rc == 0 && !db_disallowed_pragma(buf_slice(&c->payload))) {
+        step_run(r, s, NULL);
+        return;
+    }
+    api_stream_keep(s);
+    if (rc == 0)
+        api_db_reply_error(r, 200, "disallowed pragma");
+    else
+        api_reply_text(r, err_http_status(rc), rc == ERR_INVALID ? why.text : err_text_of(rc));
+}
+
+static bool mode_parse(struct slice text, enum sql_transaction_mode *mode)
+{
+    for (*mode = SQL_TRANSACTION_WRITE; *mode <= SQL_TRANSACTION_READ; (*mode)++)
+        if (slice_equal_str(text, sql_transaction_mode_name(*mode)))
+            return true;
+    return false;
+}
+
+static void begin(struct api_request *r)
+{
+    enum sql_transaction_mode mode = SQL_TRANSACTION_WRITE;
+    char text[API_BATON_MAX + 32];
+
+    if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
+        api_reply_text(r, 400, "mode must be write, deferred or read");
+        return;
+    }
+    if (r->message->body.len > 0 && memchr(r->message->body.data, '"', r->message->body.len)) {
+        api_reply_text(
+            r, 400,
+            "this request only begins a transaction: send statements to /db/transaction/ID");
+        return;
+    }
+    struct api_stream *s = api_stream_open(r, true);
+    if (s)
+        s->transaction = api_transaction_begin(
+            r, mode, api_baton_transaction(r, slice_str(s->baton)), &s->session);
+    if (!s || !s->transaction) {
+        if (s)
+            api_stream_close(s);
+        api_reply_text(r, 503, "too many transactions are open, try again");
+        return;
+    }
+    api_stream_keep(s);
+    (void)snprintf(text, sizeof(text), "{\"transaction\":\"%s\"}", s->baton);
+    api_reply_json(r, slice_str(text));
+}
+
+/* Ends a transaction of any user and of either protocol. A pending request gets the reason. */
+static void terminate(struct api_request *r, struct api_stream *s)
+{
+    if (s->idle_ns != 0) {
+        api_stream_close(s);
+    } else if (s->transaction &&
+               !api_transaction_abort(s->transaction, "it was ended with DELETE /db/transaction")) {
+        api_reply_text(r, 400, "COMMIT was sent for this transaction and may have been applied");
+        return;
+    }
+    api_db_reply_nothing(r, NULL);
+}
+
+/* ---- the outcome of a COMMIT with a key ------------------------------------------------------
+ *
+ * If the transaction cannot be found, the leader is asked. ROLLBACK comes first, so that an earlier
+ * COMMIT that is still on its way cannot succeed later. It also ensures that only the node which
+ * knows the state of a transaction commits it. The COMMIT then gets the stored outcome of its key,
+ * or ERR_ABORTED. */
+
+static void outcome_replied(void *ctx, const struct node_answer *a)
+{
+    struct api_request *r = &((struct api_conn *)ctx)->request;
+
+    r->ticket = 0;
+    if (a->rc == 0 || a->rc == ERR_ABORTED || a->rc == ERR_DENIED)
+        api_db_reply(r, a);
+    else
+        reply_ask_again(r, a);
+}
+
+static void outcome_submit(struct api_request *r, enum wire_step step, node_reply_fn *reply)
+{
+    const struct api_transaction_request ask = {r, api_db_encode_options(r), reply};
+    const struct target t = target_of(r);
+    int rc = api_transaction_submit(&ask, api_baton_transaction(r, t.id), step,
+                                    step == WIRE_STEP_COMMIT ? t.key : slice_of(NULL, 0));
+
+    if (rc)
+        reply_ask_again(r, &(struct node_answer){.rc = rc});
+}
+
+static void outcome_rolled_back(void *ctx, const struct node_answer *a)
+{
+    struct api_request *r = &((struct api_conn *)ctx)->request;
+
+    r->ticket = 0;
+    if (a->rc == 0)
+        outcome_submit(r, WIRE_STEP_COMMIT, outcome_replied);
+    else if (a->rc == ERR_DENIED)
+        api_db_reply(r, a);
+    else
+        reply_ask_again(r, a);
+}
+
+/* ---- dispatch -------------------------------------------------------------------------------- */
+
+static void relay_failed(struct api_request *r, int rc)
+{
+    if (target_of(r).key.len > 0)
+        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+    else if (rc == ERR_RESET && target_of(r).action == ACTION_COMMIT)
+        api_db_reply_error(r, 200, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
+    else
+        api_reply_text(r,
+                       rc == ERR_NOT_FOUND ? 404
+                       : rc == ERR_RESET   ? 502
+                                           : 503,
+                       api_relay_text(rc));
+}
+
+static void not_here(struct api_request *r, const struct target *t)
+{
+    uint32_t address;
+    enum api_baton_origin origin = api_baton_origin(r->conn->api, t->id, &address);
+
+    if (origin == API_BATON_OTHER_NODE)
+        api_relay(r, address, relay_failed);
+    else if (origin != API_BATON_INVALID && t->key.len > 0)
+        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+    else if (origin == API_BATON_EARLIER_START)
+        api_reply_text(r, 404, "no such transaction: the node that began it has restarted");
+    else
+        api_reply_text(r, 404,
+                       "no such transaction: it has ended, it was idle for too long, it started "
+                       "with other credentials, or another request uses it now");
+}
+
+void api_db_transaction(struct api_request *r)
+{
+    struct err_text why;
+    struct target t;
+
+    if (slice_equal_str(r->path, path_start) && r->message->method == HTTP_METHOD_POST) {
+        begin(r);
+        return;
+    }
+    if (target_parse(r, &t, &why)) {
+        api_reply_text(r, 400, why.text);
+        return;
+    }
+    if (t.action == ACTION_INVALID) {
+        api_reply_text(r, 404,
+                       "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
+        return;
+    }
+    struct api_stream *s = t.action == ACTION_TERMINATE ? api_stream_find(r->conn->api, t.id)
+                                                        : api_stream_take(r, t.id, true);
+    if (!s) {
+        not_here(r, &t);
+    } else if (t.action == ACTION_TERMINATE) {
+        terminate(r, s);
+    } else if (t.action == ACTION_EXECUTE) {
+        execute(r, s);
+    } else if (t.action == ACTION_COMMIT) {
+        step_run(r, s, &t.key);
+    } else {
+        api_stream_close(s);
+        api_db_reply_nothing(r, NULL);
+    }
+}

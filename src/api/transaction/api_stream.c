@@ -1,0 +1,397 @@
+/* api_stream.c — stores the streams of libSQL clients between their requests. A stream is
+ * identified by its baton, which is valid once. It contains what a SQLite connection would: stored
+ * texts, settings, the last rowid and a transaction.
+ *
+ *   open ─► busy: a request uses it ─► keep: idle, with a new baton ─► take: busy …
+ *                  └─► close              └─► closed if idle for too long, or if there are too many
+ *
+ * A baton has 40 hexadecimal digits:
+ *
+ *   0                   8                      12     16
+ *   | node_relay_address | start of the process | slot | secret |
+ *
+ * LOOP thread. */
+#include "api_stream.h"
+#include "api_json_tree.h"
+
+#include <rq/util/prng.h>
+#include <stdio.h>
+
+enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16 };
+_Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
+
+struct api_streams {
+    struct api *api;
+    uint16_t start;            /* random; only selects the text of an error */
+    struct api_stream **slots; /* by number; NULL: unused */
+    uint32_t cap, count;
+    size_t text_bytes; /* size of the stored texts of all streams */
+    struct list idle;  /* ordered by idle time, longest first */
+    struct env_timer timer;
+};
+
+static void stream_texts_free(struct api_stream *s)
+{
+    for (uint32_t i = 0; i < s->text_count; i++)
+        mem_free(s->texts[i].sql);
+    mem_free(s->texts);
+}
+
+void api_stream_close(struct api_stream *s)
+{
+    struct api_streams *all = s->all;
+
+    ASSERT(all->slots[s->slot] == s && all->count > 0);
+    all->slots[s->slot] = NULL;
+    all->count--;
+    list_remove(&s->link);
+    api_transaction_end(s->transaction);
+    all->text_bytes -= s->text_bytes;
+    stream_texts_free(s);
+    buf_fini(&s->savepoints);
+    mem_free(s);
+}
+
+/* Returns the time at which an idle stream is closed. Requests to a transaction that is too old do
+ * not extend it. */
+static uint64_t deadline_ns(const struct api_stream *s)
+{
+    const struct api_transaction_config *c = &s->all->api->transactions;
+    uint64_t from_ns = s->idle_ns;
+
+    if (s->transaction && from_ns - s->transaction->began_ns > c->age_ms * ENV_MS_NS)
+        from_ns = s->transaction->began_ns + c->age_ms * ENV_MS_NS;
+    return from_ns + (s->fixed ? c->idle_ms : LIMIT_STREAM_IDLE_MS) * ENV_MS_NS;
+}
+
+static void idle_check(struct env_timer *t)
+{
+    struct api_streams *all = t->ctx;
+    uint64_t now = env_now_ns(all->api->env);
+    uint64_t next_ns = UINT64_MAX;
+
+    for (struct list *l = all->idle.next, *next; l != &all->idle; l = next) {
+        struct api_stream *s = LIST_ENTRY(l, struct api_stream, link);
+        next = l->next;
+        if (now >= deadline_ns(s))
+            api_stream_close(s);
+        else if (deadline_ns(s) - now < next_ns)
+            next_ns = deadline_ns(s) - now;
+    }
+    if (next_ns != UINT64_MAX)
+        env_timer_arm(&all->timer, next_ns);
+}
+
+int api_streams_create(struct api *a)
+{
+    a->streams = mem_zalloc(sizeof(*a->streams));
+    if (!a->streams)
+        return ERR_NOMEM;
+    a->streams->api = a;
+    a->streams->start = (uint16_t)env_random_u64(a->env);
+    list_init(&a->streams->idle);
+    env_timer_init(&a->streams->timer, a->env, idle_check, a->streams);
+    return 0;
+}
+
+void api_streams_close_all(struct api *a)
+{
+    for (uint32_t i = 0; i < a->streams->cap; i++)
+        if (a->streams->slots[i])
+            api_stream_close(a->streams->slots[i]);
+}
+
+void api_streams_destroy(struct api *a)
+{
+    struct api_streams *all = a->streams;
+
+    if (!all)
+        return;
+    env_timer_disarm(&all->timer);
+    api_streams_close_all(a);
+    mem_free(all->slots);
+    mem_free(all);
+    a->streams = NULL;
+}
+
+/* Returns an unused slot; UINT32_MAX if memory is short or all streams are in use. */
+static uint32_t slot_find(struct api_streams *all)
+{
+    for (struct list *l = all->idle.next; all->count == LIMIT_STREAMS;) {
+        if (l == &all->idle)
+            return UINT32_MAX;
+        struct api_stream *s = LIST_ENTRY(l, struct api_stream, link);
+        l = l->next;
+        if (!s->transaction)
+            api_stream_close(s);
+    }
+    if (all->count == all->cap) {
+        uint32_t cap = all->cap ? all->cap * 2 : 16;
+        struct api_stream **slots = mem_realloc(all->slots, cap * sizeof(struct api_stream *));
+        if (!slots)
+            return UINT32_MAX;
+        for (uint32_t i = all->cap; i < cap; i++)
+            slots[i] = NULL;
+        all->slots = slots;
+        all->cap = cap;
+    }
+    uint32_t slot = 0;
+    while (all->slots[slot])
+        slot++;
+    return slot;
+}
+
+/* /status shows batons, so a baton alone must not give access. The credentials were verified, so a
+ * client cannot choose the input of the hash. */
+static uint64_t owner_of(const struct api_request *r)
+{
+    const struct slice user = api_auth_user(r), password = api_auth_password(r);
+
+    if (!r->conn->api->auth_queue || user.len == 0)
+        return 0;
+    return prng_hash(prng_hash(user.len, user.data, user.len), password.data, password.len);
+}
+
+static void baton_renew(struct api_stream *s)
+{
+    const struct api *a = s->all->api;
+
+    (void)snprintf(s->baton, sizeof(s->baton), "%08x%04x%04x%016llx%08x",
+                   a->node ? node_relay_address(a->node) : 0, s->all->start, (uint16_t)s->slot,
+                   (unsigned long long)env_random_u64(a->env), (uint32_t)env_random_u64(a->env));
+}
+
+struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
+{
+    struct api_streams *all = r->conn->api->streams;
+    struct api_stream *s = mem_zalloc(sizeof(*s));
+    uint32_t slot = s ? slot_find(all) : UINT32_MAX;
+
+    if (slot == UINT32_MAX) {
+        mem_free(s);
+        return NULL;
+    }
+    s->all = all;
+    s->slot = slot;
+    s->owner = owner_of(r);
+    s->fixed = fixed;
+    s->session.own = true;
+    buf_init(&s->savepoints, LIMIT_STREAM_SAVEPOINTS * sizeof(uint64_t));
+    baton_renew(s);
+    list_init(&s->link);
+    all->slots[slot] = s;
+    all->count++;
+    return s;
+}
+
+/* ---- batons ---------------------------------------------------------------------------------- */
+
+void api_stream_keep(struct api_stream *s)
+{
+    struct api_streams *all = s->all;
+
+    ASSERT(s->idle_ns == 0);
+    if (!s->fixed)
+        baton_renew(s);
+    s->idle_ns = env_now_ns(all->api->env);
+    list_push_back(&all->idle, &s->link);
+    if (!env_timer_armed(&all->timer) || all->timer.due_ns > deadline_ns(s))
+        env_timer_arm(&all->timer, deadline_ns(s) > s->idle_ns ? deadline_ns(s) - s->idle_ns : 0);
+}
+
+/* Compares in constant time. */
+static bool baton_equal(struct slice given, const char *baton)
+{
+    uint8_t differs = 0;
+
+    for (size_t i = 0; i < given.len; i++)
+        differs |= (uint8_t)(given.data[i] ^ (uint8_t)baton[i]);
+    return differs == 0;
+}
+
+static bool baton_valid(struct slice baton)
+{
+    for (size_t i = 0; i < baton.len; i++)
+        if ((baton.data[i] < '0' || baton.data[i] > '9') &&
+            (baton.data[i] < 'a' || baton.data[i] > 'f'))
+            return false;
+    return baton.len == API_BATON_MAX - 1;
+}
+
+static uint32_t baton_field(struct slice baton, size_t from, size_t to)
+{
+    uint32_t value = 0;
+
+    for (size_t i = from; i < to; i++) {
+        uint8_t c = baton.data[i];
+        value = value << 4 | (uint32_t)(c <= '9' ? c - '0' : c - 'a' + 10);
+    }
+    return value;
+}
+
+enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, uint32_t *address)
+{
+    if (!baton_valid(baton))
+        return API_BATON_INVALID;
+    *address = baton_field(baton, 0, AT_START);
+    if (a->node && *address != node_relay_address(a->node))
+        return API_BATON_OTHER_NODE;
+    return baton_field(baton, AT_START, AT_SLOT) == a->streams->start ? API_BATON_THIS_START
+                                                                      : API_BATON_EARLIER_START;
+}
+
+uint64_t api_baton_transaction(const struct api_request *r, struct slice baton)
+{
+    return prng_hash(owner_of(r), baton.data, baton.len) | 1;
+}
+
+struct api_stream *api_stream_find(struct api *a, struct slice baton)
+{
+    struct api_streams *all = a->streams;
+
+    if (!baton_valid(baton))
+        return NULL;
+    uint32_t slot = baton_field(baton, AT_SLOT, AT_SECRET);
+    struct api_stream *s = slot < all->cap ? all->slots[slot] : NULL;
+    return s && baton_equal(baton, s->baton) ? s : NULL;
+}
+
+struct api_stream *api_stream_take(const struct api_request *r, struct slice baton, bool fixed)
+{
+    struct api_stream *s = api_stream_find(r->conn->api, baton);
+
+    if (!s || s->idle_ns == 0 || s->fixed != fixed || s->owner != owner_of(r))
+        return NULL;
+    s->idle_ns = 0;
+    list_remove(&s->link);
+    return s;
+}
+
+/* ---- stored texts ---------------------------------------------------------------------------- */
+
+static struct api_stored *text_find(struct api_stream *s, int32_t id)
+{
+    for (uint32_t i = 0; i < s->text_count; i++)
+        if (s->texts[i].id == id)
+            return &s->texts[i];
+    return NULL;
+}
+
+void api_stream_remove_text(struct api_stream *s, int32_t id)
+{
+    struct api_stored *t = text_find(s, id);
+
+    if (!t)
+        return;
+    s->text_bytes -= t->len;
+    s->all->text_bytes -= t->len;
+    mem_free(t->sql);
+    *t = s->texts[--s->text_count];
+}
+
+int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql)
+{
+    if (text_find(s, id))
+        return ERR_EXISTS;
+    if (s->text_count == LIMIT_STREAM_TEXTS || sql.len > LIMIT_STREAM_TEXT_BYTES - s->text_bytes ||
+        s->all->text_bytes + sql.len > LIMIT_STREAMS_TEXT_BYTES)
+        return ERR_FULL;
+    struct api_stored *texts = mem_realloc(s->texts, (s->text_count + 1) * sizeof(*texts));
+    if (!texts)
+        return ERR_NOMEM;
+    s->texts = texts;
+    uint8_t *copy = mem_alloc(sql.len);
+    if (!copy)
+        return ERR_NOMEM;
+    if (sql.len > 0)
+        memcpy(copy, sql.data, sql.len);
+    texts[s->text_count++] = (struct api_stored){.id = id, .len = sql.len, .sql = copy};
+    s->text_bytes += sql.len;
+    s->all->text_bytes += sql.len;
+    return 0;
+}
+
+bool api_stream_text(struct api_stream *s, int32_t id, struct slice *sql)
+{
+    const struct api_stored *t = text_find(s, id);
+
+    if (t)
+        *sql = slice_of(t->sql, t->len);
+    return t != NULL;
+}
+
+/* ---- the transaction and its savepoints ------------------------------------------------------ */
+
+void api_stream_transaction_end(struct api_stream *s)
+{
+    api_transaction_end(s->transaction);
+    s->transaction = NULL;
+    buf_reset(&s->savepoints, 0);
+}
+
+size_t api_stream_savepoint_depth(const struct api_stream *s, uint64_t name)
+{
+    const struct slice all = buf_slice(&s->savepoints);
+    size_t depth = all.len / sizeof(name);
+
+    while (depth > 0 && memcmp(all.data + (depth - 1) * sizeof(name), &name, sizeof(name)) != 0)
+        depth--;
+    return depth;
+}
+
+bool api_stream_savepoint_push(struct api_stream *s, uint64_t name)
+{
+    if (buf_append(&s->savepoints, &name, sizeof(name)) == 0)
+        return true;
+    buf_truncate(&s->savepoints, buf_len(&s->savepoints)); /* clears the error */
+    return false;
+}
+
+void api_stream_savepoints_follow(struct api_stream *s, const struct sql_control *c, bool succeeded)
+{
+    size_t depth = c->kind >= SQL_CONTROL_SAVEPOINT ? api_stream_savepoint_depth(s, c->name) : 0;
+    bool removes = c->kind == SQL_CONTROL_SAVEPOINT ? !succeeded : succeeded;
+
+    if (depth == 0 || !removes)
+        return;
+    depth -= c->kind != SQL_CONTROL_ROLLBACK_TO;
+    if (depth == 0)
+        api_stream_transaction_end(s);
+    else
+        buf_truncate(&s->savepoints, depth * sizeof(c->name));
+}
+
+/* ---- /status --------------------------------------------------------------------------------- */
+
+static void transaction_show(cJSON *list, const struct api_stream *s, bool with_sql)
+{
+    const struct api_transaction *t = s->transaction;
+    uint64_t now = env_now_ns(s->all->api->env);
+    bool waits = t->pending.request && t->pending_step == WIRE_STEP_BEGIN;
+    cJSON *item = cJSON_CreateObject();
+
+    api_json_tree_duration(item, "age", (int64_t)(now - t->began_ns));
+    api_json_tree_text(item, "id", s->baton);
+    api_json_tree_duration(item, "idle", s->idle_ns ? (int64_t)(now - s->idle_ns) : 0);
+    if (with_sql)
+        api_json_tree_text(item, "last_statement", t->last_statement);
+    api_json_tree_text(item, "mode", sql_transaction_mode_name(t->mode));
+    api_json_tree_text(item, "state",
+                       t->state == API_TRANSACTION_NEW        ? "new"
+                       : t->state == API_TRANSACTION_SNAPSHOT ? "reading"
+                       : waits                                ? "waiting"
+                                                              : "writing");
+    api_json_tree_u64(item, "statements", t->statement_count);
+    cJSON_AddItemToArray(list, item);
+}
+
+void api_streams_show(const struct api *a, cJSON *parent, bool with_sql)
+{
+    const struct api_streams *all = a->streams;
+    cJSON *list = a->transaction_count > 0 ? cJSON_AddArrayToObject(parent, "transactions") : NULL;
+
+    for (uint32_t i = 0; list && i < all->cap; i++)
+        if (all->slots[i] && all->slots[i]->transaction &&
+            api_transaction_is_open(all->slots[i]->transaction))
+            transaction_show(list, all->slots[i], with_sql);
+}

@@ -1,0 +1,78 @@
+/* api_stream.h — what a client keeps between its requests: a libSQL stream, or the transaction of
+ * an ID of /db/transaction. Private to src/api. LOOP. */
+#ifndef RQ_API_STREAM_H
+#define RQ_API_STREAM_H
+
+#include "api_transaction.h"
+
+enum { API_BATON_MAX = 40 + 1 };
+
+struct api_stored {
+    int32_t id;
+    size_t len;
+    uint8_t *sql; /* owned by this struct */
+};
+struct api_stream {
+    struct list link; /* in the list of idle streams */
+    struct api_streams *all;
+    uint32_t slot;
+    char baton[API_BATON_MAX];
+    uint64_t owner;   /* hash of the credentials that opened it */
+    uint64_t idle_ns; /* time when it became idle; 0: a request uses it */
+    struct api_stored *texts;
+    uint32_t text_count;
+    size_t text_bytes;
+    struct wire_session session;
+    struct api_transaction *transaction; /* owned; NULL: none is open */
+    /* If a SAVEPOINT has begun the transaction: the names of its savepoints, each a uint64_t as in
+     * struct sql_control. */
+    struct buf savepoints;
+    bool fixed; /* its baton stays the same: api_db_transaction.c */
+};
+
+/* Creates a stream, which is in use. Returns NULL if memory is short or too many streams are in
+ * use. */
+struct api_stream *api_stream_open(const struct api_request *r, bool fixed);
+/* Makes the stream idle. It gets a new baton unless it is fixed. */
+void api_stream_keep(struct api_stream *s);
+/* Returns the idle stream with this baton, which is in use from now on; NULL: there is none, other
+ * credentials than those of r opened it, or its field `fixed` differs. */
+struct api_stream *api_stream_take(const struct api_request *r, struct slice baton, bool fixed);
+/* Returns the stream with this baton, of any owner, idle or in use; NULL: none. */
+struct api_stream *api_stream_find(struct api *a, struct slice baton);
+void api_stream_close(struct api_stream *s); /* rolls its transaction back, and frees it */
+
+enum api_baton_origin {
+    API_BATON_INVALID,
+    API_BATON_OTHER_NODE,
+    API_BATON_EARLIER_START, /* of this node */
+    API_BATON_THIS_START,
+};
+/* Returns who has created a baton. *address: for api_relay, if it was another node. */
+enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, uint32_t *address);
+/* Returns the number of the transaction of a fixed stream. It is equal on all nodes, and depends on
+ * the credentials of r, because /status shows batons. */
+uint64_t api_baton_transaction(const struct api_request *r, struct slice baton);
+
+/* Stores an SQL text. sql: copied. Returns 0; ERR_EXISTS if the id is in use; ERR_FULL;
+ * ERR_NOMEM. */
+int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql) MUST_USE;
+void api_stream_remove_text(struct api_stream *s, int32_t id); /* no effect if there is none */
+/* Returns false if there is no such text. *sql: borrowed until the text is removed. */
+bool api_stream_text(struct api_stream *s, int32_t id, struct slice *sql);
+
+/* Rolls the transaction back unless it has committed; the stream is in autocommit mode again. */
+void api_stream_transaction_end(struct api_stream *s);
+
+/* Savepoints are followed only if a SAVEPOINT has begun the transaction, because its RELEASE
+ * commits. name: as in struct sql_control. */
+
+/* Returns the number of savepoints up to the latest one with this name; 0: there is none. */
+size_t api_stream_savepoint_depth(const struct api_stream *s, uint64_t name);
+/* Call it before a SAVEPOINT is executed. Returns false if there is no room for its name. */
+bool api_stream_savepoint_push(struct api_stream *s, uint64_t name);
+/* Call it after each statement. Ends the transaction if its first SAVEPOINT has failed. */
+void api_stream_savepoints_follow(struct api_stream *s, const struct sql_control *c,
+                                  bool succeeded);
+
+#endif

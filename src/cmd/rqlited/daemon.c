@@ -1,0 +1,703 @@
+/* daemon.c — starts and stops the parts of a node in order.
+ *
+ *   HTTP port open ─► check for state (job) ─► node opens ─► join, create or continue ─► ready
+ *                                                └◄── again, with the first configuration ──┘
+ *      └────────────┴─────────────────────┴───────────────┴──► stop: HTTP ─► node ─► finished()
+ *
+ * With -auto-restore, a new directory waits for the download before its node opens, and the node
+ * accepts writes after the backup was loaded. Automatic backups start after that.
+ *
+ * A failure leads to the same shutdown, with exit status 1. */
+#include "daemon.h"
+
+#include "data_dir.h"
+#include "host_info.h"
+#include "raft_timeouts.h"
+#include <rq/backup/auto_backup.h>
+#include <rq/backup/auto_restore.h>
+#include <rq/capture.h>
+#include <rq/cluster.h>
+#include <rq/cluster/leave.h>
+#include <rq/extensions.h>
+#include <rq/monitor.h>
+
+#include <rq/limits.h>
+#include <rq/util/assert.h>
+#include <rq/util/mem.h>
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+enum {
+    STOP_GRACE_MS = 10 * 1000,
+    STATEMENT_CACHE = 256,
+    CACHE_PAGES = 2000,
+    /* Used for a -raft-snap-int of 0; the size of the WAL is then not checked. */
+    SNAPSHOT_INTERVAL_MS = 120 * 1000,
+    SNAPSHOT_INTERVAL_MIN_MS = 5,
+};
+static const uint64_t wal_limit_bytes = 64 * 1024 * 1024;
+
+struct daemon {
+    struct env *env;
+    const struct flags *flags;
+    const char *version, *dir;
+    struct daemon_read_jobs read_jobs;
+    struct descriptors descriptors;
+    uint64_t memory_bytes;
+    struct api *api;
+    struct node *node;
+    struct secrets secrets;
+    uint32_t stop_waits; /* parts that have not stopped yet */
+    struct cluster *cluster;
+    struct capture *capture;          /* NULL: no -cdc-config */
+    struct auto_backup *backup;       /* NULL: not started */
+    struct auto_restore *restore;     /* NULL: not started */
+    bool clustered;                   /* cluster_ready was called */
+    struct wire_conf initial_members; /* count 0: this node alone */
+    struct env_job state_job;
+    struct data_dir found; /* written by the job */
+    bool checking;         /* the job is running */
+    /* The node is, or was, created again with the first configuration of a cluster. */
+    bool bootstrapping;
+    /* With other nodes: limit for creating the cluster, after which their reservations may have
+     * expired. 0: no limit. */
+    uint64_t found_by_ns;
+    bool node_stopping; /* the old node is being stopped for that */
+    bool stopping;
+    int status;
+    struct env_turn stop_turn;
+    void (*finished)(void *ctx, int status);
+    void *ctx;
+    char api_url[300];
+    struct monitor *monitor;
+    struct extensions *extensions; /* written by state_job, as is the next field */
+    struct err_text state_error;   /* "": none */
+};
+
+static void daemon_stop_begin(struct daemon *d);
+
+/* A fatal error after the flags were parsed: logs it, then stops the daemon. */
+static void daemon_fail(struct daemon *d, const char *what, const char *why)
+{
+    env_log(d->env, "rqlited", "%s%s", what, why);
+    d->status = 1;
+    daemon_stop_begin(d);
+}
+
+/* ---- shutdown -------------------------------------------------------------------------------- */
+
+static void part_stopped(void *ctx)
+{
+    struct daemon *d = ctx;
+    if (--d->stop_waits > 0)
+        return;
+    if (d->status == 0)
+        env_log(d->env, "rqlited", "rqlite server stopped");
+    d->finished(d->ctx, d->status);
+}
+
+static void daemon_finish(struct daemon *d)
+{
+    if (d->node)
+        node_destroy(d->node);
+    d->node = NULL;
+    api_destroy(d->api);
+    d->api = NULL;
+    d->stop_waits += (d->secrets.auth_queue ? 1U : 0) + (d->secrets.tls ? 1 : 0) +
+                     (d->secrets.node_tls ? 1 : 0) + (d->cluster ? 1 : 0);
+    if (d->cluster)
+        cluster_finish(d->cluster, part_stopped, d);
+    if (d->secrets.auth_queue)
+        auth_queue_stop(d->secrets.auth_queue, part_stopped, d);
+    if (d->secrets.tls)
+        tls_stop(d->secrets.tls, part_stopped, d);
+    if (d->secrets.node_tls)
+        tls_stop(d->secrets.node_tls, part_stopped, d);
+    part_stopped(d);
+}
+
+static void node_stopped(void *ctx)
+{
+    daemon_finish(ctx);
+}
+
+/* Stops the parts that use the node. */
+static void services_stop(struct daemon *d)
+{
+    d->stop_waits = 1; /* one for daemon_finish */
+    d->stop_waits++;
+    monitor_stop(d->monitor, part_stopped, d);
+    if (d->restore) {
+        d->stop_waits++;
+        auto_restore_node(d->restore, NULL);
+        auto_restore_stop(d->restore, part_stopped, d);
+    }
+    if (d->backup) {
+        d->stop_waits++;
+        auto_backup_stop(d->backup, part_stopped, d);
+    }
+}
+
+static void daemon_stop_node(struct daemon *d)
+{
+    services_stop(d);
+    if (d->node)
+        node_stop(d->node, node_stopped, d);
+    else
+        daemon_finish(d);
+}
+
+static void daemon_left(void *ctx, int rc, const char *why)
+{
+    struct daemon *d = ctx;
+    if (rc == 0) {
+        env_log(d->env, "cluster-remove",
+                "removed this node successfully from cluster before shutdown");
+    } else {
+        env_log(d->env, "rqlited", "failed to remove this node from cluster before shutdown: %s",
+                why);
+        d->status = 1;
+    }
+    daemon_stop_node(d);
+}
+
+static bool has_other_members(const struct node *n)
+{
+    struct node_status status;
+    node_status_get(n, &status);
+    bool self = false;
+    for (uint32_t i = 0; i < status.member_count; i++)
+        self = self || status.members[i].self;
+    return self && status.member_count > 1;
+}
+
+/* Removes this node from the cluster before the shutdown (-raft-cluster-remove-shutdown). Not if it
+ * is the only member, or after a failed start. */
+static bool daemon_leaves(struct daemon *d)
+{
+    if (!d->flags->raft_cluster_remove_shutdown || d->status != 0 || !d->node ||
+        !has_other_members(d->node))
+        return false;
+    env_log(d->env, "cluster-remove",
+            "initiating removal of this node from cluster before shutdown");
+    return leave_start(d->env, d->node, d->secrets.join_user, d->secrets.join_password, daemon_left,
+                       d) == 0;
+}
+
+static void api_stopped(void *ctx)
+{
+    struct daemon *d = ctx;
+    monitor_export_end(d->monitor);
+    api_node_set(d->api, NULL);
+    if (!daemon_leaves(d))
+        daemon_stop_node(d);
+}
+
+static void daemon_stop_run(struct env_turn *t)
+{
+    struct daemon *d = t->ctx;
+    api_changes_set(d->api, NULL);
+    /* Otherwise done() of the job calls this function again. */
+    if (!d->checking && !d->node_stopping)
+        api_stop(d->api, STOP_GRACE_MS, api_stopped, d);
+}
+
+static void daemon_stop_begin(struct daemon *d)
+{
+    const char *message;
+    if (d->stopping)
+        return;
+    d->stopping = true;
+    if (d->cluster)
+        (void)cluster_stop(d->cluster, &message);
+    env_turn_schedule(&d->stop_turn);
+}
+
+void daemon_stop(struct daemon *d)
+{
+    const char *message;
+    if (d->cluster && !d->stopping && cluster_stop(d->cluster, &message))
+        daemon_fail(d, "clustering failure: ", message);
+    daemon_stop_begin(d);
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static void daemon_ready(struct daemon *d)
+{
+    const struct flags *f = d->flags;
+    const char *host = f->http_adv_host[0] != '\0' ? f->http_adv_host : "localhost";
+    env_log(d->env, "rqlited", "node HTTP API available at %s", d->api_url);
+    env_log(d->env, "rqlited", "connect using the command-line tool via 'rqlite -H %s -p %s%s'",
+            host, f->http_adv_port, strncmp(d->api_url, "https:", 6) == 0 ? " -s https" : "");
+    env_log(d->env, "rqlited", "visit the rqlite console for this node at %s/console/", d->api_url);
+}
+
+static void backup_failed(void *ctx, const char *why)
+{
+    daemon_fail(ctx, "failed to start auto-backups: ", why);
+}
+
+/* Not before a restore has ended: an empty database must not replace the backup. */
+static void backup_begin(struct daemon *d)
+{
+    const struct auto_backup_config config = {
+        .path = d->flags->auto_backup, .dir = d->dir, .failed = backup_failed, .ctx = d};
+    if (config.path[0] == '\0' || d->stopping || !d->clustered ||
+        !auto_restore_is_finished(d->restore))
+        return;
+    int rc = auto_backup_start(d->env, d->node, &config, &d->backup);
+    if (rc != 0)
+        backup_failed(d, err_text_of(rc));
+}
+
+static void cluster_ready(void *ctx)
+{
+    struct daemon *d = ctx;
+    d->clustered = true;
+    if (!d->stopping)
+        monitor_export_begin(d->monitor, d->api);
+    daemon_ready(d);
+    backup_begin(d);
+}
+
+static void cluster_failed(void *ctx, const char *message)
+{
+    daemon_fail(ctx, "clustering failure: ", message);
+}
+
+static void daemon_open_node(struct daemon *d);
+
+static void bootstrap_node_stopped(void *ctx)
+{
+    struct daemon *d = ctx;
+    node_destroy(d->node);
+    d->node = NULL;
+    d->node_stopping = false;
+    if (d->stopping)
+        env_turn_schedule(&d->stop_turn);
+    else
+        daemon_open_node(d);
+}
+
+/* Creates the node again: it then starts with the first configuration of a new cluster. */
+static void cluster_create_requested(void *ctx, const struct wire_conf *initial_members)
+{
+    struct daemon *d = ctx;
+    d->bootstrapping = true;
+    d->initial_members.count = 0;
+    d->found_by_ns = 0;
+    if (initial_members) {
+        d->initial_members = *initial_members;
+        d->found_by_ns = env_now_ns(d->env) + NODE_FOUND_BY_MS * ENV_MS_NS;
+    }
+    d->node_stopping = true;
+    api_changes_set(d->api, NULL);
+    api_node_set(d->api, NULL);
+    auto_restore_node(d->restore, NULL);
+    node_stop(d->node, bootstrap_node_stopped, d);
+}
+
+static struct cluster_options cluster_options_of(const struct flags *f)
+{
+    return (struct cluster_options){
+        .node_id = f->node_id,
+        .raft_addr = f->raft_addr,
+        .raft_adv_addr = f->raft_adv_addr,
+        .joins = f->joins,
+        .join_count = f->join_count,
+        .join_attempts = f->join_attempts,
+        .join_interval = f->join_interval,
+        .cluster_connect_timeout = f->cluster_connect_timeout,
+        .bootstrap_expect = f->bootstrap_expect,
+        .bootstrap_expect_timeout = f->bootstrap_expect_timeout,
+        .raft_non_voter = f->raft_non_voter,
+        .disco_mode = f->disco_mode,
+        .disco_key = f->disco_key,
+        .disco_config = f->disco_config,
+    };
+}
+
+static void daemon_cluster(struct daemon *d)
+{
+    static const struct cluster_events events = {.ready = cluster_ready,
+                                                 .failed = cluster_failed,
+                                                 .create_cluster = cluster_create_requested};
+    const struct cluster_config config = {
+        .options = cluster_options_of(d->flags),
+        .https = d->secrets.tls ? tls_net(d->secrets.tls) : NULL,
+        .anonymous = d->secrets.join_user == NULL,
+        .state_found = d->found.has_state,
+        .api_url = d->api_url,
+    };
+    if (d->bootstrapping)
+        env_log(d->env, "store", "cluster bootstrap successful, servers: %u",
+                (unsigned)(d->initial_members.count ? d->initial_members.count : 1));
+    if (d->cluster) {
+        cluster_reopened(d->cluster, d->node);
+        return;
+    }
+    int rc = cluster_start(d->env, d->node, &config, &events, d, &d->cluster);
+    if (rc != 0)
+        daemon_fail(d, "clustering failure: ", err_text_of(rc));
+}
+
+/* ---- the node -------------------------------------------------------------------------------- */
+
+static void node_opened(void *ctx, int rc, const char *why)
+{
+    struct daemon *d = ctx;
+    struct err_text message;
+    if (d->stopping)
+        return;
+    if (rc == ERR_ADDRESS) {
+        err_set(&message, rc, "failed to listen on %s: %s", d->flags->raft_addr, why);
+        daemon_fail(d, message.text, "");
+    } else if (rc != 0) {
+        daemon_fail(d, "failed to open store: ", why && why[0] != '\0' ? why : err_text_of(rc));
+    } else {
+        env_log(d->env, "cluster", "service listening on %s", d->flags->raft_adv_addr);
+        env_log(d->env, "mux", "%smux serving on %s, advertising %s",
+                d->secrets.node_tls ? "TLS " : "", node_bound_addr(d->node),
+                d->flags->raft_adv_addr);
+        monitor_start(d->monitor);
+        daemon_cluster(d);
+    }
+}
+
+static uint64_t ms_of(int64_t ns)
+{
+    return ns <= 0 ? 0 : ns < FLAGS_MS ? 1 : (uint64_t)(ns / FLAGS_MS);
+}
+
+/* Size of each connection's page cache. It also limits the memory of a sort before a temporary file
+ * is used. */
+static uint32_t cache_pages(uint64_t memory_bytes)
+{
+    enum { PAGE_BYTES = 4096, SHARE = 64, PAGES_MIN = 500 };
+    uint64_t pages = memory_bytes / SHARE / PAGE_BYTES;
+    return memory_bytes == 0 || pages > CACHE_PAGES ? CACHE_PAGES
+           : pages < PAGES_MIN                      ? PAGES_MIN
+                                                    : (uint32_t)pages;
+}
+
+static uint32_t reader_count(int64_t flag)
+{
+    return flag <= 0 || flag > LIMIT_NODE_READERS ? LIMIT_NODE_READERS : (uint32_t)flag;
+}
+
+/* daemon.md §1.3: case-insensitive; unknown values mean INFO. */
+static enum node_raft_log raft_log_of(const char *text)
+{
+    static const struct {
+        const char *name;
+        enum node_raft_log level;
+    } levels[] = {{"OFF", NODE_RAFT_LOG_OFF},     {"ERROR", NODE_RAFT_LOG_ERROR},
+                  {"WARN", NODE_RAFT_LOG_WARN},   {"INFO", NODE_RAFT_LOG_INFO},
+                  {"DEBUG", NODE_RAFT_LOG_DEBUG}, {"TRACE", NODE_RAFT_LOG_TRACE}};
+    for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
+        if (strcasecmp(text, levels[i].name) == 0)
+            return levels[i].level;
+    return NODE_RAFT_LOG_INFO;
+}
+
+static void daemon_open_node(struct daemon *d)
+{
+    const struct flags *f = d->flags;
+    struct err_text why = {""};
+    struct raft_timeouts timing;
+    if (d->bootstrapping && d->found_by_ns != 0 && env_now_ns(d->env) > d->found_by_ns) {
+        env_log(d->env, "store", "cluster bootstrap failed: it took too long to stop this node");
+        d->bootstrapping = false;
+        d->initial_members.count = 0;
+    }
+    if (raft_timeouts_of(f, &timing, &why) != 0) {
+        daemon_fail(d, "failed to open store: ", why.text);
+        return;
+    }
+    const struct node_config config = {
+        .raft_log = raft_log_of(f->raft_log_level),
+        .name = f->node_id,
+        .dir = d->dir,
+        .raft_bind = f->raft_addr,
+        .raft_addr = f->raft_adv_addr,
+        .peers = {.net = d->secrets.node_tls ? tls_net(d->secrets.node_tls) : NULL,
+                  .accepted_max = d->descriptors.peer_max,
+                  .connect_timeout_ms = ms_of(f->cluster_connect_timeout)},
+        .api_url = d->api_url,
+        .version = d->version,
+        .codec = api_codec(),
+        .auth_queue = d->secrets.auth_queue,
+        .non_voter = f->raft_non_voter,
+        .bootstrap = d->bootstrapping || d->found.creates_cluster,
+        .initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL,
+        .bootstrap_expect = f->bootstrap_expect > 0 ? (uint32_t)f->bootstrap_expect : 0,
+        .no_shutdown_transfer = !f->raft_shutdown_stepdown,
+        .awaits_restore = !auto_restore_is_finished(d->restore),
+        .remove_shutdown = f->raft_remove_shutdown,
+        .reap_voter_ms = ms_of(f->raft_reap_node_timeout),
+        .reap_replica_ms = ms_of(f->raft_reap_read_only_node_timeout),
+        .memory = host_info_memory,
+        .join_user = d->secrets.join_user,
+        .join_password = d->secrets.join_password,
+        .db = {.path = f->on_disk_path[0] != '\0' ? f->on_disk_path : NULL,
+               .on_disk = f->on_disk,
+               .mark = d->found.mark,
+               .shared = true, /* only if the database is at the default path */
+               .foreign_keys = f->fk,
+               .statement_cache = STATEMENT_CACHE,
+               .cache_pages = cache_pages(d->memory_bytes),
+               .memory_bytes = d->memory_bytes,
+               .wal_limit_bytes = f->raft_snap_wal_size ? f->raft_snap_wal_size : wal_limit_bytes},
+        .heartbeat_timeout_ms = ms_of(timing.heartbeat),
+        .election_timeout_ms = ms_of(timing.election),
+        .lease_timeout_ms = ms_of(timing.lease),
+        .replication.delay_ms = replication_delay_ms(&timing),
+        .apply_timeout_ms = ms_of(timing.apply),
+        .reader_count = reader_count(f->db_max_ro_conns),
+        .reader_jobs = d->read_jobs.of_short,
+        .reader_long_jobs = d->read_jobs.of_long,
+        .read_timeout_ns = f->db_read_timeout > 0 ? (uint64_t)f->db_read_timeout : 0,
+        .snapshot.entries = f->raft_snap,
+        .write_timeout_ns = f->db_write_timeout > 0 ? (uint64_t)f->db_write_timeout : 0,
+        .transaction = {.idle_ms = ms_of(f->tx_lock_idle),
+                        .hold_ms = ms_of(f->tx_lock_timeout),
+                        .wait_ms = ms_of(f->tx_busy_timeout)},
+        .maintenance.vacuum_interval_ms = ms_of(f->auto_vacuum_int),
+        .maintenance.optimize_interval_ms = ms_of(f->auto_optimize_int),
+        .snapshot.trailing = node_snapshot_trailing(f->raft_snap),
+        .snapshot.wal_bytes = f->raft_snap_int ? f->raft_snap_wal_size : 0,
+        .snapshot.interval_ms = f->raft_snap_int ? ms_of(f->raft_snap_int) : SNAPSHOT_INTERVAL_MS,
+        .compress_images = f->compress_snap_transport,
+    };
+    if (f->raft_snap_int != 0 && f->raft_snap_int < SNAPSHOT_INTERVAL_MIN_MS * FLAGS_MS) {
+        daemon_fail(d, "failed to open store: ",
+                    "creating the raft system failed: SnapshotInterval is too low");
+        return;
+    }
+    env_log(d->env, "store", "opening store with node ID %s, listening on %s", f->node_id,
+            f->raft_adv_addr);
+    int rc = node_create(d->env, &config, node_opened, d, &d->node, &why);
+    if (rc != 0) {
+        daemon_fail(d, "failed to open store: ", why.text[0] != '\0' ? why.text : err_text_of(rc));
+        return;
+    }
+    api_node_set(d->api, d->node);
+    if (d->capture)
+        api_changes_set(d->api, node_capture_enable(d->node, &d->capture->config));
+    auto_restore_node(d->restore, d->node);
+}
+
+/* ---- -auto-restore --------------------------------------------------------------------------- */
+
+static void restore_prepared(void *ctx)
+{
+    struct daemon *d = ctx;
+    if (!d->stopping)
+        daemon_open_node(d);
+}
+
+static void restore_failed(void *ctx, const char *why)
+{
+    daemon_fail(ctx, why, "");
+}
+
+static void restore_finished(void *ctx)
+{
+    backup_begin(ctx);
+}
+
+static void restore_begin(struct daemon *d)
+{
+    const struct flags *f = d->flags;
+    struct err_text why;
+    struct auto_restore_config config = {
+        .path = d->flags->auto_restore,
+        .dir = d->dir,
+        .state_found = d->found.has_state,
+        .prepared = restore_prepared,
+        .failed = restore_failed,
+        .finished = restore_finished,
+        .ctx = d,
+    };
+    int rc = archive_target_parse(f->restore_to, f->restore_index, f->restore_cluster,
+                                  &config.target, &why);
+    if (rc == 0)
+        rc = auto_restore_start(d->env, &config, &d->restore);
+    if (rc != 0)
+        restore_failed(d, err_text_of(rc));
+}
+
+/* ---- check for existing state ---------------------------------------------------------------- */
+
+static void state_run(struct env_job *job)
+{
+    struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
+    if (data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error) != 0)
+        return;
+    auto_restore_remove_leftovers(d->env, d->dir);
+    if (d->found.owns_extensions)
+        (void)!extensions_open(d->env, d->flags->extensions_path, d->dir, &d->extensions,
+                               &d->state_error);
+}
+
+static void state_done(struct env_job *job)
+{
+    struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
+    d->checking = false;
+    if (d->stopping) {
+        env_turn_schedule(&d->stop_turn);
+        return;
+    }
+    if (d->state_error.text[0] != '\0') {
+        daemon_fail(d, d->state_error.text, "");
+        return;
+    }
+    if (d->found.has_state)
+        env_log(d->env, "rqlited", "preexisting node state detected in %s", d->dir);
+    else
+        env_log(d->env, "rqlited",
+                "no preexisting node state detected in %s, node may be bootstrapping", d->dir);
+    restore_begin(d);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+static uint32_t count_of(int64_t v)
+{
+    return v < 1 ? 1 : v > UINT32_MAX ? UINT32_MAX : (uint32_t)v;
+}
+
+static void status_disco(void *ctx, struct buf *out)
+{
+    const struct daemon *d = ctx;
+    if (d->cluster)
+        cluster_status(d->cluster, out);
+}
+
+static void status_backups(void *ctx, struct buf *out)
+{
+    const struct daemon *d = ctx;
+    if (d->backup)
+        auto_backup_status(d->backup, out);
+}
+
+static struct monitor *monitor_open(struct env *e, const struct daemon_config *c,
+                                    struct api_monitor *out)
+{
+    const struct flags *f = c->flags;
+    const struct monitor_config config = {
+        .dir = c->dir,
+        .http_tls = c->secrets.tls,
+        .node_tls = c->secrets.node_tls,
+        .otlp = {.endpoint = f->otlp_endpoint,
+                 .interval_ns = f->otlp_interval,
+                 .insecure = f->otlp_insecure,
+                 .no_verify = f->otlp_no_verify,
+                 .ca_path = f->otlp_ca_cert,
+                 .cert_path = f->otlp_cert,
+                 .key_path = f->otlp_key,
+                 .version = c->version,
+                 .node_id = f->node_id},
+    };
+
+    return monitor_create(e, &config, out);
+}
+
+static void count_transfers(void *ctx, struct api_transfers *out)
+{
+    const struct daemon *d = ctx;
+    if (d->backup)
+        auto_backup_counters(d->backup, out);
+    if (d->restore)
+        auto_restore_counters(d->restore, out);
+}
+
+static int daemon_open_api(struct daemon *d, const struct daemon_config *config,
+                           struct err_text *why)
+{
+    const struct flags *f = config->flags;
+    struct api_config api = {
+        .bind_addr = f->http_addr,
+        .adv_addr = f->http_adv_addr,
+        .raft_addr = f->raft_adv_addr,
+        .version = config->version,
+        .allow_origin = f->http_allow_origin,
+        .queue = {.capacity = count_of(f->write_queue_capacity),
+                  .batch_size = count_of(f->write_queue_batch_size),
+                  .timeout_ns = f->write_queue_timeout > 0 ? (uint64_t)f->write_queue_timeout : 0,
+                  .transaction = f->write_queue_tx},
+        .transactions = {.idle_ms = ms_of(f->tx_idle_timeout),
+                         .age_ms = ms_of(f->tx_timeout),
+                         .open_max = count_of(f->tx_max_open)},
+        .auth_queue = config->secrets.auth_queue,
+        .connection_max = config->descriptors.http_max,
+        .net = f->http_cert[0] != '\0' ? tls_net(config->secrets.tls) : NULL,
+        .facts = *config->facts,
+    };
+    struct err_text reason = {""};
+    api.facts.captures = d->capture != NULL;
+    d->monitor = monitor_open(d->env, config, &api.monitor);
+    api.facts.disco = status_disco;
+    api.facts.disco_ctx = d;
+    api.facts.auto_backups = status_backups;
+    api.facts.transfers = count_transfers;
+    api.facts.transfers_ctx = d;
+    int rc = api_create(d->env, &api, &d->api, &reason);
+    if (rc != 0)
+        err_set(why, rc, "failed to start HTTP server: %s",
+                reason.text[0] != '\0' ? reason.text : err_text_of(rc));
+    return rc;
+}
+
+int daemon_start(struct env *e, const struct daemon_config *config,
+                 void (*finished)(void *ctx, int status), void *ctx, struct daemon **out,
+                 struct err_text *why)
+{
+    ASSERT(config->flags != NULL && finished != NULL);
+    struct daemon *d = mem_zalloc(sizeof(*d));
+    if (!d)
+        return err_set(why, ERR_NOMEM, "out of memory");
+    d->env = e;
+    d->flags = config->flags;
+    d->version = config->version;
+    d->dir = config->dir;
+    d->read_jobs = config->read_jobs;
+    d->descriptors = config->descriptors;
+    d->memory_bytes = config->memory_bytes;
+    d->secrets = config->secrets;
+    d->finished = finished;
+    d->ctx = ctx;
+    env_turn_init(&d->stop_turn, e, daemon_stop_run, d);
+    (void)snprintf(d->api_url, sizeof(d->api_url), "%s://%s",
+                   d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
+    int rc = capture_create(d->flags->cdc_config, &d->capture, why);
+    if (rc == 0)
+        rc = daemon_open_api(d, config, why);
+    if (rc != 0) {
+        capture_destroy(d->capture);
+        monitor_destroy(d->monitor);
+        mem_free(d);
+        return rc;
+    }
+    d->state_job.run = state_run;
+    d->state_job.done = state_done;
+    d->checking = true;
+    env_job_submit(e, ENV_LANE_LOG, &d->state_job);
+    *out = d;
+    return 0;
+}
+
+void daemon_destroy(struct daemon *d)
+{
+    ASSERT(d->node == NULL && d->api == NULL);
+    monitor_destroy(d->monitor);
+    extensions_close(d->extensions);
+    cluster_destroy(d->cluster);
+    capture_destroy(d->capture);
+    auto_backup_destroy(d->backup);
+    auto_restore_destroy(d->restore);
+    mem_free(d);
+}

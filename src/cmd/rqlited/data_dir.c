@@ -1,0 +1,327 @@
+/* data_dir.c — decides if the node may use its data directory.
+ *
+ * A directory is the node's own if raft/ has one of its files. In any other directory, names that
+ * the node would overwrite or that belong to a similar program are refused; all other files are
+ * ignored.
+ *
+ * The node replaces its database file and the content of two folders. It does
+ * so only if they were missing or empty when it first used them. The file `owned` lists them, one
+ * per line. It is written before them, so a crash never makes the node refuse its own files. One
+ * more line lets a single node repeat the creation of its cluster after a crash.
+ *
+ * A user may replace a database file later. The image verifies db.sqlite by its checksums. The file
+ * of -on-disk-path has none, so each start gives it a new random mark, which precedes the path in
+ * `owned`. */
+#include "data_dir.h"
+
+#include <rq/db.h>
+#include <rq/host_file.h>
+#include <rq/image.h>
+#include <rq/rlog.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PATH_BYTES = 8192, OWNED_BYTES_MAX = 1024 * 1024, MARK_DIGITS = 16 };
+
+static const char creator_line[] = "(first node)";
+
+struct claim {
+    struct env *env;
+    const char *dir;
+    struct err_text *why;
+    bool has_state, has_peers, has_other; /* files in raft/: of the node, peers.json, any other */
+    bool earlier;     /* an earlier release has used the directory, and has not written `owned` */
+    struct buf owned; /* content of that file */
+    const char *database; /* path of the database file; NULL: in memory */
+    enum { FILE_STAYS, FILE_IS_REMOVED, FILE_IS_KEPT } fate; /* of the file at that path */
+    uint64_t old_mark, mark; /* of the last start with that path, and of this one; 0: none */
+};
+
+static const char *path_of(const struct claim *c, const char *name, char out[PATH_BYTES])
+{
+    (void)snprintf(out, PATH_BYTES, "%s/%s", c->dir, name);
+    return out;
+}
+
+static bool exists(const struct claim *c, const char *name)
+{
+    char path[PATH_BYTES];
+    struct env_file_facts facts;
+    return env_file_stat(c->env, path_of(c, name, path), &facts) == 0;
+}
+
+static bool has_content(const struct claim *c, const char *path)
+{
+    struct env_file_facts facts;
+    return env_file_stat(c->env, path, &facts) == 0 && facts.size > 0;
+}
+
+static void raft_visit(void *ctx, const char *name)
+{
+    struct claim *c = ctx;
+    const char *dot = strrchr(name, '.');
+    if (strncmp(name, "hard.", 5) == 0 || strncmp(name, "spare.", 6) == 0 ||
+        (dot && strcmp(dot, ".seg") == 0))
+        c->has_state = true;
+    else if (strcmp(name, "peers.json") == 0)
+        c->has_peers = true;
+    else
+        c->has_other = true;
+}
+
+/* ---- other programs -------------------------------------------------------------------------- */
+
+static int refuse_rqlite(const struct claim *c, const char *name)
+{
+    return err_set(c->why, ERR_EXISTS,
+                   "failed to open store: %.150s is a data directory of rqlite (it contains %s), "
+                   "which this program cannot read; nothing was changed. "
+                   "To migrate, start rqlite on it and save GET /db/backup to a file. Then start "
+                   "this program with an empty directory, "
+                   "and load the file with POST /boot, POST /db/load or -auto-restore%s",
+                   c->dir, name,
+                   c->has_state ? ". If you have migrated, move rqlite's files away" : "");
+}
+
+/* docs/decisions/0026 */
+static int refuse_older(const struct claim *c)
+{
+    return err_set(
+        c->why, ERR_VERSION,
+        "failed to open store: %.150s was written by an earlier rqlited, whose log "
+        "contains SQL text instead of pages; nothing was changed. To migrate, start "
+        "the cluster with the earlier program and save GET /db/backup to a file. Then "
+        "start this program with empty directories, and load the file with POST /db/load",
+        c->dir);
+}
+
+static int refuse_database(const struct claim *c, const char *path)
+{
+    return err_set(
+        c->why, ERR_EXISTS,
+        "failed to open store: %.200s is not the database of this node; nothing was changed. "
+        "Move it away or use another path. To serve its data, load it with POST /boot or POST "
+        "/db/load",
+        path);
+}
+
+static int others_check(const struct claim *c)
+{
+    static const char *const of_rqlite[] = {"raft.db", "wsnapshots", "rsnapshots",
+                                            "clean_snapshot"};
+    /* Old rqlite; dqlite; LiteFS and sqld. */
+    static const char *const of_others[] = {"snapshots", "metadata1", "dbs", "clusterid",
+                                            "metastore"};
+    char path[PATH_BYTES];
+    const char *found = c->has_other ? "raft" : NULL;
+
+    for (size_t i = 0; i < sizeof(of_rqlite) / sizeof(of_rqlite[0]); i++)
+        if (exists(c, of_rqlite[i]))
+            return refuse_rqlite(c, of_rqlite[i]);
+    if (c->has_state)
+        return rlog_is_older(c->env, path_of(c, "raft", path)) ? refuse_older(c) : 0;
+    for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
+        found = exists(c, of_others[i]) ? of_others[i] : found;
+    if (found)
+        return err_set(c->why, ERR_EXISTS,
+                       "failed to open store: %.200s seems to be the data directory of another "
+                       "program (it contains %s); nothing was changed. Use an empty directory",
+                       c->dir, found);
+    if (c->has_peers)
+        return err_set(
+            c->why, ERR_EXISTS,
+            "failed to open store: failed to recover node: there is no state to recover in %s/raft",
+            c->dir);
+    if (has_content(c, path_of(c, "db.sqlite", path)) ||
+        has_content(c, path_of(c, "db.sqlite-wal", path)))
+        return refuse_database(c, path);
+    return 0;
+}
+
+/* ---- the file `owned` ------------------------------------------------------------------------ */
+
+static bool is_owned(const struct claim *c, const char *name)
+{
+    for (struct slice rest = buf_slice(&c->owned); rest.len > 0;) {
+        const uint8_t *end = memchr(rest.data, '\n', rest.len);
+        if (!end)
+            break;
+        size_t len = (size_t)(end - rest.data);
+        if (slice_equal_str(slice_of(rest.data, len), name))
+            return true;
+        rest = slice_of(end + 1, rest.len - len - 1);
+    }
+    return false;
+}
+
+static void file_visit(void *ctx, const char *name)
+{
+    (void)name;
+    *(bool *)ctx = true;
+}
+
+static int folder_claim(struct claim *c, const char *name)
+{
+    char path[PATH_BYTES];
+    bool has_files = false;
+
+    if (is_owned(c, name))
+        return 0;
+    (void)!env_dir_list(c->env, path_of(c, name, path), file_visit,
+                        &has_files); /* may be missing */
+    if (has_files && !c->earlier)
+        return err_set(
+            c->why, ERR_EXISTS,
+            "failed to open store: %.200s has files that this node did not create; nothing was "
+            "changed. The node needs this folder for itself: keep them in another directory",
+            path);
+    return buf_printf(&c->owned, "%s\n", name);
+}
+
+/* Removes the line with the mark of the database from the list, and returns the mark; 0: none. */
+static uint64_t mark_take(struct claim *c)
+{
+    size_t len = MARK_DIGITS + 1 + strlen(c->database) + 1;
+    char *line = (char *)c->owned.data + c->owned.start, *next;
+
+    for (size_t left = buf_len(&c->owned); left >= len && (next = memchr(line, '\n', left));) {
+        size_t found = (size_t)(++next - line);
+        left -= found;
+        if (found == len && line[MARK_DIGITS] == ' ' &&
+            memcmp(line + MARK_DIGITS + 1, c->database, strlen(c->database)) == 0) {
+            uint64_t mark = strtoull(line, NULL, 16);
+            memmove(line, next, left);
+            buf_truncate(&c->owned, buf_len(&c->owned) - len);
+            return mark;
+        }
+        line = next;
+    }
+    return 0;
+}
+
+/* live: the image keeps its pages in the file. */
+static int database_claim(struct claim *c, bool live)
+{
+    char other[PATH_BYTES];
+    bool of_image =
+        is_owned(c, "db.sqlite") && strcmp(c->database, path_of(c, "db.sqlite", other)) == 0;
+    bool has_data = has_content(c, c->database);
+
+    c->old_mark = mark_take(c);
+    enum db_file_origin origin =
+        has_data ? db_file_origin(c->env, c->database, c->old_mark) : DB_FILE_FOREIGN;
+    (void)snprintf(other, sizeof(other), "%s-keys", c->database); /* only this program creates it */
+    if (origin == DB_FILE_MARKED || (!of_image && c->earlier && has_content(c, other)))
+        c->fate = FILE_IS_REMOVED;
+    else if (!of_image && origin == DB_FILE_UNCLEAR)
+        c->fate = FILE_IS_KEPT;
+    (void)snprintf(other, sizeof(other), "%s-wal", c->database);
+    if (!of_image && c->fate == FILE_STAYS &&
+        (has_data || (c->old_mark == 0 && has_content(c, other))))
+        return refuse_database(c, c->database);
+    if (live)
+        return of_image ? 0 : buf_printf(&c->owned, "db.sqlite\n");
+    c->mark = env_random_u64(c->env) | 1;
+    return buf_printf(&c->owned, "%016llx %s\n", (unsigned long long)c->mark, c->database);
+}
+
+static int database_clear(const struct claim *c)
+{
+    char wal[PATH_BYTES];
+
+    if (c->fate == FILE_STAYS)
+        return 0;
+    int rc = c->fate == FILE_IS_KEPT ? image_file_keep(c->env, c->database, c->why) : 0;
+    if (rc != 0)
+        return rc;
+    (void)snprintf(wal, sizeof(wal), "%s-wal", c->database);
+    (void)!env_file_remove(c->env, wal); /* it may be missing */
+    rc = env_file_remove(c->env, c->database);
+    return rc && rc != ERR_NOT_FOUND
+               ? err_set(c->why, rc, "failed to open store: cannot remove %.200s: %s", c->database,
+                         err_text_of(rc))
+               : 0;
+}
+
+static int owned_write(const struct claim *c)
+{
+    char path[PATH_BYTES], part[PATH_BYTES];
+    struct env_file *f = NULL;
+
+    int rc = env_file_open(c->env, path_of(c, "owned.new", part), ENV_FILE_CREATE, &f);
+    rc = rc ? rc : env_file_truncate(f, 0);
+    if (rc == 0 && buf_len(&c->owned) > 0)
+        rc = env_file_write(f, buf_slice(&c->owned).data, buf_len(&c->owned), 0);
+    rc = rc ? rc : env_file_sync(f);
+    env_file_close(f);
+    rc = rc ? rc : env_file_rename(c->env, part, path_of(c, "owned", path));
+    return rc ? rc : env_dir_sync(c->env, c->dir);
+}
+
+/* The lock shows that no node is running in the directory, whose temporary files the caller would
+ * remove. The node reports other errors of the directory and of the lock when it opens them. */
+static int record(struct claim *c, bool changed)
+{
+    char path[PATH_BYTES];
+    struct env_lock *lock = NULL;
+
+    int rc = env_dir_create(c->env, c->dir);
+    rc = rc ? rc : env_lock_take(c->env, path_of(c, "lock", path), &lock);
+    if (rc == ERR_BUSY)
+        return err_set(c->why, rc, "failed to open store: %s is in use by another process", c->dir);
+    if (rc != 0)
+        return 0;
+    rc = database_clear(c);
+    int written = rc == 0 && (changed || c->mark) ? owned_write(c) : 0;
+    env_lock_release(lock);
+    if (written == ERR_NOSPC && !changed) /* a full disk must not prevent the start */
+        c->mark = c->old_mark;
+    else if (written != 0)
+        rc = err_set(c->why, written, "failed to open store: %s/owned: %s", c->dir,
+                     err_text_of(written));
+    return rc;
+}
+
+int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct data_dir *out,
+                   struct err_text *why)
+{
+    struct claim c = {.env = e, .dir = dir, .why = why};
+    struct err_text ignored;
+    char path[PATH_BYTES];
+
+    int rc = env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c);
+    if (rc == ERR_PERMISSION || rc == ERR_IO) /* it may be missing, but must not look empty */
+        return err_set(why, rc, "failed to open store: %s: %s", path, err_text_of(rc));
+    buf_init(&c.owned, OWNED_BYTES_MAX);
+    bool listed = host_file_read(path_of(&c, "owned", path), &c.owned, &ignored) == 0;
+    size_t listed_bytes = buf_len(&c.owned);
+    c.earlier = c.has_state && !listed;
+    rc = others_check(&c);
+    if (rc == 0 && c.earlier && exists(&c, "db.sqlite"))
+        rc = buf_printf(&c.owned, "db.sqlite\n");
+    bool live = f->on_disk_path[0] == '\0';
+    if (rc == 0 && f->on_disk) {
+        c.database = live ? path_of(&c, "db.sqlite", path) : f->on_disk_path;
+        rc = database_claim(&c, live);
+    }
+    if (rc == 0 && f->extensions_path[0] != '\0')
+        rc = folder_claim(&c, "extensions");
+    if (rc == 0 && f->cdc_config[0] != '\0')
+        rc = folder_claim(&c, "cdc");
+    bool alone = f->join_count == 0 && f->disco_mode[0] == '\0' && !f->raft_non_voter;
+    if (rc == 0 && alone && !c.has_state && !is_owned(&c, creator_line))
+        rc = buf_printf(&c.owned, "%s\n", creator_line);
+    if (rc == 0)
+        rc = record(&c, !listed || buf_len(&c.owned) != listed_bytes);
+    if (c.owned.failed)
+        rc = err_set(why, c.owned.failed, "failed to open store: %s/owned: %s", dir,
+                     err_text_of(c.owned.failed));
+    *out = (struct data_dir){.has_state = c.has_state,
+                             .mark = c.mark,
+                             .creates_cluster = alone && is_owned(&c, creator_line),
+                             .owns_extensions = is_owned(&c, "extensions")};
+    buf_fini(&c.owned);
+    return rc;
+}

@@ -1,0 +1,736 @@
+/* auto_backup.c — while this node is leader, uploads a copy of the database when it has changed.
+ *
+ *   OPENING ─► IDLE ─► COMPARING ─► COPYING ⇄ WRITING ─► COMPRESSING ─► UPLOADING ─► IDLE
+ *
+ * An interval is skipped if this node is not leader, or nothing changed (a restore is no change).
+ * COMPARING reads the state of the stored object and decides if it may be replaced
+ * (docs/spec/operations.md §1.6). The upload succeeds only if the object still has that state.
+ *
+ * The copy is a file in the data directory, so that neither compression nor a slow server delays
+ * the restart of the database's WAL. Its identifier is the index of the last entry that changed the
+ * database *before* the copy is created: a change in the meantime causes another upload, and never
+ * a missing one. A failure is logged and counted; the next interval tries again.
+ *
+ * Requests of clients have priority: after each step of a copy, the service pauses for as long as
+ * the step took. */
+#include <rq/backup/auto_backup.h>
+
+#include <rq/archive.h>
+#include <rq/http.h>
+#include <rq/json.h>
+#include <rq/limits.h>
+#include <rq/node/export.h>
+#include <rq/objstore.h>
+#include <rq/util/assert.h>
+#include <rq/util/gzip.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+enum {
+    PATH_BYTES = 1024,
+    INTERVAL_MIN_MS = 10,
+    COPY_ATTEMPTS = 10,
+    COPY_PAUSE_MS = 500,
+    REST_MAX_MS = 200,
+    SPACE_CHECK_BYTES = 16 * 1024 * 1024,
+    STEP_BYTES = 1024 * 1024,
+    SLICE_BYTES =
+        8 * 1024, /* of a step: compressed without an offer of the core to other threads */
+    SYNC_BYTES = 2 * 1024 * 1024,
+    PART_BYTES_MAX = 4 * STEP_BYTES,
+};
+/* The node removes files of this kind when it opens its directory (request_backup.c). */
+static const char copy_name[] = "rqlite-backup-temp-upload";
+
+enum state { OPENING, IDLE, COMPARING, COPYING, WRITING, COMPRESSING, UPLOADING, CLOSING };
+
+/* For /status and /metrics. */
+struct backup_health {
+    uint64_t check_ns;       /* the last check for a change */
+    uint64_t age_from_ns;    /* the last check that left nothing to upload, or the start */
+    int64_t current_wall_ns; /* when the stored backup last had all changes; 0: unknown */
+    struct err_text error;   /* of the last upload since then; "": none */
+};
+
+/* The state of the leader at the last check. */
+struct backup_source {
+    struct objstore_mark mark;
+    uint64_t index; /* the index in mark */
+    uint64_t term, term_start_index;
+    uint64_t origin; /* see struct db_state */
+    struct node_former former;
+    bool alone;      /* the cluster has no other member */
+    int64_t wall_ns; /* for the name of the object; 0: none */
+};
+
+struct auto_backup {
+    struct env *env;
+    struct node *node; /* NULL after auto_backup_stop: the node may have stopped */
+    struct auto_backup_config config;
+    char copy_path[PATH_BYTES], packed_path[PATH_BYTES];
+    enum state state;
+    struct env_timer timer; /* the next check for a change */
+    struct env_timer pause; /* the next step of a copy */
+    uint64_t step_began_ns;
+    struct env_turn stop_turn;
+    void (*stopped)(void *ctx);
+    void *stopped_ctx;
+    atomic_bool cancel;
+    struct archive *archive; /* NULL: not configured */
+    uint32_t stop_waits;     /* parts that have not stopped yet */
+
+    struct env_job job; /* the job owns the fields from here to `why` while it runs */
+    bool job_out;
+    struct objstore *store;
+    struct objstore_config settings;
+    struct env_file *file, *packed;
+    struct gzip *gzip;
+    struct buf part, packed_part;
+    uint64_t copied, compressed; /* bytes of the copy; bytes of it that are compressed */
+    uint64_t packed_bytes, upload_bytes;
+    uint64_t written, checked; /* bytes in both files; the same at the last check of free space */
+    struct objstore_found stored;
+    uint64_t accepted_term; /* in which the stored object was found to be replaceable */
+    int rc;
+    struct err_text why;
+
+    struct backup_source source; /* of the current backup; the job reads it */
+    uint64_t last_index;         /* of the last upload; 0: none by this process */
+    uint64_t ticket;             /* of the request that creates the copy; 0: none */
+    int copy_rc; /* error of the request, received while a part was being written; 0: none */
+    struct err_text copy_why;
+    bool last_part;
+    uint32_t attempt;
+    uint64_t began_ns, last_ns; /* start of the current upload; duration of the last one */
+    struct api_transfers counters;
+    struct backup_health health;
+};
+
+static void work_done(struct env_job *job);
+
+static void submit(struct auto_backup *b, enum state state, void (*run)(struct env_job *))
+{
+    ASSERT(!b->job_out);
+    b->state = state;
+    b->job_out = true;
+    b->rc = 0;
+    b->why.text[0] = '\0';
+    b->job.run = run;
+    b->job.done = work_done;
+    env_job_submit(b->env, ENV_LANE_READ, &b->job);
+}
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+static void open_run(struct env_job *job)
+{
+    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    b->rc =
+        objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store, &b->why);
+}
+
+static int refuse(struct auto_backup *b, const char *reason)
+{
+    return err_set(
+        &b->why, ERR_EXISTS,
+        "%s, and is not replaced. To keep it, configure another name. To replace it, add "
+        "\"replace\": \"%016llx\" to the file of -auto-backup and restart the nodes",
+        reason, (unsigned long long)b->stored.fingerprint);
+}
+
+/* Returns true if a backup of this cluster has entries that this leader does not have. Earlier
+ * leaders have written backups of indexes before this term. A later leader has written none below
+ * the index of this one. Any other index shows that the cluster was started from an older copy of
+ * its directories. That is recorded, because it does not show in the next term. */
+static bool is_newer(struct auto_backup *b, uint64_t index)
+{
+    const struct backup_source *s = &b->source;
+    bool conflict = index > s->index ? index < s->term_start_index || s->alone
+                                     : index >= s->term_start_index && b->accepted_term != s->term;
+    if (conflict)
+        objstore_conflict_record(b->env, b->config.dir, b->stored.fingerprint);
+    return conflict || index > s->index ||
+           objstore_conflict_is_recorded(b->env, b->config.dir, b->stored.fingerprint);
+}
+
+/* Returns 0 if the stored object may be replaced, else ERR_EXISTS. */
+static int replacement_check(struct auto_backup *b)
+{
+    const struct backup_source *s = &b->source;
+    const struct objstore_found *o = &b->stored;
+    uint64_t index = strtoull(o->mark.id, NULL, 10), cluster = strtoull(o->mark.cluster, NULL, 16);
+    struct err_text reason;
+    if (!o->exists || o->fingerprint == s->origin || o->fingerprint == b->settings.replace)
+        return 0;
+    if (cluster == 0)
+        return refuse(b, "the stored backup was written by rqlite or another program");
+    bool own = strcmp(o->mark.cluster, s->mark.cluster) == 0;
+    if (!own && cluster != s->former.cluster_id)
+        (void)err_set(&reason, ERR_EXISTS, "the stored backup belongs to another cluster, %016llx",
+                      (unsigned long long)cluster);
+    else if (own ? is_newer(b, index) : index > s->former.last_index)
+        (void)err_set(&reason, ERR_EXISTS,
+                      "the stored backup is newer: it has changes up to index %llu that this node "
+                      "does not have",
+                      (unsigned long long)index);
+    else
+        return 0;
+    return refuse(b, reason.text);
+}
+
+static bool is_stored(const struct auto_backup *b)
+{
+    return objstore_mark_equal(&b->source.mark, &b->stored.mark);
+}
+
+static void compare_run(struct env_job *job)
+{
+    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    b->rc = objstore_stat(b->store, b->source.wall_ns, 0, &b->stored, &b->cancel, &b->why);
+    if (b->rc != 0 || is_stored(b))
+        return;
+    b->rc = replacement_check(b);
+    if (b->rc == 0)
+        b->accepted_term = b->source.term;
+}
+
+/* Checks that the copy does not use the node's reserve of disk space. */
+static int space_check(struct auto_backup *b)
+{
+    uint64_t free_bytes = 0, size = 0;
+    if (b->written > 0 && b->written - b->checked < SPACE_CHECK_BYTES)
+        return 0;
+    b->checked = b->written;
+    if (env_disk_free(b->env, b->config.dir, &free_bytes) != 0 ||
+        env_disk_size(b->env, b->config.dir, &size) != 0 ||
+        free_bytes >= limit_disk_reserve(size) + SPACE_CHECK_BYTES)
+        return 0;
+    return err_set(&b->why, ERR_NOSPC, "a copy of the database does not fit on the disk of %s",
+                   b->config.dir);
+}
+
+/* Appends to one of the two files. They need not be durable. But left alone, the kernel would write
+ * hundreds of megabytes at once, and syncs of the log would wait for that. */
+static int append(struct auto_backup *b, struct env_file *f, struct slice part, uint64_t *size)
+{
+    uint64_t offset = *size;
+    int rc = space_check(b);
+    if (rc == 0 && part.len > 0)
+        rc = env_file_write(f, part.data, part.len, offset);
+    *size += part.len;
+    b->written += part.len;
+    return rc == 0 && offset / SYNC_BYTES != *size / SYNC_BYTES ? env_file_sync(f) : rc;
+}
+
+static void write_run(struct env_job *job)
+{
+    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    if (!b->file)
+        b->rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
+    if (b->rc == 0)
+        b->rc = append(b, b->file, buf_slice(&b->part), &b->copied);
+    if (b->rc != 0 && b->why.text[0] == '\0')
+        (void)err_set(&b->why, b->rc, "%s: %s", b->copy_path, err_text_of(b->rc));
+}
+
+/* Compresses the next STEP_BYTES of the copy into the other file. */
+static void compress_run(struct env_job *job)
+{
+    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    size_t got = 0;
+    buf_reset(&b->part, STEP_BYTES);
+    buf_reset(&b->packed_part, PART_BYTES_MAX);
+    uint8_t *to = buf_reserve(&b->part, STEP_BYTES);
+    if (!b->gzip)
+        b->gzip = gzip_new();
+    b->rc = to && b->gzip ? 0 : ERR_NOMEM;
+    if (b->rc == 0 && !b->packed)
+        b->rc =
+            env_file_open(b->env, b->packed_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->packed);
+    if (b->rc == 0)
+        b->rc = env_file_read(b->file, to, STEP_BYTES, b->compressed, &got);
+    b->compressed += got;
+    if (b->rc == 0 && got == 0)
+        b->rc = ERR_IO;
+    for (size_t at = 0, len; b->rc == 0 && at < got; at += len) {
+        len = got - at < SLICE_BYTES ? got - at : SLICE_BYTES;
+        b->rc = gzip_add(b->gzip, slice_of(to + at, len),
+                         b->compressed == b->copied && at + len == got, &b->packed_part);
+        env_job_computed(b->env, len); /* a byte takes about as long as an instruction of SQLite */
+    }
+    if (b->rc == 0)
+        b->rc = append(b, b->packed, buf_slice(&b->packed_part), &b->packed_bytes);
+}
+
+static void copy_close(struct auto_backup *b)
+{
+    env_file_close(b->file);
+    env_file_close(b->packed);
+    gzip_free(b->gzip);
+    b->file = b->packed = NULL;
+    b->gzip = NULL;
+}
+
+static void copy_drop(struct auto_backup *b)
+{
+    copy_close(b);
+    (void)!env_file_remove(b->env, b->copy_path); /* usually the files do not exist */
+    (void)!env_file_remove(b->env, b->packed_path);
+}
+
+static void upload_run(struct env_job *job)
+{
+    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    bool packed = b->packed != NULL;
+    copy_close(b);
+    b->upload_bytes = packed ? b->packed_bytes : b->copied;
+    if (packed) /* frees its disk space before the upload */
+        (void)!env_file_remove(b->env, b->copy_path);
+    const struct objstore_upload upload = {.path = packed ? b->packed_path : b->copy_path,
+                                           .mark = &b->source.mark,
+                                           .wall_ns = b->source.wall_ns,
+                                           .expected = &b->stored};
+    b->rc = objstore_put(b->store, &upload, &b->cancel, &b->why);
+    copy_drop(b);
+}
+
+static void drop_run(struct env_job *job)
+{
+    copy_drop(LIST_ENTRY(job, struct auto_backup, job));
+}
+
+/* ---- the copy -------------------------------------------------------------------------------- */
+
+static void rest(struct auto_backup *b)
+{
+    uint64_t least_ns = INTERVAL_MIN_MS * ENV_MS_NS;
+    uint64_t ns = (uint64_t)b->settings.interval_ns;
+    b->state = IDLE;
+    env_timer_arm(&b->timer, ns > least_ns ? ns : least_ns);
+}
+
+static const char *error_text_of(const struct auto_backup *b)
+{
+    return b->why.text[0] != '\0' ? b->why.text : err_text_of(b->rc);
+}
+
+/* The stored backup has all changes up to the last check. */
+static void mark_current(struct auto_backup *b)
+{
+    b->health.age_from_ns = b->health.check_ns;
+    b->health.current_wall_ns =
+        env_wall_ns(b->env) - (int64_t)(env_now_ns(b->env) - b->health.check_ns);
+    b->health.error.text[0] = '\0';
+}
+
+static void upload_failed(struct auto_backup *b)
+{
+    b->counters.uploads_failed++;
+    (void)err_set(&b->health.error, b->rc, "%s", error_text_of(b));
+    env_log(b->env, "uploader", "failed to upload to %s: %s", objstore_destination(b->store),
+            error_text_of(b));
+}
+
+static bool is_leader(const struct auto_backup *b)
+{
+    return node_export_position(b->node).leads;
+}
+
+static void copy_failed(struct auto_backup *b, int rc, const char *why)
+{
+    env_timer_disarm(&b->pause);
+    b->rc = rc;
+    if (why != b->why.text)
+        (void)err_set(&b->why, rc, "%s", why && why[0] != '\0' ? why : err_text_of(rc));
+    /* too many backups, or the database is being replaced: try again soon */
+    if (rc != ERR_NOSPC && rc != ERR_IO && ++b->attempt < COPY_ATTEMPTS) {
+        submit(b, CLOSING, drop_run);
+        return;
+    }
+    b->attempt = 0;
+    upload_failed(b);
+    submit(b, CLOSING, drop_run);
+}
+
+static void copy_replied(void *ctx, const struct node_answer *a)
+{
+    struct auto_backup *b = ctx;
+    if (!a->more)
+        b->ticket = 0;
+    if (b->job_out) { /* the node stops, or writing the last part took too long */
+        b->copy_rc = err_set(&b->copy_why, a->rc, "%s", a->text ? a->text : err_text_of(a->rc));
+        return;
+    }
+    if (a->rc != 0) {
+        copy_failed(b, a->rc, a->text);
+        return;
+    }
+    buf_reset(&b->part, PART_BYTES_MAX);
+    if (buf_append_slice(&b->part, a->body) != 0) {
+        if (b->ticket)
+            node_abandon(b->node, b->ticket);
+        b->ticket = 0;
+        copy_failed(b, b->part.failed, NULL);
+        return;
+    }
+    b->last_part = !a->more;
+    submit(b, WRITING, write_run);
+}
+
+static void copy_begin(struct auto_backup *b)
+{
+    const struct wire_backup want = {
+        .format = b->settings.vacuum ? WIRE_BACKUP_VACUUM : WIRE_BACKUP_BINARY,
+    };
+    struct buf payload;
+    b->copied = b->compressed = b->packed_bytes = b->written = b->checked = 0;
+    b->step_began_ns = env_now_ns(b->env);
+    b->copy_rc = 0;
+    b->state = COPYING;
+    buf_init(&payload, PATH_BYTES);
+    int rc = wire_backup_put(&payload, &want);
+    const struct node_request r = {.f = {.kind = WIRE_BACKUP,
+                                         .level = WIRE_LEVEL_NONE,
+                                         .in_parts = true,
+                                         .payload = buf_slice(&payload)}};
+    if (rc == 0)
+        rc = node_submit(b->node, &r, copy_replied, b, &b->ticket);
+    buf_fini(&payload);
+    if (rc != 0)
+        copy_failed(b, rc, NULL);
+}
+
+/* ---- states ---------------------------------------------------------------------------------- */
+
+/* The time for the name is taken now, so that the upload of a former leader sorts before those of
+ * its successor, however late it ends. */
+static void source_note(struct auto_backup *b)
+{
+    struct node_status status;
+    struct backup_source *s = &b->source;
+    const struct node_export_position position = node_export_position(b->node);
+    node_status_get(b->node, &status);
+    *s = (struct backup_source){.index = status.db.changed_index,
+                                .term = status.term,
+                                .term_start_index = position.term_start_index,
+                                .origin = status.db.origin,
+                                .former = position.former,
+                                .alone = status.member_count == 1,
+                                .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
+    (void)snprintf(s->mark.id, sizeof(s->mark.id), "%llu", (unsigned long long)s->index);
+    (void)snprintf(s->mark.cluster, sizeof(s->mark.cluster), "%016llx",
+                   (unsigned long long)status.cluster_id);
+}
+
+static void check(struct env_timer *t)
+{
+    struct auto_backup *b = t->ctx;
+    bool leader = is_leader(b);
+    source_note(b);
+    b->health.check_ns = env_now_ns(b->env);
+    if (leader && b->source.index > b->last_index) {
+        submit(b, COMPARING, compare_run);
+        return;
+    }
+    b->counters.uploads_skipped += leader;
+    if (leader && b->last_index > 0) /* else the database is new, and there is no backup */
+        mark_current(b);
+    b->health.age_from_ns = b->health.check_ns;
+    b->attempt = 0;
+    rest(b);
+}
+
+static void opened(struct auto_backup *b)
+{
+    char interval[32];
+    if (b->rc == 0 && b->settings.archive)
+        b->rc = archive_start(b->env, b->node, b->config.path, b->config.dir, &b->archive);
+    if (b->rc != 0) {
+        b->config.failed(b->config.ctx, error_text_of(b));
+        return;
+    }
+    b->health.age_from_ns = env_now_ns(b->env);
+    b->counters.upload_interval_ns = (uint64_t)b->settings.interval_ns;
+    interval[http_duration_text(b->settings.interval_ns, interval)] = '\0';
+    env_log(b->env, "uploader", "starting upload to %s every %s", objstore_destination(b->store),
+            interval);
+    rest(b);
+}
+
+static void compared(struct auto_backup *b)
+{
+    if (b->rc == 0 && !is_stored(b)) {
+        copy_begin(b);
+        return;
+    }
+    if (b->rc == 0) {
+        b->counters.uploads_skipped_id++;
+        mark_current(b);
+    } else {
+        b->counters.ids_failed += b->rc != ERR_EXISTS;
+        upload_failed(b);
+    }
+    b->attempt = 0;
+    rest(b);
+}
+
+/* Starts the next step of the copy after a pause. */
+static void step_later(struct auto_backup *b)
+{
+    uint64_t took_ns = env_now_ns(b->env) - b->step_began_ns;
+    uint64_t most_ns = REST_MAX_MS * ENV_MS_NS;
+    env_timer_arm(&b->pause, took_ns < most_ns ? took_ns : most_ns);
+}
+
+static void step_next(struct env_timer *t)
+{
+    struct auto_backup *b = t->ctx;
+    b->step_began_ns = env_now_ns(b->env);
+    if (b->state == COPYING)
+        node_request_next_part(b->node, b->ticket);
+    else
+        submit(b, COMPRESSING, compress_run);
+}
+
+static void upload(struct auto_backup *b)
+{
+    b->began_ns = env_now_ns(b->env);
+    submit(b, UPLOADING, upload_run);
+}
+
+static void compressed(struct auto_backup *b)
+{
+    if (b->rc != 0)
+        copy_failed(b, b->rc, b->why.text[0] != '\0' ? b->why.text : NULL);
+    else if (b->compressed < b->copied)
+        step_later(b);
+    else
+        upload(b);
+}
+
+static void written(struct auto_backup *b)
+{
+    if (b->rc != 0) {
+        if (b->ticket)
+            node_abandon(b->node, b->ticket);
+        b->ticket = 0;
+        copy_failed(b, b->rc, b->why.text);
+    } else if (b->copy_rc != 0) {
+        copy_failed(b, b->copy_rc, b->copy_why.text);
+    } else if (!b->last_part) {
+        b->state = COPYING;
+        step_later(b);
+    } else if (!is_leader(b)) { /* the new leader uploads the next backup */
+        submit(b, CLOSING, drop_run);
+    } else if (b->settings.no_compress) {
+        upload(b);
+    } else {
+        b->step_began_ns = env_now_ns(b->env);
+        submit(b, COMPRESSING, compress_run);
+    }
+}
+
+static void uploaded(struct auto_backup *b)
+{
+    char took[32];
+    b->attempt = 0;
+    if (b->rc != 0) {
+        upload_failed(b);
+    } else {
+        b->last_index = b->source.index;
+        b->last_ns = env_now_ns(b->env) - b->began_ns;
+        b->counters.uploads++;
+        mark_current(b);
+        b->counters.upload_bytes += b->upload_bytes;
+        b->counters.upload_last_bytes = b->upload_bytes;
+        b->counters.upload_wall_ns = env_wall_ns(b->env);
+        took[http_duration_text((int64_t)b->last_ns, took)] = '\0';
+        env_log(b->env, "uploader", "completed auto upload of %llu bytes to %s in %s",
+                (unsigned long long)b->upload_bytes, objstore_destination(b->store), took);
+    }
+    rest(b);
+}
+
+static void closed(struct auto_backup *b)
+{
+    if (b->attempt == 0) {
+        rest(b);
+        return;
+    }
+    b->state = IDLE;
+    env_timer_arm(&b->timer, COPY_PAUSE_MS * ENV_MS_NS);
+}
+
+static void part_stopped(void *ctx)
+{
+    struct auto_backup *b = ctx;
+    if (--b->stop_waits == 0)
+        b->stopped(b->stopped_ctx);
+}
+
+static void stop_ran(struct env_turn *t)
+{
+    part_stopped(t->ctx);
+}
+
+static void work_done(struct env_job *job)
+{
+    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    b->job_out = false;
+    if (b->stopped) {
+        if (b->state == CLOSING)
+            env_turn_schedule(&b->stop_turn);
+        else
+            submit(b, CLOSING, drop_run);
+        return;
+    }
+    switch (b->state) {
+    case OPENING:
+        opened(b);
+        return;
+    case COMPARING:
+        compared(b);
+        return;
+    case WRITING:
+        written(b);
+        return;
+    case COMPRESSING:
+        compressed(b);
+        return;
+    case UPLOADING:
+        uploaded(b);
+        return;
+    case CLOSING:
+        closed(b);
+        return;
+    case IDLE:
+    case COPYING:
+        break;
+    }
+    UNREACHABLE();
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_config *config,
+                      struct auto_backup **out)
+{
+    struct auto_backup *b = mem_zalloc(sizeof(*b));
+    if (!b)
+        return ERR_NOMEM;
+    b->env = e;
+    b->node = n;
+    b->config = *config;
+    (void)snprintf(b->copy_path, sizeof(b->copy_path), "%s/%s", config->dir, copy_name);
+    (void)snprintf(b->packed_path, sizeof(b->packed_path), "%s/%s.gz", config->dir, copy_name);
+    buf_init(&b->part, PART_BYTES_MAX);
+    buf_init(&b->packed_part, PART_BYTES_MAX);
+    env_timer_init(&b->timer, e, check, b);
+    env_timer_init(&b->pause, e, step_next, b);
+    env_turn_init(&b->stop_turn, e, stop_ran, b);
+    submit(b, OPENING, open_run);
+    *out = b;
+    return 0;
+}
+
+void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx)
+{
+    ASSERT(!b->stopped && stopped);
+    b->stopped = stopped;
+    b->stopped_ctx = ctx;
+    b->stop_waits = b->archive ? 2 : 1;
+    if (b->archive)
+        archive_stop(b->archive, part_stopped, b);
+    atomic_store(&b->cancel, true);
+    env_timer_disarm(&b->timer);
+    env_timer_disarm(&b->pause);
+    if (b->ticket)
+        node_abandon(b->node, b->ticket);
+    b->ticket = 0;
+    b->node = NULL;
+    if (!b->job_out) /* otherwise done() of the job continues */
+        submit(b, CLOSING, drop_run);
+}
+
+void auto_backup_destroy(struct auto_backup *b)
+{
+    if (!b)
+        return;
+    ASSERT(!b->job_out);
+    archive_destroy(b->archive);
+    objstore_free(b->store);
+    buf_fini(&b->part);
+    buf_fini(&b->packed_part);
+    mem_free(b);
+}
+
+/* ---- reports --------------------------------------------------------------------------------- */
+
+static void time_put(struct json_writer *w, int64_t wall_ns)
+{
+    char text[48] = "0001-01-01T00:00:00Z";
+    const time_t s = (time_t)(wall_ns / (int64_t)ENV_S_NS);
+    struct tm t;
+    if (wall_ns != 0 && gmtime_r(&s, &t))
+        (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", &t);
+    json_string_str(w, text);
+}
+
+void auto_backup_status(const struct auto_backup *b, struct buf *out)
+{
+    struct json_writer w;
+    char text[32];
+    if (b->state == OPENING || !b->store) /* the job uses it, or it was not opened */
+        return;
+    json_writer_init(&w, out, false, 0);
+    json_object_begin(&w);
+    if (b->archive) {
+        json_key_str(&w, "archive");
+        archive_status(b->archive, &w);
+    }
+    json_key_str(&w, "last_current_time");
+    time_put(&w, b->health.current_wall_ns);
+    if (b->health.error.text[0] != '\0') {
+        json_key_str(&w, "last_error");
+        json_string_str(&w, b->health.error.text);
+    }
+    json_key_str(&w, "last_index");
+    (void)snprintf(text, sizeof(text), "%llu", (unsigned long long)b->last_index);
+    json_string_str(&w, text);
+    json_key_str(&w, "last_upload_duration");
+    json_string(&w, slice_of(text, http_duration_text((int64_t)b->last_ns, text)));
+    json_key_str(&w, "last_upload_time");
+    time_put(&w, b->counters.upload_wall_ns);
+    json_key_str(&w, "upload_destination");
+    json_string_str(&w, objstore_destination(b->store));
+    json_key_str(&w, "upload_interval");
+    json_string(&w, slice_of(text, http_duration_text(b->settings.interval_ns, text)));
+    json_object_end(&w);
+}
+
+void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out)
+{
+    out->uploads = b->counters.uploads;
+    out->uploads_failed = b->counters.uploads_failed;
+    out->uploads_skipped = b->counters.uploads_skipped;
+    out->uploads_skipped_id = b->counters.uploads_skipped_id;
+    out->ids_failed = b->counters.ids_failed;
+    out->upload_bytes = b->counters.upload_bytes;
+    out->upload_last_bytes = b->counters.upload_last_bytes;
+    out->upload_wall_ns = b->counters.upload_wall_ns;
+    out->upload_interval_ns = b->counters.upload_interval_ns;
+    out->backup_age_ns = env_now_ns(b->env) - b->health.age_from_ns;
+    if (!b->archive)
+        return;
+    const struct archive_counters c = archive_counters(b->archive);
+    out->archives = true;
+    out->archive_index = c.index;
+    out->archive_lag = c.lag;
+    out->archive_failures = c.failures;
+    out->archive_gaps = c.gaps;
+    out->archive_success_s = c.success_ms / 1000;
+}

@@ -1,0 +1,595 @@
+/* auto_restore.c — loads a backup through the log of a new cluster (docs/decisions/0024).
+ *
+ *   new directory:  FETCHING ─► WAITING ─► leader, and no data: (FETCHING ─►) LOADING ─► WAITING
+ *   existing log:               WAITING ─► data exists, or no restore is pending: CLEANING ─► OVER
+ *
+ * The log of the cluster says that a restore is pending, and every node waits until there is data.
+ * So each leader repeats the restore of its predecessor. A leader without -auto-restore transfers
+ * its leadership instead. The last entry of a restore is refused if there is data, so a late one
+ * cannot replace later writes. */
+#include <rq/backup/auto_restore.h>
+
+#include <rq/http.h>
+#include <rq/objstore.h>
+#include <rq/util/assert.h>
+#include <rq/util/gzip.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    PATH_BYTES = 1024,
+    CHECK_MS = 20,
+    RETRY_MS = 500,
+    FETCH_RETRY_MS = 2000,
+    LOAD_ATTEMPTS = 3, /* in one term */
+    STEP_BYTES = 1024 * 1024,
+    LOAD_TIMEOUT_MS = 30 * 1000,
+};
+
+enum state { FETCHING, WAITING, LOADING, CLEANING, OVER };
+enum outcome { DONE, CANNOT_DOWNLOAD, CANNOT_START }; /* result of FETCHING */
+
+struct auto_restore {
+    struct env *env;
+    struct auto_restore_config config;
+    struct node *node; /* NULL: does not exist now */
+    enum state state;
+    struct env_timer timer;
+    struct env_turn turn; /* calls prepared() or stopped() */
+    void (*stopped)(void *ctx);
+    void *stopped_ctx;
+    bool prepared;
+    bool wanted; /* this node restores the backup as leader, also if the log does not say so */
+    atomic_bool cancel;
+
+    struct env_job job; /* the job owns the fields from here to `why` while it runs */
+    bool job_out;
+    char download_path[PATH_BYTES]; /* the received file */
+    char path[PATH_BYTES];          /* the uncompressed database */
+    struct objstore_config settings;
+    enum outcome outcome;
+    struct env_file *file;
+    struct buf part;
+    /* Size of the database; number of bytes that were passed to the node. */
+    uint64_t bytes, given;
+    uint64_t downloaded;
+    uint64_t origin; /* see struct wire_load */
+    int rc;
+    struct err_text why;
+
+    struct node_upload *upload;
+    uint64_t began_ns;
+    uint64_t term;           /* of the last attempt to load or to transfer leadership */
+    uint32_t failures;       /* of loads in that term */
+    struct err_text failure; /* of the last load */
+    struct api_transfers counters;
+};
+
+static void work_done(struct env_job *job);
+
+static bool uses_archive(const struct auto_restore *r)
+{
+    return r->config.target.kind != ARCHIVE_TARGET_NONE;
+}
+
+static void submit(struct auto_restore *r, enum state state, void (*run)(struct env_job *))
+{
+    ASSERT(!r->job_out);
+    r->state = state;
+    r->job_out = true;
+    r->rc = 0;
+    r->why.text[0] = '\0';
+    r->job.run = run;
+    r->job.done = work_done;
+    bool replays = state == FETCHING && uses_archive(r);
+    env_job_submit(r->env, replays ? ENV_LANE_APPLY : ENV_LANE_READ, &r->job);
+}
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+static void paths_make(const char *dir, char download_path[PATH_BYTES], char path[PATH_BYTES])
+{
+    (void)snprintf(download_path, PATH_BYTES, "%s/rqlite-restore-download", dir);
+    (void)snprintf(path, PATH_BYTES, "%s/rqlite-restore-database", dir);
+}
+
+void auto_restore_remove_leftovers(struct env *e, const char *dir)
+{
+    char download_path[PATH_BYTES], path[PATH_BYTES];
+    paths_make(dir, download_path, path);
+    (void)!env_file_remove(e, download_path); /* usually the files do not exist */
+    (void)!env_file_remove(e, path);
+    archive_restore_remove_leftovers(e, dir);
+}
+
+/* Decompresses one step of the file, starting at `at`. *used: number of bytes read. */
+static int unpack_step(struct gunzip *g, struct env_file *from, uint64_t at, size_t *used,
+                       struct env_file *to, uint64_t *written, struct buf *in, struct buf *out)
+{
+    buf_reset(in, STEP_BYTES);
+    uint8_t *bytes = buf_reserve(in, STEP_BYTES);
+    int rc = bytes ? env_file_read(from, bytes, STEP_BYTES, at, used) : ERR_NOMEM;
+    struct slice rest = slice_of(bytes, rc == 0 ? *used : 0);
+    size_t made = 1;
+    while (rc == 0 && (rest.len > 0 || made > 0)) {
+        buf_reset(out, STEP_BYTES);
+        rc = gunzip_step(g, &rest, STEP_BYTES, out);
+        made = buf_len(out);
+        if (rc == 0 && made > 0)
+            rc = env_file_write(to, buf_slice(out).data, made, *written);
+        *written += made;
+    }
+    return rc;
+}
+
+static int unpack_all(struct auto_restore *r, struct env_file *from, struct env_file *to)
+{
+    struct gunzip *g = gunzip_new();
+    struct buf in, out;
+    uint64_t at = 0, written = 0;
+    size_t used = 1;
+    int rc = g ? 0 : ERR_NOMEM;
+    buf_init(&in, 2 * STEP_BYTES);
+    buf_init(&out, 2 * STEP_BYTES);
+    while (rc == 0 && used > 0) {
+        rc = atomic_load(&r->cancel) ? ERR_CANCELED
+                                     : unpack_step(g, from, at, &used, to, &written, &in, &out);
+        at += used;
+    }
+    if (rc == 0 && !gunzip_is_complete(g))
+        rc = ERR_INVALID;
+    gunzip_free(g);
+    buf_fini(&in);
+    buf_fini(&out);
+    return rc;
+}
+
+/* Decompresses the download to r->path if it is gzip. Otherwise renames it. */
+static int unpack(struct auto_restore *r)
+{
+    struct env_file *from = NULL, *to = NULL;
+    uint8_t first[3] = {0};
+    size_t got = 0;
+    int rc = env_file_open(r->env, r->download_path, ENV_FILE_READONLY, &from);
+    if (rc == 0)
+        rc = env_file_read(from, first, sizeof(first), 0, &got);
+    bool packed = got == sizeof(first) && first[0] == 0x1f && first[1] == 0x8b && first[2] == 0x08;
+    if (rc == 0 && packed) {
+        rc = env_file_open(r->env, r->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
+        if (rc == 0)
+            rc = unpack_all(r, from, to);
+    }
+    env_file_close(from);
+    env_file_close(to);
+    if (rc == 0)
+        rc = packed ? env_file_remove(r->env, r->download_path)
+                    : env_file_rename(r->env, r->download_path, r->path);
+    return rc;
+}
+
+static bool has_sqlite_header(struct auto_restore *r)
+{
+    static const char magic[] = "SQLite format 3";
+    char first[sizeof(magic)] = "";
+    struct env_file *f = NULL;
+    size_t got = 0;
+    int rc = env_file_open(r->env, r->path, ENV_FILE_READONLY, &f);
+    bool same = rc == 0 && env_file_read(f, first, sizeof(first), 0, &got) == 0 &&
+                got == sizeof(first) && memcmp(first, magic, sizeof(magic)) == 0;
+    env_file_close(f);
+    return same;
+}
+
+/* Validates a database file before a cluster is created for it. Any other content is left to
+ * node_upload, which loads it as SQL text. */
+static int examine(struct auto_restore *r)
+{
+    struct env_file_facts file = {.size = 0};
+    struct db_import facts;
+    struct err_text reason = {""};
+    int rc = unpack(r);
+    rc = rc ? rc : env_file_stat(r->env, r->path, &file);
+    if (rc != 0)
+        (void)err_set(&reason, rc, "%s: %s", r->download_path,
+                      rc == ERR_INVALID ? "the compressed data is damaged" : err_text_of(rc));
+    else if (file.size == 0)
+        rc = err_set(&reason, ERR_INVALID, "the backup is empty");
+    else if (has_sqlite_header(r))
+        rc = db_import_check(r->env, r->path, &facts, &reason);
+    r->bytes = rc ? 0 : file.size;
+    return rc ? err_set(&r->why, rc, "failed to preload auto-restore data: %.400s", reason.text)
+              : 0;
+}
+
+/* Identifies the backup, which the restored cluster may replace. It is read before the download: if
+ * the object changes in between, it is not replaced. */
+static int origin_read(struct auto_restore *r, struct objstore *store, struct err_text *why)
+{
+    struct objstore_found found;
+    uint64_t cluster = r->config.target.cluster_id;
+    int rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->cancel, why);
+    if (rc != 0)
+        return rc;
+    uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
+    bool is_origin = !uses_archive(r) || (stored != 0 && (cluster == 0 || cluster == stored));
+    r->origin = found.exists && is_origin ? found.fingerprint : DB_ORIGIN_UNKNOWN;
+    why->text[0] = '\0';
+    return 0;
+}
+
+static int replay(struct auto_restore *r, struct objstore *store, struct err_text *why)
+{
+    const struct archive_restore_config config = {.store = store,
+                                                  .target = r->config.target,
+                                                  .dir = r->config.dir,
+                                                  .path = r->download_path,
+                                                  .timeout_ns = r->settings.timeout_ns,
+                                                  .cancel = &r->cancel};
+    return archive_restore(r->env, &config, why);
+}
+
+static void fetch_run(struct env_job *job)
+{
+    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    struct objstore *store = NULL;
+    struct err_text reason = {""};
+    r->outcome = CANNOT_START;
+    auto_restore_remove_leftovers(r->env, r->config.dir);
+    r->rc = env_dir_create(r->env, r->config.dir);
+    if (r->rc == 0)
+        r->rc =
+            objstore_open(r->env, r->config.path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
+    if (r->rc == 0) {
+        r->outcome = uses_archive(r) ? CANNOT_START : CANNOT_DOWNLOAD;
+        r->rc = origin_read(r, store, &reason);
+    }
+    if (r->rc == 0)
+        r->rc = uses_archive(r) ? replay(r, store, &reason)
+                                : objstore_get(store, r->download_path, r->settings.timeout_ns,
+                                               &r->cancel, &r->downloaded, &reason);
+    objstore_free(store);
+    if (r->rc != 0) {
+        (void)err_set(&r->why, r->rc, "failed to %s: %.400s",
+                      uses_archive(r) ? "restore from the archive" : "download auto-restore file",
+                      reason.text[0] != '\0' ? reason.text : err_text_of(r->rc));
+        return;
+    }
+    r->rc = examine(r);
+    r->outcome = r->rc == 0 ? DONE : CANNOT_START;
+}
+
+static void read_run(struct env_job *job)
+{
+    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    size_t got = 0;
+    buf_reset(&r->part, STEP_BYTES);
+    uint8_t *to = buf_reserve(&r->part, STEP_BYTES);
+    r->rc = to ? 0 : ERR_NOMEM;
+    if (r->rc == 0 && !r->file)
+        r->rc = env_file_open(r->env, r->path, ENV_FILE_READONLY, &r->file);
+    if (r->rc == 0)
+        r->rc = env_file_read(r->file, to, STEP_BYTES, r->given, &got);
+    if (r->rc == 0 && got == 0 && r->given < r->bytes)
+        r->rc = ERR_IO;
+    buf_commit(&r->part, r->rc == 0 ? got : 0);
+    r->given += got;
+}
+
+static void clean_run(struct env_job *job)
+{
+    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    env_file_close(r->file);
+    r->file = NULL;
+    if (r->config.path[0] != '\0')
+        auto_restore_remove_leftovers(r->env, r->config.dir);
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+static void check_after(struct auto_restore *r, uint64_t ms)
+{
+    r->state = WAITING;
+    env_timer_arm(&r->timer, ms * ENV_MS_NS);
+}
+
+static void clean(struct auto_restore *r)
+{
+    submit(r, CLEANING, clean_run);
+}
+
+/* The next attempt reads the file again. */
+static void load_failed(struct auto_restore *r, const char *why)
+{
+    r->counters.restores_failed++;
+    r->failures++;
+    (void)err_set(&r->failure, ERR_INVALID, "failed to preload auto-restore data: %.400s", why);
+    env_log(r->env, "store", "failed to auto-restore from %s: %s", r->path, why);
+}
+
+static void load_taken(void *ctx)
+{
+    struct auto_restore *r = ctx;
+    submit(r, LOADING, read_run);
+}
+
+static void load_over(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
+{
+    struct auto_restore *r = ctx;
+    (void)unknown;
+    (void)served_by;
+    r->upload = NULL;
+    if (rc == 0) {
+        r->counters.restores++;
+        env_log(r->env, "store", "node auto-restored successfully from %s", r->path);
+    } else {
+        load_failed(r, why && why[0] != '\0' ? why : err_text_of(rc));
+    }
+    if (!r->job_out) /* otherwise done() of the job continues */
+        check_after(r, rc == 0 ? 0 : RETRY_MS);
+}
+
+static void load(struct auto_restore *r, const struct node_status *status)
+{
+    const struct node_upload_config ask = {
+        .boot = status->member_count == 1,
+        .bytes = r->bytes,
+        .origin = r->origin,
+        .timeout_ms = LOAD_TIMEOUT_MS,
+        .waits_while_connected = true,
+        .taken = load_taken,
+        .done = load_over,
+        .ctx = r,
+    };
+    r->given = 0;
+    r->state = LOADING;
+    int rc = node_upload_begin(r->node, &ask, &r->upload);
+    if (rc == 0) {
+        env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
+        return;
+    }
+    if (rc != ERR_BUSY)
+        load_failed(r, err_text_of(rc));
+    check_after(r, RETRY_MS);
+}
+
+static void part_read(struct auto_restore *r)
+{
+    if (r->upload && r->rc == 0) {
+        node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->bytes);
+        return;
+    }
+    if (r->upload) { /* else the load has failed during the read */
+        node_upload_cancel(r->upload);
+        r->upload = NULL;
+        load_failed(r, err_text_of(r->rc));
+    }
+    check_after(r, RETRY_MS);
+}
+
+/* ---- states ---------------------------------------------------------------------------------- */
+
+static void fetch(struct auto_restore *r)
+{
+    env_log(r->env, "rqlited", "auto-restore requested, initiating download");
+    r->began_ns = env_now_ns(r->env);
+    submit(r, FETCHING, fetch_run);
+}
+
+static void transferred(void *ctx, int rc, const char *why)
+{
+    (void)ctx; /* after a failure, the next check tries again */
+    (void)rc;
+    (void)why;
+}
+
+/* This leader cannot restore. It does not know which member can, so it chooses one at random. */
+static void hand_over(struct auto_restore *r, const struct node_status *status, bool first)
+{
+    const struct node_member_view *m =
+        &status->members[env_random_u64(r->env) % status->member_count];
+    if (first)
+        env_log(
+            r->env, "store",
+            "the cluster waits for the restore of a backup, but this leader has no -auto-restore: "
+            "start a voter with that flag, or start all nodes with empty directories");
+    if (m->voter && m->connected)
+        (void)!node_transfer(r->node, slice_str(m->name), transferred, NULL);
+    check_after(r, RETRY_MS);
+}
+
+static void lead(struct auto_restore *r, const struct node_status *status)
+{
+    bool first = r->term != status->term;
+    r->term = status->term;
+    r->failures = first ? 0 : r->failures;
+    if (r->config.path[0] == '\0')
+        hand_over(r, status, first);
+    else if (r->failures >= LOAD_ATTEMPTS)
+        r->config.failed(r->config.ctx, r->failure.text);
+    else if (r->bytes > 0)
+        load(r, status);
+    else
+        fetch(r);
+}
+
+static void finish(struct auto_restore *r, const struct node_status *status)
+{
+    bool skips = r->wanted && r->counters.restores == 0;
+    if (skips && status->db.changed_index > 0 && r->config.state_found) {
+        env_log(r->env, "rqlited",
+                "auto-restore requested, but data already exists in %s, skipping", r->config.dir);
+    } else if (skips) {
+        r->counters.restores_skipped++;
+        env_log(r->env, "store", "different node became leader, not performing auto-restore");
+    }
+    clean(r);
+}
+
+static void decide(struct env_timer *t)
+{
+    struct auto_restore *r = t->ctx;
+    struct node_status status = {.ready = false};
+    if (r->node)
+        node_status_get(r->node, &status);
+    bool leader = status.role == RAFT_LEADER;
+    /* A leader knows if there is data when it has applied an entry of its term. */
+    bool current = (status.ready || status.awaits_restore) &&
+                   (!leader || status.db.applied_term == status.term);
+    bool pending = db_state_awaits_restore(&status.db) ||
+                   (leader && r->wanted && status.db.changed_index == 0);
+    if (current && !pending)
+        finish(r, &status);
+    else if (current && leader)
+        lead(r, &status);
+    else
+        check_after(r, r->wanted ? CHECK_MS : RETRY_MS);
+}
+
+static void prepared(struct auto_restore *r)
+{
+    r->prepared = true;
+    check_after(r, CHECK_MS);
+    r->config.prepared(r->config.ctx);
+}
+
+/* This node does not restore, unless the log says that a restore is pending. */
+static void release(struct auto_restore *r)
+{
+    bool wanted = r->wanted;
+    r->wanted = false;
+    if (r->node)
+        node_restored(r->node);
+    if (wanted)
+        r->config.finished(r->config.ctx);
+}
+
+static void fetched(struct auto_restore *r)
+{
+    char took[32];
+    bool continues = r->outcome == CANNOT_DOWNLOAD && r->settings.continue_on_failure;
+    r->counters.downloads += r->outcome != CANNOT_DOWNLOAD && r->downloaded > 0;
+    r->counters.download_bytes += r->downloaded;
+    r->downloaded = 0;
+    if (r->outcome == DONE) {
+        took[http_duration_text((int64_t)(env_now_ns(r->env) - r->began_ns), took)] = '\0';
+        env_log(r->env, "rqlited", "auto-restore file downloaded in %s", took);
+    } else if (r->outcome == CANNOT_DOWNLOAD) {
+        r->counters.downloads_failed++;
+    }
+    if (r->outcome != DONE && !continues) {
+        r->config.failed(r->config.ctx, r->why.text);
+        return;
+    }
+    if (continues) {
+        env_log(r->env, "rqlited", "%s, %s", r->why.text,
+                r->wanted ? "continuing with node startup anyway"
+                          : "trying again, because the restore has begun");
+        release(r);
+    }
+    if (!r->prepared)
+        prepared(r);
+    else
+        check_after(r, continues ? FETCH_RETRY_MS : 0);
+}
+
+static void cleaned(struct auto_restore *r)
+{
+    r->state = OVER;
+    release(r);
+}
+
+static void turn_ran(struct env_turn *t)
+{
+    struct auto_restore *r = t->ctx;
+    if (r->stopped)
+        r->stopped(r->stopped_ctx);
+    else
+        prepared(r);
+}
+
+static void work_done(struct env_job *job)
+{
+    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    r->job_out = false;
+    if (r->stopped && r->state == CLEANING)
+        env_turn_schedule(&r->turn);
+    else if (r->stopped)
+        clean(r);
+    else if (r->state == FETCHING)
+        fetched(r);
+    else if (r->state == LOADING)
+        part_read(r);
+    else
+        cleaned(r);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+int auto_restore_start(struct env *e, const struct auto_restore_config *config,
+                       struct auto_restore **out)
+{
+    struct auto_restore *r = mem_zalloc(sizeof(*r));
+    if (!r)
+        return ERR_NOMEM;
+    r->env = e;
+    r->config = *config;
+    paths_make(config->dir, r->download_path, r->path);
+    buf_init(&r->part, 2 * STEP_BYTES);
+    env_timer_init(&r->timer, e, decide, r);
+    env_turn_init(&r->turn, e, turn_ran, r);
+    *out = r;
+    r->wanted = config->path[0] != '\0';
+    if (config->state_found || !r->wanted)
+        env_turn_schedule(&r->turn);
+    else
+        fetch(r);
+    return 0;
+}
+
+void auto_restore_node(struct auto_restore *r, struct node *n)
+{
+    if (!n && r->upload) {
+        node_upload_cancel(r->upload);
+        r->upload = NULL;
+    }
+    r->node = n;
+}
+
+bool auto_restore_is_finished(const struct auto_restore *r)
+{
+    return !r->wanted;
+}
+
+void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx)
+{
+    ASSERT(!r->stopped && stopped && !r->upload);
+    r->stopped = stopped;
+    r->stopped_ctx = ctx;
+    atomic_store(&r->cancel, true);
+    env_timer_disarm(&r->timer);
+    env_turn_cancel(&r->turn);
+    if (!r->job_out) /* otherwise done() of the job continues */
+        clean(r);
+}
+
+void auto_restore_destroy(struct auto_restore *r)
+{
+    if (!r)
+        return;
+    ASSERT(!r->job_out);
+    buf_fini(&r->part);
+    mem_free(r);
+}
+
+void auto_restore_counters(const struct auto_restore *r, struct api_transfers *out)
+{
+    out->downloads = r->counters.downloads;
+    out->downloads_failed = r->counters.downloads_failed;
+    out->download_bytes = r->counters.download_bytes;
+    out->restores = r->counters.restores;
+    out->restores_failed = r->counters.restores_failed;
+    out->restores_skipped = r->counters.restores_skipped;
+}

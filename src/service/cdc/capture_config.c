@@ -1,0 +1,240 @@
+/* capture_config.c — reads and checks the value of -cdc-config (operations.md §3.1). */
+#include <rq/capture.h>
+
+#include <cJSON.h>
+#include <ctype.h>
+#include <rq/db.h>
+#include <rq/host_file.h>
+#include <rq/http.h>
+#include <rq/util/mem.h>
+#include <strings.h>
+
+enum { FILE_BYTES_MAX = 64 * 1024, PATTERN_BYTES_MAX = 8192, HISTORY_BYTES_MIN = 64 * 1024 };
+
+static const struct capture defaults = {
+    .config = {.batch_size = 10,
+               .batch_delay_ns = 200 * ENV_MS_NS,
+               .mark_interval_ns = ENV_S_NS,
+               .backoff_min_ns = ENV_S_NS,
+               .backoff_max_ns = 30 * ENV_S_NS,
+               .history_bytes = UINT64_C(64) << 20,
+               .queue_bytes = UINT64_C(4) << 30},
+    .timeout_ns = 5 * ENV_S_NS,
+};
+
+/* ---- table_filter ---------------------------------------------------------------------------- */
+
+static bool table_wanted(void *ctx, const char *table)
+{
+    const struct capture *c = ctx;
+    return regexec(&c->filter, table, 0, NULL, 0) != REG_NOMATCH;
+}
+
+static bool escape_translate(unsigned char c, bool in_class, struct buf *out)
+{
+    const char *set = tolower(c) == 'd'   ? "0-9"
+                      : tolower(c) == 'w' ? "0-9A-Za-z_"
+                      : tolower(c) == 's' ? "[:space:]"
+                                          : NULL;
+
+    if (set && in_class)
+        return islower(c) && buf_append_str(out, set) == 0;
+    if (set)
+        return buf_printf(out, "[%s%s]", islower(c) ? "" : "^", set) == 0;
+    return ispunct(c) && buf_printf(out, in_class ? "[.%c.]" : "[[.%c.]]", c) == 0;
+}
+
+/* Translates RE2 syntax to POSIX extended syntax. Returns false for what has no equivalent. */
+static bool pattern_translate(const char *p, struct buf *out)
+{
+    bool in_class = false;
+
+    for (size_t len; *p != '\0'; p += len) {
+        len = 1;
+        if (*p == '\\') {
+            if (!escape_translate((unsigned char)p[len++], in_class, out))
+                return false;
+            continue;
+        }
+        if (in_class && strncmp(p, "[:", 2) == 0 && strstr(p, ":]")) {
+            len = (size_t)(strstr(p, ":]") - p) + 2;
+        } else if (in_class) {
+            in_class = *p != ']';
+        } else if (*p == '[') {
+            in_class = true;
+            len += p[len] == '^';
+            len += p[len] == ']';
+        }
+        (void)buf_append(out, p, len);
+        if (!in_class && strncmp(p, "(?:", 3) == 0)
+            len = 3;
+        else if (!in_class && strchr("*+?}", *p) && p[1] == '?')
+            len = 2; /* a lazy repetition matches the same names */
+    }
+    return buf_append_byte(out, '\0') == 0;
+}
+
+static int filter_compile(struct capture *c, const char *pattern, struct err_text *why)
+{
+    bool any_case = strncmp(pattern, "(?i)", 4) == 0;
+    struct buf posix;
+
+    buf_init(&posix, PATTERN_BYTES_MAX);
+    if (pattern_translate(pattern + (any_case ? 4 : 0), &posix) &&
+        regcomp(&c->filter, (const char *)buf_slice(&posix).data,
+                REG_EXTENDED | REG_NOSUB | (any_case ? REG_ICASE : 0)) == 0)
+        c->config.wanted = table_wanted;
+    buf_fini(&posix);
+    return c->config.wanted
+               ? 0
+               : err_set(why, ERR_INVALID,
+                         "table_filter: invalid or unsupported regular expression: %s", pattern);
+}
+
+/* ---- the file -------------------------------------------------------------------------------- */
+
+enum kind { TEXT, BOOL, COUNT, DURATION, POLICY, OBJECT };
+static const char *const kind_names[] = {"a string",   "true or false",         "an integer",
+                                         "a duration", "linear or exponential", "an object"};
+
+static bool is_policy(const cJSON *v, int number, const char *name, const char *long_name)
+{
+    return cJSON_IsString(v)
+               ? strcasecmp(v->valuestring, name) == 0 || strcasecmp(v->valuestring, long_name) == 0
+               : cJSON_IsNumber(v) && v->valuedouble == number;
+}
+
+/* An empty string and a number <= 0 leave the default. Returns false if the type is wrong. */
+static bool value_read(const cJSON *v, enum kind kind, void *to)
+{
+    int64_t number = 0;
+
+    switch (kind) {
+    case TEXT:
+        if (cJSON_IsString(v) && v->valuestring[0] != '\0')
+            *(const char **)to = v->valuestring;
+        return cJSON_IsString(v);
+    case BOOL:
+        *(bool *)to = cJSON_IsTrue(v);
+        return cJSON_IsBool(v);
+    case POLICY:
+        *(bool *)to = is_policy(v, 1, "exponential", "ExponentialRetryPolicy");
+        return *(bool *)to || is_policy(v, 0, "linear", "LinearRetryPolicy");
+    case OBJECT:
+        return cJSON_IsObject(v);
+    case COUNT:
+    case DURATION:
+        break;
+    }
+    if (cJSON_IsNumber(v) && v->valuedouble > -9e18 && v->valuedouble < 9e18)
+        number = (int64_t)v->valuedouble;
+    else if (kind == COUNT || !cJSON_IsString(v) ||
+             http_duration_parse(slice_str(v->valuestring), &number) != 0)
+        return false;
+    if (number > 0)
+        *(uint64_t *)to =
+            kind == DURATION && (uint64_t)number < ENV_MS_NS ? ENV_MS_NS : (uint64_t)number;
+    return cJSON_IsString(v) || (double)number == v->valuedouble;
+}
+
+static int keys_read(struct capture *c, struct err_text *why)
+{
+    const cJSON *top = c->json, *tls = cJSON_GetObjectItem(top, "tls");
+    struct cdc_config *k = &c->config;
+    const char *filter = NULL;
+    const struct {
+        const cJSON *in;
+        const char *name;
+        enum kind kind;
+        void *to;
+    } keys[] = {
+        {top, "endpoint", TEXT, &c->endpoint},
+        {top, "service_id", TEXT, &k->service_id},
+        {top, "row_ids_only", BOOL, &k->row_ids_only},
+        {top, "table_filter", TEXT, &filter},
+        {top, "max_batch_size", COUNT, &k->batch_size},
+        {top, "max_batch_delay", DURATION, &k->batch_delay_ns},
+        {top, "high_watermark_interval", DURATION, &k->mark_interval_ns},
+        {top, "transmit_timeout", DURATION, &c->timeout_ns},
+        {top, "transmit_max_retries", COUNT, &k->attempts_max},
+        {top, "transmit_retry_policy", POLICY, &k->exponential},
+        {top, "transmit_min_backoff", DURATION, &k->backoff_min_ns},
+        {top, "transmit_max_backoff", DURATION, &k->backoff_max_ns},
+        {top, "history_bytes", COUNT, &k->history_bytes},
+        {top, "max_queue_bytes", COUNT, &k->queue_bytes},
+        {top, "tls", OBJECT, NULL},
+        {tls, "ca_cert_file", TEXT, &c->ca_file},
+        {tls, "cert_file", TEXT, &c->cert_file},
+        {tls, "key_file", TEXT, &c->key_file},
+        {tls, "server_name", TEXT, &c->server_name},
+        {tls, "insecure_skip_verify", BOOL, &c->insecure},
+    };
+
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        const cJSON *v = cJSON_GetObjectItem(keys[i].in, keys[i].name);
+        if (v && !cJSON_IsNull(v) && !value_read(v, keys[i].kind, keys[i].to))
+            return err_set(why, ERR_INVALID, "%s must be %s", keys[i].name,
+                           kind_names[keys[i].kind]);
+    }
+    if (!c->endpoint)
+        return err_set(why, ERR_INVALID, "endpoint is required");
+    if (k->history_bytes < HISTORY_BYTES_MIN || k->history_bytes > k->queue_bytes)
+        return err_set(why, ERR_INVALID, "history_bytes must be between %d and max_queue_bytes",
+                       HISTORY_BYTES_MIN);
+    if (!c->cert_file != !c->key_file)
+        return err_set(why, ERR_INVALID, "cert_file and key_file must be given together");
+    return filter ? filter_compile(c, filter, why) : 0;
+}
+
+static int file_read(struct capture *c, const char *path, struct err_text *why)
+{
+    struct buf text;
+
+    buf_init(&text, FILE_BYTES_MAX);
+    int rc = host_file_read(path, &text, why);
+    if (rc == 0)
+        c->json = cJSON_ParseWithLength((const char *)buf_slice(&text).data, buf_len(&text));
+    buf_fini(&text);
+    if (rc == 0 && !cJSON_IsObject(c->json))
+        rc = err_set(why, ERR_INVALID, "%s is not a JSON object", path);
+    return rc ? rc : keys_read(c, why);
+}
+
+int capture_create(const char *value, struct capture **out, struct err_text *why)
+{
+    struct err_text reason = {""};
+    int rc = 0;
+
+    *out = NULL;
+    if (value[0] == '\0')
+        return 0;
+    struct capture *c = mem_must_alloc(sizeof(*c));
+    *c = defaults;
+    c->config.ctx = c;
+    if (!db_library_reports_rows())
+        rc = err_set(&reason, ERR_NOT_SUPPORTED, "this build of SQLite has no pre-update hook");
+    else if (strcmp(value, "stdout") == 0 || strcmp(value, "stream") == 0 || strstr(value, "://"))
+        c->endpoint = value;
+    else
+        rc = file_read(c, value, &reason);
+    if (rc == 0)
+        rc = capture_endpoint_open(c, &reason);
+    if (rc) {
+        capture_destroy(c);
+        return err_set(why, rc, "failed to create CDC Service: failed to create CDC config: %s",
+                       reason.text);
+    }
+    *out = c;
+    return 0;
+}
+
+void capture_destroy(struct capture *c)
+{
+    if (!c)
+        return;
+    capture_endpoint_close(c);
+    if (c->config.wanted)
+        regfree(&c->filter);
+    cJSON_Delete(c->json);
+    mem_free(c);
+}

@@ -1,0 +1,98 @@
+/* discover.c — opens the discovery service, and reports the leader to it. Called by cluster.c. */
+#include "discover.h"
+
+#include <rq/host_file.h>
+#include <rq/http.h>
+
+#include <stdio.h>
+#include <string.h>
+
+enum { REPORT_CHECK_MS = 500, REPORT_S = 10 };
+
+/* -disco-config is the path of a file, or the configuration itself. */
+static int config_open(struct env *e, const struct cluster_options *o, struct disco **out,
+                       struct err_text *why)
+{
+    struct buf json;
+    struct err_text unread;
+    struct slice host, port = slice_of(NULL, 0);
+    unsigned number = 0;
+    if (http_host_port_split(slice_str(o->raft_addr), &host, &port) == 0)
+        for (size_t i = 0; i < port.len && number <= UINT16_MAX; i++)
+            number = number * 10 + (unsigned)(port.data[i] - '0');
+    buf_init(&json, HOST_FILE_PEM_MAX);
+    if (o->disco_config[0] != '\0' && host_file_read(o->disco_config, &json, &unread) != 0) {
+        if (!strchr("{[$", o->disco_config[strspn(o->disco_config, " \t\r\n")])) {
+            buf_fini(&json);
+            return err_set(why, ERR_INVALID, "neither JSON nor a readable file: %s", unread.text);
+        }
+        buf_reset(&json, 0);
+        (void)buf_append_str(&json, o->disco_config);
+    }
+    const struct disco_config config = {
+        .mode = o->disco_mode,
+        .key = o->disco_key,
+        .json = buf_slice(&json),
+        .raft_port = (uint16_t)number,
+    };
+    int rc = json.failed ? err_set(why, json.failed, "%s", err_text_of(json.failed))
+                         : disco_create(e, &config, out, why);
+    buf_fini(&json);
+    return rc;
+}
+
+static const char *refusal_of(const char *mode)
+{
+    if (strcmp(mode, "consul-kv") == 0)
+        return "failed to start discovery service: create Consul config: ";
+    if (strcmp(mode, "etcd-kv") == 0)
+        return "failed to start discovery service: create etcd config: ";
+    return "error reading DNS configuration: ";
+}
+
+int discover_open(struct env *e, const struct cluster_options *o, struct disco **out,
+                  struct err_text *why)
+{
+    struct err_text reason = {""};
+    int rc = config_open(e, o, out, &reason);
+    return rc == 0 ? 0 : err_set(why, rc, "%s%s", refusal_of(o->disco_mode), reason.text);
+}
+
+/* ---- reports --------------------------------------------------------------------------------- */
+
+static void reported(void *ctx, int rc, const char *why)
+{
+    struct report *r = ctx;
+    if (rc != 0)
+        env_log(r->env, "disco", "failed to update discovery service with leader details: %s", why);
+}
+
+static void report_check(struct env_timer *t)
+{
+    struct report *r = t->ctx;
+    struct node_status status;
+    uint64_t now = env_now_ns(r->env);
+    env_timer_arm(t, REPORT_CHECK_MS * ENV_MS_NS);
+    node_status_get(r->node, &status);
+    if (status.role != RAFT_LEADER) {
+        r->reported_ns = 0;
+        return;
+    }
+    if (r->reported_ns != 0 && now - r->reported_ns < REPORT_S * ENV_S_NS)
+        return;
+    if (disco_write(r->disco, r->self, false, reported, r) == 0)
+        r->reported_ns = now;
+}
+
+void report_start(struct report *r, struct env *e, struct node *n, struct disco *d,
+                  const struct disco_record *self)
+{
+    *r = (struct report){.env = e, .node = n, .disco = d, .self = self};
+    env_timer_init(&r->timer, e, report_check, r);
+    env_timer_arm(&r->timer, 0);
+}
+
+void report_stop(struct report *r)
+{
+    env_timer_disarm(&r->timer);
+}

@@ -1,0 +1,276 @@
+/* extensions.c — copies the files of -extensions-path to the data directory, computes their digest
+ * and passes them to src/storage/db. The digest is that of the output of `sha256sum *` in that
+ * directory.
+ */
+#include <rq/extensions.h>
+
+#include <rq/db.h>
+#include <rq/host_file.h>
+#include <rq/unpack.h>
+#include <rq/util/mem.h>
+
+#include <dirent.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <limits.h>
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+enum {
+    FILES_MAX = 256,
+    BYTES_MAX = 256 * 1024 * 1024, /* of all files */
+    HEX_BYTES = 2 * SHA256_DIGEST_LENGTH + 1,
+    FILE_PATH_BYTES = PATH_MAX + NAME_MAX + 2,
+};
+
+struct extensions {
+    struct env *env;
+    char dir[PATH_MAX];
+    uint64_t bytes; /* copied so far */
+    uint32_t count;
+    struct extension {
+        char name[NAME_MAX + 1], sha256[HEX_BYTES];
+    } files[FILES_MAX];
+    const char *names[FILES_MAX];
+};
+
+static void sha256_hex(struct slice bytes, char out[HEX_BYTES])
+{
+    uint8_t sum[SHA256_DIGEST_LENGTH];
+
+    (void)SHA256(bytes.data, bytes.len, sum);
+    for (size_t i = 0; i < sizeof(sum); i++)
+        (void)snprintf(out + 2 * i, 3, "%02x", sum[i]);
+}
+
+static bool is_directory(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+/* ---- copying --------------------------------------------------------------------------------- */
+
+/* Replaces an earlier file of the same name. */
+static int file_add(struct extensions *x, const char *name, struct slice content,
+                    struct err_text *why)
+{
+    char path[FILE_PATH_BYTES];
+    struct env_file *f = NULL;
+    uint32_t at = 0;
+
+    while (at < x->count && strcmp(x->files[at].name, name) != 0)
+        at++;
+    x->bytes += content.len;
+    if (at == FILES_MAX || x->bytes > BYTES_MAX)
+        return err_set(why, ERR_TOO_BIG, "more than %d files or %d MB", FILES_MAX, BYTES_MAX >> 20);
+    x->count += at == x->count;
+    (void)snprintf(x->files[at].name, sizeof(x->files[at].name), "%s", name);
+    sha256_hex(content, x->files[at].sha256);
+    (void)snprintf(path, sizeof(path), "%s/%s", x->dir, name);
+    (void)!env_file_remove(x->env, path); /* usually it does not exist */
+    int rc = env_file_open(x->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &f);
+    if (rc == 0 && content.len > 0)
+        rc = env_file_write(f, content.data, content.len, 0);
+    env_file_close(f);
+    return rc ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
+}
+
+static int archived_add(void *ctx, const char *name, struct slice content, struct err_text *why)
+{
+    return name[0] == '.' ? 0 : file_add(ctx, name, content, why);
+}
+
+/* Unlike env_dir_list it follows symbolic links, which volumes of Kubernetes consist of. */
+static int directory_add(struct extensions *x, const char *dir, struct buf *content,
+                         struct err_text *why)
+{
+    char path[FILE_PATH_BYTES];
+    struct stat st;
+    DIR *list = opendir(dir);
+    int rc = 0;
+
+    if (!list)
+        return err_set(why, ERR_IO, "%s", strerror(errno));
+    for (const struct dirent *d; rc == 0 && (d = readdir(list));) {
+        (void)snprintf(path, sizeof(path), "%s/%s", dir, d->d_name);
+        if (d->d_name[0] == '.' || (stat(path, &st) == 0 && !S_ISREG(st.st_mode)))
+            continue;
+        buf_reset(content, BYTES_MAX);
+        rc = host_file_read(path, content, why);
+        if (rc == 0)
+            rc = file_add(x, d->d_name, buf_slice(content), why);
+    }
+    (void)closedir(list);
+    return rc;
+}
+
+static bool starts_with(struct slice s, const char *magic)
+{
+    return s.len >= strlen(magic) && memcmp(s.data, magic, strlen(magic)) == 0;
+}
+
+static int source_add(struct extensions *x, const char *path, struct err_text *why)
+{
+    const struct unpack u = {.bytes_max = BYTES_MAX, .file = archived_add, .ctx = x};
+    const char *what = "extension from file", *slash = strrchr(path, '/');
+    bool directory = is_directory(path);
+    struct err_text reason = {""};
+    struct buf content;
+
+    buf_init(&content, BYTES_MAX);
+    int rc = directory ? directory_add(x, path, &content, &reason)
+                       : host_file_read(path, &content, &reason);
+    const struct slice bytes = buf_slice(&content);
+    if (directory) {
+        what = "extensions from directory";
+    } else if (rc == 0 && starts_with(bytes, "PK\3\4")) {
+        what = "extensions from zip file";
+        rc = unpack_zip(bytes, &u, &reason);
+    } else if (rc == 0 && starts_with(bytes, "\x1f\x8b")) {
+        what = "extensions from tar.gz file";
+        rc = unpack_tar_gz(bytes, &u, &reason);
+    } else if (rc == 0) {
+        rc = file_add(x, slash ? slash + 1 : path, bytes, &reason);
+    }
+    buf_fini(&content);
+    return rc ? err_set(why, rc, "failed to load %s: %s (%s)", what, reason.text, path) : 0;
+}
+
+/* Refuses a source that would be deleted with the old copies. */
+static int source_check(struct extensions *x, const char *path, struct err_text *why)
+{
+    char source[PATH_MAX], dir[PATH_MAX];
+
+    if (!realpath(path, source) || !realpath(x->dir, dir))
+        return 0;
+    size_t len = strlen(dir);
+    if (strncmp(source, dir, len) != 0 || (source[len] != '\0' && source[len] != '/'))
+        return 0;
+    return err_set(
+        why, ERR_INVALID,
+        "failed to load extensions: %s is emptied at each start; keep them in another directory",
+        x->dir);
+}
+
+static int each_source(struct extensions *x, const char *paths,
+                       int (*visit)(struct extensions *, const char *, struct err_text *),
+                       struct err_text *why)
+{
+    char path[PATH_MAX];
+    int rc = 0;
+
+    while (rc == 0 && *paths != '\0') {
+        size_t len = strcspn(paths, ",");
+        (void)snprintf(path, sizeof(path), "%.*s", (int)len, paths);
+        rc = len > 0 ? visit(x, path, why) : 0;
+        paths += len + (paths[len] == ',');
+    }
+    return rc;
+}
+
+static void copy_remove(void *ctx, const char *name)
+{
+    struct extensions *x = ctx;
+    char path[FILE_PATH_BYTES];
+
+    (void)snprintf(path, sizeof(path), "%s/%s", x->dir, name);
+    (void)!env_file_remove(x->env, path); /* a file that remains is not loaded */
+}
+
+/* Takes the lock of the data directory first, because a running node may own the copies. */
+static int directory_empty(struct extensions *x, const char *data_dir, struct env_lock **lock,
+                           struct err_text *why)
+{
+    char path[PATH_MAX];
+
+    (void)snprintf(path, sizeof(path), "%s/lock", data_dir);
+    int rc = env_dir_create(x->env, x->dir);
+    if (rc == 0)
+        rc = env_lock_take(x->env, path, lock);
+    if (rc == ERR_BUSY)
+        return err_set(why, rc, "failed to open store: %s is in use by another process", data_dir);
+    if (rc == 0)
+        rc = env_dir_list(x->env, x->dir, copy_remove, x);
+    return rc ? err_set(why, rc, "failed to open store: %s: %s", x->dir, err_text_of(rc)) : 0;
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const struct extension *)a)->name, ((const struct extension *)b)->name);
+}
+
+/* If dlopen fails, SQLite appends ".so" and reports only that this second file does not exist. So
+ * the library is opened here first. It stays mapped: SQLite keeps pointers to a VFS of it. */
+static int library_open(const struct extensions *x, const char *name, struct err_text *why)
+{
+    char path[FILE_PATH_BYTES];
+
+    (void)snprintf(path, sizeof(path), "%s/%s", x->dir, name);
+    if (dlopen(path, RTLD_NOW | RTLD_GLOBAL))
+        return 0;
+    return err_set(why, ERR_INVALID, "cannot load the extension %s: %s", name, dlerror());
+}
+
+static int load(struct extensions *x, struct err_text *why)
+{
+    struct db_extensions set = {.dir = x->dir, .names = x->names, .count = x->count};
+    struct err_text reason = {"out of memory"};
+    char digest[HEX_BYTES];
+    struct buf sums, names;
+    int rc = 0;
+
+    qsort(x->files, x->count, sizeof(x->files[0]), by_name);
+    buf_init(&sums, 2 * sizeof(x->files));
+    buf_init(&names, sizeof(x->files));
+    for (uint32_t i = 0; rc == 0 && i < x->count; i++) {
+        x->names[i] = x->files[i].name;
+        (void)buf_printf(&sums, "%s  %s\n", x->files[i].sha256, x->names[i]);
+        (void)buf_printf(&names, "%s%s", i > 0 ? ", " : "", x->names[i]);
+        rc = sums.failed || names.failed ? ERR_NOMEM : library_open(x, x->names[i], &reason);
+    }
+    sha256_hex(buf_slice(&sums), digest);
+    memcpy(set.digest, digest, sizeof(set.digest) - 1);
+    if (rc == 0)
+        rc = db_extensions_open(&set, &reason);
+    if (rc == 0)
+        env_log(x->env, "db", "loaded extensions: %.*s", (int)buf_len(&names),
+                (const char *)buf_slice(&names).data);
+    buf_fini(&sums);
+    buf_fini(&names);
+    return rc ? err_set(why, rc, "failed to open store: %s", reason.text) : 0;
+}
+
+int extensions_open(struct env *e, const char *paths, const char *data_dir, struct extensions **out,
+                    struct err_text *why)
+{
+    struct env_lock *lock = NULL;
+    char dir[PATH_MAX];
+
+    *out = NULL;
+    (void)snprintf(dir, sizeof(dir), "%s/extensions", data_dir);
+    if (paths[0] == '\0' && !is_directory(dir))
+        return 0;
+    struct extensions *x = *out = mem_must_zalloc(sizeof(*x));
+    x->env = e;
+    memcpy(x->dir, dir, sizeof(dir));
+    int rc = each_source(x, paths, source_check, why);
+    if (rc == 0)
+        rc = directory_empty(x, data_dir, &lock, why);
+    if (rc == 0)
+        rc = each_source(x, paths, source_add, why);
+    if (rc == 0 && x->count > 0)
+        rc = load(x, why);
+    env_lock_release(lock);
+    return rc;
+}
+
+void extensions_close(struct extensions *x)
+{
+    db_extensions_close();
+    mem_free(x);
+}

@@ -1,0 +1,218 @@
+/* monitor.c — a job measures the data directory at intervals, because /status and /metrics must not
+ * wait for the disk. A request gets the last result, and starts the next job early. */
+#include <rq/monitor.h>
+
+#include <rq/otlp.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    INTERVAL_MS = 10 * 1000,
+    INTERVAL_MIN_MS = 500,
+    DEPTH_MAX = 4,
+    FILES_MAX = 10000,
+    BLOCK_BYTES = 512, /* unit of st_blocks */
+};
+
+struct monitor {
+    struct env *env;
+    struct otlp_config export;
+    const char *dir;
+    struct tls *http_tls, *node_tls; /* NULL: none */
+    const struct api *api;
+    struct otlp *otlp;      /* NULL: not started */
+    struct env_timer timer; /* armed between two jobs */
+    struct api_disk disk;
+    uint64_t measured_ns;
+    uint32_t stop_waits;
+    void (*stopped)(void *ctx); /* NULL: not stopping */
+    void *stopped_ctx;
+    bool measuring;
+
+    struct env_job job; /* it owns the following fields while it runs */
+    struct api_disk found;
+    uint32_t file_count;
+};
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+/* name: of a file or directory in the data directory (docs/architecture.md, "Files"). */
+static uint64_t *sum_of(struct api_disk *d, const char *name)
+{
+    if (strcmp(name, "raft") == 0)
+        return &d->log_bytes;
+    if (strcmp(name, "image") == 0)
+        return &d->snapshot_bytes;
+    if (strstr(name, "db.sqlite") == name)
+        return &d->database_bytes;
+    return strstr(name, "rqlite-") == name ? &d->temporary_bytes : &d->other_bytes;
+}
+
+/* Adds allocated blocks, not sizes: files can have holes. sum is NULL for the data directory. */
+static void directory_measure(struct monitor *m, int parent, const char *name, uint64_t *sum,
+                              int depth)
+{
+    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *list = fd < 0 ? NULL : fdopendir(fd);
+    struct stat st;
+
+    if (!list) {
+        if (fd >= 0)
+            (void)close(fd);
+        return;
+    }
+    if (!sum && fstatat(fd, "image/record.a", &st, 0) == 0)
+        m->found.snapshot_wall_ns = st.st_mtim.tv_sec * (int64_t)ENV_S_NS + st.st_mtim.tv_nsec;
+    for (const struct dirent *d; m->file_count++ < FILES_MAX && (d = readdir(list));) {
+        if (strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0 ||
+            fstatat(fd, d->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0)
+            continue;
+        uint64_t *to = sum ? sum : sum_of(&m->found, d->d_name);
+        *to += (uint64_t)st.st_blocks * BLOCK_BYTES;
+        if (S_ISDIR(st.st_mode) && depth < DEPTH_MAX)
+            directory_measure(m, fd, d->d_name, to, depth + 1);
+    }
+    (void)closedir(list);
+}
+
+static void measure_run(struct env_job *job)
+{
+    struct monitor *m = LIST_ENTRY(job, struct monitor, job);
+
+    m->found = (struct api_disk){.size_bytes = 0};
+    m->file_count = 0;
+    if (env_disk_free(m->env, m->dir, &m->found.free_bytes) == 0 &&
+        env_disk_size(m->env, m->dir, &m->found.size_bytes) == 0)
+        directory_measure(m, AT_FDCWD, m->dir, NULL, 0);
+}
+
+/* ---- on the loop ----------------------------------------------------------------------------- */
+
+static void part_stopped(void *ctx)
+{
+    struct monitor *m = ctx;
+
+    if (--m->stop_waits == 0)
+        m->stopped(m->stopped_ctx);
+}
+
+static void measure_done(struct env_job *job)
+{
+    struct monitor *m = LIST_ENTRY(job, struct monitor, job);
+
+    m->measuring = false;
+    m->disk = m->found;
+    m->measured_ns = env_now_ns(m->env);
+    if (m->stopped)
+        part_stopped(m);
+    else
+        env_timer_arm(&m->timer, INTERVAL_MS * ENV_MS_NS);
+}
+
+void monitor_start(struct monitor *m)
+{
+    if (m->measuring)
+        return;
+    m->measuring = true;
+    env_timer_disarm(&m->timer);
+    env_job_submit(m->env, ENV_LANE_READ, &m->job);
+}
+
+static void on_interval(struct env_timer *t)
+{
+    monitor_start(t->ctx);
+}
+
+static void disk_get(void *ctx, struct api_disk *out)
+{
+    struct monitor *m = ctx;
+
+    *out = m->disk;
+    if (env_timer_armed(&m->timer) &&
+        env_now_ns(m->env) - m->measured_ns > INTERVAL_MIN_MS * ENV_MS_NS)
+        monitor_start(m);
+}
+
+static void expiry_get(void *ctx, uint64_t *http_s, uint64_t *node_s)
+{
+    const struct monitor *m = ctx;
+
+    *http_s = m->http_tls ? tls_expiry(m->http_tls) : 0;
+    *node_s = m->node_tls ? tls_expiry(m->node_tls) : 0;
+}
+
+/* ---- OTLP ------------------------------------------------------------------------------------ */
+
+static void export_status(void *ctx, struct buf *out)
+{
+    const struct monitor *m = ctx;
+
+    if (m->otlp)
+        otlp_status(m->otlp, out);
+}
+
+static void export_collect(void *ctx, otlp_add_fn *add, void *to)
+{
+    const struct monitor *m = ctx;
+
+    api_vars_each(m->api, add, to);
+}
+
+void monitor_export_begin(struct monitor *m, const struct api *a)
+{
+    m->api = a;
+    if (m->export.endpoint[0] != '\0' && !m->otlp)
+        m->otlp = otlp_start(m->env, &m->export);
+}
+
+void monitor_export_end(struct monitor *m)
+{
+    if (m->otlp)
+        otlp_collect_last(m->otlp);
+}
+
+/* ---- creation and shutdown ------------------------------------------------------------------- */
+
+struct monitor *monitor_create(struct env *e, const struct monitor_config *config,
+                               struct api_monitor *out)
+{
+    struct monitor *m = mem_must_zalloc(sizeof(*m));
+
+    m->env = e;
+    m->export = config->otlp;
+    m->export.collect = export_collect;
+    m->export.ctx = m;
+    m->dir = config->dir;
+    m->http_tls = config->http_tls;
+    m->node_tls = config->node_tls;
+    m->job.run = measure_run;
+    m->job.done = measure_done;
+    env_timer_init(&m->timer, e, on_interval, m);
+    *out = (struct api_monitor){
+        .disk = disk_get, .expiry = expiry_get, .otlp = export_status, .ctx = m};
+    return m;
+}
+
+void monitor_stop(struct monitor *m, void (*stopped)(void *ctx), void *ctx)
+{
+    m->stopped = stopped;
+    m->stopped_ctx = ctx;
+    m->stop_waits = 1U + m->measuring + (m->otlp != NULL);
+    env_timer_disarm(&m->timer);
+    if (m->otlp)
+        otlp_stop(m->otlp, part_stopped, m);
+    part_stopped(m);
+}
+
+void monitor_destroy(struct monitor *m)
+{
+    if (!m)
+        return;
+    otlp_destroy(m->otlp);
+    mem_free(m);
+}

@@ -1,0 +1,282 @@
+/* db_files_int.h — private declarations of src/storage/db for the files of one database, below
+ * SQLite's VFS. Included by db_int.h. */
+#ifndef RQ_DB_FILES_INT_H
+#define RQ_DB_FILES_INT_H
+
+#define SQLITE_ENABLE_PREUPDATE_HOOK 1 /* declares the hook; see RQ_SQLITE_HAS_PREUPDATE */
+#include <sqlite3.h>
+
+#include <rq/db.h>
+#include <rq/util/list.h>
+#include <rq/wire/delta.h>
+
+/* ---- content of a file (db_backing.c) -------------------------------------------------------- */
+
+enum { STORE_CHUNK_BYTES = 64 * 1024, DB_PAGE_BYTES = WIRE_PAGE_BYTES };
+/* SQLite never uses the page that contains this byte (sqlite.org/fileformat2.html §1.4). */
+enum { DB_LOCK_PAGE = 0x40000000 / DB_PAGE_BYTES + 1 };
+
+struct db_backing {
+    bool exists;
+    uint64_t size;
+    /* in memory */
+    uint8_t **chunks;
+    size_t chunk_count, chunk_cap;
+    /* on disk: one of file, read and os is set */
+    struct env_file *file;
+    /* Reads borrowed content, which is complete and read-only. */
+    int (*read)(void *ctx, void *dst, size_t len, uint64_t offset);
+    void *read_ctx;
+    sqlite3_file *os; /* db_shared.c */
+    struct env *os_env;
+    const char *os_path;     /* borrowed; for the log */
+    uint64_t mark, unmarked; /* see db_config.mark; the bytes that it replaces in the file */
+};
+int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
+int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t offset);
+int db_backing_truncate(struct db_backing *s, uint64_t size);
+void db_backing_drop(struct db_backing *s); /* frees memory, closes the file, clears exists */
+
+/* ---- temporary files (db_temp.c) ------------------------------------------------------------- */
+
+#define DB_TEMP_PREFIX "rqlite-temp-"
+
+struct db_temp { /* of one database; any lane */
+    struct env *env;
+    char dir[DB_PATH_MAX]; /* "": all files stay in memory */
+    atomic_uint serial, file_count;
+    atomic_uint *operations; /* db_config.file_operations */
+};
+struct db_temp_file { /* used by one thread at a time */
+    struct db_backing store;
+    struct db_temp *temp; /* NULL: the file stays in memory */
+    uint32_t number;
+    uint64_t unchecked_bytes;
+};
+/* Remove the files of an earlier process. dir: copied; NULL: none. Returns 0; ERR_INVALID: the path
+ * is too long. */
+int db_temp_init(struct db_temp *t, struct env *e, const char *dir);
+/* Returns 0, or ERR_*: the write failed, and the statement fails. */
+int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t offset);
+void db_temp_close(struct db_temp_file *f);
+
+/* ---- changed pages (db_dirty.c) -------------------------------------------------------------- */
+
+struct db_dirty {
+    bool all;
+    uint8_t *page; /* indexed by page number; cap elements */
+    uint32_t cap;
+    uint64_t bytes; /* size of the recorded frames */
+};
+
+/* ---- the main file of a live database (db_live.c) -------------------------------------------- */
+
+struct db_live {
+    bool on;
+    /* Indexed by page number: the page was written for the current snapshot. */
+    uint8_t *copied;
+    uint32_t copied_cap;
+    /* kind of the running checkpoint */
+    enum db_live_copy { DB_COPY_NONE, DB_COPY_DRY_RUN, DB_COPY_LAST } copy;
+};
+
+/* ---- the WAL of a replicated file (db_wal.c, db_page_sums.c) --------------------------------- */
+
+enum { DB_WAL_HEADER_BYTES = 32, DB_FRAME_HEADER_BYTES = 24 };
+enum { DB_FRAME_BYTES = DB_FRAME_HEADER_BYTES + DB_PAGE_BYTES };
+
+static inline uint64_t db_frame_offset(uint32_t frame) /* frames are numbered from 1 */
+{
+    return DB_WAL_HEADER_BYTES + (uint64_t)(frame - 1) * DB_FRAME_BYTES;
+}
+
+/* Returns where a page is in the WAL, or in the main file if frame is 0. */
+static inline uint64_t db_page_offset(uint32_t number, uint32_t frame)
+{
+    return frame ? db_frame_offset(frame) + DB_FRAME_HEADER_BYTES
+                 : (uint64_t)(number - 1) * DB_PAGE_BYTES;
+}
+
+/* A state of the file. It stays valid when the WAL restarts, unless it is older than the published
+ * one. */
+struct db_position {
+    uint64_t frames; /* appended since the file was opened */
+    uint32_t page_count;
+};
+struct db_page_sums { /* crc32c of pages, by their number or that of their frame */
+    uint32_t *at, cap;
+};
+struct db_wal {
+    uint8_t *tip;     /* the writer's first region of the WAL index; NULL: not replicated */
+    uint64_t dropped; /* frames that restarts have removed */
+    struct db_page_sums main_sums, frame_sums;
+    sqlite3 *checkpointer; /* opened by the first checkpoint */
+    uint64_t wait_bytes;   /* a shorter WAL causes no wait for readers */
+    /* The space that the current writes may use. */
+    struct db_wal_room {
+        uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
+        uint64_t memory_bytes;  /* 0: no limit */
+        const char *dir;        /* of the log and the snapshot; "": no limit */
+    } room;
+};
+
+/* ---- state shared by the connections of one database ----------------------------------------- */
+
+enum db_slot { DB_SLOT_MAIN, DB_SLOT_WAL, DB_SLOT_JOURNAL, DB_SLOT_COUNT };
+enum { DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
+
+enum db_held { DB_HELD_NOT, DB_HELD_SHARED, DB_HELD_EXCLUSIVE };
+struct db_shared { /* state of the files that other processes can open */
+    bool on;
+    sqlite3_vfs *vfs;
+    const char *name;                /* path in SQLite's format */
+    enum db_held held[DB_SHM_LOCKS]; /* locks of the WAL index */
+};
+
+struct db_files {
+    struct env *env;
+    bool on_disk;
+    atomic_uint *operations; /* db_config.file_operations */
+    struct db_shared shared;
+    char path[DB_PATH_MAX];
+    sqlite3_mutex *mutex; /* protects all fields below; a no-op in single-thread mode */
+    struct db_backing stores[DB_SLOT_COUNT];
+    /* locks of the main file: SQLite's five levels */
+    uint32_t shared_count;
+    const void *reserved, *pending, *exclusive; /* the handle that holds it */
+    struct db_dirty dirty; /* published since the last snapshot; db.view protects it instead */
+    struct db_wal wal;
+    struct db_live live;
+    uint64_t wal_end; /* end of the data written to the WAL since its restart */
+    /* WAL index */
+    uint8_t *shm[DB_SHM_REGIONS_MAX];
+    uint32_t shm_shared[DB_SHM_LOCKS];
+    const void *shm_exclusive[DB_SHM_LOCKS];
+};
+
+/* A file handle that SQLite has opened. */
+struct db_file {
+    sqlite3_file base;
+    struct db_files *files; /* NULL: an anonymous temporary file */
+    struct db_backing *store;
+    struct db_temp_file own; /* a temporary file */
+    int lock;                /* SQLITE_LOCK_* held on the main file */
+    bool writes;             /* main file: the handle belongs to the writer, and sees the tip */
+    uint16_t shm_shared_mask, shm_exclusive_mask;
+};
+
+/* Create the file unless it is open. Returns 0 or ERR_*. */
+int db_backing_open(struct db_files *files, struct db_backing *s, const char *path);
+
+/* db_shared.c. The caller holds the mutex of the files, except for open and close. The lock and map
+ * functions return SQLite codes. */
+int db_shared_open(struct db_files *f, bool create, struct err_text *why); /* ERR_BUSY: in use */
+void db_shared_close(struct db_files *f);
+int db_shared_file_open(struct db_files *f, struct db_backing *store, bool create);
+int db_shared_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
+int db_shared_write(struct db_backing *s, const void *src, size_t len, uint64_t offset);
+int db_shared_truncate(struct db_backing *s, uint64_t size);
+int db_shared_sync(struct db_backing *s);
+void db_shared_file_close(struct db_backing *s);
+int db_shared_lock(struct db_files *f, uint16_t mask, bool exclusive);
+/* Call it when no connection of this process holds the locks any more. */
+void db_shared_unlock(struct db_files *f, uint16_t mask, bool exclusive);
+int db_shared_map(struct db_files *f, int region, int bytes, bool extend, void volatile **out);
+
+/* A full barrier. ThreadSanitizer does not support atomic_thread_fence. */
+static inline void db_memory_barrier(void)
+{
+    __sync_synchronize();
+}
+
+int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out);
+int db_shm_lock(sqlite3_file *f, int offset, int n, int flags);
+void db_shm_barrier(sqlite3_file *f);
+int db_shm_unmap(sqlite3_file *f, int delete_flag);
+int db_lock(sqlite3_file *f, int level);
+int db_unlock(sqlite3_file *f, int level);
+int db_check_reserved(sqlite3_file *f, int *out);
+void db_shm_free(struct db_files *files);
+
+/* Returns a region of the shared WAL index, and creates it if necessary; NULL: that has failed. */
+uint8_t *db_shm_region(struct db_files *files, uint32_t region);
+/* Lock out checkpoints and all readers of the WAL with the handle f, which has only `files` set.
+ * Returns false if there is one. db_shm_unmap releases the locks. */
+bool db_shm_exclude_readers(struct db_file *f);
+
+void db_dirty_note(struct db_dirty *d, uint32_t page);
+void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is emptied */
+
+/* Use the existing file. Returns 0; ERR_CORRUPT: the file is too short; ERR_*. */
+int db_live_adopt(struct db_files *files, uint32_t page_count);
+void db_live_fini(struct db_live *l);
+/* A WAL is truncated in steps of this size, because other threads wait during a step. */
+enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
+/* Like db_page_sums_write, for writes by SQLite. Skips a page that is already copied. Returns
+ * ERR_CANCELED during DB_COPY_DRY_RUN. */
+int db_live_write_sqlite(struct db_files *files, struct db_backing *store, const void *src,
+                         size_t len, uint64_t offset);
+void db_live_copy_set(struct db_files *files, enum db_live_copy copy);
+/* db_page_sums.c. Like db_backing_read and db_backing_write, for any store; files may be NULL. They
+ * verify and record the checksums of whole pages of a replicated file: ERR_CORRUPT. The first takes
+ * the mutex of the files; the caller of the second holds it. */
+int db_page_sums_read(struct db_files *files, struct db_backing *store, void *dst, size_t len,
+                      uint64_t offset, size_t *got);
+int db_page_sums_write(struct db_files *files, struct db_backing *store, const void *src,
+                       size_t len, uint64_t offset);
+int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc); /* 0, ERR_NOMEM */
+/* Returns what a page adds to the checksum of its file. */
+uint64_t db_page_share(uint32_t number, uint32_t crc);
+
+/* db_wal.c. APPLY. Functions that use the published view need db.view; those with a result return 0
+ * or a system error. */
+int db_wal_init(struct db_files *f); /* from now on, pages have checksums */
+void db_wal_fini(struct db_files *f);
+/* Create both views of a main file with so many pages, before any connection is opened. */
+int db_wal_open(struct db_files *f, uint32_t page_count);
+struct db_position db_wal_tip(const struct db_files *f);
+struct db_position db_wal_published(const struct db_files *f);
+/* Returns the frames of the published view, and how many of them the main file contains. */
+uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied);
+uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame);
+/* Returns the last frame of the page in that state; 0: the page is in the main file. */
+uint32_t db_wal_find(const struct db_files *f, struct db_position at, uint32_t number);
+/* Both take a result of db_wal_find. */
+int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page);
+uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame);
+/* Read the neighbors of p as they are in that state, to their places in `base`. ERR_CORRUPT also if
+ * the file has no such page. */
+int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
+                          uint8_t base[WIRE_BASE_BYTES]);
+/* Returns the part of the checksum that a state loses if it shrinks to page_count. */
+uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t page_count);
+/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. */
+int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame);
+/* Set the tip to a state that is not older than the published one. The writer has no transaction.
+ */
+void db_wal_rewind(struct db_files *f, struct db_position to);
+void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; never waits */
+/* Remove the published frames, if the main file contains them and no reader uses them. The writer
+ * has no transaction. *done: it has happened. */
+int db_wal_drop_copied(struct db_files *f, bool *done);
+
+/* The counter is odd during a file operation of lane APPLY, which alone writes it. Another thread
+ * can so detect a disk that does not respond. count: may be NULL. */
+static inline void db_files_count_operation(atomic_uint *count)
+{
+    if (count)
+        atomic_store_explicit(count, atomic_load_explicit(count, memory_order_relaxed) + 1,
+                              memory_order_relaxed);
+}
+
+int db_vfs_register(bool single_thread);
+/* A connection that is opened with the first one sees the tip. */
+extern const char db_vfs_writer_name[], db_vfs_reader_name[];
+/* Limit the net amount of memory that SQLite allocates in this thread from now on. Further
+ * allocations return NULL (db_library.c). 0: no limit. */
+void db_heap_limit(uint64_t bytes);
+int64_t db_heap_used(void); /* since that call */
+/* Set the files that the next sqlite3_open_v2 of this thread opens. */
+void db_vfs_opening(struct db_files *files);
+
+#endif

@@ -1,0 +1,301 @@
+/* db_int.h — private declarations of src/storage/db. Its folders, from the lowest layer:
+ *
+ *   vfs/        the files below SQLite: content, checksums, the WAL with its two views
+ *   sql/        connections and the execution of SQL; reads; capture of changed rows
+ *   snapshot/   the pages of one point in time: snapshots, backups, chunks of a load
+ *   entry/      committed entries: pages, loads, the published view; files of clients
+ *   write/      the writer of the leader, and the entries that it makes
+ *   .           open, close, apply, replacement of the main file
+ *
+ * "System error" means an ERR_* code for a failure of disk or memory, not of the client's SQL. */
+#ifndef RQ_DB_INT_H
+#define RQ_DB_INT_H
+
+#include "db_sql_int.h"
+
+/* ---- replicated state (snapshot/db_replicated.c) -------------------------------------------- */
+
+/* What the last entry of each transaction contains beside pages. All fields have 64 bits. */
+struct db_replicated {
+    struct {
+        uint64_t page_count, sum;
+    } files[DB_SET_LOAD];
+    uint64_t freelist_count;
+    uint64_t changed_index;   /* last entry that changed the database */
+    uint64_t changed_by_many; /* 1: that entry has several requests */
+    uint64_t plans_index;     /* last entry that changed schema, statistics or settings */
+    uint64_t build;           /* db_build_id of the SQLite that computed the indexes; 0: none */
+    /* The connection that clients without one of their own share. */
+    uint64_t settings, foreign_keys_index; /* see db_settings_shared */
+    uint64_t auto_vacuum;                  /* as in struct db_authorizer */
+    int64_t last_insert_rowid, changes, total_changes;
+    struct db_keys_sum {
+        uint64_t count, bytes; /* of idempotency keys; of their outcomes */
+        int64_t wall_ns;       /* latest time of one */
+    } keys;
+    struct db_maintenance maintenance;
+};
+enum { DB_REPLICATED_BYTES = sizeof(struct db_replicated) };
+void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES]);
+bool db_replicated_get(struct slice bytes, struct db_replicated *r); /* false: invalid */
+/* Returns the settings of clients without their own. */
+uint32_t db_settings_shared(const struct db_config *config, const struct db_replicated *r);
+
+/* ---- chunks of a load (db_load_staging.c) ---------------------------------------------------- */
+
+/* All chunks except the last one have the same size. */
+struct db_load_staging_state {
+    uint64_t id; /* of the load; 0: none */
+    uint64_t bytes, chunk_bytes;
+    uint64_t touched; /* index of the entry with the latest chunk */
+    uint32_t digest;  /* crc32c of all bytes */
+    bool ended;       /* the latest chunk was shorter, so it is the last one */
+};
+struct db_load_staging_part {
+    uint64_t from, to; /* byte range of the load in this part; equal: empty */
+    struct db_backing store;
+    unsigned slot; /* number in the file name */
+};
+struct db_load_staging {
+    struct db_load_staging_state now;
+    struct db_load_staging_part older, newest;
+    bool in_snapshot; /* a snapshot uses `older` */
+    bool dropped;     /* its load was dropped during the snapshot */
+};
+/* d->stage.now is set from the stored state; the chunks are read from the source. Returns 0;
+ * ERR_*. */
+int db_load_staging_open(struct db *d, const struct db_source *source);
+void db_load_staging_close(struct db *d);
+/* Store the chunk of an entry. *refused: NULL if it was stored, else the reason, which is the same
+ * on all nodes. */
+int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t index,
+                        const char **refused);
+void db_load_staging_drop(struct db *d);                /* drops all chunks, if there are any */
+void db_load_staging_age(struct db *d, uint64_t index); /* drops an inactive load */
+uint32_t db_load_staging_pages(const struct db *d);     /* of all chunks */
+uint64_t db_load_staging_since_snapshot(const struct db *d); /* bytes not in the image yet */
+int db_load_staging_snapshot_begin(struct db *d);
+/* *given: number of pages already passed to page() for this snapshot; initially 0. */
+int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
+                                   int (*page)(void *ctx, unsigned set, uint32_t number,
+                                               const void *bytes),
+                                   void *ctx);
+void db_load_staging_snapshot_end(struct db *d, bool kept);
+
+#include "db_write_int.h"
+
+/* ---- the published view (entry/db_view.c) --------------------------------------------------- */
+
+/* The tip after an entry of this node's writer. */
+struct db_mark {
+    uint64_t index;
+    struct db_position at[DB_SET_LOAD];
+};
+/* db_publish uses these fields on another thread, so a job that can run at the same time locks the
+ * mutex. db_apply cannot. */
+struct db_view {
+    sqlite3_mutex *mutex;
+    uint64_t index, term;                   /* last applied entry */
+    uint64_t complete_index, complete_term; /* see db_state */
+    int64_t wall_ns;
+    struct db_replicated state;
+    struct db_origin {
+        uint64_t fingerprint, index;
+    } origin;     /* see struct db_state */
+    bool damaged; /* a restart of the WAL has failed */
+    /* The entries of own_term up to own_index are on the tip; the complete ones have a mark. */
+    uint64_t own_term, own_index;
+    struct db_mark marks[DB_UNPUBLISHED_MAX];
+    uint32_t mark_first, mark_count;
+    struct buf lines; /* for db_config.capture, of the entries after lines_after */
+    uint64_t lines_after;
+    struct db_state reported; /* the fields that only lane APPLY can determine */
+};
+/* The transaction that a follower is appending to its WAL (entry/db_delta_apply.c). */
+struct db_series {
+    bool on;
+    struct db_series_file {
+        uint64_t sum;
+        uint32_t last, added; /* highest page number; pages beyond the former size */
+    } files[DB_SET_LOAD];
+};
+
+struct db {
+    struct env *env;
+    struct db_config config;
+    struct db_files files;
+    struct db_idempotency_keys keys;
+    struct db_temp temp;
+    struct db_view view;
+    struct db_series series;
+    struct db_writer writer;
+    struct db_capture *capture; /* NULL: config.capture is NULL */
+    struct db_load_staging stage;
+    struct db_files staged; /* the pages of a load as a database, while it is checked */
+    struct db_counters counters;
+    uint64_t batches, batches_redone;
+    uint16_t build; /* db_build_id of this node */
+    /* Incremented when schema, statistics or settings may have changed. Readers load it in their
+     * lanes. */
+    atomic_uint plans;
+    atomic_uint reader_settings; /* db_settings_shared of the published view */
+};
+
+static inline struct db_files *db_files_of(struct db *d, unsigned set)
+{
+    return set == DB_SET_MAIN ? &d->files : &d->keys.files;
+}
+
+/* Publish a state: the entry e is the last one of its transaction. */
+void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
+                     const struct db_replicated *state, const struct wire_delta *delta);
+/* The entry is applied. complete: it is not within a series. */
+void db_view_advance(struct db *d, const struct db_entry *e, bool complete);
+/* Apply an entry that needs no file. Returns false if it is another one. */
+bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd);
+/* Adds a line for db_config.capture. events: JSON objects with commas between them. */
+void db_view_capture(struct db *d, uint64_t index, struct slice events);
+void db_view_report(struct db *d); /* updates view.reported; the caller does not hold the mutex */
+/* entry/db_checkpoint.c: keep the WALs short. The writer has no transaction, and no series is
+ * incomplete. Returns 0, ERR_IO, ERR_CORRUPT. */
+int db_checkpoint(struct db *d);
+void db_checkpoint_all(struct db *d); /* before the close: the file alone has the published view */
+void db_checkpoint_close(struct db_files *f);
+/* entry/db_delta_apply.c. Returns as db_apply; after an error nothing has changed. */
+int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_delta *delta,
+                   struct err_text *why);
+void db_series_drop(struct db *d); /* no effect if there is none */
+
+struct db_reader {
+    struct db *db;
+    sqlite3 *conn;
+    struct db_authorizer authorizer;
+    struct db_session session;
+    struct db_stmts stmts;
+    struct db_params params;
+    uint64_t queries;
+    unsigned plans; /* of the database, when conn was opened */
+    bool holds;     /* the snapshot of db_query.seen is open */
+    /* the current query */
+    struct db_query query;
+    struct wire_cmd cmd;
+    struct db_run run;
+    struct db_results results;
+    bool under_way;
+    bool interrupted;           /* because *query.canceled was set */
+    bool in_text;               /* paused within a text, not between two */
+    uint64_t paused_ns;         /* start of the pause */
+    struct db_exec_context now; /* saved from the last thread that ran the query */
+    struct db_query_counts counts;
+};
+
+/* ---- loads (entry/db_load_entry.c, db_replace.c) -------------------------------------------- */
+
+/* db.c: open and close files and replicated state. Other fields of *d are unchanged. db_disconnect
+ * may be called repeatedly. */
+int db_connect(struct db *d, const struct db_source *source, struct err_text *why);
+void db_disconnect(struct db *d);
+/* The header of a SQLite file (https://sqlite.org/fileformat2.html §1.3). */
+enum { DB_HEAD_BYTES = 100 };
+struct db_head {
+    uint32_t page_bytes, page_count;     /* page_count: computed from the file size */
+    uint8_t write_version, read_version; /* 1: rollback journal; 2: WAL */
+    uint32_t encoding, freelist_count;
+};
+/* Returns NULL, or the reason why the file cannot be loaded. */
+const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
+                         struct db_head *out);
+
+/* Apply an entry of a load, and set e->refused. An installation that is not refused fills *head,
+ * and db_replace must follow. Both return 0 or a system error. */
+int db_load_entry_apply(struct db *d, struct db_entry *e, const struct wire_cmd *cmd,
+                        struct db_head *head);
+int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd,
+               const struct db_head *head, struct err_text *why);
+
+/* ---- a file beside the database (db_import.c) ------------------------------------------------ */
+
+struct db_import_file {
+    struct db_files files, target; /* target: of VACUUM INTO */
+    sqlite3 *conn;
+};
+/* Open or create the file. The caller closes *out, also after a failure. */
+int db_import_open(struct env *e, const char *path, struct db_import_file **out,
+                   struct err_text *why);
+void db_import_close(struct db_import_file *i); /* i may be NULL */
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+struct db_pin { /* db_pages.c: one file at one point in time */
+    struct db_files *files;
+    sqlite3 *conn; /* holds a read transaction */
+    uint32_t page_count;
+    uint32_t frames;       /* WAL frames visible to the pin; 0: all pages are in the main file */
+    uint32_t first;        /* first frame that is not in the main file */
+    bool exact;            /* no checkpoint stops before the last visible frame */
+    uint32_t given;        /* progress of db_pin_pages */
+    uint32_t *frame_of;    /* NULL, or the last frame of each page; 0: in the main file */
+    struct db_dirty dirty; /* pages changed between the last snapshot and this one */
+};
+/* The caller holds the mutex of the view, because the position is read from the WAL index, not from
+ * the connection. */
+int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
+                struct err_text *why);
+/* Like db_pin_hold; also moves the set of changed pages to the pin. ERR_BUSY: the database is live
+ * and the pin is not exact. */
+int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
+                struct err_text *why);
+/* Read one page, up to p->page_count. Returns 0; ERR_CORRUPT; ERR_*. */
+int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page);
+int db_pin_pages(struct db_pin *p, uint32_t known_count,
+                 int (*page)(void *ctx, uint32_t number, const void *bytes), void *ctx);
+/* Returns 0 if no reader needs the main file for a page that is in a frame up to p->frames;
+ * ERR_BUSY if a reader does. */
+int db_pin_clear(struct db_pin *p, const struct db_config *config);
+/* Run one checkpoint. Returns 0: the main file has all pages of the pin, except those that changed
+ * again; ERR_BUSY. */
+int db_pin_copy(struct db_pin *p, const struct db_config *config);
+void db_pin_release(struct db_pin *p, bool kept); /* also for a pin that failed */
+
+/* ---- backups --------------------------------------------------------------------------------- */
+
+struct db_backup_pages { /* db_backup_pages.c: all pages of a pin, in order */
+    struct db_pin *pin;  /* borrowed */
+    bool delete_mode;    /* set journal mode DELETE in the header */
+    uint32_t next;       /* next page to append */
+};
+/* Append pages until out contains `bytes` bytes. Returns DB_MORE; 0: complete; ERR_*. */
+int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes);
+
+/* db_dump_value.c: one value of a row as SQL. Errors are stored in out->failed. */
+struct db_dump_value {
+    struct slice rest; /* of a large value: call db_dump_value_continue until it is empty */
+    bool hex, cast;
+};
+void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out);
+void db_dump_value_continue(struct db_dump_value *v, struct buf *out);
+
+/* db_dump.c: the database as SQL text, from a connection that holds a read transaction. */
+struct db_dump;
+/* tables: copied; none: all tables. Returns NULL if out of memory. */
+struct db_dump *db_dump_new(sqlite3 *conn, const struct db_config *config,
+                            const struct slice *tables, uint32_t table_count);
+void db_dump_free(struct db_dump *d); /* may be NULL */
+/* Like db_backup_pages_step. ERR_SQL: why has the error message of SQLite. */
+int db_dump_step(struct db_dump *d, struct buf *out, size_t bytes, struct err_text *why);
+
+/* db_backup_vacuum.c: a vacuumed copy in an env file, which is removed at the end. */
+struct db_vacuum;
+struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path, const atomic_bool *canceled);
+void db_backup_vacuum_free(struct db_vacuum *v); /* may be NULL */
+int db_backup_vacuum_step(struct db_vacuum *v, struct buf *out, size_t bytes, struct err_text *why);
+
+/* db_snapshot.c */
+bool db_wal_has_free_tail(struct db *d);
+/* The replicated state that a snapshot stores in addition to the pages. */
+enum { DB_STATE_BYTES = 4 + DB_REPLICATED_BYTES + 64 };
+void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out[DB_STATE_BYTES]);
+/* Create or adopt the main files, and set the published view. source NULL: empty ones. */
+int db_source_fill(struct db *d, const struct db_source *source, struct err_text *why);
+
+#endif

@@ -1,0 +1,284 @@
+/* db_sql_int.h — private declarations of src/storage/db/sql: connections, and the execution of SQL
+ * on them. Included by db_int.h. */
+#ifndef RQ_DB_SQL_INT_H
+#define RQ_DB_SQL_INT_H
+
+#include "db_files_int.h"
+#include <rq/db.h>
+#include <rq/limits.h>
+#include <rq/sql.h>
+#include <rq/util/assert.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+#include <rq/util/prng.h>
+#include <sqlite3.h>
+#include <stdio.h>
+
+/* ---- current statement of this thread (vfs/db_exec_context.c) ------------------------------- */
+
+struct db_exec_context {
+    bool writer;
+    int64_t wall_ns;    /* the clock of SQL functions */
+    struct prng chance; /* private: see db_context_random */
+    bool seeded;        /* private: chance was initialised with seed */
+    uint64_t seed;
+    int machine_rc;       /* first ERR_* of the VFS or the allocator since the statement started */
+    const char *refused;  /* reason for a denial by the authorizer; static text */
+    struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */
+    /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
+    uint32_t page_reads_max, page_reads;
+};
+struct db_exec_context *db_exec_context(void);
+void db_context_query(int64_t wall_ns, uint64_t seed); /* before a job uses SQLite */
+void db_context_write(int64_t wall_ns, uint64_t seed); /* the same for the writer */
+void db_context_seed(int64_t wall_ns, uint64_t seed);  /* changes only these two */
+void db_context_statement(void);                       /* before each statement */
+void db_context_idle(void);
+struct prng *db_context_random(void);
+int db_context_failed(int rc); /* records a system error; returns rc */
+/* Register random() and randomblob(), which use db_context_random. Returns a SQLite code. */
+int db_functions_install(sqlite3 *conn);
+
+/* ---- connections (db_conn.c, db_extensions.c, db_hash.c) ------------------------------------ */
+
+enum db_conn_kind {
+    DB_CONN_READER,
+    /* A reader that parses the schema as the writer does. SQLite skips CHECK constraints in a file
+     * that is opened read-only. */
+    DB_CONN_CHECKING,
+    DB_CONN_WRITER,
+};
+/* The caller closes *out, also after a failure. */
+int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
+                 sqlite3 **out, struct err_text *why);
+/* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
+int db_extensions_install(sqlite3 *conn, struct err_text *why) MUST_USE;
+/* Execute internal SQL. Every failure is a system error. */
+int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
+int db_machine_code(int sqlite_rc); /* ERR_* for a SQLite code of internal SQL */
+enum db_check_kind { DB_CHECK_ALL, DB_CHECK_WITHOUT_ORDER /* of indexes and primary keys */ };
+/* Run SQLite's integrity check, like db_integrity_check. */
+int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why);
+
+/* ---- authorizer (db_authorizer.c) ------------------------------------------------------------ */
+
+enum db_authorizer_mode {
+    DB_AUTHORIZER_WRITER,
+    DB_AUTHORIZER_READER, /* no changes */
+    DB_AUTHORIZER_OFF,    /* internal SQL */
+};
+struct db_authorizer {
+    sqlite3 *conn;
+    enum db_authorizer_mode mode;
+    bool own_settings; /* READER: PRAGMAs of struct db_session take effect */
+    bool vacuum;       /* the statement being prepared or run is VACUUM */
+    /* The mode that PRAGMA auto_vacuum set for the next VACUUM, plus one; 0: not set. SQLite stores
+     * it in the connection and does not report it. */
+    uint8_t auto_vacuum;
+    /* What the statements have done since the owner cleared these fields. */
+    bool temporary; /* created a temporary object */
+    bool settings;  /* set a PRAGMA of struct db_session */
+    /* Properties of the statement being prepared, including triggers and foreign key actions: */
+    bool statistics; /* it changes sqlite_stat1 */
+    bool triggers;   /* it uses triggers or views */
+    bool changes;    /* it calls changes() */
+};
+void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
+/* Like db_exec, on the connection of this authorizer, which does not check the statements. */
+int db_exec_internal(struct db_authorizer *g, const char *sql, struct err_text *why);
+/* Like db_exec_internal, for one statement; gets the first column of its first row, if any. */
+int db_query_integer(struct db_authorizer *g, const char *sql, int *out);
+
+/* db_pragma.c: SQLITE_OK: SQLite executes it. SQLITE_IGNORE: no effect, no rows. SQLITE_DENY: an
+ * error, *refusal is its text (static). value: NULL: none. */
+int db_pragma(struct db_authorizer *g, const char *name, const char *value, const char **refusal);
+/* Returns true if the result of this PRAGMA follows from the content of the database. */
+bool db_pragma_shows_content(const struct sql_pragma *p);
+/* Returns true if the text contains the lower-case word in any case, also within other tokens. */
+bool db_text_contains(struct slice text, const char *word);
+/* Returns true if this PRAGMA has the same result on a read connection as on the writer. */
+bool db_pragma_reads(const struct sql_pragma *p, bool own_settings);
+
+/* ---- state of a connection (db_session.c) --------------------------------------------------- */
+
+enum { DB_SETTING_FOREIGN_KEYS = 1 }; /* one of the bits of the settings */
+struct db_session {
+    struct db_authorizer *authorizer;
+    uint32_t settings; /* those of the connection now */
+    int64_t changes;
+    uint64_t total_shift; /* from the total of SQLite to that of the client */
+    bool triggers;        /* the running statement has triggers */
+};
+/* Call it for a new connection, after db_authorizer_install. All return 0 or a system error. */
+int db_session_open(struct db_session *s, struct db_authorizer *g);
+/* Give the connection the settings and counters of a client. */
+int db_session_enter(struct db_session *s, const struct wire_session *client);
+/* Give SQLite itself the client's changes(), which a trigger reads until one of its statements has
+ * ended. Takes as long as to update that many rows. Returns SQLite's result code. */
+int db_session_changes_restore(struct db_session *s);
+/* Store its counters in *client, and its settings if a PRAGMA may have changed them. */
+int db_session_leave(struct db_session *s, struct wire_session *client);
+/* Set the PRAGMAs of a connection that differ between `from` and `to`; 0 is SQLite's default. */
+int db_settings_apply(sqlite3 *conn, uint32_t from, uint32_t to);
+
+/* ---- statements (db_stmt.c) ------------------------------------------------------------------ */
+
+/* Up to this length, a text with several statements is prepared and looked up as a whole. */
+enum { DB_SHORT_TEXT_BYTES = 1024 };
+
+struct db_stmt {
+    struct list link; /* LRU: newest last */
+    struct db_stmt *bucket_next;
+    uint64_t hash;
+    sqlite3_stmt *stmt;
+    bool read_only, is_explain, is_dml, is_pragma;
+    bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
+    bool statistics; /* changes rows of sqlite_stat1 */
+    bool triggers, calls_changes;
+    int param_count, column_count;
+    bool cached;
+    size_t sql_len;
+    char sql[];
+};
+struct db_stmts {
+    struct list lru;
+    struct db_stmt **buckets;
+    uint32_t bucket_count, count, max;
+    uint64_t prepared, hits;
+};
+int db_stmts_init(struct db_stmts *c, uint32_t max);
+void db_stmts_fini(struct db_stmts *c);
+void db_stmts_clear(struct db_stmts *c); /* after a schema change: the statements are stale */
+uint64_t db_stmts_hash(struct slice sql);
+/* Returns the cached `plain` statement for the complete text, or NULL. */
+struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql);
+void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most recently used */
+/* Prepare the first statement of sql. *tail is the remaining text. *out is NULL for comments and
+ * blanks. The statement is cached if it is the complete text, and neither a PRAGMA nor of class
+ * ALONE. Returns a SQLite code. */
+int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
+                     struct slice *tail);
+void db_stmt_release(struct db_stmt *s); /* reset and unbind; finalised unless cached */
+
+/* ---- parameters (db_bind.c) ------------------------------------------------------------------ */
+
+struct db_params {
+    struct wire_param *at;
+    uint32_t count, cap;
+};
+/* Returns 0, ERR_NOMEM, ERR_PROTOCOL. */
+int db_params_read(struct db_params *p, struct wire_cmd *c, uint32_t count);
+/* Bind the parameters starting at `from`. Returns false with the error in text. */
+bool db_bind(struct db_stmt *s, const struct db_params *p, uint32_t from, char *text,
+             size_t text_cap);
+
+/* ---- statements of dumps (db_dump_statement.c) ----------------------------------------------- */
+
+/* SQLite creates sqlite_sequence with the first AUTOINCREMENT table, and never drops it. */
+#define DB_SEQUENCE_CREATE_SQL                                                                     \
+    "CREATE TABLE \"rqlited sequence\"(i INTEGER PRIMARY KEY AUTOINCREMENT);\n"                    \
+    "DROP TABLE \"rqlited sequence\";\n"
+enum db_dump_action { DB_DUMP_RUN, DB_DUMP_DONE, DB_DUMP_FAIL };
+/* Decide about the first statement of sql. RUN: the caller executes it. DONE: it was handled, and
+ * may have changed the schema. FAIL: why has the error; nothing was changed. */
+enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
+                                      struct err_text *why);
+/* Call it after the statement could not be prepared. If that is because of the value Inf, returns a
+ * corrected copy, which the caller frees with sqlite3_free. Otherwise returns NULL. */
+char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement);
+
+/* ---- one SQL text (db_run.c) ----------------------------------------------------------------- */
+
+enum db_run_mode { DB_RUN_EXECUTE, DB_RUN_REQUEST, DB_RUN_QUERY };
+struct db_run_at { /* position in the text */
+    struct slice rest;
+    uint32_t from;        /* parameters used by the statements before */
+    bool ran;             /* there was a statement */
+    struct db_stmt *stmt; /* the running statement; NULL: between two statements */
+    bool rows, report,
+        reported; /* it returns rows; a sink receives them; the sink has the columns */
+    bool last, sink_stopped;
+    bool paused;
+    bool was_in_transaction;
+    bool half_done; /* a failed statement may have left some of its changes */
+    int rc;         /* SQLite code of its last step */
+    uint64_t row_count;
+    int64_t total_before; /* total_changes() when the statement began */
+    uint64_t began_ns;
+};
+struct db_run {
+    sqlite3 *conn;
+    struct db_stmts *stmts;
+    struct db_authorizer *authorizer;
+    struct env *env;
+    enum db_run_mode mode;
+    bool qualify;
+    bool tables;          /* the sink needs the table names of the columns */
+    struct db_sink *sink; /* NULL: results are discarded */
+    uint64_t deadline_ns;
+    const char *timeout_text;
+    struct db_session *session; /* NULL: SQLite's own counters are used */
+    struct db_capture *capture; /* NULL: a read, or changes are not captured */
+    bool *schema_touched;       /* set after a statement that is not plain; may be NULL */
+    bool *plans_changed;        /* set after a change of anything but rows of users; may be NULL */
+    bool in_transaction;        /* stop if the enclosing transaction ends */
+    bool stopped;               /* it has ended */
+    bool as_autocommit;         /* also stop if a failed statement may not have been undone */
+    bool dump;                  /* statements that only dumps contain are accepted */
+    struct err_text *failure;   /* receives the first error, if it is empty; may be NULL */
+    struct db_params params;
+    bool (*pause)(void *ctx); /* reads only: see struct db_query */
+    void *pause_ctx;
+    struct db_run_at at;
+};
+/* Run all statements of the text. *ok: all succeeded; otherwise the sink has the error. Returns 0,
+ * a system error, or DB_MORE: r->pause returned true; continue with db_run_resume. */
+int db_run_text(struct db_run *r, struct slice sql, bool *ok);
+/* Gives the sink an error instead of executing a text. */
+void db_run_refuse(const struct db_run *r, const char *text);
+/* Returns NULL, or why the text cannot be part of a transaction that this module has begun. */
+const char *db_run_refusal_in_transaction(struct slice sql);
+/* Prepares the first statement of sql and gives the sink its description, or the error. */
+int db_run_describe(struct db_run *r, struct slice sql, bool *ok);
+/* Gives the sink SQLite's result code and counters. sink: may be NULL. counts: the statement
+ * changed rows. */
+void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, bool counts);
+/* paused_ns: duration of the pause. */
+int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok);
+void db_run_end(struct db_run *r);        /* abandons a paused run */
+bool db_run_late(const struct db_run *r); /* true: the deadline has passed */
+
+/* ---- results of the reads of a transaction (db_results.c) ----------------------------------- */
+
+struct db_results {
+    struct db_sink sink;    /* must be the first field */
+    struct db_sink *client; /* also receives the results; may be NULL */
+    struct wire_results *seen;
+    bool counts;      /* the results of this text do not depend on the node */
+    bool client_full; /* the client accepts no more rows of this statement */
+};
+/* Returns a sink that adds results to *seen, which is borrowed while the sink is used. */
+struct db_sink *db_results_begin(struct db_results *r, struct wire_results *seen,
+                                 struct db_sink *client);
+/* Call it before each text. Sets the clock and the random numbers of the thread. */
+void db_results_next(struct db_results *r, struct slice sql);
+
+/* ---- captured rows (db_capture.c) ----------------------------------------------------------- */
+
+struct db_capture *db_capture_create(struct db *d); /* NULL: out of memory */
+void db_capture_destroy(struct db_capture *c);
+void db_capture_install(struct db_capture *c); /* on a new connection of the writer */
+/* Returns the events since the last entry, each followed by a comma; borrowed until the next call
+ * of this file. *failed: memory was short, so some are missing. */
+struct slice db_capture_events(const struct db_capture *c, bool *failed);
+/* Keeps only the first len bytes of them, as committed. The writer has no transaction. */
+void db_capture_truncate(struct db_capture *c, size_t len);
+/* Call them before and after a statement of a client is stepped. */
+void db_capture_statement_begin(struct db_capture *c);
+void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, bool ok);
+/* Call it after a successful statement that may have changed transactions or savepoints. */
+void db_capture_control(struct db_capture *c, sqlite3_stmt *s);
+/* Returns true if the name ends like that of a table in which FTS or R-Tree store their data. */
+bool db_table_has_shadow_suffix(const char *table);
+
+#endif

@@ -1,0 +1,203 @@
+/* db_write_int.h — private declarations of src/storage/db/write: the writer of the leader. Included
+ * by db_int.h.
+ *
+ *   db_write ─► db_batch.c ─► db_request.c, for each write ─► SQLite commits to the tip
+ *   db_write_entry ─► db_delta_make.c ─► the entry, and a mark for its publication */
+#ifndef RQ_DB_WRITE_INT_H
+#define RQ_DB_WRITE_INT_H
+
+/* ---- recorded outcomes (db_outcome.c) -------------------------------------------------------- */
+
+struct db_outcome_record {
+    struct db_sink sink;    /* must be the first field */
+    struct db_sink *client; /* also receives the results */
+    bool qualify;           /* the client requested "table.column" */
+    bool client_full;       /* the client accepts no more rows of this statement */
+    enum db_note note;      /* of the next request error; 0: none */
+    struct buf bytes;
+};
+void db_outcome_init(struct db_outcome_record *r);
+void db_outcome_fini(struct db_outcome_record *r);
+/* Returns the sink for one request. Run the request with db_run.tables set. */
+struct db_sink *db_outcome_begin(struct db_outcome_record *r, struct db_sink *client, bool qualify);
+/* Get the recorded outcome, which is borrowed until the next begin. Returns 0, ERR_NOMEM. */
+int db_outcome_end(struct db_outcome_record *r, struct slice *outcome);
+/* Send the outcome of entry `index` to a sink. Returns 0; ERR_CORRUPT: invalid outcome;
+ * ERR_NOMEM. */
+int db_outcome_replay(struct slice outcome, uint64_t index, struct db_sink *client, bool qualify);
+
+/* ---- idempotency keys (db_idempotency_keys.c, db_idempotency.c) ----------------------------- */
+
+enum db_keys_sql {
+    DB_KEYS_BEGIN,
+    DB_KEYS_COMMIT,
+    DB_KEYS_FIND,
+    DB_KEYS_PUT,
+    DB_KEYS_OLDEST,
+    DB_KEYS_DROP,
+    DB_KEYS_SQL_COUNT
+};
+struct db_idempotency_keys {
+    struct db_files files;
+    sqlite3 *conn; /* opened for the first key; closed with the writer */
+    sqlite3_stmt *sql[DB_KEYS_SQL_COUNT];
+    struct db_keys_sum *sum; /* of the tip */
+    struct db_keys_limit {   /* tests make them small */
+        uint64_t count, bytes;
+        int64_t age_ns;
+    } limit;
+};
+struct db_key {
+    bool known;
+    uint64_t row;   /* not 0 without `known`: expired, but still in the file */
+    uint64_t index; /* of its entry */
+    uint64_t print; /* fingerprint of the request */
+    uint64_t bytes; /* of the outcome */
+};
+/* The int functions return 0 or a system error. */
+int db_idempotency_keys_open(struct db_idempotency_keys *k, const struct db_config *config);
+void db_idempotency_keys_close(struct db_idempotency_keys *k);
+/* Run one of the statements that return no rows. */
+int db_idempotency_keys_run(struct db_idempotency_keys *k, enum db_keys_sql which);
+/* Find a key at the time wall_ns. outcome is filled if the key is known; it may be NULL. */
+int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
+                             struct db_key *found, struct buf *outcome);
+/* Store seen->index and seen->print. seen->row: the file may contain the expired key. */
+int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
+                            const struct db_key *seen, struct slice outcome);
+
+/* Look up the key of a write. If found->known, its sink has received the first outcome, or the
+ * error that the key belongs to another request. Otherwise execute the write with *sink. */
+int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
+                         struct db_key *found, struct db_sink **sink);
+/* Keep the outcome that *sink received until the index of its entry is known. */
+int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
+bool db_idempotency_is_pending(const struct db *d, struct slice key);
+int db_idempotency_store(struct db *d, uint64_t index); /* all pending ones */
+
+/* ---- the writer (db_writer.c) --------------------------------------------------------------- */
+
+enum db_control {
+    DB_BEGIN,
+    DB_COMMIT,
+    DB_ROLLBACK,
+    DB_SAVEPOINT,
+    DB_RELEASE,
+    DB_ROLLBACK_TO,
+    DB_CONTROL_COUNT
+};
+/* In the state of the tip: the index of the entry that is made next. */
+#define DB_NEXT_ENTRY UINT64_MAX
+
+/* All that writes change, as of a moment without a transaction. */
+struct db_undo {
+    struct db_position at[DB_SET_LOAD];
+    struct db_replicated state;
+    struct db_counters counters;
+    size_t keys_len, events_len;
+};
+enum db_writer_step {
+    DB_WRITER_IDLE,
+    DB_WRITER_HELD,   /* a client's transaction is open between two calls */
+    DB_WRITER_ENTRY,  /* db_write_entry is next */
+    DB_WRITER_SERIES, /* … and has made entries of these writes before */
+};
+/* The changed pages of one file, while entries are made. */
+struct db_changed {
+    uint64_t *pages; /* number << 32 | last frame; ascending */
+    uint32_t count, next;
+    struct db_outer_cell *outer_cells; /* db_neighbors.c; NULL: not read */
+    bool differs;                      /* a page has other bytes than before */
+};
+void db_changed_reset(struct db_changed *c);
+/* Set the neighbors of p, which has none yet. old, now: its content in `base` and on the tip.
+ * Returns 0 or a system error. */
+int db_neighbors_find(struct db_files *f, struct db_position base, struct db_changed *c,
+                      const uint8_t *old, const uint8_t *now, struct wire_page *p);
+
+struct db_writer {
+    uint64_t term; /* of the writes on the tip; 0: none */
+    enum db_writer_step step;
+    struct db_replicated state; /* of the tip */
+    struct db_undo base;        /* the tip after the last complete entry */
+    struct db_undo held;        /* HELD: before the transaction */
+    sqlite3 *conn;              /* NULL: closed; the next write opens it */
+    struct db_authorizer authorizer;
+    struct db_session session;
+    struct db_stmts stmts;
+    sqlite3_stmt *control[DB_CONTROL_COUNT];
+    struct db_params params;
+    bool schema_touched; /* a statement that is not plain ran in this transaction */
+    enum {
+        DB_DEFERRED_UNKNOWN,
+        DB_DEFERRED_NONE,
+        DB_DEFERRED_SOME
+    } deferred_keys;   /* of the schema */
+    uint64_t cache_ns; /* when the page cache was emptied */
+    struct db_limit limit;
+    int64_t heap_bytes; /* HELD: what the earlier steps have allocated and not freed */
+    int limit_rc;       /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */
+    struct db_outcome_record record;
+    /* For the next entry. */
+    int64_t wall_ns;
+    bool shared, maintenance; /* it has several requests; only maintenance */
+    struct buf keys, commands;
+    uint32_t command_count;
+    struct db_changed changed;
+};
+
+void db_writer_init(struct db_writer *w);
+void db_writer_fini(struct db_writer *w);
+/* Open the connection unless it is open. Returns 0; ERR_SQL with why; a system error. */
+int db_writer_open(struct db *d, struct err_text *why);
+void db_writer_close(struct db *d); /* rolls back; no effect if it is closed */
+/* Start to write in a term. Nothing is unpublished. */
+void db_writer_begin(struct db *d, uint64_t term);
+/* Take back all that is unpublished, and close the connection. */
+void db_writer_end(struct db *d);
+void db_writer_entry_reset(struct db *d); /* discards what was kept for the next entry */
+void db_undo_save(struct db *d, struct db_undo *u);
+/* Take back all writes since then, whether or not SQLite has committed them. */
+void db_undo_restore(struct db *d, const struct db_undo *u);
+/* Run a control statement. Returns 0 if it succeeded, or if SQLite refused it with the code
+ * *refused; otherwise a system error. refused NULL: a refusal is also an error. */
+int db_control(struct db *d, enum db_control which, int *refused);
+int db_roll_back(struct db *d); /* any open transaction */
+/* Returns the settings for a write of this client. */
+uint32_t db_writer_settings(const struct db *d, const struct wire_session *client);
+
+/* db_limit.c */
+enum { DB_PROGRESS_STEPS = 1000 }; /* between two checks of the limit */
+void db_limit_install(struct db *d);
+void db_limit_room(struct db *d); /* before a batch or a transaction: the space for its pages */
+void db_limit_set(struct db *d, const struct db_limit *limit); /* also limits memory; NULL: none */
+bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */
+
+/* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. Returns 0 or a
+ * system error. */
+int db_reindex(struct db *d, struct err_text *why);
+
+/* ---- one write (db_request.c, db_cond.c, db_maintenance.c) ---------------------------------- */
+
+enum db_place {
+    DB_ALONE,    /* in autocommit mode */
+    DB_IN_GROUP, /* in a transaction with other writes, with the results of autocommit mode */
+    DB_IN_HELD,  /* in the transaction of its client */
+};
+/* Execute a write. *stopped: it has ended the enclosing transaction, or in a group it may have
+ * other results than alone. Returns 0, or an error of db_write; then the caller takes its changes
+ * back. */
+int db_request_run(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
+                   enum db_place place, bool *stopped);
+/* Commit the transaction of a client, if *open. It stays open if SQLite refuses that, or if the key
+ * belongs to another request; the sink then has the error. */
+int db_request_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd, bool *open);
+
+/* Evaluate the condition with the connection of `run`. If it is not met, run->sink has the request
+ * error. Returns 0 or a system error. */
+int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_run *run, bool *met);
+
+int db_maintenance_begin(struct db *d); /* both return 0 or a system error */
+int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns);
+
+#endif
