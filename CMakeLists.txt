@@ -118,7 +118,7 @@ rq_module(tls DIR src/env/tls DEPS rq_env rq_util PkgConfig::OPENSSL) # not belo
 rq_module(env_uv DIR src/env/uv DEPS rq_env rq_util PkgConfig::UV PkgConfig::URING Threads::Threads)
 rq_module(libcurl DIR src/env/libcurl DEPS rq_util Threads::Threads dl)
 target_include_directories(rq_libcurl SYSTEM PUBLIC ${CURL_INCLUDE_DIRS})
-rq_module(disco DIR src/service/cluster/disco DEPS rq_env rq_http rq_util rq_libcurl PkgConfig::CARES PkgConfig::CJSON PkgConfig::OPENSSL)
+rq_module(disco DIR src/service/cluster/disco DEPS rq_env rq_http rq_util rq_host_file rq_libcurl PkgConfig::CARES PkgConfig::CJSON PkgConfig::OPENSSL)
 rq_module(objstore DIR src/service/backup/objstore DEPS rq_env rq_http rq_json rq_util rq_libcurl PkgConfig::OPENSSL)
 rq_module(otlp DIR src/service/telemetry/otlp DEPS rq_env rq_http rq_json rq_util rq_libcurl)
 rq_module(unpack DIR src/service/extensions/unpack DEPS rq_util PkgConfig::ZLIB)

@@ -11,8 +11,6 @@ void width_locale_init(void);
 /* Remove the first character of text and return its code point; a byte that is no UTF-8 is returned
  * as U+FFFD. text->len >= 1. */
 uint32_t width_next_char(struct slice *text);
-/* No byte of text is outside of a UTF-8 sequence. */
-bool width_is_utf8(struct slice text);
 /* Columns of one character: 0 (combining), 1 or 2. Control characters: 0. */
 size_t width_of_char(uint32_t c);
 /* Columns of a text without line breaks. */

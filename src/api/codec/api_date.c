@@ -2,48 +2,18 @@
  * Proleptic Gregorian calendar, no leap seconds, no time zones except offsets. No side effects. */
 #include "api_int.h"
 
+#include <rq/util/date.h>
 #include <stdio.h>
 
-enum { DAY_S = 24 * 60 * 60 };
-
 struct datetime {
-    int64_t year;
-    unsigned month, day, hour, minute, second, nanos;
+    struct date date;
+    unsigned nanos;
     int offset_minutes;
 };
 
-static bool is_leap(int64_t year)
-{
-    return (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
-}
-
-static unsigned days_in_month(int64_t year, unsigned month)
-{
-    static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    return month == 2 && is_leap(year) ? 29 : days[month - 1];
-}
-
-/* Converts days since 1970-01-01 to a date. The year starts in March, so that the leap day is its
- * last day; an era is 400 years of 146097 days. */
-static void date_from_days(int64_t days, struct datetime *m)
-{
-    days += 719468; /* 0000-03-01 */
-    int64_t era = (days >= 0 ? days : days - 146096) / 146097;
-    unsigned day_of_era = (unsigned)(days - era * 146097);
-    unsigned year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
-    unsigned day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    unsigned month = (5 * day_of_year + 2) / 153; /* counted from March */
-    m->day = day_of_year - (153 * month + 2) / 5 + 1;
-    m->month = month < 10 ? month + 3 : month - 9;
-    m->year = era * 400 + year_of_era + (m->month <= 2);
-}
-
 static size_t datetime_text(const struct datetime *m, char *dst)
 {
-    int len = snprintf(dst, API_TIME_TEXT_MAX, "%04u-%02u-%02uT%02u:%02u:%02u",
-                       (unsigned)m->year % 10000U, m->month % 100, m->day % 100, m->hour % 100,
-                       m->minute % 100, m->second % 100);
+    int len = (int)strlen(date_text(m->date, dst));
     if (m->nanos != 0) {
         len += snprintf(dst + len, (size_t)(API_TIME_TEXT_MAX - len), ".%09u", m->nanos);
         while (dst[len - 1] == '0')
@@ -62,19 +32,8 @@ static size_t datetime_text(const struct datetime *m, char *dst)
 size_t api_time_text(int64_t seconds, uint32_t nanos, char *dst)
 {
     ASSERT(nanos < 1000000000);
-    int64_t days = seconds / DAY_S, rest = seconds % DAY_S;
-    if (rest < 0) {
-        rest += DAY_S;
-        days--;
-    }
-    if (days < -719528 || days > 2932896) /* 0000-01-01, 9999-12-31 */
-        return 0;
-    struct datetime m = {.hour = (unsigned)rest / 3600,
-                         .minute = (unsigned)rest / 60 % 60,
-                         .second = (unsigned)rest % 60,
-                         .nanos = nanos};
-    date_from_days(days, &m);
-    return datetime_text(&m, dst);
+    const struct datetime m = {.date = date_of_seconds(seconds), .nanos = nanos};
+    return date_is_valid(&m.date) ? datetime_text(&m, dst) : 0;
 }
 
 size_t api_time_wall_text(int64_t wall_ns, char *dst)
@@ -152,13 +111,13 @@ static bool clock_parse(struct cursor *c, struct datetime *m)
 {
     if (!cursor_take(c, 'T') && !cursor_take(c, ' '))
         return false;
-    if (!cursor_number(c, 1, 2, &m->hour) || !cursor_take(c, ':') ||
-        !cursor_number(c, 2, 2, &m->minute) || m->hour > 23 || m->minute > 59)
+    if (!cursor_number(c, 1, 2, &m->date.hour) || !cursor_take(c, ':') ||
+        !cursor_number(c, 2, 2, &m->date.minute) || m->date.hour > 23 || m->date.minute > 59)
         return false;
     if (!cursor_take(c, ':'))
         return true;
-    return cursor_number(c, 2, 2, &m->second) && m->second <= 59 && fraction_parse(c, m) &&
-           offset_parse(c, m);
+    return cursor_number(c, 2, 2, &m->date.second) && m->date.second <= 59 &&
+           fraction_parse(c, m) && offset_parse(c, m);
 }
 
 static bool datetime_parse(struct slice text, struct datetime *m)
@@ -168,11 +127,11 @@ static bool datetime_parse(struct slice text, struct datetime *m)
     struct cursor c = {text, 0};
     unsigned year = 0;
     if (!cursor_number(&c, 4, 4, &year) || !cursor_take(&c, '-') ||
-        !cursor_number(&c, 2, 2, &m->month) || !cursor_take(&c, '-') ||
-        !cursor_number(&c, 2, 2, &m->day))
+        !cursor_number(&c, 2, 2, &m->date.month) || !cursor_take(&c, '-') ||
+        !cursor_number(&c, 2, 2, &m->date.day))
         return false;
-    m->year = year;
-    if (m->month < 1 || m->month > 12 || m->day < 1 || m->day > days_in_month(m->year, m->month))
+    m->date.year = year;
+    if (!date_is_valid(&m->date))
         return false;
     return c.at == text.len || (clock_parse(&c, m) && c.at == text.len);
 }

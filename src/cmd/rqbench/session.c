@@ -5,9 +5,9 @@
 
 #include <rq/env_uv.h>
 #include <rq/host_file.h>
-#include <rq/json.h>
 #include <rq/tls.h>
 
+#include <rq/util/base64.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -36,19 +36,16 @@ struct session {
 /* Builds the Authorization header (RFC 7617). */
 static int authorization_build(struct session *s)
 {
-    struct json_writer w;
-    struct buf quoted;
+    struct buf encoded;
     if (!s->options->user)
         return 0;
-    buf_init(&quoted, sizeof(s->authorization) / 2);
-    json_writer_init(&w, &quoted, false, 0);
-    json_base64(&w, slice_str(s->options->user)); /* a JSON string; its quotes are removed */
-    const struct slice text = buf_slice(&quoted);
-    int rc = quoted.failed;
+    buf_init(&encoded, sizeof(s->authorization) / 2);
+    int rc = base64_append(&encoded, slice_str(s->options->user));
+    const struct slice text = buf_slice(&encoded);
     if (rc == 0)
         (void)snprintf(s->authorization, sizeof(s->authorization), "Authorization: Basic %.*s\r\n",
-                       (int)text.len - 2, (const char *)text.data + 1);
-    buf_fini(&quoted);
+                       (int)text.len, (const char *)text.data);
+    buf_fini(&encoded);
     return rc;
 }
 

@@ -5,11 +5,11 @@
 #include "settings.h"
 
 #include <rq/shell_text/statement.h>
-#include <rq/shell_text/width.h>
 #include <rq/sql.h>
 
 #include <errno.h>
 #include <limits.h>
+#include <rq/util/utf8.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -102,7 +102,7 @@ bool batch_add(struct session *s, struct slice sql)
     (void)buf_append_slice(&b->text, sql);
     (void)buf_append_str(&b->text, statement_is_terminated(sql) ? "\n" : "\n;\n");
     bool large = buf_len(&b->text) > MEMORY_BYTES_MAX;
-    b->load = b->load || large || !width_is_utf8(sql);
+    b->load = b->load || large || !utf8_valid(sql);
     b->has_params = b->has_params || params_are_used(&s->params, sql);
     bool checks = !changes_rows && sql.len < sizeof(b->check) && is_foreign_key_check(sql);
     b->has_reads = b->has_reads || b->check[0] != '\0' || (!checks && statement_returns_rows(sql));

@@ -9,9 +9,9 @@
 #include <rq/json.h>
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/statement.h>
-#include <rq/shell_text/width.h>
 #include <rq/sql.h>
 #include <rq/util/mem.h>
+#include <rq/util/utf8.h>
 #include <sqlite3.h>
 
 enum { ARENA_MAX_GB = 8 };
@@ -307,7 +307,7 @@ static bool has_invalid_token(struct slice sql)
     sql_tokens_init(&tokens, sql);
     for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
          t = sql_tokens_next(&tokens))
-        if (!width_is_utf8(t.text))
+        if (!utf8_valid(t.text))
             return true;
     return false;
 }
@@ -322,7 +322,7 @@ static void run_now(struct session *s, struct slice sql, enum statement_kind kin
         query_plan(s, sql, false);
     buf_reset(&s->last, 1 << 16);
     (void)buf_append_slice(&s->last, sql);
-    if (writes_alone && (s->settings.given || !width_is_utf8(sql))) {
+    if (writes_alone && (s->settings.given || !utf8_valid(sql))) {
         batch_begin(s, false);
         if (batch_add(s, sql))
             send_text(s, request);

@@ -5,6 +5,8 @@
  *   {"type":"blob","base64":"AP8"} (with and without padding) */
 #include "hrana_int.h"
 
+#include <rq/util/base64.h>
+
 /* Parses a decimal integer with an optional minus; the complete text must match. */
 static int integer_read(struct slice text, int64_t *out)
 {
@@ -24,38 +26,13 @@ static int integer_read(struct slice text, int64_t *out)
     return 0;
 }
 
-static int digit_of(uint8_t c)
-{
-    if (c >= 'A' && c <= 'Z')
-        return c - 'A';
-    if (c >= 'a' && c <= 'z')
-        return c - 'a' + 26;
-    if (c >= '0' && c <= '9')
-        return c - '0' + 52;
-    return c == '+' ? 62 : c == '/' ? 63 : -1;
-}
-
 static int base64_read(struct slice text, struct arena *arena, struct slice *out)
 {
-    while (text.len > 0 && text.data[text.len - 1] == '=')
-        text.len--;
-    if (text.len % 4 == 1)
-        return ERR_INVALID;
-    uint8_t *bytes = arena_alloc(arena, text.len / 4 * 3 + 3);
-    uint32_t bits = 0;
-    size_t len = 0;
-    if (!bytes)
-        return ERR_NOMEM;
-    for (size_t i = 0; i < text.len; i++) {
-        int digit = digit_of(text.data[i]);
-        if (digit < 0)
-            return ERR_INVALID;
-        bits = (bits << 6) | (uint32_t)digit;
-        if (i % 4 > 0) /* each digit except the first of four completes a byte */
-            bytes[len++] = (uint8_t)(bits >> (6 - 2 * (i % 4)));
-    }
-    *out = slice_of(bytes, len);
-    return 0;
+    size_t cap = text.len * 3 / 4 + 1;
+    uint8_t *bytes = arena_alloc(arena, cap);
+
+    *out = slice_of(bytes, 0);
+    return !bytes ? ERR_NOMEM : base64_decode(text, bytes, cap, &out->len) ? 0 : ERR_INVALID;
 }
 
 int hrana_value_read(const struct hrana_node *n, struct arena *arena, struct wire_param *out)

@@ -1,6 +1,8 @@
 /* http_reply.c — writes the heads of responses and requests. Errors are stored in the buffer. */
 #include "http_int.h"
 
+#include <rq/util/date.h>
+
 const char *http_status_text(int status)
 {
     static const struct {
@@ -114,31 +116,6 @@ void http_put_request(struct buf *out, const char *method, struct slice target, 
 
 /* ---- Date ------------------------------------------------------------------------------------ */
 
-struct civil {
-    int64_t year;
-    unsigned month; /* 1..12 */
-    unsigned day;   /* 1..31 */
-};
-
-/* Returns the proleptic Gregorian date of a day counted from 1970-01-01. Years begin in March here,
- * so that the leap day is the last day. 400 years have 146097 days. */
-static struct civil civil_from_days(int64_t days)
-{
-    int64_t shifted = days + 719468; /* days since 0000-03-01 */
-    int64_t era = (shifted >= 0 ? shifted : shifted - 146096) / 146097;
-    unsigned day_of_era = (unsigned)(shifted - era * 146097);
-    unsigned year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
-    unsigned day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    unsigned march_month = (5 * day_of_year + 2) / 153;
-    struct civil c;
-
-    c.day = day_of_year - (153 * march_month + 2) / 5 + 1;
-    c.month = march_month < 10 ? march_month + 3 : march_month - 9;
-    c.year = era * 400 + year_of_era + (c.month <= 2);
-    return c;
-}
-
 void http_put_date(struct buf *out, int64_t wall_ns)
 {
     static const char week_days[] = "ThuFriSatSunMonTueWed"; /* 1970-01-01 was a Thursday */
@@ -146,11 +123,10 @@ void http_put_date(struct buf *out, int64_t wall_ns)
     int64_t day_seconds = 86400;
     int64_t seconds = wall_ns / 1000000000 - (wall_ns % 1000000000 < 0);
     int64_t days = seconds / day_seconds - (seconds % day_seconds < 0);
-    unsigned in_day = (unsigned)(seconds - days * day_seconds);
-    struct civil c = civil_from_days(days);
+    const struct date c = date_of_seconds(seconds);
     size_t week_day = (size_t)(((days % 7) + 7) % 7);
 
     (void)buf_printf(out, "Date: %.3s, %02u %.3s %04u %02u:%02u:%02u GMT\r\n",
                      week_days + 3 * week_day, c.day, months + (size_t)3 * (c.month - 1),
-                     (unsigned)c.year, in_day / 3600, in_day / 60 % 60, in_day % 60);
+                     (unsigned)c.year, c.hour, c.minute, c.second);
 }

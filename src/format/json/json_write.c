@@ -7,6 +7,7 @@
 #include "json_int.h"
 
 #include <rq/util/assert.h>
+#include <rq/util/base64.h>
 #include <rq/util/decimal.h>
 #include <rq/util/endian.h>
 
@@ -340,33 +341,12 @@ void json_raw(struct json_writer *w, struct slice value)
     (void)buf_append_slice(w->out, value);
 }
 
-static void put_base64_group(uint8_t *p, const uint8_t *in, size_t len)
-{
-    static const char alphabet[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    uint32_t v = (uint32_t)in[0] << 16;
-    if (len > 1)
-        v |= (uint32_t)in[1] << 8;
-    if (len > 2)
-        v |= in[2];
-    p[0] = (uint8_t)alphabet[v >> 18];
-    p[1] = (uint8_t)alphabet[(v >> 12) & 63];
-    p[2] = (uint8_t)(len > 1 ? alphabet[(v >> 6) & 63] : '=');
-    p[3] = (uint8_t)(len > 2 ? alphabet[v & 63] : '=');
-}
-
 void json_base64(struct json_writer *w, struct slice bytes)
 {
     item_begin(w);
-    size_t text_len = 2 + (bytes.len + 2) / 3 * 4;
-    uint8_t *p = buf_reserve(w->out, text_len);
-    if (!p)
-        return;
-    *p++ = '"';
-    for (size_t i = 0; i < bytes.len; i += 3, p += 4)
-        put_base64_group(p, bytes.data + i, bytes.len - i);
-    *p = '"';
-    buf_commit(w->out, text_len);
+    (void)buf_append_byte(w->out, '"');
+    (void)base64_append(w->out, bytes);
+    (void)buf_append_byte(w->out, '"');
 }
 
 /* ---- cursor: each item is followed by a comma, and the last comma is removed ----------------- */

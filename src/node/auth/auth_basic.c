@@ -3,39 +3,7 @@
  * (RFC 6750). */
 #include "auth_int.h"
 
-static int digit_of(uint8_t c)
-{
-    if (c >= 'A' && c <= 'Z')
-        return c - 'A';
-    if (c >= 'a' && c <= 'z')
-        return c - 'a' + 26;
-    if (c >= '0' && c <= '9')
-        return c - '0' + 52;
-    return c == '+' ? 62 : c == '/' ? 63 : -1;
-}
-
-/* Decodes padded base64 (RFC 4648 §4) without other characters. Returns false if it is invalid or
- * longer than cap. */
-static bool base64_decode(struct slice in, char *dst, size_t cap, size_t *len)
-{
-    *len = 0;
-    if (in.len == 0 || in.len % 4 != 0)
-        return false;
-    size_t pad = in.data[in.len - 1] != '=' ? 0 : in.data[in.len - 2] != '=' ? 1 : 2;
-    size_t count = in.len - pad;
-    if (in.len / 4 * 3 - pad > cap)
-        return false;
-    uint32_t bits = 0;
-    for (size_t i = 0; i < count; i++) {
-        int digit = digit_of(in.data[i]);
-        if (digit < 0)
-            return false;
-        bits = (bits << 6) | (uint32_t)digit;
-        if (i % 4 > 0) /* each digit except the first of four completes a byte */
-            dst[(*len)++] = (char)(bits >> (6 - 2 * (i % 4)));
-    }
-    return true;
-}
+#include <rq/util/base64.h>
 
 /* scheme: in lower case, with a trailing space. */
 static bool scheme_is(struct slice value, const char *scheme)
@@ -59,8 +27,9 @@ void auth_basic_parse(struct slice value, struct auth_basic *out)
         len = value.len - 7;
         memcpy(out->text, value.data + 7, len);
     } else if (!scheme_is(value, "basic ") ||
-               !base64_decode(slice_of(value.data + 6, value.len - 6), out->text, sizeof(out->text),
-                              &len)) {
+               (value.len - 6) % 4 != 0 /* the padding is required */ ||
+               !base64_decode(slice_of(value.data + 6, value.len - 6), (uint8_t *)out->text,
+                              sizeof(out->text), &len)) {
         return;
     }
     if (memchr(out->text, 0, len))

@@ -26,9 +26,9 @@
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
 
+#include <rq/util/date.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum {
     PATH_BYTES = 1024,
@@ -672,11 +672,10 @@ void auto_backup_destroy(struct auto_backup *b)
 
 static void time_put(struct json_writer *w, int64_t wall_ns)
 {
-    char text[48] = "0001-01-01T00:00:00Z";
-    const time_t s = (time_t)(wall_ns / (int64_t)ENV_S_NS);
-    struct tm t;
-    if (wall_ns != 0 && gmtime_r(&s, &t))
-        (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", &t);
+    char text[48] = "0001-01-01T00:00:00Z", date[DATE_TEXT_MAX];
+    if (wall_ns != 0)
+        (void)snprintf(text, sizeof(text), "%sZ",
+                       date_text(date_of_seconds(wall_ns / (int64_t)ENV_S_NS), date));
     json_string_str(w, text);
 }
 

@@ -2,7 +2,7 @@
 #include <rq/shell_text/insert.h>
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
-#include <rq/shell_text/width.h>
+#include <rq/util/utf8.h>
 
 void insert_init(struct insert *i)
 {
@@ -55,7 +55,7 @@ static bool is_like_blob(struct slice text)
 
 int insert_text(struct insert *i, struct slice text)
 {
-    if (!width_is_utf8(text))
+    if (!utf8_valid(text))
         return ERR_INVALID;
     (void)buf_append_byte(&i->values, ',');
     if (!is_like_blob(text)) {

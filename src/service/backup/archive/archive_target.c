@@ -1,6 +1,7 @@
 /* archive_target.c — parses the target of a restore, and formats times (RFC 3339 §5.6). */
 #include "archive_int.h"
 
+#include <rq/util/date.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -13,10 +14,9 @@ uint64_t archive_ms(int64_t wall_ns)
 
 const char *archive_time_text(uint64_t ms, char out[ARCHIVE_TIME_MAX])
 {
-    const time_t s = (time_t)(ms / 1000);
-    struct tm t;
-    size_t len = gmtime_r(&s, &t) ? strftime(out, ARCHIVE_TIME_MAX, "%Y-%m-%dT%H:%M:%S", &t) : 0;
-    (void)snprintf(out + len, ARCHIVE_TIME_MAX - len, ".%03uZ", (unsigned)(ms % 1000));
+    char date[DATE_TEXT_MAX];
+    (void)snprintf(out, ARCHIVE_TIME_MAX, "%s.%03uZ",
+                   date_text(date_of_seconds((int64_t)(ms / 1000)), date), (unsigned)(ms % 1000));
     return out;
 }
 
@@ -36,21 +36,11 @@ static int pair(const char *text)
 
 static bool time_parse(const char *text, uint64_t *out)
 {
-    static const char form[] = "0000-00-00T00:00:00";
-    char again[ARCHIVE_TIME_MAX];
-    if (!has_form(text, form))
+    struct date date;
+    if (!date_parse(text, &date) || date.year < 1970)
         return false;
-    struct tm t = {.tm_year = pair(text) * 100 + pair(text + 2) - 1900,
-                   .tm_mon = pair(text + 5) - 1,
-                   .tm_mday = pair(text + 8),
-                   .tm_hour = pair(text + 11),
-                   .tm_min = pair(text + 14),
-                   .tm_sec = pair(text + 17)};
-    int64_t ms = (int64_t)timegm(&t) * 1000;
-    /* timegm accepts dates such as February 30. */
-    if (ms < 0 || strncmp(archive_time_text((uint64_t)ms, again), text, strlen(form)) != 0)
-        return false;
-    text += strlen(form);
+    int64_t ms = date_seconds(&date) * 1000;
+    text += DATE_TEXT_MAX - 1;
     if (has_form(text, ".0"))
         for (int64_t unit = 100; has_form(++text, "0"); unit /= 10)
             ms += unit * (*text - '0');

@@ -9,6 +9,7 @@
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <rq/json.h>
+#include <rq/util/base64.h>
 #include <stdio.h>
 
 enum {
@@ -31,15 +32,13 @@ static const char boundary[] = "rqlited-3c9d1f7a5e8b2046";
 /* base64url without padding (RFC 7515 §2) */
 static int base64url_put(struct buf *out, struct slice bytes)
 {
-    size_t len = (bytes.len + 2) / 3 * 4;
-    uint8_t *at = buf_reserve(out, len + 1);
-    if (!at)
+    size_t at = buf_len(out);
+
+    if (base64_append(out, bytes))
         return out->failed;
-    (void)EVP_EncodeBlock(at, bytes.data, (int)bytes.len);
-    size_t used = 0;
-    for (; used < len && at[used] != '='; used++)
-        at[used] = at[used] == '+' ? '-' : at[used] == '/' ? '_' : at[used];
-    buf_commit(out, used);
+    for (uint8_t *text = out->data + out->start; at < buf_len(out) && text[at] != '='; at++)
+        text[at] = text[at] == '+' ? '-' : text[at] == '/' ? '_' : text[at];
+    buf_truncate(out, at);
     return 0;
 }
 

@@ -3,6 +3,7 @@
 #include "objstore_int.h"
 
 #include <rq/json.h>
+#include <rq/util/date.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -177,47 +178,37 @@ void objstore_url_encode(struct buf *out, struct slice text, bool keep_slash)
 
 /* ---- times ----------------------------------------------------------------------------------- */
 
-static struct tm time_of(int64_t wall_ns)
+/* separator: between date and time. */
+static void digits_write(int64_t wall_ns, const char *separator, const char *end,
+                         char out[OBJSTORE_TIME_MAX])
 {
-    const time_t s = (time_t)(wall_ns / (int64_t)ENV_S_NS);
-    struct tm t;
-    memset(&t, 0, sizeof(t));
-    (void)gmtime_r(&s, &t);
-    return t;
+    const struct date d = date_of_seconds(wall_ns / (int64_t)ENV_S_NS);
+    (void)snprintf(out, OBJSTORE_TIME_MAX, "%04u%02u%02u%s%02u%02u%02u%s", (unsigned)d.year % 10000,
+                   d.month % 100, d.day % 100, separator, d.hour % 100, d.minute % 100,
+                   d.second % 100, end);
 }
 
 void objstore_time_text(int64_t wall_ns, char out[OBJSTORE_TIME_MAX])
 {
-    const struct tm t = time_of(wall_ns);
-    if (strftime(out, OBJSTORE_TIME_MAX, "%Y%m%dT%H%M%SZ", &t) == 0)
-        out[0] = '\0';
+    digits_write(wall_ns, "T", "Z", out);
 }
 
 int64_t objstore_time_parse(struct slice text)
 {
-    char copy[40];
-    struct tm t;
-    memset(&t, 0, sizeof(t));
-    if (text.len == 0 || text.len >= sizeof(copy))
-        return 0;
-    memcpy(copy, text.data, text.len);
-    copy[text.len] = '\0';
-    if (sscanf(copy, "%4d-%2d-%2dT%2d:%2d:%2d", &t.tm_year, &t.tm_mon, &t.tm_mday, &t.tm_hour,
-               &t.tm_min, &t.tm_sec) != 6)
-        return 0;
-    t.tm_year -= 1900;
-    t.tm_mon--;
-    return (int64_t)timegm(&t);
+    struct date d;
+    return text.len >= DATE_TEXT_MAX - 1 && date_parse((const char *)text.data, &d)
+               ? date_seconds(&d)
+               : 0;
 }
 
 void objstore_stamp(struct buf *out, const char *name, int64_t wall_ns)
 {
     const char *slash = strrchr(name, '/');
     const char *last = slash ? slash + 1 : name;
-    const struct tm t = time_of(wall_ns);
-    char stamp[32] = "";
+    char stamp[OBJSTORE_TIME_MAX] = "";
+    if (wall_ns != 0)
+        digits_write(wall_ns, "", "_", stamp);
     (void)buf_append(out, name, (size_t)(last - name));
-    if (wall_ns != 0 && strftime(stamp, sizeof(stamp), "%Y%m%d%H%M%S_", &t) > 0)
-        (void)buf_append_str(out, stamp);
+    (void)buf_append_str(out, stamp);
     (void)buf_append_str(out, last);
 }

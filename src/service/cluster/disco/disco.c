@@ -9,9 +9,9 @@
 
 #include <ares.h>
 #include <curl/curl.h>
+#include <rq/util/date.h>
 #include <stddef.h>
 #include <stdlib.h>
-#include <time.h>
 
 struct disco {
     struct env *env;
@@ -424,14 +424,10 @@ void disco_destroy(struct disco *d)
 
 static void status_time(cJSON *root, int64_t wall_ns)
 {
-    char text[64];
-    struct tm t;
-    const time_t s = (time_t)(wall_ns / (int64_t)ENV_S_NS);
-    if (wall_ns == 0 || !gmtime_r(&s, &t))
-        (void)snprintf(text, sizeof(text), "0001-01-01T00:00:00Z");
-    else
-        (void)snprintf(text, sizeof(text), "%04d-%02d-%02dT%02d:%02d:%02d.%09lldZ",
-                       t.tm_year + 1900, t.tm_mon + 1, t.tm_mday, t.tm_hour, t.tm_min, t.tm_sec,
+    char text[64] = "0001-01-01T00:00:00Z", date[DATE_TEXT_MAX];
+    if (wall_ns != 0)
+        (void)snprintf(text, sizeof(text), "%s.%09lldZ",
+                       date_text(date_of_seconds(wall_ns / (int64_t)ENV_S_NS), date),
                        (long long)(wall_ns % (int64_t)ENV_S_NS));
     cJSON_AddStringToObject(root, "last_contact", text);
 }

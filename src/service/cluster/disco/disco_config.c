@@ -2,8 +2,8 @@
  * §4.1–§4.3). Unknown keys are ignored. */
 #include "disco_int.h"
 
-#include <errno.h>
-#include <openssl/evp.h>
+#include <rq/host_file.h>
+#include <rq/util/base64.h>
 #include <stdlib.h>
 
 /* ---- text ------------------------------------------------------------------------------------ */
@@ -38,31 +38,17 @@ int disco_expand(struct slice text, struct buf *out)
     return out->failed;
 }
 
-void disco_base64_put(struct slice bytes, struct buf *out)
-{
-    size_t len = (bytes.len + 2) / 3 * 4;
-    uint8_t *dst = buf_reserve(out, len + 1);
-    if (!dst)
-        return;
-    (void)EVP_EncodeBlock(dst, bytes.data, (int)bytes.len);
-    buf_commit(out, len);
-}
-
 int disco_base64_get(const char *text, struct buf *out)
 {
     size_t len = strlen(text);
-    if (len == 0)
-        return 0;
     if (len % 4 != 0 || len > DISCO_BODY_MAX)
         return ERR_INVALID;
-    uint8_t *dst = buf_reserve(out, len / 4 * 3);
+    uint8_t *dst = len > 0 ? buf_reserve(out, len / 4 * 3) : NULL;
     if (!dst)
         return out->failed;
-    int got = EVP_DecodeBlock(dst, (const unsigned char *)text, (int)len);
-    int padding = (text[len - 1] == '=') + (text[len - 2] == '=');
-    if (got < padding)
+    if (!base64_decode(slice_str(text), dst, len / 4 * 3, &len))
         return ERR_INVALID;
-    buf_commit(out, (size_t)(got - padding));
+    buf_commit(out, len);
     return 0;
 }
 
@@ -169,17 +155,19 @@ static int read_tls(const cJSON *root, struct disco_tls *t, struct err_text *why
 
 static int token_from_file(const char *path, struct disco_settings *s, struct err_text *why)
 {
-    FILE *f = fopen(path, "rb");
-    char reason[128] = "";
-    if (!f) {
-        (void)strerror_r(errno, reason, sizeof(reason));
-        return err_set(why, ERR_NOT_FOUND, "token file %s cannot be read: %s", path, reason);
-    }
-    size_t got = fread(s->token, 1, sizeof(s->token) - 1, f);
-    fclose(f);
-    s->token[got] = '\0';
+    struct err_text reason;
+    struct buf text;
+
+    buf_init(&text, HOST_FILE_PEM_MAX);
+    int rc = host_file_read(path, &text, &reason);
+    if (rc == 0)
+        rc = buf_append_byte(&text, '\0') ? err_set(&reason, text.failed, "it is too large") : 0;
+    if (rc == 0)
+        (void)snprintf(s->token, sizeof(s->token), "%s", (const char *)buf_slice(&text).data);
     s->token[strcspn(s->token, " \t\r\n")] = '\0';
-    return 0;
+    buf_fini(&text);
+    return rc ? err_set(why, ERR_NOT_FOUND, "token file %s cannot be read: %s", path, reason.text)
+              : 0;
 }
 
 static void consul_auth_from_env(struct disco_settings *s)

@@ -3,11 +3,13 @@
  * 0. */
 #include "disco_int.h"
 
+#include <rq/util/base64.h>
+
 static void put_key(struct buf *out, const char *key)
 {
     char full[DISCO_TEXT_MAX + 16];
     (void)snprintf(full, sizeof(full), "/%s/leader", key);
-    disco_base64_put(slice_str(full), out);
+    (void)base64_append(out, slice_str(full));
 }
 
 static void put_put(struct buf *out, const char *key, struct slice value)
@@ -15,7 +17,7 @@ static void put_put(struct buf *out, const char *key, struct slice value)
     (void)buf_append_str(out, "{\"key\":\"");
     put_key(out, key);
     (void)buf_append_str(out, "\",\"value\":\"");
-    disco_base64_put(value, out);
+    (void)base64_append(out, value);
     (void)buf_append_str(out, "\"}");
 }
 

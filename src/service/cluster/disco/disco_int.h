@@ -96,8 +96,7 @@ int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const c
 int disco_etcd_answer(enum disco_operation operation, const struct disco_exchange *x,
                       struct buf *value, struct err_text *why) MUST_USE;
 
-/* base64 (RFC 4648 §4). */
-void disco_base64_put(struct slice bytes, struct buf *out);
+/* Append the bytes of a text in base64 with padding. */
 int disco_base64_get(const char *text, struct buf *out) MUST_USE; /* 0, ERR_INVALID */
 
 #endif

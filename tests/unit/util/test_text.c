@@ -1,0 +1,90 @@
+/* test_text.c — base64 against the vectors of RFC 4648 §10, and dates against the C library. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <rq/util/base64.h>
+#include <rq/util/date.h>
+#include <string.h>
+#include <time.h>
+
+static void test_base64_has_the_vectors_of_its_standard(void **state)
+{
+    static const char *const texts[] = {"",         "Zg==",     "Zm8=",    "Zm9v",
+                                        "Zm9vYg==", "Zm9vYmE=", "Zm9vYmFy"};
+    uint8_t bytes[6];
+    size_t len = 0;
+
+    (void)state;
+    for (size_t i = 0; i <= sizeof(bytes); i++) {
+        const struct slice unpadded = slice_of(texts[i], strcspn(texts[i], "="));
+        struct buf text;
+        buf_init(&text, 100);
+        assert_int_equal(base64_append(&text, slice_of("foobar", i)), 0);
+        assert_true(slice_equal_str(buf_slice(&text), texts[i]));
+        buf_fini(&text);
+        assert_true(base64_decode(slice_str(texts[i]), bytes, i, &len) && len == i);
+        assert_true(base64_decode(unpadded, bytes, i, &len) && len == i);
+        assert_memory_equal(bytes, "foobar", i);
+        assert_true(i == 0 || !base64_decode(unpadded, bytes, i - 1, &len));
+    }
+}
+
+static void test_base64_refuses_other_texts(void **state)
+{
+    static const char *const texts[] = {"Z", "Z*==", "Zg===", "Z=g=", "Zm9v\n", "Zm-_"};
+    uint8_t bytes[8];
+    size_t len;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+        assert_false(base64_decode(slice_str(texts[i]), bytes, sizeof(bytes), &len));
+}
+
+static void test_dates_equal_those_of_the_c_library(void **state)
+{
+    char text[DATE_TEXT_MAX];
+    struct date parsed;
+    struct tm t;
+
+    (void)state;
+    for (time_t s = -62167219200; s <= 253402300799; s += 29 * 86400 + 3671) { /* years 0 to 9999 */
+        const struct date d = date_of_seconds(s);
+        assert_non_null(gmtime_r(&s, &t));
+        assert_true(d.year == t.tm_year + 1900 && (int)d.month == t.tm_mon + 1 &&
+                    (int)d.day == t.tm_mday);
+        assert_true((int)d.hour == t.tm_hour && (int)d.minute == t.tm_min &&
+                    (int)d.second == t.tm_sec);
+        assert_true(date_parse(date_text(d, text), &parsed) && date_seconds(&parsed) == s);
+    }
+}
+
+static void test_invalid_dates_are_refused(void **state)
+{
+    static const char *const texts[] = {"",
+                                        "2024-02-29",
+                                        "2100-02-29T00:00:00",
+                                        "2024-13-01T00:00:00",
+                                        "2024-01-00T00:00:00",
+                                        "2024-01-01T24:00:00",
+                                        "2024-01-01 00:00:00"};
+    struct date d;
+
+    (void)state;
+    assert_true(date_parse("2000-02-29T23:59:59.5Z", &d));
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+        assert_false(date_parse(texts[i], &d));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_base64_has_the_vectors_of_its_standard),
+        cmocka_unit_test(test_base64_refuses_other_texts),
+        cmocka_unit_test(test_dates_equal_those_of_the_c_library),
+        cmocka_unit_test(test_invalid_dates_are_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
