@@ -287,7 +287,7 @@ def image_packages(check, field):
     installed = "".join(re.findall(r"--no-install-recommends ([^&\n]*)", last_stage)).split()
     linked = re.findall(r"NEEDED.*\[(.*)\]", run("readelf", "-d", field.binary))
     needed = {"ca-certificates"}
-    for library in [*linked, "libcurl.so.4"]:
+    for library in linked:
         if not re.match(r"lib(c|m|gcc_s|[a-z]+san)\.|ld-", library):  # of the base image, or of a sanitizer
             package = run("dpkg-query", "-S", f"*/{run('gcc', '-print-multiarch').strip()}/{library}").split(":")[0]
             needed.add(package.removesuffix("t64").replace("libcares", "libc-ares"))  # the name in Debian 12

@@ -12,7 +12,7 @@ RUN tools/prepare \
     && if [ -d .git ]; then mkdir -p .git/objects .git/refs; fi \
     && cmake --preset release >/dev/null && cmake --build --preset release --target rqlited
 
-# libcurl is loaded when a flag needs it. It verifies HTTPS servers, such as object stores, with ca-certificates.
+# libcurl verifies HTTPS servers, such as object stores, with ca-certificates.
 FROM debian:12-slim
 RUN apt-get update -q && apt-get install -qy --no-install-recommends \
         ca-certificates libc-ares2 libcjson1 libcrypt1 libcurl4 libssl3 liburing2 libuv1 libzstd1 zlib1g \

@@ -10,7 +10,6 @@
 
 #include <rq/db.h>
 #include <rq/env_uv.h>
-#include <rq/libcurl.h>
 
 #include <rq_commit.h>
 
@@ -269,8 +268,6 @@ static int run(struct flags *f, int argc, char **argv)
     struct daemon_config config = {
         .flags = f, .version = RQ_VERSION, .facts = &facts, .dir = dir, .read_jobs = jobs};
     int rc = db_library_init(false);
-    if (rc == 0 && transfers + clients > 0)
-        rc = libcurl_load(&why);
     if (rc == 0)
         rc = descriptors_reserve(p.env, &config.descriptors, &why);
     if (rc == 0)
