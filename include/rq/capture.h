@@ -3,7 +3,6 @@
 #ifndef RQ_CAPTURE_H
 #define RQ_CAPTURE_H
 
-#include <regex.h>
 #include <rq/cdc.h>
 
 struct capture {
@@ -13,7 +12,7 @@ struct capture {
     const char *ca_file, *cert_file, *key_file, *server_name; /* NULL: none */
     bool insecure;
     uint64_t timeout_ns;
-    regex_t filter;            /* if config.wanted is set */
+    void *filter;              /* a pcre2_code; NULL: all tables */
     struct capture_http *http; /* NULL: the endpoint is no URL */
 };
 

@@ -194,7 +194,7 @@ def check_options(field):
     r = Receiver()
     url = serve(r.forward, context)
     tls = {"ca_cert_file": cert, "cert_file": cert, "key_file": key}
-    node = start(field, "options", {"endpoint": url, "row_ids_only": True, "table_filter": r"(?i)^(?:A|\.[\w\-]+?\d)$",
+    node = start(field, "options", {"endpoint": url, "row_ids_only": True, "table_filter": r"(?i)\A(?:A|\.[\pL\w\-]+?\d)$",
                                     "max_batch_size": 1, "transmit_max_retries": 2, "transmit_retry_policy": 1,
                                     "tls": {**tls, "server_name": "hooks.test"}})
     r.faults = [500, 500]

@@ -2,33 +2,7 @@
  * linked with, each with a heading and a separator line. The versions are those of the build. */
 #include "api_int.h"
 
-#ifndef RQ_UV_VERSION
-#define RQ_UV_VERSION ""
-#endif
-#ifndef RQ_URING_VERSION
-#define RQ_URING_VERSION ""
-#endif
-#ifndef RQ_CJSON_VERSION
-#define RQ_CJSON_VERSION ""
-#endif
-#ifndef RQ_CRYPT_VERSION
-#define RQ_CRYPT_VERSION ""
-#endif
-#ifndef RQ_ZSTD_VERSION
-#define RQ_ZSTD_VERSION ""
-#endif
-#ifndef RQ_ZLIB_VERSION
-#define RQ_ZLIB_VERSION ""
-#endif
-#ifndef RQ_OPENSSL_VERSION
-#define RQ_OPENSSL_VERSION ""
-#endif
-#ifndef RQ_CURL_VERSION
-#define RQ_CURL_VERSION ""
-#endif
-#ifndef RQ_CARES_VERSION
-#define RQ_CARES_VERSION ""
-#endif
+/* CMakeLists.txt defines the macros RQ_…_VERSION. */
 
 #define MIT_TERMS                                                                                  \
     "Permission is hereby granted, free of charge, to any person obtaining a copy of this\n"       \
@@ -90,6 +64,14 @@ static const struct notice notices[] = {
     {"c-ares", RQ_CARES_VERSION, "MIT", "https://c-ares.org",
      "Copyright (c) 2007 - 2018, Daniel Stenberg with many contributors.\n"
      "Copyright 1998 by the Massachusetts Institute of Technology.\n"
+     "\n" MIT_TERMS},
+    {"PCRE2", RQ_PCRE2_VERSION, "BSD-3-Clause", "https://github.com/PCRE2Project/pcre2",
+     "Copyright (c) 1997-2022 University of Cambridge.\n"
+     "Linked dynamically and unchanged, under the BSD licence:\n"
+     "https://www.pcre.org/licence.txt\n"},
+    {"Expat", RQ_EXPAT_VERSION, "MIT", "https://libexpat.github.io",
+     "Copyright (c) 1998-2000 Thai Open Source Software Center Ltd and Clark Cooper\n"
+     "Copyright (c) 2001-2022 Expat maintainers\n"
      "\n" MIT_TERMS},
     {"zlib", RQ_ZLIB_VERSION, "Zlib", "https://zlib.net",
      "Copyright (C) 1995-2022 Jean-loup Gailly and Mark Adler\n"

@@ -1,15 +1,16 @@
 /* capture_config.c — reads and checks the value of -cdc-config (operations.md §3.1). */
 #include <rq/capture.h>
 
+#define PCRE2_CODE_UNIT_WIDTH 8
 #include <cJSON.h>
-#include <ctype.h>
+#include <pcre2.h>
 #include <rq/db.h>
 #include <rq/host_file.h>
 #include <rq/http.h>
 #include <rq/util/mem.h>
 #include <strings.h>
 
-enum { FILE_BYTES_MAX = 64 * 1024, PATTERN_BYTES_MAX = 8192, HISTORY_BYTES_MIN = 64 * 1024 };
+enum { FILE_BYTES_MAX = 64 * 1024, HISTORY_BYTES_MIN = 64 * 1024 };
 
 static const struct capture defaults = {
     .config = {.batch_size = 10,
@@ -24,71 +25,40 @@ static const struct capture defaults = {
 
 /* ---- table_filter ---------------------------------------------------------------------------- */
 
+/* Clients choose the names, so the work is limited. If a match fails with an error, the table is
+ * captured: an unwanted event does less harm than a missing one. */
 static bool table_wanted(void *ctx, const char *table)
 {
+    enum { STEPS_MAX = 100 * 1000 };
     const struct capture *c = ctx;
-    return regexec(&c->filter, table, 0, NULL, 0) != REG_NOMATCH;
+    pcre2_match_data *match = pcre2_match_data_create(1, NULL);
+    pcre2_match_context *limits = pcre2_match_context_create(NULL);
+    int rc = PCRE2_ERROR_NOMEMORY;
+
+    if (match && limits && pcre2_set_match_limit(limits, STEPS_MAX) == 0)
+        rc = pcre2_match(c->filter, (PCRE2_SPTR)table, PCRE2_ZERO_TERMINATED, 0, 0, match, limits);
+    pcre2_match_context_free(limits);
+    pcre2_match_data_free(match);
+    return rc != PCRE2_ERROR_NOMATCH;
 }
 
-static bool escape_translate(unsigned char c, bool in_class, struct buf *out)
-{
-    const char *set = tolower(c) == 'd'   ? "0-9"
-                      : tolower(c) == 'w' ? "0-9A-Za-z_"
-                      : tolower(c) == 's' ? "[:space:]"
-                                          : NULL;
-
-    if (set && in_class)
-        return islower(c) && buf_append_str(out, set) == 0;
-    if (set)
-        return buf_printf(out, "[%s%s]", islower(c) ? "" : "^", set) == 0;
-    return ispunct(c) && buf_printf(out, in_class ? "[.%c.]" : "[[.%c.]]", c) == 0;
-}
-
-/* Translates RE2 syntax to POSIX extended syntax. Returns false for what has no equivalent. */
-static bool pattern_translate(const char *p, struct buf *out)
-{
-    bool in_class = false;
-
-    for (size_t len; *p != '\0'; p += len) {
-        len = 1;
-        if (*p == '\\') {
-            if (!escape_translate((unsigned char)p[len++], in_class, out))
-                return false;
-            continue;
-        }
-        if (in_class && strncmp(p, "[:", 2) == 0 && strstr(p, ":]")) {
-            len = (size_t)(strstr(p, ":]") - p) + 2;
-        } else if (in_class) {
-            in_class = *p != ']';
-        } else if (*p == '[') {
-            in_class = true;
-            len += p[len] == '^';
-            len += p[len] == ']';
-        }
-        (void)buf_append(out, p, len);
-        if (!in_class && strncmp(p, "(?:", 3) == 0)
-            len = 3;
-        else if (!in_class && strchr("*+?}", *p) && p[1] == '?')
-            len = 2; /* a lazy repetition matches the same names */
-    }
-    return buf_append_byte(out, '\0') == 0;
-}
-
+/* The options give the syntax of RE2, which rqlite uses, the same meaning. */
 static int filter_compile(struct capture *c, const char *pattern, struct err_text *why)
 {
-    bool any_case = strncmp(pattern, "(?i)", 4) == 0;
-    struct buf posix;
+    PCRE2_UCHAR reason[160];
+    PCRE2_SIZE offset;
+    int code;
 
-    buf_init(&posix, PATTERN_BYTES_MAX);
-    if (pattern_translate(pattern + (any_case ? 4 : 0), &posix) &&
-        regcomp(&c->filter, (const char *)buf_slice(&posix).data,
-                REG_EXTENDED | REG_NOSUB | (any_case ? REG_ICASE : 0)) == 0)
+    c->filter = pcre2_compile((PCRE2_SPTR)pattern, PCRE2_ZERO_TERMINATED,
+                              PCRE2_UTF | PCRE2_MATCH_INVALID_UTF | PCRE2_DOLLAR_ENDONLY, &code,
+                              &offset, NULL);
+    if (c->filter) {
         c->config.wanted = table_wanted;
-    buf_fini(&posix);
-    return c->config.wanted
-               ? 0
-               : err_set(why, ERR_INVALID,
-                         "table_filter: invalid or unsupported regular expression: %s", pattern);
+        return 0;
+    }
+    (void)pcre2_get_error_message(code, reason, sizeof(reason));
+    return err_set(why, ERR_INVALID, "table_filter: invalid regular expression %s: %s", pattern,
+                   (const char *)reason);
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -233,8 +203,7 @@ void capture_destroy(struct capture *c)
     if (!c)
         return;
     capture_endpoint_close(c);
-    if (c->config.wanted)
-        regfree(&c->filter);
+    pcre2_code_free(c->filter);
     cJSON_Delete(c->json);
     mem_free(c);
 }

@@ -89,7 +89,9 @@ static void test_the_time_is_put_before_the_last_element(void **state)
 
 static void test_urls_xml_and_times(void **state)
 {
-    const struct slice xml = slice_str("<R><UploadId>a/b+c</UploadId><Empty></Empty><Cut>x</R>");
+    const struct slice xml =
+        slice_str("<R><UploadId>a/b&amp;&#43;c</UploadId><Empty></Empty><Cut>x</R>");
+    struct arena a;
     struct buf out;
     (void)state;
     buf_init(&out, 4096);
@@ -97,10 +99,15 @@ static void test_urls_xml_and_times(void **state)
     expect_text(&out, "a%20b/%C3%A4%2B~_-.");
     objstore_url_encode(&out, slice_str("a/b"), false);
     expect_text(&out, "a%2Fb");
-    assert_true(slice_equal_str(objstore_xml(xml, "UploadId"), "a/b+c"));
-    assert_int_equal(objstore_xml(xml, "Empty").len, 0);
-    assert_int_equal(objstore_xml(xml, "Cut").len, 0);
-    assert_int_equal(objstore_xml(slice_of(NULL, 0), "Cut").len, 0);
+    arena_init(&a, 4096);
+    assert_string_equal(objstore_xml(xml, "UploadId", &a), "a/b&+c");
+    assert_string_equal(objstore_xml(xml, "Empty", &a), "");
+    assert_string_equal(objstore_xml(xml, "Cut", &a), "");
+    assert_string_equal(objstore_xml(slice_of(NULL, 0), "Cut", &a), "");
+    assert_string_equal(objstore_xml(slice_str(" <?xml version='1.0'?><A x='1'>y</A>"), "A", &a),
+                        "y");
+    assert_string_equal(objstore_xml(slice_str("<!DOCTYPE A><A>y</A>"), "A", &a), "");
+    arena_fini(&a);
     assert_int_equal(objstore_time_parse(slice_str("2013-05-24T00:00:10.123Z")), 1369353610);
     assert_int_equal(objstore_time_parse(slice_str("soon")), 0);
     buf_fini(&out);

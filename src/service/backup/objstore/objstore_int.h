@@ -45,8 +45,13 @@ int objstore_member(struct slice object, const char *key, struct arena *a,
 int objstore_member_text(struct slice object, const char *key, struct arena *a, const char **out,
                          struct err_text *why) MUST_USE;
 
-/* Text of the first element `name`, as written; len 0: none. Borrowed from xml. */
-struct slice objstore_xml(struct slice xml, const char *name);
+/* Call visit() with the text of each element `name` that has no child elements. Entities are
+ * decoded; the text is borrowed for the call. Returns false if the document is not well-formed, has
+ * a DOCTYPE, or memory is short; visit() may have been called before. */
+bool objstore_xml_each(struct slice xml, const char *name,
+                       void (*visit)(void *ctx, struct slice text), void *ctx);
+/* Returns the text of the first such element, in memory of the arena; "": there is none. */
+const char *objstore_xml(struct slice xml, const char *name, struct arena *a);
 /* Percent-encode all but unreserved characters (RFC 3986 §2.3), and '/' if keep_slash. */
 void objstore_url_encode(struct buf *out, struct slice text, bool keep_slash);
 /* "20130524T000000Z" */

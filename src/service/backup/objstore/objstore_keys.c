@@ -159,12 +159,13 @@ static int ask(struct objstore_exchange *x, const struct objstore_limits *l, str
     int rc = objstore_http_repeat(send_plain, &p, x, l);
     if (rc != 0 || x->status == STATUS_OK)
         return rc;
-    const struct slice code = objstore_xml(buf_slice(&x->answer), "Code");
-    const struct slice message = objstore_xml(buf_slice(&x->answer), "Message");
-    return err_set(why, ERR_DENIED, "%s %s: status %ld %.*s %.*s", x->method, x->url, x->status,
-                   (int)(code.len < 100 ? code.len : 100), code.len ? (const char *)code.data : "",
-                   (int)(message.len < 200 ? message.len : 200),
-                   message.len ? (const char *)message.data : "");
+    struct arena a;
+    arena_init(&a, OBJSTORE_ANSWER_MAX);
+    rc = err_set(why, ERR_DENIED, "%s %s: status %ld %.100s %.200s", x->method, x->url, x->status,
+                 objstore_xml(buf_slice(&x->answer), "Code", &a),
+                 objstore_xml(buf_slice(&x->answer), "Message", &a));
+    arena_fini(&a);
+    return rc;
 }
 
 static const char *keep(struct arena *a, struct slice text)
@@ -211,11 +212,11 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
     if (rc == 0) {
         const struct slice xml = buf_slice(&x.answer);
         c->keys = (struct objstore_keys){
-            .id = keep(&c->arena, objstore_xml(xml, "AccessKeyId")),
-            .secret = keep(&c->arena, objstore_xml(xml, "SecretAccessKey")),
-            .token = keep(&c->arena, objstore_xml(xml, "SessionToken")),
+            .id = objstore_xml(xml, "AccessKeyId", &c->arena),
+            .secret = objstore_xml(xml, "SecretAccessKey", &c->arena),
+            .token = objstore_xml(xml, "SessionToken", &c->arena),
         };
-        c->expires_s = objstore_time_parse(objstore_xml(xml, "Expiration"));
+        c->expires_s = objstore_time_parse(slice_str(objstore_xml(xml, "Expiration", &c->arena)));
     }
     buf_fini(&token);
     buf_fini(&form);

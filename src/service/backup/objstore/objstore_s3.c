@@ -187,21 +187,42 @@ static int call_once(void *ctx)
 static int refused(const struct call *c)
 {
     const struct objstore_exchange *x = &c->x;
-    const struct slice code = objstore_xml(buf_slice(&x->answer), "Code");
-    const struct slice message = objstore_xml(buf_slice(&x->answer), "Message");
+    struct arena a;
+    arena_init(&a, OBJSTORE_ANSWER_MAX);
+    const char *code = objstore_xml(buf_slice(&x->answer), "Code", &a);
+    const char *message = objstore_xml(buf_slice(&x->answer), "Message", &a);
     int rc = x->status == STATUS_NOT_FOUND                                       ? ERR_NOT_FOUND
              : x->status == STATUS_FORBIDDEN || x->status == STATUS_UNAUTHORIZED ? ERR_DENIED
                                                                                  : ERR_PROTOCOL;
     if (c->expected &&
-        (x->status == STATUS_PRECONDITION_FAILED || slice_equal_str(code, "PreconditionFailed")))
+        (x->status == STATUS_PRECONDITION_FAILED || strcmp(code, "PreconditionFailed") == 0))
         rc = ERR_STALE;
     if (c->expected && x->status == STATUS_NOT_IMPLEMENTED)
         rc = ERR_NOT_SUPPORTED;
-    return err_set(c->why, rc, "%s %.200s: status %ld%s%.*s%s%.*s", c->method, c->key, x->status,
-                   code.len ? ", " : "", (int)(code.len < 64 ? code.len : 64),
-                   code.len ? (const char *)code.data : "", message.len ? ": " : "",
-                   (int)(message.len < 160 ? message.len : 160),
-                   message.len ? (const char *)message.data : "");
+    (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", c->method, c->key, x->status,
+                  code[0] ? ", " : "", code, message[0] ? ": " : "", message);
+    arena_fini(&a);
+    return rc;
+}
+
+static void text_append(void *out, struct slice text)
+{
+    (void)buf_append_slice(out, text);
+}
+
+static void text_append_encoded(void *out, struct slice text)
+{
+    objstore_url_encode(out, text, false);
+}
+
+static void element_found(void *found, struct slice text)
+{
+    *(bool *)found |= text.len > 0;
+}
+
+static void is_false(void *found, struct slice text)
+{
+    *(bool *)found = slice_equal_str(text, "false");
 }
 
 /* Returns 0 if the server executed the request. */
@@ -275,12 +296,12 @@ static int parts_begin(struct parts *m)
     c.query = "uploads=";
     c.mark = m->p->mark;
     int rc = call_run(&c);
-    const struct slice id = objstore_xml(buf_slice(&c.x.answer), "UploadId");
-    if (rc == 0 && id.len == 0)
+    (void)buf_append_str(&m->upload, "uploadId=");
+    size_t before = buf_len(&m->upload);
+    (void)objstore_xml_each(buf_slice(&c.x.answer), "UploadId", text_append_encoded, &m->upload);
+    if (rc == 0 && buf_len(&m->upload) == before)
         rc = err_set(m->why, ERR_PROTOCOL,
                      "the server began an upload in parts without an UploadId");
-    (void)buf_append_str(&m->upload, "uploadId=");
-    objstore_url_encode(&m->upload, id, false);
     (void)buf_append_byte(&m->upload, '\0');
     buf_fini(&c.x.answer);
     return rc ? rc : m->upload.failed;
@@ -324,7 +345,9 @@ static int parts_end(struct parts *m)
     c.x.head = buf_slice(&m->list);
     objstore_hash(c.x.head, c.hash);
     int rc = call_run(&c);
-    if (rc == 0 && objstore_xml(buf_slice(&c.x.answer), "Code").len > 0)
+    bool has_error = false;
+    (void)objstore_xml_each(buf_slice(&c.x.answer), "Code", element_found, &has_error);
+    if (rc == 0 && has_error)
         rc = refused(&c);
     buf_fini(&c.x.answer);
     if (rc == 0 || rc == ERR_CANCELED)
@@ -433,17 +456,15 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
     c.key = "";
     c.query = (const char *)buf_slice(&query).data;
     int rc = query.failed ? query.failed : call_run(&c);
-    struct slice rest = buf_slice(&c.x.answer);
+    const struct slice xml = buf_slice(&c.x.answer);
+    bool is_last = false;
     buf_truncate(token, 0);
-    if (rc == 0 && !slice_equal_str(objstore_xml(rest, "IsTruncated"), "false")) {
-        rc = buf_append_slice(token, objstore_xml(rest, "NextContinuationToken"));
-        if (buf_len(token) == 0)
-            rc = err_set(why, ERR_PROTOCOL, "the server sent an incomplete list of objects");
-    }
-    for (struct slice key; rc == 0 && (key = objstore_xml(rest, "Key")).len > 0;) {
-        v.visit(v.ctx, key);
-        rest = slice_of(key.data, rest.len - (size_t)(key.data - rest.data));
-    }
+    bool valid = rc == 0 && objstore_xml_each(xml, "IsTruncated", is_false, &is_last);
+    if (valid && !is_last)
+        valid = objstore_xml_each(xml, "NextContinuationToken", text_append, token) &&
+                !token->failed && buf_len(token) > 0;
+    if (rc == 0 && !(valid && objstore_xml_each(xml, "Key", v.visit, v.ctx)))
+        rc = err_set(why, ERR_PROTOCOL, "the server sent an incomplete list of objects");
     buf_fini(&c.x.answer);
     buf_fini(&query);
     return rc;

@@ -1,5 +1,4 @@
 /* objstore_text.c — pure functions for the texts of configurations, requests and responses. */
-#define _GNU_SOURCE 1 /* memmem */
 #include "objstore_int.h"
 
 #include <rq/json.h>
@@ -149,21 +148,7 @@ int objstore_mark_read(struct slice json, const char *id_key, const char *cluste
     return rc;
 }
 
-/* ---- XML, URLs ------------------------------------------------------------------------------- */
-
-struct slice objstore_xml(struct slice xml, const char *name)
-{
-    char open[64], close[64];
-    int open_len = snprintf(open, sizeof(open), "<%s>", name);
-    int close_len = snprintf(close, sizeof(close), "</%s>", name);
-    const uint8_t *begin = xml.len ? memmem(xml.data, xml.len, open, (size_t)open_len) : NULL;
-    if (!begin)
-        return slice_of(NULL, 0);
-    begin += open_len;
-    size_t rest = xml.len - (size_t)(begin - xml.data);
-    const uint8_t *end = memmem(begin, rest, close, (size_t)close_len);
-    return end ? slice_of(begin, (size_t)(end - begin)) : slice_of(NULL, 0);
-}
+/* ---- URLs ------------------------------------------------------------------------------------ */
 
 void objstore_url_encode(struct buf *out, struct slice text, bool keep_slash)
 {
