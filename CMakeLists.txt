@@ -33,6 +33,7 @@ pkg_check_modules(EDIT REQUIRED IMPORTED_TARGET libedit)
 pkg_check_modules(CARES REQUIRED IMPORTED_TARGET libcares)
 pkg_check_modules(PCRE2 REQUIRED IMPORTED_TARGET libpcre2-8)
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
+pkg_check_modules(LIBARCHIVE REQUIRED IMPORTED_TARGET libarchive)
 pkg_check_modules(CRYPT_INFO QUIET libcrypt) # its version only: for /licenses
 
 # rq_append_supported(<list> <options…>): appends those options that the compiler accepts for its processor without a warning.
@@ -115,13 +116,13 @@ target_sources(rq_console PRIVATE ${CMAKE_BINARY_DIR}/console_files.c)
 rq_module(api SUBDIRS server codec queue db transaction hrana admin DEPS rq_console rq_hrana rq_node rq_auth_queue rq_auth rq_http rq_json rq_sql rq_wire rq_env rq_util PkgConfig::CJSON)
 # Versions for /licenses, of libraries that the api module cannot query.
 set_source_files_properties(src/api/admin/api_licenses.c PROPERTIES COMPILE_DEFINITIONS
-  "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_URING_VERSION=\"${URING_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_PCRE2_VERSION=\"${PCRE2_VERSION}\";RQ_EXPAT_VERSION=\"${EXPAT_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\"")
+  "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_URING_VERSION=\"${URING_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_PCRE2_VERSION=\"${PCRE2_VERSION}\";RQ_EXPAT_VERSION=\"${EXPAT_VERSION}\";RQ_LIBARCHIVE_VERSION=\"${LIBARCHIVE_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\"")
 rq_module(tls DIR src/env/tls DEPS rq_env rq_util PkgConfig::OPENSSL) # not below api: the simulator links none of it
 rq_module(env_uv DIR src/env/uv DEPS rq_env rq_util PkgConfig::UV PkgConfig::URING Threads::Threads)
 rq_module(disco DIR src/service/cluster/disco DEPS rq_env rq_http rq_util rq_host_file PkgConfig::CURL PkgConfig::CARES PkgConfig::CJSON PkgConfig::OPENSSL)
 rq_module(objstore DIR src/service/backup/objstore DEPS rq_env rq_http rq_json rq_util PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::EXPAT)
 rq_module(otlp DIR src/service/telemetry/otlp DEPS rq_env rq_http rq_json rq_util PkgConfig::CURL)
-rq_module(unpack DIR src/service/extensions/unpack DEPS rq_util PkgConfig::ZLIB)
+rq_module(unpack DIR src/service/extensions/unpack DEPS rq_util PkgConfig::LIBARCHIVE)
 rq_module(cli DIR src/cmd/cli DEPS rq_http rq_util)
 rq_module(archive DIR src/service/backup/archive DEPS rq_node rq_objstore)
 rq_module(backup DIR src/service/backup DEPS rq_api rq_archive rq_objstore)

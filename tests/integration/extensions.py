@@ -105,7 +105,7 @@ def check_sources(field, rot13, rot1):
 def check_bad_files(field):
     """O4.6, O4.7, O4.9"""
     node, large = field.node("bad"), bytearray(zip_of("a"))
-    large[large.index(b"PK\1\2") + 27] = 0x7f  # the announced size
+    large[25] = large[large.index(b"PK\1\2") + 27] = 0x7f  # the announced size, in both headers
     for content, text in (
             (b"text", "failed to open store: cannot load the extension input"),
             (zip_of("d/a"), "failed to load extensions from zip file: zip file contains subdirectories"),

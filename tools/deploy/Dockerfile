@@ -15,7 +15,7 @@ RUN tools/prepare \
 # libcurl verifies HTTPS servers, such as object stores, with ca-certificates.
 FROM debian:12-slim
 RUN apt-get update -q && apt-get install -qy --no-install-recommends \
-        ca-certificates libc-ares2 libcjson1 libcrypt1 libcurl4 libexpat1 libpcre2-8-0 libssl3 liburing2 libuv1 libzstd1 zlib1g \
+        ca-certificates libarchive13 libc-ares2 libcjson1 libcrypt1 libcurl4 libexpat1 libpcre2-8-0 libssl3 liburing2 libuv1 libzstd1 zlib1g \
     && rm -rf /var/lib/apt/lists/*
 RUN groupadd -g 1000 rqlite && useradd -u 1000 -g 1000 -M -d /rqlite rqlite \
     && mkdir -p /rqlite/file && chown -R rqlite:rqlite /rqlite

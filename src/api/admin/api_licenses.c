@@ -73,6 +73,10 @@ static const struct notice notices[] = {
      "Copyright (c) 1998-2000 Thai Open Source Software Center Ltd and Clark Cooper\n"
      "Copyright (c) 2001-2022 Expat maintainers\n"
      "\n" MIT_TERMS},
+    {"libarchive", RQ_LIBARCHIVE_VERSION, "BSD-2-Clause", "https://libarchive.org",
+     "Copyright (c) 2003-2018 Tim Kientzle and others.\n"
+     "Linked dynamically and unchanged, under the BSD licence:\n"
+     "https://github.com/libarchive/libarchive/blob/master/COPYING\n"},
     {"zlib", RQ_ZLIB_VERSION, "Zlib", "https://zlib.net",
      "Copyright (C) 1995-2022 Jean-loup Gailly and Mark Adler\n"
      "Linked dynamically and unchanged. This software is provided 'as-is', without any express or\n"
