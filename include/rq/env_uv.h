@@ -1,4 +1,4 @@
-/* env_uv.h — the libuv driver for env.h. Only daemon/, the tools and the contract test use it. */
+/* env_uv.h — the libuv driver for env.h. Only the programs and the contract test use it. */
 #ifndef RQ_ENV_UV_H
 #define RQ_ENV_UV_H
 

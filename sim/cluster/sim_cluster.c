@@ -71,7 +71,7 @@ int sim_library_init(void)
     return rc ? rc : sqlite3_auto_extension((void (*)(void))extension_init) ? ERR_NOMEM : 0;
 }
 
-/* ---- the program on the host, as in daemon/main.c -------------------------------------------- */
+/* ---- the program on the host, as in src/cmd/rqlited ------------------------------------------ */
 
 static void join_once(struct env_timer *t);
 
