@@ -1,6 +1,6 @@
 /* test_repair.c — corrupts or edits the files or the memory of one of three nodes. */
-#include "../db/db_int.h"
-#include "../image/image_format.h"
+#include "../storage/db/db_int.h"
+#include "../storage/snapshot/image_format.h"
 #include "node_client.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
