@@ -314,7 +314,7 @@ bool sim_sums_print(FILE *out, const struct sim_sums *sums, enum sim_profile pro
                   (unsigned long long)t->unordered);
     enough &= print_limit(out, "log compacted", t->compactions, scaled(sums, LEAST_COMPACTIONS));
     if (profile != SIM_QUIET)
-        enough &= print_limit(out, "image installed", t->installs, scaled(sums, LEAST_INSTALLS));
+        enough &= print_limit(out, "snapshot installed", t->installs, scaled(sums, LEAST_INSTALLS));
     enough &=
         print_limit(out, "membership changes", t->conf_changes,
                     scaled(sums, profile == SIM_MEMBERSHIP ? LEAST_CONF_MEMBERSHIP : LEAST_CONF));

@@ -31,7 +31,7 @@ FOLDERS = ["util", "env", "raft", "format", "storage", "node", "api", "service",
 # Public headers whose name is not the one of their module.
 HEADER_MODULE = {"limits": "util", "env_impl": "env"}
 # raft.h also has the plain types of terms, messages and members, for modules that transport or store them.
-TYPES_ONLY = {("wire", "raft"), ("rlog", "raft")}
+TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 # Public headers for certain modules only.
 ONLY_FOR = {
     "rq/env_impl.h": {"env", "env_uv", "env_sim", "tls", "node"},

@@ -93,10 +93,10 @@ struct api_config {
         void (*auto_backups)(void *ctx, struct buf *out);
         /* NULL: all values are 0. */
         void (*transfers)(void *ctx, struct api_transfers *out);
-        void *transfers_ctx;   /* for auto_backups and transfers */
-        const char *log_level; /* -raft-log-level */
-        bool compress_images;  /* -compress-snap-transport */
-        bool remove_shutdown;  /* -raft-remove-shutdown */
+        void *transfers_ctx;     /* for auto_backups and transfers */
+        const char *log_level;   /* -raft-log-level */
+        bool compress_snapshots; /* -compress-snap-transport */
+        bool remove_shutdown;    /* -raft-remove-shutdown */
         int64_t reap_timeout_ns, reap_read_only_timeout_ns;
         bool captures; /* -cdc-config */
         bool no_freelist_sync;

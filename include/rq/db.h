@@ -222,16 +222,16 @@ void db_settings(struct db *d, struct db_settings *out);
 
 /* ---- replacement of the main file ------------------------------------------------------------ */
 
-/* A load creates a complete new file. The owner of the image replaces the main file with it. So no
- * data is copied, and no reader sees a mixture of both. Called inside db_apply. */
+/* A load creates a complete new file. The owner of the stored snapshot replaces the main file with
+ * it. So no data is copied, and no reader sees a mixture of both. Called inside db_apply. */
 struct db_replacer {
     void *ctx;
-    /* Read a page of the loaded file; the image contains all of them. Returns 0; ERR_CORRUPT or
-     * another error, which db_apply returns. */
+    /* Read a page of the loaded file; the stored snapshot contains all of them. Returns 0;
+     * ERR_CORRUPT or another error, which db_apply returns. */
     int (*load_page)(void *ctx, uint32_t number, void *dst, struct err_text *why);
-    /* Replace the main set of the image durably by DB_SET_LOAD, and set its metadata to index, term
-     * and state of m. Fills source as for db_open, borrowed until db_apply returns. The database
-     * has no file open during the call. */
+    /* Replace the main set of the stored snapshot durably by DB_SET_LOAD, and set its metadata to
+     * index, term and state of m. Fills source as for db_open, borrowed until db_apply returns. The
+     * database has no file open during the call. */
     int (*replace)(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
                    struct err_text *why);
 };
@@ -302,7 +302,8 @@ struct db_entry {
     uint64_t index, term;
     enum raft_entry_kind kind; /* NOOP and CONF only advance the index */
     struct slice payload;      /* borrowed: sealed wire_cmd */
-    /* LOAD_INSTALL: no reader and no snapshot is open; the image has the index before this entry.
+    /* LOAD_INSTALL: no reader and no snapshot is open; the stored snapshot has the index before
+     * this entry.
      */
     bool prepared;
     const char *refused; /* result of a load entry: NULL, or why it had no effect; static text */

@@ -137,12 +137,12 @@ struct node_config {
         size_t chunk_bytes; /* of a database file in one entry; 0: LIMIT_LOAD_CHUNK_BYTES */
         size_t text_bytes;  /* largest SQL text in one write; 0: LIMIT_LOAD_TEXT_BYTES */
     } load;
-    uint32_t image_chunk_bytes; /* chunk of a snapshot transfer, at most 512 KB; 0: 512 KB */
-    /* Interval at which some pages of the image are verified; 0: 1000, with a pause after each
-     * pass. */
+    uint32_t snapshot_chunk_bytes; /* chunk of a snapshot transfer, at most 512 KB; 0: 512 KB */
+    /* Interval at which some pages of the stored snapshot are verified; 0: 1000, with a pause after
+     * each pass. */
     uint64_t scrub_ms;
     /* -compress-snap-transport: compress snapshots that this node sends with zstd. */
-    bool compress_images;
+    bool compress_snapshots;
 };
 
 enum { NODE_SNAPSHOT_ENTRIES = 8192 };
@@ -524,7 +524,8 @@ struct node_counters {
         uint64_t chunks, bytes; /* as transferred */
         uint64_t failed, resumed;
     } snapshot_receive, snapshot_send;
-    uint64_t scrubbed_pages, scrub_passes, scrub_damaged; /* pages of the image; damaged ones */
+    uint64_t scrubbed_pages, scrub_passes,
+        scrub_damaged; /* pages of the stored snapshot; damaged ones */
     uint64_t repairs_begun, repairs;
     struct db_query_counts queries; /* of read connections; db_state has those of the writer */
     struct peer_counters peers;

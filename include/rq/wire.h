@@ -46,9 +46,9 @@ enum wire_kind {
     WIRE_FORWARD_PART,
     /* Continue or stop after a WIRE_FORWARD_RES with `more` (struct wire_forward_pull). */
     WIRE_FORWARD_PULL,
-    WIRE_IMAGE_REQ,  /* request chunks of a snapshot (struct wire_image_req) */
-    WIRE_IMAGE_RES,  /* one chunk (struct wire_image_res) */
-    WIRE_NOTIFY_REQ, /* ready to bootstrap a cluster (struct wire_join) */
+    WIRE_SNAPSHOT_REQ, /* request chunks of a snapshot (struct wire_snapshot_req) */
+    WIRE_SNAPSHOT_RES, /* one chunk (struct wire_snapshot_res) */
+    WIRE_NOTIFY_REQ,   /* ready to bootstrap a cluster (struct wire_join) */
     WIRE_NOTIFY_RES,
     /* Struct wire_answer with the reason. Instead of WIRE_HELLO: the connection is refused. Later:
        the sender ignores the Raft messages of the receiver. */
@@ -201,7 +201,7 @@ enum wire_behind_why {
     /* Its data directory is an older copy: it lost entries that it had acknowledged. */
     WIRE_BEHIND_OLDER,
     /* It needs entries that were removed from the log, and receives a snapshot. */
-    WIRE_BEHIND_IMAGE,
+    WIRE_BEHIND_SNAPSHOT,
     WIRE_BEHIND_SLOW, /* it stores entries more slowly than they are appended */
 };
 struct wire_behind {
@@ -346,27 +346,27 @@ int wire_backup_put(struct buf *out, const struct wire_backup *b);
 /* Returns 0, ERR_PROTOCOL, ERR_VERSION. */
 int wire_backup_get(struct slice payload, struct wire_backup *b) MUST_USE;
 
-/* Requests chunks of a snapshot (rq/image.h): all chunks before `next` were received; send up to
- * `window` more. Chunks are numbered from 0 in each transfer. The same message on a new connection
- * resumes an interrupted transfer. */
-struct wire_image_req {
+/* Requests chunks of a snapshot (rq/snapshot_store.h): all chunks before `next` were received; send
+ * up to `window` more. Chunks are numbered from 0 in each transfer. The same message on a new
+ * connection resumes an interrupted transfer. */
+struct wire_snapshot_req {
     uint64_t transfer; /* chosen by the sender of the snapshot; 0: start a new transfer */
     uint64_t index;    /* minimum last index of the snapshot */
     uint32_t next;
     uint8_t window; /* not 0 */
     bool zstd;      /* chunks may be compressed */
 };
-int wire_image_req_put(struct buf *out, const struct wire_image_req *q);
-int wire_image_req_get(struct slice body, struct wire_image_req *q) MUST_USE;
-struct wire_image_res {
+int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q);
+int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q) MUST_USE;
+struct wire_snapshot_res {
     int32_t rc; /* not 0: the transfer has ended; text contains the reason */
     uint64_t transfer;
     uint32_t seq;
     bool packed;              /* chunk is one zstd frame */
     struct slice chunk, text; /* borrowed; text: truncated to WIRE_TEXT_MAX by put */
 };
-int wire_image_res_put(struct buf *out, const struct wire_image_res *r);
-int wire_image_res_get(struct slice body, struct wire_image_res *r) MUST_USE;
+int wire_snapshot_res_put(struct buf *out, const struct wire_snapshot_res *r);
+int wire_snapshot_res_get(struct slice body, struct wire_snapshot_res *r) MUST_USE;
 
 /* ---- commands -------------------------------------------------------------------------------- */
 

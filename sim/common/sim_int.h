@@ -7,7 +7,7 @@
  *      sim_scenario.c sim_script*.c  instead of random faults: a scripted scenario (sim_scenario.h)
  *      sim_final_check.c             oracles S2, S4, C1–C13 and liveness, at the end of the run
  *      sim_nemesis.c                 injects faults within the fault budget
- *      sim_corrupt_image.c           damages or changes an image while its node is down
+ *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
  *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_split_vote.c              fault at a chosen time: two candidates in one term
  *      sim_leader_change.c           faults at a chosen time: around a change of leader
@@ -119,9 +119,9 @@ struct sim_server {
     bool stays_down;       /* damaged beyond its own repair: stays down, within the fault budget */
     bool wiped;            /* its disk was replaced by an empty one; false again when it can vote */
     bool damaged;          /* bits of its durable log were flipped: recovery may refuse to start */
-    bool corrupted;        /* the nemesis changed its image or its pages: it may find damage */
-    bool wal_flipped;      /* sim_flip has changed the WAL of its -on-disk database */
-    bool halt_expected;    /* its disk was made to fail: a halt is correct */
+    bool corrupted;   /* the nemesis changed its stored snapshot or its pages: it may find damage */
+    bool wal_flipped; /* sim_flip has changed the WAL of its -on-disk database */
+    bool halt_expected;     /* its disk was made to fail: a halt is correct */
     uint64_t restart_at_ns; /* 0: no restart is planned */
     struct cdc_config capture;
     /* of the current incarnation (in the host's pool; NULL when down) */
@@ -306,9 +306,9 @@ void sim_nemesis_destroy(struct sim *s);
 /* callback for sim.ended */
 void sim_nemesis_ended(struct sim *s, struct sim_server *v, const char *reason);
 
-/* sim_corrupt_image.c */
+/* sim_corrupt_snapshot.c */
 /* v is running; false: not possible now. */
-bool sim_corrupt_image(struct sim *s, struct sim_server *v, struct prng *r);
+bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r);
 
 /* sim_flip.c */
 uint8_t *sim_marker_find(uint8_t *bytes, size_t len); /* the first SIM_MARKER; NULL: none */
@@ -387,14 +387,14 @@ void sim_power_loss_destroy(struct sim *s);
 /* What recovery would find on the disk of this server after a power failure now that loses all
  * pending writes. */
 struct sim_power_loss {
-    int rc; /* result of image_open and rlog_open */
+    int rc; /* result of snapshot_store_open and log_store_open */
     struct raft_hard hard;
-    uint64_t image_index;             /* 0: none */
+    uint64_t stored_index;            /* 0: none */
     uint64_t first_index, last_index; /* of the log */
     uint64_t terms_cap;
     uint64_t *terms; /* by index; owned by the cache of sim_power_loss.c */
 };
-/* Would recovery find this entry, in the log or in the image? */
+/* Would recovery find this entry, in the log or in the stored snapshot? */
 bool sim_power_loss_has(const struct sim_power_loss *x, uint64_t index, uint64_t term);
 /* Borrowed until the disk of the server changes. */
 const struct sim_power_loss *sim_power_loss_take(struct sim *s, struct sim_server *v);

@@ -6,7 +6,7 @@
     X(P1, "a vote is sent only after it is durable")                                               \
     X(P2, "an append is acknowledged only after it is durable")                                    \
     X(P3, "a write succeeds only after it is durable on a quorum")                                 \
-    X(P5, "the log is compacted only after an image that covers it is durable")                    \
+    X(P5, "the log is compacted only after a snapshot that covers it is durable")                  \
     X(R1, "one leader per term")                                                                   \
     X(R2, "a leader never removes its own entries")                                                \
     X(R3, "same index and term, same entry and same prefix")                                       \
@@ -46,7 +46,7 @@
     X(N5, "a node with a full disk serves reads, refuses writes, and gives up leadership")         \
     X(L1, "after the faults the cluster accepts requests again in bounded time")                   \
     X(L2, "a leader without contact to a quorum steps down")                                       \
-    X(L3, "an image transfer completes, however often its connection breaks")                      \
+    X(L3, "a snapshot transfer completes, however often its connection breaks")                    \
     X(L4, "in a scenario the term changes no more often than necessary")                           \
     X(L5, "without faults a write that waits for the writer is served in bounded time")
 enum sim_oracle {

@@ -64,8 +64,9 @@ const char *sim_family_name(enum sim_family f);
 /* Storage cases, played after the faults (sim_storage_case.c). */
 enum sim_storage_case_kind {
     SIM_STORAGE_CASE_NONE,
-    SIM_STORAGE_CASE_LATE,    /* an image arrives that is older than the state of the receiver */
-    SIM_STORAGE_CASE_TRICKLE, /* each connection that transfers an image breaks after two chunks */
+    SIM_STORAGE_CASE_LATE,    /* a snapshot arrives that is older than the state of the receiver */
+    SIM_STORAGE_CASE_TRICKLE, /* each connection that transfers a snapshot breaks after two chunks
+                               */
     SIM_STORAGE_CASE_FULL,    /* the disk of the leader is full */
     SIM_STORAGE_CASE_FORCED,  /* all nodes lose power; some are recovered with raft/peers.json */
     SIM_STORAGE_CASE_COUNT

@@ -1,7 +1,7 @@
 /* env_sim.c — the scratch environment: one disk, one memory pool, no event loop except
  * env_sim_pump.
  *
- * Unit tests of rlog and db and the power-loss check use it. A simulated crash leaves the code
+ * Unit tests of log_store and db and the power-loss check use it. A simulated crash leaves the code
  * under test by longjmp to env_sim_run, which frees its memory, handles, jobs and timers. */
 #include "env/env_sim.h"
 #include "env/env_files.h"

@@ -1,5 +1,5 @@
-/* env_sim — a scratch environment on a sim_disk, without a world: for unit tests of rlog and db,
- * and for recovery on a cloned disk (power-loss check).
+/* env_sim — a scratch environment on a sim_disk, without a world: for unit tests of log_store and
+ * db, and for recovery on a cloned disk (power-loss check).
  *
  * File calls work synchronously, also outside of jobs. Jobs, turns and timers run only in
  * env_sim_pump. Streams are not available (ASSERT). Time advances only by env_sim_advance and by

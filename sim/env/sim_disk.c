@@ -75,8 +75,8 @@ static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
     copy->id = n->id;
     copy->late_error = n->late_error;
     copy->changed = n->changed;
-    image_share(&copy->cache, &n->cache);
-    image_share(&copy->durable_copy, &n->durable_copy);
+    snapshot_share(&copy->cache, &n->cache);
+    snapshot_share(&copy->durable_copy, &n->durable_copy);
     map->from[map->count] = n;
     map->to[map->count++] = copy;
     return copy;
@@ -169,7 +169,7 @@ int sim_disk_durable_read(const struct sim_disk *d, const char *path, void *dst,
     const struct sim_entry *en = view(d, path);
     if (!en || !en->durable_copy)
         return ERR_NOT_FOUND;
-    *got = image_read(&en->durable_copy->durable_copy, dst, len, offset);
+    *got = snapshot_read(&en->durable_copy->durable_copy, dst, len, offset);
     return 0;
 }
 
@@ -188,7 +188,7 @@ int sim_disk_cache_read(const struct sim_disk *d, const char *path, void *dst, s
     const struct sim_entry *en = view(d, path);
     if (!en || !en->cache)
         return ERR_NOT_FOUND;
-    *got = image_read(&en->cache->cache, dst, len, offset);
+    *got = snapshot_read(&en->cache->cache, dst, len, offset);
     return 0;
 }
 
@@ -226,7 +226,7 @@ bool sim_disk_range_is_durable(const struct sim_disk *d, const char *path, uint6
             it->value + SIM_SECTOR_BYTES > offset)
             return false;
     }
-    return image_range_equal(&n->cache, &n->durable_copy, offset, len);
+    return snapshot_range_equal(&n->cache, &n->durable_copy, offset, len);
 }
 
 bool sim_disk_is_durable(const struct sim_disk *d, const char *path)
@@ -256,9 +256,9 @@ void sim_disk_file_put(struct sim_disk *d, const char *path, const void *bytes, 
     disk_path(path, p);
     struct sim_inode *n = disk_inode_new(d);
 
-    image_write(&n->durable_copy, bytes, len, 0);
+    snapshot_write(&n->durable_copy, bytes, len, 0);
     n->durable_copy.size = len;
-    image_share(&n->cache, &n->durable_copy);
+    snapshot_share(&n->cache, &n->durable_copy);
     struct sim_entry *en = disk_entry_make(d, p);
     disk_entry_set(&en->cache, n);
     disk_entry_set(&en->durable_copy, n);

@@ -7,13 +7,13 @@
 static void flip(struct sim_disk *d, struct sim_inode *n, uint64_t offset, unsigned bit)
 {
     size_t page = (size_t)(offset / SIM_PAGE_BYTES);
-    bool clean = image_page_same(&n->cache, &n->durable_copy, page);
-    uint8_t byte = image_page(&n->durable_copy, page)[offset % SIM_PAGE_BYTES];
+    bool clean = snapshot_page_same(&n->cache, &n->durable_copy, page);
+    uint8_t byte = snapshot_page(&n->durable_copy, page)[offset % SIM_PAGE_BYTES];
 
     byte = (uint8_t)(byte ^ (1U << bit));
-    image_write(&n->durable_copy, &byte, 1, offset);
+    snapshot_write(&n->durable_copy, &byte, 1, offset);
     if (clean)
-        image_page_share(&n->cache, &n->durable_copy, page);
+        snapshot_page_share(&n->cache, &n->durable_copy, page);
     disk_event(d, SIM_DISK_ROT, disk_path_of(d, n), offset);
 }
 
@@ -39,10 +39,10 @@ int sim_disk_flip_cached(struct sim_disk *d, const char *path, uint64_t offset, 
     struct sim_entry *en = disk_entry(d, p);
     if (!en || !en->cache)
         return ERR_NOT_FOUND;
-    if (bit > 7 || image_read(&en->cache->cache, &byte, 1, offset) == 0)
+    if (bit > 7 || snapshot_read(&en->cache->cache, &byte, 1, offset) == 0)
         return ERR_INVALID;
     byte = (uint8_t)(byte ^ (1U << bit));
-    image_write(&en->cache->cache, &byte, 1, offset);
+    snapshot_write(&en->cache->cache, &byte, 1, offset);
     disk_event(d, SIM_DISK_ROT, p, offset);
     return 0;
 }

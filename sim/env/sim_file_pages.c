@@ -13,7 +13,7 @@ static void page_unref(struct sim_page *p)
         free(p);
 }
 
-static void image_grow(struct sim_image *m, size_t pages)
+static void snapshot_grow(struct sim_snapshot *m, size_t pages)
 {
     if (pages <= m->page_cap)
         return;
@@ -26,7 +26,7 @@ static void image_grow(struct sim_image *m, size_t pages)
     m->page_cap = cap;
 }
 
-void image_fini(struct sim_image *m)
+void snapshot_store_fini(struct sim_snapshot *m)
 {
     for (size_t i = 0; i < m->page_cap; i++)
         page_unref(m->pages[i]);
@@ -34,10 +34,10 @@ void image_fini(struct sim_image *m)
     memset(m, 0, sizeof(*m));
 }
 
-void image_share(struct sim_image *to, const struct sim_image *from)
+void snapshot_share(struct sim_snapshot *to, const struct sim_snapshot *from)
 {
     ASSERT(to->page_cap == 0);
-    image_grow(to, image_page_end(from));
+    snapshot_grow(to, snapshot_page_end(from));
     for (size_t i = 0; i < to->page_cap && i < from->page_cap; i++) {
         to->pages[i] = from->pages[i];
         if (to->pages[i])
@@ -46,17 +46,17 @@ void image_share(struct sim_image *to, const struct sim_image *from)
     to->size = from->size;
 }
 
-const uint8_t *image_page(const struct sim_image *m, size_t page)
+const uint8_t *snapshot_page(const struct sim_snapshot *m, size_t page)
 {
     return page < m->page_cap && m->pages[page] ? m->pages[page]->bytes : zeros;
 }
 
-bool image_page_same(const struct sim_image *a, const struct sim_image *b, size_t page)
+bool snapshot_page_same(const struct sim_snapshot *a, const struct sim_snapshot *b, size_t page)
 {
-    return image_page(a, page) == image_page(b, page);
+    return snapshot_page(a, page) == snapshot_page(b, page);
 }
 
-size_t image_page_end(const struct sim_image *m)
+size_t snapshot_page_end(const struct sim_snapshot *m)
 {
     size_t end = m->page_cap;
     while (end > 0 && !m->pages[end - 1])
@@ -64,35 +64,35 @@ size_t image_page_end(const struct sim_image *m)
     return end;
 }
 
-void image_page_share(struct sim_image *to, const struct sim_image *from, size_t page)
+void snapshot_page_share(struct sim_snapshot *to, const struct sim_snapshot *from, size_t page)
 {
     struct sim_page *p = page < from->page_cap ? from->pages[page] : NULL;
 
     if (!p && page >= to->page_cap)
         return;
-    image_grow(to, page + 1);
+    snapshot_grow(to, page + 1);
     if (p)
         p->refs++;
     page_unref(to->pages[page]);
     to->pages[page] = p;
 }
 
-static uint8_t *page_own(struct sim_image *m, size_t page)
+static uint8_t *page_own(struct sim_snapshot *m, size_t page)
 {
-    image_grow(m, page + 1);
+    snapshot_grow(m, page + 1);
     struct sim_page *p = m->pages[page];
     if (p && p->refs == 1)
         return p->bytes;
     struct sim_page *copy = malloc(sizeof(*copy));
     ASSERT(copy);
     copy->refs = 1;
-    memcpy(copy->bytes, image_page(m, page), SIM_PAGE_BYTES);
+    memcpy(copy->bytes, snapshot_page(m, page), SIM_PAGE_BYTES);
     page_unref(p);
     m->pages[page] = copy;
     return copy->bytes;
 }
 
-size_t image_read(const struct sim_image *m, void *dst, size_t len, uint64_t offset)
+size_t snapshot_read(const struct sim_snapshot *m, void *dst, size_t len, uint64_t offset)
 {
     if (offset >= m->size)
         return 0;
@@ -102,7 +102,7 @@ size_t image_read(const struct sim_image *m, void *dst, size_t len, uint64_t off
     for (size_t left = len; left;) {
         size_t in_page = (size_t)(offset % SIM_PAGE_BYTES);
         size_t n = SIM_PAGE_BYTES - in_page < left ? SIM_PAGE_BYTES - in_page : left;
-        memcpy(out, image_page(m, (size_t)(offset / SIM_PAGE_BYTES)) + in_page, n);
+        memcpy(out, snapshot_page(m, (size_t)(offset / SIM_PAGE_BYTES)) + in_page, n);
         out += n;
         offset += n;
         left -= n;
@@ -110,7 +110,7 @@ size_t image_read(const struct sim_image *m, void *dst, size_t len, uint64_t off
     return len;
 }
 
-void image_write(struct sim_image *m, const void *src, size_t len, uint64_t offset)
+void snapshot_write(struct sim_snapshot *m, const void *src, size_t len, uint64_t offset)
 {
     const uint8_t *in = src;
     while (len) {
@@ -123,7 +123,7 @@ void image_write(struct sim_image *m, const void *src, size_t len, uint64_t offs
     }
 }
 
-void image_resize(struct sim_image *m, uint64_t size)
+void snapshot_resize(struct sim_snapshot *m, uint64_t size)
 {
     size_t first_removed = (size_t)((size + SIM_PAGE_BYTES - 1) / SIM_PAGE_BYTES);
 
@@ -139,15 +139,15 @@ void image_resize(struct sim_image *m, uint64_t size)
     m->size = size;
 }
 
-bool image_range_equal(const struct sim_image *a, const struct sim_image *b, uint64_t offset,
-                       uint64_t len)
+bool snapshot_range_equal(const struct sim_snapshot *a, const struct sim_snapshot *b,
+                          uint64_t offset, uint64_t len)
 {
     while (len) {
         size_t page = (size_t)(offset / SIM_PAGE_BYTES);
         size_t in_page = (size_t)(offset % SIM_PAGE_BYTES);
         size_t n = SIM_PAGE_BYTES - in_page < len ? SIM_PAGE_BYTES - in_page : (size_t)len;
-        if (!image_page_same(a, b, page) &&
-            memcmp(image_page(a, page) + in_page, image_page(b, page) + in_page, n) != 0)
+        if (!snapshot_page_same(a, b, page) &&
+            memcmp(snapshot_page(a, page) + in_page, snapshot_page(b, page) + in_page, n) != 0)
             return false;
         offset += n;
         len -= n;

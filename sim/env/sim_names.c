@@ -24,8 +24,8 @@ void disk_inode_unref(struct sim_inode *n)
     if (--n->refs)
         return;
     ASSERT(list_empty(&n->pending) && n->handles == 0);
-    image_fini(&n->cache);
-    image_fini(&n->durable_copy);
+    snapshot_store_fini(&n->cache);
+    snapshot_store_fini(&n->durable_copy);
     free(n);
 }
 

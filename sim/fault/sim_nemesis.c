@@ -283,8 +283,8 @@ static bool inject_nospc(struct sim *s)
      * allowed. A node with its database in memory must refuse writes, transfer leadership, serve
      * reads, and recover later (L1). */
     v->halt_expected = v->halt_expected || v->plan->on_disk;
-    /* The disk is full now, or after some more pages: in a log segment, an image update or a
-     * received image. */
+    /* The disk is full now, or after some more pages: in a log segment, a snapshot update or a
+     * received snapshot. */
     uint64_t free_pages =
         prng_below(&s->nemesis->rng, UINT64_C(1) << prng_below(&s->nemesis->rng, 8));
     sim_disk_config(host_disk(v->host))->quota_bytes = used + free_pages * SIM_PAGE_BYTES;
@@ -342,7 +342,7 @@ static bool inject_rot(struct sim *s)
         return true;
     }
     if (prng_chance_ppm(&n->rng, 500000)) { /* repaired from other nodes */
-        n->damaged_one = v->corrupted = sim_corrupt_image(s, v, &n->rng);
+        n->damaged_one = v->corrupted = sim_corrupt_snapshot(s, v, &n->rng);
         return n->damaged_one;
     }
     sim_disk_list(c.disk, true, rot_file, &c);

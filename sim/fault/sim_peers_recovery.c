@@ -29,7 +29,7 @@ static bool end_of(struct sim *s, struct sim_server *v, struct end_of_log *out)
 
     if (x->rc)
         return false;
-    out->index = x->last_index > x->image_index ? x->last_index : x->image_index;
+    out->index = x->last_index > x->stored_index ? x->last_index : x->stored_index;
     out->term = out->index >= x->first_index && out->index <= x->last_index && x->last_index
                     ? x->terms[out->index]
                     : sim_raft_committed_term(s, out->index);

@@ -3,15 +3,13 @@
  * are used.
  *
  *   LATE      a node is partitioned until its missing entries are compacted on the leader. It is
- *             connected again, and during the image transfer it loses the link to the leader, which
- *             transfers its leadership. The next leader may still have the entries. Then the image
- *             arrives, older than the node's state.
- *   TRICKLE   as above; then each connection that transfers the image breaks after two chunks. The
- *             transfer must complete (L3).
- *   FULL      the disk of the leader is full. It must serve reads, refuse writes with 503, and let
- *             another node become leader and accept writes. Then the disk has free space again
- *             (N5).
- *   FORCED    sim_peers_recovery.c
+ *             connected again, and during the stored snapshot transfer it loses the link to the
+ * leader, which transfers its leadership. The next leader may still have the entries. Then the
+ * stored snapshot arrives, older than the node's state. TRICKLE   as above; then each connection
+ * that transfers the stored snapshot breaks after two chunks. The transfer must complete (L3). FULL
+ * the disk of the leader is full. It must serve reads, refuse writes with 503, and let another node
+ * become leader and accept writes. Then the disk has free space again (N5). FORCED
+ * sim_peers_recovery.c
  *
  * Clients continue to send requests, except in TRICKLE, where only the storage case writes. All
  * oracles check the result. */
@@ -215,9 +213,9 @@ static bool has_passed_target(struct sim *s)
     return !same_processes(x) || applied_index(x->victim) > x->target;
 }
 
-/* The sender continues to update its image. The image must be older than the state of the victim
- * when the links are restored. */
-static bool image_is_late(struct sim *s)
+/* The sender continues to update its stored snapshot. The stored snapshot must be older than the
+ * state of the victim when the links are restored. */
+static bool snapshot_is_late(struct sim *s)
 {
     struct sim_storage_case *x = s->storage_case;
     bool late = false;
@@ -244,7 +242,7 @@ static void storage_case_late(struct sim *s)
     sim_server_transfer(x->leader);
     if (sim_go(s, 10 * timeout_ns + 5 * ENV_S_NS, has_new_leader)) {
         write_some(s, sim_leader(s), BEHIND_WRITES);
-        s->result->storage_cases[SIM_STORAGE_CASE_LATE] += image_is_late(s);
+        s->result->storage_cases[SIM_STORAGE_CASE_LATE] += snapshot_is_late(s);
     }
     world_links_heal(s->world);
     (void)sim_go(s, 5 * ENV_S_NS, NULL);
@@ -295,11 +293,11 @@ static void storage_case_trickle(struct sim *s)
     sim_evaluated(s, SIM_L3);
     s->result->storage_cases[SIM_STORAGE_CASE_TRICKLE] += x->breaks > 0;
     if (!ended || applied_index(x->victim) < x->target)
-        sim_violate(
-            s, SIM_L3,
-            "%s did not receive an image of %u pages, although at least %d chunks arrived on each "
-            "of %u connections",
-            x->victim->name, pages, TRICKLE_CHUNKS, x->breaks);
+        sim_violate(s, SIM_L3,
+                    "%s did not receive a snapshot of %u pages, although at least %d chunks "
+                    "arrived on each "
+                    "of %u connections",
+                    x->victim->name, pages, TRICKLE_CHUNKS, x->breaks);
 }
 
 /* ---- FULL ------------------------------------------------------------------------------------ */

@@ -113,7 +113,7 @@ void sim_conf_inspect(struct sim *s, struct sim_server *v, const struct raft *r,
 {
     struct sim_conf_watch *w = s->confs;
     struct conf_node *n = &w->nodes[v->at];
-    /* Else it comes from the image, and has the index of the image. */
+    /* Else it comes from the stored snapshot, and has its index. */
     bool of_log = view->conf_index > view->snapshot_index;
     uint64_t term = of_log ? raft_term_at(r, view->conf_index) : 0;
 

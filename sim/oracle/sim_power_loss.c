@@ -1,9 +1,9 @@
 /* sim_power_loss.c — computes what recovery would find on the disk of a server after a power
- * failure now that loses all pending writes. It runs the shipped image_open and rlog_open on a
- * clone of the disk. A clone is cheap, because pages are shared. */
+ * failure now that loses all pending writes. It runs the shipped snapshot_store_open and
+ * log_store_open on a clone of the disk. A clone is cheap, because pages are shared. */
 #include "sim_int.h"
-#include <rq/image.h>
-#include <rq/rlog.h>
+#include <rq/log_store.h>
+#include <rq/snapshot_store.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -37,29 +37,29 @@ static int recovery_visit(void *ctx, uint64_t index, const struct wire_entry *e)
 static void recovery_run(void *ctx)
 {
     struct recovery *r = ctx;
-    struct rlog_config config = {.dir = "data/raft", .segment_bytes = 65536};
-    struct rlog_recovered found;
-    struct rlog *log = NULL;
-    struct image *image = NULL;
+    struct log_store_config config = {.dir = "data/raft", .segment_bytes = 65536};
+    struct log_store_recovered found;
+    struct log_store *log = NULL;
+    struct snapshot_store *stored = NULL;
     struct err_text why;
 
-    struct image_place place = {.main_path = "data/db.sqlite", .live = r->live};
-    r->out->rc = image_open_placed(r->env, "data/image", &place, &image, &why);
-    /* The node would repair the image; vote and log are intact. */
-    bool repairable = r->out->rc == ERR_CORRUPT && image;
+    struct snapshot_place place = {.main_path = "data/db.sqlite", .live = r->live};
+    r->out->rc = snapshot_store_open_placed(r->env, "data/image", &place, &stored, &why);
+    /* The node would repair the stored snapshot; vote and log are intact. */
+    bool repairable = r->out->rc == ERR_CORRUPT && stored;
     if (r->out->rc && !repairable)
         return;
-    r->out->image_index = image_now(image)->index;
-    image_close(image);
-    r->out->rc = rlog_open(r->env, &config, 1, recovery_visit, r->out, &found, &log, &why);
+    r->out->stored_index = snapshot_store_now(stored)->index;
+    snapshot_store_close(stored);
+    r->out->rc = log_store_open(r->env, &config, 1, recovery_visit, r->out, &found, &log, &why);
     if (r->out->rc)
         return;
     r->out->hard = found.hard;
     r->out->first_index = found.first_index;
     r->out->last_index = found.last_index;
-    if (found.first_index > r->out->image_index + 1)
-        r->out->rc = ERR_CORRUPT; /* entries are missing between image and log */
-    rlog_close(log);
+    if (found.first_index > r->out->stored_index + 1)
+        r->out->rc = ERR_CORRUPT; /* entries are missing between snapshot and log */
+    log_store_close(log);
 }
 
 static void power_loss_recover(struct sim_disk *clone, uint64_t seed, bool live,
@@ -78,8 +78,8 @@ bool sim_power_loss_has(const struct sim_power_loss *x, uint64_t index, uint64_t
 {
     if (x->rc)
         return false;
-    if (index <= x->image_index)
-        return true; /* an image contains only committed entries */
+    if (index <= x->stored_index)
+        return true; /* a snapshot contains only committed entries */
     return index >= x->first_index && index <= x->last_index && x->terms[index] == term;
 }
 

@@ -115,8 +115,8 @@ static void reserve(uint64_t **array, uint64_t *cap, uint64_t index)
     *cap = grown;
 }
 
-/* Returns the term of an entry. Entries before the start of the log are in the image, so they are
- * committed. */
+/* Returns the term of an entry. Entries before the start of the log are in the stored snapshot, so
+ * they are committed. */
 static uint64_t term_at(const struct sim *s, const struct raft *r, const struct raft_view *view,
                         uint64_t index)
 {
@@ -356,22 +356,22 @@ static void committed_record(struct sim *s, struct sim_server *v, const struct r
 
 /* ---- P5 -------------------------------------------------------------------------------------- */
 
-static void check_image(struct sim *s, struct sim_server *v, uint64_t index)
+static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index)
 {
     if (v->damaged || !sampled(s, index))
         return;
     const struct sim_power_loss *x = sim_power_loss_take(s, v);
     sim_evaluated(s, SIM_P5);
-    if (x->rc || x->image_index < index)
-        sim_violate(
-            s, SIM_P5,
-            "%s compacted its log up to %llu; after power loss its image would end at %llu (%s)",
-            v->name, (unsigned long long)index, (unsigned long long)x->image_index,
-            err_text_of(x->rc));
+    if (x->rc || x->stored_index < index)
+        sim_violate(s, SIM_P5,
+                    "%s compacted its log up to %llu; after power loss its stored snapshot would "
+                    "end at %llu (%s)",
+                    v->name, (unsigned long long)index, (unsigned long long)x->stored_index,
+                    err_text_of(x->rc));
 }
 
-/* The log was compacted, or replaced by an image. In the second case the commit index was lower
- * than the image's index. */
+/* The log was compacted, or replaced by a snapshot. In the second case the commit index was lower
+ * than the stored snapshot's index. */
 static void snapshot_record(struct sim *s, struct sim_server *v, const struct raft_view *view)
 {
     struct mirror *m = &s->watch->nodes[v->at];
@@ -379,7 +379,7 @@ static void snapshot_record(struct sim *s, struct sim_server *v, const struct ra
     if (view->snapshot_index > m->snapshot && m->commit) {
         s->result->compactions++;
         s->result->installs += view->snapshot_index > m->commit;
-        check_image(s, v, view->snapshot_index);
+        check_snapshot(s, v, view->snapshot_index);
     }
     m->snapshot = view->snapshot_index;
 }

@@ -11,7 +11,7 @@
  *   api_db.c             calls api_queue_request.c, api_queue_flush.c, api_queue.c
  *   api_hrana.c          libSQL's protocol; api_hrana.h lists its other files
  *   api_misc.c, api_console.c, api_nodes.c, api_ready.c, api_vars.c, api_metrics.c
- *   api_status.c         calls api_status_store.c (calls api_status_image.c), api_json_tree.c
+ *   api_status.c         calls api_status_store.c (calls api_status_snapshot.c), api_json_tree.c
  *   api_relay.c          passes a request to the node that has its transaction
  *   api_auth.c           credentials of the client
  *   api_member_meta.c    requests the metadata of a member, with retries

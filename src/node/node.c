@@ -76,7 +76,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->load.chunk_bytes, LIMIT_LOAD_CHUNK_BYTES);
     DEFAULT_TO(c->load.text_bytes, LIMIT_LOAD_TEXT_BYTES);
     DEFAULT_TO(c->snapshot.entries, NODE_SNAPSHOT_ENTRIES);
-    DEFAULT_TO(c->image_chunk_bytes, NODE_CHUNK_BYTES);
+    DEFAULT_TO(c->snapshot_chunk_bytes, NODE_CHUNK_BYTES);
     (void)err_set(
         &n->request.read_timeout_text, 0,
         "query timeout: it computed for more than %llu s; a request can set another limit "
@@ -132,7 +132,7 @@ static void init_state(struct node *n)
     log_apply_init(n);
     writer_init(n);
     writer_holder_init(n);
-    image_tasks_init(n);
+    snapshot_tasks_init(n);
     wal_truncate_init(n);
     snapshot_take_init(n);
     snapshot_policy_init(n);
@@ -203,7 +203,7 @@ void node_destroy(struct node *n)
         cdc_destroy(n->capture.cdc);
     snapshot_receive_fini(n);
     snapshot_send_fini(n);
-    image_tasks_fini(n);
+    snapshot_tasks_fini(n);
     log_writer_fini(n);
     entry_cache_fini(&n->replication.cache);
     ASSERT(n->request.table.live_count == 0);

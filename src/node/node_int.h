@@ -85,13 +85,14 @@ struct node_start {
     bool busy;
     int rc;
     struct err_text why;
-    struct err_text damage;          /* of the image; "": none */
-    struct rlog_recovered recovered; /* read from the log's files */
-    bool restore_logged;             /* the log has the LOAD_AWAIT entry */
-    bool bootstrapped;               /* this start has created the cluster */
-    struct raft_term_run *runs;      /* terms of the entries after the snapshot */
+    struct err_text damage;               /* of the stored snapshot; "": none */
+    struct log_store_recovered recovered; /* read from the log's files */
+    bool restore_logged;                  /* the log has the LOAD_AWAIT entry */
+    bool bootstrapped;                    /* this start has created the cluster */
+    struct raft_term_run *runs;           /* terms of the entries after the snapshot */
     uint32_t run_count, run_cap;
-    uint64_t image_term; /* of the log entry at the index of the image; 0: not in the log */
+    uint64_t
+        stored_term; /* of the log entry at the index of the stored snapshot; 0: not in the log */
     node_done_fn *done;
     void *ctx;
 };
@@ -131,7 +132,7 @@ struct node {
     char api_url[WIRE_ADDR_MAX + 1], version[64], dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
     char join_user[AUTH_USER_MAX + 1], join_password[AUTH_PASSWORD_MAX + 1];
     struct wire_conf initial_members; /* of a new cluster; count 0: only this node */
-    bool live;                        /* SQLite's main file is the page file of the image */
+    bool live; /* SQLite's main file is the page file of the stored snapshot */
 
     /* Values that all modules read. */
     raft_id id;

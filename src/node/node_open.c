@@ -1,10 +1,9 @@
 /* node_open.c — starts a node from its data directory.
  *
- *   LOG    lock ─► image_open ─► rlog_open (collect terms, configurations) ─► compare snapshot
- *          and log ─► bootstrap, if this node creates a cluster
- *   APPLY  db_open, from the snapshot; empty if there is none
- *   LOOP   raft_create ─► listen ─► members ─► first step; entries are applied again when Raft
- *          reports them as committed
+ *   LOG    lock ─► snapshot_store_open ─► log_store_open (collect terms, configurations) ─► compare
+ * snapshot and log ─► bootstrap, if this node creates a cluster APPLY  db_open, from the snapshot;
+ * empty if there is none LOOP   raft_create ─► listen ─► members ─► first step; entries are applied
+ * again when Raft reports them as committed
  *
  * The database starts with the snapshot, up to index S; only log entries after S add to it. If the
  * snapshot is newer than the log, it was received just before a crash: the log is then deleted, as
@@ -19,9 +18,9 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (index <= n->snapshot.image.index) { /* the snapshot contains it */
-        if (index == n->snapshot.image.index)
-            n->start.image_term = e->term;
+    if (index <= n->snapshot.stored.index) { /* the snapshot contains it */
+        if (index == n->snapshot.stored.index)
+            n->start.stored_term = e->term;
         return 0;
     }
     if (n->start.run_count == 0 || n->start.runs[n->start.run_count - 1].term != e->term) {
@@ -95,11 +94,11 @@ static int bootstrap(struct node *n)
         {.term = 1, .kind = RAFT_ENTRY_CONF, .payload = buf_slice(&b)},
         {.term = 1, .kind = RAFT_ENTRY_NORMAL, .payload = buf_slice(&await)}};
     if (rc == 0)
-        rc = rlog_hard_save(n->replication.rlog, &hard);
+        rc = log_store_hard_save(n->replication.log_store, &hard);
     if (rc == 0)
-        rc = rlog_identity_save(n->replication.rlog, n->cluster_id);
+        rc = log_store_identity_save(n->replication.log_store, n->cluster_id);
     if (rc == 0)
-        rc = rlog_append(n->replication.rlog, 1, e, count);
+        rc = log_store_append(n->replication.log_store, 1, e, count);
     if (rc == 0) {
         n->start.recovered.hard = hard;
         n->start.recovered.last_index = count;
@@ -112,7 +111,7 @@ static int bootstrap(struct node *n)
     return rc;
 }
 
-static int open_image(struct node *n)
+static int open_snapshot(struct node *n)
 {
     char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
     struct wire_conf conf;
@@ -121,22 +120,23 @@ static int open_image(struct node *n)
 
     (void)snprintf(path, sizeof(path), "%s/image", n->dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", n->dir);
-    struct image_place place = {
+    struct snapshot_place place = {
         .main_path = main_path, .live = n->live, .keeps = n->config.db.shared};
-    int rc = image_open_placed(n->env, path, &place, &n->snapshot.image.image, &n->start.why);
+    int rc =
+        snapshot_store_open_placed(n->env, path, &place, &n->snapshot.stored.stored, &n->start.why);
     /* The record of the snapshot is valid, so index and members are known. */
-    if (rc == ERR_CORRUPT && n->snapshot.image.image) {
+    if (rc == ERR_CORRUPT && n->snapshot.stored.stored) {
         n->start.damage = n->start.why;
         rc = 0;
     }
-    if (rc || image_now(n->snapshot.image.image)->index == 0)
+    if (rc || snapshot_store_now(n->snapshot.stored.stored)->index == 0)
         return rc;
-    const struct image_metadata *m = image_now(n->snapshot.image.image);
-    if (image_tasks_decode_state(m->state, &conf_index, &conf, &db_state))
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.stored);
+    if (snapshot_tasks_decode_state(m->state, &conf_index, &conf, &db_state))
         return err_set(&n->start.why, ERR_CORRUPT, "%s: the state beside the pages is malformed",
                        path);
-    n->snapshot.image.index = m->index;
-    n->snapshot.image.term = m->term;
+    n->snapshot.stored.index = m->index;
+    n->snapshot.stored.term = m->term;
     conf_history_push(&n->replication.confs, conf_index, &conf);
     return 0;
 }
@@ -144,17 +144,18 @@ static int open_image(struct node *n)
 /* The log must continue where the snapshot ends. */
 static int fit_log(struct node *n)
 {
-    struct rlog_recovered *recovered = &n->start.recovered;
-    uint64_t index = n->snapshot.image.index, term = n->snapshot.image.term;
+    struct log_store_recovered *recovered = &n->start.recovered;
+    uint64_t index = n->snapshot.stored.index, term = n->snapshot.stored.term;
 
     if (recovered->compacted_index > index)
         return err_set(&n->start.why, ERR_CORRUPT,
-                       "%s: the log begins behind entry %llu, but the image ends at %llu", n->dir,
-                       (unsigned long long)recovered->compacted_index, (unsigned long long)index);
+                       "%s: the log begins behind entry %llu, but the stored snapshot ends at %llu",
+                       n->dir, (unsigned long long)recovered->compacted_index,
+                       (unsigned long long)index);
     bool agrees = recovered->compacted_index == index ? recovered->compacted_term == term
-                                                      : n->start.image_term == term;
+                                                      : n->start.stored_term == term;
     if (!agrees) {
-        int rc = rlog_reset(n->replication.rlog, index, term);
+        int rc = log_store_reset(n->replication.log_store, index, term);
         if (rc)
             return err_set(&n->start.why, rc, "%s/raft: cannot be reset", n->dir);
         recovered->last_index = index;
@@ -178,7 +179,7 @@ static int recover(struct node *n, const char *log_dir)
                                .last_index = n->start.recovered.last_index,
                                .hard = n->start.recovered.hard};
 
-    int rc = peers_recovery_run(&r, n->replication.rlog, &n->start.why);
+    int rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
     if (rc)
         return rc;
     n->start.recovered.identity.cluster_id = r.cluster_id;
@@ -186,10 +187,10 @@ static int recover(struct node *n, const char *log_dir)
     n->former = r.former;
     n->counters.recoveries += r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
-    if (peers_recovery_confs(&r, &n->replication.confs, n->snapshot.image.index,
+    if (peers_recovery_confs(&r, &n->replication.confs, n->snapshot.stored.index,
                              &n->snapshot.policy.wanted))
         return err_set(&n->start.why, ERR_CORRUPT,
-                       "%s/forced: missing: the image is of a former cluster", log_dir);
+                       "%s/forced: missing: the stored snapshot is of a former cluster", log_dir);
     if (r.forced_exists && !n->snapshot.policy.wanted)
         peers_recovery_remove_file(&r);
     return 0;
@@ -198,7 +199,7 @@ static int recover(struct node *n, const char *log_dir)
 static int open_log(struct node *n)
 {
     char path[DB_PATH_MAX + 32];
-    struct rlog_config config = {
+    struct log_store_config config = {
         .dir = path, .segment_bytes = n->config.segment_bytes, .spare_count = 2};
 
     int rc = env_dir_create(n->env, n->dir);
@@ -212,12 +213,12 @@ static int open_log(struct node *n)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_upload_remove_leftovers(n);
     request_backup_remove_leftovers(n);
-    rc = open_image(n);
+    rc = open_snapshot(n);
     if (rc)
         return rc;
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
-    rc = rlog_open(n->env, &config, n->store_id, visit_entry, n, &n->start.recovered,
-                   &n->replication.rlog, &n->start.why);
+    rc = log_store_open(n->env, &config, n->store_id, visit_entry, n, &n->start.recovered,
+                        &n->replication.log_store, &n->start.why);
     if (rc == 0)
         rc = fit_log(n);
     if (rc == 0)
@@ -245,9 +246,9 @@ static int main_file_keep(struct node *n)
     bool damaged = n->start.damage.text[0] != '\0';
 
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", n->dir);
-    bool replaced = damaged ? repair_possible(n) : !n->live || n->snapshot.image.index == 0;
+    bool replaced = damaged ? repair_possible(n) : !n->live || n->snapshot.stored.index == 0;
     return replaced && n->config.db.on_disk && n->config.db.shared && strcmp(path, n->db_path) == 0
-               ? image_file_keep(n->env, path, &n->start.why)
+               ? snapshot_file_keep(n->env, path, &n->start.why)
                : 0;
 }
 
@@ -269,16 +270,16 @@ static void open_db_run(struct env_job *job)
             return;
     }
     if (!n->start.damage.text[0]) {
-        n->start.rc = image_tasks_open_database(n, &n->start.why);
-        if (n->start.rc == ERR_CORRUPT && n->snapshot.image.index)
+        n->start.rc = snapshot_tasks_open_database(n, &n->start.why);
+        if (n->start.rc == ERR_CORRUPT && n->snapshot.stored.index)
             n->start.damage = n->start.why;
     }
     /* Other nodes may have valid data (repair.c). */
     if (n->start.damage.text[0]) {
         n->start.rc = repair_possible(n) ? 0 : ERR_CORRUPT;
         n->start.why = n->start.damage;
-        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.image.index,
-                                                       .complete_index = n->snapshot.image.index};
+        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.stored.index,
+                                                       .complete_index = n->snapshot.stored.index};
     } else if (n->start.rc == 0) {
         db_settings(n->db, &n->db_settings);
         db_state(n->db, &n->request.apply.run_state);
@@ -313,14 +314,14 @@ static int create_raft(struct node *n)
         .runs = n->start.runs,
         .run_count = n->start.run_count,
         .confs = confs,
-        .applied_index = n->snapshot.image.index,
+        .applied_index = n->snapshot.stored.index,
     };
 
     for (uint32_t i = 0; i < n->replication.confs.count; i++) {
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
         wire_conf_to_raft(&n->replication.confs.at[i].conf, &at->conf);
-        if (at->index <= n->snapshot.image.index)
+        if (at->index <= n->snapshot.stored.index)
             restore.snapshot_conf = at->conf;
         else
             restore.conf_count++;
@@ -334,7 +335,7 @@ static int start_running(struct node *n)
     if (rc)
         return rc;
     n->request.apply.state = n->request.apply.run_state;
-    n->applied_index = n->request.apply.target = n->snapshot.image.index;
+    n->applied_index = n->request.apply.target = n->snapshot.stored.index;
     n->request.apply.captured_index = n->applied_index;
     entry_cache_init(&n->replication.cache, n->start.recovered.last_index + 1,
                      n->config.entry_cache_bytes);
@@ -385,7 +386,7 @@ static void open_log_done(struct env_job *job)
         open_ended(n, n->start.rc ? n->start.rc : ERR_CANCELED);
         return;
     }
-    env_log(n->env, "store", "%d preexisting snapshots present", n->snapshot.image.index ? 1 : 0);
+    env_log(n->env, "store", "%d preexisting snapshots present", n->snapshot.stored.index ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
         env_log(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)

@@ -7,7 +7,8 @@
 static void adopt_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, membership.adopt_job);
-    n->membership.adopt_rc = rlog_identity_save(n->replication.rlog, n->membership.adopt_id);
+    n->membership.adopt_rc =
+        log_store_identity_save(n->replication.log_store, n->membership.adopt_id);
 }
 
 static void adopt_done(struct env_job *job)
@@ -298,10 +299,10 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         if (accepts_raft(n, from))
             raft_frame(n, from, f->body);
         return;
-    case WIRE_IMAGE_REQ:
+    case WIRE_SNAPSHOT_REQ:
         snapshot_send_on_request(n, c, f);
         return;
-    case WIRE_IMAGE_RES:
+    case WIRE_SNAPSHOT_RES:
         snapshot_receive_on_reply(n, c, f);
         return;
     case WIRE_CDC:

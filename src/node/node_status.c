@@ -170,8 +170,8 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->shutdown = n->replication.stopped;
     out->voter = v->am_voter;
     out->term = v->hard.term;
-    out->snapshot_index = n->snapshot.image.index;
-    out->snapshot_term = n->snapshot.image.term;
+    out->snapshot_index = n->snapshot.stored.index;
+    out->snapshot_term = n->snapshot.stored.term;
     out->commit_index = v->commit_index;
     out->applied_index = n->applied_index;
     out->last_log_index = v->last_index;

@@ -13,7 +13,7 @@ static bool lanes_idle(const struct node *n)
         n->request.apply.capture_busy || n->request.writer.state == WRITER_RUNNING ||
         n->request.apply.load.busy || n->membership.adopt_id || n->request.readers_busy ||
         n->request.backup_count || n->request.maintenance.in_lane || n->request.space.in_lane ||
-        n->snapshot.image.running || n->upload || n->membership.address_check_count)
+        n->snapshot.stored.running || n->upload || n->membership.address_check_count)
         return false;
     if (n->snapshot.exported.reader.busy)
         return false;
@@ -27,9 +27,9 @@ static void close_log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    if (n->replication.rlog)
-        rlog_close(n->replication.rlog);
-    n->replication.rlog = NULL;
+    if (n->replication.log_store)
+        log_store_close(n->replication.log_store);
+    n->replication.log_store = NULL;
     env_lock_release(n->lock);
     n->lock = NULL;
 }
@@ -49,14 +49,14 @@ static void close_db_run(struct env_job *job)
     if (n->snapshot.take.pinned)
         db_snapshot_end(n->snapshot.take.pinned, false);
     n->snapshot.take.pinned = NULL;
-    image_tasks_close_database(n);
+    snapshot_tasks_close_database(n);
     if (n->capture.cdc)
         cdc_close(n->capture.cdc);
     snapshot_receive_close(n);
     snapshot_send_close(n);
     node_export_close(n);
-    image_close(n->snapshot.image.image);
-    n->snapshot.image.image = NULL;
+    snapshot_store_close(n->snapshot.stored.stored);
+    n->snapshot.stored.stored = NULL;
 }
 
 static void close_db_done(struct env_job *job)

@@ -27,7 +27,7 @@
  * With sanitizers, one in eight first crash points is tried (sampling.h), the limits are lower by
  * that factor, and syncs are not checked.
  *
- * tests/unit/image/test_crash.c is a complete example. */
+ * tests/unit/snapshot_store/test_crash.c is a complete example. */
 #ifndef CRASH_SEARCH_H
 #define CRASH_SEARCH_H
 

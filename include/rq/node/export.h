@@ -45,9 +45,9 @@ typedef void node_export_fn(void *ctx, const struct node_export_part *part);
  * log does not contain `first` any more; ERR_NOMEM. */
 void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
                          void *ctx);
-/* Read the next chunk (image_send_next) of a snapshot that includes the applied entry `index`; with
- * restart, the first one. rc: ERR_BUSY: repeat the call later; ERR_NOT_READY: taking it has failed;
- * the errors of image_send_next. */
+/* Read the next chunk (snapshot_source_next) of a snapshot that includes the applied entry `index`;
+ * with restart, the first one. rc: ERR_BUSY: repeat the call later; ERR_NOT_READY: taking it has
+ * failed; the errors of snapshot_source_next. */
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx);
 /* The callback does not run after this call, and no further call is allowed. Call it before

@@ -140,7 +140,7 @@ static void status_raft(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_u64(raft, "term", s->term);
     cJSON *transport = api_json_tree_object(raft, "transport");
     api_json_tree_u64(transport, "command_commit_index", s->commit_index);
-    api_json_tree_bool(transport, "compress_snap", a->facts.compress_images);
+    api_json_tree_bool(transport, "compress_snap", a->facts.compress_snapshots);
     api_json_tree_u64(transport, "leader_commit_index", s->commit_index);
     api_json_tree_bool(raft, "voter", s->voter);
 }
@@ -398,7 +398,7 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
 {
     const struct api_facts *f = &a->facts;
     api_json_tree_duration(store, "heartbeat_timeout", f->heartbeat_timeout_ns);
-    api_status_image(store, a, s);
+    api_status_snapshot(store, a, s);
     status_leader(store, s);
     api_json_tree_wall(store, "leader_appended_at_time", s->db.entry_wall_ns);
     api_json_tree_duration(store, "leader_lease_timeout", f->lease_timeout_ns);

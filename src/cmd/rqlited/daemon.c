@@ -470,7 +470,7 @@ static void daemon_open_node(struct daemon *d)
         .snapshot.trailing = node_snapshot_trailing(f->raft_snap),
         .snapshot.wal_bytes = f->raft_snap_int ? f->raft_snap_wal_size : 0,
         .snapshot.interval_ms = f->raft_snap_int ? ms_of(f->raft_snap_int) : SNAPSHOT_INTERVAL_MS,
-        .compress_images = f->compress_snap_transport,
+        .compress_snapshots = f->compress_snap_transport,
     };
     if (f->raft_snap_int != 0 && f->raft_snap_int < SNAPSHOT_INTERVAL_MIN_MS * FLAGS_MS) {
         daemon_fail(d, "failed to open store: ",

@@ -9,15 +9,15 @@
  * per line. It is written before them, so a crash never makes the node refuse its own files. One
  * more line lets a single node repeat the creation of its cluster after a crash.
  *
- * A user may replace a database file later. The image verifies db.sqlite by its checksums. The file
- * of -on-disk-path has none, so each start gives it a new random mark, which precedes the path in
- * `owned`. */
+ * A user may replace a database file later. The stored snapshot verifies db.sqlite by its
+ * checksums. The file of -on-disk-path has none, so each start gives it a new random mark, which
+ * precedes the path in `owned`. */
 #include "data_dir.h"
 
 #include <rq/db.h>
 #include <rq/host_file.h>
-#include <rq/image.h>
-#include <rq/rlog.h>
+#include <rq/log_store.h>
+#include <rq/snapshot_store.h>
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -121,7 +121,7 @@ static int others_check(const struct claim *c)
         if (exists(c, of_rqlite[i]))
             return refuse_rqlite(c, of_rqlite[i]);
     if (c->has_state)
-        return rlog_is_older(c->env, path_of(c, "raft", path)) ? refuse_older(c) : 0;
+        return log_store_is_older(c->env, path_of(c, "raft", path)) ? refuse_older(c) : 0;
     for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
         found = exists(c, of_others[i]) ? of_others[i] : found;
     if (found)
@@ -201,11 +201,11 @@ static uint64_t mark_take(struct claim *c)
     return 0;
 }
 
-/* live: the image keeps its pages in the file. */
+/* live: the stored snapshot keeps its pages in the file. */
 static int database_claim(struct claim *c, bool live)
 {
     char other[PATH_BYTES];
-    bool of_image =
+    bool of_snapshot =
         is_owned(c, "db.sqlite") && strcmp(c->database, path_of(c, "db.sqlite", other)) == 0;
     bool has_data = has_content(c, c->database);
 
@@ -213,16 +213,16 @@ static int database_claim(struct claim *c, bool live)
     enum db_file_origin origin =
         has_data ? db_file_origin(c->env, c->database, c->old_mark) : DB_FILE_FOREIGN;
     (void)snprintf(other, sizeof(other), "%s-keys", c->database); /* only this program creates it */
-    if (origin == DB_FILE_MARKED || (!of_image && c->earlier && has_content(c, other)))
+    if (origin == DB_FILE_MARKED || (!of_snapshot && c->earlier && has_content(c, other)))
         c->fate = FILE_IS_REMOVED;
-    else if (!of_image && origin == DB_FILE_UNCLEAR)
+    else if (!of_snapshot && origin == DB_FILE_UNCLEAR)
         c->fate = FILE_IS_KEPT;
     (void)snprintf(other, sizeof(other), "%s-wal", c->database);
-    if (!of_image && c->fate == FILE_STAYS &&
+    if (!of_snapshot && c->fate == FILE_STAYS &&
         (has_data || (c->old_mark == 0 && has_content(c, other))))
         return refuse_database(c, c->database);
     if (live)
-        return of_image ? 0 : buf_printf(&c->owned, "db.sqlite\n");
+        return of_snapshot ? 0 : buf_printf(&c->owned, "db.sqlite\n");
     c->mark = env_random_u64(c->env) | 1;
     return buf_printf(&c->owned, "%016llx %s\n", (unsigned long long)c->mark, c->database);
 }
@@ -233,7 +233,7 @@ static int database_clear(const struct claim *c)
 
     if (c->fate == FILE_STAYS)
         return 0;
-    int rc = c->fate == FILE_IS_KEPT ? image_file_keep(c->env, c->database, c->why) : 0;
+    int rc = c->fate == FILE_IS_KEPT ? snapshot_file_keep(c->env, c->database, c->why) : 0;
     if (rc != 0)
         return rc;
     (void)snprintf(wal, sizeof(wal), "%s-wal", c->database);

@@ -207,7 +207,7 @@ static struct api_facts facts_of(const struct flags *f, const struct host_info *
         .interface_count = m->interface_count,
         .memory = host_info_memory,
         .log_level = f->raft_log_level,
-        .compress_images = f->compress_snap_transport,
+        .compress_snapshots = f->compress_snap_transport,
         .remove_shutdown = f->raft_remove_shutdown,
         .reap_timeout_ns = f->raft_reap_node_timeout,
         .reap_read_only_timeout_ns = f->raft_reap_read_only_node_timeout,

@@ -3,8 +3,8 @@
  * All integers are little-endian, in the order shown. T is a text (u16 length, bytes), B is u32
  * length, bytes.
  *
- *   image    u64 transfer, u64 index, u32 next chunk, u8 window, u8 flags (1 zstd)
- *   image reply
+ *   snapshot    u64 transfer, u64 index, u32 next chunk, u8 window, u8 flags (1 zstd)
+ *   snapshot reply
  *            u16 rc, u64 transfer, u32 chunk, u8 flags (1 packed), T error text, B bytes
  *   hello    u16 lowest protocol version, u16 highest, u64 cluster, u64 store, u64 id, u64 expected
  *            id, u64 expected store, T name, T raft address, T api url, T version, T sqlite; later
@@ -271,7 +271,7 @@ const char *wire_behind_text(enum wire_behind_why why)
         return "it does not answer";
     case WIRE_BEHIND_OLDER:
         return "its data directory is an older copy: it gets the entries that it lost";
-    case WIRE_BEHIND_IMAGE:
+    case WIRE_BEHIND_SNAPSHOT:
         return "it receives a copy of the database";
     case WIRE_BEHIND_SLOW:
         return "it stores entries more slowly than they are written";
@@ -439,7 +439,7 @@ int wire_forward_pull_get(struct slice body, struct wire_forward_pull *p)
     return wire_reader_end(&r);
 }
 
-int wire_image_req_put(struct buf *out, const struct wire_image_req *q)
+int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q)
 {
     ASSERT(q->window != 0);
     wire_give_u64(out, q->transfer);
@@ -450,7 +450,7 @@ int wire_image_req_put(struct buf *out, const struct wire_image_req *q)
     return out->failed;
 }
 
-int wire_image_req_get(struct slice body, struct wire_image_req *q)
+int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q)
 {
     struct wire_reader r = wire_reader_of(body);
 
@@ -464,7 +464,7 @@ int wire_image_req_get(struct slice body, struct wire_image_req *q)
     return wire_reader_end(&r);
 }
 
-int wire_image_res_put(struct buf *out, const struct wire_image_res *res)
+int wire_snapshot_res_put(struct buf *out, const struct wire_snapshot_res *res)
 {
     wire_give_u16(out, wire_rc_put(res->rc));
     wire_give_u64(out, res->transfer);
@@ -475,7 +475,7 @@ int wire_image_res_put(struct buf *out, const struct wire_image_res *res)
     return out->failed;
 }
 
-int wire_image_res_get(struct slice body, struct wire_image_res *res)
+int wire_snapshot_res_get(struct slice body, struct wire_snapshot_res *res)
 {
     struct wire_reader r = wire_reader_of(body);
 

@@ -42,7 +42,7 @@ static enum wire_behind_why why(const struct node *n, const struct raft_peer_vie
         return WIRE_BEHIND_SILENT;
     if (p->acked > p->match)
         return WIRE_BEHIND_OLDER;
-    return p->snapshotting ? WIRE_BEHIND_IMAGE : WIRE_BEHIND_SLOW;
+    return p->snapshotting ? WIRE_BEHIND_SNAPSHOT : WIRE_BEHIND_SLOW;
 }
 
 uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_MAX])

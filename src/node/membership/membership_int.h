@@ -210,7 +210,7 @@ struct peers_recovery {
     const char *dir; /* of the log */
     raft_id self;
     uint64_t store_id;
-    const struct conf_history *confs; /* of image and log */
+    const struct conf_history *confs; /* of snapshot and log */
     uint64_t cluster_id;              /* changed by a recovery */
     struct raft_hard hard;            /* a recovery clears the record of missing entries */
     uint64_t last_index;              /* of the log */
@@ -225,12 +225,12 @@ struct peers_recovery {
 /* Parses raft/peers.json. Returns 0, or ERR_INVALID with rqlite's text. */
 int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *why);
 /* Executes the recovery if peers.json exists. After an error the next start can repeat it. */
-int peers_recovery_run(struct peers_recovery *r, struct rlog *log, struct err_text *why);
-/* Removes configurations of former clusters. *base: that of raft/forced replaces that of the image.
- * ERR_CORRUPT: the image is of a former cluster, and raft/forced is missing. */
+int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct err_text *why);
+/* Removes configurations of former clusters. *base: that of raft/forced replaces that of the stored
+ * snapshot. ERR_CORRUPT: the stored snapshot is of a former cluster, and raft/forced is missing. */
 int peers_recovery_confs(const struct peers_recovery *r, struct conf_history *confs,
-                         uint64_t image_index, bool *base);
-/* Removes raft/forced, when the image contains its configuration. */
+                         uint64_t stored_index, bool *base);
+/* Removes raft/forced, when the stored snapshot contains its configuration. */
 void peers_recovery_remove_file(const struct peers_recovery *r);
 
 /* ---- state of the module --------------------------------------------------------------------- */

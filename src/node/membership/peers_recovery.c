@@ -199,15 +199,15 @@ static bool done_before(const struct peers_recovery *r, const struct wire_conf *
 }
 
 /* The operator has decided that this node continues with the entries that it has. */
-static int missing_give_up(struct peers_recovery *r, struct rlog *log)
+static int missing_give_up(struct peers_recovery *r, struct log_store *log)
 {
     if (r->hard.missing_index == 0)
         return 0;
     r->hard.missing_index = r->hard.missing_term = 0;
-    return rlog_hard_save(log, &r->hard);
+    return log_store_hard_save(log, &r->hard);
 }
 
-static int force(struct peers_recovery *r, struct rlog *log, struct wire_conf *requested,
+static int force(struct peers_recovery *r, struct log_store *log, struct wire_conf *requested,
                  struct err_text *why)
 {
     int rc = peers_check(r, requested, why);
@@ -222,7 +222,7 @@ static int force(struct peers_recovery *r, struct rlog *log, struct wire_conf *r
     if (rc == 0)
         rc = missing_give_up(r, log);
     if (rc == 0)
-        rc = rlog_identity_save(log, r->conf.cluster_id);
+        rc = log_store_identity_save(log, r->conf.cluster_id);
     if (rc == 0)
         rc = log_dir_file_rename(r->env, r->dir, "peers.json", "peers.info");
     if (rc)
@@ -233,7 +233,7 @@ static int force(struct peers_recovery *r, struct rlog *log, struct wire_conf *r
     return 0;
 }
 
-int peers_recovery_run(struct peers_recovery *r, struct rlog *log, struct err_text *why)
+int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct err_text *why)
 {
     struct wire_conf requested_conf;
     bool requested;
@@ -253,22 +253,22 @@ int peers_recovery_run(struct peers_recovery *r, struct rlog *log, struct err_te
 }
 
 int peers_recovery_confs(const struct peers_recovery *r, struct conf_history *confs,
-                         uint64_t image_index, bool *base)
+                         uint64_t stored_index, bool *base)
 {
     struct conf_history kept = {.count = 0};
     bool held = false, foreign = false;
 
     for (uint32_t i = 0; i < confs->count; i++) {
         bool ours = confs->at[i].conf.cluster_id == r->cluster_id;
-        bool in_image = confs->at[i].index <= image_index;
-        held |= ours && in_image;
-        foreign |= !ours && in_image;
+        bool in_snapshot = confs->at[i].index <= stored_index;
+        held |= ours && in_snapshot;
+        foreign |= !ours && in_snapshot;
     }
     *base = !held && r->forced;
     if (foreign && !held && !r->forced)
         return ERR_CORRUPT;
     if (*base)
-        conf_history_push(&kept, image_index, &r->conf);
+        conf_history_push(&kept, stored_index, &r->conf);
     for (uint32_t i = *base && confs->count == NODE_CONFS_MAX ? 1 : 0; i < confs->count; i++)
         if (confs->at[i].conf.cluster_id == r->cluster_id)
             conf_history_push(&kept, confs->at[i].index, &confs->at[i].conf);

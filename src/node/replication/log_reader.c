@@ -32,8 +32,8 @@ static int load_visit(void *ctx, uint64_t index, const struct wire_entry *entry)
 static void load_run(struct env_job *job)
 {
     struct log_reader *l = LIST_ENTRY(job, struct log_reader, job);
-    l->rc =
-        rlog_read(l->node->replication.rlog, l->first, l->count_max, l->bytes_max, load_visit, l);
+    l->rc = log_store_read(l->node->replication.log_store, l->first, l->count_max, l->bytes_max,
+                           load_visit, l);
 }
 
 static void load_done(struct env_job *job)

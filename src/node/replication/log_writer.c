@@ -20,16 +20,18 @@ static void log_run(struct env_job *job)
 
     l->rc = 0;
     if (l->run_hard)
-        l->rc = rlog_hard_save(n->replication.rlog, &l->run_hard_value);
+        l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
     if (!l->rc && l->run_range)
-        l->rc = rlog_append(n->replication.rlog, l->run_first, l->run_entries, l->run_count);
+        l->rc =
+            log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
     if (!l->rc && l->run_reset)
-        l->rc = rlog_reset(n->replication.rlog, l->run_reset_index, l->run_reset_term);
+        l->rc = log_store_reset(n->replication.log_store, l->run_reset_index, l->run_reset_term);
     if (!l->rc && l->run_mark)
-        l->rc = rlog_mark(n->replication.rlog, l->run_mark);
+        l->rc = log_store_mark(n->replication.log_store, l->run_mark);
     if (!l->rc && l->run_compact)
-        l->rc = rlog_compact(n->replication.rlog, l->run_compact_index, l->run_compact_term);
-    rlog_stat(n->replication.rlog, &l->run_stat);
+        l->rc =
+            log_store_compact(n->replication.log_store, l->run_compact_index, l->run_compact_term);
+    log_store_stat(n->replication.log_store, &l->run_stat);
     l->run_ns = env_now_ns(n->env) - began_ns;
 }
 

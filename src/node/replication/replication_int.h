@@ -3,9 +3,9 @@
 #ifndef RQ_REPLICATION_INT_H
 #define RQ_REPLICATION_INT_H
 
+#include <rq/log_store.h>
 #include <rq/node.h>
 #include <rq/raft.h>
-#include <rq/rlog.h>
 #include <rq/wire.h>
 
 /* ---- raft_driver.c, raft_logging.c ----------------------------------------------------------- */
@@ -110,12 +110,12 @@ const struct wire_member *conf_history_member_by_name(const struct wire_conf *c,
 struct log_writer {
     struct env_job job;
     bool busy;
-    bool full;              /* the last job ended with ERR_NOSPC */
-    struct env_timer retry; /* after that */
-    uint64_t started_ns;    /* of the running job */
-    uint64_t seq_stored;    /* Raft was notified of its outputs up to this one */
-    uint64_t mark_written;  /* last commit index that was passed to rlog_mark */
-    struct rlog_stat stat;  /* after the last job */
+    bool full;                  /* the last job ended with ERR_NOSPC */
+    struct env_timer retry;     /* after that */
+    uint64_t started_ns;        /* of the running job */
+    uint64_t seq_stored;        /* Raft was notified of its outputs up to this one */
+    uint64_t mark_written;      /* last commit index that was passed to log_store_mark */
+    struct log_store_stat stat; /* after the last job */
 
     /* Work for the next job. */
     bool hard_pending, range_pending, reset_pending, compact_pending;
@@ -134,7 +134,7 @@ struct log_writer {
     struct log_entry **run_refs;
     int rc;
     uint64_t run_ns;
-    struct rlog_stat run_stat;
+    struct log_store_stat run_stat;
 };
 
 void log_writer_init(struct node *n);
@@ -274,7 +274,7 @@ struct replication_module {
     struct raft_driver_incoming incoming;
     struct log_entry *conf_entry; /* the configuration that the current step proposes */
 
-    struct rlog *rlog;
+    struct log_store *log_store;
     struct log_writer log;
     struct entry_cache cache;
     struct conf_history confs;

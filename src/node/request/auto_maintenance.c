@@ -5,7 +5,7 @@
  *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
  *
  * A VACUUM writes the whole database again: to a temporary file, the WAL, the log and, with the
- * next snapshot, to the journal of the image. */
+ * next snapshot, to the journal of the stored snapshot. */
 #include "node_int.h"
 
 enum {

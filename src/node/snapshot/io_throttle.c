@@ -37,11 +37,11 @@ static void timer_fired(struct env_timer *timer)
     struct node *n = p->task->node;
 
     if (n->phase == NODE_OPEN)
-        image_tasks_submit(n, p->task, ENV_LANE_READ, p->run, p->done);
+        snapshot_tasks_submit(n, p->task, ENV_LANE_READ, p->run, p->done);
 }
 
-void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct image_task *t),
-                        void (*done)(struct image_task *t))
+void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct snapshot_task *t),
+                        void (*done)(struct snapshot_task *t))
 {
     uint64_t pause_ns = hurry ? 0 : p->pause_ns;
 
@@ -49,7 +49,7 @@ void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct im
     p->done = done;
     p->pause_ns = 0; /* after the task was submitted, its lane may write this field */
     if (pause_ns == 0)
-        image_tasks_submit(p->task->node, p->task, ENV_LANE_READ, run, done);
+        snapshot_tasks_submit(p->task->node, p->task, ENV_LANE_READ, run, done);
     else
         env_timer_arm(&p->timer, pause_ns);
 }
@@ -59,7 +59,7 @@ void io_throttle_stop(struct io_throttle *p)
     env_timer_disarm(&p->timer);
 }
 
-void io_throttle_init(struct io_throttle *p, struct node *n, struct image_task *task)
+void io_throttle_init(struct io_throttle *p, struct node *n, struct snapshot_task *task)
 {
     task->node = n;
     p->task = task;

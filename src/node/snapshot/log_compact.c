@@ -3,14 +3,14 @@
 #include "node_int.h"
 
 /* The size of entries that the cache does not know is estimated by the average. */
-uint64_t log_compact_default_index(const struct node *n, uint64_t image_index)
+uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
 {
-    const struct rlog_stat *s = &n->replication.log.stat;
+    const struct log_store_stat *s = &n->replication.log.stat;
     uint64_t keep = n->config.snapshot.trailing, bytes = 0;
-    uint64_t index = image_index > keep ? image_index - keep : 0;
+    uint64_t index = stored_index > keep ? stored_index - keep : 0;
     uint64_t average = s->disk_bytes / (s->last_index - s->first_index + 2);
 
-    for (uint64_t i = image_index; i > index; i--) {
+    for (uint64_t i = stored_index; i > index; i--) {
         uint32_t size;
         bytes += entry_cache_size(&n->replication.cache, i, &size) ? size : average;
         if (bytes > LIMIT_LOG_TRAILING_BYTES)
@@ -24,7 +24,7 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t image_index)
 static uint64_t files_limit(const struct node *n, uint64_t index)
 {
     const struct node_export *x = &n->snapshot.exported;
-    const struct rlog_stat *s = &n->replication.log.stat;
+    const struct log_store_stat *s = &n->replication.log.stat;
 
     if (x->keep_index >= index || s->disk_bytes / 2 >= x->keep_bytes)
         return index;

@@ -1,7 +1,7 @@
 /* main_file_replace.c — applies an entry that replaces the main file of the database: the end of a
  * load (rq/db.h, DB_PREPARE). No entry is applied until nothing uses the database and the snapshot
- * has the index before this entry. Then the entry is applied within a task of the image, which also
- * opens the new file.
+ * has the index before this entry. Then the entry is applied within a task of the stored snapshot,
+ * which also opens the new file.
  *
  *   begin ─► reads and backups end ─► snapshot, if necessary ─► READ: close readers ─► APPLY ─► end
  *
@@ -45,14 +45,14 @@ static bool given_back(struct node *n, const char *why)
 }
 
 /* The entry was applied, or the remaining entries need the same treatment. */
-static void replaced(struct image_task *t)
+static void replaced(struct snapshot_task *t)
 {
     struct node *n = t->node;
     struct main_file_replace *r = &n->snapshot.replace;
 
     if (r->done) {
-        n->snapshot.image.index = r->index;
-        n->snapshot.image.term = r->term;
+        n->snapshot.stored.index = r->index;
+        n->snapshot.stored.term = r->term;
         n->db_settings = r->settings;
     }
     step_set(n, REPLACE_IDLE);
@@ -61,26 +61,27 @@ static void replaced(struct image_task *t)
     request_read_start_next(n);
 }
 
-static void replace_run(struct image_task *t)
+static void replace_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
     n->request.apply.entries[0].prepared = true;
-    n->snapshot.replace.done = false; /* image_tasks.c sets it when the image was replaced */
+    n->snapshot.replace.done =
+        false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
     log_apply_run(n);
     if (n->snapshot.replace.done && n->request.apply.run_state.applied_index != 0)
         db_settings(n->db, &n->snapshot.replace.settings);
 }
 
-static void readers_closed(struct image_task *t)
+static void readers_closed(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
     if (!given_back(n, "the write is committed; it was not applied here yet"))
-        image_tasks_submit(n, t, ENV_LANE_APPLY, replace_run, replaced);
+        snapshot_tasks_submit(n, t, ENV_LANE_APPLY, replace_run, replaced);
 }
 
-static void readers_close(struct image_task *t)
+static void readers_close(struct snapshot_task *t)
 {
     request_read_close_connections(t->node);
 }
@@ -89,7 +90,7 @@ static void readers_close(struct image_task *t)
  * between them. */
 static bool snapshot_is_current(const struct node *n)
 {
-    return n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.image.index == n->applied_index;
+    return n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.stored.index == n->applied_index;
 }
 
 static void stall(struct node *n)
@@ -167,7 +168,7 @@ void main_file_replace_progress(struct node *n)
     step_set(n, REPLACE_APPLY);
     r->index = n->request.apply.entries[0].index;
     r->term = n->request.apply.entries[0].term;
-    image_tasks_submit(n, &r->task, ENV_LANE_READ, readers_close, readers_closed);
+    snapshot_tasks_submit(n, &r->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
 static void timer_fired(struct env_timer *timer)
@@ -196,7 +197,7 @@ void main_file_replace_stop(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
     /* The task will not be started any more. */
-    bool waits = r->task.queued && n->snapshot.image.running != &r->task;
+    bool waits = r->task.queued && n->snapshot.stored.running != &r->task;
 
     env_timer_disarm(&r->timer);
     if (waits) {

@@ -117,27 +117,27 @@ void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
 
 static void send_end(struct node_export *x)
 {
-    image_send_end(x->send);
+    snapshot_source_end(x->send);
     x->send = NULL;
 }
 
-static void chunk_run(struct image_task *t)
+static void chunk_run(struct snapshot_task *t)
 {
     struct node_export *x = &t->node->snapshot.exported;
-    struct image *image = t->node->snapshot.image.image;
+    struct snapshot_store *stored = t->node->snapshot.stored.stored;
 
     if (x->restart) {
         send_end(x);
-        t->rc = image_send_begin(image, &x->send);
+        t->rc = snapshot_source_begin(stored, &x->send);
     }
     if (t->rc == 0)
-        t->rc = image_send_next(x->send, PART_BYTES, &x->bytes, &x->part.last, &t->why);
-    x->part.index = image_now(image)->index;
+        t->rc = snapshot_source_next(x->send, PART_BYTES, &x->bytes, &x->part.last, &t->why);
+    x->part.index = snapshot_store_now(stored)->index;
     if (t->rc || x->part.last)
         send_end(x);
 }
 
-static void chunk_done(struct image_task *t)
+static void chunk_done(struct snapshot_task *t)
 {
     struct node *n = t->node;
     struct node_export *x = &n->snapshot.exported;
@@ -154,14 +154,14 @@ void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_exp
 {
     struct node_export *x = part_begin(n, done, ctx);
 
-    if (n->snapshot.image.index < index) {
+    if (n->snapshot.stored.index < index) {
         bool failed = n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.take.index >= index;
         snapshot_take_request(n);
         part_end(x, failed ? ERR_NOT_READY : ERR_BUSY);
         return;
     }
     x->restart = restart;
-    image_tasks_submit(n, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
+    snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
 }
 
 int node_export_db_state(struct slice state, struct slice *db_state)
@@ -169,7 +169,7 @@ int node_export_db_state(struct slice state, struct slice *db_state)
     struct wire_conf conf;
     uint64_t conf_index;
 
-    return image_tasks_decode_state(state, &conf_index, &conf, db_state);
+    return snapshot_tasks_decode_state(state, &conf_index, &conf, db_state);
 }
 
 void node_export_cancel(struct node *n)

@@ -1,9 +1,9 @@
 /* repair.c — replaces the database of this node by that of another node if it is damaged.
  *
- *   damaged image at the start, a page without its checksum, damage of a database on disk
+ *   damaged snapshot at the start, a page without its checksum, damage of a database on disk
  *     ─► the database is not used ─► transfer leadership ─► receive a snapshot
  *     ─► snapshot_install.c ─► continue
- *   damaged image of a database in memory
+ *   damaged snapshot of a database in memory
  *     ─► the next snapshot writes all pages; the database stays in use
  *
  * Log and hard state are not affected. So the node still votes and stores entries, and applies them
@@ -83,7 +83,7 @@ static void repair_begin(struct node *n, bool exclusive, const char *text)
     env_log(n->env, "repair", "%s", text);
     env_log(n->env, "repair", "%s",
             exclusive ? "requests are refused until the database has been copied from another node"
-                      : "the image is written again from the database in memory");
+                      : "the stored snapshot is written again from the database in memory");
     n->counters.repairs_begun++;
     if (exclusive)
         request_read_cancel_all(n, true);
@@ -128,7 +128,7 @@ void repair_finish(struct node *n)
     if (!r->active)
         return;
     env_log(n->env, "repair", "repaired: the %s is valid again, at index %llu",
-            r->exclusive ? "database" : "image", (unsigned long long)n->snapshot.image.index);
+            r->exclusive ? "database" : "image", (unsigned long long)n->snapshot.stored.index);
     n->counters.repairs++;
     env_timer_disarm(&r->timer);
     r->active = false;

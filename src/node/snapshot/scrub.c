@@ -1,5 +1,5 @@
-/* scrub.c — reads every page of the image in the background, again and again, to find damage while
- * other nodes still have the data.
+/* scrub.c — reads every page of the stored snapshot in the background, again and again, to find
+ * damage while other nodes still have the data.
  *
  * It reads 64 pages per second (256 KB with SQLite's default page size), and pauses for an hour
  * after each pass, because a disk degrades over weeks. Damage is logged and repaired (repair.c). */
@@ -9,21 +9,21 @@ enum { SCRUB_MS = 1000, SCRUB_PAGES = 64, SCRUB_PAUSE_S = 3600 };
 
 static uint64_t pages_of(const struct node *n)
 {
-    const struct image_metadata *m = image_now(n->snapshot.image.image);
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.stored);
     return (uint64_t)m->set[0].page_count + m->set[1].page_count;
 }
 
-static void scrub_run(struct image_task *t)
+static void scrub_run(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
-    struct image *im = t->node->snapshot.image.image;
+    struct snapshot_store *im = t->node->snapshot.stored.stored;
     uint64_t left = pages_of(t->node) > s->at ? pages_of(t->node) - s->at : 0;
 
     s->count = left < SCRUB_PAGES ? (uint32_t)left : SCRUB_PAGES;
-    enum image_set set = s->set;
+    enum snapshot_set set = s->set;
     uint32_t number = s->number;
     if (s->count)
-        t->rc = image_scrub(im, &s->set, &s->number, s->count, &t->why);
+        t->rc = snapshot_store_scrub(im, &s->set, &s->number, s->count, &t->why);
     if (t->rc == ERR_BUSY) { /* a snapshot is being written: read the same pages next time */
         s->set = set;
         s->number = number;
@@ -33,7 +33,7 @@ static void scrub_run(struct image_task *t)
         t->rc = ERR_CORRUPT;
 }
 
-static void scrubbed(struct image_task *t)
+static void scrubbed(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
     struct node *n = t->node;
@@ -51,7 +51,7 @@ static void scrubbed(struct image_task *t)
     if (s->count < SCRUB_PAGES) {
         s->passes += s->at > 0;
         s->at = 0;
-        s->set = IMAGE_MAIN;
+        s->set = SNAPSHOT_MAIN;
         s->number = 1;
         if (!n->config.scrub_ms)
             next_ns = SCRUB_PAUSE_S * ENV_S_NS;
@@ -69,7 +69,7 @@ static void scrub_due(struct env_timer *timer)
     if (n->snapshot.repair.active || !database_access_allows(n, USE_SCRUB))
         env_timer_arm(timer, ENV_S_NS);
     else
-        image_tasks_submit(n, &s->task, ENV_LANE_READ, scrub_run, scrubbed);
+        snapshot_tasks_submit(n, &s->task, ENV_LANE_READ, scrub_run, scrubbed);
 }
 
 void scrub_start(struct node *n)
@@ -77,7 +77,7 @@ void scrub_start(struct node *n)
     struct scrub *s = &n->snapshot.scrub;
 
     s->task.node = n;
-    s->set = IMAGE_MAIN;
+    s->set = SNAPSHOT_MAIN;
     s->number = 1;
     env_timer_init(&s->timer, n->env, scrub_due, s);
     env_timer_arm(&s->timer, (n->config.scrub_ms ? n->config.scrub_ms : SCRUB_MS) * ENV_MS_NS);

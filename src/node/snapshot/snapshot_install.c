@@ -1,7 +1,7 @@
-/* snapshot_install.c — replaces image, database and log by a received snapshot.
+/* snapshot_install.c — replaces snapshot, database and log by a received snapshot.
  *
  *   stop applying, reads and snapshots ─► READ: close readers
- *   ─► APPLY: switch the image, open the database from it
+ *   ─► APPLY: switch the stored snapshot, open the database from it
  *   ─► LOG: delete the log, unless it has the last entry of the snapshot ─► notify Raft
  *
  * After a crash in between, the next start finds a snapshot that is newer than the log
@@ -43,13 +43,13 @@ static void notify_raft(struct node *n)
         n->request.apply.target > x->index ? n->request.apply.target : x->index;
     n->request.apply.state = x->state;
     n->db_settings = x->settings;
-    n->snapshot.image.index = x->index;
-    n->snapshot.image.term = x->term;
+    n->snapshot.stored.index = x->index;
+    n->snapshot.stored.term = x->term;
     n->snapshot.policy.wanted = false;
     n->counters.installs++;
     int rc = raft_driver_step(n, &in);
     if (rc)
-        env_halt(n->env, "the image that was received contradicts the log");
+        env_halt(n->env, "the snapshot that was received contradicts the log");
     if (n->on_applied && x->index > before)
         n->on_applied(n->on_applied_ctx, x->index, x->state.checksum);
     n->request.apply.captured_index = x->index;
@@ -83,29 +83,29 @@ static bool log_agrees(const struct node *n)
            raft_term_at(n->replication.raft, x->index) == x->term;
 }
 
-static void drop_run(struct image_task *t)
+static void drop_run(struct snapshot_task *t)
 {
-    image_receive_end(t->node->snapshot.install.receive);
+    snapshot_sink_end(t->node->snapshot.install.receive);
     t->node->snapshot.install.receive = NULL;
 }
 
-static void dropped(struct image_task *t)
+static void dropped(struct snapshot_task *t)
 {
     install_over(t->node);
 }
 
 static void install_drop(struct node *n)
 {
-    image_tasks_submit(n, &n->snapshot.install.task, ENV_LANE_READ, drop_run, dropped);
+    snapshot_tasks_submit(n, &n->snapshot.install.task, ENV_LANE_READ, drop_run, dropped);
 }
 
-static void switched(struct image_task *t)
+static void switched(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
     if (t->rc) {
         env_log(n->env, "snapshot", "%s", t->why.text);
-        env_halt(n->env, "the database cannot be opened from the image that was received");
+        env_halt(n->env, "the database cannot be opened from the snapshot that was received");
     }
     if (n->phase != NODE_OPEN)
         return;
@@ -119,33 +119,34 @@ static void switched(struct image_task *t)
 
 /* ---- in the lanes ---------------------------------------------------------------------------- */
 
-static void switch_run(struct image_task *t)
+static void switch_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
-    t->rc = image_receive_install(n->snapshot.install.receive);
+    t->rc = snapshot_sink_install(n->snapshot.install.receive);
     n->snapshot.install.receive = NULL;
     if (t->rc) {
-        (void)err_set(&t->why, t->rc, "the image cannot be installed: %s", err_text_of(t->rc));
+        (void)err_set(&t->why, t->rc, "the stored snapshot cannot be installed: %s",
+                      err_text_of(t->rc));
         return;
     }
-    image_tasks_close_database(n);
+    snapshot_tasks_close_database(n);
     if (n->live)
-        t->rc = image_place_finalize(n->snapshot.image.image, &t->why);
+        t->rc = snapshot_place_finalize(n->snapshot.stored.stored, &t->why);
     if (t->rc == 0)
-        t->rc = image_tasks_open_database(n, &t->why);
+        t->rc = snapshot_tasks_open_database(n, &t->why);
     if (t->rc == 0) {
         db_state(n->db, &n->snapshot.install.state);
         db_settings(n->db, &n->snapshot.install.settings);
     }
 }
 
-static void readers_closed(struct image_task *t)
+static void readers_closed(struct snapshot_task *t)
 {
-    image_tasks_submit(t->node, t, ENV_LANE_APPLY, switch_run, switched);
+    snapshot_tasks_submit(t->node, t, ENV_LANE_APPLY, switch_run, switched);
 }
 
-static void readers_close(struct image_task *t)
+static void readers_close(struct snapshot_task *t)
 {
     request_read_close_connections(t->node);
 }
@@ -178,27 +179,27 @@ void snapshot_install_progress(struct node *n)
     if (late || early || n->view.role == RAFT_LEADER || stalled)
         install_drop(n);
     else
-        image_tasks_submit(n, &x->task, ENV_LANE_READ, readers_close, readers_closed);
+        snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
-static bool has_checksums_of_log(const struct image_receive *receive, struct slice db_state)
+static bool has_checksums_of_log(const struct snapshot_sink *receive, struct slice db_state)
 {
-    const struct image_metadata *m = image_receive_metadata(receive);
+    const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct db_snapshot_metadata pages = {.state = db_state};
     const uint32_t *sums[DB_SET_LOAD];
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         pages.page_bytes[i] = m->set[i].page_bytes;
         pages.page_count[i] = m->set[i].page_count;
-        sums[i] = image_receive_sums(receive, (enum image_set)i);
+        sums[i] = snapshot_sink_sums(receive, (enum snapshot_set)i);
     }
     return db_snapshot_check(&pages, sums) == 0;
 }
 
-void snapshot_install_start(struct node *n, struct image_receive *receive)
+void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
 {
     struct snapshot_install *x = &n->snapshot.install;
-    const struct image_metadata *m = image_receive_metadata(receive);
+    const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct slice db_state;
 
     ASSERT(x->step == INSTALL_IDLE && !x->task.queued);
@@ -207,9 +208,9 @@ void snapshot_install_start(struct node *n, struct image_receive *receive)
     x->index = m->index;
     x->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
-    if (image_tasks_decode_state(m->state, &x->conf_index, &x->conf, &db_state) ||
+    if (snapshot_tasks_decode_state(m->state, &x->conf_index, &x->conf, &db_state) ||
         x->conf.cluster_id != n->cluster_id) {
-        env_log(n->env, "snapshot", "the state beside a received image is malformed");
+        env_log(n->env, "snapshot", "the state beside a received snapshot is malformed");
         x->index = 0;
     } else if (!has_checksums_of_log(receive, db_state)) {
         env_log(

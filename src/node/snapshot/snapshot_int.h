@@ -1,65 +1,67 @@
-/* snapshot_int.h — the stored snapshot (image): take, send, receive and install it; detect and
+/* snapshot_int.h — the stored snapshot: take, send, receive and install it; detect and
  * repair damage. Uses request/ and replication/. Included by node_int.h. */
 #ifndef RQ_SNAPSHOT_INT_H
 #define RQ_SNAPSHOT_INT_H
 
 #include "membership_int.h"
 #include "request_int.h"
-#include <rq/image.h>
 #include <rq/node/export.h>
+#include <rq/snapshot_store.h>
 
-/* ---- image_tasks.c --------------------------------------------------------------------------- */
+/* ---- snapshot_tasks.c ---------------------------------------------------------------------------
+ */
 
-/* A job that uses the image: run() in a lane, then done() on the LOOP thread. */
-struct image_task {
+/* A job that uses the stored snapshot: run() in a lane, then done() on the LOOP thread. */
+struct snapshot_task {
     struct list link;
     struct node *node;
     enum env_lane lane;
     bool queued; /* until done() is called */
-    void (*run)(struct image_task *t);
-    void (*done)(struct image_task *t);
+    void (*run)(struct snapshot_task *t);
+    void (*done)(struct snapshot_task *t);
     int rc; /* ERR_IO stops the node before done() */
     struct err_text why;
 };
 
-struct image_tasks {
-    struct image *image;
+struct snapshot_tasks {
+    struct snapshot_store *stored;
     struct list tasks;
-    struct image_task *running;
+    struct snapshot_task *running;
     struct env_job job;
     struct buf state;     /* stored with the pages of the next snapshot */
     struct err_text why;  /* error of a page that db has read */
-    uint64_t index, term; /* of the image, for the LOOP thread; 0: none */
+    uint64_t index, term; /* of the stored snapshot, for the LOOP thread; 0: none */
 };
 
-void image_tasks_init(struct node *n);
-void image_tasks_fini(struct node *n);
-void image_tasks_start_next(struct node *n);
-void image_tasks_submit(struct node *n, struct image_task *t, enum env_lane lane,
-                        void (*run)(struct image_task *t), void (*done)(struct image_task *t));
-int image_tasks_encode_state(struct buf *out, uint64_t conf_index, const struct wire_conf *conf,
-                             struct slice db_state);
+void snapshot_tasks_init(struct node *n);
+void snapshot_tasks_fini(struct node *n);
+void snapshot_tasks_start_next(struct node *n);
+void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lane lane,
+                           void (*run)(struct snapshot_task *t),
+                           void (*done)(struct snapshot_task *t));
+int snapshot_tasks_encode_state(struct buf *out, uint64_t conf_index, const struct wire_conf *conf,
+                                struct slice db_state);
 /* Returns 0 or ERR_CORRUPT. */
-int image_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
-                             struct slice *db_state);
-int image_tasks_open_database(struct node *n, struct err_text *why); /* APPLY */
-void image_tasks_close_database(struct node *n);                     /* APPLY; it may be closed */
+int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
+                                struct slice *db_state);
+int snapshot_tasks_open_database(struct node *n, struct err_text *why); /* APPLY */
+void snapshot_tasks_close_database(struct node *n); /* APPLY; it may be closed */
 
 /* ---- io_throttle.c --------------------------------------------------------------------------- */
 
 struct io_throttle {
-    struct image_task *task;
+    struct snapshot_task *task;
     uint64_t chunk_bytes; /* of the next chunk */
     uint64_t pause_ns;    /* before it */
     struct env_timer timer;
-    void (*run)(struct image_task *t);
-    void (*done)(struct image_task *t);
+    void (*run)(struct snapshot_task *t);
+    void (*done)(struct snapshot_task *t);
 };
 
-void io_throttle_init(struct io_throttle *p, struct node *n, struct image_task *task);
+void io_throttle_init(struct io_throttle *p, struct node *n, struct snapshot_task *task);
 /* Submits the next chunk to the READ lane; after a pause, unless `hurry`. */
-void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct image_task *t),
-                        void (*done)(struct image_task *t));
+void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct snapshot_task *t),
+                        void (*done)(struct snapshot_task *t));
 /* For the task, in its lane: how much to write, and how long that took. */
 uint64_t io_throttle_chunk_bytes(const struct io_throttle *p);
 void io_throttle_measured(struct io_throttle *p, uint64_t took_ns);
@@ -98,16 +100,16 @@ struct snapshot_manual {
 struct snapshot_take {
     enum snapshot_step step;
     enum snapshot_result result; /* FAILED until another one is known */
-    struct image_task task;
+    struct snapshot_task task;
     struct io_throttle throttle;
     struct snapshot_manual manual;
-    bool rewrite_all;     /* write all pages, because the image is damaged */
+    bool rewrite_all;     /* write all pages, because the stored snapshot is damaged */
     bool final;           /* the node stops after it */
     bool restart_wal;     /* this snapshot tries to restart SQLite's WAL */
     uint32_t repeats;     /* snapshots directly before this one */
     uint64_t index, term; /* of the last CAPTURE */
     uint64_t captured_ns;
-    uint64_t new_bytes;       /* part of SQLite's WAL that the image does not contain */
+    uint64_t new_bytes;       /* part of SQLite's WAL that the stored snapshot does not contain */
     struct env_timer retry;   /* repeats a step that has no disk space, or that readers block */
     uint64_t blocked_ns;      /* blocked since; 0: not blocked */
     bool local_readers_ended; /* no query or backup is older than this snapshot */
@@ -137,20 +139,21 @@ bool snapshot_take_stalled(const struct node *n);
 const char *snapshot_take_step_name(const struct node *n); /* for /status */
 
 /* Executes the current step, in its lane. */
-void snapshot_jobs_run(struct image_task *t);
+void snapshot_jobs_run(struct snapshot_task *t);
 
 /* Returns the index that leaves at most config.snapshot.trailing entries and
- * LIMIT_LOG_TRAILING_BYTES before image_index. */
-uint64_t log_compact_default_index(const struct node *n, uint64_t image_index);
-/* Deletes the entries up to index, which the image must contain. */
+ * LIMIT_LOG_TRAILING_BYTES before stored_index. */
+uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index);
+/* Deletes the entries up to index, which the stored snapshot must contain. */
 void log_compact(struct node *n, uint64_t index);
 
 /* ---- snapshot_policy.c ----------------------------------------------------------------------- */
 
 struct snapshot_policy {
-    struct env_timer timer;                     /* the next check */
-    uint64_t started_bytes, started_load_bytes; /* not in the image when the last one started */
-    bool wanted;                                /* the image has members of a former cluster */
+    struct env_timer timer; /* the next check */
+    uint64_t started_bytes,
+        started_load_bytes; /* not in the stored snapshot when the last one started */
+    bool wanted;            /* the stored snapshot has members of a former cluster */
 };
 
 void snapshot_policy_init(struct node *n);
@@ -163,7 +166,7 @@ void snapshot_policy_stop(struct node *n);
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 
 struct wal_truncate {
-    struct image_task task;
+    struct snapshot_task task;
     struct io_throttle throttle;
     bool active;
     bool more; /* result of the job */
@@ -175,11 +178,11 @@ void wal_truncate_stop(struct node *n);
 
 /* ---- snapshot_send.c, snapshot_receive.c ----------------------------------------------------- */
 
-enum { NODE_IMAGE_WINDOW = 4 }; /* chunks of a transfer that may be in flight */
+enum { NODE_SNAPSHOT_WINDOW = 4 }; /* chunks of a transfer that may be in flight */
 enum { NODE_CHUNK_BYTES = 512 * 1024, NODE_CHUNK_MAX = 1024 * 1024 };
 
 struct snapshot_receiver {
-    struct image_task task;
+    struct snapshot_task task;
     struct io_throttle throttle;
     uint64_t chunk_bytes; /* written since the last sync */
     bool active;          /* until all its resources are released */
@@ -195,8 +198,8 @@ struct snapshot_receiver {
     struct snapshot_chunk {
         struct buf bytes;
         bool packed;
-    } ring[NODE_IMAGE_WINDOW]; /* next .. arrived-1 */
-    struct image_receive *receive;
+    } ring[NODE_SNAPSHOT_WINDOW]; /* next .. arrived-1 */
+    struct snapshot_sink *receive;
     struct buf raw; /* an uncompressed chunk */
     uint64_t contact_ns;
     struct env_timer timer;
@@ -232,9 +235,9 @@ enum install_step {
 
 struct snapshot_install {
     enum install_step step;
-    struct image_task task;
+    struct snapshot_task task;
     struct env_timer timeout; /* interrupts running reads */
-    struct image_receive *receive;
+    struct snapshot_sink *receive;
     uint64_t index, term, conf_index;
     struct wire_conf conf;
     struct db_state state;
@@ -244,7 +247,7 @@ struct snapshot_install {
 void snapshot_install_init(struct node *n);
 void snapshot_install_stop(struct node *n);
 /* receive: transferred. */
-void snapshot_install_start(struct node *n, struct image_receive *receive);
+void snapshot_install_start(struct node *n, struct snapshot_sink *receive);
 void snapshot_install_progress(struct node *n);
 void snapshot_install_on_log_reset(struct node *n);
 
@@ -253,14 +256,14 @@ void snapshot_install_on_log_reset(struct node *n);
 enum replace_step {
     REPLACE_IDLE,
     REPLACE_WAIT_READERS,  /* until nothing uses the database */
-    REPLACE_WAIT_SNAPSHOT, /* until the image has the index before the entry */
+    REPLACE_WAIT_SNAPSHOT, /* until the stored snapshot has the index before the entry */
     REPLACE_STALLED,       /* the same, but snapshots fail or cannot end: reads continue */
     REPLACE_APPLY,         /* jobs close the readers and apply the entry */
 };
 
 struct main_file_replace {
     enum replace_step step;
-    struct image_task task;
+    struct snapshot_task task;
     struct env_timer timer; /* limits WAIT_READERS; repeats a failed snapshot */
     uint64_t index, term;   /* of the entry */
     struct db_replacer replacer;
@@ -268,7 +271,7 @@ struct main_file_replace {
     uint64_t transfer_ns;  /* of the last leadership transfer in that step; 0: none */
 
     /* Results of the job. */
-    bool done; /* the image was replaced */
+    bool done; /* the stored snapshot was replaced */
     struct db_settings settings;
 };
 
@@ -282,7 +285,7 @@ void main_file_replace_stop(struct node *n);
 
 struct repair {
     bool active;
-    bool exclusive;       /* the database must not be used; else only the image is damaged */
+    bool exclusive; /* the database must not be used; else only the stored snapshot is damaged */
     struct err_text text; /* the damage; if not active: damage that cannot be repaired */
     int64_t since_ns;     /* wall clock */
     uint32_t tries;
@@ -290,9 +293,9 @@ struct repair {
 };
 
 struct scrub {
-    struct image_task task;
+    struct snapshot_task task;
     struct env_timer timer;
-    enum image_set set; /* with `number` the next page; written by the job */
+    enum snapshot_set set; /* with `number` the next page; written by the job */
     uint32_t number;
     uint32_t count;                  /* pages of the current job */
     uint64_t at;                     /* pages of the current pass */
@@ -300,7 +303,7 @@ struct scrub {
 };
 
 void repair_init(struct node *n);
-/* A page of the image is damaged. */
+/* A page of the stored snapshot is damaged. */
 void repair_on_damage(struct node *n, const char *text);
 /* Returns false if no other member can replace the database. */
 bool repair_on_damaged_database(struct node *n, const char *text);
@@ -315,9 +318,9 @@ void scrub_stop(struct node *n);
 
 struct node_export {
     struct log_reader reader;
-    struct image_task task;
-    struct image_send *send; /* NULL: no snapshot is being read */
-    bool restart;            /* the task starts with the first chunk */
+    struct snapshot_task task;
+    struct snapshot_source *send; /* NULL: no snapshot is being read */
+    bool restart;                 /* the task starts with the first chunk */
     struct node_export_part part;
     struct buf bytes;
     node_export_fn *done; /* NULL: no call is pending, or it was canceled */
@@ -330,7 +333,7 @@ void node_export_close(struct node *n); /* APPLY */
 /* ---- state of the module --------------------------------------------------------------------- */
 
 struct snapshot_module {
-    struct image_tasks image;
+    struct snapshot_tasks stored;
     struct snapshot_take take;
     struct snapshot_policy policy;
     struct wal_truncate wal_truncate;

@@ -1,12 +1,12 @@
-/* snapshot_jobs.c — the work of each step of a snapshot. It runs in a lane, as a task of the image.
- * snapshot_take.c decides on the LOOP thread which step follows. */
+/* snapshot_jobs.c — the work of each step of a snapshot. It runs in a lane, as a task of the stored
+ * snapshot. snapshot_take.c decides on the LOOP thread which step follows. */
 #include "node_int.h"
 
 /* Syncs a chunk that was written, unless applying waits for this snapshot. */
 static int chunk_flush(struct snapshot_take *c, uint64_t started_ns)
 {
     struct node *n = c->task.node;
-    int rc = n->request.apply.paused ? 0 : image_update_flush(n->snapshot.image.image);
+    int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.stored);
 
     io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
     return rc;
@@ -15,8 +15,8 @@ static int chunk_flush(struct snapshot_take *c, uint64_t started_ns)
 static int write_page(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
     struct snapshot_take *c = ctx;
-    int rc =
-        image_update_page(c->task.node->snapshot.image.image, (enum image_set)set, number, bytes);
+    int rc = snapshot_update_page(c->task.node->snapshot.stored.stored, (enum snapshot_set)set,
+                                  number, bytes);
 
     c->chunk_bytes += db_snapshot_metadata(c->pinned)->page_bytes[set];
     return rc == 0 && c->chunk_bytes >= io_throttle_chunk_bytes(&c->throttle) ? DB_MORE : rc;
@@ -35,7 +35,7 @@ static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUN
         return rc ? rc : DB_MORE;
     }
     if (rc == 0)
-        rc = image_update_seal(n->snapshot.image.image);
+        rc = snapshot_update_seal(n->snapshot.stored.stored);
     io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
     return rc;
 }
@@ -43,23 +43,23 @@ static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUN
 static int write_journal(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
-    struct image *im = n->snapshot.image.image;
+    struct snapshot_store *im = n->snapshot.stored.stored;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
-    const struct image_metadata *now = image_now(im);
+    const struct snapshot_metadata *now = snapshot_store_now(im);
     uint32_t known[DB_SET_COUNT] = {0};
-    struct image_metadata next = {
-        .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.image.state)};
+    struct snapshot_metadata next = {
+        .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.stored.state)};
 
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         known[i] = c->rewrite_all ? 0 : now->set[i].page_count;
         next.set[i].page_bytes = m->page_bytes[i];
         next.set[i].page_count = m->page_count[i];
     }
-    int rc = c->journal == JOURNAL_OPEN ? 0 : image_update_begin(im, &next);
+    int rc = c->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(im, &next);
     if (rc == 0) {
         rc = write_chunk(c, known);
         if (rc && rc != ERR_IO && rc != DB_MORE)
-            image_update_drop(im);
+            snapshot_update_drop(im);
     }
     c->journal = rc == 0 ? JOURNAL_SEALED : rc == DB_MORE ? JOURNAL_OPEN : JOURNAL_NONE;
     if (c->journal == JOURNAL_NONE)
@@ -75,7 +75,7 @@ static int copy_chunk(struct snapshot_take *c)
     uint64_t bytes = n->request.apply.paused ? UINT64_MAX : io_throttle_chunk_bytes(&c->throttle);
     bool complete = false;
 
-    int rc = image_update_write(n->snapshot.image.image, bytes, &complete);
+    int rc = snapshot_update_write(n->snapshot.stored.stored, bytes, &complete);
     if (complete)
         c->journal = JOURNAL_COPIED;
     return rc ? rc : chunk_flush(c, started_ns);
@@ -99,7 +99,7 @@ static int finish(struct node *n)
 {
     bool complete = false;
 
-    int rc = image_update_apply(n->snapshot.image.image, UINT64_MAX, &complete);
+    int rc = snapshot_update_apply(n->snapshot.stored.stored, UINT64_MAX, &complete);
     ASSERT(rc || complete);
     return rc;
 }
@@ -144,7 +144,7 @@ static int run_step(struct snapshot_take *c)
     UNREACHABLE();
 }
 
-void snapshot_jobs_run(struct image_task *t)
+void snapshot_jobs_run(struct snapshot_task *t)
 {
     t->rc = run_step(LIST_ENTRY(t, struct snapshot_take, task));
     if (t->rc && t->rc != DB_MORE && !t->why.text[0])

@@ -7,8 +7,8 @@
  * every check. */
 static bool due_by_entries(const struct node *n)
 {
-    uint64_t since = n->snapshot.take.index > n->snapshot.image.index ? n->snapshot.take.index
-                                                                      : n->snapshot.image.index;
+    uint64_t since = n->snapshot.take.index > n->snapshot.stored.index ? n->snapshot.take.index
+                                                                       : n->snapshot.stored.index;
 
     return n->request.apply.state.complete_index > since &&
            n->request.apply.state.complete_index - since >= n->config.snapshot.entries;
@@ -16,7 +16,7 @@ static bool due_by_entries(const struct node *n)
 
 static bool due_by_bytes(const struct node *n)
 {
-    bool given_up = n->snapshot.take.index > n->snapshot.image.index;
+    bool given_up = n->snapshot.take.index > n->snapshot.stored.index;
     uint64_t before = given_up ? n->snapshot.policy.started_bytes : 0;
     uint64_t waiting = n->request.apply.state.bytes_since_snapshot;
 
@@ -28,7 +28,7 @@ static bool due_by_bytes(const struct node *n)
  * them. */
 static bool due_by_load(const struct node *n)
 {
-    bool given_up = n->snapshot.take.index > n->snapshot.image.index;
+    bool given_up = n->snapshot.take.index > n->snapshot.stored.index;
     uint64_t before = given_up ? n->snapshot.policy.started_load_bytes : 0;
     uint64_t waiting = n->request.apply.state.load_bytes_since_snapshot;
 
@@ -38,7 +38,7 @@ static bool due_by_load(const struct node *n)
 static bool may_begin(const struct node *n)
 {
     return snapshot_take_possible(n) &&
-           n->request.apply.state.complete_index > n->snapshot.image.index;
+           n->request.apply.state.complete_index > n->snapshot.stored.index;
 }
 
 static void check_now(struct node *n)

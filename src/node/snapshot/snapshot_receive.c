@@ -1,9 +1,9 @@
 /* snapshot_receive.c — receives a snapshot from another node (its snapshot_send.c), because the
  * leader offers one in place of deleted log entries, or because the local data is damaged.
  *
- *   requested ─► open a connection ─► IMAGE_REQ 0 ─► chunks, up to a window of them in flight
- *   ─► READ: write to the files of the next image, with pauses (io_throttle.c)
- *   ─► IMAGE_REQ (all chunks before `next` are stored) … ─► durable ─► snapshot_install.c
+ *   requested ─► open a connection ─► SNAPSHOT_REQ 0 ─► chunks, up to a window of them in flight
+ *   ─► READ: write to the files of the next snapshot, with pauses (io_throttle.c)
+ *   ─► SNAPSHOT_REQ (all chunks before `next` are stored) … ─► durable ─► snapshot_install.c
  *
  * A lost connection is opened again, and the transfer continues with the first chunk that was not
  * stored, as long as the sender keeps the transfer. If the sender was restarted, or another node is
@@ -12,7 +12,7 @@
 
 enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000 };
 
-static struct snapshot_receiver *receiver_of(struct image_task *t)
+static struct snapshot_receiver *receiver_of(struct snapshot_task *t)
 {
     return LIST_ENTRY(t, struct snapshot_receiver, task);
 }
@@ -26,20 +26,20 @@ static void disconnect(struct node *n)
     n->snapshot.receiver.conn = 0;
 }
 
-static void drop_run(struct image_task *t)
+static void drop_run(struct snapshot_task *t)
 {
-    image_receive_end(receiver_of(t)->receive);
+    snapshot_sink_end(receiver_of(t)->receive);
     receiver_of(t)->receive = NULL;
 }
 
-static void dropped(struct image_task *t)
+static void dropped(struct snapshot_task *t)
 {
     receiver_of(t)->active = false;
 }
 
 static void receiver_drop(struct node *n)
 {
-    image_tasks_submit(n, &n->snapshot.receiver.task, ENV_LANE_READ, drop_run, dropped);
+    snapshot_tasks_submit(n, &n->snapshot.receiver.task, ENV_LANE_READ, drop_run, dropped);
 }
 
 static void receiver_end(struct node *n, const char *why)
@@ -62,45 +62,45 @@ static void receiver_end(struct node *n, const char *why)
 static void request_send(struct node *n)
 {
     struct snapshot_receiver *f = &n->snapshot.receiver;
-    struct buf *out = peer_frame_begin(n->peers, f->conn, WIRE_IMAGE_REQ, f->stream);
-    struct wire_image_req q = {.transfer = f->transfer,
-                               .index = f->index,
-                               .next = f->next,
-                               .window = NODE_IMAGE_WINDOW,
-                               .zstd = true};
+    struct buf *out = peer_frame_begin(n->peers, f->conn, WIRE_SNAPSHOT_REQ, f->stream);
+    struct wire_snapshot_req q = {.transfer = f->transfer,
+                                  .index = f->index,
+                                  .next = f->next,
+                                  .window = NODE_SNAPSHOT_WINDOW,
+                                  .zstd = true};
 
     if (!out)
         return; /* the lost connection, or the timer, is handled elsewhere */
-    (void)wire_image_req_put(out, &q);
+    (void)wire_snapshot_req_put(out, &q);
     (void)peer_frame_send(n->peers, f->conn);
 }
 
-static void chunk_run(struct image_task *t)
+static void chunk_run(struct snapshot_task *t)
 {
     struct snapshot_receiver *f = receiver_of(t);
-    struct snapshot_chunk *c = &f->ring[f->next % NODE_IMAGE_WINDOW];
+    struct snapshot_chunk *c = &f->ring[f->next % NODE_SNAPSHOT_WINDOW];
     struct slice chunk = buf_slice(&c->bytes);
     uint64_t began_ns = env_now_ns(t->node->env);
 
     if (!f->receive)
-        t->rc = image_receive_begin(t->node->snapshot.image.image, &f->receive);
+        t->rc = snapshot_sink_begin(t->node->snapshot.stored.stored, &f->receive);
     if (t->rc == 0 && c->packed) {
-        t->rc = image_unpack(chunk, &f->raw);
+        t->rc = snapshot_unpack(chunk, &f->raw);
         chunk = buf_slice(&f->raw);
     }
     if (t->rc == 0)
-        t->rc = image_receive_chunk(f->receive, chunk, &f->complete, &t->why);
+        t->rc = snapshot_sink_chunk(f->receive, chunk, &f->complete, &t->why);
     f->chunk_bytes += chunk.len;
     if (t->rc == 0 && f->chunk_bytes >= io_throttle_chunk_bytes(&f->throttle)) {
         f->chunk_bytes = 0;
-        t->rc = image_receive_flush(f->receive);
+        t->rc = snapshot_sink_flush(f->receive);
         io_throttle_measured(&f->throttle, env_now_ns(t->node->env) - began_ns);
     }
     if (t->rc == 0 && f->complete)
-        t->rc = image_receive_finalize(f->receive);
+        t->rc = snapshot_sink_finalize(f->receive);
 }
 
-static void chunk_done(struct image_task *t);
+static void chunk_done(struct snapshot_task *t);
 
 static void chunk_take(struct node *n)
 {
@@ -113,7 +113,7 @@ static void chunk_take(struct node *n)
 static void receiver_complete(struct node *n)
 {
     struct snapshot_receiver *f = &n->snapshot.receiver;
-    struct image_receive *receive = f->receive;
+    struct snapshot_sink *receive = f->receive;
 
     env_timer_disarm(&f->timer);
     disconnect(n);
@@ -122,7 +122,7 @@ static void receiver_complete(struct node *n)
     snapshot_install_start(n, receive);
 }
 
-static void chunk_done(struct image_task *t)
+static void chunk_done(struct snapshot_task *t)
 {
     struct snapshot_receiver *f = receiver_of(t);
     struct node *n = t->node;
@@ -150,24 +150,24 @@ static void chunk_done(struct image_task *t)
 void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_frame *frame)
 {
     struct snapshot_receiver *f = &n->snapshot.receiver;
-    struct wire_image_res res;
+    struct wire_snapshot_res res;
 
     if (!f->active || f->over || c != f->conn || frame->stream != f->stream)
         return;
     f->contact_ns = env_now_ns(n->env);
-    int rc = wire_image_res_get(frame->body, &res);
+    int rc = wire_snapshot_res_get(frame->body, &res);
     if (rc == 0 && res.rc) {
         char text[WIRE_TEXT_MAX + 1];
         (void)snprintf(text, sizeof(text), "%.*s", (int)res.text.len, (const char *)res.text.data);
         receiver_end(n, text);
         return;
     }
-    if (rc || res.seq != f->arrived || f->arrived - f->next >= NODE_IMAGE_WINDOW ||
+    if (rc || res.seq != f->arrived || f->arrived - f->next >= NODE_SNAPSHOT_WINDOW ||
         (f->transfer && res.transfer != f->transfer)) {
         receiver_end(n, "the reply does not match the request");
         return;
     }
-    struct snapshot_chunk *chunk = &f->ring[f->arrived % NODE_IMAGE_WINDOW];
+    struct snapshot_chunk *chunk = &f->ring[f->arrived % NODE_SNAPSHOT_WINDOW];
     f->transfer = res.transfer;
     chunk->packed = res.packed;
     buf_reset(&chunk->bytes, NODE_CHUNK_MAX);
@@ -295,7 +295,7 @@ void snapshot_receive_init(struct node *n)
     struct snapshot_receiver *f = &n->snapshot.receiver;
 
     io_throttle_init(&f->throttle, n, &f->task);
-    for (uint32_t i = 0; i < NODE_IMAGE_WINDOW; i++)
+    for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_init(&f->ring[i].bytes, NODE_CHUNK_MAX);
     buf_init(&f->raw, NODE_CHUNK_MAX);
     env_timer_init(&f->timer, n->env, polled, n);
@@ -308,17 +308,17 @@ void snapshot_receive_stop(struct node *n)
     io_throttle_stop(&n->snapshot.receiver.throttle);
 }
 
-/* Closes what keeps the image open. Called in a lane when nothing else runs. */
+/* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
 void snapshot_receive_close(struct node *n)
 {
-    image_receive_end(n->snapshot.receiver.receive);
-    image_receive_end(n->snapshot.install.receive);
+    snapshot_sink_end(n->snapshot.receiver.receive);
+    snapshot_sink_end(n->snapshot.install.receive);
     n->snapshot.receiver.receive = n->snapshot.install.receive = NULL;
 }
 
 void snapshot_receive_fini(struct node *n)
 {
-    for (uint32_t i = 0; i < NODE_IMAGE_WINDOW; i++)
+    for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&n->snapshot.receiver.ring[i].bytes);
     buf_fini(&n->snapshot.receiver.raw);
 }

@@ -1,7 +1,7 @@
 /* snapshot_send.c — sends the stored snapshot to a node whose log is too old.
  *
- *   IMAGE_REQ (all chunks before `next` are stored) ─► space in the window ─► READ: create a chunk
- *   ─► IMAGE_RES, one at a time on the connection ─► …
+ *   SNAPSHOT_REQ (all chunks before `next` are stored) ─► space in the window ─► READ: create a
+ * chunk ─► SNAPSHOT_RES, one at a time on the connection ─► …
  *
  * The receiver opens a separate connection, so that Raft messages do not wait for a chunk. Up to a
  * window of chunks is created in advance and kept until the receiver acknowledges them. If the
@@ -18,7 +18,7 @@ struct snapshot_sent_chunk {
 };
 
 struct snapshot_sender {
-    struct image_task task;
+    struct snapshot_task task;
     struct list link;
     raft_id to;
     uint64_t transfer;
@@ -28,20 +28,20 @@ struct snapshot_sender {
     uint32_t window;
     bool zstd, last, over; /* last: the newest chunk is the last one */
     bool nothing;          /* the last job created no chunk */
-    struct image_send *send;
-    struct snapshot_sent_chunk ring[NODE_IMAGE_WINDOW]; /* chunks acked .. made - 1 */
+    struct snapshot_source *send;
+    struct snapshot_sent_chunk ring[NODE_SNAPSHOT_WINDOW]; /* chunks acked .. made - 1 */
     struct buf raw;
     struct env_timer timeout, pause;
 };
 
-static struct snapshot_sender *sender_of(struct image_task *t)
+static struct snapshot_sender *sender_of(struct snapshot_task *t)
 {
     return LIST_ENTRY(t, struct snapshot_sender, task);
 }
 
 static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *l, uint32_t number)
 {
-    return &l->ring[number % NODE_IMAGE_WINDOW];
+    return &l->ring[number % NODE_SNAPSHOT_WINDOW];
 }
 
 /* ---- end of a transfer ----------------------------------------------------------------------- */
@@ -52,19 +52,19 @@ static void sender_free(struct snapshot_sender *l)
     env_timer_disarm(&l->pause);
     list_remove(&l->link);
     l->task.node->snapshot.sender_count--;
-    for (uint32_t i = 0; i < NODE_IMAGE_WINDOW; i++)
+    for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&l->ring[i].bytes);
     buf_fini(&l->raw);
     mem_free(l);
 }
 
-static void sender_end_run(struct image_task *t)
+static void sender_end_run(struct snapshot_task *t)
 {
-    image_send_end(sender_of(t)->send);
+    snapshot_source_end(sender_of(t)->send);
     sender_of(t)->send = NULL;
 }
 
-static void sender_end_done(struct image_task *t)
+static void sender_end_done(struct snapshot_task *t)
 {
     sender_free(sender_of(t));
 }
@@ -76,22 +76,24 @@ static void sender_end(struct snapshot_sender *l)
     env_timer_disarm(&l->timeout);
     env_timer_disarm(&l->pause);
     if (!l->task.queued) /* otherwise done() of the task calls this function again */
-        image_tasks_submit(l->task.node, &l->task, ENV_LANE_READ, sender_end_run, sender_end_done);
+        snapshot_tasks_submit(l->task.node, &l->task, ENV_LANE_READ, sender_end_run,
+                              sender_end_done);
 }
 
-static void res_send(struct node *n, peer_conn c, uint32_t stream, const struct wire_image_res *res)
+static void res_send(struct node *n, peer_conn c, uint32_t stream,
+                     const struct wire_snapshot_res *res)
 {
-    struct buf *out = peer_frame_begin(n->peers, c, WIRE_IMAGE_RES, stream);
+    struct buf *out = peer_frame_begin(n->peers, c, WIRE_SNAPSHOT_RES, stream);
 
     if (!out)
         return;
-    (void)wire_image_res_put(out, res);
+    (void)wire_snapshot_res_put(out, res);
     (void)peer_frame_send(n->peers, c);
 }
 
 static void refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const char *text)
 {
-    struct wire_image_res res = {.rc = rc, .text = slice_str(text)};
+    struct wire_snapshot_res res = {.rc = rc, .text = slice_str(text)};
     res_send(n, c, stream, &res);
 }
 
@@ -122,7 +124,7 @@ static void sender_progress(struct snapshot_sender *l);
 
 static void chunk_pack(struct snapshot_sender *l, struct snapshot_sent_chunk *c)
 {
-    if (l->zstd && image_pack(buf_slice(&l->raw), &c->bytes) == 0) {
+    if (l->zstd && snapshot_pack(buf_slice(&l->raw), &c->bytes) == 0) {
         c->packed = true;
         return;
     }
@@ -132,22 +134,22 @@ static void chunk_pack(struct snapshot_sender *l, struct snapshot_sent_chunk *c)
     c->packed = false;
 }
 
-static void make_run(struct image_task *t)
+static void make_run(struct snapshot_task *t)
 {
     struct snapshot_sender *l = sender_of(t);
 
     if (!l->send)
-        t->rc = image_send_begin(t->node->snapshot.image.image, &l->send);
+        t->rc = snapshot_source_begin(t->node->snapshot.stored.stored, &l->send);
     buf_reset(&l->raw, NODE_CHUNK_MAX);
     if (t->rc == 0)
-        t->rc =
-            image_send_next(l->send, t->node->config.image_chunk_bytes, &l->raw, &l->last, &t->why);
+        t->rc = snapshot_source_next(l->send, t->node->config.snapshot_chunk_bytes, &l->raw,
+                                     &l->last, &t->why);
     l->nothing = buf_len(&l->raw) == 0;
     if (t->rc == 0 && !l->nothing)
         chunk_pack(l, chunk_of(l, l->made));
 }
 
-static void made(struct image_task *t)
+static void made(struct snapshot_task *t)
 {
     struct snapshot_sender *l = sender_of(t);
     struct node *n = t->node;
@@ -158,7 +160,7 @@ static void made(struct image_task *t)
         sender_end(l);
     } else if (t->rc) {
         sender_fail(l, t->rc, t->why.text[0] ? t->why.text : err_text_of(t->rc));
-    } else if (l->nothing) { /* a snapshot is being applied to the image */
+    } else if (l->nothing) { /* the stored snapshot is being updated */
         env_timer_arm(&l->pause, PAUSE_MS * ENV_MS_NS);
     } else {
         l->made++;
@@ -179,10 +181,10 @@ static void sender_progress(struct snapshot_sender *l)
 
     if (l->conn && l->sent < l->made && peer_pending(n->peers, l->conn) == 0) {
         const struct snapshot_sent_chunk *c = chunk_of(l, l->sent);
-        struct wire_image_res res = {.transfer = l->transfer,
-                                     .seq = l->sent,
-                                     .packed = c->packed,
-                                     .chunk = buf_slice(&c->bytes)};
+        struct wire_snapshot_res res = {.transfer = l->transfer,
+                                        .seq = l->sent,
+                                        .packed = c->packed,
+                                        .chunk = buf_slice(&c->bytes)};
         res_send(n, l->conn, l->stream, &res);
         n->counters.snapshot_send.chunks++;
         n->counters.snapshot_send.bytes += res.chunk.len;
@@ -194,7 +196,7 @@ static void sender_progress(struct snapshot_sender *l)
         return;
     buf_reset(&chunk_of(l, l->made)->bytes, NODE_CHUNK_MAX);
     chunk_of(l, l->made)->packed = false;
-    image_tasks_submit(n, &l->task, ENV_LANE_READ, make_run, made);
+    snapshot_tasks_submit(n, &l->task, ENV_LANE_READ, make_run, made);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -211,7 +213,7 @@ static struct snapshot_sender *sender_new(struct node *n, raft_id to)
     do
         l->transfer = env_random_u64(n->env);
     while (l->transfer == 0);
-    for (uint32_t i = 0; i < NODE_IMAGE_WINDOW; i++)
+    for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_init(&l->ring[i].bytes, NODE_CHUNK_MAX);
     buf_init(&l->raw, NODE_CHUNK_MAX);
     env_timer_init(&l->timeout, n->env, timed_out, l);
@@ -233,34 +235,35 @@ static struct snapshot_sender *sender_find(struct node *n, raft_id to, uint64_t 
 
 /* Returns NULL if the request was refused; the receiver gets the reason. */
 static struct snapshot_sender *sender_begin(struct node *n, const struct peer_conns_entry *from,
-                                            uint32_t stream, const struct wire_image_req *q)
+                                            uint32_t stream, const struct wire_snapshot_req *q)
 {
     struct snapshot_sender *l;
 
     /* … or it contains the configuration of a former cluster. */
-    if (n->snapshot.image.index < q->index || n->snapshot.policy.wanted) {
+    if (n->snapshot.stored.index < q->index || n->snapshot.policy.wanted) {
         snapshot_take_request(n);
-        refuse(n, from->conn, stream, ERR_BUSY, "the image is older than what is asked for");
+        refuse(n, from->conn, stream, ERR_BUSY,
+               "the stored snapshot is older than what is asked for");
         return NULL;
     }
     if ((l = sender_find(n, from->id, 0))) /* the receiver starts again */
         sender_end(l);
     l = sender_new(n, from->id);
     if (!l) {
-        refuse(n, from->conn, stream, ERR_FULL, "too many images are being sent");
+        refuse(n, from->conn, stream, ERR_FULL, "too many snapshots are being sent");
         return NULL;
     }
-    l->zstd = q->zstd && n->config.compress_images;
-    l->window = q->window < NODE_IMAGE_WINDOW ? q->window : NODE_IMAGE_WINDOW;
+    l->zstd = q->zstd && n->config.compress_snapshots;
+    l->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
     return l;
 }
 
 void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_frame *frame)
 {
     const struct peer_conns_entry *from = peer_conns_find(n, c);
-    struct wire_image_req q;
+    struct wire_snapshot_req q;
 
-    if (!from || wire_image_req_get(frame->body, &q))
+    if (!from || wire_snapshot_req_get(frame->body, &q))
         return;
     struct snapshot_sender *l = q.transfer ? sender_find(n, from->id, q.transfer)
                                            : sender_begin(n, from, frame->stream, &q);
@@ -313,11 +316,11 @@ void snapshot_send_stop(struct node *n)
     }
 }
 
-/* Closes what keeps the image open. Called in a lane when nothing else runs. */
+/* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
 void snapshot_send_close(struct node *n)
 {
     for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next) {
-        image_send_end(LIST_ENTRY(at, struct snapshot_sender, link)->send);
+        snapshot_source_end(LIST_ENTRY(at, struct snapshot_sender, link)->send);
         LIST_ENTRY(at, struct snapshot_sender, link)->send = NULL;
     }
 }

@@ -1,12 +1,12 @@
-/* snapshot_take.c — updates the stored snapshot (image), so that the log can be compacted. This
+/* snapshot_take.c — updates the stored snapshot, so that the log can be compacted. This
  * file orders the steps (enum snapshot_step); snapshot_jobs.c has their work.
  *
  *   in memory:  CAPTURE ─► WRITE ─► RELEASE ─► COPY ─► FINISH
  *   live:       CAPTURE ─► WRITE ─► WAIT_READERS ─► COPY ─► CHECKPOINT ─► RELEASE ─► FINISH
  *
- * If the main file of the database is part of the image (live), the snapshot must wait for readers
- * that still need the old content of the file. SQLite must also record the pages as checkpointed
- * before the read transaction ends.
+ * If the main file of the database is part of the stored snapshot (live), the snapshot must wait
+ * for readers that still need the old content of the file. SQLite must also record the pages as
+ * checkpointed before the read transaction ends.
  *
  * Chunks are synced one by one, with a pause after each (io_throttle.c). Otherwise writes of
  * clients would wait for the disk. There is no pause if SQLite's WAL becomes long during the
@@ -49,7 +49,7 @@ static const struct {
     [SNAPSHOT_FINISH] = {"finish", ENV_LANE_READ, TO(FINISH) | TO(IDLE)},
 };
 
-static void step_done(struct image_task *t);
+static void step_done(struct snapshot_task *t);
 
 static void move(struct snapshot_take *c, enum snapshot_step to)
 {
@@ -62,7 +62,7 @@ static void move(struct snapshot_take *c, enum snapshot_step to)
 static void step_start(struct snapshot_take *c, enum snapshot_step step)
 {
     move(c, step);
-    image_tasks_submit(c->task.node, &c->task, steps[step].lane, snapshot_jobs_run, step_done);
+    snapshot_tasks_submit(c->task.node, &c->task, steps[step].lane, snapshot_jobs_run, step_done);
 }
 
 /* Returns true if the snapshot must end soon. One that follows directly after another copies what
@@ -236,8 +236,8 @@ static bool step_succeeded(struct snapshot_take *c)
         return false;
     }
     if (rc == ERR_CORRUPT) /* the next start does not use the WAL */
-        env_halt(n->env,
-                 writes_files ? "the journal of the image is damaged" : "the WAL is damaged");
+        env_halt(n->env, writes_files ? "the journal of the stored snapshot is damaged"
+                                      : "the WAL is damaged");
     if (rc == 0) {
         c->obstacle.text[0] = '\0';
     } else if (rc == ERR_BUSY && !writes_files) {
@@ -277,8 +277,8 @@ static bool state_make(struct node *n, uint64_t index, struct slice db_state)
 
     while (i > 0 && confs->at[i - 1].index > index)
         i--;
-    return image_tasks_encode_state(&n->snapshot.image.state, i ? confs->at[i - 1].index : 0,
-                                    i ? &confs->at[i - 1].conf : &empty, db_state) == 0;
+    return snapshot_tasks_encode_state(&n->snapshot.stored.state, i ? confs->at[i - 1].index : 0,
+                                       i ? &confs->at[i - 1].conf : &empty, db_state) == 0;
 }
 
 static void captured(struct snapshot_take *c)
@@ -301,7 +301,7 @@ static void captured(struct snapshot_take *c)
     const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
     c->index = m->index;
     c->term = m->term;
-    if (c->index == n->snapshot.image.index && !c->rewrite_all && !n->snapshot.policy.wanted)
+    if (c->index == n->snapshot.stored.index && !c->rewrite_all && !n->snapshot.policy.wanted)
         c->result = SNAPSHOT_NOTHING_NEW;
     c->new_bytes = db_snapshot_new_bytes(c->pinned);
     if (c->new_bytes > PAUSED_BYTES_MAX) {
@@ -310,7 +310,7 @@ static void captured(struct snapshot_take *c)
         c->restart_wal = false;
     }
     bool useful = n->phase == NODE_OPEN && c->result != SNAPSHOT_NOTHING_NEW &&
-                  m->index >= n->snapshot.image.index && state_make(n, m->index, m->state);
+                  m->index >= n->snapshot.stored.index && state_make(n, m->index, m->state);
     step_start(c, useful ? SNAPSHOT_WRITE : SNAPSHOT_RELEASE);
 }
 
@@ -360,8 +360,8 @@ static void finished(struct snapshot_take *c)
     struct node *n = c->task.node;
 
     c->result = SNAPSHOT_DONE;
-    n->snapshot.image.index = c->index;
-    n->snapshot.image.term = c->term;
+    n->snapshot.stored.index = c->index;
+    n->snapshot.stored.term = c->term;
     n->snapshot.policy.wanted = false;
     n->counters.snapshots++;
     n->counters.snapshots_asked += c->manual.started;
@@ -374,7 +374,7 @@ static void finished(struct snapshot_take *c)
     end(c);
 }
 
-static void step_done(struct image_task *t)
+static void step_done(struct snapshot_task *t)
 {
     struct snapshot_take *c = LIST_ENTRY(t, struct snapshot_take, task);
 
@@ -416,7 +416,7 @@ int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *c
         return ERR_NOT_READY;
     if (c->manual.done)
         return ERR_BUSY;
-    if (n->request.apply.state.complete_index == n->snapshot.image.index &&
+    if (n->request.apply.state.complete_index == n->snapshot.stored.index &&
         snapshot_take_possible(n))
         return ERR_EXISTS;
     c->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
@@ -435,7 +435,7 @@ void snapshot_take_resume(struct node *n)
 void snapshot_take_request(struct node *n)
 {
     if (snapshot_take_possible(n) &&
-        (n->request.apply.state.complete_index > n->snapshot.image.index ||
+        (n->request.apply.state.complete_index > n->snapshot.stored.index ||
          n->snapshot.policy.wanted))
         snapshot_take_begin(n);
 }

@@ -2,7 +2,7 @@
  * unused end of its file. It does so in steps, because one large truncation blocks all writers. */
 #include "node_int.h"
 
-static void truncate_run(struct image_task *t)
+static void truncate_run(struct snapshot_task *t)
 {
     struct wal_truncate *s = LIST_ENTRY(t, struct wal_truncate, task);
     uint64_t began_ns = env_now_ns(t->node->env);
@@ -14,7 +14,7 @@ static void truncate_run(struct image_task *t)
         t->rc = err_set(&t->why, rc, "SQLite's WAL cannot be truncated: %s", err_text_of(rc));
 }
 
-static void truncated(struct image_task *t)
+static void truncated(struct snapshot_task *t)
 {
     struct wal_truncate *s = LIST_ENTRY(t, struct wal_truncate, task);
     struct node *n = t->node;

@@ -73,7 +73,8 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
 void db_load_staging_drop(struct db *d);                /* drops all chunks, if there are any */
 void db_load_staging_age(struct db *d, uint64_t index); /* drops an inactive load */
 uint32_t db_load_staging_pages(const struct db *d);     /* of all chunks */
-uint64_t db_load_staging_since_snapshot(const struct db *d); /* bytes not in the image yet */
+uint64_t
+db_load_staging_since_snapshot(const struct db *d); /* bytes not in the stored snapshot yet */
 int db_load_staging_snapshot_begin(struct db *d);
 /* *given: number of pages already passed to page() for this snapshot; initially 0. */
 int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,

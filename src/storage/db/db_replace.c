@@ -1,5 +1,5 @@
 /* db_replace.c — replaces the main file by a loaded one. The files close, the snapshot files
- * (image) switch to the new file (struct db_replacer), and the database opens again from them, as
+ * switch to the new file (struct db_replacer), and the database opens again from them, as
  * after a start. After a crash before the switch the entry is applied again; after a crash after
  * the switch, it is not. Called by db_apply.c. */
 #include "db_int.h"

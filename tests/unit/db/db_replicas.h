@@ -69,9 +69,10 @@ static UNUSED void log_fini(struct replica_log *l)
     node_db_fini(&l->reference);
 }
 
-/* ---- a fake image that stores the pages of snapshots ----------------------------------------- */
+/* ---- a fake snapshot that stores the pages of snapshots -----------------------------------------
+ */
 
-struct fake_image {
+struct fake_store {
     struct db_reader **reader;            /* to be closed before a replacement; NULL: none */
     struct db_snapshot **cut;             /* to be ended before a replacement */
     struct db_snapshot_metadata metadata; /* index 0: nothing yet */
@@ -80,9 +81,9 @@ struct fake_image {
     uint32_t given; /* by the last snapshot */
 };
 
-static int fake_image_put(void *ctx, unsigned set, uint32_t number, const void *bytes)
+static int fake_store_put(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
-    struct fake_image *s = ctx;
+    struct fake_store *s = ctx;
     assert_true(number >= 1 && number < 4096);
     if (!s->page[set][number])
         s->page[set][number] = malloc(65536);
@@ -92,15 +93,15 @@ static int fake_image_put(void *ctx, unsigned set, uint32_t number, const void *
     return 0;
 }
 
-static int fake_image_get(void *ctx, unsigned set, uint32_t number, void *dst)
+static int fake_store_get(void *ctx, unsigned set, uint32_t number, void *dst)
 {
-    struct fake_image *s = ctx;
+    struct fake_store *s = ctx;
     assert_non_null(s->page[set][number]);
     memcpy(dst, s->page[set][number], s->metadata.page_bytes[set]);
     return 0;
 }
 
-static UNUSED void fake_image_fini(struct fake_image *s)
+static UNUSED void fake_store_fini(struct fake_store *s)
 {
     for (unsigned i = 0; i < DB_SET_COUNT; i++)
         for (uint32_t n = 0; n < 4096; n++)
@@ -108,9 +109,9 @@ static UNUSED void fake_image_fini(struct fake_image *s)
     memset(s, 0, sizeof(*s));
 }
 
-/* Copies the pages of a snapshot that started earlier. After a failure the fake image is
+/* Copies the pages of a snapshot that started earlier. After a failure the fake snapshot is
  * unusable. */
-static UNUSED int fake_image_snapshot_try(struct fake_image *s, struct db_snapshot *c)
+static UNUSED int fake_store_snapshot_try(struct fake_store *s, struct db_snapshot *c)
 {
     const struct db_snapshot_metadata *m = db_snapshot_metadata(c);
     uint32_t known[DB_SET_COUNT] = {s->metadata.page_count[0], s->metadata.page_count[1],
@@ -121,25 +122,25 @@ static UNUSED int fake_image_snapshot_try(struct fake_image *s, struct db_snapsh
     memcpy(s->state, m->state.data, m->state.len);
     s->metadata.state.data = s->state;
     s->given = 0;
-    int rc = db_snapshot_pages(c, known, fake_image_put, s);
+    int rc = db_snapshot_pages(c, known, fake_store_put, s);
     db_snapshot_end(c, rc == 0);
     return rc;
 }
 
-static UNUSED void fake_image_snapshot_take(struct fake_image *s, struct db_snapshot *c)
+static UNUSED void fake_store_snapshot_take(struct fake_store *s, struct db_snapshot *c)
 {
-    assert_int_equal(fake_image_snapshot_try(s, c), 0);
+    assert_int_equal(fake_store_snapshot_try(s, c), 0);
 }
 
 /* ---- another main file ----------------------------------------------------------------------- */
 
-static int fake_image_load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
+static int fake_store_load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
     (void)why;
-    return fake_image_get(ctx, DB_SET_LOAD, number, dst);
+    return fake_store_get(ctx, DB_SET_LOAD, number, dst);
 }
 
-static void fake_image_set_move(struct fake_image *s, unsigned to, unsigned from)
+static void fake_store_set_move(struct fake_store *s, unsigned to, unsigned from)
 {
     for (uint32_t n = 0; n < 4096; n++) {
         free(s->page[to][n]);
@@ -151,31 +152,32 @@ static void fake_image_set_move(struct fake_image *s, unsigned to, unsigned from
     s->metadata.page_count[from] = s->metadata.page_bytes[from] = 0;
 }
 
-static int fake_image_replace(void *ctx, const struct db_snapshot_metadata *m,
+static int fake_store_replace(void *ctx, const struct db_snapshot_metadata *m,
                               struct db_source *source, struct err_text *why)
 {
-    struct fake_image *s = ctx;
+    struct fake_store *s = ctx;
 
     (void)why;
     assert_int_equal(m->index, s->metadata.index + 1);
-    fake_image_set_move(s, DB_SET_MAIN, DB_SET_LOAD);
+    fake_store_set_move(s, DB_SET_MAIN, DB_SET_LOAD);
     s->metadata.index = m->index;
     s->metadata.term = m->term;
     memcpy(s->state, m->state.data, m->state.len);
     s->metadata.state = slice_of(s->state, m->state.len);
-    *source = (struct db_source){.metadata = s->metadata, .page = fake_image_get, .ctx = s};
+    *source = (struct db_source){.metadata = s->metadata, .page = fake_store_get, .ctx = s};
     return 0;
 }
 
-/* Makes s the image of a database. r must stay valid as long. */
-static UNUSED void fake_image_serve(struct fake_image *s, struct db_replacer *r)
+/* Makes s the stored snapshot of a database. r must stay valid as long. */
+static UNUSED void fake_store_serve(struct fake_store *s, struct db_replacer *r)
 {
     *r = (struct db_replacer){
-        .ctx = s, .load_page = fake_image_load_page, .replace = fake_image_replace};
+        .ctx = s, .load_page = fake_store_load_page, .replace = fake_store_replace};
 }
 
-/* Applies entries as a node does: it updates the image before an entry that requires it. */
-static UNUSED int fake_image_apply(struct fake_image *s, struct db *d, struct db_entry *entries,
+/* Applies entries as a node does: it updates the stored snapshot before an entry that requires it.
+ */
+static UNUSED int fake_store_apply(struct fake_store *s, struct db *d, struct db_entry *entries,
                                    uint32_t count, struct err_text *why)
 {
     int rc = db_apply(d, entries, count, why);
@@ -196,7 +198,7 @@ static UNUSED int fake_image_apply(struct fake_image *s, struct db *d, struct db
         }
         rc = db_snapshot_begin(d, &cut, why);
         if (rc == 0)
-            rc = fake_image_snapshot_try(s, cut);
+            rc = fake_store_snapshot_try(s, cut);
         entries[at].prepared = true;
         if (rc == 0)
             rc = db_apply(d, entries + at, count - at, why);
@@ -204,36 +206,36 @@ static UNUSED int fake_image_apply(struct fake_image *s, struct db *d, struct db
     return rc;
 }
 
-static int image_apply(struct node_db *n, struct db_entry *entries, uint32_t count)
+static int snapshot_apply(struct node_db *n, struct db_entry *entries, uint32_t count)
 {
-    return fake_image_apply(n->config.replacer->ctx, n->db, entries, count, &n->why);
+    return fake_store_apply(n->config.replacer->ctx, n->db, entries, count, &n->why);
 }
 
 /* Like node_db_init, for a node that can apply loads. r must stay valid as long. */
-static UNUSED void node_db_init_image(struct node_db *n, uint64_t seed, struct db_config c,
-                                      struct fake_image *s, struct db_replacer *r)
+static UNUSED void node_db_init_snapshot(struct node_db *n, uint64_t seed, struct db_config c,
+                                         struct fake_store *s, struct db_replacer *r)
 {
-    fake_image_fini(s);
-    fake_image_serve(s, r);
+    fake_store_fini(s);
+    fake_store_serve(s, r);
     c.replacer = r;
     node_db_init(n, seed, &c);
-    n->apply = image_apply;
+    n->apply = snapshot_apply;
 }
 
-static UNUSED void node_db_open_from(struct node_db *n, struct fake_image *s)
+static UNUSED void node_db_open_from(struct node_db *n, struct fake_store *s)
 {
-    struct db_source source = {.metadata = s->metadata, .page = fake_image_get, .ctx = s};
+    struct db_source source = {.metadata = s->metadata, .page = fake_store_get, .ctx = s};
 
     node_db_open_source(n, s->metadata.index ? &source : NULL);
 }
 
 /* Takes a snapshot, and starts from it. */
-static UNUSED void node_db_restart(struct node_db *n, struct fake_image *s)
+static UNUSED void node_db_restart(struct node_db *n, struct fake_store *s)
 {
     struct db_snapshot *cut;
 
     assert_int_equal(db_snapshot_begin(n->db, &cut, &n->why), 0);
-    fake_image_snapshot_take(s, cut);
+    fake_store_snapshot_take(s, cut);
     db_close(n->db);
     node_db_open_from(n, s);
 }
@@ -272,7 +274,7 @@ static int log_execute(struct node_db *n, const struct replica_log *l, uint32_t 
 
 static UNUSED void reference_run(struct replica_log *l, const struct db_config *like)
 {
-    static struct fake_image image;
+    static struct fake_store stored;
     static struct db_replacer replacer;
     struct db_config c = *like;
     struct node_db *n = &l->reference;
@@ -280,7 +282,7 @@ static UNUSED void reference_run(struct replica_log *l, const struct db_config *
     c.statement_cache = 0;
     c.on_disk = false;
     c.delta_bytes = 20000;
-    node_db_init_image(n, 1, c, &image, &replacer);
+    node_db_init_snapshot(n, 1, c, &stored, &replacer);
     for (uint32_t i = 0; i < l->count; i++) {
         if (i % 100 == 0)
             term_begin(n);
@@ -296,7 +298,7 @@ static UNUSED void reference_run(struct replica_log *l, const struct db_config *
         l->content[i] = content_of(n);
     }
     expect_intact(n);
-    fake_image_fini(&image);
+    fake_store_fini(&stored);
 }
 
 /* ---- other nodes ----------------------------------------------------------------------------- */
@@ -328,7 +330,7 @@ struct replica_run {
     const struct replica_log *l;
     const struct replica *v;
     struct node_db n;
-    struct fake_image image;
+    struct fake_store stored;
     struct db_replacer replacer;
     struct db_reader *reader;
     struct db_snapshot *cut;
@@ -348,9 +350,9 @@ static struct replica_run *replica_begin(const struct replica_log *l, const stru
     c.statement_cache = v->cache;
     c.cache_pages = v->pages;
     c.wal_limit_bytes = v->wal_limit;
-    node_db_init_image(&r->n, seed, c, &r->image, &r->replacer);
-    r->image.reader = &r->reader;
-    r->image.cut = &r->cut;
+    node_db_init_snapshot(&r->n, seed, c, &r->stored, &r->replacer);
+    r->stored.reader = &r->reader;
+    r->stored.cut = &r->cut;
     prng_init(&r->p, prng_mix(seed, round_seed));
     return r;
 }
@@ -362,7 +364,7 @@ static void replica_end(struct replica_run *r)
     if (r->reader)
         db_reader_close(r->reader);
     expect_intact(&r->n);
-    fake_image_fini(&r->image);
+    fake_store_fini(&r->stored);
     node_db_fini(&r->n);
     free(r);
 }
@@ -375,7 +377,7 @@ static void replica_expect(const struct replica_run *r, bool same, const char *w
 }
 
 /* At random: starts a snapshot, cancels it, copies its pages (after more entries), or restarts from
- * the fake image. */
+ * the fake snapshot. */
 static void replica_snapshot(struct replica_run *r)
 {
     uint64_t draw = prng_below(&r->p, 15);
@@ -386,11 +388,11 @@ static void replica_snapshot(struct replica_run *r)
         if (draw == 6)
             db_snapshot_end(r->cut, false);
         else
-            fake_image_snapshot_take(&r->image, r->cut);
+            fake_store_snapshot_take(&r->stored, r->cut);
         r->cut = NULL;
-    } else if (draw >= 12 && !r->cut && r->image.metadata.index) {
+    } else if (draw >= 12 && !r->cut && r->stored.metadata.index) {
         db_close(r->n.db);
-        node_db_open_from(&r->n, &r->image);
+        node_db_open_from(&r->n, &r->stored);
     }
 }
 
@@ -431,7 +433,7 @@ static UNUSED void replica_follow(const struct replica_log *l, const struct repl
         if (v->flags & REPLICA_SNAPSHOTS)
             replica_snapshot(r);
         if ((v->flags & REPLICA_FRESH) && s.complete_index == s.applied_index)
-            node_db_restart(&r->n, &r->image);
+            node_db_restart(&r->n, &r->stored);
         replica_read(r);
     }
     replica_end(r);
@@ -440,15 +442,15 @@ static UNUSED void replica_follow(const struct replica_log *l, const struct repl
 /* Applies the committed entries of a leader on a new node, which must come to the same bytes. */
 static UNUSED void expect_log_is_complete(struct node_db *leader)
 {
-    static struct fake_image image;
+    static struct fake_store stored;
     struct db_replacer replacer;
     struct node_db n;
 
-    node_db_init_image(&n, 98, config_default(), &image, &replacer);
+    node_db_init_snapshot(&n, 98, config_default(), &stored, &replacer);
     follow(&n, leader);
     expect_equal_nodes(&n, leader);
     node_db_fini(&n);
-    fake_image_fini(&image);
+    fake_store_fini(&stored);
 }
 
 /* SQLite reads sqlite_stat1 when a connection loads the schema, and with ANALYZE. After any other
@@ -490,7 +492,7 @@ static UNUSED void replica_lead(const struct replica_log *l, const struct replic
             committed = i;
             replica_expect(r, content_of(n) == l->content[i - 1], "other content", i - 1);
             if (v->flags & REPLICA_FRESH)
-                node_db_restart(n, &r->image);
+                node_db_restart(n, &r->stored);
         }
     }
     for (uint32_t k = 0; k < 64; k++)

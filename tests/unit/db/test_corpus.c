@@ -517,7 +517,7 @@ static void test_a_snapshot_holds_what_waits_for_a_vacuum(void **state)
     (void)state;
     library_once();
     for (size_t i = 0; i < 4; i++) {
-        static struct fake_image fake_image;
+        static struct fake_store fake_store;
         struct node_db n;
         char sql[64], want[64];
 
@@ -529,12 +529,12 @@ static void test_a_snapshot_holds_what_waits_for_a_vacuum(void **state)
         }
         (void)snprintf(sql, sizeof(sql), "PRAGMA auto_vacuum=%s", asked[i]);
         (void)apply(&n, 'e', sql);
-        node_db_restart(&n, &fake_image);
+        node_db_restart(&n, &fake_store);
         (void)apply(&n, 'e', "VACUUM");
         (void)snprintf(want, sizeof(want), "columns auto_vacuum:\nrow %s\nend\n", answers[i]);
         assert_string_equal(apply(&n, 'r', "PRAGMA auto_vacuum"), want);
         node_db_fini(&n);
-        fake_image_fini(&fake_image);
+        fake_store_fini(&fake_store);
     }
 }
 

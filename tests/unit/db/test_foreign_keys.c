@@ -3,7 +3,7 @@
 #include "db_replicas.h"
 
 static struct node_db node;
-static struct fake_image image;
+static struct fake_store stored;
 static _Atomic uint64_t start_index;
 
 static int set_up(void **state)
@@ -21,7 +21,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     (void)state;
-    fake_image_fini(&image);
+    fake_store_fini(&stored);
     node_db_fini(&node);
     return 0;
 }
@@ -31,7 +31,7 @@ static void leader_change(bool flag, uint64_t start)
 {
     node.config.foreign_keys = flag;
     start_index = start;
-    node_db_restart(&node, &image);
+    node_db_restart(&node, &stored);
 }
 
 static bool orphan_refused(void)

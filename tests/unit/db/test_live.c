@@ -1,12 +1,12 @@
-/* test_live.c — tests a database that uses the file of its image. After a snapshot the main file
- * has exactly the state of the snapshot, regardless of concurrent writers and readers. The file is
- * opened in place, and corruption is detected when a page is read. */
+/* test_live.c — tests a database that uses the file of its stored snapshot. After a snapshot the
+ * main file has exactly the state of the snapshot, regardless of concurrent writers and readers.
+ * The file is opened in place, and corruption is detected when a page is read. */
 #include "db_fixture.h"
 #include <rq/util/crc.h>
 
 enum { PAGES_MAX = 9000, READERS = 6 };
 
-struct kept { /* the image: pages of both files from the last snapshot */
+struct kept { /* the stored snapshot: pages of both files from the last snapshot */
     struct db_snapshot_metadata metadata;
     uint8_t state[512];
     uint8_t *page[DB_SET_COUNT][PAGES_MAX];
@@ -83,8 +83,8 @@ static void keep(struct db_snapshot *c)
     assert_int_equal(rc, 0);
 }
 
-/* Copies at most count pages from page n on, as the image does from its journal. Returns the next
- * page. */
+/* Copies at most count pages from page n on, as the stored snapshot does from its journal. Returns
+ * the next page. */
 static uint32_t copy_pages(uint32_t n, uint32_t count)
 {
     uint32_t bytes = kept.metadata.page_bytes[0];

@@ -5,7 +5,7 @@
 #include "db_replicas.h"
 
 static struct node_db node;
-static struct fake_image image; /* what a node keeps for it */
+static struct fake_store stored; /* what a node keeps for it */
 static struct db_replacer replacer;
 
 static int open_node(void **state)
@@ -14,7 +14,7 @@ static int open_node(void **state)
 
     (void)state;
     library_once();
-    node_db_init_image(&node, 1, c, &image, &replacer);
+    node_db_init_snapshot(&node, 1, c, &stored, &replacer);
     apply(&node, 'e', "CREATE TABLE old(id INTEGER PRIMARY KEY, v)");
     apply(&node, 'e', "INSERT INTO old(v) VALUES(1),(2),(3)");
     return 0;
@@ -23,7 +23,7 @@ static int open_node(void **state)
 static int close_node(void **state)
 {
     (void)state;
-    fake_image_fini(&image);
+    fake_store_fini(&stored);
     node_db_fini(&node);
     return 0;
 }
@@ -87,13 +87,13 @@ static void assert_fresh(void)
     assert_int_equal(db_integrity_check(node.db, &why), 0);
 }
 
-static void fake_image_snapshot(struct fake_image *s)
+static void fake_store_snapshot(struct fake_store *s)
 {
     struct db_snapshot *cut;
     struct err_text why;
 
     assert_int_equal(db_snapshot_begin(node.db, &cut, &why), 0);
-    fake_image_snapshot_take(s, cut);
+    fake_store_snapshot_take(s, cut);
 }
 
 static void test_installed_file_is_the_database(void **state)
@@ -112,7 +112,7 @@ static void test_installed_file_is_the_database(void **state)
     free(f.bytes);
 }
 
-/* What the image has is nowhere else. */
+/* What the stored snapshot has is nowhere else. */
 static void test_chunks_are_stored_once(void **state)
 {
     (void)state;
@@ -120,11 +120,11 @@ static void test_chunks_are_stored_once(void **state)
 
     apply_load_chunks(&f, 7, 10000);
     assert_int_equal(db_load_staging_since_snapshot(node.db), f.len);
-    fake_image_snapshot(&image);
+    fake_store_snapshot(&stored);
     assert_true(db_load_staging_since_snapshot(node.db) < 4096);
     assert_string_equal(apply_load_install(&f, 7), "");
     assert_int_equal(db_load_staging_since_snapshot(node.db), 0);
-    assert_int_equal(image.metadata.page_count[DB_SET_LOAD], 0);
+    assert_int_equal(stored.metadata.page_count[DB_SET_LOAD], 0);
     free(f.bytes);
 }
 
@@ -162,7 +162,7 @@ static void test_a_requested_auto_vacuum_ends_with_a_load(void **state)
     free(f.bytes);
 }
 
-static void start_from(struct fake_image *s)
+static void start_from(struct fake_store *s)
 {
     db_close(node.db);
     node_db_open_from(&node, s);
@@ -175,13 +175,13 @@ static void test_chunks_survive_a_snapshot_and_a_restart(void **state)
 
     for (uint64_t at = 0; at < f.len; at += 10000) {
         apply_load_chunk(&f, 7, at, 10000);
-        fake_image_snapshot(&image);
-        start_from(&image);
+        fake_store_snapshot(&stored);
+        start_from(&stored);
     }
     assert_old();
     assert_string_equal(apply_load_install(&f, 7), "");
-    fake_image_snapshot(&image);
-    start_from(&image);
+    fake_store_snapshot(&stored);
+    start_from(&stored);
     assert_fresh();
     free(f.bytes);
 }
@@ -192,17 +192,17 @@ static void test_snapshot_after_a_load_has_all_pages(void **state)
     (void)state;
     struct payload f = file_make(4096, fresh_sql), g = file_make(4096, "CREATE TABLE g(a)");
 
-    fake_image_snapshot(&image);
+    fake_store_snapshot(&stored);
     apply_load_chunks(&f, 7, 10000);
     assert_string_equal(apply_load_install(&f, 7), "");
-    fake_image_snapshot(&image);
+    fake_store_snapshot(&stored);
     apply_load_chunks(&g, 8, 10000);
     assert_string_equal(apply_load_install(&g, 8), "");
     apply(&node, 'e',
           "INSERT INTO g WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c"
           " WHERE i<3000) SELECT hex(zeroblob(20)) FROM c");
-    fake_image_snapshot(&image);
-    start_from(&image);
+    fake_store_snapshot(&stored);
+    start_from(&stored);
     struct err_text why;
     assert_rows("SELECT count(*), (SELECT count(*) FROM sqlite_schema) FROM g", "3000|1");
     assert_int_equal(db_integrity_check(node.db, &why), 0);
@@ -234,8 +234,8 @@ static void test_files_with_other_settings_stay_writable(void **state)
         apply(&node, 'e', "INSERT INTO fresh(b) SELECT hex(zeroblob(3000)) FROM fresh LIMIT 300");
         apply(&node, 'e', "CREATE TABLE more AS SELECT * FROM fresh");
         assert_int_equal(db_integrity_check(node.db, &why), 0);
-        fake_image_snapshot(&image);
-        start_from(&image);
+        fake_store_snapshot(&stored);
+        start_from(&stored);
         apply(&node, 'e', "INSERT INTO more SELECT * FROM fresh");
         apply(&node, 'e', "DELETE FROM fresh");
         assert_int_equal(db_integrity_check(node.db, &why), 0);
@@ -259,7 +259,7 @@ static void test_reader_sees_old_or_new_only(void **state)
                                after ? "no such table" : "row 3\n"));
         assert_non_null(strstr(query(r, &out, 'q', "SELECT count(*) FROM fresh"),
                                after ? "row 2000\n" : "no such table"));
-        image.reader = &r;
+        stored.reader = &r;
         if (!after) {
             apply_load_chunks(&f, 7, 4096);
             assert_string_equal(apply_load_install(&f, 7), "");
@@ -333,9 +333,9 @@ static void test_untouched_chunks_expire(void **state)
     apply_load_chunks(&f, 7, 10000);
     node.db->stage.now.touched -= LIMIT_LOAD_IDLE_ENTRIES;
     apply(&node, 'e', "INSERT INTO old(v) VALUES(1)");
-    fake_image_snapshot(&image);
+    fake_store_snapshot(&stored);
     assert_true(node.db->stage.now.id == 0);
-    assert_int_equal(image.metadata.page_count[DB_SET_LOAD], 0);
+    assert_int_equal(stored.metadata.page_count[DB_SET_LOAD], 0);
     assert_int_equal(db_load_staging_since_snapshot(node.db), 0);
     const char *refused = apply_load_install(&f, 7);
     assert_non_null(strstr(refused, "the load was canceled"));
@@ -360,7 +360,7 @@ static void test_restore_is_installed_only_without_data(void **state)
     assert_non_null(strstr(apply_restore(&f, 40), "the database has data"));
     assert_old();
     db_close(node.db);
-    fake_image_fini(&image);
+    fake_store_fini(&stored);
     node_db_open(&node);
     lead(&node);
     assert_string_equal(apply_load(WIRE_CMD_LOAD_AWAIT, (struct wire_load){.id = 1}), "");

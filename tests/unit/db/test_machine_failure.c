@@ -45,7 +45,7 @@ static const struct {
 
 static struct replica_log l;
 static struct db_config config;
-static struct fake_image image;
+static struct fake_store stored;
 static struct db_replacer replacer;
 
 /* Another main file, by a load. */
@@ -96,7 +96,7 @@ static int load(void **state)
 static int unload(void **state)
 {
     (void)state;
-    fake_image_fini(&image);
+    fake_store_fini(&stored);
     log_fini(&l);
     return 0;
 }
@@ -175,7 +175,7 @@ static void fail_disk(enum sim_disk_once kind, enum sim_disk_event event, uint64
         for (uint64_t k = 0; fired; k += stride) {
             struct sim_disk_stat stat;
             struct node_db n;
-            node_db_init_image(&n, 7, config, &image, &replacer);
+            node_db_init_snapshot(&n, 7, config, &stored, &replacer);
             sim_disk_fail_once(n.disk, kind, k);
             bool complete = leads ? as_leader(&n) : as_follower(&n);
             sim_disk_stat(n.disk, &stat);
@@ -216,7 +216,7 @@ static void test_a_failed_allocation_does_no_harm(void **state)
         errors = 0;
         for (unsigned long k = 1; fired; k += SAMPLE_STEP * (k < 300 ? 1UL : 17UL)) {
             struct node_db n;
-            node_db_init_image(&n, 7, config, &image, &replacer);
+            node_db_init_snapshot(&n, 7, config, &stored, &replacer);
             mem_fault_arm(k);
             bool complete = leads ? as_leader(&n) : as_follower(&n);
             fired = mem_fault_fired();

@@ -45,7 +45,7 @@ static void test_the_last_time_is_known_and_nothing_counts_as_changed(void **sta
 
 static void test_a_snapshot_stores_the_last_time(void **state)
 {
-    static struct fake_image fake_image;
+    static struct fake_store fake_store;
     struct db_config c = config_default();
     struct node_db n;
 
@@ -55,7 +55,7 @@ static void test_a_snapshot_stores_the_last_time(void **state)
     (void)maintenance(&n, DB_MAINTENANCE_VACUUM);
     (void)maintenance(&n, DB_MAINTENANCE_OPTIMIZE);
     struct db_maintenance before = state_of(&n).maintenance;
-    node_db_restart(&n, &fake_image);
+    node_db_restart(&n, &fake_store);
     struct db_maintenance after = state_of(&n).maintenance;
     assert_int_equal(after.first_wall_ns, before.first_wall_ns);
     assert_int_equal(after.vacuum.wall_ns, before.vacuum.wall_ns);
@@ -63,7 +63,7 @@ static void test_a_snapshot_stores_the_last_time(void **state)
     assert_int_equal(after.optimize.wall_ns, before.optimize.wall_ns);
     assert_int_equal(after.optimize.index, before.optimize.index);
     node_db_fini(&n);
-    fake_image_fini(&fake_image);
+    fake_store_fini(&fake_store);
 }
 
 /* Half of 5,000 rows have one value, which is the last in the index: the first thousand rows are

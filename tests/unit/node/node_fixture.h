@@ -171,8 +171,8 @@ static void server_init(struct server *s, const char *name, bool first)
         .reader_count = 2,
         .snapshot.entries = 1000000,
         .scrub_ms = 1000000,
-        .image_chunk_bytes = CHUNK_BYTES,
-        .compress_images = t.compress,
+        .snapshot_chunk_bytes = CHUNK_BYTES,
+        .compress_snapshots = t.compress,
     };
     s->host = world_host_add(t.world, name, NULL);
 }

@@ -1,12 +1,12 @@
-/* test_crash_store.c — crash tests of the log, image and database of one node together. The scripts
- * apply entries, load chunks, take snapshots, compact the log and install a received image. They
- * crash at every disk operation, with every outcome of the pending writes. After a restart the node
- * must have every acknowledged entry, and the database must match the last entry, in memory and on
- * disk.
+/* test_crash_store.c — crash tests of the log, snapshot and database of one node together. The
+ * scripts apply entries, load chunks, take snapshots, compact the log and install a received
+ * snapshot. They crash at every disk operation, with every outcome of the pending writes. After a
+ * restart the node must have every acknowledged entry, and the database must match the last entry,
+ * in memory and on disk.
  *
- * rlog/test_crash and image/test_crash* test each module alone. This file tests the invariants
- * between them: the log reaches back to the image, the image is not ahead of the log, and the
- * database contains no leftovers. */
+ * log_store/test_crash and snapshot_store/test_crash* test each module alone. This file tests the
+ * invariants between them: the log reaches back to the stored snapshot, the stored snapshot is not
+ * ahead of the log, and the database contains no leftovers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,9 +17,9 @@
 
 #include <cmocka.h>
 #include <rq/db.h>
-#include <rq/image.h>
 #include <rq/limits.h>
-#include <rq/rlog.h>
+#include <rq/log_store.h>
+#include <rq/snapshot_store.h>
 #include <rq/util/crc.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -69,25 +69,26 @@ static struct db_entry entry_of(uint64_t index)
                                  slice_of(entry[index].payload.bytes, entry[index].payload.len)};
 }
 
-/* ---- images that another node sends ---------------------------------------------------------- */
+/* ---- snapshots that another node sends ----------------------------------------------------------
+ */
 
-enum { IMAGE_A = 9, IMAGE_B = 13, CHUNKS_MAX = 32 };
+enum { SNAPSHOT_A = 9, SNAPSHOT_B = 13, CHUNKS_MAX = 32 };
 static struct sent { /* built in advance: nothing else may be open during a crash */
     uint64_t index;
     struct payload chunk[CHUNKS_MAX];
     uint32_t count;
-} sent[] = {{.index = IMAGE_A}, {.index = IMAGE_B}};
+} sent[] = {{.index = SNAPSHOT_A}, {.index = SNAPSHOT_B}};
 enum { SENT_COUNT = sizeof(sent) / sizeof(sent[0]) };
 
 static int page_give(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
-    return image_update_page(ctx, (enum image_set)set, number, bytes);
+    return snapshot_update_page(ctx, (enum snapshot_set)set, number, bytes);
 }
 
-/* The database as it is now, into the image. *out: to be ended. */
-static int snapshot_to_image(struct image *im, struct db *d, struct db_snapshot **out)
+/* The database as it is now, into the stored snapshot. *out: to be ended. */
+static int snapshot_to_store(struct snapshot_store *im, struct db *d, struct db_snapshot **out)
 {
-    const struct image_metadata *now = image_now(im);
+    const struct snapshot_metadata *now = snapshot_store_now(im);
     const uint32_t known[DB_SET_COUNT] = {now->set[0].page_count, now->set[1].page_count, 0};
     struct err_text why;
 
@@ -95,20 +96,20 @@ static int snapshot_to_image(struct image *im, struct db *d, struct db_snapshot 
     if (rc)
         return rc;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(*out);
-    struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
+    struct snapshot_metadata next = {.index = m->index, .term = m->term, .state = m->state};
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         next.set[i].page_bytes = m->page_bytes[i];
         next.set[i].page_count = m->page_count[i];
     }
-    rc = image_update_begin(im, &next);
+    rc = snapshot_update_begin(im, &next);
     rc = rc ? rc : db_snapshot_pages(*out, known, page_give, im);
-    return rc ? rc : image_update_seal(im);
+    return rc ? rc : snapshot_update_seal(im);
 }
 
-static void image_make(struct env *e, struct db *d, struct sent *to)
+static void snapshot_make(struct env *e, struct db *d, struct sent *to)
 {
-    struct image *im;
-    struct image_send *s;
+    struct snapshot_store *im;
+    struct snapshot_source *s;
     struct db_snapshot *c;
     struct err_text why;
     struct buf chunk;
@@ -116,21 +117,21 @@ static void image_make(struct env *e, struct db *d, struct sent *to)
     char dir[32];
 
     (void)snprintf(dir, sizeof(dir), "sent%u", (unsigned)to->index); /* each from nothing */
-    assert_int_equal(image_open(e, dir, &im, &why), 0);
-    assert_int_equal(snapshot_to_image(im, d, &c), 0);
+    assert_int_equal(snapshot_store_open(e, dir, &im, &why), 0);
+    assert_int_equal(snapshot_to_store(im, d, &c), 0);
     db_snapshot_end(c, false);
     while (!done)
-        assert_int_equal(image_update_apply(im, UINT64_MAX, &done), 0);
-    assert_int_equal(image_send_begin(im, &s), 0);
+        assert_int_equal(snapshot_update_apply(im, UINT64_MAX, &done), 0);
+    assert_int_equal(snapshot_source_begin(im, &s), 0);
     buf_init(&chunk, 1 << 20);
     while (!last) {
-        assert_int_equal(image_send_next(s, 4096, &chunk, &last, &why), 0);
+        assert_int_equal(snapshot_source_next(s, 4096, &chunk, &last, &why), 0);
         assert_true(to->count < CHUNKS_MAX);
         to->chunk[to->count++] = payload_take(&chunk);
     }
     buf_fini(&chunk);
-    image_send_end(s);
-    image_close(im);
+    snapshot_source_end(s);
+    snapshot_store_close(im);
 }
 
 /* ---- one process run ------------------------------------------------------------------------- */
@@ -138,7 +139,7 @@ static void image_make(struct env *e, struct db *d, struct sent *to)
 enum op_kind { OP_END, OP_APPEND, OP_SNAPSHOT, OP_INSTALL };
 struct op {
     enum op_kind kind;
-    uint64_t count; /* APPEND: entries; SNAPSHOT: trailing entries; INSTALL: which image */
+    uint64_t count; /* APPEND: entries; SNAPSHOT: trailing entries; INSTALL: which snapshot */
 };
 #define OPS(...) ((const struct op[]){__VA_ARGS__, {.kind = OP_END}})
 
@@ -149,8 +150,8 @@ struct expectation {
 static bool live_mode, receiving, replacing;
 static struct node {
     struct env *env;
-    struct rlog *log;
-    struct image *image;
+    struct log_store *log;
+    struct snapshot_store *stored;
     struct db *db;
     uint64_t last, compacted;
     const char *objection;
@@ -169,7 +170,7 @@ static int entry_found(void *ctx, uint64_t index, const struct wire_entry *e)
 static int page_from(void *ctx, unsigned set, uint32_t number, void *dst)
 {
     struct err_text why;
-    return image_page_read(ctx, (enum image_set)set, number, dst, &why);
+    return snapshot_page_read(ctx, (enum snapshot_set)set, number, dst, &why);
 }
 
 static int main_read(void *ctx, void *dst, size_t len, uint64_t offset, size_t *got)
@@ -189,11 +190,12 @@ static int main_settle(void *ctx, uint64_t size)
 
 static struct db_source source_of(struct node *n)
 {
-    const struct image_metadata *m = image_now(n->image);
-    struct db_source source = {.page = page_from,
-                               .ctx = n->image,
-                               .main_sums = live_mode ? image_sums(n->image, IMAGE_MAIN) : NULL,
-                               .metadata = {.index = m->index, .term = m->term, .state = m->state}};
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot_store);
+    struct db_source source = {
+        .page = page_from,
+        .ctx = n->snapshot_store,
+        .main_sums = live_mode ? snapshot_sums(n->snapshot_store, SNAPSHOT_MAIN) : NULL,
+        .metadata = {.index = m->index, .term = m->term, .state = m->state}};
 
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         source.metadata.page_bytes[i] = m->set[i].page_bytes;
@@ -204,32 +206,32 @@ static struct db_source source_of(struct node *n)
 
 static void database_lend(struct node *n)
 {
-    const struct image_live live = {
+    const struct snapshot_live live = {
         .read = main_read, .write = main_write, .finalize = main_settle, .ctx = n->db};
 
     if (live_mode)
-        image_live_begin(n->image, &live);
+        snapshot_live_begin(n->snapshot_store, &live);
 }
 
-/* As image_tasks.c. */
+/* As snapshot_tasks.c. */
 static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
     struct node *n = ctx;
-    return image_page_read(n->image, IMAGE_LOAD, number, dst, why);
+    return snapshot_page_read(n->snapshot_store, SNAPSHOT_LOAD, number, dst, why);
 }
 
 static int main_replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
                         struct err_text *why)
 {
     struct node *n = ctx;
-    const struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
+    const struct snapshot_metadata next = {.index = m->index, .term = m->term, .state = m->state};
 
-    image_live_end(n->image);
+    snapshot_live_end(n->snapshot_store);
     replacing = true;
-    int rc = image_replace(n->image, &next);
+    int rc = snapshot_replace(n->snapshot_store, &next);
     replacing = false;
     if (rc == 0 && live_mode)
-        rc = image_place_finalize(n->image, why);
+        rc = snapshot_place_finalize(n->snapshot_store, why);
     *source = source_of(n);
     if (rc == 0)
         database_lend(n);
@@ -252,18 +254,18 @@ static int database_open(struct node *n, struct err_text *why)
 }
 
 /* As snapshot_take.c, all but the log. */
-static int update_image(struct node *n)
+static int update_snapshot(struct node *n)
 {
     struct db_snapshot *c = NULL;
     bool done = false;
 
-    int rc = snapshot_to_image(n->image, n->db, &c);
+    int rc = snapshot_to_store(n->snapshot_store, n->db, &c);
     if (rc == 0 && live_mode)
         rc = db_snapshot_copy(c);
     if (c)
         db_snapshot_end(c, rc == 0);
     while (rc == 0 && !done)
-        rc = image_update_apply(n->image, 4096, &done);
+        rc = snapshot_update_apply(n->snapshot_store, 4096, &done);
     return rc;
 }
 
@@ -279,7 +281,7 @@ static int apply_upto(struct node *n, uint64_t from, uint64_t to)
         if (rc != DB_PREPARE)
             continue;
         e.prepared = true;
-        rc = image_now(n->image)->index == i - 1 ? 0 : update_image(n);
+        rc = snapshot_store_now(n->snapshot_store)->index == i - 1 ? 0 : update_snapshot(n);
         rc = rc ? rc : db_apply(n->db, &e, 1, &why);
     }
     return rc;
@@ -287,27 +289,28 @@ static int apply_upto(struct node *n, uint64_t from, uint64_t to)
 
 static int node_begin(struct node *n, struct err_text *why)
 {
-    struct image_place place = {.main_path = MAIN, .live = live_mode};
-    struct rlog_config config = {.dir = DIR "/raft", .segment_bytes = 4096, .spare_count = 1};
-    struct rlog_recovered found = {.last_index = 0};
+    struct snapshot_place place = {.main_path = MAIN, .live = live_mode};
+    struct log_store_config config = {.dir = DIR "/raft", .segment_bytes = 4096, .spare_count = 1};
+    struct log_store_recovered found = {.last_index = 0};
 
     int rc = env_dir_create(n->env, DIR);
-    rc = rc ? rc : image_open_placed(n->env, DIR "/image", &place, &n->image, why);
-    rc = rc ? rc : rlog_open(n->env, &config, STORE, entry_found, n, &found, &n->log, why);
+    rc =
+        rc ? rc : snapshot_store_open_placed(n->env, DIR "/image", &place, &n->snapshot_store, why);
+    rc = rc ? rc : log_store_open(n->env, &config, STORE, entry_found, n, &found, &n->log, why);
     rc = rc ? rc : database_open(n, why);
     if (rc)
         return rc;
-    uint64_t image = image_now(n->image)->index;
+    uint64_t stored = snapshot_store_now(n->snapshot_store)->index;
     n->last = found.last_index;
     n->compacted = found.compacted_index;
-    if (found.compacted_index > image)
-        n->objection = "log and image do not meet";
-    if (found.last_index < image) { /* as node_open.c: it was received just before a crash */
-        rc = rlog_reset(n->log, image, 1);
-        n->last = n->compacted = image;
+    if (found.compacted_index > stored)
+        n->objection = "log and snapshot do not meet";
+    if (found.last_index < stored) { /* as node_open.c: it was received just before a crash */
+        rc = log_store_reset(n->log, stored, 1);
+        n->last = n->compacted = stored;
     }
     if (rc == 0 && !n->objection)
-        rc = apply_upto(n, image + 1, n->last);
+        rc = apply_upto(n, stored + 1, n->last);
     return rc;
 }
 
@@ -341,7 +344,7 @@ static int append(struct node *n, uint64_t count, struct expectation *b)
             .term = 1, .kind = RAFT_ENTRY_NORMAL, .payload = slice_of(p->bytes, p->len)};
     }
     b->maybe = n->last + count;
-    int rc = rlog_append(n->log, n->last + 1, e, (uint32_t)count);
+    int rc = log_store_append(n->log, n->last + 1, e, (uint32_t)count);
     if (rc)
         return rc;
     b->sure = b->maybe;
@@ -352,36 +355,37 @@ static int append(struct node *n, uint64_t count, struct expectation *b)
 /* As snapshot_take.c. */
 static int cut(struct node *n, uint64_t trailing)
 {
-    if (n->last == image_now(n->image)->index)
+    if (n->last == snapshot_store_now(n->snapshot_store)->index)
         return 0;
-    int rc = update_image(n);
+    int rc = update_snapshot(n);
     uint64_t upto = n->last > trailing ? n->last - trailing : 0;
-    return rc || upto <= n->compacted ? rc : rlog_compact(n->log, n->compacted = upto, 1);
+    return rc || upto <= n->compacted ? rc : log_store_compact(n->log, n->compacted = upto, 1);
 }
 
 static int receive(struct node *n, const struct sent *from)
 {
-    struct image_receive *r = NULL;
+    struct snapshot_sink *r = NULL;
     struct err_text why;
     bool complete = false;
 
-    int rc = image_receive_begin(n->image, &r);
+    int rc = snapshot_sink_begin(n->snapshot_store, &r);
     for (uint32_t i = 0; rc == 0 && i < from->count; i++)
-        rc = image_receive_chunk(r, slice_of(from->chunk[i].bytes, from->chunk[i].len), &complete,
+        rc = snapshot_sink_chunk(r, slice_of(from->chunk[i].bytes, from->chunk[i].len), &complete,
                                  &why);
     receiving = true;
     if (rc == 0)
-        rc = image_receive_finalize(r);
+        rc = snapshot_sink_finalize(r);
     receiving = false;
-    return rc ? rc : image_receive_install(r);
+    return rc ? rc : snapshot_sink_install(r);
 }
 
-/* As snapshot_install.c: the log is kept if it matches the image and continues after it. */
+/* As snapshot_install.c: the log is kept if it matches the stored snapshot and continues after it.
+ */
 static int install(struct node *n, const struct sent *from, struct expectation *b)
 {
     struct err_text why;
 
-    if (from->index <= image_now(n->image)->index)
+    if (from->index <= snapshot_store_now(n->snapshot_store)->index)
         return 0;
     if (from->index > n->last)
         b->maybe = from->index;
@@ -389,13 +393,13 @@ static int install(struct node *n, const struct sent *from, struct expectation *
     if (rc)
         return rc;
     b->sure = b->maybe;
-    image_live_end(n->image);
+    snapshot_live_end(n->snapshot_store);
     db_close(n->db);
     if (live_mode)
-        rc = image_place_finalize(n->image, &why);
+        rc = snapshot_place_finalize(n->snapshot_store, &why);
     rc = rc ? rc : database_open(n, &why);
     if (rc == 0 && from->index > n->last) {
-        rc = rlog_reset(n->log, from->index, 1);
+        rc = log_store_reset(n->log, from->index, 1);
         n->last = n->compacted = from->index;
     }
     return rc ? rc : apply_upto(n, from->index + 1, n->last);
@@ -418,10 +422,10 @@ static int op_run(struct node *n, const struct op *op, struct expectation *b)
 
 static void node_end(struct node *n)
 {
-    image_live_end(n->image);
+    snapshot_live_end(n->snapshot_store);
     db_close(n->db);
-    rlog_close(n->log);
-    image_close(n->image);
+    log_store_close(n->log);
+    snapshot_store_close(n->snapshot_store);
 }
 
 static void process_run(struct crash_run *l)
@@ -471,7 +475,7 @@ static void entry_add(struct buf *b)
     assert_int_equal(db_content_hash(node.db, &entry[index].content), 0);
     for (unsigned k = 0; k < SENT_COUNT; k++)
         if (sent[k].index == index)
-            image_make(node.env, node.db, &sent[k]);
+            snapshot_make(node.env, node.db, &sent[k]);
 }
 
 static void on_write(struct db_sink *s, int64_t id, int64_t rows, uint64_t ns)
@@ -569,10 +573,10 @@ static const struct crash_second scripts[] = {
          {OP_SNAPSHOT, 1})},
     {"a boot: a load, and a snapshot that compacts the whole log",
      OPS({OP_APPEND, 8}, {OP_SNAPSHOT, 1}, {OP_APPEND, 2})},
-    {"an image that lies ahead",
+    {"a snapshot that lies ahead",
      OPS({OP_APPEND, 2}, {OP_SNAPSHOT, 1}, {OP_APPEND, 1}, {OP_INSTALL, 0}, {OP_APPEND, 1},
          {OP_SNAPSHOT, 1}, {OP_INSTALL, 1}, {OP_APPEND, 1})},
-    {"an image within the log", OPS({OP_APPEND, 10}, {OP_INSTALL, 0}, {OP_APPEND, 1})},
+    {"a snapshot within the log", OPS({OP_APPEND, 10}, {OP_INSTALL, 0}, {OP_APPEND, 1})},
     {"two loads",
      OPS({OP_APPEND, 10}, {OP_SNAPSHOT, 1}, {OP_APPEND, 3}, {OP_SNAPSHOT, 1}, {OP_APPEND, 1})},
 };
@@ -584,11 +588,11 @@ static const struct crash_second second = {"more",
     X(NONE, "none")                                                                                \
     X(LOG, "segments of the log")                                                                  \
     X(LOG_NAMES, "names of segments")                                                              \
-    X(JOURNAL, "the image's journal")                                                              \
+    X(JOURNAL, "the stored snapshot's journal")                                                    \
     X(MAIN, "pages of the database")                                                               \
     X(KEYS, "pages of the keys")                                                                   \
     X(RECORD, "the first record")                                                                  \
-    X(RECEIVED_NAMES, "names of a received image's files")                                         \
+    X(RECEIVED_NAMES, "names of a received snapshot's files")                                      \
     X(LOAD, "pages of a load")                                                                     \
     X(REPLACED_NAMES, "names of the files where a load becomes the database")
 enum site {

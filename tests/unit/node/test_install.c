@@ -1,5 +1,5 @@
-/* test_install.c — a received image that cannot be installed now is dropped, and another can be
- * received. Only the image of the node is open. */
+/* test_install.c — a received snapshot that cannot be installed now is dropped, and another can be
+ * received. Only the stored snapshot of the node is open. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,9 +14,9 @@ static struct {
     struct host *host;
     struct node node;
     struct env_job job;
-    struct image_receive *receive;
+    struct snapshot_sink *receive;
     struct buf chunk;
-    uint8_t page[IMAGE_PAGE_MIN];
+    uint8_t page[SNAPSHOT_PAGE_MIN];
 } t;
 
 static void job_ended(struct node *n)
@@ -34,7 +34,8 @@ static void open_run(struct env_job *j)
     struct err_text why;
 
     (void)j;
-    assert_int_equal(image_open(t.node.env, "n1/image", &t.node.snapshot.image.image, &why), 0);
+    assert_int_equal(
+        snapshot_store_open(t.node.env, "n1/image", &t.node.snapshot.stored.stored, &why), 0);
 }
 
 static void turn_run(struct env_turn *turn)
@@ -55,7 +56,7 @@ static void boot(struct env *e, void *ctx)
     list_init(&n->request.read_queue);
     list_init(&n->request.paused);
     env_turn_init(&n->request.turn, e, turn_run, n);
-    image_tasks_init(n);
+    snapshot_tasks_init(n);
     snapshot_take_init(n);
     snapshot_install_init(n);
     t.job.run = open_run;
@@ -79,14 +80,14 @@ static int set_up(void **state)
     t.host = world_host_add(t.world, "n", NULL);
     host_start(t.host, boot, NULL);
     run_ms(1000);
-    return t.node.snapshot.image.image ? 0 : -1;
+    return t.node.snapshot.stored.stored ? 0 : -1;
 }
 
 static void close_run(struct env_job *j)
 {
     (void)j;
-    image_receive_end(t.node.snapshot.install.receive);
-    image_close(t.node.snapshot.image.image);
+    snapshot_sink_end(t.node.snapshot.install.receive);
+    snapshot_store_close(t.node.snapshot.stored.stored);
 }
 
 static void fini_now(struct env *e, void *ctx)
@@ -94,7 +95,7 @@ static void fini_now(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     snapshot_install_stop(&t.node);
-    image_tasks_fini(&t.node);
+    snapshot_tasks_fini(&t.node);
 }
 
 static void call_run(void (*run)(struct env_job *j));
@@ -121,35 +122,35 @@ static void call_run(void (*run)(struct env_job *j))
     run_ms(1000);
 }
 
-/* Builds an image (one page, index 10) and receives it on the same node. */
+/* Builds a snapshot (one page, index 10) and receives it on the same node. */
 static void receive_run(struct env_job *j)
 {
-    struct image_metadata m = {.index = 10, .term = 1, .set = {{IMAGE_PAGE_MIN, 1}}};
-    struct image *from;
-    struct image_send *s;
+    struct snapshot_metadata m = {.index = 10, .term = 1, .set = {{SNAPSHOT_PAGE_MIN, 1}}};
+    struct snapshot_store *from;
+    struct snapshot_source *s;
     struct err_text why;
     bool done = false, last = false;
 
     (void)j;
-    assert_int_equal(image_open(t.node.env, "n1/other", &from, &why), 0);
-    if (image_now(from)->index == 0) {
-        assert_int_equal(image_update_begin(from, &m), 0);
-        assert_int_equal(image_update_page(from, IMAGE_MAIN, 1, t.page), 0);
-        assert_int_equal(image_update_seal(from), 0);
-        assert_int_equal(image_update_apply(from, UINT64_MAX, &done), 0);
+    assert_int_equal(snapshot_store_open(t.node.env, "n1/other", &from, &why), 0);
+    if (snapshot_store_now(from)->index == 0) {
+        assert_int_equal(snapshot_update_begin(from, &m), 0);
+        assert_int_equal(snapshot_update_page(from, SNAPSHOT_MAIN, 1, t.page), 0);
+        assert_int_equal(snapshot_update_seal(from), 0);
+        assert_int_equal(snapshot_update_apply(from, UINT64_MAX, &done), 0);
     }
-    assert_int_equal(image_send_begin(from, &s), 0);
-    assert_int_equal(image_receive_begin(t.node.snapshot.image.image, &t.receive),
+    assert_int_equal(snapshot_source_begin(from, &s), 0);
+    assert_int_equal(snapshot_sink_begin(t.node.snapshot.stored.stored, &t.receive),
                      0); /* ASSERTs: only one */
     buf_init(&t.chunk, 1 << 20);
     while (!last) {
-        assert_int_equal(image_send_next(s, 1 << 16, &t.chunk, &last, &why), 0);
-        assert_int_equal(image_receive_chunk(t.receive, buf_slice(&t.chunk), &done, &why), 0);
+        assert_int_equal(snapshot_source_next(s, 1 << 16, &t.chunk, &last, &why), 0);
+        assert_int_equal(snapshot_sink_chunk(t.receive, buf_slice(&t.chunk), &done, &why), 0);
     }
-    assert_int_equal(image_receive_finalize(t.receive), 0);
+    assert_int_equal(snapshot_sink_finalize(t.receive), 0);
     buf_fini(&t.chunk);
-    image_send_end(s);
-    image_close(from);
+    snapshot_source_end(s);
+    snapshot_store_close(from);
 }
 
 static void install_now(struct env *e, void *ctx)
@@ -167,7 +168,7 @@ static void cut_waits(struct env *e, void *ctx)
     (void)err_set(&t.node.snapshot.take.obstacle, ERR_NOSPC, "no space left on device");
 }
 
-static void test_a_received_image_is_dropped_if_a_snapshot_waits_for_space(void **state)
+static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(void **state)
 {
     (void)state;
     assert_true(host_call(t.host, cut_waits, NULL));
@@ -178,10 +179,10 @@ static void test_a_received_image_is_dropped_if_a_snapshot_waits_for_space(void 
         assert_int_equal(t.node.request.access, ACCESS_SERVING);
         assert_null(t.node.snapshot.install.receive);
     }
-    assert_int_equal(image_now(t.node.snapshot.image.image)->index, 0);
+    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.stored)->index, 0);
 }
 
-static void test_an_image_that_came_too_late_is_dropped(void **state)
+static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 {
     (void)state;
     t.node.applied_index = t.node.request.apply.target = 10;
@@ -217,10 +218,10 @@ static void look_again(struct env *e, void *ctx)
 
 /* The sender follows a leader of a later term. After an install, the log on disk would start above
  * the term of this node. */
-static void test_an_image_of_a_later_term_is_dropped(void **state)
+static void test_a_snapshot_of_a_later_term_is_dropped(void **state)
 {
     (void)state;
-    t.node.view.hard.term = 0; /* the image's is 1 */
+    t.node.view.hard.term = 0; /* the stored snapshot's is 1 */
     t.node.request.readers_busy = 1;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
@@ -229,16 +230,16 @@ static void test_an_image_of_a_later_term_is_dropped(void **state)
     run_ms(1000);
     assert_int_equal(t.node.request.access, ACCESS_SERVING);
     assert_null(t.node.snapshot.install.receive);
-    assert_int_equal(image_now(t.node.snapshot.image.image)->index, 0);
+    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.stored)->index, 0);
 }
 
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
-        CASE(test_a_received_image_is_dropped_if_a_snapshot_waits_for_space),
-        CASE(test_an_image_that_came_too_late_is_dropped),
-        CASE(test_an_image_of_a_later_term_is_dropped),
+        CASE(test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space),
+        CASE(test_a_snapshot_that_came_too_late_is_dropped),
+        CASE(test_a_snapshot_of_a_later_term_is_dropped),
         CASE(test_nothing_is_switched_during_a_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

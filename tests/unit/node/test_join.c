@@ -62,7 +62,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     (void)state;
     memset(&t, 0, sizeof(t));
     world_begin();
-    server_init(&t.a, "a", true); /* in memory: without an image */
+    server_init(&t.a, "a", true); /* in memory: without a snapshot */
     t.a.config.snapshot.trailing = 1000;
     t.on_disk = true;
     server_init(&t.b, "b", false);
@@ -82,7 +82,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     assert_int_equal(t.b.node->counters.installs, 0); /* by the log */
     assert_int_equal(t.b.node->applied_index, t.a.node->applied_index);
 
-    /* And it starts again from that image. */
+    /* And it starts again from that snapshot. */
     host_crash(t.b.host, HOST_CRASH_POWER);
     host_start(t.b.host, boot, &t.b);
     run_ms(5000);

@@ -193,19 +193,20 @@ static void member_add(struct wire_conf *c, const char *name, const char *addr)
     conf_history_insert_member(c, &m);
 }
 
-static int append_conf(struct rlog *l, uint64_t index, uint64_t term, const struct wire_conf *c)
+static int append_conf(struct log_store *l, uint64_t index, uint64_t term,
+                       const struct wire_conf *c)
 {
     struct buf b;
 
     buf_init(&b, 100000);
     int rc = wire_conf_put(&b, c);
     struct wire_entry e = {.term = term, .kind = RAFT_ENTRY_CONF, .payload = buf_slice(&b)};
-    rc = rc ? rc : rlog_append(l, index, &e, 1);
+    rc = rc ? rc : log_store_append(l, index, &e, 1);
     buf_fini(&b);
     return rc;
 }
 
-static int log_make(struct rlog *l)
+static int log_make(struct log_store *l)
 {
     static struct wire_conf c;
     struct wire_entry e = {.term = 1, .kind = RAFT_ENTRY_NOOP};
@@ -214,10 +215,10 @@ static int log_make(struct rlog *l)
     member_add(&c, "a", "old:1");
     member_add(&c, "b", "old:2");
     member_add(&c, "c", "old:3");
-    int rc = rlog_identity_save(l, FORMER);
+    int rc = log_store_identity_save(l, FORMER);
     rc = rc ? rc : append_conf(l, 1, 1, &c);
     for (uint64_t i = 0; rc == 0 && i < ENTRIES; i++)
-        rc = rlog_append(l, 2 + i, &e, 1);
+        rc = log_store_append(l, 2 + i, &e, 1);
     return rc;
 }
 
@@ -247,18 +248,18 @@ static void judge(struct startup *st, const struct seen *seen, uint64_t cluster_
 static void startup_main(void *ctx)
 {
     struct startup *st = ctx;
-    struct rlog_config config = {.dir = DIR, .segment_bytes = 4096, .spare_count = 1};
-    struct rlog_recovered found;
+    struct log_store_config config = {.dir = DIR, .segment_bytes = 4096, .spare_count = 1};
+    struct log_store_recovered found;
     struct err_text why = {""};
-    struct rlog *l = NULL;
+    struct log_store *l = NULL;
     static struct seen seen;
     bool base;
 
     memset(&seen, 0, sizeof(seen));
-    int rc = rlog_open(st->env, &config, STORE, visit, &seen, &found, &l, &why);
+    int rc = log_store_open(st->env, &config, STORE, visit, &seen, &found, &l, &why);
     if (rc == 0 && st->found) {
         rc = log_make(l);
-        rlog_close(l);
+        log_store_close(l);
         assert_int_equal(rc, 0);
         return;
     }
@@ -286,7 +287,7 @@ static void startup_main(void *ctx)
         assert_int_equal(rc, 0);
         st->b->must = true;
     }
-    rlog_close(l);
+    log_store_close(l);
 }
 
 static bool startup_run(struct sim_disk *d, bool add, uint64_t k, struct expectation *b,
@@ -440,7 +441,7 @@ static void test_every_sync_is_needed(void **state)
 
 /* ---- which configurations count -------------------------------------------------------------- */
 
-static void test_an_image_of_a_former_cluster_without_the_recovery_file_is_damage(void **state)
+static void test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_damage(void **state)
 {
     (void)state;
     static struct peers_recovery r;
@@ -461,8 +462,8 @@ static void test_an_image_of_a_former_cluster_without_the_recovery_file_is_damag
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), 0);
     assert_true(base && c.count == 1 && c.at[0].index == 10);
     assert_int_equal(c.at[0].conf.cluster_id, 9);
-    conf_history_push(&c, 11,
-                      &former); /* after the image, by a node that joined later: not counted */
+    conf_history_push(
+        &c, 11, &former); /* after the stored snapshot, by a node that joined later: not counted */
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), 0);
     assert_true(!base && c.count == 1);
 }
@@ -473,7 +474,7 @@ int main(void)
         cmocka_unit_test(test_a_file_becomes_members_in_their_order),
         cmocka_unit_test(test_invalid_files_are_refused_with_exact_texts),
         cmocka_unit_test(test_more_members_than_a_cluster_has_are_refused),
-        cmocka_unit_test(test_an_image_of_a_former_cluster_without_the_recovery_file_is_damage),
+        cmocka_unit_test(test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_damage),
         cmocka_unit_test(test_every_crash_leaves_the_recovery_to_the_next_start_or_done),
         cmocka_unit_test(test_every_sync_is_needed),
     };

@@ -1,6 +1,6 @@
 /* test_repair.c — corrupts or edits the files or the memory of one of three nodes. */
 #include "../storage/db/db_int.h"
-#include "../storage/snapshot/image_format.h"
+#include "../storage/snapshot/snapshot_format.h"
 #include "node_client.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -30,7 +30,7 @@ static void snapshot_of_c(struct env *e, void *ctx)
     assert_int_equal(node_snapshot(t.c.node, 0, cut_done, NULL), 0);
 }
 
-/* Three nodes with the same rows; the third has an image of them. */
+/* Three nodes with the same rows; the third has a snapshot of them. */
 static void begin(bool on_disk)
 {
     memset(&t, 0, sizeof(t));
@@ -50,7 +50,7 @@ static void begin(bool on_disk)
     assert_true(host_call(t.c.host, snapshot_of_c, NULL));
     run_ms(2000);
     assert_true(t.cut);
-    execute("INSERT INTO t(v) VALUES('behind the image')");
+    execute("INSERT INTO t(v) VALUES('behind the stored snapshot')");
     run_ms(2000);
     t.log_len = 0;
 }
@@ -191,7 +191,7 @@ static void test_damage_found_at_rest_is_rewritten_from_memory(void **state)
     flip(MAIN, 4096 + 100);
     run_ms(5000);
     assert_true(was_logged("offset 4096: page 2 is damaged"));
-    assert_true(was_logged("repaired: the image is valid again"));
+    assert_true(was_logged("repaired: the stored snapshot is valid again"));
     assert_int_equal(t.c.node->counters.installs, 0);
     assert_false(t.c.node->snapshot.repair.active);
     uint64_t damaged = t.c.node->snapshot.scrub.damaged, pages = t.c.node->snapshot.scrub.pages;
@@ -222,7 +222,7 @@ static void test_damage_found_at_rest_under_a_database_on_disk_is_fetched(void *
 
 static struct {
     uint8_t page[4096];
-    uint8_t sector[IMAGE_SECTOR];
+    uint8_t sector[SNAPSHOT_SECTOR];
     bool done;
 } file_edit;
 
@@ -252,13 +252,13 @@ static void edit_run(struct env_job *job)
         assert_int_equal(
             env_file_write(pages, file_edit.page, sizeof(file_edit.page), (number - 1) * 4096ULL),
             0);
-        assert_true(number < IMAGE_SUMS_PER_SECTOR);
+        assert_true(number < SNAPSHOT_SUMS_PER_SECTOR);
         assert_int_equal(env_file_read(sums, file_edit.sector, sizeof(file_edit.sector), 0, &got),
                          0);
-        uint32_t first[IMAGE_SUMS_PER_SECTOR];
-        assert_true(image_sums_get(file_edit.sector, 0, first));
+        uint32_t first[SNAPSHOT_SUMS_PER_SECTOR];
+        assert_true(snapshot_sums_get(file_edit.sector, 0, first));
         first[number - 1] = crc32c(0, file_edit.page, sizeof(file_edit.page));
-        image_sums_put(file_edit.sector, 0, first, IMAGE_SUMS_PER_SECTOR);
+        snapshot_sums_put(file_edit.sector, 0, first, SNAPSHOT_SUMS_PER_SECTOR);
         assert_int_equal(env_file_write(sums, file_edit.sector, sizeof(file_edit.sector), 0), 0);
     }
     env_file_close(pages);

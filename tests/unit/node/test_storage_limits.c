@@ -1,4 +1,4 @@
-/* test_storage_limits.c — runs one virtual hour of writes on one node. Log, WAL and image stay
+/* test_storage_limits.c — runs one virtual hour of writes on one node. Log, WAL and snapshot stay
  * within their limits, also with a series of stalled readers. A long WAL shrinks again (O11.1). */
 #include "node_fixture.h"
 
@@ -6,8 +6,8 @@ enum {
     WRITES = 2 * 3600,
     ROWS = 100,
     WAL_LIMIT_BYTES = 256 * 1024,
-    /* A node's directory has the database twice (file and journal, or image and journal), the WAL
-     * at its limit (twice that during a snapshot), and log segments. */
+    /* A node's directory has the database twice (file and journal, or snapshot and journal), the
+     * WAL at its limit (twice that during a snapshot), and log segments. */
     SEGMENT_BYTES = 256 * 1024,
     DISK_BYTES_MAX = 4 * 1024 * 1024,
     WAL_BYTES_MAX = 1024 * 1024,

@@ -1,5 +1,5 @@
-/* test_transfer.c — tests the transfer of an image to a joining node: interrupted, compressed, and
- * with a sender that crashes. */
+/* test_transfer.c — tests the transfer of a snapshot to a joining node: interrupted, compressed,
+ * and with a sender that crashes. */
 #include "node_fixture.h"
 
 enum { ROWS = 60, ROW_BYTES = 4000 };
@@ -26,7 +26,7 @@ static void begin(bool compress)
     assert_true(host_call(t.b.host, join_now, &t.b));
 }
 
-/* Until b has taken so many chunks, or the image. */
+/* Until b has taken so many chunks, or the stored snapshot. */
 static void run_to_chunk(uint32_t count)
 {
     for (int i = 0; i < 200000 && t.b.node->counters.snapshot_receive.chunks < count &&
@@ -90,7 +90,7 @@ static void test_an_interrupted_transfer_resumes(void **state)
     assert_int_equal(c->snapshot_receive.resumed, resets);
     assert_int_equal(t.a.node->counters.snapshot_send.resumed, resets);
     /* Only the chunks that were in flight are sent again. */
-    assert_true(c->snapshot_receive.chunks <= whole + (uint64_t)resets * NODE_IMAGE_WINDOW);
+    assert_true(c->snapshot_receive.chunks <= whole + (uint64_t)resets * NODE_SNAPSHOT_WINDOW);
     world_destroy(t.world);
 }
 
@@ -98,15 +98,15 @@ static void test_an_interrupted_transfer_resumes(void **state)
 static void skip_now(struct env *e, void *ctx)
 {
     struct snapshot_receiver *f = &t.b.node->snapshot.receiver;
-    struct wire_image_res res = {
+    struct wire_snapshot_res res = {
         .transfer = f->transfer, .seq = f->arrived + 1, .chunk = slice_str("page")};
     struct buf body;
 
     (void)e;
     (void)ctx;
     buf_init(&body, 4096);
-    assert_int_equal(wire_image_res_put(&body, &res), 0);
-    const struct wire_frame frame = {WIRE_IMAGE_RES, f->stream, buf_slice(&body)};
+    assert_int_equal(wire_snapshot_res_put(&body, &res), 0);
+    const struct wire_frame frame = {WIRE_SNAPSHOT_RES, f->stream, buf_slice(&body)};
     snapshot_receive_on_reply(t.b.node, f->conn, &frame);
     buf_fini(&body);
 }

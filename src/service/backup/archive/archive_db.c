@@ -8,15 +8,15 @@ enum { STEP_BYTES = 1024 * 1024 };
 static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
     struct err_text ignored;
-    return image_page_read(ctx, (enum image_set)set, number, dst, &ignored);
+    return snapshot_page_read(ctx, (enum snapshot_set)set, number, dst, &ignored);
 }
 
-static struct db_source source_of(struct image *image)
+static struct db_source source_of(struct snapshot_store *stored)
 {
-    const struct image_metadata *m = image_now(image);
+    const struct snapshot_metadata *m = snapshot_store_now(stored);
     struct db_source s = {.metadata = {.index = m->index, .term = m->term, .state = m->state},
                           .page = source_page,
-                          .ctx = image};
+                          .ctx = stored};
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         s.metadata.page_bytes[i] = m->set[i].page_bytes;
         s.metadata.page_count[i] = m->set[i].page_count;
@@ -26,15 +26,15 @@ static struct db_source source_of(struct image *image)
 
 static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
-    return image_page_read(ctx, IMAGE_LOAD, number, dst, why);
+    return snapshot_page_read(ctx, SNAPSHOT_LOAD, number, dst, why);
 }
 
 static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
                    struct err_text *why)
 {
-    const struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
+    const struct snapshot_metadata next = {.index = m->index, .term = m->term, .state = m->state};
     (void)why;
-    int rc = image_replace(ctx, &next);
+    int rc = snapshot_replace(ctx, &next);
     *source = source_of(ctx);
     return rc;
 }
@@ -43,24 +43,25 @@ int archive_db_open(struct archive_db *d, struct env *e, const char *dir, struct
 {
     char path[DB_PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
-    d->replacer = (struct db_replacer){.ctx = d->image, .load_page = load_page, .replace = replace};
+    d->replacer =
+        (struct db_replacer){.ctx = d->stored, .load_page = load_page, .replace = replace};
     const struct db_config config = {.path = path,
                                      .on_disk = true,
                                      .temp_dir = dir,
                                      .cache_pages = 2000,
                                      .wal_limit_bytes = 16 * 1024 * 1024,
                                      .replacer = &d->replacer};
-    struct db_source source = source_of(d->image);
+    struct db_source source = source_of(d->stored);
     int rc = node_export_db_state(source.metadata.state, &source.metadata.state);
     return rc ? rc : db_open(e, &config, &source, &d->db, why);
 }
 
 static int update_page(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
-    return image_update_page(ctx, (enum image_set)set, number, bytes);
+    return snapshot_update_page(ctx, (enum snapshot_set)set, number, bytes);
 }
 
-/* Updates the image to the applied index, which db_entry.prepared requires. */
+/* Updates the stored snapshot to the applied index, which db_entry.prepared requires. */
 static int snapshot_take(struct archive_db *d, struct err_text *why)
 {
     struct db_snapshot *s;
@@ -70,17 +71,17 @@ static int snapshot_take(struct archive_db *d, struct err_text *why)
     if (rc != 0)
         return rc;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(s);
-    struct image_metadata next = {.index = m->index, .term = m->term, .state = m->state};
+    struct snapshot_metadata next = {.index = m->index, .term = m->term, .state = m->state};
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
-        known[i] = image_now(d->image)->set[i].page_count;
+        known[i] = snapshot_store_now(d->stored)->set[i].page_count;
         next.set[i].page_bytes = m->page_bytes[i];
         next.set[i].page_count = m->page_count[i];
     }
-    rc = image_update_begin(d->image, &next);
-    rc = rc ? rc : db_snapshot_pages(s, known, update_page, d->image);
-    rc = rc ? rc : image_update_seal(d->image);
+    rc = snapshot_update_begin(d->stored, &next);
+    rc = rc ? rc : db_snapshot_pages(s, known, update_page, d->stored);
+    rc = rc ? rc : snapshot_update_seal(d->stored);
     db_snapshot_end(s, rc == 0);
-    return rc ? rc : image_update_apply(d->image, UINT64_MAX, &done);
+    return rc ? rc : snapshot_update_apply(d->stored, UINT64_MAX, &done);
 }
 
 int archive_db_apply(struct archive_db *d, struct db_entry *entries, uint32_t count,
@@ -129,5 +130,5 @@ void archive_db_close(struct archive_db *d)
 {
     if (d->db)
         db_close(d->db);
-    image_close(d->image);
+    snapshot_store_close(d->stored);
 }

@@ -23,7 +23,7 @@ int archive_file_put(struct archive_file *f, enum archive_record kind, struct sl
     struct buf packed;
     ASSERT(bytes.len > 0);
     buf_init(&packed, NODE_EXPORT_PART_MAX);
-    head[10] = kind == ARCHIVE_RECORD_PART && image_pack(bytes, &packed) == 0;
+    head[10] = kind == ARCHIVE_RECORD_PART && snapshot_pack(bytes, &packed) == 0;
     if (head[10])
         bytes = buf_slice(&packed);
     put_u32(head + 4, (uint32_t)bytes.len);
@@ -50,7 +50,7 @@ static int decode(struct archive_file *f, const uint8_t *head, struct slice byte
     if (head[8] != VERSION)
         return ERR_VERSION;
     buf_truncate(out, 0);
-    return head[10] ? image_unpack(bytes, out) : buf_append_slice(out, bytes);
+    return head[10] ? snapshot_unpack(bytes, out) : buf_append_slice(out, bytes);
 }
 
 int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out)

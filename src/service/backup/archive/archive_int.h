@@ -8,8 +8,8 @@
 
 #include <rq/archive.h>
 #include <rq/db.h>
-#include <rq/image.h>
 #include <rq/node/export.h>
+#include <rq/snapshot_store.h>
 #include <rq/util/assert.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
@@ -85,9 +85,10 @@ int archive_file_get(struct archive_file *f, enum archive_record *kind, struct b
 
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */
 
-/* A database without a node. Zeroed at first; then the caller opens and fills the image. */
+/* A database without a node. Zeroed at first; then the caller opens and fills the stored snapshot.
+ */
 struct archive_db {
-    struct image *image;
+    struct snapshot_store *stored;
     struct db *db;
     struct db_replacer replacer;
 };

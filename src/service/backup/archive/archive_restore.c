@@ -21,7 +21,7 @@ struct restore {
     char name[ARCHIVE_NAME_MAX]; /* of the current object */
     struct archive_file file;
     struct buf record;
-    struct image_receive *receive;
+    struct snapshot_sink *receive;
     bool received;
 
     struct archive_db db;
@@ -141,25 +141,25 @@ static int object_read(struct restore *r, const struct archive_object *o,
 
 static int snapshot_part(struct restore *r, struct slice bytes)
 {
-    return r->received ? ERR_CORRUPT : image_receive_chunk(r->receive, bytes, &r->received, r->why);
+    return r->received ? ERR_CORRUPT : snapshot_sink_chunk(r->receive, bytes, &r->received, r->why);
 }
 
 static int snapshot_open(struct restore *r, const struct archive_object *o)
 {
     uint64_t unused;
-    int rc = image_receive_begin(r->db.image, &r->receive);
+    int rc = snapshot_sink_begin(r->db.stored, &r->receive);
     rc = rc ? rc : object_read(r, o, snapshot_part, &unused);
-    if (rc == 0 && (!r->received || image_receive_metadata(r->receive)->index != o->last))
+    if (rc == 0 && (!r->received || snapshot_sink_metadata(r->receive)->index != o->last))
         rc = ERR_CORRUPT;
     rc = rc ? rc : env_file_truncate(r->file.file, 0);
-    rc = rc ? rc : image_receive_finalize(r->receive);
+    rc = rc ? rc : snapshot_sink_finalize(r->receive);
     if (rc != 0) {
-        image_receive_end(r->receive);
+        snapshot_sink_end(r->receive);
         return rc;
     }
     r->index = o->last;
-    r->term = image_receive_metadata(r->receive)->term;
-    rc = image_receive_install(r->receive);
+    r->term = snapshot_sink_metadata(r->receive)->term;
+    rc = snapshot_sink_install(r->receive);
     return rc ? rc : archive_db_open(&r->db, r->env, r->dir, r->why);
 }
 
@@ -225,7 +225,7 @@ static int replay(struct restore *r)
     const struct archive_object *snapshot = snapshot_find(r);
     env_log(r->env, "archive", "restoring from the snapshot at index %" PRIu64, snapshot->last);
     (void)snprintf(path, sizeof(path), "%s/object", r->dir);
-    int rc = image_open(r->env, r->dir, &r->db.image, r->why);
+    int rc = snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
     rc = rc ? rc : env_file_open(r->env, path, ENV_FILE_CREATE, &r->file.file);
     rc = rc ? rc : snapshot_open(r, snapshot);
     for (size_t i = 0; rc == 0 && i < r->catalog.count; i++) {

@@ -72,7 +72,7 @@ static const char *install_refused(const struct db_load_staging_state *s, const 
     return NULL;
 }
 
-/* The entry was prepared, so the image contains all pages. */
+/* The entry was prepared, so the stored snapshot contains all pages. */
 static int page_read(struct db *d, uint32_t number, uint8_t page[DB_PAGE_BYTES])
 {
     const struct db_replacer *r = d->config.replacer;
@@ -170,7 +170,7 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
     if (rc == 0 && !*refused)
         rc = staged_open(d, refused);
     if (rc == 0)
-        db_load_staging_drop(d); /* the image contains the chunks */
+        db_load_staging_drop(d); /* the stored snapshot contains the chunks */
     return rc;
 }
 

@@ -6,11 +6,11 @@
  * LIMIT_LOAD_IDLE_ENTRIES entries is dropped. These facts are part of the replicated state
  * (db_snapshot.c).
  *
- * The bytes are stored once: in the snapshot files (image), as the pages of DB_SET_LOAD. Only the
+ * The bytes are stored once: in the snapshot files, as the pages of DB_SET_LOAD. Only the
  * bytes that arrived after the last snapshot are here, in memory or in a file that is useless after
  * a crash, because the log contains the chunks:
  *
- *   | in the image | older: copied by the current snapshot | newest: new bytes |
+ *   | in the stored snapshot | older: copied by the current snapshot | newest: new bytes |
  *   0              older.from                              newest.from         now.bytes
  *
  * A part starts at a page boundary. If older ends within a page, newest also contains the start of
@@ -63,8 +63,8 @@ static uint64_t page_floor(uint64_t bytes)
     return bytes / DB_PAGE_BYTES * DB_PAGE_BYTES;
 }
 
-/* Reads the start of the last page from the image if the page is incomplete: the next chunk
- * continues within it. */
+/* Reads the start of the last page from the stored snapshot if the page is incomplete: the next
+ * chunk continues within it. */
 static int front_read(struct db *d, const struct db_source *source)
 {
     struct db_load_staging *s = &d->stage;
@@ -196,8 +196,8 @@ static void parts_swap(struct db_load_staging *s)
     s->newest = p;
 }
 
-/* Moves all bytes that the image does not contain to `older`. After a failed snapshot, `older`
- * still contains their start. */
+/* Moves all bytes that the stored snapshot does not contain to `older`. After a failed snapshot,
+ * `older` still contains their start. */
 static int parts_join(struct db *d)
 {
     struct db_load_staging *s = &d->stage;

@@ -1,11 +1,11 @@
-/* db_live.c — main file of a live database. The same file is part of the stored snapshot (image),
+/* db_live.c — main file of a live database. The same file is part of the stored snapshot,
  * so only the code that takes snapshots copies pages into it.
  *
  * SQLite's own checkpoint is not suitable. It copies all pages in one call. If a page changed again
  * after frame F, the last frame of the snapshot, SQLite uses only the newest frame and skips the
- * page, but the image needs the content at F (walCheckpoint, walIteratorNext in SQLite's wal.c).
- * Therefore the snapshot code copies the pages in steps with db_main_write, and calls SQLite for
- * two checkpoints that a read transaction at F limits (db_pages.c):
+ * page, but the stored snapshot needs the content at F (walCheckpoint, walIteratorNext in SQLite's
+ * wal.c). Therefore the snapshot code copies the pages in steps with db_main_write, and calls
+ * SQLite for two checkpoints that a read transaction at F limits (db_pages.c):
  *
  *   rehearsal  tests if the checkpoint is possible. SQLite starts to write only when no reader
  *              older than F exists. That write is refused, which ends the checkpoint. New readers

@@ -1,0 +1,190 @@
+/* snapshot_store.h — the stored snapshot: a copy of the database on disk, as of one log index. A
+ * start uses it, and it is sent to members that need log entries which were removed.
+ * docs/internals/storage.md describes the files.
+ *
+ * A snapshot consists of page sets (SQLite files), a checksum for each page in separate files, and
+ * a record with the metadata. An update changes it:
+ *
+ *   begin ─► page* ─► seal ─────────► apply* ─► done
+ *   (journal: what will change)   │   (page files, checksums, then the record)
+ *                                 └── from here on the update will be completed, also after a crash
+ *
+ * So an update writes each changed page twice, and recovery does not need SQLite's WAL. There are
+ * two ways to replace more: a received snapshot is written to new files, then the record selects
+ * them; and snapshot_replace replaces the main set by the pages of a load.
+ *
+ * The pages of SNAPSHOT_MAIN are in a file of the stored snapshot, or they are "live": in the file
+ * that the database has open. Only updates write to a live file, through functions of the database
+ * (struct snapshot_live).
+ *
+ * Thread: all calls in run(), one at a time. After ERR_IO or ERR_CORRUPT of any function except
+ * snapshot_page_read, the stored snapshot is poisoned: later calls return ERR_IO. */
+#ifndef RQ_SNAPSHOT_STORE_H
+#define RQ_SNAPSHOT_STORE_H
+
+#include <rq/env.h>
+#include <rq/util/buf.h>
+
+/* LOAD: chunks of a database file that is being loaded; it can replace the main set. */
+enum snapshot_set { SNAPSHOT_MAIN, SNAPSHOT_KEYS, SNAPSHOT_LOAD, SNAPSHOT_SET_COUNT };
+enum {
+    /* Page sizes are powers of two, https://sqlite.org/fileformat2.html §1.3.2. */
+    SNAPSHOT_PAGE_MIN = 512,
+    SNAPSHOT_PAGE_MAX = 65536,
+    SNAPSHOT_STATE_MAX = 16 * 1024,
+};
+
+struct snapshot_store;
+
+/* Metadata of a snapshot. */
+struct snapshot_metadata {
+    uint64_t index, term; /* last log entry that it contains; index 0: no snapshot yet */
+    struct {
+        uint32_t page_bytes; /* 0 if page_count is 0 */
+        uint32_t page_count;
+    } set[SNAPSHOT_SET_COUNT];
+    /* Data of the caller: membership, checksum, settings; at most SNAPSHOT_STATE_MAX. */
+    struct slice state;
+};
+
+/* Open the stored snapshot in dir (copied; created if it does not exist). Completes a sealed
+ * update, discards an unsealed one, and removes the files of an interrupted receive. Recovered data
+ * is durable on return. returns  0            *out is returned to the caller, which frees it with
+ * snapshot_store_close ERR_CORRUPT  both copies of the record, or a checksum table, are damaged, or
+ * a file is missing; why names file and offset. If *out is not NULL, a record is valid, and
+ * snapshot_store_now returns its metadata. Then only snapshot_sink_* can be used, to replace the
+ * stored snapshot. ERR_VERSION  written by a newer program ERR_IO, ERR_NOSPC */
+int snapshot_store_open(struct env *e, const char *dir, struct snapshot_store **out,
+                        struct err_text *why) MUST_USE;
+/* The same for a snapshot with a live main set, or one that was live before. If the main file is in
+ * the wrong directory, it is moved: after a restart in the other mode, or after a received snapshot
+ * was installed. No process may have main_path open. */
+struct snapshot_place {
+    const char *main_path; /* path of the live database; copied */
+    bool live;             /* true: the main set is live from now on */
+    bool keeps; /* snapshot_file_keep is called before the open replaces a file at main_path */
+};
+/* Give a database file that is about to be replaced, and that may be a user's, the further name
+ * <path>.kept-<number>, and log that. The same for its WAL. The old names may be lost. No effect if
+ * there is no file, or it has no tables. Returns 0, or the error of the file system. */
+int snapshot_file_keep(struct env *e, const char *path, struct err_text *why) MUST_USE;
+int snapshot_store_open_placed(struct env *e, const char *dir, const struct snapshot_place *place,
+                               struct snapshot_store **out, struct err_text *why) MUST_USE;
+/* Functions of the database, which has the live file open between snapshot_live_begin and
+ * snapshot_live_end. */
+struct snapshot_live {
+    /* As env_file_read. */
+    int (*read)(void *ctx, void *dst, size_t len, uint64_t offset, size_t *got);
+    /* Write one page of the update that is being applied. Pages that the database has already
+     * written can be skipped. */
+    int (*write)(void *ctx, uint32_t number, const void *bytes, size_t len);
+    int (*finalize)(void *ctx, uint64_t size); /* set the minimum size of the file, and sync it */
+    void *ctx;
+};
+void snapshot_live_begin(struct snapshot_store *im, const struct snapshot_live *live); /* copied */
+/* Call it after the database is closed; no effect without snapshot_live_begin. */
+void snapshot_live_end(struct snapshot_store *im);
+/* Returns the checksums of a set's pages; their number is in snapshot_store_now. Borrowed until the
+ * next update or receive ends. */
+const uint32_t *snapshot_sums(const struct snapshot_store *im, enum snapshot_set set);
+void snapshot_store_close(
+    struct snapshot_store *im); /* may be NULL; an unsealed update is discarded */
+/* Returns the current metadata; state is borrowed until the next update or receive ends. */
+const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *im);
+
+/* Read and verify one page. number: from 1. dst: set[].page_bytes. Returns 0; ERR_CORRUPT: wrong
+ * checksum (why names file, offset, page); ERR_IO; neither poisons the stored snapshot, because
+ * another node may have the page; ERR_BUSY: an update is being applied, try again. */
+int snapshot_page_read(struct snapshot_store *im, enum snapshot_set set, uint32_t number, void *dst,
+                       struct err_text *why) MUST_USE;
+
+/* ---- update ---------------------------------------------------------------------------------- */
+
+/* Begin to change the stored snapshot to m (copied). m->index must not decrease. If the page_bytes
+ * of a set changes, the caller must pass all of its pages; otherwise the changed and the new ones.
+ * SQLite's lock page at 1 GiB is never passed and reads as zeros. Returns 0; ERR_IO; ERR_NOSPC:
+ * unchanged. */
+int snapshot_update_begin(struct snapshot_store *im, const struct snapshot_metadata *m) MUST_USE;
+/* Add a changed page. bytes: set[].page_bytes of them. If a page is passed twice, the last version
+ * is used. Returns 0; ERR_NOSPC: call snapshot_update_drop; ERR_IO. */
+int snapshot_update_page(struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+                         const void *bytes) MUST_USE;
+/* Make the journal durable. After 0 the update will be completed, if necessary by the next
+ * snapshot_store_open. ERR_NOSPC: call snapshot_update_drop. */
+int snapshot_update_seal(struct snapshot_store *im) MUST_USE;
+/* After the seal: write up to about bytes_max of pages to their files. *all: all pages are written,
+ * and snapshot_update_apply only has to finish. Returns 0; ERR_NOSPC: try again later; ERR_IO,
+ * ERR_CORRUPT. */
+int snapshot_update_write(struct snapshot_store *im, uint64_t bytes_max, bool *all) MUST_USE;
+/* Sync the journal or, after the seal, the page files. It is not required for correctness. It makes
+ * the last sync short, so that the log on the same disk waits less. Returns 0; ERR_NOSPC: call
+ * snapshot_update_drop; ERR_IO. */
+int snapshot_update_flush(struct snapshot_store *im) MUST_USE;
+/* Continue to apply a sealed update, up to about bytes_max of pages. *done: snapshot_store_now
+ * returns m, durably. Returns 0; ERR_NOSPC: try again later; ERR_IO, ERR_CORRUPT. */
+int snapshot_update_apply(struct snapshot_store *im, uint64_t bytes_max, bool *done) MUST_USE;
+void snapshot_update_drop(struct snapshot_store *im); /* discards an unsealed update */
+
+/* ---- replacement of the main file ------------------------------------------------------------ */
+
+/* Replace the main set atomically and durably by the pages of SNAPSHOT_LOAD, which is empty
+ * afterwards. SNAPSHOT_KEYS is unchanged. No update may be running. No page is copied. Running
+ * transfers end. Live: no process may have main_path open. m        index, term and state are used
+ * (copied); index must increase returns  0; ERR_IO: poisoned; ERR_NOSPC: nothing changed */
+int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *m) MUST_USE;
+
+/* ---- sending and receiving ------------------------------------------------------------------- */
+
+/* A transfer is a sequence of chunks. Pages that an update changes after they were sent are sent
+ * again. The last chunk contains the metadata and a digest of all pages. Updates do not wait for a
+ * transfer. */
+struct snapshot_source;
+/* Returns 0; ERR_NOT_FOUND: no snapshot yet. */
+int snapshot_source_begin(struct snapshot_store *im, struct snapshot_source **out) MUST_USE;
+/* Write the next chunk to out, replacing its content: up to about bytes_max, at least one page.
+ * *last: the transfer is complete. If the chunk is empty and not the last one, an update is being
+ * applied: try again. Returns 0; ERR_CORRUPT: a damaged page, see why; ERR_IO; ERR_TIMEOUT: pages
+ * change faster than they are sent, see why; ERR_CANCELED: the stored snapshot was replaced. */
+int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf *out, bool *last,
+                         struct err_text *why) MUST_USE;
+void snapshot_source_end(
+    struct snapshot_source *s); /* may be NULL; call it before snapshot_store_close */
+/* Append a chunk to out, compressed as one zstd frame. ERR_TOO_BIG: it would not become smaller; or
+ * the error of out. Any lane. */
+int snapshot_pack(struct slice chunk, struct buf *out) MUST_USE;
+/* Decompress a chunk into out, replacing its content. ERR_PROTOCOL: invalid, or larger than the
+ * limit of out. */
+int snapshot_unpack(struct slice packed, struct buf *out) MUST_USE;
+
+struct snapshot_sink;
+/* Start to receive a snapshot; one at a time. Returns 0, ERR_IO, ERR_NOSPC. */
+int snapshot_sink_begin(struct snapshot_store *im, struct snapshot_sink **out) MUST_USE;
+/* Process one chunk. *complete: it was the last one, and all pages were received and verified.
+ * Returns 0; ERR_PROTOCOL: invalid or incomplete, see why; ERR_NOSPC, ERR_IO. After an error call
+ * snapshot_sink_end. */
+int snapshot_sink_chunk(struct snapshot_sink *r, struct slice chunk, bool *complete,
+                        struct err_text *why) MUST_USE;
+/* Sync the received pages; see snapshot_update_flush. Returns 0 or ERR_IO. */
+int snapshot_sink_flush(struct snapshot_sink *r) MUST_USE;
+/* Returns the metadata of the received snapshot; only when complete. Borrowed until
+ * snapshot_sink_end. */
+const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *r);
+/* Like snapshot_sums, for the received snapshot; only when complete. */
+const uint32_t *snapshot_sink_sums(const struct snapshot_sink *r, enum snapshot_set set);
+/* Make the complete snapshot durable in separate files. This is the slow part. Returns 0;
+ * ERR_NOSPC, ERR_IO: call snapshot_sink_end. */
+int snapshot_sink_finalize(struct snapshot_sink *r) MUST_USE;
+/* Replace the old snapshot atomically and durably. Transfers of the old snapshot end. The index
+ * must not decrease. Frees r. Returns 0 or ERR_IO. */
+int snapshot_sink_install(struct snapshot_sink *r) MUST_USE;
+/* Live: call it after snapshot_sink_install, when the old database is closed. It moves the received
+ * file to main_path. After a crash the next open does that. Returns 0 or ERR_IO. */
+int snapshot_place_finalize(struct snapshot_store *im, struct err_text *why) MUST_USE;
+void snapshot_sink_end(struct snapshot_sink *r); /* discards the received files; may be NULL */
+
+/* Verify up to count pages, starting at *set, *number. Both are advanced; after the last page they
+ * continue at SNAPSHOT_MAIN, 1. Returns 0; ERR_CORRUPT: why names the page; ERR_IO; ERR_BUSY. */
+int snapshot_store_scrub(struct snapshot_store *im, enum snapshot_set *set, uint32_t *number,
+                         uint32_t count, struct err_text *why) MUST_USE;
+
+#endif

@@ -1,0 +1,120 @@
+/* sim_corrupt_snapshot.c — changes the stored snapshot of a node while the node is down. Either it
+ * flips a bit in a page, in the page checksums or in one copy of the record; or it changes a page
+ * and its checksum, so that only the checksum of the database differs. The node must detect this
+ * and repair itself from the other nodes. Called by sim_nemesis.c. */
+#include "sim_int.h"
+#include <rq/snapshot_store.h>
+#include <rq/util/assert.h>
+#include <rq/util/mem.h>
+#include <rq/wire/delta.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* ---- flipped bits ---------------------------------------------------------------------------- */
+
+struct snapshot_file {
+    const char *end; /* end of its path */
+    char path[128];
+    uint64_t size;
+};
+
+static void file_seen(void *ctx, const char *path, uint64_t size)
+{
+    struct snapshot_file *f = ctx;
+    size_t len = strlen(path), end = strlen(f->end);
+
+    if (strncmp(path, "data/", 5) == 0 && len > end && len < sizeof(f->path) &&
+        strcmp(path + len - end, f->end) == 0 && size) {
+        memcpy(f->path, path, len + 1);
+        f->size = size;
+    }
+}
+
+static bool damage(struct sim_server *v, struct prng *r)
+{
+    /* An on-disk database has its pages in a separate file. */
+    const char *main_end = v->plan->on_disk ? "/db.sqlite" : ".main";
+    const char *const ends[] = {main_end, main_end,     main_end,          ".main.sums",
+                                ".keys",  ".keys.sums", "/image/record.a", "/image/record.b"};
+    struct snapshot_file f = {.end = ends[prng_below(r, sizeof(ends) / sizeof(ends[0]))]};
+
+    sim_disk_list(host_disk(v->host), true, file_seen, &f);
+    if (f.size == 0 || sim_disk_flip(host_disk(v->host), f.path, prng_below(r, f.size),
+                                     (unsigned)prng_below(r, 8)))
+        return false;
+    host_crash(v->host, HOST_CRASH_PROCESS);
+    return true;
+}
+
+/* ---- a changed page -------------------------------------------------------------------------- */
+
+struct edit { /* allocated from the host's pool */
+    struct env_job job;
+    struct env *env;
+    struct sim_server *server;
+};
+
+/* A snapshot update that changes only the first page with a marker. */
+static int page_edit(struct snapshot_store *im)
+{
+    const struct snapshot_metadata m = *snapshot_store_now(im);
+    uint8_t page[WIRE_PAGE_BYTES], *marker = NULL;
+    struct err_text why;
+    uint32_t number = 0;
+    bool done = false;
+
+    while (!marker && ++number <= m.set[SNAPSHOT_MAIN].page_count)
+        if (snapshot_page_read(im, SNAPSHOT_MAIN, number, page, &why) == 0)
+            marker = sim_marker_find(page, sizeof(page));
+    if (!marker)
+        return ERR_NOT_FOUND;
+    *marker ^= 1;
+    int rc = snapshot_update_begin(im, &m);
+    rc = rc ? rc : snapshot_update_page(im, SNAPSHOT_MAIN, number, page);
+    rc = rc ? rc : snapshot_update_seal(im);
+    while (rc == 0 && !done)
+        rc = snapshot_update_apply(im, UINT64_MAX, &done);
+    return rc;
+}
+
+static void edit_run(struct env_job *job)
+{
+    struct edit *x = (struct edit *)(void *)job;
+    struct snapshot_store *im = NULL;
+    struct err_text why;
+
+    if (snapshot_store_open(x->env, "data/image", &im, &why) == 0 && snapshot_store_now(im)->index)
+        (void)page_edit(im);
+    snapshot_store_close(im);
+}
+
+static void edit_done(struct env_job *job)
+{
+    struct edit *x = (struct edit *)(void *)job;
+    struct host *h = x->server->host;
+
+    mem_free(x);
+    host_exit(h); /* the nemesis starts it again */
+}
+
+static void edit_boot(struct env *e, void *ctx)
+{
+    struct edit *x = mem_must_zalloc(sizeof(*x));
+
+    x->env = e;
+    x->server = ctx;
+    x->job.run = edit_run;
+    x->job.done = edit_done;
+    env_job_submit(e, ENV_LANE_READ, &x->job);
+}
+
+bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r)
+{
+    ASSERT(s->plan.node_count >= 3);
+    if (prng_chance_ppm(r, 500000))
+        return damage(v, r);
+    host_crash(v->host, HOST_CRASH_PROCESS);
+    host_start(v->host, edit_boot, v);
+    return true;
+}

@@ -1,0 +1,280 @@
+/* snapshot_tasks.c — executes the tasks that use the stored snapshot, one at a time, each in its
+ * lane. Also encodes the state that is stored with the pages: the configuration, then the state of
+ * db.
+ *
+ *   | 'RQS1' | conf index | conf bytes | conf … | db state … |
+ *     u32      u64          u32 */
+#include "node_int.h"
+#include <rq/util/endian.h>
+
+enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16 };
+
+static void task_run(struct env_job *job)
+{
+    struct snapshot_tasks *i = LIST_ENTRY(job, struct snapshot_tasks, job);
+    i->running->run(i->running);
+}
+
+static void task_done(struct env_job *job)
+{
+    struct snapshot_tasks *i = LIST_ENTRY(job, struct snapshot_tasks, job);
+    struct snapshot_task *t = i->running;
+    struct node *n = t->node;
+
+    i->running = NULL;
+    t->queued = false;
+    if (t->rc == ERR_IO) {
+        env_log(n->env, "snapshot", "%s", t->why.text);
+        env_halt(
+            n->env,
+            "the stored snapshot of the database cannot be written or read: the machine failed");
+    }
+    t->done(t);
+    snapshot_tasks_start_next(n);
+    n->events->job_ended(n);
+}
+
+void snapshot_tasks_start_next(struct node *n)
+{
+    struct snapshot_tasks *i = &n->snapshot.stored;
+
+    if (i->running || n->phase != NODE_OPEN || list_empty(&i->tasks))
+        return;
+    struct snapshot_task *next = LIST_ENTRY(i->tasks.next, struct snapshot_task, link);
+    list_remove(&next->link);
+    i->running = next;
+    i->job.run = task_run;
+    i->job.done = task_done;
+    env_job_submit(n->env, i->running->lane, &i->job);
+}
+
+void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lane lane,
+                           void (*run)(struct snapshot_task *t),
+                           void (*done)(struct snapshot_task *t))
+{
+    ASSERT(!t->queued);
+    t->node = n;
+    t->lane = lane;
+    t->run = run;
+    t->done = done;
+    t->queued = true;
+    t->rc = 0;
+    t->why.text[0] = '\0';
+    list_push_back(&n->snapshot.stored.tasks, &t->link);
+    snapshot_tasks_start_next(n);
+}
+
+void snapshot_tasks_init(struct node *n)
+{
+    list_init(&n->snapshot.stored.tasks);
+    buf_init(&n->snapshot.stored.state, SNAPSHOT_STATE_MAX);
+}
+
+void snapshot_tasks_fini(struct node *n)
+{
+    ASSERT(!n->snapshot.stored.running);
+    buf_fini(&n->snapshot.stored.state);
+}
+
+/* ---- state ----------------------------------------------------------------------------------- */
+
+int snapshot_tasks_encode_state(struct buf *out, uint64_t conf_index, const struct wire_conf *conf,
+                                struct slice db_state)
+{
+    uint8_t head[STATE_HEAD] = {0};
+
+    buf_reset(out, SNAPSHOT_STATE_MAX);
+    (void)buf_append(out, head, sizeof(head));
+    (void)wire_conf_put(out, conf);
+    if (out->failed)
+        return out->failed;
+    put_u32(out->data + out->start, STATE_MAGIC);
+    put_u64(out->data + out->start + 4, conf_index);
+    put_u32(out->data + out->start + 12, (uint32_t)(buf_len(out) - sizeof(head)));
+    return buf_append_slice(out, db_state);
+}
+
+int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
+                                struct slice *db_state)
+{
+    if (state.len < STATE_HEAD || get_u32(state.data) != STATE_MAGIC)
+        return ERR_CORRUPT;
+    size_t len = get_u32(state.data + 12);
+    if (len > state.len - STATE_HEAD)
+        return ERR_CORRUPT;
+    *conf_index = get_u64(state.data + 4);
+    *db_state = slice_of(state.data + STATE_HEAD + len, state.len - STATE_HEAD - len);
+    return wire_conf_get(slice_of(state.data + STATE_HEAD, len), conf) ? ERR_CORRUPT : 0;
+}
+
+/* ---- opening the database from the stored snapshot
+ * ----------------------------------------------------- */
+
+static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
+{
+    struct node *n = ctx;
+    return snapshot_page_read(n->snapshot.stored.stored, (enum snapshot_set)set, number, dst,
+                              &n->snapshot.stored.why);
+}
+
+static int live_read(void *ctx, void *dst, size_t len, uint64_t offset, size_t *got)
+{
+    return db_main_read(ctx, dst, len, offset, got);
+}
+
+static int live_write(void *ctx, uint32_t number, const void *bytes, size_t len)
+{
+    return db_main_write(ctx, number, bytes, len);
+}
+
+static int live_settle(void *ctx, uint64_t size)
+{
+    return db_main_finalize(ctx, size);
+}
+
+/* From now on the stored snapshot accesses the pages of the main file through the database. */
+static void live_begin(struct node *n)
+{
+    const struct snapshot_live live = {
+        .read = live_read, .write = live_write, .finalize = live_settle, .ctx = n->db};
+
+    if (n->live)
+        snapshot_live_begin(n->snapshot.stored.stored, &live);
+}
+
+void snapshot_tasks_close_database(struct node *n)
+{
+    if (!n->db)
+        return;
+    snapshot_live_end(n->snapshot.stored.stored);
+    db_close(n->db);
+    n->db = NULL;
+}
+
+/* Describes the content of the stored snapshot for db_open. Borrowed until the stored snapshot
+ * changes. */
+static int source_fill(struct node *n, struct db_source *source, struct err_text *why)
+{
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.stored);
+    struct wire_conf conf;
+    uint64_t conf_index;
+
+    *source = (struct db_source){.page = source_page, .ctx = n};
+    source->metadata.index = m->index;
+    source->metadata.term = m->term;
+    for (unsigned i = 0; i < DB_SET_COUNT; i++) {
+        source->metadata.page_bytes[i] = m->set[i].page_bytes;
+        source->metadata.page_count[i] = m->set[i].page_count;
+    }
+    if (n->live)
+        source->main_sums = snapshot_sums(n->snapshot.stored.stored, SNAPSHOT_MAIN);
+    int rc = snapshot_tasks_decode_state(m->state, &conf_index, &conf, &source->metadata.state);
+    return rc ? err_set(why, rc, "%s/image: the state beside the pages is malformed", n->dir) : 0;
+}
+
+/* ---- replacing the main file: called by db, within a task (main_file_replace.c) -------------- */
+
+static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
+{
+    struct node *n = ctx;
+    int rc = snapshot_page_read(n->snapshot.stored.stored, SNAPSHOT_LOAD, number, dst,
+                                &n->snapshot.stored.why);
+
+    if (rc)
+        env_log(n->env, "store", "%s", n->snapshot.stored.why.text);
+    return rc ? err_set(why, rc, "%s", n->snapshot.stored.why.text) : 0;
+}
+
+/* The configuration does not change: there is none between the snapshot and the entry that replaces
+ * the main file. */
+static int state_make(struct node *n, struct slice db_state)
+{
+    struct wire_conf conf;
+    struct slice old_state;
+    uint64_t conf_index;
+
+    int rc = snapshot_tasks_decode_state(snapshot_store_now(n->snapshot.stored.stored)->state,
+                                         &conf_index, &conf, &old_state);
+    return rc ? rc
+              : snapshot_tasks_encode_state(&n->snapshot.stored.state, conf_index, &conf, db_state);
+}
+
+static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
+                   struct err_text *why)
+{
+    struct node *n = ctx;
+    struct snapshot_metadata next = {.index = m->index, .term = m->term};
+
+    ASSERT(snapshot_store_now(n->snapshot.stored.stored)->index + 1 == m->index);
+    snapshot_live_end(n->snapshot.stored.stored);
+    int rc = state_make(n, m->state);
+    next.state = buf_slice(&n->snapshot.stored.state);
+    if (rc == 0)
+        rc = snapshot_replace(n->snapshot.stored.stored, &next);
+    if (rc)
+        return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
+                       err_text_of(rc));
+    n->snapshot.replace.done = true;
+    if (n->live)
+        rc = snapshot_place_finalize(n->snapshot.stored.stored, why);
+    if (rc == 0)
+        rc = source_fill(n, source, why);
+    live_begin(n);
+    return rc;
+}
+
+static const struct db_replacer *replacer_fill(struct node *n)
+{
+    struct main_file_replace *r = &n->snapshot.replace;
+
+    r->replacer = (struct db_replacer){.ctx = n, .load_page = load_page, .replace = replace};
+    return &r->replacer;
+}
+
+/* ---- open, close ----------------------------------------------------------------------------- */
+
+static int open_from(struct node *n, struct err_text *why)
+{
+    struct db_config config = n->config.db;
+    struct db_source source;
+
+    config.path = n->db_path;
+    config.temp_dir = n->dir;
+    config.live = n->live;
+    config.shared = n->live && n->config.db.shared;
+    config.replacer = replacer_fill(n);
+    config.file_operations = &n->request.apply.file_operations;
+    if (snapshot_store_now(n->snapshot.stored.stored)->index == 0)
+        return db_open(n->env, &config, NULL, &n->db, why);
+    int rc = source_fill(n, &source, why);
+    return rc ? rc : db_open(n->env, &config, &source, &n->db, why);
+}
+
+/* Creates the directory of -on-disk-path if it does not exist: it may be on a volatile disk. */
+static int directory_create(struct node *n)
+{
+    char directory[DB_PATH_MAX + 32];
+    char *slash;
+
+    (void)snprintf(directory, sizeof(directory), "%s", n->db_path);
+    slash = strrchr(directory, '/');
+    if (!slash || slash == directory)
+        return 0;
+    *slash = '\0';
+    return env_dir_create(n->env, directory);
+}
+
+int snapshot_tasks_open_database(struct node *n, struct err_text *why)
+{
+    int rc = n->config.db.path ? directory_create(n) : 0;
+
+    if (rc)
+        return err_set(why, rc, "cannot create the folder of %s: %s", n->db_path, err_text_of(rc));
+    n->snapshot.stored.why.text[0] = '\0';
+    rc = open_from(n, why);
+    if (rc && n->snapshot.stored.why.text[0] != '\0')
+        *why = n->snapshot.stored.why; /* names the damaged page */
+    if (rc == 0)
+        live_begin(n);
+    return rc;
+}

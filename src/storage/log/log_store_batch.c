@@ -1,0 +1,180 @@
+/* log_store_batch.c — writes a batch to the last segment and syncs it.
+ *
+ * A batch begins on a sector boundary and fills complete sectors, so a torn write of it cannot
+ * damage batches that are already durable. A batch is always in one segment, so it needs one
+ * sync. */
+#include "log_store_int.h"
+#include <rq/util/assert.h>
+#include <rq/util/crc.h>
+#include <string.h>
+
+/* Combines small writes into large ones. */
+struct writer {
+    struct log_store *l;
+    struct env_file *file;
+    uint64_t offset; /* file offset of out[0] */
+    size_t len;      /* bytes in `out` */
+};
+
+static int writer_flush(struct writer *w)
+{
+    int rc = w->len ? env_file_write(w->file, w->l->out, w->len, w->offset) : 0;
+
+    w->offset += w->len;
+    w->len = 0;
+    return rc;
+}
+
+static int writer_put(struct writer *w, const void *src, size_t len)
+{
+    const uint8_t *p = src;
+
+    while (len > 0) {
+        size_t room = LOG_STORE_CHUNK_BYTES - w->len, take = len < room ? len : room;
+        memcpy(log_store_out(w->l) + w->len, p, take);
+        w->len += take;
+        p += take;
+        len -= take;
+        int rc = w->len == LOG_STORE_CHUNK_BYTES ? writer_flush(w) : 0;
+        if (rc)
+            return rc;
+    }
+    return 0;
+}
+
+static int writer_pad(struct writer *w, uint64_t to)
+{
+    static const uint8_t zeros[LOG_STORE_SECTOR];
+    uint64_t at = w->offset + w->len;
+
+    return writer_put(w, zeros, (size_t)(log_store_align(at, to) - at));
+}
+
+static int writer_payload(struct writer *w, struct slice payload)
+{
+    int rc;
+
+    if (payload.len < LOG_STORE_DIRECT_BYTES) {
+        rc = writer_put(w, payload.data, payload.len);
+    } else {
+        rc = writer_flush(w);
+        if (rc == 0)
+            rc = env_file_write(w->file, payload.data, payload.len, w->offset);
+        w->offset += payload.len;
+    }
+    return rc ? rc : writer_pad(w, 8);
+}
+
+static uint64_t batch_bytes(const struct log_store_batch *b)
+{
+    uint64_t bytes = LOG_STORE_MARK_BYTES;
+
+    for (uint32_t i = 0; i < b->count; i++)
+        bytes += log_store_entry_bytes(b->entries[i].payload.len);
+    ASSERT(bytes / 8 <= UINT32_MAX);
+    return bytes;
+}
+
+static int entry_put(struct writer *w, const struct log_store_seg_head *h,
+                     const struct log_store_batch *b, uint32_t i, uint32_t *chain)
+{
+    const struct wire_entry *e = &b->entries[i];
+    uint8_t head[LOG_STORE_MARK_BYTES];
+    struct log_store_rec r = {
+        .type = LOG_STORE_REC_ENTRY,
+        .kind = (uint8_t)e->kind,
+        .length = (uint32_t)e->payload.len,
+        .aux = crc32c(0, e->payload.data, e->payload.len),
+        .batch = b->number,
+        .index = b->index + 1 + i,
+        .term = e->term,
+    };
+
+    ASSERT(e->payload.len <= UINT32_MAX);
+    log_store_rec_put(head, h, *chain, &r);
+    *chain = r.chain;
+    int rc = writer_put(w, head, sizeof(head));
+    return rc ? rc : writer_payload(w, e->payload);
+}
+
+static int batch_put(struct log_store *l, struct segment *s, const struct log_store_batch *b,
+                     uint32_t *chain)
+{
+    struct writer w = {.l = l, .file = s->file, .offset = s->end};
+    uint8_t head[LOG_STORE_MARK_BYTES];
+    struct log_store_rec r = {
+        .type = LOG_STORE_REC_BATCH,
+        .kind = (uint8_t)b->kind,
+        .length = (uint32_t)(batch_bytes(b) / 8),
+        .aux = b->count,
+        .batch = b->number,
+        .index = b->index,
+        .term = b->term,
+    };
+
+    log_store_rec_put(head, &s->head, *chain, &r);
+    *chain = r.chain;
+    int rc = writer_put(&w, head, sizeof(head));
+    for (uint32_t i = 0; rc == 0 && i < b->count; i++)
+        rc = entry_put(&w, &s->head, b, i, chain);
+    if (rc == 0)
+        rc = writer_pad(&w, LOG_STORE_SECTOR);
+    return rc ? rc : writer_flush(&w);
+}
+
+/* After a failed sync, the page cache may contain a complete batch that is not on the disk, marked
+ * as clean. A new process would read it, sync without effect, and treat it as durable (Rebello et
+ * al., "Can applications recover from fsync failures?", 2020). So overwrite its first sector. The
+ * batch was not acknowledged, so the result of this write does not matter. */
+static void batch_invalidate(struct segment *s)
+{
+    static const uint8_t zeros[LOG_STORE_SECTOR];
+    int rc = env_file_write(s->file, zeros, sizeof(zeros), s->end);
+
+    (void)rc; /* nothing else can be done */
+}
+
+void log_store_batch_adopt(struct log_store *l, const struct log_store_batch *b, uint32_t chain,
+                           uint64_t end)
+{
+    ASSERT(b->number > l->batch);
+    l->batch = b->number;
+    l->chain = chain;
+    log_store_tail(l)->end = log_store_align(end, LOG_STORE_SECTOR);
+    if (b->kind == LOG_STORE_BATCH_VOID)
+        return;
+    if (b->kind == LOG_STORE_BATCH_RESET)
+        log_store_index_truncate(l, 0, 0); /* remove all entries, also above index */
+    log_store_index_truncate(l, b->index, b->term);
+}
+
+int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
+{
+    uint64_t bytes = batch_bytes(b);
+    struct segment *s = log_store_tail(l);
+
+    ASSERT(!l->poisoned);
+    if (s->end + log_store_align(bytes, LOG_STORE_SECTOR) > s->head.file_bytes) {
+        int rc = log_store_segment_make(l, bytes);
+        if (rc)
+            return rc;
+        s = log_store_tail(l);
+    }
+    uint32_t chain = l->chain;
+    l->window.of = NULL;
+    int rc = batch_put(l, s, b, &chain);
+    if (rc == 0)
+        rc = log_store_file_sync(l, s->file);
+    if (rc) {
+        batch_invalidate(s);
+        return rc == ERR_NOSPC && !l->poisoned ? ERR_NOSPC : log_store_poison(l, ERR_IO);
+    }
+    uint64_t at = s->end + LOG_STORE_MARK_BYTES;
+    log_store_batch_adopt(l, b, chain, s->end + bytes);
+    for (uint32_t i = 0; i < b->count; i++) {
+        log_store_index_push(l, at, b->entries[i].term);
+        at += log_store_entry_bytes(b->entries[i].payload.len);
+    }
+    l->batch_count++;
+    return 0;
+}

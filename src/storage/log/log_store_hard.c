@@ -1,0 +1,189 @@
+/* log_store_hard.c — stores term, vote and ids in two copies, and the commit mark.
+ *
+ * A save writes A, syncs, writes B, syncs. So at least one copy on disk is always valid, and a copy
+ * is only overwritten while the other one is durable. Writing in place costs a third of an atomic
+ * replacement by rename.
+ *
+ * The mark is written without a sync, alternately to A and B, so that one copy survives a torn
+ * write of the other. It contains only what was already true when it was written, so an old mark is
+ * harmless. An invalid mark is ignored. */
+#include "log_store_int.h"
+#include <rq/util/assert.h>
+#include <rq/util/mem.h>
+#include <stdio.h>
+#include <string.h>
+
+static const char *const copy_name[2] = {"hard.a", "hard.b"};
+static const char *const fresh_name[2] = {"hard.a.new", "hard.b.new"};
+
+static int copy_open(struct log_store *l, const char *name, unsigned flags, struct env_file **out)
+{
+    char *path = log_store_path(l, name);
+    int rc = env_file_open(l->env, path, flags, out);
+
+    mem_free(path);
+    return rc;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static int sector_read(struct env_file *f, uint64_t offset, uint8_t sector[LOG_STORE_SECTOR])
+{
+    size_t got = 0;
+
+    memset(sector, 0, LOG_STORE_SECTOR); /* a truncated file gives an invalid record */
+    return env_file_read(f, sector, LOG_STORE_SECTOR, offset, &got) ? ERR_IO : 0;
+}
+
+static int copy_inspect(struct log_store *l, unsigned i, struct log_store_hard_found *found,
+                        struct err_text *why)
+{
+    struct env_file *f = l->hard_file[i];
+    uint8_t sector[LOG_STORE_SECTOR];
+    struct log_store_mark_rec mark;
+
+    if (sector_read(f, 0, sector))
+        return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
+    int rc = log_store_hard_rec_get(sector, &found->rec[i]);
+    if (rc == ERR_VERSION)
+        return err_set(why, rc, "%s/%s: written by a newer program", l->dir, copy_name[i]);
+    found->good[i] = rc == 0 && found->rec[i].copy == "ab"[i];
+    if (sector_read(f, LOG_STORE_MARK_OFFSET, sector))
+        return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
+    if (log_store_mark_rec_get(sector, &mark) == 0 && mark.batch > found->mark.batch)
+        found->mark = mark;
+    return 0;
+}
+
+int log_store_hard_inspect(struct log_store *l, struct log_store_hard_found *found,
+                           struct err_text *why)
+{
+    *found = (struct log_store_hard_found){0};
+    for (unsigned i = 0; i < 2; i++) {
+        int rc = copy_open(l, copy_name[i], 0, &l->hard_file[i]);
+        if (rc == ERR_NOT_FOUND)
+            continue;
+        if (rc)
+            return err_set(why, rc, "%s/%s: cannot be opened: %s", l->dir, copy_name[i],
+                           err_text_of(rc));
+        found->there[i] = true;
+        rc = copy_inspect(l, i, found, why);
+        if (rc)
+            return rc;
+    }
+    return 0;
+}
+
+bool log_store_is_older(struct env *e, const char *dir)
+{
+    bool older = false;
+
+    for (unsigned i = 0; i < 2 && !older; i++) {
+        const size_t bytes = strlen(dir) + strlen(copy_name[i]) + 2;
+        char *path = mem_must_alloc(bytes);
+        struct env_file *f = NULL;
+        uint8_t sector[LOG_STORE_SECTOR];
+
+        (void)snprintf(path, bytes, "%s/%s", dir, copy_name[i]);
+        older = env_file_open(e, path, 0, &f) == 0 && sector_read(f, 0, sector) == 0 &&
+                log_store_hard_rec_is_older(sector);
+        env_file_close(f);
+        mem_free(path);
+    }
+    return older;
+}
+
+void log_store_hard_close(struct log_store *l)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        env_file_close(l->hard_file[i]);
+        l->hard_file[i] = NULL;
+    }
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static int copy_write(struct log_store *l, unsigned i)
+{
+    uint8_t sector[LOG_STORE_SECTOR];
+
+    l->hard.copy = "ab"[i];
+    log_store_hard_rec_put(sector, &l->hard);
+    if (env_file_write(l->hard_file[i], sector, sizeof(sector), 0))
+        return log_store_poison(l, ERR_IO);
+    return log_store_file_sync(l, l->hard_file[i]);
+}
+
+int log_store_hard_put(struct log_store *l)
+{
+    l->hard.number++;
+    int rc = copy_write(l, 0);
+    return rc ? rc : copy_write(l, 1);
+}
+
+int log_store_mark_put(struct log_store *l)
+{
+    uint8_t sector[LOG_STORE_SECTOR];
+
+    log_store_mark_rec_put(sector, &l->mark);
+    l->mark_turn ^= 1U;
+    if (env_file_write(l->hard_file[l->mark_turn], sector, sizeof(sector), LOG_STORE_MARK_OFFSET))
+        return log_store_poison(l, ERR_IO);
+    return 0;
+}
+
+/* ---- creation and repair --------------------------------------------------------------------- */
+
+/* Write the complete file under a temporary name, sync, then rename. So an existing copy was
+ * complete once. */
+static int copy_create(struct log_store *l, unsigned i)
+{
+    uint8_t file[LOG_STORE_HARD_BYTES] = {0};
+    int rc = log_store_file_remove(l, fresh_name[i]);
+
+    if (rc == 0)
+        rc = copy_open(l, fresh_name[i], ENV_FILE_CREATE, &l->hard_file[i]);
+    if (rc)
+        return rc;
+    l->hard.copy = "ab"[i];
+    log_store_hard_rec_put(file, &l->hard);
+    rc = env_file_write(l->hard_file[i], file, sizeof(file), 0);
+    if (rc == 0)
+        rc = log_store_file_sync(l, l->hard_file[i]);
+    char *from = log_store_path(l, fresh_name[i]), *to = log_store_path(l, copy_name[i]);
+    if (rc == 0)
+        rc = env_file_rename(l->env, from, to);
+    mem_free(from);
+    mem_free(to);
+    return rc;
+}
+
+int log_store_hard_create(struct log_store *l, uint64_t store_id)
+{
+    log_store_hard_close(l); /* files of an interrupted creation */
+    l->hard = (struct log_store_hard_rec){.number = 1, .store_id = store_id};
+    int rc = copy_create(l, 0);
+    if (rc == 0)
+        rc = copy_create(l, 1);
+    return rc ? rc : log_store_dir_sync(l);
+}
+
+int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_found *found,
+                            bool *repaired)
+{
+    bool equal = found->good[0] && found->good[1] && found->rec[0].number == found->rec[1].number;
+    int rc = 0;
+
+    ASSERT(found->good[0] || found->good[1]);
+    *repaired = !found->good[0] || !found->good[1];
+    for (unsigned i = 0; rc == 0 && i < 2; i++)
+        if (!found->there[i])
+            rc = copy_create(l, i);
+    if (rc == 0 && (!found->there[0] || !found->there[1]))
+        rc = log_store_dir_sync(l);
+    /* Equal numbers: the write of B began after the sync of A, so A is durable and B possibly not.
+     * Otherwise write A first, as in a save: B stays unchanged until A is durable. */
+    if (rc == 0 && !equal)
+        rc = copy_write(l, 0);
+    return rc ? rc : copy_write(l, 1);
+}

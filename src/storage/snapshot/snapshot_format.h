@@ -1,0 +1,111 @@
+/* snapshot_format.h — format of the stored snapshot's files, and pure functions that encode and
+ * decode it.
+ *
+ * All integers are little-endian. A sector has 512 bytes. A disk writes a sector completely or, at
+ * worst, damages the complete sector.
+ *
+ *   record.a, record.b   metadata of the page files; two copies with one number
+ *   cut                  redo journal of the current update
+ *   GGGGGGGG.main  .keys  .load      pages, numbered as in SQLite; G: generation, in hex
+ *   GGGGGGGG.main.sums  .keys.sums  .load.sums   their checksums
+ *
+ * Head of a record and of the journal (one sector), followed by `state bytes` of the caller:
+ *
+ *   0       8         12    16       24           32      40     48      56
+ *   | magic | version | crc | number | generation | nonce | index | term |
+ *     8 B     u32       u32   u64      u64          u64     u64     u64
+ *   56                       64                  72            76          80
+ *   | main: page bytes count | keys: bytes count | state bytes | state crc |
+ *     u32, u32                 u32, u32            u32           u32
+ *   80          88      96           104                      112     512
+ *   | main size | inode | changed ns | load: page bytes count | zeros |
+ *     u64         u64     u64          u32, u32
+ *
+ *   main size, inode, changed: attributes of the live main file when the record was written; zeros
+ *   if it is not live.
+ *
+ *   crc covers the complete sector except itself. number increases by one with each record. The
+ *   journal has the number of the record that will follow it. nonce: random for each journal; 0 in
+ *   records.
+ *
+ * Frames of the journal follow the state without gaps:
+ *
+ *   0      1     2   4        8        16    20      24
+ *   | type | set | 0 | length | number | crc | chain | payload …
+ *     u8     u8    u16 u32      u64      u32   u32
+ *
+ *   type    1 page (number: of the page), 2 sector of a checksum table (number: of the sector),
+ *           3 end (number: of frames before it; length 0)
+ *   crc     crc32c of the payload
+ *   chain   crc32c seeded with the predecessor's chain (the first frame: with the head's crc), over
+ *           bytes 0 … 20, so that remains of an earlier journal are never read as a continuation
+ *
+ * Checksum table: sectors with 127 checksums and a checksum of the sector.
+ *
+ *   0              508   512
+ *   | u32 × 127    | crc |      crc: crc32c seeded with the sector's number, over bytes 0 … 508 */
+#ifndef RQ_SNAPSHOT_FORMAT_H
+#define RQ_SNAPSHOT_FORMAT_H
+
+#include <rq/snapshot_store.h>
+
+enum {
+    SNAPSHOT_VERSION = 1,
+    SNAPSHOT_SECTOR = 512,
+    SNAPSHOT_FRAME_HEAD = 24,
+    SNAPSHOT_SUMS_PER_SECTOR = 127,
+};
+
+enum snapshot_head_kind { SNAPSHOT_HEAD_RECORD, SNAPSHOT_HEAD_JOURNAL };
+struct snapshot_head {
+    uint64_t number, generation, nonce;
+    struct snapshot_metadata metadata; /* .state: only its length is set */
+    uint32_t state_crc;
+    struct env_file_facts main; /* attributes of the live file; only in records */
+    uint32_t crc;               /* set by put and get */
+};
+void snapshot_head_put(uint8_t out[SNAPSHOT_SECTOR], enum snapshot_head_kind kind,
+                       struct snapshot_head *h);
+/* Returns 0; ERR_CORRUPT; ERR_VERSION: valid checksum, but written by a newer program. */
+int snapshot_head_get(const uint8_t in[SNAPSHOT_SECTOR], enum snapshot_head_kind kind,
+                      struct snapshot_head *h) MUST_USE;
+
+enum snapshot_frame_type {
+    SNAPSHOT_FRAME_PAGE = 1,
+    SNAPSHOT_FRAME_SUMS,
+    SNAPSHOT_FRAME_END,
+    SNAPSHOT_FRAME_METADATA, /* only in transfers: see snapshot_source.c */
+};
+struct snapshot_frame {
+    enum snapshot_frame_type type;
+    enum snapshot_set set;
+    uint32_t length;
+    uint64_t number;
+    uint32_t crc;   /* crc32c of the payload */
+    uint32_t chain; /* set by put and get */
+};
+void snapshot_frame_put(uint8_t out[SNAPSHOT_FRAME_HEAD], uint32_t prev_chain,
+                        struct snapshot_frame *f);
+/* Returns true if the frame follows a frame with chain prev_chain. */
+bool snapshot_frame_get(const uint8_t in[SNAPSHOT_FRAME_HEAD], uint32_t prev_chain,
+                        struct snapshot_frame *f) MUST_USE;
+
+void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,
+                       uint32_t count);
+bool snapshot_sums_get(const uint8_t in[SNAPSHOT_SECTOR], uint32_t sector,
+                       uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR]) MUST_USE;
+static inline uint32_t snapshot_sums_sectors(uint32_t page_count)
+{
+    return (page_count + SNAPSHOT_SUMS_PER_SECTOR - 1) / SNAPSHOT_SUMS_PER_SECTOR;
+}
+
+/* Returns true if SQLite can have such files: page sizes are powers of two in its range, or page
+ * size and count are zero. */
+bool snapshot_metadata_is_sane(const struct snapshot_metadata *m);
+/* Returns the page that SQLite reserves for its locks. It may be after the end of the file. */
+static inline uint32_t snapshot_lock_page(uint32_t page_bytes)
+{
+    return 0x40000000U / page_bytes + 1;
+}
+
+#endif

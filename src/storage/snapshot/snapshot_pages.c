@@ -1,0 +1,301 @@
+/* snapshot_pages.c — reads and writes the pages of a set. They are in a file of the stored
+ * snapshot, or in a live database file; the database opens the latter, and this module uses the
+ * functions of struct snapshot_live.
+ *
+ * After a restart in the other mode, or after a snapshot was received, the main file may be in the
+ * wrong directory. It is moved by adding the new name durably, then removing the old one: on some
+ * file systems a rename that is interrupted by a power failure can leave a file without a name. */
+#include "snapshot_store_int.h"
+#include <stdio.h>
+
+enum { KEPT_PATH_MAX = 4096 + 32 };
+
+static bool is_borrowed(const struct snapshot_store *im, enum snapshot_set set)
+{
+    return set == SNAPSHOT_MAIN && im->live && !im->set[SNAPSHOT_MAIN].pages;
+}
+
+static int pages_read(struct snapshot_store *im, enum snapshot_set set, void *dst, size_t len,
+                      uint64_t offset, size_t *got)
+{
+    if (!is_borrowed(im, set))
+        return env_file_read(im->set[set].pages, dst, len, offset, got);
+    return im->database.read(im->database.ctx, dst, len, offset, got);
+}
+
+static void place_name(const struct snapshot_store *im, enum snapshot_set set, char *out,
+                       size_t out_size)
+{
+    char name[SNAPSHOT_NAME_MAX];
+
+    snapshot_set_name(name, im->now.generation, set, false);
+    if (set == SNAPSHOT_MAIN && im->live)
+        (void)snprintf(out, out_size, "%s", im->main_path);
+    else
+        (void)snprintf(out, out_size, "%s/%s", im->dir, name);
+}
+
+int snapshot_page_read(struct snapshot_store *im, enum snapshot_set set, uint32_t number, void *dst,
+                       struct err_text *why)
+{
+    uint32_t bytes = im->now.metadata.set[set].page_bytes;
+    uint64_t offset = (uint64_t)(number - 1) * bytes;
+    char name[192];
+    size_t got = 0;
+
+    ASSERT(number >= 1 && number <= im->now.metadata.set[set].page_count);
+    if (im->damaged)
+        return err_set(why, ERR_CORRUPT, "%s: the entire snapshot is damaged", im->dir);
+    if (snapshot_is_applying(im) || (is_borrowed(im, set) && !im->database.read))
+        return ERR_BUSY;
+    place_name(im, set, name, sizeof(name));
+    if (pages_read(im, set, dst, bytes, offset, &got))
+        return err_set(why, ERR_IO, "%s: cannot be read", name);
+    if (got != bytes || crc32c(0, dst, bytes) != im->set[set].sums[number - 1])
+        return err_set(why, ERR_CORRUPT, "%s: offset %llu: page %u is damaged", name,
+                       (unsigned long long)offset, number);
+    return 0;
+}
+
+const uint32_t *snapshot_sums(const struct snapshot_store *im, enum snapshot_set set)
+{
+    return im->set[set].sums;
+}
+
+int snapshot_pages_write(struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+                         const void *bytes, size_t len)
+{
+    if (!is_borrowed(im, set))
+        return env_file_write(im->set[set].pages, bytes, len, (uint64_t)(number - 1) * len);
+    ASSERT(im->database.write);
+    return im->database.write(im->database.ctx, number, bytes, len);
+}
+
+int snapshot_pages_sync(struct snapshot_store *im, enum snapshot_set set)
+{
+    return is_borrowed(im, set) ? im->database.finalize(im->database.ctx, 0)
+                                : env_file_sync(im->set[set].pages);
+}
+
+int snapshot_pages_finalize(struct snapshot_store *im, const struct snapshot_metadata *m)
+{
+    int rc = 0;
+
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
+        uint64_t bytes = (uint64_t)m->set[i].page_bytes * m->set[i].page_count;
+        /* The file may also grow: SQLite's lock page can be the last one. */
+        rc = is_borrowed(im, (enum snapshot_set)i) ? im->database.finalize(im->database.ctx, bytes)
+                                                   : env_file_truncate(im->set[i].pages, bytes);
+        if (rc == 0)
+            rc = env_file_truncate(im->set[i].table,
+                                   (uint64_t)snapshot_sums_sectors(m->set[i].page_count) *
+                                       SNAPSHOT_SECTOR);
+    }
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
+        if (i != SNAPSHOT_LOAD || m->set[i].page_count || im->now.metadata.set[i].page_count)
+            rc = snapshot_set_sync(&im->set[i]);
+    return rc;
+}
+
+/* ---- location of the main file --------------------------------------------------------------- */
+
+void snapshot_live_begin(struct snapshot_store *im, const struct snapshot_live *live)
+{
+    ASSERT(im->live && !im->set[SNAPSHOT_MAIN].pages && !im->database.read);
+    im->database = *live;
+}
+
+void snapshot_live_end(struct snapshot_store *im)
+{
+    im->database = (struct snapshot_live){.read = NULL};
+}
+
+static bool is_there(struct snapshot_store *im, const char *path)
+{
+    struct env_file_facts facts;
+    return env_file_stat(im->env, path, &facts) == 0;
+}
+
+/* Add a name to a file. If the file system does not support that, rename it. */
+static int second_name(struct snapshot_store *im, const char *from, const char *to)
+{
+    int rc = env_file_remove(im->env, to);
+
+    if (rc && rc != ERR_NOT_FOUND)
+        return rc;
+    rc = env_file_link(im->env, from, to);
+    return rc == ERR_NOT_SUPPORTED ? env_file_rename(im->env, from, to) : rc;
+}
+
+static int place_change(struct snapshot_store *im, const char *own)
+{
+    const char *from = im->live ? own : im->main_path, *to = im->live ? im->main_path : own;
+    int rc = second_name(im, from, to);
+
+    if (rc == 0)
+        rc = im->live ? snapshot_parent_sync(im->env, im->main_path)
+                      : env_dir_sync(im->env, im->dir);
+    if (rc == 0)
+        rc = env_file_protect(im->env, to, false);
+    /* If a power failure restores the old name, the next start moves the file again: both names
+     * refer to one file. */
+    if (rc == 0)
+        rc = env_file_remove(im->env, from);
+    return rc == ERR_NOT_FOUND ? 0 : rc; /* the file was renamed */
+}
+
+int snapshot_place_move(struct snapshot_store *im, uint64_t generation)
+{
+    char name[SNAPSHOT_NAME_MAX];
+
+    if (!im->main_path)
+        return 0;
+    snapshot_set_name(name, generation, SNAPSHOT_MAIN, false);
+    char *own = snapshot_path_of(im, name);
+    bool own_there = is_there(im, own);
+    int rc = im->live == own_there && (own_there || is_there(im, im->main_path))
+                 ? place_change(im, own)
+                 : 0;
+    mem_free(own);
+    return rc;
+}
+
+bool snapshot_own_is_there(struct snapshot_store *im, uint64_t generation,
+                           struct env_file_facts *facts)
+{
+    char name[SNAPSHOT_NAME_MAX];
+
+    snapshot_set_name(name, generation, SNAPSHOT_MAIN, false);
+    char *own = snapshot_path_of(im, name);
+    int rc = env_file_stat(im->env, own, facts);
+    mem_free(own);
+    return rc == 0;
+}
+
+/* Returns true if the header of that file or of its WAL allows for a table. The WAL of a node has
+ * no header. */
+static bool may_have_tables(struct env *e, const char *path, const char *wal, uint64_t size)
+{
+    uint8_t header[2][18] = {{0}};
+    const char *paths[2] = {path, wal};
+
+    for (unsigned i = 0; i < 2; i++) {
+        struct env_file *f = NULL;
+        size_t got = 0;
+        if (env_file_open(e, paths[i], ENV_FILE_READONLY, &f) == 0)
+            (void)!env_file_read(f, header[i], sizeof(header[i]), 0, &got);
+        env_file_close(f);
+    }
+    /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. */
+    return size > ((uint64_t)header[0][16] << 8 | header[0][17]) || header[1][0] != 0;
+}
+
+static int name_add(struct env *e, const char *from, const char *to)
+{
+    int rc = env_file_link(e, from, to);
+
+    if (rc == ERR_NOT_SUPPORTED)
+        rc = env_file_rename(e, from, to);
+    return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+int snapshot_file_keep(struct env *e, const char *path, struct err_text *why)
+{
+    char wal[KEPT_PATH_MAX], kept[KEPT_PATH_MAX], kept_wal[KEPT_PATH_MAX + 8];
+    struct env_file_facts facts, other;
+
+    (void)snprintf(wal, sizeof(wal), "%s-wal", path);
+    if (env_file_stat(e, path, &facts) != 0 || !may_have_tables(e, path, wal, facts.size))
+        return 0;
+    for (unsigned long long number = facts.inode;; number++) {
+        (void)snprintf(kept, sizeof(kept), "%s.kept-%llu", path, number);
+        if (env_file_stat(e, kept, &other) != 0)
+            break;
+        if (other.inode == facts.inode) /* an earlier start has kept it */
+            return 0;
+    }
+    (void)snprintf(kept_wal, sizeof(kept_wal), "%s-wal", kept);
+    (void)!env_file_remove(e, kept_wal); /* left by a crash, or missing */
+    int rc = name_add(e, wal, kept_wal);
+    rc = rc ? rc : name_add(e, path, kept);
+    rc = rc ? rc : snapshot_parent_sync(e, kept);
+    if (rc)
+        return err_set(why, rc,
+                       "%.200s may not be the database of this node, and cannot be kept under "
+                       "another name: %s. Move it away",
+                       path, err_text_of(rc));
+    env_log(e, "store",
+            "%s is damaged or is not the database of this node. It is kept as %s: remove that "
+            "file, or load it with POST /boot or POST /db/load",
+            path, kept);
+    return 0;
+}
+
+bool snapshot_main_is_there(struct snapshot_store *im)
+{
+    return is_there(im, im->main_path);
+}
+
+int snapshot_main_inspect(struct snapshot_store *im, bool trusted)
+{
+    im->now.main = (struct env_file_facts){.size = 0};
+    return im->live && trusted ? env_file_stat(im->env, im->main_path, &im->now.main) : 0;
+}
+
+bool snapshot_main_is_known(struct snapshot_store *im)
+{
+    struct env_file_facts facts;
+    const struct env_file_facts *recorded = &im->now.main;
+
+    return env_file_stat(im->env, im->main_path, &facts) == 0 && facts.size == recorded->size &&
+           facts.inode == recorded->inode && facts.changed_ns == recorded->changed_ns;
+}
+
+/* Returns the first of these pages with a wrong checksum. If all are valid: the number after the
+ * last one. */
+static uint32_t first_bad(const struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+                          struct slice pages)
+{
+    uint32_t bytes = im->now.metadata.set[set].page_bytes;
+
+    for (; pages.len >= bytes; pages = slice_of(pages.data + bytes, pages.len - bytes))
+        if (crc32c(0, pages.data, bytes) != im->set[set].sums[number++ - 1])
+            return number - 1;
+    return number;
+}
+
+int snapshot_pages_verify(struct snapshot_store *im, enum snapshot_set set, struct err_text *why)
+{
+    uint32_t bytes = im->now.metadata.set[set].page_bytes,
+             count = im->now.metadata.set[set].page_count;
+    uint8_t *pages = mem_must_alloc(SNAPSHOT_BUF_BYTES);
+    int rc = 0;
+
+    for (uint32_t n = 1, step = SNAPSHOT_BUF_BYTES / (bytes ? bytes : 1); rc == 0 && n <= count;) {
+        size_t len = (size_t)(count - n + 1 < step ? count - n + 1 : step) * bytes, got = 0;
+        uint32_t next = n;
+        if (pages_read(im, set, pages, len, (uint64_t)(n - 1) * bytes, &got) == 0)
+            next = first_bad(im, set, n, slice_of(pages, got));
+        if (next < n + len / bytes) /* snapshot_page_read sets the error text */
+            rc = snapshot_page_read(im, set, next++, pages, why);
+        n = next;
+    }
+    mem_free(pages);
+    return rc;
+}
+
+int snapshot_place_finalize(struct snapshot_store *im, struct err_text *why)
+{
+    ASSERT(im->live && !im->database.read);
+    env_file_close(im->set[SNAPSHOT_MAIN].pages);
+    im->set[SNAPSHOT_MAIN].pages = NULL;
+    int rc = snapshot_place_move(im, im->now.generation);
+    for (unsigned i = 0; rc == 0 && i < 2; i++) {
+        rc = i ? 0 : snapshot_main_inspect(im, true);
+        if (rc == 0)
+            rc = snapshot_record_write(im, i);
+    }
+    return rc ? err_set(why, ERR_IO, "%s: the received database cannot replace it: %s",
+                        im->main_path, err_text_of(rc))
+              : 0;
+}

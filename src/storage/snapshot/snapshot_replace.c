@@ -1,0 +1,186 @@
+/* snapshot_replace.c — replaces the main file by that of a load. No page is copied: the existing
+ * files get names of the next generation, and a new record selects that generation.
+ *
+ *   add names: H.main = G.load;  H.keys = G.keys;  H.load = new
+ *              ─► sync the directory
+ *   record.a, sync, record.b, sync ─► remove the names of G
+ *
+ * If a crash occurs before the new record is durable, the next open removes the names of H,
+ * otherwise those of G. */
+#include "snapshot_store_int.h"
+#include <stdio.h>
+
+enum { COPY_BYTES = 256 * 1024 };
+
+struct replacing {
+    struct snapshot_store *im;
+    uint64_t generation; /* H in the diagram above */
+    struct snapshot_pages set[SNAPSHOT_SET_COUNT];
+    struct snapshot_head head;
+    uint8_t *state;
+};
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+static int bytes_copy(struct env_file *to, struct env_file *from)
+{
+    uint8_t *bytes = mem_must_alloc(COPY_BYTES);
+    size_t got = COPY_BYTES;
+    int rc = env_file_truncate(to, 0);
+
+    for (uint64_t at = 0; rc == 0 && got == COPY_BYTES; at += got) {
+        rc = env_file_read(from, bytes, COPY_BYTES, at, &got);
+        if (rc == 0 && got)
+            rc = env_file_write(to, bytes, got, at);
+    }
+    mem_free(bytes);
+    return rc ? rc : env_file_sync(to);
+}
+
+/* Used if the file system does not support a second name for a file. */
+static int copy(struct env *e, const char *from, const char *to)
+{
+    struct env_file *source = NULL, *target = NULL;
+    int rc = env_file_open(e, from, ENV_FILE_READONLY, &source);
+
+    if (rc == 0)
+        rc = env_file_open(e, to, ENV_FILE_CREATE, &target);
+    if (rc == 0)
+        rc = bytes_copy(target, source);
+    env_file_close(source);
+    env_file_close(target);
+    return rc;
+}
+
+static int name_give(struct snapshot_store *im, const char *from, const char *to)
+{
+    int rc = env_file_remove(im->env, to);
+
+    if (rc && rc != ERR_NOT_FOUND)
+        return rc;
+    rc = env_file_link(im->env, from, to);
+    return rc == ERR_NOT_SUPPORTED ? copy(im->env, from, to) : rc;
+}
+
+/* Give the current file of set `from` the name of set `to` in the next generation; table: its
+ * checksum table. */
+static int set_name_give(struct replacing *r, enum snapshot_set to, enum snapshot_set from,
+                         bool table)
+{
+    char old_name[SNAPSHOT_NAME_MAX], new_name[SNAPSHOT_NAME_MAX];
+
+    snapshot_set_name(old_name, r->im->now.generation, from, table);
+    snapshot_set_name(new_name, r->generation, to, table);
+    char *old_path = snapshot_path_of(r->im, old_name),
+         *new_path = snapshot_path_of(r->im, new_name);
+    int rc = name_give(r->im, old_path, new_path);
+    mem_free(old_path);
+    mem_free(new_path);
+    return rc;
+}
+
+static void set_close(struct snapshot_pages *set)
+{
+    env_file_close(set->pages);
+    env_file_close(set->table);
+    set->pages = set->table = NULL;
+}
+
+static int set_give(struct replacing *r, enum snapshot_set to, enum snapshot_set from)
+{
+    int rc = set_name_give(r, to, from, false);
+    if (rc == 0)
+        rc = set_name_give(r, to, from, true);
+    /* A file may be open only once: open it again under the new name. */
+    set_close(&r->im->set[from]);
+    return rc ? rc : snapshot_set_open(r->im, r->generation, to, false, &r->set[to]);
+}
+
+/* ---- the complete replacement ---------------------------------------------------------------- */
+
+static int files_make(struct replacing *r)
+{
+    struct snapshot_metadata *m = &r->head.metadata;
+    int rc = set_give(r, SNAPSHOT_KEYS, SNAPSHOT_KEYS);
+
+    m->set[SNAPSHOT_MAIN] = m->set[SNAPSHOT_LOAD];
+    m->set[SNAPSHOT_LOAD].page_bytes = m->set[SNAPSHOT_LOAD].page_count = 0;
+    if (rc == 0)
+        rc = set_give(r, SNAPSHOT_MAIN, SNAPSHOT_LOAD);
+    if (rc == 0)
+        rc = snapshot_set_open(r->im, r->generation, SNAPSHOT_LOAD, true, &r->set[SNAPSHOT_LOAD]);
+    return rc ? rc : env_dir_sync(r->im->env, r->im->dir);
+}
+
+static void sums_move(struct snapshot_pages *to, struct snapshot_pages *from)
+{
+    to->sums = from->sums;
+    from->sums = NULL;
+}
+
+/* The new files are durable: write the record. */
+static int record_switch(struct replacing *r)
+{
+    struct snapshot_store *im = r->im;
+    uint64_t old = im->now.generation;
+
+    sums_move(&r->set[SNAPSHOT_KEYS], &im->set[SNAPSHOT_KEYS]);
+    sums_move(&r->set[SNAPSHOT_MAIN], &im->set[SNAPSHOT_LOAD]);
+    r->set[SNAPSHOT_LOAD].sums = mem_must_zalloc(sizeof(uint32_t));
+    snapshot_sources_ended(im);
+    snapshot_generation_close(im->set);
+    memcpy(im->set, r->set, sizeof(im->set));
+    memset(r->set, 0, sizeof(r->set));
+    snapshot_store_now_set(im, &r->head, r->state);
+    r->state = NULL;
+    int rc = snapshot_record_write(im, 0);
+    if (rc == 0)
+        rc = snapshot_record_write(im, 1);
+    if (rc == 0)
+        snapshot_generation_remove(im, old);
+    return rc;
+}
+
+/* Undo files_make: remove the new names, open the old files again. */
+static int files_discard(struct replacing *r)
+{
+    int rc = 0;
+
+    snapshot_generation_close(r->set);
+    snapshot_generation_remove(r->im, r->generation);
+    mem_free(r->state);
+    for (unsigned i = SNAPSHOT_KEYS; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
+        if (!r->im->set[i].table)
+            rc = snapshot_set_open(r->im, r->im->now.generation, (enum snapshot_set)i, false,
+                                   &r->im->set[i]);
+    return rc;
+}
+
+int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *m)
+{
+    struct replacing r = {.im = im, .head = im->now};
+
+    if (im->poisoned)
+        return ERR_IO;
+    ASSERT(im->now.number != 0 && !im->damaged && im->update.phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(!im->database.read && m->index > im->now.metadata.index);
+    ASSERT(im->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);
+    /* The next number belongs to the running receive. */
+    r.generation = im->now.generation + 1 + im->receiving;
+    r.head.number++;
+    r.head.generation = r.generation;
+    r.head.metadata.index = m->index;
+    r.head.metadata.term = m->term;
+    r.head.metadata.state = m->state;
+    r.head.state_crc = crc32c(0, m->state.data, m->state.len);
+    r.head.main = (struct env_file_facts){.size = 0};
+    r.state = mem_must_alloc(m->state.len);
+    if (m->state.len)
+        memcpy(r.state, m->state.data, m->state.len);
+    int rc = files_make(&r);
+    if (rc) {
+        bool back = files_discard(&r) == 0;
+        return rc == ERR_NOSPC && back ? rc : snapshot_store_poison(im, ERR_IO);
+    }
+    return snapshot_store_poison(im, record_switch(&r) ? ERR_IO : 0);
+}

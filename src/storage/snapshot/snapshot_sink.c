@@ -1,0 +1,291 @@
+/* snapshot_sink.c — receives a snapshot from another node. Its pages are written to the files of
+ * the next generation. When all pages were received and verified, a new record selects them.
+ *
+ * Until then the old snapshot is unchanged. Chunks are untrusted and validated. */
+#include "snapshot_store_int.h"
+
+struct snapshot_sink {
+    struct snapshot_store *im;
+    uint64_t generation;
+    struct snapshot_pages set[SNAPSHOT_SET_COUNT];
+    struct {
+        uint32_t page_bytes;
+        uint32_t high, cap; /* highest page number so far; capacity of sums and have */
+        uint8_t *have;
+        bool unsynced; /* pages were received since the last sync */
+    } got[SNAPSHOT_SET_COUNT];
+    bool complete, settled;
+    struct snapshot_head head;
+    uint8_t *state;
+};
+
+int snapshot_sink_begin(struct snapshot_store *im, struct snapshot_sink **out)
+{
+    if (im->poisoned)
+        return ERR_IO;
+    ASSERT(!im->receiving);
+    struct snapshot_sink *r = mem_must_zalloc(sizeof(*r));
+    im->receiving = true;
+    r->im = im;
+    r->generation = (im->now.number ? im->now.generation : 1) + 1;
+    int rc = snapshot_generation_open(im, r->generation, true, r->set);
+    if (rc) {
+        snapshot_sink_end(r);
+        return rc;
+    }
+    *out = r;
+    return 0;
+}
+
+/* ---- chunks ---------------------------------------------------------------------------------- */
+
+/* The first transfer of the pages is in order. So a number far ahead is invalid, and the tables
+ * grow with the received data. */
+static int got_grow(struct snapshot_sink *r, unsigned i, uint32_t number)
+{
+    uint32_t cap = r->got[i].cap;
+
+    if (number > r->got[i].high + 2)
+        return ERR_PROTOCOL; /* one more than the next page, because the lock page is not sent */
+    if (number > cap) {
+        cap = cap ? cap * 2 : 1024;
+        uint32_t *sums = mem_alloc((size_t)cap * sizeof(*sums));
+        uint8_t *have = mem_zalloc(cap);
+        if (!sums || !have) {
+            mem_free(sums);
+            mem_free(have);
+            return ERR_NOMEM;
+        }
+        if (r->got[i].cap) {
+            memcpy(sums, r->set[i].sums, (size_t)r->got[i].cap * sizeof(*sums));
+            memcpy(have, r->got[i].have, r->got[i].cap);
+        }
+        mem_free(r->set[i].sums);
+        mem_free(r->got[i].have);
+        r->set[i].sums = sums;
+        r->got[i].have = have;
+        r->got[i].cap = cap;
+    }
+    if (number > r->got[i].high)
+        r->got[i].high = number;
+    return 0;
+}
+
+/* The page size of the sender has changed: it sends all pages again. */
+static void got_restart(struct snapshot_sink *r, unsigned i, uint32_t page_bytes)
+{
+    r->got[i].page_bytes = page_bytes;
+    r->got[i].high = 0;
+    if (r->got[i].cap)
+        memset(r->got[i].have, 0, r->got[i].cap);
+}
+
+static int page_take(struct snapshot_sink *r, const struct snapshot_frame *f, const uint8_t *page)
+{
+    unsigned i = f->set;
+    struct snapshot_metadata m = {.set[0] = {f->length, 1}};
+
+    if (!snapshot_metadata_is_sane(&m) || f->number < 1 || f->number > UINT32_MAX / 2)
+        return ERR_PROTOCOL;
+    if (f->length != r->got[i].page_bytes)
+        got_restart(r, i, f->length);
+    int rc = got_grow(r, i, (uint32_t)f->number);
+    if (rc)
+        return rc;
+    rc = env_file_write(r->set[i].pages, page, f->length, (f->number - 1) * f->length);
+    if (rc == 0) {
+        r->set[i].sums[f->number - 1] = f->crc;
+        r->got[i].have[f->number - 1] = 1;
+        r->got[i].unsynced = true;
+    }
+    return rc;
+}
+
+/* ---- end of the transfer --------------------------------------------------------------------- */
+
+static int set_complete(struct snapshot_sink *r, unsigned i, struct err_text *why)
+{
+    uint32_t bytes = r->head.metadata.set[i].page_bytes, count = r->head.metadata.set[i].page_count;
+
+    if (count == 0)
+        return 0;
+    if (bytes != r->got[i].page_bytes)
+        return err_set(why, ERR_PROTOCOL,
+                       "the stored snapshot is not complete: no page of %u bytes was received",
+                       bytes);
+    uint32_t lock = snapshot_lock_page(bytes);
+    if (lock <= count) {
+        int rc = got_grow(r, i, lock);
+        if (rc)
+            return err_set(
+                why, rc, "the stored snapshot is not complete: pages before %u are missing", lock);
+        r->set[i].sums[lock - 1] = snapshot_sum_of_zeros(bytes);
+        r->got[i].have[lock - 1] = 1;
+    }
+    for (uint32_t n = 0; n < count; n++)
+        if (n >= r->got[i].high || !r->got[i].have[n])
+            return err_set(why, ERR_PROTOCOL,
+                           "the stored snapshot is not complete: page %u is missing", n + 1);
+    return 0;
+}
+
+static int metadata_take(struct snapshot_sink *r, const struct snapshot_frame *f,
+                         const uint8_t *payload, struct err_text *why)
+{
+    const uint32_t *const sums[] = {r->set[0].sums, r->set[1].sums, r->set[2].sums};
+    const uint8_t *state = payload + SNAPSHOT_SECTOR;
+
+    if (f->length < SNAPSHOT_SECTOR || snapshot_head_get(payload, SNAPSHOT_HEAD_RECORD, &r->head) ||
+        r->head.metadata.state.len != f->length - SNAPSHOT_SECTOR ||
+        crc32c(0, state, r->head.metadata.state.len) != r->head.state_crc)
+        return err_set(why, ERR_PROTOCOL, "the end of the stored snapshot is malformed");
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        int rc = set_complete(r, i, why);
+        if (rc)
+            return rc;
+    }
+    if (snapshot_digest(&r->head.metadata, sums) != f->number)
+        return err_set(why, ERR_PROTOCOL,
+                       "the pages of the stored snapshot do not match its metadata");
+    r->state = mem_must_alloc(r->head.metadata.state.len);
+    memcpy(r->state, state, r->head.metadata.state.len);
+    r->head.metadata.state.data = r->state;
+    r->complete = true;
+    return 0;
+}
+
+static int frame_take(struct snapshot_sink *r, const struct snapshot_frame *f,
+                      const uint8_t *payload, struct err_text *why)
+{
+    if (crc32c(0, payload, f->length) != f->crc)
+        return err_set(why, ERR_PROTOCOL, "a chunk of the snapshot is damaged");
+    if (f->type == SNAPSHOT_FRAME_METADATA)
+        return metadata_take(r, f, payload, why);
+    int rc = f->type == SNAPSHOT_FRAME_PAGE ? page_take(r, f, payload) : ERR_PROTOCOL;
+    return rc ? err_set(why, rc, "page %llu of the stored snapshot: %s",
+                        (unsigned long long)f->number, err_text_of(rc))
+              : 0;
+}
+
+int snapshot_sink_chunk(struct snapshot_sink *r, struct slice chunk, bool *complete,
+                        struct err_text *why)
+{
+    uint32_t chain = 0;
+
+    if (r->im->poisoned)
+        return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
+    for (size_t at = 0; at < chunk.len;) {
+        struct snapshot_frame f;
+        if (r->complete || chunk.len - at < SNAPSHOT_FRAME_HEAD ||
+            !snapshot_frame_get(chunk.data + at, chain, &f) ||
+            f.length > chunk.len - at - SNAPSHOT_FRAME_HEAD)
+            return err_set(why, ERR_PROTOCOL, "a chunk of the snapshot is malformed");
+        int rc = frame_take(r, &f, chunk.data + at + SNAPSHOT_FRAME_HEAD, why);
+        if (rc)
+            return rc;
+        chain = f.chain;
+        at += SNAPSHOT_FRAME_HEAD + (size_t)f.length;
+    }
+    *complete = r->complete;
+    return 0;
+}
+
+int snapshot_sink_flush(struct snapshot_sink *r)
+{
+    int rc = r->im->poisoned ? ERR_IO : 0;
+
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
+        if (r->got[i].unsynced)
+            rc = env_file_sync(r->set[i].pages);
+        r->got[i].unsynced = false;
+    }
+    return snapshot_store_poison(r->im, rc);
+}
+
+const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *r)
+{
+    ASSERT(r->complete);
+    return &r->head.metadata;
+}
+
+/* ---- installation ---------------------------------------------------------------------------- */
+
+static int tables_write(struct snapshot_sink *r)
+{
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        uint32_t bytes = r->head.metadata.set[i].page_bytes,
+                 count = r->head.metadata.set[i].page_count;
+        int rc = env_file_truncate(r->set[i].pages, (uint64_t)bytes * count);
+        if (rc == 0)
+            rc = snapshot_table_write(&r->set[i], count);
+        if (rc)
+            return rc;
+    }
+    return snapshot_generation_sync(r->set);
+}
+
+int snapshot_sink_finalize(struct snapshot_sink *r)
+{
+    struct snapshot_store *im = r->im;
+
+    if (im->poisoned)
+        return ERR_IO;
+    ASSERT(r->complete && !r->settled);
+    int rc = tables_write(r);
+    if (rc == 0)
+        rc = env_dir_sync(im->env, im->dir);
+    r->settled = rc == 0;
+    return rc == ERR_NOSPC ? rc : snapshot_store_poison(im, rc);
+}
+
+int snapshot_sink_install(struct snapshot_sink *r)
+{
+    struct snapshot_store *im = r->im;
+    uint64_t old = im->now.number ? im->now.generation : 1;
+
+    ASSERT(r->settled && r->head.metadata.index >= im->now.metadata.index);
+    ASSERT(im->update.phase != SNAPSHOT_UPDATING);
+    if (im->poisoned) {
+        snapshot_sink_end(r);
+        return ERR_IO;
+    }
+    /* A sealed update of the old snapshot is obsolete: its number is not the next one any more. */
+    snapshot_update_fini(im);
+    snapshot_sources_ended(im);
+    snapshot_generation_close(im->set);
+    memcpy(im->set, r->set, sizeof(im->set));
+    memset(r->set, 0, sizeof(r->set));
+    im->damaged = false;
+    r->head.number = im->now.number + 1;
+    r->head.generation = r->generation;
+    snapshot_store_now_set(im, &r->head, r->state);
+    r->state = NULL;
+    int rc = snapshot_record_write(im, 0);
+    if (rc == 0)
+        rc = snapshot_record_write(im, 1);
+    if (rc == 0)
+        snapshot_generation_remove(im, old);
+    snapshot_sink_end(r);
+    return snapshot_store_poison(im, rc ? ERR_IO : 0);
+}
+
+void snapshot_sink_end(struct snapshot_sink *r)
+{
+    if (!r)
+        return;
+    bool files = r->set[0].pages != NULL;
+    r->im->receiving = false;
+    snapshot_generation_close(r->set);
+    if (files)
+        snapshot_generation_remove(r->im, r->generation);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        mem_free(r->got[i].have);
+    mem_free(r->state);
+    mem_free(r);
+}
+
+const uint32_t *snapshot_sink_sums(const struct snapshot_sink *r, enum snapshot_set set)
+{
+    ASSERT(r->complete);
+    return r->set[set].sums;
+}

@@ -1,0 +1,193 @@
+/* snapshot_store_int.h — private state and functions of the stored snapshot. A file calls only
+ * files below it:
+ *
+ *   snapshot_store.c          open, close, recovery, scrub
+ *   snapshot_source.c  snapshot_sink.c
+ *   snapshot_replace.c  replacement of the main file
+ *   snapshot_update.c   begin, page, seal, apply; recovery applies a journal again
+ *   snapshot_pages.c    reads and writes pages of all sets
+ *   snapshot_files.c    files of a generation, records, journal buffer
+ *   snapshot_format.c */
+#ifndef RQ_SNAPSHOT_STORE_INT_H
+#define RQ_SNAPSHOT_STORE_INT_H
+
+#include "snapshot_format.h"
+#include <rq/util/assert.h>
+#include <rq/util/crc.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+#include <string.h>
+
+enum {
+    SNAPSHOT_BUF_BYTES = 256 * 1024, /* write buffer or read-ahead of the journal */
+    SNAPSHOT_JOURNAL_KEPT = 8 * 1024 * 1024,
+    SNAPSHOT_NAME_MAX = 40,
+};
+
+/* One page set of one generation. */
+struct snapshot_pages {
+    /* Live: pages of SNAPSHOT_MAIN is NULL while the database has the file open. */
+    struct env_file *pages, *table;
+    uint32_t *sums; /* checksums of the current pages */
+};
+
+enum snapshot_store_phase { SNAPSHOT_STORE_IDLE, SNAPSHOT_UPDATING, SNAPSHOT_SEALED };
+
+struct snapshot_update {
+    enum snapshot_store_phase phase;
+    struct snapshot_head head; /* head of the journal, with the new metadata */
+    uint8_t *state;
+    struct {
+        uint32_t *sums;      /* new table; NULL during recovery: the journal contains it */
+        uint8_t *given;      /* for each page: its checksum is known */
+        uint8_t *sector_new; /* for each sector of the table: it changed */
+        bool unsynced;       /* pages were written since the last sync */
+    } set[SNAPSHOT_SET_COUNT];
+    /* End of the journal's frames. During snapshot_update_apply: end of the applied frames. */
+    uint64_t at;
+    uint32_t chain;  /* chain value of the frame before `at` */
+    uint64_t frames; /* number of frames written or applied */
+    bool frames_done;
+};
+
+/* A buffered range of the journal. */
+struct snapshot_window {
+    uint8_t *data; /* SNAPSHOT_BUF_BYTES and the largest frame; allocated at first use */
+    uint64_t offset;
+    size_t len;
+};
+
+struct snapshot_store {
+    struct env *env;
+    char *dir, *main_path; /* main_path NULL: never live */
+    bool keeps;            /* see struct snapshot_place */
+    bool live;
+    struct snapshot_live database; /* .read NULL: the database does not have the live file open */
+    bool poisoned, receiving;
+    bool damaged; /* found by snapshot_store_open: only a received snapshot can replace it */
+    struct env_file *record[2], *journal;
+    struct snapshot_head now; /* number 0: no snapshot yet */
+    uint8_t *state;           /* memory of now.moment.state */
+    struct snapshot_pages set[SNAPSHOT_SET_COUNT];
+    struct snapshot_update update;
+    struct snapshot_window window;
+    struct list sends;
+};
+
+/* ---- snapshot_files.c ---------------------------------------------------------------------------
+ */
+
+static inline int snapshot_store_poison(struct snapshot_store *im, int rc)
+{
+    im->poisoned = im->poisoned || rc == ERR_IO || rc == ERR_CORRUPT;
+    return rc;
+}
+int snapshot_file_open(struct snapshot_store *im, const char *name, unsigned flags,
+                       struct env_file **out) MUST_USE;
+void snapshot_set_name(char out[SNAPSHOT_NAME_MAX], uint64_t generation, enum snapshot_set set,
+                       bool table);
+/* Open the files of a generation; empty: create them, or truncate them to 0. */
+int snapshot_generation_open(struct snapshot_store *im, uint64_t generation, bool empty,
+                             struct snapshot_pages set[SNAPSHOT_SET_COUNT]) MUST_USE;
+/* The same for one set. */
+int snapshot_set_open(struct snapshot_store *im, uint64_t generation, enum snapshot_set set,
+                      bool empty, struct snapshot_pages *out) MUST_USE;
+/* The same for the current generation. Live: opens main_path, or (empty) leaves the main file to
+ * the database. */
+int snapshot_present_open(struct snapshot_store *im, uint64_t generation, bool empty) MUST_USE;
+void snapshot_generation_close(struct snapshot_pages set[SNAPSHOT_SET_COUNT]);
+void snapshot_generation_remove(struct snapshot_store *im, uint64_t generation);
+int snapshot_set_sync(struct snapshot_pages *set) MUST_USE;
+int snapshot_generation_sync(struct snapshot_pages set[SNAPSHOT_SET_COUNT]) MUST_USE;
+/* Syncs the directory that contains path. */
+int snapshot_parent_sync(struct env *e, const char *path) MUST_USE;
+/* The caller frees it with mem_free. */
+char *snapshot_path_of(const struct snapshot_store *im, const char *name);
+int snapshot_sums_load(struct snapshot_store *im, enum snapshot_set set,
+                       struct err_text *why) MUST_USE;
+/* Writes the complete table, without a sync. */
+int snapshot_table_write(struct snapshot_pages *set, uint32_t count) MUST_USE;
+uint32_t snapshot_sum_of_zeros(uint32_t page_bytes);
+
+struct snapshot_records { /* the two copies on disk */
+    bool empty[2], good[2];
+    struct snapshot_head head[2];
+    uint8_t *state[2]; /* of valid copies; free with mem_free */
+};
+int snapshot_record_prepare(struct snapshot_store *im, unsigned copy) MUST_USE;
+int snapshot_records_inspect(struct snapshot_store *im, struct snapshot_records *found,
+                             struct err_text *why) MUST_USE;
+/* Write im->now to one copy and sync it. */
+int snapshot_record_write(struct snapshot_store *im, unsigned copy) MUST_USE;
+int snapshot_record_clear(struct snapshot_store *im, unsigned copy) MUST_USE; /* zeros, synced */
+/* Set im->now; state is transferred to im. */
+void snapshot_store_now_set(struct snapshot_store *im, const struct snapshot_head *h,
+                            uint8_t *state);
+
+/* Append to the journal through a buffer; snapshot_window_flush writes it. */
+int snapshot_window_put(struct snapshot_store *im, const void *src, size_t len) MUST_USE;
+int snapshot_window_flush(struct snapshot_store *im) MUST_USE;
+void snapshot_window_begin(struct snapshot_store *im, uint64_t offset);
+/* Returns len bytes of the journal at offset, borrowed until the next call; *out NULL: the journal
+ * is shorter. */
+int snapshot_window_get(struct snapshot_store *im, uint64_t offset, size_t len,
+                        const uint8_t **out) MUST_USE;
+void snapshot_window_free(struct snapshot_store *im);
+
+/* Returns true while the page files may contain pages of two versions. Live: from the seal on,
+ * because the database may start to write. */
+static inline bool snapshot_is_applying(const struct snapshot_store *im)
+{
+    return im->update.phase == SNAPSHOT_SEALED &&
+           (im->live || im->update.frames > 0 || im->update.frames_done);
+}
+
+/* ---- snapshot_pages.c ---------------------------------------------------------------------------
+ */
+
+int snapshot_pages_write(struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+                         const void *bytes, size_t len) MUST_USE;
+int snapshot_pages_sync(struct snapshot_store *im, enum snapshot_set set) MUST_USE;
+/* Set the file sizes of m, and sync the files. */
+int snapshot_pages_finalize(struct snapshot_store *im, const struct snapshot_metadata *m) MUST_USE;
+/* Move the main file of this generation to the directory where it belongs. Returns 0 or ERR_IO. */
+int snapshot_place_move(struct snapshot_store *im, uint64_t generation) MUST_USE;
+/* Store the attributes of the live main file in im->now; zeros if it is not live or not trusted. */
+int snapshot_main_inspect(struct snapshot_store *im, bool trusted) MUST_USE;
+bool snapshot_main_is_there(struct snapshot_store *im);
+/* Returns true if the main file of that generation is in the stored snapshot's directory; then
+ * *facts is set.
+ */
+bool snapshot_own_is_there(struct snapshot_store *im, uint64_t generation,
+                           struct env_file_facts *facts);
+/* Returns true if the file has the attributes in the record: no other process changed it. */
+bool snapshot_main_is_known(struct snapshot_store *im);
+/* Verify all pages of a set. Returns 0; ERR_CORRUPT: why names the first damaged page. */
+int snapshot_pages_verify(struct snapshot_store *im, enum snapshot_set set,
+                          struct err_text *why) MUST_USE;
+
+/* ---- snapshot_update.c --------------------------------------------------------------------------
+ */
+
+/* Read the journal. If it is sealed, im->cut is ready for snapshot_update_apply; otherwise it is
+ * idle. Only reads. */
+int snapshot_update_find(struct snapshot_store *im) MUST_USE;
+void snapshot_update_fini(struct snapshot_store *im);
+static inline uint64_t snapshot_frames_begin(const struct snapshot_head *h)
+{
+    return SNAPSHOT_SECTOR + h->metadata.state.len;
+}
+
+/* ---- snapshot_source.c
+ * ---------------------------------------------------------------------------- */
+
+/* Call after a page was written. */
+void snapshot_sources_changed(struct snapshot_store *im, enum snapshot_set set, uint32_t number);
+void snapshot_sources_resized(struct snapshot_store *im); /* call after im->now has changed */
+void snapshot_sources_ended(
+    struct snapshot_store *im); /* call when another snapshot replaces this one */
+/* Returns a digest of all pages. */
+uint64_t snapshot_digest(const struct snapshot_metadata *m,
+                         const uint32_t *const sums[SNAPSHOT_SET_COUNT]);
+
+#endif

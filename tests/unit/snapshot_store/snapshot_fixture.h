@@ -1,0 +1,167 @@
+/* snapshot_fixture.h — a model of the expected snapshot, pages generated from (set, number,
+ * version), and helpers that update a snapshot to match the model. Shared by the stored snapshot
+ * tests. All definitions are static. */
+#ifndef SNAPSHOT_FIXTURE_H
+#define SNAPSHOT_FIXTURE_H
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "env/env_sim.h"
+#include <rq/env_impl.h>
+#include <rq/snapshot_store.h>
+#include <rq/util/mem.h>
+#include <rq/util/prng.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define DIR "n1/image"
+#define UNUSED __attribute__((unused))
+
+enum { PAGES_MAX = 600 };
+enum { OF_LOAD = 1 << 30 }; /* in a page's version: the set for which the page was generated */
+
+struct model { /* index 0: no snapshot */
+    uint64_t index, term;
+    uint32_t page_bytes[SNAPSHOT_SET_COUNT], count[SNAPSHOT_SET_COUNT];
+    uint32_t version[SNAPSHOT_SET_COUNT][PAGES_MAX]; /* of each page; 0: never written */
+    uint32_t state_bytes;
+};
+
+static UNUSED void page_make(uint8_t *dst, unsigned set, uint32_t number, uint32_t version,
+                             uint32_t bytes)
+{
+    struct prng p;
+    uint64_t made_as = version & OF_LOAD ? SNAPSHOT_LOAD : set;
+    prng_init(&p, prng_mix(prng_mix(made_as, number), version));
+    prng_fill(&p, dst, bytes);
+}
+
+static UNUSED void state_make(const struct model *m, uint8_t *dst)
+{
+    memset(dst, (int)(m->index % 251), m->state_bytes);
+}
+
+static UNUSED struct snapshot_metadata metadata_of(const struct model *m,
+                                                   uint8_t state[SNAPSHOT_STATE_MAX])
+{
+    struct snapshot_metadata out = {.index = m->index, .term = m->term};
+
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        out.set[i].page_count = m->count[i];
+        out.set[i].page_bytes = m->count[i] ? m->page_bytes[i] : 0;
+    }
+    state_make(m, state);
+    out.state = slice_of(state, m->state_bytes);
+    return out;
+}
+
+/* Begin, give what differs between the two, seal. */
+static UNUSED int update_seal(struct snapshot_store *im, const struct model *from,
+                              const struct model *to)
+{
+    static uint8_t page[SNAPSHOT_PAGE_MAX], state[SNAPSHOT_STATE_MAX];
+    struct snapshot_metadata m = metadata_of(to, state);
+    int rc = snapshot_update_begin(im, &m);
+
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
+        bool same = from->count[i] && from->page_bytes[i] == to->page_bytes[i];
+        for (uint32_t n = to->count[i]; rc == 0 && n >= 1; n--) { /* any order will do */
+            if (same && n <= from->count[i] && from->version[i][n - 1] == to->version[i][n - 1])
+                continue;
+            page_make(page, i, n, to->version[i][n - 1], to->page_bytes[i]);
+            rc = snapshot_update_page(im, (enum snapshot_set)i, n, page);
+        }
+    }
+    return rc ? rc : snapshot_update_seal(im);
+}
+
+static UNUSED int update_apply(struct snapshot_store *im, uint64_t bytes_max)
+{
+    bool done = false;
+    int rc = 0;
+
+    while (rc == 0 && !done)
+        rc = snapshot_update_apply(im, bytes_max, &done);
+    return rc;
+}
+
+/* NULL: the stored snapshot is exactly m; else what differs. */
+static UNUSED const char *model_differs(struct snapshot_store *im, const struct model *m)
+{
+    static uint8_t want[SNAPSHOT_PAGE_MAX], got[SNAPSHOT_PAGE_MAX], state[SNAPSHOT_STATE_MAX];
+    const struct snapshot_metadata *now = snapshot_store_now(im);
+    struct snapshot_metadata expected = metadata_of(m, state);
+
+    if (now->index != m->index || now->term != m->term)
+        return "index or term";
+    if (m->index == 0)
+        return NULL;
+    if (!slice_equal(now->state, expected.state))
+        return "state";
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        if (now->set[i].page_count != expected.set[i].page_count ||
+            now->set[i].page_bytes != expected.set[i].page_bytes)
+            return "size of a page set";
+        for (uint32_t n = 1; n <= m->count[i]; n++) {
+            struct err_text why;
+            if (snapshot_page_read(im, (enum snapshot_set)i, n, got, &why))
+                return "a page that cannot be read";
+            page_make(want, i, n, m->version[i][n - 1], m->page_bytes[i]);
+            if (memcmp(want, got, m->page_bytes[i]) != 0)
+                return "content of a page";
+        }
+    }
+    return NULL;
+}
+
+/* Advances the model: every stride-th page changes, and the sets get these sizes. */
+static UNUSED void model_step_all(struct model *m, uint64_t index,
+                                  const uint32_t count[SNAPSHOT_SET_COUNT], uint32_t stride)
+{
+
+    m->index = index;
+    m->term = 1 + index / 10;
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        if (!m->page_bytes[i])
+            m->page_bytes[i] = 512;
+        for (uint32_t n = 0; n < count[i]; n++)
+            if (n >= m->count[i] || n % stride == 0)
+                m->version[i][n] = (uint32_t)index | (i == SNAPSHOT_LOAD ? OF_LOAD : 0);
+        m->count[i] = count[i];
+    }
+}
+
+static UNUSED void model_step(struct model *m, uint64_t index, uint32_t main, uint32_t keys,
+                              uint32_t stride)
+{
+    const uint32_t count[SNAPSHOT_SET_COUNT] = {main, keys};
+    model_step_all(m, index, count, stride);
+}
+
+/* Advances the model: the pages of the load become the main set. */
+static UNUSED void model_replace(struct model *m, uint64_t index)
+{
+    m->index = index;
+    m->term = 1 + index / 10;
+    memcpy(m->version[SNAPSHOT_MAIN], m->version[SNAPSHOT_LOAD], sizeof(m->version[SNAPSHOT_MAIN]));
+    m->page_bytes[SNAPSHOT_MAIN] = m->page_bytes[SNAPSHOT_LOAD];
+    m->count[SNAPSHOT_MAIN] = m->count[SNAPSHOT_LOAD];
+    m->count[SNAPSHOT_LOAD] = 0;
+}
+
+/* Replaces the main set of im to match the model. */
+static UNUSED int replace(struct snapshot_store *im, const struct model *to)
+{
+    static uint8_t state[SNAPSHOT_STATE_MAX];
+    struct snapshot_metadata m = metadata_of(to, state);
+
+    return snapshot_replace(im, &m);
+}
+
+#endif
