@@ -16,8 +16,10 @@
 #ifndef RQ_ENV_H
 #define RQ_ENV_H
 
+#include <rq/util/buf.h>
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -102,6 +104,9 @@ void env_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
  * machine instructions). It advances a simulated clock, so that env_now_ns() can reach a
  * deadline within one job. With env_uv a long READ job lets other threads use its core. */
 void env_job_computed(struct env *e, uint64_t steps);
+/* Call in run(): wait for ns. Returns false, soon, if *cancel is or becomes set. cancel may be
+ * NULL. */
+bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel);
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
@@ -230,6 +235,21 @@ void env_stream_attach(struct env_stream *s, const struct env_stream_events *eve
 /* The local address, numeric, e.g. "127.0.0.1:4001"; borrowed until env_listener_close. */
 const char *env_listener_addr(const struct env_listener *l);
 void env_listener_close(struct env_listener *l); /* frees l; accepted() is not called any more */
+
+/* ---- the process ----------------------------------------------------------------------------- */
+
+/* The value of an environment variable; NULL: it is not set. Borrowed as long as e exists. LOOP and
+ * run(). */
+const char *env_variable(struct env *e, const char *name);
+/* Append a small file of the operator, such as a configuration or a certificate, to out; the
+ * maximum size of out is the limit. The file may be a pipe. Returns 0; ERR_NOT_FOUND, ERR_IO,
+ * ERR_TOO_BIG, ERR_NOMEM with a text such as "open PATH: no such file or directory", and out may
+ * contain a part of the file. It blocks: run(), or the LOOP while the program starts. */
+int env_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why) MUST_USE;
+/* Write all bytes to the standard output. Returns 0; ERR_CANCELED soon after *cancel is set, or
+ * ERR_IO, with `why`: a part may have been written. run() */
+int env_stdout_write(struct env *e, struct slice bytes, const atomic_bool *cancel,
+                     struct err_text *why) MUST_USE;
 
 /* ---- log and halt ---------------------------------------------------------------------------- */
 

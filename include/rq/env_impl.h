@@ -3,7 +3,7 @@
 #ifndef RQ_ENV_IMPL_H
 #define RQ_ENV_IMPL_H
 
-#include <rq/env.h>
+#include <rq/env_fetch.h>
 #include <stdarg.h>
 
 /* First member of each environment. src/env/env.c checks the arguments, then calls the driver
@@ -47,6 +47,7 @@ struct env_ops {
     void (*turn_cancel)(struct env_turn *);
     void (*job_submit)(struct env *, enum env_lane, struct env_job *);
     void (*job_computed)(struct env *, uint64_t steps); /* may be NULL */
+    bool (*job_sleep)(struct env *, uint64_t ns, const atomic_bool *cancel);
     int (*file_open)(struct env *, const char *, unsigned, struct env_file **);
     void (*file_close)(struct env_file *);
     int (*file_read)(struct env_file *, void *, size_t, uint64_t, size_t *);
@@ -80,8 +81,24 @@ struct env_ops {
                   struct env_listener **, struct err_text *);
     const char *(*listener_addr)(const struct env_listener *);
     void (*listener_close)(struct env_listener *);
+    int (*fetch)(struct env *, struct env_fetch *, const atomic_bool *, struct err_text *);
+    int (*resolve)(struct env *, const struct env_resolve *, const atomic_bool *,
+                   struct err_text *);
+    const char *(*variable)(struct env *, const char *);
+    int (*file_load)(struct env *, const char *, struct buf *, struct err_text *);
+    int (*stdout_write)(struct env *, struct slice, const atomic_bool *, struct err_text *);
     void (*log)(struct env *, const char *component, const char *fmt, va_list);
     void (*halt)(struct env *, const char *reason); /* never returns */
 };
+
+/* For ops->fetch. */
+uint64_t env_fetch_body_len(const struct env_fetch_body *b);
+/* Copy the next bytes of the body, from position `at`; *got is 0 at its end. Returns 0, or ERR_IO,
+ * also if the file is too short. */
+int env_fetch_body_read(const struct env_fetch_body *b, uint64_t at, void *dst, size_t cap,
+                        size_t *got) MUST_USE;
+/* Store the next bytes of the response body; f->status is set. Returns 0, or the error of
+ * f->answer or f->into. */
+int env_fetch_deliver(struct env_fetch *f, struct slice bytes) MUST_USE;
 
 #endif

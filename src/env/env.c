@@ -110,6 +110,11 @@ void env_job_computed(struct env *e, uint64_t steps)
         ops_of(e)->job_computed(e, steps);
 }
 
+bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
+{
+    return ops_of(e)->job_sleep(e, ns, cancel);
+}
+
 /* ---- files ----------------------------------------------------------------------------------- */
 
 int env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
