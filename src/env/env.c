@@ -359,3 +359,24 @@ _Noreturn void env_halt(struct env *e, const char *reason)
     ops_of(e)->halt(e, reason);
     UNREACHABLE();
 }
+
+/* ---- the process ----------------------------------------------------------------------------- */
+
+const char *env_variable(struct env *e, const char *name)
+{
+    ASSERT(name != NULL);
+    return ops_of(e)->variable(e, name);
+}
+
+int env_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why)
+{
+    ASSERT(path != NULL);
+    return ops_of(e)->file_load(e, path, out, why);
+}
+
+int env_stdout_write(struct env *e, struct slice bytes, const atomic_bool *cancel,
+                     struct err_text *why)
+{
+    ASSERT(cancel != NULL);
+    return ops_of(e)->stdout_write(e, bytes, cancel, why);
+}
