@@ -273,3 +273,21 @@ int env_files_disk_size(struct env *env, const char *path, uint64_t *out)
     *out = disk_size_bytes(e->disk);
     return report_result(e, 0, (uint32_t)(*out / SIM_PAGE_BYTES));
 }
+
+int env_files_load(struct env *e, const char *path, struct buf *out, struct err_text *why)
+{
+    struct env_file *f;
+    char bytes[4096];
+    size_t got = sizeof(bytes);
+    int rc = env_files_open(e, path, ENV_FILE_READONLY, &f);
+
+    if (rc)
+        return err_set(why, rc == ERR_NOT_FOUND ? rc : ERR_IO, "open %s: %s", path,
+                       err_text_of(rc));
+    for (uint64_t at = 0; rc == 0 && got == sizeof(bytes); at += got) {
+        rc = env_files_read(f, bytes, sizeof(bytes), at, &got);
+        rc = rc ? rc : buf_append(out, bytes, got);
+    }
+    env_files_close(f);
+    return rc ? err_set(why, rc, "read %s: %s", path, err_text_of(rc)) : 0;
+}

@@ -47,6 +47,7 @@ int env_files_dir_create(struct env *e, const char *path);
 int env_files_dir_sync(struct env *e, const char *path);
 int env_files_dir_list(struct env *e, const char *path, void (*entry)(void *, const char *),
                        void *ctx);
+int env_files_load(struct env *e, const char *path, struct buf *out, struct err_text *why);
 int env_files_lock(struct env *e, const char *path, struct env_lock **out);
 void env_files_unlock(struct env_lock *l);
 int env_files_disk_free(struct env *e, const char *path, uint64_t *out);

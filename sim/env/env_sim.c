@@ -207,6 +207,12 @@ static int op_listen(struct env *e, const char *addr, void (*accepted)(void *, s
     UNREACHABLE();
 }
 
+static const char *op_variable(struct env *e, const char *name)
+{
+    (void)e, (void)name;
+    return NULL;
+}
+
 static const struct env_ops scratch_ops = {
     .now_ns = op_now_ns,
     .wall_ns = op_wall_ns,
@@ -220,6 +226,8 @@ static const struct env_ops scratch_ops = {
     ENV_FILES_OPS,
     .stream_connect = op_connect,
     .listen = op_listen,
+    .variable = op_variable,
+    .file_load = env_files_load,
     .log = op_log,
     .halt = op_halt,
 };

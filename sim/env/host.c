@@ -40,11 +40,10 @@ static void host_end(struct host *h)
     h->exit_leak = why == END_EXIT ? sim_pool_live_blocks(h->pool) : 0;
     net_host_ended(h, why == END_POWER);
     waiting_drop(h);
-    memset(h->lanes, 0, sizeof(h->lanes));
+    host_jobs_drop(h);
     env_files_drop(&h->sim);
     h->turns = NULL;
     h->turns_now = NULL;
-    h->job = NULL;
     h->crash_at = 0;
     h->up = false;
     h->paused = false;
@@ -86,6 +85,7 @@ struct host *world_host_add(struct world *w, const char *name, const struct host
     h->port_next = 40000;
     list_init(&h->waiting);
     list_init(&h->listeners);
+    list_init(&h->jobs);
     list_init(&h->sim.files);
     struct prng seeds;
     world_stream_init(w, &seeds, "disk", h->index);

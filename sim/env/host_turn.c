@@ -2,6 +2,7 @@
  *
  * One turn has one setjmp. It runs a callback, then a random number of others that are due, as a
  * real event loop does, and then the turn hooks. Code leaves early only through host_leave. */
+#include "env/fiber.h"
 #include "env/world_int.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -35,7 +36,45 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx)
 _Noreturn void host_leave(struct host *h)
 {
     ASSERT(h->world->running == h && h->ending != END_NONE);
+    if (h->job)
+        fiber_exit();
     longjmp(*h->world->out, 1);
+}
+
+/* ---- env calls ------------------------------------------------------------------------------- */
+
+static void crash_point(struct host *h)
+{
+    if (h->ending == END_NONE && h->crash_at && --h->crash_at == 0)
+        h->ending = h->crash_kind == HOST_CRASH_POWER ? END_POWER : END_CRASH;
+    if (h->ending == END_CRASH || h->ending == END_POWER || h->ending == END_HALT)
+        host_leave(h);
+}
+
+void host_on_call(struct sim_env *e, const struct sim_call *c, bool on_disk)
+{
+    struct host *h = (struct host *)(void *)e;
+
+    /* else: code of one host with the env of another one, or a call of the harness. */
+    ASSERT(h->world->running == h);
+    ASSERT(!on_disk || h->job); /* env.h: file calls only in run() of a job */
+    host_call_note(h, c);
+    crash_point(h);
+}
+
+struct host *host_note(struct env *e, const char *kind, uint64_t a, uint64_t b)
+{
+    struct host *h = host_of(e);
+    struct sim_call c = {kind, NULL, a, b, 0};
+    host_on_call(&h->sim, &c, false);
+    return h;
+}
+
+struct host *host_note_loop(struct env *e, const char *kind, uint64_t a, uint64_t b)
+{
+    struct host *h = host_note(e, kind, a, b);
+    ASSERT(!h->job); /* only on the LOOP lane */
+    return h;
 }
 
 /* ---- turns ----------------------------------------------------------------------------------- */

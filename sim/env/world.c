@@ -25,6 +25,8 @@ struct world *world_create(const struct world_config *c)
     w->config = *c;
     world_stream_init(w, &w->schedule, "schedule", 0);
     world_stream_init(w, &w->net_prng, "net", 0);
+    world_stream_init(w, &w->peer_prng, "peer", 0);
+    list_init(&w->exchanges);
     w->hash = (struct world_hash){prng_mix(c->seed, 1), prng_mix(c->seed, 2)};
     w->net = net_create();
     return w;
@@ -43,6 +45,7 @@ void world_destroy(struct world *w)
     for (size_t i = 0; i < w->host_count; i++)
         host_free(w->hosts[i]);
     net_destroy(w->net);
+    world_exchanges_free(w);
     while (w->spare) {
         struct event *next = w->spare->ctx;
         free(w->spare);

@@ -3,18 +3,20 @@
  * The heap of events is ordered by (virtual ns, random tie, sequence). Time advances only when an
  * event is taken from it. Production code of a host runs only inside world_run, one host at a time,
  * with the memory pool of that incarnation. It returns, or it is left by longjmp when the
- * incarnation ends within it (crash at an armed env call, env_halt).
+ * incarnation ends within it (crash at an armed env call, env_halt). A job runs in a fiber, and may
+ * also wait for virtual time.
  *
  *   host:  DOWN ──host_start──► UP ⇄ PAUSED      UP/PAUSED ──crash, halt, exit──► DOWN
  *
- * The disk of a host (sim_disk.h) remains in all states. Streams: sim_net.h. Simulated clients
- * are hosts too. The trace hash contains every event and every env call with its arguments. It
- * is equal for equal seeds, with and without a trace file. */
+ * The disk of a host (sim_disk.h) remains in all states. Streams: sim_net.h. Other services:
+ * sim_peer.h. Simulated clients are hosts too. The trace hash contains every event and every env
+ * call with its arguments. It is equal for equal seeds, with and without a trace file. */
 #ifndef WORLD_H
 #define WORLD_H
 
 #include "env/sim_disk.h"
 #include "env/sim_net.h"
+#include "env/sim_peer.h"
 #include <rq/env.h>
 #include <rq/util/prng.h>
 #include <stdio.h>
@@ -110,6 +112,18 @@ struct host_config {
 };
 void host_config_default(struct host_config *c);
 
+/* What the operator gives the programs of a host. The files are read by env_file_load, and take
+ * precedence over the disk. All texts are borrowed as long as the world exists. */
+struct host_text {
+    const char *name, *value; /* name NULL: the end of a list */
+};
+struct host_process {
+    const struct host_text *variables, *files;                        /* NULL: none */
+    void (*on_stdout)(void *ctx, struct host *h, struct slice bytes); /* NULL: discarded */
+    void *ctx;
+};
+void host_process_set(struct host *h, const struct host_process *p);
+
 /* name: "n1", "c1", …: unique, copied. The host exists as long as the world. c may be NULL. */
 struct host *world_host_add(struct world *w, const char *name, const struct host_config *c);
 struct host *world_host(const struct world *w, const char *name); /* NULL: none */
@@ -193,9 +207,11 @@ void host_alloc_fail_at(struct host *h, uint64_t k);
     X(FLIP, "flip")                                                                                \
     X(WALL_JUMP, "wall_jump")                                                                      \
     X(ALLOC, "alloc")                                                                              \
+    X(PEER, "peer")                                                                                \
     X(ROT, "rot")                                                                                  \
-    X(READ_EIO, "read_eio") X(WRITE_EIO, "write_eio") X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc")    \
-        X(STALL, "stall") X(TORN, "torn") X(DROPPED, "dropped")
+    X(READ_EIO, "read_eio")                                                                        \
+    X(WRITE_EIO, "write_eio") X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc") X(STALL, "stall")          \
+        X(TORN, "torn") X(DROPPED, "dropped")
 enum world_fault {
 #define WORLD_FAULT_ENUM_(name, text) WORLD_FAULT_##name,
     WORLD_FAULT_TABLE(WORLD_FAULT_ENUM_)

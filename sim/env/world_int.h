@@ -4,6 +4,8 @@
  *      world.c                        create, run, destroy
  *      host.c                         incarnations: start, pause, end
  *      host_env.c                     env_* of a host; file calls are in env_files.c
+ *      host_fetch.c                   env_fetch, env_resolve: requests to peers
+ *      host_job.c                     lanes and jobs; a job runs in a fiber (fiber.c)
  *      net_stream.c  net_fault.c      env_stream_*; explicit faults
  *      net_conn.c                     connections, as two kernels handle them
  *      host_turn.c   net_link.c       entering and leaving code, turns; links between hosts
@@ -26,6 +28,8 @@ enum where {
     EV_THREAD, /* thread of a job: delayed while the process is paused */
     EV_LOOP,   /* event loop of the host: delayed while it is paused or busy, in order */
 };
+
+enum { WORLD_PEER_MAX = 8 };
 
 struct event {
     uint64_t due_ns, tie, seq;
@@ -65,8 +69,11 @@ struct host {
     bool wake_posted;
     struct env_turn *turns, *turns_now; /* scheduled; currently running */
     struct lane lanes[ENV_LANE_COUNT];
-    struct env_job *job;   /* the job whose run() is on the stack */
-    uint64_t job_ns;       /* virtual time it has used */
+    struct env_job *job; /* the job whose run() is on the stack */
+    uint64_t job_ns;     /* virtual time it has used since it started or last waited */
+    struct list jobs;    /* of running_job.in_host: started, and run() has not returned */
+    struct running_job *running_job; /* that of `job` */
+    struct host_process process;
     uint64_t disk_free_ns; /* the device processes one request at a time */
     uint64_t calls;        /* env calls in this incarnation */
     uint64_t crash_at;     /* countdown; 0: off */
@@ -88,7 +95,10 @@ struct world {
     struct event **heap;
     size_t heap_count, heap_cap;
     struct event *spare; /* free list, linked through ctx */
-    struct prng schedule, net_prng;
+    struct prng schedule, net_prng, peer_prng;
+    struct sim_peer_config peers[WORLD_PEER_MAX];
+    size_t peer_count;
+    struct list exchanges; /* with peers; of exchange.in_world */
     struct host *hosts[WORLD_HOST_MAX];
     size_t host_count;
     struct host *running; /* host whose code is on the stack */
@@ -151,6 +161,25 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx);
 _Noreturn void host_leave(struct host *h);
 void host_call_later(struct host *h, uint64_t after_ns, const char *kind,
                      void (*fn)(struct env *e, void *ctx), void *ctx);
+
+/* An env call of any lane, or of the LOOP: hashes it, and may be the armed crash point. */
+void host_on_call(struct sim_env *e, const struct sim_call *c, bool on_disk);
+struct host *host_note(struct env *e, const char *kind, uint64_t a, uint64_t b);
+struct host *host_note_loop(struct env *e, const char *kind, uint64_t a, uint64_t b);
+
+/* host_job.c */
+void host_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
+void host_job_computed(struct env *e, uint64_t steps);
+/* Call in run(): the job continues after the time that it has used, plus ns, and after a pause of
+ * its host. Meanwhile the rest of the world runs. It does not return if the incarnation ends. */
+void host_job_wait(struct host *h, uint64_t ns);
+bool host_job_sleep(struct host *h, uint64_t ns, const atomic_bool *cancel); /* env_job_sleep */
+void host_jobs_drop(struct host *h); /* at the end of an incarnation */
+
+/* host_fetch.c */
+int host_fetch(struct env *, struct env_fetch *, const atomic_bool *, struct err_text *);
+int host_resolve(struct env *, const struct env_resolve *, const atomic_bool *, struct err_text *);
+void world_exchanges_free(struct world *w);
 
 /* host.c */
 void host_free(struct host *h);
