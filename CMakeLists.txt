@@ -136,6 +136,10 @@ rq_module(shell DIR src/cmd/rqlite DEPS rq_shell_text rq_json rq_sql rq_util rq_
 rq_module(bench DIR src/cmd/rqbench DEPS rq_env_uv rq_tls rq_http rq_json rq_cli rq_host_file rq_util PkgConfig::CJSON m)
 rq_module(env_sim DIR sim/env DEPS rq_env rq_util)
 target_include_directories(rq_env_sim PUBLIC ${CMAKE_SOURCE_DIR}/sim) # "env/world.h"
+if(RQ_SANITIZE)
+  target_compile_definitions(rq_env_sim PRIVATE RQ_SANITIZED)
+endif()
+target_compile_options(rq_env_sim PRIVATE ${speed_options})
 rq_module(sim DIR sim SUBDIRS common oracle cluster history client fault scenario DEPS rq_env_sim rq_cluster PkgConfig::CJSON m)
 
 # <rq_commit.h>, for -version.

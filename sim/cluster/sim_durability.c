@@ -26,7 +26,7 @@ struct promise {
     /* Clone of the disk at that time; NULL: the state is already checked, or kind is
      * PROMISE_WRITE. */
     struct sim_disk *disk;
-    uint64_t disk_ops;
+    uint64_t version;
     uint64_t term, index, candidate, index_term;
 };
 
@@ -57,8 +57,8 @@ static struct promise *promise_note(struct sim *s, enum promise_kind kind, struc
     memset(made, 0, sizeof(*made));
     made->kind = kind;
     made->server = v;
-    made->disk_ops = sim_disk_ops(host_disk(v->host));
-    if (kind != PROMISE_WRITE && !sim_power_loss_known(s, v, made->disk_ops))
+    made->version = sim_disk_durable_changes(host_disk(v->host));
+    if (kind != PROMISE_WRITE && !sim_power_loss_known(s, v, made->version))
         made->disk = sim_power_loss_clone(s, v);
     return made;
 }
@@ -324,7 +324,7 @@ void sim_durability_check(struct sim *s)
             continue;
         }
         const struct sim_power_loss *x =
-            made->disk ? sim_power_loss_learn(s, made->server, made->disk, made->disk_ops)
+            made->disk ? sim_power_loss_learn(s, made->server, made->disk, made->version)
                        : sim_power_loss_last(s, made->server);
         made->disk = NULL;
         if (sim_excused(made->server))

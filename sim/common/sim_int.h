@@ -401,14 +401,14 @@ const struct sim_power_loss *sim_power_loss_take(struct sim *s, struct sim_serve
 /* Call it after the simulator has changed the disk. */
 void sim_power_loss_invalidate(struct sim *s, struct sim_server *v);
 /* For promises. _clone copies the current disk. _learn runs recovery on that copy later. _known
- * returns true if the state after disk_ops operations is already checked; _last returns that
+ * returns true if the state with this sim_disk_durable_changes is checked; _last returns that
  * result. */
 struct sim_disk *sim_power_loss_clone(struct sim *s, struct sim_server *v);
 const struct sim_power_loss *sim_power_loss_last(const struct sim *s, const struct sim_server *v);
-bool sim_power_loss_known(const struct sim *s, const struct sim_server *v, uint64_t disk_ops);
+bool sim_power_loss_known(const struct sim *s, const struct sim_server *v, uint64_t version);
 const struct sim_power_loss *sim_power_loss_learn(struct sim *s, struct sim_server *v,
                                                   struct sim_disk *clone,
-                                                  uint64_t disk_ops); /* clone: transferred */
+                                                  uint64_t version); /* clone: transferred */
 
 /* sim_raft.c */
 void sim_raft_watch_create(struct sim *s);

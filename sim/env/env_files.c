@@ -108,7 +108,7 @@ int env_files_read(struct env_file *file, void *dst, size_t len, uint64_t offset
 
     report_call(e, "read", NULL, offset, len);
     int rc = disk_read(e->disk, f->inode, dst, len, offset, got);
-    return report_result(e, rc, rc ? 0 : crc32c((uint32_t)*got, dst, *got));
+    return report_result(e, rc, rc || !e->hashes ? 0 : crc32c((uint32_t)*got, dst, *got));
 }
 
 int env_files_write(struct env_file *file, const void *src, size_t len, uint64_t offset)
@@ -116,7 +116,7 @@ int env_files_write(struct env_file *file, const void *src, size_t len, uint64_t
     struct sim_env *e = env_of(file->env);
     struct sim_file *f = file_of(file);
     struct sim_call c = {"write", disk_path_of(e->disk, f->inode), offset, len,
-                         crc32c(0, src, len)};
+                         e->hashes ? crc32c(0, src, len) : 0};
 
     ASSERT(!f->readonly);
     e->call(e, &c, true);

@@ -18,6 +18,7 @@ struct sim_env {
     struct env base;
     struct sim_disk *disk;
     struct list files; /* of sim_file.in_env */
+    bool hashes;       /* call and result use the checksums of the content; else they are 0 */
     /* Called before the effect of a call. It may leave by longjmp. on_disk: a file call, for which
      * the lane is checked. */
     void (*call)(struct sim_env *e, const struct sim_call *c, bool on_disk);

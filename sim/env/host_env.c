@@ -233,6 +233,7 @@ void host_env_init(struct host *h)
     h->sim.base.ops = &host_env_ops;
     h->sim.call = host_on_call;
     h->sim.result = on_result;
+    h->sim.hashes = true;
     h->disk_free_ns = 0;
     env_files_init(&h->sim, h->disk);
 }

@@ -25,6 +25,7 @@ struct sim_disk *sim_disk_create(const struct sim_disk_config *c)
     d->config = *c;
     prng_init(&d->prng, prng_mix(c->seed, prng_hash(0, "disk", 4)));
     list_init(&d->pending);
+    list_init(&d->pending_names);
     d->inode_next = 1;
     return d;
 }
@@ -34,6 +35,7 @@ struct sim_disk *sim_disk_create(const struct sim_disk_config *c)
 void sim_disk_wipe(struct sim_disk *d)
 {
     ASSERT(d->handles == 0);
+    d->durable_changes++;
     while (!list_empty(&d->pending))
         pending_free(d, LIST_ENTRY(d->pending.next, struct sim_item, in_disk));
     for (size_t i = 0; i < d->entry_count; i++) {
@@ -61,6 +63,7 @@ struct inode_map {
     const struct sim_inode **from;
     struct sim_inode **to;
     size_t count;
+    bool with_cache;
 };
 
 static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
@@ -75,7 +78,8 @@ static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
     copy->id = n->id;
     copy->late_error = n->late_error;
     copy->changed = n->changed;
-    snapshot_share(&copy->cache, &n->cache);
+    if (map->with_cache)
+        snapshot_share(&copy->cache, &n->cache);
     snapshot_share(&copy->durable_copy, &n->durable_copy);
     map->from[map->count] = n;
     map->to[map->count++] = copy;
@@ -88,7 +92,8 @@ static struct sim_disk *clone_disk(const struct sim_disk *from, uint64_t seed, b
     config.seed = seed;
     struct sim_disk *d = sim_disk_create(&config);
     size_t max = 2 * from->entry_count + (with_pending ? from->pending_count : 0) + 1;
-    struct inode_map map = {calloc(max, sizeof(void *)), calloc(max, sizeof(void *)), 0};
+    struct inode_map map = {calloc(max, sizeof(void *)), calloc(max, sizeof(void *)), 0,
+                            with_pending};
 
     ASSERT(map.from && map.to);
     for (size_t i = 0; i < from->dir_count; i++)
@@ -96,7 +101,8 @@ static struct sim_disk *clone_disk(const struct sim_disk *from, uint64_t seed, b
     for (size_t i = 0; i < from->entry_count; i++) {
         const struct sim_entry *en = &from->entries[i];
         struct sim_entry *copy = disk_entry_make(d, en->path);
-        disk_entry_set(&copy->cache, clone_inode(d, &map, en->cache));
+        if (with_pending)
+            disk_entry_set(&copy->cache, clone_inode(d, &map, en->cache));
         disk_entry_set(&copy->durable_copy, clone_inode(d, &map, en->durable_copy));
     }
     for (const struct list *l = from->pending.next; with_pending && l != &from->pending;
@@ -117,7 +123,10 @@ struct sim_disk *sim_disk_clone(const struct sim_disk *from, uint64_t seed)
 
 struct sim_disk *sim_disk_clone_synced(const struct sim_disk *from, uint64_t seed)
 {
-    return clone_disk(from, seed, false);
+    struct sim_disk *d = clone_disk(from, seed, false);
+
+    sim_disk_power_cut_choose(d, NULL);
+    return d;
 }
 
 struct sim_disk_config *sim_disk_config(struct sim_disk *d)
@@ -128,6 +137,11 @@ struct sim_disk_config *sim_disk_config(struct sim_disk *d)
 uint64_t sim_disk_ops(const struct sim_disk *d)
 {
     return d->ops;
+}
+
+uint64_t sim_disk_durable_changes(const struct sim_disk *d)
+{
+    return d->durable_changes;
 }
 
 void sim_disk_stat(const struct sim_disk *d, struct sim_disk_stat *out)
@@ -258,6 +272,7 @@ void sim_disk_file_put(struct sim_disk *d, const char *path, const void *bytes, 
 
     snapshot_write(&n->durable_copy, bytes, len, 0);
     n->durable_copy.size = len;
+    d->durable_changes++;
     snapshot_share(&n->cache, &n->durable_copy);
     struct sim_entry *en = disk_entry_make(d, p);
     disk_entry_set(&en->cache, n);
@@ -270,6 +285,7 @@ void sim_disk_file_erase(struct sim_disk *d, const char *path)
     disk_path(path, p);
     struct sim_entry *en = disk_entry(d, p);
     if (en) {
+        d->durable_changes++;
         disk_entry_set(&en->cache, NULL);
         disk_entry_set(&en->durable_copy, NULL);
         disk_entries_trim(d);

@@ -81,7 +81,7 @@ void sim_disk_destroy(struct sim_disk *d); /* may be NULL; no file may be open *
  * writes them. Handles, locks, callbacks and armed counters are not copied; the random stream
  * starts from seed. The cost is proportional to the number of pages and pending items. */
 struct sim_disk *sim_disk_clone(const struct sim_disk *d, uint64_t seed);
-/* The same without the pending items: a power failure of the clone loses all of them. */
+/* The same after a power failure that has lost all pending items. */
 struct sim_disk *sim_disk_clone_synced(const struct sim_disk *d, uint64_t seed);
 /* May be changed at any time: quota, profile, faults, costs. */
 struct sim_disk_config *sim_disk_config(struct sim_disk *d);
@@ -121,6 +121,8 @@ void sim_disk_make_durable(struct sim_disk *d);
  * dir_create, dir_sync. Each is a crash point. After a crash at k, operations 1 .. k-1 have taken
  * effect. */
 uint64_t sim_disk_ops(const struct sim_disk *d);
+/* A counter that increases whenever the content of durable files, or their names, may change. */
+uint64_t sim_disk_durable_changes(const struct sim_disk *d);
 
 /* ---- content (for oracles and tests) --------------------------------------------------------- */
 

@@ -61,7 +61,7 @@ struct sim_inode {
 
 struct sim_item {
     struct list in_disk;  /* in the order of the operations, for the whole disk */
-    struct list in_inode; /* only SECTOR and SIZE; else not linked */
+    struct list in_inode; /* SECTOR and SIZE: in the inode; else in sim_disk.pending_names */
     enum sim_disk_pending_kind kind;
     struct sim_inode *inode; /* holds a reference */
     uint64_t value;
@@ -89,8 +89,10 @@ struct sim_disk {
     size_t entry_count, entry_cap;
     char **dirs;
     size_t dir_count, dir_cap;
-    struct list pending; /* of sim_item.in_disk */
+    struct list pending;       /* of sim_item.in_disk */
+    struct list pending_names; /* of sim_item.in_inode */
     size_t pending_count, name_count;
+    uint64_t durable_changes;
     uint64_t inode_next;
     uint32_t handles;
     uint64_t ops;
@@ -99,7 +101,7 @@ struct sim_disk {
     void *before_op_ctx;
     uint64_t once[SIM_ONCE_COUNT]; /* countdown, 0: off */
     uint64_t flip_write;
-    uint32_t write_crc; /* of the bytes that the last write stored */
+    uint32_t write_crc; /* of the bytes that the last flipped write stored */
     struct sim_disk_stat stat;
     void (*on_event)(void *ctx, enum sim_disk_event ev, const char *path, uint64_t offset);
     void *on_event_ctx;

@@ -388,7 +388,6 @@ static void put_bytes(struct sim_disk *d, struct sim_inode *n, const void *src, 
 {
     if (len == 0)
         return;
-    d->write_crc = crc32c(0, src, len);
     snapshot_write(&n->cache, src, len, offset);
     n->changed = d->ops;
     bool grown = offset + len > n->cache.size;
@@ -406,6 +405,7 @@ static void write_flipped(struct sim_disk *d, struct sim_inode *n, const void *s
     ASSERT(copy);
     memcpy(copy, src, len);
     copy[len / 2] ^= 1;
+    d->write_crc = crc32c(0, copy, len);
     put_bytes(d, n, copy, len, offset);
     free(copy);
 }

@@ -107,6 +107,7 @@ void sim_disk_power_cut_choose(struct sim_disk *d, const enum sim_disk_outcome *
     size_t at = 0;
 
     ASSERT(d->handles == 0);
+    d->durable_changes++;
     while (!list_empty(&d->pending)) {
         struct sim_item *it = LIST_ENTRY(d->pending.next, struct sim_item, in_disk);
         resolve(d, it, outcome[at++]);

@@ -12,6 +12,7 @@ static void flip(struct sim_disk *d, struct sim_inode *n, uint64_t offset, unsig
 
     byte = (uint8_t)(byte ^ (1U << bit));
     snapshot_write(&n->durable_copy, &byte, 1, offset);
+    d->durable_changes++;
     if (clean)
         snapshot_page_share(&n->cache, &n->durable_copy, page);
     disk_event(d, SIM_DISK_ROT, disk_path_of(d, n), offset);

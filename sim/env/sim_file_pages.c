@@ -1,5 +1,6 @@
 /* sim_file_pages.c — file content in 4 KiB pages with reference counts. Cloning a disk copies only
  * pointers; a write copies one page. Only the disk calls it. */
+#include "env/sim_blocks.h"
 #include "env/sim_disk_int.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -10,7 +11,7 @@ static const uint8_t zeros[SIM_PAGE_BYTES];
 static void page_unref(struct sim_page *p)
 {
     if (p && --p->refs == 0)
-        free(p);
+        sim_block_free(p, sizeof(*p));
 }
 
 static void snapshot_grow(struct sim_snapshot *m, size_t pages)
@@ -83,7 +84,7 @@ static uint8_t *page_own(struct sim_snapshot *m, size_t page)
     struct sim_page *p = m->pages[page];
     if (p && p->refs == 1)
         return p->bytes;
-    struct sim_page *copy = malloc(sizeof(*copy));
+    struct sim_page *copy = sim_block_alloc(sizeof(*copy));
     ASSERT(copy);
     copy->refs = 1;
     memcpy(copy->bytes, snapshot_page(m, page), SIM_PAGE_BYTES);

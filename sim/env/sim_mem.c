@@ -4,6 +4,7 @@
  * Called by mem.c through its allocator table, by the world and by scratch environments. The
  * current pool is a global variable, because the functions of mem.h have no context argument. */
 #include "env/sim_mem.h"
+#include "env/sim_blocks.h"
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <stdlib.h>
@@ -84,7 +85,7 @@ static void count_alloc(struct sim_pool *p)
 
 static void *pool_alloc(size_t len)
 {
-    struct block *b = malloc(sizeof(*b) + len);
+    struct block *b = sim_block_alloc(sizeof(*b) + len);
     if (!b)
         return NULL;
     b->len = len;
@@ -105,7 +106,7 @@ static void *pool_realloc(void *bytes, size_t len)
     struct block *b = block_of(bytes);
     struct sim_pool *p = b->pool;
     block_unlink(b);
-    struct block *moved = realloc(b, sizeof(*b) + len);
+    struct block *moved = sim_block_resize(b, sizeof(*b) + b->len, sizeof(*b) + len);
     if (!moved) {
         block_link(p, b);
         return NULL;
@@ -122,7 +123,7 @@ static void pool_free(void *bytes)
     struct block *b = block_of(bytes);
     block_unlink(b);
     b->magic = 0;
-    free(b);
+    sim_block_free(b, sizeof(*b) + b->len);
 }
 
 static const struct mem_allocator pool_allocator = {pool_alloc, pool_realloc, pool_free};
@@ -150,7 +151,7 @@ void sim_pool_drop(struct sim_pool *p)
     for (struct block *b = p->blocks, *next; b; b = next) {
         next = b->next;
         b->magic = 0;
-        free(b);
+        sim_block_free(b, sizeof(*b) + b->len);
     }
     free(p);
 }

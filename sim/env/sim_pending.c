@@ -2,6 +2,7 @@
  * or name change, in the order of the operations; and how each item reaches the disk.
  *
  * Called by the operations (sim_disk_ops.c) and the power failure (sim_disk_power_cut.c). */
+#include "env/sim_blocks.h"
 #include "env/sim_disk_int.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -10,22 +11,25 @@
 /* More pending names than this: the oldest ones move to the disk automatically. */
 enum { NAMES_MAX = 4096 };
 
+static size_t item_bytes(enum sim_disk_pending_kind kind)
+{
+    return sizeof(struct sim_item) + (kind == SIM_PENDING_SECTOR ? SIM_SECTOR_BYTES : 0);
+}
+
 static struct sim_item *item_new(struct sim_disk *d, enum sim_disk_pending_kind kind,
                                  struct sim_inode *n)
 {
-    struct sim_item *it =
-        calloc(1, sizeof(*it) + (kind == SIM_PENDING_SECTOR ? SIM_SECTOR_BYTES : 0));
+    struct sim_item *it = sim_block_alloc(item_bytes(kind));
     ASSERT(it);
-    it->kind = kind;
-    it->inode = n;
+    *it = (struct sim_item){.kind = kind, .inode = n};
     n->refs++;
-    list_init(&it->in_inode);
     list_push_back(&d->pending, &it->in_disk);
     d->pending_count++;
     if (kind == SIM_PENDING_SECTOR || kind == SIM_PENDING_SIZE) {
         list_push_back(&n->pending, &it->in_inode);
         n->pending_count++;
     } else {
+        list_push_back(&d->pending_names, &it->in_inode);
         d->name_count++;
     }
     return it;
@@ -36,16 +40,16 @@ void pending_free(struct sim_disk *d, struct sim_item *it)
     struct sim_inode *n = it->inode;
 
     list_remove(&it->in_disk);
+    list_remove(&it->in_inode);
     d->pending_count--;
     if (it->kind == SIM_PENDING_SECTOR || it->kind == SIM_PENDING_SIZE) {
-        list_remove(&it->in_inode);
         n->pending_count--;
     } else {
         d->name_count--;
+        free(it->path);
+        free(it->from);
     }
-    free(it->path);
-    free(it->from);
-    free(it);
+    sim_block_free(it, item_bytes(it->kind));
     disk_inode_unref(n);
 }
 
@@ -65,6 +69,7 @@ void pending_apply(struct sim_disk *d, struct sim_item *it)
 {
     struct sim_inode *n = it->inode;
 
+    d->durable_changes++;
     switch (it->kind) {
     case SIM_PENDING_SECTOR:
         snapshot_write(&n->durable_copy, it->bytes, SIM_SECTOR_BYTES, it->value);
@@ -122,12 +127,8 @@ void pending_size(struct sim_disk *d, struct sim_inode *n)
 
 static void names_writeback(struct sim_disk *d)
 {
-    for (struct list *l = d->pending.next, *next; d->name_count > NAMES_MAX && l != &d->pending;
-         l = next) {
-        struct sim_item *it = LIST_ENTRY(l, struct sim_item, in_disk);
-        next = l->next;
-        if (it->kind == SIM_PENDING_SECTOR || it->kind == SIM_PENDING_SIZE)
-            continue;
+    while (d->name_count > NAMES_MAX) {
+        struct sim_item *it = LIST_ENTRY(d->pending_names.next, struct sim_item, in_inode);
         pending_apply(d, it);
         pending_free(d, it);
     }
@@ -147,6 +148,7 @@ void pending_name(struct sim_disk *d, enum sim_disk_pending_kind kind, struct si
  * instead of copied. */
 void pending_sync(struct sim_disk *d, struct sim_inode *n)
 {
+    d->durable_changes++;
     while (!list_empty(&n->pending)) {
         struct sim_item *it = LIST_ENTRY(n->pending.next, struct sim_item, in_inode);
         if (it->kind == SIM_PENDING_SECTOR)
@@ -162,11 +164,10 @@ void pending_sync(struct sim_disk *d, struct sim_inode *n)
 
 void pending_sync_names(struct sim_disk *d, const char *dir)
 {
-    for (struct list *l = d->pending.next, *next; l != &d->pending; l = next) {
-        struct sim_item *it = LIST_ENTRY(l, struct sim_item, in_disk);
+    for (struct list *l = d->pending_names.next, *next; l != &d->pending_names; l = next) {
+        struct sim_item *it = LIST_ENTRY(l, struct sim_item, in_inode);
         next = l->next;
-        bool named = it->kind != SIM_PENDING_SECTOR && it->kind != SIM_PENDING_SIZE;
-        if (!named || !(disk_path_in(it->path, dir) || (it->from && disk_path_in(it->from, dir))))
+        if (!disk_path_in(it->path, dir) && !(it->from && disk_path_in(it->from, dir)))
             continue;
         pending_apply(d, it);
         pending_free(d, it);

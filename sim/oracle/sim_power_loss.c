@@ -9,7 +9,7 @@
 
 struct power_loss_cache { /* result of recovery; valid until the disk changes */
     bool valid;
-    uint64_t disk_ops;
+    uint64_t version;
     struct sim_power_loss power_loss;
 };
 
@@ -91,19 +91,18 @@ struct sim_disk *sim_power_loss_clone(struct sim *s, struct sim_server *v)
 
     memset(&sim_disk_config(clone)->faults, 0, sizeof(struct sim_disk_faults));
     sim_disk_config(clone)->quota_bytes = 0;
-    sim_disk_power_cut_choose(clone, NULL);
     return clone;
 }
 
-bool sim_power_loss_known(const struct sim *s, const struct sim_server *v, uint64_t disk_ops)
+bool sim_power_loss_known(const struct sim *s, const struct sim_server *v, uint64_t version)
 {
     const struct power_loss_cache *c = &s->power_loss_caches[v->at];
-    return c->valid && c->disk_ops == disk_ops;
+    return c->valid && c->version == version;
 }
 
 /* Run recovery on the clone and cache the result. Destroys the clone. */
 const struct sim_power_loss *sim_power_loss_learn(struct sim *s, struct sim_server *v,
-                                                  struct sim_disk *clone, uint64_t disk_ops)
+                                                  struct sim_disk *clone, uint64_t version)
 {
     struct power_loss_cache *c = &s->power_loss_caches[v->at];
 
@@ -111,17 +110,17 @@ const struct sim_power_loss *sim_power_loss_learn(struct sim *s, struct sim_serv
     power_loss_recover(clone, s->plan.seed, v->plan->on_disk, &c->power_loss);
     sim_disk_destroy(clone);
     c->valid = true;
-    c->disk_ops = disk_ops;
+    c->version = version;
     return &c->power_loss;
 }
 
 const struct sim_power_loss *sim_power_loss_take(struct sim *s, struct sim_server *v)
 {
-    uint64_t ops = sim_disk_ops(host_disk(v->host));
+    uint64_t version = sim_disk_durable_changes(host_disk(v->host));
 
-    if (sim_power_loss_known(s, v, ops))
+    if (sim_power_loss_known(s, v, version))
         return &s->power_loss_caches[v->at].power_loss;
-    return sim_power_loss_learn(s, v, sim_power_loss_clone(s, v), ops);
+    return sim_power_loss_learn(s, v, sim_power_loss_clone(s, v), version);
 }
 
 void sim_power_loss_invalidate(struct sim *s, struct sim_server *v)

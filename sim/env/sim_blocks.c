@@ -1,0 +1,54 @@
+/* sim_blocks.c — one free list for each multiple of 32 bytes. Each block comes from malloc, so
+ * realloc accepts it. Small blocks are never returned to libc. */
+#include "env/sim_blocks.h"
+#include <stdlib.h>
+#include <string.h>
+
+#ifdef RQ_SANITIZED
+enum { STEP = 1, LISTS = 1 }; /* no block is small */
+#else
+enum { STEP = 32, LISTS = 160 }; /* includes a page with its headers */
+#endif
+
+/* Linked through the first bytes of the blocks. Some unit tests allocate on several threads. */
+static _Thread_local void *free_lists[LISTS];
+
+static size_t steps_of(size_t len)
+{
+    return (len + STEP - 1) / STEP;
+}
+
+void *sim_block_alloc(size_t len)
+{
+    size_t steps = steps_of(len);
+    void *block = steps < LISTS ? free_lists[steps] : NULL;
+
+    if (!block)
+        return malloc(steps * STEP);
+    free_lists[steps] = *(void **)block;
+    return block;
+}
+
+void sim_block_free(void *block, size_t len)
+{
+    size_t steps = steps_of(len);
+
+    if (steps >= LISTS) {
+        free(block);
+        return;
+    }
+    *(void **)block = free_lists[steps];
+    free_lists[steps] = block;
+}
+
+void *sim_block_resize(void *block, size_t len, size_t new_len)
+{
+    if (steps_of(new_len) >= LISTS)
+        return realloc(block, steps_of(new_len) * STEP);
+    void *moved = sim_block_alloc(new_len);
+    if (moved) {
+        memcpy(moved, block, len < new_len ? len : new_len);
+        sim_block_free(block, len);
+    }
+    return moved;
+}
