@@ -1,6 +1,7 @@
 /* sim_blocks.c — one free list for each multiple of 32 bytes. Each block comes from malloc, so
  * realloc accepts it. Small blocks are never returned to libc. */
 #include "env/sim_blocks.h"
+#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,8 +11,15 @@ enum { STEP = 1, LISTS = 1 }; /* no block is small */
 enum { STEP = 32, LISTS = 160 }; /* includes a page with its headers */
 #endif
 
-/* Linked through the first bytes of the blocks. Some unit tests allocate on several threads. */
-static _Thread_local void *free_lists[LISTS];
+/* Linked through the first bytes of the blocks. Only the main thread uses them;
+ * some unit tests have more threads. Thread-local lists would be copied for each fiber. */
+static void *free_lists[LISTS];
+static _Thread_local bool is_main_thread;
+
+__attribute__((constructor)) static void main_thread_mark(void)
+{
+    is_main_thread = true;
+}
 
 static size_t steps_of(size_t len)
 {
@@ -21,7 +29,7 @@ static size_t steps_of(size_t len)
 void *sim_block_alloc(size_t len)
 {
     size_t steps = steps_of(len);
-    void *block = steps < LISTS ? free_lists[steps] : NULL;
+    void *block = steps < LISTS && is_main_thread ? free_lists[steps] : NULL;
 
     if (!block)
         return malloc(steps * STEP);
@@ -33,7 +41,7 @@ void sim_block_free(void *block, size_t len)
 {
     size_t steps = steps_of(len);
 
-    if (steps >= LISTS) {
+    if (steps >= LISTS || !is_main_thread) {
         free(block);
         return;
     }
