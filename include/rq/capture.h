@@ -6,23 +6,25 @@
 #include <rq/cdc.h>
 
 struct capture {
+    struct env *env;
     struct cdc_config config; /* its ctx is this struct */
     struct cJSON *json;       /* owns the strings of a file */
     const char *endpoint;
     const char *ca_file, *cert_file, *key_file, *server_name; /* NULL: none */
     bool insecure;
     uint64_t timeout_ns;
-    void *filter;              /* a pcre2_code; NULL: all tables */
-    struct capture_http *http; /* NULL: the endpoint is no URL */
+    void *filter;          /* a pcre2_code; NULL: all tables */
+    void *filter_memory;   /* a pcre2_general_context; NULL: no filter */
+    struct buf masked_url; /* the endpoint without its password, NUL-terminated; may be empty */
 };
 
 /* value: borrowed until capture_destroy; "": *out is NULL. Reads files, so call it only at the
  * start. Returns 0, or ERR_* and why. */
-int capture_create(const char *value, struct capture **out, struct err_text *why) MUST_USE;
+int capture_create(struct env *e, const char *value, struct capture **out,
+                   struct err_text *why) MUST_USE;
 void capture_destroy(struct capture *c); /* may be NULL */
 
-/* Sets config.post and config.sink_name. Call close after a failure too. */
+/* Sets config.post and config.sink_name. */
 int capture_endpoint_open(struct capture *c, struct err_text *why) MUST_USE;
-void capture_endpoint_close(struct capture *c);
 
 #endif

@@ -1,9 +1,8 @@
 /* disco.h — discovers other nodes: with names in DNS, or one record in Consul or etcd (daemon.md
  * §4).
  *
- * Network requests run in a job of lane READ, with libcurl or c-ares, and are canceled soon after
- * disco_stop (docs/decisions/0005-discovery-in-jobs.md). The lane should have one thread more than
- * reads need. LOOP only. */
+ * Network requests run in a job of lane READ, and are canceled soon after disco_stop
+ * (docs/decisions/0029). The lane should have one thread more than reads need. LOOP only. */
 #ifndef RQ_DISCO_H
 #define RQ_DISCO_H
 

@@ -152,7 +152,9 @@ int env_file_link(struct env *e, const char *from, const char *to) MUST_USE;
  * ERR_IO. */
 struct env_file_facts {
     uint64_t size, inode;
-    int64_t changed_ns; /* wall clock time of the last change of the content */
+    int64_t changed_ns;       /* wall clock time of the last change of the content */
+    uint64_t allocated_bytes; /* on the disk; less than size if the file has holes */
+    enum { ENV_KIND_REGULAR, ENV_KIND_DIRECTORY, ENV_KIND_OTHER } kind;
 };
 int env_file_stat(struct env *e, const char *path, struct env_file_facts *out) MUST_USE;
 /* Remove (on) or restore write permission for future opens, except by root. Returns 0,
@@ -168,6 +170,11 @@ int env_dir_sync(struct env *e, const char *path) MUST_USE;
  * borrowed. */
 int env_dir_list(struct env *e, const char *path, void (*entry)(void *ctx, const char *name),
                  void *ctx) MUST_USE;
+/* The same for all names except "." and "..", with their attributes. Unlike env_file_stat, it does
+ * not follow symbolic links. The scan ends when entry() returns false. entry() may scan another
+ * directory. */
+typedef bool env_dir_scan_fn(void *ctx, const char *name, const struct env_file_facts *facts);
+int env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, void *ctx) MUST_USE;
 /* Lock path (created if missing) against other processes until it is released. ERR_BUSY: another
  * process has the lock. */
 struct env_lock;
@@ -241,9 +248,13 @@ void env_listener_close(struct env_listener *l); /* frees l; accepted() is not c
 /* The value of an environment variable; NULL: it is not set. Borrowed as long as e exists. LOOP and
  * run(). */
 const char *env_variable(struct env *e, const char *name);
+const char *env_variable_text(struct env *e, const char *name); /* the same; "": it is not set */
+/* Append text to out, with $NAME and ${NAME} replaced by the values of environment variables
+ * (docs/spec/operations.md §1.1). Returns 0 or out->failed. LOOP and run(). */
+int env_expand(struct env *e, struct slice text, struct buf *out) MUST_USE;
 /* Append a small file of the operator, such as a configuration or a certificate, to out; the
- * maximum size of out is the limit. The file may be a pipe. Returns 0; ERR_NOT_FOUND, ERR_IO,
- * ERR_TOO_BIG, ERR_NOMEM with a text such as "open PATH: no such file or directory", and out may
+ * maximum size of out is the limit. The file may be a pipe. Returns 0; ERR_TOO_BIG, or an
+ * error of env_file_open, with a text such as "open PATH: no such file or directory"; then out may
  * contain a part of the file. It blocks: run(), or the LOOP while the program starts. */
 int env_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why) MUST_USE;
 /* Write all bytes to the standard output. Returns 0; ERR_CANCELED soon after *cancel is set, or

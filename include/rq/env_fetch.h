@@ -3,7 +3,8 @@
  *
  * With env_uv, libcurl and c-ares do the work; the simulator has simulated peers. Both functions
  * block, so call them only in run() of a job of lane READ. They return soon after *cancel is set.
- * They never repeat a request. All arguments are borrowed for the call. */
+ * They repeat a request only if a kept connection was closed without a response. All arguments are
+ * borrowed for the call. */
 #ifndef RQ_ENV_FETCH_H
 #define RQ_ENV_FETCH_H
 
@@ -18,6 +19,7 @@ struct env_fetch_header {
 /* For https. A text that is NULL or empty is not set. */
 struct env_fetch_tls {
     const char *ca_file, *ca_dir; /* neither, and no ca_pem: the authorities of the system */
+    bool system_ca_dir;           /* without ca_dir, the directory of the system is trusted too */
     const char *cert_file, *key_file;
     struct slice ca_pem, cert_pem, key_pem; /* instead of the files */
     const char *server_name;                /* verified instead of the host of the URL */
@@ -42,8 +44,9 @@ struct env_fetch {
     /* Limits for the whole request, for the connection, and for a time without any byte in either
      * direction. 0: none; at least one of timeout_ms and stall_ms is set. */
     uint64_t timeout_ms, connect_ms, stall_ms;
+    bool http1;             /* never HTTP/2, which https uses otherwise if the server offers it */
     bool http2;             /* as gRPC needs it: without TLS too, and never through a proxy */
-    bool follows_redirects; /* with the same method and body */
+    bool follows_redirects; /* with the same method and body; never from https to http */
     bool keeps_connection;  /* for the next request to this server */
 
     /* Called for each header and trailer of the response; name is in lower case. May be NULL. */
@@ -63,9 +66,10 @@ struct env_fetch {
  *            ERR_INVALID      the URL is not valid; nothing was sent
  *            ERR_REFUSED      no connection; nothing was sent
  *            ERR_IDENTITY     the certificate of the server is not trusted; nothing was sent
- *            ERR_TIMEOUT, ERR_UNREACHABLE, ERR_CANCELED, ERR_NOMEM, the error of `answer`, or of
- * one of the files: the server may have executed the request, or may still do so After an error,
- * why contains the cause, without the URL. */
+ *            ERR_TIMEOUT, ERR_UNREACHABLE, ERR_CANCELED, ERR_NOMEM, or the error of `answer` or of
+ *                             a file: the server may have executed the request, or may still do so
+ * With follows_redirects or keeps_connection, "nothing was sent" describes the last connection
+ * only. After an error, why contains the cause, without the URL. */
 int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
               struct err_text *why) MUST_USE;
 

@@ -64,6 +64,7 @@ struct env_ops {
     int (*dir_create)(struct env *, const char *);
     int (*dir_sync)(struct env *, const char *);
     int (*dir_list)(struct env *, const char *, void (*)(void *, const char *), void *);
+    int (*dir_scan)(struct env *, const char *, env_dir_scan_fn *, void *);
     int (*lock_take)(struct env *, const char *, struct env_lock **);
     void (*lock_release)(struct env_lock *);
     int (*disk_free)(struct env *, const char *, uint64_t *);

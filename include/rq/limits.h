@@ -174,6 +174,8 @@ enum {
      * sixteenth of its size. */
     LIMIT_DISK_RESERVE_BYTES = 128 * 1024 * 1024,
 
+    LIMIT_PEM_BYTES = 1024 * 1024, /* of a file with certificates, a key or a token */
+
     /* Connections between nodes. */
     LIMIT_PEER_FRAME_BYTES = LIMIT_ENTRY_BYTES + 64 * 1024,
     LIMIT_PEER_OUTPUT_BYTES =

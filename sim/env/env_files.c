@@ -233,6 +233,14 @@ int env_files_dir_list(struct env *env, const char *path, void (*entry)(void *, 
     return report_result(e, disk_list(e->disk, path, entry, ctx), 0);
 }
 
+int env_files_dir_scan(struct env *env, const char *path, env_dir_scan_fn *entry, void *ctx)
+{
+    struct sim_env *e = env_of(env);
+
+    report_call(e, "scan", path, 0, 0);
+    return report_result(e, disk_scan(e->disk, path, entry, ctx), 0);
+}
+
 int env_files_lock(struct env *env, const char *path, struct env_lock **out)
 {
     struct sim_env *e = env_of(env);

@@ -49,14 +49,15 @@ int env_files_dir_sync(struct env *e, const char *path);
 int env_files_dir_list(struct env *e, const char *path, void (*entry)(void *, const char *),
                        void *ctx);
 int env_files_load(struct env *e, const char *path, struct buf *out, struct err_text *why);
+int env_files_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, void *ctx);
 int env_files_lock(struct env *e, const char *path, struct env_lock **out);
 void env_files_unlock(struct env_lock *l);
 int env_files_disk_free(struct env *e, const char *path, uint64_t *out);
 int env_files_disk_size(struct env *e, const char *path, uint64_t *out);
 
 #define ENV_FILES_OPS                                                                              \
-    .file_open = env_files_open, .file_close = env_files_close, .file_read = env_files_read,       \
-    .file_write = env_files_write, .file_sync = env_files_sync,                                    \
+    .dir_scan = env_files_dir_scan, .file_open = env_files_open, .file_close = env_files_close,    \
+    .file_read = env_files_read, .file_write = env_files_write, .file_sync = env_files_sync,       \
     .file_truncate = env_files_truncate, .file_size = env_files_size,                              \
     .file_punch = env_files_punch, .file_rename = env_files_rename, .file_link = env_files_link,   \
     .file_stat = env_files_stat, .file_protect = env_files_protect,                                \

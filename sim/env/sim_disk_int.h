@@ -155,6 +155,7 @@ int disk_mkdir(struct sim_disk *d, const char *path) MUST_USE;
 int disk_sync_dir(struct sim_disk *d, const char *path) MUST_USE;
 int disk_list(struct sim_disk *d, const char *path, void (*entry)(void *, const char *),
               void *ctx) MUST_USE;
+int disk_scan(struct sim_disk *d, const char *path, env_dir_scan_fn *entry, void *ctx) MUST_USE;
 int disk_lock(struct sim_disk *d, const char *path, struct sim_inode **out) MUST_USE;
 void disk_unlock(struct sim_disk *d, struct sim_inode *n);
 void disk_listings_drop(struct sim_disk *d);

@@ -6,6 +6,7 @@
 #include <rq/env.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -225,11 +226,14 @@ int disk_stat(struct sim_disk *d, const char *path, struct env_file_facts *out)
     disk_path(path, p);
     struct sim_entry *en = disk_entry(d, p);
 
-    if (!en || !en->cache)
-        return ERR_NOT_FOUND;
+    if (!en || !en->cache) {
+        *out = (struct env_file_facts){.kind = ENV_KIND_DIRECTORY};
+        return disk_dir_exists(d, p) ? 0 : ERR_NOT_FOUND;
+    }
     *out = (struct env_file_facts){.size = en->cache->cache.size,
                                    .inode = en->cache->id,
-                                   .changed_ns = (int64_t)en->cache->changed * 1000};
+                                   .changed_ns = (int64_t)en->cache->changed * 1000,
+                                   .allocated_bytes = en->cache->cache.size - en->cache->punched};
     return 0;
 }
 
@@ -276,14 +280,18 @@ int disk_mkdir(struct sim_disk *d, const char *path)
     return 0;
 }
 
-static struct sim_listing *listing_make(struct sim_disk *d, const char *dir)
+static struct sim_listing *listing_make(struct sim_disk *d, const char *dir, bool with_dirs)
 {
-    struct sim_listing *l = calloc(1, sizeof(*l) + (d->entry_count + 1) * sizeof(char *));
+    struct sim_listing *l =
+        calloc(1, sizeof(*l) + (d->entry_count + d->dir_count + 1) * sizeof(char *));
 
     ASSERT(l);
     for (size_t i = 0; i < d->entry_count; i++)
         if (d->entries[i].cache && disk_path_in(d->entries[i].path, dir))
             l->names[l->count++] = strdup(d->entries[i].path + (*dir ? strlen(dir) + 1 : 0));
+    for (size_t i = 0; with_dirs && i < d->dir_count; i++)
+        if (disk_path_in(d->dirs[i], dir))
+            l->names[l->count++] = strdup(d->dirs[i] + (*dir ? strlen(dir) + 1 : 0));
     for (size_t i = l->count; i > 1; i--) { /* the order of a listing is unspecified */
         size_t j = (size_t)prng_below(&d->prng, i);
         char *swap = l->names[i - 1];
@@ -319,9 +327,29 @@ int disk_list(struct sim_disk *d, const char *path, void (*entry)(void *, const 
     if (!disk_dir_exists(d, dir))
         return ERR_NOT_FOUND;
     charge(d, d->config.read_ns, 0);
-    struct sim_listing *l = listing_make(d, dir);
+    struct sim_listing *l = listing_make(d, dir, false);
     for (size_t i = 0; i < l->count; i++)
         entry(ctx, l->names[i]);
+    listing_drop(d);
+    return 0;
+}
+
+int disk_scan(struct sim_disk *d, const char *path, env_dir_scan_fn *entry, void *ctx)
+{
+    char dir[SIM_PATH_MAX], full[2 * SIM_PATH_MAX];
+    struct env_file_facts facts;
+    bool wanted = true;
+
+    disk_path(path, dir);
+    if (!disk_dir_exists(d, dir))
+        return ERR_NOT_FOUND;
+    charge(d, d->config.read_ns, 0);
+    struct sim_listing *l = listing_make(d, dir, true);
+    for (size_t i = 0; wanted && i < l->count; i++) {
+        (void)snprintf(full, sizeof(full), "%s%s%s", dir, *dir ? "/" : "", l->names[i]);
+        if (disk_stat(d, full, &facts) == 0)
+            wanted = entry(ctx, l->names[i], &facts);
+    }
     listing_drop(d);
     return 0;
 }

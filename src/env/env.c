@@ -227,6 +227,13 @@ int env_dir_list(struct env *e, const char *path, void (*entry)(void *ctx, const
     return ops_of(e)->dir_list(e, path, entry, ctx);
 }
 
+int env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, void *ctx)
+{
+    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(entry != NULL);
+    return ops_of(e)->dir_scan(e, path, entry, ctx);
+}
+
 int env_lock_take(struct env *e, const char *path, struct env_lock **out)
 {
     ASSERT(path != NULL && path[0] != '\0');

@@ -238,6 +238,34 @@ static void on_entry(void *ctx, const char *name)
     l->others += strcmp(name, "a") != 0 && strcmp(name, "b") != 0;
 }
 
+struct scan {
+    unsigned files, directories, limit;
+};
+
+static bool on_scanned(void *ctx, const char *name, const struct env_file_facts *facts)
+{
+    struct scan *s = ctx;
+
+    CHECK(facts->kind == (strcmp(name, "deep") == 0 ? ENV_KIND_DIRECTORY : ENV_KIND_REGULAR));
+    s->files += facts->kind == ENV_KIND_REGULAR;
+    s->directories += facts->kind == ENV_KIND_DIRECTORY;
+    return s->files + s->directories < s->limit;
+}
+
+static void check_scan(struct contract *c)
+{
+    struct scan all = {.limit = 10}, first = {.limit = 1};
+    struct env_file_facts facts;
+
+    CHECK(env_dir_scan(c->env, path_of(c, "list").text, on_scanned, &all) == 0);
+    CHECK(all.files == 2 && all.directories == 1);
+    CHECK(env_dir_scan(c->env, path_of(c, "list").text, on_scanned, &first) == 0);
+    CHECK(first.files + first.directories == 1);
+    CHECK(env_dir_scan(c->env, path_of(c, "nowhere").text, on_scanned, &all) == ERR_NOT_FOUND);
+    CHECK(env_file_stat(c->env, path_of(c, "list/deep").text, &facts) == 0);
+    CHECK(facts.kind == ENV_KIND_DIRECTORY);
+}
+
 static void job_list(struct contract *c)
 {
     struct listing l = {0, 0, 0};
@@ -251,6 +279,7 @@ static void job_list(struct contract *c)
     put_file(c, "list/deep/c", "");
     CHECK(env_dir_list(c->env, path_of(c, "list").text, on_entry, &l) == 0);
     CHECK(l.a == 1 && l.b == 1 && l.others == 0); /* plain files of this directory only */
+    check_scan(c);
     CHECK(env_dir_list(c->env, path_of(c, "nowhere").text, on_entry, &l) == ERR_NOT_FOUND);
     CHECK(env_dir_sync(c->env, path_of(c, "nowhere").text) == ERR_NOT_FOUND);
 }

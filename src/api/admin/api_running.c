@@ -27,12 +27,10 @@ static void request_show(cJSON *list, const struct node_running *r)
 void api_running(struct api_request *r)
 {
     const struct api *a = r->conn->api;
-    cJSON_Hooks hooks = {.malloc_fn = mem_alloc, .free_fn = mem_free};
     struct node_running found[LISTED_MAX];
     struct buf text;
 
-    cJSON_InitHooks(&hooks);
-    cJSON *root = cJSON_CreateObject();
+    cJSON *root = json_tree_object();
     cJSON *list = cJSON_AddArrayToObject(root, "requests");
     if (!list) {
         cJSON_Delete(root);

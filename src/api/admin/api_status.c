@@ -219,10 +219,8 @@ static void status_tree(cJSON *root, const struct api *a)
 
 void api_status(struct api_request *r)
 {
-    cJSON_Hooks hooks = {.malloc_fn = mem_alloc, .free_fn = mem_free};
     struct buf text;
-    cJSON_InitHooks(&hooks);
-    cJSON *root = cJSON_CreateObject();
+    cJSON *root = json_tree_object();
     if (!root) {
         api_reply_text(r, 503, err_text_of(ERR_NOMEM));
         return;

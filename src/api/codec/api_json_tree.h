@@ -5,7 +5,7 @@
 
 #include "api_int.h"
 
-#include <cjson/cJSON.h>
+#include <rq/json/tree.h>
 
 /* Members are written in the order in which they are added. Objects that are maps must get their
  * keys in ascending order (http-api.md §15.1). parent may be NULL. */

@@ -4,7 +4,7 @@
 #include "report.h"
 
 #include <rq/env_uv.h>
-#include <rq/host_file.h>
+#include <rq/limits.h>
 #include <rq/tls.h>
 
 #include <rq/util/base64.h>
@@ -49,10 +49,10 @@ static int authorization_build(struct session *s)
     return rc;
 }
 
-static int file_read(const char *path, struct buf *out, struct err_text *why)
+static int file_read(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
-    buf_init(out, HOST_FILE_PEM_MAX);
-    return path ? host_file_read(path, out, why) : 0;
+    buf_init(out, LIMIT_PEM_BYTES);
+    return path ? env_file_load(e, path, out, why) : 0;
 }
 
 static int tls_start(struct session *s, struct err_text *why)
@@ -61,8 +61,9 @@ static int tls_start(struct session *s, struct err_text *why)
     struct buf ca, cert, key;
     if (strcmp(o->transport, "https") != 0)
         return 0;
-    int rc = file_read(o->ca, &ca, why);
-    int cert_rc = file_read(o->cert, &cert, why), key_rc = file_read(o->key, &key, why);
+    int rc = file_read(s->env, o->ca, &ca, why);
+    int cert_rc = file_read(s->env, o->cert, &cert, why),
+        key_rc = file_read(s->env, o->key, &key, why);
     rc = rc != 0 ? rc : cert_rc != 0 ? cert_rc : key_rc;
     if (rc == 0) {
         const struct tls_config config = {
@@ -94,7 +95,7 @@ static int workload_load(struct session *s, struct err_text *why)
         return workload_parse(&s->workload, slice_str(named), why);
     struct buf text;
     buf_init(&text, WORKLOAD_FILE_MAX);
-    int rc = host_file_read(o->workload, &text, why);
+    int rc = env_file_load(s->env, o->workload, &text, why);
     if (rc == 0)
         rc = workload_parse(&s->workload, buf_slice(&text), why);
     buf_fini(&text);

@@ -673,7 +673,7 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     env_turn_init(&d->stop_turn, e, daemon_stop_run, d);
     (void)snprintf(d->api_url, sizeof(d->api_url), "%s://%s",
                    d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
-    int rc = capture_create(d->flags->cdc_config, &d->capture, why);
+    int rc = capture_create(e, d->flags->cdc_config, &d->capture, why);
     if (rc == 0)
         rc = daemon_open_api(d, config, why);
     if (rc != 0) {

@@ -15,7 +15,6 @@
 #include "data_dir.h"
 
 #include <rq/db.h>
-#include <rq/host_file.h>
 #include <rq/log_store.h>
 #include <rq/snapshot_store.h>
 
@@ -295,7 +294,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
     if (rc == ERR_PERMISSION || rc == ERR_IO) /* it may be missing, but must not look empty */
         return err_set(why, rc, "failed to open store: %s: %s", path, err_text_of(rc));
     buf_init(&c.owned, OWNED_BYTES_MAX);
-    bool listed = host_file_read(path_of(&c, "owned", path), &c.owned, &ignored) == 0;
+    bool listed = env_file_load(e, path_of(&c, "owned", path), &c.owned, &ignored) == 0;
     size_t listed_bytes = buf_len(&c.owned);
     c.earlier = c.has_state && !listed;
     rc = others_check(&c);

@@ -2,7 +2,7 @@
 #include "secrets.h"
 
 #include <rq/cluster.h>
-#include <rq/host_file.h>
+#include <rq/limits.h>
 #include <rq/util/mem.h>
 
 #include <string.h>
@@ -53,7 +53,7 @@ static int credentials_load(struct env *e, const struct flags *f, struct secrets
     struct err_text reason = {""};
     struct buf json;
     buf_init(&json, AUTH_FILE_MAX);
-    int rc = host_file_read(f->auth, &json, &reason);
+    int rc = env_file_load(e, f->auth, &json, &reason);
     if (rc == 0)
         rc = auth_queue_create(e, buf_slice(&json), &out->auth_queue, &reason);
     if (rc == 0)
@@ -68,9 +68,9 @@ struct pems {
     struct buf cert, key, ca;
 };
 
-static int pem_read(const char *path, struct buf *out, struct err_text *why)
+static int pem_read(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
-    return path ? host_file_read(path, out, why) : 0;
+    return path ? env_file_load(e, path, out, why) : 0;
 }
 
 /* config: everything except the content of the files. */
@@ -78,14 +78,14 @@ static int tls_load(struct env *e, struct tls_config config, const char *ca_path
                     struct err_text *why)
 {
     struct pems p;
-    buf_init(&p.cert, HOST_FILE_PEM_MAX);
-    buf_init(&p.key, HOST_FILE_PEM_MAX);
-    buf_init(&p.ca, HOST_FILE_PEM_MAX);
-    int rc = pem_read(config.cert_path, &p.cert, why);
+    buf_init(&p.cert, LIMIT_PEM_BYTES);
+    buf_init(&p.key, LIMIT_PEM_BYTES);
+    buf_init(&p.ca, LIMIT_PEM_BYTES);
+    int rc = pem_read(e, config.cert_path, &p.cert, why);
     if (rc == 0)
-        rc = pem_read(config.key_path, &p.key, why);
+        rc = pem_read(e, config.key_path, &p.key, why);
     if (rc == 0)
-        rc = pem_read(ca_path, &p.ca, why);
+        rc = pem_read(e, ca_path, &p.ca, why);
     config.cert = buf_slice(&p.cert);
     config.key = buf_slice(&p.key);
     config.ca = buf_slice(&p.ca);
@@ -97,7 +97,7 @@ static int tls_load(struct env *e, struct tls_config config, const char *ca_path
     return rc;
 }
 
-/* Only checks the files; libcurl reads them for each export. */
+/* Only checks the files; they are read again for each export. */
 static int otlp_check(struct env *e, const struct flags *f, struct err_text *why)
 {
     struct err_text reason = {""};

@@ -54,6 +54,22 @@ static uint64_t random_u64(struct env *e)
     return word;
 }
 
+/* ---- outbound requests ----------------------------------------------------------------------- */
+
+static int fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
+                 struct err_text *why)
+{
+    ASSERT(uv_env_of_loop_thread != uv_env_of(e));
+    return fetch_http(uv_env_of(e)->fetch, f, cancel, why);
+}
+
+static int resolve(struct env *e, const struct env_resolve *r, const atomic_bool *cancel,
+                   struct err_text *why)
+{
+    ASSERT(uv_env_of_loop_thread != uv_env_of(e));
+    return fetch_resolve(uv_env_of(e)->fetch, r, cancel, why);
+}
+
 static const struct env_ops uv_ops = {
     .now_ns = now_ns,
     .wall_ns = wall_ns,
@@ -64,6 +80,7 @@ static const struct env_ops uv_ops = {
     .turn_cancel = uv_env_turn_cancel,
     .job_submit = uv_env_job_submit,
     .job_computed = uv_env_job_computed,
+    .job_sleep = uv_env_job_sleep,
     .file_open = uv_env_file_open,
     .file_close = uv_env_file_close,
     .file_read = uv_env_file_read,
@@ -80,6 +97,7 @@ static const struct env_ops uv_ops = {
     .dir_create = uv_env_dir_create,
     .dir_sync = uv_env_dir_sync,
     .dir_list = uv_env_dir_list,
+    .dir_scan = uv_env_dir_scan,
     .lock_take = uv_env_lock_take,
     .lock_release = uv_env_lock_release,
     .disk_free = uv_env_disk_free,
@@ -95,6 +113,11 @@ static const struct env_ops uv_ops = {
     .listen = uv_env_listen,
     .listener_addr = uv_env_listener_addr,
     .listener_close = uv_env_listener_close,
+    .fetch = fetch,
+    .resolve = resolve,
+    .variable = uv_env_variable,
+    .file_load = uv_env_file_load,
+    .stdout_write = uv_env_stdout_write,
     .log = uv_env_log,
     .halt = uv_env_halt,
 };
@@ -122,6 +145,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     }
     (void)signal(SIGPIPE, SIG_IGN);
     (void)signal(SIGXFSZ, SIG_IGN); /* the write fails instead, and file.c logs the reason */
+    u->fetch = fetch_create();
     uv_env_turn_init(u);
     uv_env_round_init(u);
     uv_env_timers_init(u);
@@ -219,6 +243,7 @@ void env_uv_destroy(struct env *e)
     int rc = uv_loop_close(&u->loop);
     ASSERT(rc == 0);
     uv_env_batches_fini(u);
+    fetch_destroy(u->fetch);
     mem_free(u->heap);
     mem_free(u->read_bytes);
     mem_free(u);

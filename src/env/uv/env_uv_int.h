@@ -9,12 +9,14 @@
  *      round.c   listen.c       one iteration of the loop; listeners
  *      job.c timer.c stream.c   lane READ and completed jobs; timers; connections
  *      turn.c                   end-of-turn hooks; work for the next turn
+ *      process.c                variables, files of the operator, standard output
  *      batch.c load.c file.c addr.c log.c */
 #ifndef RQ_ENV_UV_INT_H
 #define RQ_ENV_UV_INT_H
 
 #include <rq/env_impl.h>
 #include <rq/env_uv.h>
+#include <rq/fetch.h>
 #include <rq/util/assert.h>
 #include <rq/util/buf.h>
 #include <rq/util/list.h>
@@ -151,6 +153,7 @@ struct uv_env {
     struct uv_batches batches;
     uint8_t *read_bytes; /* UV_READ_BYTES; borrowed by data() */
 
+    struct fetch *fetch; /* constant; jobs use it */
     struct list signals;
     uint64_t random[UV_RANDOM_WORDS];
     unsigned random_left;
@@ -251,10 +254,19 @@ int uv_env_dir_create(struct env *e, const char *path);
 int uv_env_dir_sync(struct env *e, const char *path);
 int uv_env_dir_list(struct env *e, const char *path, void (*entry)(void *, const char *),
                     void *ctx);
+int uv_env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, void *ctx);
 int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out);
 void uv_env_lock_release(struct env_lock *l);
 int uv_env_disk_free(struct env *e, const char *path, uint64_t *out);
 int uv_env_disk_size(struct env *e, const char *path, uint64_t *out);
+int uv_env_file_error(int errnum); /* the code for an errno value */
+
+/* process.c */
+const char *uv_env_variable(struct env *e, const char *name);
+int uv_env_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why);
+int uv_env_stdout_write(struct env *e, struct slice bytes, const atomic_bool *cancel,
+                        struct err_text *why);
+bool uv_env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel);
 
 /* addr.c */
 struct uv_host_port {

@@ -14,7 +14,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { PATH_BYTES = 4096 };
+enum { PATH_BYTES = 4096, BLOCK_BYTES = 512 /* unit of st_blocks */ };
 
 struct uv_file {
     struct env_file base;
@@ -63,6 +63,11 @@ static int error_of(int errnum)
     default:
         return ERR_IO;
     }
+}
+
+int uv_env_file_error(int errnum)
+{
+    return error_of(errnum);
 }
 
 /* Logs errno, and returns rc. */
@@ -242,6 +247,19 @@ int uv_env_file_link(struct env *e, const char *from, const char *to)
                                                                     : path_failed(e, "link to", to);
 }
 
+static struct env_file_facts facts_of(const struct stat *st)
+{
+    return (struct env_file_facts){
+        .size = (uint64_t)st->st_size,
+        .inode = (uint64_t)st->st_ino,
+        .changed_ns = (int64_t)st->st_mtim.tv_sec * 1000000000 + st->st_mtim.tv_nsec,
+        .allocated_bytes = (uint64_t)st->st_blocks * BLOCK_BYTES,
+        .kind = S_ISREG(st->st_mode)   ? ENV_KIND_REGULAR
+                : S_ISDIR(st->st_mode) ? ENV_KIND_DIRECTORY
+                                       : ENV_KIND_OTHER,
+    };
+}
+
 int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out)
 {
     struct stat st;
@@ -249,10 +267,7 @@ int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out
     check_may_block(e);
     if (stat(path, &st) != 0)
         return error_of(errno);
-    *out = (struct env_file_facts){.size = (uint64_t)st.st_size,
-                                   .inode = (uint64_t)st.st_ino,
-                                   .changed_ns = (int64_t)st.st_mtim.tv_sec * 1000000000 +
-                                                 st.st_mtim.tv_nsec};
+    *out = facts_of(&st);
     return 0;
 }
 
@@ -355,6 +370,31 @@ int uv_env_dir_list(struct env *e, const char *path, void (*entry)(void *, const
         errno = 0;
     }
     int rc = errno == 0 ? 0 : logged(e, "list", path, ERR_IO);
+    (void)closedir(dir);
+    return rc;
+}
+
+int uv_env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, void *ctx)
+{
+    const struct dirent *item;
+    struct stat st;
+    bool wanted = true;
+
+    check_may_block(e);
+    DIR *dir = opendir(path);
+    if (!dir)
+        return error_of(errno);
+    for (errno = 0; wanted && (item = readdir(dir)) != NULL; errno = 0) {
+        if (strcmp(item->d_name, ".") == 0 || strcmp(item->d_name, "..") == 0)
+            continue;
+        if (fstatat(dirfd(dir), item->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0) {
+            const struct env_file_facts facts = facts_of(&st);
+            wanted = entry(ctx, item->d_name, &facts);
+        } else if (errno != ENOENT) { /* ENOENT: it was removed in the meantime */
+            break;
+        }
+    }
+    int rc = errno == 0 ? 0 : error_of(errno);
     (void)closedir(dir);
     return rc;
 }

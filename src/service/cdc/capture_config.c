@@ -2,11 +2,10 @@
 #include <rq/capture.h>
 
 #define PCRE2_CODE_UNIT_WIDTH 8
-#include <cJSON.h>
 #include <pcre2.h>
 #include <rq/db.h>
-#include <rq/host_file.h>
 #include <rq/http.h>
+#include <rq/json/tree.h>
 #include <rq/util/mem.h>
 #include <strings.h>
 
@@ -25,14 +24,26 @@ static const struct capture defaults = {
 
 /* ---- table_filter ---------------------------------------------------------------------------- */
 
+static void *filter_alloc(size_t len, void *ctx)
+{
+    (void)ctx;
+    return mem_alloc(len);
+}
+
+static void filter_free(void *p, void *ctx)
+{
+    (void)ctx;
+    mem_free(p);
+}
+
 /* Clients choose the names, so the work is limited. If a match fails with an error, the table is
  * captured: an unwanted event does less harm than a missing one. */
 static bool table_wanted(void *ctx, const char *table)
 {
     enum { STEPS_MAX = 100 * 1000 };
     const struct capture *c = ctx;
-    pcre2_match_data *match = pcre2_match_data_create(1, NULL);
-    pcre2_match_context *limits = pcre2_match_context_create(NULL);
+    pcre2_match_data *match = pcre2_match_data_create(1, c->filter_memory);
+    pcre2_match_context *limits = pcre2_match_context_create(c->filter_memory);
     int rc = PCRE2_ERROR_NOMEMORY;
 
     if (match && limits && pcre2_set_match_limit(limits, STEPS_MAX) == 0)
@@ -49,9 +60,16 @@ static int filter_compile(struct capture *c, const char *pattern, struct err_tex
     PCRE2_SIZE offset;
     int code;
 
+    c->filter_memory = pcre2_general_context_create(filter_alloc, filter_free, NULL);
+    pcre2_compile_context *context = pcre2_compile_context_create(c->filter_memory);
+    if (!c->filter_memory || !context) {
+        pcre2_compile_context_free(context);
+        return err_set(why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
+    }
     c->filter = pcre2_compile((PCRE2_SPTR)pattern, PCRE2_ZERO_TERMINATED,
                               PCRE2_UTF | PCRE2_MATCH_INVALID_UTF | PCRE2_DOLLAR_ENDONLY, &code,
-                              &offset, NULL);
+                              &offset, context);
+    pcre2_compile_context_free(context);
     if (c->filter) {
         c->config.wanted = table_wanted;
         return 0;
@@ -161,16 +179,16 @@ static int file_read(struct capture *c, const char *path, struct err_text *why)
     struct buf text;
 
     buf_init(&text, FILE_BYTES_MAX);
-    int rc = host_file_read(path, &text, why);
+    int rc = env_file_load(c->env, path, &text, why);
     if (rc == 0)
-        c->json = cJSON_ParseWithLength((const char *)buf_slice(&text).data, buf_len(&text));
+        c->json = json_tree_parse(buf_slice(&text));
     buf_fini(&text);
     if (rc == 0 && !cJSON_IsObject(c->json))
         rc = err_set(why, ERR_INVALID, "%s is not a JSON object", path);
     return rc ? rc : keys_read(c, why);
 }
 
-int capture_create(const char *value, struct capture **out, struct err_text *why)
+int capture_create(struct env *e, const char *value, struct capture **out, struct err_text *why)
 {
     struct err_text reason = {""};
     int rc = 0;
@@ -180,6 +198,7 @@ int capture_create(const char *value, struct capture **out, struct err_text *why
         return 0;
     struct capture *c = mem_must_alloc(sizeof(*c));
     *c = defaults;
+    c->env = e;
     c->config.ctx = c;
     if (!db_library_reports_rows())
         rc = err_set(&reason, ERR_NOT_SUPPORTED, "this build of SQLite has no pre-update hook");
@@ -202,8 +221,9 @@ void capture_destroy(struct capture *c)
 {
     if (!c)
         return;
-    capture_endpoint_close(c);
+    buf_fini(&c->masked_url);
     pcre2_code_free(c->filter);
+    pcre2_general_context_free(c->filter_memory);
     cJSON_Delete(c->json);
     mem_free(c);
 }

@@ -1,8 +1,8 @@
 /* discover.c — opens the discovery service, and reports the leader to it. Called by cluster.c. */
 #include "discover.h"
 
-#include <rq/host_file.h>
 #include <rq/http.h>
+#include <rq/limits.h>
 
 #include <stdio.h>
 #include <string.h>
@@ -20,8 +20,8 @@ static int config_open(struct env *e, const struct cluster_options *o, struct di
     if (http_host_port_split(slice_str(o->raft_addr), &host, &port) == 0)
         for (size_t i = 0; i < port.len && number <= UINT16_MAX; i++)
             number = number * 10 + (unsigned)(port.data[i] - '0');
-    buf_init(&json, HOST_FILE_PEM_MAX);
-    if (o->disco_config[0] != '\0' && host_file_read(o->disco_config, &json, &unread) != 0) {
+    buf_init(&json, LIMIT_PEM_BYTES);
+    if (o->disco_config[0] != '\0' && env_file_load(e, o->disco_config, &json, &unread) != 0) {
         if (!strchr("{[$", o->disco_config[strspn(o->disco_config, " \t\r\n")])) {
             buf_fini(&json);
             return err_set(why, ERR_INVALID, "neither JSON nor a readable file: %s", unread.text);

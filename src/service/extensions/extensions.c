@@ -5,18 +5,14 @@
 #include <rq/extensions.h>
 
 #include <rq/db.h>
-#include <rq/host_file.h>
 #include <rq/unpack.h>
 #include <rq/util/mem.h>
 
-#include <dirent.h>
 #include <dlfcn.h>
-#include <errno.h>
 #include <limits.h>
 #include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 
 enum {
     FILES_MAX = 256,
@@ -45,10 +41,10 @@ static void sha256_hex(struct slice bytes, char out[HEX_BYTES])
         (void)snprintf(out + 2 * i, 3, "%02x", sum[i]);
 }
 
-static bool is_directory(const char *path)
+static bool is_directory(struct env *e, const char *path)
 {
-    struct stat st;
-    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+    struct env_file_facts facts;
+    return env_file_stat(e, path, &facts) == 0 && facts.kind == ENV_KIND_DIRECTORY;
 }
 
 /* ---- copying --------------------------------------------------------------------------------- */
@@ -83,28 +79,40 @@ static int archived_add(void *ctx, const char *name, struct slice content, struc
     return name[0] == '.' ? 0 : file_add(ctx, name, content, why);
 }
 
-/* Unlike env_dir_list it follows symbolic links, which volumes of Kubernetes consist of. */
+struct scan {
+    struct extensions *x;
+    const char *dir;
+    struct buf *content;
+    int rc;
+    struct err_text *why;
+};
+
+/* Follows symbolic links, which volumes of Kubernetes consist of. */
+static bool entry_add(void *ctx, const char *name, const struct env_file_facts *own_facts)
+{
+    struct scan *s = ctx;
+    struct env_file_facts facts;
+    char path[FILE_PATH_BYTES];
+
+    (void)own_facts;
+    (void)snprintf(path, sizeof(path), "%s/%s", s->dir, name);
+    if (name[0] == '.' ||
+        (env_file_stat(s->x->env, path, &facts) == 0 && facts.kind != ENV_KIND_REGULAR))
+        return true;
+    buf_reset(s->content, BYTES_MAX);
+    s->rc = env_file_load(s->x->env, path, s->content, s->why);
+    if (s->rc == 0)
+        s->rc = file_add(s->x, name, buf_slice(s->content), s->why);
+    return s->rc == 0;
+}
+
 static int directory_add(struct extensions *x, const char *dir, struct buf *content,
                          struct err_text *why)
 {
-    char path[FILE_PATH_BYTES];
-    struct stat st;
-    DIR *list = opendir(dir);
-    int rc = 0;
+    struct scan s = {.x = x, .dir = dir, .content = content, .why = why};
+    int rc = env_dir_scan(x->env, dir, entry_add, &s);
 
-    if (!list)
-        return err_set(why, ERR_IO, "%s", strerror(errno));
-    for (const struct dirent *d; rc == 0 && (d = readdir(list));) {
-        (void)snprintf(path, sizeof(path), "%s/%s", dir, d->d_name);
-        if (d->d_name[0] == '.' || (stat(path, &st) == 0 && !S_ISREG(st.st_mode)))
-            continue;
-        buf_reset(content, BYTES_MAX);
-        rc = host_file_read(path, content, why);
-        if (rc == 0)
-            rc = file_add(x, d->d_name, buf_slice(content), why);
-    }
-    (void)closedir(list);
-    return rc;
+    return rc ? err_set(why, rc, "%s", err_text_of(rc)) : s.rc;
 }
 
 static bool starts_with(struct slice s, const char *magic)
@@ -116,13 +124,13 @@ static int source_add(struct extensions *x, const char *path, struct err_text *w
 {
     const struct unpack u = {.bytes_max = BYTES_MAX, .file = archived_add, .ctx = x};
     const char *what = "extension from file", *slash = strrchr(path, '/');
-    bool directory = is_directory(path);
+    bool directory = is_directory(x->env, path);
     struct err_text reason = {""};
     struct buf content;
 
     buf_init(&content, BYTES_MAX);
     int rc = directory ? directory_add(x, path, &content, &reason)
-                       : host_file_read(path, &content, &reason);
+                       : env_file_load(x->env, path, &content, &reason);
     const struct slice bytes = buf_slice(&content);
     if (directory) {
         what = "extensions from directory";
@@ -253,7 +261,7 @@ int extensions_open(struct env *e, const char *paths, const char *data_dir, stru
 
     *out = NULL;
     (void)snprintf(dir, sizeof(dir), "%s/extensions", data_dir);
-    if (paths[0] == '\0' && !is_directory(dir))
+    if (paths[0] == '\0' && !is_directory(e, dir))
         return 0;
     struct extensions *x = *out = mem_must_zalloc(sizeof(*x));
     x->env = e;

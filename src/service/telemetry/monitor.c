@@ -6,17 +6,14 @@
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
 
-#include <dirent.h>
-#include <fcntl.h>
-#include <sys/stat.h>
-#include <unistd.h>
+#include <stdio.h>
 
 enum {
     INTERVAL_MS = 10 * 1000,
     INTERVAL_MIN_MS = 500,
     DEPTH_MAX = 4,
     FILES_MAX = 10000,
-    BLOCK_BYTES = 512, /* unit of st_blocks */
+    PATH_BYTES = 8192,
 };
 
 struct monitor {
@@ -53,42 +50,44 @@ static uint64_t *sum_of(struct api_disk *d, const char *name)
     return strstr(name, "rqlite-") == name ? &d->temporary_bytes : &d->other_bytes;
 }
 
-/* Adds allocated blocks, not sizes: files can have holes. sum is NULL for the data directory. */
-static void directory_measure(struct monitor *m, int parent, const char *name, uint64_t *sum,
-                              int depth)
-{
-    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *list = fd < 0 ? NULL : fdopendir(fd);
-    struct stat st;
+struct scan {
+    struct monitor *m;
+    const char *path;
+    uint64_t *sum; /* NULL: the data directory, whose entries have different sums */
+    int depth;
+};
 
-    if (!list) {
-        if (fd >= 0)
-            (void)close(fd);
-        return;
+/* Adds allocated bytes, not sizes: files can have holes. */
+static bool entry_measure(void *ctx, const char *name, const struct env_file_facts *facts)
+{
+    const struct scan *s = ctx;
+    char path[PATH_BYTES];
+    struct scan below = {s->m, path, s->sum ? s->sum : sum_of(&s->m->found, name), s->depth + 1};
+
+    *below.sum += facts->allocated_bytes;
+    if (facts->kind == ENV_KIND_DIRECTORY && s->depth < DEPTH_MAX) {
+        (void)snprintf(path, sizeof(path), "%s/%s", s->path, name);
+        (void)!env_dir_scan(s->m->env, path, entry_measure, &below); /* it may be gone */
     }
-    if (!sum && fstatat(fd, "image/record.a", &st, 0) == 0)
-        m->found.snapshot_wall_ns = st.st_mtim.tv_sec * (int64_t)ENV_S_NS + st.st_mtim.tv_nsec;
-    for (const struct dirent *d; m->file_count++ < FILES_MAX && (d = readdir(list));) {
-        if (strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0 ||
-            fstatat(fd, d->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0)
-            continue;
-        uint64_t *to = sum ? sum : sum_of(&m->found, d->d_name);
-        *to += (uint64_t)st.st_blocks * BLOCK_BYTES;
-        if (S_ISDIR(st.st_mode) && depth < DEPTH_MAX)
-            directory_measure(m, fd, d->d_name, to, depth + 1);
-    }
-    (void)closedir(list);
+    return ++s->m->file_count < FILES_MAX;
 }
 
 static void measure_run(struct env_job *job)
 {
     struct monitor *m = LIST_ENTRY(job, struct monitor, job);
+    struct scan top = {.m = m, .path = m->dir};
+    struct env_file_facts record;
+    char path[PATH_BYTES];
 
     m->found = (struct api_disk){.size_bytes = 0};
     m->file_count = 0;
-    if (env_disk_free(m->env, m->dir, &m->found.free_bytes) == 0 &&
-        env_disk_size(m->env, m->dir, &m->found.size_bytes) == 0)
-        directory_measure(m, AT_FDCWD, m->dir, NULL, 0);
+    if (env_disk_free(m->env, m->dir, &m->found.free_bytes) != 0 ||
+        env_disk_size(m->env, m->dir, &m->found.size_bytes) != 0)
+        return;
+    (void)snprintf(path, sizeof(path), "%s/image/record.a", m->dir);
+    if (env_file_stat(m->env, path, &record) == 0)
+        m->found.snapshot_wall_ns = record.changed_ns;
+    (void)!env_dir_scan(m->env, m->dir, entry_measure, &top); /* the sums stay 0 */
 }
 
 /* ---- on the loop ----------------------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 /* Tests the configuration of -disco-config, and the requests to Consul and etcd (daemon.md §4). */
 #include "disco_int.h"
 
+#include <rq/env_uv.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,6 +9,7 @@
 
 #include <cmocka.h>
 
+static struct env *env;
 static struct disco_settings settings;
 static struct disco_exchange x;
 static struct err_text why;
@@ -36,40 +38,13 @@ static int settings_of(enum disco_kind kind, const char *json)
 {
     disco_settings_fini(&settings);
     memset(&settings, 0, sizeof(settings));
-    return disco_settings_read(kind, slice_str(json), 4002, &settings, &why);
+    return disco_settings_read(env, kind, slice_str(json), 4002, &settings, &why);
 }
 
 static void expect_buf(const struct buf *b, const char *text)
 {
     assert_int_equal(buf_len(b), strlen(text));
     assert_memory_equal(buf_slice(b).data, text, strlen(text));
-}
-
-/* ---- variables ------------------------------------------------------------------------------- */
-
-static void expand(const char *text, const char *expected)
-{
-    struct buf out;
-    buf_init(&out, 4096);
-    assert_int_equal(disco_expand(slice_str(text), &out), 0);
-    expect_buf(&out, expected);
-    buf_fini(&out);
-}
-
-static void test_variables_are_expanded(void **state)
-{
-    (void)state;
-    assert_int_equal(setenv("RQ_A", "x y", 1), 0);
-    assert_int_equal(unsetenv("RQ_NONE"), 0);
-    expand("", "");
-    expand("a $RQ_A b", "a x y b");
-    expand("${RQ_A}${RQ_A}", "x yx y");
-    expand("[$RQ_NONE]", "[]");
-    expand("$", "$");
-    expand("$ $1 $$", "$ $1 $$");
-    expand("${RQ_A", "${RQ_A");
-    expand("${}", "${}");
-    expand("$RQ_A$", "x y$");
 }
 
 /* ---- settings -------------------------------------------------------------------------------- */
@@ -87,7 +62,8 @@ static void test_dns_defaults_and_what_is_given(void **state)
     assert_string_equal(settings.name, "n");
     assert_string_equal(settings.servers, "1.2.3.4:53");
     assert_int_equal(settings.port, 7);
-    assert_int_equal(settings_of(DISCO_DNS_SRV, "{\"service\":\"s\"}"), 0);
+    assert_int_equal(setenv("RQ_A", "s", 1), 0);
+    assert_int_equal(settings_of(DISCO_DNS_SRV, "{\"service\":\"$RQ_A\"}"), 0);
     assert_string_equal(settings.service, "s");
     assert_int_equal(settings_of(DISCO_DNS, "{\"port\":70000}"), ERR_INVALID);
     assert_int_equal(settings_of(DISCO_DNS, "{\"name\":7}"), ERR_INVALID);
@@ -178,7 +154,8 @@ static void test_consul_requests(void **state)
     assert_int_equal(disco_consul_ask(&settings, "a b/c", DISCO_CLAIM, slice_str("{}"), &x), 0);
     assert_string_equal(x.method, "PUT");
     assert_string_equal(x.url, "http://c:1/v1/kv/a%20b/c/leader?cas=0&dc=d%201");
-    assert_string_equal(x.headers[0], "X-Consul-Token: t");
+    assert_string_equal(x.headers[0].name, "X-Consul-Token");
+    assert_string_equal(x.headers[0].value, "t");
     expect_buf(&x.body, "{}");
     (void)tear_down(NULL);
     (void)set_up(NULL);
@@ -228,7 +205,8 @@ static void test_etcd_requests(void **state)
     assert_int_equal(
         disco_etcd_ask(&settings, "http://e:1", "tok", "k", DISCO_CLAIM, slice_str("v"), &x), 0);
     assert_string_equal(x.url, "http://e:1/v3/kv/txn");
-    assert_string_equal(x.headers[1], "Authorization: tok");
+    assert_string_equal(x.headers[1].name, "Authorization");
+    assert_string_equal(x.headers[1].value, "tok");
     expect_buf(
         &x.body,
         "{\"compare\":[{\"result\":\"EQUAL\",\"target\":\"VERSION\",\"version\":\"0\",\"key\":"
@@ -270,7 +248,6 @@ static void test_etcd_answers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(test_variables_are_expanded),
         TEST(test_dns_defaults_and_what_is_given),
         TEST(test_consul_settings),
         TEST(test_etcd_settings),
@@ -280,5 +257,9 @@ int main(void)
         TEST(test_etcd_requests),
         TEST(test_etcd_answers),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    if (env_uv_create(&(struct env_uv_config){.read_threads = 1}, &env, &why) != 0)
+        return 1;
+    int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    env_uv_destroy(env);
+    return failed;
 }

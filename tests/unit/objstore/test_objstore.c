@@ -64,7 +64,7 @@ static void test_variables_are_replaced(void **state)
     assert_int_equal(unsetenv("RQ_NONE"), 0);
     buf_init(&out, 4096);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        assert_int_equal(objstore_expand(slice_str(rows[i][0]), &out), 0);
+        assert_int_equal(env_expand(env, slice_str(rows[i][0]), &out), 0);
         expect_text(&out, rows[i][1]);
     }
     buf_fini(&out);
@@ -169,10 +169,10 @@ static void test_signatures(void **state)
     objstore_hash(slice_str("Welcome to Amazon S3."), body);
     objstore_time_text(INT64_C(1369353600) * (int64_t)ENV_S_NS, time);
     assert_string_equal(time, "20130524T000000Z");
-    struct objstore_header headers[] = {{"host", "examplebucket.s3.amazonaws.com"},
-                                        {"range", "bytes=0-9"},
-                                        {"x-amz-content-sha256", none},
-                                        {"x-amz-date", time}};
+    struct env_fetch_header headers[] = {{"host", "examplebucket.s3.amazonaws.com"},
+                                         {"range", "bytes=0-9"},
+                                         {"x-amz-content-sha256", none},
+                                         {"x-amz-date", time}};
     struct objstore_signed r = {.method = "GET",
                                 .path = slice_str("/test.txt"),
                                 .headers = headers,
@@ -190,11 +190,11 @@ static void test_signatures(void **state)
     expect_signature(&r, "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543");
     r.query = slice_str("max-keys=2&prefix=J");
     expect_signature(&r, "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
-    const struct objstore_header put[] = {{"date", "Fri, 24 May 2013 00:00:00 GMT"},
-                                          {"host", "examplebucket.s3.amazonaws.com"},
-                                          {"x-amz-content-sha256", body},
-                                          {"x-amz-date", time},
-                                          {"x-amz-storage-class", "REDUCED_REDUNDANCY"}};
+    const struct env_fetch_header put[] = {{"date", "Fri, 24 May 2013 00:00:00 GMT"},
+                                           {"host", "examplebucket.s3.amazonaws.com"},
+                                           {"x-amz-content-sha256", body},
+                                           {"x-amz-date", time},
+                                           {"x-amz-storage-class", "REDUCED_REDUNDANCY"}};
     r = (struct objstore_signed){.method = "PUT",
                                  .path = slice_str("/test%24file.text"),
                                  .headers = put,

@@ -2,7 +2,6 @@
  * object store. */
 #include "objstore_int.h"
 
-#include <curl/curl.h>
 #include <rq/http.h>
 #include <rq/util/prng.h>
 #include <stdlib.h>
@@ -165,10 +164,9 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
     if (!s)
         return err_set(why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
     s->env = e;
-    (void)curl_global_init(CURL_GLOBAL_DEFAULT); /* Counts its calls; thread-safe. */
     arena_init(&s->arena, 8 * OBJSTORE_CONFIG_MAX);
     buf_init(&root, 4 * OBJSTORE_CONFIG_MAX);
-    int rc = objstore_expand(text, &root);
+    int rc = env_expand(e, text, &root);
     if (rc == 0)
         rc = root_read(s, buf_slice(&root), use, config, &reason);
     buf_fini(&root);
@@ -212,7 +210,6 @@ void objstore_free(struct objstore *s)
     arena_fini(&s->s3.keys.arena);
     mem_free(s->gcs.token);
     arena_fini(&s->arena);
-    curl_global_cleanup();
     mem_free(s);
 }
 

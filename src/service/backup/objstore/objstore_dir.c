@@ -222,7 +222,8 @@ static int version_read(struct objstore *s, const char *name, struct objstore_fo
     rc = rc ? rc : env_file_stat(s->env, path, &facts);
     if (rc != 0)
         return rc == ERR_NOT_FOUND ? 0 : rc;
-    if (memcmp(&facts, &s->dir.summed, sizeof(facts)) != 0) {
+    if (facts.size != s->dir.summed.size || facts.inode != s->dir.summed.inode ||
+        facts.changed_ns != s->dir.summed.changed_ns) {
         rc = env_file_open(s->env, path, ENV_FILE_READONLY, &f);
         rc = rc ? rc : env_file_size(f, &bytes);
         rc = rc ? rc : copy(f, bytes, NULL, false, &sum, l);

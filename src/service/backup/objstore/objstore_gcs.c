@@ -150,7 +150,7 @@ static int token_get(struct objstore *s, const struct objstore_limits *l, struct
     if (rc != 0)
         (void)err_set(why, rc, "the private key of the service account cannot sign: %s",
                       err_text_of(rc));
-    x.head = buf_slice(&form);
+    x.body.head = buf_slice(&form);
     objstore_header_add(&x, "content-type", "application/x-www-form-urlencoded");
     if (rc == 0)
         rc = objstore_http(&x, l, why);
@@ -201,7 +201,7 @@ static int call_once(void *ctx)
     (void)buf_printf(&bearer, "Bearer %s", c->s->gcs.token);
     (void)buf_append_byte(&bearer, '\0');
     c->x.header_count = 0;
-    if (c->x.head.len > 0)
+    if (c->x.body.head.len > 0)
         objstore_header_add(&c->x, "content-type",
                             "multipart/related; boundary=rqlited-3c9d1f7a5e8b2046");
     if (bearer.failed) {
@@ -276,10 +276,10 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
         objstore_url_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
                             false);
     }
-    c.x.head = buf_slice(&head);
-    c.x.file = p->file;
-    c.x.len = p->bytes;
-    c.x.tail = slice_str(tail);
+    c.x.body.head = buf_slice(&head);
+    c.x.body.file = p->file;
+    c.x.body.len = p->bytes;
+    c.x.body.tail = slice_str(tail);
     if (rc == 0)
         rc = call_run(&c);
     call_fini(&c);

@@ -5,22 +5,19 @@
  *      objstore_s3.c   objstore_gcs.c   objstore_dir.c   the three kinds of stores
  *      objstore_keys.c                                   keys for S3, from the same sources as AWS
  *                                                        programs
- *      objstore_http.c                                   one request, with libcurl
- *      objstore_sign.c   objstore_text.c                 pure: signature version 4; variables,
- *                                                        JSON, XML, URLs, times */
+ *      objstore_http.c                                   one request
+ *      objstore_sign.c   objstore_text.c                 pure: signature version 4; JSON,
+ *                                                        XML, URLs, times */
 #ifndef RQ_OBJSTORE_INT_H
 #define RQ_OBJSTORE_INT_H
 
+#include <rq/env_fetch.h>
 #include <rq/objstore.h>
 #include <rq/util/mem.h>
 
 /* ---- texts ----------------------------------------------------------------------------------- */
 
 enum { OBJSTORE_CONFIG_MAX = 1024 * 1024, OBJSTORE_ANSWER_MAX = 1024 * 1024 };
-
-/* Replace $NAME and ${NAME} by the values of environment variables (operations.md §1.1). 0, or
- * out->failed. */
-int objstore_expand(struct slice text, struct buf *out) MUST_USE;
 
 enum objstore_json {
     OBJSTORE_JSON_ABSENT, /* or null */
@@ -67,16 +64,13 @@ void objstore_stamp(struct buf *out, const char *name, int64_t wall_ns);
 
 enum { OBJSTORE_HASH_HEX = 65 }; /* SHA-256 in hexadecimal, and a NUL */
 
-struct objstore_header {
-    const char *name, *value; /* name: lower case */
-};
 struct objstore_keys { /* "" where there is none */
     const char *id, *secret, *token;
 };
 struct objstore_signed {
     const char *method;
     struct slice path, query; /* percent-encoded; query: sorted by name, each name with '=' */
-    const struct objstore_header *headers; /* sorted by name */
+    const struct env_fetch_header *headers; /* names in lower case, sorted */
     size_t header_count;
     const char *payload_hash; /* hexadecimal */
     const char *time;         /* objstore_time_text */
@@ -102,13 +96,9 @@ enum { OBJSTORE_HEADERS_MAX = 12 };
 struct objstore_exchange {
     const char *method;
     const char *url;
-    struct objstore_header headers[OBJSTORE_HEADERS_MAX];
+    struct env_fetch_header headers[OBJSTORE_HEADERS_MAX];
     size_t header_count;
-    /* body: head, a part of a file, tail */
-    struct slice head, tail;
-    struct env_file *file; /* NULL: none */
-    uint64_t offset, len;
-    uint64_t sent; /* private */
+    struct env_fetch_body body;
     /* response */
     long status;
     /* At most OBJSTORE_ANSWER_MAX bytes; the caller calls buf_init and buf_fini. */
@@ -118,7 +108,6 @@ struct objstore_exchange {
     uint64_t received; /* bytes in `into` */
     char etag[OBJSTORE_VERSION_MAX];
     struct objstore_mark mark; /* x-amz-meta-x-rqlite-auto-backup-id, …-cluster */
-    int file_rc;               /* why `file` or `into` failed; 0: they did not */
 };
 /* The strings are borrowed. */
 void objstore_header_add(struct objstore_exchange *x, const char *name, const char *value);

@@ -12,7 +12,6 @@
 #include "objstore_int.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <strings.h>
 
 enum {
@@ -22,12 +21,6 @@ enum {
     LOCAL_LIMIT_S = 5, /* for services of this machine */
     STATUS_OK = 200,
 };
-
-static const char *variable(const char *name)
-{
-    const char *value = getenv(name);
-    return value ? value : "";
-}
 
 static const char *first_of(const char *a, const char *b)
 {
@@ -116,14 +109,15 @@ static const char *profile_value(struct env *e, const char *key, struct arena *a
 {
     static const char *const files[][2] = {{"AWS_SHARED_CREDENTIALS_FILE", "credentials"},
                                            {"AWS_CONFIG_FILE", "config"}};
-    const char *profile = first_of(variable("AWS_PROFILE"), "default");
+    const char *profile = first_of(env_variable_text(e, "AWS_PROFILE"), "default");
     const char *value = "";
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]) && value[0] == '\0'; i++) {
         char path[PATH_BYTES];
         struct buf text;
-        (void)snprintf(path, sizeof(path), "%s", variable(files[i][0]));
+        (void)snprintf(path, sizeof(path), "%s", env_variable_text(e, files[i][0]));
         if (path[0] == '\0')
-            (void)snprintf(path, sizeof(path), "%s/.aws/%s", variable("HOME"), files[i][1]);
+            (void)snprintf(path, sizeof(path), "%s/.aws/%s", env_variable_text(e, "HOME"),
+                           files[i][1]);
         buf_init(&text, FILE_BYTES_MAX + 1);
         if (objstore_file_read(e, path, &text) == 0 && buf_len(&text) > 0)
             value = ini_value(buf_slice(&text), profile, key, a);
@@ -134,7 +128,8 @@ static const char *profile_value(struct env *e, const char *key, struct arena *a
 
 const char *objstore_region_find(struct env *e, struct arena *a)
 {
-    const char *region = first_of(variable("AWS_REGION"), variable("AWS_DEFAULT_REGION"));
+    const char *region =
+        first_of(env_variable_text(e, "AWS_REGION"), env_variable_text(e, "AWS_DEFAULT_REGION"));
     return region[0] != '\0' ? region : profile_value(e, "region", a);
 }
 
@@ -194,7 +189,8 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
     objstore_url_encode(&form, slice_str(first_of(session, "rqlited")), false);
     (void)buf_append_str(&form, "&WebIdentityToken=");
     objstore_url_encode(&form, trimmed(buf_slice(&token)), false);
-    const char *endpoint = first_of(variable("AWS_ENDPOINT_URL_STS"), variable("AWS_ENDPOINT_URL"));
+    const char *endpoint = first_of(env_variable_text(l->env, "AWS_ENDPOINT_URL_STS"),
+                                    env_variable_text(l->env, "AWS_ENDPOINT_URL"));
     if (endpoint[0] != '\0')
         (void)buf_printf(&url, "%s", endpoint);
     else
@@ -205,7 +201,7 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
         rc = form.failed ? form.failed : url.failed;
     if (rc == 0) {
         x.url = (const char *)buf_slice(&url).data;
-        x.head = buf_slice(&form);
+        x.body.head = buf_slice(&form);
         objstore_header_add(&x, "content-type", "application/x-www-form-urlencoded");
         rc = ask(&x, l, why);
     }
@@ -244,8 +240,8 @@ static int keys_of_json(struct objstore_key_cache *c, struct slice json, struct 
 static int ask_container(struct objstore_key_cache *c, const struct objstore_limits *l,
                          struct err_text *why)
 {
-    const char *relative = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-    const char *token_path = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    const char *relative = env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+    const char *token_path = env_variable_text(l->env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
     char url[PATH_BYTES];
     struct objstore_exchange x = {.method = "GET", .url = url};
     struct buf token;
@@ -255,11 +251,13 @@ static int ask_container(struct objstore_key_cache *c, const struct objstore_lim
     if (relative[0] != '\0')
         (void)snprintf(url, sizeof(url), "http://169.254.170.2%s", relative);
     else
-        (void)snprintf(url, sizeof(url), "%s", variable("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
+        (void)snprintf(url, sizeof(url), "%s",
+                       env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_FULL_URI"));
     if (token_path[0] != '\0')
         rc = objstore_file_read(l->env, token_path, &token);
     else
-        (void)buf_append_str(&token, variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"));
+        (void)buf_append_str(&token,
+                             env_variable_text(l->env, "AWS_CONTAINER_AUTHORIZATION_TOKEN"));
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", token_path, err_text_of(rc));
     const char *authorization = keep(&c->arena, trimmed(buf_slice(&token)));
@@ -279,8 +277,8 @@ static int ask_instance(struct objstore_key_cache *c, const struct objstore_limi
                         struct err_text *why)
 {
     static const char role_path[] = "latest/meta-data/iam/security-credentials/";
-    const char *base =
-        first_of(variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "http://169.254.169.254");
+    const char *base = first_of(env_variable_text(l->env, "AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+                                "http://169.254.169.254");
     const char *slash = base[strlen(base) - 1] == '/' ? "" : "/";
     char url[PATH_BYTES];
     struct objstore_exchange x = {.method = "PUT", .url = url};
@@ -315,13 +313,15 @@ static int search(struct objstore_key_cache *c, const char *region, const struct
     struct arena *a = &c->arena;
     struct objstore_limits local = *l;
     uint64_t local_end_ns = env_now_ns(l->env) + LOCAL_LIMIT_S * ENV_S_NS;
-    const char *role = variable("AWS_ROLE_ARN");
-    const char *token_path = variable("AWS_WEB_IDENTITY_TOKEN_FILE");
-    const char *session = variable("AWS_ROLE_SESSION_NAME");
+    const char *role = env_variable_text(l->env, "AWS_ROLE_ARN");
+    const char *token_path = env_variable_text(l->env, "AWS_WEB_IDENTITY_TOKEN_FILE");
+    const char *session = env_variable_text(l->env, "AWS_ROLE_SESSION_NAME");
     c->keys = (struct objstore_keys){
-        .id = first_of(variable("AWS_ACCESS_KEY_ID"), variable("AWS_ACCESS_KEY")),
-        .secret = first_of(variable("AWS_SECRET_ACCESS_KEY"), variable("AWS_SECRET_KEY")),
-        .token = variable("AWS_SESSION_TOKEN"),
+        .id = first_of(env_variable_text(l->env, "AWS_ACCESS_KEY_ID"),
+                       env_variable_text(l->env, "AWS_ACCESS_KEY")),
+        .secret = first_of(env_variable_text(l->env, "AWS_SECRET_ACCESS_KEY"),
+                           env_variable_text(l->env, "AWS_SECRET_KEY")),
+        .token = env_variable_text(l->env, "AWS_SESSION_TOKEN"),
     };
     if (c->keys.id[0] != '\0' && c->keys.secret[0] != '\0')
         return 0;
@@ -341,10 +341,10 @@ static int search(struct objstore_key_cache *c, const char *region, const struct
                            region, l, why);
     if (local.deadline_ns == 0 || local.deadline_ns > local_end_ns)
         local.deadline_ns = local_end_ns;
-    if (variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")[0] != '\0' ||
-        variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")[0] != '\0')
+    if (env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")[0] != '\0' ||
+        env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_FULL_URI")[0] != '\0')
         return ask_container(c, &local, why);
-    if (strcasecmp(variable("AWS_EC2_METADATA_DISABLED"), "true") == 0)
+    if (strcasecmp(env_variable_text(l->env, "AWS_EC2_METADATA_DISABLED"), "true") == 0)
         return err_set(why, ERR_NOT_FOUND,
                        "the configuration, the environment and the shared files have none");
     return ask_instance(c, &local, why);

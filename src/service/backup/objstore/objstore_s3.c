@@ -11,7 +11,6 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 enum {
     PART_BYTES = 16 * 1024 * 1024,
@@ -257,9 +256,9 @@ static int s3_stat(struct objstore *s, const char *name, struct objstore_found *
 static int put_range(struct call *c, struct env_file *f, uint64_t offset, uint64_t len)
 {
     c->method = "PUT";
-    c->x.file = f;
-    c->x.offset = offset;
-    c->x.len = len;
+    c->x.body.file = f;
+    c->x.body.offset = offset;
+    c->x.body.len = len;
     int rc = objstore_hash_file(f, offset, len, c->hash);
     return rc ? err_set(c->why, rc, "the backup cannot be read: %s", err_text_of(rc)) : call_run(c);
 }
@@ -342,8 +341,8 @@ static int parts_end(struct parts *m)
     c.key = m->key;
     c.query = (const char *)buf_slice(&m->upload).data;
     c.expected = m->p->expected;
-    c.x.head = buf_slice(&m->list);
-    objstore_hash(c.x.head, c.hash);
+    c.x.body.head = buf_slice(&m->list);
+    objstore_hash(c.x.body.head, c.hash);
     int rc = call_run(&c);
     bool has_error = false;
     (void)objstore_xml_each(buf_slice(&c.x.answer), "Code", element_found, &has_error);
@@ -475,10 +474,10 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
 static int endpoint_open(struct objstore *s, struct err_text *why)
 {
     const char *given = s->s3.endpoint;
-    if (given[0] == '\0' && getenv("AWS_ENDPOINT_URL_S3"))
-        given = getenv("AWS_ENDPOINT_URL_S3");
-    if (given[0] == '\0' && getenv("AWS_ENDPOINT_URL"))
-        given = getenv("AWS_ENDPOINT_URL");
+    if (given[0] == '\0')
+        given = env_variable_text(s->env, "AWS_ENDPOINT_URL_S3");
+    if (given[0] == '\0')
+        given = env_variable_text(s->env, "AWS_ENDPOINT_URL");
     char text[OBJSTORE_DESTINATION_MAX];
     size_t len;
     if (given[0] == '\0')

@@ -7,10 +7,13 @@
  *   signature         = HMAC(HMAC(HMAC(HMAC(HMAC("AWS4" + secret, day), region), service),
  *                       "aws4_request"), text to sign)
  */
+#define OPENSSL_API_COMPAT                                                                         \
+    10101 /* SHA256_CTX: a digest that holds no memory while a file is read */
 #include "objstore_int.h"
 
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+#include <openssl/sha.h>
 #include <rq/util/assert.h>
 #include <stdio.h>
 
@@ -40,22 +43,20 @@ int objstore_hash_file(struct env_file *f, uint64_t offset, uint64_t len,
                        char hex[OBJSTORE_HASH_HEX])
 {
     uint8_t hash[HASH_BYTES] = {0};
-    unsigned hash_len = 0;
     uint8_t *step = mem_alloc(FILE_STEP);
-    EVP_MD_CTX *md = EVP_MD_CTX_new();
-    int rc = step && md && EVP_DigestInit_ex(md, EVP_sha256(), NULL) == 1 ? 0 : ERR_NOMEM;
+    SHA256_CTX md;
+    int rc = SHA256_Init(&md) == 1 && step ? 0 : ERR_NOMEM;
     while (rc == 0 && len > 0) {
         size_t got = 0;
         rc = env_file_read(f, step, len < FILE_STEP ? (size_t)len : FILE_STEP, offset, &got);
-        if (rc == 0 && (got == 0 || EVP_DigestUpdate(md, step, got) != 1))
+        if (rc == 0 && (got == 0 || SHA256_Update(&md, step, got) != 1))
             rc = ERR_IO;
         offset += got;
         len -= got;
     }
-    if (rc == 0 && EVP_DigestFinal_ex(md, hash, &hash_len) != 1)
+    if (rc == 0 && SHA256_Final(hash, &md) != 1)
         rc = ERR_NOMEM;
     hex_of(hash, hex);
-    EVP_MD_CTX_free(md);
     mem_free(step);
     return rc;
 }

@@ -4,62 +4,6 @@
 #include <rq/json.h>
 #include <rq/util/date.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <time.h>
-
-/* ---- environment variables ------------------------------------------------------------------- */
-
-static bool is_name_char(uint8_t c)
-{
-    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_';
-}
-
-static bool is_special(uint8_t c) /* variables of one character */
-{
-    return (c >= '0' && c <= '9') || (c != '\0' && strchr("*#$@!?-", c));
-}
-
-/* Returns the name after a '$'; len 0: none. *skip: length of the variable in text. */
-static struct slice variable_name(struct slice text, size_t *skip)
-{
-    size_t len = 0;
-    if (text.len > 0 && text.data[0] == '{') {
-        const uint8_t *end = memchr(text.data, '}', text.len);
-        *skip = end ? (size_t)(end - text.data) + 1 : 1;
-        return end ? slice_of(text.data + 1, *skip - 2) : slice_of(NULL, 0);
-    }
-    if (text.len > 0 && is_special(text.data[0]))
-        len = 1;
-    else
-        while (len < text.len && is_name_char(text.data[len]))
-            len++;
-    *skip = len;
-    return slice_of(text.data, len);
-}
-
-static void variable_put(struct slice name, struct buf *out)
-{
-    char text[256];
-    if (name.len == 0 || name.len >= sizeof(text))
-        return;
-    memcpy(text, name.data, name.len);
-    text[name.len] = '\0';
-    const char *value = getenv(text);
-    (void)buf_append_str(out, value ? value : "");
-}
-
-int objstore_expand(struct slice text, struct buf *out)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        size_t skip = 0;
-        if (text.data[i] == '$')
-            variable_put(variable_name(slice_of(text.data + i + 1, text.len - i - 1), &skip), out);
-        if (skip == 0)
-            (void)buf_append_byte(out, text.data[i]);
-        i += skip;
-    }
-    return out->failed;
-}
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
@@ -150,11 +94,17 @@ int objstore_mark_read(struct slice json, const char *id_key, const char *cluste
 
 /* ---- URLs ------------------------------------------------------------------------------------ */
 
+static bool is_unreserved(uint8_t c)
+{
+    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' ||
+           c == '.' || c == '_' || c == '~';
+}
+
 void objstore_url_encode(struct buf *out, struct slice text, bool keep_slash)
 {
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
-        if (is_name_char(c) || c == '-' || c == '.' || c == '~' || (c == '/' && keep_slash))
+        if (is_unreserved(c) || (c == '/' && keep_slash))
             (void)buf_append_byte(out, c);
         else
             (void)buf_printf(out, "%%%02X", c);

@@ -53,12 +53,13 @@ static void on_doctype(void *ctx, const char *name, const char *system, const ch
 bool objstore_xml_each(struct slice xml, const char *name,
                        void (*visit)(void *ctx, struct slice text), void *ctx)
 {
+    static const XML_Memory_Handling_Suite memory = {mem_alloc, mem_realloc, mem_free};
     struct search s = {.name = name, .visit = visit, .ctx = ctx};
 
     /* Expat would refuse white space before the declaration. */
     while (xml.len > 0 && xml.data[0] <= ' ')
         xml = slice_of(xml.data + 1, xml.len - 1);
-    s.parser = xml.len > 0 && xml.len <= INT_MAX ? XML_ParserCreate(NULL) : NULL;
+    s.parser = xml.len > 0 && xml.len <= INT_MAX ? XML_ParserCreate_MM(NULL, &memory, NULL) : NULL;
     if (!s.parser)
         return false;
     buf_init(&s.text, OBJSTORE_ANSWER_MAX);

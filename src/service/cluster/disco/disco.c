@@ -6,12 +6,8 @@
 #include "disco_int.h"
 
 #include <rq/http.h>
-
-#include <ares.h>
-#include <curl/curl.h>
 #include <rq/util/date.h>
 #include <stddef.h>
-#include <stdlib.h>
 
 struct disco {
     struct env *env;
@@ -102,7 +98,7 @@ static void end_lookup(struct disco *d, int rc)
 
 static int record_get(struct slice json, struct disco_record *out, struct err_text *why)
 {
-    cJSON *root = cJSON_ParseWithLength((const char *)json.data, json.len);
+    cJSON *root = json_tree_parse(json);
     const struct {
         const char *key;
         char *dst;
@@ -122,15 +118,11 @@ static int record_get(struct slice json, struct disco_record *out, struct err_te
 
 static int record_put(const struct disco_record *record, struct buf *out)
 {
-    cJSON *root = cJSON_CreateObject();
+    cJSON *root = json_tree_object();
     cJSON_AddStringToObject(root, "id", record->id);
     cJSON_AddStringToObject(root, "api_addr", record->api_addr);
     cJSON_AddStringToObject(root, "addr", record->addr);
-    char *text = cJSON_PrintUnformatted(root);
-    int rc = text ? buf_append_str(out, text) : ERR_NOMEM;
-    cJSON_free(text);
-    cJSON_Delete(root);
-    return rc;
+    return json_tree_finish(root, out);
 }
 
 static void end_kv(struct disco *d, int rc)
@@ -218,7 +210,7 @@ static void given_run(struct env_job *job)
 
 int disco_lookup(struct disco *d, disco_addrs_fn *done, void *ctx)
 {
-    const char *list = d->kind == DISCO_DNS ? getenv("RQLITE_DISCO_DNS_HOSTS") : NULL;
+    const char *list = d->kind == DISCO_DNS ? env_variable(d->env, "RQLITE_DISCO_DNS_HOSTS") : NULL;
     ASSERT(disco_is_dns(d) && !d->stopping);
     if (d->busy)
         return ERR_BUSY;
@@ -267,7 +259,7 @@ static int kv_answer(struct disco *d)
             rc = err_set(&d->why, ERR_TOO_BIG, "etcd's token is too long");
         else if (got.len > 0)
             memcpy(d->token, got.data, got.len);
-        d->token[rc == 0 ? got.len : 0] = '\0';
+        d->token[got.len < sizeof(d->token) ? got.len : 0] = '\0';
     } else if (rc == 0 && d->step == DISCO_READ) {
         buf_reset(&d->value, DISCO_BODY_MAX);
         rc = buf_append_slice(&d->value, got);
@@ -305,8 +297,6 @@ static void fetch_done(struct env_job *job)
     if (job_over(d))
         return;
     int rc = d->rc == 0 ? kv_answer(d) : d->rc;
-    if (d->rc != 0)
-        d->x.status = 0;
     if (kv_continues(d, rc)) {
         rc = kv_ask(d);
         if (rc == 0)
@@ -369,10 +359,7 @@ static int disco_fill(struct disco *d, const struct disco_config *config, struct
         return err_set(why, ERR_INVALID, "unknown mode");
     if ((size_t)snprintf(d->key, sizeof(d->key), "%s", config->key) >= sizeof(d->key))
         return err_set(why, ERR_TOO_BIG, "-disco-key is too long");
-    if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK ||
-        ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
-        return err_set(why, ERR_NOMEM, "out of memory");
-    return disco_settings_read(d->kind, config->json, config->raft_port, &d->settings, why);
+    return disco_settings_read(d->env, d->kind, config->json, config->raft_port, &d->settings, why);
 }
 
 int disco_create(struct env *e, const struct disco_config *config, struct disco **out,
@@ -416,8 +403,6 @@ void disco_destroy(struct disco *d)
     buf_fini(&d->x.answer);
     explicit_bzero(d->token, sizeof(d->token));
     mem_free(d);
-    ares_library_cleanup();
-    curl_global_cleanup();
 }
 
 /* ---- status ---------------------------------------------------------------------------------- */
@@ -457,7 +442,7 @@ static void status_dns(cJSON *root, const struct disco *d)
 
 void disco_status(const struct disco *d, struct buf *out)
 {
-    cJSON *root = cJSON_CreateObject();
+    cJSON *root = json_tree_object();
     cJSON_AddStringToObject(root, "mode", d->mode);
     if (disco_is_dns(d)) {
         status_dns(root, d);
@@ -466,9 +451,5 @@ void disco_status(const struct disco *d, struct buf *out)
         cJSON_AddNumberToObject(root, "report_interval", 10e9);
         status_time(root, d->contact_wall_ns);
     }
-    char *text = cJSON_PrintUnformatted(root);
-    if (text)
-        (void)buf_append_str(out, text);
-    cJSON_free(text);
-    cJSON_Delete(root);
+    (void)json_tree_finish(root, out);
 }

@@ -2,41 +2,10 @@
  * §4.1–§4.3). Unknown keys are ignored. */
 #include "disco_int.h"
 
-#include <rq/host_file.h>
+#include <rq/limits.h>
 #include <rq/util/base64.h>
-#include <stdlib.h>
 
 /* ---- text ------------------------------------------------------------------------------------ */
-
-static bool is_name(uint8_t c, bool first)
-{
-    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || c == '_' ||
-           (!first && c >= '0' && c <= '9');
-}
-
-int disco_expand(struct slice text, struct buf *out)
-{
-    char name[256];
-    for (size_t i = 0; i < text.len;) {
-        size_t at = i + 1;
-        bool braced = at < text.len && text.data[at] == '{';
-        size_t begin = at + braced;
-        size_t end = begin;
-        while (text.data[i] == '$' && end < text.len && is_name(text.data[end], end == begin))
-            end++;
-        bool closed = !braced || (end < text.len && text.data[end] == '}');
-        if (text.data[i] != '$' || end == begin || !closed || end - begin >= sizeof(name)) {
-            (void)buf_append_byte(out, text.data[i++]);
-            continue;
-        }
-        memcpy(name, text.data + begin, end - begin);
-        name[end - begin] = '\0';
-        const char *value = getenv(name);
-        (void)buf_append_str(out, value ? value : "");
-        i = end + braced;
-    }
-    return out->failed;
-}
 
 int disco_base64_get(const char *text, struct buf *out)
 {
@@ -125,9 +94,9 @@ static int read_dns(const cJSON *root, struct disco_settings *s, struct err_text
 
 /* ---- consul: Consul's variables replace missing settings ------------------------------------- */
 
-static void from_env(char dst[DISCO_TEXT_MAX], const char *name)
+static void from_env(const struct disco_settings *s, char dst[DISCO_TEXT_MAX], const char *name)
 {
-    const char *value = getenv(name);
+    const char *value = env_variable(s->env, name);
     struct err_text ignored;
     if (dst[0] == '\0' && value)
         (void)text_store(dst, value, name, &ignored);
@@ -158,8 +127,8 @@ static int token_from_file(const char *path, struct disco_settings *s, struct er
     struct err_text reason;
     struct buf text;
 
-    buf_init(&text, HOST_FILE_PEM_MAX);
-    int rc = host_file_read(path, &text, &reason);
+    buf_init(&text, LIMIT_PEM_BYTES);
+    int rc = env_file_load(s->env, path, &text, &reason);
     if (rc == 0)
         rc = buf_append_byte(&text, '\0') ? err_set(&reason, text.failed, "it is too large") : 0;
     if (rc == 0)
@@ -172,7 +141,7 @@ static int token_from_file(const char *path, struct disco_settings *s, struct er
 
 static void consul_auth_from_env(struct disco_settings *s)
 {
-    const char *both = getenv("CONSUL_HTTP_AUTH");
+    const char *both = env_variable(s->env, "CONSUL_HTTP_AUTH");
     const char *colon = both ? strchr(both, ':') : NULL;
     struct err_text ignored;
     if (s->user[0] != '\0' || !colon || (size_t)(colon - both) >= sizeof(s->user))
@@ -188,19 +157,19 @@ static bool is_true(const char *text)
 
 static void consul_from_env(struct disco_settings *s, char *address, char *scheme, char *file)
 {
-    from_env(address, "CONSUL_HTTP_ADDR");
-    if (scheme[0] == '\0' && is_true(getenv("CONSUL_HTTP_SSL")))
+    from_env(s, address, "CONSUL_HTTP_ADDR");
+    if (scheme[0] == '\0' && is_true(env_variable(s->env, "CONSUL_HTTP_SSL")))
         memcpy(scheme, "https", sizeof "https");
-    from_env(s->token, "CONSUL_HTTP_TOKEN");
-    from_env(file, "CONSUL_HTTP_TOKEN_FILE");
-    from_env(s->ns, "CONSUL_NAMESPACE");
-    from_env(s->partition, "CONSUL_PARTITION");
-    from_env(s->tls.ca_file, "CONSUL_CACERT");
-    from_env(s->tls.ca_path, "CONSUL_CAPATH");
-    from_env(s->tls.cert_file, "CONSUL_CLIENT_CERT");
-    from_env(s->tls.key_file, "CONSUL_CLIENT_KEY");
-    from_env(s->tls.server_name, "CONSUL_TLS_SERVER_NAME");
-    const char *verify = getenv("CONSUL_HTTP_SSL_VERIFY");
+    from_env(s, s->token, "CONSUL_HTTP_TOKEN");
+    from_env(s, file, "CONSUL_HTTP_TOKEN_FILE");
+    from_env(s, s->ns, "CONSUL_NAMESPACE");
+    from_env(s, s->partition, "CONSUL_PARTITION");
+    from_env(s, s->tls.ca_file, "CONSUL_CACERT");
+    from_env(s, s->tls.ca_path, "CONSUL_CAPATH");
+    from_env(s, s->tls.cert_file, "CONSUL_CLIENT_CERT");
+    from_env(s, s->tls.key_file, "CONSUL_CLIENT_KEY");
+    from_env(s, s->tls.server_name, "CONSUL_TLS_SERVER_NAME");
+    const char *verify = env_variable(s->env, "CONSUL_HTTP_SSL_VERIFY");
     s->tls.no_verify =
         s->tls.no_verify || (verify && (strcmp(verify, "0") == 0 || strcmp(verify, "false") == 0));
     consul_auth_from_env(s);
@@ -316,23 +285,24 @@ static int read_object(enum disco_kind kind, const cJSON *root, struct disco_set
     UNREACHABLE();
 }
 
-int disco_settings_read(enum disco_kind kind, struct slice json, uint16_t raft_port,
+int disco_settings_read(struct env *e, enum disco_kind kind, struct slice json, uint16_t raft_port,
                         struct disco_settings *s, struct err_text *why)
 {
     struct buf text;
     cJSON *root = NULL;
     memcpy(s->name, "rqlite", sizeof "rqlite");
     memcpy(s->service, "rqlite", sizeof "rqlite");
+    s->env = e;
     s->port = raft_port;
     buf_init(&s->tls.ca_pem, DISCO_PEM_MAX);
     buf_init(&s->tls.cert_pem, DISCO_PEM_MAX);
     buf_init(&s->tls.key_pem, DISCO_PEM_MAX);
     buf_init(&text, DISCO_BODY_MAX);
-    int rc = disco_expand(json, &text);
+    int rc = env_expand(e, json, &text);
     if (rc != 0) {
         rc = err_set(why, rc, "the configuration is too long");
     } else if (buf_len(&text) > 0) {
-        root = cJSON_ParseWithLength((const char *)buf_slice(&text).data, buf_len(&text));
+        root = json_tree_parse(buf_slice(&text));
         if (!cJSON_IsObject(root))
             rc = err_set(why, ERR_INVALID, "not a JSON object");
     }

@@ -48,9 +48,9 @@ int disco_consul_ask(const struct disco_settings *s, const char *key,
     buf_fini(&url);
     (void)snprintf(x->method, sizeof(x->method), "%s", operation == DISCO_READ ? "GET" : "PUT");
     if (s->token[0] != '\0')
-        (void)snprintf(x->headers[0], sizeof(x->headers[0]), "X-Consul-Token: %s", s->token);
-    memcpy(x->user, s->user, sizeof(x->user));
-    memcpy(x->password, s->password, sizeof(x->password));
+        x->headers[x->header_count++] = (struct env_fetch_header){"X-Consul-Token", s->token};
+    x->user = s->user[0] != '\0' ? s->user : NULL;
+    x->password = s->password;
     if (rc == 0 && operation != DISCO_READ)
         (void)buf_append_slice(&x->body, value);
     return rc != 0 ? rc : x->body.failed;
@@ -58,8 +58,7 @@ int disco_consul_ask(const struct disco_settings *s, const char *key,
 
 static int value_of(const struct disco_exchange *x, struct buf *value, struct err_text *why)
 {
-    cJSON *root =
-        cJSON_ParseWithLength((const char *)buf_slice(&x->answer).data, buf_len(&x->answer));
+    cJSON *root = json_tree_parse(buf_slice(&x->answer));
     const cJSON *item = cJSON_GetObjectItemCaseSensitive(cJSON_GetArrayItem(root, 0), "Value");
     int rc = cJSON_IsString(item) ? disco_base64_get(item->valuestring, value) : ERR_PROTOCOL;
     if (rc != 0)

@@ -34,14 +34,10 @@ static void put_claim(struct buf *out, const char *key, struct slice value)
 
 static int put_login(const struct disco_settings *s, struct buf *out)
 {
-    cJSON *root = cJSON_CreateObject();
+    cJSON *root = json_tree_object();
     cJSON_AddStringToObject(root, "name", s->user);
     cJSON_AddStringToObject(root, "password", s->password);
-    char *text = cJSON_PrintUnformatted(root);
-    int rc = text ? buf_append_str(out, text) : ERR_NOMEM;
-    cJSON_free(text);
-    cJSON_Delete(root);
-    return rc;
+    return json_tree_finish(root, out);
 }
 
 int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const char *token,
@@ -55,9 +51,10 @@ int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const c
     int rc = 0;
     (void)snprintf(x->method, sizeof(x->method), "POST");
     (void)snprintf(x->url, sizeof(x->url), "%s%s", endpoint, paths[operation]);
-    (void)snprintf(x->headers[0], sizeof(x->headers[0]), "Content-Type: application/json");
+    x->headers[0] = (struct env_fetch_header){"Content-Type", "application/json"};
+    x->header_count = 1;
     if (token[0] != '\0' && operation != DISCO_LOGIN)
-        (void)snprintf(x->headers[1], sizeof(x->headers[1]), "Authorization: %s", token);
+        x->headers[x->header_count++] = (struct env_fetch_header){"Authorization", token};
     switch (operation) {
     case DISCO_READ:
         (void)buf_append_str(&x->body, "{\"key\":\"");
@@ -118,7 +115,7 @@ int disco_etcd_answer(enum disco_operation operation, const struct disco_exchang
         return err_set(why, x->status == 401 ? ERR_DENIED : ERR_UNREACHABLE,
                        "etcd returned %ld: %.*s", x->status, (int)(body.len < 200 ? body.len : 200),
                        (const char *)body.data);
-    cJSON *root = cJSON_ParseWithLength((const char *)body.data, body.len);
+    cJSON *root = json_tree_parse(body);
     int rc = cJSON_IsObject(root) ? answer_read(operation, root, value, why)
                                   : err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
     cJSON_Delete(root);

@@ -4,15 +4,16 @@
  *      disco_consul.c  disco_etcd.c   create requests, parse replies. Only on the LOOP, because
  *                                     cJSON's allocation hooks belong to it
  *      disco_config.c                 -disco-config
- *      disco_dns.c     disco_fetch.c  run(): c-ares; libcurl */
+ *      disco_fetch.c                  run(): HTTP and DNS */
 #ifndef RQ_DISCO_INT_H
 #define RQ_DISCO_INT_H
 
 #include <rq/disco.h>
+#include <rq/env_fetch.h>
+#include <rq/json/tree.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
-#include <cjson/cJSON.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -30,6 +31,7 @@ struct disco_tls { /* empty texts: not set */
 };
 
 struct disco_settings {
+    struct env *env;
     /* dns, dns-srv */
     char name[DISCO_TEXT_MAX], service[DISCO_TEXT_MAX];
     /* Not in rqlite: "ip:port,…", DNS servers to use instead of the system's. */
@@ -46,11 +48,9 @@ struct disco_settings {
 };
 
 /* Fill s, which must be zeroed. Returns 0, or an error with `why`. */
-int disco_settings_read(enum disco_kind kind, struct slice json, uint16_t raft_port,
+int disco_settings_read(struct env *e, enum disco_kind kind, struct slice json, uint16_t raft_port,
                         struct disco_settings *s, struct err_text *why) MUST_USE;
 void disco_settings_fini(struct disco_settings *s);
-/* Replace $NAME and ${NAME} by the value of the variable. Returns 0 or out->failed. */
-int disco_expand(struct slice text, struct buf *out) MUST_USE;
 
 /* ---- run() ----------------------------------------------------------------------------------- */
 
@@ -66,8 +66,9 @@ int disco_resolve(const struct disco_settings *s, bool srv, const atomic_bool *a
 struct disco_exchange { /* one HTTP request and its response */
     char method[8];
     char url[4 * DISCO_TEXT_MAX];
-    char headers[2][2 * DISCO_TEXT_MAX];                 /* empty: none */
-    char user[DISCO_TEXT_MAX], password[DISCO_TEXT_MAX]; /* HTTP Basic; empty: none */
+    struct env_fetch_header headers[2]; /* the texts are borrowed until the job has ended */
+    size_t header_count;
+    const char *user, *password; /* HTTP Basic; NULL: none. Borrowed too */
     struct buf body;
     long status;
     struct buf answer;

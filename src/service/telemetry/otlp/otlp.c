@@ -5,7 +5,6 @@
  *     └─────────────────────────────┘ */
 #include "otlp_int.h"
 
-#include <curl/curl.h>
 #include <rq/http.h>
 #include <rq/json.h>
 #include <rq/util/assert.h>
@@ -40,7 +39,7 @@ static void send_run(struct env_job *job)
 
     if (o->message->failed)
         (void)err_set(&o->why, o->message->failed, "%s", err_text_of(o->message->failed));
-    else if (otlp_send(&o->config, buf_slice(o->message), &o->cancel, &o->why) == 0)
+    else if (otlp_send(o->env, &o->config, buf_slice(o->message), &o->cancel, &o->why) == 0)
         o->why.text[0] = '\0';
 }
 
@@ -92,7 +91,6 @@ struct otlp *otlp_start(struct env *e, const struct otlp_config *config)
     struct otlp *o = mem_must_zalloc(sizeof(*o));
 
     ASSERT(config->interval_ns > 0);
-    (void)curl_global_init(CURL_GLOBAL_DEFAULT); /* after a failure each export fails */
     o->env = e;
     o->config = *config;
     o->start_wall_ns = env_wall_ns(e);
@@ -134,7 +132,6 @@ void otlp_destroy(struct otlp *o)
     buf_fini(&o->periodic);
     buf_fini(&o->last);
     mem_free(o);
-    curl_global_cleanup();
 }
 
 void otlp_status(const struct otlp *o, struct buf *out)

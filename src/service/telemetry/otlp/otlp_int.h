@@ -11,7 +11,7 @@ void otlp_encode(const struct otlp_config *config, int64_t start_ns, int64_t now
                  struct buf *out);
 /* Sends the message and waits for the reply, until *cancel is set. Returns 0, or an error with
  * `why`. run(). */
-int otlp_send(const struct otlp_config *config, struct slice message, const atomic_bool *cancel,
-              struct err_text *why) MUST_USE;
+int otlp_send(struct env *e, const struct otlp_config *config, struct slice message,
+              const atomic_bool *cancel, struct err_text *why) MUST_USE;
 
 #endif

@@ -1,22 +1,23 @@
-/* disco_dns.c — resolves names with c-ares: hosts file and DNS; A, AAAA and SRV. Runs in jobs. */
-#include "disco_int.h"
+/* fetch_dns.c — resolves names with c-ares: hosts file and DNS; A, AAAA and SRV. */
+#include "fetch_int.h"
 
 #include <ares.h>
 #include <arpa/inet.h>
 #include <arpa/nameser.h>
 #include <netdb.h>
 #include <poll.h>
+#include <stdio.h>
 
-enum { TRIES = 2, TRY_MS = 1500, CHECK_MS = 100, SOCKETS_MAX = 32 };
+enum { TRIES = 2, TRY_MS = 1500, SOCKETS_MAX = 32 };
 
 struct lookup {
     ares_channel channel;
     struct pollfd sockets[SOCKETS_MAX];
     uint32_t socket_count;
-    const atomic_bool *abort;
+    const atomic_bool *cancel;
     int status; /* of the last request */
     bool over;
-    struct disco_addrs *out;
+    const struct env_resolve *request;
     uint16_t port;
     struct ares_srv_reply *srv;
 };
@@ -65,8 +66,8 @@ static void lookup_wait(struct lookup *l)
 {
     while (!l->over) {
         ares_socket_t readable = ARES_SOCKET_BAD, writable = ARES_SOCKET_BAD;
-        struct timeval most = {0, CHECK_MS * 1000}, soon;
-        if (atomic_load(l->abort)) {
+        struct timeval most = {0, FETCH_CANCEL_CHECK_MS * 1000}, soon;
+        if (atomic_load(l->cancel)) {
             ares_cancel(l->channel);
             continue;
         }
@@ -82,17 +83,14 @@ static void lookup_wait(struct lookup *l)
     }
 }
 
-static void addr_add(struct disco_addrs *out, int family, const void *addr, uint16_t port)
+static void addr_report(const struct lookup *l, int family, const void *addr)
 {
-    char text[INET6_ADDRSTRLEN] = "", full[DISCO_TEXT_MAX];
-    if (out->count == DISCO_ADDRS_MAX || !inet_ntop(family, addr, text, sizeof(text)))
+    char host[INET6_ADDRSTRLEN], text[sizeof(host) + sizeof("[]:65535")];
+    if (!inet_ntop(family, addr, host, sizeof(host)))
         return;
-    (void)snprintf(full, sizeof(full), family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
-                   (unsigned)port);
-    for (uint32_t i = 0; i < out->count; i++)
-        if (strcmp(out->at[i], full) == 0)
-            return;
-    memcpy(out->at[out->count++], full, strlen(full) + 1);
+    (void)snprintf(text, sizeof(text), family == AF_INET6 ? "[%s]:%u" : "%s:%u", host,
+                   (unsigned)l->port);
+    l->request->found(l->request->ctx, text);
 }
 
 static void host_found(void *ctx, int status, int timeouts, struct ares_addrinfo *found)
@@ -103,11 +101,9 @@ static void host_found(void *ctx, int status, int timeouts, struct ares_addrinfo
     l->over = true;
     for (const struct ares_addrinfo_node *n = found ? found->nodes : NULL; n; n = n->ai_next) {
         if (n->ai_family == AF_INET)
-            addr_add(l->out, AF_INET, &((const struct sockaddr_in *)(void *)n->ai_addr)->sin_addr,
-                     l->port);
+            addr_report(l, AF_INET, &((const struct sockaddr_in *)(void *)n->ai_addr)->sin_addr);
         else if (n->ai_family == AF_INET6)
-            addr_add(l->out, AF_INET6,
-                     &((const struct sockaddr_in6 *)(void *)n->ai_addr)->sin6_addr, l->port);
+            addr_report(l, AF_INET6, &((const struct sockaddr_in6 *)(void *)n->ai_addr)->sin6_addr);
     }
     if (found)
         ares_freeaddrinfo(found);
@@ -132,10 +128,8 @@ static void srv_found(void *ctx, int status, int timeouts, unsigned char *bytes,
     l->status = status == ARES_SUCCESS ? ares_parse_srv_reply(bytes, len, &l->srv) : status;
 }
 
-static int srv_resolve(struct lookup *l, const struct disco_settings *s, struct err_text *why)
+static int srv_resolve(struct lookup *l, const char *name, struct err_text *why)
 {
-    char name[2 * DISCO_TEXT_MAX + 16];
-    (void)snprintf(name, sizeof(name), "_%s._tcp.%s", s->service, s->name);
     ares_search(l->channel, name, ns_c_in, ns_t_srv, srv_found, l);
     lookup_wait(l);
     int rc = ares_code(l->status);
@@ -148,40 +142,27 @@ static int srv_resolve(struct lookup *l, const struct disco_settings *s, struct 
     return rc;
 }
 
-/* Insertion sort, because there are few addresses. */
-static void addrs_sort(struct disco_addrs *a)
+int fetch_resolve(struct fetch *client, const struct env_resolve *r, const atomic_bool *cancel,
+                  struct err_text *why)
 {
-    char moved[DISCO_TEXT_MAX];
-    for (uint32_t i = 1; i < a->count; i++) {
-        uint32_t at = i;
-        memcpy(moved, a->at[i], sizeof(moved));
-        for (; at > 0 && strcmp(a->at[at - 1], moved) > 0; at--)
-            memcpy(a->at[at], a->at[at - 1], sizeof(moved));
-        memcpy(a->at[at], moved, sizeof(moved));
-    }
-}
-
-int disco_resolve(const struct disco_settings *s, bool srv, const atomic_bool *abort,
-                  struct disco_addrs *out, struct err_text *why)
-{
-    struct lookup l = {.abort = abort, .out = out};
+    struct lookup l = {.cancel = cancel, .request = r};
     struct ares_options options = {.timeout = TRY_MS,
                                    .tries = TRIES,
                                    .sock_state_cb = socket_changed,
                                    .sock_state_cb_data = &l};
-    out->count = 0;
+    int rc = fetch_libraries_start(client, why);
+    if (rc)
+        return rc;
     int status = ares_init_options(&l.channel, &options,
                                    ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB);
     if (status != ARES_SUCCESS)
         return err_set(why, ERR_NOMEM, "DNS: %s", ares_strerror(status));
-    if (s->servers[0] != '\0')
-        status = ares_set_servers_ports_csv(l.channel, s->servers);
-    int rc = 0;
+    if (r->servers[0] != '\0')
+        status = ares_set_servers_ports_csv(l.channel, r->servers);
     if (status != ARES_SUCCESS)
-        rc = err_set(why, ERR_INVALID, "DNS servers %s: %s", s->servers, ares_strerror(status));
+        rc = err_set(why, ERR_INVALID, "DNS servers %s: %s", r->servers, ares_strerror(status));
     else
-        rc = srv ? srv_resolve(&l, s, why) : host_resolve(&l, s->name, s->port, why);
+        rc = r->srv ? srv_resolve(&l, r->name, why) : host_resolve(&l, r->name, r->port, why);
     ares_destroy(l.channel);
-    addrs_sort(out);
     return rc;
 }

@@ -1,0 +1,318 @@
+/* fetch_http.c — sends one HTTP request with libcurl, and waits for the response. */
+#include "fetch_int.h"
+
+#include <rq/env_impl.h>
+#include <stdio.h>
+#include <strings.h>
+
+enum {
+    REDIRECTS_MAX = 10,
+    SEND_BUFFER_BYTES = 256 * 1024,
+    HEADER_LINE_MAX = 1024 * 1024, /* of a request */
+    HEADER_NAME_MAX = 128,         /* of a response; headers with a longer name are ignored */
+    CONNECT_TO_MAX = 1200,
+};
+
+struct transfer {
+    struct env_fetch *f;
+    CURL *curl;
+    struct curl_slist *headers, *connect_to;
+    uint64_t sent;   /* bytes of the body */
+    int callback_rc; /* why a callback has aborted the transfer */
+    char error_text[CURL_ERROR_SIZE];
+};
+
+/* ---- callbacks of libcurl -------------------------------------------------------------------- */
+
+static size_t body_send(char *to, size_t size, size_t count, void *ctx)
+{
+    struct transfer *t = ctx;
+    size_t got = 0;
+
+    t->callback_rc = env_fetch_body_read(&t->f->body, t->sent, to, size * count, &got);
+    t->sent += got;
+    return t->callback_rc ? CURL_READFUNC_ABORT : got;
+}
+
+/* libcurl sends the body again after a redirect, or if a kept connection was closed. */
+static int body_seek(void *ctx, curl_off_t offset, int origin)
+{
+    struct transfer *t = ctx;
+
+    if (origin != SEEK_SET || offset < 0)
+        return CURL_SEEKFUNC_CANTSEEK;
+    t->sent = (uint64_t)offset;
+    return CURL_SEEKFUNC_OK;
+}
+
+static void status_update(struct transfer *t)
+{
+    long status = 0;
+
+    (void)curl_easy_getinfo(t->curl, CURLINFO_RESPONSE_CODE, &status);
+    t->f->status = (int)status;
+}
+
+static size_t body_receive(char *bytes, size_t size, size_t count, void *ctx)
+{
+    struct transfer *t = ctx;
+
+    status_update(t);
+    t->callback_rc = env_fetch_deliver(t->f, slice_of(bytes, size * count));
+    return t->callback_rc ? 0 : size * count;
+}
+
+static bool is_space(char c)
+{
+    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+static size_t header_receive(char *line, size_t size, size_t count, void *ctx)
+{
+    const struct transfer *t = ctx;
+    const char *colon = memchr(line, ':', size * count), *end = line + size * count;
+    char name[HEADER_NAME_MAX];
+
+    if (!t->f->on_header || !colon || colon - line > HEADER_NAME_MAX)
+        return size * count;
+    size_t name_len = (size_t)(colon - line);
+    for (size_t i = 0; i < name_len; i++)
+        name[i] = line[i] >= 'A' && line[i] <= 'Z' ? (char)(line[i] - 'A' + 'a') : line[i];
+    const char *value = colon + 1;
+    while (value < end && is_space(*value))
+        value++;
+    while (end > value && is_space(end[-1]))
+        end--;
+    t->f->on_header(t->f->ctx, slice_of(name, name_len), slice_of(value, (size_t)(end - value)));
+    return size * count;
+}
+
+/* ---- options --------------------------------------------------------------------------------- */
+
+static bool is_set(const char *text)
+{
+    return text && text[0] != '\0';
+}
+
+static void text_set(CURL *c, CURLoption option, const char *text)
+{
+    if (is_set(text))
+        (void)curl_easy_setopt(c, option, text);
+}
+
+static void pem_set(CURL *c, CURLoption option, struct slice pem)
+{
+    struct curl_blob blob = {(void *)(uintptr_t)pem.data, pem.len, CURL_BLOB_COPY};
+
+    if (pem.len > 0)
+        (void)curl_easy_setopt(c, option, &blob);
+}
+
+static void tls_set(CURL *c, const struct env_fetch_tls *tls)
+{
+    (void)curl_easy_setopt(c, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    if ((is_set(tls->ca_file) || tls->ca_pem.len > 0) && !tls->system_ca_dir)
+        (void)curl_easy_setopt(c, CURLOPT_CAPATH, NULL);
+    text_set(c, CURLOPT_CAINFO, tls->ca_file);
+    text_set(c, CURLOPT_CAPATH, tls->ca_dir);
+    text_set(c, CURLOPT_SSLCERT, tls->cert_file);
+    text_set(c, CURLOPT_SSLKEY, tls->key_file);
+    pem_set(c, CURLOPT_CAINFO_BLOB, tls->ca_pem);
+    pem_set(c, CURLOPT_SSLCERT_BLOB, tls->cert_pem);
+    pem_set(c, CURLOPT_SSLKEY_BLOB, tls->key_pem);
+    (void)curl_easy_setopt(c, CURLOPT_SSL_VERIFYPEER, tls->no_verify ? 0L : 1L);
+    (void)curl_easy_setopt(c, CURLOPT_SSL_VERIFYHOST, tls->no_verify ? 0L : 2L);
+}
+
+/* libcurl verifies the host of the URL. So the URL gets the name, and the connection the host. */
+static int server_name_set(struct transfer *t, const char *name)
+{
+    char *host = NULL, *named = NULL, line[CONNECT_TO_MAX];
+    CURLU *url = curl_url();
+
+    bool ok = url && curl_url_set(url, CURLUPART_URL, t->f->url, CURLU_PATH_AS_IS) == CURLUE_OK &&
+              curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK &&
+              curl_url_set(url, CURLUPART_HOST, name, 0) == CURLUE_OK &&
+              curl_url_get(url, CURLUPART_URL, &named, 0) == CURLUE_OK &&
+              snprintf(line, sizeof(line), "%s::%s:", name, host) < (int)sizeof(line) &&
+              (t->connect_to = curl_slist_append(NULL, line)) != NULL &&
+              curl_easy_setopt(t->curl, CURLOPT_URL, named) == CURLE_OK;
+    (void)curl_easy_setopt(t->curl, CURLOPT_CONNECT_TO, t->connect_to);
+    curl_free(host);
+    curl_free(named);
+    curl_url_cleanup(url);
+    return ok ? 0 : ERR_INVALID;
+}
+
+static int header_add(struct transfer *t, const char *name, const char *value)
+{
+    struct buf line;
+
+    buf_init(&line, HEADER_LINE_MAX);
+    (void)buf_printf(&line, "%s: %s", name, value);
+    (void)buf_append_byte(&line, '\0');
+    struct curl_slist *longer =
+        line.failed ? NULL : curl_slist_append(t->headers, (const char *)buf_slice(&line).data);
+    buf_fini(&line);
+    t->headers = longer ? longer : t->headers;
+    return longer ? 0 : ERR_NOMEM;
+}
+
+/* A header without a value is not sent, and libcurl does not add its own. */
+static int headers_set(struct transfer *t)
+{
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < t->f->header_count; i++)
+        rc = header_add(t, t->f->headers[i].name, t->f->headers[i].value);
+    rc = rc ? rc : header_add(t, "Content-Type", "");
+    rc = rc ? rc : header_add(t, "Expect", ""); /* the body is sent without waiting */
+    (void)curl_easy_setopt(t->curl, CURLOPT_HTTPHEADER, t->headers);
+    return rc;
+}
+
+/* Every method with a body is a POST for libcurl, which would turn a redirected PUT into a GET. */
+static void body_set(struct transfer *t)
+{
+    const struct env_fetch_body *b = &t->f->body;
+    CURL *c = t->curl;
+
+    if (strcmp(t->f->method, "GET") == 0)
+        return;
+    if (strcmp(t->f->method, "HEAD") == 0) {
+        (void)curl_easy_setopt(c, CURLOPT_NOBODY, 1L);
+        return;
+    }
+    (void)curl_easy_setopt(c, CURLOPT_POST, 1L);
+    (void)curl_easy_setopt(c, CURLOPT_CUSTOMREQUEST, t->f->method);
+    (void)curl_easy_setopt(c, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)env_fetch_body_len(b));
+    if (env_fetch_body_len(b) == b->head.len) { /* a short one is sent together with the headers */
+        (void)curl_easy_setopt(c, CURLOPT_POSTFIELDS,
+                               b->head.len ? (const char *)b->head.data : "");
+        return;
+    }
+    (void)curl_easy_setopt(c, CURLOPT_READFUNCTION, body_send);
+    (void)curl_easy_setopt(c, CURLOPT_READDATA, t);
+    (void)curl_easy_setopt(c, CURLOPT_SEEKFUNCTION, body_seek);
+    (void)curl_easy_setopt(c, CURLOPT_SEEKDATA, t);
+    (void)curl_easy_setopt(c, CURLOPT_UPLOAD_BUFFERSIZE, (long)SEND_BUFFER_BYTES);
+}
+
+static void limits_set(CURL *c, const struct env_fetch *f)
+{
+    (void)curl_easy_setopt(c, CURLOPT_TIMEOUT_MS, (long)f->timeout_ms);
+    (void)curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, (long)f->connect_ms);
+    (void)curl_easy_setopt(c, CURLOPT_LOW_SPEED_LIMIT, f->stall_ms ? 1L : 0L);
+    (void)curl_easy_setopt(c, CURLOPT_LOW_SPEED_TIME, (long)((f->stall_ms + 999) / 1000));
+    (void)curl_easy_setopt(c, CURLOPT_QUICK_EXIT, 1L); /* the limits also apply to DNS */
+}
+
+static int protocol_set(CURL *c, const struct env_fetch *f)
+{
+    bool https = strncasecmp(f->url, "https://", 8) == 0;
+
+    (void)curl_easy_setopt(c, CURLOPT_PROTOCOLS_STR, https ? "https" : "http,https");
+    (void)curl_easy_setopt(c, CURLOPT_FOLLOWLOCATION, f->follows_redirects ? 1L : 0L);
+    (void)curl_easy_setopt(c, CURLOPT_MAXREDIRS, (long)REDIRECTS_MAX);
+    (void)curl_easy_setopt(c, CURLOPT_POSTREDIR, (long)CURL_REDIR_POST_ALL);
+    if (f->http1)
+        (void)curl_easy_setopt(c, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    if (!f->http2)
+        return 0;
+    (void)curl_easy_setopt(c, CURLOPT_PROXY, "");
+    long version = https ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE;
+    return curl_easy_setopt(c, CURLOPT_HTTP_VERSION, version) == CURLE_OK ? 0 : ERR_NOT_SUPPORTED;
+}
+
+static int options_set(struct transfer *t)
+{
+    const struct env_fetch *f = t->f;
+    CURL *c = t->curl;
+
+    if (curl_easy_setopt(c, CURLOPT_URL, f->url) != CURLE_OK)
+        return ERR_NOMEM;
+    (void)curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
+    (void)curl_easy_setopt(c, CURLOPT_PATH_AS_IS, 1L); /* a signature may cover the path */
+    (void)curl_easy_setopt(c, CURLOPT_USERAGENT, "rqlited");
+    (void)curl_easy_setopt(c, CURLOPT_ERRORBUFFER, t->error_text);
+    (void)curl_easy_setopt(c, CURLOPT_WRITEFUNCTION, body_receive);
+    (void)curl_easy_setopt(c, CURLOPT_WRITEDATA, t);
+    (void)curl_easy_setopt(c, CURLOPT_HEADERFUNCTION, header_receive);
+    (void)curl_easy_setopt(c, CURLOPT_HEADERDATA, t);
+    if (f->user) {
+        (void)curl_easy_setopt(c, CURLOPT_USERNAME, f->user);
+        (void)curl_easy_setopt(c, CURLOPT_PASSWORD, f->password);
+    }
+    limits_set(c, f);
+    tls_set(c, &f->tls);
+    body_set(t);
+    int rc = protocol_set(c, f);
+    if (rc == 0 && is_set(f->tls.server_name))
+        rc = server_name_set(t, f->tls.server_name);
+    return rc ? rc : headers_set(t);
+}
+
+/* ---- the transfer ---------------------------------------------------------------------------- */
+
+static int code_of(CURLcode result)
+{
+    switch ((int)result) {
+    case CURLE_OPERATION_TIMEDOUT:
+        return ERR_TIMEOUT;
+    case CURLE_COULDNT_CONNECT:
+        return ERR_REFUSED;
+    case CURLE_OUT_OF_MEMORY:
+        return ERR_NOMEM;
+    case CURLE_URL_MALFORMAT:
+    case CURLE_UNSUPPORTED_PROTOCOL:
+        return ERR_INVALID;
+    case CURLE_PEER_FAILED_VERIFICATION:
+        return ERR_IDENTITY;
+    default:
+        return ERR_UNREACHABLE;
+    }
+}
+
+/* Returns 0 and *result when the transfer has ended, successfully or not; ERR_CANCELED;
+ * ERR_NOMEM. */
+static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, CURLcode *result)
+{
+    CURLMcode rc = curl_multi_add_handle(multi, t->curl);
+    int running = 1, left = 0;
+
+    while (rc == CURLM_OK && running > 0 && !atomic_load(cancel)) {
+        rc = curl_multi_perform(multi, &running);
+        if (rc == CURLM_OK && running > 0)
+            rc = curl_multi_poll(multi, NULL, 0, FETCH_CANCEL_CHECK_MS, NULL);
+    }
+    const CURLMsg *m = curl_multi_info_read(multi, &left);
+    *result = m ? m->data.result : CURLE_FAILED_INIT;
+    status_update(t);
+    (void)curl_multi_remove_handle(multi, t->curl);
+    if (rc == CURLM_OUT_OF_MEMORY)
+        return ERR_NOMEM;
+    return rc == CURLM_OK && running > 0 ? ERR_CANCELED : t->callback_rc;
+}
+
+int fetch_http(struct fetch *client, struct env_fetch *f, const atomic_bool *cancel,
+               struct err_text *why)
+{
+    int rc = fetch_libraries_start(client, why);
+    if (rc)
+        return rc;
+    const struct fetch_handles h = fetch_handles_take(client, f->keeps_connection);
+    struct transfer t = {.f = f, .curl = h.curl};
+    CURLcode result = CURLE_OK;
+
+    rc = h.curl && h.multi ? options_set(&t) : ERR_NOMEM;
+    rc = rc ? rc : perform(&t, h.multi, cancel, &result);
+    if (rc)
+        (void)err_set(why, rc, "%s", err_text_of(rc));
+    else if (result != CURLE_OK)
+        rc = err_set(why, code_of(result), "%s",
+                     t.error_text[0] != '\0' ? t.error_text : curl_easy_strerror(result));
+    fetch_handles_release(client, h, f->keeps_connection);
+    curl_slist_free_all(t.headers);
+    curl_slist_free_all(t.connect_to);
+    return rc;
+}

@@ -1,0 +1,33 @@
+/* json_tree.c — connects cJSON to util/mem.h. */
+#include <rq/json/tree.h>
+
+#include <rq/util/mem.h>
+
+static void hooks_set(void)
+{
+    cJSON_Hooks hooks = {.malloc_fn = mem_alloc, .free_fn = mem_free};
+
+    cJSON_InitHooks(&hooks);
+}
+
+cJSON *json_tree_object(void)
+{
+    hooks_set();
+    return cJSON_CreateObject();
+}
+
+cJSON *json_tree_parse(struct slice text)
+{
+    hooks_set();
+    return cJSON_ParseWithLength((const char *)text.data, text.len);
+}
+
+int json_tree_finish(cJSON *root, struct buf *out)
+{
+    char *text = cJSON_PrintUnformatted(root);
+    int rc = text ? buf_append_str(out, text) : ERR_NOMEM;
+
+    cJSON_free(text);
+    cJSON_Delete(root);
+    return rc;
+}
