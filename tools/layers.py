@@ -29,7 +29,7 @@ DOCUMENT = "docs/architecture.md"
 FOLDERS = ["util", "env", "raft", "format", "storage", "node", "api", "service", "cmd"]  # lowest first
 
 # Public headers whose name is not the one of their module.
-HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env"}
+HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_task": "env"}
 # raft.h also has the plain types of terms, messages and members, for modules that transport or store them.
 TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 # Public headers for certain modules only.

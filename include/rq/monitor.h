@@ -24,7 +24,7 @@ void monitor_start(struct monitor *m);
 void monitor_export_begin(struct monitor *m, const struct api *a);
 /* Reads the counters for the last time. Call it once, while the API still has its node. */
 void monitor_export_end(struct monitor *m);
-/* After monitor_export_end. stopped() is called once, possibly within this call. */
+/* After monitor_export_end. stopped() is called once, never within this call. */
 void monitor_stop(struct monitor *m, void (*stopped)(void *ctx), void *ctx);
 void monitor_destroy(struct monitor *m); /* m may be NULL */
 

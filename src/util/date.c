@@ -4,6 +4,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/date.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { DAY_S = 24 * 60 * 60, ERA_DAYS = 146097, DAYS_BEFORE_1970 = 719468 /* from 0000-03-01 */ };
 
@@ -56,6 +57,21 @@ const char *date_text(struct date d, char out[DATE_TEXT_MAX])
 {
     (void)snprintf(out, DATE_TEXT_MAX, "%04u-%02u-%02uT%02u:%02u:%02u", (unsigned)d.year % 10000U,
                    d.month % 100, d.day % 100, d.hour % 100, d.minute % 100, d.second % 100);
+    return out;
+}
+
+const char *date_wall_text(int64_t wall_ns, bool fraction, char out[DATE_WALL_TEXT_MAX])
+{
+    const int64_t second_ns = 1000 * 1000 * 1000;
+    const struct date never = {.year = 1, .month = 1, .day = 1};
+    char *end = out + DATE_TEXT_MAX - 1;
+
+    (void)date_text(wall_ns ? date_of_seconds(floor_divide(wall_ns, second_ns)) : never, out);
+    if (fraction && wall_ns != 0)
+        (void)snprintf(end, sizeof(".999999999Z"), ".%09uZ",
+                       (unsigned)(wall_ns % second_ns + second_ns) % 1000000000U);
+    else
+        memcpy(end, "Z", sizeof("Z"));
     return out;
 }
 

@@ -3,6 +3,8 @@
  * are missing from the tree. */
 #include "api_json_tree.h"
 
+#include <rq/util/date.h>
+
 cJSON *api_json_tree_object(cJSON *parent, const char *key)
 {
     return cJSON_AddObjectToObject(parent, key);
@@ -52,7 +54,7 @@ void api_json_tree_wall(cJSON *parent, const char *key, int64_t wall_ns)
 {
     char text[API_TIME_TEXT_MAX + 1];
     if (wall_ns == 0) {
-        api_json_tree_text(parent, key, "0001-01-01T00:00:00Z");
+        api_json_tree_text(parent, key, date_wall_text(0, false, text));
         return;
     }
     text[api_time_wall_text(wall_ns, text)] = '\0';

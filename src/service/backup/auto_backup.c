@@ -1,9 +1,9 @@
 /* auto_backup.c — while this node is leader, uploads a copy of the database when it has changed.
  *
- *   OPENING ─► IDLE ─► COMPARING ─► COPYING ⇄ WRITING ─► COMPRESSING ─► UPLOADING ─► IDLE
+ *   open ─► wait ─► compare ─► get a part of the copy ⇄ write it ─► compress ─► upload ─► wait
  *
  * An interval is skipped if this node is not leader, or nothing changed (a restore is no change).
- * COMPARING reads the state of the stored object and decides if it may be replaced
+ * The comparison reads the state of the stored object and decides if it may be replaced
  * (docs/spec/operations.md §1.6). The upload succeeds only if the object still has that state.
  *
  * The copy is a file in the data directory, so that neither compression nor a slow server delays
@@ -16,6 +16,7 @@
 #include <rq/backup/auto_backup.h>
 
 #include <rq/archive.h>
+#include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/json.h>
 #include <rq/limits.h>
@@ -23,7 +24,6 @@
 #include <rq/objstore.h>
 #include <rq/util/assert.h>
 #include <rq/util/gzip.h>
-#include <rq/util/list.h>
 #include <rq/util/mem.h>
 
 #include <rq/util/date.h>
@@ -45,8 +45,6 @@ enum {
 };
 /* The node removes files of this kind when it opens its directory (request_backup.c). */
 static const char copy_name[] = "rqlite-backup-temp-upload";
-
-enum state { OPENING, IDLE, COMPARING, COPYING, WRITING, COMPRESSING, UPLOADING, CLOSING };
 
 /* For /status and /metrics. */
 struct backup_health {
@@ -72,19 +70,11 @@ struct auto_backup {
     struct node *node; /* NULL after auto_backup_stop: the node may have stopped */
     struct auto_backup_config config;
     char copy_path[PATH_BYTES], packed_path[PATH_BYTES];
-    enum state state;
-    struct env_timer timer; /* the next check for a change */
-    struct env_timer pause; /* the next step of a copy */
+    bool opened;
     uint64_t step_began_ns;
-    struct env_turn stop_turn;
-    void (*stopped)(void *ctx);
-    void *stopped_ctx;
-    atomic_bool cancel;
     struct archive *archive; /* NULL: not configured */
-    uint32_t stop_waits;     /* parts that have not stopped yet */
 
-    struct env_job job; /* the job owns the fields from here to `why` while it runs */
-    bool job_out;
+    struct env_task task; /* its job owns the fields from here to accepted_term while it runs */
     struct objstore *store;
     struct objstore_config settings;
     struct env_file *file, *packed;
@@ -95,8 +85,6 @@ struct auto_backup {
     uint64_t written, checked; /* bytes in both files; the same at the last check of free space */
     struct objstore_found stored;
     uint64_t accepted_term; /* in which the stored object was found to be replaceable */
-    int rc;
-    struct err_text why;
 
     struct backup_source source; /* of the current backup; the job reads it */
     uint64_t last_index;         /* of the last upload; 0: none by this process */
@@ -110,33 +98,29 @@ struct auto_backup {
     struct backup_health health;
 };
 
-static void work_done(struct env_job *job);
+static void check(void *ctx);
+static void compared(void *ctx);
+static void written(void *ctx);
+static void compressed(void *ctx);
 
-static void submit(struct auto_backup *b, enum state state, void (*run)(struct env_job *))
+static void submit(struct auto_backup *b, env_task_work_fn *work, env_task_step_fn *then)
 {
-    ASSERT(!b->job_out);
-    b->state = state;
-    b->job_out = true;
-    b->rc = 0;
-    b->why.text[0] = '\0';
-    b->job.run = run;
-    b->job.done = work_done;
-    env_job_submit(b->env, ENV_LANE_READ, &b->job);
+    env_task_run(&b->task, ENV_LANE_READ, work, then);
 }
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
-static void open_run(struct env_job *job)
+static int open_run(void *ctx)
 {
-    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
-    b->rc =
-        objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store, &b->why);
+    struct auto_backup *b = ctx;
+    return objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store,
+                         &b->task.why);
 }
 
 static int refuse(struct auto_backup *b, const char *reason)
 {
     return err_set(
-        &b->why, ERR_EXISTS,
+        &b->task.why, ERR_EXISTS,
         "%s, and is not replaced. To keep it, configure another name. To replace it, add "
         "\"replace\": \"%016llx\" to the file of -auto-backup and restart the nodes",
         reason, (unsigned long long)b->stored.fingerprint);
@@ -187,15 +171,17 @@ static bool is_stored(const struct auto_backup *b)
     return objstore_mark_equal(&b->source.mark, &b->stored.mark);
 }
 
-static void compare_run(struct env_job *job)
+static int compare_run(void *ctx)
 {
-    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
-    b->rc = objstore_stat(b->store, b->source.wall_ns, 0, &b->stored, &b->cancel, &b->why);
-    if (b->rc != 0 || is_stored(b))
-        return;
-    b->rc = replacement_check(b);
-    if (b->rc == 0)
+    struct auto_backup *b = ctx;
+    int rc =
+        objstore_stat(b->store, b->source.wall_ns, 0, &b->stored, &b->task.cancel, &b->task.why);
+    if (rc != 0 || is_stored(b))
+        return rc;
+    rc = replacement_check(b);
+    if (rc == 0)
         b->accepted_term = b->source.term;
+    return rc;
 }
 
 /* Checks that the copy does not use the node's reserve of disk space. */
@@ -209,7 +195,7 @@ static int space_check(struct auto_backup *b)
         env_disk_size(b->env, b->config.dir, &size) != 0 ||
         free_bytes >= limit_disk_reserve(size) + SPACE_CHECK_BYTES)
         return 0;
-    return err_set(&b->why, ERR_NOSPC, "a copy of the database does not fit on the disk of %s",
+    return err_set(&b->task.why, ERR_NOSPC, "a copy of the database does not fit on the disk of %s",
                    b->config.dir);
 }
 
@@ -226,44 +212,47 @@ static int append(struct auto_backup *b, struct env_file *f, struct slice part, 
     return rc == 0 && offset / SYNC_BYTES != *size / SYNC_BYTES ? env_file_sync(f) : rc;
 }
 
-static void write_run(struct env_job *job)
+static int write_run(void *ctx)
 {
-    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    struct auto_backup *b = ctx;
+    int rc = 0;
     if (!b->file)
-        b->rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
-    if (b->rc == 0)
-        b->rc = append(b, b->file, buf_slice(&b->part), &b->copied);
-    if (b->rc != 0 && b->why.text[0] == '\0')
-        (void)err_set(&b->why, b->rc, "%s: %s", b->copy_path, err_text_of(b->rc));
+        rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
+    if (rc == 0)
+        rc = append(b, b->file, buf_slice(&b->part), &b->copied);
+    if (rc != 0 && b->task.why.text[0] == '\0')
+        (void)err_set(&b->task.why, rc, "%s: %s", b->copy_path, err_text_of(rc));
+    return rc;
 }
 
 /* Compresses the next STEP_BYTES of the copy into the other file. */
-static void compress_run(struct env_job *job)
+static int compress_run(void *ctx)
 {
-    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    struct auto_backup *b = ctx;
     size_t got = 0;
     buf_reset(&b->part, STEP_BYTES);
     buf_reset(&b->packed_part, PART_BYTES_MAX);
     uint8_t *to = buf_reserve(&b->part, STEP_BYTES);
     if (!b->gzip)
         b->gzip = gzip_new();
-    b->rc = to && b->gzip ? 0 : ERR_NOMEM;
-    if (b->rc == 0 && !b->packed)
-        b->rc =
+    int rc = to && b->gzip ? 0 : ERR_NOMEM;
+    if (rc == 0 && !b->packed)
+        rc =
             env_file_open(b->env, b->packed_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->packed);
-    if (b->rc == 0)
-        b->rc = env_file_read(b->file, to, STEP_BYTES, b->compressed, &got);
+    if (rc == 0)
+        rc = env_file_read(b->file, to, STEP_BYTES, b->compressed, &got);
     b->compressed += got;
-    if (b->rc == 0 && got == 0)
-        b->rc = ERR_IO;
-    for (size_t at = 0, len; b->rc == 0 && at < got; at += len) {
+    if (rc == 0 && got == 0)
+        rc = ERR_IO;
+    for (size_t at = 0, len; rc == 0 && at < got; at += len) {
         len = got - at < SLICE_BYTES ? got - at : SLICE_BYTES;
-        b->rc = gzip_add(b->gzip, slice_of(to + at, len),
-                         b->compressed == b->copied && at + len == got, &b->packed_part);
+        rc = gzip_add(b->gzip, slice_of(to + at, len),
+                      b->compressed == b->copied && at + len == got, &b->packed_part);
         env_job_computed(b->env, len); /* a byte takes about as long as an instruction of SQLite */
     }
-    if (b->rc == 0)
-        b->rc = append(b, b->packed, buf_slice(&b->packed_part), &b->packed_bytes);
+    if (rc == 0)
+        rc = append(b, b->packed, buf_slice(&b->packed_part), &b->packed_bytes);
+    return rc;
 }
 
 static void copy_close(struct auto_backup *b)
@@ -282,9 +271,9 @@ static void copy_drop(struct auto_backup *b)
     (void)!env_file_remove(b->env, b->packed_path);
 }
 
-static void upload_run(struct env_job *job)
+static int upload_run(void *ctx)
 {
-    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
+    struct auto_backup *b = ctx;
     bool packed = b->packed != NULL;
     copy_close(b);
     b->upload_bytes = packed ? b->packed_bytes : b->copied;
@@ -294,13 +283,15 @@ static void upload_run(struct env_job *job)
                                            .mark = &b->source.mark,
                                            .wall_ns = b->source.wall_ns,
                                            .expected = &b->stored};
-    b->rc = objstore_put(b->store, &upload, &b->cancel, &b->why);
+    int rc = objstore_put(b->store, &upload, &b->task.cancel, &b->task.why);
     copy_drop(b);
+    return rc;
 }
 
-static void drop_run(struct env_job *job)
+static int drop_run(void *ctx)
 {
-    copy_drop(LIST_ENTRY(job, struct auto_backup, job));
+    copy_drop(ctx);
+    return 0;
 }
 
 /* ---- the copy -------------------------------------------------------------------------------- */
@@ -309,13 +300,22 @@ static void rest(struct auto_backup *b)
 {
     uint64_t least_ns = INTERVAL_MIN_MS * ENV_MS_NS;
     uint64_t ns = (uint64_t)b->settings.interval_ns;
-    b->state = IDLE;
-    env_timer_arm(&b->timer, ns > least_ns ? ns : least_ns);
+    env_task_after(&b->task, ns > least_ns ? ns : least_ns, check);
+}
+
+/* The copy was dropped. */
+static void closed(void *ctx)
+{
+    struct auto_backup *b = ctx;
+    if (b->attempt == 0)
+        rest(b);
+    else
+        env_task_after(&b->task, COPY_PAUSE_MS * ENV_MS_NS, check);
 }
 
 static const char *error_text_of(const struct auto_backup *b)
 {
-    return b->why.text[0] != '\0' ? b->why.text : err_text_of(b->rc);
+    return b->task.why.text[0] != '\0' ? b->task.why.text : err_text_of(b->task.rc);
 }
 
 /* The stored backup has all changes up to the last check. */
@@ -330,7 +330,7 @@ static void mark_current(struct auto_backup *b)
 static void upload_failed(struct auto_backup *b)
 {
     b->counters.uploads_failed++;
-    (void)err_set(&b->health.error, b->rc, "%s", error_text_of(b));
+    (void)err_set(&b->health.error, b->task.rc, "%s", error_text_of(b));
     env_log(b->env, "uploader", "failed to upload to %s: %s", objstore_destination(b->store),
             error_text_of(b));
 }
@@ -342,18 +342,18 @@ static bool is_leader(const struct auto_backup *b)
 
 static void copy_failed(struct auto_backup *b, int rc, const char *why)
 {
-    env_timer_disarm(&b->pause);
-    b->rc = rc;
-    if (why != b->why.text)
-        (void)err_set(&b->why, rc, "%s", why && why[0] != '\0' ? why : err_text_of(rc));
+    env_timer_disarm(&b->task.timer);
+    b->task.rc = rc;
+    if (why != b->task.why.text)
+        (void)err_set(&b->task.why, rc, "%s", why && why[0] != '\0' ? why : err_text_of(rc));
     /* too many backups, or the database is being replaced: try again soon */
     if (rc != ERR_NOSPC && rc != ERR_IO && ++b->attempt < COPY_ATTEMPTS) {
-        submit(b, CLOSING, drop_run);
+        submit(b, drop_run, closed);
         return;
     }
     b->attempt = 0;
     upload_failed(b);
-    submit(b, CLOSING, drop_run);
+    submit(b, drop_run, closed);
 }
 
 static void copy_replied(void *ctx, const struct node_answer *a)
@@ -361,7 +361,7 @@ static void copy_replied(void *ctx, const struct node_answer *a)
     struct auto_backup *b = ctx;
     if (!a->more)
         b->ticket = 0;
-    if (b->job_out) { /* the node stops, or writing the last part took too long */
+    if (env_task_is_running(&b->task)) { /* the node stops, or the last write took too long */
         b->copy_rc = err_set(&b->copy_why, a->rc, "%s", a->text ? a->text : err_text_of(a->rc));
         return;
     }
@@ -378,7 +378,7 @@ static void copy_replied(void *ctx, const struct node_answer *a)
         return;
     }
     b->last_part = !a->more;
-    submit(b, WRITING, write_run);
+    submit(b, write_run, written);
 }
 
 static void copy_begin(struct auto_backup *b)
@@ -390,7 +390,6 @@ static void copy_begin(struct auto_backup *b)
     b->copied = b->compressed = b->packed_bytes = b->written = b->checked = 0;
     b->step_began_ns = env_now_ns(b->env);
     b->copy_rc = 0;
-    b->state = COPYING;
     buf_init(&payload, PATH_BYTES);
     int rc = wire_backup_put(&payload, &want);
     const struct node_request r = {.f = {.kind = WIRE_BACKUP,
@@ -426,14 +425,14 @@ static void source_note(struct auto_backup *b)
                    (unsigned long long)status.cluster_id);
 }
 
-static void check(struct env_timer *t)
+static void check(void *ctx)
 {
-    struct auto_backup *b = t->ctx;
+    struct auto_backup *b = ctx;
     bool leader = is_leader(b);
     source_note(b);
     b->health.check_ns = env_now_ns(b->env);
     if (leader && b->source.index > b->last_index) {
-        submit(b, COMPARING, compare_run);
+        submit(b, compare_run, compared);
         return;
     }
     b->counters.uploads_skipped += leader;
@@ -444,15 +443,17 @@ static void check(struct env_timer *t)
     rest(b);
 }
 
-static void opened(struct auto_backup *b)
+static void opened(void *ctx)
 {
+    struct auto_backup *b = ctx;
     char interval[32];
-    if (b->rc == 0 && b->settings.archive)
-        b->rc = archive_start(b->env, b->node, b->config.path, b->config.dir, &b->archive);
-    if (b->rc != 0) {
+    if (b->task.rc == 0 && b->settings.archive)
+        b->task.rc = archive_start(b->env, b->node, b->config.path, b->config.dir, &b->archive);
+    if (b->task.rc != 0) {
         b->config.failed(b->config.ctx, error_text_of(b));
         return;
     }
+    b->opened = true;
     b->health.age_from_ns = env_now_ns(b->env);
     b->counters.upload_interval_ns = (uint64_t)b->settings.interval_ns;
     interval[http_duration_text(b->settings.interval_ns, interval)] = '\0';
@@ -461,17 +462,18 @@ static void opened(struct auto_backup *b)
     rest(b);
 }
 
-static void compared(struct auto_backup *b)
+static void compared(void *ctx)
 {
-    if (b->rc == 0 && !is_stored(b)) {
+    struct auto_backup *b = ctx;
+    if (b->task.rc == 0 && !is_stored(b)) {
         copy_begin(b);
         return;
     }
-    if (b->rc == 0) {
+    if (b->task.rc == 0) {
         b->counters.uploads_skipped_id++;
         mark_current(b);
     } else {
-        b->counters.ids_failed += b->rc != ERR_EXISTS;
+        b->counters.ids_failed += b->task.rc != ERR_EXISTS;
         upload_failed(b);
     }
     b->attempt = 0;
@@ -479,66 +481,33 @@ static void compared(struct auto_backup *b)
 }
 
 /* Starts the next step of the copy after a pause. */
-static void step_later(struct auto_backup *b)
+static void step_later(struct auto_backup *b, env_task_step_fn *step)
 {
     uint64_t took_ns = env_now_ns(b->env) - b->step_began_ns;
     uint64_t most_ns = REST_MAX_MS * ENV_MS_NS;
-    env_timer_arm(&b->pause, took_ns < most_ns ? took_ns : most_ns);
+    env_task_after(&b->task, took_ns < most_ns ? took_ns : most_ns, step);
 }
 
-static void step_next(struct env_timer *t)
+static void part_request(void *ctx)
 {
-    struct auto_backup *b = t->ctx;
+    struct auto_backup *b = ctx;
     b->step_began_ns = env_now_ns(b->env);
-    if (b->state == COPYING)
-        node_request_next_part(b->node, b->ticket);
-    else
-        submit(b, COMPRESSING, compress_run);
+    node_request_next_part(b->node, b->ticket);
 }
 
-static void upload(struct auto_backup *b)
+static void compress_step(void *ctx)
 {
-    b->began_ns = env_now_ns(b->env);
-    submit(b, UPLOADING, upload_run);
+    struct auto_backup *b = ctx;
+    b->step_began_ns = env_now_ns(b->env);
+    submit(b, compress_run, compressed);
 }
 
-static void compressed(struct auto_backup *b)
+static void uploaded(void *ctx)
 {
-    if (b->rc != 0)
-        copy_failed(b, b->rc, b->why.text[0] != '\0' ? b->why.text : NULL);
-    else if (b->compressed < b->copied)
-        step_later(b);
-    else
-        upload(b);
-}
-
-static void written(struct auto_backup *b)
-{
-    if (b->rc != 0) {
-        if (b->ticket)
-            node_abandon(b->node, b->ticket);
-        b->ticket = 0;
-        copy_failed(b, b->rc, b->why.text);
-    } else if (b->copy_rc != 0) {
-        copy_failed(b, b->copy_rc, b->copy_why.text);
-    } else if (!b->last_part) {
-        b->state = COPYING;
-        step_later(b);
-    } else if (!is_leader(b)) { /* the new leader uploads the next backup */
-        submit(b, CLOSING, drop_run);
-    } else if (b->settings.no_compress) {
-        upload(b);
-    } else {
-        b->step_began_ns = env_now_ns(b->env);
-        submit(b, COMPRESSING, compress_run);
-    }
-}
-
-static void uploaded(struct auto_backup *b)
-{
+    struct auto_backup *b = ctx;
     char took[32];
     b->attempt = 0;
-    if (b->rc != 0) {
+    if (b->task.rc != 0) {
         upload_failed(b);
     } else {
         b->last_index = b->source.index;
@@ -555,63 +524,42 @@ static void uploaded(struct auto_backup *b)
     rest(b);
 }
 
-static void closed(struct auto_backup *b)
+static void upload(struct auto_backup *b)
 {
-    if (b->attempt == 0) {
-        rest(b);
-        return;
-    }
-    b->state = IDLE;
-    env_timer_arm(&b->timer, COPY_PAUSE_MS * ENV_MS_NS);
+    b->began_ns = env_now_ns(b->env);
+    submit(b, upload_run, uploaded);
 }
 
-static void part_stopped(void *ctx)
+static void compressed(void *ctx)
 {
     struct auto_backup *b = ctx;
-    if (--b->stop_waits == 0)
-        b->stopped(b->stopped_ctx);
+    if (b->task.rc != 0)
+        copy_failed(b, b->task.rc, b->task.why.text[0] != '\0' ? b->task.why.text : NULL);
+    else if (b->compressed < b->copied)
+        step_later(b, compress_step);
+    else
+        upload(b);
 }
 
-static void stop_ran(struct env_turn *t)
+static void written(void *ctx)
 {
-    part_stopped(t->ctx);
-}
-
-static void work_done(struct env_job *job)
-{
-    struct auto_backup *b = LIST_ENTRY(job, struct auto_backup, job);
-    b->job_out = false;
-    if (b->stopped) {
-        if (b->state == CLOSING)
-            env_turn_schedule(&b->stop_turn);
-        else
-            submit(b, CLOSING, drop_run);
-        return;
+    struct auto_backup *b = ctx;
+    if (b->task.rc != 0) {
+        if (b->ticket)
+            node_abandon(b->node, b->ticket);
+        b->ticket = 0;
+        copy_failed(b, b->task.rc, b->task.why.text);
+    } else if (b->copy_rc != 0) {
+        copy_failed(b, b->copy_rc, b->copy_why.text);
+    } else if (!b->last_part) {
+        step_later(b, part_request);
+    } else if (!is_leader(b)) { /* the new leader uploads the next backup */
+        submit(b, drop_run, closed);
+    } else if (b->settings.no_compress) {
+        upload(b);
+    } else {
+        compress_step(b);
     }
-    switch (b->state) {
-    case OPENING:
-        opened(b);
-        return;
-    case COMPARING:
-        compared(b);
-        return;
-    case WRITING:
-        written(b);
-        return;
-    case COMPRESSING:
-        compressed(b);
-        return;
-    case UPLOADING:
-        uploaded(b);
-        return;
-    case CLOSING:
-        closed(b);
-        return;
-    case IDLE:
-    case COPYING:
-        break;
-    }
-    UNREACHABLE();
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -629,38 +577,28 @@ int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_co
     (void)snprintf(b->packed_path, sizeof(b->packed_path), "%s/%s.gz", config->dir, copy_name);
     buf_init(&b->part, PART_BYTES_MAX);
     buf_init(&b->packed_part, PART_BYTES_MAX);
-    env_timer_init(&b->timer, e, check, b);
-    env_timer_init(&b->pause, e, step_next, b);
-    env_turn_init(&b->stop_turn, e, stop_ran, b);
-    submit(b, OPENING, open_run);
+    env_task_init(&b->task, e, b);
+    submit(b, open_run, opened);
     *out = b;
     return 0;
 }
 
 void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!b->stopped && stopped);
-    b->stopped = stopped;
-    b->stopped_ctx = ctx;
-    b->stop_waits = b->archive ? 2 : 1;
+    env_task_stop(&b->task, drop_run, stopped, ctx);
     if (b->archive)
-        archive_stop(b->archive, part_stopped, b);
-    atomic_store(&b->cancel, true);
-    env_timer_disarm(&b->timer);
-    env_timer_disarm(&b->pause);
+        archive_stop(b->archive, env_task_part_stopped, env_task_part(&b->task));
     if (b->ticket)
         node_abandon(b->node, b->ticket);
     b->ticket = 0;
     b->node = NULL;
-    if (!b->job_out) /* otherwise done() of the job continues */
-        submit(b, CLOSING, drop_run);
 }
 
 void auto_backup_destroy(struct auto_backup *b)
 {
     if (!b)
         return;
-    ASSERT(!b->job_out);
+    ASSERT(!env_task_is_running(&b->task));
     archive_destroy(b->archive);
     objstore_free(b->store);
     buf_fini(&b->part);
@@ -672,18 +610,15 @@ void auto_backup_destroy(struct auto_backup *b)
 
 static void time_put(struct json_writer *w, int64_t wall_ns)
 {
-    char text[48] = "0001-01-01T00:00:00Z", date[DATE_TEXT_MAX];
-    if (wall_ns != 0)
-        (void)snprintf(text, sizeof(text), "%sZ",
-                       date_text(date_of_seconds(wall_ns / (int64_t)ENV_S_NS), date));
-    json_string_str(w, text);
+    char text[DATE_WALL_TEXT_MAX];
+    json_string_str(w, date_wall_text(wall_ns, false, text));
 }
 
 void auto_backup_status(const struct auto_backup *b, struct buf *out)
 {
     struct json_writer w;
     char text[32];
-    if (b->state == OPENING || !b->store) /* the job uses it, or it was not opened */
+    if (!b->opened) /* until then, a job may use the store */
         return;
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);

@@ -1,7 +1,7 @@
 /* auto_restore.c — loads a backup through the log of a new cluster (docs/decisions/0024).
  *
- *   new directory:  FETCHING ─► WAITING ─► leader, and no data: (FETCHING ─►) LOADING ─► WAITING
- *   existing log:               WAITING ─► data exists, or no restore is pending: CLEANING ─► OVER
+ *   new directory:  fetch ─► wait ─► leader, and no data: (fetch ─►) load ─► wait
+ *   existing log:            wait ─► data exists, or no restore is pending: clean up
  *
  * The log of the cluster says that a restore is pending, and every node waits until there is data.
  * So each leader repeats the restore of its predecessor. A leader without -auto-restore transfers
@@ -9,11 +9,11 @@
  * cannot replace later writes. */
 #include <rq/backup/auto_restore.h>
 
+#include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/objstore.h>
 #include <rq/util/assert.h>
 #include <rq/util/gzip.h>
-#include <rq/util/list.h>
 #include <rq/util/mem.h>
 
 #include <stdio.h>
@@ -29,24 +29,16 @@ enum {
     LOAD_TIMEOUT_MS = 30 * 1000,
 };
 
-enum state { FETCHING, WAITING, LOADING, CLEANING, OVER };
-enum outcome { DONE, CANNOT_DOWNLOAD, CANNOT_START }; /* result of FETCHING */
+enum outcome { DONE, CANNOT_DOWNLOAD, CANNOT_START }; /* result of fetch_run */
 
 struct auto_restore {
     struct env *env;
     struct auto_restore_config config;
     struct node *node; /* NULL: does not exist now */
-    enum state state;
-    struct env_timer timer;
-    struct env_turn turn; /* calls prepared() or stopped() */
-    void (*stopped)(void *ctx);
-    void *stopped_ctx;
     bool prepared;
     bool wanted; /* this node restores the backup as leader, also if the log does not say so */
-    atomic_bool cancel;
 
-    struct env_job job; /* the job owns the fields from here to `why` while it runs */
-    bool job_out;
+    struct env_task task; /* its job owns the fields from here to `origin` while it runs */
     char download_path[PATH_BYTES]; /* the received file */
     char path[PATH_BYTES];          /* the uncompressed database */
     struct objstore_config settings;
@@ -57,8 +49,6 @@ struct auto_restore {
     uint64_t bytes, given;
     uint64_t downloaded;
     uint64_t origin; /* see struct wire_load */
-    int rc;
-    struct err_text why;
 
     struct node_upload *upload;
     uint64_t began_ns;
@@ -68,24 +58,14 @@ struct auto_restore {
     struct api_transfers counters;
 };
 
-static void work_done(struct env_job *job);
+static void decide(void *ctx);
+static void part_read(void *ctx);
+static void fetched(void *ctx);
+static void cleaned(void *ctx);
 
 static bool uses_archive(const struct auto_restore *r)
 {
     return r->config.target.kind != ARCHIVE_TARGET_NONE;
-}
-
-static void submit(struct auto_restore *r, enum state state, void (*run)(struct env_job *))
-{
-    ASSERT(!r->job_out);
-    r->state = state;
-    r->job_out = true;
-    r->rc = 0;
-    r->why.text[0] = '\0';
-    r->job.run = run;
-    r->job.done = work_done;
-    bool replays = state == FETCHING && uses_archive(r);
-    env_job_submit(r->env, replays ? ENV_LANE_APPLY : ENV_LANE_READ, &r->job);
 }
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -135,8 +115,9 @@ static int unpack_all(struct auto_restore *r, struct env_file *from, struct env_
     buf_init(&in, 2 * STEP_BYTES);
     buf_init(&out, 2 * STEP_BYTES);
     while (rc == 0 && used > 0) {
-        rc = atomic_load(&r->cancel) ? ERR_CANCELED
-                                     : unpack_step(g, from, at, &used, to, &written, &in, &out);
+        rc = atomic_load(&r->task.cancel)
+                 ? ERR_CANCELED
+                 : unpack_step(g, from, at, &used, to, &written, &in, &out);
         at += used;
     }
     if (rc == 0 && !gunzip_is_complete(g))
@@ -200,7 +181,8 @@ static int examine(struct auto_restore *r)
     else if (has_sqlite_header(r))
         rc = db_import_check(r->env, r->path, &facts, &reason);
     r->bytes = rc ? 0 : file.size;
-    return rc ? err_set(&r->why, rc, "failed to preload auto-restore data: %.400s", reason.text)
+    return rc ? err_set(&r->task.why, rc, "failed to preload auto-restore data: %.400s",
+                        reason.text)
               : 0;
 }
 
@@ -210,7 +192,7 @@ static int origin_read(struct auto_restore *r, struct objstore *store, struct er
 {
     struct objstore_found found;
     uint64_t cluster = r->config.target.cluster_id;
-    int rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->cancel, why);
+    int rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->task.cancel, why);
     if (rc != 0)
         return rc;
     uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
@@ -227,77 +209,73 @@ static int replay(struct auto_restore *r, struct objstore *store, struct err_tex
                                                   .dir = r->config.dir,
                                                   .path = r->download_path,
                                                   .timeout_ns = r->settings.timeout_ns,
-                                                  .cancel = &r->cancel};
+                                                  .cancel = &r->task.cancel};
     return archive_restore(r->env, &config, why);
 }
 
-static void fetch_run(struct env_job *job)
+static int fetch_run(void *ctx)
 {
-    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    struct auto_restore *r = ctx;
     struct objstore *store = NULL;
     struct err_text reason = {""};
     r->outcome = CANNOT_START;
     auto_restore_remove_leftovers(r->env, r->config.dir);
-    r->rc = env_dir_create(r->env, r->config.dir);
-    if (r->rc == 0)
-        r->rc =
-            objstore_open(r->env, r->config.path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
-    if (r->rc == 0) {
+    int rc = env_dir_create(r->env, r->config.dir);
+    if (rc == 0)
+        rc = objstore_open(r->env, r->config.path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
+    if (rc == 0) {
         r->outcome = uses_archive(r) ? CANNOT_START : CANNOT_DOWNLOAD;
-        r->rc = origin_read(r, store, &reason);
+        rc = origin_read(r, store, &reason);
     }
-    if (r->rc == 0)
-        r->rc = uses_archive(r) ? replay(r, store, &reason)
-                                : objstore_get(store, r->download_path, r->settings.timeout_ns,
-                                               &r->cancel, &r->downloaded, &reason);
+    if (rc == 0)
+        rc = uses_archive(r) ? replay(r, store, &reason)
+                             : objstore_get(store, r->download_path, r->settings.timeout_ns,
+                                            &r->task.cancel, &r->downloaded, &reason);
     objstore_free(store);
-    if (r->rc != 0) {
-        (void)err_set(&r->why, r->rc, "failed to %s: %.400s",
+    if (rc != 0) {
+        (void)err_set(&r->task.why, rc, "failed to %s: %.400s",
                       uses_archive(r) ? "restore from the archive" : "download auto-restore file",
-                      reason.text[0] != '\0' ? reason.text : err_text_of(r->rc));
-        return;
+                      reason.text[0] != '\0' ? reason.text : err_text_of(rc));
+        return rc;
     }
-    r->rc = examine(r);
-    r->outcome = r->rc == 0 ? DONE : CANNOT_START;
+    rc = examine(r);
+    r->outcome = rc == 0 ? DONE : CANNOT_START;
+    return rc;
 }
 
-static void read_run(struct env_job *job)
+static int read_run(void *ctx)
 {
-    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    struct auto_restore *r = ctx;
     size_t got = 0;
     buf_reset(&r->part, STEP_BYTES);
     uint8_t *to = buf_reserve(&r->part, STEP_BYTES);
-    r->rc = to ? 0 : ERR_NOMEM;
-    if (r->rc == 0 && !r->file)
-        r->rc = env_file_open(r->env, r->path, ENV_FILE_READONLY, &r->file);
-    if (r->rc == 0)
-        r->rc = env_file_read(r->file, to, STEP_BYTES, r->given, &got);
-    if (r->rc == 0 && got == 0 && r->given < r->bytes)
-        r->rc = ERR_IO;
-    buf_commit(&r->part, r->rc == 0 ? got : 0);
+    int rc = to ? 0 : ERR_NOMEM;
+    if (rc == 0 && !r->file)
+        rc = env_file_open(r->env, r->path, ENV_FILE_READONLY, &r->file);
+    if (rc == 0)
+        rc = env_file_read(r->file, to, STEP_BYTES, r->given, &got);
+    if (rc == 0 && got == 0 && r->given < r->bytes)
+        rc = ERR_IO;
+    buf_commit(&r->part, rc == 0 ? got : 0);
     r->given += got;
+    return rc;
 }
 
-static void clean_run(struct env_job *job)
+static int clean_run(void *ctx)
 {
-    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
+    struct auto_restore *r = ctx;
     env_file_close(r->file);
     r->file = NULL;
     if (r->config.path[0] != '\0')
         auto_restore_remove_leftovers(r->env, r->config.dir);
+    return 0;
 }
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
 static void check_after(struct auto_restore *r, uint64_t ms)
 {
-    r->state = WAITING;
-    env_timer_arm(&r->timer, ms * ENV_MS_NS);
-}
-
-static void clean(struct auto_restore *r)
-{
-    submit(r, CLEANING, clean_run);
+    env_task_after(&r->task, ms * ENV_MS_NS, decide);
 }
 
 /* The next attempt reads the file again. */
@@ -312,7 +290,7 @@ static void load_failed(struct auto_restore *r, const char *why)
 static void load_taken(void *ctx)
 {
     struct auto_restore *r = ctx;
-    submit(r, LOADING, read_run);
+    env_task_run(&r->task, ENV_LANE_READ, read_run, part_read);
 }
 
 static void load_over(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
@@ -327,7 +305,7 @@ static void load_over(void *ctx, int rc, bool unknown, const char *why, const ch
     } else {
         load_failed(r, why && why[0] != '\0' ? why : err_text_of(rc));
     }
-    if (!r->job_out) /* otherwise done() of the job continues */
+    if (!env_task_is_running(&r->task)) /* otherwise part_read continues */
         check_after(r, rc == 0 ? 0 : RETRY_MS);
 }
 
@@ -344,7 +322,6 @@ static void load(struct auto_restore *r, const struct node_status *status)
         .ctx = r,
     };
     r->given = 0;
-    r->state = LOADING;
     int rc = node_upload_begin(r->node, &ask, &r->upload);
     if (rc == 0) {
         env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
@@ -355,16 +332,17 @@ static void load(struct auto_restore *r, const struct node_status *status)
     check_after(r, RETRY_MS);
 }
 
-static void part_read(struct auto_restore *r)
+static void part_read(void *ctx)
 {
-    if (r->upload && r->rc == 0) {
+    struct auto_restore *r = ctx;
+    if (r->upload && r->task.rc == 0) {
         node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->bytes);
         return;
     }
     if (r->upload) { /* else the load has failed during the read */
         node_upload_cancel(r->upload);
         r->upload = NULL;
-        load_failed(r, err_text_of(r->rc));
+        load_failed(r, err_text_of(r->task.rc));
     }
     check_after(r, RETRY_MS);
 }
@@ -375,7 +353,7 @@ static void fetch(struct auto_restore *r)
 {
     env_log(r->env, "rqlited", "auto-restore requested, initiating download");
     r->began_ns = env_now_ns(r->env);
-    submit(r, FETCHING, fetch_run);
+    env_task_run(&r->task, uses_archive(r) ? ENV_LANE_APPLY : ENV_LANE_READ, fetch_run, fetched);
 }
 
 static void transferred(void *ctx, int rc, const char *why)
@@ -425,12 +403,12 @@ static void finish(struct auto_restore *r, const struct node_status *status)
         r->counters.restores_skipped++;
         env_log(r->env, "store", "different node became leader, not performing auto-restore");
     }
-    clean(r);
+    env_task_run(&r->task, ENV_LANE_READ, clean_run, cleaned);
 }
 
-static void decide(struct env_timer *t)
+static void decide(void *ctx)
 {
-    struct auto_restore *r = t->ctx;
+    struct auto_restore *r = ctx;
     struct node_status status = {.ready = false};
     if (r->node)
         node_status_get(r->node, &status);
@@ -448,8 +426,9 @@ static void decide(struct env_timer *t)
         check_after(r, r->wanted ? CHECK_MS : RETRY_MS);
 }
 
-static void prepared(struct auto_restore *r)
+static void prepared(void *ctx)
 {
+    struct auto_restore *r = ctx;
     r->prepared = true;
     check_after(r, CHECK_MS);
     r->config.prepared(r->config.ctx);
@@ -466,8 +445,9 @@ static void release(struct auto_restore *r)
         r->config.finished(r->config.ctx);
 }
 
-static void fetched(struct auto_restore *r)
+static void fetched(void *ctx)
 {
+    struct auto_restore *r = ctx;
     char took[32];
     bool continues = r->outcome == CANNOT_DOWNLOAD && r->settings.continue_on_failure;
     r->counters.downloads += r->outcome != CANNOT_DOWNLOAD && r->downloaded > 0;
@@ -480,11 +460,11 @@ static void fetched(struct auto_restore *r)
         r->counters.downloads_failed++;
     }
     if (r->outcome != DONE && !continues) {
-        r->config.failed(r->config.ctx, r->why.text);
+        r->config.failed(r->config.ctx, r->task.why.text);
         return;
     }
     if (continues) {
-        env_log(r->env, "rqlited", "%s, %s", r->why.text,
+        env_log(r->env, "rqlited", "%s, %s", r->task.why.text,
                 r->wanted ? "continuing with node startup anyway"
                           : "trying again, because the restore has begun");
         release(r);
@@ -495,35 +475,10 @@ static void fetched(struct auto_restore *r)
         check_after(r, continues ? FETCH_RETRY_MS : 0);
 }
 
-static void cleaned(struct auto_restore *r)
+static void cleaned(void *ctx)
 {
-    r->state = OVER;
+    struct auto_restore *r = ctx;
     release(r);
-}
-
-static void turn_ran(struct env_turn *t)
-{
-    struct auto_restore *r = t->ctx;
-    if (r->stopped)
-        r->stopped(r->stopped_ctx);
-    else
-        prepared(r);
-}
-
-static void work_done(struct env_job *job)
-{
-    struct auto_restore *r = LIST_ENTRY(job, struct auto_restore, job);
-    r->job_out = false;
-    if (r->stopped && r->state == CLEANING)
-        env_turn_schedule(&r->turn);
-    else if (r->stopped)
-        clean(r);
-    else if (r->state == FETCHING)
-        fetched(r);
-    else if (r->state == LOADING)
-        part_read(r);
-    else
-        cleaned(r);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -538,12 +493,11 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
     r->config = *config;
     paths_make(config->dir, r->download_path, r->path);
     buf_init(&r->part, 2 * STEP_BYTES);
-    env_timer_init(&r->timer, e, decide, r);
-    env_turn_init(&r->turn, e, turn_ran, r);
+    env_task_init(&r->task, e, r);
     *out = r;
     r->wanted = config->path[0] != '\0';
     if (config->state_found || !r->wanted)
-        env_turn_schedule(&r->turn);
+        env_task_after(&r->task, 0, prepared);
     else
         fetch(r);
     return 0;
@@ -565,21 +519,15 @@ bool auto_restore_is_finished(const struct auto_restore *r)
 
 void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!r->stopped && stopped && !r->upload);
-    r->stopped = stopped;
-    r->stopped_ctx = ctx;
-    atomic_store(&r->cancel, true);
-    env_timer_disarm(&r->timer);
-    env_turn_cancel(&r->turn);
-    if (!r->job_out) /* otherwise done() of the job continues */
-        clean(r);
+    ASSERT(!r->upload);
+    env_task_stop(&r->task, clean_run, stopped, ctx);
 }
 
 void auto_restore_destroy(struct auto_restore *r)
 {
     if (!r)
         return;
-    ASSERT(!r->job_out);
+    ASSERT(!env_task_is_running(&r->task));
     buf_fini(&r->part);
     mem_free(r);
 }

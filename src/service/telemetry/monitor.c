@@ -2,8 +2,8 @@
  * wait for the disk. A request gets the last result, and starts the next job early. */
 #include <rq/monitor.h>
 
+#include <rq/env_task.h>
 #include <rq/otlp.h>
-#include <rq/util/list.h>
 #include <rq/util/mem.h>
 
 #include <stdio.h>
@@ -22,16 +22,11 @@ struct monitor {
     const char *dir;
     struct tls *http_tls, *node_tls; /* NULL: none */
     const struct api *api;
-    struct otlp *otlp;      /* NULL: not started */
-    struct env_timer timer; /* armed between two jobs */
+    struct otlp *otlp; /* NULL: not started */
     struct api_disk disk;
     uint64_t measured_ns;
-    uint32_t stop_waits;
-    void (*stopped)(void *ctx); /* NULL: not stopping */
-    void *stopped_ctx;
-    bool measuring;
 
-    struct env_job job; /* it owns the following fields while it runs */
+    struct env_task task; /* its job owns the following fields; its timer is armed between jobs */
     struct api_disk found;
     uint32_t file_count;
 };
@@ -72,9 +67,9 @@ static bool entry_measure(void *ctx, const char *name, const struct env_file_fac
     return ++s->m->file_count < FILES_MAX;
 }
 
-static void measure_run(struct env_job *job)
+static int measure_run(void *ctx)
 {
-    struct monitor *m = LIST_ENTRY(job, struct monitor, job);
+    struct monitor *m = ctx;
     struct scan top = {.m = m, .path = m->dir};
     struct env_file_facts record;
     char path[PATH_BYTES];
@@ -83,48 +78,36 @@ static void measure_run(struct env_job *job)
     m->file_count = 0;
     if (env_disk_free(m->env, m->dir, &m->found.free_bytes) != 0 ||
         env_disk_size(m->env, m->dir, &m->found.size_bytes) != 0)
-        return;
+        return ERR_IO;
     (void)snprintf(path, sizeof(path), "%s/image/record.a", m->dir);
     if (env_file_stat(m->env, path, &record) == 0)
         m->found.snapshot_wall_ns = record.changed_ns;
-    (void)!env_dir_scan(m->env, m->dir, entry_measure, &top); /* the sums stay 0 */
+    return env_dir_scan(m->env, m->dir, entry_measure, &top);
 }
 
 /* ---- on the loop ----------------------------------------------------------------------------- */
 
-static void part_stopped(void *ctx)
+static void on_interval(void *ctx)
+{
+    monitor_start(ctx);
+}
+
+/* After an error, the values that could not be measured are 0. */
+static void measured(void *ctx)
 {
     struct monitor *m = ctx;
 
-    if (--m->stop_waits == 0)
-        m->stopped(m->stopped_ctx);
-}
-
-static void measure_done(struct env_job *job)
-{
-    struct monitor *m = LIST_ENTRY(job, struct monitor, job);
-
-    m->measuring = false;
     m->disk = m->found;
     m->measured_ns = env_now_ns(m->env);
-    if (m->stopped)
-        part_stopped(m);
-    else
-        env_timer_arm(&m->timer, INTERVAL_MS * ENV_MS_NS);
+    env_task_after(&m->task, INTERVAL_MS * ENV_MS_NS, on_interval);
 }
 
 void monitor_start(struct monitor *m)
 {
-    if (m->measuring)
+    if (env_task_is_running(&m->task) || env_task_is_stopping(&m->task))
         return;
-    m->measuring = true;
-    env_timer_disarm(&m->timer);
-    env_job_submit(m->env, ENV_LANE_READ, &m->job);
-}
-
-static void on_interval(struct env_timer *t)
-{
-    monitor_start(t->ctx);
+    env_timer_disarm(&m->task.timer);
+    env_task_run(&m->task, ENV_LANE_READ, measure_run, measured);
 }
 
 static void disk_get(void *ctx, struct api_disk *out)
@@ -132,7 +115,7 @@ static void disk_get(void *ctx, struct api_disk *out)
     struct monitor *m = ctx;
 
     *out = m->disk;
-    if (env_timer_armed(&m->timer) &&
+    if (env_timer_armed(&m->task.timer) &&
         env_now_ns(m->env) - m->measured_ns > INTERVAL_MIN_MS * ENV_MS_NS)
         monitor_start(m);
 }
@@ -189,9 +172,7 @@ struct monitor *monitor_create(struct env *e, const struct monitor_config *confi
     m->dir = config->dir;
     m->http_tls = config->http_tls;
     m->node_tls = config->node_tls;
-    m->job.run = measure_run;
-    m->job.done = measure_done;
-    env_timer_init(&m->timer, e, on_interval, m);
+    env_task_init(&m->task, e, m);
     *out = (struct api_monitor){
         .disk = disk_get, .expiry = expiry_get, .otlp = export_status, .ctx = m};
     return m;
@@ -199,13 +180,9 @@ struct monitor *monitor_create(struct env *e, const struct monitor_config *confi
 
 void monitor_stop(struct monitor *m, void (*stopped)(void *ctx), void *ctx)
 {
-    m->stopped = stopped;
-    m->stopped_ctx = ctx;
-    m->stop_waits = 1U + m->measuring + (m->otlp != NULL);
-    env_timer_disarm(&m->timer);
+    env_task_stop(&m->task, NULL, stopped, ctx);
     if (m->otlp)
-        otlp_stop(m->otlp, part_stopped, m);
-    part_stopped(m);
+        otlp_stop(m->otlp, env_task_part_stopped, env_task_part(&m->task));
 }
 
 void monitor_destroy(struct monitor *m)

@@ -3,7 +3,6 @@
 
 #include <rq/util/date.h>
 #include <stdlib.h>
-#include <time.h>
 
 static const char digits[] = "0123456789";
 

@@ -9,7 +9,7 @@
  * the store, to keep the entries that they would have to upload as leader. */
 #include "archive_int.h"
 
-#include <rq/util/list.h>
+#include <rq/env_task.h>
 #include <rq/util/prng.h>
 
 enum {
@@ -41,13 +41,8 @@ struct archive {
     struct node *node; /* NULL after archive_stop */
     const char *config_path, *dir;
     char path[DB_PATH_MAX];
-    struct env_timer round, pause;
-    void (*stopped)(void *ctx);
-    void *stopped_ctx;
-    atomic_bool cancel;
 
-    struct env_job job; /* the job owns the fields from here to `why` while it runs */
-    int (*work)(struct archive *a);
+    struct env_task task; /* its job owns the fields from here to `complete` while it runs */
     struct objstore *store;
     struct objstore_config settings;
     struct archive_catalog catalog;
@@ -61,10 +56,8 @@ struct archive {
     struct archive_file file;
     struct buf part;
     bool is_snapshot, complete;
-    int rc;
-    struct err_text why;
 
-    void (*then)(struct archive *a); /* follows the job; NULL: no job is running */
+    void (*then)(struct archive *a); /* follows the job if it succeeds */
     struct summary summary;          /* copy of `found` for the LOOP thread */
     uint64_t step_ns;                /* start of the current part */
     uint64_t failures, failures_in_row, success_ms;
@@ -143,23 +136,24 @@ static int history_check(struct archive *a)
     /* A newer leader would have a higher term, and entries that this node has not applied. */
     if (newest->term <= a->position.term || newest->last <= a->position.index)
         objstore_conflict_record(a->env, a->dir, fingerprint);
-    return err_set(&a->why, ERR_STALE, "%s", ahead_text);
+    return err_set(&a->task.why, ERR_STALE, "%s", ahead_text);
 }
 
-static int refresh_run(struct archive *a)
+static int refresh_run(void *ctx)
 {
+    struct archive *a = ctx;
     int rc = 0;
     space_measure(a);
     if (!a->store)
         rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &a->settings, &a->store,
-                           &a->why);
+                           &a->task.why);
     if (rc == 0 && !a->settings.archive)
-        rc = err_set(&a->why, ERR_INVALID, "%s has changed: restart the node", a->config_path);
+        rc = err_set(&a->task.why, ERR_INVALID, "%s has changed: restart the node", a->config_path);
     bool elected = a->position.leads && a->position.term != a->checked_term;
     if (rc != 0 || (!elected && a->rounds_to_list-- > 0))
         return rc;
     a->rounds_to_list = LIST_ROUNDS;
-    rc = archive_catalog_list(&a->catalog, a->store, &a->cancel, &a->why);
+    rc = archive_catalog_list(&a->catalog, a->store, &a->task.cancel, &a->task.why);
     if (rc == 0)
         summarize(a);
     if (rc == 0 && elected && (rc = history_check(a)) == 0)
@@ -167,16 +161,18 @@ static int refresh_run(struct archive *a)
     return rc;
 }
 
-static int drop_run(struct archive *a)
+static int drop_run(void *ctx)
 {
+    struct archive *a = ctx;
     env_file_close(a->file.file);
     a->file = (struct archive_file){.file = NULL};
     (void)!env_file_remove(a->env, a->path); /* it may not exist */
     return 0;
 }
 
-static int append_run(struct archive *a)
+static int append_run(void *ctx)
 {
+    struct archive *a = ctx;
     int rc = 0;
     space_measure(a);
     if (a->spare_bytes < 2 * buf_len(&a->part))
@@ -185,18 +181,19 @@ static int append_run(struct archive *a)
         rc = env_file_open(a->env, a->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &a->file.file);
     rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_PART, buf_slice(&a->part));
     buf_reset(&a->part, 0);
-    return rc ? err_set(&a->why, rc, "%s: %s", a->path, err_text_of(rc)) : 0;
+    return rc ? err_set(&a->task.why, rc, "%s: %s", a->path, err_text_of(rc)) : 0;
 }
 
-static int upload_run(struct archive *a)
+static int upload_run(void *ctx)
 {
+    struct archive *a = ctx;
     uint8_t end[8 + ARCHIVE_NAME_MAX];
     const char *name = archive_object_name(&a->object, (char *)end + 8);
     put_u64(end, a->is_snapshot ? 0 : a->position.checksum);
     int rc = archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + strlen(name)));
     rc = rc ? rc
-            : objstore_archive_put(a->store, name, a->file.file, a->file.offset, &a->cancel,
-                                   &a->why);
+            : objstore_archive_put(a->store, name, a->file.file, a->file.offset, &a->task.cancel,
+                                   &a->task.why);
     rc = rc ? rc : archive_catalog_add(&a->catalog, &a->object);
     if (rc != 0)
         return rc;
@@ -204,37 +201,34 @@ static int upload_run(struct archive *a)
     return drop_run(a);
 }
 
-static int prune_run(struct archive *a)
+static int prune_run(void *ctx)
 {
+    struct archive *a = ctx;
     uint64_t since_ms = archive_ms(env_wall_ns(a->env) - a->settings.archive_retention_ns);
     int rc = archive_catalog_prune(&a->catalog, a->store, a->position.cluster_id, since_ms,
-                                   &a->cancel, &a->why);
+                                   &a->task.cancel, &a->task.why);
     summarize(a);
     return rc;
 }
 
-static void job_run(struct env_job *job)
-{
-    struct archive *a = LIST_ENTRY(job, struct archive, job);
-    a->why.text[0] = '\0';
-    a->rc = a->work(a);
-}
-
 /* ---- a round --------------------------------------------------------------------------------- */
 
-static void submit(struct archive *a, int (*work)(struct archive *), void (*then)(struct archive *))
+static void job_done(void *ctx);
+static void round_begin(void *ctx);
+static void part_request(void *ctx);
+
+static void submit(struct archive *a, env_task_work_fn *work, void (*then)(struct archive *))
 {
-    ASSERT(!a->then);
-    a->work = work;
+    env_task_run(&a->task, ENV_LANE_READ, work, job_done);
     a->then = then;
-    env_job_submit(a->env, ENV_LANE_READ, &a->job);
 }
 
 static void rest(struct archive *a)
 {
     int64_t ns = a->settings.archive_interval_ns;
     uint64_t factor = a->failures_in_row < BACKOFF_MAX ? a->failures_in_row : BACKOFF_MAX;
-    env_timer_arm(&a->round, (ns > 0 ? (uint64_t)ns : ENV_S_NS) * (factor ? factor : 1));
+    env_task_after(&a->task, (ns > 0 ? (uint64_t)ns : ENV_S_NS) * (factor ? factor : 1),
+                   round_begin);
 }
 
 static void fail(struct archive *a, int rc, const char *why)
@@ -263,7 +257,7 @@ static void object_begin(struct archive *a, bool is_snapshot)
                                         .base = a->summary.index,
                                         .last = a->summary.index,
                                         .term = a->position.term};
-    env_timer_arm(&a->pause, 0);
+    env_task_after(&a->task, 0, part_request);
 }
 
 static bool snapshot_is_due(const struct archive *a)
@@ -313,20 +307,21 @@ static void appended(struct archive *a)
     if (a->complete)
         submit(a, upload_run, uploaded);
     else
-        env_timer_arm(&a->pause, ns < PAUSE_MAX_MS * ENV_MS_NS ? ns : PAUSE_MAX_MS * ENV_MS_NS);
+        env_task_after(&a->task, ns < PAUSE_MAX_MS * ENV_MS_NS ? ns : PAUSE_MAX_MS * ENV_MS_NS,
+                       part_request);
 }
 
 static void part_received(void *ctx, const struct node_export_part *p)
 {
     struct archive *a = ctx;
     if (p->rc == ERR_BUSY) {
-        env_timer_arm(&a->pause, BUSY_MS * ENV_MS_NS);
+        env_task_after(&a->task, BUSY_MS * ENV_MS_NS, part_request);
     } else if (p->rc == ERR_NOT_FOUND && !a->is_snapshot) {
         submit(a, drop_run, skip_gap);
     } else if (p->rc != 0) {
-        (void)err_set(&a->why, p->rc, "cannot read the %s of this node: %s",
+        (void)err_set(&a->task.why, p->rc, "cannot read the %s of this node: %s",
                       a->is_snapshot ? "snapshot" : "log", err_text_of(p->rc));
-        fail(a, p->rc, a->why.text);
+        fail(a, p->rc, a->task.why.text);
     } else {
         const struct buf empty = a->part;
         a->part = *p->bytes;
@@ -341,9 +336,9 @@ static void part_received(void *ctx, const struct node_export_part *p)
     }
 }
 
-static void part_request(struct env_timer *t)
+static void part_request(void *ctx)
 {
-    struct archive *a = t->ctx;
+    struct archive *a = ctx;
     a->step_ns = env_now_ns(a->env);
     if (!node_export_position(a->node).leads)
         submit(a, drop_run, rest);
@@ -367,9 +362,9 @@ static void refreshed(struct archive *a)
     }
 }
 
-static void round_begin(struct env_timer *t)
+static void round_begin(void *ctx)
 {
-    struct archive *a = t->ctx;
+    struct archive *a = ctx;
     const struct node_export_position now = node_export_position(a->node);
     if (now.cluster_id != a->position.cluster_id)
         a->rounds_to_list = 0;
@@ -377,26 +372,16 @@ static void round_begin(struct env_timer *t)
     submit(a, refresh_run, refreshed);
 }
 
-static void stop_done(struct archive *a)
+static void job_done(void *ctx)
 {
-    a->stopped(a->stopped_ctx);
-}
-
-static void job_done(struct env_job *job)
-{
-    struct archive *a = LIST_ENTRY(job, struct archive, job);
-    void (*then)(struct archive *) = a->then;
-    a->then = NULL;
+    struct archive *a = ctx;
     a->summary = a->found;
-    if (a->node)
-        node_export_keep(a->node, a->summary.index,
-                         a->spare_bytes / 4 < KEEP_BYTES_MAX ? a->spare_bytes / 4 : KEEP_BYTES_MAX);
-    if (a->stopped && then != stop_done)
-        submit(a, drop_run, stop_done);
-    else if (a->rc != 0)
-        fail(a, a->rc, a->why.text);
+    node_export_keep(a->node, a->summary.index,
+                     a->spare_bytes / 4 < KEEP_BYTES_MAX ? a->spare_bytes / 4 : KEEP_BYTES_MAX);
+    if (a->task.rc != 0)
+        fail(a, a->task.rc, a->task.why.text);
     else
-        then(a);
+        a->then(a);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -411,14 +396,11 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     a->node = n;
     a->config_path = path;
     a->dir = dir;
-    a->job.run = job_run;
-    a->job.done = job_done;
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
     (void)snprintf(a->path, sizeof(a->path), "%s/rqlite-backup-temp-archive", dir);
     buf_init(&a->part, 0);
-    env_timer_init(&a->round, e, round_begin, a);
-    env_timer_init(&a->pause, e, part_request, a);
-    env_timer_arm(&a->round, 0);
+    env_task_init(&a->task, e, a);
+    env_task_after(&a->task, 0, round_begin);
     node_export_keep(n, 0, KEEP_BYTES_MAX);
     *out = a;
     return 0;
@@ -426,23 +408,16 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
 
 void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!a->stopped && stopped);
-    a->stopped = stopped;
-    a->stopped_ctx = ctx;
-    atomic_store(&a->cancel, true);
-    env_timer_disarm(&a->round);
-    env_timer_disarm(&a->pause);
+    env_task_stop(&a->task, drop_run, stopped, ctx);
     node_export_cancel(a->node);
     a->node = NULL;
-    if (!a->then) /* otherwise job_done() continues */
-        submit(a, drop_run, stop_done);
 }
 
 void archive_destroy(struct archive *a)
 {
     if (!a)
         return;
-    ASSERT(!a->then);
+    ASSERT(!env_task_is_running(&a->task));
     objstore_free(a->store);
     buf_fini(&a->part);
     mem_free(a->catalog.at);

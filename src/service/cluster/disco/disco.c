@@ -5,22 +5,18 @@
  *                └────────┴── next endpoint ◄─────────────────┘ then repeat the request */
 #include "disco_int.h"
 
+#include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/util/date.h>
-#include <stddef.h>
 
 struct disco {
     struct env *env;
     enum disco_kind kind;
     char mode[16], key[DISCO_TEXT_MAX / 2];
     struct disco_settings settings;
-    atomic_bool abort; /* also read by the job */
-    bool busy, stopping;
-    struct env_job job; /* While the job runs, the fields from here to `why` belong to it. */
+    struct env_task task; /* its job owns the next two fields while it runs */
     struct disco_exchange x;
     struct disco_addrs found;
-    int rc;
-    struct err_text why;
     /* current request */
     enum disco_operation operation,
         step;         /* Step is DISCO_LOGIN during a login, else equal to op. */
@@ -38,9 +34,6 @@ struct disco {
     /* Time of the last success. dns: of a lookup; kv: of a write. 0: none. */
     int64_t contact_wall_ns;
     char last_error[ERR_TEXT_MAX];
-    struct env_turn stop_turn;
-    void (*stopped)(void *ctx);
-    void *stopped_ctx;
 };
 
 bool disco_is_dns(const struct disco *d)
@@ -63,7 +56,7 @@ static void note_outcome(struct disco *d, int rc, bool contact)
 {
     if (rc == 0 && contact)
         d->contact_wall_ns = env_wall_ns(d->env);
-    (void)snprintf(d->last_error, sizeof(d->last_error), "%s", rc == 0 ? "" : d->why.text);
+    (void)snprintf(d->last_error, sizeof(d->last_error), "%s", rc == 0 ? "" : d->task.why.text);
 }
 
 /* Logs the addresses in Go's list format, only if they have changed. */
@@ -93,7 +86,7 @@ static void end_lookup(struct disco *d, int rc)
         log_addrs(d);
     for (uint32_t i = 0; i < d->addrs.count; i++)
         d->addr_texts[i] = d->addrs.at[i];
-    d->addrs_done(d->ctx, rc, d->addr_texts, rc == 0 ? d->addrs.count : 0, d->why.text);
+    d->addrs_done(d->ctx, rc, d->addr_texts, rc == 0 ? d->addrs.count : 0, d->task.why.text);
 }
 
 static int record_get(struct slice json, struct disco_record *out, struct err_text *why)
@@ -130,60 +123,15 @@ static void end_kv(struct disco *d, int rc)
     struct disco_record record;
     if (d->operation == DISCO_READ) {
         if (rc == 0)
-            rc = record_get(buf_slice(&d->value), &record, &d->why);
-        d->record_done(d->ctx, rc, rc == 0 ? &record : NULL, d->why.text);
+            rc = record_get(buf_slice(&d->value), &record, &d->task.why);
+        d->record_done(d->ctx, rc, rc == 0 ? &record : NULL, d->task.why.text);
         return;
     }
     note_outcome(d, rc, true);
-    d->write_done(d->ctx, rc, d->why.text);
-}
-
-/* ---- jobs ------------------------------------------------------------------------------------ */
-
-static struct disco *disco_of(struct env_job *job)
-{
-    return (struct disco *)(void *)((char *)job - offsetof(struct disco, job));
-}
-
-static void stop_ran(struct env_turn *t)
-{
-    struct disco *d = t->ctx;
-    d->stopped(d->stopped_ctx);
-}
-
-/* Call when a job has ended. Returns true if its result is not needed, because disco_stop was
- * called. */
-static bool job_over(struct disco *d)
-{
-    d->busy = false;
-    if (d->stopping)
-        env_turn_schedule(&d->stop_turn);
-    return d->stopping;
-}
-
-static void look_run(struct env_job *job)
-{
-    struct disco *d = disco_of(job);
-    d->rc = disco_resolve(&d->settings, d->kind == DISCO_DNS_SRV, &d->abort, &d->found, &d->why);
-}
-
-static void job_submit(struct disco *d, void (*run)(struct env_job *),
-                       void (*done)(struct env_job *))
-{
-    d->busy = true;
-    d->job.run = run;
-    d->job.done = done;
-    env_job_submit(d->env, ENV_LANE_READ, &d->job);
+    d->write_done(d->ctx, rc, d->task.why.text);
 }
 
 /* ---- dns ------------------------------------------------------------------------------------- */
-
-static void lookup_done(struct env_job *job)
-{
-    struct disco *d = disco_of(job);
-    if (!job_over(d))
-        end_lookup(d, d->rc);
-}
 
 /* RQLITE_DISCO_DNS_HOSTS: a list of addresses that replaces the DNS request. */
 static int hosts_given(const char *list, struct disco_addrs *out, struct err_text *why)
@@ -203,36 +151,41 @@ static int hosts_given(const char *list, struct disco_addrs *out, struct err_tex
     return 0;
 }
 
-static void given_run(struct env_job *job)
+static int lookup_run(void *ctx)
 {
-    (void)job; /* the list is complete; the job only delays done() to a later turn */
+    struct disco *d = ctx;
+    const char *list = d->kind == DISCO_DNS ? env_variable(d->env, "RQLITE_DISCO_DNS_HOSTS") : NULL;
+    return list ? hosts_given(list, &d->found, &d->task.why)
+                : disco_resolve(&d->settings, d->kind == DISCO_DNS_SRV, &d->task.cancel, &d->found,
+                                &d->task.why);
+}
+
+static void lookup_done(void *ctx)
+{
+    struct disco *d = ctx;
+    end_lookup(d, d->task.rc);
 }
 
 int disco_lookup(struct disco *d, disco_addrs_fn *done, void *ctx)
 {
-    const char *list = d->kind == DISCO_DNS ? env_variable(d->env, "RQLITE_DISCO_DNS_HOSTS") : NULL;
-    ASSERT(disco_is_dns(d) && !d->stopping);
-    if (d->busy)
+    ASSERT(disco_is_dns(d));
+    if (env_task_is_running(&d->task))
         return ERR_BUSY;
     d->addrs_done = done;
     d->ctx = ctx;
-    if (list)
-        d->rc = hosts_given(list, &d->found, &d->why);
-    else
-        d->why.text[0] = '\0';
-    job_submit(d, list ? given_run : look_run, lookup_done);
+    env_task_run(&d->task, ENV_LANE_READ, lookup_run, lookup_done);
     return 0;
 }
 
 /* ---- consul, etcd ---------------------------------------------------------------------------- */
 
-static void fetch_run(struct env_job *job)
+static int fetch_run(void *ctx)
 {
-    struct disco *d = disco_of(job);
-    d->rc = disco_fetch(&d->settings, &d->abort, &d->x, &d->why);
+    struct disco *d = ctx;
+    return disco_fetch(&d->settings, &d->task.cancel, &d->x, &d->task.why);
 }
 
-static void fetch_done(struct env_job *job);
+static void fetch_done(void *ctx);
 
 static int kv_ask(struct disco *d)
 {
@@ -241,9 +194,9 @@ static int kv_ask(struct disco *d)
                  ? disco_consul_ask(&d->settings, d->key, d->step, buf_slice(&d->value), &d->x)
                  : disco_etcd_ask(&d->settings, d->settings.endpoints[d->endpoint], d->token,
                                   d->key, d->step, buf_slice(&d->value), &d->x);
-    d->why.text[0] = '\0';
+    d->task.why.text[0] = '\0';
     if (rc == 0)
-        job_submit(d, fetch_run, fetch_done);
+        env_task_run(&d->task, ENV_LANE_READ, fetch_run, fetch_done);
     return rc;
 }
 
@@ -251,12 +204,12 @@ static int kv_answer(struct disco *d)
 {
     struct buf text;
     buf_init(&text, DISCO_BODY_MAX);
-    int rc = d->kind == DISCO_CONSUL ? disco_consul_answer(d->step, &d->x, &text, &d->why)
-                                     : disco_etcd_answer(d->step, &d->x, &text, &d->why);
+    int rc = d->kind == DISCO_CONSUL ? disco_consul_answer(d->step, &d->x, &text, &d->task.why)
+                                     : disco_etcd_answer(d->step, &d->x, &text, &d->task.why);
     const struct slice got = buf_slice(&text);
     if (rc == 0 && d->step == DISCO_LOGIN) {
         if (got.len >= sizeof(d->token))
-            rc = err_set(&d->why, ERR_TOO_BIG, "etcd's token is too long");
+            rc = err_set(&d->task.why, ERR_TOO_BIG, "etcd's token is too long");
         else if (got.len > 0)
             memcpy(d->token, got.data, got.len);
         d->token[got.len < sizeof(d->token) ? got.len : 0] = '\0';
@@ -291,12 +244,10 @@ static bool kv_continues(struct disco *d, int rc)
     return true;
 }
 
-static void fetch_done(struct env_job *job)
+static void fetch_done(void *ctx)
 {
-    struct disco *d = disco_of(job);
-    if (job_over(d))
-        return;
-    int rc = d->rc == 0 ? kv_answer(d) : d->rc;
+    struct disco *d = ctx;
+    int rc = d->task.rc == 0 ? kv_answer(d) : d->task.rc;
     if (kv_continues(d, rc)) {
         rc = kv_ask(d);
         if (rc == 0)
@@ -307,7 +258,7 @@ static void fetch_done(struct env_job *job)
 
 static int kv_begin(struct disco *d, enum disco_operation operation, void *ctx)
 {
-    ASSERT(!disco_is_dns(d) && !d->stopping);
+    ASSERT(!disco_is_dns(d));
     d->operation = d->step = operation;
     d->ctx = ctx;
     d->tried = 0;
@@ -317,7 +268,7 @@ static int kv_begin(struct disco *d, enum disco_operation operation, void *ctx)
 
 int disco_read(struct disco *d, disco_record_fn *done, void *ctx)
 {
-    if (d->busy)
+    if (env_task_is_running(&d->task))
         return ERR_BUSY;
     d->record_done = done;
     buf_reset(&d->value, DISCO_BODY_MAX);
@@ -327,7 +278,7 @@ int disco_read(struct disco *d, disco_record_fn *done, void *ctx)
 int disco_write(struct disco *d, const struct disco_record *record, bool claim, disco_done_fn *done,
                 void *ctx)
 {
-    if (d->busy)
+    if (env_task_is_running(&d->task))
         return ERR_BUSY;
     d->write_done = done;
     buf_reset(&d->value, DISCO_BODY_MAX);
@@ -369,7 +320,7 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
     if (!d)
         return err_set(why, ERR_NOMEM, "out of memory");
     d->env = e;
-    env_turn_init(&d->stop_turn, e, stop_ran, d);
+    env_task_init(&d->task, e, d);
     buf_init(&d->value, DISCO_BODY_MAX);
     exchange_reset(&d->x);
     int rc = disco_fill(d, config, why);
@@ -383,20 +334,14 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
 
 void disco_stop(struct disco *d, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!d->stopping);
-    d->stopping = true;
-    d->stopped = stopped;
-    d->stopped_ctx = ctx;
-    atomic_store(&d->abort, true);
-    if (!d->busy)
-        env_turn_schedule(&d->stop_turn);
+    env_task_stop(&d->task, NULL, stopped, ctx);
 }
 
 void disco_destroy(struct disco *d)
 {
     if (!d)
         return;
-    ASSERT(!d->busy);
+    ASSERT(!env_task_is_running(&d->task));
     disco_settings_fini(&d->settings);
     buf_fini(&d->value);
     buf_fini(&d->x.body);
@@ -409,12 +354,8 @@ void disco_destroy(struct disco *d)
 
 static void status_time(cJSON *root, int64_t wall_ns)
 {
-    char text[64] = "0001-01-01T00:00:00Z", date[DATE_TEXT_MAX];
-    if (wall_ns != 0)
-        (void)snprintf(text, sizeof(text), "%s.%09lldZ",
-                       date_text(date_of_seconds(wall_ns / (int64_t)ENV_S_NS), date),
-                       (long long)(wall_ns % (int64_t)ENV_S_NS));
-    cJSON_AddStringToObject(root, "last_contact", text);
+    char text[DATE_WALL_TEXT_MAX];
+    cJSON_AddStringToObject(root, "last_contact", date_wall_text(wall_ns, true, text));
 }
 
 static void status_dns(cJSON *root, const struct disco *d)
