@@ -242,7 +242,7 @@ struct db_pin { /* db_pages.c: one file at one point in time */
  * the connection. */
 int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why);
-/* Like db_pin_hold; also moves the set of changed pages to the pin. ERR_BUSY: the database is live
+/* Like db_pin_hold, but its connection runs no queries; also moves the set of changed pages to the pin. ERR_BUSY: the database is live
  * and the pin is not exact. */
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why);

@@ -47,6 +47,8 @@ enum db_conn_kind {
      * that is opened read-only. */
     DB_CONN_CHECKING,
     DB_CONN_WRITER,
+    /* Only holds a read transaction or runs checkpoints. It never parses the schema. */
+    DB_CONN_PAGES,
 };
 /* The caller closes *out, also after a failure. */
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,

@@ -19,7 +19,7 @@ static int frames_copy(struct db *d, struct db_files *f)
 
     db_context_statement();
     if (!f->wal.checkpointer &&
-        (db_conn_open(f, &d->config, DB_CONN_READER, &f->wal.checkpointer, NULL) ||
+        (db_conn_open(f, &d->config, DB_CONN_PAGES, &f->wal.checkpointer, NULL) ||
          db_exec(f->wal.checkpointer, "PRAGMA schema_version", NULL)))
         db_checkpoint_close(f);
     int rc = f->wal.checkpointer

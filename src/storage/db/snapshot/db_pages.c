@@ -50,13 +50,13 @@ static void pin_read_wal_index(struct db_pin *p)
     p->exact = p->frames == 0 || pin_is_at(p, &word[25]);
 }
 
-int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                struct err_text *why)
+static int pin_open(struct db_pin *p, struct db_files *files, const struct db_config *config,
+                enum db_conn_kind kind, struct err_text *why)
 {
     *p = (struct db_pin){.files = files};
-    int rc = db_conn_open(files, config, DB_CONN_READER, &p->conn, why);
+    int rc = db_conn_open(files, config, kind, &p->conn, why);
     if (rc == 0)
-        rc = db_exec(p->conn, "BEGIN;SELECT 1 FROM sqlite_schema", why);
+        rc = db_exec(p->conn, "BEGIN;PRAGMA schema_version", why);
     if (rc) {
         db_pin_release(p, true);
         return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
@@ -65,10 +65,16 @@ int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config
     return 0;
 }
 
+int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
+                struct err_text *why)
+{
+    return pin_open(p, files, config, DB_CONN_READER, why);
+}
+
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why)
 {
-    int rc = db_pin_hold(p, files, config, why);
+    int rc = pin_open(p, files, config, DB_CONN_PAGES, why);
 
     if (rc == 0 && files->live.on && !p->exact) {
         db_pin_release(p, true);
@@ -172,9 +178,9 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
     int in_wal = 0, copied = 0;
 
     *refused = false;
-    int rc = db_conn_open(p->files, config, DB_CONN_READER, &conn, NULL);
+    int rc = db_conn_open(p->files, config, DB_CONN_PAGES, &conn, NULL);
     if (rc == 0)
-        rc = db_exec(conn, "SELECT 1 FROM sqlite_schema", NULL);
+        rc = db_exec(conn, "PRAGMA schema_version", NULL);
     db_live_copy_set(p->files, copy);
     int sqlite_rc =
         rc ? SQLITE_OK

@@ -95,18 +95,28 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
     return db_exec(conn, sql, why);
 }
 
+static void set_up_for_pages(sqlite3 *conn)
+{
+    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+    (void)sqlite3_extended_result_codes(conn, 1);
+    (void)sqlite3_busy_timeout(conn, 5000);
+}
+
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
                  sqlite3 **out, struct err_text *why)
 {
     bool writer = kind == DB_CONN_WRITER;
-    int access = kind == DB_CONN_READER ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE;
+    int access = writer || kind == DB_CONN_CHECKING ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY;
 
     db_vfs_opening(files);
     int rc = sqlite3_open_v2(files->path, out, SQLITE_OPEN_NOMUTEX | access,
                              writer ? db_vfs_writer_name : db_vfs_reader_name);
-    rc = rc == SQLITE_OK ? set_up(*out, config, writer, why)
-                         : err_set(why, db_machine_code(rc), "cannot open the database: %s",
-                                   sqlite3_errstr(rc));
+    if (rc != SQLITE_OK)
+        rc = err_set(why, db_machine_code(rc), "cannot open the database: %s", sqlite3_errstr(rc));
+    else if (kind == DB_CONN_PAGES)
+        set_up_for_pages(*out);
+    else
+        rc = set_up(*out, config, writer, why);
     db_vfs_opening(NULL);
     /* Recorded by the VFS or the allocator; more precise than SQLite's code. */
     int machine = db_exec_context()->machine_rc;
