@@ -2,15 +2,10 @@
  * limits. */
 #include "sim_report.h"
 #include "sim_scenario.h"
+#include <math.h>
 #include <string.h>
 
 static const char *const level_names[SIM_LEVEL_COUNT] = {"none", "weak", "linearizable", "strong"};
-
-static const char *const situation_names[SIM_SITUATION_COUNT] = {
-#define SITUATION_NAME_(name, text) text,
-    SIM_SITUATION_TABLE(SITUATION_NAME_)
-#undef SITUATION_NAME_
-};
 
 static void print_counts(FILE *out, const char *title, const char *(*name)(int i),
                          const uint64_t *counts, int n)
@@ -129,13 +124,14 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
     t->conf_changes += r->conf_changes;
     t->refused_for_space += r->refused_for_space;
     script_add(&t->script, &r->script);
-    t->faults[WORLD_FAULT_NOSPC] += r->faults[WORLD_FAULT_NOSPC];
     for (int i = 0; i < SIM_LEVEL_COUNT; i++)
         t->reads_ok[i] += r->reads_ok[i];
     for (int i = 0; i < SIM_CLIENT_OP_COUNT; i++)
         t->client_ops_ok[i] += r->client_ops_ok[i];
-    for (int i = 0; i < SIM_SITUATION_COUNT; i++)
-        t->situations[i] += r->situations[i];
+    for (int i = 0; i < SIM_PROBE_COUNT; i++) {
+        t->probes[i] += r->probes[i];
+        sums->probe_seeds[i] += r->probes[i] > 0;
+    }
     for (int i = 0; i < SIM_ORACLE_COUNT; i++)
         t->evaluations[i] += r->evaluations[i];
     for (int i = 0; i < WORLD_FAULT_COUNT; i++)
@@ -147,6 +143,8 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
     for (int i = 0; i < SIM_FAMILY_COUNT; i++) {
         t->families[i] += r->families[i];
         sums->family_on[i] += p->family[i];
+        for (int k = 0; k < SIM_STATE_COUNT; k++)
+            t->matrix[i][k] += r->matrix[i][k];
     }
 }
 
@@ -156,7 +154,6 @@ enum {
     LEAST_REQUESTS = 2000,  /* of each kind */
     LEAST_SENT_AGAIN = 150, /* keyed requests that were repeated: C7 */
     LEAST_RARE = 1000,      /* C9–C11: only one kind of request counts */
-    LEAST_SITUATIONS = 100,
     LEAST_EVALUATIONS = 10000,
     LEAST_R1 = 1000, /* also R4, S4, S6, L1: checked once or a few times per seed */
     LEAST_N4 = 20,
@@ -179,8 +176,11 @@ enum {
     LEAST_STORAGE_CASE_PER_10_SEEDS = 1, /* completed */
 };
 
+/* A count varies by about its square root between ranges of seeds. The limit is lowered by twice
+ * that, so small limits become 0. sim_totals_print requires those counts over all profiles. */
 static bool print_limit(FILE *out, const char *what, uint64_t count, uint64_t least)
 {
+    least = (uint64_t)fmax(0, (double)least - 2 * sqrt((double)least));
     bool enough = count >= least;
     (void)fprintf(out, "  %-28s %12llu  least %10llu%s\n", what, (unsigned long long)count,
                   (unsigned long long)least, enough ? "" : "  TOO FEW");
@@ -293,9 +293,6 @@ bool sim_sums_print(FILE *out, const struct sim_sums *sums, enum sim_profile pro
         enough &= print_limit(out, what, count, scaled(sums, least));
     }
     enough &= print_limit(out, "pipelined requests", t->in_bursts, scaled(sums, LEAST_REQUESTS));
-    for (int i = 0; i < SIM_SITUATION_COUNT; i++)
-        enough &=
-            print_limit(out, situation_names[i], t->situations[i], scaled(sums, LEAST_SITUATIONS));
     for (int i = 0; i < SIM_LEVEL_COUNT; i++) {
         (void)snprintf(what, sizeof(what), "reads %s", level_names[i]);
         enough &= print_limit(out, what, t->reads_ok[i], scaled(sums, LEAST_READS));
@@ -336,5 +333,44 @@ bool sim_sums_print(FILE *out, const struct sim_sums *sums, enum sim_profile pro
         enough &= print_limit(out, what, t->storage_cases[i],
                               sums->storage_case_on[i] * LEAST_STORAGE_CASE_PER_10_SEEDS / 10);
     }
+    return enough;
+}
+
+/* ---- all profiles together ------------------------------------------------------------------- */
+
+/* Prints a line if the count is 0. */
+static bool occurred(FILE *out, const char *kind, const char *name, uint64_t count)
+{
+    if (count == 0)
+        (void)fprintf(out, "  %s %s NEVER OCCURRED\n", kind, name);
+    return count > 0;
+}
+
+bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
+{
+    uint64_t seeds = all->seeds;
+    bool judged = all_profiles && seeds >= SIM_JUDGED_SEEDS, enough = true;
+
+    (void)fprintf(out, "probes in %llu seeds%s:\n  %12s %8s\n", (unsigned long long)seeds,
+                  judged ? "" : " (not judged: that needs all profiles and more seeds)", "count",
+                  "seeds");
+    for (int i = 0; i < SIM_PROBE_COUNT; i++) {
+        uint64_t count = all->total.probes[i];
+        (void)fprintf(out, "  %12llu %8llu  %s%s\n", (unsigned long long)count,
+                      (unsigned long long)all->probe_seeds[i], sim_probe_text((enum sim_probe)i),
+                      judged && !count ? "  NEVER OCCURRED" : "");
+        enough &= count > 0;
+    }
+    if (!judged)
+        return true;
+    for (int i = 0; i < SIM_FAMILY_COUNT; i++)
+        enough &=
+            occurred(out, "fault", sim_family_name((enum sim_family)i), all->total.families[i]);
+    for (int i = SIM_STORAGE_CASE_NONE + 1; i < SIM_STORAGE_CASE_COUNT; i++)
+        enough &= occurred(out, "scene", sim_storage_case_name((enum sim_storage_case_kind)i),
+                           all->total.storage_cases[i]);
+    for (int i = 0; i < SIM_ORACLE_COUNT; i++)
+        if (i != SIM_L4) /* only in scenarios */
+            enough &= occurred(out, "oracle", oracle_name(i), all->total.evaluations[i]);
     return enough;
 }

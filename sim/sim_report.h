@@ -13,6 +13,7 @@ struct sim_sums {
     uint64_t seeds, violations, mismatches;
     uint64_t family_on[SIM_FAMILY_COUNT];             /* seeds in which it was enabled */
     uint64_t storage_case_on[SIM_STORAGE_CASE_COUNT]; /* as family_on */
+    uint64_t probe_seeds[SIM_PROBE_COUNT];            /* seeds that reached it */
     struct sim_result total;
 };
 void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct sim_result *r);
@@ -20,6 +21,11 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
  * low: a run that never evaluated an oracle, injected a fault or used a read level proves nothing
  * about it. */
 bool sim_sums_print(FILE *out, const struct sim_sums *sums, enum sim_profile profile);
+
+enum { SIM_JUDGED_SEEDS = 200 };
+/* Print the probes of a campaign. If it had all profiles and at least SIM_JUDGED_SEEDS seeds, it
+ * returns false if a probe, a family of faults, a storage case or an oracle never occurred. */
+bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles);
 
 /* Print one line. Returns false after a violation or a mismatch, or if the situation of the
  * scenario did not occur in most seeds. */

@@ -86,6 +86,7 @@ static void finish(struct sim *s)
     r->hash = world_hash(s->world);
     for (int i = 0; i < WORLD_FAULT_COUNT; i++)
         r->faults[i] = world_fault_count(s->world, (enum world_fault)i);
+    sim_probes_destroy(s);
     sim_durability_destroy(s);
     sim_raft_watch_destroy(s);
     sim_confs_destroy(s);
@@ -115,9 +116,15 @@ static void campaigned(struct sim *s, struct sim_server *v, uint64_t term)
     sim_leader_change_campaigned(s, v, term);
 }
 
+static void ended(struct sim *s, struct sim_server *v, const char *reason)
+{
+    sim_probes_ended(s, v, strcmp(reason, "crash") == 0 || strcmp(reason, "power") == 0);
+    sim_nemesis_ended(s, v, reason);
+}
+
 static void hooks_set(struct sim *s)
 {
-    s->ended = sim_nemesis_ended;
+    s->ended = ended;
     s->campaigned = campaigned;
     s->voted = sim_split_vote_voted;
     s->acked = sim_leader_change_acked;
@@ -136,6 +143,7 @@ void sim_run(const struct sim_plan *plan, struct sim_result *out)
     s->world = world_create(&plan->world);
     for (uint32_t i = 0; i < SIM_KEYS_MAX; i++)
         s->histories[i] = sim_history_create();
+    sim_probes_create(s);
     sim_power_loss_create(s);
     sim_raft_watch_create(s);
     sim_confs_create(s);

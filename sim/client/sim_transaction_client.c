@@ -212,11 +212,6 @@ static void step_sql(const struct sim_transaction_client *c, enum step step, cha
 
 /* ---- the end of a transaction ---------------------------------------------------------------- */
 
-static void situation(struct sim_transaction_client *c, enum sim_situation which, bool met)
-{
-    c->sim->result->situations[which] += met;
-}
-
 /* end: of COMMIT; SIM_END_FAIL if none was sent. */
 static void transaction_end(struct sim_transaction_client *c, enum sim_op_end end)
 {
@@ -245,9 +240,9 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     s->result->info += end == SIM_END_INFO;
     s->result->client_ops_ok[t->op.kind] += end == SIM_END_OK;
     if (t->writes && end == SIM_END_OK) {
-        situation(c, SIM_SITUATION_COMMIT_REPEATED, t->op.attempts > 1);
-        situation(c, SIM_SITUATION_DEFERRED_COMMIT, t->read_snapshot);
-        situation(c, SIM_SITUATION_STREAM_COMMIT, t->session.stream);
+        sim_probe(c->sim, SIM_PROBE_COMMIT_REPEATED, t->op.attempts > 1);
+        sim_probe(c->sim, SIM_PROBE_DEFERRED_COMMIT, t->read_snapshot);
+        sim_probe(c->sim, SIM_PROBE_STREAM_COMMIT, t->session.stream);
     }
     world_note(s->world, "end", t->op.number, (uint64_t)end);
     (void)sim_clients_record(s, &t->op);
@@ -372,8 +367,8 @@ static void step_failed(struct sim_transaction_client *c, const struct sim_resul
         return;
     }
     sim_outcome_check_error(c->sim, r->error);
-    situation(c, SIM_SITUATION_CONFLICT, conflict);
-    situation(c, SIM_SITUATION_HOLDER_ENDED, r->unchanged && !conflict && t->has_writer);
+    sim_probe(c->sim, SIM_PROBE_CONFLICT, conflict);
+    sim_probe(c->sim, SIM_PROBE_HOLDER_ENDED, r->unchanged && !conflict && t->has_writer);
     require(c, SIM_C13,
             !conflict || (t->mode == SIM_MODE_DEFERRED && !t->has_writer && t->has_read),
             "it has a conflict, but no result can have changed");

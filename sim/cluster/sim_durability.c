@@ -74,7 +74,7 @@ static int entry_seen(void *ctx, uint64_t index, const struct wire_entry *e)
         wire_cmd_open(e->payload, true, &cmd) || cmd.kind != WIRE_CMD_DELTA)
         return 0;
     wire_delta_open(&cmd, &delta);
-    s->result->situations[SIM_SITUATION_SERIES] += delta.flags == WIRE_DELTA_FIRST;
+    sim_probe(s, SIM_PROBE_SERIES, delta.flags == WIRE_DELTA_FIRST);
     return 0;
 }
 

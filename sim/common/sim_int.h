@@ -31,6 +31,7 @@
  *      sim_changes.c                 oracle S8: the endpoint for captured changes
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
  *      sim_power_loss.c              what recovery would find after a power failure
+ *      sim_probe.c                   counts probes
  *      sim_violation.c               reports a violation
  *
  * All files share struct sim. Lower files notify higher ones through its callbacks (ended,
@@ -41,6 +42,7 @@
 #include "env/env_sim.h"
 #include "sim_order.h"
 #include "sim_plan.h"
+#include "sim_probe.h"
 #include "sim_sql.h"
 #include <rq/api.h>
 #include <rq/cdc.h>
@@ -49,21 +51,6 @@
 enum { SIM_TRANSACTION_IDLE_MS = 10 * 1000 }; /* -tx-idle-timeout of the servers */
 
 /* ---- the result of a seed -------------------------------------------------------------------- */
-
-/* Situations of the write path that seeds must meet. */
-#define SIM_SITUATION_TABLE(X)                                                                     \
-    X(SERIES, "series of entries")                                                                 \
-    X(CONFLICT, "conflicts")                                                                       \
-    X(HOLDER_ENDED, "holders rolled back")                                                         \
-    X(COMMIT_REPEATED, "commits repeated")                                                         \
-    X(DEFERRED_COMMIT, "deferred commits")                                                         \
-    X(STREAM_COMMIT, "commits of streams")
-enum sim_situation {
-#define SIM_SITUATION_ENUM_(name, text) SIM_SITUATION_##name,
-    SIM_SITUATION_TABLE(SIM_SITUATION_ENUM_)
-#undef SIM_SITUATION_ENUM_
-        SIM_SITUATION_COUNT
-};
 
 struct sim_result {
     bool violated;
@@ -76,7 +63,8 @@ struct sim_result {
     uint64_t aborted;    /* ABORTED requests that were rolled back with the expected error */
     uint64_t in_bursts;  /* successful requests that were pipelined with others */
     uint64_t sent_again; /* KEYED requests that succeeded at a later attempt */
-    uint64_t situations[SIM_SITUATION_COUNT];
+    uint64_t probes[SIM_PROBE_COUNT];
+    uint32_t matrix[SIM_FAMILY_COUNT][SIM_STATE_COUNT]; /* faults, by the states of their node */
     uint64_t evaluations[SIM_ORACLE_COUNT];
     uint64_t faults[WORLD_FAULT_COUNT];
     uint64_t families[SIM_FAMILY_COUNT];            /* injections of each family */
@@ -137,6 +125,7 @@ struct sim_server {
 
 struct power_loss_cache;       /* sim_power_loss.c */
 struct sim_raft_watch;         /* sim_raft.c */
+struct sim_probes;             /* sim_probe.c */
 struct sim_durability;         /* sim_durability.c */
 struct sim_client;             /* sim_workload.c */
 struct sim_nemesis;            /* sim_nemesis.c */
@@ -172,6 +161,7 @@ struct sim {
     struct sim_changes *changes;
     struct power_loss_cache *power_loss_caches; /* one per server */
     struct sim_raft_watch *watch;
+    struct sim_probes *probes;
     struct sim_durability *durability;
     struct sim_nemesis *nemesis;
     struct sim_split_vote *split_vote;
@@ -210,6 +200,20 @@ static inline void sim_evaluated(struct sim *s, enum sim_oracle o)
 {
     s->result->evaluations[o]++;
 }
+
+/* sim_probe.c */
+void sim_probes_create(struct sim *s);
+void sim_probes_destroy(struct sim *s);
+static inline void sim_probe(struct sim *s, enum sim_probe p, bool met)
+{
+    s->result->probes[p] += met;
+}
+/* The next node that reaches the probe crashes at its env call number `calls` >= 1 after it. */
+void sim_probe_crash_after(struct sim *s, enum probe_id p, enum host_crash kind, uint64_t calls);
+void sim_probes_opened(struct sim *s, const struct sim_server *v);
+void sim_probes_ended(struct sim *s, const struct sim_server *v, bool crashed);
+/* Returns one bit for each enum sim_state that applies. *term: 0 if it is not known. */
+uint32_t sim_server_states(const struct sim_server *v, uint64_t *term);
 
 /* sim_step.c */
 /* Run the oracles that inspect state. Call it after every event. Returns false after a violation:

@@ -9,7 +9,7 @@ static const char *const family_names[SIM_FAMILY_COUNT] = {
     "crash",      "power",    "crash_call", "pause", "partition", "reset",  "loss",
     "black_hole", "sync_eio", "write_eio",  "nospc", "stall",     "rot",    "wall_jump",
     "stop",       "transfer", "member",     "duel",  "overtake",  "depose", "heir",
-    "wipe",       "replace",  "move",       "reap",  "leave",     "flip"};
+    "wipe",       "replace",  "move",       "reap",  "leave",     "flip",   "crash_probe"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -256,6 +256,14 @@ static void draw_write_path(struct sim_plan *p)
                                  prng_chance_ppm(&r, 400000);
 }
 
+static void draw_crash_probe(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->seed, 0x70726f62U));
+    p->family[SIM_FAMILY_CRASH_PROBE] = p->family[SIM_FAMILY_CRASH] && prng_chance_ppm(&r, 800000);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -312,4 +320,5 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_loads(p);
     draw_storage_case(p);
     draw_write_path(p);
+    draw_crash_probe(p);
 }

@@ -57,6 +57,8 @@ enum sim_family {
     SIM_FAMILY_LEAVE,   /* leaves the cluster at shutdown; counted if it succeeded */
     /* Only in profiles disk_only and swarm. */
     SIM_FAMILY_FLIP, /* a bit changes in the pages or the WAL of a running node */
+    /* Only in profiles with crashes. */
+    SIM_FAMILY_CRASH_PROBE, /* a crash shortly after a probe; counted when a node reached it */
     SIM_FAMILY_COUNT
 };
 const char *sim_family_name(enum sim_family f);
@@ -73,6 +75,19 @@ enum sim_storage_case_kind {
 };
 const char *sim_storage_case_name(enum sim_storage_case_kind k);
 struct sim_scenario;
+
+/* One decision of the nemesis. */
+struct sim_fault {
+    uint64_t at_ns; /* since the start of the fault phase */
+    enum sim_family family;
+    uint32_t node;   /* index of the preferred node; some families choose their own */
+    uint64_t stream; /* seed of the random numbers for its details */
+};
+enum { SIM_FAULTS_MAX = 256 };
+struct sim_faults {
+    uint32_t count;
+    struct sim_fault at[SIM_FAULTS_MAX]; /* in the order of their times */
+};
 
 struct sim_node_plan {
     bool on_disk;
@@ -118,6 +133,7 @@ struct sim_plan {
     uint64_t sync_ns; /* approximate duration of a sync; 0: by the disk profile */
     enum sim_disk_sync_eio sync_eio_mode;
     const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
+    const struct sim_faults *faults; /* the nemesis injects exactly these; NULL: it draws them */
     struct sim_node_plan nodes[SIM_NODES_MAX];
     struct world_config world;
 };

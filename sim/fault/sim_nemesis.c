@@ -3,7 +3,10 @@
  * Always allowed, on any number of nodes: crashes, power failures, pauses, partitions, resets,
  * packet loss, stalls, full disks, reported I/O errors. Damage of durable data: one node per seed,
  * in a part of its log that is followed by a later batch, so that it differs from a torn end.
- * Never: a sync that reports success without writing. */
+ * Never: a sync that reports success without writing.
+ *
+ * Each fault is one decision (struct sim_fault) with random numbers of its own. So `rqsim shrink`
+ * can remove some faults without changing the others. */
 #include "sim_int.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
@@ -17,7 +20,12 @@ struct later { /* a planned event for one server; freed with the nemesis */
 };
 
 struct sim_nemesis {
-    struct prng rng;
+    struct prng decisions;
+    struct prng rng;           /* of the latest fault */
+    struct sim_fault next;     /* the fault that is planned, or being injected */
+    struct sim_server *target; /* of the latest fault; NULL: none */
+    uint32_t planned;          /* number of faults so far */
+    uint64_t began_ns;
     bool off;
     bool damaged_one;
     struct later *laters;
@@ -30,11 +38,11 @@ static uint64_t draw_ms(struct sim *s, uint64_t lo, uint64_t hi)
 
 static struct sim_server *draw_server(struct sim *s, bool up)
 {
-    uint32_t start = (uint32_t)prng_below(&s->nemesis->rng, s->plan.node_count);
+    uint32_t start = s->nemesis->next.node;
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct sim_server *v = &s->servers[(start + i) % s->plan.node_count];
         if (host_up(v->host) == up)
-            return v;
+            return s->nemesis->target = v;
     }
     return NULL;
 }
@@ -121,6 +129,26 @@ static bool inject_crash_call(struct sim *s)
     return true;
 }
 
+/* Random times rarely hit the short steps after which recovery has the most to do. */
+static void inject_crash_probe(struct sim *s)
+{
+    static const struct {
+        enum probe_id probe;
+        uint64_t calls_max; /* approximate length of the step, in env calls */
+    } steps[] = {
+        {PROBE_LOG_BATCH, 3},           {PROBE_LOG_BATCH, 3},      {PROBE_LOG_SEGMENT_REUSED, 10},
+        {PROBE_LOG_SEGMENT_DROPPED, 5}, {PROBE_LOG_RECOVERY, 60},  {PROBE_SNAPSHOT_SEALED, 60},
+        {PROBE_CHECKPOINT_BEGUN, 8},    {PROBE_INSTALL_BEGUN, 60}, {PROBE_CONF_APPENDED, 20},
+    };
+    struct prng *r = &s->nemesis->rng;
+
+    for (int i = 0; i < 2; i++) { /* many seeds never reach some of the probes */
+        size_t at = (size_t)prng_below(r, sizeof(steps) / sizeof(steps[0]));
+        enum host_crash kind = prng_chance_ppm(r, 700000) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS;
+        sim_probe_crash_after(s, steps[at].probe, kind, prng_range(r, 1, steps[at].calls_max));
+    }
+}
+
 static bool inject_pause(struct sim *s)
 {
     struct sim_server *v = draw_server(s, true);
@@ -188,7 +216,8 @@ static bool inject_partition(struct sim *s)
     for (size_t i = 0; i < n; i++)
         hosts[i] = s->servers[i].host;
     struct sim_server *leader = sim_leader(s);
-    size_t victim = leader && prng_chance_ppm(r, 500000) ? leader->at : prng_below(r, n);
+    size_t victim = leader && prng_chance_ppm(r, 500000) ? leader->at : s->nemesis->next.node;
+    s->nemesis->target = &s->servers[victim];
     switch (prng_below(r, 6)) {
     case 0:
         world_partition_isolate(s->world, hosts, n, victim);
@@ -220,7 +249,8 @@ static bool inject_partition(struct sim *s)
 static bool inject_reset(struct sim *s)
 {
     struct prng *r = &s->nemesis->rng;
-    struct host *a = s->servers[prng_below(r, s->plan.node_count)].host;
+    s->nemesis->target = &s->servers[s->nemesis->next.node];
+    struct host *a = s->nemesis->target->host;
     struct host *b = prng_chance_ppm(r, 500000)
                          ? s->servers[prng_below(r, s->plan.node_count)].host
                          : world_host_at(s->world, prng_below(r, world_host_count(s->world)));
@@ -247,10 +277,11 @@ static bool inject_loss(struct sim *s)
 static bool inject_black_hole(struct sim *s)
 {
     struct prng *r = &s->nemesis->rng;
-    uint64_t a = prng_below(r, s->plan.node_count), b = prng_below(r, s->plan.node_count);
+    uint64_t a = s->nemesis->next.node, b = prng_below(r, s->plan.node_count);
 
     if (a == b)
         return false;
+    s->nemesis->target = &s->servers[a];
     world_black_hole(s->world, s->servers[a].host, s->servers[b].host);
     return true;
 }
@@ -277,7 +308,7 @@ static bool inject_nospc(struct sim *s)
     if (!v)
         return false;
     if (leader && prng_chance_ppm(&s->nemesis->rng, 500000))
-        v = leader;
+        v = s->nemesis->target = leader;
     uint64_t used = sim_disk_used_bytes(host_disk(v->host));
     /* An on-disk database treats a full disk during apply as a machine failure, so a halt is
      * allowed. A node with its database in memory must refuse writes, transfer leadership, serve
@@ -392,7 +423,7 @@ static bool inject_stop(struct sim *s)
 
 static bool inject_wall_jump(struct sim *s)
 {
-    struct sim_server *v = &s->servers[prng_below(&s->nemesis->rng, s->plan.node_count)];
+    struct sim_server *v = s->nemesis->target = &s->servers[s->nemesis->next.node];
     host_wall_jump(v->host, (int64_t)draw_ms(s, 0, 7200000) - (int64_t)(3600 * ENV_S_NS));
     return true;
 }
@@ -406,6 +437,9 @@ static bool inject(struct sim *s, enum sim_family f)
         return inject_crash(s, HOST_CRASH_POWER);
     case SIM_FAMILY_CRASH_CALL:
         return inject_crash_call(s);
+    case SIM_FAMILY_CRASH_PROBE:
+        inject_crash_probe(s);
+        return false; /* counted when a node reached the probe */
     case SIM_FAMILY_PAUSE:
         return inject_pause(s);
     case SIM_FAMILY_PARTITION:
@@ -460,45 +494,87 @@ static bool inject(struct sim *s, enum sim_family f)
     UNREACHABLE();
 }
 
-static void next_injection(void *ctx)
+/* ---- decisions ------------------------------------------------------------------------------- */
+
+/* Replaces *f, the previous fault, by the next one. Returns false if the plan enables none. */
+static bool fault_draw(struct sim *s, struct sim_fault *f)
 {
-    struct sim *s = ctx;
-    struct sim_nemesis *n = s->nemesis;
+    struct prng *r = &s->nemesis->decisions;
+    uint64_t every_ns = s->plan.fault_every_ns;
     enum sim_family on[SIM_FAMILY_COUNT];
     uint32_t count = 0;
 
-    if (n->off)
-        return;
     for (int i = 0; i < SIM_FAMILY_COUNT; i++)
         if (s->plan.family[i])
             on[count++] = (enum sim_family)i;
     if (count == 0)
-        return;
-    enum sim_family f = on[prng_below(&n->rng, count)];
+        return false;
+    f->at_ns += f->at_ns ? prng_range(r, every_ns / 10, 2 * every_ns) : every_ns;
+    f->family = on[prng_below(r, count)];
     /* A seed has few injections, so a family that has not occurred yet is preferred. */
-    for (int again = 0; again < 2 && s->result->families[f] > 0; again++)
-        f = on[prng_below(&n->rng, count)];
-    if (world_tracing(s->world))
-        world_trace(s->world, "nemesis %s", sim_family_name(f));
+    for (int again = 0; again < 2 && s->result->families[f->family] > 0; again++)
+        f->family = on[prng_below(r, count)];
+    f->node = (uint32_t)prng_below(r, s->plan.node_count);
+    f->stream = prng_u64(r) >> 32;
+    return true;
+}
+
+static void fault_due(void *ctx);
+
+/* Always posts one event, so that a replay of the faults draws the same random numbers as the run
+ * that has decided them. */
+static void fault_plan(struct sim *s)
+{
+    static const uint64_t never_ns = UINT64_C(1) << 61;
+    const struct sim_faults *given = s->plan.faults;
+    struct sim_nemesis *n = s->nemesis;
+    bool more =
+        given ? n->planned < given->count : n->planned < SIM_FAULTS_MAX && fault_draw(s, &n->next);
+
+    if (more && given)
+        n->next = given->at[n->planned];
+    n->next.node %= s->plan.node_count;
+    n->planned++;
+    world_after(s->world, more ? n->began_ns + n->next.at_ns - world_now_ns(s->world) : never_ns,
+                fault_due, s);
+}
+
+static void fault_due(void *ctx)
+{
+    struct sim *s = ctx;
+    struct sim_nemesis *n = s->nemesis;
+    enum sim_family f = n->next.family;
+    uint32_t states[SIM_NODES_MAX];
+    uint64_t term;
+
+    if (n->off)
+        return;
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        states[i] = sim_server_states(&s->servers[i], &term);
+    world_trace(s->world, "nemesis %s", sim_family_name(f));
     world_note(s->world, "nemesis", (uint64_t)f, 0);
+    prng_init(&n->rng, n->next.stream);
+    n->target = sim_leader(s); /* unless the fault chooses a node */
     s->disturbed = true;
     s->result->families[f] += inject(s, f);
-    world_after(s->world,
-                prng_range(&n->rng, s->plan.fault_every_ns / 10, 2 * s->plan.fault_every_ns),
-                next_injection, s);
+    for (int i = 0; n->target && i < SIM_STATE_COUNT; i++)
+        s->result->matrix[f][i] += states[n->target->at] >> i & 1;
+    fault_plan(s);
 }
 
 void sim_nemesis_create(struct sim *s)
 {
     s->nemesis = calloc(1, sizeof(*s->nemesis));
-    world_stream_init(s->world, &s->nemesis->rng, "nemesis", 0);
+    world_stream_init(s->world, &s->nemesis->decisions, "nemesis", 0);
+    world_stream_init(s->world, &s->nemesis->rng, "nemesis", 1);
     s->nemesis->off = true;
 }
 
 void sim_nemesis_begin(struct sim *s)
 {
     s->nemesis->off = false;
-    world_after(s->world, s->plan.fault_every_ns, next_injection, s);
+    s->nemesis->began_ns = world_now_ns(s->world);
+    fault_plan(s);
 }
 
 void sim_nemesis_heal(struct sim *s)

@@ -483,8 +483,10 @@ static void inspect_server(struct sim *s, struct sim_server *v)
         node_check(v->node);
         check_undamaged(s, v);
     }
-    if (!m->seen)
+    if (!m->seen) {
         check_acked(s, v, r, &view);
+        sim_probes_opened(s, v);
+    }
     m->seen = true;
     check_log(s, v, r, &view);
     check_commit(s, v, r, &view);

@@ -115,8 +115,8 @@ static void play(struct sim_script *g, struct sim_server *leader)
     for (int i = 0; i < ROUNDS && (leader = sim_script_leader(g)); i++)
         round_play(g, leader);
     check_expiry(g);
-    for (int i = SIM_SITUATION_CONFLICT; i < SIM_SITUATION_COUNT; i++)
-        all_met = all_met && s->result->situations[i] > 0;
+    for (int i = SIM_PROBE_CONFLICT; i <= SIM_PROBE_STREAM_COMMIT; i++)
+        all_met = all_met && s->result->probes[i] > 0;
     if (all_met)
         sim_script_met(g);
 }

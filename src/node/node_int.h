@@ -36,6 +36,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
+#include <rq/util/probe.h>
 #include <stdio.h>
 
 enum node_phase { NODE_OPENING, NODE_OPEN, NODE_STOPPING, NODE_STOPPED };

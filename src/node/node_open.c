@@ -154,6 +154,7 @@ static int fit_log(struct node *n)
                        (unsigned long long)index);
     bool agrees = recovered->compacted_index == index ? recovered->compacted_term == term
                                                       : n->start.stored_term == term;
+    PROBE(INSTALL_INTERRUPTED, !agrees);
     if (!agrees) {
         int rc = log_store_reset(n->replication.log_store, index, term);
         if (rc)

@@ -212,6 +212,8 @@ static void step_old_term(struct raft *r, const struct raft_msg *m)
     bool leader = m->kind == RAFT_MSG_APPEND_REQ || m->kind == RAFT_MSG_SNAPSHOT_REQ;
 
     ASSERT(m->term < r->hard.term);
+    PROBE(OLD_TERM_LEADER, leader);
+    PROBE(OLD_TERM_REPLY, m->kind == RAFT_MSG_APPEND_RES || m->kind == RAFT_MSG_VOTE_RES);
     if (!leader && m->kind != RAFT_MSG_VOTE_REQ)
         return;
     struct raft_msg reply = msg_to(r, m->from, leader ? RAFT_MSG_APPEND_RES : RAFT_MSG_VOTE_RES);

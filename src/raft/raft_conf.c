@@ -88,6 +88,7 @@ void conf_truncate(struct raft *r, uint64_t from)
 
     ASSERT(from > r->commit_index);
     while (t->pending_count && t->pending[t->pending_count - 1].index >= from) {
+        PROBE(CONF_ROLLED_BACK, true);
         t->pending_count--;
         r->output.conf_changed = true;
     }

@@ -35,6 +35,7 @@ bool election_has_leader_contact(const struct raft *r)
 void election_follow(struct raft *r, uint64_t term, raft_id leader)
 {
     ASSERT(term >= r->hard.term && leader != r->config.id);
+    PROBE(CANDIDATE_LOSES, r->role == RAFT_CANDIDATE);
     if (r->role == RAFT_LEADER) {
         leader_end(r);
         election_rearm(r);
@@ -178,6 +179,7 @@ void election_prevote_req(struct raft *r, const struct raft_msg *m)
 
     reply.granted = m->term > r->hard.term && is_up_to_date(r, m) &&
                     (m->transfer || !election_has_leader_contact(r));
+    PROBE(CANDIDATE_BEHIND, !is_up_to_date(r, m));
     if (reply.granted)
         reply.term = m->term;
     output_send_answer(r, &reply);
@@ -210,6 +212,7 @@ void election_vote_req(struct raft *r, const struct raft_msg *m)
 
     ASSERT(m->term <= r->hard.term);
     reply.granted = m->term == r->hard.term && free && is_up_to_date(r, m);
+    PROBE(VOTE_TAKEN, !free);
     if (!reply.granted) {
         output_send_answer(r, &reply);
         return;

@@ -15,6 +15,7 @@
 #include <rq/raft.h>
 #include <rq/util/assert.h>
 #include <rq/util/prng.h>
+#include <rq/util/probe.h>
 
 enum {
     RAFT_TERMS_BYTES_RING =

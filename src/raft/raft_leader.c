@@ -251,6 +251,7 @@ static void peer_replicate(struct raft *r, struct peer *p)
         r->output.more = true;
         return;
     }
+    PROBE(ENTRIES_COMPACTED, p->state == PEER_REPLICATE && p->next <= r->terms.base_index);
     if (p->state == PEER_REPLICATE && p->next <= r->terms.base_index)
         peer_probe(r, p, p->match + 1); /* a snapshot replaced entries that the peer needs */
     if (p->state == PEER_PROBE && !p->probe_sent)
@@ -324,6 +325,7 @@ static void peer_rejected(struct raft *r, struct peer *p, const struct raft_msg 
         peer_lost_entries(r, p, m);
         return;
     }
+    PROBE(STALE_REJECTION, m->read_round < p->probe_round);
     if (p->state == PEER_SNAPSHOT || m->read_round < p->probe_round || m->log_index <= p->match)
         return;
     if (p->state == PEER_PROBE ? m->log_index != p->next - 1 : m->log_index >= p->next)
@@ -409,6 +411,7 @@ static void transfer_end(struct raft *r)
 void leader_tick(struct raft *r)
 {
     ASSERT(r->role == RAFT_LEADER);
+    PROBE(TRANSFER_EXPIRED, r->transfer_to && r->now_ms >= r->transfer_deadline_ms);
     if (r->transfer_to && r->now_ms >= r->transfer_deadline_ms)
         transfer_end(r);
     if (r->now_ms < r->beat_ms)
@@ -509,6 +512,7 @@ void leader_transfer_on_removal(struct raft *r)
 {
     struct peer *successor = best_voter(r);
 
+    PROBE(LEADER_REMOVED, has_left(r));
     if (!has_left(r) || !successor)
         return;
     for (uint32_t i = 0; i < r->peer_count; i++)
@@ -547,6 +551,7 @@ int leader_conf(struct raft *r, const struct raft_conf *conf)
     if (r->terms.run_count >= r->terms.run_soft_max)
         return ERR_FULL;
     log_append_own(r, 1, RAFT_ENTRY_CONF, NULL);
+    PROBE(CONF_APPENDED, true);
     conf_push(r, r->terms.last_index, conf);
     peers_refresh(r);
     return 0;

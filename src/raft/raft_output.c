@@ -134,6 +134,8 @@ void disk_log_truncated(struct raft *r, uint64_t from)
     struct disk *d = &r->disk;
 
     ASSERT(from > r->commit_index);
+    PROBE(TRUNCATION, true);
+    PROBE(TRUNCATION_DURING_WRITE, d->write_count > 0);
     d->durable_index = min_u64(d->durable_index, from - 1);
     for (uint32_t i = 0; i < d->write_count; i++)
         write_at(d, i)->last_index = min_u64(write_at(d, i)->last_index, from - 1);

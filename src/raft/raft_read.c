@@ -40,6 +40,7 @@ int read_add(struct raft *r, uint64_t token, raft_id reader)
         return 0;
     }
     struct read_waiting *w = waiting_at(q, q->count++);
+    PROBE(READ_BEFORE_COMMIT, !commit_in_term(r));
     r->peer_reads |= reader != 0;
     w->token = token;
     w->index = 0;
@@ -106,6 +107,7 @@ void read_serve(struct raft *r)
 
 void read_fail_all(struct raft *r)
 {
+    PROBE(READ_OVERTAKEN, r->reads.count > 0);
     while (r->reads.count > 0)
         answer(r, false);
     r->reads.open_count = 0;

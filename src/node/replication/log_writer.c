@@ -48,6 +48,7 @@ static void log_no_space(struct node *n)
 {
     struct log_writer *l = &n->replication.log;
 
+    PROBE(LOG_FULL, true);
     if (!l->full)
         env_log(n->env, "store", "no space left for the log in %s: refusing writes", n->dir);
     l->full = true;

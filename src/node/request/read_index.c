@@ -218,8 +218,10 @@ void read_index_on_leader_changed(struct node *n)
 {
     struct read_index_state *x = &n->request.read_index;
 
-    if (x->in_flight && (x->leader != n->view.leader || x->term != n->view.hard.term))
+    if (x->in_flight && (x->leader != n->view.leader || x->term != n->view.hard.term)) {
+        PROBE(INDEX_OVERTAKEN, true);
         rpc_drop(n);
+    }
     if (!list_empty(&x->unsent))
         env_turn_schedule(&n->request.turn);
 }

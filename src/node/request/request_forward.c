@@ -195,6 +195,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
     const struct peer_conns_entry *from = peer_conns_find(n, c);
     int rc = wire_forward_answer_get(f->body, &got);
 
+    PROBE(FORWARD_REPLY_LATE, !w);
     if (!w) { /* timed out or canceled */
         if (rc == 0 && got.more)
             (void)pull_send(n, c, f->stream, (struct wire_forward_pull){.stop = true});
@@ -231,6 +232,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
     histogram_add(&n->replication.latency.times.forward, a.forward_ns);
     forward_count_failed(w, got.rc);
     w->forward.conn = 0; /* the request has ended on the leader */
+    PROBE(FORWARD_TO_OLD_LEADER, got.rc == ERR_NOT_LEADER);
     /* The request was not executed. This node will learn about the new leader as soon as the other
      * one. */
     if (got.rc == ERR_NOT_LEADER) {
@@ -270,6 +272,7 @@ void request_forward_on_disconnect(struct node *n, peer_conn c)
     for (struct list *l; (l = list_pop_front(&lost));) {
         struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
         if (may_repeat(w)) {
+            PROBE(FORWARD_REPEATED, w->forward.attempts_left > 0);
             request_retry(w, ERR_RESET, text);
             continue;
         }

@@ -266,6 +266,7 @@ void request_write_on_step_down(struct node *n)
             list_push_back(&lost, l);
         }
     }
+    PROBE(WRITE_LOSES_LEADER, !list_empty(&lost));
     for (struct list *l; (l = list_pop_front(&lost));)
         request_pending_fail(LIST_ENTRY(l, struct request_pending, link), ERR_LEADERSHIP_LOST,
                              NULL);

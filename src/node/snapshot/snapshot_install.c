@@ -123,6 +123,7 @@ static void switch_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
+    PROBE(INSTALL_BEGUN, true);
     t->rc = snapshot_sink_install(n->snapshot.install.receive);
     n->snapshot.install.receive = NULL;
     if (t->rc) {
@@ -172,6 +173,7 @@ void snapshot_install_progress(struct node *n)
         n->request.backup_count || (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
     step_set(n, INSTALL_SWITCH);
+    PROBE(INSTALL_TOO_LATE, late);
     if (early && !late)
         env_log(n->env, "snapshot",
                 "ignoring the snapshot of index %llu: its term is newer than the term of this node",

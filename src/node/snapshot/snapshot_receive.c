@@ -220,6 +220,7 @@ void snapshot_receive_on_connect(struct node *n, peer_conn c)
     }
     if (f->transfer) {
         env_log(n->env, "snapshot", "resuming the snapshot transfer at chunk %u", f->next);
+        PROBE(TRANSFER_RESUMED, true);
         n->counters.snapshot_receive.resumed++;
     }
     if (!f->task.queued) /* otherwise the request is sent when the chunk is stored */
@@ -262,6 +263,7 @@ void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
 {
     struct snapshot_receiver *f = &n->snapshot.receiver;
 
+    PROBE(OFFER_DURING_INSTALL, n->snapshot.install.step != INSTALL_IDLE);
     if (f->active && f->conn == 0 && f->from != from && !f->over)
         receiver_end(n, "another node is to send one");
     /* Beside a stalled snapshot, the received one could not be installed. */

@@ -12,6 +12,7 @@
 #define RQ_DB_INT_H
 
 #include "db_sql_int.h"
+#include <rq/util/probe.h>
 
 /* ---- replicated state (snapshot/db_replicated.c) -------------------------------------------- */
 
@@ -242,8 +243,8 @@ struct db_pin { /* db_pages.c: one file at one point in time */
  * the connection. */
 int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why);
-/* Like db_pin_hold, but its connection runs no queries; also moves the set of changed pages to the pin. ERR_BUSY: the database is live
- * and the pin is not exact. */
+/* Like db_pin_hold, but its connection runs no queries; also moves the set of changed pages to the
+ * pin. ERR_BUSY: the database is live and the pin is not exact. */
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why);
 /* Read one page, up to p->page_count. Returns 0; ERR_CORRUPT; ERR_*. */

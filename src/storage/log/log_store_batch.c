@@ -162,6 +162,7 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
     }
     uint32_t chain = l->chain;
     l->window.of = NULL;
+    PROBE(LOG_BATCH, true);
     int rc = batch_put(l, s, b, &chain);
     if (rc == 0)
         rc = log_store_file_sync(l, s->file);

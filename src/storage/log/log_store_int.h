@@ -12,6 +12,7 @@
 
 #include "log_store_format.h"
 #include <rq/log_store.h>
+#include <rq/util/probe.h>
 
 enum {
     LOG_STORE_SPARES_MAX = 8,

@@ -518,6 +518,8 @@ static int directory_repair(struct recovery *r, struct log_store_recovered *foun
         rc = tail_repair(r);
     if (rc == 0)
         rc = leftovers_repair(r);
+    PROBE(LOG_TORN_TAIL, r->torn);
+    PROBE(LOG_HARD_REPAIRED, found->hard_repaired);
     found->torn_tail_removed = r->torn;
     return rc ? err_set(r->why, rc, "%s: cannot be recovered: %s", l->dir, err_text_of(rc)) : 0;
 }
@@ -549,6 +551,7 @@ int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
         found->fresh = true;
         rc = directory_create(&r, store_id_if_fresh);
     } else if (rc == 0) {
+        PROBE(LOG_RECOVERY, true);
         rc = directory_read(&r);
         if (rc == 0)
             rc = directory_repair(&r, found);

@@ -108,6 +108,7 @@ static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_N
     while (slot < LOG_STORE_SPARES_MAX && !l->spare[slot])
         slot++;
     bool recycled = slot < LOG_STORE_SPARES_MAX && bytes == l->segment_bytes;
+    PROBE(LOG_SEGMENT_REUSED, recycled);
     if (recycled)
         log_store_spare_name(name, slot);
     else
@@ -226,6 +227,7 @@ int log_store_segment_drop(struct log_store *l)
     while (slot < l->spare_max && l->spare[slot])
         slot++;
     bool keep = slot < l->spare_max && s->head.file_bytes == l->segment_bytes;
+    PROBE(LOG_SEGMENT_DROPPED, true);
     if (l->window.of == s)
         l->window.of = NULL;
     l->segment_count--;

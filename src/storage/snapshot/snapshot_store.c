@@ -131,6 +131,7 @@ static int main_trust(struct snapshot_store *im, bool verified, struct err_text 
 {
     if (!im->live || im->now.number == 0 || snapshot_main_is_known(im))
         return 0;
+    PROBE(SNAPSHOT_VERIFIED, !verified);
     int rc = verified ? 0 : main_verify(im, why);
     if (rc)
         return rc;
@@ -160,6 +161,7 @@ static int redo(struct snapshot_store *im, bool *verified, struct err_text *why)
 {
     bool done;
 
+    PROBE(SNAPSHOT_REDONE, true);
     *verified = im->live && im->now.number != 0;
     int rc = snapshot_update_write(im, UINT64_MAX, &done);
     if (rc == 0 && *verified)

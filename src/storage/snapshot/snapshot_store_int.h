@@ -16,6 +16,7 @@
 #include <rq/util/crc.h>
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
+#include <rq/util/probe.h>
 #include <string.h>
 
 enum {

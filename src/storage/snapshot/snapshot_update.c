@@ -216,6 +216,7 @@ int snapshot_update_seal(struct snapshot_store *im)
         rc = env_file_sync(im->journal);
     if (rc)
         return update_failed(im, rc);
+    PROBE(SNAPSHOT_SEALED, true);
     apply_begin(im);
     return 0;
 }

@@ -9,6 +9,7 @@
 
 void db_series_drop(struct db *d)
 {
+    PROBE(SERIES_DROPPED, d->series.on);
     for (unsigned i = 0; d->series.on && i < DB_SET_LOAD; i++)
         db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));
     d->series.on = false;

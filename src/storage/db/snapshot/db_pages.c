@@ -51,7 +51,7 @@ static void pin_read_wal_index(struct db_pin *p)
 }
 
 static int pin_open(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                enum db_conn_kind kind, struct err_text *why)
+                    enum db_conn_kind kind, struct err_text *why)
 {
     *p = (struct db_pin){.files = files};
     int rc = db_conn_open(files, config, kind, &p->conn, why);
@@ -182,9 +182,11 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
     if (rc == 0)
         rc = db_exec(conn, "PRAGMA schema_version", NULL);
     db_live_copy_set(p->files, copy);
+    PROBE(CHECKPOINT_BEGUN, true);
     int sqlite_rc =
         rc ? SQLITE_OK
            : sqlite3_wal_checkpoint_v2(conn, NULL, SQLITE_CHECKPOINT_PASSIVE, &in_wal, &copied);
+    PROBE(CHECKPOINT_ENDED, true);
     db_live_copy_set(p->files, DB_COPY_NONE);
     (void)sqlite3_close(conn);
     *refused = sqlite_rc == SQLITE_INTERRUPT;

@@ -37,6 +37,7 @@ int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wi
         *sink = db_outcome_begin(record, w->sink, w->qualify_columns);
         return 0;
     }
+    PROBE(KEY_REPLAYED, found->print == print);
     if (found->print == print)
         return db_outcome_replay(buf_slice(&record->bytes), found->index, w->sink,
                                  w->qualify_columns);

@@ -193,6 +193,7 @@ void db_writer_end(struct db *d)
 {
     if (d->writer.term == 0)
         return;
+    PROBE(UNPUBLISHED_DROPPED, d->view.mark_count > 0);
     db_writer_close(d);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));

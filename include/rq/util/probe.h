@@ -1,0 +1,63 @@
+/* probe.h — marks for situations that the simulator must reach (docs/internals/simulator.md,
+ * "Probes"). In the server a probe does nothing and has no state. rqsim counts it, and fails if a
+ * probe is never reached. */
+#ifndef RQ_UTIL_PROBE_H
+#define RQ_UTIL_PROBE_H
+
+#define PROBE_TABLE(X)                                                                             \
+    X(OLD_TERM_REPLY, "raft: a reply from an older term arrives")                                  \
+    X(OLD_TERM_LEADER, "raft: a leader of an older term sends entries")                            \
+    X(VOTE_TAKEN, "raft: a vote is refused because another candidate has it")                      \
+    X(CANDIDATE_BEHIND, "raft: a pre-vote is refused because of an older log")                     \
+    X(CANDIDATE_LOSES, "raft: a candidate becomes a follower")                                     \
+    X(TRUNCATION, "raft: a follower truncates its log")                                            \
+    X(TRUNCATION_DURING_WRITE, "raft: the log is truncated during a pending write")                \
+    X(CONF_APPENDED, "raft: a leader appends a configuration")                                     \
+    X(CONF_ROLLED_BACK, "raft: a configuration is rolled back")                                    \
+    X(STALE_REJECTION, "raft: a rejection arrives too late to count")                              \
+    X(READ_OVERTAKEN, "raft: leadership ends before a read is confirmed")                          \
+    X(READ_BEFORE_COMMIT, "raft: a read waits for the first commit of the term")                   \
+    X(ENTRIES_COMPACTED, "raft: entries that a follower needs next are compacted")                 \
+    X(TRANSFER_EXPIRED, "raft: a leadership transfer times out")                                   \
+    X(LEADER_REMOVED, "raft: a leader commits its own removal")                                    \
+    X(LOG_RECOVERY, "log: recovery reads an existing log")                                         \
+    X(LOG_TORN_TAIL, "log: recovery finds a torn last batch")                                      \
+    X(LOG_HARD_REPAIRED, "log: recovery repairs a copy of the hard state")                         \
+    X(LOG_BATCH, "log: a batch is written")                                                        \
+    X(LOG_SEGMENT_REUSED, "log: a spare segment is used again")                                    \
+    X(LOG_SEGMENT_DROPPED, "log: a segment is removed")                                            \
+    X(LOG_FULL, "log: a write waits because the disk is full")                                     \
+    X(SNAPSHOT_SEALED, "snapshot: an update is sealed")                                            \
+    X(SNAPSHOT_REDONE, "snapshot: recovery completes an interrupted update")                       \
+    X(SNAPSHOT_VERIFIED, "snapshot: recovery verifies a main file that may have changed")          \
+    X(INSTALL_BEGUN, "node: a received snapshot replaces the stored one")                          \
+    X(INSTALL_TOO_LATE, "node: a received snapshot is older than the database")                    \
+    X(INSTALL_INTERRUPTED, "node: the start finds a snapshot that the log does not continue")      \
+    X(OFFER_DURING_INSTALL, "node: a snapshot is offered during an install")                       \
+    X(TRANSFER_RESUMED, "node: a snapshot transfer resumes on a new connection")                   \
+    X(INDEX_OVERTAKEN, "node: the leader changes during a request for a read index")               \
+    X(FORWARD_REPEATED, "node: a forwarded request is repeated after a lost connection")           \
+    X(FORWARD_TO_OLD_LEADER, "node: a forwarded request reaches a former leader")                  \
+    X(FORWARD_REPLY_LATE, "node: a reply to a forwarded request arrives after its end")            \
+    X(WRITE_LOSES_LEADER, "node: leadership ends with uncommitted writes")                         \
+    X(CHECKPOINT_BEGUN, "db: a checkpoint begins")                                                 \
+    X(CHECKPOINT_ENDED, "db: a checkpoint ends")                                                   \
+    X(CHECKPOINT_PARTIAL, "db: a reader keeps a checkpoint from copying all frames")               \
+    X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \
+    X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \
+    X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")
+
+enum probe_id {
+#define PROBE_ENUM_(name, text) PROBE_##name,
+    PROBE_TABLE(PROBE_ENUM_)
+#undef PROBE_ENUM_
+        PROBE_COUNT
+};
+
+/* Does nothing; rqsim links a function of its own. Any thread. */
+void probe_hit(enum probe_id p);
+
+/* The condition must have no side effects. */
+#define PROBE(name, condition) ((condition) ? probe_hit(PROBE_##name) : (void)0)
+
+#endif

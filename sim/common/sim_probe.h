@@ -1,0 +1,51 @@
+/* sim_probe — what a run counts besides its oracles: the probes of the server and of the simulator,
+ * and the states that nodes had when a fault was aimed at them. */
+#ifndef SIM_PROBE_H
+#define SIM_PROBE_H
+
+#include <rq/util/probe.h>
+
+/* The probes of the server are first, so they have the same numbers as in enum probe_id. The others
+ * are situations that only the simulator can see: call sim_probe() for them. */
+#define SIM_PROBE_TABLE(X)                                                                         \
+    PROBE_TABLE(X)                                                                                 \
+    X(CRASH_IN_START, "sim: a node crashes during its recovery")                                   \
+    X(CRASH_IN_CHECKPOINT, "sim: a node crashes during a checkpoint")                              \
+    X(SERIES, "sim: a write needs a series of entries")                                            \
+    X(CONFLICT, "client: a transaction gets a conflict")                                           \
+    X(HOLDER_ENDED, "client: a holder of the writer is rolled back")                               \
+    X(COMMIT_REPEATED, "client: a repeated COMMIT succeeds")                                       \
+    X(DEFERRED_COMMIT, "client: a deferred transaction commits")                                   \
+    X(STREAM_COMMIT, "client: a libSQL stream commits")
+enum sim_probe {
+#define SIM_PROBE_ENUM_(name, text) SIM_PROBE_##name,
+    SIM_PROBE_TABLE(SIM_PROBE_ENUM_)
+#undef SIM_PROBE_ENUM_
+        SIM_PROBE_COUNT
+};
+const char *sim_probe_text(enum sim_probe p);
+
+/* A node is in exactly one of the states before PAUSED, and in any number of the others. */
+#define SIM_STATE_TABLE(X)                                                                         \
+    X(DOWN, "down")                                                                                \
+    X(STARTING, "starting")                                                                        \
+    X(STOPPING, "stopping")                                                                        \
+    X(FOLLOWER, "follower")                                                                        \
+    X(CANDIDATE, "candidate")                                                                      \
+    X(LEADER, "leader")                                                                            \
+    X(PAUSED, "paused")                                                                            \
+    X(NON_VOTER, "not a voter")                                                                    \
+    X(SYNCING, "writing the log")                                                                  \
+    X(APPLYING, "applying")                                                                        \
+    X(SENDING, "sending a snapshot")                                                               \
+    X(CHANGING, "changing members")                                                                \
+    X(TRANSFERRING, "transferring leadership")
+enum sim_state {
+#define SIM_STATE_ENUM_(name, text) SIM_STATE_##name,
+    SIM_STATE_TABLE(SIM_STATE_ENUM_)
+#undef SIM_STATE_ENUM_
+        SIM_STATE_COUNT
+};
+const char *sim_state_text(enum sim_state state);
+
+#endif

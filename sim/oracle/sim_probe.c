@@ -1,0 +1,122 @@
+/* sim_probe.c — counts probes, crashes a node shortly after a chosen one, and describes the state
+ * of a node for the matrix of faults and states. */
+#include "sim_int.h"
+#include <stdlib.h>
+
+struct sim_probes {
+    struct {
+        uint64_t calls; /* 0: no crash is planned */
+        enum host_crash kind;
+    } crashes[PROBE_COUNT];
+    bool in_recovery[SIM_NODES_MAX], in_checkpoint[SIM_NODES_MAX];
+};
+
+/* An allowed global: a probe has no context. */
+static struct sim *current;
+
+const char *sim_probe_text(enum sim_probe p)
+{
+#define TEXT_(name, text) text,
+    static const char *const texts[SIM_PROBE_COUNT] = {SIM_PROBE_TABLE(TEXT_)};
+    return texts[p];
+}
+
+const char *sim_state_text(enum sim_state state)
+{
+    static const char *const texts[SIM_STATE_COUNT] = {SIM_STATE_TABLE(TEXT_)};
+#undef TEXT_
+    return texts[state];
+}
+
+static struct sim_server *server_running(struct sim *s)
+{
+    const struct host *h = world_host_running(s->world);
+
+    for (uint32_t i = 0; h && i < s->plan.node_count; i++)
+        if (s->servers[i].host == h)
+            return &s->servers[i];
+    return NULL; /* for example the recovery of a power-loss check */
+}
+
+/* Replaces the empty function of util. */
+void probe_hit(enum probe_id p)
+{
+    struct sim *s = current;
+    struct sim_server *v = s ? server_running(s) : NULL;
+
+    if (!v)
+        return;
+    struct sim_probes *x = s->probes;
+    sim_probe(s, (enum sim_probe)p, true);
+    world_trace(s->world, "probe %s %s", v->name, sim_probe_text((enum sim_probe)p));
+    x->in_recovery[v->at] |= p == PROBE_LOG_RECOVERY;
+    if (p == PROBE_CHECKPOINT_BEGUN || p == PROBE_CHECKPOINT_ENDED)
+        x->in_checkpoint[v->at] = p == PROBE_CHECKPOINT_BEGUN;
+    if (x->crashes[p].calls && !s->faults_over) {
+        host_crash_at_call(v->host, x->crashes[p].kind, x->crashes[p].calls);
+        x->crashes[p].calls = 0;
+        s->result->families[SIM_FAMILY_CRASH_PROBE]++;
+    }
+}
+
+void sim_probe_crash_after(struct sim *s, enum probe_id p, enum host_crash kind, uint64_t calls)
+{
+    s->probes->crashes[p].kind = kind;
+    s->probes->crashes[p].calls = calls;
+}
+
+void sim_probes_opened(struct sim *s, const struct sim_server *v)
+{
+    s->probes->in_recovery[v->at] = false;
+}
+
+void sim_probes_ended(struct sim *s, const struct sim_server *v, bool crashed)
+{
+    struct sim_probes *x = s->probes;
+
+    sim_probe(s, SIM_PROBE_CRASH_IN_START, crashed && x->in_recovery[v->at]);
+    sim_probe(s, SIM_PROBE_CRASH_IN_CHECKPOINT, crashed && x->in_checkpoint[v->at]);
+    x->in_recovery[v->at] = x->in_checkpoint[v->at] = false;
+}
+
+static uint32_t bit_if(enum sim_state state, bool holds)
+{
+    return (uint32_t)holds << state;
+}
+
+uint32_t sim_server_states(const struct sim_server *v, uint64_t *term)
+{
+    uint32_t paused = bit_if(SIM_STATE_PAUSED, host_paused(v->host));
+    struct raft_view view;
+    bool sending = false;
+
+    *term = 0;
+    if (!host_up(v->host))
+        return bit_if(SIM_STATE_DOWN, true);
+    if (v->stopping || !v->open || !v->node || !node_raft(v->node))
+        return paused | bit_if(v->stopping ? SIM_STATE_STOPPING : SIM_STATE_STARTING, true);
+    raft_view_get(node_raft(v->node), &view);
+    *term = view.hard.term;
+    for (uint32_t i = 0; i < view.peer_count; i++)
+        sending |= view.peers[i].snapshotting;
+    enum sim_state role = view.role == RAFT_LEADER     ? SIM_STATE_LEADER
+                          : view.role == RAFT_FOLLOWER ? SIM_STATE_FOLLOWER
+                                                       : SIM_STATE_CANDIDATE;
+    return paused | bit_if(role, true) | bit_if(SIM_STATE_NON_VOTER, !view.am_voter) |
+           bit_if(SIM_STATE_SYNCING, view.durable_index < view.last_index) |
+           bit_if(SIM_STATE_APPLYING, view.applied_index < view.commit_index) |
+           bit_if(SIM_STATE_SENDING, sending) | bit_if(SIM_STATE_CHANGING, !view.conf_committed) |
+           bit_if(SIM_STATE_TRANSFERRING, view.transferring);
+}
+
+void sim_probes_create(struct sim *s)
+{
+    s->probes = calloc(1, sizeof(*s->probes));
+    current = s;
+}
+
+void sim_probes_destroy(struct sim *s)
+{
+    current = NULL;
+    free(s->probes);
+}

@@ -1,0 +1,7 @@
+/* probe.c — the empty function behind PROBE. It is weak, so that the simulator can replace it. */
+#include <rq/util/probe.h>
+
+__attribute__((weak)) void probe_hit(enum probe_id p)
+{
+    (void)p;
+}
