@@ -5,6 +5,7 @@
 #define RQ_API_H
 
 #include <rq/env.h>
+#include <rq/limits.h>
 #include <rq/node.h>
 
 struct api;
@@ -67,6 +68,7 @@ struct api_config {
     } transactions;
     /* Limit for open connections, up to LIMIT_HTTP_CONNECTIONS; 0: LIMIT_HTTP_CONNECTIONS. */
     uint32_t connection_max;
+    struct limits limits;
     struct env *net; /* Environment for the listener (tls_net); NULL: the environment of the API. */
     /* Borrowed until api_stop has completed. NULL: no credentials file, everything is allowed. */
     struct auth_queue *auth_queue;
@@ -127,6 +129,8 @@ void api_changes_set(struct api *a, struct cdc *c);
  * until then. */
 void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void *ctx);
 void api_destroy(struct api *a);
+/* For oracles and tests: as node_usage, for the queues and buffers of this module. */
+void api_usage(const struct api *a, limit_usage_fn *visit, void *ctx);
 /* Call visit for each counter of /debug/vars, except those of memstats. map, key: borrowed. */
 void api_vars_each(const struct api *a,
                    void (*visit)(void *ctx, const char *map, struct slice key, uint64_t value),

@@ -11,6 +11,7 @@
 #define RQ_DB_H
 
 #include <rq/env.h>
+#include <rq/limits.h>
 #include <rq/wire.h>
 #include <stdatomic.h>
 
@@ -67,7 +68,8 @@ struct db_config {
     uint32_t delta_bytes;                /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
     uint32_t cache_pages;                /* page cache of each connection in pages, >= 10 */
     uint64_t wal_limit_bytes;            /* a longer WAL is checkpointed */
-    const struct db_replacer *replacer;  /* borrowed until db_close; NULL: loads are not possible */
+    struct limits limits;
+    const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */
     /* Borrowed until db_close; NULL: changes are not captured. */
     const struct db_capture_sink *capture;
     /* Counts the file operations of the writer: odd while one is running. NULL: not counted.
@@ -254,9 +256,11 @@ struct db_write {
     struct wire_session session;
     enum wire_step step;  /* at most WIRE_STEP_ROLLBACK */
     uint64_t transaction; /* with a step: identifies its COMMIT for an idempotency key */
+    uint64_t begin_index; /* COMMIT: the transaction began after this entry was committed */
     /* Results. */
     struct wire_session session_after;
-    bool aborted; /* COMMIT without an open transaction, and with an unknown key */
+    bool aborted;  /* COMMIT without an open transaction, and with an unknown key */
+    bool key_lost; /* aborted, but its key may have expired or been displaced since begin_index */
 };
 struct db_batch {
     uint64_t term; /* of the leader; an entry of this term is applied */

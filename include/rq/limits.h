@@ -3,6 +3,7 @@
 #ifndef RQ_LIMITS_H
 #define RQ_LIMITS_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 enum {
@@ -34,6 +35,8 @@ enum {
     /* Unsent output of a connection. Beyond it, no further requests are read until all output was
      * sent. */
     LIMIT_HTTP_OUTPUT_BYTES = 1024 * 1024,
+    /* Input of a connection that waits for the end of the current request; then reading stops. */
+    LIMIT_HTTP_WAITING_BYTES = 256 * 1024,
     /* JSON in memory for one response. Reads: one row and the unsent part before it. Requests
      * through the log: the complete result. Beyond: 500 "result is larger than the limit", or the
      * connection is closed. */
@@ -184,6 +187,56 @@ enum {
     /* Members, including learners and read replicas; also RAFT_NODES_MAX. */
     LIMIT_CLUSTER_NODES = 16,
 };
+
+/* The limits that have no flag, but that the simulator makes small: X(field, default). */
+#define LIMITS_TABLE(X)                                                                            \
+    X(http_header_bytes, LIMIT_HTTP_HEADER_BYTES)                                                  \
+    X(http_body_bytes, LIMIT_HTTP_BODY_BYTES)                                                      \
+    X(http_input_bytes, LIMIT_HTTP_INPUT_BYTES)                                                    \
+    X(http_input_small_bytes, LIMIT_HTTP_INPUT_SMALL_BYTES)                                        \
+    X(http_waiting_bytes, LIMIT_HTTP_WAITING_BYTES)                                                \
+    X(http_output_bytes, LIMIT_HTTP_OUTPUT_BYTES)                                                  \
+    X(http_refusals, LIMIT_HTTP_REFUSALS)                                                          \
+    X(streams, LIMIT_STREAMS)                                                                      \
+    X(stream_idle_ms, LIMIT_STREAM_IDLE_MS)                                                        \
+    X(stream_texts, LIMIT_STREAM_TEXTS)                                                            \
+    X(transaction_bytes, LIMIT_TRANSACTION_BYTES)                                                  \
+    X(transactions_bytes, LIMIT_TRANSACTIONS_BYTES)                                                \
+    X(hrana_answer_bytes, LIMIT_HRANA_ANSWER_BYTES)                                                \
+    X(queue_bytes, LIMIT_QUEUE_BYTES)                                                              \
+    X(queue_batch_bytes, LIMIT_QUEUE_BATCH_BYTES)                                                  \
+    X(queue_blocked_count, LIMIT_QUEUE_BLOCKED_COUNT)                                              \
+    X(pending_count, LIMIT_NODE_PENDING_COUNT)                                                     \
+    X(pending_bytes, LIMIT_NODE_PENDING_BYTES)                                                     \
+    X(result_bytes, LIMIT_RESULT_BYTES)                                                            \
+    X(backups, LIMIT_BACKUPS)                                                                      \
+    X(held_wal_bytes, LIMIT_HELD_WAL_BYTES)                                                        \
+    X(peer_output_bytes, LIMIT_PEER_OUTPUT_BYTES)                                                  \
+    X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES)                                                \
+    X(load_bytes_since_snapshot, LIMIT_LOAD_BYTES_SINCE_SNAPSHOT)                                  \
+    X(load_ahead_bytes, LIMIT_LOAD_AHEAD_BYTES)                                                    \
+    X(keys_count, LIMIT_KEYS_COUNT)                                                                \
+    X(temp_memory_bytes, LIMIT_TEMP_MEMORY_BYTES)
+
+/* Each field is at most its default. 0: the default. */
+struct limits {
+#define LIMITS_FIELD_(field, value) size_t field;
+    LIMITS_TABLE(LIMITS_FIELD_)
+#undef LIMITS_FIELD_
+};
+
+/* Returns l with the default in each field that is 0. */
+static inline struct limits limits_complete(struct limits l)
+{
+#define LIMITS_DEFAULT_(field, value) l.field = l.field ? l.field : (size_t)(value);
+    LIMITS_TABLE(LIMITS_DEFAULT_)
+#undef LIMITS_DEFAULT_
+    return l;
+}
+
+/* Receives the size of one queue or buffer, and its bound (node_usage, api_usage). what: static
+ * text. */
+typedef void limit_usage_fn(void *ctx, const char *what, uint64_t used, uint64_t max);
 
 /* Returns the free space in bytes that a disk of this size must keep. */
 static inline uint64_t limit_disk_reserve(uint64_t disk_bytes)

@@ -5,6 +5,7 @@
 
 #include <rq/db.h>
 #include <rq/env.h>
+#include <rq/limits.h>
 #include <rq/peer.h>
 #include <rq/raft.h>
 #include <rq/util/histogram.h>
@@ -116,6 +117,7 @@ struct node_config {
         uint64_t hold_ms; /* in total; 0: LIMIT_HOLDER_MS */
         uint64_t wait_ms; /* limit of a wait behind transactions; 0: LIMIT_WRITER_WAIT_MS */
     } transaction;
+    struct limits limits;       /* replaces db.limits */
     size_t unpublished_bytes;   /* 0: LIMIT_UNPUBLISHED_BYTES */
     size_t part_bytes;          /* 0: LIMIT_PART_BYTES */
     uint64_t entry_cache_bytes; /* 0: LIMIT_ENTRY_CACHE_BYTES */
@@ -127,6 +129,9 @@ struct node_config {
         uint64_t interval_ms;
         /* Entries kept before the snapshot, for followers that are a little behind. */
         uint64_t trailing;
+        /* Interval at which some pages of the stored snapshot are verified; 0: 1000, with a pause
+         * after each pass. */
+        uint64_t scrub_ms;
     } snapshot;
     /* Intervals of automatic VACUUM and ANALYZE (-auto-vacuum-int, -auto-optimize-int); 0:
      * never. */
@@ -138,9 +143,6 @@ struct node_config {
         size_t text_bytes;  /* largest SQL text in one write; 0: LIMIT_LOAD_TEXT_BYTES */
     } load;
     uint32_t snapshot_chunk_bytes; /* chunk of a snapshot transfer, at most 512 KB; 0: 512 KB */
-    /* Interval at which some pages of the stored snapshot are verified; 0: 1000, with a pause after
-     * each pass. */
-    uint64_t scrub_ms;
     /* -compress-snap-transport: compress snapshots that this node sends with zstd. */
     bool compress_snapshots;
 };
@@ -242,7 +244,9 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
  *                    and in_transaction: a deferred foreign key is violated, and the transaction
  *                    continues. ERR_ABORTED: nothing was changed. Other errors: as for a write.
  *                    With an idempotency key any node may repeat it: the body is then that of a
- *                    replayed request, or rc is ERR_ABORTED.
+ *                    replayed request, or rc is ERR_ABORTED. f.wait_index: an entry that was
+ *                    committed before the transaction began. ERR_NOT_FOUND: keys of later entries
+ *                    were removed, so the outcome cannot be known any more.
  *   ROLLBACK         At once, also for an unknown transaction.
  *   SNAPSHOT, READ   Executed on this node; the level of SNAPSHOT is linearizable or none. All
  *                    statements count in `seen`, also those that fail. After any rc other than 0
@@ -552,6 +556,8 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
 /* For oracles and tests: internal state, read-only; not for the api module. */
 const struct raft *node_raft(const struct node *n); /* NULL while opening */
 void node_check(const struct node *n);              /* asserts the invariants of the module */
+/* Calls visit for each queue and buffer of the node. It counts their elements, so it is slow. */
+void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx);
 /* Simulator: fn is called after each batch of applied entries with index and checksum. NULL: off.
  */
 void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint64_t checksum),

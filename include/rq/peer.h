@@ -8,6 +8,7 @@
 #define RQ_PEER_H
 
 #include <rq/env.h>
+#include <rq/limits.h>
 #include <rq/wire.h>
 
 struct peer_set;
@@ -135,5 +136,7 @@ struct peer_counters {
     uint64_t frames_in, frames_out, bytes_in, bytes_out;
 };
 void peer_counters_get(const struct peer_set *s, struct peer_counters *out);
+/* As node_usage, for the connections and their output. */
+void peer_set_usage(const struct peer_set *s, limit_usage_fn *visit, void *ctx);
 
 #endif

@@ -78,7 +78,7 @@ static void api_free(struct api *a)
 {
     buf_fini(&a->common);
     buf_fini(&a->preflight);
-    buf_fini(&a->date);
+    buf_fini(&a->date.header);
     arena_fini(&a->arena);
     api_queue_destroy(a);
     api_streams_destroy(a);
@@ -128,6 +128,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     a->dispatch = api_dispatch;
     a->conn_removed = api_conn_removed;
     a->conn_max = config->connection_max ? config->connection_max : LIMIT_HTTP_CONNECTIONS;
+    a->limits = limits_complete(config->limits);
     a->transactions = config->transactions;
     api_transaction_defaults(&a->transactions);
     a->start_ns = env_now_ns(e);
@@ -135,7 +136,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     arena_init(&a->arena, STRINGS_MAX);
     buf_init(&a->common, STRINGS_MAX);
     buf_init(&a->preflight, STRINGS_MAX);
-    buf_init(&a->date, 4096);
+    buf_init(&a->date.header, 4096);
     list_init(&a->conns);
     list_init(&a->spare.stores);
     env_timer_init(&a->grace, e, api_grace_over, a);

@@ -148,6 +148,8 @@ enum {
     API_BODY_FAIL = 'F',       /* the text of a 500: the results cannot be encoded */
     API_BODY_HRANA = 'H',      /* records: api_hrana_encode.c */
 };
+/* In a record, instead of a result code of SQLite: the results could not be encoded. */
+enum { API_HRANA_NOT_ENCODED = 0xFFFF };
 /* The encoder for libSQL clients. sink_is: s belongs to this encoder. sink_failed: the results did
  * not fit into out, which contains an error instead. */
 struct db_sink *api_hrana_sink_new(struct buf *out);
@@ -275,8 +277,10 @@ struct api {
     struct api_facts facts;
     struct buf common;    /* headers that are the same in every response */
     struct buf preflight; /* replaces them for a CORS preflight: a proxy may allow the origin */
-    struct buf date;      /* the Date header of second date_s */
-    int64_t date_s;
+    struct {
+        struct buf header; /* Date */
+        int64_t second;
+    } date;
     int64_t start_wall_ns;
     uint64_t start_ns;
     /* All connections that are not freed yet. Idle ones are in the order in which they became
@@ -285,6 +289,7 @@ struct api {
     uint32_t conn_count;
     uint32_t conn_closed_count; /* those that have no file descriptor any more */
     uint32_t conn_max;
+    struct limits limits;
     uint64_t conns_refused, conns_unused_closed; /* totals caused by conn_max */
     uint64_t conns_full_ns;                      /* time of the last log line about that; 0: none */
     size_t input_bytes;                          /* sum over all connections */
@@ -511,7 +516,8 @@ void api_hrana_pipeline(struct api_request *r); /* api_hrana.c */
 void api_hrana_cursor(struct api_request *r);
 void api_hrana_version(struct api_request *r);  /* GET /v2, /v3: this version is supported */
 int api_streams_create(struct api *a) MUST_USE; /* api_stream.c: a->streams */
-void api_streams_close_all(struct api *a);      /* no request may use one */
+void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx);
+void api_streams_close_all(struct api *a); /* no request may use one */
 void api_streams_destroy(struct api *a);
 void api_transaction_defaults(struct api_transaction_config *c); /* replaces zeros */
 void api_status(struct api_request *r);

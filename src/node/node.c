@@ -51,6 +51,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
         (void)snprintf(n->db_path, sizeof(n->db_path), "%s/db.sqlite", n->dir);
     n->live = config->db.on_disk && !config->db.path;
     struct node_config *c = &n->config;
+    c->db.limits = c->limits = limits_complete(c->limits);
     DEFAULT_TO(c->replication.append_count_max, DEFAULT_APPEND_COUNT);
     DEFAULT_TO(c->replication.append_bytes_max, DEFAULT_APPEND_BYTES);
     DEFAULT_TO(c->replication.window_msgs, DEFAULT_WINDOW_MSGS);
@@ -96,7 +97,7 @@ static int create_peers(struct node *n)
         .backoff_max_ms = 1000,
         .hello_timeout_ms = NODE_HANDSHAKE_MS,
         .idle_timeout_ms = 2000,
-        .output_bytes_max = LIMIT_PEER_OUTPUT_BYTES,
+        .output_bytes_max = n->config.limits.peer_output_bytes,
         .accepted_max = n->config.peers.accepted_max,
     };
     struct peer_self self = {

@@ -494,7 +494,8 @@ static bool is_ahead(struct node_upload *u)
 {
     struct node *n = u->node;
     uint64_t now_ns = env_now_ns(n->env);
-    bool ahead = n->request.apply.state.load_bytes_since_snapshot > LIMIT_LOAD_AHEAD_BYTES;
+    bool ahead =
+        n->request.apply.state.load_bytes_since_snapshot > n->config.limits.load_ahead_bytes;
 
     if (!ahead || u->waits_ns == 0)
         u->waits_ns = ahead ? now_ns : 0;

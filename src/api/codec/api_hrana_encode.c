@@ -279,9 +279,11 @@ bool api_hrana_sink_failed(struct db_sink *s)
     if (!failed)
         return false;
     typed_reset(s);
+    t->outcome.sqlite_rc = API_HRANA_NOT_ENCODED;
     failure(t, 'Q',
-            slice_str(failed == ERR_TOO_BIG ? "the result is larger than the limit"
-                                            : err_text_of(failed)));
+            slice_str(failed == ERR_TOO_BIG
+                          ? "the result is larger than the limit; the statements were executed"
+                          : "out of memory for the result; the statements were executed"));
     return true;
 }
 

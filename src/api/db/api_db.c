@@ -98,8 +98,8 @@ static void envelope_reply(struct api_request *r, const struct envelope *v)
         .parts = {slice_of(all.data, split), v->results.len > 0 ? v->results : slice_str("[]"),
                   tail},
     };
-    if (r->conn->text.failed)
-        api_reply_text(r, 503, err_text_of(r->conn->text.failed));
+    if (r->conn->text.failed) /* status 503 would promise that nothing was executed */
+        api_reply_abort(r, err_text_of(r->conn->text.failed));
     else if (v->more)
         api_reply_begin(r, &reply);
     else

@@ -22,6 +22,7 @@ struct hrana {
     bool begun;    /* the current request is started in the response */
     bool failed;   /* the current request has failed as a whole */
     bool closed;   /* the stream ends with this response */
+    bool executed; /* an earlier request to src/node has ended */
     bool waits;    /* a request to src/node is pending */
     bool over;     /* the request to src/node has failed; its later records are ignored */
     bool in_span;  /* the request to src/node consists of the steps of `span` */
@@ -198,9 +199,11 @@ static void record_error(struct hrana *h, struct slice record)
     uint32_t code = get_u32(record.data);
     const struct slice text = slice_of(record.data + 4, record.len - 4);
     bool arguments = (code & 0xFF) == 25; /* SQLITE_RANGE: only from db_bind.c */
-    const struct api_hrana_error e = {.code = arguments ? "ARGS_INVALID" : api_hrana_code(code),
-                                      .text = text,
-                                      .of_sqlite = code != 0 && !arguments};
+    const char *own = arguments                       ? "ARGS_INVALID"
+                      : code == API_HRANA_NOT_ENCODED ? "RESPONSE_TOO_LARGE"
+                                                      : NULL;
+    const struct api_hrana_error e = {
+        .code = own ? own : api_hrana_code(code), .text = text, .of_sqlite = code != 0 && !own};
 
     step_failed(h, &e);
     if (h->in_span)
@@ -289,6 +292,17 @@ static void request_over(struct hrana *h, const struct api_hrana_error *e)
     h->control.kind = SQL_CONTROL_NONE;
 }
 
+/* Status 503 promises that no statement of the body has changed anything. */
+static void canceled(struct hrana *h, const struct node_answer *a)
+{
+    struct api_hrana_error e = error_of_answer(a);
+    bool unchanged = a->text && strstr(a->text, "changed nothing");
+
+    if (unchanged && h->executed)
+        e.text = slice_str("a statement was canceled; those before it were executed");
+    give_up(h, unchanged && !h->executed ? 503 : 500, &e);
+}
+
 static void replied(void *ctx, const struct node_answer *a)
 {
     struct api_conn *c = ctx;
@@ -312,9 +326,10 @@ static void replied(void *ctx, const struct node_answer *a)
         h->stream->session = a->session;
     r->ticket = 0;
     if (a->rc == ERR_CANCELED) {
-        give_up(h, 503, &e);
+        canceled(h, a);
         return;
     }
+    h->executed = true;
     request_over(h, e.code ? &e : NULL);
     run(h);
 }
@@ -742,7 +757,7 @@ static void start(struct api_request *r, bool cursor)
     h->op.disconnected = hrana_disconnected;
     h->stream = stream;
     h->body = body;
-    api_hrana_answer_init(&h->answer, cursor);
+    api_hrana_answer_init(&h->answer, cursor, r->conn->api->limits.hrana_answer_bytes);
     api_conn_cancelable(r->conn);
     run(h);
 }

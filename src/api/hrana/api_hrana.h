@@ -33,7 +33,7 @@ struct api_hrana_answer {
     bool want_rows;
 };
 
-void api_hrana_answer_init(struct api_hrana_answer *a, bool cursor);
+void api_hrana_answer_init(struct api_hrana_answer *a, bool cursor, size_t max_bytes);
 void api_hrana_answer_fini(struct api_hrana_answer *a);
 
 /* Writes one request: begin, then its result or those of its steps in order, then end. */

@@ -42,11 +42,11 @@ void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, boo
     buf_fini(&text);
 }
 
-void api_hrana_answer_init(struct api_hrana_answer *a, bool cursor)
+void api_hrana_answer_init(struct api_hrana_answer *a, bool cursor, size_t max_bytes)
 {
     a->cursor = cursor;
-    buf_init(&a->out, LIMIT_HRANA_ANSWER_BYTES);
-    buf_init(&a->errors, LIMIT_HRANA_ANSWER_BYTES);
+    buf_init(&a->out, max_bytes);
+    buf_init(&a->errors, max_bytes);
 }
 
 void api_hrana_answer_fini(struct api_hrana_answer *a)

@@ -67,6 +67,8 @@ void api_queue_init(struct api_queue *q, const struct api_queue_config *config, 
         q->config.capacity = 1;
     if (q->config.batch_size == 0)
         q->config.batch_size = 1;
+    q->bytes_max = LIMIT_QUEUE_BYTES;
+    q->batch_bytes = LIMIT_QUEUE_BATCH_BYTES;
     q->start = start;
     q->sequence = start;
     list_init(&q->items);
@@ -97,7 +99,7 @@ bool api_queue_has_room(const struct api_queue *q, size_t len)
     /* Always, whatever its size: the limit of one request is lower than that of the queue. */
     if (q->count == 0)
         return true;
-    return q->count < q->config.capacity && q->bytes + item_bytes(len) <= LIMIT_QUEUE_BYTES;
+    return q->count < q->config.capacity && q->bytes + item_bytes(len) <= q->bytes_max;
 }
 
 enum api_queue_transaction api_queue_transaction_of(struct slice payload)
@@ -178,7 +180,7 @@ uint64_t api_queue_due_ns(const struct api_queue *q)
         return UINT64_MAX;
     /* if the queue is smaller than a batch, it is full before the batch is */
     if (q->flushing || q->count >= q->config.batch_size || q->count >= q->config.capacity ||
-        q->bytes >= LIMIT_QUEUE_BATCH_BYTES)
+        q->bytes >= q->batch_bytes)
         return 0;
     if (q->config.timeout_ns == 0)
         return UINT64_MAX;
@@ -225,7 +227,7 @@ static uint32_t batch_measure(struct api_queue *q)
         bytes += item->len;
         if (b->request_count == most ||
             (b->request_count > 0 &&
-             (bytes > LIMIT_QUEUE_BATCH_BYTES || item->alone || !same_client(author, item) ||
+             (bytes > q->batch_bytes || item->alone || !same_client(author, item) ||
               b->statement_count + item->statement_count > LIMIT_STATEMENTS)))
             break;
         b->request_count++;

@@ -46,10 +46,11 @@ struct api_queue_entry {
 
 struct api_queue {
     struct api_queue_config config;
-    uint64_t start;    /* the first sequence number is start + 1 */
-    uint64_t sequence; /* of the last request that was added */
-    uint64_t finished; /* of the last completed batch; 0: none */
-    bool flushing;     /* send all elements without delay */
+    size_t bytes_max, batch_bytes; /* api_queue_init sets the defaults */
+    uint64_t start;                /* the first sequence number is start + 1 */
+    uint64_t sequence;             /* of the last request that was added */
+    uint64_t finished;             /* of the last completed batch; 0: none */
+    bool flushing;                 /* send all elements without delay */
     struct list items; /* in the order of sequence numbers; without those of the batch */
     uint32_t count;
     size_t bytes;

@@ -213,6 +213,8 @@ void api_queue_flush_init(struct api_queued *d, struct api *a,
 {
     d->api = a;
     api_queue_init(&d->queue, config, (uint64_t)a->start_wall_ns);
+    d->queue.bytes_max = a->limits.queue_bytes;
+    d->queue.batch_bytes = a->limits.queue_batch_bytes;
     env_turn_init(&d->turn, a->env, flush_turn, d);
     env_timer_init(&d->timer, a->env, flush_timer, d);
 }

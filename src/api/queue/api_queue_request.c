@@ -41,7 +41,10 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
         json_u64(&w, sequence);
     }
     json_object_end(&w);
-    api_reply_buf(r, API_TYPE_JSON, text);
+    if (text->failed) /* status 503 would promise that the request is not in the queue */
+        api_reply_abort(r, err_text_of(text->failed));
+    else
+        api_reply_buf(r, API_TYPE_JSON, text);
 }
 
 static void refusal_reply(struct api_request *r, int rc)
@@ -144,7 +147,7 @@ static void request_enter(struct api_queued *d, struct api_request *r, uint32_t 
     if (list_empty(&d->blocked) && api_queue_has_room(&d->queue, buf_len(&r->conn->payload))) {
         if (!api_params_has(&r->params, API_FLAG_WAIT) || (w = wait_begin(d, r, statement_count)))
             request_add(d, r, w, statement_count);
-    } else if (d->blocked_count >= LIMIT_QUEUE_BLOCKED_COUNT) {
+    } else if (d->blocked_count >= d->api->limits.queue_blocked_count) {
         api_reply_text(r, 503, queue_full);
         /* The payload stays in the buffer of the connection. */
     } else if ((w = wait_begin(d, r, statement_count))) {

@@ -27,8 +27,6 @@
 #include "api_int.h"
 
 enum {
-    /* Limit of input that waits for the current request; then reading stops. */
-    IN_STOP_BYTES = 256 * 1024,
     OUT_GATHER_BYTES = 32 * 1024, /* responses up to this size are copied and sent together */
     KEEP_BYTES = 64 * 1024,       /* an idle connection keeps no buffers above this size */
     FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
@@ -241,7 +239,7 @@ static void conn_closed(void *ctx)
 static void conn_reading_set(struct api_conn *c)
 {
     bool want = c->state == API_CONN_OPEN && !c->saw_eof && !c->output_blocked &&
-                buf_len(&c->in) < IN_STOP_BYTES;
+                buf_len(&c->in) < c->api->limits.http_waiting_bytes;
     if (want == c->reading || c->state == API_CONN_CLOSED)
         return;
     c->reading = want;
@@ -268,7 +266,7 @@ static void conn_write(struct api_conn *c, const struct slice *parts, uint32_t c
     buf_reset(&c->out, KEEP_BYTES);
     if (rc != 0)
         api_conn_close(c);
-    else if (env_stream_pending(c->stream) > LIMIT_HTTP_OUTPUT_BYTES)
+    else if (env_stream_pending(c->stream) > c->api->limits.http_output_bytes)
         c->output_blocked = true;
 }
 
@@ -625,7 +623,7 @@ static bool conn_room_make(struct api *a)
 
 static struct api_conn *conn_new(struct api *a, struct env_stream *s)
 {
-    if (a->stopping || conns_open(a) >= a->conn_max + LIMIT_HTTP_REFUSALS)
+    if (a->stopping || conns_open(a) >= a->conn_max + a->limits.http_refusals)
         return NULL;
     struct api_conn *c = mem_zalloc(sizeof(*c));
     if (!c)

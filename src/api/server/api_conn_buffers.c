@@ -60,11 +60,11 @@ static void store_free(struct api_conn_buffers *s)
     mem_free(s);
 }
 
-static struct api_conn_buffers *store_new(void)
+static struct api_conn_buffers *store_new(const struct api *a)
 {
-    static const struct http_parser_limits limits = {
-        .header_bytes_max = LIMIT_HTTP_HEADER_BYTES,
-        .body_bytes_max = LIMIT_HTTP_BODY_BYTES,
+    const struct http_parser_limits limits = {
+        .header_bytes_max = a->limits.http_header_bytes,
+        .body_bytes_max = a->limits.http_body_bytes,
         .streams = api_body_streams,
         .start_bytes = API_BODY_START_BYTES,
     };
@@ -90,7 +90,7 @@ bool api_conn_buffers_take(struct api_conn *c)
     if (c->store)
         return true;
     struct list *l = list_pop_front(&a->spare.stores);
-    struct api_conn_buffers *s = l ? LIST_ENTRY(l, struct api_conn_buffers, link) : store_new();
+    struct api_conn_buffers *s = l ? LIST_ENTRY(l, struct api_conn_buffers, link) : store_new(a);
     if (!s)
         return false;
     if (l)
@@ -116,8 +116,8 @@ bool api_conn_buffers_count(struct api_conn *c)
 {
     ASSERT(c->store != NULL);
     input_set(c, c->in.cap + http_parser_held(c->parser));
-    return c->api->input_bytes <= LIMIT_HTTP_INPUT_BYTES ||
-           c->input_bytes <= LIMIT_HTTP_INPUT_SMALL_BYTES;
+    return c->api->input_bytes <= c->api->limits.http_input_bytes ||
+           c->input_bytes <= c->api->limits.http_input_small_bytes;
 }
 
 static void trim(struct buf *dst, struct buf *src)

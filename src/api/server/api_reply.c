@@ -9,12 +9,12 @@ static struct slice reply_date(struct api *a)
 {
     int64_t wall_ns = env_wall_ns(a->env);
     int64_t second = wall_ns / 1000000000;
-    if (second != a->date_s || buf_len(&a->date) == 0) {
-        buf_reset(&a->date, 4096);
-        http_put_date(&a->date, wall_ns);
-        a->date_s = second;
+    if (second != a->date.second || buf_len(&a->date.header) == 0) {
+        buf_reset(&a->date.header, 4096);
+        http_put_date(&a->date.header, wall_ns);
+        a->date.second = second;
     }
-    return buf_slice(&a->date);
+    return buf_slice(&a->date.header);
 }
 
 FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api_reply *reply)

@@ -211,7 +211,7 @@ static void terminate(struct api_request *r, struct api_stream *s)
  * If the transaction cannot be found, the leader is asked. ROLLBACK comes first, so that an earlier
  * COMMIT that is still on its way cannot succeed later. It also ensures that only the node which
  * knows the state of a transaction commits it. The COMMIT then gets the stored outcome of its key,
- * or ERR_ABORTED. */
+ * or ERR_ABORTED; or ERR_NOT_FOUND if its key may have been removed. */
 
 static void outcome_replied(void *ctx, const struct node_answer *a)
 {
@@ -220,6 +220,8 @@ static void outcome_replied(void *ctx, const struct node_answer *a)
     r->ticket = 0;
     if (a->rc == 0 || a->rc == ERR_ABORTED || a->rc == ERR_DENIED)
         api_db_reply(r, a);
+    else if (a->rc == ERR_NOT_FOUND)
+        api_db_reply_error(r, 410, a->text);
     else
         reply_ask_again(r, a);
 }
@@ -228,8 +230,9 @@ static void outcome_submit(struct api_request *r, enum wire_step step, node_repl
 {
     const struct api_transaction_request ask = {r, api_db_encode_options(r), reply};
     const struct target t = target_of(r);
-    int rc = api_transaction_submit(&ask, api_baton_transaction(r, t.id), step,
-                                    step == WIRE_STEP_COMMIT ? t.key : slice_of(NULL, 0));
+    int rc =
+        api_transaction_submit(&ask, api_baton_transaction(r, t.id), api_baton_begin_index(t.id),
+                               step, step == WIRE_STEP_COMMIT ? t.key : slice_of(NULL, 0));
 
     if (rc)
         reply_ask_again(r, &(struct node_answer){.rc = rc});

@@ -10,6 +10,8 @@
  *   0                   8                      12     16
  *   | node_relay_address | start of the process | slot | secret |
  *
+ * In the baton of a fixed stream, the last ten digits are the applied index at its start.
+ *
  * LOOP thread. */
 #include "api_stream.h"
 #include "api_json_tree.h"
@@ -17,7 +19,7 @@
 #include <rq/util/prng.h>
 #include <stdio.h>
 
-enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16 };
+enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_INDEX = 30 };
 _Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
 
 struct api_streams {
@@ -61,7 +63,7 @@ static uint64_t deadline_ns(const struct api_stream *s)
 
     if (s->transaction && from_ns - s->transaction->began_ns > c->age_ms * ENV_MS_NS)
         from_ns = s->transaction->began_ns + c->age_ms * ENV_MS_NS;
-    return from_ns + (s->fixed ? c->idle_ms : LIMIT_STREAM_IDLE_MS) * ENV_MS_NS;
+    return from_ns + (s->fixed ? c->idle_ms : s->all->api->limits.stream_idle_ms) * ENV_MS_NS;
 }
 
 static void idle_check(struct env_timer *t)
@@ -117,7 +119,7 @@ void api_streams_destroy(struct api *a)
 /* Returns an unused slot; UINT32_MAX if memory is short or all streams are in use. */
 static uint32_t slot_find(struct api_streams *all)
 {
-    for (struct list *l = all->idle.next; all->count == LIMIT_STREAMS;) {
+    for (struct list *l = all->idle.next; all->count == all->api->limits.streams;) {
         if (l == &all->idle)
             return UINT32_MAX;
         struct api_stream *s = LIST_ENTRY(l, struct api_stream, link);
@@ -161,6 +163,18 @@ static void baton_renew(struct api_stream *s)
                    (unsigned long long)env_random_u64(a->env), (uint32_t)env_random_u64(a->env));
 }
 
+/* A lower index is also correct. */
+static void baton_index_set(struct api_stream *s)
+{
+    const uint64_t max = (UINT64_C(1) << 4 * (API_BATON_MAX - 1 - AT_INDEX)) - 1;
+    struct node_status status = {.open = false};
+
+    if (s->all->api->node)
+        node_status_get(s->all->api->node, &status);
+    (void)snprintf(s->baton + AT_INDEX, API_BATON_MAX - AT_INDEX, "%010llx",
+                   (unsigned long long)(status.applied_index < max ? status.applied_index : max));
+}
+
 struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
 {
     struct api_streams *all = r->conn->api->streams;
@@ -178,6 +192,8 @@ struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
     s->session.own = true;
     buf_init(&s->savepoints, LIMIT_STREAM_SAVEPOINTS * sizeof(uint64_t));
     baton_renew(s);
+    if (fixed)
+        baton_index_set(s);
     list_init(&s->link);
     all->slots[slot] = s;
     all->count++;
@@ -218,9 +234,9 @@ static bool baton_valid(struct slice baton)
     return baton.len == API_BATON_MAX - 1;
 }
 
-static uint32_t baton_field(struct slice baton, size_t from, size_t to)
+static uint64_t baton_field(struct slice baton, size_t from, size_t to)
 {
-    uint32_t value = 0;
+    uint64_t value = 0;
 
     for (size_t i = from; i < to; i++) {
         uint8_t c = baton.data[i];
@@ -233,7 +249,7 @@ enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, 
 {
     if (!baton_valid(baton))
         return API_BATON_INVALID;
-    *address = baton_field(baton, 0, AT_START);
+    *address = (uint32_t)baton_field(baton, 0, AT_START);
     if (a->node && *address != node_relay_address(a->node))
         return API_BATON_OTHER_NODE;
     return baton_field(baton, AT_START, AT_SLOT) == a->streams->start ? API_BATON_THIS_START
@@ -245,13 +261,18 @@ uint64_t api_baton_transaction(const struct api_request *r, struct slice baton)
     return prng_hash(owner_of(r), baton.data, baton.len) | 1;
 }
 
+uint64_t api_baton_begin_index(struct slice baton)
+{
+    return baton_valid(baton) ? baton_field(baton, AT_INDEX, baton.len) : 0;
+}
+
 struct api_stream *api_stream_find(struct api *a, struct slice baton)
 {
     struct api_streams *all = a->streams;
 
     if (!baton_valid(baton))
         return NULL;
-    uint32_t slot = baton_field(baton, AT_SLOT, AT_SECRET);
+    uint64_t slot = baton_field(baton, AT_SLOT, AT_SECRET);
     struct api_stream *s = slot < all->cap ? all->slots[slot] : NULL;
     return s && baton_equal(baton, s->baton) ? s : NULL;
 }
@@ -293,7 +314,8 @@ int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql)
 {
     if (text_find(s, id))
         return ERR_EXISTS;
-    if (s->text_count == LIMIT_STREAM_TEXTS || sql.len > LIMIT_STREAM_TEXT_BYTES - s->text_bytes ||
+    if (s->text_count == s->all->api->limits.stream_texts ||
+        sql.len > LIMIT_STREAM_TEXT_BYTES - s->text_bytes ||
         s->all->text_bytes + sql.len > LIMIT_STREAMS_TEXT_BYTES)
         return ERR_FULL;
     struct api_stored *texts = mem_realloc(s->texts, (s->text_count + 1) * sizeof(*texts));
@@ -359,6 +381,38 @@ void api_stream_savepoints_follow(struct api_stream *s, const struct sql_control
         api_stream_transaction_end(s);
     else
         buf_truncate(&s->savepoints, depth * sizeof(c->name));
+}
+
+/* ---- usage ----------------------------------------------------------------------------------- */
+
+void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
+{
+    const struct api_streams *all = a->streams;
+    uint64_t count = 0, text_bytes = 0, transactions = 0, read_bytes = 0;
+
+    for (uint32_t i = 0; i < all->cap; i++) {
+        const struct api_stream *s = all->slots[i];
+        if (!s)
+            continue;
+        count++;
+        visit(ctx, "stored texts of a stream", s->text_count, a->limits.stream_texts);
+        for (uint32_t k = 0; k < s->text_count; k++)
+            text_bytes += s->texts[k].len;
+        if (!s->transaction)
+            continue;
+        transactions++;
+        read_bytes += buf_len(&s->transaction->reads);
+        visit(ctx, "bytes of the reads of a transaction", buf_len(&s->transaction->reads),
+              a->limits.transaction_bytes);
+    }
+    visit(ctx, "streams", count, a->limits.streams);
+    visit(ctx, "counted streams", all->count, count);
+    visit(ctx, "bytes of stored texts", text_bytes, LIMIT_STREAMS_TEXT_BYTES);
+    visit(ctx, "counted bytes of stored texts", all->text_bytes, text_bytes);
+    visit(ctx, "open transactions", transactions, a->transactions.open_max);
+    visit(ctx, "counted transactions", a->transaction_count, transactions);
+    visit(ctx, "bytes of the reads of transactions", read_bytes, a->limits.transactions_bytes);
+    visit(ctx, "counted bytes of reads", a->transaction_bytes, read_bytes);
 }
 
 /* ---- /status --------------------------------------------------------------------------------- */

@@ -53,6 +53,8 @@ enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, 
 /* Returns the number of the transaction of a fixed stream. It is equal on all nodes, and depends on
  * the credentials of r, because /status shows batons. */
 uint64_t api_baton_transaction(const struct api_request *r, struct slice baton);
+/* Returns an entry that was committed before that transaction began. */
+uint64_t api_baton_begin_index(struct slice baton);
 
 /* Stores an SQL text. sql: copied. Returns 0; ERR_EXISTS if the id is in use; ERR_FULL;
  * ERR_NOMEM. */

@@ -62,12 +62,13 @@ static int payload_empty(struct buf *payload, struct slice key)
 }
 
 int api_transaction_submit(const struct api_transaction_request *ask, uint64_t number,
-                           enum wire_step step, struct slice key)
+                           uint64_t begin_index, enum wire_step step, struct slice key)
 {
     struct api_conn *c = ask->request->conn;
     int rc = payload_empty(&c->payload, key);
-    const struct node_request request = request_of(ask, number, step, buf_slice(&c->payload));
+    struct node_request request = request_of(ask, number, step, buf_slice(&c->payload));
 
+    request.f.wait_index = begin_index;
     return rc ? rc : submit(c->api, &request, ask->reply, c, &ask->request->ticket);
 }
 
@@ -117,7 +118,7 @@ static void reads_append(struct api_transaction *t, struct slice payload)
     wire_cmd_join(&t->reads, payload);
     t->api->transaction_bytes += buf_len(&t->reads) - before;
     if (t->reads.failed || t->seen.timed_out ||
-        t->api->transaction_bytes > LIMIT_TRANSACTIONS_BYTES) {
+        t->api->transaction_bytes > t->api->limits.transactions_bytes) {
         reads_drop(t);
         t->reads.failed = ERR_TOO_BIG;
     }
@@ -169,7 +170,7 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
     t->first_session = *session;
     t->user = copy_to(t->credentials, user);
     t->password = copy_to(t->credentials + user.len, password);
-    buf_init(&t->reads, LIMIT_TRANSACTION_BYTES);
+    buf_init(&t->reads, a->limits.transaction_bytes);
     a->transaction_count++;
     return t;
 }
@@ -257,6 +258,7 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     if (step == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
     request.seen = t->seen;
+    request.f.wait_index = step == WIRE_STEP_COMMIT ? INT64_MAX : 0; /* it is the first COMMIT */
     *now = (struct node_answer){.rc = submit(t->api, &request, replied, t, &ask->request->ticket)};
     if (now->rc)
         return false;

@@ -79,9 +79,9 @@ bool api_transaction_commit(struct api_transaction *t, const struct api_transact
                             struct slice key, struct node_answer *now);
 
 /* Submits a step without statements, COMMIT or ROLLBACK, for a transaction that this node does not
- * have. Returns as node_submit. */
+ * have. begin_index: an entry that was committed before it began. Returns as node_submit. */
 int api_transaction_submit(const struct api_transaction_request *ask, uint64_t number,
-                           enum wire_step step, struct slice key) MUST_USE;
+                           uint64_t begin_index, enum wire_step step, struct slice key) MUST_USE;
 
 static inline bool api_transaction_is_open(const struct api_transaction *t)
 {

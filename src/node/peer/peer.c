@@ -161,6 +161,22 @@ void peer_counters_get(const struct peer_set *s, struct peer_counters *out)
     *out = s->counters;
 }
 
+/* One frame may exceed the limit of the output, and so may the frames of this module. */
+void peer_set_usage(const struct peer_set *s, limit_usage_fn *visit, void *ctx)
+{
+    uint64_t accepted = 0;
+
+    for (size_t i = 0; i < s->line_count; i++) {
+        const struct peer_conn_state *line = s->lines[i];
+        accepted += !line->dialled;
+        if (line->state == PEER_OPEN)
+            visit(ctx, "unsent bytes for another node", peer_output_pending(line),
+                  s->config.output_bytes_max + s->largest_frame + PEER_HELLO_BYTES_MAX);
+    }
+    visit(ctx, "connections of other nodes", accepted, s->config.accepted_max);
+    visit(ctx, "counted connections of other nodes", s->accepted_count, accepted);
+}
+
 void peer_drained_want(struct peer_set *s, peer_conn c)
 {
     struct peer_conn_state *line = open_line(s, c);

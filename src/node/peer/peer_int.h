@@ -98,6 +98,7 @@ struct peer_set {
     uint64_t foreign_ns; /* last log line about an unsupported protocol; 0: none */
     struct peer_target *targets[RAFT_NODES_MAX];
     uint32_t target_count;
+    size_t largest_frame; /* bytes, of those that were sent */
     bool stopping;
     void (*stopped)(void *ctx);
     void *stopped_ctx;

@@ -24,7 +24,10 @@ int peer_output_commit(struct peer_conn_state *line)
 
     if (rc)
         return rc;
-    line->set->counters.bytes_out += buf_len(&line->out) - line->out_ready;
+    size_t len = buf_len(&line->out) - line->out_ready;
+    if (len > line->set->largest_frame)
+        line->set->largest_frame = len;
+    line->set->counters.bytes_out += len;
     line->set->counters.frames_out++;
     line->out_ready = buf_len(&line->out);
     env_turn_schedule(&line->set->turn);

@@ -125,6 +125,7 @@ static bool cache_is_too_large(const struct entry_cache *c, uint64_t replicated_
 
 void entry_cache_evict(struct entry_cache *c, uint64_t keep_index, uint64_t replicated_index)
 {
+    c->evictable_index = keep_index;
     while (c->first <= keep_index && cache_is_too_large(c, replicated_index)) {
         struct log_entry *e = *cache_slot(c, c->first);
         if (!c->evicted_sizes)

@@ -56,7 +56,8 @@ struct entry_cache {
     uint32_t count;
     uint64_t first;
     uint64_t bytes, bytes_max;
-    uint32_t *evicted_sizes; /* a ring, for the evicted_count entries before first */
+    uint64_t evictable_index; /* keep_index of the last entry_cache_evict */
+    uint32_t *evicted_sizes;  /* a ring, for the evicted_count entries before first */
     uint32_t evicted_count;
 };
 

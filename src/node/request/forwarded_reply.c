@@ -23,7 +23,7 @@ void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c
 {
     memset(r, 0, sizeof(*r));
     list_init(&r->link);
-    buf_init(&r->unsent, LIMIT_RESULT_BYTES);
+    buf_init(&r->unsent, n->config.limits.result_bytes);
     r->node = n;
     r->conn = c;
     r->stream = stream;
@@ -146,7 +146,8 @@ static void unsent_begin(struct forwarded_reply *r, const struct node_answer *a)
         return;
     }
     if (buf_append_slice(&r->unsent, a->body)) {
-        struct wire_forward_answer failed = {.rc = ERR_NOMEM};
+        struct wire_forward_answer failed = {.rc = ERR_RESET,
+                                             .text = slice_str(NODE_REPLY_LOST_TEXT)};
         (void)answer_send(r, &failed);
         reply_drop(r);
         return;

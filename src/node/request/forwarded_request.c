@@ -243,7 +243,7 @@ static void incoming_keep(struct incoming_request *s, struct slice body)
 {
     struct node *n = s->node;
 
-    bool room = n->request.authorizing_bytes + body.len <= LIMIT_NODE_PENDING_BYTES;
+    bool room = n->request.authorizing_bytes + body.len <= n->config.limits.pending_bytes;
     s->kept = room ? mem_alloc(body.len) : NULL;
     if (!s->kept) {
         auth_queue_cancel(&s->wait);

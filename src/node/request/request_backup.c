@@ -285,7 +285,7 @@ void request_backup_start(struct request_pending *w)
         request_pending_fail(w, rc ? rc : ERR_PROTOCOL, NULL);
         return;
     }
-    if (n->request.backup_count >= LIMIT_BACKUPS ||
+    if (n->request.backup_count >= n->config.limits.backups ||
         (want.format == WIRE_BACKUP_VACUUM && n->request.vacuum_count > 0)) {
         request_pending_fail(w, ERR_FULL, "too many backups are being made, try again");
         return;

@@ -55,8 +55,8 @@ static void forward_send(struct request_pending *w, peer_conn c, struct buf *out
         .encode_options = w->options.encode,
         /* The leader stops waiting slightly earlier than this node, so that its error text reaches
          * the client. */
-        .timeout_ms =
-            w->options.timeout_ms - (w->options.wait_index ? w->options.timeout_ms / 8 : 0),
+        .timeout_ms = w->options.timeout_ms -
+                      (w->options.wait_index && !w->options.step ? w->options.timeout_ms / 8 : 0),
         .linearizable_timeout_ms = w->options.linearizable_timeout_ms,
         .db_timeout_ns = w->options.db_timeout_ns,
         .wait_index = w->options.wait_index,
@@ -158,9 +158,18 @@ void request_forward_next_part(struct request_pending *w)
         request_pending_fail(w, rc, NULL);
 }
 
+/* The leader has executed the request, but its reply cannot be used. */
+static void answer_unusable(struct request_pending *w, int rc, const char *text)
+{
+    if (w->kind == WIRE_QUERY || w->kind == WIRE_BACKUP)
+        request_pending_fail(w, rc, text);
+    else
+        request_pending_fail(w, ERR_RESET, NODE_REPLY_LOST_TEXT);
+}
+
 static void answer_malformed(struct request_pending *w)
 {
-    request_pending_fail(w, ERR_PROTOCOL, "the leader's answer is malformed");
+    answer_unusable(w, ERR_PROTOCOL, "the leader's answer is malformed");
 }
 
 void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f)
@@ -172,7 +181,7 @@ void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *
     if (f->body.len == 0 || w->part_out)
         answer_malformed(w);
     else if (buf_append_slice(&w->out, f->body))
-        request_pending_fail(w, w->out.failed, "the leader's answer does not fit into memory");
+        answer_unusable(w, w->out.failed, "the leader's answer does not fit into memory");
 }
 
 static void forward_gave_part(struct request_pending *w, const struct node_answer *a)
@@ -210,7 +219,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
     if (got.text.len < sizeof(text) && got.text.len)
         memcpy(text, got.text.data, got.text.len);
     if (buf_len(&w->out) > 0 && buf_append_slice(&w->out, got.body)) {
-        request_pending_fail(w, w->out.failed, "the leader's answer does not fit into memory");
+        answer_unusable(w, w->out.failed, "the leader's answer does not fit into memory");
         return;
     }
     struct node_answer a = {

@@ -105,6 +105,7 @@ struct request_pending {
 
     /* Requests that go through the log. */
     bool executed; /* the sink has its results */
+    bool key_lost; /* db_write.key_lost */
     bool aborted;  /* a COMMIT whose transaction and key are unknown */
     int cancel_rc; /* writer_interrupt */
     const char *cancel_text;
@@ -133,6 +134,10 @@ struct request_table {
     uint32_t free_count, live_count;
     uint64_t live_bytes;
 };
+
+/* With ERR_RESET, because ERR_NOMEM and ERR_TOO_BIG promise that nothing was executed. */
+#define NODE_REPLY_LOST_TEXT                                                                       \
+    "the response is too large for the memory or malformed; the request may have been executed"
 
 static inline uint64_t request_pending_ticket(const struct request_pending *w)
 {

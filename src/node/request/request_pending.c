@@ -191,7 +191,7 @@ static struct request_pending *slot_alloc(struct node *n)
     uint32_t slot = t->free_slots[t->free_count - 1];
     struct request_pending *w = t->slots[slot];
     uint32_t generation = w ? w->generation + 1 : 1;
-    struct buf out = w ? w->out : (struct buf){.max_bytes = LIMIT_RESULT_BYTES};
+    struct buf out = w ? w->out : (struct buf){.max_bytes = n->config.limits.result_bytes};
     if (!w)
         w = mem_alloc(sizeof(*w));
     if (!w)
@@ -227,8 +227,8 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     struct request_table *t = &n->request.table;
 
     *rc = ERR_FULL;
-    if (t->live_count >= LIMIT_NODE_PENDING_COUNT ||
-        t->live_bytes + r->f.payload.len > LIMIT_NODE_PENDING_BYTES)
+    if (t->live_count >= n->config.limits.pending_count ||
+        t->live_bytes + r->f.payload.len > n->config.limits.pending_bytes)
         return NULL;
     *rc = ERR_NOMEM;
     struct log_entry *payload = entry_cache_new_entry(r->f.payload.len);

@@ -188,15 +188,16 @@ static void write_reply(struct request_pending *w, uint64_t now_ns)
 
     histogram_add(&w->node->replication.latency.times.write_apply, now_ns - w->committed_ns);
     request_pending_phases(w, now_ns, &a.phases);
-    if (w->aborted) {
+    if (w->key_lost) {
+        a.rc = ERR_NOT_FOUND;
+        a.text = "the outcome of the transaction cannot be known any more: its idempotency key may "
+                 "have expired, or later keys may have displaced it";
+    } else if (w->aborted) {
         a.rc = ERR_ABORTED;
         a.text = w->cancel_text;
-    } else if (!w->sink) {
-        a.rc = ERR_NOMEM;
-        a.text = "the write was applied, but there was no memory for its answer";
-    } else if (w->out.failed) {
-        a.rc = w->out.failed;
-        a.text = "the result is larger than the limit";
+    } else if (!w->sink || w->out.failed) {
+        a.rc = ERR_RESET;
+        a.text = NODE_REPLY_LOST_TEXT;
     } else {
         a.body = buf_slice(&w->out);
     }

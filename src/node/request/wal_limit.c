@@ -19,7 +19,7 @@ static bool is_too_slow(const struct request_pending *w)
     uint64_t grown = s->wal_used_bytes >= w->read.wal_bytes ? s->wal_used_bytes - w->read.wal_bytes
                                                             : s->wal_used_bytes;
 
-    return grown > LIMIT_HELD_WAL_BYTES && grown > s->main_bytes;
+    return grown > w->node->config.limits.held_wal_bytes && grown > s->main_bytes;
 }
 
 static void end(struct request_pending *w)
@@ -39,7 +39,7 @@ static void end(struct request_pending *w)
 void wal_limit_check(struct node *n)
 {
     if (n->request.backup_count + n->request.readers_busy == 0 ||
-        n->request.apply.state.wal_used_bytes <= LIMIT_HELD_WAL_BYTES)
+        n->request.apply.state.wal_used_bytes <= n->config.limits.held_wal_bytes)
         return; /* this function is called after every job */
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
         struct request_pending *w = n->request.table.slots[i];

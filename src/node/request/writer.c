@@ -60,6 +60,7 @@ void writer_on_appended(struct node *n)
         w->executed = true;
         w->session = x->writes[i].session_after;
         w->aborted = x->writes[i].aborted;
+        w->key_lost = x->writes[i].key_lost;
         if (w->abandoned)
             request_pending_free(w);
         else
@@ -232,6 +233,7 @@ static void take(struct node *n, struct list *queue)
         .limit = request_pending_db_limit(w),
         .session = w->session,
         .step = w->options.step,
+        .begin_index = w->options.wait_index,
         .transaction = w->options.transaction};
     x->requests[x->count++] = w;
 }

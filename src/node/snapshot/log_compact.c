@@ -13,7 +13,7 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
     for (uint64_t i = stored_index; i > index; i--) {
         uint32_t size;
         bytes += entry_cache_size(&n->replication.cache, i, &size) ? size : average;
-        if (bytes > LIMIT_LOG_TRAILING_BYTES)
+        if (bytes > n->config.limits.log_trailing_bytes)
             return i;
     }
     return index;

@@ -32,7 +32,7 @@ static bool due_by_load(const struct node *n)
     uint64_t before = given_up ? n->snapshot.policy.started_load_bytes : 0;
     uint64_t waiting = n->request.apply.state.load_bytes_since_snapshot;
 
-    return waiting > before && waiting - before >= LIMIT_LOAD_BYTES_SINCE_SNAPSHOT;
+    return waiting > before && waiting - before >= n->config.limits.load_bytes_since_snapshot;
 }
 
 static bool may_begin(const struct node *n)

@@ -77,7 +77,8 @@ static bool is_urgent(const struct snapshot_take *c)
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
-    if (n->request.apply.state.load_bytes_since_snapshot >= LIMIT_LOAD_BYTES_SINCE_SNAPSHOT)
+    if (n->request.apply.state.load_bytes_since_snapshot >=
+        n->config.limits.load_bytes_since_snapshot)
         return true;
     return c->repeats > THROTTLED_REPEATS ||
            (c->repeats > 0 && c->new_bytes <= URGENT_REPEAT_BYTES);

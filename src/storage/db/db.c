@@ -78,6 +78,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
 {
     d->env = e;
     d->config = *config;
+    d->config.limits = limits_complete(config->limits);
     if (d->config.delta_bytes == 0)
         d->config.delta_bytes = LIMIT_DELTA_BYTES;
     if (d->config.cache_pages < 10)
@@ -90,12 +91,13 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     db_writer_init(&d->writer);
     d->keys.sum = &d->writer.state.keys;
     d->keys.limit = (struct db_keys_limit){
-        .count = LIMIT_KEYS_COUNT, .bytes = LIMIT_KEYS_BYTES, .age_ns = DB_KEY_AGE_NS};
+        .count = d->config.limits.keys_count, .bytes = LIMIT_KEYS_BYTES, .age_ns = DB_KEY_AGE_NS};
     if (config->capture && !(d->capture = db_capture_create(d)))
         return err_set(why, ERR_NOMEM, "no memory to capture changes");
     if (db_temp_init(&d->temp, e, config->temp_dir))
         return err_set(why, ERR_INVALID, "the path for temporary files is too long");
     d->config.temp_dir = d->temp.dir;
+    d->temp.memory_bytes = d->config.limits.temp_memory_bytes;
     d->temp.operations = d->config.file_operations;
     int rc = files_init(&d->files, d, "", why);
     if (rc == 0)

@@ -44,6 +44,7 @@ void db_backing_drop(struct db_backing *s); /* frees memory, closes the file, cl
 struct db_temp { /* of one database; any lane */
     struct env *env;
     char dir[DB_PATH_MAX]; /* "": all files stay in memory */
+    size_t memory_bytes;   /* a larger file is moved to dir */
     atomic_uint serial, file_count;
     atomic_uint *operations; /* db_config.file_operations */
 };

@@ -35,6 +35,7 @@ enum db_keys_sql {
     DB_KEYS_PUT,
     DB_KEYS_OLDEST,
     DB_KEYS_DROP,
+    DB_KEYS_DROPPED,
     DB_KEYS_SQL_COUNT
 };
 struct db_idempotency_keys {
@@ -62,6 +63,8 @@ int db_idempotency_keys_run(struct db_idempotency_keys *k, enum db_keys_sql whic
 /* Find a key at the time wall_ns. outcome is filled if the key is known; it may be NULL. */
 int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
                              struct db_key *found, struct buf *outcome);
+/* Get the highest entry of a key that was removed; 0: none. */
+int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index);
 /* Store seen->index and seen->print. seen->row: the file may contain the expired key. */
 int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
                             const struct db_key *seen, struct slice outcome);

@@ -135,6 +135,7 @@ static void boot(struct env *e, void *ctx)
     strcpy(n->dir, "n");
     static const struct node_events events = {.job_ended = job_ended};
     n->events = &events;
+    n->config.limits = limits_complete((struct limits){0});
     n->config.part_bytes = PART_BYTES;
     list_init(&n->request.paused);
     t.job.run = open_run;

@@ -49,6 +49,7 @@ static void boot(struct env *e, void *ctx)
 
     (void)ctx;
     n->env = e;
+    n->config.limits = limits_complete((struct limits){0});
     n->phase = NODE_OPEN;
     n->view.hard.term = 1;
     static const struct node_events events = {.job_ended = job_ended};

@@ -140,6 +140,7 @@ static void boot(struct env *e, void *ctx)
     static const struct node_events events = {.job_ended = job_ended};
     n->events = &events;
     n->config.codec = &codec;
+    n->config.limits = limits_complete((struct limits){0});
     n->config.reader_count = CONNECTIONS;
     n->config.reader_jobs = JOBS;
     n->config.reader_long_jobs = LONG_JOBS;

@@ -185,7 +185,7 @@ static void test_damage_found_at_rest_is_rewritten_from_memory(void **state)
     (void)state;
     begin(false);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
-    t.c.config.scrub_ms = 10;
+    t.c.config.snapshot.scrub_ms = 10;
     restart();
     assert_true(t.c.node->snapshot.scrub.passes > 10);
     flip(MAIN, 4096 + 100);
@@ -207,7 +207,7 @@ static void test_damage_found_at_rest_under_a_database_on_disk_is_fetched(void *
     (void)state;
     begin(true);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
-    t.c.config.scrub_ms = 10;
+    t.c.config.snapshot.scrub_ms = 10;
     restart();
     flip(LIVE, 4096 + 100);
     run_ms(5000);

@@ -26,6 +26,7 @@ static void remove_leftover(void *ctx, const char *name)
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir)
 {
     t->env = e;
+    t->memory_bytes = LIMIT_TEMP_MEMORY_BYTES;
     if (!dir)
         return 0;
     int len = snprintf(t->dir, sizeof(t->dir), "%s", dir);
@@ -117,7 +118,7 @@ int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t 
 {
     int rc = 0;
 
-    if (!f->store.file && f->temp && offset + len > LIMIT_TEMP_MEMORY_BYTES)
+    if (!f->store.file && f->temp && offset + len > f->temp->memory_bytes)
         rc = to_disk(f);
     if (rc == 0 && f->store.file)
         rc = space_check(f, len);

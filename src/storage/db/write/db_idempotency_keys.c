@@ -4,6 +4,8 @@
  *
  *   seen(row, entry, wall, key, print, outcome)
  *     entry: index in the log; wall: the newest clock of any key so far
+ *   dropped(entry)
+ *     one row: the highest entry of a key that was removed; 0: none
  *
  * Clocks of leaders can go back, but `wall` cannot, so the order of the rows is also the order of
  * expiry. A key expires when the clock is more than DB_KEY_AGE_NS later, or when the limit of count
@@ -18,7 +20,10 @@ static const char schema_sql[] =
     "CREATE TABLE IF NOT EXISTS seen(row INTEGER PRIMARY KEY, entry INTEGER NOT NULL,"
     " wall INTEGER NOT NULL,"
     " key BLOB NOT NULL UNIQUE, print INTEGER NOT NULL,"
-    " outcome BLOB NOT NULL)";
+    " outcome BLOB NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS dropped AS SELECT 0 AS entry;"
+    "CREATE TRIGGER IF NOT EXISTS dropping AFTER DELETE ON seen"
+    " BEGIN UPDATE dropped SET entry=max(entry,old.entry); END";
 
 static int failed(int sqlite_rc)
 {
@@ -45,6 +50,7 @@ static int keys_prepare(struct db_idempotency_keys *k)
         [DB_KEYS_PUT] = "INSERT INTO seen VALUES(NULL,?1,?2,?3,?4,?5)",
         [DB_KEYS_OLDEST] = "SELECT row,wall,length(outcome) FROM seen ORDER BY row LIMIT 1",
         [DB_KEYS_DROP] = "DELETE FROM seen WHERE row=?1",
+        [DB_KEYS_DROPPED] = "SELECT entry FROM dropped",
     };
 
     for (size_t i = 0; i < DB_KEYS_SQL_COUNT; i++)
@@ -121,6 +127,15 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, in
     }
     int rc = sqlite3_reset(s);
     (void)sqlite3_clear_bindings(s);
+    return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
+}
+
+int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index)
+{
+    sqlite3_stmt *s = k->sql[DB_KEYS_DROPPED];
+
+    *index = sqlite3_step(s) == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(s, 0) : UINT64_MAX;
+    int rc = sqlite3_reset(s);
     return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
 }
 
