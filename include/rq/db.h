@@ -58,7 +58,7 @@ struct db_config {
     /* With on_disk and without live: written to the header of the main file, for db_file_origin. 0:
      * none. */
     uint64_t mark;
-    /* With live: other processes may read the file with SQLite. Not in the simulator. */
+    /* With live: other processes may read the file with SQLite. */
     bool shared;
     /* -fk, and the last index of the log when this process started
      * (src/storage/db/sql/db_session.c). */

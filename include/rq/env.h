@@ -124,6 +124,7 @@ enum {
     ENV_FILE_CREATE = 1,
     ENV_FILE_EXCLUSIVE = 2, /* with CREATE: ERR_EXISTS if the file exists */
     ENV_FILE_READONLY = 4,
+    ENV_FILE_PUBLIC = 8, /* with CREATE: a new file has mode 0644, less the umask */
 };
 /* Open a file. Returns 0 and *out, which env_file_close frees; ERR_NOT_FOUND, ERR_EXISTS,
  * ERR_NOSPC, ERR_IO, ERR_NOMEM: nothing is open. New files have mode 0600. */
@@ -160,6 +161,20 @@ int env_file_stat(struct env *e, const char *path, struct env_file_facts *out) M
 /* Remove (on) or restore write permission for future opens, except by root. Returns 0,
  * ERR_NOT_FOUND, ERR_IO. */
 int env_file_protect(struct env *e, const char *path, bool on) MUST_USE;
+/* Give f the mode of `model`, and also its owner if the process may. Returns 0, ERR_IO. */
+int env_file_copy_mode(struct env_file *f, struct env_file *model) MUST_USE;
+/* Set the advisory lock of len >= 1 bytes at offset, which may be after the end of the file. It
+ * replaces the locks that f has on these bytes, and conflicts with the fcntl(2) locks of other
+ * processes. It never waits. Closing f releases its locks. f is not READONLY. Returns 0; ERR_BUSY:
+ * another process has a conflicting lock, or ERR_IO: nothing has changed. */
+enum env_file_lock { ENV_UNLOCKED, ENV_LOCKED_SHARED, ENV_LOCKED_EXCLUSIVE };
+int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset,
+                  uint64_t len) MUST_USE;
+/* Map len >= 1 bytes at offset into memory that is shared with other processes that map the file.
+ * The range was written before, so that it has disk space. From now on it is accessed only through
+ * *out, on any thread, until f is closed; what the file contains after that is unspecified. offset:
+ * a multiple of 8. f is not READONLY. Returns 0, ERR_NOMEM, ERR_IO. */
+int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out) MUST_USE;
 /* ERR_NOT_FOUND if it does not exist. */
 int env_file_remove(struct env *e, const char *path) MUST_USE;
 /* Create a directory and its missing parents (mode 0755), and sync the parents. Returns 0 also if

@@ -143,6 +143,7 @@ static void fill_config(const struct sim_server *v, struct node_config *c)
     c->bootstrap = v->bootstrap;
     c->non_voter = p->replica;
     c->db.on_disk = p->on_disk;
+    c->db.shared = true;
     c->db.statement_cache = p->statement_cache;
     c->db.cache_pages = p->cache_pages;
     c->db.wal_limit_bytes = p->wal_limit_bytes;

@@ -190,14 +190,43 @@ int env_files_stat(struct env *env, const char *path, struct env_file_facts *out
                          rc ? 0 : (uint32_t)(out->size ^ out->inode ^ (uint64_t)out->changed_ns));
 }
 
-/* No effect: the simulation has no other processes. */
 int env_files_protect(struct env *env, const char *path, bool on)
 {
     struct sim_env *e = env_of(env);
-    struct env_file_facts facts;
 
     report_call(e, "protect", path, on, 0);
-    return report_result(e, disk_stat(e->disk, path, &facts), 0);
+    return report_result(e, disk_protect(e->disk, path, on), 0);
+}
+
+int env_files_copy_mode(struct env_file *file, struct env_file *model)
+{
+    struct sim_env *e = env_of(file->env);
+
+    report_call(e, "copy_mode", NULL, file_of(file)->inode->id, 0);
+    file_of(file)->inode->protected = file_of(model)->inode->protected;
+    return report_result(e, 0, 0);
+}
+
+int env_files_range_lock(struct env_file *file, enum env_file_lock lock, uint64_t offset,
+                         uint64_t len)
+{
+    struct sim_env *e = env_of(file->env);
+    struct sim_file *f = file_of(file);
+
+    ASSERT(!f->readonly);
+    report_call(e, "range_lock", NULL, offset, lock);
+    return report_result(e, disk_range_lock(e->disk, f->inode, lock, offset, len), 0);
+}
+
+int env_files_map(struct env_file *file, uint64_t offset, size_t len, void **out)
+{
+    struct sim_env *e = env_of(file->env);
+    struct sim_file *f = file_of(file);
+
+    ASSERT(!f->readonly);
+    report_call(e, "map", NULL, offset, len);
+    *out = disk_map(f->inode, offset, len);
+    return report_result(e, 0, 0);
 }
 
 int env_files_remove(struct env *env, const char *path)

@@ -36,6 +36,7 @@ void sim_disk_wipe(struct sim_disk *d)
 {
     ASSERT(d->handles == 0);
     d->durable_changes++;
+    sim_disk_other_exit(d);
     while (!list_empty(&d->pending))
         pending_free(d, LIST_ENTRY(d->pending.next, struct sim_item, in_disk));
     for (size_t i = 0; i < d->entry_count; i++) {
@@ -78,6 +79,7 @@ static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
     copy->id = n->id;
     copy->late_error = n->late_error;
     copy->changed = n->changed;
+    copy->protected = n->protected;
     if (map->with_cache)
         snapshot_share(&copy->cache, &n->cache);
     snapshot_share(&copy->durable_copy, &n->durable_copy);

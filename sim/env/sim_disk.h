@@ -16,7 +16,7 @@
 #ifndef SIM_DISK_H
 #define SIM_DISK_H
 
-#include <rq/util/err.h>
+#include <rq/env.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -146,6 +146,17 @@ uint64_t sim_disk_used_bytes(const struct sim_disk *d); /* counts towards the qu
 void sim_disk_file_put(struct sim_disk *d, const char *path, const void *bytes, size_t len);
 void sim_disk_file_erase(struct sim_disk *d, const char *path);
 void sim_disk_wipe(struct sim_disk *d); /* replaces it by an empty disk; no file may be open */
+
+/* ---- another process on the machine ---------------------------------------------------------- */
+
+/* Like env_file_lock, for a second process. Also returns ERR_NOT_FOUND. Its locks stay with the
+ * file if the name is removed, and end at a power failure. */
+int sim_disk_other_lock(struct sim_disk *d, const char *path, enum env_file_lock lock,
+                        uint64_t offset, uint64_t len) MUST_USE;
+void sim_disk_other_exit(struct sim_disk *d); /* releases all its locks */
+/* Returns the memory of env_file_map for that offset, borrowed until the file is closed; NULL: the
+ * offset is not mapped. */
+void *sim_disk_mapped(const struct sim_disk *d, const char *path, uint64_t offset);
 
 /* ---- damage ---------------------------------------------------------------------------------- */
 

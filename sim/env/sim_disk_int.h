@@ -4,6 +4,7 @@
  *      sim_disk.c                            create, copy, destroy; read the content
  *      sim_disk_ops.c  sim_disk_power_cut.c  operations of env_file_*; the power failure
  *      sim_disk_rot.c  sim_pending.c         damage; changes between cache and disk
+ *      sim_disk_sharing.c                    locks of byte ranges, and mappings
  *      sim_names.c                           inodes and names
  *      sim_file_pages.c                      bytes */
 #ifndef SIM_DISK_INT_H
@@ -53,6 +54,8 @@ struct sim_inode {
     uint32_t pending_count;
     bool late_error;  /* SIM_SYNC_EIO_LATE: the next sync reports the error */
     bool locked;      /* by env_lock */
+    bool protected;   /* by env_file_protect; durable at once. The process is not root */
+    struct sim_mapping *mappings;
     uint64_t changed; /* number of the disk operation that changed its content last */
     uint64_t punched; /* bytes in holes; 0 after any other change, then all space counts as used */
     struct sim_snapshot cache, durable_copy;
@@ -93,6 +96,7 @@ struct sim_disk {
     struct list pending_names; /* of sim_item.in_inode */
     size_t pending_count, name_count;
     uint64_t durable_changes;
+    struct sim_range_lock *range_locks;
     uint64_t inode_next;
     uint32_t handles;
     uint64_t ops;
@@ -136,6 +140,12 @@ void pending_free(struct sim_disk *d, struct sim_item *it);
 void pending_apply(struct sim_disk *d, struct sim_item *it); /* KEEP; does not free */
 struct sim_item *pending_copy(struct sim_disk *d, const struct sim_item *it, struct sim_inode *n);
 
+/* sim_disk_sharing.c: contracts in env.h */
+int disk_range_lock(struct sim_disk *d, const struct sim_inode *n, enum env_file_lock lock,
+                    uint64_t offset, uint64_t len) MUST_USE;
+void *disk_map(struct sim_inode *n, uint64_t offset, size_t len);
+void disk_sharing_end(struct sim_disk *d, struct sim_inode *n); /* the process has closed the file */
+
 /* sim_disk_ops.c: implements env_file_*; contracts in env.h */
 int disk_open(struct sim_disk *d, const char *path, unsigned flags,
               struct sim_inode **out) MUST_USE;
@@ -150,6 +160,7 @@ int disk_punch(struct sim_disk *d, struct sim_inode *n, uint64_t offset, uint64_
 int disk_rename(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_link(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_stat(struct sim_disk *d, const char *path, struct env_file_facts *out) MUST_USE;
+int disk_protect(struct sim_disk *d, const char *path, bool on) MUST_USE;
 int disk_remove(struct sim_disk *d, const char *path) MUST_USE;
 int disk_mkdir(struct sim_disk *d, const char *path) MUST_USE;
 int disk_sync_dir(struct sim_disk *d, const char *path) MUST_USE;

@@ -128,6 +128,8 @@ static int open_path(struct sim_disk *d, const char *path, unsigned flags, struc
     if (en && en->cache) {
         if (flags & ENV_FILE_EXCLUSIVE)
             return ERR_EXISTS;
+        if (en->cache->protected && !(flags & ENV_FILE_READONLY))
+            return ERR_PERMISSION;
         *out = en->cache;
         return 0;
     }
@@ -164,6 +166,7 @@ void disk_close(struct sim_disk *d, struct sim_inode *n)
     ASSERT(n->handles > 0 && d->handles > 0);
     n->handles--;
     d->handles--;
+    disk_sharing_end(d, n);
     drop_if_nameless(d, n);
     disk_inode_unref(n);
 }
@@ -234,6 +237,18 @@ int disk_stat(struct sim_disk *d, const char *path, struct env_file_facts *out)
                                    .inode = en->cache->id,
                                    .changed_ns = (int64_t)en->cache->changed * 1000,
                                    .allocated_bytes = en->cache->cache.size - en->cache->punched};
+    return 0;
+}
+
+int disk_protect(struct sim_disk *d, const char *path, bool on)
+{
+    char p[SIM_PATH_MAX];
+    disk_path(path, p);
+    struct sim_entry *en = disk_entry(d, p);
+
+    if (!en || !en->cache)
+        return ERR_NOT_FOUND;
+    en->cache->protected = on;
     return 0;
 }
 

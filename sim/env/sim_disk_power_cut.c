@@ -108,6 +108,7 @@ void sim_disk_power_cut_choose(struct sim_disk *d, const enum sim_disk_outcome *
 
     ASSERT(d->handles == 0);
     d->durable_changes++;
+    sim_disk_other_exit(d);
     while (!list_empty(&d->pending)) {
         struct sim_item *it = LIST_ENTRY(d->pending.next, struct sim_item, in_disk);
         resolve(d, it, outcome[at++]);

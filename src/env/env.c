@@ -120,8 +120,8 @@ bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
 int env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
 {
     ASSERT(path != NULL && path[0] != '\0');
-    ASSERT((flags & ~(unsigned)(ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE | ENV_FILE_READONLY)) == 0);
-    ASSERT(!(flags & ENV_FILE_EXCLUSIVE) || (flags & ENV_FILE_CREATE));
+    ASSERT(flags < 2 * ENV_FILE_PUBLIC);
+    ASSERT(!(flags & (ENV_FILE_EXCLUSIVE | ENV_FILE_PUBLIC)) || (flags & ENV_FILE_CREATE));
     ASSERT(!(flags & ENV_FILE_READONLY) || !(flags & ENV_FILE_CREATE));
     return ops_of(e)->file_open(e, path, flags, out);
 }
@@ -199,6 +199,26 @@ int env_file_protect(struct env *e, const char *path, bool on)
 {
     ASSERT(path != NULL);
     return ops_of(e)->file_protect(e, path, on);
+}
+
+int env_file_copy_mode(struct env_file *f, struct env_file *model)
+{
+    ASSERT(f->env == model->env);
+    return ops_of(f->env)->sharing.copy_mode(f, model);
+}
+
+int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len)
+{
+    ASSERT(lock <= ENV_LOCKED_EXCLUSIVE && len >= 1);
+    check_range(len, offset);
+    return ops_of(f->env)->sharing.lock(f, lock, offset, len);
+}
+
+int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
+{
+    ASSERT(offset % 8 == 0 && len >= 1);
+    check_range(len, offset);
+    return ops_of(f->env)->sharing.map(f, offset, len, out);
 }
 
 int env_file_remove(struct env *e, const char *path)

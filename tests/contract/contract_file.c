@@ -308,6 +308,62 @@ static void test_lock_excludes_until_released(struct contract *c)
     contract_job(c, ENV_LANE_LOG, job_lock);
 }
 
+static void job_range_locks(struct contract *c)
+{
+    const struct contract_driver *d = c->driver;
+    struct env_file *f = open_file(c, "locked", ENV_FILE_CREATE);
+    struct path p = path_of(c, "locked");
+
+    CHECK(env_file_lock(f, ENV_LOCKED_EXCLUSIVE, 100, 10) == 0);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_SHARED, 109, 2) == ERR_BUSY);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 99, 1) == 0);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 110, 1) == 0);
+    CHECK(env_file_lock(f, ENV_LOCKED_SHARED, 110, 1) == ERR_BUSY);
+    /* A part of the range changes, the rest stays. */
+    CHECK(env_file_lock(f, ENV_LOCKED_SHARED, 104, 2) == 0);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_SHARED, 103, 1) == ERR_BUSY);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_SHARED, 106, 1) == ERR_BUSY);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_SHARED, 104, 2) == 0);
+    /* A refused upgrade keeps the shared lock. */
+    CHECK(env_file_lock(f, ENV_LOCKED_EXCLUSIVE, 104, 1) == ERR_BUSY);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 104, 1) == ERR_BUSY);
+    CHECK(env_file_lock(f, ENV_UNLOCKED, 104, 1) == 0);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 104, 1) == 0);
+    d->other_exit();
+    CHECK(env_file_lock(f, ENV_LOCKED_EXCLUSIVE, 104, 7) == 0);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_SHARED, 100, 1) == ERR_BUSY);
+    env_file_close(f);
+    CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 0, 200) == 0);
+    d->other_exit();
+}
+
+static void test_file_locks_conflict_with_another_process(struct contract *c)
+{
+    contract_job(c, ENV_LANE_READ, job_range_locks);
+}
+
+static void job_map(struct contract *c)
+{
+    struct env_file *f = open_file(c, "mapped", ENV_FILE_CREATE);
+    struct path p = path_of(c, "mapped");
+    void *first = NULL, *second = NULL;
+
+    CHECK(env_file_write(f, "01234567", 8, 0) == 0);
+    CHECK(env_file_map(f, 0, 8, &first) == 0);
+    CHECK(env_file_write(f, "abcdefgh", 8, 5000) == 0); /* not at the start of a page */
+    CHECK(env_file_map(f, 5000, 8, &second) == 0);
+    CHECK(memcmp(first, "01234567", 8) == 0 && memcmp(second, "abcdefgh", 8) == 0);
+    ((uint8_t *)first)[7] = 'X';
+    ((uint8_t *)second)[1] = 'Y';
+    CHECK(c->driver->other_byte(p.text, 7) == 'X' && c->driver->other_byte(p.text, 5001) == 'Y');
+    env_file_close(f);
+}
+
+static void test_file_mapping_is_shared_with_another_process(struct contract *c)
+{
+    contract_job(c, ENV_LANE_APPLY, job_map);
+}
+
 static void job_disk_free(struct contract *c)
 {
     uint64_t bytes = 0, all = 0;
@@ -331,6 +387,9 @@ const struct contract_case contract_file_cases[] = {
     {"file_open_finds_refuses_and_creates", test_file_open_finds_refuses_and_creates},
     {"file_rename_replaces_and_remove_removes", test_file_rename_replaces_and_remove_removes},
     {"file_link_gives_a_second_name", test_file_link_gives_a_second_name},
+    {"file_locks_conflict_with_another_process", test_file_locks_conflict_with_another_process},
+    {"file_mapping_is_shared_with_another_process",
+     test_file_mapping_is_shared_with_another_process},
     {"directory_lists_its_plain_files", test_directory_lists_its_plain_files},
     {"lock_excludes_until_released", test_lock_excludes_until_released},
     {"disk_reports_its_space", test_disk_reports_its_space},

@@ -87,6 +87,24 @@ static bool sim_on_loop(void)
     return true; /* there is one thread */
 }
 
+static int sim_other_lock(const char *path, enum env_file_lock lock, uint64_t offset, uint64_t len)
+{
+    return sim_disk_other_lock(host_disk(host), path, lock, offset, len);
+}
+
+static void sim_other_exit(void)
+{
+    sim_disk_other_exit(host_disk(host));
+}
+
+static uint8_t sim_other_byte(const char *path, uint64_t offset)
+{
+    const uint8_t *byte = sim_disk_mapped(host_disk(host), path, offset);
+
+    CHECK(byte != NULL);
+    return *byte;
+}
+
 static void sim_destroy(void)
 {
     world_destroy(world);
@@ -100,5 +118,8 @@ const struct contract_driver contract_sim_driver = {
     .run_until = sim_run_until,
     .listen_addr = sim_listen_addr,
     .on_loop = sim_on_loop,
+    .other_lock = sim_other_lock,
+    .other_exit = sim_other_exit,
+    .other_byte = sim_other_byte,
     .destroy = sim_destroy,
 };

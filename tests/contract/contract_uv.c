@@ -1,11 +1,14 @@
 /* contract_uv.c — the contract against the real environment: once idle, once as under high load. */
 #include "env_contract.h"
 #include "env_uv_int.h"
+#include <errno.h>
+#include <fcntl.h>
 #include <rq/env_uv.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -114,6 +117,37 @@ static bool uv_on_loop(void)
 static void uv_destroy(void)
 {
     env_uv_destroy(env);
+}
+
+/* The traditional locks that SQLite uses conflict with those of env_uv even within a process. */
+static int other_fd = -1;
+
+static int uv_other_lock(const char *path, enum env_file_lock lock, uint64_t offset, uint64_t len)
+{
+    static const short types[] = {F_UNLCK, F_RDLCK, F_WRLCK};
+    struct flock range = {.l_type = types[lock], .l_start = (off_t)offset, .l_len = (off_t)len};
+
+    if (other_fd < 0)
+        other_fd = open(path, O_RDWR);
+    if (fcntl(other_fd, F_SETLK, &range) == 0)
+        return 0;
+    return errno == EAGAIN ? ERR_BUSY : ERR_IO;
+}
+
+static void uv_other_exit(void)
+{
+    CHECK(close(other_fd) == 0);
+    other_fd = -1;
+}
+
+static uint8_t uv_other_byte(const char *path, uint64_t offset)
+{
+    FILE *file = fopen(path, "rb");
+
+    CHECK(file && fseek(file, (long)offset, SEEK_SET) == 0);
+    int byte = fgetc(file);
+    CHECK(byte != EOF && fclose(file) == 0);
+    return (uint8_t)byte;
 }
 
 /* ---- what only the real environment does ----------------------------------------------------- */
@@ -225,7 +259,40 @@ static void test_halt_prints_the_reason_and_exits_with_1(struct contract *c)
     check_line(output, "[rqlited] ", "FATAL: the disk lied\n");
 }
 
+static unsigned mode_of(const char *path)
+{
+    struct stat st;
+
+    CHECK(stat(path, &st) == 0);
+    return st.st_mode & 0777;
+}
+
+static void job_modes(struct contract *c)
+{
+    char public_path[128], private_path[128];
+    struct env_file *public_file, *private_file;
+    mode_t mask = umask(022);
+
+    (void)snprintf(public_path, sizeof(public_path), "%s-public", folder_text);
+    (void)snprintf(private_path, sizeof(private_path), "%s-private", folder_text);
+    CHECK(env_file_open(c->env, public_path, ENV_FILE_CREATE | ENV_FILE_PUBLIC, &public_file) == 0);
+    CHECK(env_file_open(c->env, private_path, ENV_FILE_CREATE, &private_file) == 0);
+    CHECK(mode_of(public_path) == 0644 && mode_of(private_path) == 0600);
+    CHECK(env_file_protect(c->env, public_path, true) == 0);
+    CHECK(env_file_copy_mode(private_file, public_file) == 0);
+    CHECK(mode_of(private_path) == 0444);
+    env_file_close(public_file);
+    env_file_close(private_file);
+    (void)umask(mask);
+}
+
+static void test_files_have_their_modes(struct contract *c)
+{
+    contract_job(c, ENV_LANE_APPLY, job_modes);
+}
+
 static const struct contract_case uv_cases[] = {
+    {"files_have_their_modes", test_files_have_their_modes},
     {"signal_is_delivered_on_the_loop", test_signal_is_delivered_on_the_loop},
     {"log_line_has_its_shape_and_stays_one_line", test_log_line_has_its_shape_and_stays_one_line},
     {"halt_prints_the_reason_and_exits_with_1", test_halt_prints_the_reason_and_exits_with_1},
@@ -246,6 +313,9 @@ static const struct contract_driver uv_driver = {
     .run_until = uv_run_until,
     .listen_addr = uv_listen_addr,
     .on_loop = uv_on_loop,
+    .other_lock = uv_other_lock,
+    .other_exit = uv_other_exit,
+    .other_byte = uv_other_byte,
     .resolves_localhost = true,
     .destroy = uv_destroy,
     .own_cases = uv_cases,

@@ -29,6 +29,10 @@ struct contract_driver {
     /* Returns an address to listen on, which may differ per call. Borrowed until the next call. */
     const char *(*listen_addr)(void);
     bool (*on_loop)(void);
+    /* Another process: sets a lock, like env_file_lock; releases all; reads a mapped byte. */
+    int (*other_lock)(const char *path, enum env_file_lock lock, uint64_t offset, uint64_t len);
+    void (*other_exit)(void);
+    uint8_t (*other_byte)(const char *path, uint64_t offset);
     bool resolves_localhost; /* to whatever listen_addr names */
     void (*destroy)(void);
     const struct contract_case *own_cases; /* of this environment alone; may be NULL */

@@ -3,22 +3,30 @@
  * Only this file translates errno. It also logs the path and the text of errno, which a code cannot
  * carry, unless the error is one that callers expect. A failed sync is never repeated: the kernel
  * may have discarded the dirty pages, and the second call would succeed without writing them. */
-#define _GNU_SOURCE /* fallocate */
+#define _GNU_SOURCE /* fallocate, F_OFD_SETLK */
 #include "env_uv_int.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 enum { PATH_BYTES = 4096, BLOCK_BYTES = 512 /* unit of st_blocks */ };
 
+struct uv_mapping {
+    struct uv_mapping *next;
+    void *start;
+    size_t len;
+};
+
 struct uv_file {
     struct env_file base;
     int fd;
+    struct uv_mapping *mappings;
     char path[]; /* at the time of open; for log lines */
 };
 
@@ -131,7 +139,7 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
         return ERR_NOMEM;
     memcpy(f->path, path, path_bytes);
     f->base.env = e;
-    f->fd = open_again(path, how, 0600);
+    f->fd = open_again(path, how, flags & ENV_FILE_PUBLIC ? 0644 : 0600);
     if (f->fd < 0) {
         /* Certificates are read every second; their reader logs an error once. */
         int rc = flags & ENV_FILE_READONLY ? error_of(errno) : path_failed(e, "open", path);
@@ -144,7 +152,13 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
 
 void uv_env_file_close(struct env_file *f)
 {
+    struct uv_file *file = (struct uv_file *)(void *)f;
+
     check_may_block(f->env);
+    for (struct uv_mapping *m; (m = file->mappings) != NULL; mem_free(m)) {
+        file->mappings = m->next;
+        (void)munmap(m->start, m->len);
+    }
     (void)close(fd_of(f)); /* the result does not matter: important data was synced before */
     mem_free(f);
 }
@@ -287,6 +301,63 @@ int uv_env_file_remove(struct env *e, const char *path)
 {
     check_may_block(e);
     return unlink(path) == 0 ? 0 : path_failed(e, "remove", path);
+}
+
+/* ---- files that other processes use ---------------------------------------------------------- */
+
+int uv_env_file_copy_mode(struct env_file *f, struct env_file *model)
+{
+    struct stat st;
+
+    check_may_block(f->env);
+    if (fstat(fd_of(model), &st) != 0)
+        return file_failed(model, "stat");
+    /* Some file systems have no modes or owners, and refuse these calls. */
+    (void)!fchmod(fd_of(f), st.st_mode & 0777);
+    if (geteuid() == 0)
+        (void)!fchown(fd_of(f), st.st_uid, st.st_gid);
+    return 0;
+}
+
+/* A lock of the open file description conflicts with the traditional locks of other processes, but
+ * is not released when this process closes another descriptor of the file. */
+int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len)
+{
+    static const short types[] = {
+        [ENV_UNLOCKED] = F_UNLCK, [ENV_LOCKED_SHARED] = F_RDLCK, [ENV_LOCKED_EXCLUSIVE] = F_WRLCK};
+    struct flock range = {
+        .l_type = types[lock], .l_whence = SEEK_SET, .l_start = (off_t)offset, .l_len = (off_t)len};
+    int rc;
+
+    check_may_block(f->env);
+    do
+        rc = fcntl(fd_of(f), F_OFD_SETLK, &range);
+    while (rc != 0 && errno == EINTR);
+    if (rc == 0)
+        return 0;
+    return errno == EAGAIN || errno == EACCES ? ERR_BUSY : file_failed(f, "lock");
+}
+
+int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
+{
+    struct uv_file *file = (struct uv_file *)(void *)f;
+    size_t before = (size_t)(offset % (uint64_t)sysconf(_SC_PAGESIZE));
+
+    check_may_block(f->env);
+    struct uv_mapping *m = mem_alloc(sizeof(*m));
+    if (!m)
+        return ERR_NOMEM;
+    *m = (struct uv_mapping){.next = file->mappings, .len = before + len};
+    m->start =
+        mmap(NULL, m->len, PROT_READ | PROT_WRITE, MAP_SHARED, file->fd, (off_t)(offset - before));
+    if (m->start == MAP_FAILED) {
+        int rc = errno == ENOMEM ? ERR_NOMEM : file_failed(f, "mmap");
+        mem_free(m);
+        return rc;
+    }
+    file->mappings = m;
+    *out = (uint8_t *)m->start + before;
+    return 0;
 }
 
 /* ---- directories ----------------------------------------------------------------------------- */

@@ -64,7 +64,6 @@ static void files_close(struct db_files *f)
     db_wal_fini(f);
     mem_free(f->dirty.page);
     f->dirty = (struct db_dirty){.all = true};
-    f->shared.on = false;
 }
 
 static void files_fini(struct db_files *f)

@@ -22,14 +22,11 @@ struct db_backing {
     /* in memory */
     uint8_t **chunks;
     size_t chunk_count, chunk_cap;
-    /* on disk: one of file, read and os is set */
+    /* on disk: file or read is set */
     struct env_file *file;
     /* Reads borrowed content, which is complete and read-only. */
     int (*read)(void *ctx, void *dst, size_t len, uint64_t offset);
     void *read_ctx;
-    sqlite3_file *os; /* db_shared.c */
-    struct env *os_env;
-    const char *os_path;     /* borrowed; for the log */
     uint64_t mark, unmarked; /* see db_config.mark; the bytes that it replaces in the file */
 };
 int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
@@ -126,12 +123,12 @@ struct db_wal {
 enum db_slot { DB_SLOT_MAIN, DB_SLOT_WAL, DB_SLOT_JOURNAL, DB_SLOT_COUNT };
 enum { DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 
-enum db_held { DB_HELD_NOT, DB_HELD_SHARED, DB_HELD_EXCLUSIVE };
+enum { DB_SHM_REGION_BYTES = 32768 };
+
 struct db_shared { /* state of the files that other processes can open */
     bool on;
-    sqlite3_vfs *vfs;
-    const char *name;                /* path in SQLite's format */
-    enum db_held held[DB_SHM_LOCKS]; /* locks of the WAL index */
+    struct env_file *index;                /* the -shm file */
+    enum env_file_lock held[DB_SHM_LOCKS]; /* its locks */
 };
 
 struct db_files {
@@ -169,20 +166,15 @@ struct db_file {
 /* Create the file unless it is open. Returns 0 or ERR_*. */
 int db_backing_open(struct db_files *files, struct db_backing *s, const char *path);
 
-/* db_shared.c. The caller holds the mutex of the files, except for open and close. The lock and map
- * functions return SQLite codes. */
-int db_shared_open(struct db_files *f, bool create, struct err_text *why); /* ERR_BUSY: in use */
+/* db_shared.c. The caller holds the mutex of the files, except for open and close. */
+/* Opens the main file, and creates the WAL and its index. ERR_BUSY: another process uses them. */
+int db_shared_open(struct db_files *f, bool create, struct err_text *why);
 void db_shared_close(struct db_files *f);
-int db_shared_file_open(struct db_files *f, struct db_backing *store, bool create);
-int db_shared_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
-int db_shared_write(struct db_backing *s, const void *src, size_t len, uint64_t offset);
-int db_shared_truncate(struct db_backing *s, uint64_t size);
-int db_shared_sync(struct db_backing *s);
-void db_shared_file_close(struct db_backing *s);
+/* mask: locks of the WAL index. Returns a SQLite code. */
 int db_shared_lock(struct db_files *f, uint16_t mask, bool exclusive);
 /* Call it when no connection of this process holds the locks any more. */
-void db_shared_unlock(struct db_files *f, uint16_t mask, bool exclusive);
-int db_shared_map(struct db_files *f, int region, int bytes, bool extend, void volatile **out);
+void db_shared_unlock(struct db_files *f, uint16_t mask);
+int db_shared_map(struct db_files *f, uint32_t region); /* sets f->shm[region]; 0 or ERR_* */
 
 /* A full barrier. ThreadSanitizer does not support atomic_thread_fence. */
 static inline void db_memory_barrier(void)
@@ -199,8 +191,8 @@ int db_unlock(sqlite3_file *f, int level);
 int db_check_reserved(sqlite3_file *f, int *out);
 void db_shm_free(struct db_files *files);
 
-/* Returns a region of the shared WAL index, and creates it if necessary; NULL: that has failed. */
-uint8_t *db_shm_region(struct db_files *files, uint32_t region);
+/* Creates files->shm[region] unless it exists. Returns 0 or a system error. */
+int db_shm_region_create(struct db_files *files, uint32_t region);
 /* Lock out checkpoints and all readers of the WAL with the handle f, which has only `files` set.
  * Returns false if there is one. db_shm_unmap releases the locks. */
 bool db_shm_exclude_readers(struct db_file *f);

@@ -1,6 +1,5 @@
 /* db_backing.c — reads and writes the bytes of one SQLite file. The file is in memory (chunks that
- * are never moved), an env file, or a file that other processes can read. The caller holds
- * db_files.mutex, except for db_backing_open.
+ * are never moved), or an env file. The caller holds db_files.mutex, except for db_backing_open.
  *
  * db_config.mark is stored in reserved bytes of the header, which SQLite ignores. Only other
  * processes see it: reads return the bytes that were written. */
@@ -106,8 +105,6 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
             put_u64((uint8_t *)dst + MARK_AT, s->unmarked);
         return rc;
     }
-    if (s->os)
-        return db_shared_read(s, dst, len, offset, got);
     if (offset >= s->size)
         return 0;
     *got = s->size - offset < len ? (size_t)(s->size - offset) : len;
@@ -124,13 +121,11 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
         rc = marked_write(s, src, len);
     else if (s->file)
         rc = env_file_write(s->file, src, len, offset);
-    else if (s->os)
-        rc = db_shared_write(s, src, len, offset);
     else
         rc = store_reserve(s, offset + len);
     if (rc)
         return rc;
-    if (!s->file && !s->os)
+    if (!s->file)
         store_copy(s, (uint8_t *)(uintptr_t)src, len, offset, false);
     if (offset + len > s->size)
         s->size = offset + len;
@@ -139,8 +134,8 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
 
 int db_backing_truncate(struct db_backing *s, uint64_t size)
 {
-    if (s->file || s->os) {
-        int rc = s->file ? env_file_truncate(s->file, size) : db_shared_truncate(s, size);
+    if (s->file) {
+        int rc = env_file_truncate(s->file, size);
         if (rc == 0)
             s->size = size;
         return rc;
@@ -169,9 +164,7 @@ int db_backing_open(struct db_files *files, struct db_backing *s, const char *pa
 
     sqlite3_mutex_enter(files->mutex);
     bool on_disk = files->on_disk && s != &files->stores[DB_SLOT_JOURNAL];
-    if (!s->exists && on_disk && files->shared.on)
-        rc = db_shared_file_open(files, s, true);
-    else if (!s->exists && on_disk)
+    if (!s->exists && on_disk)
         rc = env_file_open(files->env, path, ENV_FILE_CREATE, &s->file);
     if (rc == 0)
         s->exists = true;
@@ -183,8 +176,6 @@ void db_backing_drop(struct db_backing *s)
 {
     if (s->file)
         env_file_close(s->file);
-    if (s->os)
-        db_shared_file_close(s);
     for (size_t i = 0; i < s->chunk_count; i++)
         mem_free(s->chunks[i]);
     mem_free(s->chunks);

@@ -26,12 +26,11 @@ int db_live_adopt(struct db_files *files, uint32_t page_count)
     struct db_backing *store = &files->stores[DB_SLOT_MAIN];
 
     ASSERT(files->live.on && store->exists == files->shared.on && page_count > 0);
-    int rc = store->os ? 0 : env_file_open(files->env, files->path, 0, &store->file);
+    int rc = store->file ? 0 : env_file_open(files->env, files->path, 0, &store->file);
     if (rc)
         return rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc;
     store->exists = true;
-    if (store->file)
-        rc = env_file_size(store->file, &store->size);
+    rc = env_file_size(store->file, &store->size);
     return rc == 0 && store->size < (uint64_t)DB_PAGE_BYTES * page_count ? ERR_CORRUPT : rc;
 }
 
@@ -115,7 +114,5 @@ int db_main_finalize(struct db *d, uint64_t size)
     sqlite3_mutex_enter(d->files.mutex);
     int rc = store->size < size ? db_backing_truncate(store, size) : 0;
     sqlite3_mutex_leave(d->files.mutex);
-    if (rc)
-        return rc;
-    return store->os ? db_shared_sync(store) : env_file_sync(store->file);
+    return rc ? rc : env_file_sync(store->file);
 }

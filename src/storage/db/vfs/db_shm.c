@@ -1,6 +1,6 @@
-/* db_shm.c — WAL index in heap memory, and locks between the connections of this process.
- * Implements the state machines of sqlite.org/lockingv3.html and wal.html §2.3.1 without the
- * operating system.
+/* db_shm.c — WAL index, and locks between the connections of this process.
+ * Implements the state machines of sqlite.org/lockingv3.html and wal.html §2.3.1 in memory.
+ * For a file that other processes can read, db_shared.c adds the mapping and the file locks.
  *
  * The writer's connection has a first region of its own (db_wal.c), and needs no lock: there is no
  * other writer, and its WAL restarts only between its transactions. No other connection gets the
@@ -9,27 +9,26 @@
 #include "db_int.h"
 
 /* sqlite.org/walformat.html §2.3.1: locks for writer, checkpoint, recovery, then readers. */
-enum { LOCK_WRITE = 0, LOCK_CHECKPOINT = 1, LOCK_READ_WAL = 4, REGION_BYTES = 32768 };
+enum { LOCK_WRITE = 0, LOCK_CHECKPOINT = 1, LOCK_READ_WAL = 4 };
 
 static struct db_file *self(sqlite3_file *f)
 {
     return (struct db_file *)(void *)f;
 }
 
-uint8_t *db_shm_region(struct db_files *s, uint32_t region)
+int db_shm_region_create(struct db_files *s, uint32_t region)
 {
-    void volatile *at = NULL;
+    int rc = 0;
 
     if (region >= DB_SHM_REGIONS_MAX)
-        return NULL;
+        return s->shared.on ? ERR_NOSPC : ERR_NOMEM;
     sqlite3_mutex_enter(s->mutex);
-    if (!s->shm[region] && !s->shared.on)
-        s->shm[region] = mem_zalloc(REGION_BYTES);
-    else if (!s->shm[region] && db_shared_map(s, (int)region, REGION_BYTES, true, &at) == SQLITE_OK)
-        s->shm[region] = (uint8_t *)(uintptr_t)at;
-    uint8_t *mapped = s->shm[region];
+    if (!s->shm[region] && s->shared.on)
+        rc = db_shared_map(s, region);
+    else if (!s->shm[region] && !(s->shm[region] = mem_zalloc(DB_SHM_REGION_BYTES)))
+        rc = ERR_NOMEM;
     sqlite3_mutex_leave(s->mutex);
-    return mapped;
+    return rc;
 }
 
 int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out)
@@ -37,11 +36,13 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     struct db_files *s = self(f)->files;
 
     (void)extend;
-    ASSERT(s && region >= 0 && bytes == REGION_BYTES);
-    *out = region == 0 && self(f)->writes ? s->wal.tip : db_shm_region(s, (uint32_t)region);
-    if (*out)
+    ASSERT(s && region >= 0 && bytes == DB_SHM_REGION_BYTES);
+    bool tip = region == 0 && self(f)->writes;
+    int rc = tip ? 0 : db_shm_region_create(s, (uint32_t)region);
+    *out = rc ? NULL : tip ? s->wal.tip : s->shm[region];
+    if (rc == 0)
         return SQLITE_OK;
-    (void)db_context_failed(s->shared.on ? ERR_NOSPC : ERR_NOMEM);
+    (void)db_context_failed(rc);
     return SQLITE_IOERR_SHMMAP;
 }
 
@@ -70,13 +71,13 @@ static int shm_unlock(struct db_file *f, uint16_t mask, int flags)
             s->shm_shared[i]--;
             f->shm_shared_mask = (uint16_t)(f->shm_shared_mask & ~bit);
             if (s->shared.on && s->shm_shared[i] == 0)
-                db_shared_unlock(s, bit, false);
+                db_shared_unlock(s, bit);
         }
         if ((flags & SQLITE_SHM_EXCLUSIVE) && s->shm_exclusive[i] == f) {
             s->shm_exclusive[i] = NULL;
             f->shm_exclusive_mask = (uint16_t)(f->shm_exclusive_mask & ~bit);
             if (s->shared.on)
-                db_shared_unlock(s, bit, true);
+                db_shared_unlock(s, bit);
         }
     }
     return SQLITE_OK;
@@ -128,6 +129,8 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     int rc;
 
     ASSERT(offset >= 0 && n >= 1 && offset + n <= DB_SHM_LOCKS);
+    /* So a request that fails releases no lock that another connection has. */
+    ASSERT(n == 1 || !(flags & SQLITE_SHM_SHARED));
     if (f->writes)
         return SQLITE_OK;
     if (offset == LOCK_WRITE && f->files->wal.tip && (flags & SQLITE_SHM_LOCK))

@@ -271,7 +271,7 @@ static int vfs_delete(sqlite3_vfs *vfs, const char *name, int sync_dir)
     if (!store || !store->exists)
         return SQLITE_IOERR_DELETE_NOENT;
     sqlite3_mutex_enter(s->mutex);
-    bool on_disk = store->file || store->os;
+    bool on_disk = store->file != NULL;
     db_backing_drop(store);
     sqlite3_mutex_leave(s->mutex);
     int rc = on_disk ? env_file_remove(s->env, name) : 0;

@@ -21,7 +21,6 @@
 #include <rq/util/endian.h>
 
 enum {
-    REGION_BYTES = 32768,
     REGION_FRAMES = 4096,
     HASH_SLOTS = 2 * REGION_FRAMES,
     HASH_FACTOR = 383,
@@ -226,9 +225,9 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame)
 {
     const struct index_header *tip = start_of(f->wal.tip)->header;
 
-    if (!db_shm_region(f, region_of(tip->frames + 1)))
-        return f->shared.on ? ERR_NOSPC : ERR_NOMEM;
-    int rc = frame_write(f, tip->frames + 1, number, frame);
+    int rc = db_shm_region_create(f, region_of(tip->frames + 1));
+    if (rc == 0)
+        rc = frame_write(f, tip->frames + 1, number, frame);
     if (rc == 0) /* SQLite would reset an index whose header has a wrong checksum */
         header_write(f->wal.tip, tip->frames + 1, tip->page_count);
     return rc;
@@ -333,8 +332,9 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
     char path[DB_PATH_MAX + 8];
 
     ASSERT(f->wal.tip && page_count > 0);
-    if (!db_shm_region(f, 0))
-        return ERR_NOMEM;
+    int rc = db_shm_region_create(f, 0);
+    if (rc)
+        return rc;
     header_write(f->shm[0], 0, page_count);
     read_marks_reset(start_of(f->shm[0]));
     header_write(f->wal.tip, 0, page_count);
@@ -344,7 +344,7 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
 
 int db_wal_init(struct db_files *f)
 {
-    f->wal = (struct db_wal){.tip = mem_zalloc(REGION_BYTES), .room.dir = ""};
+    f->wal = (struct db_wal){.tip = mem_zalloc(DB_SHM_REGION_BYTES), .room.dir = ""};
     return f->wal.tip ? 0 : ERR_NOMEM;
 }
 
