@@ -340,17 +340,23 @@ static void rot_file(void *ctx, const char *path, uint64_t size)
         (void)snprintf(c->path, sizeof(c->path), "%s", path); /* the first one is the oldest */
 }
 
-/* Returns the length of the used part of the file: up to the last byte that is not zero. */
-static uint64_t used_bytes(struct sim_disk *d, const char *path)
+/* Returns the offset of the last batch of a segment; 0: it has none. A segment that was used before
+ * has old batches after that one, with another tag (src/storage/log/log_store_format.h). */
+static uint64_t last_batch_offset(struct sim_disk *d, const char *path)
 {
-    static uint8_t bytes[1 << 18];
+    enum { HEAD_TAG_AT = 36, TAG_BYTES = 4, TYPE_AT = 12, TYPE_BATCH = 1 };
+    uint8_t head[HEAD_TAG_AT + TAG_BYTES], mark[TYPE_AT + 1];
+    uint64_t last = 0;
     size_t got = 0;
 
-    if (sim_disk_durable_read(d, path, bytes, sizeof(bytes), 0, &got))
+    if (sim_disk_durable_read(d, path, head, sizeof(head), 0, &got) || got < sizeof(head))
         return 0;
-    while (got > 0 && bytes[got - 1] == 0)
-        got--;
-    return got;
+    for (uint64_t at = SIM_SECTOR_BYTES;
+         sim_disk_durable_read(d, path, mark, sizeof(mark), at, &got) == 0 && got == sizeof(mark);
+         at += SIM_SECTOR_BYTES)
+        if (memcmp(mark, head + HEAD_TAG_AT, TAG_BYTES) == 0 && mark[TYPE_AT] == TYPE_BATCH)
+            last = at;
+    return last;
 }
 
 static bool inject_rot(struct sim *s)
@@ -377,10 +383,10 @@ static bool inject_rot(struct sim *s)
         return n->damaged_one;
     }
     sim_disk_list(c.disk, true, rot_file, &c);
-    uint64_t used = c.path[0] ? used_bytes(c.disk, c.path) : 0;
-    if (used < 3000)
+    uint64_t last = c.path[0] ? last_batch_offset(c.disk, c.path) : 0;
+    if (last <= SIM_SECTOR_BYTES)
         return false;
-    if (sim_disk_flip(c.disk, c.path, prng_range(&n->rng, 600, used / 2),
+    if (sim_disk_flip(c.disk, c.path, prng_range(&n->rng, SIM_SECTOR_BYTES, last - 1),
                       (unsigned)prng_below(&n->rng, 8)))
         return false;
     n->damaged_one = true;
