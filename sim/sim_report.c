@@ -205,7 +205,8 @@ static bool oracle_applies(enum sim_oracle o, enum sim_profile profile)
         (o == SIM_C9 && !sim_client_op_happens(SIM_CLIENT_OP_CONDITION)) ||
         (o == SIM_C10 && !sim_client_op_happens(SIM_CLIENT_OP_CAUGHT_UP)))
         return false;
-    return (o != SIM_N4 || halts) && (o != SIM_N1 || stops) && (!needs_elections || has_elections);
+    return ((o != SIM_N4 && o != SIM_D1) || halts) && (o != SIM_N1 || stops) &&
+           (!needs_elections || has_elections);
 }
 
 static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
@@ -231,6 +232,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_C11:
     case SIM_C12:
     case SIM_L5:
+    case SIM_D1:
         return LEAST_RARE;
     case SIM_R1:
     case SIM_R12:

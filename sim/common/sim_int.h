@@ -9,6 +9,7 @@
  *      sim_nemesis.c                 injects faults within the fault budget
  *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
  *      sim_flip.c                    changes a bit in the database of a running node
+ *      sim_other_reader.c            another process reads an -on-disk database; oracle D1
  *      sim_split_vote.c              fault at a chosen time: two candidates in one term
  *      sim_leader_change.c           faults at a chosen time: around a change of leader
  *      sim_wipe.c                    replaces the disk of a node by an empty one
@@ -111,6 +112,11 @@ struct sim_server {
     bool wal_flipped; /* sim_flip has changed the WAL of its -on-disk database */
     bool halt_expected;     /* its disk was made to fail: a halt is correct */
     uint64_t restart_at_ns; /* 0: no restart is planned */
+    struct sim_other_reader {
+        uint64_t end_ns;      /* 0: no transaction */
+        uint64_t index_inode; /* of the -shm file */
+        uint32_t first_frame, last_frame, page_count, crc;
+    } other_reader; /* sim_other_reader.c */
     struct cdc_config capture;
     /* of the current incarnation (in the host's pool; NULL when down) */
     struct node *node;
@@ -318,6 +324,9 @@ bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r);
 uint8_t *sim_marker_find(uint8_t *bytes, size_t len); /* the first SIM_MARKER; NULL: none */
 /* v is running, and continues; false: nothing was changed. */
 bool sim_flip(struct sim_server *v, struct prng *r);
+
+/* sim_other_reader.c */
+bool sim_other_reader_begin(struct sim *s, struct prng *r); /* false: on no node */
 
 /* sim_split_vote.c */
 void sim_split_vote_create(struct sim *s);

@@ -27,6 +27,7 @@
     X(S6, "a backup has the state of one time between request and response")                       \
     X(S7, "a change is not visible outside of a transaction before it is committed")               \
     X(S8, "the captured changes are the committed ones, in order")                                 \
+    X(D1, "another process cannot write the database file, and reads one state of it")             \
     X(C1, "per-key histories are linearizable")                                                    \
     X(C2, "acknowledged writes exist exactly once")                                                \
     X(C3, "a read returns a prefix of the history; on one node it never gets shorter")             \

@@ -6,10 +6,11 @@
 static const char *const profile_names[SIM_PROFILE_COUNT] = {
     "crash_only", "net_only", "disk_only", "swarm", "membership", "quiet"};
 static const char *const family_names[SIM_FAMILY_COUNT] = {
-    "crash",      "power",    "crash_call", "pause", "partition", "reset",  "loss",
-    "black_hole", "sync_eio", "write_eio",  "nospc", "stall",     "rot",    "wall_jump",
-    "stop",       "transfer", "member",     "duel",  "overtake",  "depose", "heir",
-    "wipe",       "replace",  "move",       "reap",  "leave",     "flip",   "crash_probe"};
+    "crash",    "power",      "crash_call", "pause",       "partition",   "reset",
+    "loss",     "black_hole", "sync_eio",   "write_eio",   "nospc",       "stall",
+    "rot",      "wall_jump",  "stop",       "transfer",    "member",      "duel",
+    "overtake", "depose",     "heir",       "wipe",        "replace",     "move",
+    "reap",     "leave",      "flip",       "crash_probe", "other_reader"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -264,6 +265,18 @@ static void draw_crash_probe(struct sim_plan *p)
     p->family[SIM_FAMILY_CRASH_PROBE] = p->family[SIM_FAMILY_CRASH] && prng_chance_ppm(&r, 800000);
 }
 
+static void draw_sharing(struct sim_plan *p)
+{
+    struct prng r;
+    bool on_disk = false;
+
+    prng_init(&r, prng_mix(p->seed, 0x73686172U));
+    for (uint32_t i = 0; i < p->node_count; i++)
+        on_disk |= p->nodes[i].on_disk;
+    p->family[SIM_FAMILY_OTHER_READER] = prng_chance_ppm(&r, 500000) && on_disk &&
+                                         (p->profile == SIM_DISK_ONLY || p->profile == SIM_SWARM);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -321,4 +334,5 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_storage_case(p);
     draw_write_path(p);
     draw_crash_probe(p);
+    draw_sharing(p);
 }

@@ -59,6 +59,8 @@ enum sim_family {
     SIM_FAMILY_FLIP, /* a bit changes in the pages or the WAL of a running node */
     /* Only in profiles with crashes. */
     SIM_FAMILY_CRASH_PROBE, /* a crash shortly after a probe; counted when a node reached it */
+    /* Only in profiles disk_only and swarm. */
+    SIM_FAMILY_OTHER_READER, /* another process holds a read transaction on an -on-disk file */
     SIM_FAMILY_COUNT
 };
 const char *sim_family_name(enum sim_family f);

@@ -153,7 +153,8 @@ void sim_disk_wipe(struct sim_disk *d); /* replaces it by an empty disk; no file
  * file if the name is removed, and end at a power failure. */
 int sim_disk_other_lock(struct sim_disk *d, const char *path, enum env_file_lock lock,
                         uint64_t offset, uint64_t len) MUST_USE;
-void sim_disk_other_exit(struct sim_disk *d); /* releases all its locks */
+void sim_disk_other_exit(struct sim_disk *d);                        /* releases all its locks */
+uint64_t sim_disk_inode(const struct sim_disk *d, const char *path); /* 0: no such file */
 /* Returns the memory of env_file_map for that offset, borrowed until the file is closed; NULL: the
  * offset is not mapped. */
 void *sim_disk_mapped(const struct sim_disk *d, const char *path, uint64_t offset);

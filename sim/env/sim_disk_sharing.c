@@ -28,6 +28,13 @@ static struct sim_inode *inode_at(const struct sim_disk *d, const char *path)
     return entry ? entry->cache : NULL;
 }
 
+uint64_t sim_disk_inode(const struct sim_disk *d, const char *path)
+{
+    const struct sim_inode *n = inode_at(d, path);
+
+    return n ? n->id : 0;
+}
+
 /* ---- locks ----------------------------------------------------------------------------------- */
 
 static bool overlap(const struct sim_range_lock *a, const struct sim_range_lock *b)

@@ -468,6 +468,8 @@ static bool inject(struct sim *s, enum sim_family f)
         return inject_rot(s);
     case SIM_FAMILY_FLIP:
         return inject_flip(s);
+    case SIM_FAMILY_OTHER_READER:
+        return sim_other_reader_begin(s, &s->nemesis->rng);
     case SIM_FAMILY_WALL_JUMP:
         return inject_wall_jump(s);
     case SIM_FAMILY_STOP:
