@@ -80,7 +80,7 @@ struct db_config {
 };
 
 /* Initialise SQLite for the process. Call it once, before all other functions of this module.
- * single_thread: for the simulator. */
+ * single_thread: for tests; no mutex has an effect. */
 int db_library_init(bool single_thread) MUST_USE;
 const char *db_library_version(void);      /* "3.40.1" */
 const char *db_library_option(uint32_t i); /* returns compile option i; NULL after the last one */

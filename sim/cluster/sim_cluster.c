@@ -66,7 +66,7 @@ static int extension_init(sqlite3 *conn, char **error, const sqlite3_api_routine
 
 int sim_library_init(void)
 {
-    int rc = db_library_init(true);
+    int rc = sim_sqlite_init();
 
     return rc ? rc : sqlite3_auto_extension((void (*)(void))extension_init) ? ERR_NOMEM : 0;
 }

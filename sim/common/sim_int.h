@@ -242,6 +242,9 @@ void sim_server_rejoin(struct sim_server *v);   /* send join requests, now or af
 struct sim_server *sim_server_of(struct sim *s, const struct host *h);
 struct sim_server *sim_leader(struct sim *s); /* the leader with the highest term; NULL: none */
 
+/* sim_sqlite_mutex.c: db_library_init, with simulated mutexes. */
+int sim_sqlite_init(void) MUST_USE;
+
 /* sim_workload.c */
 void sim_clients_create(struct sim *s);
 void sim_clients_destroy(struct sim *s);

@@ -265,6 +265,7 @@ static void draw_crash_probe(struct sim_plan *p)
     p->family[SIM_FAMILY_CRASH_PROBE] = p->family[SIM_FAMILY_CRASH] && prng_chance_ppm(&r, 800000);
 }
 
+/* What else uses the files of a node: other processes, and other jobs between two file calls. */
 static void draw_sharing(struct sim_plan *p)
 {
     struct prng r;
@@ -275,6 +276,8 @@ static void draw_sharing(struct sim_plan *p)
         on_disk |= p->nodes[i].on_disk;
     p->family[SIM_FAMILY_OTHER_READER] = prng_chance_ppm(&r, 500000) && on_disk &&
                                          (p->profile == SIM_DISK_ONLY || p->profile == SIM_SWARM);
+    p->world.switch_every = (uint32_t)PICK(&r, 0, 0, 5, 30, 30, 200);
+    p->world.switch_delay_max_ns = p->world.switch_every * PICK(&r, 10, 100, 300) * 1000;
 }
 
 static uint32_t draw_node_count(struct prng *r)

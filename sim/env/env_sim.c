@@ -207,6 +207,15 @@ static int op_listen(struct env *e, const char *addr, void (*accepted)(void *, s
     UNREACHABLE();
 }
 
+static bool op_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
+{
+    call(e, "sleep");
+    if (cancel && atomic_load(cancel))
+        return false;
+    of(e)->now_ns += ns;
+    return true;
+}
+
 static const char *op_variable(struct env *e, const char *name)
 {
     (void)e, (void)name;
@@ -223,6 +232,7 @@ static const struct env_ops scratch_ops = {
     .turn_cancel = op_turn_cancel,
     .job_submit = op_job_submit,
     .job_computed = op_job_computed,
+    .job_sleep = op_job_sleep,
     ENV_FILES_OPS,
     .stream_connect = op_connect,
     .listen = op_listen,

@@ -2,7 +2,7 @@
  * db, and for recovery on a cloned disk (power-loss check).
  *
  * File calls work synchronously, also outside of jobs. Jobs, turns and timers run only in
- * env_sim_pump. Streams, peers and env_job_sleep are not available, and no variable is set. Time
+ * env_sim_pump. Streams and peers are not available, and no variable is set. Time
  * advances only by env_sim_advance and by the cost of disk operations. Nodes in a world get their
  * env from host_start (world.h). */
 #ifndef ENV_SIM_H

@@ -21,6 +21,13 @@ static void on_result(struct sim_env *e, int rc, uint32_t crc)
     world_fold(h->world, (uint64_t)(uint32_t)rc << 32 | crc);
 }
 
+static void on_call(struct sim_env *e, const struct sim_call *c, bool on_disk)
+{
+    host_on_call(e, c, on_disk);
+    if (on_disk)
+        host_job_switch_point((struct host *)(void *)e);
+}
+
 static uint64_t op_now_ns(struct env *e)
 {
     return host_now_ns(host_note(e, "now", 0, 0));
@@ -231,7 +238,7 @@ struct host *host_of_env(const struct env *e)
 void host_env_init(struct host *h)
 {
     h->sim.base.ops = &host_env_ops;
-    h->sim.call = host_on_call;
+    h->sim.call = on_call;
     h->sim.result = on_result;
     h->sim.hashes = true;
     h->disk_free_ns = 0;

@@ -318,11 +318,14 @@ static struct sim_listing *listing_make(struct sim_disk *d, const char *dir, boo
     return l;
 }
 
-static void listing_drop(struct sim_disk *d)
+/* The listings of different jobs end in any order. */
+static void listing_drop(struct sim_disk *d, struct sim_listing *l)
 {
-    struct sim_listing *l = d->listing;
+    struct sim_listing **at = &d->listing;
 
-    d->listing = l->outer;
+    while (*at != l)
+        at = &(*at)->outer;
+    *at = l->outer;
     for (size_t i = 0; i < l->count; i++)
         free(l->names[i]);
     free(l);
@@ -331,7 +334,7 @@ static void listing_drop(struct sim_disk *d)
 void disk_listings_drop(struct sim_disk *d)
 {
     while (d->listing)
-        listing_drop(d);
+        listing_drop(d, d->listing);
 }
 
 int disk_list(struct sim_disk *d, const char *path, void (*entry)(void *, const char *), void *ctx)
@@ -345,7 +348,7 @@ int disk_list(struct sim_disk *d, const char *path, void (*entry)(void *, const 
     struct sim_listing *l = listing_make(d, dir, false);
     for (size_t i = 0; i < l->count; i++)
         entry(ctx, l->names[i]);
-    listing_drop(d);
+    listing_drop(d, l);
     return 0;
 }
 
@@ -365,7 +368,7 @@ int disk_scan(struct sim_disk *d, const char *path, env_dir_scan_fn *entry, void
         if (disk_stat(d, full, &facts) == 0)
             wanted = entry(ctx, l->names[i], &facts);
     }
-    listing_drop(d);
+    listing_drop(d, l);
     return 0;
 }
 

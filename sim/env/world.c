@@ -26,6 +26,7 @@ struct world *world_create(const struct world_config *c)
     world_stream_init(w, &w->schedule, "schedule", 0);
     world_stream_init(w, &w->net_prng, "net", 0);
     world_stream_init(w, &w->peer_prng, "peer", 0);
+    world_stream_init(w, &w->switch_prng, "switch", 0);
     list_init(&w->exchanges);
     w->hash = (struct world_hash){prng_mix(c->seed, 1), prng_mix(c->seed, 2)};
     w->net = net_create();

@@ -37,7 +37,11 @@ struct world_config {
     uint64_t step_ns;           /* duration of one step in env_job_computed(), multiplied by the
                                  * host's factor */
     unsigned read_width;        /* number of parallel READ jobs */
-    uint64_t event_max;         /* limits: for the run, and per virtual second */
+    /* A job is suspended at one of so many file calls and mutex calls, on average; 0: at none. */
+    uint32_t switch_every;
+    uint64_t
+        switch_delay_max_ns; /* it continues after the time that it has used, plus up to this */
+    uint64_t event_max;      /* limits: for the run, and per virtual second */
     uint64_t event_second_max;
     FILE *trace; /* NULL, or a file that gets one line per event and call */
     struct sim_net_config net;
@@ -122,6 +126,8 @@ struct host_process {
     void (*on_stdout)(void *ctx, struct host *h, struct slice bytes); /* NULL: discarded */
     void *ctx;
 };
+/* True if a job is suspended at a file call or a mutex. Its memory is then in no defined state. */
+bool host_has_preempted_job(const struct host *h);
 void host_process_set(struct host *h, const struct host_process *p);
 
 /* name: "n1", "c1", …: unique, copied. The host exists as long as the world. c may be NULL. */
@@ -208,10 +214,12 @@ void host_alloc_fail_at(struct host *h, uint64_t k);
     X(WALL_JUMP, "wall_jump")                                                                      \
     X(ALLOC, "alloc")                                                                              \
     X(PEER, "peer")                                                                                \
+    X(SWITCH, "switch")                                                                            \
     X(ROT, "rot")                                                                                  \
     X(READ_EIO, "read_eio")                                                                        \
-    X(WRITE_EIO, "write_eio") X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc") X(STALL, "stall")          \
-        X(TORN, "torn") X(DROPPED, "dropped")
+    X(WRITE_EIO, "write_eio")                                                                      \
+    X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc") X(STALL, "stall") X(TORN, "torn")                    \
+        X(DROPPED, "dropped")
 enum world_fault {
 #define WORLD_FAULT_ENUM_(name, text) WORLD_FAULT_##name,
     WORLD_FAULT_TABLE(WORLD_FAULT_ENUM_)

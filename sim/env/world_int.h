@@ -73,6 +73,7 @@ struct host {
     uint64_t job_ns;     /* virtual time it has used since it started or last waited */
     struct list jobs;    /* of running_job.in_host: started, and run() has not returned */
     struct running_job *running_job; /* that of `job` */
+    uint32_t switch_in;              /* points until the next switch; 0: not drawn */
     struct host_process process;
     uint64_t disk_free_ns; /* the device processes one request at a time */
     uint64_t calls;        /* env calls in this incarnation */
@@ -95,7 +96,7 @@ struct world {
     struct event **heap;
     size_t heap_count, heap_cap;
     struct event *spare; /* free list, linked through ctx */
-    struct prng schedule, net_prng, peer_prng;
+    struct prng schedule, net_prng, peer_prng, switch_prng;
     struct sim_peer_config peers[WORLD_PEER_MAX];
     size_t peer_count;
     struct list exchanges; /* with peers; of exchange.in_world */
@@ -174,6 +175,8 @@ void host_job_computed(struct env *e, uint64_t steps);
  * its host. Meanwhile the rest of the world runs. It does not return if the incarnation ends. */
 void host_job_wait(struct host *h, uint64_t ns);
 bool host_job_sleep(struct host *h, uint64_t ns, const atomic_bool *cancel); /* env_job_sleep */
+/* A point at which another thread could run. In run() it sometimes calls host_job_wait. */
+void host_job_switch_point(struct host *h);
 void host_jobs_drop(struct host *h); /* at the end of an incarnation */
 
 /* host_fetch.c */

@@ -67,7 +67,8 @@ bool sim_flip(struct sim_server *v, struct prng *r)
         uint32_t before = f.count;
         file_flip(&f, "data/db.sqlite-wal");
         v->wal_flipped |= f.count > before;
-    } else if (!sim_loader_is_busy(v->sim)) { /* a buffer with its request looks like a chunk */
+    } else if (!sim_loader_is_busy(v->sim) && !host_has_preempted_job(v->host)) {
+        /* Otherwise a buffer with a request, or a statement journal, would look like a chunk. */
         sim_pool_each(host_pool(v->host), block_seen, &f);
     }
     return f.count > 0;

@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <poll.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { READ_STEP_BYTES = 16 * 1024 };
@@ -78,8 +79,10 @@ bool uv_env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
         uint64_t slept_ns = env_now_ns(e) - begin_ns;
         if (slept_ns >= ns)
             return true;
-        uint64_t left_ms = (ns - slept_ns) / ENV_MS_NS + 1;
-        uv_sleep(left_ms < FETCH_CANCEL_CHECK_MS ? (unsigned)left_ms : FETCH_CANCEL_CHECK_MS);
+        uint64_t step_ns = FETCH_CANCEL_CHECK_MS * ENV_MS_NS;
+        step_ns = ns - slept_ns < step_ns ? ns - slept_ns : step_ns;
+        /* Not uv_sleep: SQLite waits for microseconds. */
+        (void)nanosleep(&(struct timespec){.tv_nsec = (long)step_ns}, NULL);
     }
     return false;
 }

@@ -45,8 +45,9 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     f->on_disk = d->config.on_disk;
     f->operations = d->config.on_disk ? d->config.file_operations : NULL;
     f->dirty.all = true;
-    /* NULL in single-thread mode: SQLite then ignores the lock calls. */
     f->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
+    if (!f->mutex || !d->view.mutex) /* SQLite would ignore the calls that lock them */
+        return err_set(why, ERR_NOMEM, "no memory to open the database");
     return len < (int)sizeof(f->path)
                ? 0
                : err_set(why, ERR_INVALID, "the database's path is too long");

@@ -262,7 +262,7 @@ static inline void db_files_count_operation(atomic_uint *count)
                               memory_order_relaxed);
 }
 
-int db_vfs_register(bool single_thread);
+int db_vfs_register(void);
 /* A connection that is opened with the first one sees the tip. */
 extern const char db_vfs_writer_name[], db_vfs_reader_name[];
 /* Limit the net amount of memory that SQLite allocates in this thread from now on. Further

@@ -4,6 +4,7 @@
  * requires shorter reads, which a busy machine may prevent. */
 #include "db_fixture.h"
 #include <pthread.h>
+#include <rq/env_impl.h>
 #include <stdatomic.h>
 #include <time.h>
 
@@ -18,6 +19,15 @@ static long long now_ms(void)
     struct timespec t;
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
     return t.tv_sec * 1000LL + t.tv_nsec / 1000000;
+}
+
+/* The threads are real, so virtual time is no use to one that waits for another. */
+static bool real_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
+{
+    (void)e;
+    (void)cancel;
+    (void)nanosleep(&(struct timespec){(time_t)(ns / ENV_S_NS), (long)(ns % ENV_S_NS)}, NULL);
+    return true;
 }
 
 static void *read_on(void *ctx)
@@ -74,6 +84,9 @@ static void test_readers_run_concurrently_with_the_writer(void **state)
     c.wal_limit_bytes = WAL_LIMIT;
     c.cache_pages = 10;
     node_db_init(&node, 1, &c);
+    struct env_ops ops = *node.env->ops;
+    ops.job_sleep = real_sleep;
+    node.env->ops = &ops;
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY)");
     apply(&node, 'e', "INSERT INTO t VALUES(1)");
     for (int i = 0; i < READERS; i++)

@@ -62,7 +62,7 @@ static int wal_restart(struct db *d, struct db_files *f, bool copies, int wait_m
 
     for (int waited = 0; rc == 0 && !done && waited <= wait_ms; waited++) {
         if (waited > 0)
-            (void)sqlite3_sleep(1);
+            (void)env_job_sleep(d->env, ENV_MS_NS, NULL);
         if (copies && db_wal_frames(f, &copied) != copied)
             rc = frames_copy(d, f);
         if (rc == 0)

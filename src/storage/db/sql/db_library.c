@@ -100,7 +100,7 @@ int db_library_init(bool single_thread)
         sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0) ||
         sqlite3_config(SQLITE_CONFIG_LOOKASIDE, 0, 0) || sqlite3_initialize())
         return ERR_NOT_SUPPORTED;
-    return db_vfs_register(single_thread) ? ERR_NOT_SUPPORTED : 0;
+    return db_vfs_register() ? ERR_NOT_SUPPORTED : 0;
 }
 
 const char *db_library_version(void)

@@ -44,6 +44,7 @@ void db_context_idle(void)
     struct db_exec_context *n = &now_of_thread;
 
     n->temp = NULL;
+    n->lock_env = NULL;
     n->page_reads_max = n->page_reads = 0;
     db_context_query(0, 1);
 }

@@ -133,6 +133,7 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     ASSERT(n == 1 || !(flags & SQLITE_SHM_SHARED));
     if (f->writes)
         return SQLITE_OK;
+    db_exec_context()->lock_env = f->files->env;
     if (offset == LOCK_WRITE && f->files->wal.tip && (flags & SQLITE_SHM_LOCK))
         return SQLITE_BUSY;
     sqlite3_mutex_enter(f->files->mutex);
@@ -215,6 +216,7 @@ int db_lock(sqlite3_file *file, int level)
 
     if (!f->files || f->lock >= level)
         return SQLITE_OK;
+    db_exec_context()->lock_env = f->files->env;
     sqlite3_mutex_enter(f->files->mutex);
     rc = lock_up(f, level);
     if (rc == SQLITE_OK)

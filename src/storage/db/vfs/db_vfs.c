@@ -312,18 +312,16 @@ static int vfs_randomness(sqlite3_vfs *vfs, int len, char *out)
     return len;
 }
 
-/* Allowed global: SQLite's default VFS, set once; used to sleep and to load extensions. */
-static sqlite3_vfs *system_vfs;
-
 /* SQLite sleeps for microseconds if two connections request the same lock of the WAL index. Without
- * the sleep, a reader would give up before the other thread runs again. In single-thread mode there
- * is no sleep. */
+ * the sleep, a reader would give up before the other thread runs again. */
 static int vfs_sleep(sqlite3_vfs *vfs, int microseconds)
 {
+    const struct db_exec_context *now = db_exec_context();
+
     (void)vfs;
-    if (!system_vfs || db_exec_context()->page_reads_max)
-        return microseconds;
-    return system_vfs->xSleep(system_vfs, microseconds);
+    if (now->lock_env && !now->page_reads_max)
+        (void)env_job_sleep(now->lock_env, (uint64_t)microseconds * 1000, NULL);
+    return microseconds;
 }
 
 /* Milliseconds since noon of November 24, 4714 B.C. (proleptic Gregorian): 1970 is
@@ -359,7 +357,7 @@ static int vfs_last_error(sqlite3_vfs *vfs, int len, char *out)
 
 static sqlite3_vfs vfses[2]; /* allowed global: registered with SQLite until the process ends */
 
-static void vfs_fill(sqlite3_vfs *v, const char *name)
+static void vfs_fill(sqlite3_vfs *v, const char *name, const sqlite3_vfs *system_vfs)
 {
     v->iVersion = 2;
     v->szOsFile = (int)sizeof(struct db_file);
@@ -382,11 +380,12 @@ static void vfs_fill(sqlite3_vfs *v, const char *name)
     }
 }
 
-int db_vfs_register(bool single_thread)
+int db_vfs_register(void)
 {
-    system_vfs = single_thread ? NULL : sqlite3_vfs_find(NULL);
-    vfs_fill(&vfses[0], db_vfs_writer_name);
-    vfs_fill(&vfses[1], db_vfs_reader_name);
+    const sqlite3_vfs *system_vfs = sqlite3_vfs_find("unix");
+
+    vfs_fill(&vfses[0], db_vfs_writer_name, system_vfs);
+    vfs_fill(&vfses[1], db_vfs_reader_name, system_vfs);
     int rc = sqlite3_vfs_register(&vfses[0], 1);
     return rc ? rc : sqlite3_vfs_register(&vfses[1], 0);
 }
