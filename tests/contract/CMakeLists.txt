@@ -13,7 +13,7 @@ function(rq_contract name)
 endfunction()
 
 if(BUILD_TESTING)
-  rq_contract(uv ENV rq_env_uv WITH contract_workers.c contract_load.c)
+  rq_contract(uv ENV rq_env_uv WITH contract_workers.c contract_load.c contract_syscalls.c)
   target_include_directories(contract_uv PRIVATE $<TARGET_PROPERTY:rq_env_uv,RQ_FOLDERS>)
   if(EXISTS ${CMAKE_SOURCE_DIR}/sim/env/world.c)
     rq_contract(sim ENV rq_env_sim WITH contract_sim_driver.c)

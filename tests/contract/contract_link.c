@@ -114,7 +114,8 @@ void on_drained(void *ctx)
     CHECK(!x->closed);
     CHECK(env_stream_pending(x->stream) == 0);
     x->drained++;
-    if (x->bulk_on_drain && x->sent < 4 * BULK_BYTES)
+    /* A write that the kernel accepts completely causes no further call. */
+    while (x->bulk_on_drain && x->sent < 4 * BULK_BYTES && env_stream_pending(x->stream) == 0)
         CHECK(send_pattern(x, BULK_BYTES, NO_LIMIT) == 0);
 }
 

@@ -32,6 +32,7 @@ struct end {
 };
 
 struct link {
+    unsigned drains_expected;
     struct contract *c;
     struct env_listener *listener;
     char addr[64];

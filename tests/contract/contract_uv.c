@@ -1,4 +1,5 @@
-/* contract_uv.c — the contract against the real environment: once idle, once as under high load. */
+/* contract_uv.c — the contract against the real environment: idle, with interrupted and short
+ * system calls, and as under high load. */
 #include "env_contract.h"
 #include "env_uv_int.h"
 #include <errno.h>
@@ -327,6 +328,11 @@ int main(int argc, char **argv)
 
     CHECK(mkdtemp(scratch) != NULL);
     int status = contract_main(&uv_driver, argc > 1 ? argv[1] : NULL);
+    struct contract_driver interrupted = uv_driver;
+    interrupted.name = "uv with interrupted system calls";
+    contract_syscall_faults_begin();
+    status &= contract_main(&interrupted, argc > 1 ? argv[1] : NULL);
+    CHECK(contract_syscall_faults_end() || argc > 1);
     struct contract_driver loaded = uv_driver;
     loaded.name = "uv under high load";
     loaded.own_cases = contract_load_cases;

@@ -58,6 +58,11 @@ void contract_many_inputs_are_high_load_for_a_short_time(struct contract *c);
 void contract_io_uring_can_be_switched_off(struct contract *c);
 void contract_alarm_is_that_of_the_earliest_timer(struct contract *c);
 
+/* contract_syscalls.c: between these calls, system calls are interrupted and shortened. The second
+ * returns false if one kind of call had no fault. */
+void contract_syscall_faults_begin(void);
+bool contract_syscall_faults_end(void);
+
 /* Runs all cases, or those with `only` in their name. Returns the exit status for main. */
 int contract_main(const struct contract_driver *driver, const char *only);
 

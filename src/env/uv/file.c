@@ -2,8 +2,9 @@
  *
  * Only this file translates errno. It also logs the path and the text of errno, which a code cannot
  * carry, unless the error is one that callers expect. A failed sync is never repeated: the kernel
- * may have discarded the dirty pages, and the second call would succeed without writing them. */
-#define _GNU_SOURCE /* fallocate, F_OFD_SETLK */
+ * may have discarded the dirty pages, and the second call would succeed without writing them. An
+ * interrupted sync has not failed, and is repeated like other interrupted calls. */
+#define _GNU_SOURCE /* fallocate, F_OFD_SETLK, TEMP_FAILURE_RETRY */
 #include "env_uv_int.h"
 #include <dirent.h>
 #include <errno.h>
@@ -116,12 +117,7 @@ static void check_may_block(struct env *e)
 
 static int open_again(const char *path, int flags, mode_t mode)
 {
-    int fd;
-
-    do
-        fd = open(path, flags | O_CLOEXEC, mode);
-    while (fd < 0 && errno == EINTR);
-    return fd;
+    return (int)TEMP_FAILURE_RETRY(open(path, flags | O_CLOEXEC, mode));
 }
 
 int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
@@ -205,17 +201,13 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
 int uv_env_file_sync(struct env_file *f)
 {
     check_may_block(f->env);
-    return fdatasync(fd_of(f)) == 0 ? 0 : file_failed(f, "sync");
+    return TEMP_FAILURE_RETRY(fdatasync(fd_of(f))) == 0 ? 0 : file_failed(f, "sync");
 }
 
 int uv_env_file_truncate(struct env_file *f, uint64_t size)
 {
-    int rc;
-
     check_may_block(f->env);
-    do
-        rc = ftruncate(fd_of(f), (off_t)size);
-    while (rc != 0 && errno == EINTR);
+    long rc = TEMP_FAILURE_RETRY(ftruncate(fd_of(f), (off_t)size));
     return rc == 0 ? 0 : growth_failed(f, "truncate");
 }
 
@@ -232,13 +224,9 @@ int uv_env_file_size(struct env_file *f, uint64_t *out)
 
 int uv_env_file_punch(struct env_file *f, uint64_t offset, uint64_t len)
 {
-    int rc;
-
     check_may_block(f->env);
-    do
-        rc = fallocate(fd_of(f), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)offset,
-                       (off_t)len);
-    while (rc != 0 && errno == EINTR);
+    long rc = TEMP_FAILURE_RETRY(
+        fallocate(fd_of(f), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)offset, (off_t)len));
     if (rc == 0)
         return 0;
     if (errno == EOPNOTSUPP || errno == ENOSYS)
@@ -249,13 +237,13 @@ int uv_env_file_punch(struct env_file *f, uint64_t offset, uint64_t len)
 int uv_env_file_rename(struct env *e, const char *from, const char *to)
 {
     check_may_block(e);
-    return rename(from, to) == 0 ? 0 : path_failed(e, "rename to", to);
+    return TEMP_FAILURE_RETRY(rename(from, to)) == 0 ? 0 : path_failed(e, "rename to", to);
 }
 
 int uv_env_file_link(struct env *e, const char *from, const char *to)
 {
     check_may_block(e);
-    if (link(from, to) == 0)
+    if (TEMP_FAILURE_RETRY(link(from, to)) == 0)
         return 0;
     return errno == EPERM || errno == EOPNOTSUPP || errno == EMLINK ? ERR_NOT_SUPPORTED
                                                                     : path_failed(e, "link to", to);
@@ -294,13 +282,13 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
         return error_of(errno);
     mode_t mode = st.st_mode & 0777;
     mode = on ? mode & ~(mode_t)0222 : mode | 0200;
-    return chmod(path, mode) == 0 ? 0 : path_failed(e, "chmod", path);
+    return TEMP_FAILURE_RETRY(chmod(path, mode)) == 0 ? 0 : path_failed(e, "chmod", path);
 }
 
 int uv_env_file_remove(struct env *e, const char *path)
 {
     check_may_block(e);
-    return unlink(path) == 0 ? 0 : path_failed(e, "remove", path);
+    return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? 0 : path_failed(e, "remove", path);
 }
 
 /* ---- files that other processes use ---------------------------------------------------------- */
@@ -327,12 +315,9 @@ int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offse
         [ENV_UNLOCKED] = F_UNLCK, [ENV_LOCKED_SHARED] = F_RDLCK, [ENV_LOCKED_EXCLUSIVE] = F_WRLCK};
     struct flock range = {
         .l_type = types[lock], .l_whence = SEEK_SET, .l_start = (off_t)offset, .l_len = (off_t)len};
-    int rc;
 
     check_may_block(f->env);
-    do
-        rc = fcntl(fd_of(f), F_OFD_SETLK, &range);
-    while (rc != 0 && errno == EINTR);
+    long rc = TEMP_FAILURE_RETRY(fcntl(fd_of(f), F_OFD_SETLK, &range));
     if (rc == 0)
         return 0;
     return errno == EAGAIN || errno == EACCES ? ERR_BUSY : file_failed(f, "lock");
@@ -368,7 +353,7 @@ int uv_env_dir_sync(struct env *e, const char *path)
     int fd = open_again(path, O_RDONLY | O_DIRECTORY, 0);
     if (fd < 0)
         return path_failed(e, "open", path);
-    int rc = fsync(fd) == 0 ? 0 : logged(e, "sync", path, ERR_IO);
+    int rc = TEMP_FAILURE_RETRY(fsync(fd)) == 0 ? 0 : logged(e, "sync", path, ERR_IO);
     (void)close(fd);
     return rc;
 }
@@ -379,7 +364,7 @@ static int dir_create_one(struct env *e, const char *path)
     char parent[PATH_BYTES];
     struct stat st;
 
-    bool made = mkdir(path, 0755) == 0;
+    bool made = TEMP_FAILURE_RETRY(mkdir(path, 0755)) == 0;
     if (!made && errno != EEXIST)
         return path_failed(e, "mkdir", path);
     if (!made && stat(path, &st) != 0)
@@ -483,7 +468,7 @@ int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out)
     l->base.env = e;
     l->fd = open_again(path, O_RDWR | O_CREAT, 0600);
     int rc = l->fd < 0 ? path_failed(e, "open", path) : 0;
-    if (rc == 0 && flock(l->fd, LOCK_EX | LOCK_NB) != 0)
+    if (rc == 0 && TEMP_FAILURE_RETRY(flock(l->fd, LOCK_EX | LOCK_NB)) != 0)
         rc = errno == EWOULDBLOCK ? ERR_BUSY : logged(e, "lock", path, ERR_IO);
     if (rc == 0) {
         *out = &l->base;

@@ -1,6 +1,7 @@
 /* log.c — writes log lines to stderr, one write(2) per line, so that lines of several threads are
  * not mixed. */
 #include "env_uv_int.h"
+#include <errno.h>
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
@@ -39,8 +40,13 @@ void uv_env_log(struct env *e, const char *component, const char *fmt, va_list a
     len += at_most(vsnprintf(line + len, room - len, fmt, args), room - len);
     flatten(line, len);
     line[len++] = '\n';
-    ssize_t written = write(STDERR_FILENO, line, len);
-    (void)written; /* an error of stderr cannot be reported */
+    for (size_t done = 0; done < len;) {
+        ssize_t written = write(STDERR_FILENO, line + done, len - done);
+        if (written > 0)
+            done += (size_t)written;
+        else if (written == 0 || errno != EINTR)
+            return; /* an error of stderr cannot be reported */
+    }
 }
 
 const char *uv_env_errno_text(int number, char *text, size_t cap)
