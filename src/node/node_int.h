@@ -14,7 +14,7 @@
  *   node_capture.c      connects change capture to the database and to the other members
  *   node_relay.c        streams between the api modules of two members
  *   node_status.c       status and counters
- *   node_upload.c       loads a database file that a client sends
+ *   node_upload.c       loads a database file that a client sends; its jobs: node_upload_file.c
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
  *   request/            requests of clients and of other nodes; applies committed entries
  *   membership/         joins, removals, bootstrap, requests to other members

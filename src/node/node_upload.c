@@ -16,72 +16,10 @@
  * If the outcome of a chunk is unknown, the load fails, and nothing was installed. Only if the
  * outcome of the installation is unknown, the client does not know if the database was replaced.
  *
- * The next start removes the files of a crashed process. */
-#include "node_int.h"
-#include <rq/util/crc.h>
-#include <rq/util/gzip.h>
+ * The jobs are in node_upload_file.c. */
+#include "node_upload_int.h"
 
-enum upload_state {
-    UPLOAD_OPENING,
-    UPLOAD_WAITING, /* waits for the next bytes of the client */
-    UPLOAD_WRITING,
-    UPLOAD_CHECKING,
-    UPLOAD_REWRITING,
-    UPLOAD_COPYING, /* stores a backup of the database, on which SQL text is then executed */
-    UPLOAD_EXECUTING,
-    UPLOAD_SENDING,
-    UPLOAD_INSTALLING,
-    UPLOAD_SNAPSHOT,
-    UPLOAD_CLOSING,
-};
-enum {
-    INSTALL_BYTES_PER_MS = 10 * 1024,
-    SPACE_CHECK_BYTES = 16 * 1024 * 1024,
-    AHEAD_POLL_MS = 20,
-    HOLE_BYTES = 4096,
-    GUNZIP_BYTES = 256 * 1024
-};
-
-struct node_upload {
-    struct node *node;
-    struct node_upload_config config;
-    uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
-    bool notified; /* done() was called or is not wanted */
-    bool over;     /* the outcome below is final: nothing more is proposed */
-    bool unknown;
-    int outcome;
-    char message[WIRE_TEXT_MAX + 1];
-    enum upload_state state;
-    char body_path[DB_PATH_MAX + 32], pages_path[DB_PATH_MAX + 32];
-    const char *served_by;
-    char served_text[WIRE_ADDR_MAX + 1];
-
-    struct env_job job;
-    bool job_out;
-    struct env_file *file;
-    struct buf bytes; /* received bytes that are being written, or the chunk that is being read */
-    bool last;
-    struct gunzip *gunzip; /* NULL: the file is not compressed */
-    struct db_import file_facts;
-    bool is_text, pass_text; /* the file is SQL text; it is in `bytes`, for config.text() */
-    atomic_bool canceled;
-    uint64_t copy_ticket; /* of the backup that is being stored; 0: none */
-    uint64_t copy_index;  /* the backup has all changes up to this index; 0: no backup */
-    struct db_import_dump dump;
-    bool punches;                    /* the file system can release parts of a file */
-    uint64_t written, space_checked; /* size of u->file now, and at the last space_check */
-    uint64_t spare_bytes;            /* free disk space beyond the need of that check */
-    int rc;
-    struct err_text why;
-
-    uint64_t id, total, sent;
-    uint32_t digest, in_flight;
-    struct db_checksum checksum;
-    bool proposed;          /* a chunk was proposed */
-    struct env_turn turn;   /* calls done() outside of the caller's functions */
-    struct env_timer timer; /* next check if a snapshot contains the last chunks */
-    uint64_t waits_ns;      /* start of that wait; 0: no wait */
-};
+enum { INSTALL_BYTES_PER_MS = 10 * 1024, AHEAD_POLL_MS = 20 };
 
 static void upload_progress(struct node_upload *u);
 
@@ -117,36 +55,6 @@ static void upload_over(struct node_upload *u, int rc, bool unknown, const char 
 static void upload_fail(struct node_upload *u, int rc, const char *why)
 {
     upload_over(u, rc, false, why);
-}
-
-static int remove_path(struct env *e, const char *path)
-{
-    int rc = env_file_remove(e, path);
-    return rc == ERR_NOT_FOUND ? 0 : rc;
-}
-
-static void paths_fill(const struct node *n, char *body, char *pages, size_t cap)
-{
-    (void)snprintf(body, cap, "%s/rqlite-load-body", n->dir);
-    (void)snprintf(pages, cap, "%s/rqlite-load-pages", n->dir);
-}
-
-void node_upload_remove_leftovers(struct node *n)
-{
-    char body[DB_PATH_MAX + 32], pages[DB_PATH_MAX + 32];
-
-    paths_fill(n, body, pages, sizeof(body));
-    (void)remove_path(n->env, body); /* if this fails, the file is removed before the next load */
-    (void)remove_path(n->env, pages);
-}
-
-static void close_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-
-    env_file_close(u->file);
-    u->file = NULL;
-    node_upload_remove_leftovers(u->node);
 }
 
 static void dropped(void *ctx, const struct node_answer *a)
@@ -217,197 +125,6 @@ static void job_submit(struct node_upload *u, enum env_lane lane, void (*run)(st
     u->job.run = run;
     u->job.done = job_done;
     env_job_submit(u->node->env, lane, &u->job);
-}
-
-/* Checks if the disk has space for so many bytes more. */
-static int space_check(struct node_upload *u, uint64_t bytes)
-{
-    uint64_t free_bytes = 0, need = bytes + LIMIT_DISK_RESERVE_BYTES;
-
-    int rc = env_disk_free(u->node->env, u->node->dir, &free_bytes);
-    if (rc)
-        return err_set(&u->why, rc, "the free disk space is not known: %s", err_text_of(rc));
-    u->space_checked = u->written;
-    u->spare_bytes = free_bytes - need;
-    if (free_bytes >= need)
-        return 0;
-    return err_set(&u->why, ERR_NOSPC, "loading needs %llu MB of free disk space, there are %llu",
-                   (unsigned long long)(need >> 20), (unsigned long long)(free_bytes >> 20));
-}
-
-/* Returns the disk space that the chunks need in addition to the received file. */
-static uint64_t chunks_bytes(const struct node_upload *u, uint64_t bytes)
-{
-    return u->punches ? 0 : bytes;
-}
-
-static int probe_holes(struct node_upload *u)
-{
-    int rc = env_file_truncate(u->file, HOLE_BYTES);
-
-    if (rc == 0)
-        u->punches = env_file_punch(u->file, 0, HOLE_BYTES) == 0;
-    return rc ? rc : env_file_truncate(u->file, 0);
-}
-
-static void open_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-
-    node_upload_remove_leftovers(u->node);
-    u->rc =
-        env_file_open(u->node->env, u->body_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &u->file);
-    if (u->rc == 0)
-        u->rc = probe_holes(u);
-    if (u->rc == 0)
-        u->rc = space_check(u, u->config.bytes + chunks_bytes(u, u->config.bytes));
-    if (u->rc && u->why.text[0] == '\0')
-        (void)err_set(&u->why, u->rc, "%s: %s", u->body_path, err_text_of(u->rc));
-}
-
-/* Appends bytes to u->file. They no longer count as free space. */
-static void file_append(struct node_upload *u, struct slice bytes)
-{
-    bool announced = u->config.bytes && !u->gunzip && u->state == UPLOAD_WRITING;
-
-    if (bytes.len == 0)
-        return;
-    if (bytes.len > LIMIT_LOAD_BYTES - u->written)
-        u->rc = err_set(&u->why, ERR_INVALID, "the database is larger than the limit");
-    else if (u->written - u->space_checked >= SPACE_CHECK_BYTES)
-        u->rc = space_check(u, announced ? 0 : chunks_bytes(u, u->written));
-    if (u->rc)
-        return;
-    u->rc = env_file_write(u->file, bytes.data, bytes.len, u->written);
-    u->written += bytes.len;
-    if (u->rc)
-        (void)err_set(&u->why, u->rc, "a file in %s cannot be written: %s", u->node->dir,
-                      err_text_of(u->rc));
-}
-
-static void decompress(struct node_upload *u, struct slice bytes)
-{
-    struct buf plain;
-
-    buf_init(&plain, GUNZIP_BYTES);
-    do {
-        buf_truncate(&plain, 0);
-        u->rc = gunzip_step(u->gunzip, &bytes, GUNZIP_BYTES, &plain);
-        if (u->rc == ERR_INVALID)
-            (void)err_set(&u->why, u->rc, "the compressed file is damaged");
-        if (u->rc == 0)
-            file_append(u, buf_slice(&plain));
-    } while (u->rc == 0 && (bytes.len > 0 || buf_len(&plain) > 0));
-    buf_fini(&plain);
-    if (u->rc == 0 && u->last && !gunzip_is_complete(u->gunzip))
-        u->rc = err_set(&u->why, ERR_INVALID, "the compressed file is incomplete");
-}
-
-static void write_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-    struct slice bytes = buf_slice(&u->bytes);
-
-    if (u->written == 0 && !u->gunzip && gzip_is_start(bytes) && !(u->gunzip = gunzip_new()))
-        u->rc = ERR_NOMEM;
-    else if (u->gunzip)
-        decompress(u, bytes);
-    else
-        file_append(u, bytes);
-}
-
-/* Reads len bytes of u->file into u->bytes. */
-static void file_read(struct node_upload *u, uint64_t offset, size_t len)
-{
-    size_t got = 0;
-
-    buf_reset(&u->bytes, len);
-    uint8_t *to = buf_reserve(&u->bytes, len);
-    u->rc = len == 0 ? 0 : to ? env_file_read(u->file, to, len, offset, &got) : ERR_NOMEM;
-    if (u->rc == 0 && got != len)
-        u->rc = ERR_IO;
-    if (u->rc)
-        (void)err_set(&u->why, u->rc, "the file that was received cannot be read: %s",
-                      err_text_of(u->rc));
-    else
-        buf_commit(&u->bytes, len);
-}
-
-static void check_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-    const struct slice magic = slice_str("SQLite format");
-
-    file_read(u, 0, u->written < magic.len ? (size_t)u->written : magic.len);
-    u->is_text = !slice_equal(buf_slice(&u->bytes), magic);
-    u->pass_text = u->is_text && u->config.text && u->written <= u->node->config.load.text_bytes;
-    if (u->rc == 0 && u->pass_text)
-        file_read(u, 0, (size_t)u->written);
-    env_file_close(u->file);
-    u->file = NULL;
-    if (u->rc == 0 && !u->is_text)
-        u->rc = db_import_check(u->node->env, u->body_path, &u->file_facts, &u->why);
-    u->total = u->file_facts.bytes;
-}
-
-static void copy_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-
-    if (!u->file)
-        u->rc = env_file_open(u->node->env, u->pages_path, ENV_FILE_CREATE, &u->file);
-    if (u->rc == 0)
-        file_append(u, buf_slice(&u->bytes));
-}
-
-static void execute_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-
-    env_file_close(u->file);
-    u->file = NULL;
-    u->rc = space_check(u, 0);
-    if (u->rc)
-        return;
-    uint64_t bytes = u->written + u->spare_bytes / (u->punches ? 1 : 2);
-    u->dump.bytes_max = bytes < LIMIT_LOAD_BYTES ? bytes : LIMIT_LOAD_BYTES;
-    u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
-    /* If this fails, the file is removed at the end. */
-    (void)remove_path(u->node->env, u->body_path);
-}
-
-static void rewrite_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-
-    u->rc = space_check(u, u->total);
-    if (u->rc == 0)
-        u->rc = db_import_rewrite(u->node->env, u->body_path, u->pages_path, &u->total, &u->why);
-    /* If this fails, the file is removed at the end. */
-    if (u->rc == 0)
-        (void)remove_path(u->node->env, u->body_path);
-}
-
-static void read_run(struct env_job *job)
-{
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
-    uint64_t left = u->total - u->sent;
-    size_t max = u->node->config.load.chunk_bytes, len = left < max ? (size_t)left : max;
-    const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
-
-    if (!u->file && (u->rc = env_file_open(u->node->env, path, 0, &u->file)) != 0)
-        (void)err_set(&u->why, u->rc, "%s: %s", path, err_text_of(u->rc));
-    if (u->rc == 0)
-        file_read(u, u->sent, len);
-    if (u->rc)
-        return;
-    uint8_t *to = u->bytes.data + u->bytes.start;
-    if (u->punches && env_file_punch(u->file, u->sent, len) != 0)
-        u->punches = false; /* continue without, if there is enough space */
-    if (u->sent == 0)
-        db_import_prepare(to, len);
-    u->digest = crc32c(u->digest, to, len);
-    db_checksum_add(&u->checksum, slice_of(to, len));
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
@@ -515,7 +232,7 @@ static void upload_send(struct node_upload *u)
     if (u->over)
         return;
     if (buf_len(&u->bytes) == 0 && u->sent < u->total) {
-        job_submit(u, ENV_LANE_READ, read_run);
+        job_submit(u, ENV_LANE_READ, node_upload_read_run);
     } else if (u->sent == u->total && u->in_flight == 0) {
         const struct wire_load load = {.id = u->id,
                                        .origin = u->config.origin,
@@ -544,7 +261,7 @@ static void execute_start(struct node_upload *u)
                                 .memory_bytes = n->config.db.memory_bytes / 2,
                                 .timeout_ns = n->config.write_timeout_ns,
                                 .canceled = &u->canceled};
-    job_submit(u, ENV_LANE_READ, execute_run);
+    job_submit(u, ENV_LANE_READ, node_upload_execute_run);
 }
 
 static void copy_received(void *ctx, const struct node_answer *a)
@@ -556,7 +273,7 @@ static void copy_received(void *ctx, const struct node_answer *a)
     if (a->rc == 0 && !u->over) {
         buf_truncate(&u->bytes, 0);
         if (buf_append_slice(&u->bytes, a->body) == 0) {
-            job_submit(u, ENV_LANE_READ, copy_run);
+            job_submit(u, ENV_LANE_READ, node_upload_copy_run);
             return;
         }
     }
@@ -639,7 +356,7 @@ static void upload_end(struct node_upload *u)
     if (u->job_out || u->in_flight > 0)
         return;
     u->state = UPLOAD_CLOSING;
-    job_submit(u, ENV_LANE_READ, close_run);
+    job_submit(u, ENV_LANE_READ, node_upload_close_run);
 }
 
 static void upload_opened(struct node_upload *u)
@@ -663,7 +380,7 @@ static void upload_checked(struct node_upload *u)
     }
     if (u->state == UPLOAD_CHECKING && u->file_facts.rewrite) {
         u->state = UPLOAD_REWRITING;
-        job_submit(u, ENV_LANE_READ, rewrite_run);
+        job_submit(u, ENV_LANE_READ, node_upload_rewrite_run);
         return;
     }
     u->state = UPLOAD_SENDING;
@@ -679,7 +396,7 @@ static void upload_written(struct node_upload *u)
         return;
     }
     u->state = UPLOAD_CHECKING;
-    job_submit(u, ENV_LANE_READ, check_run);
+    job_submit(u, ENV_LANE_READ, node_upload_check_run);
 }
 
 /* Continues after an event that the current state waited for. */
@@ -766,12 +483,12 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
     buf_init(&u->bytes, LIMIT_HTTP_BODY_BYTES);
     env_turn_init(&u->turn, n->env, upload_turn, u);
     env_timer_init(&u->timer, n->env, upload_poll, u);
-    paths_fill(n, u->body_path, u->pages_path, sizeof(u->body_path));
+    node_upload_paths(n, u->body_path, u->pages_path, sizeof(u->body_path));
     n->upload = u;
     *out = u;
     if (node_awaits_restore(n) && config->origin == 0)
         upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
-    job_submit(u, ENV_LANE_READ, open_run);
+    job_submit(u, ENV_LANE_READ, node_upload_open_run);
     return 0;
 }
 
@@ -787,7 +504,7 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
         return;
     }
     u->state = UPLOAD_WRITING;
-    job_submit(u, ENV_LANE_READ, write_run);
+    job_submit(u, ENV_LANE_READ, node_upload_write_run);
 }
 
 void node_upload_cancel(struct node_upload *u)
