@@ -188,8 +188,11 @@ static bool file_hash(struct sim *s, struct sim_server *v, uint64_t index, uint6
         *hash = prng_hash(0, file, sim_single_request_len(s));
     else
         (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
+    taken = taken && applied_index(v) == index;
+    if (taken && v == sim_leader(s))
+        sim_schema_client_check(s, slice_of(file, sim_single_request_len(s)));
     free(file);
-    return taken && applied_index(v) == index;
+    return taken;
 }
 
 /* Returns false if an entry, such as an automatic VACUUM, was applied meanwhile. */
@@ -330,4 +333,5 @@ void sim_final_check_final(struct sim *s)
         check_order(s, ledger);
     free(ledger);
     check_histories(s);
+    sim_bounds_check_idle(s);
 }

@@ -231,6 +231,8 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_C10:
     case SIM_C11:
     case SIM_C12:
+    case SIM_C16:
+    case SIM_C17:
     case SIM_L5:
     case SIM_D1:
         return LEAST_RARE;
@@ -240,6 +242,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_S2:
     case SIM_S4:
     case SIM_S6:
+    case SIM_N3:
     case SIM_L1:
         return LEAST_R1;
     case SIM_L3:

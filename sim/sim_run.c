@@ -52,6 +52,8 @@ static void phase_faults(struct sim *s)
     sim_transaction_clients_create(s);
     sim_loader_create(s);
     sim_saver_create(s);
+    sim_schema_client_create(s);
+    sim_operator_client_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -97,6 +99,8 @@ static void finish(struct sim *s)
     sim_changes_destroy(s);
     sim_loader_destroy(s);
     sim_saver_destroy(s);
+    sim_schema_client_destroy(s);
+    sim_operator_client_destroy(s);
     sim_requester_destroy(s);
     sim_members_destroy(s);
     sim_node_leave_destroy(s);

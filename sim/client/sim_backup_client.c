@@ -8,8 +8,8 @@
  * prefix of the ledger since the last load, and for each key the value at that time. A backup
  * from the leader contains every write that was acknowledged before the request. No backup
  * contains a write that began after the response. */
+#include "sim_actor.h"
 #include "sim_epoch.h"
-#include "sim_http_client.h"
 #include <rq/util/assert.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -30,14 +30,10 @@ struct copy {
 };
 
 struct sim_backup_client {
-    struct sim *sim;
-    struct host *host;
-    struct prng rng;
-    struct env_timer think, timeout;
-    struct sim_http_client http;
-    bool busy, text, packed;
+    struct sim_actor actor; /* must be the first field */
+    bool text, packed;
     int version; /* expected file format version in the header */
-    char request[200];
+    char target[100];
     struct copy now; /* the requested backup */
     struct copy copies[COPIES_MAX];
     uint32_t count;
@@ -47,8 +43,8 @@ struct sim_backup_client {
 
 static void violate(struct sim_backup_client *v, const char *what, const char *more)
 {
-    sim_violate(v->sim, SIM_S6, "backup %llu (%.60s): %s%.200s", (ULL)v->now.number, v->request,
-                what, more);
+    sim_violate(v->actor.sim, SIM_S6, "backup %llu (%.60s): %s%.200s", (ULL)v->now.number,
+                v->target, what, more);
 }
 
 /* Decompress a gzip stream. The caller frees the result. NULL: it is not exactly one complete
@@ -188,8 +184,8 @@ static void backup_store(struct sim_backup_client *v, const struct sim_answer *a
     size_t len = a->len;
     uint8_t *plain = v->packed ? decompress(a->body, a->len, &len) : NULL;
 
-    sim_evaluated(v->sim, SIM_S6);
-    v->now.return_ns = world_now_ns(v->sim->world);
+    sim_evaluated(v->actor.sim, SIM_S6);
+    v->now.return_ns = world_now_ns(v->actor.sim->world);
     if (v->packed && !plain)
         violate(v, "not whole, or not compressed", "");
     else if (check_content(v, plain ? plain : (const uint8_t *)a->body, len) &&
@@ -203,37 +199,11 @@ static void backup_store(struct sim_backup_client *v, const struct sim_answer *a
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void backup_end(struct sim_backup_client *v, int status)
+static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 {
-    ASSERT(v->busy);
-    v->busy = false;
-    env_timer_disarm(&v->timeout);
-    world_note(v->sim->world, "backed_up", v->now.number, (uint64_t)status);
-    env_timer_arm(&v->think, prng_range(&v->rng, 1, 2 * THINK_MS) * ENV_MS_NS);
-}
-
-static void on_answered(void *ctx, const struct sim_answer *a)
-{
-    struct sim_backup_client *v = ctx;
-
-    if (world_tracing(v->sim->world))
-        world_trace(v->sim->world, "answer backup %llu: %d, %zu bytes", (ULL)v->now.number,
-                    a->status, a->len);
-    if (a->status == 200)
-        backup_store(v, a);
-    backup_end(v, a->status);
-}
-
-static void on_broken(void *ctx, bool sent)
-{
-    (void)sent;
-    backup_end(ctx, 0);
-}
-
-static void on_timeout(struct env_timer *t)
-{
-    struct sim_backup_client *v = t->ctx;
-    sim_http_client_break(&v->http);
+    if (a && a->status == 200)
+        backup_store((struct sim_backup_client *)actor, a);
+    return prng_range(&actor->rng, 1, 2 * THINK_MS) * ENV_MS_NS;
 }
 
 static void request_build(struct sim_backup_client *v)
@@ -244,33 +214,26 @@ static void request_build(struct sim_backup_client *v)
         int version;
     } forms[] = {
         {"", false, 2}, {"&fmt=delete", false, 1}, {"&vacuum", false, 1}, {"&fmt=sql", true, 0}};
-    size_t form = (size_t)prng_below(&v->rng, 4);
+    size_t form = (size_t)prng_below(&v->actor.rng, 4);
 
-    v->now = (struct copy){.number = v->now.number + 1, .local = prng_chance_ppm(&v->rng, 300000)};
-    v->packed = prng_chance_ppm(&v->rng, 300000);
+    v->now =
+        (struct copy){.number = v->now.number + 1, .local = prng_chance_ppm(&v->actor.rng, 300000)};
+    v->packed = prng_chance_ppm(&v->actor.rng, 300000);
     v->text = forms[form].text;
     v->version = forms[form].version;
-    int n = snprintf(v->request, sizeof(v->request),
-                     "GET /db/backup?timeout=%ums%s%s%s HTTP/1.1\r\nHost: sim\r\n\r\n",
-                     v->sim->plan.answer_ms, forms[form].form, v->packed ? "&compress" : "",
-                     v->now.local ? "&noleader" : "");
-    ASSERT(n > 0 && (size_t)n < sizeof(v->request));
+    (void)snprintf(v->target, sizeof(v->target), "/db/backup?timeout=%ums%s%s%s",
+                   v->actor.sim->plan.answer_ms, forms[form].form, v->packed ? "&compress" : "",
+                   v->now.local ? "&noleader" : "");
+    sim_actor_build(&v->actor, "GET", v->target, "", slice_str(""));
 }
 
-static void on_think(struct env_timer *t)
+static void next(struct sim_actor *a)
 {
-    struct sim_backup_client *v = t->ctx;
-    struct sim *s = v->sim;
+    struct sim_backup_client *v = (struct sim_backup_client *)a;
 
-    if (s->stop_clients)
-        return;
-    v->busy = true;
     request_build(v);
-    v->now.invoke_ns = world_now_ns(s->world);
-    struct sim_server *server = &s->servers[prng_below(&v->rng, s->plan.node_count)];
-    world_note(s->world, "backup", v->now.number, server->at);
-    env_timer_arm(&v->timeout, TIMEOUT_MS * ENV_MS_NS);
-    sim_http_client_ask(&v->http, server, slice_str(v->request), 1);
+    v->now.invoke_ns = world_now_ns(a->sim->world);
+    sim_actor_send(a, NULL);
 }
 
 /* ---- check against the ledger ---------------------------------------------------------------- */
@@ -361,16 +324,6 @@ void sim_backup_client_check(struct sim *s, const struct sim_order *o,
 
 /* ---- start and end --------------------------------------------------------------------------- */
 
-static void boot(struct env *e, void *ctx)
-{
-    struct sim_backup_client *v = ctx;
-
-    v->http.env = e;
-    env_timer_init(&v->think, e, on_think, v);
-    env_timer_init(&v->timeout, e, on_timeout, v);
-    env_timer_arm(&v->think, prng_range(&v->rng, 1, 2 * THINK_MS) * ENV_MS_NS);
-}
-
 /* Not with one event per byte: a backup would take too long. */
 static bool happens(const struct sim *s)
 {
@@ -385,19 +338,16 @@ void sim_saver_create(struct sim *s)
     struct sim_backup_client *v = calloc(1, sizeof(*v));
     ASSERT(v);
     s->saver = v;
-    v->sim = s;
-    v->http.sim = s;
-    v->http.ctx = v;
-    v->http.answered = on_answered;
-    v->http.broken = on_broken;
-    world_stream_init(s->world, &v->rng, "saver", 0);
-    v->host = world_host_add(s->world, "saver", NULL);
-    host_start(v->host, boot, v);
+    v->actor = (struct sim_actor){
+        .next = next, .answered = answered, .timeout_ns = TIMEOUT_MS * ENV_MS_NS};
+    sim_actor_start(&v->actor, s, "saver", 2 * THINK_MS * ENV_MS_NS);
 }
 
 void sim_saver_destroy(struct sim *s)
 {
     for (uint32_t i = 0; s->saver && i < s->saver->count; i++)
         free(s->saver->copies[i].ledger);
+    if (s->saver)
+        sim_actor_fini(&s->saver->actor);
     free(s->saver);
 }

@@ -7,16 +7,43 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { BODY_MAX = 8 * 1024 * 1024 };
+enum { BODY_MAX = 8 * 1024 * 1024, READ_PAUSE_MAX_MS = 200, SMALL_BUFFER_BYTES = 1500 };
 
 struct sim_http_conn {            /* one TCP connection; on_closed() frees it */
     struct sim_http_client *http; /* NULL: the client has dropped this connection */
     struct env_stream *stream;
     struct sim_server *server;
     struct http_conn_parser *parser;
-    bool opened;
+    struct env_timer read_pause;
+    bool opened, half_closed;
     uint64_t incarnation;
 };
+
+static bool is_unusual(const struct sim_http_client *t, uint32_t percent)
+{
+    return t->rng && t->sim->plan.unusual_http && prng_below(t->rng, 100) < percent;
+}
+
+void sim_http_request_add(struct sim_text *q, const struct sim_http_client *t, const char *method,
+                          const char *target, const char *header, struct slice body)
+{
+    sim_text_add(q, "%s %s HTTP/1.1\r\nHost: sim\r\n%s%s%s", method, target, header,
+                 is_unusual(t, 3) ? "Connection: close\r\n" : "",
+                 is_unusual(t, 5) ? "Expect: 100-continue\r\n" : "");
+    if (!is_unusual(t, 15)) {
+        sim_text_add(q, "Content-Length: %zu\r\n\r\n", body.len);
+        sim_text_put(q, body);
+        return;
+    }
+    sim_text_add(q, "Transfer-Encoding: chunked\r\n\r\n");
+    for (size_t at = 0, len; at < body.len; at += len) {
+        len = prng_range(t->rng, 1, body.len - at);
+        sim_text_add(q, "%zx%s\r\n", len, len % 4 ? "" : ";name=value");
+        sim_text_put(q, slice_of(body.data + at, len));
+        sim_text_add(q, "\r\n");
+    }
+    sim_text_add(q, "0\r\n%s\r\n", body.len % 4 ? "" : "Trailer-Field: 1\r\n");
+}
 
 void sim_http_client_drop(struct sim_http_client *t)
 {
@@ -27,6 +54,7 @@ void sim_http_client_drop(struct sim_http_client *t)
     if (!k)
         return;
     k->http = NULL;
+    env_timer_disarm(&k->read_pause);
     env_stream_close(k->stream);
 }
 
@@ -39,11 +67,29 @@ void sim_http_client_break(struct sim_http_client *t)
         t->broken(t->ctx, t->sent);
 }
 
+static void on_read_pause_over(struct env_timer *timer)
+{
+    struct sim_http_conn *k = timer->ctx;
+
+    env_stream_read_start(k->stream);
+}
+
 static void conn_send(struct sim_http_client *t)
 {
+    struct sim_http_conn *k = t->conn;
+
     t->sent = true;
-    if (env_stream_write(t->conn->stream, &t->requests, 1, 1 << 20))
+    if (strncmp((const char *)t->requests.data, "HEAD ", 5) == 0)
+        http_parser_no_body(k->parser);
+    if (env_stream_write(k->stream, &t->requests, 1, BODY_MAX)) {
         sim_http_client_break(t);
+    } else if (is_unusual(t, 8)) {
+        k->half_closed = true;
+        sim_stream_shutdown(k->stream);
+    } else if (is_unusual(t, 3)) {
+        env_stream_read_stop(k->stream);
+        env_timer_arm(&k->read_pause, prng_below(t->rng, READ_PAUSE_MAX_MS * ENV_MS_NS));
+    }
 }
 
 static void on_opened(void *ctx, int rc)
@@ -57,6 +103,8 @@ static void on_opened(void *ctx, int rc)
         return;
     }
     k->opened = true;
+    if (is_unusual(k->http, 40))
+        sim_stream_buffers_set(k->stream, SMALL_BUFFER_BYTES);
     k->incarnation = host_incarnation(k->server->host);
     env_stream_read_start(k->stream);
     if (k->http->due && !k->http->sent)
@@ -66,7 +114,7 @@ static void on_opened(void *ctx, int rc)
 static void on_message(struct sim_http_conn *k, const struct http_message *m)
 {
     struct sim_http_client *t = k->http;
-    bool close = !m->keep_alive;
+    bool close = !m->keep_alive || (k->half_closed && t->due == 1);
 
     if (!t->due || !t->sent) {
         sim_violate(t->sim, SIM_C8, "a response without a request: status %d", m->status);
@@ -80,6 +128,7 @@ static void on_message(struct sim_http_conn *k, const struct http_message *m)
                            .body = body,
                            .len = m->body.len,
                            .replayed = http_header_find(m, "Idempotency-Replayed") != NULL,
+                           .message = m,
                            .incarnation = k->incarnation};
     bool more = --t->due > 0;
     if (close) /* before the callback, which may send the next request */
@@ -116,7 +165,11 @@ static void on_data(void *ctx, struct slice bytes)
 static void on_ended(void *ctx, int rc)
 {
     struct sim_http_conn *k = ctx;
-    (void)rc;
+    const struct http_message *m;
+
+    /* In HTTP/1.0 the end of the connection may end a response. */
+    if (k->http && rc == ERR_EOF && http_parser_eof(k->parser, &m) == HTTP_MESSAGE)
+        on_message(k, m);
     if (k->http)
         sim_http_client_break(k->http);
 }
@@ -144,6 +197,7 @@ static void conn_open(struct sim_http_client *t, struct sim_server *v)
 
     k->http = t;
     k->server = v;
+    env_timer_init(&k->read_pause, t->env, on_read_pause_over, k);
     int rc = http_parser_create(HTTP_CLIENT, &limits, &k->parser);
     ASSERT(rc == 0);
     rc = env_stream_connect(t->env, v->api_addr, &conn_events, k, &k->stream);

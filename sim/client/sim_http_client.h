@@ -4,6 +4,7 @@
 #define SIM_HTTP_CLIENT_H
 
 #include "sim_int.h"
+#include "sim_text.h"
 #include <rq/http.h>
 
 struct sim_http_conn;
@@ -12,7 +13,8 @@ struct sim_answer { /* borrowed during the callback */
     int status;
     const char *body; /* NUL-terminated */
     size_t len;
-    bool replayed;        /* header Idempotency-Replayed */
+    bool replayed; /* header Idempotency-Replayed */
+    const struct http_message *message;
     uint64_t incarnation; /* of the server process that accepted the connection */
 };
 
@@ -23,10 +25,17 @@ struct sim_http_client {
     uint32_t due;          /* responses that have not arrived yet */
     bool sent;             /* the request has been sent */
     struct slice requests; /* borrowed until the last response or broken() */
+    /* Not NULL: with plan.unusual_http it sometimes reads slowly or closes its side early. */
+    struct prng *rng;
     void *ctx;
     void (*answered)(void *ctx, const struct sim_answer *a);
     void (*broken)(void *ctx, bool sent); /* the remaining requests get no response */
 };
+
+/* Append a request to q. All clients build their requests here. header: lines with their ends, or
+ * "". */
+void sim_http_request_add(struct sim_text *q, const struct sim_http_client *t, const char *method,
+                          const char *target, const char *header, struct slice body);
 
 /* Send `count` pipelined requests. answered() is called for each response in order; broken() is
  * called once if the connection fails. Both may be called before this function returns. questions:

@@ -1,5 +1,5 @@
-/* sim_outcome.c — parses a response and decides how the operation ended. Only outcome_of() decides:
- * FAIL if the operation certainly had no effect, INFO in every doubtful case. */
+/* sim_outcome.c — parses a response and decides how the operation ended. It has failed if the
+ * response promises that it had no effect (sim_refusal.h). */
 #include "sim_workload_int.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,29 +13,24 @@ static bool unmet(const struct sim_client_op *d, const struct sim_answer *a)
            a->status == 412 && strstr(a->body, "\"error\":\"condition not met\"");
 }
 
-static enum sim_op_end outcome_of(const struct sim_answer *a)
+/* Returns true for the errors that belong to the operation. Each write is one transaction. */
+static bool fails_by_itself(const struct sim_client_op *d, const struct sim_answer *a)
 {
-    static const char *const refused[] = {
-        "leader not found",
-        "\"error\":\"not leader\"",
-        "store not open",
-        "store not ready",
-        "connect: connection refused",
-        "too many requests",
-        "too many large results",
-        "no space left",
-        "no such table: nowhere",
-        "write queue is full",
-        "stale read",
-        SIM_NOTHING_CHANGED,
-    };
+    if (a->status != 200)
+        return false;
+    if (sim_client_op_writes(d->kind))
+        return d->kind == SIM_CLIENT_OP_ABORTED && strstr(a->body, "no such table: nowhere");
+    /* A node may not have applied the schema yet. */
+    return strstr(a->body, "the request ends inside a transaction") ||
+           (d->level <= SIM_WEAK && strstr(a->body, "no such table: "));
+}
 
-    if (strstr(a->body, "the write is committed")) /* a cause from the list may follow */
-        return SIM_END_INFO;
-    for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++)
-        if (strstr(a->body, refused[i]))
-            return SIM_END_FAIL;
-    return a->status == 200 && !strstr(a->body, "\"error\"") ? SIM_END_OK : SIM_END_INFO;
+static enum sim_op_end outcome_of(struct sim *s, const struct sim_client_op *d,
+                                  const struct sim_answer *a)
+{
+    if (a->status == 200 && !strstr(a->body, "\"error\""))
+        return SIM_END_OK;
+    return fails_by_itself(d, a) ? SIM_END_FAIL : sim_refusal_end(s, a->status, a->body);
 }
 
 static uint64_t number_after(const char *body, const char *name)
@@ -51,18 +46,6 @@ static uint64_t last_number_after(const char *body, const char *name)
     for (const char *at = strstr(body, name); at; at = strstr(at + 1, name))
         found = strtoull(at + strlen(name), NULL, 10);
     return found;
-}
-
-void sim_outcome_check_error(struct sim *s, const char *text)
-{
-    bool corrupted = false;
-
-    for (uint32_t i = 0; i < s->plan.node_count; i++)
-        corrupted = corrupted || s->servers[i].corrupted;
-    if (strstr(text, "scratch") || strstr(text, "FOREIGN KEY"))
-        sim_violate(s, SIM_C14, "a statement failed because of another client: %.200s", text);
-    else if (!corrupted && (strstr(text, "malformed") || strstr(text, "checksum")))
-        sim_violate(s, SIM_S5, "no data was changed, but a request failed: %.200s", text);
 }
 
 void sim_outcome_check_defects(struct sim *s, uint64_t defects)
@@ -176,7 +159,6 @@ static bool ledger_fits(struct sim_client_op *d, const char *body)
 enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t large_rows,
                             const struct sim_answer *a)
 {
-    enum sim_op_end end = outcome_of(a);
     s->result->refused_for_space += a->status == 503 && strstr(a->body, "no space left");
     bool large = d->kind == SIM_CLIENT_OP_LARGE;
 
@@ -187,10 +169,9 @@ enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t lar
         sim_violate(s, SIM_C7,
                     "keyed write %llu was repeated and treated as a different request: %.200s",
                     (ULL)d->number, a->body);
-    if (end != SIM_END_OK) {
-        sim_outcome_check_error(s, a->body);
+    enum sim_op_end end = outcome_of(s, d, a);
+    if (end != SIM_END_OK)
         return end;
-    }
     sim_evaluated(s, large ? SIM_C11 : SIM_C8);
     bool fits = large && large_rows == 0        ? ledger_fits(d, a->body)
                 : large                         ? large_fits(d, large_rows, a->body)

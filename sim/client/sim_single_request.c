@@ -1,19 +1,14 @@
 /* sim_single_request.c — single requests of the checks, outside of any history, at any time of the
  * run; also one long request that runs while others are sent. */
 #include "sim_http_client.h"
-#include <rq/util/assert.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { REQUEST_BYTES_MAX = 4096 };
 
 struct sim_requester {
     struct sim_http_client http;
     struct host *host;
     struct sim_server *server;
-    char request[REQUEST_BYTES_MAX];
-    size_t request_len;
+    struct sim_text request;
     bool done;
     int status;
     char *body;
@@ -58,7 +53,7 @@ static void start(struct env *e, void *ctx)
     struct sim_requester *k = ctx;
     (void)e;
     sim_http_client_drop(&k->http);
-    sim_http_client_ask(&k->http, k->server, slice_of(k->request, k->request_len), 1);
+    sim_http_client_ask(&k->http, k->server, sim_text_slice(&k->request), 1);
 }
 
 static void stop(struct env *e, void *ctx)
@@ -71,11 +66,8 @@ static void stop(struct env *e, void *ctx)
 static bool ask_begin(struct sim_requester *k, struct sim_server *v, const char *method,
                       const char *target, const char *body)
 {
-    int n = snprintf(k->request, sizeof(k->request),
-                     "%s %s HTTP/1.1\r\nHost: sim\r\nContent-Length: %zu\r\n\r\n%s", method, target,
-                     strlen(body), body);
-    ASSERT(n > 0 && (size_t)n < sizeof(k->request));
-    k->request_len = (size_t)n;
+    sim_text_truncate(&k->request, 0);
+    sim_http_request_add(&k->request, &k->http, method, target, "", slice_str(body));
     k->server = v;
     k->done = false;
     k->status = 0;
@@ -146,8 +138,10 @@ void sim_requester_create(struct sim *s)
 
 static void requester_free(struct sim_requester *k)
 {
-    if (k)
-        free(k->body);
+    if (!k)
+        return;
+    sim_text_free(&k->request);
+    free(k->body);
     free(k);
 }
 

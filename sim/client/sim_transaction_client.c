@@ -68,7 +68,7 @@ struct sim_transaction_client {
     uint32_t number, process;
     struct env_timer pause, timeout;
     struct sim_http_client http;
-    struct sim_http_request request;
+    struct sim_text request;
     struct sim_server *server;
     uint64_t sent_ns;
     struct transaction t; /* count 0: none */
@@ -149,6 +149,7 @@ static void transaction_draw(struct sim_transaction_client *c)
     struct sim *s = c->sim;
 
     memset(t, 0, sizeof(*t));
+    t->session.http = &c->http;
     t->session.stream = percent(c, 40);
     t->mode = percent(c, 50) ? SIM_MODE_WRITE : percent(c, 75) ? SIM_MODE_DEFERRED : SIM_MODE_READ;
     t->writes = t->mode != SIM_MODE_READ && percent(c, t->mode == SIM_MODE_WRITE ? 60 : 85);
@@ -249,7 +250,8 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     t->count = 0;
 }
 
-/* A COMMIT with a key is repeated, usually at another node, until its outcome is known. */
+/* A COMMIT with a key is repeated, usually at another node, until its outcome is known. sent: this
+ * attempt may have taken effect. */
 static void commit_end(struct sim_transaction_client *c, enum sim_op_end end, bool sent)
 {
     struct transaction *t = &c->t;
@@ -267,6 +269,22 @@ static void commit_end(struct sim_transaction_client *c, enum sim_op_end end, bo
     c->server = NULL;
     if (!t->keyed || t->op.attempts == COMMITS_MAX)
         transaction_end(c, t->in_doubt ? SIM_END_INFO : SIM_END_FAIL);
+}
+
+static void commit_answered(struct sim_transaction_client *c, int status,
+                            const struct sim_results *r)
+{
+    enum sim_promise promise =
+        r->failed ? sim_refusal_check(c->sim, status, r->error) : SIM_NO_REFUSAL;
+
+    c->t.op.raft_index = r->raft_index;
+    sim_probe(c->sim, SIM_PROBE_KEY_DISPLACED, status == 410);
+    if (status == 410)
+        c->t.keyed = false; /* a repetition cannot find out more */
+    if (promise == SIM_NO_REFUSAL || promise == SIM_ROLLED_BACK)
+        commit_end(c, r->failed ? SIM_END_FAIL : SIM_END_OK, true);
+    else
+        commit_end(c, SIM_END_INFO, promise == SIM_MAY_BE_DONE);
 }
 
 /* A request before COMMIT has failed. */
@@ -350,7 +368,7 @@ static void step_done(struct sim_transaction_client *c, const int64_t *row)
     t->at++;
 }
 
-static void step_failed(struct sim_transaction_client *c, const struct sim_results *r)
+static void step_failed(struct sim_transaction_client *c, int status, const struct sim_results *r)
 {
     struct transaction *t = &c->t;
     bool conflict = strstr(r->error, "conflict") != NULL;
@@ -361,18 +379,21 @@ static void step_failed(struct sim_transaction_client *c, const struct sim_resul
         t->at++;
         return;
     }
-    if (t->steps[t->at] == STEP_ORPHAN && t->mode == SIM_MODE_READ &&
-        strstr(r->error, "read-only")) {
-        t->at++;
+    if (t->mode == SIM_MODE_READ && strstr(r->error, "read-only")) {
+        require(c, SIM_C13, t->steps[t->at + t->sent - 1] == STEP_ORPHAN, "a read was refused");
+        if (t->sent == 1)
+            t->at++;
+        else /* none of its statements was executed */
+            steps_abandon(c, false);
         return;
     }
-    sim_outcome_check_error(c->sim, r->error);
+    bool ended = sim_refusal_check(c->sim, status, r->error) == SIM_ROLLED_BACK;
     sim_probe(c->sim, SIM_PROBE_CONFLICT, conflict);
-    sim_probe(c->sim, SIM_PROBE_HOLDER_ENDED, r->unchanged && !conflict && t->has_writer);
+    sim_probe(c->sim, SIM_PROBE_HOLDER_ENDED, ended && !conflict && t->has_writer);
     require(c, SIM_C13,
             !conflict || (t->mode == SIM_MODE_DEFERRED && !t->has_writer && t->has_read),
             "it has a conflict, but no result can have changed");
-    steps_abandon(c, r->unchanged);
+    steps_abandon(c, ended);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -387,11 +408,13 @@ static void pause_begin(struct sim_transaction_client *c)
         sim_clients_check_wait(c->sim, c->sent_ns);
     if (c->t.count && c->t.at == c->t.count)
         transaction_end(c, SIM_END_FAIL);
-    env_timer_arm(&c->pause, c->t.count == 0 ? prng_range(&c->rng, 1, 4 * p->think_ns)
-                             : c->t.slow     ? idle_ns / 2
-                             : percent(c, 2) ? prng_range(&c->rng, idle_ns, 4 * idle_ns)
-                             : percent(c, 5) ? prng_below(&c->rng, idle_ns)
-                                             : 0);
+    /* Other keys can displace that of a COMMIT meanwhile. */
+    bool lingers = c->t.in_doubt && p->limits.keys_count;
+    env_timer_arm(&c->pause, c->t.count == 0 || lingers ? prng_range(&c->rng, 1, 4 * p->think_ns)
+                             : c->t.slow                ? idle_ns / 2
+                             : percent(c, 2)            ? prng_range(&c->rng, idle_ns, 4 * idle_ns)
+                             : percent(c, 5)            ? prng_below(&c->rng, idle_ns)
+                                                        : 0);
 }
 
 static void on_answered(void *ctx, const struct sim_answer *a)
@@ -406,9 +429,7 @@ static void on_answered(void *ctx, const struct sim_answer *a)
                     (ULL)t->op.number, t->at, a->status, a->body);
     sim_session_read(&t->session, a, &r);
     if (step == STEP_COMMIT) {
-        sim_outcome_check_error(c->sim, r.error);
-        t->op.raft_index = r.raft_index;
-        commit_end(c, !r.failed ? SIM_END_OK : r.unchanged ? SIM_END_FAIL : SIM_END_INFO, true);
+        commit_answered(c, a->status, &r);
     } else if (step == STEP_ROLLBACK) {
         t->at++;
     } else {
@@ -418,7 +439,7 @@ static void on_answered(void *ctx, const struct sim_answer *a)
         for (uint32_t i = 0; i < done && i < t->sent; i++)
             step_done(c, r.rows[i]);
         if (r.failed)
-            step_failed(c, &r);
+            step_failed(c, a->status, &r);
     }
     pause_begin(c);
 }
@@ -507,9 +528,9 @@ static void on_pause_over(struct env_timer *timer)
     world_note(s->world, "step", t->op.number, c->server->at);
     if (world_tracing(s->world))
         world_trace(s->world, "request t%u to %s: %.*s", c->number, c->server->name,
-                    (int)c->request.len, c->request.text);
+                    (int)c->request.len, c->request.data);
     env_timer_arm(&c->timeout, timeout_ns);
-    sim_http_client_ask(&c->http, c->server, slice_of(c->request.text, c->request.len), 1);
+    sim_http_client_ask(&c->http, c->server, sim_text_slice(&c->request), 1);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
@@ -535,7 +556,7 @@ void sim_transaction_clients_create(struct sim *s)
         c->number = i + 1;
         c->process = FIRST_PROCESS + i;
         c->http = (struct sim_http_client){
-            .sim = s, .ctx = c, .answered = on_answered, .broken = on_broken};
+            .sim = s, .rng = &c->rng, .ctx = c, .answered = on_answered, .broken = on_broken};
         world_stream_init(s->world, &c->rng, "transactions", i);
         (void)snprintf(name, sizeof(name), "t%u", c->number);
         c->host = world_host_add(s->world, name, NULL);
@@ -545,6 +566,9 @@ void sim_transaction_clients_create(struct sim *s)
 
 void sim_transaction_clients_destroy(struct sim *s)
 {
-    for (uint32_t i = 0; i < s->plan.transaction_client_count; i++)
+    for (uint32_t i = 0; i < s->plan.transaction_client_count; i++) {
+        if (s->transaction_clients[i])
+            sim_text_free(&s->transaction_clients[i]->request);
         free(s->transaction_clients[i]);
+    }
 }

@@ -11,7 +11,7 @@ enum { BODY_MAX = SIM_STATEMENTS_MAX * (SIM_SQL_MAX + 4) + SIM_HANDLE_MAX };
 /* ---- requests -------------------------------------------------------------------------------- */
 
 static void stream_put(const struct sim_session *x, const char *sql, bool closes,
-                       struct sim_http_request *q)
+                       struct sim_text *q)
 {
     const char *quote = x->handle[0] ? "\"" : "";
     char body[BODY_MAX];
@@ -21,22 +21,22 @@ static void stream_put(const struct sim_session *x, const char *sql, bool closes
         "{\"baton\":%s%s%s,\"requests\":[{\"type\":\"execute\",\"stmt\":{\"sql\":\"%s\"}}%s]}",
         quote, x->handle[0] ? x->handle : "null", quote, sql,
         closes ? ",{\"type\":\"close\"}" : "");
-    q->len = 0;
-    sim_http_request_add(q, "POST", "/v2/pipeline", "", body);
+    sim_text_truncate(q, 0);
+    sim_http_request_add(q, x->http, "POST", "/v2/pipeline", "", slice_str(body));
 }
 
 static void transaction_put(const struct sim_session *x, const char *action, const char *header,
-                            const char *body, struct sim_http_request *q)
+                            const char *body, struct sim_text *q)
 {
     char target[SIM_HANDLE_MAX + 64];
 
     (void)snprintf(target, sizeof(target), "/db/transaction%s%s%s", x->handle[0] ? "/" : "",
                    x->handle, action);
-    q->len = 0;
-    sim_http_request_add(q, "POST", target, header, body);
+    sim_text_truncate(q, 0);
+    sim_http_request_add(q, x->http, "POST", target, header, slice_str(body));
 }
 
-void sim_session_begin(const struct sim_session *x, enum sim_mode mode, struct sim_http_request *q)
+void sim_session_begin(const struct sim_session *x, enum sim_mode mode, struct sim_text *q)
 {
     static const char *const statements[] = {"BEGIN IMMEDIATE", "BEGIN",
                                              "BEGIN TRANSACTION READONLY"};
@@ -49,7 +49,7 @@ void sim_session_begin(const struct sim_session *x, enum sim_mode mode, struct s
 }
 
 void sim_session_execute(const struct sim_session *x, char (*sql)[SIM_SQL_MAX], uint32_t count,
-                         struct sim_http_request *q)
+                         struct sim_text *q)
 {
     char body[BODY_MAX] = "[";
     size_t len = 1;
@@ -65,7 +65,7 @@ void sim_session_execute(const struct sim_session *x, char (*sql)[SIM_SQL_MAX], 
     transaction_put(x, "", "", body, q);
 }
 
-void sim_session_commit(const struct sim_session *x, uint64_t key, struct sim_http_request *q)
+void sim_session_commit(const struct sim_session *x, uint64_t key, struct sim_text *q)
 {
     char header[64] = "";
 
@@ -78,7 +78,7 @@ void sim_session_commit(const struct sim_session *x, uint64_t key, struct sim_ht
         transaction_put(x, "/commit?raft_index", header, "", q);
 }
 
-void sim_session_rollback(const struct sim_session *x, struct sim_http_request *q)
+void sim_session_rollback(const struct sim_session *x, struct sim_text *q)
 {
     if (x->stream)
         stream_put(x, "ROLLBACK", true, q);
@@ -104,7 +104,6 @@ static int64_t integer_of(const cJSON *value)
 static void fail(struct sim_results *out, const char *text)
 {
     out->failed = true;
-    out->unchanged = strstr(text, SIM_NOTHING_CHANGED) != NULL;
     (void)snprintf(out->error, sizeof(out->error), "%s", text);
 }
 
@@ -115,8 +114,10 @@ static void result_read(const cJSON *result, bool stream, struct sim_results *ou
                                : member(result, "values");
 
     if (error) {
-        const char *text = cJSON_GetStringValue(stream ? member(error, "message") : error);
-        fail(out, text ? text : "");
+        char *text = cJSON_PrintUnformatted(error);
+        ASSERT(text);
+        fail(out, text);
+        cJSON_free(text);
         return;
     }
     for (int i = 0; i < SIM_COLUMNS_MAX; i++)
@@ -139,7 +140,6 @@ void sim_session_read(struct sim_session *x, const struct sim_answer *a, struct 
         fail(out, a->body);
     for (int i = 0; i < count && i < count_max && !out->failed; i++)
         result_read(cJSON_GetArrayItem(results, i), x->stream, out);
-    out->unchanged = out->unchanged || a->status == 409;
     out->raft_index = (uint64_t)integer_of(member(body, "raft_index"));
     cJSON_Delete(body);
 }

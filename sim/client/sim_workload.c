@@ -36,7 +36,7 @@ struct sim_client {
     struct sim_client_op client_ops[BURST_MAX]; /* pipelined; the first `contact` of them have their
                                                  * response */
     uint32_t asked, received;
-    struct sim_http_request request;
+    struct sim_text request;
     uint32_t large_rows;
     bool in_doubt; /* an earlier attempt may have taken effect */
     bool in_history;
@@ -157,7 +157,8 @@ int64_t sim_clients_value(struct sim *s)
 void sim_clients_check_wait(struct sim *s, uint64_t sent_ns)
 {
     uint64_t waited_ms = (world_now_ns(s->world) - sent_ns) / ENV_MS_NS;
-    uint64_t limit_ms = 2 * s->plan.transaction_client_count * s->plan.holder_ms + WAIT_SLACK_MS;
+    uint64_t holders = s->plan.transaction_client_count + s->plan.generates_sql;
+    uint64_t limit_ms = 2 * holders * s->plan.holder_ms + WAIT_SLACK_MS;
 
     if (s->disturbed)
         return;
@@ -227,7 +228,9 @@ static void attempt_end(struct sim_client *c, enum sim_op_end end)
 
     c->in_doubt = c->in_doubt || end == SIM_END_INFO;
     bool again = d->kind == SIM_CLIENT_OP_KEYED && c->in_doubt && end != SIM_END_OK;
-    if (again && d->attempts < ATTEMPTS_MAX && !c->sim->stop_clients) {
+    /* The repetition of a write whose key was displaced writes again. */
+    if (again && d->attempts < ATTEMPTS_MAX && !c->sim->plan.limits.keys_count &&
+        !c->sim->stop_clients) {
         c->server = NULL;
     } else {
         op_end(c, end == SIM_END_OK ? end : c->in_doubt ? SIM_END_INFO : end);
@@ -325,6 +328,9 @@ static void op_draw(struct sim_client *c, struct sim_client_op *d)
         d->kind = SIM_CLIENT_OP_WRITE;
     if (d->kind == SIM_CLIENT_OP_LARGE && c->sim->plan.world.net.cut == SIM_SPLIT_BYTE)
         d->kind = SIM_CLIENT_OP_READ;
+    /* A queue repeats its batches, so it needs its keys. */
+    if (sim_client_op_queues(d->kind) && c->sim->plan.limits.keys_count)
+        d->kind = SIM_CLIENT_OP_KEYED;
     bool writes = sim_client_op_writes(d->kind);
     d->value = writes ? ++g->next_value : 0;
     d->number = writes ? ++g->next_number : UINT64_C(1000000000) + ++g->next_mark;
@@ -361,7 +367,7 @@ static void ops_begin(struct sim_client *c)
 {
     uint32_t burst = !c->is_scripted_client && prng_chance_ppm(&c->rng, 150000) ? BURST_MAX : 1;
 
-    c->request.len = 0;
+    sim_text_truncate(&c->request, 0);
     c->asked = c->received = 0;
     c->busy = true;
     c->in_doubt = false;
@@ -370,12 +376,12 @@ static void ops_begin(struct sim_client *c)
         size_t len = c->request.len;
         op_draw(c, d);
         d->invoke_ns = world_now_ns(c->sim->world);
-        sim_http_request_put(&c->request, d, &c->sim->plan, c->large_rows, &c->rng);
+        sim_http_request_put(&c->request, &c->http, d, c->large_rows, &c->rng);
         if (!sim_client_op_writes(d->kind) && d->kind != SIM_CLIENT_OP_LARGE)
             continue;
         if (c->asked > 1) { /* writes and large reads are never pipelined */
             c->asked--;
-            c->request.len = len;
+            sim_text_truncate(&c->request, len);
         }
         break;
     }
@@ -425,7 +431,7 @@ static void on_think(struct env_timer *t)
         world_note(s->world, "begin", c->client_ops[i].number, c->server->at);
     }
     env_timer_arm(&c->timeout, timeout_ns(c));
-    sim_http_client_ask(&c->http, c->server, slice_of(c->request.text, c->request.len), c->asked);
+    sim_http_client_ask(&c->http, c->server, sim_text_slice(&c->request), c->asked);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
@@ -452,6 +458,7 @@ static struct sim_client *client_create(struct sim *s, uint32_t number)
     c->process = number;
     c->http.sim = s;
     c->http.ctx = c;
+    c->http.rng = c->is_scripted_client ? NULL : &c->rng;
     c->http.answered = on_answered;
     c->http.broken = on_broken;
     world_stream_init(s->world, &c->rng, "client", number);
@@ -497,14 +504,21 @@ struct sim_client_ops *sim_clients_ops(struct sim *s)
     return &s->shared->client_ops;
 }
 
+static void client_free(struct sim_client *c)
+{
+    if (!c)
+        return;
+    free((void *)c->scripted_op);
+    sim_text_free(&c->request);
+    free(c);
+}
+
 void sim_clients_destroy(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.client_count; i++)
-        free(s->clients[i]);
-    for (uint32_t i = 0; i < SIM_SCRIPTED_CLIENTS && s->scripted_clients[i]; i++) {
-        free((void *)s->scripted_clients[i]->scripted_op);
-        free(s->scripted_clients[i]);
-    }
+        client_free(s->clients[i]);
+    for (uint32_t i = 0; i < SIM_SCRIPTED_CLIENTS; i++)
+        client_free(s->scripted_clients[i]);
     if (s->shared)
         free(s->shared->client_ops.at);
     free(s->shared);

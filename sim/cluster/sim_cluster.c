@@ -148,6 +148,7 @@ static void fill_config(const struct sim_server *v, struct node_config *c)
     c->db.cache_pages = p->cache_pages;
     c->db.wal_limit_bytes = p->wal_limit_bytes;
     c->db.delta_bytes = p->delta_bytes;
+    c->limits = v->sim->plan.limits;
     c->unpublished_bytes = p->unpublished_bytes;
     c->transaction.idle_ms = v->sim->plan.holder_idle_ms;
     c->transaction.hold_ms = v->sim->plan.holder_ms;
@@ -191,11 +192,11 @@ static void boot(struct env *e, void *ctx)
                                     .adv_addr = v->api_addr,
                                     .raft_addr = v->raft_addr,
                                     .version = "v10.3.0",
-                                    .transactions.idle_ms = SIM_TRANSACTION_IDLE_MS,
-                                    .queue = {64, 8, 50 * ENV_MS_NS, false}};
+                                    .queue.timeout_ns = 50 * ENV_MS_NS};
     struct err_text why = {""};
 
     fill_config(v, &config);
+    sim_bounds_configure_api(&v->sim->plan, &api_config);
     v->join_timer = mem_zalloc(sizeof(*v->join_timer));
     ASSERT(v->join_timer);
     env_timer_init(v->join_timer, e, join_once, v);

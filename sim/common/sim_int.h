@@ -22,6 +22,8 @@
  *      sim_workload.c                HTTP clients: operations and histories (sim_workload_int.h)
  *      sim_load_client.c             a client that loads databases
  *      sim_backup_client.c           a client that makes backups, and oracle S6
+ *      sim_schema_client.c           a client with generated SQL and a model, oracle C16
+ *      sim_operator_client.c         a client for the other endpoints and invalid requests, C17
  *      sim_single_request.c          single requests of the checks
  *      sim_http_client.c             HTTP over simulated streams
  *      sim_epoch.c                   divides the ledger at each load of a database
@@ -31,6 +33,7 @@
  *      sim_cluster.c                 hosts that run node and api (the shipped object code)
  *      sim_changes.c                 oracle S8: the endpoint for captured changes
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
+ *      sim_bounds.c                  small limits; oracles N2, N3
  *      sim_power_loss.c              what recovery would find after a power failure
  *      sim_probe.c                   counts probes
  *      sim_violation.c               reports a violation
@@ -48,8 +51,6 @@
 #include <rq/api.h>
 #include <rq/cdc.h>
 #include <rq/node.h>
-
-enum { SIM_TRANSACTION_IDLE_MS = 10 * 1000 }; /* -tx-idle-timeout of the servers */
 
 /* ---- the result of a seed -------------------------------------------------------------------- */
 
@@ -180,6 +181,8 @@ struct sim {
     struct clients_shared *shared;
     struct sim_load_client *loader;                   /* NULL: none */
     struct sim_backup_client *saver;                  /* NULL: none */
+    struct sim_schema_client *schema_client;          /* NULL: none */
+    struct sim_operator_client *operator_client;      /* NULL: none */
     struct sim_requester *requester, *long_requester; /* long_requester: NULL until the first use */
     struct sim_history *histories[SIM_KEYS_MAX];
     struct sim_result *result;
@@ -292,6 +295,15 @@ void sim_saver_destroy(struct sim *s);
 /* Check all backups against the complete ledger, at the end of the run. */
 void sim_backup_client_check(struct sim *s, const struct sim_order *o,
                              const struct sim_epochs *epochs);
+
+/* sim_schema_client.c */
+void sim_schema_client_create(struct sim *s);
+void sim_schema_client_destroy(struct sim *s);
+/* Compare a database file with the model, after the clients have stopped. */
+void sim_schema_client_check(struct sim *s, struct slice database);
+/* sim_operator_client.c */
+void sim_operator_client_create(struct sim *s);
+void sim_operator_client_destroy(struct sim *s);
 
 /* sim_single_request.c */
 void sim_requester_create(struct sim *s);
@@ -440,6 +452,11 @@ void sim_raft_acked(struct sim *s, struct sim_server *v, uint64_t index, uint64_
 void sim_raft_vote_seen(struct sim *s, uint32_t voter, uint64_t term, uint64_t candidate);
 uint64_t sim_raft_committed_term(const struct sim *s, uint64_t index); /* 0: not committed */
 uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index);   /* 0: not committed */
+
+/* sim_bounds.c */
+void sim_bounds_configure_api(const struct sim_plan *p, struct api_config *c);
+void sim_bounds_inspect(struct sim *s, struct sim_server *v); /* between events */
+void sim_bounds_check_idle(struct sim *s);                    /* after the last request */
 
 /* sim_conf.c */
 void sim_confs_create(struct sim *s);

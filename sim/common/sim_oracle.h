@@ -42,7 +42,12 @@
     X(C12, "a read with a freshness limit comes from a node with leader contact within it")        \
     X(C13, "a transaction reads one state and its own writes, and commits on that state")          \
     X(C14, "settings, last_insert_rowid() and temporary tables belong to their client")            \
+    X(C15, "each error response is a known one, whose promise the other oracles check")            \
+    X(C16, "generated SQL has the results and the effects that it has in a plain SQLite")          \
+    X(C17, "invalid requests and those of operators get the specified responses")                  \
     X(N1, "a clean shutdown ends in time and leaks no memory")                                     \
+    X(N2, "each queue and buffer, and the memory of a node, stay within their bounds")             \
+    X(N3, "the files of a node stay within their bounds, and no temporary one is left")            \
     X(N4, "a node stops only for a listed reason")                                                 \
     X(N5, "a node with a full disk serves reads, refuses writes, and gives up leadership")         \
     X(L1, "after the faults the cluster accepts requests again in bounded time")                   \

@@ -280,6 +280,19 @@ static void draw_sharing(struct sim_plan *p)
     p->world.switch_delay_max_ns = p->world.switch_every * PICK(&r, 10, 100, 300) * 1000;
 }
 
+/* Each seed has only some of the further clients. */
+static void draw_clients(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->seed, 0x636c6965U));
+    p->unusual_http = prng_chance_ppm(&r, 400000);
+    if (p->world.net.cut == SIM_SPLIT_BYTE)
+        return;
+    p->generates_sql = !p->loads && prng_chance_ppm(&r, 450000);
+    p->operates = prng_chance_ppm(&r, 300000);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -338,4 +351,6 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_write_path(p);
     draw_crash_probe(p);
     draw_sharing(p);
+    draw_clients(p);
+    sim_bounds_draw(p);
 }

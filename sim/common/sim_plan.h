@@ -4,6 +4,7 @@
 #define SIM_PLAN_H
 
 #include "env/world.h"
+#include <rq/limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -127,6 +128,11 @@ struct sim_plan {
     uint32_t power_loss_ppm; /* share of promises checked by a simulated power failure */
     bool hunt_leaders;       /* partitions each new leader soon after its election */
     bool loads;              /* one more client loads databases */
+    /* Of all nodes; 0: not small (sim_bounds.c). */
+    struct limits limits;
+    uint32_t connection_max, transaction_max, queue_capacity, queue_batch_size, stream_idle_ms;
+    bool generates_sql, operates; /* sim_schema_client.c, sim_operator_client.c */
+    bool unusual_http; /* clients also send chunks, read slowly, and close their side early */
     enum sim_storage_case_kind storage_case;
     bool half_partitioned; /* after the faults one node stays half partitioned; the others must
                             * accept requests */
@@ -143,5 +149,7 @@ struct sim_plan {
 /* Draw the plan of a seed. node_count 0: drawn as well. */
 void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile,
                    uint32_t node_count);
+/* The part of it that draws small limits (sim_bounds.c). */
+void sim_bounds_draw(struct sim_plan *p);
 
 #endif

@@ -15,6 +15,7 @@
     X(CONFLICT, "client: a transaction gets a conflict")                                           \
     X(HOLDER_ENDED, "client: a holder of the writer is rolled back")                               \
     X(COMMIT_REPEATED, "client: a repeated COMMIT succeeds")                                       \
+    X(KEY_DISPLACED, "client: the key of a repeated commit may have been displaced")               \
     X(DEFERRED_COMMIT, "client: a deferred transaction commits")                                   \
     X(STREAM_COMMIT, "client: a libSQL stream commits")
 enum sim_probe {

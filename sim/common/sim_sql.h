@@ -42,7 +42,7 @@
 /* Fails exactly if foreign keys are enforced. */
 #define SIM_SQL_ORPHAN "REPLACE INTO child VALUES(1,-1,NULL)"
 
-/* Expressions for reads. They may be part of a URL, so they have no plus sign. */
+/* Expressions for reads. */
 #define SIM_SQL_VALUE "coalesce((SELECT v FROM kv WHERE k=%u),0)"
 #define SIM_SQL_ROWS "(SELECT coalesce(max(n),0) FROM ledger)"
 /* Two columns: the number of the last row, and that of its write. */

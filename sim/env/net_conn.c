@@ -478,7 +478,7 @@ void conn_pump(struct conn *c, unsigned side)
 {
     struct dir *d = &c->dir[side];
     struct world *w = c->world;
-    uint64_t window = w->config.net.receive_window_bytes;
+    uint64_t window = c->buffer_bytes ? c->buffer_bytes : w->config.net.receive_window_bytes;
 
     if (d->dead || !c->established)
         return;
@@ -503,7 +503,9 @@ void conn_pump(struct conn *c, unsigned side)
 size_t end_pending(const struct end *en)
 {
     const struct dir *d = &en->conn->dir[en->side];
-    uint64_t held = d->written - d->arrived, buffer = en->conn->world->config.net.send_buffer_bytes;
+    uint64_t held = d->written - d->arrived, buffer = en->conn->buffer_bytes;
+
+    buffer = buffer ? buffer : en->conn->world->config.net.send_buffer_bytes;
     return held > buffer ? (size_t)(held - buffer) : 0;
 }
 

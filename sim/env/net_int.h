@@ -57,7 +57,8 @@ struct conn {
     struct world *world;
     struct end end[2]; /* end[0] dialed */
     struct dir dir[2];
-    uint16_t port; /* of the listener */
+    uint16_t port;         /* of the listener */
+    uint32_t buffer_bytes; /* sim_stream_buffers_set; 0: those of the configuration */
     bool established, hung, black_hole;
     uint64_t black_hole_after; /* number of bytes after which the black hole starts; 0: none
                                 * planned */

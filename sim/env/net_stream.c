@@ -211,6 +211,21 @@ void net_finish(struct env_stream *s)
     end_finish_progress(en);
 }
 
+void sim_stream_shutdown(struct env_stream *s)
+{
+    struct end *en = note_end(s, "shutdown");
+
+    if (en->kernel_closed)
+        return;
+    en->conn->dir[en->side].fin_wanted = true;
+    conn_pump(en->conn, en->side);
+}
+
+void sim_stream_buffers_set(struct env_stream *s, uint32_t bytes)
+{
+    end_of(s)->conn->buffer_bytes = bytes;
+}
+
 void net_close(struct env_stream *s)
 {
     struct end *en = end_of(s);

@@ -47,6 +47,13 @@ struct sim_net_config {
 void sim_net_config_default(struct sim_net_config *c);
 struct sim_net_config *world_net(struct world *w);
 
+/* For simulated clients, on an open stream. */
+struct env_stream;
+/* Sends FIN, but continues to receive. Nothing may be written afterwards. */
+void sim_stream_shutdown(struct env_stream *s);
+/* Sets the send buffers and receive windows of both ends, before the first byte. */
+void sim_stream_buffers_set(struct env_stream *s, uint32_t bytes);
+
 /* ---- links: a matrix of ordered pairs; changes apply to segments that arrive from now on ----- */
 
 void world_link_set(struct world *w, struct host *from, struct host *to, bool allowed);

@@ -479,6 +479,8 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     m->calls = calls;
     m->leads_commit = false;
     raft_view_get(r, &view);
+    if (m->inspections % 8 == 0)
+        sim_bounds_inspect(s, v);
     if (m->inspections++ % 64 == 0) {
         node_check(v->node);
         check_undamaged(s, v);

@@ -38,7 +38,10 @@ void sim_scenario_draw(struct sim_plan *p, const struct sim_scenario *sc, uint64
     p->holder_idle_ms = 10; /* far below the limits of the scripts */
     p->holder_ms = 20;
     p->bulk_rows_max = 3;
-    p->loads = false;
+    p->loads = p->unusual_http = p->generates_sql = p->operates = false;
+    p->limits = (struct limits){0};
+    p->stream_idle_ms = LIMIT_STREAM_IDLE_MS;
+    p->connection_max = p->transaction_max = p->queue_capacity = 0;
     p->storage_case = SIM_STORAGE_CASE_NONE;
     if (p->heartbeat_timeout_ms > HEARTBEAT_MAX_MS)
         p->heartbeat_timeout_ms = HEARTBEAT_MAX_MS;

@@ -97,7 +97,7 @@ static void check_expiry(struct sim_script *g)
     struct sim *s = g->sim;
 
     s->stop_clients = true;
-    (void)sim_go(s, 2 * ENV_MS_NS * SIM_TRANSACTION_IDLE_MS, NULL);
+    (void)sim_go(s, 2 * ENV_MS_NS * s->plan.stream_idle_ms, NULL);
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (ask(g, &s->servers[i], "GET", "/status", "last_statement"))
             sim_violate(s, SIM_L1, "a transaction is open at %s after its idle timeout",

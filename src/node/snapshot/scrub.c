@@ -37,7 +37,8 @@ static void scrubbed(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
     struct node *n = t->node;
-    uint64_t next_ns = (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) * ENV_MS_NS;
+    uint64_t next_ns =
+        (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) * ENV_MS_NS;
 
     if (n->phase != NODE_OPEN)
         return;
@@ -80,7 +81,9 @@ void scrub_start(struct node *n)
     s->set = SNAPSHOT_MAIN;
     s->number = 1;
     env_timer_init(&s->timer, n->env, scrub_due, s);
-    env_timer_arm(&s->timer, (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) * ENV_MS_NS);
+    env_timer_arm(&s->timer,
+                  (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) *
+                      ENV_MS_NS);
 }
 
 void scrub_stop(struct node *n)
