@@ -140,7 +140,7 @@ if(RQ_SANITIZE)
   target_compile_definitions(rq_env_sim PRIVATE RQ_SANITIZED)
 endif()
 target_compile_options(rq_env_sim PRIVATE ${speed_options})
-rq_module(sim DIR sim SUBDIRS common oracle cluster history client fault scenario DEPS rq_env_sim rq_cluster PkgConfig::CJSON m)
+rq_module(sim DIR sim SUBDIRS common oracle cluster history client fault scenario explain DEPS rq_env_sim rq_cluster PkgConfig::CJSON m)
 
 # <rq_commit.h>, for -version.
 set(commit_header ${CMAKE_BINARY_DIR}/generated/rq_commit.h)

@@ -1,5 +1,6 @@
 /* main.c — rqsim: its commands and their arguments. */
 #include "sim_campaign.h"
+#include "sim_explain.h"
 #include "sim_history_file.h"
 #include "sim_scenario.h"
 #include <stdlib.h>
@@ -9,13 +10,18 @@
 enum {
     ALL_PROFILES = ((1 << SIM_PROFILE_COUNT) - 1) & ~(1 << SIM_QUIET),
     JOBS_MAX = 64,
+    TRIES = 200,
+    VARIANTS = 5,
     CPU_LIMIT_S = 600, /* enough for the longest seeds with sanitizers */
 };
 
 struct options {
     struct sim_campaign campaign;
     enum sim_profile profile; /* of a single seed */
-    const char *trace;
+    bool has_seed, has_range;
+    uint64_t seed;
+    uint32_t tries;
+    const char *trace, *from, *output, *coverage;
 };
 
 static int usage(void)
@@ -34,9 +40,16 @@ static int usage(void)
         "      --until-found  stop at the first violation (used to test mutants)\n"
         "  rqsim scenario NAME|all|list [A..B] [--jobs J] [--twice] [--trace FILE]\n"
         "      situations that once stopped a real cluster; default: seeds 1..3\n"
+        "  rqsim scenario FILE [A..B] [--jobs J] [--twice]\n"
+        "      a file of `shrink`, in variants with other random delays; default: 0..4\n"
+        "  rqsim shrink --seed N [--nodes K] [--profile P] [--tries T] [--output FILE]\n"
+        "      reduces a failing seed in at most T runs (200), tells what happens, and saves it\n"
+        "  rqsim report --seed N [A..B] [--profile P|all] [--coverage FILE] --output FILE\n"
+        "      a web page with the timeline of seed N, and the sums of seeds A to B\n"
         "  rqsim judge FILE...\n"
         "      checks histories of real nodes, recorded by jepsen/run\n"
         "\n"
+        "  run, shrink and report also accept --from FILE; --seed then selects the variant\n"
         "  profiles (default: swarm; all: each except quiet):",
         stderr);
     for (int i = 0; i < SIM_PROFILE_COUNT; i++)
@@ -65,7 +78,7 @@ static int run_one(const struct options *o)
     struct sim_plan p;
     struct sim_result r;
 
-    sim_campaign_plan(&o->campaign, o->campaign.first, o->profile, &p);
+    sim_campaign_plan(&o->campaign, o->seed, o->profile, &p);
     p.world.trace = o->trace ? file_open(o->trace, "w") : NULL;
     sim_run(&p, &r);
     if (p.world.trace)
@@ -105,6 +118,32 @@ static int run_scenario(const struct options *o)
     return sim_scenario_print(stdout, o->campaign.scenario, &sums.all) ? 0 : 1;
 }
 
+static void case_load(struct options *o, const char *path, struct sim_case *out)
+{
+    FILE *in = file_open(path, "r");
+    struct err_text why = {""};
+
+    if (sim_case_read(in, out, &why)) {
+        (void)fprintf(stderr, "%s: %s\n", path, why.text);
+        exit(2);
+    }
+    (void)fclose(in);
+    o->campaign.fixed = &out->plan;
+    o->campaign.profiles = 1U << out->plan.profile;
+}
+
+static int run_file(const struct options *o)
+{
+    struct sim_campaign_sums sums;
+
+    if (o->trace)
+        return run_one(o);
+    sim_campaign_run(&o->campaign, &sums);
+    (void)printf("%s: %llu variants, %llu violations\n", o->from,
+                 (unsigned long long)sums.all.seeds, (unsigned long long)sums.all.violations);
+    return sums.all.violations || sums.all.mismatches ? 1 : 0;
+}
+
 static int run_scenarios(struct options *o, const char *name)
 {
     const struct sim_scenario *sc;
@@ -122,6 +161,54 @@ static int run_scenarios(struct options *o, const char *name)
             rc |= run_scenario(o);
     }
     return any ? rc : usage();
+}
+
+/* ---- explanations ---------------------------------------------------------------------------- */
+
+static int shrink(const struct options *o)
+{
+    const struct sim_runner runner = {sim_run, o->campaign.cpu_limit};
+    struct sim_plan p;
+    struct sim_case small;
+
+    sim_campaign_plan(&o->campaign, o->seed, o->profile, &p);
+    struct sim_trial *t = sim_shrink(&runner, &p, o->tries, stderr, &small);
+    if (!t) {
+        (void)puts("This seed passes, so there is nothing to shrink.");
+        return 0;
+    }
+    sim_story_print(stdout, "", &small.plan, t);
+    if (o->output) {
+        FILE *out = file_open(o->output, "w");
+        (void)fputs("# Written by `rqsim shrink`. With the bug, this happened:\n#\n", out);
+        sim_story_print(out, "# ", &small.plan, t);
+        (void)fputc('\n', out);
+        sim_case_write(out, &small);
+        (void)fclose(out);
+    }
+    sim_trial_free(t);
+    return 1;
+}
+
+static int report(const struct options *o)
+{
+    const struct sim_runner runner = {sim_run, o->campaign.cpu_limit};
+    FILE *coverage = o->coverage ? file_open(o->coverage, "r") : NULL;
+    FILE *out = file_open(o->output, "w");
+    struct sim_campaign range = o->campaign;
+    struct sim_campaign_sums sums;
+    struct sim_plan p;
+
+    range.quiet = true;
+    sim_campaign_run(&range, &sums);
+    sim_campaign_plan(&o->campaign, o->seed, o->profile, &p);
+    struct sim_trial *t = sim_trial_run(&runner, &p);
+    bool found = t->failure[0] || sums.all.violations;
+    sim_page_write(out, &p, t, &sums.all, coverage);
+    sim_trial_free(t);
+    if (coverage)
+        (void)fclose(coverage);
+    return fclose(out) ? 2 : found;
 }
 
 /* ---- recorded histories ---------------------------------------------------------------------- */
@@ -204,7 +291,8 @@ static bool parse_option(struct options *o, const char *name, const char *value)
     char *end;
 
     if (strcmp(name, "--seed") == 0) {
-        c->first = c->last = strtoull(value, &end, 10);
+        o->seed = strtoull(value, &end, 10);
+        o->has_seed = true;
         return end != value && *end == '\0';
     }
     if (strcmp(name, "--nodes") == 0)
@@ -217,7 +305,13 @@ static bool parse_option(struct options *o, const char *name, const char *value)
         return parse_number(value, 1, UINT32_MAX, &c->cpu_limit);
     if (strcmp(name, "--profile") == 0)
         return parse_profile(value, o);
-    const char **path = strcmp(name, "--trace") == 0 ? &o->trace : NULL;
+    if (strcmp(name, "--tries") == 0)
+        return parse_number(value, 0, UINT32_MAX, &o->tries);
+    const char **path = strcmp(name, "--trace") == 0      ? &o->trace
+                        : strcmp(name, "--from") == 0     ? &o->from
+                        : strcmp(name, "--output") == 0   ? &o->output
+                        : strcmp(name, "--coverage") == 0 ? &o->coverage
+                                                          : NULL;
     if (path)
         *path = value;
     return path != NULL;
@@ -227,6 +321,7 @@ static bool parse_option(struct options *o, const char *name, const char *value)
 static bool parse_options(struct options *o, char **args)
 {
     for (; *args; args++) {
+        o->has_range |= args[0][0] != '-';
         if (args[0][0] != '-' ? parse_range(*args, &o->campaign) : parse_flag(&o->campaign, *args))
             continue;
         if (!args[1] || !parse_option(o, args[0], args[1]))
@@ -236,11 +331,28 @@ static bool parse_options(struct options *o, char **args)
     return true;
 }
 
+/* The single seed and the range default to each other. */
+static void seeds_default(struct options *o, bool scenario)
+{
+    struct sim_campaign *c = &o->campaign;
+
+    if (!o->has_range && scenario && !o->has_seed) {
+        c->first = o->from ? 0 : 1;
+        c->last = o->from ? VARIANTS - 1 : 3;
+    } else if (!o->has_range) {
+        c->first = c->last = o->seed;
+    }
+    o->seed = o->has_seed ? o->seed : c->first;
+    c->quiet |= scenario;
+}
+
 int main(int argc, char **argv)
 {
     struct options o = {
         .campaign = {.jobs = 1, .profiles = 1U << SIM_SWARM, .cpu_limit = CPU_LIMIT_S},
-        .profile = SIM_SWARM};
+        .profile = SIM_SWARM,
+        .tries = TRIES};
+    struct sim_case from;
 
     if (argc < 3)
         return usage();
@@ -250,15 +362,21 @@ int main(int argc, char **argv)
     (void)setenv("TZ", "UTC", 1); /* before SQLite reads it */
     if (sim_library_init())
         return 2;
-    if (strcmp(command, "scenario") == 0) {
-        o.campaign.first = 1;
-        o.campaign.last = 3;
-        o.campaign.quiet = true;
-        return parse_options(&o, argv + 3) ? run_scenarios(&o, argv[2]) : usage();
-    }
-    if (!parse_options(&o, argv + 2))
+    bool scenario = strcmp(command, "scenario") == 0;
+    if (!parse_options(&o, argv + (scenario ? 3 : 2)))
         return usage();
+    if (scenario && strpbrk(argv[2], "./"))
+        o.from = argv[2];
+    if (o.from)
+        case_load(&o, o.from, &from);
+    seeds_default(&o, scenario);
+    if (scenario)
+        return o.from ? run_file(&o) : run_scenarios(&o, argv[2]);
     if (strcmp(command, "run") == 0)
         return run_one(&o);
+    if (strcmp(command, "shrink") == 0)
+        return shrink(&o);
+    if (strcmp(command, "report") == 0 && o.output)
+        return report(&o);
     return strcmp(command, "seeds") == 0 ? run_seeds(&o) : usage();
 }

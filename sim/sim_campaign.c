@@ -3,12 +3,12 @@
  * The runs are numbered, seed by seed and within a seed by profile. Worker i does every jobs-th run
  * and writes the results to its pipe. If it dies, a new worker continues with its next run. */
 #include "sim_campaign.h"
+#include "sim_explain.h"
 #include "sim_scenario.h"
 #include <rq/util/assert.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/time.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -24,13 +24,6 @@ struct campaign {
     uint32_t profile_count;
     struct worker *workers; /* `jobs` for the first run of a seed, then as many for the second */
 };
-
-void sim_cpu_limit(uint32_t seconds)
-{
-    const struct itimerval limit = {.it_value.tv_sec = seconds};
-
-    (void)setitimer(ITIMER_VIRTUAL, &limit, NULL);
-}
 
 void sim_campaign_plan(const struct sim_campaign *c, uint64_t seed, enum sim_profile profile,
                        struct sim_plan *out)
@@ -162,6 +155,8 @@ static bool run_take(struct campaign *x, uint64_t run, const struct sim_plan *p,
         (void)printf("seed=%llu profile=%s %s\n", (unsigned long long)p->seed,
                      sim_profile_name(p->profile),
                      died ? died : "MISMATCH: two runs of this seed differ");
+    if (c->fixed && (died || differs || first.violated))
+        (void)printf("  that was variant %llu\n", (unsigned long long)(c->first + run));
     (void)fflush(stdout);
     return died || differs || first.violated;
 }

@@ -28,7 +28,4 @@ struct sim_campaign_sums {
  * counts as a violation. */
 void sim_campaign_run(const struct sim_campaign *c, struct sim_campaign_sums *out);
 
-/* From now on this process ends with SIGVTALRM after so many seconds of CPU time. */
-void sim_cpu_limit(uint32_t seconds);
-
 #endif

@@ -64,6 +64,7 @@ static void phase_faults(struct sim *s)
 
 static void phase_heal(struct sim *s)
 {
+    (void)sim_mark(s, SIM_MARK_HEAL, SIM_NODES_MAX, 0);
     sim_nemesis_heal(s);
     s->disturbed = s->faults_over = true;
     sim_members_heal(s);
@@ -122,6 +123,7 @@ static void campaigned(struct sim *s, struct sim_server *v, uint64_t term)
 
 static void ended(struct sim *s, struct sim_server *v, const char *reason)
 {
+    sim_record_ended(s, v, reason);
     sim_probes_ended(s, v, strcmp(reason, "crash") == 0 || strcmp(reason, "power") == 0);
     sim_nemesis_ended(s, v, reason);
 }

@@ -139,6 +139,8 @@ size_t sim_clients_record(struct sim *s, const struct sim_client_op *d)
         all->at = realloc(all->at, all->cap * sizeof(*all->at));
     }
     all->at[all->count] = *d;
+    if (d->end != SIM_END_OPEN)
+        (void)sim_mark(s, SIM_MARK_REQUEST, d->server, d->end);
     return all->count++;
 }
 

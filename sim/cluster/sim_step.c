@@ -3,6 +3,8 @@
 
 bool sim_after_event(struct sim *s)
 {
+    if (s->plan.record)
+        sim_record_observe(s);
     sim_raft_inspect(s);
     sim_durability_check(s);
     return !s->result->violated;

@@ -10,6 +10,7 @@
  *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
  *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_other_reader.c            another process reads an -on-disk database; oracle D1
+ *      sim_probe_fault.c             faults at a chosen time: when a node reaches a probe
  *      sim_split_vote.c              fault at a chosen time: two candidates in one term
  *      sim_leader_change.c           faults at a chosen time: around a change of leader
  *      sim_wipe.c                    replaces the disk of a node by an empty one
@@ -35,7 +36,7 @@
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
  *      sim_bounds.c                  small limits; oracles N2, N3
  *      sim_power_loss.c              what recovery would find after a power failure
- *      sim_probe.c                   counts probes
+ *      sim_record.c sim_probe.c      the record of a run; counts of probes
  *      sim_violation.c               reports a violation
  *
  * All files share struct sim. Lower files notify higher ones through its callbacks (ended,
@@ -47,6 +48,7 @@
 #include "sim_order.h"
 #include "sim_plan.h"
 #include "sim_probe.h"
+#include "sim_record.h"
 #include "sim_sql.h"
 #include <rq/api.h>
 #include <rq/cdc.h>
@@ -210,6 +212,12 @@ static inline void sim_evaluated(struct sim *s, enum sim_oracle o)
     s->result->evaluations[o]++;
 }
 
+/* sim_record.c */
+/* Appends a mark and returns it; NULL if the run has no record, or it is full. */
+struct sim_mark *sim_mark(struct sim *s, enum sim_mark_kind kind, uint32_t node, uint32_t what);
+void sim_record_ended(struct sim *s, const struct sim_server *v, const char *reason);
+void sim_record_observe(struct sim *s); /* after every event of a run that has a record */
+
 /* sim_probe.c */
 void sim_probes_create(struct sim *s);
 void sim_probes_destroy(struct sim *s);
@@ -217,8 +225,10 @@ static inline void sim_probe(struct sim *s, enum sim_probe p, bool met)
 {
     s->result->probes[p] += met;
 }
-/* The next node that reaches the probe crashes at its env call number `calls` >= 1 after it. */
-void sim_probe_crash_after(struct sim *s, enum probe_id p, enum host_crash kind, uint64_t calls);
+/* Calls action once, on the stack of the next node that reaches the probe before the faults end.
+ * Its random numbers come from `seed`. */
+typedef void sim_probe_action(struct sim_server *v, enum probe_id p, struct prng *r);
+void sim_probe_await(struct sim *s, enum probe_id p, sim_probe_action *action, uint64_t seed);
 void sim_probes_opened(struct sim *s, const struct sim_server *v);
 void sim_probes_ended(struct sim *s, const struct sim_server *v, bool crashed);
 /* Returns one bit for each enum sim_state that applies. *term: 0 if it is not known. */
@@ -334,6 +344,10 @@ void sim_nemesis_ended(struct sim *s, struct sim_server *v, const char *reason);
 /* sim_corrupt_snapshot.c */
 /* v is running; false: not possible now. */
 bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r);
+
+/* sim_probe_fault.c */
+/* f: SIM_FAMILY_CRASH_PROBE or SIM_FAMILY_CUT_PROBE. */
+void sim_probe_fault(struct sim *s, enum sim_family f, struct prng *r);
 
 /* sim_flip.c */
 uint8_t *sim_marker_find(uint8_t *bytes, size_t len); /* the first SIM_MARKER; NULL: none */

@@ -6,11 +6,11 @@
 static const char *const profile_names[SIM_PROFILE_COUNT] = {
     "crash_only", "net_only", "disk_only", "swarm", "membership", "quiet"};
 static const char *const family_names[SIM_FAMILY_COUNT] = {
-    "crash",    "power",      "crash_call", "pause",       "partition",   "reset",
-    "loss",     "black_hole", "sync_eio",   "write_eio",   "nospc",       "stall",
-    "rot",      "wall_jump",  "stop",       "transfer",    "member",      "duel",
-    "overtake", "depose",     "heir",       "wipe",        "replace",     "move",
-    "reap",     "leave",      "flip",       "crash_probe", "other_reader"};
+    "crash",    "power",      "crash_call", "pause",       "partition", "reset",
+    "loss",     "black_hole", "sync_eio",   "write_eio",   "nospc",     "stall",
+    "rot",      "wall_jump",  "stop",       "transfer",    "member",    "duel",
+    "overtake", "depose",     "heir",       "wipe",        "replace",   "move",
+    "reap",     "leave",      "flip",       "crash_probe", "cut_probe", "other_reader"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -257,12 +257,15 @@ static void draw_write_path(struct sim_plan *p)
                                  prng_chance_ppm(&r, 400000);
 }
 
-static void draw_crash_probe(struct sim_plan *p)
+static void draw_probe_faults(struct sim_plan *p)
 {
     struct prng r;
 
     prng_init(&r, prng_mix(p->seed, 0x70726f62U));
     p->family[SIM_FAMILY_CRASH_PROBE] = p->family[SIM_FAMILY_CRASH] && prng_chance_ppm(&r, 800000);
+    p->family[SIM_FAMILY_CUT_PROBE] =
+        (p->family[SIM_FAMILY_PARTITION] || p->family[SIM_FAMILY_MEMBER]) &&
+        prng_chance_ppm(&r, 700000);
 }
 
 /* What else uses the files of a node: other processes, and other jobs between two file calls. */
@@ -349,7 +352,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_loads(p);
     draw_storage_case(p);
     draw_write_path(p);
-    draw_crash_probe(p);
+    draw_probe_faults(p);
     draw_sharing(p);
     draw_clients(p);
     sim_bounds_draw(p);

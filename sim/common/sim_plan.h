@@ -58,8 +58,9 @@ enum sim_family {
     SIM_FAMILY_LEAVE,   /* leaves the cluster at shutdown; counted if it succeeded */
     /* Only in profiles disk_only and swarm. */
     SIM_FAMILY_FLIP, /* a bit changes in the pages or the WAL of a running node */
-    /* Only in profiles with crashes. */
-    SIM_FAMILY_CRASH_PROBE, /* a crash shortly after a probe; counted when a node reached it */
+    /* When a node reaches a probe; counted then. */
+    SIM_FAMILY_CRASH_PROBE, /* it crashes */
+    SIM_FAMILY_CUT_PROBE,   /* its links or connections are cut, or its disk stalls */
     /* Only in profiles disk_only and swarm. */
     SIM_FAMILY_OTHER_READER, /* another process holds a read transaction on an -on-disk file */
     SIM_FAMILY_COUNT
@@ -78,6 +79,7 @@ enum sim_storage_case_kind {
 };
 const char *sim_storage_case_name(enum sim_storage_case_kind k);
 struct sim_scenario;
+struct sim_record;
 
 /* One decision of the nemesis. */
 struct sim_fault {
@@ -142,6 +144,7 @@ struct sim_plan {
     enum sim_disk_sync_eio sync_eio_mode;
     const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
     const struct sim_faults *faults; /* the nemesis injects exactly these; NULL: it draws them */
+    struct sim_record *record;       /* filled during the run; starts as zeros. NULL: none */
     struct sim_node_plan nodes[SIM_NODES_MAX];
     struct world_config world;
 };

@@ -129,26 +129,6 @@ static bool inject_crash_call(struct sim *s)
     return true;
 }
 
-/* Random times rarely hit the short steps after which recovery has the most to do. */
-static void inject_crash_probe(struct sim *s)
-{
-    static const struct {
-        enum probe_id probe;
-        uint64_t calls_max; /* approximate length of the step, in env calls */
-    } steps[] = {
-        {PROBE_LOG_BATCH, 3},           {PROBE_LOG_BATCH, 3},      {PROBE_LOG_SEGMENT_REUSED, 10},
-        {PROBE_LOG_SEGMENT_DROPPED, 5}, {PROBE_LOG_RECOVERY, 60},  {PROBE_SNAPSHOT_SEALED, 60},
-        {PROBE_CHECKPOINT_BEGUN, 8},    {PROBE_INSTALL_BEGUN, 60}, {PROBE_CONF_APPENDED, 20},
-    };
-    struct prng *r = &s->nemesis->rng;
-
-    for (int i = 0; i < 2; i++) { /* many seeds never reach some of the probes */
-        size_t at = (size_t)prng_below(r, sizeof(steps) / sizeof(steps[0]));
-        enum host_crash kind = prng_chance_ppm(r, 700000) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS;
-        sim_probe_crash_after(s, steps[at].probe, kind, prng_range(r, 1, steps[at].calls_max));
-    }
-}
-
 static bool inject_pause(struct sim *s)
 {
     struct sim_server *v = draw_server(s, true);
@@ -402,6 +382,7 @@ static bool inject_flip(struct sim *s)
     struct sim_nemesis *n = s->nemesis;
     struct sim_server *v = prng_chance_ppm(&n->rng, 500000) ? sim_leader(s) : draw_server(s, true);
 
+    n->target = v;
     if (!v || !v->open || (n->damaged_one && !v->corrupted) || sim_wipe_pending(s) ||
         !sim_flip(v, &n->rng))
         return false;
@@ -412,6 +393,7 @@ static bool inject_flip(struct sim *s)
 static bool inject_transfer(struct sim *s)
 {
     struct sim_server *v = sim_leader(s);
+    s->nemesis->target = v;
     if (v)
         sim_server_transfer(v);
     return v != NULL;
@@ -444,7 +426,8 @@ static bool inject(struct sim *s, enum sim_family f)
     case SIM_FAMILY_CRASH_CALL:
         return inject_crash_call(s);
     case SIM_FAMILY_CRASH_PROBE:
-        inject_crash_probe(s);
+    case SIM_FAMILY_CUT_PROBE:
+        sim_probe_fault(s, f, &s->nemesis->rng);
         return false; /* counted when a node reached the probe */
     case SIM_FAMILY_PAUSE:
         return inject_pause(s);
@@ -542,6 +525,8 @@ static void fault_plan(struct sim *s)
     if (more && given)
         n->next = given->at[n->planned];
     n->next.node %= s->plan.node_count;
+    if (more && s->plan.record)
+        s->plan.record->faults.at[s->plan.record->faults.count++] = n->next;
     n->planned++;
     world_after(s->world, more ? n->began_ns + n->next.at_ns - world_now_ns(s->world) : never_ns,
                 fault_due, s);
@@ -562,9 +547,16 @@ static void fault_due(void *ctx)
     world_trace(s->world, "nemesis %s", sim_family_name(f));
     world_note(s->world, "nemesis", (uint64_t)f, 0);
     prng_init(&n->rng, n->next.stream);
-    n->target = sim_leader(s); /* unless the fault chooses a node */
+    struct sim_server *leader = sim_leader(s);
+    struct sim_mark *mark = sim_mark(s, SIM_MARK_FAULT, leader ? leader->at : SIM_NODES_MAX, f);
+    n->target = NULL;
     s->disturbed = true;
     s->result->families[f] += inject(s, f);
+    if (mark && n->target) {
+        mark->node = n->target->at;
+        mark->value = true;
+    }
+    n->target = n->target ? n->target : leader;
     for (int i = 0; n->target && i < SIM_STATE_COUNT; i++)
         s->result->matrix[f][i] += states[n->target->at] >> i & 1;
     fault_plan(s);

@@ -1,13 +1,11 @@
-/* sim_probe.c — counts probes, crashes a node shortly after a chosen one, and describes the state
+/* sim_probe.c — counts probes, starts faults at chosen ones, and describes the state
  * of a node for the matrix of faults and states. */
 #include "sim_int.h"
 #include <stdlib.h>
 
 struct sim_probes {
-    struct {
-        uint64_t calls; /* 0: no crash is planned */
-        enum host_crash kind;
-    } crashes[PROBE_COUNT];
+    sim_probe_action *actions[PROBE_COUNT];
+    struct prng streams[PROBE_COUNT]; /* of the actions */
     bool in_recovery[SIM_NODES_MAX], in_checkpoint[SIM_NODES_MAX];
 };
 
@@ -52,17 +50,16 @@ void probe_hit(enum probe_id p)
     x->in_recovery[v->at] |= p == PROBE_LOG_RECOVERY;
     if (p == PROBE_CHECKPOINT_BEGUN || p == PROBE_CHECKPOINT_ENDED)
         x->in_checkpoint[v->at] = p == PROBE_CHECKPOINT_BEGUN;
-    if (x->crashes[p].calls && !s->faults_over) {
-        host_crash_at_call(v->host, x->crashes[p].kind, x->crashes[p].calls);
-        x->crashes[p].calls = 0;
-        s->result->families[SIM_FAMILY_CRASH_PROBE]++;
-    }
+    sim_probe_action *action = x->actions[p];
+    x->actions[p] = NULL;
+    if (action && !s->faults_over)
+        action(v, p, &x->streams[p]);
 }
 
-void sim_probe_crash_after(struct sim *s, enum probe_id p, enum host_crash kind, uint64_t calls)
+void sim_probe_await(struct sim *s, enum probe_id p, sim_probe_action *action, uint64_t seed)
 {
-    s->probes->crashes[p].kind = kind;
-    s->probes->crashes[p].calls = calls;
+    prng_init(&s->probes->streams[p], seed);
+    s->probes->actions[p] = action;
 }
 
 void sim_probes_opened(struct sim *s, const struct sim_server *v)

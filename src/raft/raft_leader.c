@@ -411,7 +411,6 @@ static void transfer_end(struct raft *r)
 void leader_tick(struct raft *r)
 {
     ASSERT(r->role == RAFT_LEADER);
-    PROBE(TRANSFER_EXPIRED, r->transfer_to && r->now_ms >= r->transfer_deadline_ms);
     if (r->transfer_to && r->now_ms >= r->transfer_deadline_ms)
         transfer_end(r);
     if (r->now_ms < r->beat_ms)
@@ -531,6 +530,7 @@ int leader_propose(struct raft *r, uint32_t count, const uint32_t *bytes, bool m
         return ERR_NOT_LEADER;
     if (r->terms.run_count >= r->terms.run_soft_max)
         return ERR_FULL;
+    PROBE(PROPOSED, true);
     log_append_own(r, count, RAFT_ENTRY_NORMAL, bytes);
     if (!more)
         r->deferred_ms = 0;

@@ -18,12 +18,13 @@
     X(READ_OVERTAKEN, "raft: leadership ends before a read is confirmed")                          \
     X(READ_BEFORE_COMMIT, "raft: a read waits for the first commit of the term")                   \
     X(ENTRIES_COMPACTED, "raft: entries that a follower needs next are compacted")                 \
-    X(TRANSFER_EXPIRED, "raft: a leadership transfer times out")                                   \
+    X(PROPOSED, "raft: a leader appends entries of clients")                                       \
     X(LEADER_REMOVED, "raft: a leader commits its own removal")                                    \
     X(LOG_RECOVERY, "log: recovery reads an existing log")                                         \
     X(LOG_TORN_TAIL, "log: recovery finds a torn last batch")                                      \
-    X(LOG_HARD_REPAIRED, "log: recovery repairs a copy of the hard state")                         \
-    X(LOG_BATCH, "log: a batch is written")                                                        \
+    X(LOG_HARD_UNEQUAL, "log: recovery finds unequal copies of the hard state")                    \
+    X(LOG_BATCH, "log: a batch of several sectors is written")                                     \
+    X(LOG_HARD_SAVED, "log: term or vote are saved")                                               \
     X(LOG_SEGMENT_REUSED, "log: a spare segment is used again")                                    \
     X(LOG_SEGMENT_DROPPED, "log: a segment is removed")                                            \
     X(LOG_FULL, "log: a write waits because the disk is full")                                     \
@@ -34,14 +35,15 @@
     X(INSTALL_TOO_LATE, "node: a received snapshot is older than the database")                    \
     X(INSTALL_INTERRUPTED, "node: the start finds a snapshot that the log does not continue")      \
     X(OFFER_DURING_INSTALL, "node: a snapshot is offered during an install")                       \
+    X(CHUNK_STORED, "node: a part of a received snapshot is stored")                               \
     X(TRANSFER_RESUMED, "node: a snapshot transfer resumes on a new connection")                   \
     X(INDEX_OVERTAKEN, "node: the leader changes during a request for a read index")               \
     X(FORWARD_REPEATED, "node: a forwarded request is repeated after a lost connection")           \
     X(FORWARD_TO_OLD_LEADER, "node: a forwarded request reaches a former leader")                  \
     X(FORWARD_REPLY_LATE, "node: a reply to a forwarded request arrives after its end")            \
     X(WRITE_LOSES_LEADER, "node: leadership ends with uncommitted writes")                         \
-    X(CHECKPOINT_BEGUN, "db: a checkpoint begins")                                                 \
-    X(CHECKPOINT_ENDED, "db: a checkpoint ends")                                                   \
+    X(CHECKPOINT_BEGUN, "db: a checkpoint begins to write to the stored snapshot")                 \
+    X(CHECKPOINT_ENDED, "db: such a checkpoint ends")                                              \
     X(CHECKPOINT_PARTIAL, "db: a reader keeps a checkpoint from copying all frames")               \
     X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \
     X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \

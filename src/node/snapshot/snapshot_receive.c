@@ -137,6 +137,7 @@ static void chunk_done(struct snapshot_task *t)
         receiver_end(n, t->why.text[0] ? t->why.text : err_text_of(t->rc));
         return;
     }
+    PROBE(CHUNK_STORED, !f->complete);
     f->next++;
     f->contact_ns = env_now_ns(n->env);
     if (f->connected)

@@ -206,6 +206,7 @@ int log_store_hard_save(struct log_store *l, const struct raft_hard *hard)
     if (l->poisoned)
         return ERR_IO;
     ASSERT(hard->term >= l->hard.hard.term);
+    PROBE(LOG_HARD_SAVED, true);
     l->hard.hard = *hard;
     return log_store_hard_put(l);
 }

@@ -162,7 +162,7 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
     }
     uint32_t chain = l->chain;
     l->window.of = NULL;
-    PROBE(LOG_BATCH, true);
+    PROBE(LOG_BATCH, bytes > 2 * LOG_STORE_SECTOR);
     int rc = batch_put(l, s, b, &chain);
     if (rc == 0)
         rc = log_store_file_sync(l, s->file);

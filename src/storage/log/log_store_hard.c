@@ -175,6 +175,7 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
     int rc = 0;
 
     ASSERT(found->good[0] || found->good[1]);
+    PROBE(LOG_HARD_UNEQUAL, !equal);
     *repaired = !found->good[0] || !found->good[1];
     for (unsigned i = 0; rc == 0 && i < 2; i++)
         if (!found->there[i])

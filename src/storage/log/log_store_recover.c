@@ -519,7 +519,6 @@ static int directory_repair(struct recovery *r, struct log_store_recovered *foun
     if (rc == 0)
         rc = leftovers_repair(r);
     PROBE(LOG_TORN_TAIL, r->torn);
-    PROBE(LOG_HARD_REPAIRED, found->hard_repaired);
     found->torn_tail_removed = r->torn;
     return rc ? err_set(r->why, rc, "%s: cannot be recovered: %s", l->dir, err_text_of(rc)) : 0;
 }

@@ -118,6 +118,7 @@ static int main_verify(struct snapshot_store *im, struct err_text *why)
 {
     struct err_text page;
 
+    PROBE(SNAPSHOT_VERIFIED, true);
     int rc = snapshot_pages_verify(im, SNAPSHOT_MAIN, &page);
     return rc == 0 ? 0
                    : err_set(why, rc,
@@ -131,7 +132,6 @@ static int main_trust(struct snapshot_store *im, bool verified, struct err_text 
 {
     if (!im->live || im->now.number == 0 || snapshot_main_is_known(im))
         return 0;
-    PROBE(SNAPSHOT_VERIFIED, !verified);
     int rc = verified ? 0 : main_verify(im, why);
     if (rc)
         return rc;

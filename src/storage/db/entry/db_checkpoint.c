@@ -22,12 +22,10 @@ static int frames_copy(struct db *d, struct db_files *f)
         (db_conn_open(f, &d->config, DB_CONN_PAGES, &f->wal.checkpointer, NULL) ||
          db_exec(f->wal.checkpointer, "PRAGMA schema_version", NULL)))
         db_checkpoint_close(f);
-    PROBE(CHECKPOINT_BEGUN, true);
     int rc = f->wal.checkpointer
                  ? sqlite3_wal_checkpoint_v2(f->wal.checkpointer, "main", SQLITE_CHECKPOINT_PASSIVE,
                                              &frames, &copied)
                  : SQLITE_CANTOPEN;
-    PROBE(CHECKPOINT_ENDED, true);
     PROBE(CHECKPOINT_PARTIAL, rc == SQLITE_OK && frames != copied);
     c->checkpoints++;
     c->checkpoint_last_ns = env_now_ns(d->env) - began_ns;

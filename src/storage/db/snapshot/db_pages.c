@@ -182,11 +182,11 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
     if (rc == 0)
         rc = db_exec(conn, "PRAGMA schema_version", NULL);
     db_live_copy_set(p->files, copy);
-    PROBE(CHECKPOINT_BEGUN, true);
+    PROBE(CHECKPOINT_BEGUN, copy == DB_COPY_LAST);
     int sqlite_rc =
         rc ? SQLITE_OK
            : sqlite3_wal_checkpoint_v2(conn, NULL, SQLITE_CHECKPOINT_PASSIVE, &in_wal, &copied);
-    PROBE(CHECKPOINT_ENDED, true);
+    PROBE(CHECKPOINT_ENDED, copy == DB_COPY_LAST);
     db_live_copy_set(p->files, DB_COPY_NONE);
     (void)sqlite3_close(conn);
     *refused = sqlite_rc == SQLITE_INTERRUPT;
