@@ -1,15 +1,14 @@
 """Starts and controls rqlited processes, each in a separate network namespace."""
 import contextlib
-import http.client
-import json
-import os
 import shutil
 import signal
 import subprocess
-import time
+
+import harness
+from harness import NETWORK_ERRORS, until
 
 HTTP_PORT, RAFT_PORT = 4001, 4002
-BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "ASSERT failed",
+BAD_MESSAGES = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "ASSERT failed",
              "is damaged", "checksum")
 
 
@@ -17,42 +16,33 @@ class Broken(Exception):
     """The cluster violates a requirement. The message names it."""
 
 
-class Node:
+class Node(harness.Node):
+    """A node in the network namespace with its number."""
+
     def __init__(self, binary, hosts, root, number, flags):
-        self.binary, self.hosts, self.number, self.flags = binary, hosts, number, list(flags)
-        self.addr, self.http = hosts.addr(number), HTTP_PORT
-        self.name = f"n{number}"
-        self.folder, self.words_path = os.path.join(root, self.name), os.path.join(root, self.name + ".log")
-        self.process, self.life = None, 0
-        self.environment = dict(os.environ)
+        super().__init__(binary, root, f"n{number}", (HTTP_PORT, RAFT_PORT), flags, host=hosts.addr(number))
+        self.hosts, self.number, self.life = hosts, number, 0
         self.killed = False  # by the test
         self.join = None  # addresses, as long as it is no member
 
     def command(self):
-        return ["ip", "netns", "exec", self.hosts.name(self.number), self.binary, "-node-id", self.name,
-                "-http-addr", f"{self.addr}:{HTTP_PORT}", "-raft-addr", f"{self.addr}:{RAFT_PORT}",
-                *self.flags, *(["-join", self.join, "-join-attempts", "1000", "-join-interval", "500ms"] if self.join else []),
-                self.folder]
+        *command, folder = super().command()
+        join = ["-join", self.join, "-join-attempts", "1000", "-join-interval", "500ms"] if self.join else []
+        return ["ip", "netns", "exec", self.hosts.name(self.number), *command, *join, folder]
 
     def start(self):
         self.life, self.killed = self.life + 1, False
-        with open(self.words_path, "ab") as words:
-            self.process = subprocess.Popen(self.command(), stdout=words, stderr=words, env=self.environment)
-
-    def running(self):
-        return self.process is not None and self.process.poll() is None
+        return super().start()
 
     def paused(self):
-        with open(f"/proc/{self.process.pid}/stat", encoding="ascii") as f:
-            return f.read().rsplit(")", 1)[1].split()[0] == "T"
+        return self.stat()[0] == "T"
 
     def signal(self, number):
         self.process.send_signal(number)
 
     def kill(self):
         self.killed = True
-        self.process.kill()
-        self.process.wait()
+        super().kill()
 
     def ended_by_itself(self):
         return not self.running() and not self.killed
@@ -60,32 +50,17 @@ class Node:
     def wipe(self):
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    def ask(self, method, path, body=None, timeout_s=2.0):
-        connection = http.client.HTTPConnection(self.addr, HTTP_PORT, timeout=timeout_s)
-        try:
-            connection.request(method, path, None if body is None else json.dumps(body),
-                               {"Content-Type": "application/json"} if body is not None else {})
-            answer = connection.getresponse()
-            return answer.status, answer.read()
-        finally:
-            connection.close()
+    def call(self, method, path, body=None, timeout_s=2.0):
+        """Returns the status and the body."""
+        response = self.request(method, path, body, timeout_s)
+        return response.status, response.body
 
     def json(self, path, timeout_s=2.0):
         """Returns None if the response is missing or cannot be parsed."""
-        with contextlib.suppress(OSError, http.client.HTTPException, ValueError):
-            status, body = self.ask("GET", path, timeout_s=timeout_s)
-            return json.loads(body) if status == 200 else None
+        with contextlib.suppress(*NETWORK_ERRORS, ValueError):
+            response = self.request("GET", path, timeout_s=timeout_s)
+            return response.json() if response.status == 200 else None
         return None
-
-    def ready(self):
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            return self.ask("GET", "/readyz")[0] == 200
-        return False
-
-    def words(self):
-        with contextlib.suppress(OSError), open(self.words_path, encoding="utf-8", errors="replace") as f:
-            return f.read()
-        return ""
 
 
 class Cluster:
@@ -98,7 +73,7 @@ class Cluster:
         self.nodes[0].start()
         self.wait_ready([self.nodes[0]])
         for node in self.nodes[1:]:
-            node.join = f"{self.nodes[0].addr}:{RAFT_PORT}"
+            node.join = f"{self.nodes[0].host}:{RAFT_PORT}"
             node.start()
         self.wait_ready(self.nodes)
         self.wait_members(len(self.nodes))
@@ -114,15 +89,11 @@ class Cluster:
                 found, term = node, raft["term"]
         return found
 
-    def wait(self, what, words, limit_s):
-        end = time.monotonic() + limit_s
-        while True:
-            result = what()
-            if result:
-                return result
-            if time.monotonic() > end:
-                raise Broken(f"{words} within {limit_s} s")
-            time.sleep(0.05)
+    def wait(self, condition, problem, limit_s):
+        try:
+            return until(condition, problem, limit_s)
+        except AssertionError:
+            raise Broken(f"{problem} within {limit_s} s") from None
 
     def wait_ready(self, nodes, limit_s=30):
         for node in nodes:
@@ -157,8 +128,8 @@ class Cluster:
             except subprocess.TimeoutExpired:
                 strange.append(f"{node.name} still runs 20 s after SIGTERM")
                 node.kill()
-            strange += [f"{node.name}: {line}" for line in node.words().splitlines()
-                        if any(word in line for word in BAD_WORDS)]
+            strange += [f"{node.name}: {line}" for line in node.log().splitlines()
+                        if any(text in line for text in BAD_MESSAGES)]
         return strange
 
     def kill(self):

@@ -14,11 +14,11 @@ report (status_check.py), and removes the fault. The columns are name, fault and
 A nemesis is a generator: it yields the seconds to wait, and returns whether it had an effect. Several nemeses can therefore run
 at the same time without threads."""
 import contextlib
-import http.client
 import signal
 import time
 
 from cluster import RAFT_PORT
+from harness import NETWORK_ERRORS
 
 LINKS = {"isolate", "oneway", "partial", "halves"}  # a packet is dropped once: one of these at a time
 LEADER_LOSS_S = 4.0  # two election timeouts and a margin: the longest time that a node may report an unreachable leader
@@ -220,8 +220,8 @@ class Nemeses:
             return False
         target = self.rng.choice(self.others(before))
         self.record_event("transfer", targets=[before.name, target.name])
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            before.ask("POST", "/leader", {"id": target.name}, 10)
+        with contextlib.suppress(*NETWORK_ERRORS):
+            before.call("POST", "/leader", {"id": target.name}, 10)
         return (yield from self.leader_within(1.0, before)) is not None
 
     def removed(self, node):
@@ -229,8 +229,8 @@ class Nemeses:
         end = time.monotonic() + 5.0
         while time.monotonic() < end:
             through = self.rng.choice([n for n in self.available() if n is not node] or self.others(node))
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                status, body = through.ask("DELETE", "/remove", {"id": node.name}, 5)
+            with contextlib.suppress(*NETWORK_ERRORS):
+                status, body = through.call("DELETE", "/remove", {"id": node.name}, 5)
                 self.record_event("removed" if status == 200 else "not removed", status=status, body=body.decode(errors="replace")[:200])
             leader = yield from self.leader_within(2.0, node)
             if leader and node.name not in (self.cluster.voters(leader) or [node.name]):
@@ -250,7 +250,7 @@ class Nemeses:
         gone = (yield from self.removed(node)) if first_removed else True
         node.kill()
         node.wipe()
-        node.join = ",".join(f"{n.addr}:{RAFT_PORT}" for n in self.others(node))
+        node.join = ",".join(f"{n.host}:{RAFT_PORT}" for n in self.others(node))
         node.start()
         end = time.monotonic() + AGAIN_S
         while time.monotonic() < end:

@@ -6,11 +6,11 @@
 
 During a fault, a missing response is not a violation: another nemesis may affect that node."""
 import contextlib
-import http.client
 import json
 import time
 
 from cluster import Broken
+from harness import NETWORK_ERRORS
 
 ASK_S = 1  # timeout of /nodes for contacting the other nodes
 LIMIT_S, RECOVERY_LIMIT_S = 5.0, 40.0
@@ -29,8 +29,8 @@ class StatusChecker:
     @staticmethod
     def answer(node, path):
         """Returns (status, body), or None if the node does not respond."""
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            return node.ask("GET", path, timeout_s=2.0 + 2 * ASK_S)
+        with contextlib.suppress(*NETWORK_ERRORS):
+            return node.call("GET", path, timeout_s=2.0 + 2 * ASK_S)
         return None
 
     def wait(self, name, what, limit_s):

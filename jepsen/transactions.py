@@ -23,7 +23,7 @@ class Transaction:
         self.path = "/db/transaction/" + json.loads(body)["transaction"]
 
     def rows(self, *statement):
-        return self.rng.choice(self.requesters).ask(self.path, [statement])[0].get("values", [])
+        return self.rng.choice(self.requesters).results(self.path, [statement])[0].get("values", [])
 
     def commit(self):
         status, body = self.rng.choice(self.requesters).post(self.path + "/commit")

@@ -13,18 +13,16 @@ The register and set workloads change to new keys regularly, so that a long run 
 
 An operation is "fail" only if it certainly had no effect: nothing was sent, or the node rejected it before proposing it. Every
 other unsuccessful operation is "info", and its client continues under a new name."""
-import http.client
 import itertools
 import json
 import random
-import socket
 import threading
 
 import checkers
+from harness import NETWORK_ERRORS, REFUSED
 
 ANSWER_LIMIT_S = 4.0
 PAUSE_S = 0.01
-REFUSED = (b"leader not found", b"not leader", b"store not ready", b"too many requests", b"not ready")
 
 
 class Refused(Exception):
@@ -39,35 +37,24 @@ class Requester:
     """A connection to one node. It reconnects after a failure and never repeats a request."""
 
     def __init__(self, node):
-        self.node, self.connection = node, None
+        self.node, self.client = node, node.client(ANSWER_LIMIT_S)
 
     def close(self):
-        if self.connection:
-            self.connection.close()
-        self.connection = None
+        self.client.close()
 
     def post(self, path, statements=None):
         """Returns the status and the body of the response."""
         try:
-            if self.connection is None:
-                self.connection = http.client.HTTPConnection(self.node.addr, self.node.http, timeout=ANSWER_LIMIT_S)
-                self.connection.connect()
-                self.connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.client.connect()
         except OSError as e:
-            self.close()
             raise Refused(str(e)) from None
         try:
-            self.connection.request("POST", path, statements and json.dumps(statements), {"Content-Type": "application/json"})
-            answer = self.connection.getresponse()
-            status, body = answer.status, answer.read()
-            if answer.will_close:
-                self.close()
-        except (OSError, http.client.HTTPException) as e:
-            self.close()
+            response = self.client.request("POST", path, statements)
+        except NETWORK_ERRORS as e:
             raise Unknown(str(e)) from None
-        return status, body
+        return response.status, response.body
 
-    def ask(self, path, statements):
+    def results(self, path, statements):
         """The results of a request, as the node gave them."""
         status, body = self.post(path, statements)
         if status == 200:
@@ -75,7 +62,7 @@ class Requester:
             results = decoded.get("results")
             if "error" not in decoded and results and not any("error" in r for r in results):
                 return results
-        raise (Refused if any(word in body for word in REFUSED) else Unknown)(f"{status} {body[:200]!r}")
+        raise (Refused if any(word in body for word in (*REFUSED, b"not ready")) else Unknown)(f"{status} {body[:200]!r}")
 
 
 class Workload:
@@ -133,7 +120,7 @@ class Workload:
         named = {k: fields[k] for k in ("process", "f")}
         self.history.write(type="invoke", node=requester.node.number, **fields)
         try:
-            results = requester.ask(path, statements)
+            results = requester.results(path, statements)
             self.history.write(type="ok", life=requester.node.life, **named, **took(results))
             return "ok"
         except Refused as e:
@@ -250,7 +237,7 @@ class Floats(Workload):
     def start(self):
         """Selects the arguments for which the nodes compute different results."""
         sql = f"WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 20000) SELECT {self.EXACT} FROM (SELECT sin(i) v FROM c)"
-        computed = [json.loads(n.ask("POST", "/db/query?level=none", [sql], 60)[1])["results"][0]["values"] for n in self.nodes]
+        computed = [json.loads(n.call("POST", "/db/query?level=none", [sql], 60)[1])["results"][0]["values"] for n in self.nodes]
         found = [i for i, values in enumerate(zip(*computed), 1) if any(v != values[0] for v in values)]
         if not found:
             self.doubts.append("all nodes compute the same values on this machine")

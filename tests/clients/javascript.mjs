@@ -1,4 +1,4 @@
-// rqlite-js as an application uses it. Started by run.py, which sets the addresses of the nodes in RQ_TOLD.
+// rqlite-js as an application uses it. Started by test_libraries.py, which sets the addresses of the nodes in RQ_TOLD.
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import { createRequire } from 'node:module'

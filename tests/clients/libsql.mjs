@@ -1,4 +1,4 @@
-// @libsql/client as an application uses it. Started by run.py, which sets the addresses of the nodes in RQ_TOLD.
+// @libsql/client as an application uses it. Started by test_libraries.py, which sets the addresses of the nodes in RQ_TOLD.
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 

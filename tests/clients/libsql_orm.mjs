@@ -1,5 +1,5 @@
 // The same cases for @libsql/client, Drizzle, Kysely and Prisma, at the leader and at a follower. The migrations of Drizzle and Prisma
-// are the applications in docs/use/examples. Started by run.py, which sets the addresses of the nodes in RQ_TOLD.
+// are the applications in docs/use/examples. Started by test_libraries.py, which sets the addresses of the nodes in RQ_TOLD.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { cpSync } from 'node:fs'

@@ -1,4 +1,4 @@
-"""libSQL's Python package as an application uses it. Started by run.py, which sets the addresses of the nodes in RQ_TOLD."""
+"""libSQL's Python package as an application uses it. Started by test_libraries.py, which sets the addresses of the nodes in RQ_TOLD."""
 import json
 import os
 import sys

@@ -1,4 +1,4 @@
-"""pyrqlite as an application uses it. Started by run.py, which sets the addresses of the nodes in RQ_TOLD."""
+"""pyrqlite as an application uses it. Started by test_libraries.py, which sets the addresses of the nodes in RQ_TOLD."""
 import datetime
 import json
 import logging
@@ -8,8 +8,8 @@ import time
 import traceback
 
 import pyrqlite.dbapi2 as dbapi
-from pyrqlite.cursors import Cursor
 from pyrqlite.connections import Connection
+from pyrqlite.cursors import Cursor
 
 CLUSTER = json.loads(os.environ["RQ_TOLD"])
 FAILOVER_LIMIT_S = 20

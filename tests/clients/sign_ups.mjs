@@ -1,6 +1,6 @@
 // Drizzle, Kysely and Prisma with their default settings: 3 processes with 16 concurrent sign-ups each, directly (a node for each
 // process) and behind HAProxy with round robin. A sign-up is an interactive transaction; none may fail.
-// Started by run.py, which sets the addresses in RQ_TOLD; starts itself with the arguments LIBRARY URL PREFIX.
+// Started by test_libraries.py, which sets the addresses in RQ_TOLD; starts itself with the arguments LIBRARY URL PREFIX.
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-"""SQLAlchemy as its ORM tutorial uses it (https://docs.sqlalchemy.org/en/20/tutorial/). Started by run.py, which sets the
+"""SQLAlchemy as its ORM tutorial uses it (https://docs.sqlalchemy.org/en/20/tutorial/). Started by test_libraries.py, which sets the
 addresses of the nodes in RQ_TOLD."""
 import datetime
 import json

@@ -1,7 +1,7 @@
 """Parses and runs exchanges: text files with HTTP requests and the exact expected responses.
 
     source: spec                  where the expected bytes come from: "spec" or "rqlite v10.x". Required.
-    on: node leader follower      the stages (test clusters, test_clusters.py) on which the file runs. Required.
+    on: node leader follower      the stages (test clusters, stages.py) on which the file runs. Required.
 
     [46] an empty array holds no statements
       POST /db/query

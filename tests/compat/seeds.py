@@ -54,9 +54,9 @@ def main():
                 seeds.append(seed)
                 seed = b""
             seed += sent
-        for i, seed in enumerate(seeds + [seed]):
+        for i, data in enumerate(seeds + [seed]):
             with open(os.path.join(folder, f"{name.removesuffix('.txt')}-{i + 1}"), "wb") as f:
-                f.write(bytes([(i + len(name)) % DELIVERIES]) + seed)
+                f.write(bytes([(i + len(name)) % DELIVERIES]) + data)
 
 
 if __name__ == "__main__":

@@ -1,11 +1,9 @@
-#!/usr/bin/env python3
 """Checks that a test cites every fact of the specifications (docs/spec), unless deviations.txt lists it, and that every cited
-fact exists. `test_facts.py --list` prints the citations.
+fact exists. With -s, pytest prints the citations.
 
 A citation does not prove the fact. It helps a reader to find the check, for example after a change of the specification."""
 import os
 import re
-import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TESTS = os.path.dirname(HERE)
@@ -47,21 +45,11 @@ def by_number(number):
     return number[0], [int(part) for part in number[1:].split(".")]
 
 
-def main():
+def test_every_fact_is_cited():
     facts, deviate, named = facts_read(), deviations_read(), places()
-    missing = [n for n in facts if n not in named and n not in deviate]
-    unknown = [n for n in named if n not in facts] + [n for n in deviate if n not in facts]
-    if sys.argv[1:] == ["--list"]:
-        for n in sorted(facts, key=by_number):
-            where = [f"{path}:{','.join(map(str, lines))}" for path, lines in sorted(named.get(n, {}).items())]
-            print(n, "; ".join(where + ["deviations.txt"] * (n in deviate)) or "NOT CHECKED")
-    for n in sorted(missing, key=by_number):
-        print(f"no test names {n}: {facts[n]}")
-    for n in sorted(set(unknown), key=by_number):
-        print(f"{n} is no fact of docs/spec: {', '.join(named.get(n, {})) or 'deviations.txt'}")
-    print(f"{len(facts)} facts: {len(facts) - len(missing)} named by a test or a deviation")
-    return 1 if missing or unknown or not facts else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    for n in sorted(facts, key=by_number):
+        where = [f"{path}:{','.join(map(str, lines))}" for path, lines in sorted(named.get(n, {}).items())]
+        print(n, "; ".join(where + ["deviations.txt"] * (n in deviate)) or "NOT CHECKED")
+    assert facts
+    assert not {n: text for n, text in facts.items() if n not in named and n not in deviate}, "no test names these facts"
+    assert not {n: named.get(n, "deviations.txt") for n in (*named, *deviate) if n not in facts}, "these are no facts of docs/spec"

@@ -27,12 +27,11 @@ import subprocess
 import sys
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "../../tests/integration"))
-import postgres  # noqa: E402
-from application_workloads import WORKLOADS  # noqa: E402
-from nodes import Failed, Field, free_ports, until, wait_leader, want  # noqa: E402
+import postgres
+from application_workloads import WORKLOADS
+from harness import Cluster, free_ports, until, wait_leader
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 DELAY_MS, WARM_UP_S, LIMIT_S = 10, 0.2, 600
 
 
@@ -56,26 +55,20 @@ ON_REQUEST = [Row(w, 32) for w in ("upsert", "update_by_index", "mix_9_to_1", "c
 
 
 def raft(node):
-    return node.ask("GET", "/status?key=store.raft", timeout_s=LIMIT_S).json()
-
-
-def cpu_seconds(node):
-    with open(f"/proc/{node.process.pid}/stat", encoding="ascii") as f:
-        return sum(map(int, f.read().rsplit(")", 1)[1].split()[11:13])) / os.sysconf("SC_CLK_TCK")
+    return node.request("GET", "/status?key=store.raft", timeout_s=LIMIT_S).json()
 
 
 def peak_mb(node, reset=False):
     if reset:
         with open(f"/proc/{node.process.pid}/clear_refs", "w", encoding="ascii") as f:
             f.write("5")
-    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as f:
-        return int(re.search(r"VmHWM:\s*(\d+)", f.read())[1]) / 1024
+    return node.memory_kb("VmHWM") / 1024
 
 
-class Cluster:
+class Servers:
     def __init__(self, stack, given, server, delay_ms):
         program, *flags = server.split(",")
-        self.given, self.field, self.nodes = given, stack.enter_context(Field(program)), []
+        self.given, self.cluster, self.nodes = given, stack.enter_context(Cluster(program)), []
         for name in "123":
             *ports, relayed = free_ports(3)
             own = ["-join", f"localhost:{self.nodes[0].raft}"] if self.nodes else []
@@ -83,9 +76,9 @@ class Cluster:
                 command = [os.path.join(given.build, "delay_relay"), str(delay_ms * 1000), str(relayed), str(ports[1])]
                 relay = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
                 stack.callback(relay.kill)
-                want(relay.stdout.readline(), "delay_relay did not start")
+                assert relay.stdout.readline(), "delay_relay did not start"
                 own += ["-raft-adv-addr", f"127.0.0.1:{relayed}"]
-            self.nodes.append(self.field.node(name, ports, flags + own).start())
+            self.nodes.append(self.cluster.node(name, ports, flags + own).start())
             self.nodes[-1].wait_ready()
 
     def settle(self):
@@ -96,18 +89,18 @@ class Cluster:
         return leader, [n for n in self.nodes if n is not leader]
 
     def rqbench(self, workload, *flags):
-        path = os.path.join(self.field.root, workload)
+        path = os.path.join(self.cluster.root, workload)
         with open(path, "w", encoding="ascii") as f:
             f.write(WORKLOADS[workload])
         done = subprocess.run([os.path.join(self.given.build, "rqbench"), "-a", f"127.0.0.1:{self.settle()[0].http}", "-json", "-k",
                                "-timeout", f"{LIMIT_S}s", "-workload", path, *flags], capture_output=True, text=True, check=False)
-        want(done.stdout.startswith("{"), f"rqbench, {workload}: {done.stdout}{done.stderr}")
+        assert done.stdout.startswith("{"), f"rqbench, {workload}: {done.stdout}{done.stderr}"
         self.settle()  # the other servers get an idle machine
         return json.loads(done.stdout)["servers"][0]
 
     def rows_and_bytes(self):
         leader, followers = self.settle()
-        received = re.search(rb'peer_bytes_total{direction="in"} (\d+)', followers[0].ask("GET", "/metrics").body)
+        received = re.search(rb'peer_bytes_total{direction="in"} (\d+)', followers[0].request("GET", "/metrics").body)
         return leader.rows("SELECT count(*) FROM doc")[0][0], int(received[1])
 
     def load(self, row):
@@ -140,13 +133,13 @@ class Cluster:
         leader, followers = self.settle()
         members = [leader, *followers]
         for member in members:  # a snapshot of the table would count as work for the index
-            member.ask("POST", "/snapshot", timeout_s=LIMIT_S)
-        term, before = raft(leader)["term"], [(cpu_seconds(m), peak_mb(m, reset=True)) for m in members]
+            member.request("POST", "/snapshot", timeout_s=LIMIT_S)
+        term, before = raft(leader)["term"], [(m.cpu_seconds(), peak_mb(m, reset=True)) for m in members]
         begun = time.monotonic()
         leader.execute("CREATE INDEX big_a ON big(a)", timeout_s=LIMIT_S)
         seconds = time.monotonic() - begun
         self.settle()
-        cpu, grown = zip(*((cpu_seconds(m) - c, peak_mb(m) - mb) for m, (c, mb) in zip(members, before)))
+        cpu, grown = zip(*((m.cpu_seconds() - c, peak_mb(m) - mb) for m, (c, mb) in zip(members, before)))
         return {"seconds": seconds, "CPU seconds, leader": cpu[0], "CPU time, follower / leader": max(cpu[1:]) / max(cpu[0], 0.01),
                 "new terms": raft(leader)["term"] - term, "MB more at the peak, leader": grown[0],
                 "MB more at the peak, follower": max(grown[1:]),
@@ -199,7 +192,7 @@ class Table:
 def run_group(given, rows, number, table, reference):
     with contextlib.ExitStack() as stack:
         names = table.names[::-1] if number % 2 else table.names
-        clusters = {name: Cluster(stack, given, given.servers[name], rows[0].delay_ms) for name in names}
+        clusters = {name: Servers(stack, given, given.servers[name], rows[0].delay_ms) for name in names}
         measured = {name: {} for name in names}
         for row in rows:
             compared = reference and row.workload in postgres.SCRIPTS and row == Row(row.workload, 32)
@@ -260,5 +253,5 @@ def main():
 if __name__ == "__main__":
     try:
         main()
-    except Failed as failure:
+    except AssertionError as failure:
         sys.exit(str(failure))

@@ -17,7 +17,8 @@ import sqlite3
 import subprocess
 import sys
 
-from compare import INSERT, TABLE, Field, url_of, want, wrk
+from compare import INSERT, TABLE, url_of, wrk
+from harness import Cluster
 
 TURN_SECONDS = 4
 RATIO_MIN, MEMORY_MAX_MB = 0.9, 64
@@ -47,14 +48,13 @@ def turn(node, seconds):
         run, memory = pool.submit(wrk, url_of(node) + "/db/execute", 16, seconds, json.dumps([INSERT])), 0
         while concurrent.futures.wait([run], 0.05).not_done:
             memory = max(memory, private_mb(node))
-    counters = node.ask("GET", "/debug/vars?key=uploader").json()["uploader"]
+    counters = node.request("GET", "/debug/vars?key=uploader").json()["uploader"]
     node.process.send_signal(signal.SIGSTOP)
     return run.result().rate, memory, counters
 
 
-def stopped_node(field, name, path, flags):
-    node = field.node(name, flags=["-on-disk"]).start()
-    node.wait_ready()
+def stopped_node(cluster, name, path, flags):
+    node = cluster.start(name, flags=["-on-disk"])
     subprocess.run(["curl", "-sf", "-XPOST", url_of(node) + "/boot", "--upload-file", path], check=True)
     node.terminate(120)
     node.flags = ["-on-disk", *flags]
@@ -74,7 +74,7 @@ def measure(plain, busy, target):
         phase = phase_of(busy, target)
         without, less, _ = turn(plain, 1)
         beside, more, counters = turn(busy, TURN_SECONDS)
-        want(counters["num_uploads_fail"] == 0, "the backup has failed")
+        assert counters["num_uploads_fail"] == 0, "the backup has failed"
         memory = max(memory[0], less), max(memory[1], more)
         rates[phase].append((beside, without))
         print(f"{phase}: {beside:,.0f}/s, without a backup {without:,.0f}/s", file=sys.stderr)
@@ -91,12 +91,12 @@ def main():
     parser.add_argument("--gigabytes", type=float, default=2)
     parser.add_argument("--no-compress", action="store_true")
     given = parser.parse_args()
-    with Field(os.path.join(given.build, "rqlited")) as field:
-        path, config, target = (os.path.join(field.root, name) for name in ("big.db", "backup.json", "out"))
+    with Cluster(os.path.join(given.build, "rqlited")) as cluster:
+        path, config, target = (os.path.join(cluster.root, name) for name in ("big.db", "backup.json", "out"))
         with open(config, "w", encoding="utf-8") as f:
             json.dump({"type": "file", "interval": "100ms", "no_compress": given.no_compress, "sub": {"dir": target, "name": "db"}}, f)
         database_make(path, given.gigabytes)
-        nodes = stopped_node(field, "plain", path, []), stopped_node(field, "busy", path, ["-auto-backup", config])
+        nodes = stopped_node(cluster, "plain", path, []), stopped_node(cluster, "busy", path, ["-auto-backup", config])
         os.remove(path)
         os.sync()
         return 0 if measure(*nodes, target) else 1

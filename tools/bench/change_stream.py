@@ -18,8 +18,7 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from nodes import Field, want  # noqa: E402
+from harness import Cluster
 
 RATIO_MIN, BEHIND_MAX_S = 0.9, 2
 
@@ -30,7 +29,7 @@ def rate(given, node, consumers):
     sockets = [socket.create_connection(("127.0.0.1", node.http)) for _ in range(consumers)]
     for s in sockets:
         s.sendall(b"GET /db/changes HTTP/1.0\r\n\r\n")
-        want(b" 200 " in s.recv(4096), "a consumer was refused")
+        assert b" 200 " in s.recv(4096), "a consumer was refused"
         selector.register(s, selectors.EVENT_READ)
     with subprocess.Popen([os.path.join(given.build, "rqbench"), "-a", f"localhost:{node.http}", "-c", str(given.connections), "-w", "500ms",
                            "-d", f"{given.seconds}s", "-workload", "insert", "-json"], stdout=subprocess.PIPE) as bench:
@@ -38,10 +37,10 @@ def rate(given, node, consumers):
         while (ready := selector.select(0.2)) or bench.poll() is None:
             for key, _ in ready:
                 count = key.fileobj.recv_into(space, 0, socket.MSG_TRUNC)  # Linux: without a copy
-                want(count > 0, "a consumer was disconnected")
+                assert count > 0, "a consumer was disconnected"
                 received += count
             writing = time.monotonic() if bench.poll() is None else writing
-        want(time.monotonic() - writing < BEHIND_MAX_S, "the consumers stayed behind")
+        assert time.monotonic() - writing < BEHIND_MAX_S, "the consumers stayed behind"
         result = json.load(bench.stdout)["servers"][0]["requests_per_second"]
     for s in sockets:
         s.close()
@@ -50,7 +49,7 @@ def rate(given, node, consumers):
 
 def killed_consumer(node, kills):
     node.execute("CREATE TABLE numbers(v)")
-    after, rows, over = node.ask("GET", "/db/changes?nofollow").json()["index"], [], threading.Event()
+    after, rows, over = node.request("GET", "/db/changes?nofollow").json()["index"], [], threading.Event()
 
     def write():
         while not over.wait(0.001):
@@ -71,7 +70,7 @@ def killed_consumer(node, kills):
         for group in map(json.loads, (first + curl.communicate()[0]).split(b"\n")[:-1]):
             rows += [e["new_row_id"] for e in group["events"]]
             after = group["index"]
-    want(rows == [r for r, in node.rows("SELECT rowid FROM numbers")], "the consumer has other rows than the table")
+    assert rows == [r for r, in node.rows("SELECT rowid FROM numbers")], "the consumer has other rows than the table"
     print(f"a consumer that was killed {kills} times has each of {len(rows)} rows once, in order")
 
 
@@ -81,13 +80,11 @@ def main():
     for name, default in {"consumers": 100, "seconds": 4, "rounds": 3, "kills": 100, "connections": 16}.items():
         parser.add_argument("--" + name, type=int, default=default)
     given = parser.parse_args()
-    with Field(os.path.join(given.build, "rqlited")) as field:
-        node = field.node("plain").start()
-        node.wait_ready()
+    with Cluster(os.path.join(given.build, "rqlited")) as cluster:
+        node = cluster.start("plain")
         print(f"without capture: {rate(given, node, 0)[0]:.0f} writes/s")
         node.kill()
-        node = field.node("capturing", flags=["-cdc-config", "stream"]).start()
-        node.wait_ready()
+        node = cluster.start("capturing", flags=["-cdc-config", "stream"])
         ratios = []
         for _ in range(given.rounds):
             (alone, _), (read, received) = rate(given, node, 0), rate(given, node, given.consumers)

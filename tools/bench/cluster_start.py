@@ -6,62 +6,58 @@ all nodes are members of it, for 3, 5 and 7 nodes by each method. Prints a table
 
 All processes of one cluster run on this machine, so that with more nodes the machine is a part of what is measured.
 join: the first node alone, the others at the same time through it. expect: all at the same time, one list. The
-discovery services are the stubs of tests/integration/discovery.py, etcd the real server."""
+discovery services are the stubs of tests/harness/discovery.py, etcd the real server."""
 import argparse
 import contextlib
-import http.client
 import os
 import shutil
 import statistics
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from discovery import Consul, Etcd, Resolver  # noqa: E402
-from cluster_start import wait_members  # noqa: E402
-from nodes import Field, free_ports  # noqa: E402
+from harness import NETWORK_ERRORS, Cluster, free_ports, wait_members
+from harness.discovery import Consul, Etcd, Resolver
 
 
-def join(field, pairs, url):
-    first = field.node("1", pairs[0]).start()
+def join(cluster, pairs, url):
+    first = cluster.node("1", pairs[0]).start()
     target = f"http://localhost:{first.http}" if url else f"localhost:{first.raft}"
     flags = ["-join", target, "-join-interval", "100ms", "-join-attempts", "100"]
-    return [first] + [field.node(str(i + 1), p, flags).start() for i, p in enumerate(pairs) if i]
+    return [first] + [cluster.node(str(i + 1), p, flags).start() for i, p in enumerate(pairs) if i]
 
 
-def with_flags(field, pairs, flags):
-    return [field.node(str(i + 1), p, flags).start() for i, p in enumerate(pairs)]
+def with_flags(cluster, pairs, flags):
+    return [cluster.node(str(i + 1), p, flags).start() for i, p in enumerate(pairs)]
 
 
-def expect(field, pairs, url):
+def expect(cluster, pairs, url):
     addrs = [f"http://localhost:{h}" if url else f"localhost:{r}" for h, r in pairs]
-    return with_flags(field, pairs, ["-bootstrap-expect", str(len(pairs)), "-join", ",".join(addrs)])
+    return with_flags(cluster, pairs, ["-bootstrap-expect", str(len(pairs)), "-join", ",".join(addrs)])
 
 
-def dns_srv(field, pairs):
+def dns_srv(cluster, pairs):
     resolver = Resolver({"_rqlite._tcp.rqlite": [("SRV", (r, "here.example")) for _, r in pairs],
                          "here.example": [("A", "127.0.0.1")]})
-    return with_flags(field, pairs, ["-bootstrap-expect", str(len(pairs)), "-disco-mode", "dns-srv", "-disco-config",
-                                     f'{{"servers":"127.0.0.1:{resolver.port}"}}'])
+    return with_flags(cluster, pairs, ["-bootstrap-expect", str(len(pairs)), "-disco-mode", "dns-srv", "-disco-config",
+                                       f'{{"servers":"127.0.0.1:{resolver.port}"}}'])
 
 
-def dns_hosts(field, pairs):
+def dns_hosts(cluster, pairs):
     os.environ["RQLITE_DISCO_DNS_HOSTS"] = ",".join(f"localhost:{r}" for _, r in pairs)
     try:
-        return with_flags(field, pairs, ["-bootstrap-expect", str(len(pairs)), "-disco-mode", "dns"])
+        return with_flags(cluster, pairs, ["-bootstrap-expect", str(len(pairs)), "-disco-mode", "dns"])
     finally:
         del os.environ["RQLITE_DISCO_DNS_HOSTS"]
 
 
-def store(field, pairs, service):
-    return with_flags(field, pairs, ["-disco-mode", service.mode, "-disco-config", service.config()])
+def store(cluster, pairs, service):
+    return with_flags(cluster, pairs, ["-disco-mode", service.mode, "-disco-config", service.config()])
 
 
 METHODS = {
-    "join-raft": lambda field, pairs: join(field, pairs, False),
-    "join-url": lambda field, pairs: join(field, pairs, True),
-    "expect-raft": lambda field, pairs: expect(field, pairs, False),
-    "expect-url": lambda field, pairs: expect(field, pairs, True),
+    "join-raft": lambda cluster, pairs: join(cluster, pairs, False),
+    "join-url": lambda cluster, pairs: join(cluster, pairs, True),
+    "expect-raft": lambda cluster, pairs: expect(cluster, pairs, False),
+    "expect-url": lambda cluster, pairs: expect(cluster, pairs, True),
     "dns": dns_hosts,
     "dns-srv": dns_srv,
     "consul-kv": None,
@@ -72,8 +68,8 @@ METHODS = {
 def first_write_s(nodes, began):
     while True:
         for node in nodes:
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                answer = node.ask("POST", "/db/execute", ["CREATE TABLE IF NOT EXISTS t(i)"], 5)
+            with contextlib.suppress(*NETWORK_ERRORS):
+                answer = node.request("POST", "/db/execute", ["CREATE TABLE IF NOT EXISTS t(i)"], 5)
                 if answer.status == 200 and b"error" not in answer.body:
                     return time.monotonic() - began
         if time.monotonic() - began > 120:
@@ -82,12 +78,12 @@ def first_write_s(nodes, began):
 
 
 def form(binary, method, count):
-    with Field(binary) as field:
-        service = {"consul-kv": Consul, "etcd-kv": lambda: Etcd(field)}.get(method, lambda: None)()
+    with Cluster(binary) as cluster:
+        service = {"consul-kv": Consul, "etcd-kv": lambda: Etcd(cluster)}.get(method, lambda: None)()
         ports = free_ports(2 * count)
         pairs = [ports[2 * i:2 * i + 2] for i in range(count)]
         began = time.monotonic()
-        nodes = store(field, pairs, service) if service else METHODS[method](field, pairs)
+        nodes = store(cluster, pairs, service) if service else METHODS[method](cluster, pairs)
         write_s = first_write_s(nodes, began)
         for node in nodes:
             node.wait_ready(120)

@@ -19,18 +19,16 @@ import collections
 import contextlib
 import json
 import os
-import re
 import statistics
 import subprocess
-import sys
 import threading
 import time
 import urllib.parse
 import urllib.request
 
+from harness import Cluster, free_ports, until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "..", "tests", "integration"))
-from nodes import Field, free_ports, until, want  # noqa: E402
 
 ROWS = 10_000
 TABLE = "CREATE TABLE foo (id INTEGER NOT NULL PRIMARY KEY, name TEXT, age INTEGER)"
@@ -49,7 +47,7 @@ def result(url, body=None):
     request = urllib.request.Request(url, body and body.encode(), {"Content-Type": "application/json"})
     with urllib.request.urlopen(request, timeout=300) as response:
         text = response.read()
-    want(b'"error"' not in text, f"{url}: {text[:300]}")
+    assert b'"error"' not in text, f"{url}: {text[:300]}"
     return json.loads(text)["results"][-1]
 
 
@@ -64,13 +62,11 @@ def wait_listening(port):
             if f"0100007F:{port:04X} 00000000:0000 0A" in table.read():
                 return
         time.sleep(0.03)
-    want(False, f"no process listens at port {port}")
+    raise AssertionError(f"no process listens at port {port}")
 
 
 def memory_mb(node):
-    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
-        kb = dict(re.findall(r"(\w+):\s+(\d+) kB", status.read()))
-    return f"{int(kb['VmRSS']) / 1024:.1f} MB resident, {int(kb['RssAnon']) / 1024:.1f} MB of it not from files"
+    return f"{node.memory_kb() / 1024:.1f} MB resident, {node.memory_kb('RssAnon') / 1024:.1f} MB of it not from files"
 
 
 def url_of(node):
@@ -81,7 +77,7 @@ def wrk(url, clients, seconds, body="", rows=0):
     out = subprocess.check_output(["wrk", "-t1", f"-c{clients}", f"-d{seconds}s", "-s", os.path.join(HERE, "compare.lua"),
                                    url, "--", body, str(rows)], text=True)
     requests, us, p99_us, errors = map(float, out.split("result")[-1].split())
-    want(errors == 0 and requests > 0, f"{url}:\n{out}")
+    assert errors == 0 and requests > 0, f"{url}:\n{out}"
     return Run(requests / us * 1e6, p99_us, int(requests))
 
 
@@ -104,17 +100,17 @@ class Bench(contextlib.ExitStack):
 
     def limit_probe(self):
         ports = free_ports(3)
-        directories = [self.enter_context(Field(self.program)).root for _ in ports]
+        directories = [self.enter_context(Cluster(self.program)).root for _ in ports]
         for port, directory in zip(ports[1:], directories[1:]):
             self.probe("limit_probe", port, "follower", port, directory)
         return self.probe("limit_probe", ports[0], "leader", *ports, directories[0])
 
     def nodes(self, count, program=None, flags=()):
-        field = self.enter_context(Field(program or self.program))
+        cluster = self.enter_context(Cluster(program or self.program))
         for i in range(count):
-            join = ["-join", f"localhost:{field.nodes[0].raft}"] if i else []
-            field.node(str(i + 1), flags=[*flags, *join]).start().wait_ready()
-        return field.nodes
+            join = ["-join", f"localhost:{cluster.nodes[0].raft}"] if i else []
+            cluster.node(str(i + 1), flags=[*flags, *join]).start().wait_ready()
+        return cluster.nodes
 
     def filled(self, url, rows=ROWS):
         result(url + "/db/execute?db_timeout=5m", json.dumps(["DROP TABLE IF EXISTS foo", TABLE, fill_sql(rows)]))
@@ -126,7 +122,7 @@ class Bench(contextlib.ExitStack):
         url = self.filled(url_of(nodes[0]), rows)
         for node in nodes:
             result(url_of(node) + "/db/query?level=linearizable&linearizable_timeout=5m", '["SELECT 1"]')
-            until(lambda: node.ask("POST", "/snapshot", timeout_s=300).status < 300, "a snapshot", 300)
+            until(lambda: node.request("POST", "/snapshot", timeout_s=300).status < 300, "a snapshot", 300)
         return url
 
     def servers(self, count, flags=()):
@@ -137,7 +133,7 @@ class Bench(contextlib.ExitStack):
     def read(self, url, clients, level="none", rows=ROWS):
         url += "/db/query?level=" + level
         run = wrk(url, clients, self.args.seconds, POINT, rows)
-        want(result(url, POINT.replace("ID", "1234"))["values"] == [[1234, "name of row 1234", 34]], f"{url}: wrong row")
+        assert result(url, POINT.replace("ID", "1234"))["values"] == [[1234, "name of row 1234", 34]], f"{url}: wrong row"
         return run
 
     def read_without_wrk(self, url, clients):
@@ -151,14 +147,14 @@ class Bench(contextlib.ExitStack):
 
     def scan(self, url):
         run = wrk(url + SCAN, 1, self.args.seconds)
-        want(len(result(url + SCAN)["values"]) == ROWS, f"{url}: wrong number of rows")
+        assert len(result(url + SCAN)["values"]) == ROWS, f"{url}: wrong number of rows"
         return run
 
     def write(self, url, clients, batch=1, check=True):
         """The rate is in rows per second."""
         before = check and row_count(url)
         run = wrk(url + "/db/execute" + ("?transaction" if batch > 1 else ""), clients, self.args.seconds, json.dumps([INSERT] * batch))
-        want(not check or row_count(url) - before >= run.requests * batch, f"{url}: acknowledged rows are missing")
+        assert not check or row_count(url) - before >= run.requests * batch, f"{url}: acknowledged rows are missing"
         return run._replace(rate=run.rate * batch)
 
     def sqlite_alone(self, path, batch):
@@ -215,7 +211,7 @@ def beside_scans(b, url, count):
         done.set()
         for thread in threads:
             thread.join()
-    want(len(finished) >= count, "a scan has failed")
+    assert len(finished) >= count, "a scan has failed"
     server = json.loads(out)["servers"][0]
     return Run(server["requests_per_second"], server["latency_ns"]["p99"] / 1e3, 0)
 
@@ -233,7 +229,7 @@ def writes(b):
 
 
 def bulk(b):
-    files = {"S": os.path.join(b.enter_context(Field(b.program)).root, "alone.db"), "S in memory": ":memory:"}
+    files = {"S": os.path.join(b.enter_context(Cluster(b.program)).root, "alone.db"), "S in memory": ":memory:"}
     b.compare("rows, 100 a request, 4 clients", {**b.servers(3), **files},
               lambda target: b.write(target, 4, 100) if "://" in target else b.sqlite_alone(target, 100))
 
@@ -251,7 +247,7 @@ def memory(b):
     while written < 1_000_000:
         written += b.write(url, 64, check=False).requests
     print(f"  after {written:,} writes: {memory_mb(node)}")
-    want(row_count(url) > written, "acknowledged rows are missing")
+    assert row_count(url) > written, "acknowledged rows are missing"
 
 
 def main():

@@ -16,17 +16,12 @@ import argparse
 import asyncio
 import contextlib
 import json
-import os
 import signal
 import statistics
-import sys
 import threading
 import time
-import types
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from cluster import REFUSED, check_rows  # noqa: E402
-from nodes import Failed, Field, wait_equal, wait_leader, want  # noqa: E402
+from harness import REFUSED, Cluster, check_outcomes, wait_equal, wait_leader
 
 WRITE_EVERY_S, READ_EVERY_S, OPEN_MAX, ANSWER_LIMIT_S = 0.005, 0.025, 400, 20.0
 NEXT_P50_MAX_S, PLANNED_GAP_MAX_S = 0.3, 0.1
@@ -40,7 +35,7 @@ class Connections:
     def __init__(self, node):
         self.node, self.free, self.open = node, [], 0
 
-    async def ask(self, path, body, connected):
+    async def request(self, path, body, connected):
         """(status, body); connected[0] records whether anything may have been sent."""
         pair = self.free.pop() if self.free else await asyncio.open_connection("127.0.0.1", self.node.http)
         connected.append(True)
@@ -94,11 +89,11 @@ class Load(threading.Thread):
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
 
-    async def ask(self, node, path, body, connected):
+    async def request(self, node, path, body, connected):
         c = self.connections[node.name]
         c.open += 1
         try:
-            return await asyncio.wait_for(c.ask(path, body, connected), ANSWER_LIMIT_S)
+            return await asyncio.wait_for(c.request(path, body, connected), ANSWER_LIMIT_S)
         except (OSError, EOFError, asyncio.TimeoutError, ValueError, IndexError):
             return None
         finally:
@@ -108,7 +103,7 @@ class Load(threading.Thread):
         self.number += 1
         number, sent, connected = self.number, time.monotonic(), []
         self.outcomes[number] = "unknown"
-        answer = await self.ask(node, "/db/execute", [["INSERT INTO ops(number) VALUES(?)", number]], connected)
+        answer = await self.request(node, "/db/execute", [["INSERT INTO ops(number) VALUES(?)", number]], connected)
         if not answer:
             if not connected:
                 self.outcomes[number] = "refused"
@@ -123,7 +118,7 @@ class Load(threading.Thread):
 
     async def read(self, node, woken=False):
         floor = self.highest
-        answer = await self.ask(node, "/db/query?level=linearizable", LAST, [])
+        answer = await self.request(node, "/db/query?level=linearizable", LAST, [])
         with contextlib.suppress(TypeError, LookupError, ValueError):
             seen = json.loads(answer[1])["results"][0]["values"][0][0]
             self.reads += 1
@@ -146,7 +141,7 @@ class Load(threading.Thread):
                 if sent >= at and name in names:
                     return answered - at
             time.sleep(0.002)
-        raise Failed(f"no write succeeded within {AGAIN_LIMIT_S:g} s")
+        raise AssertionError(f"no write succeeded within {AGAIN_LIMIT_S:g} s")
 
     def gap(self, begin, end, names):
         """The longest time without a success that touches begin … end."""
@@ -156,7 +151,7 @@ class Load(threading.Thread):
     def stop(self):
         self.stopping = True
         self.join(ANSWER_LIMIT_S + 10)
-        want(not self.is_alive(), "a client hangs")
+        assert not self.is_alive(), "a client hangs"
 
 
 class Bench:
@@ -185,14 +180,14 @@ class Bench:
         promise = f"next p50 ≤ {1000 * next_max:.0f}" if next_max else f"gap ≤ {1000 * gap_max:.0f}" if gap_max else ""
         print(f"{name:<28}{times:6}{figures(nexts)}{figures(gaps)}   {'MISS ' if not good else ''}{promise}", flush=True)
 
-    def event(self, do, others, until=None):
+    def event(self, do, others, then=None):
         """Calls do(). Returns (next, gap), measured on the other nodes."""
         names = {n.name for n in others}
         at = time.monotonic()
         do()
         took = self.load.next_after(at, names)
-        if until:
-            until()
+        if then:
+            then()
         time.sleep(0.2)
         return took, self.load.gap(at, time.monotonic() - 0.2, names)
 
@@ -222,14 +217,14 @@ class Bench:
 
     def transfer(self, leader, others):
         def do():
-            answer = leader.ask("POST", "/leader?wait", {"id": others[0].name})
-            want(answer.status == 200, f"POST /leader: {answer.status} {answer.body!r}")
+            answer = leader.request("POST", "/leader?wait", {"id": others[0].name})
+            assert answer.status == 200, f"POST /leader: {answer.status} {answer.body!r}"
 
         return self.event(do, self.nodes)
 
     def terminate(self, leader, others):
         result = self.event(lambda: leader.process.send_signal(signal.SIGTERM), others, lambda: leader.process.wait(30))
-        want(leader.process.returncode == 0, f"{leader.name} ended with {leader.process.returncode}")
+        assert leader.process.returncode == 0, f"{leader.name} ended with {leader.process.returncode}"
         leader.start()
         return result
 
@@ -246,10 +241,8 @@ def main():
         parser.add_argument(f"--{name}", type=int, default=times)
     parser.add_argument("--flags", default="")
     given = parser.parse_args()
-    with Field(given.rqlited) as field:
-        nodes = field.three(flags=given.flags.split())
-        for node in nodes:
-            node.wait_ready()
+    with Cluster(given.rqlited) as cluster:
+        nodes = cluster.three(flags=given.flags.split())
         nodes[0].execute("CREATE TABLE ops(id INTEGER PRIMARY KEY AUTOINCREMENT, number INTEGER)")
         load = Load(nodes)
         load.start()
@@ -263,11 +256,12 @@ def main():
         bench.steady()
         load.stop()
         _, tables = wait_equal(nodes)
-        check_rows(types.SimpleNamespace(outcomes=load.outcomes, strange=load.strange), [row[-2:] for row in tables["ops"]])
+        check_outcomes(load.outcomes, [row[-1] for row in tables["ops"]])
+        assert not load.strange, "responses that no node may give"
         print(f"linearizable reads: {load.reads} answered ({load.reads_woken} by a stopped node as it went on), "
               f"{load.reads_failed} not; {len(load.stale)} stale")
-        want(not load.stale, f"{len(load.stale)} stale reads: {load.stale[:5]}")
-        want(load.reads > 100, "too few reads to say anything")
+        assert not load.stale, f"{len(load.stale)} stale reads: {load.stale[:5]}"
+        assert load.reads > 100, "too few reads to say anything"
         for node in nodes:
             node.terminate()
     print(f"missed: {', '.join(bench.missed)}" if bench.missed else "all kept: no acknowledged row missing, none twice, no stale read")

@@ -15,12 +15,10 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from nodes import Field, wait_equal  # noqa: E402
-from storage_lib import written  # noqa: E402
+from harness import Cluster, wait_equal
+from storage_lib import written
 
 SETTLE_S, SKIPPED = 20, 77
 CALL = re.compile(r"^\d+ +(?:<\.\.\. )?(\w+)(?:\(| resumed)(.*)")
@@ -28,12 +26,6 @@ WRITES = {"write", "writev", "pwrite64", "pwritev", "pwritev2", "fsync", "fdatas
           "fallocate", "copy_file_range", "sendfile"}
 CHANGES = {"rename", "renameat", "renameat2", "unlink", "unlinkat", "mkdir", "mkdirat", "rmdir", "truncate", "link", "linkat",
            "symlink", "symlinkat", "creat", "sync", "syncfs"}
-
-
-def processor_s(pid):
-    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def files(folder):
@@ -51,13 +43,13 @@ class Sample:
     """One node at one time."""
 
     def __init__(self, node):
-        raft = node.ask("GET", "/status?key=store.raft").json()
+        raft = node.status("store.raft")
         self.log = {k: raft[k] for k in ("term", "last_log_index", "commit_index", "applied_index", "log_size", "last_snapshot_index")}
         self.role = raft["state"]
-        self.words = len(node.words())
+        self.logged = len(node.log())
         self.files = files(node.folder)
         self.disk_bytes = written(node.process.pid)
-        self.processor_s = processor_s(node.process.pid)
+        self.processor_s = node.cpu_seconds()
         self.at = time.monotonic()
 
 
@@ -69,8 +61,8 @@ def compare(name, before, after, percent):
     strange += [f"{k} went from {v} to {after.log[k]}" for k, v in before.log.items() if after.log[k] != v]
     if after.disk_bytes != before.disk_bytes:
         strange.append(f"{after.disk_bytes - before.disk_bytes} bytes were written")
-    if after.words != before.words:
-        strange.append(f"{after.words - before.words} characters were logged")
+    if after.logged != before.logged:
+        strange.append(f"{after.logged - before.logged} characters were logged")
     if 100 * core >= percent:
         strange.append(f"{100 * core:.2f} % of a core is too much")
     print(f"{name:<22} {after.role:<9} {100 * core:5.2f} % of a core, {after.disk_bytes - before.disk_bytes} bytes towards the "
@@ -80,7 +72,7 @@ def compare(name, before, after, percent):
 
 class Tracer:
     def __init__(self, node):
-        self.node, self.path = node, node.words_path + ".strace"
+        self.node, self.path = node, node.log_path + ".strace"
         self.process = subprocess.Popen(["strace", "-f", "-qq", "-y", "-s", "0", "-o", self.path, "-p", str(node.process.pid)],
                                         stderr=subprocess.DEVNULL)
 
@@ -113,11 +105,9 @@ class Tracer:
             bad[f"{call} {rest[:120]}"] += 1
 
 
-def cluster(field, mode, which):
+def filled(cluster, mode, which):
     flags = ["-on-disk"] if mode == "on-disk" else []
-    nodes = field.three(flags=flags, prefix=f"{mode}-{which}-")
-    for node in nodes:
-        node.wait_ready()
+    nodes = cluster.three(flags=flags, prefix=f"{mode}-{which}-")
     nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
     for _ in range(100):
         nodes[1].execute("INSERT INTO t(v) VALUES(randomblob(2000))")
@@ -136,10 +126,10 @@ def main():
     if not given.no_trace and not shutil.which("strace"):
         print("skipped: there is no strace here (Debian: apt-get install strace); --no-trace goes without")
         raise SystemExit(SKIPPED)
-    with Field(given.rqlited) as field, contextlib.ExitStack() as ends:
+    with Cluster(given.rqlited) as cluster, contextlib.ExitStack() as ends:
         modes = given.modes.split(",")
-        quiet = [n for mode in modes for n in cluster(field, mode, "alone")]
-        traced = [] if given.no_trace else [n for mode in modes for n in cluster(field, mode, "traced")]
+        quiet = [n for mode in modes for n in filled(cluster, mode, "alone")]
+        traced = [] if given.no_trace else [n for mode in modes for n in filled(cluster, mode, "traced")]
         time.sleep(SETTLE_S)
         before = [Sample(n) for n in quiet]
         tracers = [Tracer(n) for n in traced]
@@ -148,8 +138,8 @@ def main():
         time.sleep(60 * given.minutes)
         strange = [s for n, b in zip(quiet, before) for s in compare(n.name, b, Sample(n), given.percent)]
         strange += [s for t in tracers for s in t.ended(60 * given.minutes)]
-    for words in strange:
-        print(f"MISS {words}")
+    for message in strange:
+        print(f"MISS {message}")
     print(f"{given.minutes:g} minutes idle: {'not ' if strange else ''}all as promised")
     raise SystemExit(1 if strange else 0)
 

@@ -15,8 +15,7 @@ import subprocess
 import sys
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from nodes import Field  # noqa: E402
+from harness import Cluster
 
 SQL = "SELECT name FROM pets WHERE id = 7"
 
@@ -35,13 +34,12 @@ def main():
     if not shutil.which("wrk"):
         sys.exit("load_generators.py: install the program wrk")
     ratios = []
-    with Field(os.path.join(a.build, "rqlited")) as field:
-        node = field.node("n1").start()
-        node.wait_ready()
+    with Cluster(os.path.join(a.build, "rqlited")) as cluster:
+        node = cluster.start("n1")
         node.execute("CREATE TABLE pets(id INTEGER PRIMARY KEY, name TEXT)")
         node.execute("INSERT INTO pets VALUES(7, 'rex')")
         path = "/db/query?level=none&q=" + urllib.parse.quote(SQL)
-        workload = os.path.join(field.root, "read.txt")
+        workload = os.path.join(cluster.root, "read.txt")
         with open(workload, "w", encoding="ascii") as f:
             f.write(f"1 /db/query?level=none {SQL}\n")
         for number in range(a.rounds):

@@ -19,8 +19,7 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import compare  # noqa: E402
+import compare
 
 IDLE, SLOW_SENDERS, SLOW_READERS = 1000, 100, 100
 PACE_S = 0.25  # between two bytes of a slow client

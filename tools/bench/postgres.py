@@ -9,7 +9,7 @@ import signal
 import subprocess
 import tempfile
 
-from nodes import free_ports, until, want
+from harness import free_ports, until
 
 SCHEMA = """
 CREATE TABLE account(id int PRIMARY KEY, balance bigint); INSERT INTO account SELECT generate_series(1, 50000), 0;
@@ -37,7 +37,7 @@ COMMIT;""",
 class Postgres(contextlib.ExitStack):
     def start(self):
         folders = glob.glob("/usr/lib/postgresql/*/bin")
-        want(folders, "PostgreSQL is not installed (Debian: package postgresql)")
+        assert folders, "PostgreSQL is not installed (Debian: package postgresql)"
         self.programs, self.ports = max(folders), free_ports(3)
         self.root = self.enter_context(tempfile.TemporaryDirectory(prefix="rqlited-postgres.", dir=os.environ.get("RQ_TEST_FOLDER") or None))
         self.how = {"cwd": self.root, "env": dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(self.ports[0]), PGDATABASE="postgres")}
@@ -58,7 +58,7 @@ class Postgres(contextlib.ExitStack):
     def run(self, program, *arguments, check=True, **more):
         done = subprocess.run([os.path.join(self.programs, program), *arguments], capture_output=True, text=True, timeout=600,
                               check=False, **self.how, **more)
-        want(done.returncode == 0 or not check, f"{program}: {done.stderr}")
+        assert done.returncode == 0 or not check, f"{program}: {done.stderr}"
         return done
 
     def serve(self, number, *arguments):

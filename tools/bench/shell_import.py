@@ -16,8 +16,7 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from nodes import Field, want  # noqa: E402
+from harness import Cluster
 
 TABLE = "CREATE TABLE pets(id INTEGER PRIMARY KEY, name TEXT, kind TEXT, age INTEGER, weight REAL)"
 INSERT_S = 5
@@ -50,21 +49,20 @@ def main():
     if not shutil.which("sqlite3"):
         sys.exit("shell_import.py: install the program sqlite3")
     rates = {"import": [], "single inserts": [], "sqlite3": []}
-    with Field(os.path.join(a.build, "rqlited")) as field:
-        csv = os.path.join(field.root, "pets.csv")
+    with Cluster(os.path.join(a.build, "rqlited")) as cluster:
+        csv = os.path.join(cluster.root, "pets.csv")
         write_csv(csv, a.rows)
         print(f"{a.rows} rows, {os.path.getsize(csv) / 1e6:.0f} MB", flush=True)
-        node = field.node("n1").start()
-        node.wait_ready()
+        node = cluster.start("n1")
         for number in range(a.rounds):
             node.execute("DROP TABLE IF EXISTS pets", timeout_s=120)
             node.execute(TABLE)
             command = [os.path.join(a.build, "rqlite"), "-p", str(node.http), "-e", f".import {csv} pets"]
             rates["import"].append(a.rows / timed(command))
-            want(node.rows("SELECT count(*) FROM pets") == [[a.rows]], "rows are missing")
+            assert node.rows("SELECT count(*) FROM pets") == [[a.rows]], "rows are missing"
             bench = run([os.path.join(a.build, "rqbench"), "-a", f"localhost:{node.http}", "-workload", "insert", "-d", f"{INSERT_S}s", "-json"])
             rates["single inserts"].append(json.loads(bench)["servers"][0]["requests_per_second"])
-            local = os.path.join(field.root, f"local{number}.db")
+            local = os.path.join(cluster.root, f"local{number}.db")
             rates["sqlite3"].append(a.rows / timed(["sqlite3", local, TABLE, ".mode csv", f".import --skip 1 {csv} pets"]))
             os.unlink(local)
             print(f"round {number + 1}: " + ", ".join(f"{k} {v[-1]:,.0f}/s" for k, v in rates.items()), flush=True)

@@ -8,33 +8,17 @@ grows during the read, and the node ends the read when it is too long. Then the 
 Printed for each node: resident memory before, at most, and ten seconds after.
 Exit status 1: a node grew by more than --limit MB, or has more than 100 MB too much after the read."""
 import argparse
-import os
 import sys
-import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/integration"))
-from nodes import Field, wait_leader  # noqa: E402
-from stream import Raw, resident_mb  # noqa: E402
+from harness import Cluster, Writers, wait_leader
+from harness.streaming import Raw
 
 ROW_BYTES = 1000
 QUERY = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT {}) "
          f"SELECT i, hex(zeroblob({ROW_BYTES // 2})) AS x, (SELECT count(*) FROM t) AS c FROM n")
 ROWS = 1000
 AFTER_S = 10
-
-
-class Writer(threading.Thread):
-    """Updates a thousand rows of 1 kB at a time until stopped."""
-
-    def __init__(self, node):
-        super().__init__(daemon=True)
-        self.node, self.stopped, self.count = node, threading.Event(), 0
-
-    def run(self):
-        while not self.stopped.wait(0.01):
-            self.node.execute("UPDATE t SET x=randomblob(1000)")
-            self.count += 1
 
 
 def read_slowly(raw, rate, seconds, look):
@@ -56,28 +40,25 @@ def read_slowly(raw, rate, seconds, look):
 
 def measure(given, nodes, asked, leader, writes):
     """One slow read. False: too much memory."""
-    writer = Writer(leader)
+    writer = Writers([leader], lambda _: ["UPDATE t SET x=randomblob(1000)"], count=int(writes), pause_s=0.01, timeout_s=30)
     if writes:
-        writer.start()
         time.sleep(3)
-    before = {n: resident_mb(n) for n in nodes}
+    before = {n: n.memory_kb() / 1024 for n in nodes}
     most = dict(before)
 
     def look():
         for n in nodes:
-            most[n] = max(most[n], resident_mb(n))
+            most[n] = max(most[n], n.memory_kb() / 1024)
 
     raw = Raw(asked, QUERY.format(int(given.gigabytes * 1e9 / ROW_BYTES)), level=given.level)
     taken, ended = read_slowly(raw, given.rate, given.seconds, look)
-    written = writer.count * ROWS // 1000
+    written = len(writer.acknowledged()) * ROWS // 1000
     raw.close()
     for _ in range(AFTER_S * 10):
         look()
         time.sleep(0.1)
-    after = {n: resident_mb(n) for n in nodes}
-    writer.stopped.set()
-    if writes:
-        writer.join()
+    after = {n: n.memory_kb() / 1024 for n in nodes}
+    writer.stop()
     how = f"ended by the node after {ended:.0f} s" if ended else f"{given.seconds:.0f} s"
     print(f"{taken / 1e6:.1f} MB of {given.gigabytes * 1000:.0f} MB read at {given.rate:.0f} kB/s, {written} MB written meanwhile; {how}")
     for n in nodes:
@@ -98,10 +79,8 @@ def main():
     parser.add_argument("--limit", type=float, default=400, help="MB")
     given = parser.parse_args()
     flags = ["-on-disk"] if given.on_disk else []
-    with Field(given.rqlited) as field:
-        nodes = field.three(flags=flags) if given.follower else [field.node("1", flags=flags).start()]
-        for node in nodes:
-            node.wait_ready()
+    with Cluster(given.rqlited) as cluster:
+        nodes = cluster.three(flags=flags) if given.follower else [cluster.node("1", flags=flags).start()]
         leader = wait_leader(nodes)
         asked = next(n for n in nodes if n is not leader) if given.follower else leader
         leader.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, x)")

@@ -9,7 +9,6 @@ the same run, rates next to a plain file copy; quote the ratios. What a build ca
 as `not there`. Exit status 1: a target was missed."""
 import argparse
 import contextlib
-import http.client
 import os
 import sqlite3
 import statistics
@@ -19,31 +18,31 @@ import threading
 import time
 
 import storage_lib as lib
-from storage_lib import MB, PAGE, Failed, Figures, Watch, Writers, want
-from nodes import Field  # found by storage_lib
+from harness import NETWORK_ERRORS, Cluster, until
+from storage_lib import MB, PAGE, Figures, Watch, small_writes
 
 missed = []
 
 
-def report(name, words, good=None):
+def report(name, message, good=None):
     """Prints a result. good is None if there is no target."""
     verdict = "    " if good is None else "ok  " if good else "MISS"
     if good is False:
         missed.append(name)
-    print(f"{verdict} {name}: {words}", flush=True)
+    print(f"{verdict} {name}: {message}", flush=True)
 
 
 def not_there(name, status, body):
-    print(f"none {name}: not there ({status} {lib.words_of(body)})", flush=True)
+    print(f"none {name}: not there ({status} {lib.summary_of(body)})", flush=True)
 
 
 class Bench:
-    def __init__(self, field, size_mb):
-        self.field, self.size_mb, self.count = field, size_mb, 0
+    def __init__(self, cluster, size_mb):
+        self.cluster, self.size_mb, self.count = cluster, size_mb, 0
 
     def node(self, *flags, wait=True):
         self.count += 1
-        node = self.field.node(f"n{self.count}", flags=flags).start()
+        node = self.cluster.node(f"n{self.count}", flags=flags).start()
         if wait:
             node.wait_ready()
         return node
@@ -72,13 +71,13 @@ class Bench:
 def restarts(bench, name, node, limit_s):
     took, tail, tail_bytes = [], 0, 0
     for _ in range(5):
-        with Writers(node) as writers:
-            while len(writers.done) < 1000:
+        with small_writes(node) as writers:
+            while len(writers.acknowledged()) < 1000:
                 time.sleep(0.01)
             tail, tail_bytes = lib.log_tail(node)
             node.kill()
         took.append(lib.seconds_to_ready(node))
-        want(node.rows("SELECT count(*) FROM fill") == [[bench.size_mb * MB // PAGE]], "rows after the kill")
+        assert node.rows("SELECT count(*) FROM fill") == [[bench.size_mb * MB // PAGE]], "rows after the kill"
     report(name, f"ready {statistics.median(took):.2f} s after kill -9 (median of 5, most {max(took):.2f} s), log tail "
          f"{tail} entries, {tail_bytes / MB:.0f} MB of segments", None if limit_s is None else max(took) <= limit_s)
     bench.done(node)
@@ -101,7 +100,7 @@ def restart_in_snapshot(bench):
             node.execute(lib.CHANGE, first, min(first + 1000, (turn + 1) * pages), timeout_s=60)
 
     def take_snapshot():
-        with contextlib.suppress(OSError, http.client.HTTPException, Failed):
+        with contextlib.suppress(*NETWORK_ERRORS, AssertionError):
             lib.snapshot(node)
 
     change(0)
@@ -110,17 +109,17 @@ def restart_in_snapshot(bench):
     whole, took = time.monotonic() - start, []
     for turn, part in enumerate((0.05, 0.2, 0.35, 0.5, 0.65, 0.8, 0.95), 1):
         change(turn)
-        with Writers(node, clients=1):
+        with small_writes(node, clients=1):
             thread = threading.Thread(target=take_snapshot)
             thread.start()
             time.sleep(whole * part)
             node.kill()
             thread.join()
         took.append((part, lib.seconds_to_ready(node)))
-        want(node.rows("SELECT count(*) FROM fill") == [[bench.size_mb * MB // PAGE]], "rows after the kill")
+        assert node.rows("SELECT count(*) FROM fill") == [[bench.size_mb * MB // PAGE]], "rows after the kill"
         take_snapshot()
-    words = ", ".join(f"{seconds:.2f} s at {part:.2f}" for part, seconds in took)
-    report(f"restart, on disk, killed in a snapshot of {pages} pages ({whole:.1f} s)", f"ready after {words} of it",
+    message = ", ".join(f"{seconds:.2f} s at {part:.2f}" for part, seconds in took)
+    report(f"restart, on disk, killed in a snapshot of {pages} pages ({whole:.1f} s)", f"ready after {message} of it",
          max(seconds for _, seconds in took) <= 1.0)
     bench.done(node)
 
@@ -138,7 +137,7 @@ def snapshot_cost(bench, *flags):
         node.execute(lib.CHANGE, first, first + 1000, timeout_s=60)
         time.sleep(0.2)
         changed = lib.written(pid)
-        want(lib.snapshot(node) == 200, "a snapshot")
+        assert lib.snapshot(node) == 200, "a snapshot"
         ratios.append((lib.written(pid) - changed) / (1000 * PAGE))
         whole.append((lib.written(pid) - before) / (1000 * PAGE))
     report(f"snapshot, 1,000 pages changed, {' '.join(flags) or 'in memory'}",
@@ -169,7 +168,7 @@ def measure_during(node, name, event, rounds=5, busy_s=3.0, prepare=lambda: None
     """Quiet writes, then writes while event() runs, by turns. A round calls event() until it has taken so long in all, and
     is quiet as long; prepare() is not measured; event() returns False if the build does not support it."""
     quiet, busy = [], []
-    with Writers(node) as writers:
+    with small_writes(node) as writers:
         time.sleep(1)
         for _ in range(rounds):
             took, seen, cores = 0.0, [], lib.Cores(node)
@@ -183,7 +182,7 @@ def measure_during(node, name, event, rounds=5, busy_s=3.0, prepare=lambda: None
                 end = time.monotonic()
                 cores.pause()
                 took += end - start
-                seen += writers.between(start, end)
+                seen += writers.latencies(start, end)
                 time.sleep(0.3)
             busy.append(Figures(seen, cores))
             time.sleep(0.5)
@@ -193,11 +192,11 @@ def measure_during(node, name, event, rounds=5, busy_s=3.0, prepare=lambda: None
             time.sleep(min(took, 10))
             end = time.monotonic()
             cores.pause()
-            quiet.append(Figures(writers.between(start, end), cores))
+            quiet.append(Figures(writers.latencies(start, end), cores))
     report_latencies(name, quiet, busy)
 
 
-def pauses_of_snapshots(bench, node, words):
+def pauses_of_snapshots(bench, node, message):
     turn = [0]
 
     def change(pages):
@@ -207,50 +206,47 @@ def pauses_of_snapshots(bench, node, words):
             node.execute(lib.CHANGE, at, at + 50)
 
     for pages in (1000, bench.size_mb * MB // PAGE // 10):
-        measure_during(node, f"pauses, snapshot of {pages} pages, {words}", lambda: lib.snapshot(node),
+        measure_during(node, f"pauses, snapshot of {pages} pages, {message}", lambda: lib.snapshot(node),
                prepare=lambda pages=pages: change(pages))
 
 
-def pauses_of_backups(node, words):
+def pauses_of_backups(node, message):
     def one():
         status, count, first = lib.stream(node, "GET", "/db/backup")
         if status != 200:
-            not_there(f"pauses, backup, {words}", status, first)
+            not_there(f"pauses, backup, {message}", status, first)
             return False
-        want(count > 0, "an empty backup")
+        assert count > 0, "an empty backup"
         return True
 
-    measure_during(node, f"pauses, backup, {words}", one)
+    measure_during(node, f"pauses, backup, {message}", one)
 
 
-def pauses_of_joining(bench, node, words):
+def pauses_of_joining(bench, node, arguments):
     new = []
 
     def one():
-        new.append(bench.node("-join", f"http://localhost:{node.http}", "-raft-non-voter", *words[1], wait=False))
+        new.append(bench.node("-join", f"http://localhost:{node.http}", "-raft-non-voter", *arguments[1], wait=False))
         new[-1].wait_ready(600)
         wait_applied(node, new[-1])
 
-    measure_during(node, f"pauses, a new node catches up, {words[0]}", one, rounds=3)
+    measure_during(node, f"pauses, a new node catches up, {arguments[0]}", one, rounds=3)
     bench.done(*new)
 
 
 def wait_applied(leader, follower, limit_s=900):
-    end = time.monotonic() + limit_s
-    while lib.store(follower)["raft"]["applied_index"] + 50 < lib.store(leader)["raft"]["applied_index"]:
-        want(time.monotonic() < end, "the new node does not catch up")
-        time.sleep(0.02)
+    until(lambda: lib.store(follower)["raft"]["applied_index"] + 50 >= lib.store(leader)["raft"]["applied_index"], "the new node does not catch up", limit_s)
 
 
 def pauses(bench):
-    alone = Figures(lib.syncs_alone(bench.field.root))
+    alone = Figures(lib.syncs_alone(bench.cluster.root))
     report("pauses, the disk by itself", f"{alone.count} small syncs of four files, p99 {alone.p99:.1f} ms, longest {alone.most:.0f} ms "
          "(in memory, --folder /dev/shm, what is left is the program's own)")
-    for flags, words in (((), "in memory"), (("-on-disk",), "on disk")):
+    for flags, message in (((), "in memory"), (("-on-disk",), "on disk")):
         node = bench.filled(*flags)
-        pauses_of_snapshots(bench, node, words)
-        pauses_of_backups(node, words)
-        pauses_of_joining(bench, node, (words, flags))
+        pauses_of_snapshots(bench, node, message)
+        pauses_of_backups(node, message)
+        pauses_of_joining(bench, node, (message, flags))
         bench.done(node)
 
 
@@ -260,24 +256,24 @@ def pauses(bench):
 def join(bench):
     """A node joins a cluster that holds the database and takes 500 writes/s."""
     node = bench.filled("-on-disk")
-    rates = [lib.copy_rate(bench.field.root, bench.size_mb)]
-    with Writers(node, clients=8, rate=500) as writers:
+    rates = [lib.copy_rate(bench.cluster.root, bench.size_mb)]
+    with small_writes(node, clients=8, rate=500) as writers:
         time.sleep(2)
         begun = time.monotonic()
         new = bench.node("-on-disk", "-join", f"http://localhost:{node.http}", wait=False)
         while not new.ready():
-            want(new.process.poll() is None, new.tail())
+            assert new.process.poll() is None, new.tail()
             time.sleep(0.02)
         with Watch(new) as watch:
             new.wait_ready(900)
             wait_applied(node, new)
             took = time.monotonic() - begun
-        writes = len(writers.between(begun, begun + took)) / took
+        writes = len(writers.latencies(begun, begun + took)) / took
     size = lib.db_bytes(node)
-    rates.append(lib.copy_rate(bench.field.root, bench.size_mb))
+    rates.append(lib.copy_rate(bench.cluster.root, bench.size_mb))
     rate = sum(rates) / 2
     checksums = [lib.store(n)["checksum"] for n in (node, new)]
-    want(checksums[0] == checksums[1], f"nodes differ: {checksums}")
+    assert checksums[0] == checksums[1], f"nodes differ: {checksums}"
     report("join", f"{size / MB:.0f} MB under {writes:.0f} writes/s: equal after {took:.1f} s, {size / took / MB:.0f} MB/s; plain copy "
          f"{rates[0] / MB:.0f} and {rates[1] / MB:.0f} MB/s, ratio {size / took / rate:.2f}")
     report("join, memory of the new node", f"{watch.memory_first / MB:.0f} MB, most {watch.memory_most / MB:.0f} MB", watch.memory_most < 200 * MB)
@@ -307,7 +303,7 @@ def backup(bench):
 
 
 def file_of(bench):
-    path = os.path.join(bench.field.root, "given.sqlite")
+    path = os.path.join(bench.cluster.root, "given.sqlite")
     if not os.path.exists(path):
         db = sqlite3.connect(path)
         db.execute("CREATE TABLE fill(id INTEGER PRIMARY KEY, v BLOB)")
@@ -322,20 +318,20 @@ def given_file(bench, name, path, flags, again=False):
     given = file_of(bench)
     size = os.path.getsize(given)
     node = bench.node(*flags)
-    for words in (name, f"{name}, over the same") if again else (name,):
+    for message in (name, f"{name}, over the same") if again else (name,):
         with Watch(node) as watch, open(given, "rb") as f:
             start = time.monotonic()
             status, _, first = lib.stream(node, "POST", path, f, size)
             took = time.monotonic() - start
         if status != 200 or b"error" in first:
-            not_there(words, status, first)
+            not_there(message, status, first)
             break
-        want(node.rows("SELECT count(*) FROM fill") == [[bench.size_mb * MB // PAGE]], "rows after the load")
-        report(words, f"{size / MB:.0f} MB in {took:.1f} s, {size / took / MB:.0f} MB/s")
+        assert node.rows("SELECT count(*) FROM fill") == [[bench.size_mb * MB // PAGE]], "rows after the load"
+        report(message, f"{size / MB:.0f} MB in {took:.1f} s, {size / took / MB:.0f} MB/s")
         if flags:
-            report(f"{words}, memory", f"{watch.memory_first / MB:.0f} MB, most {watch.memory_most / MB:.0f} MB", watch.memory_most < 200 * MB)
+            report(f"{message}, memory", f"{watch.memory_first / MB:.0f} MB, most {watch.memory_most / MB:.0f} MB", watch.memory_most < 200 * MB)
         log = lib.log_tail(node)[1]
-        report(f"{words}, disk", f"first {watch.disk_first / size:.2f}, most {watch.disk_most / size:.2f} × database; log {log / MB:.0f} MB",
+        report(f"{message}, disk", f"first {watch.disk_first / size:.2f}, most {watch.disk_most / size:.2f} × database; log {log / MB:.0f} MB",
              watch.disk_most <= 2.2 * size + log)
         time.sleep(5)
     bench.done(node)
@@ -355,7 +351,7 @@ def boot(bench):
 
 def disk(bench):
     node = bench.filled("-on-disk")
-    with Watch(node) as watch, Writers(node):
+    with Watch(node) as watch, small_writes(node):
         for turn in range(20):
             node.execute(lib.CHANGE, turn * 500, turn * 500 + 500, timeout_s=60)
             if turn % 5 == 4:
@@ -373,9 +369,9 @@ def vacuum(bench):
     node = bench.filled("-on-disk")
     with Watch(node) as watch:
         start = time.monotonic()
-        status = node.ask("POST", "/db/execute?timeout=600s", ["VACUUM"], 900)
+        status = node.request("POST", "/db/execute?timeout=600s", ["VACUUM"], 900)
         took = time.monotonic() - start
-        want(status.status == 200, f"VACUUM: {status.status} {status.body[:200]!r}")
+        assert status.status == 200, f"VACUUM: {status.status} {status.body[:200]!r}"
         lib.snapshot(node)
     size = lib.db_bytes(node)
     report("vacuum", f"{took:.1f} s, and a snapshot; disk most {watch.disk_most / size:.2f} × database; memory "
@@ -398,8 +394,8 @@ def main():
     tempfile.tempdir = given.folder
     threading.stack_size(256 * 1024)
     for name in COMMANDS if "all" in given.commands else given.commands:
-        with Field(os.path.join(given.build, "rqlited")) as field:
-            COMMANDS[name](Bench(field, given.size))
+        with Cluster(os.path.join(given.build, "rqlited")) as cluster:
+            COMMANDS[name](Bench(cluster, given.size))
     if missed:
         sys.exit(f"storage: {len(missed)} missed: {', '.join(missed)}")
 

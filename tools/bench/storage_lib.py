@@ -1,18 +1,14 @@
-"""Helpers for storage.py: nodes with a database of a given size, measuring clients, resource usage of a process.
-
-The nodes themselves are those of tests/integration/nodes.py."""
+"""Helpers for storage.py: nodes with a database of a given size, measuring clients, resource usage of a process."""
 import contextlib
 import http.client
 import json
 import os
 import socket
 import statistics
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tests", "integration"))
-from nodes import Client, Failed, want  # noqa: E402  pylint: disable=wrong-import-position,unused-import
+from harness import NETWORK_ERRORS, Writers
 
 MB = 1 << 20
 PAGE = 4096
@@ -34,7 +30,7 @@ def fill(node, megabytes):
 
 
 def store(node):
-    return node.ask("GET", "/status?key=store", timeout_s=30).json()
+    return node.request("GET", "/status?key=store", timeout_s=30).json()
 
 
 def db_bytes(node):
@@ -49,8 +45,8 @@ def log_tail(node):
 def snapshot(node, trailing=None):
     """trailing: entries to keep in the log; a node that needs older entries receives the image."""
     more = "" if trailing is None else f"?trailing_logs={trailing}"
-    answer = node.ask("POST", "/snapshot" + more, timeout_s=600)
-    want(answer.status in (200, 204), f"POST /snapshot: {answer.status} {answer.body[:200]!r}")
+    answer = node.request("POST", "/snapshot" + more, timeout_s=600)
+    assert answer.status in (200, 204), f"POST /snapshot: {answer.status} {answer.body[:200]!r}"
     return answer.status
 
 
@@ -62,61 +58,19 @@ def seconds_to_ready(node, limit_s=600):
     start = time.monotonic()
     node.start()
     while time.monotonic() - start < limit_s:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if node.ask("GET", "/readyz", timeout_s=5).status == 200:
+        with contextlib.suppress(*NETWORK_ERRORS):
+            if node.request("GET", "/readyz", timeout_s=5).status == 200:
                 return time.monotonic() - start
-        want(node.process.poll() is None, f"{node.name} ended:\n{node.tail()}")
+        assert node.process.poll() is None, f"{node.name} ended:\n{node.tail()}"
         time.sleep(0.003)
-    raise Failed(f"{node.name} is not ready after {limit_s} s:\n{node.tail()}")
+    raise AssertionError(f"{node.name} is not ready after {limit_s} s:\n{node.tail()}")
 
 
 # ---- writers -----------------------------------------------------------------------------------------------
 
 
-class Writers:
-    """Clients that write one small row after the other, each over a kept connection; what each took and when.
-    rate: together, per second; None: as fast as they are answered."""
-
-    def __init__(self, node, clients=4, rate=None):
-        self.node, self.rate, self.clients = node, rate, clients
-        self.done, self.failed, self.ended, self.lock = [], [], False, threading.Lock()
-        self.threads = [threading.Thread(target=self.run, args=(i,), daemon=True) for i in range(clients)]
-
-    def __enter__(self):
-        for t in self.threads:
-            t.start()
-        return self
-
-    def __exit__(self, *_):
-        self.ended = True
-        for t in self.threads:
-            t.join()
-
-    def run(self, number):
-        client = Client(self.node.http, 120)
-        every = self.clients / self.rate if self.rate else 0
-        due = time.monotonic() + every * number / self.clients
-        while not self.ended:
-            start = time.monotonic()
-            if every and start < due:
-                time.sleep(min(due - start, 0.2))
-                continue
-            due += every
-            try:
-                answer = client.ask("POST", "/db/execute", [["INSERT INTO w(v) VALUES(?)", "x" * 100]])
-                good = answer.status == 200 and b"error" not in answer.body
-            except (OSError, http.client.HTTPException):
-                good = False
-            # With a rate, waiting for one's turn counts: a pause delays all that were due in it.
-            began = min(start, due - every) if every else start
-            with self.lock:
-                (self.done if good else self.failed).append((start, time.monotonic() - began))
-            if not good:
-                time.sleep(0.01)
-
-    def between(self, start, end):
-        with self.lock:
-            return [took for at, took in self.done if at + took >= start and at < end]
+def small_writes(node, clients=4, rate=0):
+    return Writers([node], lambda _: [["INSERT INTO w(v) VALUES(?)", "x" * 100]], count=clients, rate=rate, timeout_s=120)
 
 
 class Cores:
@@ -130,9 +84,9 @@ class Cores:
         ran = waited = 0
         for thread in os.listdir(f"/proc/{self.pid}/task"):
             with contextlib.suppress(OSError), open(f"/proc/{self.pid}/task/{thread}/schedstat", encoding="ascii") as f:
-                words = f.read().split()
-                ran += int(words[0])
-                waited += int(words[1])
+                arguments = f.read().split()
+                ran += int(arguments[0])
+                waited += int(arguments[1])
         return time.monotonic(), ran / 1e9, waited / 1e9
 
     def go_on(self):
@@ -150,7 +104,7 @@ class Cores:
 
 class Figures:
     def __init__(self, took, cores=None):
-        want(len(took) >= 20, f"only {len(took)} writes were measured")
+        assert len(took) >= 20, f"only {len(took)} writes were measured"
         took = sorted(took)
         self.count, self.cores = len(took), cores
         self.p50 = 1000 * statistics.median(took)
@@ -294,13 +248,13 @@ def stream(node, method, path, body=None, length=0, limit_s=1800):
             first = first or piece[:200]
             count += len(piece)
         return answer.status, count, first
-    except (OSError, http.client.HTTPException, socket.timeout) as failure:
+    except (*NETWORK_ERRORS, socket.timeout) as failure:
         return 0, 0, str(failure).encode()
     finally:
         c.close()
 
 
-def words_of(body):
+def summary_of(body):
     with contextlib.suppress(ValueError, KeyError, TypeError):
         return json.dumps(json.loads(body))[:120]
     return body[:120].decode(errors="replace").strip()

@@ -1,4 +1,4 @@
-// gorqlite as an application uses it. Started by run.py, which sets the addresses of the nodes in RQ_TOLD.
+// gorqlite as an application uses it. Started by test_libraries.py, which sets the addresses of the nodes in RQ_TOLD.
 package main
 
 import (

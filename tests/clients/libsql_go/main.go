@@ -1,4 +1,4 @@
-// libsql-client-go through database/sql, at the leader and at a follower. Started by run.py, which sets the addresses in RQ_TOLD.
+// libsql-client-go through database/sql, at the leader and at a follower. Started by test_libraries.py, which sets the addresses in RQ_TOLD.
 package main
 
 import (

@@ -1,6 +1,6 @@
 /* Tests /db/transaction with raw HTTP: the request to the node for each step, what is freed at the
- * end of a transaction, and IDs of other nodes. tests/integration/transaction_rules.py uses real
- * nodes. */
+ * end of a transaction, and IDs of other nodes. tests/integration/test_transaction_rules.py uses
+ * real nodes. */
 #include "api_fixture.h"
 
 #define KEY "Idempotency-Key: k\r\n"

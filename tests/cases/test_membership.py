@@ -1,0 +1,93 @@
+"""Cases 16 to 18: nodes whose stored membership or log differs from that of their cluster."""
+import shutil
+
+import pytest
+
+from harness import eventually
+
+
+def three_members(cluster):
+    nodes = cluster.three()
+    nodes[0].execute("CREATE TABLE t(v)")
+    return nodes
+
+
+@pytest.mark.case(16, "a first node that lost its disk, started with the same command")
+def test_16_second_cluster(cluster):
+    """D3.24 D3.25"""
+    one, two, three = three_members(cluster)
+    one.terminate()
+    shutil.rmtree(one.folder)
+    one.start()
+    eventually(lambda: "belongs to cluster" in one.log_since_start(), "the new node logs the conflict")
+    eventually(lambda: "belongs to another cluster" in two.log(), "a member logs the conflict")
+    eventually(lambda: "belongs to another cluster" in three.log(), "the other member logs the conflict")
+    answer = one.request("POST", "/db/execute", ["CREATE TABLE lost(v)"])
+    assert answer.status == 503, "write to the new node"
+    assert b"-join localhost:" in answer.body, "the answer says how to join"
+    assert (lambda a: (a.status, b"-join" in a.body))(one.request("GET", "/readyz")) == (503, True), "its /readyz"
+    assert "conflict" in one.status()["store"], "its /status names the conflict"
+    eventually(lambda: two.request("POST", "/db/execute", ["INSERT INTO t VALUES(1)"]).status == 200, "the cluster accepts writes")
+    listed = two.request("GET", "/nodes").json()["1"]
+    assert (listed["reachable"], "another cluster" in listed["error"]) == (False, True), "/nodes of a member"
+    assert two.request("DELETE", "/remove", {"id": "1"}).status == 200, "the operator removes it from the old cluster"
+    eventually(lambda: one.request("POST", "/db/execute", ["CREATE TABLE kept(v)"]).status == 200, "the new cluster accepts writes")
+
+
+@pytest.mark.case(16, "a removed node that returns")
+def test_16_removed_returns(cluster):
+    one, two, three = three_members(cluster)
+    three.terminate()
+    assert (lambda a: (a.status, a.body))(two.request("DELETE", "/remove", {"id": "3"})) == (200, b""), "it is removed"
+    eventually(lambda: f"node with ID 3, at localhost:{three.raft}, removed from the cluster" in one.log(), "the leader logs the removal")
+    three.flags = []  # as an operator restarts a member
+    three.start()
+    eventually(lambda: "was removed from its cluster" in three.log_since_start(), "the node logs the reason")
+    assert (lambda a: (a.status, b"was removed" in a.body and b"-join" in a.body))(three.request("GET", "/readyz")) == (503, True), "its /readyz"
+    assert "was removed" in three.status()["store"].get("conflict", ""), "its /status names the reason"
+
+
+@pytest.mark.case(17, "a member whose directory is an older copy")
+def test_17_older_copy(cluster):
+    """D3.27"""
+    one, two, three = three_members(cluster)
+    copy = three.folder + ".copy"
+    shutil.copytree(three.folder, copy)
+    for _ in range(10):
+        one.request("POST", "/db/execute", [["INSERT INTO t VALUES(?)", i] for i in range(1000)])
+    three.terminate()
+    shutil.rmtree(three.folder)
+    shutil.move(copy, three.folder)
+    three.start().wait_ready()
+    assert three.rows("SELECT count(*) FROM t") == [[10000]], "rows of the returned node"
+    assert "is an older copy" in three.log_since_start(), "it logs what happened"
+    assert "lacks entries that it acknowledged" in one.log(), "the leader logs it"
+    leader = one.status()["store"]["raft"]["state"]
+    assert leader == "Leader", "the leader did not change"
+
+
+@pytest.mark.case(18, "DELETE /remove with an unknown ID")
+@pytest.mark.quick
+def test_18_remove_unknown(cluster):
+    """D3.29"""
+    one, two, _ = three_members(cluster)
+    for name, node in (("leader", one), ("follower", two)):
+        answer = node.request("DELETE", "/remove", {"id": "nobody"})
+        assert answer.status == 200, f"status of the {name} (rqlite's, on which scripts rely)"
+        assert answer.body == b"nothing was removed: no node has the ID nobody. The members are 1, 2, 3\n", "the answer names the members"
+    assert one.log().count("no node has the ID nobody") == 2, "the log of the leader"
+
+
+@pytest.mark.case(18, "a member that is behind")
+def test_18_behind(cluster):
+    """D3.28"""
+    one, two, three = three_members(cluster)
+    three.kill()
+    one.request("POST", "/db/execute", [["INSERT INTO t VALUES(?)", i] for i in range(10)])
+    eventually(lambda: "behind" in one.status()["store"], "the leader notices")
+    listed = one.status()["store"]["behind"]
+    assert [(n["id"], n["reason"]) for n in listed] == [("3", "it does not answer")], "/status of the leader"
+    node = two.request("GET", "/nodes").json()["3"]
+    assert (node.get("behind"), node.get("behind_reason")) == (listed[0]["entries"], "it does not answer"), "/nodes of a follower"
+    metric = f'rqlited_member_behind_entries{{id="3"}} {listed[0]["entries"]}\n'
+    assert metric.encode() in one.request("GET", "/metrics").body, "/metrics of the leader"

@@ -1,0 +1,280 @@
+"""Cases 48, 49 and 53 to 57: transactions over several requests follow the rules of SQLite, a libSQL stream is one connection,
+and any node accepts any ID or baton."""
+import concurrent.futures
+import itertools
+
+import pytest
+
+from common import errors, leader_first, series
+from harness import until
+
+SLOW = f"SELECT count(*) FROM {series(10**10)}"
+
+
+class Transaction:
+    """/db/transaction. Each request goes to the next of the nodes."""
+
+    def __init__(self, *nodes, mode="write"):
+        self.nodes = itertools.cycle(nodes)
+        self.path = "/db/transaction/" + next(self.nodes).request("POST", f"/db/transaction?mode={mode}").json()["transaction"]
+
+    def post(self, suffix, *statements):
+        return next(self.nodes).request("POST", self.path + suffix, list(statements), 60)
+
+    def run(self, *statements):
+        """The rows of the first statement, or the first error."""
+        answer = self.post("", *statements).json()
+        found = [each["error"] for each in (answer, *answer["results"]) if "error" in each]
+        return found[0] if found else answer["results"][0].get("values", [])
+
+    def commit(self):
+        answer = self.post("/commit")
+        return answer.json().get("error", "committed") if answer.status == 200 else answer.status
+
+
+class Stream:
+    """A libSQL stream. Each request goes to the next of the nodes."""
+
+    def __init__(self, *nodes):
+        self.nodes, self.baton, self.error = itertools.cycle(nodes), None, None
+
+    def send(self, request):
+        """The response, or the code of the error."""
+        answer = next(self.nodes).request("POST", "/v3/pipeline", {"baton": self.baton, "requests": [request]}, 60).json()
+        if "results" not in answer:
+            self.error = answer
+            return answer["code"]
+        self.baton, result = answer["baton"], answer["results"][0]
+        self.error = result.get("error")
+        return self.error["code"] if self.error else result["response"]
+
+    def run(self, *statements):
+        """The rows of the last statement, or the code of the first error."""
+        for sql in statements:
+            response = self.send({"type": "execute", "stmt": {"sql": sql}})
+            if self.error:
+                return response
+        return [[int(v["value"]) if v["type"] == "integer" else v.get("value") for v in row] for row in response["result"]["rows"]]
+
+    def sequence(self, sql):
+        response = self.send({"type": "sequence", "sql": sql})
+        return response if self.error else []
+
+    def autocommit(self):
+        return self.send({"type": "get_autocommit"})["is_autocommit"]
+
+
+def stored(node, sql):
+    return node.rows(sql, "linearizable")
+
+
+def wait_for_waiter(leader):
+    until(lambda: leader.status()["store"]["writers_waiting"] > 0, lambda: "a write waits")
+
+
+# ---- /db/transaction -----------------------------------------------------------------------------------------------------------
+
+@pytest.mark.case(48, "a read beside a failing statement counts as a read of the transaction")
+@pytest.mark.quick
+def test_48_read_beside_failure(cluster):
+    leader, follower, other = leader_first(cluster, ["-tx-lock-idle", "1m"])
+    leader.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, n); INSERT INTO t VALUES(1, 0)")
+    failing = ["SELECT n FROM t", "INSERT INTO t VALUES(1, 0)"]
+    with concurrent.futures.ThreadPoolExecutor() as clients:
+        for mode in ("write", "deferred"):
+            t = Transaction(follower, mode=mode)
+            assert "UNIQUE" in t.run(*failing), f"{mode}: the request"
+            write = clients.submit(other.execute, "UPDATE t SET n = n + 1")
+            wait_for_waiter(leader)
+            assert (t.run("UPDATE t SET n = 10"), t.commit()) == ([], "committed"), f"{mode}: the transaction overwrites the row"
+            write.result()
+            assert stored(leader, "SELECT n FROM t") == [[11]], f"{mode}: the other write follows it"
+    for name, reads in (("a read beside a failing read", ["SELECT n FROM t", "SELECT x FROM t"]),
+                        ("a read that fails because of the row", ["SELECT json(iif(n = 11, '{', 1)) FROM t"])):
+        leader.execute("UPDATE t SET n = 11")
+        t = Transaction(follower, mode="deferred")
+        assert isinstance(t.run(*reads), str), f"sibling: {name}"
+        other.execute("UPDATE t SET n = 12")
+        assert "conflict:" in t.run("UPDATE t SET n = 0"), "the write"
+        assert (t.commit(), stored(leader, "SELECT n FROM t")) == (409, [[12]]), "the commit, and the row"
+
+
+@pytest.mark.case(49, "RAISE(ROLLBACK) and OR ROLLBACK end the transaction")
+def test_49_statement_rolls_back(cluster):
+    leader, follower, _ = leader_first(cluster)
+    leader.execute("CREATE TABLE t(v UNIQUE); CREATE TRIGGER no BEFORE INSERT ON t WHEN new.v < 0 BEGIN SELECT RAISE(ROLLBACK, 'negative'); END")
+    for node, sql in itertools.product((leader, follower), ("INSERT INTO t VALUES(-1)", "INSERT OR ROLLBACK INTO t VALUES(1)")):
+        t = Transaction(node)
+        t.run("INSERT INTO t VALUES(1)")
+        text = t.run(sql, "INSERT INTO t VALUES(2)")
+        assert "negative" in text or "UNIQUE" in text, f"node {node.name}: {sql}"
+        assert (t.post("", "INSERT INTO t VALUES(3)").status, t.commit()) == (409, 409), "a further statement, and the commit"
+        s = Stream(node)
+        assert s.run("BEGIN", "INSERT INTO t VALUES(1)", sql) == "SQLITE_CONSTRAINT", "sibling: a libSQL stream"
+        assert (s.autocommit(), s.run("COMMIT")) == (True, "SQLITE_ERROR"), "it is in autocommit mode"
+    assert stored(leader, "SELECT * FROM t") == [], "rows"
+    t = Transaction(follower)
+    assert "UNIQUE" in t.run("INSERT OR FAIL INTO t VALUES(1), (2), (1), (3)"), "sibling: OR FAIL keeps earlier rows"
+    assert (t.commit(), stored(leader, "SELECT * FROM t")) == ("committed", [[1], [2]]), "rows"
+
+
+@pytest.mark.case(49, "a slow statement of a transaction does not make other writes fail")
+def test_49_slow_statement(cluster):
+    leader, follower, other = leader_first(cluster, ["-tx-lock-timeout", "1s"])
+    leader.execute("CREATE TABLE t(v)")
+    with concurrent.futures.ThreadPoolExecutor() as clients:
+        t = Transaction(leader, mode="deferred")
+        slow = clients.submit(t.post, "?db_timeout=1s", SLOW)
+        assert errors(other, "/db/execute", ["INSERT INTO t VALUES(1)"]) == [], "a write beside a slow read of a snapshot"
+        assert "timeout" in slow.result().body.decode(), "the read"
+        t = Transaction(follower)
+        t.run("INSERT INTO t VALUES(2)")
+        slow = clients.submit(t.post, "", SLOW)
+        assert errors(other, "/db/execute", ["INSERT INTO t VALUES(3)"]) == [], "a write behind a slow holder of the writer"
+        assert (slow.result().status, t.commit()) == (409, 409), "the holder, and its commit"
+    t = Transaction(follower)
+    t.run("INSERT INTO t VALUES(4)")
+    assert "timeout" in t.post("?db_timeout=100ms", SLOW).body.decode(), "db_timeout of a statement"
+    t.post("/rollback")
+    t = Transaction(follower)
+    t.run("INSERT INTO t VALUES(5)")
+    t.run(f"SELECT count(*) FROM {series(10**6)}")
+    assert t.post("/commit?db_timeout=10s").json() == {"results": []}, "COMMIT does not execute the statements again"
+    assert stored(leader, "SELECT v FROM t") == [[1], [3], [5]], "rows"
+
+
+# ---- libSQL streams ------------------------------------------------------------------------------------------------------------
+
+@pytest.mark.case(53, "last_insert_rowid() and changes() belong to the stream")
+def test_53_counters_of_a_stream(cluster):
+    members = leader_first(cluster)
+    members[0].execute("CREATE TABLE orders(id INTEGER PRIMARY KEY, who); CREATE TABLE lines(of_order, who)")
+    for node in members[:2]:
+        a, b = Stream(node), Stream(node)
+        order = a.run("INSERT INTO orders(who) VALUES('a') RETURNING id")[0][0]
+        b.run("INSERT INTO orders(who) VALUES('b'), ('b')")
+        members[2].execute("INSERT INTO orders(who) VALUES('c')")
+        counters = "SELECT last_insert_rowid(), changes(), total_changes()"
+        assert [s.run(counters) for s in (a, b, Stream(node))] == [[[order, 1, 1]], [[order + 2, 2, 2]], [[0, 0, 0]]], \
+            f"node {node.name}: A, B and a new stream"
+        assert a.send({"type": "execute", "stmt": {"sql": "SELECT 1"}})["result"]["last_insert_rowid"] == str(order), "the field in the response to a read"
+        assert a.run("INSERT INTO lines VALUES(last_insert_rowid(), 'a') RETURNING of_order") == [[order]], "A's line"
+        assert b.run("BEGIN", counters, "INSERT INTO lines VALUES(last_insert_rowid(), 'b') RETURNING of_order") == [[order + 2]], \
+            "sibling: in a transaction that reads first"
+        assert b.run("COMMIT", "SELECT changes(), total_changes()") == [[1, 3]], "sibling: after its commit"
+
+
+@pytest.mark.case(54, "PRAGMA foreign_keys belongs to the stream")
+def test_54_settings_of_a_stream(cluster):
+    members = leader_first(cluster, ["-fk"])
+    members[0].execute("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)")
+    members[0].execute("INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
+    rebuild = ["CREATE TABLE q(id INTEGER PRIMARY KEY)", "INSERT INTO q SELECT * FROM p", "DROP TABLE p", "ALTER TABLE q RENAME TO p"]
+    orphan = "INSERT INTO c VALUES(9)"
+    for node, statements in itertools.product(members[:2], (rebuild, ["BEGIN", *rebuild, "COMMIT"])):
+        a, b = Stream(node), Stream(node)
+        a.run("PRAGMA foreign_keys=OFF")
+        b.run("PRAGMA foreign_keys=ON")
+        assert [s.run("PRAGMA foreign_keys") for s in (a, b)] == [[[0]], [[1]]], f"node {node.name}: the settings of A and B"
+        assert (a.run(*statements), stored(node, "SELECT * FROM c")) == ([], [[1]]), f"A rebuilds the parent table with {statements[0]}"
+        assert [s.run(orphan) for s in (b, Stream(node))] == ["SQLITE_CONSTRAINT"] * 2, "an orphan of other streams"
+        a.send({"type": "close"})
+        assert errors(node, "/db/execute", [orphan]) == ["FOREIGN KEY constraint failed"], "an orphan after A has ended"
+    a = Stream(members[1])
+    members[0].execute("CREATE TABLE positive(n CHECK(n > 0))")
+    assert (a.run("PRAGMA ignore_check_constraints=ON", "INSERT INTO positive VALUES(0)"),
+            Stream(members[1]).run("INSERT INTO positive VALUES(0)")) == ([], "SQLITE_CONSTRAINT"), "sibling: ignore_check_constraints"
+
+
+@pytest.mark.case(55, "BEGIN IMMEDIATE gets no conflict, and BEGIN reads one snapshot")
+@pytest.mark.quick
+def test_55_modes(cluster):
+    leader, follower, other = leader_first(cluster, ["-tx-lock-idle", "1m"])
+    leader.execute("CREATE TABLE t(k TEXT PRIMARY KEY); CREATE TABLE u(v)")
+    count = "SELECT count(*) FROM t"
+    for node in (leader, follower):
+        leader.execute("DELETE FROM t")
+        s = Stream(node)
+        s.run("BEGIN IMMEDIATE", "INSERT INTO t VALUES('a')")
+        with concurrent.futures.ThreadPoolExecutor() as clients:
+            write = clients.submit(other.execute, "INSERT INTO t VALUES('b')")
+            wait_for_waiter(leader)
+            assert s.run("COMMIT") == [], f"node {node.name}: COMMIT"
+            write.result()
+        assert s.run("BEGIN", count) == [[2]], "BEGIN and a read"
+        other.execute("INSERT INTO t VALUES('c')")
+        assert (s.run(count), s.run("COMMIT")) == ([[2]], []), "the next read, and COMMIT"
+        s.run("BEGIN", count, "SELECT random(), datetime('now', 'subsec')")
+        other.execute("INSERT INTO u VALUES(1)")
+        assert s.run("INSERT INTO t VALUES('d')", "COMMIT") == [], "sibling: a write after a change of other rows"
+        s.run("BEGIN", count)
+        other.execute("INSERT INTO t VALUES('e')")
+        assert [s.run(sql) for sql in ("DELETE FROM t", "DELETE FROM t", "COMMIT")] == ["SQLITE_BUSY"] * 3, "sibling: a write after a change of what was read"
+        assert s.run("ROLLBACK", count) == [[5]], "after ROLLBACK"
+        s.run("BEGIN TRANSACTION READONLY", count)
+        assert [s.run(sql) for sql in ("DELETE FROM t", "WITH a AS (SELECT 1) DELETE FROM t")] == ["SQLITE_READONLY"] * 2, "sibling: writes in mode read"
+        assert s.run(count, "COMMIT", count) == [[5]], "it continues"
+
+
+@pytest.mark.case(56, "SAVEPOINT and a sequence begin a transaction; it continues after a failed COMMIT")
+def test_56_ways_to_begin(cluster):
+    leader, follower, _ = leader_first(cluster, ["-fk"])
+    leader.execute("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED)")
+    parents = "SELECT id FROM p"
+    for node in (leader, follower):
+        leader.execute("DELETE FROM c; DELETE FROM p")
+        s = Stream(node)
+        assert s.run("SAVEPOINT a", "SAVEPOINT b", parents, "ROLLBACK TO b", "INSERT INTO p VALUES(9)",
+                     "ROLLBACK TO a", "INSERT INTO p VALUES(1)", "SAVEPOINT a", "RELEASE a") == [], \
+            f"node {node.name}: savepoints"
+        assert (s.autocommit(), stored(leader, parents)) == (False, []), "nothing is committed yet"
+        assert (s.run("RELEASE a"), s.autocommit(), stored(leader, parents)) == ([], True, [[1]]), "RELEASE commits"
+        assert (s.sequence("BEGIN"), s.autocommit()) == ([], False), "a sequence with BEGIN"
+        assert (s.sequence("DELETE FROM p; ROLLBACK"), stored(leader, parents)) == ([], [[1]]), "a sequence with ROLLBACK"
+        for key, (begin, end) in enumerate((("BEGIN", "COMMIT"), ("SAVEPOINT a", "RELEASE a")), 2):
+            assert s.run(begin, f"INSERT INTO c VALUES({key})", end) == "SQLITE_CONSTRAINT", f"{end} with a missing parent"
+            assert (s.run(f"INSERT INTO p VALUES({key})", end), s.autocommit()) == ([], True), "with the parent"
+        t = Transaction(node)
+        t.run("INSERT INTO c VALUES(4)")
+        assert "FOREIGN KEY" in t.commit(), "sibling: /db/transaction"
+        assert (t.run("INSERT INTO p VALUES(4)"), t.commit()) == ([], "committed"), "with the parent"
+        assert stored(leader, "SELECT p FROM c") == [[2], [3], [4]], "rows"
+
+
+# ---- a load balancer -----------------------------------------------------------------------------------------------------------
+
+@pytest.mark.case(57, "each request of a transaction goes to another node")
+def test_57_round_robin(cluster):
+    members = leader_first(cluster)
+    members[0].execute("CREATE TABLE t(n, large); INSERT INTO t VALUES(0, NULL)")
+    increment, outcomes = "UPDATE t SET n = n + 1", []
+    for i in range(20):
+        nodes = members[i % 3:] + members[:i % 3]
+        t = Transaction(*nodes, mode=("write", "deferred")[i % 2])
+        outcomes.append((t.run("SELECT n FROM t"), t.run(increment), t.commit()) == ([[2 * i]], [], "committed"))
+        outcomes.append(Stream(*nodes).run("BEGIN", "SELECT n FROM t", increment, "COMMIT", "SELECT n FROM t") == [[2 * i + 2]])
+    assert sum(outcomes) == 40, "successful transactions"
+    t, large = Transaction(members[1]), "x" * (12 << 20)
+    t.nodes = itertools.repeat(members[2])
+    assert t.run(["UPDATE t SET large = ? RETURNING large", large]) == [[large]], "sibling: a large request and response"
+    assert (members[0].request("DELETE", t.path).status, t.commit()) == (200, 404), "DELETE at a third node"
+
+
+@pytest.mark.case(57, "sibling: the error is true if the node of an ID or baton is down or has restarted")
+def test_57_owner_is_gone(cluster):
+    leader, owner, other = leader_first(cluster)
+    leader.execute("CREATE TABLE t(n)")
+    t, s = Transaction(owner), Stream(owner)
+    t.run("INSERT INTO t VALUES(1)")
+    s.run("SELECT 1")
+    t.nodes = s.nodes = itertools.repeat(other)
+    owner.kill()
+    until(lambda: t.post("", "SELECT 1").status == 503, other.tail)
+    assert "cannot be reached" in t.post("/commit").body.decode(), "the ID"
+    assert s.run("SELECT 1") == "NODE_UNREACHABLE", "the baton"
+    assert errors(other, "/db/execute", ["INSERT INTO t VALUES(2)"]) == [], "another write"
+    owner.start().wait_ready()
+    until(lambda: t.post("", "SELECT 1").status == 404, other.tail)
+    assert s.run("SELECT 1") == "STREAM_EXPIRED", "the baton after the restart"
+    assert ["restarted" in text for text in (t.post("/commit").body.decode(), s.error["message"])] == [True, True], "the texts"
+    assert stored(leader, "SELECT n FROM t") == [[2]], "rows"

@@ -1,0 +1,122 @@
+"""Tests client libraries for rqlite and libSQL against a cluster of rqlited.
+
+The package manager installs an exact version of the library. A program in this directory uses the library as an application
+would. It receives the addresses of the nodes, can request a kill of the leader, and prints the number of its library calls.
+With --slow, libsql_python also waits until transactions expire."""
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+
+import pytest
+
+import dropping_proxy
+from harness import packages, wait_leader
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+
+CLIENT_LIMIT_S = 120
+CREDENTIALS = [{"username": "bob", "password": "s e/c:ret", "perms": ["all"]}, {"username": "*", "perms": ["ready"]}]
+
+SQLALCHEMY = ["sqlalchemy-rqlite==2.0", "pyrqlite==2.2.3", "typing-extensions==4.16.0"]
+# rqlite-js needs @babel/runtime but does not declare it in its package.json.
+PACKAGES = {
+    "python": ["pyrqlite==2.2.3"],
+    "sqlalchemy20": ["sqlalchemy==2.0.59", *SQLALCHEMY],
+    "sqlalchemy21": ["sqlalchemy==2.1.10", *SQLALCHEMY],
+    "javascript": ["rqlite-js@2.5.7", "axios@1.21.1", "qs@6.17.1", "@babel/runtime@7.28.4"],
+    "libsql_js": ["@libsql/client@0.18.0"],
+    "libsql_python": ["libsql==0.1.11"],
+    "libsql_orm": ["@libsql/client@0.18.0", "drizzle-orm@0.45.4", "kysely@0.28.21", "@libsql/kysely-libsql@0.4.1",
+                   "@prisma/adapter-libsql@7.10.0", "@prisma/client@7.10.0", "prisma@7.10.0"],
+    "libsql_go": ["libsql-client-go 9d5d30a29a60"],  # in libsql_go/go.mod
+    "go": ["gorqlite 7224ce2bd419"],  # in go/go.mod
+}
+PROGRAMS = {"python": "python.py", "sqlalchemy20": "sqlalchemy_orm.py", "sqlalchemy21": "sqlalchemy_orm.py",
+            "javascript": "javascript.mjs", "libsql_js": "libsql.mjs", "libsql_python": "libsql_package.py",
+            "libsql_orm": "libsql_orm.mjs", "sign_ups": "sign_ups.mjs"}
+INSTALLED_AS = {"sign_ups": "libsql_orm"}
+IN_NODE_JS = ("javascript", "libsql_js", "libsql_orm", "sign_ups")
+IN_GO = ("go", "libsql_go")
+
+
+def command(library):
+    """Installs the library. Returns the command that starts its program, and the environment for it."""
+    name = INSTALLED_AS.get(library, library)
+    if library in IN_GO:  # go has a cache of its own
+        folder = packages.install(name, PACKAGES[name], lambda to: ["go", "build", "-C", f"{HERE}/{name}", "-o", f"{to}/client", "."], reuse=False)
+        return [os.path.join(folder, "client")], {}
+    path = os.path.join(HERE, PROGRAMS[library])
+    if library in IN_NODE_JS:
+        return ["node", path], {"RQ_MODULES": packages.npm(name, PACKAGES[name])}
+    return [sys.executable, path], {"PYTHONPATH": packages.pip(name, PACKAGES[name])}
+
+
+def addresses(three, guarded):
+    leader = wait_leader(three)
+    followers = [n for n in three if n is not leader]
+    return leader, {"leader": leader.http, "followers": [n.http for n in followers], "guarded": guarded.http,
+                    "proxies": {"leader": dropping_proxy.start(leader.http), "follower": dropping_proxy.start(followers[0].http)},
+                    "user": CREDENTIALS[0]["username"], "password": CREDENTIALS[0]["password"]}
+
+
+def start_balancer(cluster, three):
+    """HAProxy sends each request to the next node. Returns its port."""
+    if not shutil.which("haproxy"):
+        pytest.skip("the program haproxy is not installed")
+    listener = cluster.enter_context(socket.create_server(("127.0.0.1", 0)))
+    path = os.path.join(cluster.root, "haproxy.cfg")
+    with open(path, "w", encoding="ascii") as f:
+        print("global", "maxconn 400", "listen nodes", f"bind fd@{listener.fileno()}", "mode http", "balance roundrobin",
+              "timeout connect 10s", "timeout client 2m", "timeout server 2m",
+              *(f"server {n.name} 127.0.0.1:{n.http}" for n in three), sep="\n", file=f)
+    haproxy = cluster.enter_context(subprocess.Popen(["haproxy", "-db", "-f", path], pass_fds=[listener.fileno()]))
+    cluster.callback(haproxy.kill)
+    return listener.getsockname()[1]
+
+
+def supervise_client(client, leader):
+    """Prints the output of the client and kills the leader at its request. Returns whether the client reported its calls."""
+    counted = False
+    for line in client.stdout:
+        if line == "kill the leader\n":
+            leader.kill()
+            client.stdin.write("killed\n")
+            client.stdin.flush()
+            continue
+        counted = counted or " calls of " in line
+        print(line, end="", flush=True)
+    return counted
+
+
+def run_with_other_server(start, environment, port, slow):
+    """Another server takes the place of each node."""
+    info = {"leader": port, "followers": [port, port], "guarded": port, "user": "none", "password": "none", "slow": slow,
+            "proxies": {role: dropping_proxy.start(port) for role in ("leader", "follower")}}
+    subprocess.run(start, env={**environment, "RQ_TOLD": json.dumps(info)}, timeout=3 * CLIENT_LIMIT_S, check=True)
+
+
+@pytest.mark.parametrize("library", [
+    "python", "sqlalchemy20", "sqlalchemy21", "javascript", "libsql_js", "libsql_python",
+    *(pytest.param(name, marks=pytest.mark.slow) for name in ("libsql_orm", "sign_ups", "go", "libsql_go"))])
+def test_library(cluster, options, library):
+    start, environment = command(library)
+    environment = dict(os.environ, **environment, RQLITED_PATH=cluster.binary)
+    if options.other_server:
+        run_with_other_server(start, environment, options.other_server, options.slow)
+        return
+    three, guarded = cluster.three(), cluster.start("guarded", flags=cluster.credentials("credentials.json", *CREDENTIALS))
+    leader, info = addresses(three, guarded)
+    info["slow"] = options.slow
+    if library == "sign_ups":
+        info["balancer"] = start_balancer(cluster, three)
+    client = subprocess.Popen(start, env={**environment, "RQ_TOLD": json.dumps(info)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    cluster.callback(client.kill)
+    counted = supervise_client(client, leader)
+    assert client.wait(CLIENT_LIMIT_S) == 0
+    assert counted, "the client did not say how many calls it made"
+    for node in [n for n in (*three, guarded) if n is not leader]:
+        node.terminate()
+        assert node.process.returncode == 0, node.tail()

@@ -1,0 +1,119 @@
+"""Options, markers and fixtures of the tests with real processes. docs/internals/testing.md explains how to run and write them."""
+import ctypes
+import os
+import shutil
+import subprocess
+
+import pytest
+
+pytest.register_assert_rewrite("harness")
+import harness  # noqa: E402
+
+CLONE_NEWNET = 0x40000000
+
+
+def pytest_addoption(parser):
+    add = parser.getgroup("rqlited").addoption
+    add("--build", metavar="DIR", help="directory with the programs to test (default: build/dev)")
+    add("--slow", action="store_true", help="also run the tests with the marker slow")
+    add("--case", type=int, action="append", metavar="NUMBER", help="run only the cases with this number")
+    add("--rounds", type=int, help="for a long campaign: the number of kills, databases, seeds or restores; removes the time limit")
+    add("--seed", type=int, default=1, help="of the tests that make random choices (default: 1)")
+    add("--megabytes", type=int, help="size of the database in the tests of backups, loads and restores")
+    add("--database", default="/usr/share/proj/proj.db", metavar="FILE", help="test_round_trip.py: a real database")
+    add("--sqlite3", action="append", metavar="PROGRAM", help="test_round_trip.py: versions of the sqlite3 program")
+    add("--pictures", metavar="DIR", help="test_console.py: write the screenshots of docs/use/console")
+    add("--other-server", type=int, metavar="PORT", help="test_libraries.py: use this empty libSQL server, for comparison")
+
+
+def pytest_configure(config):
+    if config.option.build:
+        os.environ["RQ_BUILD"] = os.path.abspath(config.option.build)
+
+
+@pytest.hookimpl(tryfirst=True)  # pytest-xdist reads the groups in its own hook
+def pytest_collection_modifyitems(config, items):
+    def selected(item):
+        case = item.get_closest_marker("case")
+        if config.option.case and not (case and case.args[0] in config.option.case):
+            return False
+        return config.option.slow or not item.get_closest_marker("slow")
+
+    config.hook.pytest_deselected(items=[item for item in items if not selected(item)])
+    # Tests with a limit of their own take longest. They begin first, so that no worker is left with one at the end.
+    items[:] = sorted(filter(selected, items), key=lambda item: not item.get_closest_marker("timeout"))
+    for item in items:
+        if config.option.rounds or item.get_closest_marker("slow"):
+            item.add_marker(pytest.mark.timeout(0), append=False)
+        if "shared_cluster" in item.fixturenames:
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
+
+
+def pytest_runtest_setup(item):
+    if item.get_closest_marker("timed") and hasattr(item.config, "workerinput"):
+        pytest.skip("it must run alone, without -n")
+    if item.get_closest_marker("root") and os.geteuid() != 0:
+        pytest.skip("it needs root")
+    for name in (name for marker in item.iter_markers("needs") for name in marker.args):
+        if not shutil.which(name):
+            pytest.skip(f"the program {name} is not installed")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    """Keeps the files of a failed test, and shows the end of each log."""
+    report = (yield).get_result()
+    for cluster in filter(None, map(item.funcargs.get, ("cluster", "shared_cluster"))) if report.failed else ():
+        cluster.keep = True
+        report.sections += [(f"log of node {node.name}", node.log()[-1000:]) for node in cluster.nodes[-5:]]
+        report.sections.append(("kept files", cluster.root))
+
+
+def pytest_terminal_summary(terminalreporter):
+    """Appends each skipped test to the file $RQ_SKIPPED, for the summary of tools/test and .ci/run."""
+    with open(os.environ.get("RQ_SKIPPED", os.devnull), "a", encoding="utf-8") as f:
+        for report in terminalreporter.stats.get("skipped", []):
+            print(f"{report.nodeid}: {report.longrepr[2].removeprefix('Skipped: ').splitlines()[0]}", file=f)
+
+
+@pytest.fixture(autouse=True)
+def restore_environment(request):
+    """A test may set variables in os.environ for the programs that it starts."""
+    before = dict(os.environ)
+    if request.node.get_closest_marker("real_disk"):
+        os.environ.pop("RQ_TEST_FOLDER", None)
+    yield
+    os.environ.clear()
+    os.environ.update(before)
+
+
+@pytest.fixture
+def options(pytestconfig):
+    """The options of the command line: options.rounds, options.seed and so on."""
+    return pytestconfig.option
+
+
+@pytest.fixture
+def cluster():
+    """A harness.Cluster without nodes. The test fails if a node logs a sanitizer report or a failed assertion."""
+    with harness.Cluster(harness.program("rqlited")) as created:
+        yield created
+
+
+@pytest.fixture(scope="module")
+def shared_cluster():
+    """Like `cluster`, for a fixture that all tests of a file share."""
+    with harness.Cluster(harness.program("rqlited")) as created:
+        yield created
+
+
+@pytest.fixture
+def own_network():
+    """Moves the test and the programs that it starts to a new network namespace. Its value is False if that is not permitted."""
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net", "rb") as original:
+        entered = bool(shutil.which("ip")) and libc.unshare(CLONE_NEWNET) == 0
+        if entered:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        yield entered
+        assert not entered or libc.setns(original.fileno(), CLONE_NEWNET) == 0

@@ -1,0 +1,113 @@
+"""Chromium for tests: Selenium, and selectors that find what a user sees."""
+import os
+import shutil
+
+from selenium import webdriver
+from selenium.webdriver.chrome.service import Service
+from selenium.webdriver.common.keys import Keys
+
+from .wait import until
+
+# Without these Chromium connects to hosts of its maker.
+OFFLINE = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic", "--no-first-run",
+           "--disable-default-apps", "--disable-features=Translate,OptimizationHints,MediaRouter"]
+
+
+class Browser:
+    """One window. Use as a context manager: the processes and the profile are removed afterwards."""
+
+    def __init__(self):
+        options = webdriver.ChromeOptions()
+        options.binary_location = shutil.which("chromium")
+        for flag in ("--headless=new", "--disable-gpu", "--hide-scrollbars", *OFFLINE):
+            options.add_argument(flag)
+        if os.geteuid() == 0:
+            options.add_argument("--no-sandbox")  # Chromium refuses to run as root otherwise
+        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        options.ignore_local_proxy_environment_variables()
+        self.driver = webdriver.Chrome(options=options, service=Service(shutil.which("chromedriver")))
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.driver.quit()
+
+    def devtools(self, command, **parameters):
+        return self.driver.execute_cdp_cmd(command, parameters)
+
+    # ---- the page
+
+    def go(self, url):
+        self.driver.get(url)
+
+    def run(self, script, *arguments):
+        """The value of a function body; a promise is awaited."""
+        return self.driver.execute_script(script, *arguments)
+
+    def size(self, width, height):
+        self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600)
+
+    def colours(self, scheme):
+        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
+
+    def picture(self, path):
+        assert self.driver.save_screenshot(path)
+
+    def log(self):
+        """Messages of the page since the last call: errors of scripts and of the content security policy."""
+        return [entry["message"] for entry in self.driver.get_log("browser")]
+
+    # ---- what a user does. selector: CSS, or "=text" for the innermost visible element with exactly this text
+
+    FIND = """
+      const [selector] = arguments;
+      const shown = (e) => e.checkVisibility() && e.getClientRects().length;
+      const top = [...document.querySelectorAll('dialog[open]')].at(-1) ?? document;
+      const found = (selector.startsWith('=')
+        ? [...document.querySelectorAll('button,a,label,h1,h2,p,td,th,span,summary')].filter((e) => e.textContent.trim() === selector.slice(1)).reverse()
+        : [...document.querySelectorAll(selector)]).filter((e) => top.contains(e));
+      return found.find(shown) ?? null;"""
+
+    def find(self, selector):
+        return self.run(self.FIND, selector)
+
+    def wait(self, selector, limit_s=10):
+        """Waits for the element and returns it."""
+        return self.until(lambda: self.find(selector), selector, limit_s)
+
+    def until(self, check, what, limit_s=10):
+        return until(check, lambda: f"{what}; the page shows:\n{self.text('body')[:1500]}", limit_s)
+
+    def text(self, selector):
+        return self.run("return document.querySelector(arguments[0])?.innerText ?? ''", selector)
+
+    def wait_text(self, selector, text, limit_s=10):
+        self.until(lambda: text in self.text(selector), f"{text!r} in {selector}", limit_s)
+
+    def click(self, selector):
+        self.wait(selector).click()
+
+    def type(self, selector, text):
+        """Replaces the content of a field."""
+        element = self.wait(selector)
+        self.run("arguments[0].focus(); arguments[0].select()", element)
+        self.keys("Delete")
+        element.send_keys(text)
+
+    def type_more(self, text):
+        """Appends text to the focused element."""
+        self.driver.switch_to.active_element.send_keys(text)
+
+    def fill(self, selector, path):
+        """Chooses a file."""
+        self.wait(selector).send_keys(path)
+
+    def keys(self, *names):
+        """Press the keys together, then release them: keys("Control", "Enter")."""
+        keys, actions = [getattr(Keys, name.upper()) for name in names], webdriver.ActionChains(self.driver)
+        for key in keys:
+            actions.key_down(key)
+        for key in reversed(keys):
+            actions.key_up(key)
+        actions.perform()

@@ -1,0 +1,178 @@
+"""Servers for node discovery. DNS is a stub (UDP; A, AAAA, SRV). Consul is a stub of its key-value interface as documented (GET,
+PUT, ?cas=0, base64, tokens). etcd is the real server (package etcd-server)."""
+import base64
+import contextlib
+import http.server
+import json
+import os
+import socket
+import struct
+import subprocess
+import threading
+import urllib.parse
+import urllib.request
+
+from .node import free_ports
+from .wait import eventually
+
+
+class Resolver:
+    """Answers from a table: name -> [("A", "127.0.0.1"), ("SRV", (port, "host"))…]"""
+    KINDS = {1: "A", 28: "AAAA", 33: "SRV"}
+
+    def __init__(self, table):
+        self.table, self.asked = table, []
+        self.port = free_ports(1)[0]
+        self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self.socket.bind(("127.0.0.1", self.port))
+        threading.Thread(target=self.serve, daemon=True).start()
+
+    def serve(self):
+        with contextlib.suppress(OSError):  # the socket was closed
+            while True:
+                question, sender = self.socket.recvfrom(4096)
+                self.socket.sendto(self.answer(question), sender)
+
+    @staticmethod
+    def name(labels):
+        return b"".join(bytes([len(label)]) + label.encode() for label in labels.rstrip(".").split(".")) + b"\0"
+
+    def answer(self, question):
+        at, labels = 12, []
+        while question[at]:
+            labels.append(question[at + 1:at + 1 + question[at]].decode())
+            at += question[at] + 1
+        kind = self.KINDS.get(struct.unpack(">H", question[at + 1:at + 3])[0])
+        name = ".".join(labels).lower()
+        self.asked.append((kind, name))
+        records = self.table.get(name)
+        rows = [r for k, r in records or [] if k == kind]
+        body = b""
+        for row in rows:
+            if kind == "SRV":
+                data = struct.pack(">HHH", 1, 1, row[0]) + self.name(row[1])
+            else:
+                data = socket.inet_pton(socket.AF_INET if kind == "A" else socket.AF_INET6, row)
+            number = {"A": 1, "AAAA": 28, "SRV": 33}[kind]
+            body += b"\xc0\x0c" + struct.pack(">HHIH", number, 1, 1, len(data)) + data
+        flags = 0x8180 if records is not None else 0x8183
+        return question[:2] + struct.pack(">HHHHH", flags, 1, len(rows), 0, 0) + question[12:at + 5] + body
+
+    def close(self):
+        self.socket.close()
+
+
+class Consul:
+    """A stub of Consul's key-value interface."""
+
+    def __init__(self, token=None, port=None):
+        self.store, self.lock, self.writes, self.refused = {}, threading.Lock(), [], 0
+        self.port = port or free_ports(1)[0]
+        stub = self
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def log_message(self, *_):
+                pass
+
+            def reply(self, status, body=b""):
+                self.send_response(status)
+                self.send_header("Content-Type", "application/json")
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+            def key(self):
+                body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                if token and self.headers.get("X-Consul-Token") != token:
+                    stub.refused += 1
+                    self.reply(403, b"Permission denied")
+                    return None, None, None
+                url = urllib.parse.urlsplit(self.path)
+                if not url.path.startswith("/v1/kv/"):
+                    self.reply(404)
+                    return None, None, None
+                return urllib.parse.unquote(url.path[len("/v1/kv/"):]), dict(urllib.parse.parse_qsl(url.query)), body
+
+            def do_GET(self):
+                key, _, _ = self.key()
+                if key is None:
+                    return
+                with stub.lock:
+                    value = stub.store.get(key)
+                if value is None:
+                    self.reply(404)
+                else:
+                    self.reply(200, json.dumps([{"LockIndex": 0, "Key": key, "Flags": 0, "CreateIndex": 1, "ModifyIndex": 2,
+                                                 "Value": base64.b64encode(value).decode()}]).encode())
+
+            def do_PUT(self):
+                key, parameters, body = self.key()
+                if key is None:
+                    return
+                with stub.lock:
+                    done = not (parameters.get("cas") == "0" and key in stub.store)
+                    if done:
+                        stub.store[key] = body
+                        stub.writes.append((key, parameters, body))
+                self.reply(200, b"true" if done else b"false")
+
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
+        self.server.daemon_threads = True
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    mode = "consul-kv"
+
+    def config(self):
+        return json.dumps({"address": f"127.0.0.1:{self.port}"})
+
+    def record(self, prefix):
+        value = self.store.get(f"{prefix}/leader")
+        return json.loads(value) if value else None
+
+    def put(self, prefix, record):
+        self.store[f"{prefix}/leader"] = json.dumps(record).encode()
+
+    def close(self):
+        self.server.shutdown()
+        self.server.server_close()
+
+
+class Etcd:
+    """The real server, asked here through its gateway."""
+    mode = "etcd-kv"
+
+    def __init__(self, cluster, name="etcd"):
+        client, peer = free_ports(2)
+        self.url = f"http://127.0.0.1:{client}"
+        folder = os.path.join(cluster.root, name)
+        self.log = open(os.path.join(cluster.root, name + ".log"), "wb")
+        self.process = subprocess.Popen(
+            ["etcd", "--data-dir", folder, "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+             "--listen-peer-urls", f"http://127.0.0.1:{peer}", "--initial-advertise-peer-urls", f"http://127.0.0.1:{peer}",
+             "--initial-cluster", f"default=http://127.0.0.1:{peer}"],
+            stdout=self.log, stderr=self.log)
+        eventually(lambda: self.request("/v3/kv/range", {"key": "YQ=="}), "etcd answers")
+
+    def request(self, path, body, token=None):
+        request = urllib.request.Request(self.url + path, json.dumps(body).encode(),
+                                         {"Authorization": token} if token else {})
+        with urllib.request.urlopen(request, timeout=5) as answer:
+            return json.load(answer)
+
+    def config(self):
+        return json.dumps({"endpoints": [f"127.0.0.1:{free_ports(1)[0]}", self.url[len("http://"):]]})  # the first is unreachable
+
+    def record(self, prefix):
+        found = self.request("/v3/kv/range", {"key": base64.b64encode(f"/{prefix}/leader".encode()).decode()}).get("kvs")
+        return json.loads(base64.b64decode(found[0]["value"])) if found else None
+
+    def put(self, prefix, record):
+        self.request("/v3/kv/put", {"key": base64.b64encode(f"/{prefix}/leader".encode()).decode(),
+                                    "value": base64.b64encode(json.dumps(record).encode()).decode()})
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+        self.log.close()

@@ -1,0 +1,78 @@
+"""Tests automatic VACUUM and ANALYZE on real nodes: they run through the log, on all nodes, and only after writes."""
+import time
+
+from common import BOTH_MODES
+from harness import until, wait_equal, wait_leader
+
+FLAGS = ["-auto-vacuum-int", "1s", "-auto-optimize-int", "1s"]
+
+
+def counters(node):
+    return node.request("GET", "/debug/vars?key=store").json()["store"]
+
+
+def pages(node):
+    return node.rows("PRAGMA page_count")[0][0]
+
+
+def fill(node):
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    node.execute("CREATE INDEX i ON t(v)")
+    node.execute("INSERT INTO t(v) SELECT hex(randomblob(200)) FROM (WITH RECURSIVE n(i) AS "
+                 "(SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<3000) SELECT i FROM n)")
+    full = pages(node)
+    node.execute("DELETE FROM t WHERE id>30")
+    return full
+
+
+@BOTH_MODES
+def test_alone(cluster, flags):
+    """D7.14 O11.2"""
+    node = cluster.start("alone", flags=FLAGS + flags)
+    full = fill(node)
+    until(lambda: pages(node) * 4 < full and node.rows("SELECT count(*) FROM sqlite_schema WHERE name='sqlite_stat1'")
+             == [[1]] and node.rows("SELECT stat FROM sqlite_stat1 WHERE idx='i'") == [["30 1"]],
+             "the file is small and its index is known")
+    assert "database vacuumed in " in node.log(), "the log says so"
+    held = node.status()["store"]["auto_vacuum"]
+    assert held["last_vacuum"] < held["next_vacuum_after"], f"the status says when: {held}"
+    time.sleep(1.5)
+    done, log = counters(node), node.status()["store"]["raft"]["last_log_index"]
+    time.sleep(3)
+    assert counters(node) == done, "no maintenance runs without writes"
+    assert node.status()["store"]["raft"]["last_log_index"] == log, "nor does the log grow"
+    node.kill()
+    node.start().wait_ready()
+    time.sleep(2.5)
+    assert node.status()["store"]["auto_vacuum"] == held, "a restart knows of the last one"
+    node.terminate()
+
+
+@BOTH_MODES
+def test_cluster(cluster, flags):
+    nodes = cluster.three(FLAGS + flags)
+    full = fill(wait_leader(nodes))
+    until(lambda: all(pages(n) * 4 < full for n in nodes), "all files are small")
+    wait_equal(nodes)
+    leader = wait_leader(nodes)
+    leader.kill()
+    rest = [n for n in nodes if n is not leader]
+    after = wait_leader(rest)
+    last = after.status()["store"]["auto_vacuum"]["last_vacuum"]
+    after.execute("INSERT INTO t(v) VALUES('more')")
+    until(lambda: after.status()["store"]["auto_vacuum"]["last_vacuum"] > last, "the next leader goes on")
+    leader.start().wait_ready()
+    wait_equal(nodes)
+    until(lambda: len({pages(n) for n in nodes}) == 1, "files of one size")
+    for node in nodes:
+        assert node.rows("PRAGMA integrity_check") == [["ok"]], f"{node.name}: integrity_check"
+        node.terminate()
+
+
+def test_off(cluster):
+    node = cluster.start("off", flags=["-auto-optimize-int", "0s"])
+    fill(node)
+    time.sleep(2)
+    assert counters(node)["num_auto_vacuums"] == 0 and counters(node)["num_auto_optimizes"] == 0, "neither"
+    assert "auto_vacuum" not in node.status()["store"], "nor in the status"
+    node.terminate()

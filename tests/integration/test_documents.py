@@ -1,0 +1,93 @@
+"""Runs the commands of quick_start/*.txt, the README and docs/use/operations.md unchanged in a shell. As root the tests use a separate
+network namespace. Otherwise the ports 4001 to 4006 must be free."""
+import json
+import os
+import re
+
+import pytest
+
+from harness import ROOT
+from harness.documents import Shell
+
+pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
+
+
+QUICK_START = os.path.join(os.path.dirname(__file__), "quick_start")
+
+
+def blocks_of(path):
+    """{title: text}: a line "nodes:" begins the commands that start nodes, one after the other in one shell; "terminals:" those
+    that are typed into a terminal each, perhaps after its prompt; "requests:" the rest."""
+    with open(path, encoding="utf-8") as f:
+        parts = re.split(r"^(nodes|terminals|requests):\n", f.read(), flags=re.M)
+    return dict(zip(parts[1::2], parts[2::2]))
+
+
+def readme_block():
+    with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as f:
+        found = [b for b in re.findall(r"^```\w*\n(.*?)^```", f.read(), re.M | re.S) if "-join http://localhost:4001" in b]
+    assert len(found) == 1, f"{len(found)} blocks of the README start nodes that join"
+    return {"nodes": found[0]}
+
+
+def shell_of(blocks):
+    if "nodes" in blocks:
+        return blocks["nodes"]
+    return "".join(re.sub(r"^\s*(\$ )?", "", line) + " &\n" for line in blocks["terminals"].splitlines() if line.strip())
+
+
+@pytest.fixture
+def shell(own_network, tmp_path):
+    with Shell(tmp_path) as created:
+        yield created
+
+
+def three_voters(text):
+    members = json.loads(text) if text.startswith("{") else {}
+    return len(members) == 3 and all(m["voter"] and m["reachable"] for m in members.values())
+
+
+@pytest.mark.parametrize("name", [*sorted(os.listdir(QUICK_START)), pytest.param("README.md", marks=pytest.mark.quick)])
+def test_quick_start(shell, name):
+    blocks = readme_block() if name == "README.md" else blocks_of(os.path.join(QUICK_START, name))
+    shell.start(shell_of(blocks))
+    shell.wait_for("curl -s -m 5 localhost:4001/nodes", three_voters)
+    assert (shell.home / "node1").is_dir() and (shell.home / "node3").is_dir()
+    if "requests" in blocks:
+        printed = shell.run(blocks["requests"])
+        assert '"columns":["id","name"]' in printed and '"error"' not in printed
+        assert "INSERT" not in blocks["requests"] or blocks["requests"].count("SELECT * FROM foo") == printed.count('"values":[[1,"bar"]]')
+
+
+def examples_of(heading):
+    with open(os.path.join(ROOT, "docs", "use", "operations.md"), encoding="utf-8") as f:
+        section = f.read().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"^```\n(.*?)^```$", section, re.M | re.S)
+
+
+@pytest.mark.needs("sqlite3", "openssl")
+def test_backup_and_load(shell):
+    count = "curl -sG localhost:4001/db/query --data-urlencode 'q=SELECT count(*) FROM foo'"
+    binary_copy, load, text_copy, other = examples_of("Backup and load")
+    shell.start("rqlited -node-id 1 -http-addr localhost:4001 -raft-addr localhost:4002 data &")
+    shell.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
+    shell.run("""curl -sf localhost:4001/db/execute -d '["CREATE TABLE foo(x)","INSERT INTO foo VALUES(1),(2)"]'""")
+    assert "ok" in shell.run(binary_copy), "the integrity check"
+    shell.run("""curl -sf localhost:4001/db/execute -d '["DELETE FROM foo"]'""")
+    shell.run(load)
+    assert '"values":[[2]]' in shell.run(count), "the rows are back"
+    shell.run(text_copy)
+    assert '"values":[[2]]' in shell.run(count), "the rows are back from SQL text"
+    shell.run("sqlite3 app.db 'PRAGMA journal_mode=WAL; CREATE TABLE foo(x); INSERT INTO foo VALUES(7),(8),(9)'")
+    shell.run(other)
+    assert '"values":[[3]]' in shell.run(count), "the rows of the other program"
+
+
+@pytest.mark.needs("sqlite3", "openssl")
+def test_certificates_and_passwords(shell):
+    authority, users, start, ask = examples_of("A cluster with certificates and passwords")
+    shell.run(authority)
+    shell.run(users)
+    shell.start(start)
+    shell.wait_for(ask.splitlines()[0], lambda seen: seen.count('"reachable": true') == 3 and seen.count('"voter": true') == 3)
+    assert "| 1 |" in shell.run(ask), "the shell's answer"

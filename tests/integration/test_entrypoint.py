@@ -1,0 +1,73 @@
+"""Tests the entry point of the container with a stub for rqlited that prints its arguments. Also makes static checks of the
+Dockerfile and the Kubernetes manifest; case 43 of tools/cases runs the real tools."""
+import os
+import re
+import subprocess
+
+import pytest
+
+from harness import ROOT
+
+pytestmark = pytest.mark.quick
+
+
+ENTRY = os.path.join(ROOT, "tools", "deploy", "entrypoint")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    (tmp_path / "rqlited").write_text('#!/bin/sh\nfor a in "$@"; do printf "%s\\n" "$a"; done\n')
+    (tmp_path / "rqlited").chmod(0o755)
+    return str(tmp_path)
+
+
+def called(folder, *arguments, **environment):
+    done = subprocess.run([ENTRY, *arguments], capture_output=True, text=True, timeout=30,
+                          env={"PATH": folder + ":/usr/bin:/bin", **environment})
+    return done.returncode, done.stdout.splitlines(), done.stderr
+
+
+def test_defaults(folder):
+    """D10.1"""
+    host = subprocess.run(["hostname"], capture_output=True, text=True).stdout.strip()
+    for arguments in ((), ("run",)):
+        code, got, _ = called(folder, *arguments)
+        names = [g.split("=")[0] for g in got]
+        assert code == 0 and names == ["-http-addr", "-http-adv-addr", "-raft-addr", "-raft-adv-addr", "-node-id", "/rqlite/file/data"], f"{arguments}: {got}"
+        assert got[0] == "-http-addr=0.0.0.0:4001" and got[2] == "-raft-addr=0.0.0.0:4002" and got[4] == f"-node-id={host}", got
+
+
+def test_flags(folder):
+    """D10.2 D10.3"""
+    code, got, _ = called(folder, "-node-id", "x", "-http-addr", "0.0.0.0:9001")
+    assert code == 0 and got[-5:] == ["-node-id", "x", "-http-addr", "0.0.0.0:9001", "/rqlite/file/data"], got
+    assert not any(g.startswith(("-node-id=", "-http-addr=")) for g in got), got
+    plain, moved = called(folder)[1], called(folder, DATA_DIR="/d")[1]
+    assert moved[:-1] == plain[:-1] and moved[-1] == "/d", moved
+    code, got, _ = called(folder, '-disco-config={"name":"a b"}', "-http-adv-addr=h:1", DATA_DIR="/d", ENABLE_FK="1",
+                          RAFT_ADV_ADDR="r:2", NODE_ID="n 1")
+    assert got[-3:] == ['-disco-config={"name":"a b"}', "-http-adv-addr=h:1", "/d"], got
+    assert "-fk" in got and "-raft-adv-addr=r:2" in got and "-node-id=n 1" in got, got
+
+
+def test_others(folder):
+    """D10.4"""
+    code, got, _ = called(folder, "sh", "-c", "echo a shell")
+    assert code == 0 and got == ["a shell"], got
+    code, got, message = called(folder, "-extensions-path", "/x", SQLITE_EXTENSIONS="icu")
+    assert code == 1 and not got and message == "Setting both -extensions-path and SQLITE_EXTENSIONS is not allowed\n", message
+    code, got, message = called(folder, SQLITE_EXTENSIONS="icu")
+    assert code == 1 and not got and message == "SQLite extension icu does not exist\n", message
+    code, got, _ = called(folder, CUSTOM_SQLITE_EXTENSIONS_PATH="/a,/b")
+    assert code == 0 and "-extensions-path=/a,/b" in got, got
+
+
+def test_files():
+    with open(os.path.join(ROOT, "docs", "use", "deploy", "kubernetes.yaml"), encoding="utf-8") as f:
+        manifest = f.read()
+    for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 10",
+                 "-bootstrap-expect=3"):
+        assert line in manifest, f"the manifest lacks {line}"
+    with open(os.path.join(ROOT, "tools", "deploy", "Dockerfile"), encoding="utf-8") as f:
+        for source in re.findall(r"^COPY (?!--from)(\S+)", f.read(), re.M):
+            assert os.path.exists(os.path.join(ROOT, source)), f"the Dockerfile copies {source}"

@@ -1,0 +1,108 @@
+"""The log archive with real processes (docs/spec/operations.md §12): three nodes archive while their leader is killed; new
+nodes restore random indexes (--rounds, at most 60), which are compared with a model."""
+import datetime
+import os
+import random
+import subprocess
+import time
+
+import pytest
+
+from harness import eventually, free_ports, program, stores, wait_leader
+
+ROWS = "SELECT * FROM t ORDER BY id"
+
+
+def store_of(cluster, kind):
+    """Returns the keys `type` and `sub`."""
+    if kind == "files":
+        return {"type": "file", "sub": {"dir": os.path.join(cluster.root, "store"), "name": "db"}}
+    if kind == "gcs":
+        return {"type": "gcs", "sub": stores.gcs(cluster)[1]}
+    server = getattr(stores, kind)(cluster)
+    client = stores.s3_client(server)
+    client.create_bucket(Bucket="nightly", CreateBucketConfiguration={"LocationConstraint": "lab"})
+    for i in range(501):  # the archive is on the second page of the list
+        client.put_object(Bucket="nightly", Key=f"a b/d&b.archive/!{i}", Body=b"")
+    return {"type": "s3", "sub": {"endpoint": f"http://127.0.0.1:{server.port}", "region": "lab", "bucket": "nightly",
+                                  "path": "a b/d&b", "access_key_id": stores.KEY, "secret_access_key": stores.SECRET}}
+
+
+def status(node):
+    return node.status().get("auto_backups", {}).get("archive", {})
+
+
+def archived(node):
+    eventually(lambda: status(node).get("ranges") and status(node)["lag_entries"] == 0 < status(node)["last_index"], node.tail, 60)
+    return status(node)
+
+
+def write(node, model, count):
+    """model: the rows after each index that changed them."""
+    for _ in range(count):
+        sql = f"REPLACE INTO t VALUES({random.randrange(10)}, random() || total_changes() || julianday()) RETURNING *"
+        answer = node.request("POST", "/db/request?raft_index", [sql]).json()
+        rows = dict(model[max(model)] if model else [])
+        rows.update(answer["results"][0]["values"])
+        model[answer["raft_index"]] = sorted(map(list, rows.items()))
+        time.sleep(0.01)
+
+
+@pytest.mark.parametrize("kind", ["files", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("moto", "minio", "gcs"))])
+def test_restores(cluster, options, kind):
+    keys = {"interval": "1h", "archive": True, "archive_interval": "100ms", "archive_snapshot_interval": "1s", **store_of(cluster, kind)}
+    path = stores.config(cluster, "b", archive_retention="1h", **keys)
+
+    def restored(rows, *flags):
+        node = cluster.start(f"r{len(cluster.nodes)}", flags=["-auto-restore", path, *flags])
+        assert node.rows(ROWS) == rows, f"{flags}: {node.rows(ROWS)} instead of {rows}"
+        assert not os.listdir(os.path.join(node.folder, "rqlite-restore-replay")), "temporary files remain"
+        return node
+
+    def refused(message, *flags):
+        node = cluster.node(f"r{len(cluster.nodes)}", flags=flags).start()
+        assert node.process.wait(60) == 1 and message in node.log(), node.tail()
+        return node
+
+    nodes, model = cluster.three(flags=["-auto-backup", path]), {}
+    first = wait_leader(nodes)
+    archived(first)
+    first.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    write(first, model, 20)
+    moment, then = datetime.datetime.now(datetime.timezone.utc).isoformat(), model[max(model)]
+    write(first, model, 10)
+    first.kill()
+    nodes.remove(first)
+    leader = wait_leader(nodes, 30)
+    write(leader, model, 30)
+    last = archived(leader)
+    assert len(last["ranges"]) == 1 and last["gaps"] == 0, last
+    assert f"\nrqlited_archive_index {last['last_index']}\n" in leader.request("GET", "/metrics").body.decode(), "no metric"
+    listed = subprocess.run([program("rqlite"), "-p", str(leader.http), "-e", ".restore --list"], capture_output=True, text=True, check=False)
+    print(listed.stdout, end="")
+    assert f" to {last['last_index']}, time " in listed.stdout, listed
+    for node in nodes:
+        node.kill()
+
+    for index in random.sample(sorted(model), options.rounds or 1):
+        restored(model[index], "-restore-index", str(index)).kill()
+    refused("need -auto-restore", "-restore-index", "5")
+    refused("could exceed", "-auto-backup", stores.config(cluster, "bad", **keys))
+
+    # The restored cluster archives to the same place. Its retention removes only its own objects.
+    second = restored(then, "-restore-to", moment, "-auto-backup", stores.config(cluster, "c", archive_retention="10ms", **keys))
+    second.execute("INSERT INTO t(v) VALUES('first write')")
+    before = archived(second)["last_index"]
+    second.execute("DELETE FROM t")
+    eventually(lambda: status(second)["ranges"][-1]["first_index"] > before, second.tail, 60)
+    assert status(second)["failures"] == 0, second.tail()
+    second.terminate()
+    node = refused("-restore-cluster", "-auto-restore", path, "-restore-to", "latest")
+    assert f"cluster {last['cluster']}: index {last['ranges'][0]['first_index']} to" in node.log(), node.tail()
+
+    ports = free_ports(6)
+    flags = ["-auto-restore", path, "-restore-to", "latest", "-restore-cluster", last["cluster"], "-bootstrap-expect", "3",
+             "-join", ",".join(f"localhost:{port}" for port in ports[1::2])]
+    for node in [cluster.node(f"n{i}", ports[2 * i:2 * i + 2], flags).start() for i in range(3)]:
+        node.wait_ready()
+        eventually(lambda: node.rows("SELECT name FROM sqlite_schema") and node.rows(ROWS) == model[max(model)], node.tail, 30)

@@ -1,0 +1,231 @@
+"""Tests recovery with raft/peers.json after real nodes were killed."""
+import json
+import os
+import time
+
+import pytest
+
+from common import BOTH_MODES
+from harness import free_ports, start_all, wait_equal, wait_leader
+
+FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
+
+
+def peers_path(node, name="peers.json"):
+    return os.path.join(node.folder, "raft", name)
+
+
+def force(node, members):
+    with open(peers_path(node), "w", encoding="utf-8") as f:
+        f.write(members if isinstance(members, str) else json.dumps(members))
+
+
+def member(name, port, **more):
+    return {"id": name, "address": f"localhost:{port}", **more}
+
+
+def filled(cluster, flags, rows):
+    """Three nodes with so many rows, all killed."""
+    nodes = cluster.three(FLAGS + flags)
+    nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    for i in range(rows):
+        nodes[i % 3].execute("INSERT INTO t(v) VALUES(?)", i)
+    wait_equal(nodes)
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        node.flags = FLAGS + flags  # none joins by itself from now on
+    return nodes
+
+
+def recovered(nodes, rows):
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        node.wait_ready()
+        assert not os.path.exists(peers_path(node)) and os.path.exists(peers_path(node, "peers.info")), f"{node.name}: peers.json became peers.info"
+        assert "node recovered successfully using" in node.log(), f"{node.name} says so"
+        assert node.counter("store.num_recoveries") == 1, f"{node.name} counts it"
+    leader = wait_leader(nodes)
+    assert leader.rows("SELECT count(*) FROM t", "strong") == [[rows]], "all rows are there at once"
+    leader.execute("INSERT INTO t(v) VALUES('after')")
+    return leader
+
+
+@BOTH_MODES
+def test_addresses(cluster, flags):
+    """D8.1 D8.4: all three, on other Raft ports; a second restart does not do it again."""
+    nodes = filled(cluster, flags, 40)
+    for node, port in zip(nodes, free_ports(3)):
+        node.raft = port
+    for node in nodes:
+        force(node, [member(n.name, n.raft) for n in nodes])
+    recovered(nodes, 40)
+    wait_equal(nodes)
+    for node in nodes:
+        node.terminate()
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        node.wait_ready()
+        assert node.counter("store.num_recoveries") == 0, "not a second time"
+    held = wait_leader(nodes).request("GET", "/nodes?ver=2").json()["nodes"]
+    assert [m["addr"] for m in held] == [f"localhost:{n.raft}" for n in nodes], f"the new addresses: {held}"
+    assert wait_leader(nodes).rows("SELECT count(*) FROM t", "strong") == [[41]], "what came after is there, too"
+    for node in nodes:
+        node.terminate()
+
+
+@BOTH_MODES
+def test_one_of_three(cluster, flags):
+    """D8.2: one node continues alone; a new node joins; an omitted node is refused with its old data, and joins without it."""
+    nodes = filled(cluster, flags, 35)
+    one, left = nodes[1], nodes[2]
+    force(one, [member(one.name, one.raft)])
+    recovered([one], 35)
+    join = ["-join", f"localhost:{one.raft}", "-join-attempts", "2", "-join-interval", "200ms"]
+    fresh = cluster.start("fresh", flags=FLAGS + flags + join)
+    wait_equal([one, fresh])
+    left.flags = FLAGS + flags + join
+    left.start()
+    assert left.process.wait(60) == 1, "an omitted node cannot rejoin with its old data"
+    for root, _, files in os.walk(left.folder, topdown=False):
+        for name in files:
+            os.remove(os.path.join(root, name))
+    left.start().wait_ready()
+    wait_equal([one, fresh, left])
+    one.kill()
+    one.start().wait_ready()
+    wait_equal([one, fresh, left])
+    assert len(one.request("GET", "/nodes?ver=2").json()["nodes"]) == 3, "three members again"
+    for node in (one, fresh, left):
+        node.terminate()
+
+
+@BOTH_MODES
+def test_two_of_three(cluster, flags):
+    """D8.5: two continue, one of them as a read replica; then two voters, one under another name."""
+    nodes = filled(cluster, flags, 20)
+    two = nodes[:2]
+    for node in two:
+        force(node, [member(two[0].name, two[0].raft), member(two[1].name, two[1].raft, non_voter=True)])
+    leader = recovered(two, 20)
+    assert leader is two[0], "the voter leads"
+    held = leader.request("GET", "/nodes?ver=2&nonvoters").json()["nodes"]
+    assert [m["voter"] for m in held] == [True, False], f"a voter and a replica: {held}"
+    wait_equal(two)
+    for node in two:
+        node.kill()
+    two[1].name = "other"
+    for node in two:
+        force(node, [member(n.name, n.raft) for n in two])
+    recovered(two, 21)
+    wait_equal(two)
+    for node in two:
+        node.kill()
+    start_all(two)
+    wait_leader(two).execute("INSERT INTO t(v) VALUES('and on')")
+    wait_equal(two)
+    for node in two:
+        node.terminate()
+
+
+@BOTH_MODES
+def test_snapshot_between(cluster, flags):
+    """D8.6: a row, a snapshot, a row, kill -9, recovery: both are there at once, and after a further restart."""
+    node = cluster.start("x", flags=flags)
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    node.execute("INSERT INTO t(v) VALUES(1)")
+    assert node.request("POST", "/snapshot").status == 200, "a snapshot"
+    node.execute("INSERT INTO t(v) VALUES(2)")
+    node.kill()
+    force(node, [member(node.name, node.raft)])
+    recovered([node], 2)
+    node.kill()
+    node.start().wait_ready()
+    assert node.rows("SELECT count(*) FROM t") == [[3]], "three rows"
+    node.kill()
+    force(node, [member(node.name, node.raft)])  # the same once more
+    recovered([node], 3)
+    node.terminate()
+
+
+def test_duplicate_id(cluster):
+    """O8.3: a node with the ID of a running member is refused. A member that lost its disk is added again."""
+    nodes = cluster.three(FLAGS, "s")
+    nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    leader = wait_leader(nodes)
+    owner = next(n for n in nodes if n is not leader)
+    duplicate = cluster.node("thief", flags=FLAGS + ["-join", f"localhost:{leader.raft}", "-join-attempts", "2", "-join-interval", "100ms"])
+    duplicate.name = owner.name
+    duplicate.start()
+    assert duplicate.process.wait(60) == 1, "the thief gives up"
+    assert "a node with this ID is alive and in the cluster" in duplicate.log(), duplicate.log()
+    nodes[0].execute("INSERT INTO t(v) VALUES('undisturbed')")
+    wait_equal(nodes)
+    owner.kill()
+    for root, _, files in os.walk(owner.folder, topdown=False):
+        for name in files:
+            os.remove(os.path.join(root, name))
+    owner.flags = FLAGS + ["-join", f"localhost:{leader.raft}"]
+    store_id = leader.status("store.store_id")
+    owner.start().wait_ready()
+    wait_equal(nodes)
+    assert wait_leader(nodes).counter("store.num_removed_before_joins") >= 1, "it was removed first"
+    assert owner.status("store.store_id") != store_id, "it is another store"
+    for node in nodes:
+        node.terminate()
+
+
+BAD = {
+    "[]": "need at least one voter in configuration: {[]}",
+    "{": "failed to read peers file: ",
+    '[{"id":"x","address":"h:1","non_voter":true}]': "need at least one voter in configuration: {[{Nonvoter x h:1}]}",
+    '[{"id":"","address":"h:1"}]': "empty ID in configuration: {[{Voter  h:1}]}",
+    '[{"id":"x"}]': "empty address in configuration: {Voter x }",
+    '[{"id":"x","address":"h:1"},{"id":"x","address":"h:2"}]': "found duplicate ID in configuration: x",
+    '[{"id":"x","address":"h:1"},{"id":"y","address":"h:1"}]': "found duplicate address in configuration: h:1",
+    '[{"id":"x","address":"http://h:1"}]': "protocol specified in address: http://h:1",
+    '[{"id":"x","address":"h"}]': "invalid address in configuration: h",
+    '[{"id":"somebody","address":"h:1"}]': "this node's ID is not in",
+}
+
+
+@pytest.mark.quick
+def test_refused(cluster):
+    """D8.3"""
+    node = cluster.start("bad")
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    node.kill()
+    for text, message in BAD.items():
+        force(node, text)
+        start = len(node.log())
+        node.start()
+        assert node.process.wait(30) == 1, f"{text}: status {node.process.returncode}"
+        assert "failed to open store: failed to re" in node.log()[start:] and message in node.log()[start:], f"{text}: {node.log()[start:]}"
+        assert os.path.exists(peers_path(node)), f"{text}: the file stays"
+    force(node, "null trailing")
+    os.remove(peers_path(node))
+    node.start().wait_ready()
+    node.execute("INSERT INTO t(v) VALUES(1)")
+    node.terminate()
+    empty = cluster.node("empty")
+    os.makedirs(os.path.join(empty.folder, "raft"))
+    force(empty, [member("empty", empty.raft)])
+    empty.start()
+    assert empty.process.wait(30) == 1 and "there is no state to recover" in empty.log(), "nothing to recover"
+
+
+def test_second_daemon(cluster):
+    """Two processes in one directory: the second is refused, the first undisturbed."""
+    node = cluster.start("twice")
+    other = cluster.node("twice")
+    other.log_path += ".second"
+    start = time.monotonic()
+    other.start()
+    assert other.process.wait(30) == 1, f"status {other.process.returncode}"
+    assert f"{node.folder} is in use by another process" in other.log(), other.log()
+    node.execute("CREATE TABLE t(id)")
+    took = time.monotonic() - start
+    node.terminate()
+    print(f"refused after {took:.1f} s")
