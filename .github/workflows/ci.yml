@@ -1,0 +1,38 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        debian: ["12", "13"]
+    container:
+      image: debian:${{ matrix.debian }}
+      # Tests create network namespaces and control groups, and keep their databases in /dev/shm.
+      options: --privileged --init --shm-size=10g
+    steps:
+      - name: Install git
+        run: apt-get update -q && apt-get install -qy --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: findings-debian-${{ matrix.debian }}
+          path: build/fuzz/findings
+          if-no-files-found: ignore
