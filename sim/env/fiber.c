@@ -15,18 +15,18 @@
 #ifndef __has_feature
 #define __has_feature(x) 0
 #endif
-#if defined(__SANITIZE_ADDRESS__) || __has_feature(address_sanitizer)
-#include <sanitizer/common_interface_defs.h>
-#else
-#define __sanitizer_start_switch_fiber(fake, bottom, size) ((void)(fake))
-#define __sanitizer_finish_switch_fiber(fake, bottom, size) ((void)(fake))
-#endif
 #if defined(__SANITIZE_THREAD__) || __has_feature(thread_sanitizer)
 #include <sanitizer/tsan_interface.h>
 #else
 #define __tsan_create_fiber(flags) NULL
 #define __tsan_get_current_fiber() NULL
 #define __tsan_switch_to_fiber(fiber, flags) ((void)(fiber))
+#endif
+#if defined(__SANITIZE_ADDRESS__) || __has_feature(address_sanitizer)
+#include <sanitizer/common_interface_defs.h>
+#else
+#define __sanitizer_start_switch_fiber(fake, bottom, size) ((void)(fake))
+#define __sanitizer_finish_switch_fiber(fake, bottom, size) ((void)(fake))
 #endif
 
 enum { STACK_BYTES = 8 * 1024 * 1024, GUARD_BYTES = 64 * 1024 };
@@ -64,7 +64,7 @@ static void fiber_main(void);
 /* ---- switching ------------------------------------------------------------------------------- */
 
 #if defined(__x86_64__)
-/* Saves the registers that a callee must preserve (System V ABI §3.2.1) on the old stack. */
+/* Saves the registers that a callee must preserve (System V ABI, 3.2.1) on the old stack. */
 __attribute__((naked, noinline, no_stack_protector, no_profile_instrument_function)) static void
 stack_switch(__attribute__((unused)) void **save, __attribute__((unused)) void *load)
 {
