@@ -110,6 +110,8 @@ void http_target_split(struct slice target, struct slice *path, struct slice *qu
  * invalid escape, at most 3 bytes; ERR_NOMEM. */
 int http_percent_decode(struct slice in, bool plus_is_space, struct arena *a, struct slice *out,
                         struct slice *bad) MUST_USE;
+/* Append text with %XX for all but unreserved characters (RFC 3986 §2.3), and '/' if keep_slash. */
+void http_percent_encode(struct buf *out, struct slice text, bool keep_slash);
 struct http_param {
     struct slice key, value; /* decoded */
     bool has_value;          /* true for "key=" and "key=v"; false for "key" */

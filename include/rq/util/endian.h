@@ -1,5 +1,5 @@
-/* endian.h — little-endian loads and stores at any alignment. All formats on disk and in messages
- * use them. */
+/* endian.h — loads and stores at any alignment. The formats of this program, on disk and in
+ * messages, are little-endian; those of SQLite and gRPC are big-endian. */
 #ifndef RQ_UTIL_ENDIAN_H
 #define RQ_UTIL_ENDIAN_H
 
@@ -31,6 +31,19 @@ static inline uint32_t get_u32(const uint8_t *p)
 static inline uint64_t get_u64(const uint8_t *p)
 {
     return (uint64_t)get_u32(p) | ((uint64_t)get_u32(p + 4) << 32);
+}
+
+static inline void put_be32(uint8_t *p, uint32_t v)
+{
+    put_u32(p, __builtin_bswap32(v));
+}
+static inline uint16_t get_be16(const uint8_t *p)
+{
+    return __builtin_bswap16(get_u16(p));
+}
+static inline uint32_t get_be32(const uint8_t *p)
+{
+    return __builtin_bswap32(get_u32(p));
 }
 
 #endif

@@ -3,6 +3,7 @@
 #include "api_int.h"
 #include "api_json_tree.h"
 
+#include <rq/util/hex.h>
 #include <stdio.h>
 
 enum { LISTED_MAX = 100, SQL_BYTES_MAX = 1000, ID_DIGITS = 16 };
@@ -52,16 +53,7 @@ static bool id_parse(struct slice path, uint64_t *id)
 {
     const size_t start = strlen("/db/running/");
 
-    *id = 0;
-    if (path.len != start + ID_DIGITS)
-        return false;
-    for (size_t i = start; i < path.len; i++) {
-        uint8_t c = path.data[i];
-        if ((c < '0' || c > '9') && (c < 'a' || c > 'f'))
-            return false;
-        *id = *id << 4 | (uint64_t)(c <= '9' ? c - '0' : c - 'a' + 10);
-    }
-    return true;
+    return path.len == start + ID_DIGITS && hex_parse(slice_of(path.data + start, ID_DIGITS), id);
 }
 
 void api_running_end(struct api_request *r)

@@ -7,6 +7,7 @@
  * effects. Called by api_db.c and api_misc.c. */
 #include "api_int.h"
 
+#include <rq/util/hex.h>
 #include <rq/util/prng.h>
 
 struct decode {
@@ -39,17 +40,6 @@ static int body_not_json(struct decode *d)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
-}
-
 static bool is_blank(uint8_t c)
 {
     return c == ' ' || (c >= '\t' && c <= '\r');
@@ -68,7 +58,7 @@ static bool hex_literal(struct slice text, struct slice *digits)
         return false;
     *digits = slice_of(text.data + 2, text.len - 3);
     for (size_t i = 0; i < digits->len; i++)
-        if (hex_digit(digits->data[i]) < 0)
+        if (hex_value(digits->data[i]) < 0)
             return false;
     return true;
 }
@@ -85,7 +75,7 @@ static int value_string(struct decode *d, struct slice text, struct wire_param *
         return ERR_NOMEM;
     for (size_t i = 0; i < digits.len / 2; i++)
         bytes[i] =
-            (uint8_t)((hex_digit(digits.data[2 * i]) << 4) | hex_digit(digits.data[2 * i + 1]));
+            (uint8_t)((hex_value(digits.data[2 * i]) << 4) | hex_value(digits.data[2 * i + 1]));
     p->type = WIRE_BLOB;
     p->bytes = slice_of(bytes, digits.len / 2);
     return 0;

@@ -4,6 +4,8 @@
  * body. */
 #include "api_int.h"
 
+#include <rq/util/endian.h>
+
 static enum wire_backup_format format_of(const struct api_params *p)
 {
     if (api_text_is(p->fmt, "sql"))
@@ -78,13 +80,10 @@ static void backup_over(struct api_request *r)
 static uint64_t file_bytes(struct slice start)
 {
     enum { PAGE_SIZE_AT = 16, PAGE_COUNT_AT = 28, HEADER_BYTES = 100 };
-    uint64_t count = 0;
 
     if (start.len < HEADER_BYTES || !api_body_is_sqlite(start))
         return 0;
-    for (int i = 0; i < 4; i++)
-        count = count << 8 | start.data[PAGE_COUNT_AT + i];
-    return count * ((uint64_t)start.data[PAGE_SIZE_AT] << 8);
+    return get_be32(start.data + PAGE_COUNT_AT) * ((uint64_t)start.data[PAGE_SIZE_AT] << 8);
 }
 
 static void backup_first(struct api_request *r, const struct node_answer *answer)

@@ -16,6 +16,7 @@
 #include "api_stream.h"
 #include "api_json_tree.h"
 
+#include <rq/util/hex.h>
 #include <rq/util/prng.h>
 #include <stdio.h>
 
@@ -236,12 +237,9 @@ static bool baton_valid(struct slice baton)
 
 static uint64_t baton_field(struct slice baton, size_t from, size_t to)
 {
-    uint64_t value = 0;
+    uint64_t value;
 
-    for (size_t i = from; i < to; i++) {
-        uint8_t c = baton.data[i];
-        value = value << 4 | (uint32_t)(c <= '9' ? c - '0' : c - 'a' + 10);
-    }
+    (void)hex_parse(slice_of(baton.data + from, to - from), &value); /* the baton is valid */
     return value;
 }
 

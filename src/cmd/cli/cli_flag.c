@@ -3,6 +3,7 @@
 #include <rq/cli.h>
 #include <rq/http.h>
 #include <rq/util/assert.h>
+#include <rq/util/hex.h>
 
 #include <limits.h>
 #include <stdio.h>
@@ -30,17 +31,6 @@ static bool bool_parse(const char *text, bool *out)
         }
     }
     return false;
-}
-
-static unsigned digit_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return (unsigned)(c - '0');
-    if (c >= 'a' && c <= 'f')
-        return (unsigned)(c - 'a' + 10);
-    if (c >= 'A' && c <= 'F')
-        return (unsigned)(c - 'A' + 10);
-    return 99;
 }
 
 /* Parses the prefix "0x", "0o", "0b" or a leading "0", and moves *text after it. */
@@ -71,7 +61,7 @@ static int magnitude_parse(const char *text, uint64_t *out)
             digit_before = false;
             continue;
         }
-        unsigned digit = digit_value(*text);
+        unsigned digit = (unsigned)hex_value((uint8_t)*text); /* -1 is above every base */
         if (digit >= base)
             return ERR_INVALID;
         too_big = too_big || *out > (UINT64_MAX - digit) / base;

@@ -5,6 +5,7 @@
 #include "target.h"
 
 #include <rq/shell_text/value.h>
+#include <rq/util/endian.h>
 #include <rq/util/mem.h>
 
 #include <errno.h>
@@ -20,7 +21,7 @@ static bool database_is_complete(const struct client_download *d)
 {
     const uint8_t *h = d->first;
     uint64_t page_bytes = (uint64_t)h[16] << 8 | (uint64_t)h[17] << 16; /* 00 01 means 65536 */
-    uint64_t pages = (uint64_t)h[28] << 24 | (uint64_t)h[29] << 16 | (uint64_t)h[30] << 8 | h[31];
+    uint64_t pages = get_be32(h + 28);
     bool pages_valid = memcmp(h + 24, h + 92, 4) == 0;
 
     return memcmp(h, magic, sizeof(magic) - 1) == 0 && page_bytes > 0 &&

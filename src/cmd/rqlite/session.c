@@ -6,6 +6,7 @@
 #include "reason.h"
 
 #include <rq/shell_text/statement.h>
+#include <rq/util/hex.h>
 #include <rq/util/mem.h>
 
 #include <errno.h>
@@ -153,8 +154,7 @@ bool session_key_make(char key[SESSION_KEY_MAX])
     if (getrandom(random, sizeof(random), 0) != (ssize_t)sizeof(random))
         return false;
     (void)strcpy(key, "rqlite-");
-    for (size_t i = 0; i < sizeof(random); i++)
-        (void)snprintf(key + 7 + 2 * i, 3, "%02x", random[i]);
+    *hex_write(slice_of(random, sizeof(random)), HEX_LOWER, key + strlen(key)) = '\0';
     return true;
 }
 

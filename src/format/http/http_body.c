@@ -64,7 +64,7 @@ static bool data_feed(struct http_body *b, struct slice bytes, struct buf *out, 
 
 static bool size_step(struct http_body *b, uint8_t c, struct http_refusal *refusal)
 {
-    int digit = http_hex_value(c);
+    int digit = hex_value(c);
 
     if (digit >= 0) {
         if (++b->size_digits > SIZE_DIGITS_MAX)

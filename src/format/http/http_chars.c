@@ -14,11 +14,3 @@ struct slice http_trim(struct slice s)
         s.len--;
     return s;
 }
-
-int http_hex_value(uint8_t c)
-{
-    uint8_t lower = http_to_lower(c);
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}

@@ -4,6 +4,7 @@
 #define RQ_HTTP_INT_H
 
 #include <rq/http.h>
+#include <rq/util/hex.h>
 
 /* ---- http_chars.c ---------------------------------------------------------------------------- */
 
@@ -48,7 +49,6 @@ static inline bool http_equal_nocase(struct slice a, const char *b)
 }
 
 struct slice http_trim(struct slice s); /* removes SP and HTAB at both ends */
-int http_hex_value(uint8_t c);          /* -1: not a hex digit */
 
 /* ---- http_head.c ----------------------------------------------------------------------------- */
 

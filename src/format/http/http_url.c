@@ -31,12 +31,11 @@ void http_target_split(struct slice target, struct slice *path, struct slice *qu
     *query = slice_of(mark + 1, rest.len - path->len - 1);
 }
 
-/* ---- percent-decoding ------------------------------------------------------------------------ */
+/* ---- percent-encoding ------------------------------------------------------------------------ */
 
 static bool is_escape(struct slice s, size_t i)
 {
-    return s.len - i >= 3 && http_hex_value(s.data[i + 1]) >= 0 &&
-           http_hex_value(s.data[i + 2]) >= 0;
+    return s.len - i >= 3 && hex_value(s.data[i + 1]) >= 0 && hex_value(s.data[i + 2]) >= 0;
 }
 
 /* Returns the length after decoding; false: *bad is the first invalid escape. */
@@ -75,7 +74,7 @@ int http_percent_decode(struct slice in, bool plus_is_space, struct arena *a, st
     for (size_t i = 0; i < in.len; i++) {
         uint8_t c = in.data[i];
         if (c == '%') {
-            c = (uint8_t)(http_hex_value(in.data[i + 1]) * 16 + http_hex_value(in.data[i + 2]));
+            c = (uint8_t)(hex_value(in.data[i + 1]) * 16 + hex_value(in.data[i + 2]));
             i += 2;
         } else if (c == '+' && plus_is_space) {
             c = ' ';
@@ -85,6 +84,18 @@ int http_percent_decode(struct slice in, bool plus_is_space, struct arena *a, st
     return 0;
 }
 
+void http_percent_encode(struct buf *out, struct slice text, bool keep_slash)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i], lower = http_to_lower(c);
+        if ((lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' ||
+            c == '_' || c == '~' || (c == '/' && keep_slash))
+            (void)buf_append_byte(out, c);
+        else
+            (void)buf_printf(out, "%%%02X", c);
+    }
+}
+
 /* ---- query strings --------------------------------------------------------------------------- */
 
 /* The invalid escape in quotes, with the escapes of Go's %q for single bytes. */
@@ -92,7 +103,6 @@ static int bad_escape(struct slice bad, struct err_text *why)
 {
     char text[3 * 4 + 1];
     size_t at = 0;
-    static const char hex[] = "0123456789abcdef";
 
     for (size_t i = 0; i < bad.len; i++) {
         uint8_t c = bad.data[i];
@@ -103,8 +113,7 @@ static int bad_escape(struct slice bad, struct err_text *why)
         } else {
             text[at++] = '\\';
             text[at++] = 'x';
-            text[at++] = hex[c >> 4];
-            text[at++] = hex[c & 15];
+            at = (size_t)(hex_write(slice_of(&c, 1), HEX_LOWER, text + at) - text);
         }
     }
     text[at] = '\0';

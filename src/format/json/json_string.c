@@ -8,6 +8,7 @@
 
 #include <rq/util/assert.h>
 #include <rq/util/err.h>
+#include <rq/util/hex.h>
 
 enum { REPLACEMENT = 0xFFFD, NOT_HEX = 0x10000 };
 
@@ -19,14 +20,10 @@ static uint32_t hex4(const uint8_t *s, size_t len)
     if (len < 4)
         return NOT_HEX;
     for (size_t i = 0; i < 4; i++) {
-        uint8_t c = s[i];
-        uint8_t lower = c | 0x20;
-        if (c >= '0' && c <= '9')
-            v = v * 16 + (uint32_t)(c - '0');
-        else if (lower >= 'a' && lower <= 'f')
-            v = v * 16 + (uint32_t)(lower - 'a' + 10);
-        else
+        int digit = hex_value(s[i]);
+        if (digit < 0)
             return NOT_HEX;
+        v = v * 16 + (uint32_t)digit;
     }
     return v;
 }

@@ -10,6 +10,7 @@
 #include <rq/util/base64.h>
 #include <rq/util/decimal.h>
 #include <rq/util/endian.h>
+#include <rq/util/hex.h>
 
 enum { DEPTH_LIMIT = 128, INDENT = 4 };
 
@@ -177,9 +178,8 @@ static char short_escape(uint8_t c)
 /* Write an escape for the start of s; returns the consumed bytes of s. */
 static size_t put_escape(struct buf *out, const uint8_t *s, size_t len)
 {
-    static const char hex[] = "0123456789abcdef";
     uint8_t c = s[0];
-    char text[6] = {'\\', 'u', '0', '0', hex[c >> 4], hex[c & 15]};
+    char text[6] = {'\\', 'u', '0', '0'};
     char letter = short_escape(c);
 
     if (letter) {
@@ -188,6 +188,7 @@ static size_t put_escape(struct buf *out, const uint8_t *s, size_t len)
         return 1;
     }
     if (c < 0x80) {
+        (void)hex_write(slice_of(s, 1), HEX_LOWER, text + 4);
         (void)buf_append(out, text, 6);
         return 1;
     }

@@ -6,6 +6,7 @@
 
 #include <rq/db.h>
 #include <rq/unpack.h>
+#include <rq/util/hex.h>
 #include <rq/util/mem.h>
 
 #include <dlfcn.h>
@@ -37,8 +38,7 @@ static void sha256_hex(struct slice bytes, char out[HEX_BYTES])
     uint8_t sum[SHA256_DIGEST_LENGTH];
 
     (void)SHA256(bytes.data, bytes.len, sum);
-    for (size_t i = 0; i < sizeof(sum); i++)
-        (void)snprintf(out + 2 * i, 3, "%02x", sum[i]);
+    *hex_write(slice_of(sum, sizeof(sum)), HEX_LOWER, out) = '\0';
 }
 
 static bool is_directory(struct env *e, const char *path)

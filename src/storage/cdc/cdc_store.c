@@ -13,6 +13,7 @@
 #include "cdc_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
+#include <rq/util/hex.h>
 #include <stdio.h>
 
 enum {
@@ -296,16 +297,14 @@ struct listing {
 
 static void listed(void *ctx, const char *name)
 {
-    static const char digits[] = "0123456789abcdef";
     struct listing *l = ctx;
     uint64_t numbers[2] = {0};
     const char *at = name;
 
     for (int i = 0; i < 2; i++) {
-        if (strspn(at, digits) != HEX_DIGITS || at[HEX_DIGITS] != "-."[i])
+        if (strlen(at) <= HEX_DIGITS || !hex_parse(slice_of(at, HEX_DIGITS), &numbers[i]) ||
+            at[HEX_DIGITS] != "-."[i])
             return;
-        for (int k = 0; k < HEX_DIGITS; k++)
-            numbers[i] = numbers[i] << 4 | (uint64_t)(strchr(digits, at[k]) - digits);
         at += HEX_DIGITS + 1;
     }
     if (strcmp(at, "changes") != 0)

@@ -6,6 +6,8 @@
  * wrong directory. It is moved by adding the new name durably, then removing the old one: on some
  * file systems a rename that is interrupted by a power failure can leave a file without a name. */
 #include "snapshot_store_int.h"
+
+#include <rq/util/endian.h>
 #include <stdio.h>
 
 enum { KEPT_PATH_MAX = 4096 + 32 };
@@ -187,7 +189,7 @@ static bool may_have_tables(struct env *e, const char *path, const char *wal, ui
         env_file_close(f);
     }
     /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. */
-    return size > ((uint64_t)header[0][16] << 8 | header[0][17]) || header[1][0] != 0;
+    return size > get_be16(header[0] + 16) || header[1][0] != 0;
 }
 
 static int name_add(struct env *e, const char *from, const char *to)

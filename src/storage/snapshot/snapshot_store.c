@@ -5,6 +5,8 @@
  *        ─► checksum tables */
 #include "snapshot_store_int.h"
 
+#include <rq/util/hex.h>
+
 /* ---- open ------------------------------------------------------------------------------------ */
 
 struct leftovers {
@@ -18,12 +20,8 @@ static void leftover_seen(void *ctx, const char *name)
     struct leftovers *l = ctx;
     uint64_t g = 0;
 
-    for (int i = 0; i < 16; i++) {
-        const char *hex = "0123456789abcdef", *at = name[i] ? strchr(hex, name[i]) : NULL;
-        if (!at)
-            return;
-        g = g << 4 | (uint64_t)(at - hex);
-    }
+    if (strlen(name) <= 16 || !hex_parse(slice_of(name, 16), &g))
+        return;
     if (name[16] != '.' || g == l->keep || l->count == 8)
         return; /* one crash leaves at most eight; the next open removes the rest */
     for (uint32_t i = 0; i < l->count; i++)

@@ -95,9 +95,9 @@ static void test_urls_xml_and_times(void **state)
     struct buf out;
     (void)state;
     buf_init(&out, 4096);
-    objstore_url_encode(&out, slice_str("a b/\xc3\xa4+~_-."), true);
+    http_percent_encode(&out, slice_str("a b/\xc3\xa4+~_-."), true);
     expect_text(&out, "a%20b/%C3%A4%2B~_-.");
-    objstore_url_encode(&out, slice_str("a/b"), false);
+    http_percent_encode(&out, slice_str("a/b"), false);
     expect_text(&out, "a%2Fb");
     arena_init(&a, 4096);
     assert_string_equal(objstore_xml(xml, "UploadId", &a), "a/b&+c");

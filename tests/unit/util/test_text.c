@@ -7,6 +7,7 @@
 #include <cmocka.h>
 #include <rq/util/base64.h>
 #include <rq/util/date.h>
+#include <rq/util/hex.h>
 #include <string.h>
 #include <time.h>
 
@@ -78,9 +79,39 @@ static void test_invalid_dates_are_refused(void **state)
         assert_false(date_parse(texts[i], &d));
 }
 
+static void test_hexadecimal_identifiers_are_lower_case(void **state)
+{
+    static const char *const bad[] = {"", "A", "g", "-1", " 1", "0x1", "00000000000000001"};
+    char text[5];
+    uint64_t value;
+
+    (void)state;
+    assert_true(hex_parse(slice_str("fedcba9876543210"), &value));
+    assert_true(value == UINT64_C(0xfedcba9876543210));
+    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+        assert_false(hex_parse(slice_str(bad[i]), &value));
+    for (int c = 0; c < 256; c++)
+        assert_int_equal(hex_value((uint8_t)c) >= 0, c && strchr("0123456789abcdefABCDEF", c));
+    *hex_write(slice_str("\x0a\xf1"), HEX_UPPER, text) = '\0';
+    assert_string_equal(text, "0AF1");
+}
+
+static void test_wall_times(void **state)
+{
+    char text[DATE_WALL_TEXT_MAX];
+
+    (void)state;
+    assert_string_equal(date_wall_text(0, true, text), "0001-01-01T00:00:00Z");
+    assert_string_equal(date_wall_text(1999999999, false, text), "1970-01-01T00:00:01Z");
+    assert_string_equal(date_wall_text(1000000020, true, text), "1970-01-01T00:00:01.000000020Z");
+    assert_string_equal(date_wall_text(-1, true, text), "1969-12-31T23:59:59.999999999Z");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_hexadecimal_identifiers_are_lower_case),
+        cmocka_unit_test(test_wall_times),
         cmocka_unit_test(test_base64_has_the_vectors_of_its_standard),
         cmocka_unit_test(test_base64_refuses_other_texts),
         cmocka_unit_test(test_dates_equal_those_of_the_c_library),

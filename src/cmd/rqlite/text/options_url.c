@@ -1,5 +1,6 @@
 /* options_url.c — parses connection addresses: RQLITE_HOST and the positional URL. */
 #include <rq/shell_text/options.h>
+#include <rq/util/hex.h>
 
 #include <stdio.h>
 
@@ -8,21 +9,13 @@ static int malformed(struct err_text *why, const char *url)
     return err_set(why, ERR_INVALID, "'%s' is not an address: use http://host:port", url);
 }
 
-static int hex_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c = (char)(c | 0x20);
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Replaces %XX in place; %00 and a malformed escape are kept. */
 static void unescape(char *text)
 {
     char *to = text;
     for (const char *from = text; *from != '\0'; from++) {
-        int high = from[0] == '%' ? hex_value(from[1]) : -1;
-        int low = high >= 0 ? hex_value(from[2]) : -1;
+        int high = from[0] == '%' ? hex_value((uint8_t)from[1]) : -1;
+        int low = high >= 0 ? hex_value((uint8_t)from[2]) : -1;
         bool escape = low >= 0 && (high | low) != 0;
         *to++ = escape ? (char)(high * 16 + low) : *from;
         from += escape ? 2 : 0;

@@ -3,6 +3,7 @@
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
+#include <rq/util/hex.h>
 
 #include <stdio.h>
 
@@ -56,15 +57,13 @@ static const char *value_of(const struct params *p, struct slice name)
 
 static bool put_blob(struct buf *out, struct slice hex)
 {
-    static const char digits[] = "0123456789abcdef";
     if (hex.len % 2 != 0)
         return false;
     for (size_t i = 0; i < hex.len; i += 2) {
-        const char *high = strchr(digits, hex.data[i] | 0x20),
-                   *low = strchr(digits, hex.data[i + 1] | 0x20);
-        if (!high || !low || *high == '\0' || *low == '\0')
+        int high = hex_value(hex.data[i]), low = hex_value(hex.data[i + 1]);
+        if (high < 0 || low < 0)
             return false;
-        (void)buf_printf(out, "%c%d", i ? ',' : '[', (int)((high - digits) * 16 + (low - digits)));
+        (void)buf_printf(out, "%c%d", i ? ',' : '[', high * 16 + low);
     }
     (void)buf_append_str(out, hex.len ? "]" : "[]");
     return true;

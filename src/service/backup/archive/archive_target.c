@@ -2,6 +2,7 @@
 #include "archive_int.h"
 
 #include <rq/util/date.h>
+#include <rq/util/hex.h>
 #include <stdlib.h>
 
 static const char digits[] = "0123456789";
@@ -55,12 +56,13 @@ static bool time_parse(const char *text, uint64_t *out)
 int archive_target_parse(const char *time, const char *index, const char *cluster,
                          struct archive_target *out, struct err_text *why)
 {
-    *out = (struct archive_target){.cluster_id = strtoull(cluster, NULL, 16)};
+    *out = (struct archive_target){.kind = ARCHIVE_TARGET_NONE};
     if (*time && *index)
         return err_set(why, ERR_INVALID, "give either -restore-to or -restore-index, not both");
     if (*cluster && !*time && !*index)
         return err_set(why, ERR_INVALID, "-restore-cluster needs -restore-to or -restore-index");
-    if (*cluster && (strspn(cluster, "0123456789abcdef") != 16 || cluster[16] || !out->cluster_id))
+    if (*cluster && (strlen(cluster) != 16 || !hex_parse(slice_str(cluster), &out->cluster_id) ||
+                     !out->cluster_id))
         return err_set(why, ERR_INVALID, "-restore-cluster must be an id of 16 hexadecimal digits");
     if (*index) {
         out->kind = ARCHIVE_TARGET_INDEX;

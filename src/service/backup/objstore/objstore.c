@@ -3,8 +3,8 @@
 #include "objstore_int.h"
 
 #include <rq/http.h>
+#include <rq/util/hex.h>
 #include <rq/util/prng.h>
-#include <stdlib.h>
 
 enum { RESTORE_TIMEOUT_S = 30, FINGERPRINT_DIGITS = 16 };
 
@@ -80,11 +80,9 @@ static int replace_read(struct slice root, struct arena *a, struct objstore_conf
     int rc = objstore_member_text(root, "replace", a, &text, why);
     if (rc == ERR_NOMEM || (rc == 0 && text[0] == '\0'))
         return rc;
-    if (rc != 0 || strlen(text) != FINGERPRINT_DIGITS ||
-        strspn(text, "0123456789abcdef") != FINGERPRINT_DIGITS)
+    if (rc != 0 || strlen(text) != FINGERPRINT_DIGITS || !hex_parse(slice_str(text), &c->replace))
         return err_set(why, ERR_INVALID,
                        "replace must be the 16 digits that the refused upload names");
-    c->replace = strtoull(text, NULL, 16);
     return 0;
 }
 

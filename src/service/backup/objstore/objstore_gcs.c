@@ -229,9 +229,9 @@ static int call_run(struct call *c)
 static void object_url(struct call *c, const char *name)
 {
     (void)buf_printf(&c->url, "%s/storage/v1/b/", c->s->gcs.endpoint);
-    objstore_url_encode(&c->url, slice_str(c->s->gcs.bucket), false);
+    http_percent_encode(&c->url, slice_str(c->s->gcs.bucket), false);
     (void)buf_append_str(&c->url, "/o/");
-    objstore_url_encode(&c->url, slice_str(name), false);
+    http_percent_encode(&c->url, slice_str(name), false);
 }
 
 /* ---- the object ------------------------------------------------------------------------------ */
@@ -269,11 +269,11 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
     call_init(&c, s, "POST", l, why);
     int rc = head_make(p, &head);
     (void)buf_printf(&c.url, "%s/upload/storage/v1/b/", s->gcs.endpoint);
-    objstore_url_encode(&c.url, slice_str(s->gcs.bucket), false);
+    http_percent_encode(&c.url, slice_str(s->gcs.bucket), false);
     (void)buf_append_str(&c.url, "/o?uploadType=multipart");
     if (p->expected) { /* generation 0: there is no object */
         (void)buf_append_str(&c.url, "&ifGenerationMatch=");
-        objstore_url_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
+        http_percent_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
                             false);
     }
     c.x.body.head = buf_slice(&head);
@@ -372,13 +372,13 @@ static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
     struct call c;
     call_init(&c, s, "GET", l, why);
     (void)buf_printf(&c.url, "%s/storage/v1/b/", s->gcs.endpoint);
-    objstore_url_encode(&c.url, slice_str(s->gcs.bucket), false);
+    http_percent_encode(&c.url, slice_str(s->gcs.bucket), false);
     (void)buf_append_str(
         &c.url, "/o?fields=items(name),nextPageToken&maxResults=500&delimiter=%2F&prefix=");
-    objstore_url_encode(&c.url, slice_str(folder), false);
+    http_percent_encode(&c.url, slice_str(folder), false);
     if (buf_len(token) > 0) {
         (void)buf_append_str(&c.url, "&pageToken=");
-        objstore_url_encode(&c.url, buf_slice(token), false);
+        http_percent_encode(&c.url, buf_slice(token), false);
     }
     buf_truncate(token, 0);
     int rc = call_run(&c);

@@ -7,11 +7,12 @@
  *                                                        programs
  *      objstore_http.c                                   one request
  *      objstore_sign.c   objstore_text.c                 pure: signature version 4; JSON,
- *                                                        XML, URLs, times */
+ *                                                        XML, times */
 #ifndef RQ_OBJSTORE_INT_H
 #define RQ_OBJSTORE_INT_H
 
 #include <rq/env_fetch.h>
+#include <rq/http.h>
 #include <rq/objstore.h>
 #include <rq/util/mem.h>
 
@@ -49,8 +50,6 @@ bool objstore_xml_each(struct slice xml, const char *name,
                        void (*visit)(void *ctx, struct slice text), void *ctx);
 /* Returns the text of the first such element, in memory of the arena; "": there is none. */
 const char *objstore_xml(struct slice xml, const char *name, struct arena *a);
-/* Percent-encode all but unreserved characters (RFC 3986 §2.3), and '/' if keep_slash. */
-void objstore_url_encode(struct buf *out, struct slice text, bool keep_slash);
 /* "20130524T000000Z" */
 enum { OBJSTORE_TIME_MAX = 24 };
 void objstore_time_text(int64_t wall_ns, char out[OBJSTORE_TIME_MAX]);

@@ -184,11 +184,11 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", token_path, err_text_of(rc));
     (void)buf_append_str(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
-    objstore_url_encode(&form, slice_str(role), false);
+    http_percent_encode(&form, slice_str(role), false);
     (void)buf_append_str(&form, "&RoleSessionName=");
-    objstore_url_encode(&form, slice_str(first_of(session, "rqlited")), false);
+    http_percent_encode(&form, slice_str(first_of(session, "rqlited")), false);
     (void)buf_append_str(&form, "&WebIdentityToken=");
-    objstore_url_encode(&form, trimmed(buf_slice(&token)), false);
+    http_percent_encode(&form, trimmed(buf_slice(&token)), false);
     const char *endpoint = first_of(env_variable_text(l->env, "AWS_ENDPOINT_URL_STS"),
                                     env_variable_text(l->env, "AWS_ENDPOINT_URL"));
     if (endpoint[0] != '\0')

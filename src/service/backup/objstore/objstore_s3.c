@@ -77,10 +77,10 @@ static int address_of(const struct objstore *s, const char *key, struct address 
     (void)buf_append_str(&a->url, host + host_len);
     if (in_path) {
         (void)buf_append_byte(&a->url, '/');
-        objstore_url_encode(&a->url, slice_str(s->s3.bucket), false);
+        http_percent_encode(&a->url, slice_str(s->s3.bucket), false);
     }
     (void)buf_append_byte(&a->url, '/');
-    objstore_url_encode(&a->url, slice_str(key), true);
+    http_percent_encode(&a->url, slice_str(key), true);
     int rc = a->url.failed ? a->url.failed : a->host.failed;
     if (rc == 0)
         a->path = slice_of(buf_slice(&a->url).data + path_at, buf_len(&a->url) - path_at);
@@ -211,7 +211,7 @@ static void text_append(void *out, struct slice text)
 
 static void text_append_encoded(void *out, struct slice text)
 {
-    objstore_url_encode(out, text, false);
+    http_percent_encode(out, text, false);
 }
 
 static void element_found(void *found, struct slice text)
@@ -444,11 +444,11 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
     buf_init(&query, URL_MAX);
     if (buf_len(token) > 0) {
         (void)buf_append_str(&query, "continuation-token=");
-        objstore_url_encode(&query, buf_slice(token), false);
+        http_percent_encode(&query, buf_slice(token), false);
         (void)buf_append_byte(&query, '&');
     }
     (void)buf_append_str(&query, "delimiter=%2F&list-type=2&max-keys=500&prefix=");
-    objstore_url_encode(&query, slice_str(folder), false);
+    http_percent_encode(&query, slice_str(folder), false);
     (void)buf_append_byte(&query, '\0');
     call_init(&c, s, l, why);
     c.method = "GET";

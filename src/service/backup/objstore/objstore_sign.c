@@ -15,18 +15,14 @@
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
 #include <rq/util/assert.h>
+#include <rq/util/hex.h>
 #include <stdio.h>
 
 enum { HASH_BYTES = 32, DAY_CHARS = 8, SIGN_MAX = 256 * 1024, FILE_STEP = 256 * 1024 };
 
 static void hex_of(const uint8_t hash[HASH_BYTES], char hex[OBJSTORE_HASH_HEX])
 {
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < HASH_BYTES; i++) {
-        hex[2 * i] = digits[hash[i] >> 4];
-        hex[2 * i + 1] = digits[hash[i] & 15];
-    }
-    hex[OBJSTORE_HASH_HEX - 1] = '\0';
+    *hex_write(slice_of(hash, HASH_BYTES), HEX_LOWER, hex) = '\0';
 }
 
 void objstore_hash(struct slice bytes, char hex[OBJSTORE_HASH_HEX])

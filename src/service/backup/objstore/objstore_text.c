@@ -92,25 +92,6 @@ int objstore_mark_read(struct slice json, const char *id_key, const char *cluste
     return rc;
 }
 
-/* ---- URLs ------------------------------------------------------------------------------------ */
-
-static bool is_unreserved(uint8_t c)
-{
-    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' ||
-           c == '.' || c == '_' || c == '~';
-}
-
-void objstore_url_encode(struct buf *out, struct slice text, bool keep_slash)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        if (is_unreserved(c) || (c == '/' && keep_slash))
-            (void)buf_append_byte(out, c);
-        else
-            (void)buf_printf(out, "%%%02X", c);
-    }
-}
-
 /* ---- times ----------------------------------------------------------------------------------- */
 
 /* separator: between date and time. */

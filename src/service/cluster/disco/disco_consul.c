@@ -2,28 +2,14 @@
  * ?cas=0 writes only if the key does not exist. */
 #include "disco_int.h"
 
-static bool is_plain(uint8_t c)
-{
-    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ||
-           strchr("-._~/", c) != NULL;
-}
-
-static void put_escaped(struct buf *out, const char *text)
-{
-    for (; *text != '\0'; text++) {
-        if (is_plain((uint8_t)*text))
-            (void)buf_append_byte(out, (uint8_t)*text);
-        else
-            (void)buf_printf(out, "%%%02X", (unsigned)(uint8_t)*text);
-    }
-}
+#include <rq/http.h>
 
 static void put_parameter(struct buf *out, bool *first, const char *name, const char *value)
 {
     if (value[0] == '\0')
         return;
     (void)buf_printf(out, "%c%s=", *first ? '?' : '&', name);
-    put_escaped(out, value);
+    http_percent_encode(out, slice_str(value), true);
     *first = false;
 }
 
@@ -34,7 +20,7 @@ int disco_consul_ask(const struct disco_settings *s, const char *key,
     bool first = true;
     buf_init(&url, sizeof(x->url) - 1);
     (void)buf_printf(&url, "%s/v1/kv/", s->endpoints[0]);
-    put_escaped(&url, key);
+    http_percent_encode(&url, slice_str(key), true);
     (void)buf_append_str(&url, "/leader");
     put_parameter(&url, &first, "cas", operation == DISCO_CLAIM ? "0" : "");
     put_parameter(&url, &first, "dc", s->datacenter);

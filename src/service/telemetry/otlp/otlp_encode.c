@@ -162,5 +162,5 @@ void otlp_encode(const struct otlp_config *config, int64_t start_ns, int64_t now
     field_end(out, scoped);
     field_end(out, metrics);
     if (!out->failed)
-        put_u32(out->data + 1, __builtin_bswap32((uint32_t)(buf_len(out) - sizeof(prefix))));
+        put_be32(out->data + 1, (uint32_t)(buf_len(out) - sizeof(prefix)));
 }

@@ -13,11 +13,6 @@
 
 /* ---- the header of a file -------------------------------------------------------------------- */
 
-static uint32_t be32(const uint8_t *p)
-{
-    return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
-}
-
 enum {
     PAGE = 16,
     WRITE = 18,
@@ -34,7 +29,7 @@ const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
 {
     if (memcmp(head, "SQLite format 3", 16) != 0)
         return "invalid SQLite data";
-    out->page_bytes = (uint32_t)head[PAGE] << 8 | head[PAGE + 1];
+    out->page_bytes = get_be16(head + PAGE);
     if (out->page_bytes == 1)
         out->page_bytes = 65536;
     if (out->page_bytes < 512 || (out->page_bytes & (out->page_bytes - 1)))
@@ -44,14 +39,15 @@ const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
     if (out->write_version < 1 || out->write_version > 2 || out->read_version < 1 ||
         out->read_version > 2)
         return "invalid SQLite data: file format version";
-    out->page_count = be32(head + CHANGED) == be32(head + VALID) ? be32(head + COUNT) : 0;
+    out->page_count =
+        get_be32(head + CHANGED) == get_be32(head + VALID) ? get_be32(head + COUNT) : 0;
     uint64_t pages = file_bytes / out->page_bytes;
     if (pages == 0 || pages > UINT32_MAX - 1 || file_bytes % out->page_bytes != 0 ||
         (out->page_count != 0 && out->page_count != pages))
         return "invalid SQLite data: the file size does not match the header";
     out->page_count = (uint32_t)pages;
-    out->encoding = be32(head + ENCODING);
-    out->freelist_count = be32(head + FREELIST);
+    out->encoding = get_be32(head + ENCODING);
+    out->freelist_count = get_be32(head + FREELIST);
     if (out->encoding > 1)
         return "the text of the database is UTF-16, which is not supported: load it as SQL text";
     return NULL;

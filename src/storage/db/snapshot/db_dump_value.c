@@ -3,6 +3,7 @@
  * written in chunks. */
 #include "db_int.h"
 #include <math.h>
+#include <rq/util/hex.h>
 #include <rq/util/utf8.h>
 #include <stdlib.h>
 
@@ -41,15 +42,11 @@ static void put_real(double v, struct buf *out)
 
 static void put_hex(struct slice bytes, struct buf *out)
 {
-    static const char digits[] = "0123456789ABCDEF";
     uint8_t *to = buf_reserve(out, bytes.len * 2);
 
     if (!to)
         return;
-    for (size_t i = 0; i < bytes.len; i++) {
-        *to++ = (uint8_t)digits[bytes.data[i] >> 4];
-        *to++ = (uint8_t)digits[bytes.data[i] & 15];
-    }
+    (void)hex_write(bytes, HEX_UPPER, (char *)to);
     buf_commit(out, bytes.len * 2);
 }
 

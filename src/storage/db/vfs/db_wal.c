@@ -209,7 +209,7 @@ uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t 
 static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
 {
     memset(bytes, 0, DB_FRAME_HEADER_BYTES);
-    put_u32(bytes, __builtin_bswap32(number));
+    put_be32(bytes, number);
     sqlite3_mutex_enter(f->mutex);
     db_files_count_operation(f->operations);
     int rc = db_page_sums_write(f, &f->stores[DB_SLOT_WAL], bytes, DB_FRAME_BYTES,

@@ -113,7 +113,7 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     if (existed)
         w->state.files[set].sum -= db_page_share(p.number, db_wal_crc(f, p.number, old_frame));
     if (set == DB_SET_MAIN && p.number == 1)
-        w->state.freelist_count = __builtin_bswap32(get_u32(now + FREELIST_AT));
+        w->state.freelist_count = get_be32(now + FREELIST_AT);
     return out->failed;
 }
 

@@ -8,6 +8,7 @@
 #include "db_int.h"
 
 #include <rq/util/crc.h>
+#include <rq/util/endian.h>
 
 enum { LEAF_OF_INDEX = 10, LEAF_OF_TABLE = 13, COUNT_AT = 3, POINTERS_AT = 8, CELL_BYTES_MAX = 64 };
 enum { CELLS_MIN = 4, CHANGED_MIN = 4, CHANGED_MAX = 1024, SLOTS_PER_PAGE = 16 };
@@ -15,11 +16,6 @@ enum { CELLS_MIN = 4, CHANGED_MIN = 4, CHANGED_MAX = 1024, SLOTS_PER_PAGE = 16 }
 struct db_outer_cell {
     uint32_t hash, page;
 };
-
-static size_t get_be16(const uint8_t *p)
-{
-    return (size_t)p[0] << 8 | p[1];
-}
 
 /* Returns 0 unless the page is a leaf with enough cells. */
 static size_t cell_count(const uint8_t *page)
