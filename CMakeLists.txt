@@ -97,7 +97,7 @@ rq_module(sql DIR src/format/sql DEPS rq_util)
 rq_module(http DIR src/format/http DEPS rq_util)
 rq_module(wire DIR src/format/wire DEPS rq_util)
 rq_module(hrana DIR src/format/hrana DEPS rq_json rq_sql rq_wire rq_util)
-rq_module(auth DIR src/node/auth DEPS rq_util PkgConfig::CJSON crypt)
+rq_module(auth DIR src/node/auth DEPS rq_util PkgConfig::CJSON PkgConfig::OPENSSL crypt)
 rq_module(auth_queue DIR src/node/auth_queue DEPS rq_env rq_auth rq_util)
 rq_module(log_store DIR src/storage/log DEPS rq_env rq_wire rq_util)
 rq_module(snapshot_store DIR src/storage/snapshot DEPS rq_env rq_util PkgConfig::ZSTD)
@@ -116,7 +116,7 @@ rq_module(api SUBDIRS server codec queue db transaction hrana admin DEPS rq_cons
 # Versions for /licenses, of libraries that the api module cannot query.
 set_source_files_properties(src/api/admin/api_licenses.c PROPERTIES COMPILE_DEFINITIONS
   "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_URING_VERSION=\"${URING_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_PCRE2_VERSION=\"${PCRE2_VERSION}\";RQ_EXPAT_VERSION=\"${EXPAT_VERSION}\";RQ_LIBARCHIVE_VERSION=\"${LIBARCHIVE_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\"")
-rq_module(tls DIR src/env/tls DEPS rq_env rq_util PkgConfig::OPENSSL) # not below api: the simulator links none of it
+rq_module(tls DIR src/env/tls DEPS rq_env rq_util PkgConfig::OPENSSL)
 rq_module(fetch DIR src/env/fetch DEPS rq_env rq_util PkgConfig::CURL PkgConfig::CARES Threads::Threads)
 rq_module(env_uv DIR src/env/uv DEPS rq_fetch rq_env rq_util PkgConfig::UV PkgConfig::URING Threads::Threads)
 rq_module(disco DIR src/service/cluster/disco DEPS rq_env rq_http rq_json rq_util)

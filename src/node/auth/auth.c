@@ -8,7 +8,8 @@ int auth_create(struct slice json, const uint8_t key[AUTH_KEY_BYTES], struct aut
     if (!a)
         return err_set(why, ERR_NOMEM, "out of memory");
     memcpy(a->key, key, sizeof(a->key));
-    int rc = auth_load(a, json, why);
+    int rc = auth_digest_start(why);
+    rc = rc ? rc : auth_load(a, json, why);
     if (rc != 0) {
         auth_destroy(a);
         return rc;

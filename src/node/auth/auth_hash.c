@@ -6,60 +6,32 @@
 #include "auth_int.h"
 
 #include <crypt.h>
-#include <rq/util/endian.h>
+#include <openssl/evp.h>
 
-struct sip {
-    uint64_t v0, v1, v2, v3;
-};
+/* Kept for the life of the process, so that a digest allocates nothing and cannot fail. Each digest
+ * initializes it again, so no call affects another. */
+static EVP_MAC_CTX *siphash;
 
-static uint64_t rotate(uint64_t x, unsigned bits)
+int auth_digest_start(struct err_text *why)
 {
-    return (x << bits) | (x >> (64 - bits));
-}
-
-static void sip_rounds(struct sip *s, unsigned count)
-{
-    while (count-- > 0) {
-        s->v0 += s->v1;
-        s->v2 += s->v3;
-        s->v1 = rotate(s->v1, 13) ^ s->v0;
-        s->v3 = rotate(s->v3, 16) ^ s->v2;
-        s->v0 = rotate(s->v0, 32);
-        s->v2 += s->v1;
-        s->v0 += s->v3;
-        s->v1 = rotate(s->v1, 17) ^ s->v2;
-        s->v3 = rotate(s->v3, 21) ^ s->v0;
-        s->v2 = rotate(s->v2, 32);
-    }
-}
-
-static void sip_word(struct sip *s, uint64_t word)
-{
-    s->v3 ^= word;
-    sip_rounds(s, 2);
-    s->v0 ^= word;
+    if (siphash)
+        return 0;
+    EVP_MAC *mac = EVP_MAC_fetch(NULL, "SIPHASH", NULL);
+    siphash = mac ? EVP_MAC_CTX_new(mac) : NULL;
+    EVP_MAC_free(mac);
+    return siphash ? 0 : err_set(why, ERR_NOT_SUPPORTED, "OpenSSL does not provide SipHash");
 }
 
 struct auth_digest auth_digest_of(const uint8_t key[AUTH_KEY_BYTES], struct slice text)
 {
-    uint64_t k0 = get_u64(key), k1 = get_u64(key + 8);
-    struct sip s = {k0 ^ UINT64_C(0x736f6d6570736575), k1 ^ UINT64_C(0x646f72616e646f6d) ^ 0xee,
-                    k0 ^ UINT64_C(0x6c7967656e657261), k1 ^ UINT64_C(0x7465646279746573)};
     struct auth_digest out;
-    uint64_t last = (uint64_t)text.len << 56;
-    size_t at = 0;
+    size_t len = 0;
 
-    for (; text.len - at >= 8; at += 8)
-        sip_word(&s, get_u64(text.data + at));
-    for (unsigned shift = 0; at < text.len; at++, shift += 8)
-        last |= (uint64_t)text.data[at] << shift;
-    sip_word(&s, last);
-    s.v2 ^= 0xee;
-    sip_rounds(&s, 4);
-    put_u64(out.bytes, s.v0 ^ s.v1 ^ s.v2 ^ s.v3);
-    s.v1 ^= 0xdd;
-    sip_rounds(&s, 4);
-    put_u64(out.bytes + 8, s.v0 ^ s.v1 ^ s.v2 ^ s.v3);
+    ASSERT(siphash != NULL);
+    bool done = EVP_MAC_init(siphash, key, AUTH_KEY_BYTES, NULL) == 1 &&
+                EVP_MAC_update(siphash, text.data, text.len) == 1 &&
+                EVP_MAC_final(siphash, out.bytes, &len, sizeof(out.bytes)) == 1;
+    ASSERT(done && len == sizeof(out.bytes));
     return out;
 }
 

@@ -15,6 +15,8 @@
 struct auth_digest {
     uint8_t bytes[AUTH_KEY_BYTES];
 };
+/* Call before auth_digest_of. Returns 0, or ERR_NOT_SUPPORTED with `why`. */
+int auth_digest_start(struct err_text *why) MUST_USE;
 /* SipHash-2-4 with 128 bits of output. */
 struct auth_digest auth_digest_of(const uint8_t key[AUTH_KEY_BYTES], struct slice text);
 bool auth_digest_equal(const struct auth_digest *a, const struct auth_digest *b);

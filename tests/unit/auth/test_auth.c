@@ -66,6 +66,7 @@ static void test_digests_are_siphash_of_128_bits(void **state)
                  {0x54, 0x93, 0xE9, 0x99, 0x33, 0xB0, 0xA8, 0x11, 0x7E, 0x08, 0xEC, 0x0F, 0x97,
                   0xCF, 0xC3, 0xD9}}};
     (void)state;
+    assert_int_equal(auth_digest_start(NULL), 0);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         const struct auth_digest got = auth_digest_of(key, slice_of(key, rows[i].len));
         assert_memory_equal(got.bytes, rows[i].want, 16);
