@@ -19,7 +19,7 @@ static void check_escaped(const struct buf *out)
         ASSERT(text.data[i] >= 0x20 || text.data[i] == '\n' || text.data[i] == '\t');
 }
 
-static void check_json(const struct value *v)
+static void check_json(const struct json_value *v)
 {
     struct arena arena;
     struct buf first, second;
@@ -28,7 +28,7 @@ static void check_json(const struct value *v)
     buf_init(&first, SIZE_MAX / 8);
     buf_init(&second, SIZE_MAX / 8);
     print_json_value(&first, v);
-    const struct value *again = value_parse(buf_slice(&first), &arena);
+    const struct json_value *again = json_value_parse(buf_slice(&first), &arena);
     ASSERT(again);
     print_json_value(&second, again);
     ASSERT(slice_equal(buf_slice(&first), buf_slice(&second)));
@@ -44,7 +44,7 @@ static void check_reply(struct slice input)
 
     arena_init(&arena, SIZE_MAX / 2);
     buf_init(&out, 1 << 24);
-    const struct value *root = value_parse(input, &arena);
+    const struct json_value *root = json_value_parse(input, &arena);
     for (int mode = 0; root && mode < PRINT_MODES; mode++) {
         const struct print_style style = {
             .mode = (enum print_mode)mode, .null_text = "NULL", .headers = true, .escape = true};
@@ -136,10 +136,10 @@ static void check_params(struct slice input)
     arena_init(&arena, SIZE_MAX / 2);
     int set = params_set(&p, slice_str("a"), input) | params_set(&p, slice_str("?2"), input);
     params_statement(&p, slice_str("SELECT :a"), &out);
-    ASSERT(value_parse(buf_slice(&out), &arena));
+    ASSERT(json_value_parse(buf_slice(&out), &arena));
     buf_reset(&out, 1 << 16);
     params_statement(&p, input, &out);
-    ASSERT(value_parse(buf_slice(&out), &arena));
+    ASSERT(json_value_parse(buf_slice(&out), &arena));
     ASSERT(params_unset(&p, slice_str(":a")) == (set == 0));
     arena_fini(&arena);
     buf_fini(&out);

@@ -3,7 +3,7 @@
 #ifndef RQ_SHELL_TEXT_PRINT_H
 #define RQ_SHELL_TEXT_PRINT_H
 
-#include <rq/shell_text/value.h>
+#include <rq/json/value.h>
 #include <rq/util/buf.h>
 
 enum print_mode {
@@ -48,17 +48,17 @@ struct print_style {
 /* Write one result: an object with "columns" and "values" as /db/query returns it. Missing members
  * are empty. Failures to allocate stay in out->failed. returns  false: it is no table of names and
  * rows; nothing was written */
-bool print_result(struct buf *out, const struct value *result,
+bool print_result(struct buf *out, const struct json_value *result,
                   const struct print_style *style) MUST_USE;
 
 /* Write the members of an object, one "key: value" per line, sorted by the bytes of the key.
  *   only  NULL, or the one member of the top level to write */
-void print_nested(struct buf *out, const struct value *object, const char *only);
+void print_nested(struct buf *out, const struct json_value *object, const char *only);
 
 /* Append a string as JSON, with quotes; < > & stay as they are. */
 void print_json_string(struct buf *out, struct slice text);
 /* Append a value as compact JSON; numbers as written. */
-void print_json_value(struct buf *out, const struct value *v);
+void print_json_value(struct buf *out, const struct json_value *v);
 /* Append text for a terminal: control characters except line breaks and tabs as \x1b. */
 void print_escaped(struct buf *out, struct slice text);
 

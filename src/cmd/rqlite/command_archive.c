@@ -2,26 +2,27 @@
  * can restore (docs/spec/operations.md §12.4). */
 #include "command.h"
 
-#include <rq/shell_text/value.h>
+#include <rq/json/value.h>
 
 enum { ARENA_MAX = 1 << 24 };
 
-static void member_put(struct buf *out, const char *before, const struct value *v, const char *key)
+static void member_put(struct buf *out, const char *before, const struct json_value *v,
+                       const char *key)
 {
     (void)buf_append_str(out, before);
-    (void)buf_append_slice(out, value_member_text(v, key));
+    (void)buf_append_slice(out, json_member_text(v, key));
 }
 
-static void archive_print(const struct value *archive)
+static void archive_print(const struct json_value *archive)
 {
-    const struct value *ranges = value_member(archive, "ranges");
+    const struct json_value *ranges = json_member(archive, "ranges");
     struct buf out;
     buf_init(&out, ARENA_MAX);
-    for (const struct value *r = ranges ? ranges->child : NULL; r; r = r->next) {
+    for (const struct json_value *r = ranges ? ranges->child : NULL; r; r = r->next) {
         member_put(&out, "cluster ", r, "cluster");
         member_put(&out, ": index ", r, "first_index");
         member_put(&out, " to ", r, "last_index");
-        if (value_member(r, "first_time")) {
+        if (json_member(r, "first_time")) {
             member_put(&out, ", time ", r, "first_time");
             member_put(&out, " to ", r, "last_time");
         }
@@ -30,9 +31,9 @@ static void archive_print(const struct value *archive)
     if (buf_len(&out) == 0)
         (void)buf_append_str(&out, "Nothing can be restored yet.\n");
     member_put(&out, "This cluster: ", archive, "cluster");
-    if (value_member(archive, "ranges_time"))
+    if (json_member(archive, "ranges_time"))
         member_put(&out, "\nAs of: ", archive, "ranges_time");
-    if (value_member(archive, "error"))
+    if (json_member(archive, "error"))
         member_put(&out, "\nLast error: ", archive, "error");
     (void)buf_append_byte(&out, '\n');
     session_say(&out);
@@ -47,8 +48,9 @@ void command_archive_list(struct session *s)
     buf_init(&reply.body, 0);
     arena_init(&arena, ARENA_MAX);
     if (session_fetch(s, &r, &reply)) {
-        const struct value *root = value_parse(buf_slice(&reply.body), &arena);
-        const struct value *archive = value_member(value_member(root, "auto_backups"), "archive");
+        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
+        const struct json_value *archive =
+            json_member(json_member(root, "auto_backups"), "archive");
         if (archive)
             archive_print(archive);
         else

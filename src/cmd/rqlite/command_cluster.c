@@ -4,7 +4,7 @@
 #include "document.h"
 #include "reason.h"
 
-#include <rq/shell_text/value.h>
+#include <rq/json/value.h>
 #include <rq/util/mem.h>
 
 #include <errno.h>
@@ -13,7 +13,7 @@ enum { ARENA_MAX = 1 << 28 };
 
 /* ---- documents ------------------------------------------------------------------------------- */
 
-static void say_nested(const struct value *root, const char *only)
+static void say_nested(const struct json_value *root, const char *only)
 {
     struct buf out;
     buf_init(&out, SIZE_MAX / 4);
@@ -51,14 +51,14 @@ void command_leader(struct session *s, const struct statement_words *w)
     (void)w;
 
     if (document_fetch(s, &d, "nodes")) {
-        const struct value *node = d.root->child;
-        while (node &&
-               (!value_member(node, "leader") || value_member(node, "leader")->kind != VALUE_TRUE))
+        const struct json_value *node = d.root->child;
+        while (node && (!json_member(node, "leader") ||
+                        json_member(node, "leader")->kind != JSON_VALUE_TRUE))
             node = node->next;
         if (node) {
-            struct value only = *node;
+            struct json_value only = *node;
             only.next = NULL;
-            const struct value root = {.kind = VALUE_OBJECT, .child = &only, .count = 1};
+            const struct json_value root = {.kind = JSON_VALUE_OBJECT, .child = &only, .count = 1};
             say_nested(&root, NULL);
         } else {
             session_error(s, "no leader found");
@@ -73,9 +73,9 @@ void command_extensions(struct session *s, const struct statement_words *w)
     (void)w;
 
     if (document_fetch(s, &d, "status?key=extensions")) {
-        const struct value *parent = value_member(d.root, "extensions");
-        const struct value *names = value_member(parent ? parent : d.root, "names");
-        for (const struct value *name = names ? names->child : NULL; name; name = name->next)
+        const struct json_value *parent = json_member(d.root, "extensions");
+        const struct json_value *names = json_member(parent ? parent : d.root, "names");
+        for (const struct json_value *name = names ? names->child : NULL; name; name = name->next)
             (void)printf("%.*s\n", (int)name->text.len, (const char *)name->text.data);
     }
     document_fini(&d);
@@ -187,10 +187,10 @@ void command_reap(struct session *s, const struct statement_words *w)
     buf_init(&reply.body, 0);
     arena_init(&arena, ARENA_MAX);
     if (order(s, &r, &reply, "server responded with ")) {
-        const struct value *root = value_parse(buf_slice(&reply.body), &arena);
+        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
         (void)printf("snapshots reaped: %llu, WALs checkpointed: %llu\n",
-                     (unsigned long long)value_member_u64(root, "snapshots_reaped"),
-                     (unsigned long long)value_member_u64(root, "wals_checkpointed"));
+                     (unsigned long long)json_member_u64(root, "snapshots_reaped"),
+                     (unsigned long long)json_member_u64(root, "wals_checkpointed"));
     }
     arena_fini(&arena);
     buf_fini(&reply.body);
@@ -239,9 +239,9 @@ void command_sysdump(struct session *s, const struct statement_words *w)
     if (document_fetch(s, &d, "nodes")) {
         char reason[REASON_MAX];
         FILE *f = fopen(w->all, "wb");
-        for (const struct value *node = f ? d.root->child : NULL; node; node = node->next)
-            if (value_member_text(node, "api_addr").len > 0)
-                dump_node(s, f, value_member_text(node, "api_addr"));
+        for (const struct json_value *node = f ? d.root->child : NULL; node; node = node->next)
+            if (json_member_text(node, "api_addr").len > 0)
+                dump_node(s, f, json_member_text(node, "api_addr"));
         if (!f || fclose(f) != 0)
             session_error(s, "%s %s: %s", f ? "write" : "open", w->all, reason_of(errno, reason));
     }

@@ -4,7 +4,7 @@
 #include "reason.h"
 #include "target.h"
 
-#include <rq/shell_text/value.h>
+#include <rq/json/value.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 
@@ -153,12 +153,12 @@ static bool status_check(struct session *s)
     const struct client_request r = {.method = "GET", .path = "status"};
     struct client_reply reply;
     struct arena arena;
-    const struct value *store = NULL;
+    const struct json_value *store = NULL;
 
     buf_init(&reply.body, 0);
     arena_init(&arena, ARENA_MAX);
     if (session_fetch(s, &r, &reply)) {
-        store = value_member(value_parse(buf_slice(&reply.body), &arena), "store");
+        store = json_member(json_value_parse(buf_slice(&reply.body), &arena), "store");
         if (!store)
             session_error(s, "unexpected server response: store status not found");
     }
@@ -172,12 +172,13 @@ static void say_restored(struct session *s, const struct client_reply *reply, en
     struct arena arena;
 
     arena_init(&arena, SIZE_MAX / 4);
-    const struct value *root = value_parse(buf_slice(&reply->body), &arena);
-    const struct value *results = value_member(root, "results"), *top = value_member(root, "error");
-    const struct value *first = results ? results->child : NULL,
-                       *error = value_member(first, "error");
-    const struct slice id = value_member_text(first, "last_insert_id");
-    const struct slice rows = value_member_text(first, "rows_affected");
+    const struct json_value *root = json_value_parse(buf_slice(&reply->body), &arena);
+    const struct json_value *results = json_member(root, "results"),
+                            *top = json_member(root, "error");
+    const struct json_value *first = results ? results->child : NULL,
+                            *error = json_member(first, "error");
+    const struct slice id = json_member_text(first, "last_insert_id");
+    const struct slice rows = json_member_text(first, "rows_affected");
     if (top || error) {
         const struct slice text = top ? top->text : error->text;
         (void)fprintf(s->errors, "%s%.*s\n", top ? "ERR! " : "Error: ", (int)text.len,

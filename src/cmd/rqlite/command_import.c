@@ -108,16 +108,16 @@ static void put_create(struct import *m, struct buf *sql)
 /* ---- batches --------------------------------------------------------------------------------- */
 
 /* Returns the first error of the results and its position; NULL: none. */
-static const struct value *first_error(const struct value *root, size_t *place)
+static const struct json_value *first_error(const struct json_value *root, size_t *place)
 {
-    const struct value *results = value_member(root, "results");
+    const struct json_value *results = json_member(root, "results");
 
     *place = 0;
-    if (value_member(root, "error"))
-        return value_member(root, "error");
-    for (const struct value *r = results ? results->child : NULL; r; r = r->next, (*place)++)
-        if (value_member(r, "error"))
-            return value_member(r, "error");
+    if (json_member(root, "error"))
+        return json_member(root, "error");
+    for (const struct json_value *r = results ? results->child : NULL; r; r = r->next, (*place)++)
+        if (json_member(r, "error"))
+            return json_member(r, "error");
     return NULL;
 }
 
@@ -139,8 +139,8 @@ static int send_rows(struct import *m, bool single, struct err_text *error, size
     if (!insert_body(&m->insert, buf_slice(&create), single, &body)) {
         session_error(m->session, "out of memory");
     } else if (query_send(m->session, "db/execute?transaction=", buf_slice(&body), &reply)) {
-        const struct value *root = value_parse(buf_slice(&reply.body), &arena);
-        const struct value *first = first_error(root, place);
+        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
+        const struct json_value *first = first_error(root, place);
         outcome = !root ? -1 : first ? 0 : 1;
         if (!root)
             (void)fail(m, "the response is not one of rqlite's");
@@ -229,20 +229,20 @@ static bool record_of_fields(struct import *m)
     return row_done(m);
 }
 
-static bool value_of_json(struct import *m, size_t column, const struct value *v)
+static bool value_of_json(struct import *m, size_t column, const struct json_value *v)
 {
     struct buf text;
     int rc = 0;
 
-    if (!v || v->kind == VALUE_NULL) {
+    if (!v || v->kind == JSON_VALUE_NULL) {
         insert_json(&m->insert, slice_str("null"));
-    } else if (v->kind == VALUE_NUMBER) {
+    } else if (v->kind == JSON_VALUE_NUMBER) {
         insert_json(&m->insert, v->text);
         guess(m, column, v->text);
-    } else if (v->kind == VALUE_TRUE || v->kind == VALUE_FALSE) {
-        insert_json(&m->insert, slice_str(v->kind == VALUE_TRUE ? "1" : "0"));
+    } else if (v->kind == JSON_VALUE_TRUE || v->kind == JSON_VALUE_FALSE) {
+        insert_json(&m->insert, slice_str(v->kind == JSON_VALUE_TRUE ? "1" : "0"));
         guess(m, column, slice_str("1"));
-    } else if (v->kind == VALUE_STRING) {
+    } else if (v->kind == JSON_VALUE_STRING) {
         rc = insert_text(&m->insert, v->text);
         guess(m, column, slice_str("text"));
     } else { /* arrays and objects are stored as JSON text */
@@ -258,19 +258,19 @@ static bool value_of_json(struct import *m, size_t column, const struct value *v
 static bool record_of_json(struct import *m, struct slice line)
 {
     arena_reset(&m->json);
-    const struct value *object = value_parse(line, &m->json);
+    const struct json_value *object = json_value_parse(line, &m->json);
     size_t known = 0;
 
-    if (!object || object->kind != VALUE_OBJECT)
+    if (!object || object->kind != JSON_VALUE_OBJECT)
         return fail(m, "this is no JSON object; each line must be one");
     if (m->insert.columns == 0)
-        for (const struct value *v = object->child; v; v = v->next)
+        for (const struct json_value *v = object->child; v; v = v->next)
             column_add(m, v->key);
     if (m->records++ < m->skip)
         return true;
     const char *name = (const char *)buf_slice(&m->names).data;
     for (size_t i = 0; i < m->insert.columns; i++, name += strlen(name) + 1) {
-        const struct value *v = value_member(object, name);
+        const struct json_value *v = json_member(object, name);
         known += v != NULL;
         if (!value_of_json(m, i, v))
             return false;

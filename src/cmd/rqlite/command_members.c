@@ -31,7 +31,7 @@ static void table_show(struct session *s, const struct members *m, const char *c
         row(&json, m, &m->nodes[i]);
         (void)buf_append_str(&json, i + 1 < m->count ? "]," : "]]}");
     }
-    const struct value *table = value_parse(buf_slice(&json), &arena);
+    const struct json_value *table = json_value_parse(buf_slice(&json), &arena);
     if (table && print_result(&out, table, &s->style) && !out.failed)
         session_write(s, &out);
     else

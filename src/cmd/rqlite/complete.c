@@ -138,11 +138,11 @@ static void fetch_names(struct complete *c)
     buf_init(&reply.body, 0);
     arena_init(&arena, (size_t)NAMES_MAX * 8);
     if (client_send(c->session->client, &r, &reply, &ignored) == 0 && reply.status == 200) {
-        const struct value *root = value_parse(buf_slice(&reply.body), &arena);
-        const struct value *results = value_member(root, "results");
-        const struct value *rows = results ? value_member(results->child, "values") : NULL;
-        for (const struct value *row = rows ? rows->child : NULL; row; row = row->next)
-            for (const struct value *name = row->child; name; name = name->next) {
+        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
+        const struct json_value *results = json_member(root, "results");
+        const struct json_value *rows = results ? json_member(results->child, "values") : NULL;
+        for (const struct json_value *row = rows ? rows->child : NULL; row; row = row->next)
+            for (const struct json_value *name = row->child; name; name = name->next) {
                 (void)buf_append_slice(&c->names, name->text);
                 (void)buf_append_byte(&c->names, '\0');
             }

@@ -79,9 +79,9 @@ int connect_client(struct client **out, const struct options *o, struct connect_
     return client_create(out, &settings, why);
 }
 
-static bool is_true(const struct value *v)
+static bool is_true(const struct json_value *v)
 {
-    return v && v->kind == VALUE_TRUE;
+    return v && v->kind == JSON_VALUE_TRUE;
 }
 
 /* Sets what the status shows about the server. Nothing is known without the permission for it. */
@@ -90,14 +90,14 @@ static void learn(struct session *s, const struct client_reply *reply)
     struct arena arena;
 
     arena_init(&arena, 1 << 28);
-    const struct value *root =
-        reply->status == 200 ? value_parse(buf_slice(&reply->body), &arena) : NULL;
-    const struct value *store = value_member(root, "store");
+    const struct json_value *root =
+        reply->status == 200 ? json_value_parse(buf_slice(&reply->body), &arena) : NULL;
+    const struct json_value *store = json_member(root, "store");
     bool foreign_keys =
-        is_true(value_member(value_member(store, "db_conf"), "fk_constraints")) ||
-        slice_equal_str(value_member_text(value_member(store, "sqlite3"), "fk_constraints"),
+        is_true(json_member(json_member(store, "db_conf"), "fk_constraints")) ||
+        slice_equal_str(json_member_text(json_member(store, "sqlite3"), "fk_constraints"),
                         "enabled");
-    s->keys = is_true(value_member(value_member(root, "http"), "idempotency_keys"));
+    s->keys = is_true(json_member(json_member(root, "http"), "idempotency_keys"));
     /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
     s->load_tail = s->keys || !store ? ""
                    : foreign_keys    ? "\nPRAGMA foreign_keys=ON;"

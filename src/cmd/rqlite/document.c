@@ -18,8 +18,8 @@ bool document_fetch(struct session *s, struct document *d, const char *path)
     arena_init(&d->arena, ARENA_MAX);
     if (!session_fetch(s, &r, &d->reply))
         return false;
-    d->root = value_parse(buf_slice(&d->reply.body), &d->arena);
-    if (d->root && d->root->kind == VALUE_OBJECT)
+    d->root = json_value_parse(buf_slice(&d->reply.body), &d->arena);
+    if (d->root && d->root->kind == JSON_VALUE_OBJECT)
         return true;
     session_error(s, "the response is not one of rqlite's: is %s a node?",
                   client_address(s->client));

@@ -7,7 +7,7 @@
 struct document { /* a JSON object fetched from the node */
     struct client_reply reply;
     struct arena arena;
-    const struct value *root;
+    const struct json_value *root;
 };
 
 /* Returns false after printing a message. Call document_fini in both cases. */

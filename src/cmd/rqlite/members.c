@@ -11,10 +11,10 @@ static void copy(char *to, size_t cap, struct slice text)
     to[len] = '\0';
 }
 
-static bool is_true(const struct value *object, const char *key)
+static bool is_true(const struct json_value *object, const char *key)
 {
-    const struct value *v = value_member(object, key);
-    return v && v->kind == VALUE_TRUE;
+    const struct json_value *v = json_member(object, key);
+    return v && v->kind == JSON_VALUE_TRUE;
 }
 
 struct members *members_fetch(struct session *s)
@@ -29,10 +29,10 @@ struct members *members_fetch(struct session *s)
         else if ((m = mem_zalloc(sizeof(*m) + d.root->count * sizeof(m->nodes[0]))) == NULL)
             session_error(s, "out of memory");
     }
-    for (const struct value *v = m ? d.root->child : NULL; v; v = v->next) {
+    for (const struct json_value *v = m ? d.root->child : NULL; v; v = v->next) {
         struct members_node *n = &m->nodes[m->count++];
         copy(n->id, sizeof(n->id), v->key);
-        copy(n->address, sizeof(n->address), value_member_text(v, "api_addr"));
+        copy(n->address, sizeof(n->address), json_member_text(v, "api_addr"));
         n->leader = is_true(v, "leader");
         n->voter = is_true(v, "voter");
         n->reachable = is_true(v, "reachable");
@@ -55,22 +55,22 @@ const char *members_host(const struct session *s, const struct members_node *n)
 }
 
 /* root NULL: there is no status, because of failure. */
-static void status_store(struct members_node *n, const struct value *root, const char *failure)
+static void status_store(struct members_node *n, const struct json_value *root, const char *failure)
 {
-    const struct value *store = value_member(root, "store");
-    const struct value *raft = value_member(store, "raft");
-    const struct value *sqlite = value_member(store, "sqlite3");
-    const struct value *checksum = value_member(store, "checksum");
+    const struct json_value *store = json_member(root, "store");
+    const struct json_value *raft = json_member(store, "raft");
+    const struct json_value *sqlite = json_member(store, "sqlite3");
+    const struct json_value *checksum = json_member(store, "checksum");
 
     n->has_status = root != NULL;
-    copy(n->state, sizeof(n->state), root ? value_member_text(raft, "state") : slice_str(failure));
-    copy(n->version, sizeof(n->version), value_member_text(value_member(root, "build"), "version"));
-    copy(n->checksum, sizeof(n->checksum), value_member_text(checksum, "value"));
-    n->checksum_index = value_member_u64(checksum, "index");
-    n->applied_index = value_member_u64(raft, "applied_index");
-    n->commit_index = value_member_u64(raft, "commit_index");
-    n->db_bytes = value_member_u64(sqlite, "db_size");
-    n->wal_bytes = value_member_u64(sqlite, "wal_size");
+    copy(n->state, sizeof(n->state), root ? json_member_text(raft, "state") : slice_str(failure));
+    copy(n->version, sizeof(n->version), json_member_text(json_member(root, "build"), "version"));
+    copy(n->checksum, sizeof(n->checksum), json_member_text(checksum, "value"));
+    n->checksum_index = json_member_u64(checksum, "index");
+    n->applied_index = json_member_u64(raft, "applied_index");
+    n->commit_index = json_member_u64(raft, "commit_index");
+    n->db_bytes = json_member_u64(sqlite, "db_size");
+    n->wal_bytes = json_member_u64(sqlite, "wal_size");
 }
 
 /* Returns the result of client_send. */
@@ -85,7 +85,7 @@ static int status_fetch(struct session *s, struct members_node *n)
     arena_init(&arena, 1 << 26);
     int rc = client_send(s->client, &r, &reply, &why);
     if (rc == 0 && reply.status == 200)
-        status_store(n, value_parse(buf_slice(&reply.body), &arena), "invalid status");
+        status_store(n, json_value_parse(buf_slice(&reply.body), &arena), "invalid status");
     else
         status_store(n, NULL, rc == 0 ? reply.status_text : "unreachable");
     arena_fini(&arena);

@@ -19,17 +19,18 @@ enum { ARENA_MAX_GB = 8 };
 /* ---- printing -------------------------------------------------------------------------------- */
 
 /* "time" of a result with six decimals. The server may write it with an exponent. */
-static void put_time(struct buf *out, const struct value *result)
+static void put_time(struct buf *out, const struct json_value *result)
 {
-    const struct slice text = value_member_text(result, "time");
+    const struct slice text = json_member_text(result, "time");
     (void)buf_printf(out, "%.6f", text.len ? json_real_parse(text) : 0.0);
 }
 
 /* counts: the statement changes rows. For others the server repeats an earlier number. */
-static void put_write(struct session *s, struct buf *out, const struct value *result, bool counts)
+static void put_write(struct session *s, struct buf *out, const struct json_value *result,
+                      bool counts)
 {
-    const struct slice rows = counts ? value_member_text(result, "rows_affected") : slice_str("");
-    const struct slice id = value_member_text(result, "last_insert_id");
+    const struct slice rows = counts ? json_member_text(result, "rows_affected") : slice_str("");
+    const struct slice id = json_member_text(result, "last_insert_id");
     bool one = rows.len == 0 || slice_equal_str(rows, "0") || slice_equal_str(rows, "1");
 
     (void)buf_append_slice(out, rows.len ? rows : slice_str("0"));
@@ -68,16 +69,17 @@ static void put_failure(struct session *s, struct buf *out, struct slice message
     session_fail(s, SESSION_FAILED);
 }
 
-static void put_result(struct session *s, struct buf *out, const struct value *result, bool counts)
+static void put_result(struct session *s, struct buf *out, const struct json_value *result,
+                       bool counts)
 {
-    const struct value *error = value_member(result, "error");
+    const struct json_value *error = json_member(result, "error");
 
     if (error) {
         put_failure(s, out, error->text);
         return;
     }
-    if (!value_member(result, "columns") && !value_member(result, "types") &&
-        !value_member(result, "values")) {
+    if (!json_member(result, "columns") && !json_member(result, "types") &&
+        !json_member(result, "values")) {
         put_write(s, out, result, counts);
         return;
     }
@@ -93,16 +95,16 @@ static void put_result(struct session *s, struct buf *out, const struct value *r
 /* ---- replies --------------------------------------------------------------------------------- */
 
 /* Returns the results of a reply; NULL after printing a message. */
-static const struct value *results_of(struct session *s, const struct client_reply *reply,
-                                      struct arena *arena)
+static const struct json_value *results_of(struct session *s, const struct client_reply *reply,
+                                           struct arena *arena)
 {
-    const struct value *root = value_parse(buf_slice(&reply->body), arena);
-    const struct value *error = value_member(root, "error"),
-                       *results = value_member(root, "results");
+    const struct json_value *root = json_value_parse(buf_slice(&reply->body), arena);
+    const struct json_value *error = json_member(root, "error"),
+                            *results = json_member(root, "results");
 
     if (error)
         session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
-    else if (!results || results->kind != VALUE_ARRAY)
+    else if (!results || results->kind != JSON_VALUE_ARRAY)
         session_error(s, "the response is not one of rqlite's: is %s a node?",
                       client_address(s->client));
     else
@@ -121,14 +123,14 @@ enum request_kind {
 static const char rolled_back_text[] = "the transaction was rolled back, nothing was changed";
 
 /* If a statement has failed, only its error is printed: the changes before it were not kept. */
-static void put_transaction(struct session *s, struct buf *out, const struct value *results)
+static void put_transaction(struct session *s, struct buf *out, const struct json_value *results)
 {
     const struct session_batch *b = &s->transaction.batch;
     const struct slice counts = buf_slice(&b->counts);
     size_t i = 0;
 
-    for (const struct value *item = results->child; item; item = item->next) {
-        if (!value_member(item, "error"))
+    for (const struct json_value *item = results->child; item; item = item->next) {
+        if (!json_member(item, "error"))
             continue;
         put_result(s, out, item, false);
         session_write(s, out);
@@ -137,17 +139,17 @@ static void put_transaction(struct session *s, struct buf *out, const struct val
         return;
     }
     if (!b->load) {
-        for (const struct value *item = results->child; item; item = item->next, i++)
+        for (const struct json_value *item = results->child; item; item = item->next, i++)
             put_result(s, out, item, i < counts.len && counts.data[i]);
         return;
     }
     (void)buf_printf(out, "%zu statement%s committed\n", b->count, b->count == 1 ? "" : "s");
 }
 
-static void put_results(struct session *s, struct buf *out, const struct value *results,
+static void put_results(struct session *s, struct buf *out, const struct json_value *results,
                         enum request_kind kind)
 {
-    const struct value *error = value_member(results->child, "error");
+    const struct json_value *error = json_member(results->child, "error");
 
     if (kind == REQUEST_TRANSACTION)
         put_transaction(s, out, results);
@@ -165,7 +167,7 @@ static bool run_request(struct session *s, const struct client_request *r, enum 
     struct client_reply reply;
     struct arena arena;
     struct buf out;
-    const struct value *results = NULL;
+    const struct json_value *results = NULL;
 
     buf_init(&reply.body, 0);
     buf_init(&out, SIZE_MAX / 4);
@@ -584,8 +586,8 @@ void query_plan(struct session *s, struct slice sql, bool complain)
     const struct client_request r = {
         .method = "POST", .path = "db/query", .body = buf_slice(&body)};
     if (session_fetch(s, &r, &reply)) {
-        const struct value *results = results_of(s, &reply, &arena);
-        const struct value *error = results ? value_member(results->child, "error") : NULL;
+        const struct json_value *results = results_of(s, &reply, &arena);
+        const struct json_value *error = results ? json_member(results->child, "error") : NULL;
         buf_reset(&text, 1 << 16);
         if (results && !error && !plan_print(&text, results->child))
             session_error(s, "the response is no query plan");

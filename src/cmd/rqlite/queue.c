@@ -12,7 +12,8 @@ static uint64_t exchange(struct session *s, const struct client_request *r)
     buf_init(&reply.body, 0);
     arena_init(&arena, 1 << 20);
     if (session_fetch(s, r, &reply)) {
-        number = value_member_u64(value_parse(buf_slice(&reply.body), &arena), "sequence_number");
+        number =
+            json_member_u64(json_value_parse(buf_slice(&reply.body), &arena), "sequence_number");
         if (number == 0)
             session_refused(s, &reply, "not queued: server responded with ", ": ");
     }

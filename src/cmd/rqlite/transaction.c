@@ -5,7 +5,7 @@
 #include "batch.h"
 #include "interrupt.h"
 
-#include <rq/shell_text/value.h>
+#include <rq/json/value.h>
 
 #include <unistd.h>
 
@@ -19,7 +19,7 @@ static bool member_copy(const struct client_reply *reply, const char *name, char
 
     arena_init(&arena, 1 << 20);
     const struct slice found =
-        value_member_text(value_parse(buf_slice(&reply->body), &arena), name);
+        json_member_text(json_value_parse(buf_slice(&reply->body), &arena), name);
     (void)snprintf(text, TEXT_MAX, "%.*s", (int)found.len,
                    found.len ? (const char *)found.data : "");
     arena_fini(&arena);

@@ -16,23 +16,24 @@ static int refuse(const struct parse *p, const char *text)
 
 /* ---- statements ------------------------------------------------------------------------------ */
 
-static int text_read(const struct parse *p, const struct hrana_node *n, struct hrana_text *out)
+static int text_read(const struct parse *p, const struct json_value *n, struct hrana_text *out)
 {
-    const struct hrana_node *sql = hrana_member(n, "sql"), *id = hrana_member(n, "sql_id");
+    const struct json_value *sql = hrana_member(n, "sql"), *id = hrana_member(n, "sql_id");
+    int64_t number = 0;
 
-    if ((sql && sql->kind != JSON_STRING) ||
-        (id && (!id->is_integer || id->integer < INT32_MIN || id->integer > INT32_MAX)))
+    if ((sql && sql->kind != JSON_VALUE_STRING) ||
+        (id && (!json_value_i64(id, &number) || number < INT32_MIN || number > INT32_MAX)))
         return refuse(p, "sql must be a string, and sql_id a 32-bit integer");
     *out = (struct hrana_text){.has_sql = sql != NULL, .has_id = id != NULL};
     if (sql)
         out->sql = sql->text;
     if (id)
-        out->id = (int32_t)id->integer;
+        out->id = (int32_t)number;
     return 0;
 }
 
 /* Requires exactly one of sql and sql_id. */
-static int one_text_read(const struct parse *p, const struct hrana_node *n, struct hrana_text *out)
+static int one_text_read(const struct parse *p, const struct json_value *n, struct hrana_text *out)
 {
     int rc = text_read(p, n, out);
 
@@ -40,7 +41,7 @@ static int one_text_read(const struct parse *p, const struct hrana_node *n, stru
                                                   : rc;
 }
 
-static int value_read(const struct parse *p, const struct hrana_node *n, struct wire_param *out)
+static int value_read(const struct parse *p, const struct json_value *n, struct wire_param *out)
 {
     int rc = hrana_value_read(n, p->arena, out);
 
@@ -55,13 +56,13 @@ static struct slice name_of(struct slice name)
     return sign ? slice_of(name.data + 1, name.len - 1) : name;
 }
 
-static int params_read(const struct parse *p, const struct hrana_node *n,
+static int params_read(const struct parse *p, const struct json_value *n,
                        struct hrana_statement *out)
 {
-    const struct hrana_node *args = hrana_member(n, "args"), *named = hrana_member(n, "named_args");
+    const struct json_value *args = hrana_member(n, "args"), *named = hrana_member(n, "named_args");
     uint32_t count = (args ? args->count : 0) + (named ? named->count : 0);
 
-    if ((args && args->kind != JSON_ARRAY_BEGIN) || (named && named->kind != JSON_ARRAY_BEGIN))
+    if ((args && args->kind != JSON_VALUE_ARRAY) || (named && named->kind != JSON_VALUE_ARRAY))
         return refuse(p, "args and named_args must be arrays");
     if (count > LIMIT_PARAMS_PER_STATEMENT)
         return refuse(p, "too many parameters");
@@ -70,15 +71,15 @@ static int params_read(const struct parse *p, const struct hrana_node *n,
         return ERR_NOMEM;
     memset(params, 0, (count + 1) * sizeof(*params));
     out->params = params;
-    for (const struct hrana_node *a = args ? args->child : NULL; a; a = a->next) {
+    for (const struct json_value *a = args ? args->child : NULL; a; a = a->next) {
         int rc = value_read(p, a, &params[out->param_count++]);
         if (rc)
             return rc;
     }
-    for (const struct hrana_node *a = named ? named->child : NULL; a; a = a->next) {
-        const struct hrana_node *name = hrana_member(a, "name");
+    for (const struct json_value *a = named ? named->child : NULL; a; a = a->next) {
+        const struct json_value *name = hrana_member(a, "name");
         struct wire_param *param = &params[out->param_count++];
-        if (!name || name->kind != JSON_STRING || name_of(name->text).len == 0)
+        if (!name || name->kind != JSON_VALUE_STRING || name_of(name->text).len == 0)
             return refuse(p, "a named argument needs a name");
         param->name = name_of(name->text);
         int rc = value_read(p, hrana_member(a, "value"), param);
@@ -88,14 +89,14 @@ static int params_read(const struct parse *p, const struct hrana_node *n,
     return 0;
 }
 
-static int statement_read(const struct parse *p, const struct hrana_node *n,
+static int statement_read(const struct parse *p, const struct json_value *n,
                           struct hrana_statement *out)
 {
-    const struct hrana_node *rows = hrana_member(n, "want_rows");
+    const struct json_value *rows = hrana_member(n, "want_rows");
 
     if (!n)
         return refuse(p, "stmt is missing");
-    out->want_rows = !rows || rows->kind != JSON_FALSE;
+    out->want_rows = !rows || rows->kind != JSON_VALUE_FALSE;
     int rc = one_text_read(p, n, &out->text);
     return rc ? rc : params_read(p, n, out);
 }
@@ -110,10 +111,10 @@ static const struct {
     {"and", HRANA_AND},  {"or", HRANA_OR},           {"is_autocommit", HRANA_IF_AUTOCOMMIT},
 };
 
-static const struct hrana_node *parts_of(const struct hrana_node *n, enum hrana_condition_kind kind,
+static const struct json_value *parts_of(const struct json_value *n, enum hrana_condition_kind kind,
                                          uint32_t *count)
 {
-    const struct hrana_node *list;
+    const struct json_value *list;
 
     *count = 0;
     if (kind == HRANA_NOT) {
@@ -129,10 +130,11 @@ static const struct hrana_node *parts_of(const struct hrana_node *n, enum hrana_
 
 /* index: of the step that has the condition. The depth limit of the JSON text limits the
  * recursion. */
-static int condition_read(const struct parse *p, const struct hrana_node *n, uint32_t index,
+static int condition_read(const struct parse *p, const struct json_value *n, uint32_t index,
                           struct hrana_condition *out)
 {
-    const struct hrana_node *type = hrana_member(n, "type"), *step = hrana_member(n, "step");
+    const struct json_value *type = hrana_member(n, "type"), *step = hrana_member(n, "step");
+    int64_t number = 0;
     size_t known = sizeof(condition_kinds) / sizeof(condition_kinds[0]);
     size_t i = 0;
 
@@ -142,11 +144,11 @@ static int condition_read(const struct parse *p, const struct hrana_node *n, uin
         return refuse(p, "a condition has an unknown type");
     *out = (struct hrana_condition){.kind = condition_kinds[i].kind};
     if (out->kind == HRANA_IF_OK || out->kind == HRANA_IF_FAILED) {
-        if (!step || !step->is_integer || step->integer < 0 || step->integer >= (int64_t)index)
+        if (!json_value_i64(step, &number) || number < 0 || number >= (int64_t)index)
             return refuse(p, "the step of a condition must be one before it");
-        out->step = (uint32_t)step->integer;
+        out->step = (uint32_t)number;
     }
-    const struct hrana_node *part = parts_of(n, out->kind, &out->count);
+    const struct json_value *part = parts_of(n, out->kind, &out->count);
     struct hrana_condition *parts = arena_alloc(p->arena, (out->count + 1) * sizeof(*parts));
     if (!parts)
         return ERR_NOMEM;
@@ -186,10 +188,10 @@ bool hrana_condition_met(const struct hrana_condition *c, const enum hrana_outco
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static int step_read(const struct parse *p, const struct hrana_node *n, uint32_t index,
+static int step_read(const struct parse *p, const struct json_value *n, uint32_t index,
                      struct hrana_step *out)
 {
-    const struct hrana_node *condition = hrana_member(n, "condition");
+    const struct json_value *condition = hrana_member(n, "condition");
 
     if (condition) {
         struct hrana_condition *c = arena_alloc(p->arena, sizeof(*c));
@@ -201,12 +203,12 @@ static int step_read(const struct parse *p, const struct hrana_node *n, uint32_t
     return statement_read(p, hrana_member(n, "stmt"), &out->statement);
 }
 
-static int batch_read(const struct parse *p, const struct hrana_node *n, struct hrana_request *out)
+static int batch_read(const struct parse *p, const struct json_value *n, struct hrana_request *out)
 {
-    const struct hrana_node *steps = hrana_member(n, "steps");
+    const struct json_value *steps = hrana_member(n, "steps");
     int rc = 0;
 
-    if (!steps || steps->kind != JSON_ARRAY_BEGIN)
+    if (!steps || steps->kind != JSON_VALUE_ARRAY)
         return refuse(p, "a batch needs steps");
     if (steps->count > LIMIT_STATEMENTS)
         return refuse(p, "too many statements");
@@ -214,7 +216,7 @@ static int batch_read(const struct parse *p, const struct hrana_node *n, struct 
     if (!out->steps)
         return ERR_NOMEM;
     memset(out->steps, 0, (steps->count + 1) * sizeof(*out->steps));
-    for (const struct hrana_node *s = steps->child; rc == 0 && s; s = s->next) {
+    for (const struct json_value *s = steps->child; rc == 0 && s; s = s->next) {
         rc = step_read(p, s, out->step_count, &out->steps[out->step_count]);
         out->step_count++;
     }
@@ -235,10 +237,10 @@ static const struct {
     {"close", HRANA_CLOSE},
 };
 
-static int request_read(const struct parse *p, const struct hrana_node *n,
+static int request_read(const struct parse *p, const struct json_value *n,
                         struct hrana_request *out)
 {
-    const struct hrana_node *type = hrana_member(n, "type");
+    const struct json_value *type = hrana_member(n, "type");
     int rc;
 
     for (size_t i = 0; type && i < sizeof(kinds) / sizeof(kinds[0]); i++)
@@ -269,21 +271,21 @@ int hrana_parse(struct slice body, bool cursor, struct arena *arena, struct hran
                 struct err_text *why)
 {
     const struct parse p = {.arena = arena, .why = why};
-    struct hrana_node *root;
+    struct json_value *root;
 
     *out = (struct hrana_body){0};
-    int rc = hrana_tree_read(body, arena, &root);
-    if (rc == ERR_INVALID || (rc == 0 && root->kind != JSON_OBJECT_BEGIN))
+    int rc = json_value_read(body, JSON_VALUE_FINITE, arena, &root);
+    if (rc == ERR_INVALID || (rc == 0 && root->kind != JSON_VALUE_OBJECT))
         return refuse(&p, "the body is not a JSON object");
     if (rc)
         return rc;
-    const struct hrana_node *baton = hrana_member(root, "baton"),
+    const struct json_value *baton = hrana_member(root, "baton"),
                             *list = hrana_member(root, "requests");
-    if (baton && baton->kind != JSON_STRING)
+    if (baton && baton->kind != JSON_VALUE_STRING)
         return refuse(&p, "baton must be a string");
     if (baton)
         out->baton = baton->text;
-    uint32_t count = cursor ? 1 : list && list->kind == JSON_ARRAY_BEGIN ? list->count : 0;
+    uint32_t count = cursor ? 1 : list && list->kind == JSON_VALUE_ARRAY ? list->count : 0;
     out->requests = arena_alloc(arena, (count + 1) * sizeof(*out->requests));
     if (!out->requests)
         return ERR_NOMEM;
@@ -293,9 +295,9 @@ int hrana_parse(struct slice body, bool cursor, struct arena *arena, struct hran
         out->count = 1;
         return batch_read(&p, hrana_member(root, "batch"), &out->requests[0]);
     }
-    if (!list || list->kind != JSON_ARRAY_BEGIN)
+    if (!list || list->kind != JSON_VALUE_ARRAY)
         return refuse(&p, "requests must be an array");
-    for (const struct hrana_node *n = list->child; rc == 0 && n; n = n->next)
+    for (const struct json_value *n = list->child; rc == 0 && n; n = n->next)
         rc = request_read(&p, n, &out->requests[out->count++]);
     return rc;
 }

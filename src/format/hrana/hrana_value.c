@@ -35,35 +35,36 @@ static int base64_read(struct slice text, struct arena *arena, struct slice *out
     return !bytes ? ERR_NOMEM : base64_decode(text, bytes, cap, &out->len) ? 0 : ERR_INVALID;
 }
 
-int hrana_value_read(const struct hrana_node *n, struct arena *arena, struct wire_param *out)
+int hrana_value_read(const struct json_value *n, struct arena *arena, struct wire_param *out)
 {
-    const struct hrana_node *type = hrana_member(n, "type"), *value = hrana_member(n, "value");
+    const struct json_value *type = hrana_member(n, "type"), *value = hrana_member(n, "value");
 
-    if (!type || type->kind != JSON_STRING)
+    if (!type || type->kind != JSON_VALUE_STRING)
         return ERR_INVALID;
     if (slice_equal_str(type->text, "null")) {
         out->type = WIRE_NULL;
         return 0;
     }
     if (slice_equal_str(type->text, "blob")) {
-        const struct hrana_node *base64 = hrana_member(n, "base64");
+        const struct json_value *base64 = hrana_member(n, "base64");
         out->type = WIRE_BLOB;
-        return base64 && base64->kind == JSON_STRING ? base64_read(base64->text, arena, &out->bytes)
-                                                     : ERR_INVALID;
+        return base64 && base64->kind == JSON_VALUE_STRING
+                   ? base64_read(base64->text, arena, &out->bytes)
+                   : ERR_INVALID;
     }
     if (!value)
         return ERR_INVALID;
-    if (slice_equal_str(type->text, "text") && value->kind == JSON_STRING) {
+    if (slice_equal_str(type->text, "text") && value->kind == JSON_VALUE_STRING) {
         out->type = WIRE_TEXT;
         out->bytes = value->text;
         return 0;
     }
-    if (slice_equal_str(type->text, "float") && value->kind == JSON_NUMBER) {
+    if (slice_equal_str(type->text, "float") && value->kind == JSON_VALUE_NUMBER) {
         out->type = WIRE_REAL;
-        out->real = value->real;
+        out->real = json_real_parse(value->text);
         return 0;
     }
-    if (slice_equal_str(type->text, "integer") && value->kind == JSON_STRING) {
+    if (slice_equal_str(type->text, "integer") && value->kind == JSON_VALUE_STRING) {
         out->type = WIRE_INTEGER;
         return integer_read(value->text, &out->integer);
     }

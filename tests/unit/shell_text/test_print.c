@@ -28,7 +28,7 @@ static void shows(const char *json, struct print_style style, const char *expect
 
     arena_init(&arena, 1 << 20);
     buf_init(&out, 1 << 20);
-    const struct value *result = value_parse(slice_str(json), &arena);
+    const struct json_value *result = json_value_parse(slice_str(json), &arena);
     assert_non_null(result);
     assert_true(print_result(&out, result, &style));
     assert_int_equal(out.failed, 0);
@@ -130,7 +130,7 @@ static void test_nested(void **state)
     (void)state;
     arena_init(&arena, 1 << 20);
     buf_init(&out, 1 << 20);
-    const struct value *root = value_parse(
+    const struct json_value *root = json_value_parse(
         slice_str("{\"z\":1,\"http\":{\"auth\":\"disabled\",\"queue\":{},\"protos\":[\"a\",\"b\"],"
                   "\"x\":null,\"list\":[{\"b\":2,\"a\":null}]},\"10\":true,\"2\":false}"),
         &arena);

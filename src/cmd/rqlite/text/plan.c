@@ -4,9 +4,9 @@
 
 enum { DEPTH_MAX = 64, COLUMNS = 4 };
 
-static const struct value *cell(const struct value *row, unsigned n)
+static const struct json_value *cell(const struct json_value *row, unsigned n)
 {
-    const struct value *v = row->child;
+    const struct json_value *v = row->child;
     while (n-- > 0)
         v = v->next;
     return v;
@@ -14,21 +14,21 @@ static const struct value *cell(const struct value *row, unsigned n)
 
 /* Returns the next row after `after` that has this parent. Parents precede their children, so a row
  * is never its own descendant. */
-static const struct value *next_child(const struct value *after, struct slice parent)
+static const struct json_value *next_child(const struct json_value *after, struct slice parent)
 {
-    const struct value *row = after;
+    const struct json_value *row = after;
     while (row && !slice_equal(cell(row, 1)->text, parent))
         row = row->next;
     return row;
 }
 
-static void put_children(struct buf *out, const struct value *first, struct slice parent,
+static void put_children(struct buf *out, const struct json_value *first, struct slice parent,
                          struct buf *lead)
 {
-    const struct value *row = next_child(first, parent);
+    const struct json_value *row = next_child(first, parent);
 
     while (row) {
-        const struct value *next = next_child(row->next, parent);
+        const struct json_value *next = next_child(row->next, parent);
         size_t indent = buf_len(lead);
         (void)buf_append_slice(out, buf_slice(lead));
         (void)buf_append_str(out, next ? "|--" : "`--");
@@ -42,13 +42,13 @@ static void put_children(struct buf *out, const struct value *first, struct slic
     }
 }
 
-bool plan_print(struct buf *out, const struct value *result)
+bool plan_print(struct buf *out, const struct json_value *result)
 {
-    const struct value *rows = value_member(result, "values");
+    const struct json_value *rows = json_member(result, "values");
     struct buf lead;
 
-    for (const struct value *row = rows ? rows->child : NULL; row; row = row->next)
-        if (row->kind != VALUE_ARRAY || row->count != COLUMNS)
+    for (const struct json_value *row = rows ? rows->child : NULL; row; row = row->next)
+        if (row->kind != JSON_VALUE_ARRAY || row->count != COLUMNS)
             return false;
     buf_init(&lead, 1 << 12);
     (void)buf_append_str(out, "QUERY PLAN\n");

@@ -32,21 +32,22 @@ static bool is_table(const struct print_parts *p)
 {
     uint32_t columns = p->columns ? p->columns->count : 0;
 
-    if ((p->columns && p->columns->kind != VALUE_ARRAY) ||
-        (p->rows && p->rows->kind != VALUE_ARRAY))
+    if ((p->columns && p->columns->kind != JSON_VALUE_ARRAY) ||
+        (p->rows && p->rows->kind != JSON_VALUE_ARRAY))
         return false;
-    for (const struct value *name = p->columns ? p->columns->child : NULL; name; name = name->next)
-        if (name->kind != VALUE_STRING)
+    for (const struct json_value *name = p->columns ? p->columns->child : NULL; name;
+         name = name->next)
+        if (name->kind != JSON_VALUE_STRING)
             return false;
-    for (const struct value *row = p->rows ? p->rows->child : NULL; row; row = row->next)
-        if (row->kind != VALUE_ARRAY || row->count != columns)
+    for (const struct json_value *row = p->rows ? p->rows->child : NULL; row; row = row->next)
+        if (row->kind != JSON_VALUE_ARRAY || row->count != columns)
             return false;
     return true;
 }
 
-bool print_result(struct buf *out, const struct value *result, const struct print_style *style)
+bool print_result(struct buf *out, const struct json_value *result, const struct print_style *style)
 {
-    const struct print_parts p = {value_member(result, "columns"), value_member(result, "values")};
+    const struct print_parts p = {json_member(result, "columns"), json_member(result, "values")};
     if (is_table(&p))
         modes[style->mode].print(out, p, style);
     return is_table(&p);

@@ -83,7 +83,7 @@ static void put_line(struct buf *out, struct frame_line line, const size_t *widt
 }
 
 /* Returns the text of a cell; valid until text changes. */
-static struct slice cell_text(struct buf *text, const struct value *v,
+static struct slice cell_text(struct buf *text, const struct json_value *v,
                               const struct print_style *style, bool flat)
 {
     buf_reset(text, 1 << 16);
@@ -134,12 +134,12 @@ static size_t limit_of(const struct table *t, size_t column)
     return column < PRINT_WIDTHS_MAX && l->widths[column] > 0 ? l->widths[column] : l->wrap;
 }
 
-static void put_row(struct buf *out, struct table *t, const struct value *row)
+static void put_row(struct buf *out, struct table *t, const struct json_value *row)
 {
     bool more = true;
     size_t i = 0;
 
-    for (const struct value *v = row->child; v && i < t->count; v = v->next, i++)
+    for (const struct json_value *v = row->child; v && i < t->count; v = v->next, i++)
         t->rest[i] = cell_text(&t->cells[i], v, t->style, t->frame->flat);
     for (; i < t->count; i++)
         t->rest[i] = slice_of(NULL, 0);
@@ -147,9 +147,9 @@ static void put_row(struct buf *out, struct table *t, const struct value *row)
         more = false;
         (void)buf_append_str(out, t->frame->bar);
         i = 0;
-        for (const struct value *v = row->child; v && i < t->count; v = v->next, i++) {
+        for (const struct json_value *v = row->child; v && i < t->count; v = v->next, i++) {
             put_cell(out, take_part(&t->rest[i], limit_of(t, i)), t->widths[i],
-                     t->style->layout.align && v->kind == VALUE_NUMBER);
+                     t->style->layout.align && v->kind == JSON_VALUE_NUMBER);
             (void)buf_append_str(out, t->frame->bar);
             more = more || t->rest[i].len > 0;
         }
@@ -157,10 +157,10 @@ static void put_row(struct buf *out, struct table *t, const struct value *row)
     }
 }
 
-static void measure(struct table *t, const struct value *row)
+static void measure(struct table *t, const struct json_value *row)
 {
     size_t i = 0;
-    for (const struct value *v = row->child; v && i < t->count; v = v->next, i++) {
+    for (const struct json_value *v = row->child; v && i < t->count; v = v->next, i++) {
         size_t width =
             widest_line(cell_text(&t->cells[i], v, t->style, t->frame->flat), limit_of(t, i));
         t->widths[i] = width > t->widths[i] ? width : t->widths[i];
@@ -169,22 +169,22 @@ static void measure(struct table *t, const struct value *row)
 
 static void put_table(struct buf *out, struct table *t, const struct print_parts *p)
 {
-    const struct value *first = p->rows ? p->rows->child : NULL;
+    const struct json_value *first = p->rows ? p->rows->child : NULL;
     const struct print_layout *l = &t->style->layout;
-    const struct value *end = l->rows_max > 0 ? first : NULL;
+    const struct json_value *end = l->rows_max > 0 ? first : NULL;
 
     for (uint32_t n = 0; end && n < l->rows_max; n++)
         end = end->next;
     for (size_t i = 0; i < t->count && i < PRINT_WIDTHS_MAX; i++)
         t->widths[i] = l->widths[i];
     measure(t, p->columns);
-    for (const struct value *row = first; row != end; row = row->next)
+    for (const struct json_value *row = first; row != end; row = row->next)
         measure(t, row);
     put_line(out, t->frame->top, t->widths, t->count);
     put_row(out, t, p->columns);
     put_line(out, first || !t->frame->bottom.left ? t->frame->middle : t->frame->bottom, t->widths,
              t->count);
-    for (const struct value *row = first; row != end; row = row->next) {
+    for (const struct json_value *row = first; row != end; row = row->next) {
         put_row(out, t, row);
         if (t->frame->line_after_each)
             put_line(out, t->frame->middle, t->widths, t->count);

@@ -6,12 +6,12 @@
 
 /* Appends the text of a value for csv, line, list and the framed modes: NULL as style->null_text,
  * arrays as [1 2 3]. */
-void print_plain(struct buf *out, const struct value *v, const struct print_style *style);
+void print_plain(struct buf *out, const struct json_value *v, const struct print_style *style);
 
 /* A result: columns are strings, each row is an array with the same number of values. NULL if one
  * is missing. */
 struct print_parts {
-    const struct value *columns, *rows;
+    const struct json_value *columns, *rows;
 };
 
 void print_framed(struct buf *out, struct print_parts p, const struct print_style *style);

@@ -24,50 +24,50 @@ void print_json_string(struct buf *out, struct slice text)
     (void)buf_append_byte(out, '"');
 }
 
-void print_json_value(struct buf *out, const struct value *v)
+void print_json_value(struct buf *out, const struct json_value *v)
 {
     switch (v->kind) {
-    case VALUE_NULL:
+    case JSON_VALUE_NULL:
         (void)buf_append_str(out, "null");
         return;
-    case VALUE_FALSE:
+    case JSON_VALUE_FALSE:
         (void)buf_append_str(out, "false");
         return;
-    case VALUE_TRUE:
+    case JSON_VALUE_TRUE:
         (void)buf_append_str(out, "true");
         return;
-    case VALUE_NUMBER:
+    case JSON_VALUE_NUMBER:
         (void)buf_append_slice(out, v->text);
         return;
-    case VALUE_STRING:
+    case JSON_VALUE_STRING:
         print_json_string(out, v->text);
         return;
-    case VALUE_ARRAY:
-    case VALUE_OBJECT:
+    case JSON_VALUE_ARRAY:
+    case JSON_VALUE_OBJECT:
     default:
         break;
     }
-    (void)buf_append_byte(out, v->kind == VALUE_ARRAY ? '[' : '{');
-    for (const struct value *item = v->child; item; item = item->next) {
+    (void)buf_append_byte(out, v->kind == JSON_VALUE_ARRAY ? '[' : '{');
+    for (const struct json_value *item = v->child; item; item = item->next) {
         if (item != v->child)
             (void)buf_append_byte(out, ',');
-        if (v->kind == VALUE_OBJECT) {
+        if (v->kind == JSON_VALUE_OBJECT) {
             print_json_string(out, item->key);
             (void)buf_append_byte(out, ':');
         }
         print_json_value(out, item);
     }
-    (void)buf_append_byte(out, v->kind == VALUE_ARRAY ? ']' : '}');
+    (void)buf_append_byte(out, v->kind == JSON_VALUE_ARRAY ? ']' : '}');
 }
 
 /* Writes the column names as JSON strings; a repeated name becomes name:1, name:2, … */
-static bool name_columns(struct buf *names, struct slice *keys, const struct value *columns)
+static bool name_columns(struct buf *names, struct slice *keys, const struct json_value *columns)
 {
     size_t at = 0;
 
-    for (const struct value *c = columns->child; c; c = c->next, at++) {
+    for (const struct json_value *c = columns->child; c; c = c->next, at++) {
         unsigned same = 0;
-        for (const struct value *before = columns->child; before != c; before = before->next)
+        for (const struct json_value *before = columns->child; before != c; before = before->next)
             same += slice_equal(before->text, c->text);
         struct buf unique;
         buf_init(&unique, names->max_bytes);
@@ -87,13 +87,13 @@ static bool name_columns(struct buf *names, struct slice *keys, const struct val
     return !names->failed;
 }
 
-static void put_object(struct buf *out, const struct slice *keys, const struct value *row,
+static void put_object(struct buf *out, const struct slice *keys, const struct json_value *row,
                        bool line)
 {
     size_t i = 0;
 
     (void)buf_append_str(out, line ? "{" : "  {\n");
-    for (const struct value *v = row->child; v; v = v->next, i++) {
+    for (const struct json_value *v = row->child; v; v = v->next, i++) {
         (void)buf_append_str(out, line ? "" : "    ");
         (void)buf_append_slice(out, keys[i]);
         (void)buf_append_str(out, line ? ":" : ": ");
@@ -104,12 +104,12 @@ static void put_object(struct buf *out, const struct slice *keys, const struct v
     (void)buf_append_str(out, line ? "}" : "  }");
 }
 
-static void put_objects(struct buf *out, const struct slice *keys, const struct value *first,
+static void put_objects(struct buf *out, const struct slice *keys, const struct json_value *first,
                         bool lines)
 {
     if (!lines)
         (void)buf_append_str(out, first ? "[\n" : "[");
-    for (const struct value *row = first; row; row = row->next) {
+    for (const struct json_value *row = first; row; row = row->next) {
         put_object(out, keys, row, lines);
         (void)buf_append_str(out, !lines && row->next ? ",\n" : "\n");
     }
@@ -122,7 +122,7 @@ void print_objects(struct buf *out, struct print_parts p, const struct print_sty
     size_t count = p.columns ? p.columns->count : 0;
     struct slice *keys = mem_zalloc((count + 1) * sizeof(*keys));
     struct buf names;
-    const struct value *row = p.rows ? p.rows->child : NULL;
+    const struct json_value *row = p.rows ? p.rows->child : NULL;
 
     buf_init(&names, out->max_bytes);
     if (keys && (count == 0 || name_columns(&names, keys, p.columns)))

@@ -39,18 +39,19 @@ struct separated {
     struct buf text; /* of one field */
 };
 
-static void put_record(struct buf *out, struct separated *s, const struct value *row)
+static void put_record(struct buf *out, struct separated *s, const struct json_value *row)
 {
-    for (const struct value *v = row->child; v; v = v->next) {
+    for (const struct json_value *v = row->child; v; v = v->next) {
         if (v != row->child)
             (void)buf_append_slice(out, s->separator);
         buf_reset(&s->text, 1 << 16);
         print_plain(&s->text, v, s->style);
         const struct slice text = buf_slice(&s->text);
         /* A text that is equal to the NULL text is quoted, so that both can be distinguished. */
-        bool like_null =
-            v->kind == VALUE_STRING && text.len > 0 && slice_equal_str(text, s->style->null_text);
-        if (s->quote && v->kind != VALUE_NULL && (like_null || needs_quotes(text, s->separator)))
+        bool like_null = v->kind == JSON_VALUE_STRING && text.len > 0 &&
+                         slice_equal_str(text, s->style->null_text);
+        if (s->quote && v->kind != JSON_VALUE_NULL &&
+            (like_null || needs_quotes(text, s->separator)))
             put_quoted(out, text, '"');
         else
             (void)buf_append_slice(out, text);
@@ -70,7 +71,7 @@ void print_separated(struct buf *out, struct print_parts p, const struct print_s
     buf_init(&s.text, out->max_bytes);
     if (p.columns && style->headers)
         put_record(out, &s, p.columns);
-    for (const struct value *row = p.rows ? p.rows->child : NULL; row; row = row->next)
+    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next)
         put_record(out, &s, row);
     buf_fini(&s.text);
 }
@@ -81,15 +82,15 @@ void print_lines(struct buf *out, struct print_parts p, const struct print_style
 {
     size_t widest = 0;
 
-    for (const struct value *c = p.columns ? p.columns->child : NULL; c; c = c->next) {
+    for (const struct json_value *c = p.columns ? p.columns->child : NULL; c; c = c->next) {
         size_t columns = width_of(c->text);
         widest = columns > widest ? columns : widest;
     }
-    for (const struct value *row = p.rows ? p.rows->child : NULL; row; row = row->next) {
-        const struct value *name = p.columns ? p.columns->child : NULL;
+    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next) {
+        const struct json_value *name = p.columns ? p.columns->child : NULL;
         if (row != p.rows->child)
             (void)buf_append_byte(out, '\n');
-        for (const struct value *v = row->child; v && name; v = v->next, name = name->next) {
+        for (const struct json_value *v = row->child; v && name; v = v->next, name = name->next) {
             for (size_t used = width_of(name->text); used < widest; used++)
                 (void)buf_append_byte(out, ' ');
             (void)buf_append_slice(out, name->text);
@@ -125,14 +126,14 @@ static void put_html_text(struct buf *out, struct slice text)
     }
 }
 
-static void put_html_row(struct buf *out, const struct value *row, const char *tag,
+static void put_html_row(struct buf *out, const struct json_value *row, const char *tag,
                          const struct print_style *style)
 {
     struct buf text;
 
     buf_init(&text, out->max_bytes);
     (void)buf_append_str(out, "<tr>");
-    for (const struct value *v = row->child; v; v = v->next) {
+    for (const struct json_value *v = row->child; v; v = v->next) {
         buf_reset(&text, 1 << 16);
         print_plain(&text, v, style);
         (void)buf_printf(out, "<%s>", tag);
@@ -149,7 +150,7 @@ void print_html(struct buf *out, struct print_parts p, const struct print_style 
         return;
     (void)buf_append_str(out, "<table>\n");
     put_html_row(out, p.columns, "th", style);
-    for (const struct value *row = p.rows ? p.rows->child : NULL; row; row = row->next)
+    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next)
         put_html_row(out, row, "td", style);
     (void)buf_append_str(out, "</table>\n");
 }
@@ -157,10 +158,10 @@ void print_html(struct buf *out, struct print_parts p, const struct print_style 
 /* ---- insert ---------------------------------------------------------------------------------- */
 
 /* BLOBs arrive as arrays of bytes, because the shell requests this in this mode. */
-static void put_blob(struct buf *out, const struct value *bytes)
+static void put_blob(struct buf *out, const struct json_value *bytes)
 {
     (void)buf_append_str(out, "x'");
-    for (const struct value *b = bytes->child; b; b = b->next) {
+    for (const struct json_value *b = bytes->child; b; b = b->next) {
         unsigned n = 0;
         for (size_t i = 0; i < b->text.len; i++)
             n = n * 10 + (unsigned)(b->text.data[i] - '0');
@@ -169,26 +170,26 @@ static void put_blob(struct buf *out, const struct value *bytes)
     (void)buf_append_byte(out, '\'');
 }
 
-static void put_literal(struct buf *out, const struct value *v)
+static void put_literal(struct buf *out, const struct json_value *v)
 {
     switch (v->kind) {
-    case VALUE_STRING:
+    case JSON_VALUE_STRING:
         put_quoted(out, v->text, '\'');
         return;
-    case VALUE_ARRAY:
+    case JSON_VALUE_ARRAY:
         put_blob(out, v);
         return;
-    case VALUE_NUMBER:
+    case JSON_VALUE_NUMBER:
         (void)buf_append_slice(out, v->text);
         return;
-    case VALUE_TRUE:
+    case JSON_VALUE_TRUE:
         (void)buf_append_str(out, "1");
         return;
-    case VALUE_FALSE:
+    case JSON_VALUE_FALSE:
         (void)buf_append_str(out, "0");
         return;
-    case VALUE_NULL:
-    case VALUE_OBJECT:
+    case JSON_VALUE_NULL:
+    case JSON_VALUE_OBJECT:
     default:
         (void)buf_append_str(out, "NULL");
         return;
@@ -197,15 +198,15 @@ static void put_literal(struct buf *out, const struct value *v)
 
 void print_insert(struct buf *out, struct print_parts p, const struct print_style *style)
 {
-    for (const struct value *row = p.rows ? p.rows->child : NULL; row; row = row->next) {
+    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next) {
         (void)buf_append_str(out, "INSERT INTO ");
         put_quoted(out, slice_str(style->table ? style->table : "table"), '"');
-        for (const struct value *c = p.columns ? p.columns->child : NULL; c; c = c->next) {
+        for (const struct json_value *c = p.columns ? p.columns->child : NULL; c; c = c->next) {
             (void)buf_append_str(out, c == p.columns->child ? "(" : ",");
             put_quoted(out, c->text, '"');
         }
         (void)buf_append_str(out, ") VALUES(");
-        for (const struct value *v = row->child; v; v = v->next) {
+        for (const struct json_value *v = row->child; v; v = v->next) {
             if (v != row->child)
                 (void)buf_append_byte(out, ',');
             put_literal(out, v);

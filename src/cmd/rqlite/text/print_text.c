@@ -16,12 +16,12 @@ void print_escaped(struct buf *out, struct slice text)
 }
 
 /* Prints an element of an array; an object as map[k:v], without quotes or commas. */
-static void print_item(struct buf *out, const struct value *v);
+static void print_item(struct buf *out, const struct json_value *v);
 
-static void print_array(struct buf *out, const struct value *v)
+static void print_array(struct buf *out, const struct json_value *v)
 {
     (void)buf_append_byte(out, '[');
-    for (const struct value *item = v->child; item; item = item->next) {
+    for (const struct json_value *item = v->child; item; item = item->next) {
         if (item != v->child)
             (void)buf_append_byte(out, ' ');
         print_item(out, item);
@@ -37,10 +37,11 @@ static int key_compare(struct slice a, struct slice b)
 }
 
 /* Returns the member with the next key after `after` in byte order; NULL: no more. */
-static const struct value *next_by_key(const struct value *object, const struct value *after)
+static const struct json_value *next_by_key(const struct json_value *object,
+                                            const struct json_value *after)
 {
-    const struct value *best = NULL;
-    for (const struct value *m = object->child; m; m = m->next) {
+    const struct json_value *best = NULL;
+    for (const struct json_value *m = object->child; m; m = m->next) {
         if (after && key_compare(m->key, after->key) <= 0)
             continue;
         if (!best || key_compare(m->key, best->key) < 0)
@@ -49,10 +50,10 @@ static const struct value *next_by_key(const struct value *object, const struct 
     return best;
 }
 
-static void print_map(struct buf *out, const struct value *v)
+static void print_map(struct buf *out, const struct json_value *v)
 {
     (void)buf_append_str(out, "map[");
-    for (const struct value *m = next_by_key(v, NULL); m; m = next_by_key(v, m)) {
+    for (const struct json_value *m = next_by_key(v, NULL); m; m = next_by_key(v, m)) {
         if (m != next_by_key(v, NULL))
             (void)buf_append_byte(out, ' ');
         (void)buf_append_slice(out, m->key);
@@ -62,37 +63,37 @@ static void print_map(struct buf *out, const struct value *v)
     (void)buf_append_byte(out, ']');
 }
 
-static void print_item(struct buf *out, const struct value *v)
+static void print_item(struct buf *out, const struct json_value *v)
 {
     switch (v->kind) {
-    case VALUE_NULL:
+    case JSON_VALUE_NULL:
         (void)buf_append_str(out, "<nil>");
         return;
-    case VALUE_FALSE:
+    case JSON_VALUE_FALSE:
         (void)buf_append_str(out, "false");
         return;
-    case VALUE_TRUE:
+    case JSON_VALUE_TRUE:
         (void)buf_append_str(out, "true");
         return;
-    case VALUE_NUMBER:
-    case VALUE_STRING:
+    case JSON_VALUE_NUMBER:
+    case JSON_VALUE_STRING:
         (void)buf_append_slice(out, v->text);
         return;
-    case VALUE_ARRAY:
+    case JSON_VALUE_ARRAY:
         print_array(out, v);
         return;
-    case VALUE_OBJECT:
+    case JSON_VALUE_OBJECT:
     default:
         print_map(out, v);
         return;
     }
 }
 
-void print_plain(struct buf *out, const struct value *v, const struct print_style *style)
+void print_plain(struct buf *out, const struct json_value *v, const struct print_style *style)
 {
-    if (v->kind == VALUE_NULL)
+    if (v->kind == JSON_VALUE_NULL)
         (void)buf_append_str(out, style->null_text);
-    else if (v->kind == VALUE_STRING && style->escape)
+    else if (v->kind == JSON_VALUE_STRING && style->escape)
         print_escaped(out, v->text);
     else
         print_item(out, v);
@@ -100,18 +101,18 @@ void print_plain(struct buf *out, const struct value *v, const struct print_styl
 
 /* ---- nested documents ------------------------------------------------------------------------ */
 
-static void print_members(struct buf *out, const struct value *object, unsigned indent,
+static void print_members(struct buf *out, const struct json_value *object, unsigned indent,
                           const char *only);
 
-static void print_member(struct buf *out, const struct value *m, unsigned indent)
+static void print_member(struct buf *out, const struct json_value *m, unsigned indent)
 {
-    if (m->kind == VALUE_NULL)
+    if (m->kind == JSON_VALUE_NULL)
         return;
     for (unsigned i = 0; i < indent; i++)
         (void)buf_append_byte(out, ' ');
     (void)buf_append_slice(out, m->key);
     (void)buf_append_byte(out, ':');
-    if (m->kind == VALUE_OBJECT) {
+    if (m->kind == JSON_VALUE_OBJECT) {
         (void)buf_append_byte(out, '\n');
         print_members(out, m, indent + 2, NULL);
         return;
@@ -121,16 +122,16 @@ static void print_member(struct buf *out, const struct value *m, unsigned indent
     (void)buf_append_byte(out, '\n');
 }
 
-static void print_members(struct buf *out, const struct value *object, unsigned indent,
+static void print_members(struct buf *out, const struct json_value *object, unsigned indent,
                           const char *only)
 {
-    for (const struct value *m = next_by_key(object, NULL); m; m = next_by_key(object, m))
+    for (const struct json_value *m = next_by_key(object, NULL); m; m = next_by_key(object, m))
         if (!only || slice_equal_str(m->key, only))
             print_member(out, m, indent);
 }
 
-void print_nested(struct buf *out, const struct value *object, const char *only)
+void print_nested(struct buf *out, const struct json_value *object, const char *only)
 {
-    if (object->kind == VALUE_OBJECT)
+    if (object->kind == JSON_VALUE_OBJECT)
         print_members(out, object, 0, only);
 }

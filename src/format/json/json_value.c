@@ -1,0 +1,148 @@
+/* json_value.c — builds a tree of values from the events of the JSON parser. */
+#include <rq/json/value.h>
+
+#include <rq/limits.h>
+
+enum { NUMBER_MAX = 20 };
+
+static enum json_value_kind kind_of(enum json_event event)
+{
+    switch (event) {
+    case JSON_OBJECT_BEGIN:
+        return JSON_VALUE_OBJECT;
+    case JSON_ARRAY_BEGIN:
+        return JSON_VALUE_ARRAY;
+    case JSON_STRING:
+        return JSON_VALUE_STRING;
+    case JSON_NUMBER:
+        return JSON_VALUE_NUMBER;
+    case JSON_TRUE:
+        return JSON_VALUE_TRUE;
+    case JSON_FALSE:
+        return JSON_VALUE_FALSE;
+    case JSON_OBJECT_END:
+    case JSON_ARRAY_END:
+    case JSON_KEY:
+    case JSON_NULL:
+    case JSON_END:
+    case JSON_ERROR:
+    default:
+        return JSON_VALUE_NULL;
+    }
+}
+
+struct builder {
+    struct json_value *open[LIMIT_JSON_DEPTH + 1]; /* containers that are not closed yet */
+    struct json_value **tail[LIMIT_JSON_DEPTH + 1];
+    uint32_t depth;
+    struct slice key;
+};
+
+/* Adds the value that starts with this event. Returns NULL if memory is short. */
+static struct json_value *add(struct builder *b, struct arena *arena, const struct json_reader *r,
+                              enum json_event event)
+{
+    struct json_value *v = arena_alloc(arena, sizeof(*v));
+    if (!v)
+        return NULL;
+    *v = (struct json_value){.kind = kind_of(event), .key = b->key};
+    if (event == JSON_STRING || event == JSON_NUMBER)
+        v->text = r->text;
+    b->key = slice_of(NULL, 0);
+    *b->tail[b->depth] = v;
+    b->tail[b->depth] = &v->next;
+    if (b->depth > 0)
+        b->open[b->depth]->count++;
+    if (event == JSON_OBJECT_BEGIN || event == JSON_ARRAY_BEGIN) {
+        b->depth++;
+        b->open[b->depth] = v;
+        b->tail[b->depth] = &v->child;
+    }
+    return v;
+}
+
+static bool only_space_behind(const struct json_reader *r)
+{
+    for (size_t at = r->at; at < r->input.len; at++)
+        if (!memchr(" \t\r\n", r->input.data[at], 4))
+            return false;
+    return true;
+}
+
+int json_value_read(struct slice text, unsigned flags, struct arena *arena, struct json_value **out)
+{
+    struct json_value *root = NULL;
+    struct json_reader r;
+    struct builder b = {.tail = {&root}};
+    enum json_event event;
+
+    *out = NULL;
+    json_reader_init(&r, text, LIMIT_JSON_DEPTH, arena);
+    while ((event = json_next(&r)) != JSON_END) {
+        if (event == JSON_ERROR)
+            return r.failed == ERR_NOMEM ? ERR_NOMEM : ERR_INVALID;
+        if (event == JSON_NUMBER && r.number_kind == JSON_OVERFLOW && flags & JSON_VALUE_FINITE)
+            return ERR_INVALID;
+        if (event == JSON_KEY)
+            b.key = r.text;
+        else if (event == JSON_OBJECT_END || event == JSON_ARRAY_END)
+            b.depth--;
+        else if (!add(&b, arena, &r, event))
+            return ERR_NOMEM;
+    }
+    if (flags & JSON_VALUE_WHOLE && !only_space_behind(&r))
+        return ERR_INVALID;
+    *out = root;
+    return 0;
+}
+
+struct json_value *json_value_parse(struct slice text, struct arena *arena)
+{
+    struct json_value *root;
+
+    return json_value_read(text, JSON_VALUE_WHOLE, arena, &root) == 0 ? root : NULL;
+}
+
+bool json_value_i64(const struct json_value *v, int64_t *out)
+{
+    struct json_reader r;
+
+    if (!v || v->kind != JSON_VALUE_NUMBER)
+        return false;
+    json_reader_init(&r, v->text, 1, NULL);
+    if (json_next(&r) != JSON_NUMBER || r.number_kind != JSON_INT64)
+        return false;
+    *out = r.integer;
+    return true;
+}
+
+const struct json_value *json_member(const struct json_value *v, const char *key)
+{
+    if (!v || v->kind != JSON_VALUE_OBJECT)
+        return NULL;
+    for (const struct json_value *m = v->child; m; m = m->next)
+        if (slice_equal_str(m->key, key))
+            return m;
+    return NULL;
+}
+
+struct slice json_member_text(const struct json_value *v, const char *key)
+{
+    const struct json_value *m = json_member(v, key);
+    return m ? m->text : slice_of(NULL, 0);
+}
+
+uint64_t json_member_u64(const struct json_value *v, const char *key)
+{
+    const struct slice text = json_member_text(v, key);
+    uint64_t n = 0;
+
+    if (text.len == 0 || text.len >= NUMBER_MAX)
+        return 0;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] < '0' || text.data[i] > '9')
+            return 0;
+        n = n * 10 + (uint64_t)(text.data[i] - '0');
+    }
+    return n;
+}
