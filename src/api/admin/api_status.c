@@ -1,7 +1,7 @@
 /* api_status.c — GET /status: the state of this node as one JSON document (http-api.md §15.1). Keys
  * are added in ascending order, which is also the order of the output. All values are copies, so a
  * node whose lanes are blocked still responds. The key store is written by api_status_store.c. */
-#include "api_json_tree.h"
+#include "api_imitation.h"
 
 #include <stdio.h>
 
@@ -49,22 +49,6 @@ static void status_extensions(cJSON *root, const struct api *a, const struct nod
 
 /* ---- http ------------------------------------------------------------------------------------ */
 
-/* There is one connection to each other member, which all requests share. */
-static void http_pools(cJSON *cluster, const struct node_status *s)
-{
-    cJSON *pools = NULL;
-    for (uint32_t i = 0; i < s->member_count; i++) {
-        if (!s->members[i].connected)
-            continue;
-        if (!pools)
-            pools = api_json_tree_object(cluster, "conn_pool_stats");
-        cJSON *pool = api_json_tree_object(pools, s->members[i].addr); /* fixed order of keys */
-        api_json_tree_u64(pool, "idle", 1);
-        api_json_tree_u64(pool, "open_connections", 1);
-        api_json_tree_u64(pool, "max_open_connections", 1);
-    }
-}
-
 static void http_queue(cJSON *http, const struct api *a)
 {
     struct api_queue_view view;
@@ -101,7 +85,7 @@ static void status_http(cJSON *root, const struct api *a, const struct node_stat
     api_json_tree_text(http, "bind_addr",
                        a->listener ? env_listener_addr(a->listener) : a->bind_addr);
     cJSON *cluster = api_json_tree_object(http, "cluster");
-    http_pools(cluster, s);
+    api_imitation_peer_pools(cluster, s);
     api_json_tree_text(cluster, "local_node_addr", a->raft_addr);
     api_json_tree_text(cluster, "timeout", "30s");
     api_json_tree_u64(http, "connections", a->conn_count);
@@ -163,18 +147,6 @@ static void status_machine(cJSON *root, const struct api *a)
     api_json_tree_u64(os, "ppid", f->ppid);
 }
 
-static void status_runtime(cJSON *root, const struct api_facts *f)
-{
-    cJSON *runtime = api_json_tree_object(root, "runtime");
-    api_json_tree_text(runtime, "GOARCH", f->arch);
-    api_json_tree_u64(runtime, "GOMAXPROCS", f->cpu_count);
-    api_json_tree_text(runtime, "GOOS", f->os);
-    api_json_tree_bool(runtime, "kubernetes_hint", f->kubernetes);
-    api_json_tree_u64(runtime, "num_cpu", f->cpu_count);
-    api_json_tree_u64(runtime, "num_goroutine", 0);
-    api_json_tree_text(runtime, "version", f->compiler);
-}
-
 /* Adds an object that src/cmd/rqlited writes, if there is one. */
 static void status_part(cJSON *root, const char *key, void (*write)(void *ctx, struct buf *out),
                         void *ctx)
@@ -213,7 +185,7 @@ static void status_tree(cJSON *root, const struct api *a)
     status_network(root, a);
     status_machine(root, a);
     status_part(root, "otlp_metrics", a->monitor.otlp, a->monitor.ctx);
-    status_runtime(root, &a->facts);
+    api_imitation_runtime(root, &a->facts);
     api_status_store(root, a, &s);
 }
 

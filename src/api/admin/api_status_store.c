@@ -1,7 +1,7 @@
 /* api_status_store.c — /status, store (http-api.md §15.1): the current state of the node; values
  * that only a lane has are those after its last job. Features of rqlite that this program does not
  * have are omitted. */
-#include "api_json_tree.h"
+#include "api_imitation.h"
 
 #include <stdio.h>
 
@@ -62,8 +62,7 @@ static void raft_versions(cJSON *raft)
     api_json_tree_u64(raft, "protocol_version", WIRE_PROTOCOL_MAX);
     api_json_tree_u64(raft, "protocol_version_max", WIRE_PROTOCOL_MAX);
     api_json_tree_u64(raft, "protocol_version_min", WIRE_PROTOCOL_MIN);
-    api_json_tree_u64(raft, "snapshot_version_max", 0); /* there are none yet */
-    api_json_tree_u64(raft, "snapshot_version_min", 0);
+    api_imitation_snapshot_versions(raft);
 }
 
 static uint32_t other_voters(const struct node_status *s)
@@ -102,23 +101,11 @@ static void status_snapshots(cJSON *out, const struct api *a, const struct node_
     cJSON_AddItemToArray(snapshots, cJSON_CreateString(id));
 }
 
-/* rqlite's log store has pages, the log of this program does not. See log_size and log_syncs
- * instead. */
-static void raft_bolt(cJSON *raft)
-{
-    static const char *const zeros[] = {"FreePageN",     "PendingPageN", "FreeAlloc",
-                                        "FreelistInuse", "TxN",          "OpenTxN"};
-    cJSON *bolt = api_json_tree_object(raft, "bolt"); /* fixed order of keys, as in rqlite */
-    api_json_tree_object(bolt, "TxStats");
-    for (size_t i = 0; i < sizeof(zeros) / sizeof(zeros[0]); i++)
-        api_json_tree_u64(bolt, zeros[i], 0);
-}
-
 static void status_raft(cJSON *store, const struct api *a, const struct node_status *s)
 {
     cJSON *raft = api_json_tree_object(store, "raft");
     api_json_tree_u64(raft, "applied_index", s->applied_index);
-    raft_bolt(raft);
+    api_imitation_bolt(raft);
     api_json_tree_u64(raft, "commit_index", s->commit_index);
     raft_config(raft, a, s);
     api_json_tree_u64(raft, "fsm_pending",
@@ -146,33 +133,6 @@ static void status_raft(cJSON *store, const struct api *a, const struct node_sta
 }
 
 /* ---- SQLite ---------------------------------------------------------------------------------- */
-
-static void pool_side(cJSON *pools, const char *side, const uint32_t max_open_busy[3],
-                      uint64_t waits, uint64_t wait_ns)
-{
-    uint32_t open = max_open_busy[1], busy = max_open_busy[2];
-    cJSON *pool = api_json_tree_object(pools, side); /* fixed order of keys, as in rqlite */
-    api_json_tree_u64(pool, "max_open_connections", max_open_busy[0]);
-    api_json_tree_u64(pool, "open_connections", open);
-    api_json_tree_u64(pool, "in_use", busy);
-    api_json_tree_u64(pool, "idle", open > busy ? open - busy : 0);
-    api_json_tree_u64(pool, "wait_count", waits);
-    api_json_tree_u64(pool, "wait_duration", wait_ns);
-    api_json_tree_u64(pool, "max_idle_closed", 0); /* connections stay open */
-    api_json_tree_u64(pool, "max_idle_time_closed", 0);
-    api_json_tree_u64(pool, "max_lifetime_closed", 0);
-}
-
-static void sqlite_pools(cJSON *sqlite, const struct api *a, const struct node_status *s)
-{
-    struct node_counters c;
-    node_counters_get(a->node, &c);
-    const uint32_t ro[] = {(uint32_t)a->facts.db_reader_max, s->readers.open, s->readers.busy};
-    const uint32_t rw[] = {1, 1, s->writer_busy};
-    cJSON *pools = api_json_tree_object(sqlite, "conn_pool_stats");
-    pool_side(pools, "ro", ro, c.reader_waits, c.reader_wait_ns);
-    pool_side(pools, "rw", rw, 0, 0);
-}
 
 static void sqlite_memory(cJSON *sqlite, const struct node_status *s)
 {
@@ -234,7 +194,7 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     uint64_t bytes = s->db.page_count * (uint64_t)s->db_settings.page_size;
     cJSON *sqlite = api_json_tree_object(store, "sqlite3");
     sqlite_options(sqlite);
-    sqlite_pools(sqlite, a, s);
+    api_imitation_sqlite_pools(sqlite, a, s);
     api_json_tree_u64(sqlite, "db_size", bytes);
     api_json_tree_bytes(sqlite, "db_size_friendly", bytes);
     api_json_tree_texts(sqlite, "extensions", db_extensions()->names, db_extensions()->count);
@@ -250,9 +210,7 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     api_json_tree_u64(sqlite, "size", s->db.main_bytes);
     api_json_tree_u64(sqlite, "statements_cached", s->db.statements_cached);
     api_json_tree_u64(sqlite, "statements_prepared", s->db.statements_prepared);
-    cJSON *transaction = api_json_tree_object(sqlite, "transaction");
-    api_json_tree_bool(transaction, "ro", false); /* a transaction ends with its request */
-    api_json_tree_bool(transaction, "rw", false);
+    api_imitation_transaction(sqlite);
     api_json_tree_text(sqlite, "version", f->sqlite_version);
     api_json_tree_u64(sqlite, "wal_size", s->db.wal_bytes);
 }
@@ -299,15 +257,6 @@ static void status_leader(cJSON *store, const struct node_status *s)
     cJSON *leader = api_json_tree_object(store, "leader");
     api_json_tree_text(leader, "addr", s->leader_addr);
     api_json_tree_text(leader, "node_id", s->leader_name);
-}
-
-static void status_observer(cJSON *store, const struct api *a)
-{
-    struct node_counters c;
-    node_counters_get(a->node, &c);
-    cJSON *observer = api_json_tree_object(store, "observer");
-    api_json_tree_u64(observer, "dropped", 0);
-    api_json_tree_u64(observer, "observed", c.leader_changes + c.members_suspected);
 }
 
 /* Returns the size of the data directory as known to this node: the log, and the database if it is
@@ -385,15 +334,6 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_wall(store, "fsm_update_time", s->applied_wall_ns);
 }
 
-/* Log entries are not compressed. */
-static void status_marshaler(cJSON *store)
-{
-    cJSON *marshaler = api_json_tree_object(store, "request_marshaler");
-    api_json_tree_u64(marshaler, "compression_batch", 0);
-    api_json_tree_u64(marshaler, "compression_size", 0);
-    api_json_tree_bool(marshaler, "force_compression", false);
-}
-
 static void store_second(cJSON *store, const struct api *a, const struct node_status *s)
 {
     const struct api_facts *f = &a->facts;
@@ -407,7 +347,7 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     status_members(store, s);
     if (!s->ready) /* "leader" above may have a value before this node is ready */
         api_json_tree_text(store, "not_ready", s->not_ready.text);
-    status_observer(store, a);
+    api_imitation_observer(store, a);
     api_json_tree_bool(store, "open", true);
     api_json_tree_u64(store, "pending_reads", s->pending_reads);
     api_json_tree_u64(store, "pending_writes", s->pending_writes);
@@ -415,8 +355,8 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_bool(store, "ready", s->ready);
     api_json_tree_duration(store, "reap_read_only_timeout", f->reap_read_only_timeout_ns);
     api_json_tree_duration(store, "reap_timeout", f->reap_timeout_ns);
-    status_marshaler(store);
-    cJSON_AddNullToObject(api_json_tree_object(store, "snapshot_cas"), "owner");
+    api_imitation_marshaler(store);
+    api_imitation_snapshot_cas(store);
     api_json_tree_duration(store, "snapshot_interval", f->snapshot_interval_ns);
     if (s->snapshot_step)
         api_json_tree_text(store, "snapshot_step", s->snapshot_step);
