@@ -2,7 +2,7 @@
  * function table. */
 #include "tls_int.h"
 
-enum { STRINGS_MAX = 4 * TLS_PEM_MAX };
+enum { STRINGS_MAX = 4 * LIMIT_PEM_BYTES };
 
 /* ---- listeners ------------------------------------------------------------------------------- */
 

@@ -216,8 +216,8 @@ int tls_contexts_make(const struct tls_rules *rules, struct slice cert, struct s
     int rc = 0;
     ERR_clear_error();
     out->server = out->client = NULL;
-    if (cert.len > TLS_PEM_MAX || key.len > TLS_PEM_MAX || rules->ca.len > TLS_PEM_MAX)
-        REFUSE(why, "a certificate file is larger than %d bytes", TLS_PEM_MAX);
+    if (cert.len > LIMIT_PEM_BYTES || key.len > LIMIT_PEM_BYTES || rules->ca.len > LIMIT_PEM_BYTES)
+        REFUSE(why, "a certificate file is larger than %d bytes", LIMIT_PEM_BYTES);
     if (cert.len > 0)
         rc = server_make(rules, cert, key, &out->server, why);
     if (rc == 0)

@@ -37,7 +37,7 @@ const char *tls_reason(void);
 
 /* ---- reload (tls_reload.c) ------------------------------------------------------------------- */
 
-enum { TLS_DIGEST_BYTES = 32, TLS_PEM_MAX = 1024 * 1024 };
+enum { TLS_DIGEST_BYTES = 32 };
 
 struct tls_waiter { /* a stream that waits until the certificate files were checked */
     struct list link;

@@ -28,20 +28,7 @@ static void digest_of(struct slice cert, struct slice key, uint8_t out[TLS_DIGES
 
 static int file_get(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
-    struct env_file *f = NULL;
-    uint64_t size = 0;
-    size_t got = 0;
-    int rc = env_file_open(e, path, ENV_FILE_READONLY, &f);
-    if (rc == 0)
-        rc = env_file_size(f, &size);
-    if (rc == 0 && size > TLS_PEM_MAX)
-        rc = ERR_TOO_BIG;
-    uint8_t *dst = rc == 0 ? buf_reserve(out, (size_t)size + 1) : NULL;
-    if (rc == 0)
-        rc = dst ? env_file_read(f, dst, (size_t)size, 0, &got) : ERR_NOMEM;
-    if (rc == 0)
-        buf_commit(out, got);
-    env_file_close(f);
+    int rc = env_file_load(e, path, out, why);
     return rc == 0 ? 0 : err_set(why, rc, "%s: %s", path, err_text_of(rc));
 }
 
@@ -50,8 +37,8 @@ static void look_run(struct env_job *job)
     struct tls *t = LIST_ENTRY(job, struct tls, reload.job);
     struct tls_reload *r = &t->reload;
     struct buf cert, key;
-    buf_init(&cert, TLS_PEM_MAX + 1);
-    buf_init(&key, TLS_PEM_MAX + 1);
+    buf_init(&cert, LIMIT_PEM_BYTES);
+    buf_init(&key, LIMIT_PEM_BYTES);
     r->rc = file_get(t->env, t->cert_path, &cert, &r->why);
     if (r->rc == 0)
         r->rc = file_get(t->env, t->key_path, &key, &r->why);

@@ -101,41 +101,13 @@ static void w_job_submit(struct env *e, enum env_lane lane, struct env_job *j)
     assert_null(world.job);
     world.job = j;
 }
-static int w_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
+static int w_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
-    assert_int_equal(flags, ENV_FILE_READONLY);
-    for (int i = 0; i < FILES_MAX; i++) {
-        if (world.files[i].path && strcmp(world.files[i].path, path) == 0 && world.files[i].text) {
-            struct env_file *f = calloc(1, sizeof(*f) + sizeof(int));
-            f->env = e;
-            memcpy(f + 1, &i, sizeof(i));
-            *out = f;
-            return 0;
-        }
-    }
-    return ERR_NOT_FOUND;
-}
-static const char *file_text(struct env_file *f)
-{
-    int i;
-    memcpy(&i, f + 1, sizeof(i));
-    return world.files[i].text;
-}
-static void w_file_close(struct env_file *f)
-{
-    free(f);
-}
-static int w_file_size(struct env_file *f, uint64_t *out)
-{
-    *out = strlen(file_text(f));
-    return 0;
-}
-static int w_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
-{
-    assert_int_equal(offset, 0);
-    memcpy(dst, file_text(f), len);
-    *got = len;
-    return 0;
+    (void)e;
+    for (int i = 0; i < FILES_MAX; i++)
+        if (world.files[i].path && strcmp(world.files[i].path, path) == 0 && world.files[i].text)
+            return buf_append_str(out, world.files[i].text);
+    return err_set(why, ERR_NOT_FOUND, "open %s: no such file or directory", path);
 }
 static struct end *end_new(void)
 {
@@ -250,10 +222,7 @@ static const struct env_ops world_ops = {
     .turn_schedule = w_turn_schedule,
     .turn_cancel = w_turn_cancel,
     .job_submit = w_job_submit,
-    .file_open = w_file_open,
-    .file_close = w_file_close,
-    .file_size = w_file_size,
-    .file_read = w_file_read,
+    .file_load = w_file_load,
     .stream_connect = w_connect,
     .stream_read_start = w_read_start,
     .stream_read_stop = w_read_stop,
