@@ -10,6 +10,7 @@
 
 #include <rq/util/assert.h>
 
+#include <rq/env_impl.h>
 #include <string.h>
 
 enum { WORDS_MAX = 64, LINE_MAX_BYTES = 4096 };
@@ -52,13 +53,28 @@ static void fuzz_flags(struct slice in)
                        timing.election >= timing.heartbeat));
 }
 
+/* An environment with one variable and no files. */
+static const char *variable(struct env *e, const char *name)
+{
+    (void)e;
+    return strcmp(name, "A") == 0 ? "a" : NULL;
+}
+
+static int file_load(struct env *e, const char *path, struct buf *out, struct err_text *why)
+{
+    (void)e, (void)out;
+    return err_set(why, ERR_NOT_FOUND, "open %s: no such file or directory", path);
+}
+
 static void fuzz_settings(enum disco_kind kind, struct slice in)
 {
+    static const struct env_ops ops = {.variable = variable, .file_load = file_load};
     static struct disco_settings s;
+    struct env e = {&ops};
     struct err_text why = {""};
 
     memset(&s, 0, sizeof(s));
-    int rc = disco_settings_read(kind, in, 4002, &s, &why);
+    int rc = disco_settings_read(&e, kind, in, 4002, &s, &why);
     ASSERT(rc == 0 || why.text[0] != '\0');
     ASSERT(rc != 0 || kind == DISCO_DNS || kind == DISCO_DNS_SRV || s.endpoint_count > 0);
     disco_settings_fini(&s);
