@@ -4,9 +4,9 @@
  * Each failure must have an error text. An accepted command line must have the same meaning when it
  * is parsed again. */
 #include "disco_int.h"
-#include "flags.h"
 #include "fuzz_int.h"
 #include "raft_timeouts.h"
+#include <rq/daemon/flags.h>
 
 #include <rq/util/assert.h>
 

@@ -8,11 +8,12 @@
  * accepts writes after the backup was loaded. Automatic backups start after that.
  *
  * A failure leads to the same shutdown, with exit status 1. */
-#include "daemon.h"
+#include <rq/daemon.h>
 
 #include "data_dir.h"
-#include "host_info.h"
+#include "facts.h"
 #include "raft_timeouts.h"
+#include "secrets.h"
 #include <rq/backup/auto_backup.h>
 #include <rq/backup/auto_restore.h>
 #include <rq/capture.h>
@@ -36,16 +37,22 @@ enum {
     /* Used for a -raft-snap-int of 0; the size of the WAL is then not checked. */
     SNAPSHOT_INTERVAL_MS = 120 * 1000,
     SNAPSHOT_INTERVAL_MIN_MS = 5,
+    /* Concurrent short reads: the number of processors, within these limits. */
+    READ_JOBS_MIN = 2,
+    READ_JOBS_MAX = 8,
+    LONG_READ_JOBS_MIN = 4,
+    /* One for a health check, one for other jobs of the READ lane: backups, snapshots, passwords.
+     */
+    OTHER_READ_JOBS = 2,
+    PATH_BYTES = 4096 + FLAGS_DIR_MAX,
 };
 static const uint64_t wal_limit_bytes = 64 * 1024 * 1024;
 
 struct daemon {
     struct env *env;
+    struct daemon_config config;
     const struct flags *flags;
-    const char *version, *dir;
-    struct daemon_read_jobs read_jobs;
-    struct descriptors descriptors;
-    uint64_t memory_bytes;
+    char dir[PATH_BYTES]; /* the data directory; absolute if possible */
     struct api *api;
     struct node *node;
     struct secrets secrets;
@@ -65,8 +72,9 @@ struct daemon {
      * expired. 0: no limit. */
     uint64_t found_by_ns;
     bool node_stopping; /* the old node is being stopped for that */
+    bool open;          /* daemon_parts.open */
     bool stopping;
-    int status;
+    struct err_text failure; /* "": none */
     struct env_turn stop_turn;
     void (*finished)(void *ctx, int status);
     void *ctx;
@@ -78,12 +86,42 @@ struct daemon {
 
 static void daemon_stop_begin(struct daemon *d);
 
+static void report(const struct daemon *d)
+{
+    const struct daemon_observer *o = d->config.observer;
+    const struct daemon_parts parts = {.api = d->api,
+                                       .node = d->node,
+                                       .open = d->open,
+                                       .clustered = d->clustered,
+                                       .stopping = d->stopping,
+                                       .failure = d->failure.text};
+
+    if (o)
+        o->changed(o->ctx, &parts);
+}
+
+static bool has_failed(const struct daemon *d)
+{
+    return d->failure.text[0] != '\0';
+}
+
 /* A fatal error after the flags were parsed: logs it, then stops the daemon. */
 static void daemon_fail(struct daemon *d, const char *what, const char *why)
 {
     env_log(d->env, "rqlited", "%s%s", what, why);
-    d->status = 1;
+    if (!has_failed(d))
+        (void)err_set(&d->failure, ERR_INVALID, "%s%s", what, why);
+    ASSERT(has_failed(d));
+    report(d);
     daemon_stop_begin(d);
+}
+
+/* The API no longer uses the node. */
+static void node_withdraw(struct daemon *d)
+{
+    api_node_set(d->api, NULL);
+    d->open = false;
+    report(d);
 }
 
 /* ---- shutdown -------------------------------------------------------------------------------- */
@@ -93,9 +131,9 @@ static void part_stopped(void *ctx)
     struct daemon *d = ctx;
     if (--d->stop_waits > 0)
         return;
-    if (d->status == 0)
+    if (!has_failed(d))
         env_log(d->env, "rqlited", "rqlite server stopped");
-    d->finished(d->ctx, d->status);
+    d->finished(d->ctx, has_failed(d));
 }
 
 static void daemon_finish(struct daemon *d)
@@ -105,6 +143,7 @@ static void daemon_finish(struct daemon *d)
     d->node = NULL;
     api_destroy(d->api);
     d->api = NULL;
+    report(d);
     d->stop_waits += (d->secrets.auth_queue ? 1U : 0) + (d->secrets.tls ? 1 : 0) +
                      (d->secrets.node_tls ? 1 : 0) + (d->cluster ? 1 : 0);
     if (d->cluster)
@@ -152,14 +191,11 @@ static void daemon_stop_node(struct daemon *d)
 static void daemon_left(void *ctx, int rc, const char *why)
 {
     struct daemon *d = ctx;
-    if (rc == 0) {
+    if (rc == 0)
         env_log(d->env, "cluster-remove",
                 "removed this node successfully from cluster before shutdown");
-    } else {
-        env_log(d->env, "rqlited", "failed to remove this node from cluster before shutdown: %s",
-                why);
-        d->status = 1;
-    }
+    else
+        daemon_fail(d, "failed to remove this node from cluster before shutdown: ", why);
     daemon_stop_node(d);
 }
 
@@ -177,7 +213,7 @@ static bool has_other_members(const struct node *n)
  * is the only member, or after a failed start. */
 static bool daemon_leaves(struct daemon *d)
 {
-    if (!d->flags->raft_cluster_remove_shutdown || d->status != 0 || !d->node ||
+    if (!d->flags->raft_cluster_remove_shutdown || has_failed(d) || !d->node ||
         !has_other_members(d->node))
         return false;
     env_log(d->env, "cluster-remove",
@@ -190,7 +226,7 @@ static void api_stopped(void *ctx)
 {
     struct daemon *d = ctx;
     monitor_export_end(d->monitor);
-    api_node_set(d->api, NULL);
+    node_withdraw(d);
     if (!daemon_leaves(d))
         daemon_stop_node(d);
 }
@@ -210,6 +246,7 @@ static void daemon_stop_begin(struct daemon *d)
     if (d->stopping)
         return;
     d->stopping = true;
+    report(d);
     if (d->cluster)
         (void)cluster_stop(d->cluster, &message);
     env_turn_schedule(&d->stop_turn);
@@ -257,6 +294,7 @@ static void cluster_ready(void *ctx)
 {
     struct daemon *d = ctx;
     d->clustered = true;
+    report(d);
     if (!d->stopping)
         monitor_export_begin(d->monitor, d->api);
     daemon_ready(d);
@@ -276,6 +314,7 @@ static void bootstrap_node_stopped(void *ctx)
     node_destroy(d->node);
     d->node = NULL;
     d->node_stopping = false;
+    report(d);
     if (d->stopping)
         env_turn_schedule(&d->stop_turn);
     else
@@ -295,7 +334,7 @@ static void cluster_create_requested(void *ctx, const struct wire_conf *initial_
     }
     d->node_stopping = true;
     api_changes_set(d->api, NULL);
-    api_node_set(d->api, NULL);
+    node_withdraw(d);
     auto_restore_node(d->restore, NULL);
     node_stop(d->node, bootstrap_node_stopped, d);
 }
@@ -362,6 +401,8 @@ static void node_opened(void *ctx, int rc, const char *why)
         env_log(d->env, "mux", "%smux serving on %s, advertising %s",
                 d->secrets.node_tls ? "TLS " : "", node_bound_addr(d->node),
                 d->flags->raft_adv_addr);
+        d->open = true;
+        report(d);
         monitor_start(d->monitor);
         daemon_cluster(d);
     }
@@ -381,6 +422,30 @@ static uint32_t cache_pages(uint64_t memory_bytes)
     return memory_bytes == 0 || pages > CACHE_PAGES ? CACHE_PAGES
            : pages < PAGES_MIN                      ? PAGES_MIN
                                                     : (uint32_t)pages;
+}
+
+static uint32_t short_read_jobs(uint32_t cpu_count)
+{
+    return cpu_count < READ_JOBS_MIN   ? READ_JOBS_MIN
+           : cpu_count > READ_JOBS_MAX ? READ_JOBS_MAX
+                                       : cpu_count;
+}
+
+static uint32_t long_read_jobs(uint32_t cpu_count)
+{
+    return cpu_count < LONG_READ_JOBS_MIN ? LONG_READ_JOBS_MIN : short_read_jobs(cpu_count);
+}
+
+/* A service blocks a thread while it waits for the network, so each gets its own. */
+unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
+{
+    unsigned transfers =
+        f->auto_backup[0] != '\0' ? 2 /* backup, log archive */ : f->auto_restore[0] != '\0';
+    unsigned clients = (unsigned)(f->disco_mode[0] != '\0') + (f->cdc_config[0] != '\0') +
+                       (f->otlp_endpoint[0] != '\0');
+
+    return short_read_jobs(cpu_count) + long_read_jobs(cpu_count) + OTHER_READ_JOBS + transfers +
+           clients;
 }
 
 static uint32_t reader_count(int64_t flag)
@@ -403,6 +468,67 @@ static enum node_raft_log raft_log_of(const char *text)
     return NODE_RAFT_LOG_INFO;
 }
 
+static struct node_config node_config_of(const struct daemon *d, const struct raft_timeouts *timing)
+{
+    const struct flags *f = d->flags;
+
+    return (struct node_config){
+        .raft_log = raft_log_of(f->raft_log_level),
+        .name = f->node_id,
+        .dir = d->dir,
+        .raft_bind = f->raft_addr,
+        .raft_addr = f->raft_adv_addr,
+        .peers = {.net = d->secrets.node_tls ? tls_net(d->secrets.node_tls) : NULL,
+                  .accepted_max = d->config.peer_max,
+                  .connect_timeout_ms = ms_of(f->cluster_connect_timeout)},
+        .api_url = d->api_url,
+        .version = d->config.version,
+        .codec = api_codec(),
+        .auth_queue = d->secrets.auth_queue,
+        .non_voter = f->raft_non_voter,
+        .bootstrap = d->bootstrapping || d->found.creates_cluster,
+        .initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL,
+        .bootstrap_expect = f->bootstrap_expect > 0 ? (uint32_t)f->bootstrap_expect : 0,
+        .no_shutdown_transfer = !f->raft_shutdown_stepdown,
+        .awaits_restore = !auto_restore_is_finished(d->restore),
+        .remove_shutdown = f->raft_remove_shutdown,
+        .reap_voter_ms = ms_of(f->raft_reap_node_timeout),
+        .reap_replica_ms = ms_of(f->raft_reap_read_only_node_timeout),
+        .memory = d->config.facts.memory,
+        .join_user = d->secrets.join_user,
+        .join_password = d->secrets.join_password,
+        .db = {.path = f->on_disk_path[0] != '\0' ? f->on_disk_path : NULL,
+               .on_disk = f->on_disk,
+               .mark = d->found.mark,
+               .shared = true, /* only if the database is at the default path */
+               .foreign_keys = f->fk,
+               .statement_cache = STATEMENT_CACHE,
+               .cache_pages = cache_pages(d->config.memory_bytes),
+               .memory_bytes = d->config.memory_bytes,
+               .wal_limit_bytes = f->raft_snap_wal_size ? f->raft_snap_wal_size : wal_limit_bytes},
+        .heartbeat_timeout_ms = ms_of(timing->heartbeat),
+        .election_timeout_ms = ms_of(timing->election),
+        .lease_timeout_ms = ms_of(timing->lease),
+        .replication.delay_ms = replication_delay_ms(timing),
+        .apply_timeout_ms = ms_of(timing->apply),
+        .reader_count = reader_count(f->db_max_ro_conns),
+        .reader_jobs = short_read_jobs(d->config.facts.cpu_count),
+        .reader_long_jobs = long_read_jobs(d->config.facts.cpu_count),
+        .read_timeout_ns = f->db_read_timeout > 0 ? (uint64_t)f->db_read_timeout : 0,
+        .snapshot.entries = f->raft_snap,
+        .write_timeout_ns = f->db_write_timeout > 0 ? (uint64_t)f->db_write_timeout : 0,
+        .transaction = {.idle_ms = ms_of(f->tx_lock_idle),
+                        .hold_ms = ms_of(f->tx_lock_timeout),
+                        .wait_ms = ms_of(f->tx_busy_timeout)},
+        .maintenance.vacuum_interval_ms = ms_of(f->auto_vacuum_int),
+        .maintenance.optimize_interval_ms = ms_of(f->auto_optimize_int),
+        .snapshot.trailing = node_snapshot_trailing(f->raft_snap),
+        .snapshot.wal_bytes = f->raft_snap_int ? f->raft_snap_wal_size : 0,
+        .snapshot.interval_ms = f->raft_snap_int ? ms_of(f->raft_snap_int) : SNAPSHOT_INTERVAL_MS,
+        .compress_snapshots = f->compress_snap_transport,
+    };
+}
+
 static void daemon_open_node(struct daemon *d)
 {
     const struct flags *f = d->flags;
@@ -417,61 +543,6 @@ static void daemon_open_node(struct daemon *d)
         daemon_fail(d, "failed to open store: ", why.text);
         return;
     }
-    const struct node_config config = {
-        .raft_log = raft_log_of(f->raft_log_level),
-        .name = f->node_id,
-        .dir = d->dir,
-        .raft_bind = f->raft_addr,
-        .raft_addr = f->raft_adv_addr,
-        .peers = {.net = d->secrets.node_tls ? tls_net(d->secrets.node_tls) : NULL,
-                  .accepted_max = d->descriptors.peer_max,
-                  .connect_timeout_ms = ms_of(f->cluster_connect_timeout)},
-        .api_url = d->api_url,
-        .version = d->version,
-        .codec = api_codec(),
-        .auth_queue = d->secrets.auth_queue,
-        .non_voter = f->raft_non_voter,
-        .bootstrap = d->bootstrapping || d->found.creates_cluster,
-        .initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL,
-        .bootstrap_expect = f->bootstrap_expect > 0 ? (uint32_t)f->bootstrap_expect : 0,
-        .no_shutdown_transfer = !f->raft_shutdown_stepdown,
-        .awaits_restore = !auto_restore_is_finished(d->restore),
-        .remove_shutdown = f->raft_remove_shutdown,
-        .reap_voter_ms = ms_of(f->raft_reap_node_timeout),
-        .reap_replica_ms = ms_of(f->raft_reap_read_only_node_timeout),
-        .memory = host_info_memory,
-        .join_user = d->secrets.join_user,
-        .join_password = d->secrets.join_password,
-        .db = {.path = f->on_disk_path[0] != '\0' ? f->on_disk_path : NULL,
-               .on_disk = f->on_disk,
-               .mark = d->found.mark,
-               .shared = true, /* only if the database is at the default path */
-               .foreign_keys = f->fk,
-               .statement_cache = STATEMENT_CACHE,
-               .cache_pages = cache_pages(d->memory_bytes),
-               .memory_bytes = d->memory_bytes,
-               .wal_limit_bytes = f->raft_snap_wal_size ? f->raft_snap_wal_size : wal_limit_bytes},
-        .heartbeat_timeout_ms = ms_of(timing.heartbeat),
-        .election_timeout_ms = ms_of(timing.election),
-        .lease_timeout_ms = ms_of(timing.lease),
-        .replication.delay_ms = replication_delay_ms(&timing),
-        .apply_timeout_ms = ms_of(timing.apply),
-        .reader_count = reader_count(f->db_max_ro_conns),
-        .reader_jobs = d->read_jobs.of_short,
-        .reader_long_jobs = d->read_jobs.of_long,
-        .read_timeout_ns = f->db_read_timeout > 0 ? (uint64_t)f->db_read_timeout : 0,
-        .snapshot.entries = f->raft_snap,
-        .write_timeout_ns = f->db_write_timeout > 0 ? (uint64_t)f->db_write_timeout : 0,
-        .transaction = {.idle_ms = ms_of(f->tx_lock_idle),
-                        .hold_ms = ms_of(f->tx_lock_timeout),
-                        .wait_ms = ms_of(f->tx_busy_timeout)},
-        .maintenance.vacuum_interval_ms = ms_of(f->auto_vacuum_int),
-        .maintenance.optimize_interval_ms = ms_of(f->auto_optimize_int),
-        .snapshot.trailing = node_snapshot_trailing(f->raft_snap),
-        .snapshot.wal_bytes = f->raft_snap_int ? f->raft_snap_wal_size : 0,
-        .snapshot.interval_ms = f->raft_snap_int ? ms_of(f->raft_snap_int) : SNAPSHOT_INTERVAL_MS,
-        .compress_snapshots = f->compress_snap_transport,
-    };
     if (f->raft_snap_int != 0 && f->raft_snap_int < SNAPSHOT_INTERVAL_MIN_MS * FLAGS_MS) {
         daemon_fail(d, "failed to open store: ",
                     "creating the raft system failed: SnapshotInterval is too low");
@@ -479,6 +550,9 @@ static void daemon_open_node(struct daemon *d)
     }
     env_log(d->env, "store", "opening store with node ID %s, listening on %s", f->node_id,
             f->raft_adv_addr);
+    struct node_config config = node_config_of(d, &timing);
+    if (d->config.observer)
+        d->config.observer->node_config(d->config.observer->ctx, &config);
     int rc = node_create(d->env, &config, node_opened, d, &d->node, &why);
     if (rc != 0) {
         daemon_fail(d, "failed to open store: ", why.text[0] != '\0' ? why.text : err_text_of(rc));
@@ -488,6 +562,7 @@ static void daemon_open_node(struct daemon *d)
     if (d->capture)
         api_changes_set(d->api, node_capture_enable(d->node, &d->capture->config));
     auto_restore_node(d->restore, d->node);
+    report(d);
 }
 
 /* ---- -auto-restore --------------------------------------------------------------------------- */
@@ -584,14 +659,13 @@ static void status_backups(void *ctx, struct buf *out)
         auto_backup_status(d->backup, out);
 }
 
-static struct monitor *monitor_open(struct env *e, const struct daemon_config *c,
-                                    struct api_monitor *out)
+static struct monitor *monitor_open(struct daemon *d, struct api_monitor *out)
 {
-    const struct flags *f = c->flags;
+    const struct flags *f = d->flags;
     const struct monitor_config config = {
-        .dir = c->dir,
-        .http_tls = c->secrets.tls,
-        .node_tls = c->secrets.node_tls,
+        .dir = d->dir,
+        .http_tls = d->secrets.tls,
+        .node_tls = d->secrets.node_tls,
         .otlp = {.endpoint = f->otlp_endpoint,
                  .interval_ns = f->otlp_interval,
                  .insecure = f->otlp_insecure,
@@ -599,11 +673,11 @@ static struct monitor *monitor_open(struct env *e, const struct daemon_config *c
                  .ca_path = f->otlp_ca_cert,
                  .cert_path = f->otlp_cert,
                  .key_path = f->otlp_key,
-                 .version = c->version,
+                 .version = d->config.version,
                  .node_id = f->node_id},
     };
 
-    return monitor_create(e, &config, out);
+    return monitor_create(d->env, &config, out);
 }
 
 static void count_transfers(void *ctx, struct api_transfers *out)
@@ -615,15 +689,15 @@ static void count_transfers(void *ctx, struct api_transfers *out)
         auto_restore_counters(d->restore, out);
 }
 
-static int daemon_open_api(struct daemon *d, const struct daemon_config *config,
-                           struct err_text *why)
+static int daemon_open_api(struct daemon *d, struct err_text *why)
 {
-    const struct flags *f = config->flags;
+    const struct flags *f = d->flags;
+    char db_path[PATH_BYTES + sizeof("/db.sqlite")];
     struct api_config api = {
         .bind_addr = f->http_addr,
         .adv_addr = f->http_adv_addr,
         .raft_addr = f->raft_adv_addr,
-        .version = config->version,
+        .version = d->config.version,
         .allow_origin = f->http_allow_origin,
         .queue = {.capacity = count_of(f->write_queue_capacity),
                   .batch_size = count_of(f->write_queue_batch_size),
@@ -632,19 +706,26 @@ static int daemon_open_api(struct daemon *d, const struct daemon_config *config,
         .transactions = {.idle_ms = ms_of(f->tx_idle_timeout),
                          .age_ms = ms_of(f->tx_timeout),
                          .open_max = count_of(f->tx_max_open)},
-        .auth_queue = config->secrets.auth_queue,
-        .connection_max = config->descriptors.http_max,
-        .net = f->http_cert[0] != '\0' ? tls_net(config->secrets.tls) : NULL,
-        .facts = *config->facts,
+        .auth_queue = d->secrets.auth_queue,
+        .connection_max = d->config.http_max,
+        .net = f->http_cert[0] != '\0' ? tls_net(d->secrets.tls) : NULL,
+        .facts = d->config.facts,
     };
     struct err_text reason = {""};
-    api.facts.captures = d->capture != NULL;
-    d->monitor = monitor_open(d->env, config, &api.monitor);
+    d->monitor = monitor_open(d, &api.monitor);
+    (void)snprintf(db_path, sizeof(db_path), "%s/db.sqlite", d->dir);
+    facts_of_flags(f, &api.facts);
+    api.facts.dir = d->dir;
+    api.facts.db_path = !f->on_disk ? NULL : f->on_disk_path[0] != '\0' ? f->on_disk_path : db_path;
+    api.facts.sqlite_version = db_library_version();
+    api.facts.kubernetes = env_variable(d->env, "KUBERNETES_SERVICE_HOST") != NULL;
     api.facts.disco = status_disco;
     api.facts.disco_ctx = d;
     api.facts.auto_backups = status_backups;
     api.facts.transfers = count_transfers;
     api.facts.transfers_ctx = d;
+    if (d->config.observer)
+        d->config.observer->api_config(d->config.observer->ctx, &api);
     int rc = api_create(d->env, &api, &d->api, &reason);
     if (rc != 0)
         err_set(why, rc, "failed to start HTTP server: %s",
@@ -661,24 +742,25 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     if (!d)
         return err_set(why, ERR_NOMEM, "out of memory");
     d->env = e;
+    d->config = *config;
     d->flags = config->flags;
-    d->version = config->version;
-    d->dir = config->dir;
-    d->read_jobs = config->read_jobs;
-    d->descriptors = config->descriptors;
-    d->memory_bytes = config->memory_bytes;
-    d->secrets = config->secrets;
+    bool relative = d->flags->dir[0] != '/' && config->working_dir[0] != '\0';
+    (void)snprintf(d->dir, sizeof(d->dir), "%s%s%s", relative ? config->working_dir : "",
+                   relative ? "/" : "", d->flags->dir);
     d->finished = finished;
     d->ctx = ctx;
     env_turn_init(&d->stop_turn, e, daemon_stop_run, d);
     (void)snprintf(d->api_url, sizeof(d->api_url), "%s://%s",
                    d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
-    int rc = capture_create(e, d->flags->cdc_config, &d->capture, why);
+    int rc = secrets_load(e, d->flags, &d->secrets, why);
     if (rc == 0)
-        rc = daemon_open_api(d, config, why);
+        rc = capture_create(e, d->flags->cdc_config, &d->capture, why);
+    if (rc == 0)
+        rc = daemon_open_api(d, why);
     if (rc != 0) {
         capture_destroy(d->capture);
         monitor_destroy(d->monitor);
+        secrets_destroy(&d->secrets);
         mem_free(d);
         return rc;
     }
@@ -687,6 +769,7 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     d->checking = true;
     env_job_submit(e, ENV_LANE_LOG, &d->state_job);
     *out = d;
+    report(d);
     return 0;
 }
 
@@ -699,5 +782,6 @@ void daemon_destroy(struct daemon *d)
     capture_destroy(d->capture);
     auto_backup_destroy(d->backup);
     auto_restore_destroy(d->restore);
+    secrets_destroy(&d->secrets);
     mem_free(d);
 }

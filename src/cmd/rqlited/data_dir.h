@@ -3,7 +3,7 @@
 #ifndef RQ_DAEMON_DATA_DIR_H
 #define RQ_DAEMON_DATA_DIR_H
 
-#include "flags.h"
+#include <rq/daemon/flags.h>
 
 #include <rq/env.h>
 

@@ -2,7 +2,7 @@
 #ifndef RQ_DAEMON_FLAGS_INT_H
 #define RQ_DAEMON_FLAGS_INT_H
 
-#include "flags.h"
+#include <rq/daemon/flags.h>
 
 #include <rq/cli.h>
 

@@ -1,15 +1,8 @@
 /* main.c — the program: parses the flags, creates the libuv environment, and runs one daemon in
  * it. */
-#include "daemon.h"
-#include "descriptors.h"
-#include "host_info.h"
-
-#include "raft_timeouts.h"
-#include "secrets.h"
-#include "signals.h"
-
 #include <rq/db.h>
 #include <rq/env_uv.h>
+#include <rq/process.h>
 
 #include <rq_commit.h>
 
@@ -42,21 +35,10 @@
 #define ARCH "unknown"
 #endif
 
-enum {
-    /* Concurrent short reads: the number of processors, within these limits. */
-    READ_JOBS_MIN = 2,
-    READ_JOBS_MAX = 8,
-    LONG_READ_JOBS_MIN = 4,
-    /* One for a health check, one for other jobs of the READ lane: backups, snapshots,
-     * passwords. */
-    OTHER_READ_JOBS = 2,
-    PATH_BYTES = 4096,
-    INTERFACES_MAX = 64
-};
+enum { PATH_BYTES = 4096, INTERFACES_MAX = 64 };
 
 struct program {
     struct env *env;
-    struct secrets secrets;
     struct daemon *daemon;
     struct signals signals;
     int status;
@@ -127,20 +109,10 @@ static void profiles_create(const struct flags *f)
     }
 }
 
-static void absolute_path(const char *path, char *dst, size_t cap)
-{
-    char cwd[PATH_BYTES] = "";
-    if (path[0] == '/' || !getcwd(cwd, sizeof(cwd)))
-        (void)snprintf(dst, cap, "%s", path);
-    else
-        (void)snprintf(dst, cap, "%s/%s", cwd, path);
-}
-
-static void log_start(struct env *e, const struct flags *f, int argc, char **argv)
+static void log_start(struct env *e, int argc, char **argv)
 {
     char line[2048] = "";
     size_t len = 0;
-    (void)f;
     for (int i = 0; i < argc && len < sizeof(line); i++)
         len += (size_t)snprintf(line + len, sizeof(line) - len, "%s%s", i > 0 ? " " : "", argv[i]);
     env_log(e, "rqlited",
@@ -157,123 +129,65 @@ static void finished(void *ctx, int status)
     env_uv_stop(p->env);
 }
 
-static struct daemon_read_jobs read_jobs(long cpus)
-{
-    long within = cpus > READ_JOBS_MAX ? READ_JOBS_MAX : cpus;
-    uint32_t count = within < READ_JOBS_MIN ? READ_JOBS_MIN : (uint32_t)within;
-    return (struct daemon_read_jobs){
-        .of_short = count,
-        .of_long = count < LONG_READ_JOBS_MIN ? LONG_READ_JOBS_MIN : count,
-    };
-}
-
-struct host_info {
-    char executable[PATH_BYTES], hostname[256];
-    long cpus;
+struct machine {
+    char executable[PATH_BYTES], working_dir[PATH_BYTES], hostname[256];
     struct api_interface interfaces[INTERFACES_MAX];
-    uint32_t interface_count;
 };
 
-static void machine_inspect(struct host_info *m)
+/* m: zeroed; the result points into it. */
+static struct api_facts machine_inspect(struct machine *m, char **argv)
 {
-    memset(m, 0, sizeof(*m));
-    ssize_t len = readlink("/proc/self/exe", m->executable, sizeof(m->executable) - 1);
-    m->executable[len > 0 ? len : 0] = '\0';
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+
+    (void)!readlink("/proc/self/exe", m->executable, sizeof(m->executable) - 1);
     if (gethostname(m->hostname, sizeof(m->hostname) - 1) != 0)
         m->hostname[0] = '\0';
-    m->cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    m->interface_count = host_info_interfaces(m->interfaces, INTERFACES_MAX);
-}
-
-static struct api_facts facts_of(const struct flags *f, const struct host_info *m, const char *dir,
-                                 const char *db_path, const char *const *argv)
-{
-    struct raft_timeouts timing; /* the daemon reports an error of these flags */
-    struct err_text why;
-    (void)!raft_timeouts_of(f, &timing, &why);
-    const struct api_facts facts = {
-        .dir = dir,
+    if (!getcwd(m->working_dir, sizeof(m->working_dir)))
+        m->working_dir[0] = '\0';
+    return (struct api_facts){
         .release = RQ_RELEASE,
         .commit = RQ_COMMIT,
-        .sqlite_version = db_library_version(),
         .compiler = COMPILER,
         .executable = m->executable,
         .hostname = m->hostname,
         .os = "linux",
         .arch = ARCH,
-        .db_path = f->on_disk ? db_path : NULL,
-        .args = argv,
+        .args = (const char *const *)argv,
         .interfaces = m->interfaces,
-        .interface_count = m->interface_count,
+        .interface_count = host_info_interfaces(m->interfaces, INTERFACES_MAX),
         .memory = host_info_memory,
-        .log_level = f->raft_log_level,
-        .compress_snapshots = f->compress_snap_transport,
-        .remove_shutdown = f->raft_remove_shutdown,
-        .reap_timeout_ns = f->raft_reap_node_timeout,
-        .reap_read_only_timeout_ns = f->raft_reap_read_only_node_timeout,
-        .no_freelist_sync = f->raft_no_freelist_sync,
         .pid = (uint32_t)getpid(),
         .ppid = (uint32_t)getppid(),
         .page_size = (uint32_t)sysconf(_SC_PAGESIZE),
-        .cpu_count = m->cpus > 0 ? (uint32_t)m->cpus : 1,
-        .kubernetes = getenv("KUBERNETES_SERVICE_HOST") != NULL,
-        .foreign_keys = f->fk,
-        .on_disk = f->on_disk,
-        .node_tls = f->node_cert[0] != '\0',
-        .https.cert_file = f->http_cert[0] != '\0' ? f->http_cert : NULL,
-        .https.key_file = f->http_key,
-        .https.ca_file = f->http_ca_cert,
-        .https.verify_client = f->http_verify_client,
-        .db_reader_max = f->db_max_ro_conns,
-        .apply_timeout_ns = f->raft_apply_timeout,
-        .heartbeat_timeout_ns = timing.heartbeat,
-        .election_timeout_ns = timing.election,
-        .lease_timeout_ns = timing.lease,
-        .commit_timeout_ns = timing.commit,
-        .snapshot_interval_ns = timing.snapshot_interval,
-        .snapshot_threshold = f->raft_snap,
-        .auto_vacuum_ns = f->auto_vacuum_int,
+        .cpu_count = cpus > 0 ? (uint32_t)cpus : 1,
     };
-    return facts;
 }
 
 static int run(struct flags *f, int argc, char **argv)
 {
     struct program p = {.status = 1};
-    struct host_info machine;
+    struct machine machine = {.hostname = ""};
+    struct descriptors descriptors = {.http_max = 0};
     struct err_text why = {""};
-    char dir[PATH_BYTES + FLAGS_DIR_MAX], db_path[PATH_BYTES + FLAGS_DIR_MAX + 16];
-    machine_inspect(&machine);
-    /* These features block a thread while they wait for the network, so each gets its own. */
-    unsigned transfers =
-        f->auto_backup[0] != '\0' ? 2 /* backup, log archive */ : f->auto_restore[0] != '\0';
-    unsigned clients = (unsigned)(f->disco_mode[0] != '\0') + (f->cdc_config[0] != '\0') +
-                       (f->otlp_endpoint[0] != '\0');
-    const struct daemon_read_jobs jobs = read_jobs(machine.cpus);
-    const struct env_uv_config uv = {.read_threads = jobs.of_short + jobs.of_long +
-                                                     OTHER_READ_JOBS + transfers + clients,
+    const struct api_facts facts = machine_inspect(&machine, argv);
+    const struct env_uv_config uv = {.read_threads = daemon_read_threads(f, facts.cpu_count),
                                      .io_uring = f->io_uring};
     if (env_uv_create(&uv, &p.env, &why) != 0) {
         fprintf(stderr, "fatal: %s\n", why.text);
         return 1;
     }
-    absolute_path(f->dir, dir, sizeof(dir));
-    if (f->on_disk_path[0] != '\0')
-        (void)snprintf(db_path, sizeof(db_path), "%s", f->on_disk_path);
-    else
-        (void)snprintf(db_path, sizeof(db_path), "%s/db.sqlite", dir);
-    log_start(p.env, f, argc, argv);
+    log_start(p.env, argc, argv);
     profiles_create(f);
-    const struct api_facts facts = facts_of(f, &machine, dir, db_path, (const char *const *)argv);
-    struct daemon_config config = {
-        .flags = f, .version = RQ_VERSION, .facts = &facts, .dir = dir, .read_jobs = jobs};
     int rc = db_library_init(false);
     if (rc == 0)
-        rc = descriptors_reserve(p.env, &config.descriptors, &why);
-    if (rc == 0)
-        rc = secrets_load(p.env, f, &p.secrets, &why);
-    config.secrets = p.secrets;
-    config.memory_bytes = machine_memory_max();
+        rc = descriptors_reserve(p.env, &descriptors, &why);
+    const struct daemon_config config = {.flags = f,
+                                         .version = RQ_VERSION,
+                                         .working_dir = machine.working_dir,
+                                         .facts = facts,
+                                         .http_max = descriptors.http_max,
+                                         .peer_max = descriptors.peer_max,
+                                         .memory_bytes = host_info_memory_max()};
     if (rc == 0)
         rc = daemon_start(p.env, &config, finished, &p, &p.daemon, &why);
     if (rc != 0) {
@@ -284,7 +198,6 @@ static int run(struct flags *f, int argc, char **argv)
         env_uv_run(p.env);
         daemon_destroy(p.daemon);
     }
-    secrets_destroy(&p.secrets);
     env_uv_destroy(p.env);
     return p.status;
 }

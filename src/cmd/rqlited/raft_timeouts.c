@@ -1,5 +1,5 @@
 /* raft_timeouts.c — computes and checks the timeouts of Raft from the flags. Called by daemon.c
- * before it opens the node, and by main.c for /status. */
+ * before it opens the node, and by facts.c for /status. */
 #include "raft_timeouts.h"
 
 #include <rq/http.h>

@@ -3,7 +3,7 @@
 #ifndef RQ_DAEMON_TIMING_H
 #define RQ_DAEMON_TIMING_H
 
-#include "flags.h"
+#include <rq/daemon/flags.h>
 
 struct raft_timeouts { /* nanoseconds, with defaults */
     int64_t heartbeat, election, lease, commit, apply, snapshot_interval;

@@ -1,9 +1,9 @@
 /* secrets.h — loads the files of -auth and of the certificate flags -http-… and -node-… at the
- * start. Loaded by main.c, used by the daemon. */
+ * start. */
 #ifndef RQ_DAEMON_SECRETS_H
 #define RQ_DAEMON_SECRETS_H
 
-#include "flags.h"
+#include <rq/daemon/flags.h>
 
 #include <rq/auth_queue.h>
 #include <rq/tls.h>

@@ -1,6 +1,6 @@
 /* The command line (daemon.md §1.2–§1.5). */
-#include "flags.h"
 #include <rq/cluster.h>
+#include <rq/daemon/flags.h>
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* descriptors.c — computes limits of connections from RLIMIT_NOFILE (getrlimit(2)). */
-#include "descriptors.h"
+#include <rq/process.h>
 
 #include <rq/limits.h>
 

@@ -1,6 +1,6 @@
 /* host_info.c — reads network interfaces and memory from Linux (getifaddrs(3), netdevice(7),
  * proc(5)). */
-#include "host_info.h"
+#include <rq/process.h>
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>
@@ -181,7 +181,7 @@ static uint64_t groups_limit(void)
     return lowest;
 }
 
-uint64_t machine_memory_max(void)
+uint64_t host_info_memory_max(void)
 {
     long pages = sysconf(_SC_PHYS_PAGES), page = sysconf(_SC_PAGESIZE);
     uint64_t machine = pages > 0 && page > 0 ? (uint64_t)pages * (uint64_t)page : 0;

@@ -1,5 +1,5 @@
 /* File descriptors: connections never get those that the node needs for its files. */
-#include "descriptors.h"
+#include <rq/process.h>
 
 #include <rq/limits.h>
 

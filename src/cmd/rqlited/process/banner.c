@@ -1,5 +1,5 @@
 /* banner.c — prints the text at the start (daemon.md §1.8). */
-#include "daemon.h"
+#include <rq/process.h>
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* signals.c — stops the daemon on some signals, and logs the others. A process that a signal ends
  * by default would leave no line in the log. */
-#include "signals.h"
+#include <rq/process.h>
 
 #include <rq/env_uv.h>
 
