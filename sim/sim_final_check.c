@@ -266,7 +266,7 @@ static void ledger_check(struct sim *s, struct sim_order *o, const struct sim_ep
     if (!sim_order_check(o, &oracle, &why))
         sim_violate(s, oracle, "%s", why.text);
     if (!s->result->violated)
-        sim_backup_client_check(s, o, epochs);
+        sim_copies_check(s, o, epochs);
     if (!s->result->violated)
         sim_changes_check(s, o, epochs);
 }
@@ -289,6 +289,7 @@ static void check_order(struct sim *s, const char *answer)
             d->committed_ns = sim_raft_committed_ns(s, d->raft_index);
     }
     struct sim_epoch_row *last = ledger_read(answer, &rows);
+    sim_service_check_final(s, rows ? last[rows - 1].row : 0);
     bool laid = sim_epochs_lay(all->at, all->count, last, rows, &epochs, &why);
     o.ledger = epochs.ledger;
     o.rows = epochs.rows;

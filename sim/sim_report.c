@@ -157,7 +157,8 @@ enum {
     LEAST_EVALUATIONS = 10000,
     LEAST_R1 = 1000, /* also R4, S4, S6, L1: checked once or a few times per seed */
     LEAST_N4 = 20,
-    LEAST_R9 = 10, /* only when a log is truncated */
+    LEAST_SERVICES = 100, /* only some seeds have an object store */
+    LEAST_R9 = 10,        /* only when a log is truncated */
     LEAST_P1 = 200,
     LEAST_N1 = 100,
     LEAST_P5 = 200,
@@ -218,6 +219,10 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
         return LEAST_N4;
     case SIM_R9:
         return LEAST_R9;
+    case SIM_B1:
+    case SIM_B2:
+    case SIM_N6:
+        return LEAST_SERVICES;
     case SIM_N1:
         return LEAST_N1;
     case SIM_P1:
@@ -233,9 +238,11 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_C12:
     case SIM_C16:
     case SIM_C17:
+    case SIM_A1:
     case SIM_L5:
     case SIM_D1:
         return LEAST_RARE;
+    case SIM_M1:
     case SIM_R1:
     case SIM_R12:
     case SIM_R4:
@@ -245,6 +252,8 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_N3:
     case SIM_L1:
         return LEAST_R1;
+    case SIM_L6:
+        return LEAST_R1 / 2;
     case SIM_L3:
     case SIM_N5:
         return 0; /* their storage cases have separate limits */
@@ -265,6 +274,7 @@ static uint64_t least_family(enum sim_family f, enum sim_profile profile)
         return LEAST_MEMBER_PER_10_SEEDS;
     case SIM_FAMILY_SPLIT_VOTE:
         return LEAST_SPLIT_VOTE_PER_10_SEEDS;
+    case SIM_FAMILY_LATE_UPLOAD:
     case SIM_FAMILY_REPLACE:
     case SIM_FAMILY_REAP:
     case SIM_FAMILY_OVERTAKE:

@@ -1,5 +1,6 @@
 /* sim_run.c — runs one seed: start a cluster ─► clients and faults ─► end of faults ─► clients stop
  * ─► final checks. */
+#include "sim_peers.h"
 #include "sim_scenario.h"
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,9 @@ static bool formed(struct sim *s)
     struct raft_view view;
     uint32_t voters = 0;
 
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (!s->servers[i].clustered || s->servers[i].stopping)
+            return false;
     if (!v)
         return false;
     raft_view_get(node_raft(v->node), &view);
@@ -17,6 +21,35 @@ static bool formed(struct sim *s)
         voters += view.conf->members[i].voter;
     return voters == s->plan.voter_count && view.conf->count == s->plan.node_count &&
            view.conf_committed;
+}
+
+/* After faults the leader may change once more, and a connection may still break. */
+static char *request_repeat(struct sim *s, const char *target, const char *body, int *status)
+{
+    char *answer = NULL;
+
+    for (int i = 0; i < (s->disturbed ? 10 : 1) && sim_go(s, 120 * ENV_S_NS, formed); i++) {
+        free(answer);
+        answer = sim_single_request(s, sim_leader(s), "POST", target, body, 30 * ENV_S_NS, status);
+        if (answer && *status == 200 && !strstr(answer, "leader"))
+            break;
+    }
+    return answer;
+}
+
+/* A node that says it is ready has the data of the backup. */
+static void restore_check(struct sim *s)
+{
+    int status = 0;
+
+    if (!sim_service_wait_ready(s, sim_leader(s)))
+        return;
+    char *answer = request_repeat(s, "/db/query", "[\"SELECT count(*) FROM pick\"]", &status);
+    sim_evaluated(s, SIM_B2);
+    if (!answer || !strstr(answer, "[[60]]"))
+        sim_violate(s, SIM_B2, "the cluster is ready without its backup: %.200s",
+                    answer ? answer : "no response");
+    free(answer);
 }
 
 static void create_tables(struct sim *s)
@@ -27,10 +60,10 @@ static void create_tables(struct sim *s)
     /* With one event per byte, this entry would take longer than the lease of the leader. */
     if (s->plan.world.net.cut == SIM_SPLIT_BYTE)
         world_net(s->world)->cut = SIM_SPLIT_WHOLE;
-    char *answer =
-        sim_single_request(s, sim_leader(s), "POST", "/db/execute", body, 30 * ENV_S_NS, &status);
+    char *answer = request_repeat(s, "/db/execute?transaction", body, &status);
     world_net(s->world)->cut = s->plan.world.net.cut;
-    if (!answer || status != 200 || strstr(answer, "\"error\""))
+    if (!answer || status != 200 ||
+        (strstr(answer, "\"error\"") && !strstr(answer, "table kv already exists")))
         sim_violate(s, SIM_L1, "the tables could not be created: %.200s",
                     answer ? answer : "no response");
     free(answer);
@@ -38,11 +71,19 @@ static void create_tables(struct sim *s)
 
 static void phase_form(struct sim *s)
 {
+    s->forming = true;
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         sim_server_start(&s->servers[i]);
+    if (s->plan.services.faults_at_start)
+        sim_nemesis_disturb_start(s);
     if (!sim_go(s, 120 * ENV_S_NS, formed))
         sim_violate(s, SIM_L1, "no cluster of %u nodes within 120 s", s->plan.node_count);
-    if (!s->result->violated)
+    s->forming = false;
+    if (s->result->violated)
+        return;
+    if (s->plan.services.stored == SIM_STORED_ORIGIN)
+        restore_check(s);
+    else
         create_tables(s);
 }
 
@@ -54,6 +95,8 @@ static void phase_faults(struct sim *s)
     sim_saver_create(s);
     sim_schema_client_create(s);
     sim_operator_client_create(s);
+    sim_change_client_create(s);
+    sim_permission_client_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -98,6 +141,11 @@ static void finish(struct sim *s)
     sim_clients_destroy(s);
     sim_transaction_clients_destroy(s);
     sim_changes_destroy(s);
+    sim_copies_destroy(s);
+    sim_peers_destroy(s);
+    sim_cluster_destroy(s);
+    free(s->change_client);
+    free(s->permission_client);
     sim_loader_destroy(s);
     sim_saver_destroy(s);
     sim_schema_client_destroy(s);
@@ -161,6 +209,8 @@ void sim_run(const struct sim_plan *plan, struct sim_result *out)
     sim_members_create(s);
     sim_node_leave_create(s);
     sim_changes_create(s);
+    sim_copies_create(s);
+    sim_peers_create(s);
     hooks_set(s);
     sim_cluster_create(s);
     sim_requester_create(s);

@@ -1,18 +1,18 @@
-/* sim_cluster.c — creates the simulated hosts and runs node and api on them, wired as in
- * src/cmd/rqlited.
+/* sim_cluster.c — creates the simulated hosts and runs the daemon on them, as main() of rqlited
+ * does.
  *
  * boot() and everything that it starts is production code and allocates from the host's memory
  * pool. struct sim_server belongs to the simulator. It only stores pointers to the objects of the
  * current incarnation. */
-#include "sim_int.h"
-#include <rq/cluster/leave.h>
+#include "sim_operator.h"
+#include "sim_peers.h"
 #include <rq/util/assert.h>
-#include <rq/util/mem.h>
 #include <sqlite3.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-enum { JOIN_TIMEOUT_MS = 5000, JOIN_AGAIN_MS = 300, STOP_GRACE_MS = 2000, STOP_LIMIT_S = 60 };
+enum { CPU_COUNT = 2, STOP_LIMIT_S = 60 };
 
 struct sim_server *sim_server_of(struct sim *s, const struct host *h)
 {
@@ -71,43 +71,7 @@ int sim_library_init(void)
     return rc ? rc : sqlite3_auto_extension((void (*)(void))extension_init) ? ERR_NOMEM : 0;
 }
 
-/* ---- the program on the host, as in src/cmd/rqlited ------------------------------------------ */
-
-static void join_once(struct env_timer *t);
-
-static void join_done(void *ctx, int rc, const char *why)
-{
-    struct sim_server *v = ctx;
-
-    (void)why;
-    v->rejoins = v->rejoins && rc;
-    v->sim->result->families[SIM_FAMILY_MOVE] += rc == 0 && v->moving;
-    v->moving = v->moving && rc;
-    if (rc && v->node)
-        env_timer_arm(v->join_timer, JOIN_AGAIN_MS * ENV_MS_NS);
-}
-
-/* Sends a join request to one other server. The timer repeats it with the next server until one
- * succeeds. */
-static void join_once(struct env_timer *t)
-{
-    struct sim_server *v = t->ctx;
-    struct node_status status;
-
-    if (!v->node || v->stopping || v->sim->plan.node_count == 1)
-        return;
-    node_status_get(v->node, &status);
-    for (uint32_t i = 0; i < status.member_count && !v->rejoins; i++)
-        if (status.members[i].self)
-            return;
-    v->join_at = (v->join_at + 1) % v->sim->plan.node_count;
-    if (v->join_at == v->at)
-        v->join_at = (v->join_at + 1) % v->sim->plan.node_count;
-    const char *target = v->sim->servers[v->join_at].raft_addr;
-    int rc = node_join(v->node, target, JOIN_TIMEOUT_MS, join_done, v);
-    if (rc)
-        env_timer_arm(t, JOIN_AGAIN_MS * ENV_MS_NS);
-}
+/* ---- the daemon on its host ------------------------------------------------------------------ */
 
 static void on_applied(void *ctx, uint64_t index, uint64_t checksum)
 {
@@ -115,110 +79,133 @@ static void on_applied(void *ctx, uint64_t index, uint64_t checksum)
     sim_raft_applied(v->sim, v, index, checksum);
 }
 
-static void on_opened(void *ctx, int rc, const char *why)
+/* Limits that have no flag. */
+static void fill_config(void *ctx, struct node_config *c)
 {
-    struct sim_server *v = ctx;
-
-    if (rc) {
-        env_log(host_env(v->host), "rqlited", "failed to open store: %s", why);
-        env_halt(host_env(v->host), why);
-    }
-    v->open = true;
-    if (!v->bootstrap || v->rejoins)
-        env_timer_arm(v->join_timer, 0);
-}
-
-static void fill_config(const struct sim_server *v, struct node_config *c)
-{
+    const struct sim_server *v = ctx;
     const struct sim_node_plan *p = v->plan;
 
-    memset(c, 0, sizeof(*c));
-    c->name = v->name;
-    c->dir = "data";
-    c->raft_bind = v->raft_addr;
-    c->raft_addr = v->raft_addr;
-    c->api_url = v->api_url;
-    c->version = "v10.3.0";
-    c->codec = api_codec();
-    c->bootstrap = v->bootstrap;
-    c->non_voter = p->replica;
-    c->db.on_disk = p->on_disk;
-    c->db.shared = true;
     c->db.statement_cache = p->statement_cache;
     c->db.cache_pages = p->cache_pages;
     c->db.wal_limit_bytes = p->wal_limit_bytes;
     c->db.delta_bytes = p->delta_bytes;
     c->limits = v->sim->plan.limits;
     c->unpublished_bytes = p->unpublished_bytes;
-    c->transaction.idle_ms = v->sim->plan.holder_idle_ms;
-    c->transaction.hold_ms = v->sim->plan.holder_ms;
-    c->transaction.wait_ms = v->sim->plan.writer_wait_ms;
     c->db.build = v->build;
     c->segment_bytes = p->segment_bytes;
-    c->heartbeat_timeout_ms = v->sim->plan.heartbeat_timeout_ms;
-    c->election_timeout_ms = v->sim->plan.heartbeat_timeout_ms;
-    c->lease_timeout_ms = v->sim->plan.heartbeat_timeout_ms / 2;
-    c->apply_timeout_ms = 10000;
-    c->write_timeout_ns = 20 * ENV_S_NS;
     c->replication.append_count_max = p->append_count_max;
     c->replication.window_msgs = p->window_msgs;
     c->replication.delay_ms = p->delay_ms;
     c->entry_cache_bytes = p->entry_cache_bytes;
-    c->reader_count = p->reader_count;
-    c->reader_jobs = 2;
     c->reader_long_jobs = 1;
     c->read_short_ms = v->at % 2; /* 1: many reads count as long; 0: default */
     c->part_bytes = p->part_bytes;
     c->load.chunk_bytes = p->load_chunk_bytes;
     c->load.text_bytes = 1; /* compressed SQL text is always executed on a copy */
-    c->snapshot.entries = p->snapshot_entries;
     c->snapshot.trailing = p->snapshot_trailing;
     c->snapshot.wal_bytes = p->snapshot_wal_bytes;
     c->snapshot.interval_ms = p->snapshot_interval_ms;
-    c->reap_voter_ms = p->reap_voter_ms;
-    c->reap_replica_ms = p->reap_replica_ms;
-    c->remove_shutdown = p->remove_shutdown;
-    c->maintenance.vacuum_interval_ms = p->vacuum_interval_ms;
-    c->maintenance.optimize_interval_ms = p->optimize_interval_ms;
     c->snapshot_chunk_bytes = 2048U << v->at % 4; /* small, so that transfers are interrupted */
-    c->compress_snapshots = v->at % 2 != 0;
+}
+
+static void fill_api_config(void *ctx, struct api_config *c)
+{
+    const struct sim_server *v = ctx;
+
+    sim_bounds_configure_api(&v->sim->plan, c);
+}
+
+static void on_clustered(struct sim_server *v)
+{
+    if (v->role == SIM_ROLE_INTRUDER)
+        sim_violate(v->sim, SIM_A1, "%s has joined without the permission", v->name);
+    v->was_member = true;
+    if (!v->process->joins)
+        return;
+    v->sim->result->families[SIM_FAMILY_MOVE] += v->moving;
+    v->moving = v->rejoins = false;
+}
+
+static void on_changed(void *ctx, const struct daemon_parts *parts)
+{
+    struct sim_server *v = ctx;
+
+    if (parts->node && !v->node && v->role == SIM_ROLE_MEMBER) {
+        sim_raft_restarted(v->sim, v);
+        node_on_applied(parts->node, on_applied, v);
+    }
+    if (parts->clustered && !v->clustered)
+        on_clustered(v);
+    v->api = parts->api;
+    v->node = parts->node;
+    v->open = parts->open;
+    v->clustered = parts->clustered;
+    v->stopping = parts->stopping;
+    (void)snprintf(v->failure, sizeof(v->failure), "%s", parts->failure);
+}
+
+static void destroy(struct env *e, void *ctx)
+{
+    struct sim_server *v = ctx;
+
+    (void)e;
+    daemon_destroy(v->daemon);
+    v->daemon = NULL;
+    host_exit(v->host);
+}
+
+static void on_finished(void *ctx, int status)
+{
+    struct sim_server *v = ctx;
+
+    ASSERT((status != 0) == (v->failure[0] != '\0'));
+    host_post(v->host, 0, destroy, v);
 }
 
 static void boot(struct env *e, void *ctx)
 {
     struct sim_server *v = ctx;
-    struct node_config config;
-    struct api_config api_config = {.bind_addr = v->api_addr,
-                                    .adv_addr = v->api_addr,
-                                    .raft_addr = v->raft_addr,
-                                    .version = "v10.3.0",
-                                    .queue.timeout_ns = 50 * ENV_MS_NS};
+    struct sim_process *p = v->process;
+    const struct daemon_config config = {.flags = &p->flags,
+                                         .version = "v10.3.0",
+                                         .working_dir = "",
+                                         .facts = {.args = p->argv, .cpu_count = CPU_COUNT},
+                                         .observer = &p->observer};
     struct err_text why = {""};
 
-    fill_config(v, &config);
-    sim_bounds_configure_api(&v->sim->plan, &api_config);
-    v->join_timer = mem_zalloc(sizeof(*v->join_timer));
-    ASSERT(v->join_timer);
-    env_timer_init(v->join_timer, e, join_once, v);
-    if (api_create(e, &api_config, &v->api, &why) ||
-        node_create(e, &config, on_opened, v, &v->node, &why))
+    p->observer = (struct daemon_observer){fill_api_config, fill_config, on_changed, v};
+    if (daemon_start(e, &config, on_finished, v, &v->daemon, &why))
         env_halt(e, why.text);
-    node_on_applied(v->node, on_applied, v);
-    api_node_set(v->api, v->node);
-    if (v->sim->plan.captures && !v->plan->replica)
-        api_changes_set(v->api, node_capture_enable(v->node, &v->capture));
 }
 
 void sim_server_start(struct sim_server *v)
 {
+    struct sim_process *p = v->process;
+    struct err_text why = {""};
+
     v->restart_at_ns = 0;
     if (host_up(v->host) || v->stays_down)
         return;
-    sim_raft_restarted(v->sim, v);
+    sim_operator_configure(v);
+    for (int i = 1; i < p->argc && world_tracing(v->sim->world); i++)
+        world_trace(v->sim->world, "%s starts with %s", v->name, p->argv[i]);
+    if (flags_parse(p->argc - 1, p->argv + 1, NULL, &p->flags, &why) != FLAGS_RUN) {
+        sim_violate(v->sim, SIM_N4, "%s refuses its flags: %s", v->name, why.text);
+        return;
+    }
+    const struct host_process process = {.variables = p->variables,
+                                         .files = p->files,
+                                         .on_stdout = sim_webhook_stdout,
+                                         .ctx = v->sim,
+                                         .read_width = daemon_read_threads(&p->flags, CPU_COUNT)};
+    host_process_set(v->host, &process);
+    v->failure[0] = '\0';
+    if (v->role == SIM_ROLE_MEMBER)
+        sim_raft_restarted(v->sim, v);
     host_start(v->host, boot, v);
 }
 
-/* ---- leadership transfer and rejoin, requested by the simulator ------------------------------ */
+/* ---- leadership transfer, requested by the simulator ----------------------------------------- */
 
 static void transfer_done(void *ctx, int rc, const char *why)
 {
@@ -236,30 +223,6 @@ static void transfer(struct env *e, void *ctx)
         return; /* the node is no longer the leader */
 }
 
-static void stop(struct env *e, void *ctx);
-
-/* A node that has shut down its Raft part can only rejoin after a restart. */
-static void rejoin(struct env *e, void *ctx)
-{
-    struct sim_server *v = ctx;
-    struct node_status status = {.shutdown = false};
-
-    if (v->node && v->open)
-        node_status_get(v->node, &status);
-    if (status.shutdown) {
-        stop(e, v);
-        return;
-    }
-    if (v->node && v->open && !v->stopping)
-        env_timer_arm(v->join_timer, 0);
-}
-
-void sim_server_rejoin(struct sim_server *v)
-{
-    v->rejoins = true;
-    host_post(v->host, 0, rejoin, v);
-}
-
 void sim_server_transfer(struct sim_server *v)
 {
     host_post(v->host, 0, transfer, v);
@@ -267,50 +230,13 @@ void sim_server_transfer(struct sim_server *v)
 
 /* ---- SIGTERM --------------------------------------------------------------------------------- */
 
-static void node_stopped(void *ctx)
-{
-    struct sim_server *v = ctx;
-
-    node_destroy(v->node);
-    api_destroy(v->api);
-    mem_free(v->join_timer);
-    v->node = NULL;
-    v->api = NULL;
-    v->join_timer = NULL;
-    host_exit(v->host);
-}
-
-static void left(void *ctx, int rc, const char *why)
-{
-    struct sim_server *v = ctx;
-
-    (void)why;
-    v->sim->result->families[SIM_FAMILY_LEAVE] += rc == 0;
-    node_stop(v->node, node_stopped, v);
-}
-
-static void api_stopped(void *ctx)
-{
-    struct sim_server *v = ctx;
-
-    v->open = false;
-    env_timer_disarm(v->join_timer);
-    api_node_set(v->api, NULL);
-    api_changes_set(v->api, NULL);
-    v->rejoins = v->rejoins || v->plan->leaves; /* after a restart, if there is one */
-    if (!v->plan->leaves || leave_start(host_env(v->host), v->node, NULL, NULL, left, v))
-        node_stop(v->node, node_stopped, v);
-}
-
 static void stop(struct env *e, void *ctx)
 {
     struct sim_server *v = ctx;
 
     (void)e;
-    if (v->open && !v->stopping) {
-        v->stopping = true;
-        api_stop(v->api, STOP_GRACE_MS, api_stopped, v);
-    }
+    if (v->daemon)
+        daemon_stop(v->daemon);
 }
 
 static void stop_overdue(void *ctx)
@@ -332,33 +258,95 @@ void sim_server_stop(struct sim_server *v)
     world_after(v->sim->world, STOP_LIMIT_S * ENV_S_NS, stop_overdue, w);
 }
 
+void sim_server_rejoin(struct sim_server *v)
+{
+    v->rejoins = true;
+    if (host_up(v->host) && (v->clustered || !v->process->joins))
+        sim_server_stop(v);
+}
+
 /* ---- the end of an incarnation --------------------------------------------------------------- */
+
+static bool begins_with(const char *text, const char *start)
+{
+    return strncmp(text, start, strlen(start)) == 0;
+}
+
+static bool has_disk_fault(const struct sim_server *v)
+{
+    return v->halt_expected || sim_disk_config(host_disk(v->host))->quota_bytes ||
+           world_fault_count(v->sim->world, WORLD_FAULT_NOSPC);
+}
+
+/* The reasons for exit status 1 that a correct daemon can have. */
+static bool failure_is_expected(const struct sim_server *v)
+{
+    const char *why = v->failure;
+
+    if (strstr(why, "canceled") || strstr(why, "node is the only node"))
+        return begins_with(why, "clustering failure: ");
+    if (begins_with(why, "failed to open store: ") ||
+        begins_with(why, "failed to start auto-backups: "))
+        return has_disk_fault(v);
+    if (v->role != SIM_ROLE_MEMBER)
+        return v->role == SIM_ROLE_INTRUDER;
+    return v->sim->disturbed && (begins_with(why, "clustering failure: failed to join") ||
+                                 begins_with(why, "clustering failure: boot timeout") ||
+                                 begins_with(why, "failed to remove this node") ||
+                                 begins_with(why, "failed to download auto-restore file") ||
+                                 begins_with(why, "failed to preload auto-restore data"));
+}
+
+static void exit_check(struct sim *s, struct sim_server *v)
+{
+    sim_evaluated(s, SIM_N1);
+    if (host_exit_leak(v->host))
+        sim_violate(s, SIM_N1, "%s stopped and left %zu blocks of memory", v->name,
+                    host_exit_leak(v->host));
+    if (!v->failure[0])
+        return;
+    sim_evaluated(s, SIM_N4);
+    if (!failure_is_expected(v))
+        sim_violate(s, SIM_N4, "%s ended with: %s", v->name, v->failure);
+    if (strstr(v->failure, "node is the only node"))
+        v->rejoins = v->moving = false;
+}
+
+static struct sim_server *any_server_of(struct sim *s, const struct host *h)
+{
+    for (size_t i = 0; i < sizeof(s->outsiders) / sizeof(s->outsiders[0]); i++)
+        if (s->outsiders[i].host == h)
+            return &s->outsiders[i];
+    return sim_server_of(s, h);
+}
 
 static void on_end(void *ctx, struct host *h, const char *reason)
 {
     struct sim *s = ctx;
-    struct sim_server *v = sim_server_of(s, h);
+    struct sim_server *v = any_server_of(s, h);
+    bool exits = strcmp(reason, "exit") == 0;
 
     if (!v)
         return;
-    if (strcmp(reason, "exit") == 0) {
-        sim_evaluated(s, SIM_N1);
-        if (host_exit_leak(h))
-            sim_violate(s, SIM_N1, "%s stopped and left %zu blocks of memory", v->name,
-                        host_exit_leak(h));
+    if (exits)
+        exit_check(s, v);
+    if (v->stopping && v->plan->leaves && v->was_member) {
+        s->result->families[SIM_FAMILY_LEAVE] += exits && !sim_conf_has(s, v);
+        v->rejoins = true;
     }
-    v->stopping = false;
+    v->daemon = NULL;
     v->node = NULL;
     v->api = NULL;
-    v->join_timer = NULL;
-    v->open = false;
-    s->ended(s, v, reason);
+    v->open = v->clustered = v->stopping = false;
+    if (v->role == SIM_ROLE_MEMBER)
+        s->ended(s, v,
+                 exits && begins_with(v->failure, "failed to open store: ") ? "halt" : reason);
 }
 
 static void on_halt(void *ctx, struct host *h, const char *reason)
 {
     struct sim *s = ctx;
-    struct sim_server *v = sim_server_of(s, h);
+    struct sim_server *v = any_server_of(s, h);
 
     if (!v)
         return;
@@ -386,32 +374,55 @@ void sim_server_move(struct sim_server *v)
     v->rejoins = true;
 }
 
+static void server_init(struct sim *s, struct sim_server *v, uint32_t at,
+                        const struct sim_node_plan *plan)
+{
+    struct host_config c;
+
+    v->sim = s;
+    v->at = at;
+    v->plan = plan;
+    v->process = calloc(1, sizeof(*v->process));
+    ASSERT(v->process);
+    (void)snprintf(v->name, sizeof(v->name), "n%u", at + 1);
+    raft_addr_set(v);
+    (void)snprintf(v->api_addr, sizeof(v->api_addr), "n%u:4001", at + 1);
+    (void)snprintf(v->api_url, sizeof(v->api_url), "http://n%u:4001", at + 1);
+    host_config_default(&c);
+    c.wall_offset_ns = v->plan->wall_offset_ns;
+    c.drift_ppm = v->plan->drift_ppm;
+    c.cpu_percent = v->plan->cpu_percent;
+    c.disk.profile = s->plan.disk_profile;
+    if (s->plan.sync_ns)
+        c.disk.sync_ns = s->plan.sync_ns;
+    c.disk.seed = 0;
+    v->host = world_host_add(s->world, v->name, &c);
+}
+
+struct sim_server *sim_outsider_add(struct sim *s, enum sim_role role)
+{
+    struct sim_server *v = &s->outsiders[role - 1];
+
+    ASSERT(role != SIM_ROLE_MEMBER && !v->host);
+    v->role = role;
+    server_init(s, v, SIM_NODES_MAX + role - 1, &s->plan.nodes[0]);
+    return v;
+}
+
 void sim_cluster_create(struct sim *s)
 {
     current_world = s->world;
     world_on_end(s->world, on_end, s);
     world_on_halt(s->world, on_halt, s);
-    for (uint32_t i = 0; i < s->plan.node_count; i++) {
-        struct sim_server *v = &s->servers[i];
-        struct host_config c;
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        server_init(s, &s->servers[i], i, &s->plan.nodes[i]);
+    s->servers[0].bootstrap = true;
+}
 
-        v->sim = s;
-        v->at = i;
-        v->plan = &s->plan.nodes[i];
-        v->bootstrap = i == 0;
-        (void)snprintf(v->name, sizeof(v->name), "n%u", i + 1);
-        raft_addr_set(v);
-        sim_changes_config(s, &v->capture);
-        (void)snprintf(v->api_addr, sizeof(v->api_addr), "n%u:4001", i + 1);
-        (void)snprintf(v->api_url, sizeof(v->api_url), "http://n%u:4001", i + 1);
-        host_config_default(&c);
-        c.wall_offset_ns = v->plan->wall_offset_ns;
-        c.drift_ppm = v->plan->drift_ppm;
-        c.cpu_percent = v->plan->cpu_percent;
-        c.disk.profile = s->plan.disk_profile;
-        if (s->plan.sync_ns)
-            c.disk.sync_ns = s->plan.sync_ns;
-        c.disk.seed = 0;
-        v->host = world_host_add(s->world, v->name, &c);
-    }
+void sim_cluster_destroy(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        free(s->servers[i].process);
+    for (size_t i = 0; i < sizeof(s->outsiders) / sizeof(s->outsiders[0]); i++)
+        free(s->outsiders[i].process);
 }

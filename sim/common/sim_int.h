@@ -6,6 +6,7 @@
  *      sim_run.c                     start ─► faults ─► heal ─► quiet ─► final check
  *      sim_scenario.c sim_script*.c  instead of random faults: a scripted scenario (sim_scenario.h)
  *      sim_final_check.c             oracles S2, S4, C1–C13 and liveness, at the end of the run
+ *      sim_service_check.c           oracles L6 and B2: services catch up, backups restore
  *      sim_nemesis.c                 injects faults within the fault budget
  *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
  *      sim_flip.c                    changes a bit in the database of a running node
@@ -25,14 +26,18 @@
  *      sim_backup_client.c           a client that makes backups, and oracle S6
  *      sim_schema_client.c           a client with generated SQL and a model, oracle C16
  *      sim_operator_client.c         a client for the other endpoints and invalid requests, C17
+ *      sim_change_client.c           a client that follows /db/changes
+ *      sim_permission_client.c       a client with few permissions, and oracle A1
  *      sim_single_request.c          single requests of the checks
  *      sim_http_client.c             HTTP over simulated streams
  *      sim_epoch.c                   divides the ledger at each load of a database
  *      sim_order.c sim_history.c     pure checkers: is the observed result possible?
  *      sim_step.c                    advances time, runs the oracles after every event
  *      sim_durability.c              oracles P1–P3: durable before confirmed
- *      sim_cluster.c                 hosts that run node and api (the shipped object code)
- *      sim_changes.c                 oracle S8: the endpoint for captured changes
+ *      sim_cluster.c                 hosts that run the daemon (the shipped object code)
+ *      sim_operator.c                its flags, files and variables
+ *      peer/                         the services that it calls (sim_peers.h)
+ *      sim_changes.c sim_copy.c      what consumers of changes and of backups have received
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
  *      sim_bounds.c                  small limits; oracles N2, N3
  *      sim_power_loss.c              what recovery would find after a power failure
@@ -93,6 +98,12 @@ void sim_run(const struct sim_plan *plan, struct sim_result *out);
 
 struct sim;
 
+enum sim_role {
+    SIM_ROLE_MEMBER,   /* one of sim.servers */
+    SIM_ROLE_INTRUDER, /* tries to join without the permission */
+    SIM_ROLE_RESTORED, /* a cluster of its own, restored from the object store */
+};
+
 /* One server: a host and the objects of its current incarnation. */
 struct sim_server {
     struct sim *sim;
@@ -100,34 +111,37 @@ struct sim_server {
     uint32_t at;
     const struct sim_node_plan *plan;
     char name[16], raft_addr[32], api_addr[32], api_url[48];
-    bool bootstrap;
-    const char *successor; /* target of a leadership transfer; NULL: any node */
-    uint32_t moves;        /* how often its address has changed */
-    bool moving;           /* its new address is not in the configuration yet */
-    uint32_t replaced;     /* how often a node with an empty disk replaced it */
-    raft_id old_id;        /* member id before the replacement; 0: none */
-    const char *build;     /* reported as the build of its SQLite; NULL: the real one */
-    bool rejoins;          /* sends join requests until one succeeds */
-    bool stays_down;       /* damaged beyond its own repair: stays down, within the fault budget */
-    bool wiped;            /* its disk was replaced by an empty one; false again when it can vote */
-    bool damaged;          /* bits of its durable log were flipped: recovery may refuse to start */
+    enum sim_role role;
+    bool bootstrap;  /* it creates the cluster alone, if the others start with -join */
+    bool was_member; /* it has joined or created a cluster with its current disk */
+    const char *const *more_flags; /* NULL, or a NULL-terminated list */
+    char failure[ERR_TEXT_MAX];    /* the reason of its last exit with status 1; "": none */
+    const char *successor;         /* target of a leadership transfer; NULL: any node */
+    uint32_t moves;                /* how often its address has changed */
+    bool moving;                   /* its new address is not in the configuration yet */
+    uint32_t replaced;             /* how often a node with an empty disk replaced it */
+    raft_id old_id;                /* member id before the replacement; 0: none */
+    const char *build;             /* reported as the build of its SQLite; NULL: the real one */
+    bool rejoins;                  /* it starts with -join until it has joined */
+    bool stays_down;  /* damaged beyond its own repair: stays down, within the fault budget */
+    bool wiped;       /* its disk was replaced by an empty one; false again when it can vote */
+    bool damaged;     /* bits of its durable log were flipped: recovery may refuse to start */
     bool corrupted;   /* the nemesis changed its stored snapshot or its pages: it may find damage */
     bool wal_flipped; /* sim_flip has changed the WAL of its -on-disk database */
-    bool halt_expected;     /* its disk was made to fail: a halt is correct */
-    uint64_t restart_at_ns; /* 0: no restart is planned */
+    bool halt_expected;          /* its disk was made to fail: a halt is correct */
+    uint64_t restart_at_ns;      /* 0: no restart is planned */
+    struct sim_process *process; /* sim_operator.h */
     struct sim_other_reader {
         uint64_t end_ns;      /* 0: no transaction */
         uint64_t index_inode; /* of the -shm file */
         uint32_t first_frame, last_frame, page_count, crc;
     } other_reader; /* sim_other_reader.c */
-    struct cdc_config capture;
     /* of the current incarnation (in the host's pool; NULL when down) */
     struct node *node;
     struct api *api;
-    struct env_timer *join_timer;
-    bool open, stopping;
-    uint32_t join_at;
-    uint64_t led_ns; /* last time when it was leader, in any incarnation */
+    struct daemon *daemon;
+    bool open, clustered, stopping; /* as in struct daemon_parts */
+    uint64_t led_ns;                /* last time when it was leader, in any incarnation */
     uint64_t last_contact_ns, last_contact_ms; /* last contact with its leader: virtual time, and
                                                 * the value that raft reports */
 };
@@ -167,8 +181,14 @@ struct sim {
     struct sim_client *scripted_clients[SIM_SCRIPTED_CLIENTS]; /* scripted clients: send only the
                                                                 * operations that they are given */
     struct sim_transaction_client *transaction_clients[SIM_TRANSACTION_CLIENTS_MAX];
+    struct sim_server outsiders[SIM_ROLE_RESTORED]; /* by role - 1; no oracle inspects them */
     struct sim_changes *changes;
-    struct power_loss_cache *power_loss_caches; /* one per server */
+    struct sim_copies *copies;
+    struct sim_peers *peers;
+    struct sim_change_client *change_client;         /* NULL: none */
+    struct sim_permission_client *permission_client; /* NULL: none */
+    uint64_t cluster_id;                             /* 0: there was no leader yet */
+    struct power_loss_cache *power_loss_caches;      /* one per server */
     struct sim_raft_watch *watch;
     struct sim_probes *probes;
     struct sim_durability *durability;
@@ -200,6 +220,7 @@ struct sim {
     void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
     struct sim_server *watched; /* by the script of a scenario */
     bool disturbed; /* a fault was injected, or a script or the final check may inject one */
+    bool forming;   /* the cluster is not complete yet */
     bool faults_over;
     bool stop_clients;
 };
@@ -246,11 +267,14 @@ bool sim_go(struct sim *s, uint64_t ns, bool (*met)(struct sim *s));
 /* Sets up SQLite for the process, with the SQL function node_value(). Returns 0 or ERR_*. */
 int sim_library_init(void) MUST_USE;
 void sim_cluster_create(struct sim *s);
+void sim_cluster_destroy(struct sim *s);
+/* Adds a server that is not part of the cluster; at most one for each role. It is down. */
+struct sim_server *sim_outsider_add(struct sim *s, enum sim_role role);
 void sim_server_start(struct sim_server *v);
 void sim_server_stop(struct sim_server *v);     /* like SIGTERM */
 void sim_server_transfer(struct sim_server *v); /* transfer leadership, if it is the leader */
 void sim_server_move(struct sim_server *v);     /* v is down; it restarts with another address */
-void sim_server_rejoin(struct sim_server *v);   /* send join requests, now or after the start */
+void sim_server_rejoin(struct sim_server *v);   /* stop it if it runs; it restarts with -join */
 /* NULL: the host of a client */
 struct sim_server *sim_server_of(struct sim *s, const struct host *h);
 struct sim_server *sim_leader(struct sim *s); /* the leader with the highest term; NULL: none */
@@ -290,7 +314,6 @@ void sim_transaction_clients_destroy(struct sim *s);
 /* sim_changes.c */
 void sim_changes_create(struct sim *s);
 void sim_changes_destroy(struct sim *s);
-void sim_changes_config(struct sim *s, struct cdc_config *out);
 struct sim_epochs;
 /* Check all delivered changes against the complete ledger, at the end of the run. */
 void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs);
@@ -302,9 +325,22 @@ bool sim_loader_is_busy(const struct sim *s);
 /* sim_backup_client.c */
 void sim_saver_create(struct sim *s);
 void sim_saver_destroy(struct sim *s);
-/* Check all backups against the complete ledger, at the end of the run. */
-void sim_backup_client_check(struct sim *s, const struct sim_order *o,
-                             const struct sim_epochs *epochs);
+
+/* sim_copy.c */
+void sim_copies_create(struct sim *s);
+void sim_copies_destroy(struct sim *s);
+/* Check all copies against the complete ledger, at the end of the run. */
+void sim_copies_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs);
+
+/* sim_change_client.c, sim_permission_client.c; free() destroys them after the world. */
+void sim_change_client_create(struct sim *s);
+void sim_permission_client_create(struct sim *s);
+
+/* sim_service_check.c */
+/* Waits until /readyz of a node with -auto-restore is 200; else a violation of B2. */
+bool sim_service_wait_ready(struct sim *s, struct sim_server *v);
+/* last_row: of the ledger. Afterwards the servers may be paused. */
+void sim_service_check_final(struct sim *s, uint64_t last_row);
 
 /* sim_schema_client.c */
 void sim_schema_client_create(struct sim *s);
@@ -334,6 +370,8 @@ char *sim_ask_long_end(struct sim *s, int *status);
 
 /* sim_nemesis.c */
 void sim_nemesis_create(struct sim *s);
+/* A few faults while the cluster forms; time passes, and they have ended when it returns. */
+void sim_nemesis_disturb_start(struct sim *s);
 void sim_nemesis_begin(struct sim *s);
 /* Stop the faults, repair what can be repaired, restart the other nodes. */
 void sim_nemesis_heal(struct sim *s);

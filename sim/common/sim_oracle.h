@@ -28,6 +28,10 @@
     X(S7, "a change is not visible outside of a transaction before it is committed")               \
     X(S8, "the captured changes are the committed ones, in order")                                 \
     X(D1, "another process cannot write the database file, and reads one state of it")             \
+    X(B1, "a backup is a committed state, and replaces neither a newer nor a foreign one")         \
+    X(B2, "a restored node has the backup, or the state at the chosen index of the archive")       \
+    X(A1, "no request exceeds its permissions, also when it is forwarded")                         \
+    X(M1, "exactly one cluster forms")                                                             \
     X(C1, "per-key histories are linearizable")                                                    \
     X(C2, "acknowledged writes exist exactly once")                                                \
     X(C3, "a read returns a prefix of the history; on one node it never gets shorter")             \
@@ -50,11 +54,13 @@
     X(N3, "the files of a node stay within their bounds, and no temporary one is left")            \
     X(N4, "a node stops only for a listed reason")                                                 \
     X(N5, "a node with a full disk serves reads, refuses writes, and gives up leadership")         \
+    X(N6, "requests to other services are well-formed")                                            \
     X(L1, "after the faults the cluster accepts requests again in bounded time")                   \
     X(L2, "a leader without contact to a quorum steps down")                                       \
     X(L3, "a snapshot transfer completes, however often its connection breaks")                    \
     X(L4, "in a scenario the term changes no more often than necessary")                           \
-    X(L5, "without faults a write that waits for the writer is served in bounded time")
+    X(L5, "without faults a write that waits for the writer is served in bounded time")            \
+    X(L6, "consumers of changes, the backup and the archive catch up")
 enum sim_oracle {
 #define SIM_ORACLE_ENUM_(name, text) SIM_##name,
     SIM_ORACLE_TABLE(SIM_ORACLE_ENUM_)

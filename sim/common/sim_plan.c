@@ -6,11 +6,11 @@
 static const char *const profile_names[SIM_PROFILE_COUNT] = {
     "crash_only", "net_only", "disk_only", "swarm", "membership", "quiet"};
 static const char *const family_names[SIM_FAMILY_COUNT] = {
-    "crash",    "power",      "crash_call", "pause",       "partition", "reset",
-    "loss",     "black_hole", "sync_eio",   "write_eio",   "nospc",     "stall",
-    "rot",      "wall_jump",  "stop",       "transfer",    "member",    "duel",
-    "overtake", "depose",     "heir",       "wipe",        "replace",   "move",
-    "reap",     "leave",      "flip",       "crash_probe", "cut_probe", "other_reader"};
+    "crash",      "power",        "crash_call", "pause",      "partition", "reset",  "loss",
+    "black_hole", "sync_eio",     "write_eio",  "nospc",      "stall",     "rot",    "wall_jump",
+    "stop",       "transfer",     "member",     "duel",       "overtake",  "depose", "heir",
+    "wipe",       "replace",      "move",       "reap",       "leave",     "flip",   "crash_probe",
+    "cut_probe",  "other_reader", "peer",       "late_upload"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -40,14 +40,6 @@ const char *sim_storage_case_name(enum sim_storage_case_kind k)
 {
     return storage_case_names[k];
 }
-
-static uint64_t pick(struct prng *r, const uint64_t *values, size_t count)
-{
-    return values[prng_below(r, count)];
-}
-#define PICK(r, ...)                                                                               \
-    pick(r, (const uint64_t[]){__VA_ARGS__},                                                       \
-         sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 static void draw_families(struct sim_plan *p, struct prng *r)
 {
@@ -356,4 +348,5 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_sharing(p);
     draw_clients(p);
     sim_bounds_draw(p);
+    sim_services_draw(p);
 }

@@ -4,6 +4,7 @@
 #define SIM_PLAN_H
 
 #include "env/world.h"
+#include "sim_services.h"
 #include <rq/limits.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -63,6 +64,9 @@ enum sim_family {
     SIM_FAMILY_CUT_PROBE,   /* its links or connections are cut, or its disk stalls */
     /* Only in profiles disk_only and swarm. */
     SIM_FAMILY_OTHER_READER, /* another process holds a read transaction on an -on-disk file */
+    /* Only with the services that they concern. */
+    SIM_FAMILY_PEER,        /* requests to a service fail or are slow */
+    SIM_FAMILY_LATE_UPLOAD, /* the upload of a backup arrives after that of the next leader */
     SIM_FAMILY_COUNT
 };
 const char *sim_family_name(enum sim_family f);
@@ -145,9 +149,19 @@ struct sim_plan {
     const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
     const struct sim_faults *faults; /* the nemesis injects exactly these; NULL: it draws them */
     struct sim_record *record;       /* filled during the run; starts as zeros. NULL: none */
+    struct sim_services services;
     struct sim_node_plan nodes[SIM_NODES_MAX];
     struct world_config world;
 };
+
+/* One of the values, at random. */
+static inline uint64_t sim_pick(struct prng *r, const uint64_t *values, size_t count)
+{
+    return values[prng_below(r, count)];
+}
+#define PICK(r, ...)                                                                               \
+    sim_pick(r, (const uint64_t[]){__VA_ARGS__},                                                   \
+             sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 /* Draw the plan of a seed. node_count 0: drawn as well. */
 void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile,

@@ -195,6 +195,7 @@ static int exchange_run(struct host *h, struct exchange *x, uint64_t limit_ms,
     uint64_t there_ns = transit_ns(w, x, x->fate == REQUEST_LOST);
     if (x->fate != REFUSED && x->fate != REQUEST_LOST) {
         x->travelling = x->awaited = true;
+        there_ns += x->peer->delay_ns ? x->peer->delay_ns(x->peer->ctx, &x->request) : 0;
         (void)event_post(w, there_ns, "peer", arrive, x, 0);
     }
     int rc = wait_for(h, there_ns + 1, &left_ns, cancel);
@@ -256,10 +257,12 @@ int host_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel, st
         host_note(e, "fetch", env_fetch_body_len(&f->body), crc32c(0, f->url, strlen(f->url)));
     const char *authority = strstr(f->url, "://");
 
-    ASSERT(h->job && h->job->lane == ENV_LANE_READ);
+    ASSERT(h->job);
     if (!authority)
         return err_set(why, ERR_INVALID, "the URL has no scheme");
     authority += 3;
+    size_t user_len = strcspn(authority, "@/?");
+    authority += authority[user_len] == '@' ? user_len + 1 : 0;
     size_t len = strcspn(authority, "/?");
     struct exchange *x = exchange_create(h, f, authority + len);
     x->peer = peer_find(h->world, authority, len);
@@ -285,7 +288,7 @@ int host_resolve(struct env *e, const struct env_resolve *r, const atomic_bool *
     struct slice line;
     char addr[128];
 
-    ASSERT(h->job && h->job->lane == ENV_LANE_READ);
+    ASSERT(h->job);
     x->peer = peer_find(h->world, "dns", 3);
     int rc = exchange_run(h, x, RESOLVE_TIMEOUT_MS, cancel);
     if (rc == ERR_REFUSED || (rc == 0 && (x->fate == REPLY_LOST || x->fate == BUSY)))

@@ -48,6 +48,9 @@ struct sim_peer_config {
     const char *authority; /* as in URLs, "s3:9000"; "dns" answers env_resolve. Borrowed */
     /* Runs as an event of the world when a request has arrived. */
     void (*serve)(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+    /* Called when a request is sent, on the stack of the sender; returns a delay for it. May be
+     * NULL. */
+    uint64_t (*delay_ns)(void *ctx, const struct sim_peer_request *r);
     void *ctx;
     uint64_t latency_max_ns; /* in each direction */
     struct sim_peer_faults faults;

@@ -125,6 +125,7 @@ struct host_process {
     const struct host_text *variables, *files;                        /* NULL: none */
     void (*on_stdout)(void *ctx, struct host *h, struct slice bytes); /* NULL: discarded */
     void *ctx;
+    unsigned read_width; /* number of parallel READ jobs; 0: world_config.read_width */
 };
 /* True if a job is suspended at a file call or a mutex. Its memory is then in no defined state. */
 bool host_has_preempted_job(const struct host *h);
@@ -218,8 +219,8 @@ void host_alloc_fail_at(struct host *h, uint64_t k);
     X(ROT, "rot")                                                                                  \
     X(READ_EIO, "read_eio")                                                                        \
     X(WRITE_EIO, "write_eio")                                                                      \
-    X(SYNC_EIO, "sync_eio") X(NOSPC, "nospc") X(STALL, "stall") X(TORN, "torn")                    \
-        X(DROPPED, "dropped")
+    X(SYNC_EIO, "sync_eio")                                                                        \
+    X(NOSPC, "nospc") X(STALL, "stall") X(TORN, "torn") X(DROPPED, "dropped")
 enum world_fault {
 #define WORLD_FAULT_ENUM_(name, text) WORLD_FAULT_##name,
     WORLD_FAULT_TABLE(WORLD_FAULT_ENUM_)

@@ -104,23 +104,57 @@ void sim_membership_change(struct sim *s)
 
 /* ---- end of the faults ----------------------------------------------------------------------- */
 
-static bool all_back(struct sim *s)
+/* True if the log of the leader has v with its planned role. */
+static bool is_back(struct sim *s, const struct sim_server *v)
 {
-    struct sim_server *v = sim_leader(s);
+    struct sim_server *leader = sim_leader(s);
     struct raft_view view;
 
-    if (!v)
+    if (!leader)
         return false;
-    raft_view_get(node_raft(v->node), &view);
-    uint32_t present = 0, available = 0;
+    raft_view_get(node_raft(leader->node), &view);
+    for (uint32_t k = 0; k < view.conf->count; k++)
+        if (view.conf->members[k].id == wire_member_id(slice_str(v->name)))
+            return view.conf->members[k].voter == !v->plan->replica && view.conf_committed;
+    return false;
+}
+
+static bool all_back(struct sim *s)
+{
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
-        available += !s->servers[i].stays_down;
-        for (uint32_t k = 0; k < view.conf->count; k++)
-            present += !s->servers[i].stays_down &&
-                       view.conf->members[k].id == wire_member_id(slice_str(s->servers[i].name)) &&
-                       view.conf->members[k].voter == !s->servers[i].plan->replica;
+        const struct sim_server *v = &s->servers[i];
+        if (!v->stays_down && (v->rejoins || !is_back(s, v)))
+            return false;
     }
-    return present == available && view.conf_committed;
+    return true;
+}
+
+static bool has_leader(struct sim *s)
+{
+    return sim_leader(s) != NULL;
+}
+
+static void shutdown_inspect(struct env *e, void *ctx)
+{
+    struct sim_server *v = ctx;
+    struct node_status status;
+
+    (void)e;
+    node_status_get(v->node, &status);
+    if (status.shutdown) /* -raft-remove-shutdown: only a restart ends that */
+        sim_server_rejoin(v);
+}
+
+static void missing_rejoin(struct sim *s)
+{
+    (void)sim_go(s, 10 * ENV_S_NS, has_leader);
+    for (uint32_t i = 0; i < s->plan.node_count; i++) {
+        struct sim_server *v = &s->servers[i];
+        if (!is_back(s, v))
+            sim_server_rejoin(v);
+        else if (v->open)
+            (void)host_call(v->host, shutdown_inspect, v);
+    }
 }
 
 bool sim_members_settled(struct sim *s)
@@ -139,8 +173,7 @@ void sim_members_heal(struct sim *s)
     /* Repeated, because a pending removal may take effect after the node was reported as a
      * member. */
     for (uint32_t attempt = 0; attempt < 4 && !s->result->violated; attempt++) {
-        for (uint32_t i = 0; i < s->plan.node_count; i++)
-            sim_server_rejoin(&s->servers[i]);
+        missing_rejoin(s);
         if (!sim_go(s, 30 * ENV_S_NS, all_back))
             continue;
         /* A leader may still reap a node that was unreachable for too long before the links were

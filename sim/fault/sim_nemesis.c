@@ -7,7 +7,7 @@
  *
  * Each fault is one decision (struct sim_fault) with random numbers of its own. So `rqsim shrink`
  * can remove some faults without changing the others. */
-#include "sim_int.h"
+#include "sim_peers.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -403,7 +403,7 @@ static bool inject_stop(struct sim *s)
 {
     struct sim_server *v = draw_server(s, true);
 
-    if (!v || !v->open || v->stopping || (v->plan->leaves && sim_wipe_pending(s)))
+    if (!v || v->stopping || (v->plan->leaves && (sim_wipe_pending(s) || s->forming)))
         return false;
     sim_server_stop(v);
     return true;
@@ -479,6 +479,11 @@ static bool inject(struct sim *s, enum sim_family f)
     case SIM_FAMILY_LEAVE:
         sim_node_leave(s, f);
         return false; /* counted when it took effect */
+    case SIM_FAMILY_PEER:
+        return sim_peers_disturb(s, &s->nemesis->rng);
+    case SIM_FAMILY_LATE_UPLOAD:
+        s->peers->store.delays_upload = true;
+        return false; /* counted when an upload is delayed */
     case SIM_FAMILY_COUNT:
         break;
     }
@@ -581,6 +586,7 @@ void sim_nemesis_heal(struct sim *s)
 {
     s->nemesis->off = true;
     sim_node_leave_heal(s);
+    sim_peers_heal(s);
     world_links_heal(s->world);
     world_net(s->world)->loss_ppm = 0;
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
@@ -592,6 +598,45 @@ void sim_nemesis_heal(struct sim *s)
         if (!host_up(v->host))
             sim_server_start(v);
     }
+}
+
+static bool has_leader(struct sim *s)
+{
+    return sim_leader(s) != NULL;
+}
+
+/* The other families need a complete cluster, or have a budget that assumes one. */
+static void start_fault_inject(struct sim *s)
+{
+    enum sim_family f = (enum sim_family)PICK(
+        &s->nemesis->rng, SIM_FAMILY_CRASH, SIM_FAMILY_POWER, SIM_FAMILY_CRASH_CALL,
+        SIM_FAMILY_PAUSE, SIM_FAMILY_PARTITION, SIM_FAMILY_RESET, SIM_FAMILY_STOP, SIM_FAMILY_PEER);
+
+    world_trace(s->world, "nemesis %s", sim_family_name(f));
+    s->nemesis->next.node = (uint32_t)prng_below(&s->nemesis->rng, s->plan.node_count);
+    (void)inject(s, f);
+}
+
+void sim_nemesis_disturb_start(struct sim *s)
+{
+    struct prng *r = &s->nemesis->rng;
+
+    s->disturbed = true;
+    s->nemesis->off = false;
+    for (uint64_t i = prng_below(r, 4); i > 0; i--) {
+        start_fault_inject(s);
+        (void)sim_go(s, prng_below(r, PICK(r, 5, 100, 1500) * ENV_MS_NS), has_leader);
+    }
+    if (sim_go(s, 5 * ENV_S_NS, has_leader)) { /* it adds members, or restores the backup */
+        struct sim_server *first = sim_leader(s);
+        (void)sim_go(s, prng_below(r, PICK(r, 5, 40, 100) * ENV_MS_NS), NULL);
+        if (prng_chance_ppm(r, 600000))
+            host_crash(first->host,
+                       prng_chance_ppm(r, 500000) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS);
+    }
+    start_fault_inject(s);
+    (void)sim_go(s, prng_below(r, 2 * ENV_S_NS), NULL);
+    sim_nemesis_heal(s);
 }
 
 void sim_nemesis_destroy(struct sim *s)

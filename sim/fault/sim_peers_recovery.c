@@ -102,7 +102,8 @@ static void start(struct sim *s, struct sim_server *v, bool chosen)
     if (!chosen) {
         sim_disk_wipe(host_disk(v->host));
         sim_raft_wiped(s, v);
-        v->bootstrap = false;
+        v->bootstrap = v->was_member = false;
+        v->rejoins = true;
         v->wiped = true;
     }
     v->stays_down = false;

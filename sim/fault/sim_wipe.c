@@ -57,7 +57,7 @@ void sim_wipe_server(struct sim *s, struct sim_server *v)
         host_crash(v->host, HOST_CRASH_POWER);
     sim_disk_wipe(host_disk(v->host));
     sim_raft_wiped(s, v);
-    v->bootstrap = false;
+    v->bootstrap = v->was_member = false;
     v->wiped = true;
     s->wipe->victim = v;
 }

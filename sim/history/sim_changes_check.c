@@ -5,13 +5,14 @@
 
 #define ULL unsigned long long
 
-void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs)
+static void consumer_check(struct sim *s, const struct sim_consumer *consumer,
+                           const struct sim_order *o, const struct sim_epochs *epochs)
 {
     uint64_t highest = 0; /* place in the whole ledger */
     bool gap = false;
 
-    for (size_t i = 0; i < s->changes->count && !s->result->violated; i++) {
-        const struct change *c = &s->changes->at[i];
+    for (size_t i = 0; i < consumer->count && !s->result->violated; i++) {
+        const struct change *c = &consumer->at[i];
         const struct sim_epoch *x = sim_epoch_of(epochs, c->row);
         uint64_t in_epoch = c->row % SIM_EPOCH_ROWS + (c->row >= SIM_EPOCH_ROWS);
         gap = gap || c->after_gap;
@@ -20,14 +21,23 @@ void sim_changes_check(struct sim *s, const struct sim_order *o, const struct si
         uint64_t place = x ? x->base + in_epoch : UINT64_MAX;
         uint64_t op = place <= o->rows ? o->ledger[place - 1] : UINT64_MAX;
         sim_evaluated(s, SIM_S8);
-        if (op && op != c->op)
-            sim_violate(s, SIM_S8, "an event has write %llu in row %llu, but the ledger has not",
-                        (ULL)c->op, (ULL)c->row);
+        if (op == UINT64_MAX || (op && c->op && op != c->op))
+            sim_violate(s, SIM_S8, "%s got write %llu in row %llu, but the ledger has not",
+                        consumer->name, (ULL)c->op, (ULL)c->row);
+        if (place <= highest && !consumer->repeats)
+            sim_violate(s, SIM_S8, "%s got row %llu again or late", consumer->name, (ULL)c->row);
         if (place <= highest)
             continue;
         if (place > highest + 1 && c->row % SIM_EPOCH_ROWS > 1 && !gap)
-            sim_violate(s, SIM_S8, "no event has the row before row %llu", (ULL)c->row);
+            sim_violate(s, SIM_S8, "%s did not get the row before row %llu", consumer->name,
+                        (ULL)c->row);
         highest = place;
         gap = false;
     }
+}
+
+void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs)
+{
+    consumer_check(s, &s->changes->delivered, o, epochs);
+    consumer_check(s, &s->changes->streamed, o, epochs);
 }

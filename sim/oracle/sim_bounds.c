@@ -140,14 +140,26 @@ static void memory_check(struct idle_check *c)
 /* The chunks of an interrupted load stay until further entries or another load follow. */
 static void file_check(void *ctx, const char *path, uint64_t size)
 {
-    static const char *const permanent[] = {
-        "data/lock",          "data/db.sqlite",       "data/db.sqlite-wal",
-        "data/db.sqlite-shm", "data/db.sqlite-keys*", "data/db.sqlite-load[01]",
-        "data/cdc/*.changes", "data/cdc/mark",        "data/image/*.main*",
-        "data/image/*.keys*", "data/image/*.load*",   "data/image/record.[ab]",
-        "data/image/cut",     "data/raft/hard.[ab]",  "data/raft/*.seg",
-        "data/raft/spare.?",  "data/raft/peers.info", "data/raft/forced",
-        "data/raft/former"};
+    static const char *const permanent[] = {"data/lock",
+                                            "data/owned",
+                                            "data/db.sqlite",
+                                            "data/db.sqlite-wal",
+                                            "data/db.sqlite-shm",
+                                            "data/db.sqlite-keys*",
+                                            "data/db.sqlite-load[01]",
+                                            "data/cdc/*.changes",
+                                            "data/cdc/mark",
+                                            "data/image/*.main*",
+                                            "data/image/*.keys*",
+                                            "data/image/*.load*",
+                                            "data/image/record.[ab]",
+                                            "data/image/cut",
+                                            "data/raft/hard.[ab]",
+                                            "data/raft/*.seg",
+                                            "data/raft/spare.?",
+                                            "data/raft/peers.info",
+                                            "data/raft/forced",
+                                            "data/raft/former"};
     struct idle_check *c = ctx;
     bool known = fnmatch("data/*", path, 0) != 0;
 

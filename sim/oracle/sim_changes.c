@@ -1,82 +1,101 @@
-/* sim_changes.c — the endpoint to which leaders deliver the captured rows of the ledger, in some
- * seeds. An event must be committed when it arrives (S7). */
+/* sim_changes.c — takes the groups of events that a consumer receives. */
 #include "sim_changes.h"
 #include <stdlib.h>
 #include <string.h>
 
 #define ULL unsigned long long
 
-static bool starts_with(const char *text, const char *key, uint64_t *number)
+static uint64_t number_of(const cJSON *object, const char *key)
 {
-    if (strncmp(text, key, strlen(key)) != 0)
-        return false;
-    *number = strtoull(text + strlen(key), NULL, 10);
-    return true;
+    const cJSON *v = cJSON_GetObjectItem(object, key);
+
+    return cJSON_IsNumber(v) ? (uint64_t)v->valuedouble : 0;
 }
 
-static void change_add(struct sim_changes *c, uint64_t row, uint64_t op)
+static bool text_is(const cJSON *object, const char *key, const char *expected)
 {
+    const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(object, key));
+
+    return text && strcmp(text, expected) == 0;
+}
+
+/* A voter stores the changes of an entry when it applies the entry. So some voter has them, unless
+ * voters were removed, or their disks were lost, damaged or full. */
+static bool gap_is_possible(const struct sim *s)
+{
+    static const enum sim_family causes[] = {
+        SIM_FAMILY_WIPE,      SIM_FAMILY_MEMBER, SIM_FAMILY_NOSPC, SIM_FAMILY_SYNC_EIO,
+        SIM_FAMILY_WRITE_EIO, SIM_FAMILY_ROT,    SIM_FAMILY_FLIP};
+
+    for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
+        if (s->plan.family[causes[i]])
+            return true;
+    return s->plan.scenario || s->plan.storage_case == SIM_STORAGE_CASE_FULL ||
+           s->plan.storage_case == SIM_STORAGE_CASE_FORCED;
+}
+
+void sim_changes_gap(struct sim *s, struct sim_consumer *c, uint64_t index, bool deleted)
+{
+    c->gap = true;
+    if (!deleted && !gap_is_possible(s))
+        sim_violate(s, SIM_S8, "%s got a gap at index %llu, but no node has lost data", c->name,
+                    (ULL)index);
+}
+
+static void row_take(struct sim *s, struct sim_consumer *c, const cJSON *event, uint64_t index)
+{
+    const cJSON *after = cJSON_GetObjectItem(event, "after");
+    const struct change row = {
+        .row = number_of(event, "new_row_id"), .op = number_of(after, "op"), .after_gap = c->gap};
+
     if (c->count % 256 == 0)
         c->at = realloc(c->at, (c->count + 256) * sizeof(*c->at));
-    c->at[c->count++] = (struct change){.row = row, .op = op, .after_gap = c->gap};
+    c->at[c->count++] = row;
     c->gap = false;
+    sim_evaluated(s, SIM_S7);
+    if (sim_raft_committed_ns(s, index) == 0)
+        sim_violate(s, SIM_S7, "%s got row %llu before entry %llu was committed", c->name,
+                    (ULL)row.row, (ULL)index);
+    if (!text_is(event, "op", "INSERT") || (row.op == 0) != s->plan.services.row_ids_only)
+        sim_violate(s, SIM_S8, "%s got a wrong event for row %llu", c->name, (ULL)row.row);
 }
 
-/* Runs on the host of a node. Only the column `op` of the ledger has a number under that name. */
-static int post(void *ctx, struct slice body, const atomic_bool *cancel, struct err_text *why)
+void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
 {
-    struct sim *s = ctx;
-    char *text = calloc(1, body.len + 1);
-    uint64_t index = 0, row = 0, op = 0;
+    uint64_t index = number_of(group, "index");
+    const cJSON *event;
 
-    (void)cancel;
-    (void)why;
-    memcpy(text, body.data, body.len);
-    for (const char *at = strchr(text, '"'); at; at = strchr(at + 1, '"')) {
-        if (starts_with(at, "\"index\":", &index) || starts_with(at, "\"new_row_id\":", &row))
-            continue;
-        if (starts_with(at, "\"op\":\"GAP\"", &op)) {
-            s->changes->gap = true;
-        } else if (starts_with(at, "\"op\":", &op) && at[5] != '"') {
-            change_add(s->changes, row, op);
-            sim_evaluated(s, SIM_S7);
-            if (sim_raft_committed_ns(s, index) == 0)
-                sim_violate(s, SIM_S7, "row %llu was delivered before entry %llu was committed",
-                            (ULL)row, (ULL)index);
+    cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
+    {
+        if (text_is(event, "op", "GAP")) {
+            sim_changes_gap(s, c, index,
+                            c == &s->changes->streamed && s->plan.services.short_history);
+        } else if (text_is(event, "table", "ledger")) {
+            row_take(s, c, event, index);
+        } else if (cJSON_GetObjectItem(event, "table") && !s->plan.services.all_tables) {
+            sim_violate(s, SIM_S8, "%s got an event of a table that is not captured", c->name);
         }
     }
-    free(text);
-    return 0;
 }
 
-static bool wanted(void *ctx, const char *table)
+bool sim_changes_has(const struct sim_consumer *c, uint64_t row)
 {
-    (void)ctx;
-    return strcmp(table, "ledger") == 0;
-}
-
-void sim_changes_config(struct sim *s, struct cdc_config *out)
-{
-    *out = (struct cdc_config){.sink_name = "simulator",
-                               .wanted = wanted,
-                               .post = post,
-                               .ctx = s,
-                               .batch_size = 10,
-                               .batch_delay_ns = s->plan.seed % 2 ? 1 : 200 * ENV_MS_NS,
-                               .mark_interval_ns = ENV_S_NS,
-                               .backoff_min_ns = ENV_S_NS,
-                               .backoff_max_ns = ENV_S_NS,
-                               .history_bytes = 65536,
-                               .queue_bytes = 1 << 30};
+    for (size_t i = c->count; i-- > 0;)
+        if (c->at[i].row == row)
+            return true;
+    return c->gap;
 }
 
 void sim_changes_create(struct sim *s)
 {
     s->changes = calloc(1, sizeof(*s->changes));
+    s->changes->delivered = (struct sim_consumer){.name = "the endpoint", .repeats = true};
+    s->changes->streamed = (struct sim_consumer){.name = "the stream"};
 }
 
 void sim_changes_destroy(struct sim *s)
 {
-    free(s->changes->at);
+    free(s->changes->delivered.at);
+    free(s->changes->streamed.at);
     free(s->changes);
 }

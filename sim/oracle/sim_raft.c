@@ -6,6 +6,7 @@
  * is mirrored as an array of terms, so that a truncation is found without scanning the whole log:
  * by R3 two logs that agree at one index agree at all lower ones. */
 #include "sim_int.h"
+#include <rq/node/export.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
 #include <string.h>
@@ -160,6 +161,7 @@ void sim_raft_forced(struct sim *s)
     map_empty(&s->watch->previous);
     map_empty(&s->watch->entries);
     sim_conf_forced(s);
+    s->cluster_id = 0;
 }
 
 uint64_t sim_raft_committed_term(const struct sim *s, uint64_t index)
@@ -466,6 +468,18 @@ static void check_undamaged(struct sim *s, struct sim_server *v)
         sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
 }
 
+/* ---- M1 -------------------------------------------------------------------------------------- */
+
+static void check_cluster(struct sim *s, struct sim_server *leader)
+{
+    uint64_t id = node_export_position(leader->node).cluster_id;
+
+    sim_evaluated(s, SIM_M1);
+    if (s->cluster_id && s->cluster_id != id)
+        sim_violate(s, SIM_M1, "%s is the leader of a second cluster", leader->name);
+    s->cluster_id = id;
+}
+
 static void inspect_server(struct sim *s, struct sim_server *v)
 {
     struct mirror *m = &s->watch->nodes[v->at];
@@ -485,6 +499,8 @@ static void inspect_server(struct sim *s, struct sim_server *v)
         node_check(v->node);
         check_undamaged(s, v);
     }
+    if (view.role == RAFT_LEADER && m->role != RAFT_LEADER)
+        check_cluster(s, v);
     if (!m->seen) {
         check_acked(s, v, r, &view);
         sim_probes_opened(s, v);

@@ -42,6 +42,7 @@ void sim_scenario_draw(struct sim_plan *p, const struct sim_scenario *sc, uint64
     p->limits = (struct limits){0};
     p->stream_idle_ms = LIMIT_STREAM_IDLE_MS;
     p->connection_max = p->transaction_max = p->queue_capacity = 0;
+    p->services = (struct sim_services){.start = SIM_START_JOIN};
     p->storage_case = SIM_STORAGE_CASE_NONE;
     if (p->heartbeat_timeout_ms > HEARTBEAT_MAX_MS)
         p->heartbeat_timeout_ms = HEARTBEAT_MAX_MS;

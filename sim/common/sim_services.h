@@ -1,0 +1,66 @@
+/* sim_services — the part of a plan that configures the services of the daemon: how the cluster
+ * forms, credentials, backups, change capture and telemetry. Most seeds have few of them. */
+#ifndef SIM_SERVICES_H
+#define SIM_SERVICES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum sim_start {
+    SIM_START_JOIN,     /* the first node starts alone, the others with -join */
+    SIM_START_JOIN_URL, /* the same with the addresses of the HTTP API */
+    SIM_START_EXPECT,   /* -bootstrap-expect and -join */
+    SIM_START_DNS,      /* -disco-mode, from here on */
+    SIM_START_DNS_SRV,
+    SIM_START_CONSUL,
+    SIM_START_ETCD,
+    SIM_START_COUNT
+};
+
+enum sim_store_kind { SIM_STORE_NONE, SIM_STORE_S3, SIM_STORE_GCS, SIM_STORE_FILE };
+
+/* Where the nodes find their keys for S3. */
+enum sim_keys {
+    SIM_KEYS_CONFIG,
+    SIM_KEYS_VARIABLES,
+    SIM_KEYS_PROFILE,
+    SIM_KEYS_WEB_IDENTITY,
+    SIM_KEYS_CONTAINER,
+    SIM_KEYS_INSTANCE,
+    SIM_KEYS_COUNT
+};
+
+/* What the store has under the name of the backup at the start. */
+enum sim_stored {
+    SIM_STORED_NOTHING,
+    SIM_STORED_ORIGIN,  /* the cluster is restored from it */
+    SIM_STORED_FOREIGN, /* it must stay */
+};
+
+enum sim_sink { SIM_SINK_WEBHOOK, SIM_SINK_STDOUT, SIM_SINK_STREAM_ONLY };
+
+struct sim_services {
+    enum sim_start start;
+    bool faults_at_start; /* while the cluster forms and restores its backup */
+    bool keeps_join;      /* members restart with -join */
+    bool auth, otlp;
+
+    enum sim_store_kind store; /* NONE: no -auto-backup */
+    enum sim_keys keys;
+    enum sim_stored stored;
+    bool refuses_conditions; /* S3 answers a conditional write with 501 */
+    bool vacuum, compress, timestamp, archive;
+    uint32_t backup_ms, archive_ms, archive_snapshot_ms, retention_ms;
+    uint32_t part_bytes; /* of uploads to S3; 0: the default */
+
+    /* With sim_plan.captures. */
+    enum sim_sink sink;
+    bool all_tables, row_ids_only, short_history;
+    bool streams; /* a client follows /db/changes */
+};
+
+struct sim_plan;
+/* Draws p->services, and the families of faults that concern them. */
+void sim_services_draw(struct sim_plan *p);
+
+#endif

@@ -1,0 +1,85 @@
+/* sim_peers — the services around the cluster, as simulated peers (env/sim_peer.h).
+ *
+ *      sim_peers.c      creates them, injects their faults; the OTLP collector
+ *      sim_store_api.c  S3 and Google Cloud Storage, and the services that issue their keys
+ *      sim_store.c      the objects of the store; oracle B1
+ *      sim_discovery.c  DNS, Consul and etcd
+ *      sim_webhook.c    the endpoint for captured changes
+ *
+ * They answer as the documents of the real services say, and refuse wrong credentials. */
+#ifndef SIM_PEERS_H
+#define SIM_PEERS_H
+
+#include "sim_int.h"
+
+/* What sim_operator.c configures. The name needs escapes in URLs and in XML. */
+#define SIM_STORE_URL "http://store:9000"
+#define SIM_BACKUP_NAME "db&co.sqlite"
+#define SIM_BACKUP_PATH "backups/" SIM_BACKUP_NAME
+#define SIM_STORE_KEY "SIMULATEDKEY"
+#define SIM_TOKEN "simulated-token" /* for every service that wants one */
+
+struct sim_object {
+    char name[256], id[64], cluster[64];
+    uint64_t version; /* S3: a hash of the content; GCS: the generation */
+    uint8_t *bytes;   /* malloc'ed */
+    size_t len;
+};
+
+enum { SIM_UPLOAD_PARTS_MAX = 128 };
+struct sim_upload { /* to S3, in parts */
+    struct sim_object object;
+    struct buf parts[SIM_UPLOAD_PARTS_MAX];
+    bool open;
+};
+
+struct sim_store {
+    struct sim_object *objects; /* sorted by name */
+    size_t count;
+    struct sim_upload *uploads; /* by upload ID */
+    size_t upload_count;
+    uint64_t generation;
+    uint64_t last_row;  /* of the ledger, in the backup that was written last */
+    bool delays_upload; /* the next upload of a backup arrives late */
+};
+
+struct sim_peers {
+    struct prng rng;
+    struct sim_store store;
+    struct buf record; /* of Consul or etcd; empty: none */
+    struct sim_peer_config *all[8];
+    uint32_t count;
+    uint64_t faulty_until_ns;
+};
+
+/* sim_peers.c */
+void sim_peers_create(struct sim *s);
+void sim_peers_destroy(struct sim *s);
+/* Some requests to one service fail for a while, or all of them. false: there is no service. */
+bool sim_peers_disturb(struct sim *s, struct prng *r);
+void sim_peers_heal(struct sim *s);
+
+/* sim_store_api.c; ctx is the struct sim */
+void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+void sim_gcs_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+void sim_keys_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+
+/* sim_store.c */
+void sim_store_fill(struct sim *s); /* as the plan says */
+void sim_store_fini(struct sim_store *store);
+struct sim_object *sim_store_find(struct sim_store *store, const char *name); /* NULL: none */
+/* Creates or replaces an object. o: its name, id and cluster. Returns the stored object. */
+const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
+                                       struct slice bytes);
+void sim_store_remove(struct sim *s, const char *name);
+
+/* sim_discovery.c */
+void sim_dns_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+void sim_consul_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+void sim_etcd_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+
+/* sim_webhook.c */
+void sim_webhook_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+void sim_webhook_stdout(void *ctx, struct host *h, struct slice bytes);
+
+#endif

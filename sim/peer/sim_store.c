@@ -1,0 +1,137 @@
+/* sim_store.c — the objects of the simulated store. Each backup that arrives is opened and kept for
+ * the checks at the end of the run (sim_copy.h). */
+#include "sim_copy.h"
+#include "sim_peers.h"
+#include <rq/util/assert.h>
+#include <rq/util/gzip.h>
+#include <sqlite3.h>
+#include <stdlib.h>
+
+/* Returns the position of the first object whose name is not lower. */
+static size_t position_of(const struct sim_store *store, const char *name)
+{
+    size_t at = 0;
+
+    while (at < store->count && strcmp(store->objects[at].name, name) < 0)
+        at++;
+    return at;
+}
+
+struct sim_object *sim_store_find(struct sim_store *store, const char *name)
+{
+    size_t at = position_of(store, name);
+
+    return at < store->count && strcmp(store->objects[at].name, name) == 0 ? &store->objects[at]
+                                                                           : NULL;
+}
+
+static struct sim_object *object_write(struct sim *s, const struct sim_object *head,
+                                       struct slice bytes)
+{
+    struct sim_store *store = &s->peers->store;
+    struct sim_object *o = sim_store_find(store, head->name);
+
+    if (o) {
+        free(o->bytes);
+    } else {
+        size_t at = position_of(store, head->name);
+        store->objects = realloc(store->objects, (store->count + 1) * sizeof(*o));
+        ASSERT(store->objects);
+        o = &store->objects[at];
+        memmove(o + 1, o, (store->count++ - at) * sizeof(*o));
+    }
+    *o = *head;
+    o->bytes = malloc(bytes.len + 1);
+    ASSERT(o->bytes);
+    o->len = bytes.len;
+    if (bytes.len)
+        memcpy(o->bytes, bytes.data, bytes.len);
+    o->version = s->plan.services.store == SIM_STORE_S3 ? prng_hash(0, bytes.data, bytes.len)
+                                                        : ++store->generation;
+    return o;
+}
+
+/* Without conditions a late upload can win (operations.md §1.6). With a time in their names,
+ * backups do not replace each other. */
+static void backup_check(struct sim *s, const struct sim_object *o, struct slice bytes)
+{
+    const struct sim_services *x = &s->plan.services;
+    struct sim_copy copy = {.oracle = SIM_B1,
+                            .source = "upload",
+                            .packed = x->compress,
+                            .version = x->vacuum ? 1 : 2,
+                            .may_be_empty = x->stored != SIM_STORED_ORIGIN,
+                            .follows = !x->refuses_conditions && !x->timestamp};
+
+    if (x->stored == SIM_STORED_FOREIGN && strcmp(o->name, SIM_BACKUP_PATH) == 0)
+        sim_violate(s, SIM_B1, "the backup of another cluster was replaced");
+    s->peers->store.last_row = sim_copy_take(s, &copy, bytes);
+}
+
+const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
+                                       struct slice bytes)
+{
+    if (!strstr(o->name, ".archive/"))
+        backup_check(s, o, bytes);
+    return object_write(s, o, bytes);
+}
+
+void sim_store_remove(struct sim *s, const char *name)
+{
+    struct sim_store *store = &s->peers->store;
+    struct sim_object *o = sim_store_find(store, name);
+
+    if (!strstr(name, ".archive/"))
+        sim_violate(s, SIM_B1, "the backup %s was deleted", name);
+    if (!o)
+        return;
+    free(o->bytes);
+    memmove(o, o + 1, (--store->count - (size_t)(o - store->objects)) * sizeof(*o));
+}
+
+/* The tables of a run without rows: a database file or SQL text, possibly compressed. */
+static void first_backup_make(struct prng *r, struct buf *out)
+{
+    sqlite3 *conn = NULL;
+    sqlite3_int64 len = 0;
+    int rc = sqlite3_open(":memory:", &conn);
+
+    rc = rc ? rc : sqlite3_exec(conn, SIM_SQL_SCHEMA, NULL, NULL, NULL);
+    uint8_t *file = sqlite3_serialize(conn, "main", &len, 0);
+    ASSERT(rc == SQLITE_OK && file);
+    const struct slice bytes =
+        prng_chance_ppm(r, 200000) ? slice_str(SIM_SQL_SCHEMA) : slice_of(file, (size_t)len);
+    struct gzip *g = prng_chance_ppm(r, 500000) ? gzip_new() : NULL;
+    rc = g ? gzip_add(g, bytes, true, out) : buf_append_slice(out, bytes);
+    ASSERT(rc == 0);
+    gzip_free(g);
+    sqlite3_free(file);
+    (void)sqlite3_close(conn);
+}
+
+void sim_store_fill(struct sim *s)
+{
+    static const struct sim_object of_rqlite = {.name = SIM_BACKUP_PATH, .id = "3"};
+    static const struct sim_object of_other = {
+        .name = SIM_BACKUP_PATH, .id = "3", .cluster = "00000000000000c1"};
+    struct buf bytes;
+
+    if (s->plan.services.stored == SIM_STORED_NOTHING)
+        return;
+    buf_init(&bytes, SIZE_MAX);
+    first_backup_make(&s->peers->rng, &bytes);
+    (void)object_write(s, prng_chance_ppm(&s->peers->rng, 500000) ? &of_rqlite : &of_other,
+                       buf_slice(&bytes));
+    buf_fini(&bytes);
+}
+
+void sim_store_fini(struct sim_store *store)
+{
+    for (size_t i = 0; i < store->count; i++)
+        free(store->objects[i].bytes);
+    for (size_t i = 0; i < store->upload_count; i++)
+        for (size_t k = 0; k < SIM_UPLOAD_PARTS_MAX; k++)
+            buf_fini(&store->uploads[i].parts[k]);
+    free(store->objects);
+    free(store->uploads);
+}

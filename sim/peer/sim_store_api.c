@@ -1,0 +1,385 @@
+/* sim_store_api.c — the HTTP interfaces of the store, with the one bucket "b":
+ * https://docs.aws.amazon.com/AmazonS3/latest/API/ and
+ * https://cloud.google.com/storage/docs/json_api/v1/objects. Lists have short pages. */
+#define _GNU_SOURCE /* memmem */
+#include "sim_peers.h"
+#include <inttypes.h>
+#include <rq/http.h>
+#include <rq/json/tree.h>
+#include <rq/util/assert.h>
+#include <rq/util/date.h>
+#include <rq/util/mem.h>
+#include <stdlib.h>
+
+enum { PARAMS_MAX = 8, PAGE_OBJECTS = 25, KEY_LIFE_S = 305 };
+
+struct call {
+    struct sim *sim;
+    struct sim_store *store;
+    const struct sim_peer_request *request;
+    struct sim_peer_response *out;
+    struct arena arena;
+    struct http_param params[PARAMS_MAX];
+    uint32_t param_count;
+    struct sim_object object; /* of the request: its name, id and cluster */
+};
+
+/* prefix: of the path, before the name of the object. */
+static void call_init(struct call *c, struct sim *s, const struct sim_peer_request *r,
+                      struct sim_peer_response *out, const char *prefix)
+{
+    struct slice name = slice_str(""), bad;
+    struct err_text why;
+
+    *c = (struct call){.sim = s, .store = &s->peers->store, .request = r, .out = out};
+    arena_init(&c->arena, 1 << 20);
+    int rc = http_query_parse(slice_str(r->query), &c->arena, c->params, PARAMS_MAX,
+                              &c->param_count, &why);
+    if (rc == 0 && strncmp(r->path, prefix, strlen(prefix)) == 0)
+        rc =
+            http_percent_decode(slice_str(r->path + strlen(prefix)), false, &c->arena, &name, &bad);
+    sim_evaluated(s, SIM_N6);
+    if (rc)
+        sim_violate(s, SIM_N6, "the store got the invalid target %s?%s", r->path, r->query);
+    else
+        (void)snprintf(c->object.name, sizeof(c->object.name), "%.*s", (int)name.len,
+                       (const char *)name.data);
+}
+
+/* Returns NULL if the request does not have it. */
+static const char *param(struct call *c, const char *key)
+{
+    for (uint32_t i = 0; i < c->param_count; i++)
+        if (slice_equal_str(c->params[i].key, key))
+            return c->params[i].value.len
+                       ? arena_dup(&c->arena, c->params[i].value.data, c->params[i].value.len)
+                       : "";
+    return NULL;
+}
+
+static bool is_method(const struct call *c, const char *method)
+{
+    return strcmp(c->request->method, method) == 0;
+}
+
+/* Calls put() for one page of the names with the prefix. after: the last name of the page before,
+ * or NULL. Returns that name for the next page; NULL: this is the last one. */
+static const char *page_put(struct call *c, const char *after,
+                            void (*put)(struct buf *out, const char *name, bool first))
+{
+    const char *prefix = param(c, "prefix"), *last = NULL;
+    size_t count = 0;
+
+    for (const struct sim_object *o = c->store->objects; o < c->store->objects + c->store->count;
+         o++) {
+        if (strncmp(o->name, prefix, strlen(prefix)) != 0 || (after && strcmp(o->name, after) <= 0))
+            continue;
+        if (count == PAGE_OBJECTS)
+            return last;
+        put(&c->out->body, last = o->name, count++ == 0);
+    }
+    return NULL;
+}
+
+/* ---- S3 -------------------------------------------------------------------------------------- */
+
+static void xml_put(struct buf *out, const char *element, const char *text)
+{
+    (void)buf_printf(out, "<%s>", element);
+    for (; *text; text++)
+        (void)(*text == '&' ? buf_append_str(out, "&amp;") : buf_append_byte(out, (uint8_t)*text));
+    (void)buf_printf(out, "</%s>", element);
+}
+
+static int s3_error(struct call *c, int status, const char *code)
+{
+    if (!is_method(c, "HEAD"))
+        (void)buf_printf(&c->out->body, "<Error><Code>%s</Code></Error>", code);
+    return status;
+}
+
+static void s3_name_put(struct buf *out, const char *name, bool first)
+{
+    (void)first;
+    (void)buf_append_str(out, "<Contents>");
+    xml_put(out, "Key", name);
+    (void)buf_append_str(out, "</Contents>");
+}
+
+static int s3_list(struct call *c)
+{
+    struct buf *body = &c->out->body;
+
+    (void)buf_append_str(body, "<ListBucketResult>");
+    const char *next = page_put(c, param(c, "continuation-token"), s3_name_put);
+    xml_put(body, "IsTruncated", next ? "true" : "false");
+    if (next)
+        xml_put(body, "NextContinuationToken", next);
+    (void)buf_append_str(body, "</ListBucketResult>");
+    return 200;
+}
+
+static int s3_write(struct call *c, const struct sim_object *head, struct slice bytes)
+{
+    const char *match = sim_peer_header(c->request, "if-match");
+    bool only_new = strcmp(sim_peer_header(c->request, "if-none-match"), "*") == 0;
+    const struct sim_object *old = sim_store_find(c->store, head->name);
+
+    if ((match[0] || only_new) && c->sim->plan.services.refuses_conditions)
+        return s3_error(c, 501, "NotImplemented");
+    if (match[0] && !old)
+        return s3_error(c, 404, "NoSuchKey");
+    if (old && (only_new || (match[0] && strtoull(match + 1, NULL, 16) != old->version)))
+        return s3_error(c, 412, "PreconditionFailed");
+    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\n",
+                     sim_store_put(c->sim, head, bytes)->version);
+    return 200;
+}
+
+static int s3_upload_begin(struct call *c)
+{
+    struct sim_store *store = c->store;
+
+    store->uploads = realloc(store->uploads, (store->upload_count + 1) * sizeof(*store->uploads));
+    ASSERT(store->uploads);
+    struct sim_upload *u = &store->uploads[store->upload_count];
+    *u = (struct sim_upload){.object = c->object, .open = true};
+    for (size_t i = 0; i < SIM_UPLOAD_PARTS_MAX; i++)
+        buf_init(&u->parts[i], SIZE_MAX);
+    (void)buf_printf(&c->out->body, "<Result><UploadId>%zu</UploadId></Result>",
+                     store->upload_count++);
+    return 200;
+}
+
+static uint64_t part_version(const struct buf *part)
+{
+    return prng_hash(0, buf_slice(part).data, buf_len(part));
+}
+
+/* The object consists of the listed parts. A failure can come with status 200. */
+static int s3_upload_end(struct call *c, struct sim_upload *u)
+{
+    const char *list = arena_dup(&c->arena, c->request->body.data, c->request->body.len);
+    struct buf whole;
+    unsigned number;
+    uint64_t version;
+    int status = 0;
+
+    if (c->sim->plan.family[SIM_FAMILY_PEER] && !c->sim->faults_over &&
+        prng_chance_ppm(&c->sim->peers->rng, 100000))
+        return s3_error(c, 200, "InternalError");
+    buf_init(&whole, SIZE_MAX);
+    while (status == 0 && (list = strstr(list + 1, "<Part>"))) {
+        if (sscanf(list, "<Part><PartNumber>%u</PartNumber><ETag>\"%" SCNx64, &number, &version) ==
+                2 &&
+            number < SIM_UPLOAD_PARTS_MAX && version == part_version(&u->parts[number]))
+            (void)buf_append_slice(&whole, buf_slice(&u->parts[number]));
+        else
+            status = s3_error(c, 400, "InvalidPart");
+    }
+    status = status ? status : s3_write(c, &u->object, buf_slice(&whole));
+    u->open = status != 200;
+    buf_fini(&whole);
+    return status;
+}
+
+static int s3_upload(struct call *c, size_t id)
+{
+    struct sim_upload *u = id < c->store->upload_count ? &c->store->uploads[id] : NULL;
+
+    if (!u || !u->open)
+        return s3_error(c, 404, "NoSuchUpload");
+    if (is_method(c, "POST"))
+        return s3_upload_end(c, u);
+    if (is_method(c, "DELETE")) {
+        u->open = false;
+        return 204;
+    }
+    size_t number = strtoul(param(c, "partNumber"), NULL, 10);
+    ASSERT(number < SIM_UPLOAD_PARTS_MAX);
+    buf_truncate(&u->parts[number], 0);
+    (void)buf_append_slice(&u->parts[number], c->request->body);
+    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\n", part_version(&u->parts[number]));
+    return 200;
+}
+
+static int s3_answer(struct call *c)
+{
+    const struct sim_peer_request *r = c->request;
+    bool temporary = c->sim->plan.services.keys >= SIM_KEYS_WEB_IDENTITY;
+    const struct sim_object *o = sim_store_find(c->store, c->object.name);
+
+    if (!strstr(sim_peer_header(r, "authorization"), "Credential=" SIM_STORE_KEY "/") ||
+        strcmp(sim_peer_header(r, "x-amz-security-token"), temporary ? SIM_TOKEN : "") != 0)
+        return s3_error(c, 403, "InvalidAccessKeyId");
+    if (param(c, "list-type"))
+        return s3_list(c);
+    if (param(c, "uploads"))
+        return s3_upload_begin(c);
+    if (param(c, "uploadId"))
+        return s3_upload(c, strtoul(param(c, "uploadId"), NULL, 10));
+    if (is_method(c, "PUT"))
+        return s3_write(c, &c->object, r->body);
+    if (is_method(c, "DELETE")) {
+        sim_store_remove(c->sim, c->object.name);
+        return 204;
+    }
+    if (!o)
+        return s3_error(c, 404, "NoSuchKey");
+    (void)buf_printf(&c->out->headers,
+                     "etag: \"%" PRIx64 "\"\nx-amz-meta-x-rqlite-auto-backup-id: %s\n", o->version,
+                     o->id);
+    if (o->cluster[0])
+        (void)buf_printf(&c->out->headers, "x-amz-meta-x-rqlite-auto-backup-cluster: %s\n",
+                         o->cluster);
+    if (is_method(c, "GET"))
+        (void)buf_append(&c->out->body, o->bytes, o->len);
+    return 200;
+}
+
+void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out)
+{
+    struct call c;
+
+    call_init(&c, ctx, r, out, "/b/");
+    (void)snprintf(c.object.id, sizeof(c.object.id), "%s",
+                   sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-id"));
+    (void)snprintf(c.object.cluster, sizeof(c.object.cluster), "%s",
+                   sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-cluster"));
+    out->status = s3_answer(&c);
+    arena_fini(&c.arena);
+}
+
+/* ---- Google Cloud Storage -------------------------------------------------------------------- */
+
+static void gcs_name_put(struct buf *out, const char *name, bool first)
+{
+    (void)buf_printf(out, "%s{\"name\":\"%s\"}", first ? "" : ",", name);
+}
+
+static int gcs_list(struct call *c)
+{
+    (void)buf_append_str(&c->out->body, "{\"items\":[");
+    const char *next = page_put(c, param(c, "pageToken"), gcs_name_put);
+    (void)(next ? buf_printf(&c->out->body, "],\"nextPageToken\":\"%s\"}", next)
+                : buf_append_str(&c->out->body, "]}"));
+    return 200;
+}
+
+/* Removes everything up to the end of `mark` from *text. */
+static bool skip_past(struct slice *text, const char *mark)
+{
+    const uint8_t *at = memmem(text->data, text->len, mark, strlen(mark));
+
+    if (at)
+        *text = slice_of(at + strlen(mark), text->len - (size_t)(at - text->data) - strlen(mark));
+    return at != NULL;
+}
+
+static void text_get(char *out, size_t cap, const cJSON *object, const char *key)
+{
+    const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(object, key));
+
+    (void)snprintf(out, cap, "%s", text ? text : "");
+}
+
+/* The body is multipart/related (RFC 2387): the metadata as JSON, then the content. */
+static int gcs_write(struct call *c)
+{
+    const char *boundary = strstr(sim_peer_header(c->request, "content-type"), "boundary=");
+    const char *generation = param(c, "ifGenerationMatch");
+    struct sim_object *head = &c->object;
+    struct slice rest = c->request->body;
+
+    if (!boundary || !skip_past(&rest, "\r\n\r\n"))
+        return 400;
+    cJSON *json = json_tree_parse(rest);
+    text_get(head->name, sizeof(head->name), json, "name");
+    text_get(head->id, sizeof(head->id), cJSON_GetObjectItem(json, "metadata"),
+             "rqlite-auto-backup-id");
+    text_get(head->cluster, sizeof(head->cluster), cJSON_GetObjectItem(json, "metadata"),
+             "rqlite-auto-backup-cluster");
+    cJSON_Delete(json);
+    size_t end_len = strlen("\r\n----\r\n") + strlen(boundary + strlen("boundary="));
+    if (!skip_past(&rest, "\r\n\r\n") || rest.len < end_len)
+        return 400;
+    const struct sim_object *old = sim_store_find(c->store, head->name);
+    if (generation && strtoull(generation, NULL, 10) != (old ? old->version : 0))
+        return 412;
+    (void)sim_store_put(c->sim, head, slice_of(rest.data, rest.len - end_len));
+    (void)buf_append_str(&c->out->body, "{}");
+    return 200;
+}
+
+static int gcs_answer(struct call *c)
+{
+    const struct sim_object *o = sim_store_find(c->store, c->object.name);
+
+    if (strcmp(sim_peer_header(c->request, "authorization"), "Bearer " SIM_TOKEN) != 0)
+        return 401;
+    if (is_method(c, "POST"))
+        return gcs_write(c);
+    if (param(c, "prefix"))
+        return gcs_list(c);
+    if (!o)
+        return 404;
+    if (is_method(c, "DELETE")) {
+        sim_store_remove(c->sim, c->object.name);
+        return 204;
+    }
+    if (param(c, "alt"))
+        (void)buf_append(&c->out->body, o->bytes, o->len);
+    else
+        (void)buf_printf(&c->out->body,
+                         "{\"generation\":\"%" PRIu64
+                         "\",\"metadata\":{\"rqlite-auto-backup-id\":\"%s\",\"rqlite-auto-backup-"
+                         "cluster\":\"%s\"}}",
+                         o->version, o->id, o->cluster);
+    return 200;
+}
+
+void sim_gcs_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out)
+{
+    struct call c;
+
+    call_init(&c, ctx, r, out, "/storage/v1/b/b/o/");
+    out->status = gcs_answer(&c);
+    arena_fini(&c.arena);
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+/* Google's token service, and of AWS the token service, the agent of a container and the metadata
+ * of an instance. Keys are due for renewal after a few seconds. */
+void sim_keys_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out)
+{
+    char end[DATE_TEXT_MAX];
+
+    (void)ctx;
+    (void)date_text(date_of_seconds(host_wall_ns(r->from) / (int64_t)ENV_S_NS + KEY_LIFE_S), end);
+    out->status = 200;
+    if (strcmp(r->path, "/oauth") == 0)
+        (void)buf_append_str(&out->body,
+                             "{\"access_token\":\"" SIM_TOKEN "\",\"expires_in\":3600}");
+    else if (strcmp(r->path, "/sts") == 0 &&
+             memmem(r->body.data, r->body.len, SIM_TOKEN, strlen(SIM_TOKEN)))
+        (void)buf_printf(&out->body,
+                         "<Credentials><AccessKeyId>" SIM_STORE_KEY
+                         "</AccessKeyId><SecretAccessKey>s</SecretAccessKey>"
+                         "<SessionToken>" SIM_TOKEN
+                         "</SessionToken><Expiration>%sZ</Expiration></Credentials>",
+                         end);
+    else if (strcmp(r->path, "/latest/api/token") == 0)
+        (void)buf_append_str(&out->body, SIM_TOKEN);
+    else if (strcmp(sim_peer_header(r, "authorization"), SIM_TOKEN) != 0 &&
+             strcmp(sim_peer_header(r, "x-aws-ec2-metadata-token"), SIM_TOKEN) != 0)
+        out->status = 401;
+    else if (strcmp(r->path, "/latest/meta-data/iam/security-credentials/") == 0)
+        (void)buf_append_str(&out->body, "role\n");
+    else
+        (void)buf_printf(&out->body,
+                         "{\"AccessKeyId\":\"" SIM_STORE_KEY
+                         "\",\"SecretAccessKey\":\"s\",\"Token\":\"" SIM_TOKEN
+                         "\",\"Expiration\":\"%sZ\"}",
+                         end);
+}

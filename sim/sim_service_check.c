@@ -1,0 +1,212 @@
+/* sim_service_check.c — the checks of the services at the end of a run. Consumers of changes, the
+ * backup and the archive must catch up (L6). Then the cluster is paused, and a new node is restored
+ * from the store, to the backup or to a point of the archive (B2). */
+#include "sim_changes.h"
+#include "sim_copy.h"
+#include "sim_epoch.h"
+#include "sim_peers.h"
+#include <inttypes.h>
+#include <rq/util/date.h>
+#include <stdlib.h>
+
+enum { CATCH_UP_S = 150, RESTORE_S = 60 };
+
+/* ---- the archive, as its names describe it (operations.md §12.2) ----------------------------- */
+
+struct range {
+    uint64_t cluster, first, last, first_ms, last_ms;
+};
+
+/* For a snapshot first and last are equal. */
+static bool name_parse(const struct sim_object *o, struct range *out)
+{
+    const char *name = strstr(o->name, ".archive/");
+
+    return name && sscanf(name, ".archive/%" SCNx64 "-%" SCNu64 "-%" SCNu64 "-%" SCNu64,
+                          &out->cluster, &out->first, &out->last, &out->first_ms) == 4;
+}
+
+/* Returns false unless the object is a snapshot. Else *out has it with the segments that follow. */
+static bool range_of(const struct sim_store *store, size_t at, struct range *out)
+{
+    struct range segment;
+
+    if (!name_parse(&store->objects[at], out) || out->first != out->last)
+        return false;
+    out->last_ms = 0;
+    for (size_t i = 0; i < store->count; i++) { /* sorted by cluster and first index */
+        if (name_parse(&store->objects[i], &segment) && segment.cluster == out->cluster &&
+            segment.first <= out->last && segment.last > out->last) {
+            out->last = segment.last;
+            out->last_ms = segment.first_ms > out->last_ms ? segment.first_ms : out->last_ms;
+        }
+    }
+    return true;
+}
+
+/* ---- L6 -------------------------------------------------------------------------------------- */
+
+static bool is_remote(const struct sim_services *x)
+{
+    return x->store == SIM_STORE_S3 || x->store == SIM_STORE_GCS;
+}
+
+/* Returns the last row of the backup in the directory of the leader. */
+static uint64_t file_backup_take(struct sim *s)
+{
+    const struct sim_services *x = &s->plan.services;
+    struct sim_server *v = sim_leader(s);
+    struct sim_copy copy = {.oracle = SIM_B1,
+                            .source = "backup file",
+                            .packed = x->compress,
+                            .version = x->vacuum ? 1 : 2,
+                            .may_be_empty = true};
+    uint64_t len = 0, row = 0;
+    size_t got;
+
+    if (!v || sim_disk_durable_size(host_disk(v->host), "/" SIM_BACKUP_PATH, &len))
+        return 0;
+    uint8_t *bytes = malloc(len + 1);
+    if (sim_disk_durable_read(host_disk(v->host), "/" SIM_BACKUP_PATH, bytes, len, 0, &got) == 0)
+        row = sim_copy_take(s, &copy, slice_of(bytes, got));
+    free(bytes);
+    return row;
+}
+
+/* Returns the service that lacks the last row of the ledger, or the index; NULL: none. */
+static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
+{
+    const struct sim_services *x = &s->plan.services;
+    const struct sim_store *store = &s->peers->store;
+    bool has_event = s->plan.captures && row % SIM_EPOCH_ROWS != 0; /* not the row of a load */
+    uint64_t archived = 0;
+    struct range r;
+
+    if (has_event && x->sink != SIM_SINK_STREAM_ONLY &&
+        !sim_changes_has(&s->changes->delivered, row))
+        return "the endpoint of the changes";
+    if (has_event && s->change_client && !sim_changes_has(&s->changes->streamed, row))
+        return "the change stream";
+    if (is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->refuses_conditions &&
+        !x->timestamp && store->last_row != row)
+        return "the backup";
+    if (x->store == SIM_STORE_FILE && !x->timestamp && file_backup_take(s) != row)
+        return "the backup file";
+    for (size_t i = 0; i < store->count; i++)
+        archived = range_of(store, i, &r) && r.last > archived ? r.last : archived;
+    return is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
+}
+
+static void check_caught_up(struct sim *s, uint64_t row)
+{
+    uint64_t index = 0;
+    const char *behind;
+
+    while (sim_raft_committed_ns(s, index + 1))
+        index++;
+    sim_evaluated(s, SIM_L6);
+    for (int i = 0; (behind = service_behind(s, row, index)) && !s->result->violated; i++) {
+        if (i == CATCH_UP_S)
+            sim_violate(s, SIM_L6,
+                        "%s lacks row %" PRIu64 " or index %" PRIu64
+                        " after %d s without writes and faults",
+                        behind, row, index, CATCH_UP_S);
+        (void)sim_go(s, ENV_S_NS, NULL);
+    }
+}
+
+/* ---- B2 -------------------------------------------------------------------------------------- */
+
+bool sim_service_wait_ready(struct sim *s, struct sim_server *v)
+{
+    uint64_t end_ns = world_now_ns(s->world) + RESTORE_S * ENV_S_NS;
+    int status = 0;
+
+    while (!s->result->violated && world_now_ns(s->world) < end_ns) {
+        free(sim_single_request(s, v, "GET", "/readyz", "", 5 * ENV_S_NS, &status));
+        if (status == 200)
+            return true;
+        (void)sim_go(s, 100 * ENV_MS_NS, NULL);
+        sim_server_start(v); /* if it has crashed */
+    }
+    sim_violate(s, SIM_B2, "%s is not ready %d s after its restore began", v->name, RESTORE_S);
+    return false;
+}
+
+/* Writes the flags for a random point of the archive. Returns its index; 0: it is a time. */
+static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], char cluster[64])
+{
+    const struct sim_store *store = &s->peers->store;
+    struct range r, chosen = {0}, oldest = {0};
+    char date[DATE_TEXT_MAX];
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < store->count; i++) {
+        if (!range_of(store, i, &r))
+            continue;
+        oldest = count == 0 ? r : oldest;
+        chosen = prng_below(rng, ++count) == 0 ? r : chosen;
+    }
+    bool by_time = oldest.first_ms <= oldest.last_ms && prng_chance_ppm(rng, 200000);
+    uint64_t index = by_time ? 0 : prng_range(rng, chosen.first, chosen.last);
+    uint64_t ms = by_time ? prng_range(rng, oldest.first_ms, oldest.last_ms) : 0;
+    (void)snprintf(cluster, 64, "-restore-cluster=%016" PRIx64,
+                   (by_time ? oldest : chosen).cluster);
+    if (by_time)
+        (void)snprintf(target, 64, "-restore-to=%s.%03uZ",
+                       date_text(date_of_seconds((int64_t)(ms / 1000)), date),
+                       (unsigned)(ms % 1000));
+    else
+        (void)snprintf(target, 64, "-restore-index=%" PRIu64, index);
+    return index;
+}
+
+static void check_restore(struct sim *s)
+{
+    const struct sim_services *x = &s->plan.services;
+    struct sim_copy copy = {.oracle = SIM_B2, .source = "restored database", .version = 2};
+    char target[64], cluster[64];
+    const char *const flags[] = {target, cluster, NULL};
+    struct prng rng;
+    int status = 0;
+
+    world_stream_init(s->world, &rng, "restore", 0);
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        host_pause(s->servers[i].host);
+    (void)sim_go(s, 10 * ENV_S_NS, NULL); /* their last requests arrive */
+    struct sim_server *v = sim_outsider_add(s, SIM_ROLE_RESTORED);
+    bool of_archive = x->archive && prng_chance_ppm(&rng, 800000);
+    if (of_archive) {
+        copy.index = target_draw(s, &rng, target, cluster);
+        copy.may_be_empty = true;
+        v->more_flags = flags;
+    } else if (x->timestamp || x->stored == SIM_STORED_FOREIGN) {
+        return;
+    }
+    sim_server_start(v);
+    if (prng_chance_ppm(&rng, 500000))
+        host_crash_at_call(v->host, HOST_CRASH_POWER, prng_range(&rng, 1, 1500));
+    char *file = NULL;
+    for (int i = 0; i < 2 && status != 200 && sim_service_wait_ready(s, v);
+         i++) { /* it may crash once */
+        free(file);
+        file = sim_single_request(s, v, "GET", "/db/backup", "", 20 * ENV_S_NS, &status);
+    }
+    uint64_t row =
+        status == 200 ? sim_copy_take(s, &copy, slice_of(file, sim_single_request_len(s))) : 0;
+    if (status != 200 || (!of_archive && row != s->peers->store.last_row))
+        sim_violate(s, SIM_B2,
+                    "the restored node has row %" PRIu64 " (status %d), the backup row %" PRIu64,
+                    row, status, s->peers->store.last_row);
+    free(file);
+    v->more_flags = NULL;
+}
+
+void sim_service_check_final(struct sim *s, uint64_t last_row)
+{
+    if (last_row == 0) /* a restored cluster uploads nothing before its first write */
+        return;
+    check_caught_up(s, last_row);
+    if (is_remote(&s->plan.services) && !s->result->violated)
+        check_restore(s);
+}
