@@ -196,6 +196,7 @@ struct objstore {
     struct {            /* as configured */
         const char *id, *secret, *region, *bucket, *path, *endpoint;
         bool path_style;
+        uint64_t part_bytes;
         struct objstore_key_cache keys;
     } s3;
     struct {

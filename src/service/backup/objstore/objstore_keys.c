@@ -31,22 +31,9 @@ static const char *first_of(const char *a, const char *b)
 
 int objstore_file_read(struct env *e, const char *path, struct buf *out)
 {
-    struct env_file *f = NULL;
-    uint64_t size = 0;
-    size_t got = 0;
-    int rc = env_file_open(e, path, ENV_FILE_READONLY, &f);
-    if (rc == 0)
-        rc = env_file_size(f, &size);
-    if (rc == 0 && size > FILE_BYTES_MAX)
-        rc = ERR_TOO_BIG;
-    uint8_t *to = rc == 0 ? buf_reserve(out, (size_t)size + 1) : NULL;
-    if (rc == 0 && !to)
-        rc = out->failed;
-    if (rc == 0)
-        rc = env_file_read(f, to, (size_t)size, 0, &got);
-    buf_commit(out, rc == 0 ? got : 0);
-    env_file_close(f);
-    return rc;
+    struct err_text ignored;
+
+    return env_file_load(e, path, out, &ignored);
 }
 
 static struct slice trimmed(struct slice s)

@@ -1,6 +1,6 @@
 /* objstore_s3.c — requests to Amazon S3 and compatible servers.
  *
- *   up to PART_BYTES   PUT object
+ *   up to part_size    PUT object
  *   larger             POST ?uploads ─► PUT ?partNumber=N&uploadId=U … ─► POST ?uploadId=U
  *                                           └── failure: DELETE ?uploadId=U
  *
@@ -382,7 +382,7 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
 {
     struct parts m = {.s = s, .p = p, .key = p->name, .l = l, .why = why};
     uint64_t least = (p->bytes + PARTS_MAX - 1) / PARTS_MAX;
-    uint64_t part = least > PART_BYTES ? least : PART_BYTES;
+    uint64_t part = least > s->s3.part_bytes ? least : s->s3.part_bytes;
     uint32_t number = 0;
     buf_init(&m.upload, URL_MAX / 2);
     buf_init(&m.list, 8 * 1024 * 1024);
@@ -404,7 +404,7 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
 static int s3_put(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
                   struct err_text *why)
 {
-    return p->bytes <= PART_BYTES ? put_whole(s, p, l, why) : put_parts(s, p, l, why);
+    return p->bytes <= s->s3.part_bytes ? put_whole(s, p, l, why) : put_parts(s, p, l, why);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -510,18 +510,24 @@ static int s3_open(struct objstore *s, struct slice sub, enum objstore_use use,
         {"region", &s->s3.region},    {"bucket", &s->s3.bucket},
         {"path", &s->s3.path},        {"endpoint", &s->s3.endpoint},
     };
-    struct objstore_value style;
+    struct objstore_value style, part;
     (void)use;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
         rc = objstore_member_text(sub, rows[i].key, &s->arena, rows[i].to, why);
     if (rc == 0)
         rc = objstore_member(sub, "force_path_style", &s->arena, &style);
+    if (rc == 0)
+        rc = objstore_member(sub, "part_size", &s->arena, &part);
     if (rc != 0)
         return rc;
     if (style.kind != OBJSTORE_JSON_ABSENT && style.kind != OBJSTORE_JSON_BOOL)
         return err_set(why, ERR_INVALID, "force_path_style is not a boolean");
     s->s3.path_style = style.boolean;
+    if (part.kind != OBJSTORE_JSON_ABSENT &&
+        (part.kind != OBJSTORE_JSON_NUMBER || part.integer < 0))
+        return err_set(why, ERR_INVALID, "part_size is not a number of bytes");
+    s->s3.part_bytes = part.integer > 0 ? (uint64_t)part.integer : PART_BYTES;
     if (s->s3.bucket[0] == '\0' || s->s3.path[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and path are required");
     if (s->s3.region[0] == '\0')
