@@ -379,6 +379,12 @@ void sim_nemesis_destroy(struct sim *s);
 /* callback for sim.ended */
 void sim_nemesis_ended(struct sim *s, struct sim_server *v, const char *reason);
 
+/* sim_peer_fault.c */
+/* Some requests to one service fail for a while, or all of them. false: there is no service. */
+bool sim_peers_disturb(struct sim *s, struct prng *r);
+void sim_peers_delay_upload(struct sim *s); /* the next one; meanwhile leadership moves */
+void sim_peers_heal(struct sim *s);
+
 /* sim_corrupt_snapshot.c */
 /* v is running; false: not possible now. */
 bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r);

@@ -7,7 +7,7 @@
  *
  * Each fault is one decision (struct sim_fault) with random numbers of its own. So `rqsim shrink`
  * can remove some faults without changing the others. */
-#include "sim_peers.h"
+#include "sim_int.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -482,7 +482,7 @@ static bool inject(struct sim *s, enum sim_family f)
     case SIM_FAMILY_PEER:
         return sim_peers_disturb(s, &s->nemesis->rng);
     case SIM_FAMILY_LATE_UPLOAD:
-        s->peers->store.delays_upload = true;
+        sim_peers_delay_upload(s);
         return false; /* counted when an upload is delayed */
     case SIM_FAMILY_COUNT:
         break;

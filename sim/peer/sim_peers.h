@@ -1,6 +1,6 @@
 /* sim_peers — the services around the cluster, as simulated peers (env/sim_peer.h).
  *
- *      sim_peers.c      creates them, injects their faults; the OTLP collector
+ *      sim_peers.c      creates them; the OTLP collector
  *      sim_store_api.c  S3 and Google Cloud Storage, and the services that issue their keys
  *      sim_store.c      the objects of the store; oracle B1
  *      sim_discovery.c  DNS, Consul and etcd
@@ -46,8 +46,8 @@ struct sim_store {
 struct sim_peers {
     struct prng rng;
     struct sim_store store;
-    struct buf record; /* of Consul or etcd; empty: none */
-    struct sim_peer_config *all[8];
+    struct buf record;              /* of Consul or etcd; empty: none */
+    struct sim_peer_config *all[8]; /* the store is first */
     uint32_t count;
     uint64_t faulty_until_ns;
 };
@@ -55,9 +55,6 @@ struct sim_peers {
 /* sim_peers.c */
 void sim_peers_create(struct sim *s);
 void sim_peers_destroy(struct sim *s);
-/* Some requests to one service fail for a while, or all of them. false: there is no service. */
-bool sim_peers_disturb(struct sim *s, struct prng *r);
-void sim_peers_heal(struct sim *s);
 
 /* sim_store_api.c; ctx is the struct sim */
 void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
