@@ -145,7 +145,7 @@ static void finish(struct sim *s)
     sim_peers_destroy(s);
     sim_cluster_destroy(s);
     free(s->change_client);
-    free(s->permission_client);
+    sim_permission_client_destroy(s);
     sim_loader_destroy(s);
     sim_saver_destroy(s);
     sim_schema_client_destroy(s);

@@ -1,7 +1,6 @@
 /* sim_http_client.c — sends HTTP requests over simulated streams and parses the responses
  * (sim_http_client.h). Code that runs on the host of the client uses only the env of that host.
  * struct sim_http_client belongs to the simulator. */
-#define _GNU_SOURCE /* memmem */
 #include "sim_http_client.h"
 #include "sim_operator.h"
 #include <rq/util/assert.h>
@@ -29,8 +28,10 @@ static bool is_unusual(const struct sim_http_client *t, uint32_t percent)
 void sim_http_request_add(struct sim_text *q, const struct sim_http_client *t, const char *method,
                           const char *target, const char *header, struct slice body)
 {
-    sim_text_add(q, "%s %s HTTP/1.1\r\nHost: sim\r\n%s%s%s", method, target, header,
-                 is_unusual(t, 3) ? "Connection: close\r\n" : "",
+    bool signs_in = t->sim->plan.services.auth && !strstr(header, "Authorization:");
+
+    sim_text_add(q, "%s %s HTTP/1.1\r\nHost: sim\r\n%s%s%s%s", method, target, header,
+                 signs_in ? SIM_AUTHORIZATION : "", is_unusual(t, 3) ? "Connection: close\r\n" : "",
                  is_unusual(t, 5) ? "Expect: 100-continue\r\n" : "");
     if (!is_unusual(t, 15)) {
         sim_text_add(q, "Content-Length: %zu\r\n\r\n", body.len);
@@ -76,35 +77,14 @@ static void on_read_pause_over(struct env_timer *timer)
     env_stream_read_start(k->stream);
 }
 
-/* With -auth, each request for the host "sim" gets the credentials that allow everything. */
-static void credentials_add(struct slice rest, struct buf *out)
-{
-    static const char host[] = "\r\nHost: sim\r\n";
-
-    for (const uint8_t *at; (at = memmem(rest.data, rest.len, host, strlen(host)));) {
-        size_t len = (size_t)(at - rest.data) + strlen(host);
-        (void)buf_append(out, rest.data, len);
-        (void)buf_append_str(out, SIM_AUTHORIZATION);
-        rest = slice_of(rest.data + len, rest.len - len);
-    }
-    (void)buf_append_slice(out, rest);
-}
-
 static void conn_send(struct sim_http_client *t)
 {
     struct sim_http_conn *k = t->conn;
-    struct buf authorized;
 
-    buf_init(&authorized, SIZE_MAX);
-    if (t->sim->plan.services.auth)
-        credentials_add(t->requests, &authorized);
-    const struct slice bytes = buf_len(&authorized) ? buf_slice(&authorized) : t->requests;
     t->sent = true;
     if (strncmp((const char *)t->requests.data, "HEAD ", 5) == 0)
         http_parser_no_body(k->parser);
-    int rc = env_stream_write(k->stream, &bytes, 1, BODY_MAX);
-    buf_fini(&authorized);
-    if (rc) {
+    if (env_stream_write(k->stream, &t->requests, 1, BODY_MAX)) {
         sim_http_client_break(t);
     } else if (is_unusual(t, 8)) {
         k->half_closed = true;

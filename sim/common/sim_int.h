@@ -332,9 +332,12 @@ void sim_copies_destroy(struct sim *s);
 /* Check all copies against the complete ledger, at the end of the run. */
 void sim_copies_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs);
 
-/* sim_change_client.c, sim_permission_client.c; free() destroys them after the world. */
-void sim_change_client_create(struct sim *s);
+/* sim_change_client.c */
+void sim_change_client_create(struct sim *s); /* free() destroys it, after the world */
+
+/* sim_permission_client.c */
 void sim_permission_client_create(struct sim *s);
+void sim_permission_client_destroy(struct sim *s);
 
 /* sim_service_check.c */
 /* Waits until /readyz of a node with -auto-restore is 200; else a violation of B2. */
