@@ -193,6 +193,8 @@ void sim_run(const struct sim_plan *plan, struct sim_result *out)
 
     memset(out, 0, sizeof(*out));
     s->plan = *plan;
+    if (!sim_store_is_remote(&plan->services))
+        s->plan.services.stored = SIM_STORED_NOTHING; /* rqsim shrink changes single fields */
     s->result = out;
     s->world = world_create(&plan->world);
     for (uint32_t i = 0; i < SIM_KEYS_MAX; i++)

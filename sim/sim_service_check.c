@@ -46,11 +46,6 @@ static bool range_of(const struct sim_store *store, size_t at, struct range *out
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
 
-static bool is_remote(const struct sim_services *x)
-{
-    return x->store == SIM_STORE_S3 || x->store == SIM_STORE_GCS;
-}
-
 /* Returns the last row of the backup in the directory of the leader. */
 static uint64_t file_backup_take(struct sim *s)
 {
@@ -87,14 +82,14 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
         return "the endpoint of the changes";
     if (has_event && s->change_client && !sim_changes_has(&s->changes->streamed, row))
         return "the change stream";
-    if (is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->refuses_conditions &&
+    if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->refuses_conditions &&
         !x->timestamp && store->last_row != row)
         return "the backup";
     if (x->store == SIM_STORE_FILE && !x->timestamp && file_backup_take(s) != row)
         return "the backup file";
     for (size_t i = 0; i < store->count; i++)
         archived = range_of(store, i, &r) && r.last > archived ? r.last : archived;
-    return is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
+    return sim_store_is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
 }
 
 static void check_caught_up(struct sim *s, uint64_t row)
@@ -207,6 +202,6 @@ void sim_service_check_final(struct sim *s, uint64_t last_row)
     if (last_row == 0) /* a restored cluster uploads nothing before its first write */
         return;
     check_caught_up(s, last_row);
-    if (is_remote(&s->plan.services) && !s->result->violated)
+    if (sim_store_is_remote(&s->plan.services) && !s->result->violated)
         check_restore(s);
 }

@@ -47,7 +47,7 @@ void sim_services_draw(struct sim_plan *p)
     x->faults_at_start =
         !calm && prng_chance_ppm(&r, x->stored == SIM_STORED_ORIGIN ? 800000 : 300000);
 
-    bool remote = x->store == SIM_STORE_S3 || x->store == SIM_STORE_GCS;
+    bool remote = sim_store_is_remote(x);
     bool calls = remote || x->otlp || x->start >= SIM_START_DNS ||
                  (p->captures && x->sink == SIM_SINK_WEBHOOK);
     p->family[SIM_FAMILY_PEER] = !calm && calls && prng_chance_ppm(&r, 600000);

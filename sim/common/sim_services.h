@@ -59,6 +59,11 @@ struct sim_services {
     bool streams; /* a client follows /db/changes */
 };
 
+static inline bool sim_store_is_remote(const struct sim_services *x)
+{
+    return x->store == SIM_STORE_S3 || x->store == SIM_STORE_GCS;
+}
+
 struct sim_plan;
 /* Draws p->services, and the families of faults that concern them. */
 void sim_services_draw(struct sim_plan *p);

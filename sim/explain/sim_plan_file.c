@@ -20,9 +20,7 @@ struct field {
 };
 #define KEEP INT64_MIN
 #define FIELD(type, name, simplest, most)                                                          \
-    {                                                                                              \
-#name, offsetof(type, name), sizeof(((type *)0)->name), simplest, most                     \
-    }
+    {#name, offsetof(type, name), sizeof(((type *)0)->name), simplest, most}
 #define SIMPLEST(name, simplest, most) FIELD(struct sim_plan, name, simplest, most)
 #define PLAN(name) FIELD(struct sim_plan, name, KEEP, INT64_MAX)
 #define NODE(name) FIELD(struct sim_node_plan, name, KEEP, INT64_MAX)
@@ -33,6 +31,14 @@ static const struct field plan_fields[] = {
     SIMPLEST(half_partitioned, 0, 1),
     SIMPLEST(loads, 0, 1),
     SIMPLEST(captures, 0, 1),
+    SIMPLEST(services.faults_at_start, 0, 1),
+    SIMPLEST(services.start, SIM_START_JOIN, SIM_START_COUNT - 1),
+    SIMPLEST(services.keeps_join, 0, 1),
+    SIMPLEST(services.auth, 0, 1),
+    SIMPLEST(services.otlp, 0, 1),
+    SIMPLEST(services.archive, 0, 1),
+    SIMPLEST(services.stored, SIM_STORED_NOTHING, SIM_STORED_FOREIGN),
+    SIMPLEST(services.store, SIM_STORE_NONE, SIM_STORE_FILE),
     SIMPLEST(transaction_client_count, 0, SIM_TRANSACTION_CLIENTS_MAX),
     SIMPLEST(client_count, 1, SIM_CLIENTS_MAX),
     SIMPLEST(key_count, 1, SIM_KEYS_MAX),

@@ -63,6 +63,8 @@ static uint64_t upload_delay_ns(void *ctx, const struct sim_peer_request *r)
 
 void sim_peers_delay_upload(struct sim *s)
 {
+    if (!sim_store_is_remote(&s->plan.services))
+        return;
     s->peers->store.delays_upload = true;
     s->peers->all[0]->delay_ns = upload_delay_ns;
 }

@@ -45,7 +45,7 @@ void sim_peers_create(struct sim *s)
     s->peers = calloc(1, sizeof(*s->peers));
     world_stream_init(s->world, &s->peers->rng, "peers", 0);
     buf_init(&s->peers->record, SIZE_MAX);
-    if (x->store == SIM_STORE_S3 || x->store == SIM_STORE_GCS)
+    if (sim_store_is_remote(x))
         peer_add(s, "store:9000", x->store == SIM_STORE_S3 ? sim_s3_serve : sim_gcs_serve);
     if (x->store == SIM_STORE_GCS || (x->store == SIM_STORE_S3 && x->keys >= SIM_KEYS_WEB_IDENTITY))
         peer_add(s, "keys", sim_keys_serve);
