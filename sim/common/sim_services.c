@@ -42,8 +42,10 @@ void sim_services_draw(struct sim_plan *p)
     x->row_ids_only = prng_chance_ppm(&r, 100000);
     x->short_history = prng_chance_ppm(&r, 500000);
     x->streams = x->sink == SIM_SINK_STREAM_ONLY || prng_chance_ppm(&r, 500000);
-    if (prng_chance_ppm(&r, 300000))
+    if (prng_chance_ppm(&r, 300000)) {
         draw_store(x, &r);
+        p->limits.result_bytes = 0; /* a part of a backup has whole pages */
+    }
     x->faults_at_start =
         !calm && prng_chance_ppm(&r, x->stored == SIM_STORED_ORIGIN ? 800000 : 300000);
 

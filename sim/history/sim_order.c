@@ -314,7 +314,7 @@ static bool is_local(const struct sim_client_op *d)
 static bool check_node(struct sight *s, const struct sim_client_op **by_start,
                        const struct sim_client_op **by_end, const struct sim_client_op *of)
 {
-    uint64_t floor = 0;
+    uint64_t floor = 0, floor_read = 0;
     size_t n = s->o->count;
 
     for (size_t i = 0, j = 0; i < n; i++) {
@@ -324,13 +324,16 @@ static bool check_node(struct sight *s, const struct sim_client_op **by_start,
         for (; j < n && by_end[j]->return_ns < d->invoke_ns; j++) {
             const struct sim_client_op *a = by_end[j];
             if (is_local(a) && a->server == of->server && a->incarnation == of->incarnation &&
-                a->position > floor)
+                a->position > floor) {
                 floor = a->position;
+                floor_read = a->number;
+            }
         }
         evaluated(s, SIM_C3);
         if (d->position < floor)
-            return REFUSE(s, SIM_C3, "read %llu of node %u saw %llu rows after it had shown %llu",
-                          (ULL)d->number, d->server + 1, (ULL)d->position, (ULL)floor);
+            return REFUSE(
+                s, SIM_C3, "read %llu of node %u saw %llu rows after read %llu had shown %llu",
+                (ULL)d->number, d->server + 1, (ULL)d->position, (ULL)floor_read, (ULL)floor);
     }
     return true;
 }

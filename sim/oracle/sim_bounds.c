@@ -166,6 +166,9 @@ static void file_check(void *ctx, const char *path, uint64_t size)
     (void)size;
     for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
         known = known || fnmatch(permanent[i], path, 0) == 0;
+    /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
+    if (c->server->sim->plan.disk_profile == SIM_DISK_WEIRD || c->server->corrupted)
+        known = known || fnmatch("data/db.sqlite.kept-*", path, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
     c->snapshots += fnmatch("data/image/*.keys", path, 0) == 0;
 }
@@ -182,7 +185,9 @@ static void disk_check(struct idle_check *c)
     if (p->snapshot_entries)
         idle_require(c, SIM_N3, "entries after the snapshot",
                      x->db.complete_index - x->snapshot_index, p->snapshot_entries);
-    if (c->counters.snapshots > 0 && x->snapshot_index > x->log.first_index)
+    /* The archive keeps entries until they are uploaded; the next snapshot deletes them. */
+    if (c->counters.snapshots > 0 && !c->server->sim->plan.services.archive &&
+        x->snapshot_index > x->log.first_index)
         idle_require(c, SIM_N3, "entries before the snapshot",
                      x->snapshot_index - x->log.first_index,
                      p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN);
