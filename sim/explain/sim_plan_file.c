@@ -39,6 +39,9 @@ static const struct field plan_fields[] = {
     SIMPLEST(services.archive, 0, 1),
     SIMPLEST(services.stored, SIM_STORED_NOTHING, SIM_STORED_FOREIGN),
     SIMPLEST(services.store, SIM_STORE_NONE, SIM_STORE_FILE),
+    SIMPLEST(generates_sql, 0, 1),
+    SIMPLEST(operates, 0, 1),
+    SIMPLEST(unusual_http, 0, 1),
     SIMPLEST(transaction_client_count, 0, SIM_TRANSACTION_CLIENTS_MAX),
     SIMPLEST(client_count, 1, SIM_CLIENTS_MAX),
     SIMPLEST(key_count, 1, SIM_KEYS_MAX),
@@ -49,7 +52,11 @@ static const struct field plan_fields[] = {
     PLAN(sync_ns), PLAN(sync_eio_mode), PLAN(world.seed), PLAN(world.tie),
     PLAN(world.lane_delay_max_ns), PLAN(world.net.latency), PLAN(world.net.latency_min_ns),
     PLAN(world.net.latency_max_ns), PLAN(world.net.cut), PLAN(world.switch_every),
-    PLAN(world.switch_delay_max_ns),
+    PLAN(world.switch_delay_max_ns), PLAN(connection_max), PLAN(transaction_max),
+    PLAN(queue_capacity), PLAN(queue_batch_size), PLAN(stream_idle_ms),
+#define LIMIT_(name, value) PLAN(limits.name),
+    LIMITS_TABLE(LIMIT_)
+#undef LIMIT_
     {NULL},
 };
 

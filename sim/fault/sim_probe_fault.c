@@ -23,6 +23,8 @@ static void crash(struct sim_server *v, enum probe_id p, struct prng *r)
 
     v->sim->result->families[SIM_FAMILY_CRASH_PROBE]++;
     host_crash_at_call(v->host, kind, prng_range(r, crashes[p].first, crashes[p].last));
+    if (p == PROBE_LOG_BATCH && prng_chance_ppm(r, 600000)) /* most crashes do not tear it */
+        sim_probe_await(v->sim, p, crash, prng_u64(r));
 }
 
 /* ---- links and disks ------------------------------------------------------------------------- */
@@ -48,6 +50,14 @@ static void links_heal(void *ctx)
 
     if (!v->sim->faults_over)
         links_set(v, true);
+}
+
+/* Before the new leader compacts its log, after which it would send a snapshot. */
+static void elected(struct sim_server *v, enum probe_id p, struct prng *r)
+{
+    (void)p;
+    (void)r;
+    world_links_heal(v->sim->world);
 }
 
 static void connections_reset(void *ctx)
@@ -86,9 +96,10 @@ static void cut(struct sim_server *v, enum probe_id p, struct prng *r)
         stall(v, prng_range(r, 1, 2));
     } else { /* the next leader replaces the new entry, perhaps while it is still being written */
         links_set(v, false);
+        sim_probe_await(v->sim, PROBE_ELECTED, elected, 0);
         world_after(w, 4 * timeout_ns(v), links_heal, v);
         if (prng_chance_ppm(r, 800000))
-            stall(v, 8);
+            stall(v, 6);
     }
 }
 

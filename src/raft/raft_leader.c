@@ -447,6 +447,7 @@ void leader_begin(struct raft *r)
 {
     ASSERT(r->role == RAFT_CANDIDATE && hard_is_durable(r));
     ASSERT(r->hard.vote == r->config.id && r->peer_count == 0);
+    PROBE(ELECTED, true);
     r->role = RAFT_LEADER;
     r->leader = r->config.id;
     r->vote_count = 0;

@@ -10,6 +10,7 @@
     X(VOTE_TAKEN, "raft: a vote is refused because another candidate has it")                      \
     X(CANDIDATE_BEHIND, "raft: a pre-vote is refused because of an older log")                     \
     X(CANDIDATE_LOSES, "raft: a candidate becomes a follower")                                     \
+    X(ELECTED, "raft: a candidate becomes the leader")                                             \
     X(TRUNCATION, "raft: a follower truncates its log")                                            \
     X(TRUNCATION_DURING_WRITE, "raft: the log is truncated during a pending write")                \
     X(CONF_APPENDED, "raft: a leader appends a configuration")                                     \
