@@ -14,7 +14,7 @@ enum sim_mark_kind {
     SIM_MARK_REQUEST, /* a request has ended; what: enum sim_op_end */
 };
 enum sim_process_end { SIM_PROCESS_CRASH, SIM_PROCESS_POWER, SIM_PROCESS_HALT, SIM_PROCESS_EXIT };
-#define SIM_LINK_BIT(from, to) (UINT64_C(1) << ((from)*SIM_NODES_MAX + (to)))
+#define SIM_LINK_BIT(from, to) (UINT64_C(1) << ((from) * SIM_NODES_MAX + (to)))
 
 struct sim_mark {
     uint64_t at_ns;
