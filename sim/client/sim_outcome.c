@@ -162,6 +162,8 @@ enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t lar
     s->result->refused_for_space += a->status == 503 && strstr(a->body, "no space left");
     bool large = d->kind == SIM_CLIENT_OP_LARGE;
 
+    const struct http_header *by = http_header_find(a->message, "X-Rqlite-Served-By");
+    d->forwarded = by && !slice_equal_str(by->value, s->servers[d->server].api_addr);
     d->incarnation = a->incarnation;
     if (unmet(d, a))
         return SIM_END_OK;

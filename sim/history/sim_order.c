@@ -305,9 +305,11 @@ static bool check_times(struct sight *s, const struct sim_client_op **by_start,
     return true;
 }
 
+/* /db/request forwards a read if the node does not have its tables yet. */
 static bool is_local(const struct sim_client_op *d)
 {
-    return !sim_client_op_writes(d->kind) && d->level == SIM_NONE && d->end == SIM_END_OK;
+    return !sim_client_op_writes(d->kind) && d->level == SIM_NONE && d->end == SIM_END_OK &&
+           !d->forwarded;
 }
 
 /* Within one incarnation of one node, reads must not return older states than before. */

@@ -65,6 +65,7 @@ struct sim_client_op {
     uint32_t key, attempts;
     int64_t value, expected; /* OK reads: the returned value */
     uint32_t read_key;       /* TRANSACTION: it has read `expected` there */
+    bool forwarded;          /* another node has executed it */
     bool swapped;            /* SWAP, CONDITION, UNCHANGED that are OK: it took effect */
     /* From the response; 0: not reported. */
     uint64_t position, raft_index, sequence;

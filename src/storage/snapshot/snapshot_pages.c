@@ -178,6 +178,7 @@ bool snapshot_own_is_there(struct snapshot_store *im, uint64_t generation,
  * no header. */
 static bool may_have_tables(struct env *e, const char *path, const char *wal, uint64_t size)
 {
+    enum { NEW_PAGE_BYTES = 4096 };
     uint8_t header[2][18] = {{0}};
     const char *paths[2] = {path, wal};
 
@@ -188,8 +189,10 @@ static bool may_have_tables(struct env *e, const char *path, const char *wal, ui
             (void)!env_file_read(f, header[i], sizeof(header[i]), 0, &got);
         env_file_close(f);
     }
-    /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. */
-    return size > get_be16(header[0] + 16) || header[1][0] != 0;
+    /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. A
+     * power failure can leave the first page of a new node without its header. */
+    uint64_t page_bytes = header[0][0] ? get_be16(header[0] + 16) : NEW_PAGE_BYTES;
+    return size > page_bytes || header[1][0] != 0;
 }
 
 static int name_add(struct env *e, const char *from, const char *to)
