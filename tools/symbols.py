@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""symbols — checks that the core uses env, not the C library, for time, randomness, files, sockets, threads, environment,
-locale and standard output, and has no mutable static state.
+"""symbols — checks that the server uses env, not the C library, for time, randomness, files, sockets, threads,
+environment, locale and standard output, and has no mutable static state.
 
 usage: tools/symbols.py BUILD_DIR [--list]
 
-Reads the static libraries of the core modules in BUILD_DIR. tools/symbols.allow must list all their external symbols and
-writable data:
+Reads the static library of each module that rqlited links; CMake lists them in BUILD_DIR/rqlited.modules. main.c and
+the code of libraries such as SQLite are not read. tools/symbols.allow must list all external symbols and all writable
+data of these modules, or exempt a whole module. The functions of an exempt module are external symbols for the others.
 
+  exempt     <module>             *          # reason
   undefined  <module>[/<file.c>]  <symbol>   # reason
   writable   <module>/<file.c>    <symbol>   # reason
 
@@ -21,7 +23,6 @@ import subprocess
 import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-CORE = "util env raft json sql http wire hrana auth auth_queue log_store snapshot_store db cdc peer node console api".split()
 
 NOT_OURS = re.compile(r"""^(
     __asan_.* | __ubsan_.* | __tsan_.* | __lsan_.* | __sanitizer_.* | __odr_asan.* | __sancov_.* | __start___sancov.*
@@ -87,8 +88,8 @@ class Allow:
                 words = text.split()
                 if not words:
                     continue
-                if len(words) != 3 or words[0] not in ("undefined", "writable") or not reason.strip():
-                    self.problems.append(f"{path}:{number}: want: undefined|writable <where> <symbol>  # reason")
+                if len(words) != 3 or words[0] not in ("exempt", "undefined", "writable") or not reason.strip():
+                    self.problems.append(f"{path}:{number}: want: exempt|undefined|writable <where> <symbol>  # reason")
                     continue
                 self.rules.append((words[0], words[1], words[2], number))
 
@@ -102,7 +103,7 @@ class Allow:
 
 
 def main():
-    parser = argparse.ArgumentParser(description="check what the core libraries want from outside")
+    parser = argparse.ArgumentParser(description="check what the server's modules want from outside")
     parser.add_argument("build", help="build directory with librq_*.a")
     parser.add_argument("--list", action="store_true", help="print every outside symbol in use")
     args = parser.parse_args()
@@ -110,7 +111,12 @@ def main():
     allow = Allow(os.path.join(ROOT, "tools/symbols.allow"))
     problems = list(allow.problems)
     wanted, defined, data = [], set(), []
-    for module in CORE:
+    with open(os.path.join(args.build, "rqlited.modules"), encoding="utf-8") as f:
+        linked = f.read().split()
+    exempt = {where for kind, where, _, _ in allow.rules if kind == "exempt"}
+    problems += [f"rqlited does not link the exempt module {module}" for module in sorted(exempt - set(linked))]
+    checked = sorted(set(linked) - exempt)
+    for module in checked:
         lib = os.path.join(args.build, f"librq_{module}.a")
         if not os.path.exists(lib):
             problems.append(f"{lib} is missing: build it first")
@@ -132,7 +138,8 @@ def main():
             print(f"{module}/{member} {symbol}")
     for p in problems:
         print("symbols: " + p, file=sys.stderr)
-    print(f"symbols: {len(outside)} outside references, {len(set(data))} writable data, {len(problems)} problems")
+    print(f"symbols: {len(checked)} of {len(linked)} modules, {len(outside)} outside references, "
+          f"{len(set(data))} writable data, {len(problems)} problems")
     return 1 if problems else 0
 
 

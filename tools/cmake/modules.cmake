@@ -23,6 +23,28 @@ function(rq_module name)
   target_link_libraries(rq_${name} PUBLIC rq_flags ${ARG_DEPS})
 endfunction()
 
+# rq_list_modules(<program>): writes the names of all modules that the program links, directly or not, to <program>.modules in
+# the build directory, for tools/symbols.py.
+function(rq_list_modules program)
+  set(waiting ${program})
+  while(waiting)
+    list(POP_FRONT waiting target)
+    if(TARGET ${target} AND NOT target IN_LIST seen)
+      list(APPEND seen ${target})
+      get_target_property(libraries ${target} LINK_LIBRARIES)
+      get_target_property(folders ${target} RQ_FOLDERS)
+      if(libraries)
+        list(APPEND waiting ${libraries})
+      endif()
+      if(folders)
+        string(REGEX REPLACE "^rq_" "" name ${target})
+        string(APPEND names "${name}\n")
+      endif()
+    endif()
+  endwhile()
+  file(WRITE ${CMAKE_BINARY_DIR}/${program}.modules "${names}")
+endfunction()
+
 # What several tests share (tests/support/*.c). It links no module: an object is used only by a test that calls it, and finds what it
 # needs in that test's own libraries.
 function(rq_test_support)
