@@ -1,7 +1,8 @@
 /* env.h — interface to the operating system: time, random numbers, timers, jobs, files, streams.
  *
  * Two drivers implement it: env_uv (libuv) and env_sim (simulation with virtual time and one seed).
- * No other module may call the C library for these services; a link check enforces that.
+ * The other modules of the server do not call the C library for these services. tools/symbols.py
+ * checks that, and tools/symbols.allow lists the exceptions.
  *
  * Lanes. The LOOP runs all callbacks, one at a time, but not always on the same thread. Jobs run on
  * the lanes LOG (one at a time, in order), APPLY (one at a time, in order) and READ (several in
