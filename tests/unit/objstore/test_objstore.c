@@ -117,25 +117,24 @@ static void test_members_of_json(void **state)
 {
     const struct slice json =
         slice_str("{\"a\":\"1\\n\",\"sub\":{\"a\":[1,{}]} , \"n\":12,\"z\":null,\"a\":\"2\"}");
-    struct objstore_value v;
+    const struct json_value *root;
+    int64_t number;
     struct arena a;
     const char *text;
     (void)state;
     arena_init(&a, 4096);
-    assert_int_equal(objstore_member_text(json, "a", &a, &text, &why), 0);
+    assert_int_equal(objstore_json(json, &a, &root, &why), 0);
+    assert_int_equal(objstore_member_text(root, "a", &a, &text, &why), 0);
     assert_string_equal(text, "2");
-    assert_int_equal(objstore_member(json, "sub", &a, &v), 0);
-    assert_int_equal(v.kind, OBJSTORE_JSON_OBJECT);
-    assert_true(slice_equal_str(v.text, "{\"a\":[1,{}]}"));
-    assert_int_equal(objstore_member(json, "n", &a, &v), 0);
-    assert_int_equal(v.integer, 12);
-    assert_int_equal(objstore_member(json, "z", &a, &v), 0);
-    assert_int_equal(v.kind, OBJSTORE_JSON_ABSENT);
-    assert_int_equal(objstore_member_text(json, "n", &a, &text, &why), ERR_INVALID);
+    assert_int_equal(objstore_member(objstore_member(root, "sub"), "a")->count, 2);
+    assert_true(json_value_i64(objstore_member(root, "n"), &number));
+    assert_int_equal(number, 12);
+    assert_null(objstore_member(root, "z"));
+    assert_int_equal(objstore_member_text(root, "n", &a, &text, &why), ERR_INVALID);
     assert_string_equal(why.text, "n is not a string");
-    assert_int_equal(objstore_member(slice_str("[1]"), "n", &a, &v), ERR_INVALID);
-    assert_int_equal(objstore_member(slice_str("{\"n\":1"), "n", &a, &v), ERR_INVALID);
-    assert_int_equal(objstore_member(slice_str(""), "n", &a, &v), ERR_INVALID);
+    assert_int_equal(objstore_json(slice_str("[1]"), &a, &root, &why), ERR_INVALID);
+    assert_int_equal(objstore_json(slice_str("{\"n\":1"), &a, &root, &why), ERR_INVALID);
+    assert_int_equal(objstore_json(slice_str(""), &a, &root, &why), ERR_INVALID);
     arena_fini(&a);
 }
 

@@ -11,40 +11,27 @@ enum { RESTORE_TIMEOUT_S = 30, FINGERPRINT_DIGITS = 16 };
 /* ---- configuration --------------------------------------------------------------------------- */
 
 /* A duration as text, or a number of nanoseconds. */
-static int duration_get(struct slice root, const char *key, struct arena *a, int64_t *out,
+static int duration_get(const struct json_value *root, const char *key, int64_t *out,
                         struct err_text *why)
 {
-    struct objstore_value v;
-    int rc = objstore_member(root, key, a, &v);
-    if (rc != 0 || v.kind == OBJSTORE_JSON_ABSENT)
-        return rc;
-    if (v.kind == OBJSTORE_JSON_NUMBER) {
-        *out = v.integer;
+    const struct json_value *v = objstore_member(root, key);
+    if (!v)
+        return 0;
+    if (v->kind == JSON_VALUE_NUMBER) {
+        if (!json_value_i64(v, out))
+            *out = 0;
         return 0;
     }
-    if (v.kind != OBJSTORE_JSON_STRING)
+    if (v->kind != JSON_VALUE_STRING)
         return err_set(why, ERR_INVALID, "invalid duration");
-    rc = http_duration_parse(v.text, out);
+    int rc = http_duration_parse(v->text, out);
     return rc ? err_set(why, ERR_INVALID, "time: invalid duration \"%.*s\"",
-                        (int)(v.text.len < 100 ? v.text.len : 100),
-                        v.text.len ? (const char *)v.text.data : "")
+                        (int)(v->text.len < 100 ? v->text.len : 100),
+                        v->text.len ? (const char *)v->text.data : "")
               : 0;
 }
 
-static int bool_get(struct slice root, const char *key, struct arena *a, bool *out,
-                    struct err_text *why)
-{
-    struct objstore_value v;
-    int rc = objstore_member(root, key, a, &v);
-    if (rc != 0)
-        return rc;
-    *out = v.boolean;
-    return v.kind == OBJSTORE_JSON_ABSENT || v.kind == OBJSTORE_JSON_BOOL
-               ? 0
-               : err_set(why, ERR_INVALID, "%s is not a boolean", key);
-}
-
-static int archive_read(struct slice root, struct arena *a, struct objstore_config *c,
+static int archive_read(const struct json_value *root, struct objstore_config *c,
                         struct err_text *why)
 {
     enum { DAY_S = 24 * 3600 };
@@ -56,7 +43,7 @@ static int archive_read(struct slice root, struct arena *a, struct objstore_conf
                 {"archive_retention", &c->archive_retention_ns, 7 * DAY_S}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         *rows[i].to = rows[i].default_s * (int64_t)ENV_S_NS;
-        int rc = duration_get(root, rows[i].key, a, rows[i].to, why);
+        int rc = duration_get(root, rows[i].key, rows[i].to, why);
         if (rc != 0)
             return rc;
         if (*rows[i].to < 10 * (int64_t)ENV_MS_NS)
@@ -73,7 +60,7 @@ static int archive_read(struct slice root, struct arena *a, struct objstore_conf
     return 0;
 }
 
-static int replace_read(struct slice root, struct arena *a, struct objstore_config *c,
+static int replace_read(const struct json_value *root, struct arena *a, struct objstore_config *c,
                         struct err_text *why)
 {
     const char *text = "";
@@ -86,7 +73,7 @@ static int replace_read(struct slice root, struct arena *a, struct objstore_conf
     return 0;
 }
 
-static int config_read(struct slice root, enum objstore_use use, struct arena *a,
+static int config_read(const struct json_value *root, enum objstore_use use, struct arena *a,
                        struct objstore_config *c, struct err_text *why)
 {
     const struct {
@@ -101,11 +88,11 @@ static int config_read(struct slice root, enum objstore_use use, struct arena *a
     memset(c, 0, sizeof(*c));
     c->timeout_ns = RESTORE_TIMEOUT_S * (int64_t)ENV_S_NS;
     for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
-        rc = bool_get(root, rows[i].key, a, rows[i].to, why);
+        rc = objstore_member_bool(root, rows[i].key, rows[i].to, why);
     if (rc == 0)
-        rc = duration_get(root, "interval", a, &c->interval_ns, why);
+        rc = duration_get(root, "interval", &c->interval_ns, why);
     if (rc == 0)
-        rc = duration_get(root, "timeout", a, &c->timeout_ns, why);
+        rc = duration_get(root, "timeout", &c->timeout_ns, why);
     if (rc == 0 && use == OBJSTORE_BACKUP && c->interval_ns <= 0)
         rc = err_set(why, ERR_INVALID, "invalid interval");
     if (rc == 0 && use == OBJSTORE_RESTORE && c->timeout_ns <= 0)
@@ -113,12 +100,12 @@ static int config_read(struct slice root, enum objstore_use use, struct arena *a
     if (rc == 0 && use == OBJSTORE_BACKUP)
         rc = replace_read(root, a, c, why);
     if (rc == 0 && use == OBJSTORE_BACKUP && c->archive)
-        rc = archive_read(root, a, c, why);
+        rc = archive_read(root, c, why);
     return rc;
 }
 
-static int kind_find(struct slice root, struct arena *a, const struct objstore_kind **out,
-                     struct err_text *why)
+static int kind_find(const struct json_value *root, struct arena *a,
+                     const struct objstore_kind **out, struct err_text *why)
 {
     static const struct {
         const char *name;
@@ -134,23 +121,24 @@ static int kind_find(struct slice root, struct arena *a, const struct objstore_k
     return *out ? 0 : err_set(why, ERR_INVALID, "unsupported storage type");
 }
 
-static int root_read(struct objstore *s, struct slice root, enum objstore_use use,
+static int root_read(struct objstore *s, struct slice text, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
-    struct objstore_value version, sub;
-    int rc = objstore_member(root, "version", &s->arena, &version);
-    if (rc == 0 && (version.integer > 1 ||
-                    (version.kind != OBJSTORE_JSON_ABSENT && version.kind != OBJSTORE_JSON_NUMBER)))
+    const struct json_value *root;
+    int64_t number = 0;
+    int rc = objstore_json(text, &s->arena, &root, why);
+    const struct json_value *version = objstore_member(root, "version");
+    const struct json_value *sub = objstore_member(root, "sub");
+    (void)json_value_i64(version, &number);
+    if (version && (version->kind != JSON_VALUE_NUMBER || number > 1))
         return err_set(why, ERR_INVALID, "invalid version");
     if (rc == 0)
         rc = kind_find(root, &s->arena, &s->kind, why);
     if (rc == 0)
         rc = config_read(root, use, &s->arena, config, why);
-    if (rc == 0)
-        rc = objstore_member(root, "sub", &s->arena, &sub);
-    if (rc == 0 && sub.kind != OBJSTORE_JSON_OBJECT)
+    if (rc == 0 && (!sub || sub->kind != JSON_VALUE_OBJECT))
         return err_set(why, ERR_INVALID, "sub is missing");
-    return rc == 0 ? s->kind->open(s, sub.text, use, why) : rc;
+    return rc == 0 ? s->kind->open(s, sub, use, why) : rc;
 }
 
 int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
@@ -169,10 +157,7 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
         rc = root_read(s, buf_slice(&root), use, config, &reason);
     buf_fini(&root);
     if (rc != 0) {
-        (void)err_set(why, rc, "%s",
-                      reason.text[0] != '\0' ? reason.text
-                      : rc == ERR_INVALID    ? "invalid JSON"
-                                             : err_text_of(rc));
+        (void)err_set(why, rc, "%s", reason.text[0] != '\0' ? reason.text : err_text_of(rc));
         objstore_free(s);
         return rc;
     }

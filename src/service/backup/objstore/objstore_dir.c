@@ -152,6 +152,7 @@ static void metadata_read(struct objstore *s, struct metadata *out)
 {
     char path[PATH_BYTES];
     const char *name = "", *version = "";
+    const struct json_value *root = NULL;
     struct arena a;
     struct buf json;
     arena_init(&a, OBJSTORE_ANSWER_MAX);
@@ -159,9 +160,10 @@ static void metadata_read(struct objstore *s, struct metadata *out)
     memset(out, 0, sizeof(*out));
     int rc = path_make(path, s->dir.dir, metadata_name, "");
     rc = rc ? rc : objstore_file_read(s->env, path, &json);
-    rc = rc ? rc : objstore_member_text(buf_slice(&json), "name", &a, &name, NULL);
-    rc = rc ? rc : objstore_member_text(buf_slice(&json), "version", &a, &version, NULL);
-    if (rc == 0 && objstore_mark_read(buf_slice(&json), "id", "cluster", &out->mark, NULL) == 0) {
+    rc = rc ? rc : objstore_json(buf_slice(&json), &a, &root, NULL);
+    rc = rc ? rc : objstore_member_text(root, "name", &a, &name, NULL);
+    rc = rc ? rc : objstore_member_text(root, "version", &a, &version, NULL);
+    if (rc == 0 && objstore_mark_read(root, "id", "cluster", &out->mark, NULL) == 0) {
         (void)snprintf(out->name, sizeof(out->name), "%s",
                        strrchr(name, '/') ? strrchr(name, '/') + 1 : name);
         (void)snprintf(out->version, sizeof(out->version), "%s", version);
@@ -411,7 +413,7 @@ static int try_writing(struct objstore *s, struct err_text *why)
               : 0;
 }
 
-static int dir_open(struct objstore *s, struct slice sub, enum objstore_use use,
+static int dir_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                     struct err_text *why)
 {
     int rc = objstore_member_text(sub, "dir", &s->arena, &s->dir.dir, why);

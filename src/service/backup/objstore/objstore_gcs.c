@@ -108,19 +108,19 @@ static int token_keep(struct objstore *s, struct slice answer, int64_t now_s, st
 {
     struct arena a;
     const char *text = "";
-    struct objstore_value life = {.kind = OBJSTORE_JSON_ABSENT};
+    const struct json_value *root;
+    int64_t life_s = 0;
     arena_init(&a, OBJSTORE_ANSWER_MAX);
-    int rc = objstore_member_text(answer, "access_token", &a, &text, why);
-    if (rc == 0)
-        rc = objstore_member(answer, "expires_in", &a, &life);
+    int rc = objstore_json(answer, &a, &root, why);
+    rc = rc ? rc : objstore_member_text(root, "access_token", &a, &text, why);
+    (void)json_value_i64(objstore_member(root, "expires_in"), &life_s);
     if (rc == 0 && text[0] == '\0')
         rc = err_set(why, ERR_PROTOCOL, "%s gave no access token", s->gcs.token_url);
     mem_free(s->gcs.token);
     s->gcs.token = rc == 0 ? mem_strdup(text) : NULL;
     if (rc == 0 && !s->gcs.token)
         rc = ERR_NOMEM;
-    s->gcs.token_until_s =
-        now_s + (life.integer > 0 ? life.integer : TOKEN_LIFE_S) - TOKEN_MARGIN_S;
+    s->gcs.token_until_s = now_s + (life_s > 0 ? life_s : TOKEN_LIFE_S) - TOKEN_MARGIN_S;
     arena_fini(&a);
     return rc;
 }
@@ -290,13 +290,13 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
 static int found_read(struct slice json, struct objstore_found *out, struct err_text *why)
 {
     struct arena a;
-    struct objstore_value metadata = {.kind = OBJSTORE_JSON_ABSENT};
+    const struct json_value *root;
     const char *generation = "";
     arena_init(&a, OBJSTORE_ANSWER_MAX);
-    int rc = objstore_member_text(json, "generation", &a, &generation, why);
-    rc = rc ? rc : objstore_member(json, "metadata", &a, &metadata);
-    if (rc == 0 && metadata.kind == OBJSTORE_JSON_OBJECT)
-        rc = objstore_mark_read(metadata.text, "rqlite-auto-backup-id",
+    int rc = objstore_json(json, &a, &root, why);
+    rc = rc ? rc : objstore_member_text(root, "generation", &a, &generation, why);
+    if (rc == 0)
+        rc = objstore_mark_read(objstore_member(root, "metadata"), "rqlite-auto-backup-id",
                                 "rqlite-auto-backup-cluster", &out->mark, why);
     out->exists = rc == 0;
     (void)snprintf(out->version, sizeof(out->version), "%s", rc ? "" : generation);
@@ -393,17 +393,20 @@ static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
 static int account_read(struct objstore *s, const char *path, struct err_text *why)
 {
     struct arena *a = &s->arena;
+    const struct json_value *root = NULL;
     struct buf text;
     buf_init(&text, 2 * OBJSTORE_CONFIG_MAX);
     int rc = objstore_file_read(s->env, path, &text);
     if (rc != 0)
         (void)err_set(why, rc, "failed to read credentials file %s: %s", path, err_text_of(rc));
     if (rc == 0)
-        rc = objstore_member_text(buf_slice(&text), "client_email", a, &s->gcs.email, why);
+        rc = objstore_json(buf_slice(&text), a, &root, why);
     if (rc == 0)
-        rc = objstore_member_text(buf_slice(&text), "private_key", a, &s->gcs.private_key, why);
+        rc = objstore_member_text(root, "client_email", a, &s->gcs.email, why);
     if (rc == 0)
-        rc = objstore_member_text(buf_slice(&text), "token_uri", a, &s->gcs.token_url, why);
+        rc = objstore_member_text(root, "private_key", a, &s->gcs.private_key, why);
+    if (rc == 0)
+        rc = objstore_member_text(root, "token_uri", a, &s->gcs.token_url, why);
     if (rc == 0 && (s->gcs.email[0] == '\0' || s->gcs.private_key[0] == '\0'))
         rc = err_set(why, ERR_INVALID, "%s is not the key file of a service account", path);
     if (rc == 0 && s->gcs.token_url[0] == '\0')
@@ -412,7 +415,7 @@ static int account_read(struct objstore *s, const char *path, struct err_text *w
     return rc;
 }
 
-static int gcs_open(struct objstore *s, struct slice sub, enum objstore_use use,
+static int gcs_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                     struct err_text *why)
 {
     const char *credentials = "";

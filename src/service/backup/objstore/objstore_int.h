@@ -13,6 +13,7 @@
 
 #include <rq/env_fetch.h>
 #include <rq/http.h>
+#include <rq/json/value.h>
 #include <rq/objstore.h>
 #include <rq/util/mem.h>
 
@@ -20,27 +21,19 @@
 
 enum { OBJSTORE_CONFIG_MAX = 1024 * 1024, OBJSTORE_ANSWER_MAX = 1024 * 1024 };
 
-enum objstore_json {
-    OBJSTORE_JSON_ABSENT, /* or null */
-    OBJSTORE_JSON_STRING,
-    OBJSTORE_JSON_NUMBER,
-    OBJSTORE_JSON_BOOL,
-    OBJSTORE_JSON_OBJECT,
-    OBJSTORE_JSON_OTHER,
-};
-struct objstore_value {
-    enum objstore_json kind;
-    struct slice text; /* STRING: decoded; OBJECT: its JSON text */
-    int64_t integer;   /* NUMBER without a fraction, in range; else 0 */
-    bool boolean;
-};
-/* The member `key` of a JSON object; the last one, if there are several. Strings may be in a. 0;
- * ERR_INVALID: object is not a JSON object; ERR_NOMEM. */
-int objstore_member(struct slice object, const char *key, struct arena *a,
-                    struct objstore_value *out) MUST_USE;
-/* The same for a string: NUL-terminated in a, "" if it is absent. ERR_INVALID also if it is not a
- * string. */
-int objstore_member_text(struct slice object, const char *key, struct arena *a, const char **out,
+/* Read a JSON object into a; text is borrowed as long as *out is used. Returns 0; ERR_INVALID or
+ * ERR_NOMEM, with `why`. */
+int objstore_json(struct slice text, struct arena *a, const struct json_value **out,
+                  struct err_text *why) MUST_USE;
+/* The member `key` of an object; the last one if there are several, as in Go. NULL: it is absent or
+ * null, or object is NULL. */
+const struct json_value *objstore_member(const struct json_value *object, const char *key);
+/* The same for a string: NUL-terminated in a, "" if it is absent. Returns 0; ERR_INVALID: it is not
+ * a string; ERR_NOMEM. */
+int objstore_member_text(const struct json_value *object, const char *key, struct arena *a,
+                         const char **out, struct err_text *why) MUST_USE;
+/* The same for a boolean; false if it is absent. */
+int objstore_member_bool(const struct json_value *object, const char *key, bool *out,
                          struct err_text *why) MUST_USE;
 
 /* Call visit() with the text of each element `name` that has no child elements. Entities are
@@ -141,7 +134,7 @@ int objstore_file_read(struct env *e, const char *path, struct buf *out) MUST_US
 
 /* id and cluster of a JSON object that has them below these keys. The mark is empty if there is no
  * id. 0, ERR_INVALID, ERR_NOMEM. */
-int objstore_mark_read(struct slice json, const char *id_key, const char *cluster_key,
+int objstore_mark_read(const struct json_value *object, const char *id_key, const char *cluster_key,
                        struct objstore_mark *mark, struct err_text *why) MUST_USE;
 
 /* ---- kinds of stores ------------------------------------------------------------------------- */
@@ -164,7 +157,8 @@ static inline bool objstore_is_unchanged(const struct objstore_found *a,
     return a->exists == b->exists && strcmp(a->version, b->version) == 0;
 }
 struct objstore_kind {
-    int (*open)(struct objstore *s, struct slice sub, enum objstore_use use, struct err_text *why);
+    int (*open)(struct objstore *s, const struct json_value *sub, enum objstore_use use,
+                struct err_text *why);
     int (*put)(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
                struct err_text *why);
     /* Fills the zeroed *out, except for its fingerprint. */

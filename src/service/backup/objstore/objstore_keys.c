@@ -212,13 +212,16 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
 static int keys_of_json(struct objstore_key_cache *c, struct slice json, struct err_text *why)
 {
     const char *expiration;
-    int rc = objstore_member_text(json, "AccessKeyId", &c->arena, &c->keys.id, why);
+    const struct json_value *root;
+    int rc = objstore_json(json, &c->arena, &root, why);
     if (rc == 0)
-        rc = objstore_member_text(json, "SecretAccessKey", &c->arena, &c->keys.secret, why);
+        rc = objstore_member_text(root, "AccessKeyId", &c->arena, &c->keys.id, why);
     if (rc == 0)
-        rc = objstore_member_text(json, "Token", &c->arena, &c->keys.token, why);
+        rc = objstore_member_text(root, "SecretAccessKey", &c->arena, &c->keys.secret, why);
     if (rc == 0)
-        rc = objstore_member_text(json, "Expiration", &c->arena, &expiration, why);
+        rc = objstore_member_text(root, "Token", &c->arena, &c->keys.token, why);
+    if (rc == 0)
+        rc = objstore_member_text(root, "Expiration", &c->arena, &expiration, why);
     if (rc == 0)
         c->expires_s = objstore_time_parse(slice_str(expiration));
     return rc;

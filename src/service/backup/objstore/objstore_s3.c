@@ -500,7 +500,7 @@ static int endpoint_open(struct objstore *s, struct err_text *why)
     return s->s3.endpoint ? 0 : ERR_NOMEM;
 }
 
-static int s3_open(struct objstore *s, struct slice sub, enum objstore_use use,
+static int s3_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                    struct err_text *why)
 {
     const struct {
@@ -510,24 +510,19 @@ static int s3_open(struct objstore *s, struct slice sub, enum objstore_use use,
         {"region", &s->s3.region},    {"bucket", &s->s3.bucket},
         {"path", &s->s3.path},        {"endpoint", &s->s3.endpoint},
     };
-    struct objstore_value style, part;
+    const struct json_value *part = objstore_member(sub, "part_size");
+    int64_t part_bytes = 0;
     (void)use;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
         rc = objstore_member_text(sub, rows[i].key, &s->arena, rows[i].to, why);
     if (rc == 0)
-        rc = objstore_member(sub, "force_path_style", &s->arena, &style);
-    if (rc == 0)
-        rc = objstore_member(sub, "part_size", &s->arena, &part);
+        rc = objstore_member_bool(sub, "force_path_style", &s->s3.path_style, why);
     if (rc != 0)
         return rc;
-    if (style.kind != OBJSTORE_JSON_ABSENT && style.kind != OBJSTORE_JSON_BOOL)
-        return err_set(why, ERR_INVALID, "force_path_style is not a boolean");
-    s->s3.path_style = style.boolean;
-    if (part.kind != OBJSTORE_JSON_ABSENT &&
-        (part.kind != OBJSTORE_JSON_NUMBER || part.integer < 0))
+    if (part && (!json_value_i64(part, &part_bytes) || part_bytes < 0))
         return err_set(why, ERR_INVALID, "part_size is not a number of bytes");
-    s->s3.part_bytes = part.integer > 0 ? (uint64_t)part.integer : PART_BYTES;
+    s->s3.part_bytes = part_bytes > 0 ? (uint64_t)part_bytes : PART_BYTES;
     if (s->s3.bucket[0] == '\0' || s->s3.path[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and path are required");
     if (s->s3.region[0] == '\0')

@@ -1,88 +1,68 @@
 /* objstore_text.c — pure functions for the texts of configurations, requests and responses. */
 #include "objstore_int.h"
 
-#include <rq/json.h>
 #include <rq/util/date.h>
 #include <stdio.h>
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-static int value_of(struct json_reader *r, enum json_event event, struct objstore_value *out)
+int objstore_json(struct slice text, struct arena *a, const struct json_value **out,
+                  struct err_text *why)
 {
-    size_t begin = r->at - 1;
-    *out = (struct objstore_value){.kind = OBJSTORE_JSON_OTHER};
-    if (event == JSON_STRING) {
-        out->kind = OBJSTORE_JSON_STRING;
-        out->text = r->text;
-    } else if (event == JSON_NUMBER) {
-        out->kind = OBJSTORE_JSON_NUMBER;
-        out->integer = r->number_kind == JSON_INT64 ? r->integer : 0;
-    } else if (event == JSON_TRUE || event == JSON_FALSE) {
-        out->kind = OBJSTORE_JSON_BOOL;
-        out->boolean = event == JSON_TRUE;
-    } else if (event == JSON_NULL) {
-        out->kind = OBJSTORE_JSON_ABSENT;
-    }
-    if (json_skip(r) == JSON_ERROR)
-        return r->failed == ERR_NOMEM ? ERR_NOMEM : ERR_INVALID;
-    if (event == JSON_OBJECT_BEGIN) {
-        out->kind = OBJSTORE_JSON_OBJECT;
-        out->text = slice_of(r->input.data + begin, r->at - begin);
-    }
+    struct json_value *root;
+    int rc = json_value_read(text, 0, a, &root);
+    *out = NULL;
+    if (rc == ERR_NOMEM)
+        return err_set(why, rc, "%s", err_text_of(rc));
+    if (rc != 0 || root->kind != JSON_VALUE_OBJECT)
+        return err_set(why, ERR_INVALID, "invalid JSON");
+    *out = root;
     return 0;
 }
 
-int objstore_member(struct slice object, const char *key, struct arena *a,
-                    struct objstore_value *out)
+const struct json_value *objstore_member(const struct json_value *object, const char *key)
 {
-    enum { DEPTH_MAX = 32 };
-    struct json_reader r;
-    enum json_event event;
-    *out = (struct objstore_value){.kind = OBJSTORE_JSON_ABSENT};
-    json_reader_init(&r, object, DEPTH_MAX, a);
-    if (json_next(&r) != JSON_OBJECT_BEGIN)
-        return r.failed == ERR_NOMEM ? ERR_NOMEM : ERR_INVALID;
-    while ((event = json_next(&r)) == JSON_KEY) {
-        bool wanted = slice_equal_str(r.text, key);
-        struct objstore_value value;
-        event = json_next(&r);
-        int rc = event == JSON_ERROR ? ERR_INVALID : value_of(&r, event, &value);
-        if (rc != 0)
-            return r.failed == ERR_NOMEM ? ERR_NOMEM : rc;
-        if (wanted)
-            *out = value;
-    }
-    return event == JSON_OBJECT_END ? 0 : r.failed == ERR_NOMEM ? ERR_NOMEM : ERR_INVALID;
+    const struct json_value *last = NULL;
+    for (const struct json_value *m = json_member(object, key); m; m = m->next)
+        last = slice_equal_str(m->key, key) ? m : last;
+    return last && last->kind != JSON_VALUE_NULL ? last : NULL;
 }
 
-int objstore_member_text(struct slice object, const char *key, struct arena *a, const char **out,
-                         struct err_text *why)
+int objstore_member_text(const struct json_value *object, const char *key, struct arena *a,
+                         const char **out, struct err_text *why)
 {
-    struct objstore_value value;
-    int rc = objstore_member(object, key, a, &value);
+    const struct json_value *v = objstore_member(object, key);
     *out = "";
-    if (rc != 0)
-        return err_set(why, rc, "%s", rc == ERR_NOMEM ? err_text_of(rc) : "invalid JSON");
-    if (value.kind == OBJSTORE_JSON_ABSENT)
+    if (!v)
         return 0;
-    if (value.kind != OBJSTORE_JSON_STRING)
+    if (v->kind != JSON_VALUE_STRING)
         return err_set(why, ERR_INVALID, "%s is not a string", key);
-    if (value.text.len > 0 && memchr(value.text.data, '\0', value.text.len))
+    if (v->text.len > 0 && memchr(v->text.data, '\0', v->text.len))
         return err_set(why, ERR_INVALID, "%s contains a NUL character", key);
-    *out = arena_dup(a, value.text.data ? (const void *)value.text.data : "", value.text.len);
+    *out = arena_dup(a, v->text.data ? (const void *)v->text.data : "", v->text.len);
     return *out ? 0 : err_set(why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
 }
 
-int objstore_mark_read(struct slice json, const char *id_key, const char *cluster_key,
+int objstore_member_bool(const struct json_value *object, const char *key, bool *out,
+                         struct err_text *why)
+{
+    const struct json_value *v = objstore_member(object, key);
+    *out = v && v->kind == JSON_VALUE_TRUE;
+    return !v || *out || v->kind == JSON_VALUE_FALSE
+               ? 0
+               : err_set(why, ERR_INVALID, "%s is not a boolean", key);
+}
+
+int objstore_mark_read(const struct json_value *object, const char *id_key, const char *cluster_key,
                        struct objstore_mark *mark, struct err_text *why)
 {
     const char *id = "", *cluster = "";
     struct arena a;
     arena_init(&a, OBJSTORE_ANSWER_MAX);
     memset(mark, 0, sizeof(*mark));
-    int rc = objstore_member_text(json, id_key, &a, &id, why);
+    int rc = objstore_member_text(object, id_key, &a, &id, why);
     if (rc == 0)
-        rc = objstore_member_text(json, cluster_key, &a, &cluster, why);
+        rc = objstore_member_text(object, cluster_key, &a, &cluster, why);
     if (rc == 0 && id[0] != '\0' && strlen(id) < OBJSTORE_ID_MAX &&
         strlen(cluster) < OBJSTORE_ID_MAX) {
         memcpy(mark->id, id, strlen(id));
