@@ -172,7 +172,7 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
     struct err_text reason = {""};
     struct buf text;
     buf_init(&text, 2 * OBJSTORE_CONFIG_MAX);
-    int rc = objstore_file_read(e, path, &text);
+    int rc = env_file_load(e, path, &text, NULL);
     if (rc != 0) {
         (void)err_set(why, rc, "failed to read auto-%s file: %s: %s", backup ? "backup" : "restore",
                       path, err_text_of(rc));

@@ -159,7 +159,7 @@ static void metadata_read(struct objstore *s, struct metadata *out)
     buf_init(&json, 2 * OBJSTORE_ANSWER_MAX);
     memset(out, 0, sizeof(*out));
     int rc = path_make(path, s->dir.dir, metadata_name, "");
-    rc = rc ? rc : objstore_file_read(s->env, path, &json);
+    rc = rc ? rc : env_file_load(s->env, path, &json, NULL);
     rc = rc ? rc : objstore_json(buf_slice(&json), &a, &root, NULL);
     rc = rc ? rc : objstore_member_text(root, "name", &a, &name, NULL);
     rc = rc ? rc : objstore_member_text(root, "version", &a, &version, NULL);

@@ -396,7 +396,7 @@ static int account_read(struct objstore *s, const char *path, struct err_text *w
     const struct json_value *root = NULL;
     struct buf text;
     buf_init(&text, 2 * OBJSTORE_CONFIG_MAX);
-    int rc = objstore_file_read(s->env, path, &text);
+    int rc = env_file_load(s->env, path, &text, NULL);
     if (rc != 0)
         (void)err_set(why, rc, "failed to read credentials file %s: %s", path, err_text_of(rc));
     if (rc == 0)

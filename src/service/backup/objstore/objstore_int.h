@@ -129,8 +129,6 @@ int objstore_keys_find(struct objstore_key_cache *c, const char *region,
                        const struct objstore_limits *l, struct err_text *why) MUST_USE;
 /* Region of the environment or the shared configuration; "": none. In a. run() */
 const char *objstore_region_find(struct env *e, struct arena *a);
-/* Read a small file. 0, or an error of env_file_open; ERR_TOO_BIG. run() */
-int objstore_file_read(struct env *e, const char *path, struct buf *out) MUST_USE;
 
 /* id and cluster of a JSON object that has them below these keys. The mark is empty if there is no
  * id. 0, ERR_INVALID, ERR_NOMEM. */

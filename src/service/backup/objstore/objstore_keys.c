@@ -29,13 +29,6 @@ static const char *first_of(const char *a, const char *b)
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-int objstore_file_read(struct env *e, const char *path, struct buf *out)
-{
-    struct err_text ignored;
-
-    return env_file_load(e, path, out, &ignored);
-}
-
 static struct slice trimmed(struct slice s)
 {
     while (s.len > 0 && strchr(" \t\r\n", s.data[0]) && s.data[0] != '\0')
@@ -106,7 +99,7 @@ static const char *profile_value(struct env *e, const char *key, struct arena *a
             (void)snprintf(path, sizeof(path), "%s/.aws/%s", env_variable_text(e, "HOME"),
                            files[i][1]);
         buf_init(&text, FILE_BYTES_MAX + 1);
-        if (objstore_file_read(e, path, &text) == 0 && buf_len(&text) > 0)
+        if (env_file_load(e, path, &text, NULL) == 0 && buf_len(&text) > 0)
             value = ini_value(buf_slice(&text), profile, key, a);
         buf_fini(&text);
     }
@@ -167,7 +160,7 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
     buf_init(&form, 4 * FILE_BYTES_MAX);
     buf_init(&url, PATH_BYTES);
     buf_init(&x.answer, OBJSTORE_ANSWER_MAX);
-    int rc = objstore_file_read(l->env, token_path, &token);
+    int rc = env_file_load(l->env, token_path, &token, NULL);
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", token_path, err_text_of(rc));
     (void)buf_append_str(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
@@ -244,7 +237,7 @@ static int ask_container(struct objstore_key_cache *c, const struct objstore_lim
         (void)snprintf(url, sizeof(url), "%s",
                        env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_FULL_URI"));
     if (token_path[0] != '\0')
-        rc = objstore_file_read(l->env, token_path, &token);
+        rc = env_file_load(l->env, token_path, &token, NULL);
     else
         (void)buf_append_str(&token,
                              env_variable_text(l->env, "AWS_CONTAINER_AUTHORIZATION_TOKEN"));
