@@ -29,14 +29,8 @@ static const struct {
     size_t offset;
     uint64_t unit; /* the value is divided by this number */
 } value_table[] = {
-#define VALUE_ROW(name, field)                                                                     \
-    {                                                                                              \
-        name, offsetof(struct vars, field), 1                                                      \
-    }
-#define VALUE_MS(name, field)                                                                      \
-    {                                                                                              \
-        name, offsetof(struct vars, field), ENV_MS_NS                                              \
-    }
+#define VALUE_ROW(name, field) {name, offsetof(struct vars, field), 1}
+#define VALUE_MS(name, field) {name, offsetof(struct vars, field), ENV_MS_NS}
     VALUE_ROW("cdc.service.dropped_failed_to_send", c.dropped),
     VALUE_ROW("cdc.service.fifo_size", c.file_bytes),
     VALUE_ROW("cdc.service.num_bytes_tx", c.sent_bytes),
