@@ -2,6 +2,7 @@
  * main file has exactly the state of the snapshot, regardless of concurrent writers and readers.
  * The file is opened in place, and corruption is detected when a page is read. */
 #include "db_fixture.h"
+#include <rq/env_impl.h>
 #include <rq/util/crc.h>
 
 enum { PAGES_MAX = 9000, READERS = 6 };
@@ -22,7 +23,7 @@ static struct db_config config_live(void)
 {
     struct db_config c = config_default();
     c.on_disk = true;
-    c.live = true;
+    c.live = c.shared = true;
     c.cache_pages = 10;
     return c;
 }
@@ -524,6 +525,38 @@ static void test_a_long_wal_is_truncated_in_steps_after_its_restart(void **state
     snapshot_whole();
 }
 
+static const struct env_ops *real_ops;
+
+static int read_after_truncation(struct env_file *f, void *dst, size_t len, uint64_t offset,
+                                 size_t *got)
+{
+    while (db_wal_truncate(node.db) == DB_MORE)
+        continue;
+    return real_ops->file_read(f, dst, len, offset, got);
+}
+
+/* The truncation runs in another lane, so it can come between any two file calls of a restart. */
+static void test_a_truncation_during_a_restart_keeps_the_unpublished_frames(void **state)
+{
+    struct env_ops ops = *(real_ops = node.env->ops);
+    struct db_state s;
+
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', "INSERT INTO t(y) VALUES(zeroblob(4 * 1024 * 1024))");
+    write_ahead(&node, "INSERT INTO t(y) VALUES('unpublished')");
+    snapshot_whole();
+    ops.file_read = read_after_truncation;
+    node.env->ops = &ops;
+    int rc = db_wal_restart(node.db);
+    node.env->ops = real_ops;
+    assert_int_equal(rc, 0);
+    db_state(node.db, &s);
+    assert_true(s.wal_has_free_tail && s.wal_used_bytes == 0);
+    commit_to(&node, node.applied + 1);
+    assert_int_equal(db_integrity_check(node.db, &why), 0);
+}
+
 static void expect_void_header(void)
 {
     static const uint8_t zeros[32];
@@ -609,6 +642,7 @@ static void test_a_file_that_is_too_short_is_refused(void **state)
     snapshot_whole();
     db_close(node.db);
     node.db = NULL;
+    assert_int_equal(env_file_protect(node.env, node.config.path, false), 0);
     assert_int_equal(env_file_open(node.env, "n/db.sqlite", 0, &f), 0);
     assert_int_equal(env_file_truncate(f, 4096), 0);
     env_file_close(f);
@@ -636,6 +670,8 @@ int main(void)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_long_wal_is_truncated_without_writes, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(
+            test_a_truncation_during_a_restart_keeps_the_unpublished_frames, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_damaged_page_is_refused_where_it_is_read, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_file_that_is_too_short_is_refused, setup, teardown),

@@ -299,15 +299,16 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
     header_write(f->shm[0], 0, db_wal_published(f).page_count);
     read_marks_reset(start_of(f->shm[0]));
     f->wal.dropped += dropped;
-    sqlite3_mutex_enter(f->mutex);
-    f->wal_end = db_frame_offset(count + 1);
-    sqlite3_mutex_leave(f->mutex);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         rc = db_wal_read(f, numbers[i], dropped + 1 + i, bytes + DB_FRAME_HEADER_BYTES);
         if (rc == 0)
             rc = frame_write(f, 1 + i, numbers[i], bytes);
     }
     mem_free(numbers);
+    /* Only now: another lane truncates the file after this end (db_wal_truncate). */
+    sqlite3_mutex_enter(f->mutex);
+    f->wal_end = db_frame_offset(count + 1);
+    sqlite3_mutex_leave(f->mutex);
     header_write(f->wal.tip, count, db_wal_tip(f).page_count);
     return rc == 0 || rc == ERR_CORRUPT ? rc : ERR_IO;
 }
