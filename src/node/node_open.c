@@ -265,6 +265,7 @@ static void open_db_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, start.job);
 
+    ASSERT(n->lock && n->replication.log_store && !n->db);
     if (n->capture.cdc) {
         n->start.rc = cdc_open(n->capture.cdc, n->store_id, &n->start.why);
         if (n->start.rc)
@@ -332,6 +333,7 @@ static int create_raft(struct node *n)
 
 static int start_running(struct node *n)
 {
+    ASSERT(n->phase == NODE_OPENING && !n->replication.raft);
     int rc = create_raft(n);
     if (rc)
         return rc;
@@ -360,6 +362,7 @@ static int start_running(struct node *n)
 
 static void open_ended(struct node *n, int rc)
 {
+    ASSERT(n->start.busy);
     mem_free(n->start.runs);
     n->start.runs = NULL;
     n->start.busy = false;

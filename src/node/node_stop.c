@@ -27,6 +27,7 @@ static void close_log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
+    ASSERT(!n->db && !n->snapshot.stored.stored);
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
     n->replication.log_store = NULL;
@@ -38,6 +39,7 @@ static void close_log_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
+    ASSERT(n->phase == NODE_STOPPING && !n->lock);
     n->phase = NODE_STOPPED;
     n->stop.done(n->stop.ctx);
 }
@@ -46,6 +48,7 @@ static void close_db_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
+    ASSERT(!n->snapshot.stored.running);
     if (n->snapshot.take.pinned)
         db_snapshot_end(n->snapshot.take.pinned, false);
     n->snapshot.take.pinned = NULL;

@@ -87,6 +87,8 @@ static void upload_free(struct node_upload *u)
 {
     struct node *n = u->node;
 
+    ASSERT(n->upload == u && !u->file);
+    ASSERT(!u->job_out && u->in_flight == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
     if (u->proposed && u->outcome && !u->unknown && n->phase == NODE_OPEN)
@@ -106,6 +108,7 @@ static void job_done(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
+    ASSERT(u->job_out);
     u->job_out = false;
     if (u->state == UPLOAD_CLOSING) {
         upload_free(u);
@@ -150,6 +153,7 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
     char message[WIRE_TEXT_MAX + 1] = "";
     struct slice error = a->rc ? slice_of(NULL, 0) : u->node->config.codec->error_of(a->body);
 
+    ASSERT(u->in_flight > 0);
     u->in_flight--;
     served_note(u, a);
     if (error.len > 0)
@@ -199,6 +203,7 @@ static void chunk_send(struct node_upload *u)
 {
     const struct wire_load load = {.id = u->id, .at = u->sent, .bytes = buf_slice(&u->bytes)};
 
+    ASSERT(u->state == UPLOAD_SENDING && load.bytes.len <= u->total - u->sent);
     u->sent += load.bytes.len;
     propose(u, WIRE_CMD_LOAD_CHUNK, &load);
     u->proposed = true;
@@ -330,6 +335,7 @@ static void snapshot_done(void *ctx, int rc, const char *why)
 /* The file is installed. After a boot a snapshot follows, so that the log can be compacted. */
 static void upload_installed(struct node_upload *u)
 {
+    ASSERT(u->in_flight == 0);
     if (u->state == UPLOAD_INSTALLING && u->file_facts.wal)
         env_log(
             u->node->env, "load",

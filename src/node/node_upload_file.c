@@ -126,6 +126,7 @@ void node_upload_write_run(struct env_job *job)
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
     struct slice bytes = buf_slice(&u->bytes);
 
+    ASSERT(u->file);
     if (u->written == 0 && !u->gunzip && gzip_is_start(bytes) && !(u->gunzip = gunzip_new()))
         u->rc = ERR_NOMEM;
     else if (u->gunzip)
@@ -213,6 +214,7 @@ void node_upload_read_run(struct env_job *job)
     size_t max = u->node->config.load.chunk_bytes, len = left < max ? (size_t)left : max;
     const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
 
+    ASSERT(u->sent < u->total);
     if (!u->file && (u->rc = env_file_open(u->node->env, path, 0, &u->file)) != 0)
         (void)err_set(&u->why, u->rc, "%s: %s", path, err_text_of(u->rc));
     if (u->rc == 0)

@@ -54,6 +54,7 @@ void entry_cache_fini(struct entry_cache *c)
 
 static struct log_entry **cache_slot(const struct entry_cache *c, uint64_t index)
 {
+    ASSERT(c->cap > 0 && (c->cap & (c->cap - 1)) == 0);
     return &c->ring[index & (c->cap - 1)];
 }
 
@@ -82,6 +83,7 @@ static void cache_grow(struct entry_cache *c)
     uint32_t cap = c->cap ? c->cap * 2 : 1024;
     struct log_entry **ring = mem_must_alloc(cap * sizeof(*ring));
 
+    ASSERT(c->count == c->cap);
     for (uint32_t i = 0; i < c->count; i++) {
         uint64_t index = c->first + i;
         ring[index & (cap - 1)] = *cache_slot(c, index);

@@ -40,6 +40,7 @@ static void load_done(struct env_job *job)
 {
     struct log_reader *l = LIST_ENTRY(job, struct log_reader, job);
 
+    ASSERT(l->busy);
     l->busy = false;
     if (l->rc == ERR_IO || l->rc == ERR_CORRUPT)
         env_halt(l->node->env, "the Raft log cannot be read back: stored data is damaged");

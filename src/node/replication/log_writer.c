@@ -18,6 +18,7 @@ static void log_run(struct env_job *job)
     struct log_writer *l = &n->replication.log;
     uint64_t began_ns = env_now_ns(n->env);
 
+    ASSERT(n->replication.log_store);
     l->rc = 0;
     if (l->run_hard)
         l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
@@ -76,6 +77,7 @@ static void log_done(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, replication.log.job);
     struct log_writer *l = &n->replication.log;
 
+    ASSERT(l->busy);
     l->busy = false;
     l->stat = l->run_stat;
     if (l->rc == 0 && l->run_range)
@@ -130,6 +132,7 @@ void log_writer_fini(struct node *n)
 
 void log_writer_save_hard_state(struct node *n, const struct raft_hard *hard, uint64_t seq)
 {
+    ASSERT(seq >= n->replication.log.seq_pending);
     n->replication.log.hard = *hard;
     n->replication.log.hard_pending = true;
     n->replication.log.seq_pending = seq;
@@ -139,6 +142,7 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
 {
     struct log_writer *l = &n->replication.log;
 
+    ASSERT(first > 0 && seq >= l->seq_pending);
     if (!l->range_pending || first < l->range_first)
         l->range_first = first;
     l->range_pending = true;
@@ -164,6 +168,7 @@ void log_writer_compact(struct node *n, uint64_t index, uint64_t term)
 /* Copies the pending work, except entries, into the job. */
 static void log_take_rest(struct log_writer *l)
 {
+    ASSERT(!l->busy);
     l->run_hard = l->hard_pending;
     l->run_hard_value = l->hard;
     l->run_reset = l->reset_pending;

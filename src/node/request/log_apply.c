@@ -39,6 +39,7 @@ static void capture_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, request.apply.capture_job);
 
+    ASSERT(n->request.apply.capture_busy);
     n->request.apply.capture_busy = false;
     captured(n, n->request.apply.run_captured_index);
     capture_start(n);
@@ -50,6 +51,7 @@ static void capture_done(struct env_job *job)
 /* Removes the first entries of the batch. */
 static void batch_drop(struct log_apply *a, uint32_t count)
 {
+    ASSERT(count <= a->count);
     for (uint32_t i = 0; i < count; i++)
         entry_cache_unref(a->refs[i]);
     a->count -= count;
@@ -110,6 +112,7 @@ static void obstacle_met(struct node *n)
     struct log_apply *a = &n->request.apply;
     bool known = a->obstacle.text[0] != '\0';
 
+    ASSERT(a->rc == ERR_NOMEM || a->rc == ERR_NOSPC);
     (void)err_set(&a->obstacle, a->rc, "entries of the log cannot be applied now: %.400s",
                   a->why.text);
     if (!known)
@@ -163,6 +166,7 @@ void log_apply_run(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
 
+    ASSERT(n->db && a->count > 0);
     a->rc = db_apply(n->db, a->entries, a->count, &a->why);
     a->run_ended_ns = env_now_ns(n->env);
     db_state(n->db, &a->run_state);
@@ -197,6 +201,7 @@ static void batch_fill(struct node *n)
     uint64_t index = n->applied_index + 1;
     size_t bytes = 0;
 
+    ASSERT(a->count == 0);
     if (!a->entries) {
         a->entries = mem_must_alloc(APPLY_COUNT_MAX * sizeof(*a->entries));
         a->refs = mem_must_alloc(APPLY_COUNT_MAX * sizeof(struct log_entry *));
@@ -227,8 +232,9 @@ static bool batch_publish(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
     bool busy = false;
-    uint32_t done = db_publish(n->db, a->entries, a->count, &a->state, &busy);
 
+    ASSERT(a->busy && a->count > 0);
+    uint32_t done = db_publish(n->db, a->entries, a->count, &a->state, &busy);
     if (done == 0 && !busy)
         return false;
     a->run_ended_ns = env_now_ns(n->env);
@@ -251,6 +257,7 @@ static void batch_start(struct node *n)
     struct log_apply *a = &n->request.apply;
     uint64_t missing = a->target - n->applied_index;
 
+    ASSERT(!a->busy && n->applied_index < a->target);
     batch_fill(n);
     if (a->count == 0) {
         log_reader_free(&a->load);

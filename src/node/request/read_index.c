@@ -90,6 +90,7 @@ static void want_here(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(n->view.role == RAFT_LEADER);
     move(w, &n->request.confirming, REQUEST_CONFIRM);
     w->read_index.group = n->request.read_index.group;
     w->read_index.awaited = n->view.commit_index;
@@ -167,6 +168,7 @@ static bool rpc_send(struct node *n)
     struct read_index_state *x = &n->request.read_index;
     peer_conn c = peer_conn_of(n->peers, n->view.leader);
 
+    ASSERT(!x->in_flight && n->view.leader != 0);
     if (!c)
         return false;
     x->stream = peer_next_stream(n->peers);
@@ -186,6 +188,7 @@ static void rpc_drop(struct node *n)
 {
     struct read_index_state *x = &n->request.read_index;
 
+    ASSERT(x->in_flight);
     x->in_flight = false;
     move_all(&x->unsent, &x->sent);
     move_all(&x->sent, &x->unsent);

@@ -43,6 +43,7 @@ static void too_long(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(w->in_lane && !w->read.is_long);
     if (w->abandoned)
         return; /* it is being interrupted */
     if (n->phase != NODE_OPEN) {
@@ -110,6 +111,7 @@ void read_long_job_started(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(w->reader && !w->in_lane);
     w->read.job_submitted_ns = env_now_ns(n->env);
     if (w->read.is_long) {
         n->request.reading.long_count++;

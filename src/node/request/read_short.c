@@ -48,6 +48,7 @@ static void tried(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(!w->in_lane);
     if (w->abandoned) {
         request_pending_free(w);
     } else if (w->read.short_statements && database_access_allows(n, USE_READ_QUEUE)) {
@@ -97,6 +98,7 @@ static void batch_done(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, request.short_reads.job);
     struct read_short *s = &n->request.short_reads;
 
+    ASSERT(n->request.readers_busy > 0);
     for (struct request_pending *w; (w = take(&s->batch));) {
         w->in_lane = false;
         tried(w);
@@ -112,6 +114,7 @@ static void batch_submit(struct node *n)
     struct read_short *s = &n->request.short_reads;
     struct request_pending *w;
 
+    ASSERT(list_empty(&s->batch));
     for (uint32_t i = 0; i < BATCH_MAX && (w = take(&s->queue)); i++) {
         w->in_lane = true;
         list_push_back(&s->batch, &w->link);
@@ -127,6 +130,7 @@ static void run_on_loop(struct node *n)
     struct request_pending *w;
     struct list batch;
 
+    ASSERT(s->conn && !n->config.db.on_disk);
     list_init(&batch);
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
@@ -162,6 +166,7 @@ void read_short_start(struct request_pending *w)
     struct node *n = w->node;
     const struct request_options *o = &w->options;
 
+    ASSERT(!w->in_lane && !w->reader);
     /* An extension can replace any function or collation, and no limit interrupts its code. */
     if (db_extensions()->count > 0 || n->phase != NODE_OPEN ||
         w->payload->len > LIMIT_SHORT_REQUEST_BYTES || o->health || w->session.has_settings ||

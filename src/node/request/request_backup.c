@@ -66,6 +66,7 @@ static int backup_new(struct request_pending *w, const struct wire_backup *want)
     struct node_backup *b = mem_zalloc(sizeof(*b));
     struct slice rest = want->tables;
 
+    ASSERT(!w->backup && !w->reader);
     if (!b)
         return ERR_NOMEM;
     w->backup = b;
@@ -128,6 +129,7 @@ static void part_run(struct env_job *job)
     size_t bytes = w->node->config.part_bytes;
     uint64_t began_ns = env_now_ns(w->node->env);
 
+    ASSERT(b->db);
     if (!w->read.run_started_ns)
         w->read.run_started_ns = began_ns;
     w->rc = b->gzip ? compress(w, bytes) : db_backup_step(b->db, &w->out, bytes, &w->why);
@@ -151,6 +153,7 @@ static void end_run(struct env_job *job)
 static void backup_submit(struct request_pending *w, enum env_lane lane,
                           void (*run)(struct env_job *), void (*done)(struct env_job *))
 {
+    ASSERT(w->backup && !w->in_lane);
     w->in_lane = true;
     w->job.run = run;
     w->job.done = done;
@@ -192,6 +195,7 @@ static void over(struct request_pending *w)
     struct node *n = w->node;
     struct node_answer a = {.rc = w->rc};
 
+    ASSERT(w->rc != DB_MORE && !w->in_lane);
     n->counters.backups += w->rc == 0;
     n->counters.backups_failed += w->rc != 0;
     if (w->rc)
@@ -234,6 +238,7 @@ static void part_done(struct env_job *job)
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
     struct node *n = w->node;
 
+    ASSERT(w->in_lane);
     w->in_lane = false;
     if (w->rc == ERR_IO || (w->rc == ERR_CORRUPT && !n->events->damaged(n, w->why.text)))
         env_halt(n->env, "the database cannot be read for a backup: the machine failed");

@@ -12,6 +12,8 @@ static int table_grow(struct request_table *t)
 {
     uint32_t cap = t->cap ? t->cap * 2 : TABLE_FIRST_CAP;
     struct request_pending **slots = mem_realloc(t->slots, cap * sizeof(struct request_pending *));
+
+    ASSERT(t->free_count == 0 && t->live_count == t->cap);
     if (!slots)
         return ERR_NOMEM;
     t->slots = slots;
@@ -95,6 +97,7 @@ static void timed_out(struct env_timer *timer)
     struct err_text t;
     int rc = ERR_TIMEOUT;
 
+    ASSERT(w->state != REQUEST_FREE);
     if (w->part_out) {
         request_pending_fail(w, rc, "the client did not read the result");
         return;
@@ -147,6 +150,7 @@ static void timed_out(struct env_timer *timer)
 
 void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns)
 {
+    ASSERT(w->state != REQUEST_FREE);
     env_timer_arm_at(&w->timer, at_ns);
 }
 
@@ -176,6 +180,7 @@ void request_pending_phases(const struct request_pending *w, uint64_t applied_ns
 {
     const struct node *n = w->node;
 
+    ASSERT(w->submitted_ns <= w->proposed_ns && w->proposed_ns <= w->committed_ns);
     p->queue_ns = w->proposed_ns - w->submitted_ns;
     p->quorum_ns = w->committed_ns - w->proposed_ns;
     p->apply_ns = applied_ns - w->committed_ns;
@@ -338,6 +343,7 @@ void request_pending_free(struct request_pending *w)
 /* Frees the request, now or when its job has ended. */
 static void release(struct request_pending *w)
 {
+    ASSERT(w->state != REQUEST_FREE);
     env_timer_disarm(&w->timer);
     if (w->in_lane) {
         w->abandoned = true; /* done() of the job frees it */

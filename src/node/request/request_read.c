@@ -35,6 +35,8 @@ static void reader_give_back(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(w->reader && w->reader->busy && !w->in_lane);
+    ASSERT(n->request.readers_busy > 0 && n->request.parts_count >= w->read.kept);
     w->reader->busy = false;
     w->reader->open = w->reader->reader != NULL;
     w->reader->counts = w->reader->run_counts;
@@ -124,6 +126,7 @@ static void read_run(struct env_job *job)
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
     struct read_connection *r = w->reader;
 
+    ASSERT(r && w->node->db);
     w->rc = 0;
     w->read.run_started_ns = env_now_ns(w->node->env);
     if (!r->reader)
@@ -141,6 +144,7 @@ static void read_run_on(struct env_job *job)
 {
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
 
+    ASSERT(w->reader->reader && w->sink);
     uint64_t began_ns = env_now_ns(w->node->env);
 
     /* One allocation instead of repeated growth. */
@@ -195,6 +199,7 @@ static void read_ended(struct env_job *job)
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
     struct node *n = w->node;
 
+    ASSERT(w->in_lane && w->abandoned);
     read_long_job_ended(w);
     w->in_lane = false;
     reader_give_back(w);
@@ -230,6 +235,7 @@ static bool read_keep(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(w->reader && !w->in_lane);
     if (w->abandoned) {
         request_read_end(w);
     } else if (n->phase != NODE_OPEN) {
@@ -301,6 +307,7 @@ static void read_done(struct env_job *job)
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
     struct node *n = w->node;
 
+    ASSERT(w->in_lane && w->reader);
     read_long_job_ended(w);
     w->in_lane = false;
     bool broken = w->rc == ERR_CORRUPT && n->events->damaged(n, w->why.text);
@@ -398,6 +405,7 @@ void request_read_next_part(struct request_pending *w)
 
 void request_read_start(struct request_pending *w, bool classify)
 {
+    ASSERT(!w->in_lane);
     w->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
     w->read.classify = classify;
     if (!database_access_allows(w->node, USE_READ_QUEUE)) {
@@ -444,6 +452,7 @@ void request_read_step(struct request_pending *w)
     bool first = w->options.step == WIRE_STEP_SNAPSHOT;
     struct request_pending *last = first ? NULL : snapshot_find(n, w->options.transaction);
 
+    ASSERT(w->options.step >= WIRE_STEP_SNAPSHOT && !w->reader);
     if (!first && !last) {
         request_pending_fail(w, ERR_ABORTED,
                              "the snapshot of the transaction has ended: it was open for too long "
@@ -474,6 +483,7 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
 
 void request_read_close_connections(struct node *n)
 {
+    ASSERT(n->request.readers_busy == 0);
     db_short_close(n->request.short_reads.conn);
     n->request.short_reads.conn = NULL;
     for (uint32_t i = 0; i < n->config.reader_count; i++) {

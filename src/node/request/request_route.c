@@ -162,6 +162,7 @@ void request_route_dispatch(struct request_pending *w)
 {
     bool leader = w->node->view.role == RAFT_LEADER;
 
+    ASSERT(w->state != REQUEST_FREE && !w->in_lane);
     /* The restore would overwrite a write. */
     if (node_awaits_restore(w->node) && !is_part_of_file(w)) {
         request_pending_fail(w, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);

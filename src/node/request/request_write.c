@@ -28,6 +28,7 @@ void request_write_queue(struct request_pending *w, struct list *queue)
     struct node *n = w->node;
     const char *refusal = disk_reserve_refusal(n, w);
 
+    ASSERT(n->view.role == RAFT_LEADER && !w->in_lane);
     if (!database_access_allows(n, USE_PROPOSE)) {
         request_pending_fail(w, ERR_NOT_READY, n->request.write_refusal);
     } else if (refusal) {
@@ -48,6 +49,7 @@ void request_write_again(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(w->state == REQUEST_EXECUTE);
     if (w->sink)
         n->config.codec->sink_free(w->sink);
     w->sink = NULL;
@@ -116,6 +118,8 @@ void request_write_proposed(struct request_pending *w, uint64_t index)
     struct node *n = w->node;
     uint64_t now_ns = env_now_ns(n->env);
 
+    ASSERT(!w->in_lane);
+    ASSERT(index > n->applied_index && index <= n->view.last_index);
     w->index = index;
     w->term = n->view.hard.term;
     w->proposed_ns = now_ns;
@@ -135,6 +139,7 @@ void request_write_cache(struct node *n, struct log_entry *e)
 
 void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
 {
+    ASSERT(first + count - 1 == n->view.last_index);
     for (uint32_t i = 0; i < count; i++) {
         struct request_pending *w = first_of(&n->request.entry_queue);
         struct log_entry *e = w->payload;
@@ -186,6 +191,7 @@ static void write_reply(struct request_pending *w, uint64_t now_ns)
 {
     struct node_answer a = {.raft_index = w->index, .session = w->session};
 
+    ASSERT(w->state == REQUEST_PROPOSED);
     histogram_add(&w->node->replication.latency.times.write_apply, now_ns - w->committed_ns);
     request_pending_phases(w, now_ns, &a.phases);
     if (w->key_lost) {
@@ -210,6 +216,7 @@ static void read_continue(struct request_pending *w)
 {
     struct node *n = w->node;
 
+    ASSERT(w->state == REQUEST_PROPOSED && !w->executed);
     n->request.strong_read_term = w->term;
     w->strong_index = w->index;
     if (n->phase == NODE_OPEN)
@@ -222,6 +229,7 @@ void request_write_on_applied(struct node *n, const struct db_entry *entries, ui
 {
     uint64_t now_ns = env_now_ns(n->env);
 
+    ASSERT(count == 0 || entries[count - 1].index == n->applied_index);
     for (struct request_pending *w;
          (w = first_of(&n->request.proposed)) && w->index <= n->applied_index;) {
         uint64_t committed_ns = latency_commit_ns(n, w->index);
@@ -257,6 +265,7 @@ void request_write_on_step_down(struct node *n)
 {
     struct list lost;
 
+    ASSERT(n->view.role != RAFT_LEADER);
     list_init(&lost);
     for (struct list *l = n->request.proposed.next, *next; l != &n->request.proposed; l = next) {
         const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);

@@ -35,6 +35,7 @@ static void job_run(struct env_job *job)
 {
     struct writer *x = LIST_ENTRY(job, struct writer, job);
 
+    ASSERT(x->db);
     x->rc = x->executes ? db_write(x->db, &x->batch, &x->why) : 0;
     for (uint32_t i = 0; x->executes && x->rc == 0 && i < x->batch.done && i < x->count; i++)
         x->requests[i]->node->config.codec->sink_finish(x->writes[i].sink);
@@ -49,6 +50,7 @@ void writer_on_appended(struct node *n)
     struct writer *x = &n->request.writer;
     bool last = x->rc != DB_MORE;
 
+    ASSERT(x->state == WRITER_MADE && x->proposal);
     x->unpublished_count++;
     x->unpublished_bytes += x->proposal->len;
     x->needs_entry = !last;
@@ -109,6 +111,7 @@ static void request_refuse(struct node *n, struct request_pending *w)
     const struct writer *x = &n->request.writer;
     const char *ending = n->request.holder.ending;
 
+    ASSERT(w->state == REQUEST_EXECUTE);
     w->in_lane = false;
     if (x->rc != ERR_ABORTED && !ending) {
         n->counters.executions_refused++;
@@ -132,6 +135,7 @@ static void job_failed(struct node *n)
 {
     struct writer *x = &n->request.writer;
 
+    ASSERT(x->rc != 0 && x->rc != DB_MORE);
     if (x->rc == ERR_IO || (x->rc == ERR_CORRUPT && !n->events->damaged(n, x->why.text))) {
         if (x->rc != ERR_IO) /* env has logged the file and the cause */
             env_log(n->env, "store", "%s", x->why.text);
@@ -154,6 +158,7 @@ static void step_reply(struct writer *x)
                             .session = x->writes[0].session_after,
                             .in_transaction = x->batch.in_transaction};
 
+    ASSERT(x->count == 0 && w->state == REQUEST_EXECUTE);
     a.phases.wait_ns = x->started_ns - w->submitted_ns;
     a.phases.run_ns = env_now_ns(w->node->env) - x->started_ns;
     w->in_lane = false;
@@ -167,6 +172,7 @@ static void job_done(struct env_job *job)
     struct writer_holder *h = &n->request.holder;
     bool ok = x->rc == 0 || x->rc == DB_MORE, made = ok && !x->lost && x->batch.has_entry;
 
+    ASSERT(x->state == WRITER_RUNNING);
     state_set(n, made ? WRITER_MADE : WRITER_IDLE, made);
     h->idle_ns = env_now_ns(n->env);
     if (!ok)
@@ -191,6 +197,8 @@ static void job_submit(struct node *n, bool executes)
     struct writer *x = &n->request.writer;
     enum wire_step step = executes && x->batch.count > 0 ? x->writes[0].step : WIRE_STEP_NONE;
 
+    ASSERT(x->state == (executes ? WRITER_IDLE : WRITER_SERIES));
+    ASSERT(n->db);
     x->executes = executes;
     x->lost = false;
     x->db = n->db;
@@ -204,6 +212,7 @@ static void batch_submit(struct node *n, uint32_t count)
 {
     struct writer *x = &n->request.writer;
 
+    ASSERT(count <= WRITER_BATCH_MAX);
     x->batch = (struct db_batch){.term = n->view.hard.term, .writes = x->writes, .count = count};
     job_submit(n, true);
 }
@@ -215,6 +224,8 @@ static void take(struct node *n, struct list *queue)
     const struct node_codec *codec = n->config.codec;
     struct writer *x = &n->request.writer;
 
+    ASSERT(w->state == REQUEST_WRITE_QUEUED && !w->in_lane);
+    ASSERT(x->count < WRITER_BATCH_MAX);
     w->sink = codec->sink_new(w->options.encode, &w->out);
     if (!w->sink) {
         request_pending_fail(w, ERR_NOMEM, NULL);
@@ -242,6 +253,7 @@ static bool next_installs(const struct list *queue)
 {
     const struct log_entry *e = LIST_ENTRY(queue->next, struct request_pending, link)->payload;
 
+    ASSERT(queue->next != queue);
     return wire_cmd_kind_of(slice_of(e->payload, e->len)) == WIRE_CMD_LOAD_INSTALL;
 }
 
@@ -259,6 +271,7 @@ static void requests_start(struct node *n)
     struct writer *x = &n->request.writer;
     struct list *queue = &n->request.write_queue;
 
+    ASSERT(x->count == 0 && n->request.holder.transaction == 0);
     x->had_requests = true;
     if (next_installs(queue)) {
         install_propose(n);
@@ -274,6 +287,7 @@ static void transaction_start(struct node *n)
 {
     struct writer *x = &n->request.writer;
 
+    ASSERT(x->count == 0 && n->request.holder.transaction == 0);
     x->had_requests = false;
     take(n, &n->request.holder.waiting);
     if (x->count == 0)
@@ -288,6 +302,7 @@ static void holder_continue(struct node *n)
     struct writer *x = &n->request.writer;
     struct writer_holder *h = &n->request.holder;
 
+    ASSERT(x->count == 0 && h->transaction != 0);
     if (h->ending) {
         x->writes[0] = (struct db_write){.step = WIRE_STEP_ROLLBACK};
         batch_submit(n, 1);

@@ -27,6 +27,7 @@ static void ending_set(struct node *n, const char *reason)
 {
     struct writer *x = &n->request.writer;
 
+    ASSERT(reason && !n->request.holder.ending);
     n->request.holder.ending = reason;
     if (x->state == WRITER_RUNNING && x->count > 0)
         atomic_store_explicit(&x->requests[0]->canceled, true, memory_order_relaxed);
@@ -63,6 +64,7 @@ void writer_holder_dispatch(struct request_pending *w)
     enum wire_step step = w->options.step;
     bool holds = h->transaction == w->options.transaction;
 
+    ASSERT(n->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
     if (wire_cmd_kind_of(payload) != WIRE_CMD_REQUEST || (holds && step == WIRE_STEP_BEGIN)) {
         request_pending_fail(w, ERR_PROTOCOL, NULL);
     } else if (step == WIRE_STEP_ROLLBACK) {

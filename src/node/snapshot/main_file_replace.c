@@ -50,6 +50,7 @@ static void replaced(struct snapshot_task *t)
     struct node *n = t->node;
     struct main_file_replace *r = &n->snapshot.replace;
 
+    ASSERT(r->step == REPLACE_APPLY);
     if (r->done) {
         n->snapshot.stored.index = r->index;
         n->snapshot.stored.term = r->term;
@@ -65,6 +66,7 @@ static void replace_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
+    ASSERT(n->request.readers_busy == 0 && n->request.backup_count == 0);
     n->request.apply.entries[0].prepared = true;
     n->snapshot.replace.done =
         false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
@@ -119,6 +121,7 @@ static void stalled_retry(struct node *n)
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint64_t now_ns = env_now_ns(n->env);
 
+    ASSERT(r->step == REPLACE_STALLED);
     env_timer_arm(&r->timer, AGAIN_MS * ENV_MS_NS);
     snapshot_take_request(n);
     if (n->view.role == RAFT_LEADER && !n->view.transferring &&

@@ -41,6 +41,7 @@ static void receiver_try(struct node *n)
                        ? 0
                        : source_choose(n);
 
+    ASSERT(r->exclusive);
     if (from == 0)
         return;
     r->tries++;
@@ -53,6 +54,7 @@ static void tried(struct env_timer *timer)
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint32_t slower = n->snapshot.repair.tries < 6 ? n->snapshot.repair.tries : 6;
 
+    ASSERT(n->snapshot.repair.active);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     if (!n->snapshot.repair.exclusive) {
         n->snapshot.repair.tries++;
@@ -72,6 +74,7 @@ static void repair_begin(struct node *n, bool exclusive, const char *text)
 {
     struct repair *r = &n->snapshot.repair;
 
+    ASSERT(n->phase == NODE_OPEN);
     if (r->active && (r->exclusive || !exclusive))
         return;
     r->active = true;

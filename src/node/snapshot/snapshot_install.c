@@ -19,6 +19,7 @@ static void step_set(struct node *n, enum install_step step)
 
 static void install_over(struct node *n)
 {
+    ASSERT(n->snapshot.install.step != INSTALL_IDLE && !n->snapshot.install.receive);
     env_timer_disarm(&n->snapshot.install.timeout);
     step_set(n, INSTALL_IDLE);
     log_apply_start_next(n);
@@ -35,6 +36,8 @@ static void notify_raft(struct node *n)
     struct raft_in in = {.kind = RAFT_IN_SNAPSHOT,
                          .u.snapshot = {.index = x->index, .term = x->term, .installed = true}};
 
+    ASSERT(x->step == INSTALL_SWITCH || x->step == INSTALL_RESET_LOG);
+    ASSERT(!n->request.apply.busy);
     uint64_t before = n->applied_index;
     wire_conf_to_raft(&x->conf, &conf);
     in.u.snapshot.conf = &conf;
@@ -103,6 +106,7 @@ static void switched(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
+    ASSERT(n->snapshot.install.step == INSTALL_SWITCH);
     if (t->rc) {
         env_log(n->env, "snapshot", "%s", t->why.text);
         env_halt(n->env, "the database cannot be opened from the snapshot that was received");
@@ -123,6 +127,8 @@ static void switch_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
+    ASSERT(n->snapshot.install.receive);
+    ASSERT(n->request.readers_busy == 0 && n->request.backup_count == 0);
     PROBE(INSTALL_BEGUN, true);
     t->rc = snapshot_sink_install(n->snapshot.install.receive);
     n->snapshot.install.receive = NULL;

@@ -50,6 +50,7 @@ static int write_journal(struct snapshot_take *c)
     struct snapshot_metadata next = {
         .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.stored.state)};
 
+    ASSERT(c->journal < JOURNAL_SEALED);
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         known[i] = c->rewrite_all ? 0 : now->set[i].page_count;
         next.set[i].page_bytes = m->page_bytes[i];
@@ -75,6 +76,7 @@ static int copy_chunk(struct snapshot_take *c)
     uint64_t bytes = n->request.apply.paused ? UINT64_MAX : io_throttle_chunk_bytes(&c->throttle);
     bool complete = false;
 
+    ASSERT(c->journal == JOURNAL_SEALED);
     int rc = snapshot_update_write(n->snapshot.stored.stored, bytes, &complete);
     if (complete)
         c->journal = JOURNAL_COPIED;
@@ -87,6 +89,7 @@ static int release(struct snapshot_take *c)
     bool sealed = c->journal >= JOURNAL_SEALED;
     int rc = 0;
 
+    ASSERT(c->pinned);
     db_snapshot_end(c->pinned, sealed);
     c->pinned = NULL;
     if (n->request.apply.paused && (sealed || c->result == SNAPSHOT_NOTHING_NEW))
@@ -109,8 +112,9 @@ static int pin(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
     const struct db_capture_sink *sink = n->config.db.capture;
-    int rc = db_snapshot_begin(n->db, &c->pinned, &c->task.why);
 
+    ASSERT(n->db && !c->pinned);
+    int rc = db_snapshot_begin(n->db, &c->pinned, &c->task.why);
     if (rc || !sink)
         return rc;
     rc = sink->sync(sink->ctx, db_capture_flush(n->db));

@@ -34,6 +34,7 @@ static void drop_run(struct snapshot_task *t)
 
 static void dropped(struct snapshot_task *t)
 {
+    ASSERT(receiver_of(t)->over && !receiver_of(t)->receive);
     receiver_of(t)->active = false;
 }
 
@@ -115,6 +116,7 @@ static void receiver_complete(struct node *n)
     struct snapshot_receiver *f = &n->snapshot.receiver;
     struct snapshot_sink *receive = f->receive;
 
+    ASSERT(f->complete && receive);
     env_timer_disarm(&f->timer);
     disconnect(n);
     f->receive = NULL;
@@ -202,6 +204,7 @@ static void receiver_dial(struct node *n)
     struct snapshot_receiver *f = &n->snapshot.receiver;
     const char *addr = addr_of(n, f->from);
 
+    ASSERT(f->active && f->conn == 0);
     f->connected = false;
     f->stream = peer_next_stream(n->peers);
     if (!addr || peer_dial(n->peers, addr, node_member_dial_ms(n), &f->conn))
@@ -247,6 +250,7 @@ static void polled(struct env_timer *timer)
     struct snapshot_receiver *f = &n->snapshot.receiver;
     uint64_t silent_ns = env_now_ns(n->env) - f->contact_ns;
 
+    ASSERT(f->active && !f->over);
     if (f->task.queued)
         silent_ns = 0; /* the delay is caused by this node */
     if (silent_ns > TIMEOUT_MS * ENV_MS_NS) {

@@ -117,6 +117,7 @@ void snapshot_take_begin(struct node *n)
 {
     struct snapshot_take *c = &n->snapshot.take;
 
+    ASSERT(n->db && !c->pinned);
     ASSERT(c->step == SNAPSHOT_IDLE);
     c->journal = JOURNAL_NONE;
     c->result = SNAPSHOT_FAILED;
@@ -230,6 +231,7 @@ static bool step_succeeded(struct snapshot_take *c)
     int rc = c->task.rc;
     bool writes_files = c->step == SNAPSHOT_COPY || c->step == SNAPSHOT_FINISH;
 
+    ASSERT(c->journal >= JOURNAL_SEALED);
     if (rc)
         apply_resume(n);
     if (n->phase != NODE_OPEN) {
@@ -319,6 +321,7 @@ static void written(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
 
+    ASSERT(c->pinned && c->journal != JOURNAL_COPIED);
     if (c->journal == JOURNAL_NONE)
         log_failure(c);
     if (c->journal == JOURNAL_OPEN && n->phase == NODE_OPEN)
@@ -332,6 +335,7 @@ static void written(struct snapshot_take *c)
 /* Starts the next of the steps that move a sealed journal into the files. */
 static void copy_next(struct snapshot_take *c)
 {
+    ASSERT(c->journal >= JOURNAL_SEALED);
     if (c->journal != JOURNAL_COPIED)
         step_start_throttled(c, SNAPSHOT_COPY);
     else if (c->pinned)
@@ -345,6 +349,7 @@ static void released(struct snapshot_take *c)
     struct node *n = c->task.node;
     struct db_state *s = &n->request.apply.state;
 
+    ASSERT(!c->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
     s->load_bytes_since_snapshot = c->released_state.load_bytes_since_snapshot;
     s->wal_used_bytes = c->released_state.wal_used_bytes;
@@ -360,6 +365,8 @@ static void finished(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
 
+    ASSERT(c->journal == JOURNAL_COPIED && !c->pinned);
+    ASSERT(c->index >= n->snapshot.stored.index);
     c->result = SNAPSHOT_DONE;
     n->snapshot.stored.index = c->index;
     n->snapshot.stored.term = c->term;

@@ -21,6 +21,7 @@ static void task_done(struct env_job *job)
     struct snapshot_task *t = i->running;
     struct node *n = t->node;
 
+    ASSERT(t->queued);
     i->running = NULL;
     t->queued = false;
     if (t->rc == ERR_IO) {
@@ -266,8 +267,8 @@ static int directory_create(struct node *n)
 
 int snapshot_tasks_open_database(struct node *n, struct err_text *why)
 {
+    ASSERT(!n->db && n->snapshot.stored.stored);
     int rc = n->config.db.path ? directory_create(n) : 0;
-
     if (rc)
         return err_set(why, rc, "cannot create the folder of %s: %s", n->db_path, err_text_of(rc));
     n->snapshot.stored.why.text[0] = '\0';

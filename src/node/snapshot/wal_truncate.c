@@ -19,6 +19,7 @@ static void truncated(struct snapshot_task *t)
     struct wal_truncate *s = LIST_ENTRY(t, struct wal_truncate, task);
     struct node *n = t->node;
 
+    ASSERT(s->active);
     n->request.apply.state.wal_has_free_tail = false; /* until the next entries are applied */
     if (s->more && n->phase == NODE_OPEN)
         io_throttle_submit(&s->throttle, false, truncate_run, truncated);

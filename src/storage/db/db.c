@@ -114,6 +114,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
 {
     bool in_place = source && source->main_sums;
 
+    ASSERT(!d->files.shm[0] && !d->writer.conn);
     d->files.live.on = d->config.live;
     d->files.shared.on = d->config.shared;
     d->files.stores[DB_SLOT_MAIN].mark = d->config.mark;

@@ -79,6 +79,7 @@ int db_checkpoint(struct db *d)
     uint64_t limit = d->config.wal_limit_bytes;
     int rc = 0;
 
+    ASSERT(!d->series.on && d->writer.step == DB_WRITER_IDLE);
     sqlite3_mutex_enter(d->view.mutex);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);

@@ -30,6 +30,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     struct db_series_file *s = &d->series.files[p->file];
     uint8_t old[WIRE_BASE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
 
+    ASSERT(d->series.on);
     if (p->number <= s->last || p->number == DB_LOCK_PAGE)
         return ERR_CORRUPT;
     s->last = p->number;
@@ -74,6 +75,7 @@ static int series_end(struct db *d, const struct db_entry *e, const struct wire_
     struct db_position at[DB_SET_LOAD];
     struct db_replicated state;
 
+    ASSERT(d->series.on);
     if (!db_replicated_get(delta->state, &state))
         return ERR_CORRUPT;
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
@@ -95,6 +97,7 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
     struct slice pages = delta->pages;
     struct wire_page p;
 
+    ASSERT(d->writer.term == 0 && e->index == d->view.index + 1);
     if (delta->flags & WIRE_DELTA_FIRST)
         series_begin(d);
     const struct db_series before = d->series;

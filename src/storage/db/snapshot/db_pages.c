@@ -135,6 +135,7 @@ int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page)
 {
     size_t got = 0;
 
+    ASSERT(p->conn && number >= 1 && number <= p->page_count);
     if (!p->frame_of) {
         p->frame_of = mem_zalloc(((size_t)p->page_count + 1) * sizeof(*p->frame_of));
         if (!p->frame_of)
@@ -214,6 +215,7 @@ int db_pin_clear(struct db_pin *p, const struct db_config *config)
 {
     bool refused;
 
+    ASSERT(p->files->live.on && p->exact);
     if (p->frames == 0) {
         db_live_copy_set(p->files, DB_COPY_DRY_RUN);
         db_live_copy_set(p->files, DB_COPY_NONE);
@@ -228,5 +230,6 @@ int db_pin_copy(struct db_pin *p, const struct db_config *config)
 {
     bool refused;
 
+    ASSERT(p->files->live.on && p->exact);
     return p->frames == 0 ? 0 : checkpoint(p, config, DB_COPY_LAST, &refused);
 }

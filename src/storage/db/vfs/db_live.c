@@ -76,6 +76,7 @@ void db_live_copy_set(struct db_files *files, enum db_live_copy copy)
 {
     struct db_live *l = &files->live;
 
+    ASSERT(l->on);
     sqlite3_mutex_enter(files->mutex);
     if (copy == DB_COPY_DRY_RUN && l->copied_cap)
         memset(l->copied, 0, l->copied_cap);
@@ -111,6 +112,7 @@ int db_main_finalize(struct db *d, uint64_t size)
 {
     struct db_backing *store = &d->files.stores[DB_SLOT_MAIN];
 
+    ASSERT(d->files.live.on && store->file);
     sqlite3_mutex_enter(d->files.mutex);
     int rc = store->size < size ? db_backing_truncate(store, size) : 0;
     sqlite3_mutex_leave(d->files.mutex);

@@ -188,6 +188,7 @@ static int lock_up(struct db_file *f, int level)
 {
     struct db_files *s = f->files;
 
+    ASSERT((level == SQLITE_LOCK_SHARED) == (f->lock == SQLITE_LOCK_NONE));
     if (level == SQLITE_LOCK_SHARED) {
         if ((s->pending && s->pending != f) || (s->exclusive && s->exclusive != f))
             return SQLITE_BUSY;

@@ -208,6 +208,7 @@ uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t 
 
 static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
 {
+    ASSERT(frame > 0 && number > 0);
     memset(bytes, 0, DB_FRAME_HEADER_BYTES);
     put_be32(bytes, number);
     sqlite3_mutex_enter(f->mutex);
@@ -292,6 +293,7 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
     uint8_t bytes[DB_FRAME_BYTES];
     int rc = 0;
 
+    ASSERT(dropped > 0 && count <= dropped);
     if (count && !numbers)
         return ERR_BUSY;
     for (uint32_t i = 0; i < count; i++)
@@ -345,6 +347,7 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
 
 int db_wal_init(struct db_files *f)
 {
+    ASSERT(!f->wal.tip);
     f->wal = (struct db_wal){.tip = mem_zalloc(DB_SHM_REGION_BYTES), .room.dir = ""};
     return f->wal.tip ? 0 : ERR_NOMEM;
 }

@@ -159,8 +159,9 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
 static int group_try(struct db *d, const struct group *g, bool *stopped)
 {
     int refused = SQLITE_OK;
-    int rc = g->together ? db_control(d, DB_BEGIN, NULL) : 0;
 
+    ASSERT(g->count >= 1 && g->count <= g->batch->count);
+    int rc = g->together ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc == 0)
         rc = writes_run(d, g, stopped);
     if (rc || *stopped || !g->together)
@@ -177,6 +178,7 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     struct db_undo before;
     struct wire_cmd first;
 
+    ASSERT(d->writer.conn && d->writer.step == DB_WRITER_IDLE);
     cmd_open(b->writes, &first);
     enum effect effect = effect_of(d, &first);
     struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};

@@ -69,6 +69,7 @@ static int connect(struct db *d, struct err_text *why)
     struct db_writer *w = &d->writer;
     uint64_t prepared = w->stmts.prepared, hits = w->stmts.hits;
 
+    ASSERT(!w->conn);
     db_context_statement();
     int rc = db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &w->conn, why);
     if (rc && db_exec_context()->machine_rc == 0)
