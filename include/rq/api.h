@@ -1,6 +1,7 @@
 /* api.h — rqlite's HTTP API (specification: http-api.md). Converts HTTP requests to requests of the
- * node module, and replies to JSON. It never uses raft, log or database directly. LOOP only, except
- * the codec (any lane). */
+ * node module, and replies to JSON. It has no access to the node's Raft state, log or database. Of
+ * rq/db.h it calls only functions that need no database: db_disallowed_pragma, db_extensions and
+ * db_library_option. LOOP only, except the codec (any lane). */
 #ifndef RQ_API_H
 #define RQ_API_H
 

@@ -1,5 +1,5 @@
 /* node.h — one server: connects raft, log, database and peers. Only this module calls raft_step.
- * LOOP only. The api module above it never uses raft, log or database directly. */
+ * LOOP only. The api module above it reaches Raft, log and database only through this module. */
 #ifndef RQ_NODE_H
 #define RQ_NODE_H
 
