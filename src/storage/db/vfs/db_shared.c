@@ -7,8 +7,8 @@
  *                               mode
  *   120 WRITE   exclusive       no other process can write,
  *   121 CKPT    exclusive       or run a checkpoint
- *   128         shared          the "dead-man switch" of SQLite's os_unix.c: a process that finds it
- *                               unlocked takes the WAL index for a leftover, and truncates it
+ *   128         shared          the "dead-man switch" of SQLite's os_unix.c: a process that finds
+ * it unlocked takes the WAL index for a leftover, and truncates it
  *
  * Between the connections of this process these locks are granted in memory (db_shm.c). The read
  * locks 123 … 127 are also requested from the operating system, because another process can change
@@ -132,7 +132,8 @@ static int main_lock_downgrade(struct db_files *f)
     int rc = env_file_lock(file, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES);
 
     return rc ? rc
-              : env_file_lock(file, ENV_UNLOCKED, MAIN_PENDING_AT, MAIN_SHARED_AT - MAIN_PENDING_AT);
+              : env_file_lock(file, ENV_UNLOCKED, MAIN_PENDING_AT,
+                              MAIN_SHARED_AT - MAIN_PENDING_AT);
 }
 
 static int sidecar_remove(struct db_files *f, const char *suffix)
