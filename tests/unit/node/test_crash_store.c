@@ -190,12 +190,12 @@ static int main_settle(void *ctx, uint64_t size)
 
 static struct db_source source_of(struct node *n)
 {
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot_store);
-    struct db_source source = {
-        .page = page_from,
-        .ctx = n->snapshot_store,
-        .main_sums = live_mode ? snapshot_sums(n->snapshot_store, SNAPSHOT_MAIN) : NULL,
-        .metadata = {.index = m->index, .term = m->term, .state = m->state}};
+    const struct snapshot_metadata *m = snapshot_store_now(n->stored);
+    struct db_source source = {.page = page_from,
+                               .ctx = n->stored,
+                               .main_sums =
+                                   live_mode ? snapshot_sums(n->stored, SNAPSHOT_MAIN) : NULL,
+                               .metadata = {.index = m->index, .term = m->term, .state = m->state}};
 
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         source.metadata.page_bytes[i] = m->set[i].page_bytes;
@@ -210,14 +210,14 @@ static void database_lend(struct node *n)
         .read = main_read, .write = main_write, .finalize = main_settle, .ctx = n->db};
 
     if (live_mode)
-        snapshot_live_begin(n->snapshot_store, &live);
+        snapshot_live_begin(n->stored, &live);
 }
 
 /* As snapshot_tasks.c. */
 static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
     struct node *n = ctx;
-    return snapshot_page_read(n->snapshot_store, SNAPSHOT_LOAD, number, dst, why);
+    return snapshot_page_read(n->stored, SNAPSHOT_LOAD, number, dst, why);
 }
 
 static int main_replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
@@ -226,12 +226,12 @@ static int main_replace(void *ctx, const struct db_snapshot_metadata *m, struct 
     struct node *n = ctx;
     const struct snapshot_metadata next = {.index = m->index, .term = m->term, .state = m->state};
 
-    snapshot_live_end(n->snapshot_store);
+    snapshot_live_end(n->stored);
     replacing = true;
-    int rc = snapshot_replace(n->snapshot_store, &next);
+    int rc = snapshot_replace(n->stored, &next);
     replacing = false;
     if (rc == 0 && live_mode)
-        rc = snapshot_place_finalize(n->snapshot_store, why);
+        rc = snapshot_place_finalize(n->stored, why);
     *source = source_of(n);
     if (rc == 0)
         database_lend(n);
@@ -259,13 +259,13 @@ static int update_snapshot(struct node *n)
     struct db_snapshot *c = NULL;
     bool done = false;
 
-    int rc = snapshot_to_store(n->snapshot_store, n->db, &c);
+    int rc = snapshot_to_store(n->stored, n->db, &c);
     if (rc == 0 && live_mode)
         rc = db_snapshot_copy(c);
     if (c)
         db_snapshot_end(c, rc == 0);
     while (rc == 0 && !done)
-        rc = snapshot_update_apply(n->snapshot_store, 4096, &done);
+        rc = snapshot_update_apply(n->stored, 4096, &done);
     return rc;
 }
 
@@ -281,7 +281,7 @@ static int apply_upto(struct node *n, uint64_t from, uint64_t to)
         if (rc != DB_PREPARE)
             continue;
         e.prepared = true;
-        rc = snapshot_store_now(n->snapshot_store)->index == i - 1 ? 0 : update_snapshot(n);
+        rc = snapshot_store_now(n->stored)->index == i - 1 ? 0 : update_snapshot(n);
         rc = rc ? rc : db_apply(n->db, &e, 1, &why);
     }
     return rc;
@@ -294,13 +294,12 @@ static int node_begin(struct node *n, struct err_text *why)
     struct log_store_recovered found = {.last_index = 0};
 
     int rc = env_dir_create(n->env, DIR);
-    rc =
-        rc ? rc : snapshot_store_open_placed(n->env, DIR "/image", &place, &n->snapshot_store, why);
+    rc = rc ? rc : snapshot_store_open_placed(n->env, DIR "/image", &place, &n->stored, why);
     rc = rc ? rc : log_store_open(n->env, &config, STORE, entry_found, n, &found, &n->log, why);
     rc = rc ? rc : database_open(n, why);
     if (rc)
         return rc;
-    uint64_t stored = snapshot_store_now(n->snapshot_store)->index;
+    uint64_t stored = snapshot_store_now(n->stored)->index;
     n->last = found.last_index;
     n->compacted = found.compacted_index;
     if (found.compacted_index > stored)
@@ -355,7 +354,7 @@ static int append(struct node *n, uint64_t count, struct expectation *b)
 /* As snapshot_take.c. */
 static int cut(struct node *n, uint64_t trailing)
 {
-    if (n->last == snapshot_store_now(n->snapshot_store)->index)
+    if (n->last == snapshot_store_now(n->stored)->index)
         return 0;
     int rc = update_snapshot(n);
     uint64_t upto = n->last > trailing ? n->last - trailing : 0;
@@ -368,7 +367,7 @@ static int receive(struct node *n, const struct sent *from)
     struct err_text why;
     bool complete = false;
 
-    int rc = snapshot_sink_begin(n->snapshot_store, &r);
+    int rc = snapshot_sink_begin(n->stored, &r);
     for (uint32_t i = 0; rc == 0 && i < from->count; i++)
         rc = snapshot_sink_chunk(r, slice_of(from->chunk[i].bytes, from->chunk[i].len), &complete,
                                  &why);
@@ -385,7 +384,7 @@ static int install(struct node *n, const struct sent *from, struct expectation *
 {
     struct err_text why;
 
-    if (from->index <= snapshot_store_now(n->snapshot_store)->index)
+    if (from->index <= snapshot_store_now(n->stored)->index)
         return 0;
     if (from->index > n->last)
         b->maybe = from->index;
@@ -393,10 +392,10 @@ static int install(struct node *n, const struct sent *from, struct expectation *
     if (rc)
         return rc;
     b->sure = b->maybe;
-    snapshot_live_end(n->snapshot_store);
+    snapshot_live_end(n->stored);
     db_close(n->db);
     if (live_mode)
-        rc = snapshot_place_finalize(n->snapshot_store, &why);
+        rc = snapshot_place_finalize(n->stored, &why);
     rc = rc ? rc : database_open(n, &why);
     if (rc == 0 && from->index > n->last) {
         rc = log_store_reset(n->log, from->index, 1);
@@ -422,10 +421,10 @@ static int op_run(struct node *n, const struct op *op, struct expectation *b)
 
 static void node_end(struct node *n)
 {
-    snapshot_live_end(n->snapshot_store);
+    snapshot_live_end(n->stored);
     db_close(n->db);
     log_store_close(n->log);
-    snapshot_store_close(n->snapshot_store);
+    snapshot_store_close(n->stored);
 }
 
 static void process_run(struct crash_run *l)
