@@ -131,7 +131,8 @@ void repair_finish(struct node *n)
     if (!r->active)
         return;
     env_log(n->env, "repair", "repaired: the %s is valid again, at index %llu",
-            r->exclusive ? "database" : "image", (unsigned long long)n->snapshot.stored.index);
+            r->exclusive ? "database" : "stored snapshot",
+            (unsigned long long)n->snapshot.stored.index);
     n->counters.repairs++;
     env_timer_disarm(&r->timer);
     r->active = false;
