@@ -15,8 +15,9 @@ struct sim_operator_client {
     /* The request that the last response has led to, for the same server; method NULL: none. */
     struct sim_operator_request follow_up;
     char target[128], header[128];
-    struct raft_view before; /* of the server, when the request was sent */
-    uint64_t incarnation;    /* 0: it was not open */
+    struct raft_view before;        /* of the server, when the request was sent */
+    struct raft_view leader_before; /* the same of the leader; term 0: there was none */
+    uint64_t incarnation;           /* 0: it was not open */
 };
 
 static void require(struct sim_operator_client *c, bool holds, const char *fault)
@@ -164,6 +165,18 @@ static void console_follow(struct sim_operator_client *c, const struct sim_answe
         "GET", c->target, c->header, .expected = {{again ? 304 : 200, again ? "" : "\x1f\x8b"}}};
 }
 
+/* The node has the commit index of the leader; it need not have applied it (http-api.md). */
+static void sync_check(struct sim_operator_client *c, const struct raft_view *now)
+{
+    const struct sim_server *leader = sim_leader(c->actor.server->sim);
+    uint64_t term = c->leader_before.hard.term;
+    struct raft_view leader_now;
+
+    if (leader && view_get(leader, &leader_now) && leader_now.hard.term == term &&
+        c->before.hard.term == term)
+        require(c, now->commit_index >= c->leader_before.commit_index, "it has not caught up");
+}
+
 /* ---- requests and responses ------------------------------------------------------------------ */
 
 static void content_check(struct sim_operator_client *c, const struct sim_answer *a)
@@ -186,9 +199,8 @@ static void content_check(struct sim_operator_client *c, const struct sim_answer
         metrics_check(c, &now, a->body);
     else if (check == SIM_CHECK_CONSOLE)
         console_follow(c, a);
-    else if (check == SIM_CHECK_SYNC && c->before.role == RAFT_LEADER &&
-             now.hard.term == c->before.hard.term)
-        require(c, now.applied_index >= c->before.commit_index, "it has not caught up");
+    else if (check == SIM_CHECK_SYNC)
+        sync_check(c, &now);
     cJSON_Delete(root);
 }
 
@@ -246,6 +258,9 @@ static void next(struct sim_actor *a)
         sim_text_truncate(&a->request, 0);
         sim_text_add(&a->request, "%s", r->target);
     }
+    const struct sim_server *leader = sim_leader(a->server->sim);
+    if (!leader || !view_get(leader, &c->leader_before))
+        c->leader_before.hard.term = 0;
     c->incarnation = view_get(a->server, &c->before) ? host_incarnation(a->server->host) : 0;
     sim_actor_send(a, a->server);
 }
