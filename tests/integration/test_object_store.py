@@ -88,7 +88,8 @@ def test_files_forms(cluster):
     fill(node, 2)
     eventually(lambda: len(os.listdir(folder)) >= 3 and
                rows_of(read(f"{folder}/{sorted(n for n in os.listdir(folder) if n.endswith('_db.gz'))[-1]}")) == [1, 2], "no second file")
-    names = sorted(n for n in os.listdir(folder) if n != "METADATA.json")
+    eventually(lambda: not any(".part-" in n for n in os.listdir(folder)), "a temporary file remains")
+    names = sorted(n for n in os.listdir(folder) if n != "METADATA.json" and ".part-" not in n)
     assert all(len(n) == len("20260131235959_db.gz") and n.endswith("_db.gz") for n in names), names
     data = read(f"{folder}/{names[0]}")
     assert data[:3] == b"\x1f\x8b\x08" and gzip.decompress(data)[18:20] == b"\1\1", "not a compressed database in DELETE mode"
