@@ -64,7 +64,7 @@ static struct json_value *add(struct builder *b, struct arena *arena, const stru
 static bool only_space_behind(const struct json_reader *r)
 {
     for (size_t at = r->at; at < r->input.len; at++)
-        if (!memchr(" \t\r\n", r->input.data[at], 4))
+        if (r->input.data[at] == '\0' || !strchr(" \t\r\n", r->input.data[at]))
             return false;
     return true;
 }
