@@ -585,7 +585,7 @@ def test_running(stage):
     stage.open("cluster", leader, ".running p")
     with concurrent.futures.ThreadPoolExecutor() as clients:
         for node, endpoint, sql in ((leader, "query", f"{SLOW} -- <b>"), (follower, "execute", f"UPDATE customers SET city = 'ended' || ({SLOW})")):
-            answer = clients.submit(node.ask, "POST", f"/db/{endpoint}?db_timeout=30s", [sql], 60)
+            answer = clients.submit(node.request, "POST", f"/db/{endpoint}?db_timeout=30s", [sql], 60)
             page.wait_text(".running", sql)
             page.click("=End…")
             page.click("=End request")
@@ -701,7 +701,7 @@ def test_pictures(stage, options, tmp_path):
         time.sleep(0.15)
     stage.begin(node, "UPDATE products SET stock = stock - 1 WHERE sku = 'SKU-101'")
     with concurrent.futures.ThreadPoolExecutor() as clients:
-        answer = clients.submit(node.ask, "POST", "/db/query?level=none&db_timeout=6s", [SLOW], 60)
+        answer = clients.submit(node.request, "POST", "/db/query?level=none&db_timeout=6s", [SLOW], 60)
         while not answer.done() and not page.find("=End…"):
             node.execute("UPDATE orders SET total = 20 WHERE id = 1")
             node.rows("SELECT count(*) FROM orders")
