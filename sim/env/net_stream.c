@@ -50,7 +50,7 @@ static bool is_self(const struct host *h, const char *name)
 
 static uint16_t port_take(struct host *h)
 {
-    if (h->port_next == 0 || h->port_next < 40000)
+    if (h->port_next < 40000)
         h->port_next = 40000;
     return h->port_next++;
 }

@@ -8,7 +8,7 @@
 
 static bool type_begins(struct slice type, const char *prefix)
 {
-    if (type.len == 0 || type.data[0] != prefix[0])
+    if (type.len == 0 || type.data[0] != (uint8_t)prefix[0])
         return false;
     size_t len = strlen(prefix);
     return type.len >= len && memcmp(type.data, prefix, len) == 0;

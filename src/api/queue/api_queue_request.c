@@ -194,7 +194,9 @@ static bool body_is_marker(struct slice body, struct arena *scratch)
     if (body.len == 0)
         return true;
     json_reader_init(&reader, body, LIMIT_JSON_DEPTH, scratch);
-    return json_next(&reader) == JSON_ARRAY_BEGIN && json_next(&reader) == JSON_ARRAY_END;
+    if (json_next(&reader) != JSON_ARRAY_BEGIN)
+        return false;
+    return json_next(&reader) == JSON_ARRAY_END;
 }
 
 static bool leader_known(const struct api *a)

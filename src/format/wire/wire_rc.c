@@ -49,9 +49,9 @@ enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };
 
 uint16_t wire_rc_put(int rc)
 {
-    for (uint16_t n = 0; n < RC_COUNT; n++)
+    for (int n = 0; n < RC_COUNT; n++)
         if (rc_of_number[n] == rc)
-            return n;
+            return (uint16_t)n;
     UNREACHABLE(); /* a code of err.h is missing in this table */
 }
 
