@@ -90,6 +90,7 @@ struct node_start {
     struct log_store_recovered recovered; /* read from the log's files */
     bool restore_logged;                  /* the log has the LOAD_AWAIT entry */
     bool bootstrapped;                    /* this start has created the cluster */
+    bool peers_recovered;                 /* this start has applied peers.json */
     struct raft_term_run *runs;           /* terms of the entries after the snapshot */
     uint32_t run_count, run_cap;
     uint64_t

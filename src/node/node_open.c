@@ -186,7 +186,7 @@ static int recover(struct node *n, const char *log_dir)
     n->start.recovered.identity.cluster_id = r.cluster_id;
     n->start.recovered.hard = r.hard;
     n->former = r.former;
-    n->counters.recoveries += r.recovered;
+    n->start.peers_recovered = r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
     if (peers_recovery_confs(&r, &n->replication.confs, n->snapshot.stored.index,
                              &n->snapshot.policy.wanted))
@@ -395,6 +395,7 @@ static void open_log_done(struct env_job *job)
         env_log(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)
         env_log(n->env, "store", "repaired one damaged copy of term and vote from the other");
+    n->counters.recoveries += n->start.peers_recovered;
     n->replication.start_index = n->start.recovered.last_index;
     n->config.db.start_index = &n->replication.start_index;
     n->start.job.run = open_db_run;
