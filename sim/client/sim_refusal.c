@@ -12,14 +12,8 @@ struct refusal {
     enum cause cause;
 };
 
-#define UNKNOWN(status, text)                                                                      \
-    {                                                                                              \
-        status, SIM_MAY_BE_DONE, text, ALWAYS                                                      \
-    }
-#define REFUSED(text)                                                                              \
-    {                                                                                              \
-        0, SIM_NOT_EXECUTED, text, ALWAYS                                                          \
-    }
+#define UNKNOWN(status, text) {status, SIM_MAY_BE_DONE, text, ALWAYS}
+#define REFUSED(text) {0, SIM_NOT_EXECUTED, text, ALWAYS}
 
 /* The statuses 400, 413 and 503 promise by themselves that nothing was executed, so the rows with
  * an unknown outcome name their status. Only the first two are exceptions to that. */

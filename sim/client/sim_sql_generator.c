@@ -130,23 +130,11 @@ static const struct rule rules[] = {
 struct value {
     const char *literal, *param, *arg;
 };
-#define INTEGER(n)                                                                                 \
-    {                                                                                              \
-#n, #n, "\"integer\",\"value\":\"" #n "\""                                                 \
-    }
-#define REAL(x)                                                                                    \
-    {                                                                                              \
-#x, #x, "\"float\",\"value\":" #x                                                          \
-    }
-#define TEXT(literal, json)                                                                        \
-    {                                                                                              \
-        literal, "\"" json "\"", "\"text\",\"value\":\"" json "\""                                 \
-    }
+#define INTEGER(n) {#n, #n, "\"integer\",\"value\":\"" #n "\""}
+#define REAL(x) {#x, #x, "\"float\",\"value\":" #x}
+#define TEXT(literal, json) {literal, "\"" json "\"", "\"text\",\"value\":\"" json "\""}
 #define WORD(text) TEXT("'" text "'", text)
-#define BLOB(hex, param, base64)                                                                   \
-    {                                                                                              \
-        "x'" hex "'", param, "\"blob\",\"base64\":\"" base64 "\""                                  \
-    }
+#define BLOB(hex, param, base64) {"x'" hex "'", param, "\"blob\",\"base64\":\"" base64 "\""}
 
 static const struct value values[] = {
     {"NULL", "null", "\"null\""},

@@ -52,9 +52,9 @@ struct sim_inode {
     uint32_t refs; /* names (cache, disk), pending items and handles */
     uint32_t handles;
     uint32_t pending_count;
-    bool late_error;  /* SIM_SYNC_EIO_LATE: the next sync reports the error */
-    bool locked;      /* by env_lock */
-    bool protected;   /* by env_file_protect; durable at once. The process is not root */
+    bool late_error; /* SIM_SYNC_EIO_LATE: the next sync reports the error */
+    bool locked;     /* by env_lock */
+    bool protected;  /* by env_file_protect; durable at once. The process is not root */
     struct sim_mapping *mappings;
     uint64_t changed; /* number of the disk operation that changed its content last */
     uint64_t punched; /* bytes in holes; 0 after any other change, then all space counts as used */
@@ -144,7 +144,8 @@ struct sim_item *pending_copy(struct sim_disk *d, const struct sim_item *it, str
 int disk_range_lock(struct sim_disk *d, const struct sim_inode *n, enum env_file_lock lock,
                     uint64_t offset, uint64_t len) MUST_USE;
 void *disk_map(struct sim_inode *n, uint64_t offset, size_t len);
-void disk_sharing_end(struct sim_disk *d, struct sim_inode *n); /* the process has closed the file */
+void disk_sharing_end(struct sim_disk *d,
+                      struct sim_inode *n); /* the process has closed the file */
 
 /* sim_disk_ops.c: implements env_file_*; contracts in env.h */
 int disk_open(struct sim_disk *d, const char *path, unsigned flags,

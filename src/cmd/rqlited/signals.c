@@ -25,10 +25,7 @@ static const struct {
     {SIGALRM, "alarm clock", ": ignored"},
 };
 
-#define FATAL(name)                                                                                \
-    {                                                                                              \
-        name, "[rqlited] FATAL: ended by signal " #name "\n"                                       \
-    }
+#define FATAL(name) {name, "[rqlited] FATAL: ended by signal " #name "\n"}
 static const struct {
     int number;
     const char *line;

@@ -372,7 +372,7 @@ static int head_check(const uint8_t *head, bool sealed)
         (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
-        flags &= (uint16_t) ~(WIRE_CMD_RESTORE | WIRE_CMD_IF_INDEX);
+        flags &= (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_IF_INDEX);
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;

@@ -88,7 +88,7 @@
     X("cpu-profile", TEXT, "")                                                                     \
     X("mem-profile", TEXT, "")                                                                     \
     X("trace-profile", TEXT, "")                                                                   \
-    /* beyond v10 (§12.2) */                                                                      \
+    /* beyond v10 (§12.2) */                                                                       \
     X("db-read-timeout", TIME, "5m")                                                               \
     X("restore-to", TEXT, "")                                                                      \
     X("restore-index", TEXT, "")                                                                   \
@@ -155,7 +155,7 @@ static int64_t number_at(const struct flags *f, const struct cli_flag *row)
     case CLI_BOOL:
         return *(const bool *)field;
     case CLI_UINT:
-        return (int64_t) * (const uint64_t *)field;
+        return (int64_t)*(const uint64_t *)field;
     case CLI_INT:
     case CLI_TIME:
         return *(const int64_t *)field;

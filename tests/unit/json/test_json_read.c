@@ -284,7 +284,7 @@ static void test_any_bytes_stay_inside_the_input(void **state)
         for (size_t i = 0; i < len; i++)
             bytes[i] = (uint8_t)alphabet[prng_below(&p, sizeof(alphabet))];
         if (len)
-            bytes[0] = (uint8_t) "[{\""[prng_below(&p, 3)];
+            bytes[0] = (uint8_t)"[{\""[prng_below(&p, 3)];
         (void)events(slice_of(bytes, len), 4);
         mem_free(bytes);
         arena_reset(&arena);

@@ -17,8 +17,8 @@
 
 enum { APP_MAX = 4, S = 1000 };
 
-#define MS(n) ((n)*ENV_MS_NS)
-#define SEC(n) ((n)*ENV_S_NS)
+#define MS(n) ((n) * ENV_MS_NS)
+#define SEC(n) ((n) * ENV_S_NS)
 
 /* One host with one set. Each boot resets the fields that are not marked otherwise. */
 struct app {

@@ -8,15 +8,11 @@
 #include <sim_epoch.h>
 #include <string.h>
 
-#define AT(load, row) ((load)*SIM_EPOCH_ROWS + (row))
+#define AT(load, row) ((load) * SIM_EPOCH_ROWS + (row))
 #define OK(k, n, where)                                                                            \
-    {                                                                                              \
-        .kind = SIM_CLIENT_OP_##k, .end = SIM_END_OK, .number = (n), .position = (where)           \
-    }
+    {.kind = SIM_CLIENT_OP_##k, .end = SIM_END_OK, .number = (n), .position = (where)}
 #define DOUBT(k, n, where)                                                                         \
-    {                                                                                              \
-        .kind = SIM_CLIENT_OP_##k, .end = SIM_END_INFO, .number = (n), .position = (where)         \
-    }
+    {.kind = SIM_CLIENT_OP_##k, .end = SIM_END_INFO, .number = (n), .position = (where)}
 
 static struct sim_epochs e;
 static struct err_text why;
