@@ -41,22 +41,23 @@ struct sim_durability {
     struct promise made[PROMISES_MAX];
     uint32_t count;
     struct wire_tap *taps;
-    struct prng pick;
 };
 
 /* ---- the tap --------------------------------------------------------------------------------- */
 
-static struct promise *promise_note(struct sim *s, enum promise_kind kind, struct sim_server *v)
+static struct promise *promise_note(struct sim *s, enum promise_kind kind, struct sim_server *v,
+                                    uint64_t index)
 {
     struct sim_durability *p = s->durability;
 
-    bool sampled = kind == PROMISE_VOTE || prng_chance_ppm(&p->pick, s->plan.power_loss_ppm);
+    bool sampled = kind == PROMISE_VOTE || sim_power_loss_sampled(s, index);
     if (p->count == PROMISES_MAX || !sampled)
         return NULL;
     struct promise *made = &p->made[p->count++];
     memset(made, 0, sizeof(*made));
     made->kind = kind;
     made->server = v;
+    made->index = index;
     made->version = sim_disk_durable_changes(host_disk(v->host));
     if (kind != PROMISE_WRITE && !sim_power_loss_known(s, v, made->version))
         made->disk = sim_power_loss_clone(s, v);
@@ -90,7 +91,7 @@ static void raft_message_leaves(struct sim *s, struct sim_server *v, const struc
     if (m.kind == RAFT_MSG_VOTE_RES && m.granted) {
         sim_raft_vote_seen(s, v->at, m.term, m.to);
         s->voted(s, v, m.to, m.term);
-        made = promise_note(s, PROMISE_VOTE, v);
+        made = promise_note(s, PROMISE_VOTE, v, 0);
         if (made) {
             made->term = m.term;
             made->candidate = m.to;
@@ -99,11 +100,9 @@ static void raft_message_leaves(struct sim *s, struct sim_server *v, const struc
     if (m.kind == RAFT_MSG_APPEND_RES && m.granted && m.log_index > 0) {
         sim_raft_acked(s, v, m.log_index, raft_term_at(node_raft(v->node), m.log_index));
         s->acked(s, v, m.log_index);
-        made = promise_note(s, PROMISE_APPEND, v);
-        if (made) {
-            made->index = m.log_index;
+        made = promise_note(s, PROMISE_APPEND, v, m.log_index);
+        if (made)
             made->index_term = raft_term_at(node_raft(v->node), m.log_index);
-        }
     }
 }
 
@@ -179,10 +178,9 @@ static void http_bytes_leave(struct sim *s, struct sim_server *v, const struct w
     uint64_t index = 0;
     while (at < b->len && b->data[at] >= '0' && b->data[at] <= '9')
         index = index * 10 + (uint64_t)(b->data[at++] - '0');
-    struct promise *made = index ? promise_note(s, PROMISE_WRITE, v) : NULL;
+    struct promise *made = index ? promise_note(s, PROMISE_WRITE, v, index) : NULL;
     if (!made)
         return;
-    made->index = index;
     /* The node may crash within this event, before sim_raft.c has seen its commit index. */
     struct raft_view view = {.commit_index = 0};
     if (v->node && node_raft(v->node))
@@ -259,8 +257,8 @@ static bool votes_in(const struct sim *s, const struct raft_conf *conf, const st
     return false;
 }
 
-/* Returns how many voters of conf would still have the entry after a power failure. conf NULL: the
- * latest committed configuration. */
+/* Counts the voters of conf that would still have the entry after a power failure, at least up to a
+ * quorum. conf NULL: the latest committed configuration. */
 static uint32_t count_durable(struct sim *s, const struct promise *p, uint64_t term,
                               const struct raft_conf *conf, uint32_t *voters)
 {
@@ -272,6 +270,8 @@ static uint32_t count_durable(struct sim *s, const struct promise *p, uint64_t t
         if (!votes_in(s, conf, v))
             continue;
         ++*voters;
+        if (have > s->plan.node_count / 2)
+            continue; /* already a quorum */
         /* Excused nodes count: their loss is within the fault budget, and other nodes have the
          * entry. */
         have += sim_excused(v) || sim_power_loss_has(sim_power_loss_take(s, v), p->index, term);
@@ -340,7 +340,6 @@ void sim_durability_check(struct sim *s)
 void sim_durability_create(struct sim *s)
 {
     s->durability = calloc(1, sizeof(*s->durability));
-    world_stream_init(s->world, &s->durability->pick, "promises", 0);
     world_on_stream_bytes(s->world, on_bytes, s);
     world_on_stream_end(s->world, on_stream_end, s);
 }

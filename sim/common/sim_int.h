@@ -483,6 +483,9 @@ struct sim_power_loss {
     uint64_t terms_cap;
     uint64_t *terms; /* by index; owned by the cache of sim_power_loss.c */
 };
+/* Selects the entries for which a power failure is simulated. They are the same for all nodes and
+ * oracles, so that one recovery often serves several checks. */
+bool sim_power_loss_sampled(const struct sim *s, uint64_t index);
 /* Would recovery find this entry, in the log or in the stored snapshot? */
 bool sim_power_loss_has(const struct sim_power_loss *x, uint64_t index, uint64_t term);
 /* Borrowed until the disk of the server changes. */

@@ -34,6 +34,7 @@ void *sim_block_alloc(size_t len)
     if (!block)
         return malloc(steps * STEP);
     free_lists[steps] = *(void **)block;
+    __builtin_prefetch(free_lists[steps], 1);
     return block;
 }
 

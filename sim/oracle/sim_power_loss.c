@@ -74,6 +74,14 @@ static void power_loss_recover(struct sim_disk *clone, uint64_t seed, bool live,
     env_sim_destroy(e);
 }
 
+bool sim_power_loss_sampled(const struct sim *s, uint64_t index)
+{
+    struct prng pick;
+
+    prng_init(&pick, prng_mix(index, s->plan.seed));
+    return prng_chance_ppm(&pick, s->plan.power_loss_ppm);
+}
+
 bool sim_power_loss_has(const struct sim_power_loss *x, uint64_t index, uint64_t term)
 {
     if (x->rc)

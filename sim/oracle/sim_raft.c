@@ -281,15 +281,6 @@ static void check_acked(struct sim *s, struct sim_server *v, const struct raft *
                     v->name, (unsigned long long)m->acked, (unsigned long long)m->acked_term);
 }
 
-/* Selects the indexes for which a power failure is simulated; the same on every node. */
-static bool sampled(const struct sim *s, uint64_t index)
-{
-    struct prng pick;
-
-    prng_init(&pick, prng_mix(index, s->plan.seed));
-    return prng_chance_ppm(&pick, s->plan.power_loss_ppm);
-}
-
 /* ---- R8, R10, commit ------------------------------------------------------------------------- */
 
 /* A leader has advanced its commit index. The entry must be of its term, and it must be durable on
@@ -309,7 +300,7 @@ static void check_commit_rule(struct sim *s, struct sim_server *v, const struct 
                     (unsigned long long)term);
         return;
     }
-    if (!sampled(s, view->commit_index))
+    if (!sim_power_loss_sampled(s, view->commit_index))
         return;
     for (uint32_t i = 0; i < view->conf->count; i++) {
         if (!view->conf->members[i].voter)
@@ -317,7 +308,7 @@ static void check_commit_rule(struct sim *s, struct sim_server *v, const struct 
         voters++;
         for (uint32_t j = 0; j < s->plan.node_count; j++) {
             struct sim_server *o = &s->servers[j];
-            if (!sim_server_is(o, view->conf->members[i].id))
+            if (!sim_server_is(o, view->conf->members[i].id) || have > view->conf->count / 2)
                 continue;
             if (sim_excused(o)) {
                 have++;
@@ -360,7 +351,7 @@ static void committed_record(struct sim *s, struct sim_server *v, const struct r
 
 static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index)
 {
-    if (v->damaged || !sampled(s, index))
+    if (v->damaged || !sim_power_loss_sampled(s, index))
         return;
     const struct sim_power_loss *x = sim_power_loss_take(s, v);
     sim_evaluated(s, SIM_P5);

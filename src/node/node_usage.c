@@ -3,6 +3,8 @@
  * computed size as its bound, so that a wrong counter shows in either direction. */
 #include "node_int.h"
 
+enum { RECOUNT_EVERY = 16 };
+
 static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
     const struct request_module *r = &n->request;
@@ -49,20 +51,25 @@ static void entries_usage(const struct node *n, limit_usage_fn *visit, void *ctx
 {
     const struct entry_cache *c = &n->replication.cache;
     const struct writer *x = &n->request.writer;
-    uint64_t bytes = 0, evictable = 0, own_count = 0, own_bytes = 0, newest = 0;
+    uint64_t bytes = 0, kept = 0, own_count = 0, own_bytes = 0, newest = 0;
+    uint64_t end = c->first + c->count;
+    uint64_t old = c->evictable_index < n->applied_index ? c->evictable_index : n->applied_index;
+    /* The old entries are many, and a wrong counter stays wrong, so they are seldom added up. */
+    bool all = old < c->first + RECOUNT_EVERY || end % RECOUNT_EVERY == 0;
 
-    for (uint64_t index = c->first; index < c->first + c->count; index++) {
+    for (uint64_t index = all ? c->first : old + 1; index < end; index++) {
         const struct log_entry *e = entry_cache_get(c, index);
         bytes += e->len;
-        evictable += index <= c->evictable_index ? e->len : 0;
+        kept += index > c->evictable_index ? e->len : 0;
         if (!e->of_writer || index <= n->applied_index || e->term != n->view.hard.term)
             continue;
         own_count++;
         own_bytes += e->len;
         newest = e->len;
     }
-    visit(ctx, "counted bytes of cached entries", c->bytes, bytes);
-    visit(ctx, "bytes of cached entries", evictable, c->bytes_max);
+    if (all)
+        visit(ctx, "counted bytes of cached entries", c->bytes, bytes);
+    visit(ctx, "bytes of cached entries", (all ? bytes : c->bytes) - kept, c->bytes_max);
     visit(ctx, "unpublished entries", own_count, DB_UNPUBLISHED_MAX);
     visit(ctx, "counted unpublished entries", x->unpublished_count, own_count);
     visit(ctx, "unpublished bytes", own_bytes - newest, n->config.unpublished_bytes);
