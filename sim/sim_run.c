@@ -12,9 +12,10 @@ static bool formed(struct sim *s)
     uint32_t voters = 0;
 
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (!s->servers[i].clustered || s->servers[i].stopping)
+        if ((!s->servers[i].clustered || s->servers[i].stopping) &&
+            !host_paused(s->servers[i].host))
             return false;
-    if (!v)
+    if (!v || host_paused(v->host))
         return false;
     raft_view_get(node_raft(v->node), &view);
     for (uint32_t i = 0; i < view.conf->count; i++)

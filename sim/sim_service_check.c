@@ -11,62 +11,7 @@
 
 enum { CATCH_UP_S = 150, RESTORE_S = 60 };
 
-/* ---- the archive, as its names describe it (operations.md §12.2) ----------------------------- */
-
-struct range {
-    uint64_t cluster, first, last, first_ms, last_ms;
-};
-
-/* For a snapshot first and last are equal. */
-static bool name_parse(const struct sim_object *o, struct range *out)
-{
-    const char *name = strstr(o->name, ".archive/");
-
-    return name && sscanf(name, ".archive/%" SCNx64 "-%" SCNu64 "-%" SCNu64 "-%" SCNu64,
-                          &out->cluster, &out->first, &out->last, &out->first_ms) == 4;
-}
-
-/* Returns false unless the object is a snapshot. Else *out has it with the segments that follow. */
-static bool range_of(const struct sim_store *store, size_t at, struct range *out)
-{
-    struct range segment;
-
-    if (!name_parse(&store->objects[at], out) || out->first != out->last)
-        return false;
-    out->last_ms = 0;
-    for (size_t i = 0; i < store->count; i++) { /* sorted by cluster and first index */
-        if (name_parse(&store->objects[i], &segment) && segment.cluster == out->cluster &&
-            segment.first <= out->last && segment.last > out->last) {
-            out->last = segment.last;
-            out->last_ms = segment.first_ms > out->last_ms ? segment.first_ms : out->last_ms;
-        }
-    }
-    return true;
-}
-
 /* ---- L6 -------------------------------------------------------------------------------------- */
-
-/* Returns the last row of the backup in the directory of the leader. */
-static uint64_t file_backup_take(struct sim *s)
-{
-    const struct sim_services *x = &s->plan.services;
-    struct sim_server *v = sim_leader(s);
-    struct sim_copy copy = {.oracle = SIM_B1,
-                            .source = "backup file",
-                            .packed = x->compress,
-                            .version = x->vacuum ? 1 : 2,
-                            .may_be_empty = true};
-    uint64_t len = 0, row = 0;
-    size_t got;
-
-    if (!v || sim_disk_durable_size(host_disk(v->host), "/" SIM_BACKUP_PATH, &len))
-        return 0;
-    uint8_t *bytes = malloc(len + 1);
-    if (sim_disk_durable_read(host_disk(v->host), "/" SIM_BACKUP_PATH, bytes, len, 0, &got) == 0)
-        row = sim_copy_take(s, &copy, slice_of(bytes, got));
-    free(bytes);
-    return row;
-}
 
 /* Returns the service that lacks the last row of the ledger, or the index; NULL: none. */
 static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
@@ -75,7 +20,7 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     const struct sim_store *store = &s->peers->store;
     bool has_event = s->plan.captures && row % SIM_EPOCH_ROWS != 0; /* not the row of a load */
     uint64_t archived = 0;
-    struct range r;
+    struct sim_range r;
 
     if (has_event && x->sink != SIM_SINK_STREAM_ONLY &&
         !sim_changes_has(&s->changes->delivered, row))
@@ -85,10 +30,11 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->refuses_conditions &&
         !x->timestamp && store->last_row != row)
         return "the backup";
-    if (x->store == SIM_STORE_FILE && !x->timestamp && file_backup_take(s) != row)
+    if (x->store == SIM_STORE_FILE && !x->timestamp &&
+        (!sim_leader(s) || sim_store_inspect_file(s, sim_leader(s)) != row))
         return "the backup file";
     for (size_t i = 0; i < store->count; i++)
-        archived = range_of(store, i, &r) && r.last > archived ? r.last : archived;
+        archived = sim_store_range(store, i, &r) && r.last > archived ? r.last : archived;
     return sim_store_is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
 }
 
@@ -132,12 +78,12 @@ bool sim_service_wait_ready(struct sim *s, struct sim_server *v)
 static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], char cluster[64])
 {
     const struct sim_store *store = &s->peers->store;
-    struct range r, chosen = {0}, oldest = {0};
+    struct sim_range r, chosen = {0}, oldest = {0};
     char date[DATE_TEXT_MAX];
     uint64_t count = 0;
 
     for (size_t i = 0; i < store->count; i++) {
-        if (!range_of(store, i, &r))
+        if (!sim_store_range(store, i, &r))
             continue;
         oldest = count == 0 ? r : oldest;
         chosen = prng_below(rng, ++count) == 0 ? r : chosen;

@@ -174,8 +174,10 @@ static void boot(struct env *e, void *ctx)
     struct err_text why = {""};
 
     p->observer = (struct daemon_observer){fill_api_config, fill_config, on_changed, v};
-    if (daemon_start(e, &config, on_finished, v, &v->daemon, &why))
-        env_halt(e, why.text);
+    if (daemon_start(e, &config, on_finished, v, &v->daemon, &why) == 0)
+        return;
+    (void)snprintf(v->failure, sizeof(v->failure), "%s", why.text);
+    host_exit(v->host);
 }
 
 void sim_server_start(struct sim_server *v)
@@ -283,6 +285,9 @@ static bool failure_is_expected(const struct sim_server *v)
 {
     const char *why = v->failure;
 
+    if (v->role == SIM_ROLE_STRANGER)
+        return true;
+
     if (strstr(why, "canceled") || strstr(why, "node is the only node"))
         return begins_with(why, "clustering failure: ");
     if (begins_with(why, "failed to open store: ") ||
@@ -338,9 +343,10 @@ static void on_end(void *ctx, struct host *h, const char *reason)
     v->node = NULL;
     v->api = NULL;
     v->open = v->clustered = v->stopping = false;
-    if (v->role == SIM_ROLE_MEMBER)
-        s->ended(s, v,
-                 exits && begins_with(v->failure, "failed to open store: ") ? "halt" : reason);
+    if (v->role != SIM_ROLE_MEMBER)
+        return;
+    (void)sim_store_inspect_file(s, v);
+    s->ended(s, v, exits && begins_with(v->failure, "failed to open store: ") ? "halt" : reason);
 }
 
 static void on_halt(void *ctx, struct host *h, const char *reason)

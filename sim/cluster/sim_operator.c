@@ -366,4 +366,6 @@ void sim_operator_configure(struct sim_server *v)
     for (const char *const *more = v->more_flags; more && *more; more++)
         flag(p, "%s", *more);
     flag(p, "data");
+    if (v->more_file)
+        file(p, "x", v->more_file);
 }

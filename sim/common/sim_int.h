@@ -102,6 +102,7 @@ enum sim_role {
     SIM_ROLE_MEMBER,   /* one of sim.servers */
     SIM_ROLE_INTRUDER, /* tries to join without the permission */
     SIM_ROLE_RESTORED, /* a cluster of its own, restored from the object store */
+    SIM_ROLE_STRANGER, /* a scenario decides */
 };
 
 /* One server: a host and the objects of its current incarnation. */
@@ -115,6 +116,7 @@ struct sim_server {
     bool bootstrap;  /* it creates the cluster alone, if the others start with -join */
     bool was_member; /* it has joined or created a cluster with its current disk */
     const char *const *more_flags; /* NULL, or a NULL-terminated list */
+    const char *more_file;         /* NULL, or the content of the file "x" */
     char failure[ERR_TEXT_MAX];    /* the reason of its last exit with status 1; "": none */
     const char *successor;         /* target of a leadership transfer; NULL: any node */
     uint32_t moves;                /* how often its address has changed */
@@ -181,7 +183,7 @@ struct sim {
     struct sim_client *scripted_clients[SIM_SCRIPTED_CLIENTS]; /* scripted clients: send only the
                                                                 * operations that they are given */
     struct sim_transaction_client *transaction_clients[SIM_TRANSACTION_CLIENTS_MAX];
-    struct sim_server outsiders[SIM_ROLE_RESTORED]; /* by role - 1; no oracle inspects them */
+    struct sim_server outsiders[SIM_ROLE_STRANGER]; /* by role - 1; no oracle inspects them */
     struct sim_changes *changes;
     struct sim_copies *copies;
     struct sim_peers *peers;

@@ -28,6 +28,7 @@ struct sim_nemesis {
     uint64_t began_ns;
     bool off;
     bool damaged_one;
+    struct host *paused_first; /* stays paused when the faults of the start end; NULL: none */
     struct later *laters;
 };
 
@@ -593,7 +594,7 @@ void sim_nemesis_heal(struct sim *s)
         struct sim_server *v = &s->servers[i];
         sim_disk_config(host_disk(v->host))->quota_bytes = 0;
         host_crash_at_call(v->host, HOST_CRASH_PROCESS, 0);
-        if (host_paused(v->host))
+        if (host_paused(v->host) && !(s->forming && v->host == s->nemesis->paused_first))
             host_resume(v->host);
         if (!host_up(v->host))
             sim_server_start(v);
@@ -630,9 +631,14 @@ void sim_nemesis_disturb_start(struct sim *s)
     if (sim_go(s, 5 * ENV_S_NS, has_leader)) { /* it adds members, or restores the backup */
         struct sim_server *first = sim_leader(s);
         (void)sim_go(s, prng_below(r, PICK(r, 5, 40, 100) * ENV_MS_NS), NULL);
-        if (prng_chance_ppm(r, 600000))
-            host_crash(first->host,
-                       prng_chance_ppm(r, 500000) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS);
+        uint64_t fate = prng_below(r, 10);
+        if (fate < 5) {
+            host_crash(first->host, fate % 2 ? HOST_CRASH_POWER : HOST_CRASH_PROCESS);
+        } else if (fate < 8) { /* it continues when its successor has accepted writes */
+            host_pause(s->nemesis->paused_first = first->host);
+            after(s, first, draw_ms(s, 2000, 4000) + 6 * s->plan.heartbeat_timeout_ms * ENV_MS_NS,
+                  resume);
+        }
     }
     start_fault_inject(s);
     (void)sim_go(s, prng_below(r, 2 * ENV_S_NS), NULL);

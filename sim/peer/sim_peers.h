@@ -68,7 +68,17 @@ struct sim_object *sim_store_find(struct sim_store *store, const char *name); /*
 /* Creates or replaces an object. o: its name, id and cluster. Returns the stored object. */
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes);
-void sim_store_remove(struct sim *s, const char *name);
+void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const char *name);
+/* With the store "file": checks the durable backup on the disk of v, and returns its last row. */
+uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v);
+
+/* A part of the archive, as the names describe it (operations.md §12.2). */
+struct sim_range {
+    uint64_t cluster, first, last, first_ms, last_ms;
+};
+/* Returns false unless that object is a snapshot. Else *out has it with the segments that follow.
+ */
+bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range *out);
 
 /* sim_discovery.c */
 void sim_dns_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);

@@ -2,6 +2,7 @@
  * the checks at the end of the run (sim_copy.h). */
 #include "sim_copy.h"
 #include "sim_peers.h"
+#include <inttypes.h>
 #include <rq/util/assert.h>
 #include <rq/util/gzip.h>
 #include <sqlite3.h>
@@ -76,18 +77,89 @@ const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o
     return object_write(s, o, bytes);
 }
 
-void sim_store_remove(struct sim *s, const char *name)
+uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v)
+{
+    const struct sim_services *x = &s->plan.services;
+    struct sim_copy copy = {.oracle = SIM_B1,
+                            .source = "backup file",
+                            .packed = x->compress,
+                            .version = x->vacuum ? 1 : 2,
+                            .may_be_empty = true};
+    uint64_t len = 0, row = 0;
+    size_t got;
+
+    if (x->store != SIM_STORE_FILE ||
+        sim_disk_durable_size(host_disk(v->host), "/" SIM_BACKUP_PATH, &len))
+        return 0;
+    uint8_t *bytes = malloc(len + 1);
+    if (sim_disk_durable_read(host_disk(v->host), "/" SIM_BACKUP_PATH, bytes, len, 0, &got) == 0)
+        row = sim_copy_take(s, &copy, slice_of(bytes, got));
+    free(bytes);
+    return row;
+}
+
+/* ---- the archive ----------------------------------------------------------------------------- */
+
+/* For a snapshot first and last are equal. */
+static bool name_parse(const struct sim_object *o, struct sim_range *out)
+{
+    const char *name = strstr(o->name, ".archive/");
+
+    return name && sscanf(name, ".archive/%" SCNx64 "-%" SCNu64 "-%" SCNu64 "-%" SCNu64,
+                          &out->cluster, &out->first, &out->last, &out->first_ms) == 4;
+}
+
+bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range *out)
+{
+    struct sim_range segment;
+
+    if (!name_parse(&store->objects[at], out) || out->first != out->last)
+        return false;
+    out->last_ms = 0;
+    for (size_t i = 0; i < store->count; i++) { /* sorted by cluster and first index */
+        if (name_parse(&store->objects[i], &segment) && segment.cluster == out->cluster &&
+            segment.first <= out->last && segment.last > out->last) {
+            out->last = segment.last;
+            out->last_ms = segment.first_ms > out->last_ms ? segment.first_ms : out->last_ms;
+        }
+    }
+    return true;
+}
+
+/* An object has expired if a later snapshot is older than the retention period, by the clock of
+ * the node that deletes it. */
+static bool has_expired(struct sim *s, const struct sim_peer_request *r, const struct sim_object *o)
+{
+    const struct sim_store *store = &s->peers->store;
+    uint64_t since_ms =
+        (uint64_t)host_wall_ns(r->from) / ENV_MS_NS + 1 - s->plan.services.retention_ms;
+    bool clock_jumps = s->plan.family[SIM_FAMILY_WALL_JUMP];
+    struct sim_range old, later;
+
+    for (size_t i = 0; name_parse(o, &old) && i < store->count; i++)
+        if (sim_store_range(store, i, &later) && later.cluster == old.cluster &&
+            later.first > old.first && later.first >= old.last &&
+            (later.first_ms <= since_ms || clock_jumps))
+            return true;
+    return false;
+}
+
+void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const char *name)
 {
     struct sim_store *store = &s->peers->store;
     struct sim_object *o = sim_store_find(store, name);
 
-    if (!strstr(name, ".archive/"))
-        sim_violate(s, SIM_B1, "the backup %s was deleted", name);
     if (!o)
         return;
+    sim_evaluated(s, SIM_B1);
+    if (!has_expired(s, r, o))
+        sim_violate(s, SIM_B1, "%s has deleted %s, which a restore may need", host_name(r->from),
+                    name);
     free(o->bytes);
     memmove(o, o + 1, (--store->count - (size_t)(o - store->objects)) * sizeof(*o));
 }
+
+/* ---- start and end --------------------------------------------------------------------------- */
 
 /* The tables of a run without rows: a database file or SQL text, possibly compressed. */
 static void first_backup_make(struct prng *r, struct buf *out)

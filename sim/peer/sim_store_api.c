@@ -221,7 +221,7 @@ static int s3_answer(struct call *c)
     if (is_method(c, "PUT"))
         return s3_write(c, &c->object, r->body);
     if (is_method(c, "DELETE")) {
-        sim_store_remove(c->sim, c->object.name);
+        sim_store_remove(c->sim, c->request, c->object.name);
         return 204;
     }
     if (!o)
@@ -324,7 +324,7 @@ static int gcs_answer(struct call *c)
     if (!o)
         return 404;
     if (is_method(c, "DELETE")) {
-        sim_store_remove(c->sim, c->object.name);
+        sim_store_remove(c->sim, c->request, c->object.name);
         return 204;
     }
     if (param(c, "alt"))

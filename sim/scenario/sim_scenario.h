@@ -25,6 +25,7 @@ extern const struct sim_scenario *const sim_scripts_of_links[];
 extern const struct sim_scenario *const sim_scripts_of_time[];
 extern const struct sim_scenario *const sim_scripts_of_members[];
 extern const struct sim_scenario *const sim_scripts_of_sql[];
+extern const struct sim_scenario *const sim_scripts_of_daemons[];
 extern const struct sim_scenario *const sim_scripts_of_transactions[];
 
 /* ---- sim_scenario.c -------------------------------------------------------------------------- */

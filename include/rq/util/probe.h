@@ -48,7 +48,8 @@
     X(CHECKPOINT_PARTIAL, "db: a reader keeps a checkpoint from copying all frames")               \
     X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \
     X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \
-    X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")
+    X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")                                \
+    X(BACKUP_RENAMED, "backup: a file gets its name in the backup directory")
 
 enum probe_id {
 #define PROBE_ENUM_(name, text) PROBE_##name,

@@ -14,6 +14,7 @@
 
 #include <rq/json.h>
 #include <rq/util/crc.h>
+#include <rq/util/probe.h>
 #include <stdio.h>
 
 enum { PATH_BYTES = 4096, NAME_BYTES = 1024, STEP_BYTES = 1024 * 1024, REST_MAX_MS = 200 };
@@ -29,6 +30,7 @@ static int path_make(char path[PATH_BYTES], const char *dir, const char *name, c
 static int settle(struct env *e, const char *dir, const char *from, const char *to)
 {
     int rc = env_file_rename(e, from, to);
+    PROBE(BACKUP_RENAMED, rc == 0);
     return rc ? rc : env_dir_sync(e, dir);
 }
 
