@@ -179,13 +179,13 @@ static void ended(struct sim *s, struct sim_server *v, const char *reason)
 
 static void hooks_set(struct sim *s)
 {
-    s->ended = ended;
-    s->campaigned = campaigned;
-    s->voted = sim_split_vote_voted;
-    s->acked = sim_leader_change_acked;
-    s->led = sim_leader_change_led;
-    s->committed = sim_leader_change_committed;
-    s->scripted_client_done = sim_leader_change_scripted_client_done;
+    s->on.ended = ended;
+    s->on.campaigned = campaigned;
+    s->on.voted = sim_split_vote_voted;
+    s->on.acked = sim_leader_change_acked;
+    s->on.led = sim_leader_change_led;
+    s->on.committed = sim_leader_change_committed;
+    s->on.scripted_client_done = sim_leader_change_scripted_client_done;
 }
 
 void sim_run(const struct sim_plan *plan, struct sim_result *out)

@@ -220,7 +220,7 @@ static void op_end(struct sim_client *c, enum sim_op_end end)
                                        * operation */
     c->busy = ++c->received < c->asked;
     if (c->is_scripted_client)
-        c->sim->scripted_client_done(c->sim, d);
+        c->sim->on.scripted_client_done(c->sim, d);
 }
 
 /* One attempt has ended. */

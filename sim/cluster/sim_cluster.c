@@ -346,7 +346,7 @@ static void on_end(void *ctx, struct host *h, const char *reason)
     if (v->role != SIM_ROLE_MEMBER)
         return;
     (void)sim_store_inspect_file(s, v);
-    s->ended(s, v, exits && begins_with(v->failure, "failed to open store: ") ? "halt" : reason);
+    s->on.ended(s, v, exits && begins_with(v->failure, "failed to open store: ") ? "halt" : reason);
 }
 
 static void on_halt(void *ctx, struct host *h, const char *reason)

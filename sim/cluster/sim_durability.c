@@ -90,7 +90,7 @@ static void raft_message_leaves(struct sim *s, struct sim_server *v, const struc
         sim_raft_vote_seen(s, v->at, m.term, m.from);
     if (m.kind == RAFT_MSG_VOTE_RES && m.granted) {
         sim_raft_vote_seen(s, v->at, m.term, m.to);
-        s->voted(s, v, m.to, m.term);
+        s->on.voted(s, v, m.to, m.term);
         made = promise_note(s, PROMISE_VOTE, v, 0);
         if (made) {
             made->term = m.term;
@@ -99,7 +99,7 @@ static void raft_message_leaves(struct sim *s, struct sim_server *v, const struc
     }
     if (m.kind == RAFT_MSG_APPEND_RES && m.granted && m.log_index > 0) {
         sim_raft_acked(s, v, m.log_index, raft_term_at(node_raft(v->node), m.log_index));
-        s->acked(s, v, m.log_index);
+        s->on.acked(s, v, m.log_index);
         made = promise_note(s, PROMISE_APPEND, v, m.log_index);
         if (made)
             made->index_term = raft_term_at(node_raft(v->node), m.log_index);

@@ -39,13 +39,13 @@
  *      peer/                         the services that it calls (sim_peers.h)
  *      sim_changes.c sim_copy.c      what consumers of changes and of backups have received
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
- *      sim_bounds.c                  small limits; oracles N2, N3
+ *      sim_bounds.c                  oracle N2; sim_idle_check.c has N3
  *      sim_power_loss.c              what recovery would find after a power failure
  *      sim_record.c sim_probe.c      the record of a run; counts of probes
  *      sim_violation.c               reports a violation
  *
- * All files share struct sim. Lower files notify higher ones through its callbacks (ended,
- * campaigned, voted, acked, led, committed, scripted_client_done), which sim_run.c sets. */
+ * All files share struct sim. Lower files notify higher ones through struct sim_callbacks, which
+ * sim_run.c sets. */
 #ifndef SIM_RUN_H
 #define SIM_RUN_H
 
@@ -174,6 +174,19 @@ struct stop_watch {
     uint64_t incarnation;
 };
 
+struct sim_callbacks {
+    /* an incarnation ended */
+    void (*ended)(struct sim *s, struct sim_server *v, const char *reason);
+    void (*campaigned)(struct sim *s, struct sim_server *v, uint64_t term);
+    /* A granted vote is being sent. Called on the stack of the voter. */
+    void (*voted)(struct sim *s, struct sim_server *voter, uint64_t candidate, uint64_t term);
+    /* an append acknowledgement is being sent; called as voted */
+    void (*acked)(struct sim *s, struct sim_server *v, uint64_t index);
+    void (*led)(struct sim *s, struct sim_server *v, uint64_t term); /* v became the leader */
+    void (*committed)(struct sim *s, struct sim_server *leader, uint64_t term);
+    void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
+};
+
 struct sim {
     struct sim_plan plan;
     struct world *world;
@@ -210,16 +223,7 @@ struct sim {
     struct sim_requester *requester, *long_requester; /* long_requester: NULL until the first use */
     struct sim_history *histories[SIM_KEYS_MAX];
     struct sim_result *result;
-    /* an incarnation ended */
-    void (*ended)(struct sim *s, struct sim_server *v, const char *reason);
-    void (*campaigned)(struct sim *s, struct sim_server *v, uint64_t term);
-    /* A granted vote is being sent. Called on the stack of the voter. */
-    void (*voted)(struct sim *s, struct sim_server *voter, uint64_t candidate, uint64_t term);
-    /* an append acknowledgement is being sent; called as voted */
-    void (*acked)(struct sim *s, struct sim_server *v, uint64_t index);
-    void (*led)(struct sim *s, struct sim_server *v, uint64_t term); /* v became the leader */
-    void (*committed)(struct sim *s, struct sim_server *leader, uint64_t term);
-    void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
+    struct sim_callbacks on;
     struct sim_server *watched; /* by the script of a scenario */
     bool disturbed; /* a fault was injected, or a script or the final check may inject one */
     bool forming;   /* the cluster is not complete yet */
@@ -381,7 +385,7 @@ void sim_nemesis_begin(struct sim *s);
 /* Stop the faults, repair what can be repaired, restart the other nodes. */
 void sim_nemesis_heal(struct sim *s);
 void sim_nemesis_destroy(struct sim *s);
-/* callback for sim.ended */
+/* callback for sim.on.ended */
 void sim_nemesis_ended(struct sim *s, struct sim_server *v, const char *reason);
 
 /* sim_peer_fault.c */
@@ -411,7 +415,7 @@ void sim_split_vote_create(struct sim *s);
 void sim_split_vote_destroy(struct sim *s);
 /* Crashes the leader; does nothing while a split vote is in progress. */
 void sim_split_vote_begin(struct sim *s, struct prng *rng);
-/* Callback for sim.campaigned. */
+/* Callback for sim.on.campaigned. */
 void sim_split_vote_campaigned(struct sim *s, struct sim_server *v, uint64_t term);
 void sim_split_vote_voted(struct sim *s, struct sim_server *voter, uint64_t candidate,
                           uint64_t term);
@@ -519,7 +523,7 @@ void sim_raft_vote_seen(struct sim *s, uint32_t voter, uint64_t term, uint64_t c
 uint64_t sim_raft_committed_term(const struct sim *s, uint64_t index); /* 0: not committed */
 uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index);   /* 0: not committed */
 
-/* sim_bounds.c */
+/* sim_limits.c, sim_bounds.c, sim_idle_check.c */
 void sim_bounds_configure_api(const struct sim_plan *p, struct api_config *c);
 void sim_bounds_inspect(struct sim *s, struct sim_server *v); /* between events */
 void sim_bounds_check_idle(struct sim *s);                    /* after the last request */

@@ -134,7 +134,7 @@ struct sim_plan {
     uint32_t power_loss_ppm; /* share of promises checked by a simulated power failure */
     bool hunt_leaders;       /* partitions each new leader soon after its election */
     bool loads;              /* one more client loads databases */
-    /* Of all nodes; 0: not small (sim_bounds.c). */
+    /* Of all nodes; 0: not small (sim_limits.c). */
     struct limits limits;
     uint32_t connection_max, transaction_max, queue_capacity, queue_batch_size, stream_idle_ms;
     bool generates_sql, operates; /* sim_schema_client.c, sim_operator_client.c */
@@ -166,7 +166,7 @@ static inline uint64_t sim_pick(struct prng *r, const uint64_t *values, size_t c
 /* Draw the plan of a seed. node_count 0: drawn as well. */
 void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile,
                    uint32_t node_count);
-/* The part of it that draws small limits (sim_bounds.c). */
+/* The part of it that draws small limits (sim_limits.c). */
 void sim_bounds_draw(struct sim_plan *p);
 
 #endif

@@ -81,8 +81,8 @@ static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
     copy->changed = n->changed;
     copy->protected = n->protected;
     if (map->with_cache)
-        snapshot_share(&copy->cache, &n->cache);
-    snapshot_share(&copy->durable_copy, &n->durable_copy);
+        content_share(&copy->cache, &n->cache);
+    content_share(&copy->durable_copy, &n->durable_copy);
     map->from[map->count] = n;
     map->to[map->count++] = copy;
     return copy;
@@ -185,7 +185,7 @@ int sim_disk_durable_read(const struct sim_disk *d, const char *path, void *dst,
     const struct sim_entry *en = view(d, path);
     if (!en || !en->durable_copy)
         return ERR_NOT_FOUND;
-    *got = snapshot_read(&en->durable_copy->durable_copy, dst, len, offset);
+    *got = content_read(&en->durable_copy->durable_copy, dst, len, offset);
     return 0;
 }
 
@@ -204,7 +204,7 @@ int sim_disk_cache_read(const struct sim_disk *d, const char *path, void *dst, s
     const struct sim_entry *en = view(d, path);
     if (!en || !en->cache)
         return ERR_NOT_FOUND;
-    *got = snapshot_read(&en->cache->cache, dst, len, offset);
+    *got = content_read(&en->cache->cache, dst, len, offset);
     return 0;
 }
 
@@ -242,7 +242,7 @@ bool sim_disk_range_is_durable(const struct sim_disk *d, const char *path, uint6
             it->value + SIM_SECTOR_BYTES > offset)
             return false;
     }
-    return snapshot_range_equal(&n->cache, &n->durable_copy, offset, len);
+    return content_range_equal(&n->cache, &n->durable_copy, offset, len);
 }
 
 bool sim_disk_is_durable(const struct sim_disk *d, const char *path)
@@ -272,10 +272,16 @@ void sim_disk_file_put(struct sim_disk *d, const char *path, const void *bytes, 
     disk_path(path, p);
     struct sim_inode *n = disk_inode_new(d);
 
-    snapshot_write(&n->durable_copy, bytes, len, 0);
+    for (char *slash = strchr(p, '/'); slash; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        if (!disk_dir_exists(d, p))
+            disk_dir_add(d, strdup(p));
+        *slash = '/';
+    }
+    content_write(&n->durable_copy, bytes, len, 0);
     n->durable_copy.size = len;
     d->durable_changes++;
-    snapshot_share(&n->cache, &n->durable_copy);
+    content_share(&n->cache, &n->durable_copy);
     struct sim_entry *en = disk_entry_make(d, p);
     disk_entry_set(&en->cache, n);
     disk_entry_set(&en->durable_copy, n);

@@ -1,5 +1,5 @@
-/* sim_disk_int — private parts of the disk: page snapshots, inodes, names, pending items, and the
- * functions that an environment calls for env_file_*. Files call only files further down:
+/* sim_disk_int — private parts of the disk: contents of files, inodes, names, pending items, and
+ * the functions that an environment calls for env_file_*. Files call only files further down:
  *
  *      sim_disk.c                            create, copy, destroy; read the content
  *      sim_disk_ops.c  sim_disk_power_cut.c  operations of env_file_*; the power failure
@@ -15,35 +15,33 @@
 #include <rq/util/list.h>
 #include <rq/util/prng.h>
 
-/* ---- sim_file_pages.c: bytes in 4 KiB pages, shared until one snapshot writes them --------------
+/* ---- sim_file_pages.c: bytes in 4 KiB pages, shared until one copy writes them --------------
  */
 
 struct sim_page {
     uint32_t refs;
     uint8_t bytes[SIM_PAGE_BYTES];
 };
-struct sim_snapshot {
+struct sim_content {
     struct sim_page **pages; /* NULL: zeros. Only during a power failure there may be pages after
                               * the end */
     size_t page_cap;
     uint64_t size;
 };
-void snapshot_store_fini(struct sim_snapshot *m);
-void snapshot_share(struct sim_snapshot *to,
-                    const struct sim_snapshot *from); /* to: must be empty */
-size_t snapshot_read(const struct sim_snapshot *m, void *dst, size_t len, uint64_t offset);
+void content_fini(struct sim_content *m);
+void content_share(struct sim_content *to, const struct sim_content *from); /* to: must be empty */
+size_t content_read(const struct sim_content *m, void *dst, size_t len, uint64_t offset);
 /* Does not change size. */
-void snapshot_write(struct sim_snapshot *m, const void *src, size_t len, uint64_t offset);
-void snapshot_resize(struct sim_snapshot *m,
-                     uint64_t size); /* bytes after the new end become zeros */
-void snapshot_page_share(struct sim_snapshot *to, const struct sim_snapshot *from, size_t page);
-const uint8_t *snapshot_page(const struct sim_snapshot *m, size_t page); /* never NULL */
+void content_write(struct sim_content *m, const void *src, size_t len, uint64_t offset);
+void content_resize(struct sim_content *m,
+                    uint64_t size); /* bytes after the new end become zeros */
+void content_page_share(struct sim_content *to, const struct sim_content *from, size_t page);
+const uint8_t *content_page(const struct sim_content *m, size_t page); /* never NULL */
 /* True if both use the same page object. */
-bool snapshot_page_same(const struct sim_snapshot *a, const struct sim_snapshot *b, size_t page);
-bool snapshot_range_equal(const struct sim_snapshot *a, const struct sim_snapshot *b,
-                          uint64_t offset, uint64_t len);
-size_t
-snapshot_page_end(const struct sim_snapshot *m); /* one past the last page that is not NULL */
+bool content_page_same(const struct sim_content *a, const struct sim_content *b, size_t page);
+bool content_range_equal(const struct sim_content *a, const struct sim_content *b, uint64_t offset,
+                         uint64_t len);
+size_t content_page_end(const struct sim_content *m); /* one past the last page that is not NULL */
 
 /* ---- the disk -------------------------------------------------------------------------------- */
 
@@ -58,7 +56,7 @@ struct sim_inode {
     struct sim_mapping *mappings;
     uint64_t changed; /* number of the disk operation that changed its content last */
     uint64_t punched; /* bytes in holes; 0 after any other change, then all space counts as used */
-    struct sim_snapshot cache, durable_copy;
+    struct sim_content cache, durable_copy;
     struct list pending; /* of sim_item.in_inode, in order */
 };
 

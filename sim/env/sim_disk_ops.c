@@ -423,7 +423,7 @@ int disk_read(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len, ui
         disk_event(d, SIM_DISK_EIO_READ, disk_path_of(d, n), offset);
         return ERR_IO;
     }
-    *got = snapshot_read(&n->cache, dst, len, offset);
+    *got = content_read(&n->cache, dst, len, offset);
     return 0;
 }
 
@@ -434,7 +434,7 @@ static void put_bytes(struct sim_disk *d, struct sim_inode *n, const void *src, 
 {
     if (len == 0)
         return;
-    snapshot_write(&n->cache, src, len, offset);
+    content_write(&n->cache, src, len, offset);
     n->changed = d->ops;
     bool grown = offset + len > n->cache.size;
     if (grown)
@@ -495,9 +495,9 @@ static int sync_failed(struct sim_disk *d, struct sim_inode *n)
         }
         break;
     case SIM_SYNC_EIO_REVERT:
-        snapshot_store_fini(&n->cache);
-        snapshot_share(&n->cache, &n->durable_copy);
-        snapshot_resize(&n->cache, n->durable_copy.size);
+        content_fini(&n->cache);
+        content_share(&n->cache, &n->durable_copy);
+        content_resize(&n->cache, n->durable_copy.size);
         n->punched = 0;
         break;
     case SIM_SYNC_EIO_CLEAN:
@@ -533,7 +533,7 @@ int disk_truncate(struct sim_disk *d, struct sim_inode *n, uint64_t size)
         disk_event(d, SIM_DISK_EIO_WRITE, disk_path_of(d, n), size);
         return ERR_IO;
     }
-    snapshot_resize(&n->cache, size);
+    content_resize(&n->cache, size);
     n->punched = 0;
     n->changed = d->ops;
     pending_size(d, n);

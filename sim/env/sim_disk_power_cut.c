@@ -41,11 +41,11 @@ static void garble(struct sim_disk *d, uint8_t *bytes, const uint8_t *old)
 
 static void tear_sector(struct sim_disk *d, struct sim_item *it)
 {
-    struct sim_snapshot *m = &it->inode->durable_copy;
+    struct sim_content *m = &it->inode->durable_copy;
     size_t page = (size_t)(it->value / SIM_PAGE_BYTES),
            in_page = (size_t)(it->value % SIM_PAGE_BYTES);
 
-    const uint8_t *old = snapshot_page(m, page) + in_page;
+    const uint8_t *old = content_page(m, page) + in_page;
 
     if (d->config.profile == SIM_DISK_WEIRD && prng_below(&d->prng, 2)) {
         garble(d, it->bytes, old);
@@ -56,7 +56,7 @@ static void tear_sector(struct sim_disk *d, struct sim_item *it)
         else
             memcpy(it->bytes + at, old + at, SIM_SECTOR_BYTES - at);
     }
-    snapshot_write(m, it->bytes, SIM_SECTOR_BYTES, it->value);
+    content_write(m, it->bytes, SIM_SECTOR_BYTES, it->value);
 }
 
 /* After a torn rename both names exist, or neither. */
@@ -95,10 +95,10 @@ static void resolve(struct sim_disk *d, struct sim_item *it, enum sim_disk_outco
 
 static void cache_from_durable(struct sim_inode *n)
 {
-    snapshot_resize(&n->durable_copy,
-                    n->durable_copy.size); /* removes sectors after the end of the file */
-    snapshot_store_fini(&n->cache);
-    snapshot_share(&n->cache, &n->durable_copy);
+    content_resize(&n->durable_copy,
+                   n->durable_copy.size); /* removes sectors after the end of the file */
+    content_fini(&n->cache);
+    content_share(&n->cache, &n->durable_copy);
     n->late_error = false;
 }
 
@@ -236,6 +236,6 @@ void sim_disk_make_durable(struct sim_disk *d)
     }
     disk_entries_trim(d);
     for (size_t i = 0; i < d->entry_count; i++)
-        snapshot_resize(&d->entries[i].durable_copy->durable_copy,
-                        d->entries[i].durable_copy->durable_copy.size);
+        content_resize(&d->entries[i].durable_copy->durable_copy,
+                       d->entries[i].durable_copy->durable_copy.size);
 }

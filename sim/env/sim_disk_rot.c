@@ -7,14 +7,14 @@
 static void flip(struct sim_disk *d, struct sim_inode *n, uint64_t offset, unsigned bit)
 {
     size_t page = (size_t)(offset / SIM_PAGE_BYTES);
-    bool clean = snapshot_page_same(&n->cache, &n->durable_copy, page);
-    uint8_t byte = snapshot_page(&n->durable_copy, page)[offset % SIM_PAGE_BYTES];
+    bool clean = content_page_same(&n->cache, &n->durable_copy, page);
+    uint8_t byte = content_page(&n->durable_copy, page)[offset % SIM_PAGE_BYTES];
 
     byte = (uint8_t)(byte ^ (1U << bit));
-    snapshot_write(&n->durable_copy, &byte, 1, offset);
+    content_write(&n->durable_copy, &byte, 1, offset);
     d->durable_changes++;
     if (clean)
-        snapshot_page_share(&n->cache, &n->durable_copy, page);
+        content_page_share(&n->cache, &n->durable_copy, page);
     disk_event(d, SIM_DISK_ROT, disk_path_of(d, n), offset);
 }
 
@@ -40,10 +40,10 @@ int sim_disk_flip_cached(struct sim_disk *d, const char *path, uint64_t offset, 
     struct sim_entry *en = disk_entry(d, p);
     if (!en || !en->cache)
         return ERR_NOT_FOUND;
-    if (bit > 7 || snapshot_read(&en->cache->cache, &byte, 1, offset) == 0)
+    if (bit > 7 || content_read(&en->cache->cache, &byte, 1, offset) == 0)
         return ERR_INVALID;
     byte = (uint8_t)(byte ^ (1U << bit));
-    snapshot_write(&en->cache->cache, &byte, 1, offset);
+    content_write(&en->cache->cache, &byte, 1, offset);
     disk_event(d, SIM_DISK_ROT, p, offset);
     return 0;
 }

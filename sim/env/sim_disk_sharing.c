@@ -123,7 +123,7 @@ void *disk_map(struct sim_inode *n, uint64_t offset, size_t len)
 
     ASSERT(m);
     *m = (struct sim_mapping){.next = n->mappings, .offset = offset, .len = len};
-    size_t got = snapshot_read(&n->cache, m->bytes, len, offset);
+    size_t got = content_read(&n->cache, m->bytes, len, offset);
     ASSERT(got == len); /* an access after the end of a real file raises SIGBUS */
     n->mappings = m;
     return m->bytes;

@@ -14,7 +14,7 @@ static void page_unref(struct sim_page *p)
         sim_block_free(p, sizeof(*p));
 }
 
-static void snapshot_grow(struct sim_snapshot *m, size_t pages)
+static void content_grow(struct sim_content *m, size_t pages)
 {
     if (pages <= m->page_cap)
         return;
@@ -27,7 +27,7 @@ static void snapshot_grow(struct sim_snapshot *m, size_t pages)
     m->page_cap = cap;
 }
 
-void snapshot_store_fini(struct sim_snapshot *m)
+void content_fini(struct sim_content *m)
 {
     for (size_t i = 0; i < m->page_cap; i++)
         page_unref(m->pages[i]);
@@ -35,10 +35,10 @@ void snapshot_store_fini(struct sim_snapshot *m)
     memset(m, 0, sizeof(*m));
 }
 
-void snapshot_share(struct sim_snapshot *to, const struct sim_snapshot *from)
+void content_share(struct sim_content *to, const struct sim_content *from)
 {
     ASSERT(to->page_cap == 0);
-    snapshot_grow(to, snapshot_page_end(from));
+    content_grow(to, content_page_end(from));
     for (size_t i = 0; i < to->page_cap && i < from->page_cap; i++) {
         to->pages[i] = from->pages[i];
         if (to->pages[i])
@@ -47,17 +47,17 @@ void snapshot_share(struct sim_snapshot *to, const struct sim_snapshot *from)
     to->size = from->size;
 }
 
-const uint8_t *snapshot_page(const struct sim_snapshot *m, size_t page)
+const uint8_t *content_page(const struct sim_content *m, size_t page)
 {
     return page < m->page_cap && m->pages[page] ? m->pages[page]->bytes : zeros;
 }
 
-bool snapshot_page_same(const struct sim_snapshot *a, const struct sim_snapshot *b, size_t page)
+bool content_page_same(const struct sim_content *a, const struct sim_content *b, size_t page)
 {
-    return snapshot_page(a, page) == snapshot_page(b, page);
+    return content_page(a, page) == content_page(b, page);
 }
 
-size_t snapshot_page_end(const struct sim_snapshot *m)
+size_t content_page_end(const struct sim_content *m)
 {
     size_t end = m->page_cap;
     while (end > 0 && !m->pages[end - 1])
@@ -65,35 +65,35 @@ size_t snapshot_page_end(const struct sim_snapshot *m)
     return end;
 }
 
-void snapshot_page_share(struct sim_snapshot *to, const struct sim_snapshot *from, size_t page)
+void content_page_share(struct sim_content *to, const struct sim_content *from, size_t page)
 {
     struct sim_page *p = page < from->page_cap ? from->pages[page] : NULL;
 
     if (!p && page >= to->page_cap)
         return;
-    snapshot_grow(to, page + 1);
+    content_grow(to, page + 1);
     if (p)
         p->refs++;
     page_unref(to->pages[page]);
     to->pages[page] = p;
 }
 
-static uint8_t *page_own(struct sim_snapshot *m, size_t page)
+static uint8_t *page_own(struct sim_content *m, size_t page)
 {
-    snapshot_grow(m, page + 1);
+    content_grow(m, page + 1);
     struct sim_page *p = m->pages[page];
     if (p && p->refs == 1)
         return p->bytes;
     struct sim_page *copy = sim_block_alloc(sizeof(*copy));
     ASSERT(copy);
     copy->refs = 1;
-    memcpy(copy->bytes, snapshot_page(m, page), SIM_PAGE_BYTES);
+    memcpy(copy->bytes, content_page(m, page), SIM_PAGE_BYTES);
     page_unref(p);
     m->pages[page] = copy;
     return copy->bytes;
 }
 
-size_t snapshot_read(const struct sim_snapshot *m, void *dst, size_t len, uint64_t offset)
+size_t content_read(const struct sim_content *m, void *dst, size_t len, uint64_t offset)
 {
     if (offset >= m->size)
         return 0;
@@ -103,7 +103,7 @@ size_t snapshot_read(const struct sim_snapshot *m, void *dst, size_t len, uint64
     for (size_t left = len; left;) {
         size_t in_page = (size_t)(offset % SIM_PAGE_BYTES);
         size_t n = SIM_PAGE_BYTES - in_page < left ? SIM_PAGE_BYTES - in_page : left;
-        memcpy(out, snapshot_page(m, (size_t)(offset / SIM_PAGE_BYTES)) + in_page, n);
+        memcpy(out, content_page(m, (size_t)(offset / SIM_PAGE_BYTES)) + in_page, n);
         out += n;
         offset += n;
         left -= n;
@@ -111,7 +111,7 @@ size_t snapshot_read(const struct sim_snapshot *m, void *dst, size_t len, uint64
     return len;
 }
 
-void snapshot_write(struct sim_snapshot *m, const void *src, size_t len, uint64_t offset)
+void content_write(struct sim_content *m, const void *src, size_t len, uint64_t offset)
 {
     const uint8_t *in = src;
     while (len) {
@@ -124,7 +124,7 @@ void snapshot_write(struct sim_snapshot *m, const void *src, size_t len, uint64_
     }
 }
 
-void snapshot_resize(struct sim_snapshot *m, uint64_t size)
+void content_resize(struct sim_content *m, uint64_t size)
 {
     size_t first_removed = (size_t)((size + SIM_PAGE_BYTES - 1) / SIM_PAGE_BYTES);
 
@@ -140,15 +140,15 @@ void snapshot_resize(struct sim_snapshot *m, uint64_t size)
     m->size = size;
 }
 
-bool snapshot_range_equal(const struct sim_snapshot *a, const struct sim_snapshot *b,
-                          uint64_t offset, uint64_t len)
+bool content_range_equal(const struct sim_content *a, const struct sim_content *b, uint64_t offset,
+                         uint64_t len)
 {
     while (len) {
         size_t page = (size_t)(offset / SIM_PAGE_BYTES);
         size_t in_page = (size_t)(offset % SIM_PAGE_BYTES);
         size_t n = SIM_PAGE_BYTES - in_page < len ? SIM_PAGE_BYTES - in_page : (size_t)len;
-        if (!snapshot_page_same(a, b, page) &&
-            memcmp(snapshot_page(a, page) + in_page, snapshot_page(b, page) + in_page, n) != 0)
+        if (!content_page_same(a, b, page) &&
+            memcmp(content_page(a, page) + in_page, content_page(b, page) + in_page, n) != 0)
             return false;
         offset += n;
         len -= n;

@@ -24,8 +24,8 @@ void disk_inode_unref(struct sim_inode *n)
     if (--n->refs)
         return;
     ASSERT(list_empty(&n->pending) && n->handles == 0);
-    snapshot_store_fini(&n->cache);
-    snapshot_store_fini(&n->durable_copy);
+    content_fini(&n->cache);
+    content_fini(&n->durable_copy);
     free(n);
 }
 

@@ -72,11 +72,11 @@ void pending_apply(struct sim_disk *d, struct sim_item *it)
     d->durable_changes++;
     switch (it->kind) {
     case SIM_PENDING_SECTOR:
-        snapshot_write(&n->durable_copy, it->bytes, SIM_SECTOR_BYTES, it->value);
+        content_write(&n->durable_copy, it->bytes, SIM_SECTOR_BYTES, it->value);
         return;
     case SIM_PENDING_SIZE:
         if (it->value < n->durable_copy.size)
-            snapshot_resize(&n->durable_copy, it->value);
+            content_resize(&n->durable_copy, it->value);
         else
             n->durable_copy.size = it->value;
         return;
@@ -113,7 +113,7 @@ void pending_write(struct sim_disk *d, struct sim_inode *n, uint64_t offset, siz
         struct sim_item *it = item_new(d, SIM_PENDING_SECTOR, n);
         it->value = at;
         size_t in_page = (size_t)(at % SIM_PAGE_BYTES);
-        memcpy(it->bytes, snapshot_page(&n->cache, (size_t)(at / SIM_PAGE_BYTES)) + in_page,
+        memcpy(it->bytes, content_page(&n->cache, (size_t)(at / SIM_PAGE_BYTES)) + in_page,
                SIM_SECTOR_BYTES);
     }
     writeback(d, n);
@@ -152,13 +152,13 @@ void pending_sync(struct sim_disk *d, struct sim_inode *n)
     while (!list_empty(&n->pending)) {
         struct sim_item *it = LIST_ENTRY(n->pending.next, struct sim_item, in_inode);
         if (it->kind == SIM_PENDING_SECTOR)
-            snapshot_page_share(&n->durable_copy, &n->cache, (size_t)(it->value / SIM_PAGE_BYTES));
+            content_page_share(&n->durable_copy, &n->cache, (size_t)(it->value / SIM_PAGE_BYTES));
         else
             pending_apply(d, it);
         pending_free(d, it);
     }
     if (n->durable_copy.size > n->cache.size)
-        snapshot_resize(&n->durable_copy, n->cache.size);
+        content_resize(&n->durable_copy, n->cache.size);
     n->durable_copy.size = n->cache.size;
 }
 

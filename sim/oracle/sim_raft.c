@@ -517,11 +517,11 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     m->role = view.role;
     m->role_term = view.hard.term;
     if (campaigns)
-        s->campaigned(s, v, view.hard.term);
+        s->on.campaigned(s, v, view.hard.term);
     if (leads)
-        s->led(s, v, view.hard.term);
+        s->on.led(s, v, view.hard.term);
     if (m->leads_commit)
-        s->committed(s, v, view.hard.term);
+        s->on.committed(s, v, view.hard.term);
 }
 
 void sim_raft_inspect(struct sim *s)

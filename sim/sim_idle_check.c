@@ -1,0 +1,129 @@
+/* sim_idle_check.c — checks the memory (N2) and the files (N3) of nodes without clients, at the end
+ * of a run. */
+#include "env/sim_mem.h"
+#include "sim_int.h"
+#include <fnmatch.h>
+#include <string.h>
+
+#define ULL unsigned long long
+
+struct idle_check {
+    struct sim_server *server;
+    struct node_status status;
+    struct node_counters counters;
+    uint32_t snapshots; /* in the directory */
+    enum sim_oracle oracle;
+    struct err_text excess; /* "": none */
+};
+
+static void idle_require(struct idle_check *c, enum sim_oracle oracle, const char *what,
+                         uint64_t used, uint64_t max)
+{
+    if (used <= max)
+        return;
+    c->oracle = oracle;
+    (void)err_set(&c->excess, 0, "%s: %llu, at most %llu are allowed", what, (ULL)used, (ULL)max);
+}
+
+/* The fixed part is for tables and buffers. Each connection to SQLite may cache all pages. */
+static void memory_check(struct idle_check *c)
+{
+    enum { FIXED_BYTES = 7 * 1024 * 1024, CONNECTION_BYTES = 200 * 1024 };
+    const struct node_status *x = &c->status;
+    uint64_t page_bytes = x->db.page_count * 4096;
+    uint64_t max = FIXED_BYTES + (4 + x->readers.open) * (CONNECTION_BYTES + page_bytes) +
+                   2 * x->cache_bytes + (c->server->plan->on_disk ? 0 : 2 * x->db.wal_bytes);
+
+    idle_require(c, SIM_N2, "bytes of memory", sim_pool_live_bytes(host_pool(c->server->host)),
+                 max);
+    idle_require(c, SIM_N2, "bytes of requests", x->pending_bytes, 0);
+    idle_require(c, SIM_N2, "read connections in use", x->readers.busy, 0);
+}
+
+/* The chunks of an interrupted load stay until further entries or another load follow. */
+static void file_check(void *ctx, const char *path, uint64_t size)
+{
+    static const char *const permanent[] = {"data/lock",
+                                            "data/owned",
+                                            "data/db.sqlite",
+                                            "data/db.sqlite-wal",
+                                            "data/db.sqlite-shm",
+                                            "data/db.sqlite-keys*",
+                                            "data/db.sqlite-load[01]",
+                                            "data/cdc/*.changes",
+                                            "data/cdc/mark",
+                                            "data/image/*.main*",
+                                            "data/image/*.keys*",
+                                            "data/image/*.load*",
+                                            "data/image/record.[ab]",
+                                            "data/image/cut",
+                                            "data/raft/hard.[ab]",
+                                            "data/raft/*.seg",
+                                            "data/raft/spare.?",
+                                            "data/raft/peers.info",
+                                            "data/raft/forced",
+                                            "data/raft/former"};
+    struct idle_check *c = ctx;
+    bool known = fnmatch("data/*", path, 0) != 0;
+
+    (void)size;
+    for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
+        known = known || fnmatch(permanent[i], path, 0) == 0;
+    /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
+    if (c->server->sim->plan.disk_profile == SIM_DISK_WEIRD || c->server->corrupted)
+        known = known || fnmatch("data/db.sqlite.kept-*", path, 0) == 0;
+    idle_require(c, SIM_N3, path, !known, 0);
+    c->snapshots += fnmatch("data/image/*.keys", path, 0) == 0;
+}
+
+/* The log is deleted in whole segments, after a snapshot. */
+static void disk_check(struct idle_check *c)
+{
+    enum { ENTRY_BYTES_MIN = 32 };
+    const struct sim_node_plan *p = c->server->plan;
+    const struct node_status *x = &c->status;
+
+    sim_disk_list(host_disk(c->server->host), false, file_check, c);
+    idle_require(c, SIM_N3, "snapshots", c->snapshots, 1);
+    if (p->snapshot_entries)
+        idle_require(c, SIM_N3, "entries after the snapshot",
+                     x->db.complete_index - x->snapshot_index, p->snapshot_entries);
+    /* The archive keeps entries until they are uploaded; the next snapshot deletes them. */
+    if (c->counters.snapshots > 0 && !c->server->sim->plan.services.archive &&
+        x->snapshot_index > x->log.first_index)
+        idle_require(c, SIM_N3, "entries before the snapshot",
+                     x->snapshot_index - x->log.first_index,
+                     p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN);
+}
+
+static void idle_inspect(struct env *e, void *ctx)
+{
+    struct idle_check *c = ctx;
+
+    (void)e;
+    node_status_get(c->server->node, &c->status);
+    node_counters_get(c->server->node, &c->counters);
+    memory_check(c);
+    disk_check(c);
+}
+
+/* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. */
+void sim_bounds_check_idle(struct sim *s)
+{
+    enum { WAIT_S = 90 };
+    uint64_t until_ns = world_now_ns(s->world) + WAIT_S * ENV_S_NS;
+
+    for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
+        struct idle_check c = {.server = &s->servers[i]};
+        if (c.server->open)
+            (void)host_call(c.server->host, idle_inspect, &c);
+        sim_evaluated(s, SIM_N3);
+        if (!c.excess.text[0])
+            i++;
+        else if (world_now_ns(s->world) < until_ns)
+            (void)sim_go(s, 130 * ENV_MS_NS, NULL);
+        else
+            sim_violate(s, c.oracle, "%s, %d s after the last request: %s", c.server->name, WAIT_S,
+                        c.excess.text);
+    }
+}
