@@ -115,8 +115,11 @@ static void play(struct sim_script *g, struct sim_server *leader)
     for (int i = 0; i < ROUNDS && (leader = sim_script_leader(g)); i++)
         round_play(g, leader);
     check_expiry(g);
-    for (int i = SIM_PROBE_CONFLICT; i <= SIM_PROBE_STREAM_COMMIT; i++)
-        all_met = all_met && s->result->probes[i] > 0;
+    static const enum sim_probe needed[] = {SIM_PROBE_CONFLICT, SIM_PROBE_HOLDER_ENDED,
+                                            SIM_PROBE_COMMIT_REPEATED, SIM_PROBE_DEFERRED_COMMIT,
+                                            SIM_PROBE_STREAM_COMMIT};
+    for (size_t i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)
+        all_met = all_met && s->result->probes[needed[i]] > 0;
     if (all_met)
         sim_script_met(g);
 }
