@@ -74,7 +74,10 @@ static void refuse(struct api_request *r, int status, const struct api_hrana_err
                                     .content_type = "application/json",
                                     .retry_after = status == 503,
                                     .parts = {buf_slice(&text)}};
-    api_reply(r, &reply);
+    if (text.failed)
+        api_reply_abort(r, err_text_of(text.failed));
+    else
+        api_reply(r, &reply);
     buf_fini(&text);
 }
 

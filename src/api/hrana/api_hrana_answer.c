@@ -39,6 +39,8 @@ void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, boo
         json_string(&w, buf_slice(&text));
     }
     json_object_end(&w);
+    if (text.failed)
+        out->failed = text.failed;
     buf_fini(&text);
 }
 

@@ -59,9 +59,12 @@ static int change_propose(struct node *n, const struct wire_conf *conf)
         return ERR_BUSY; /* a write is being executed with the next index */
     buf_init(&b, LIMIT_ENTRY_BYTES);
     int rc = wire_conf_put(&b, conf);
-    ASSERT(rc == 0);
-    n->replication.conf_entry = entry_cache_new_entry(buf_len(&b));
-    ASSERT(n->replication.conf_entry);
+    ASSERT(rc == 0 || rc == ERR_NOMEM);
+    n->replication.conf_entry = rc ? NULL : entry_cache_new_entry(buf_len(&b));
+    if (!n->replication.conf_entry) {
+        buf_fini(&b);
+        return ERR_NOMEM;
+    }
     memcpy(n->replication.conf_entry->payload, buf_slice(&b).data, buf_len(&b));
     n->replication.conf_entry->kind = RAFT_ENTRY_CONF;
     buf_fini(&b);

@@ -67,21 +67,22 @@ static bool answer_send(const struct forwarded_reply *r, const struct wire_forwa
 {
     struct buf *out = peer_frame_begin(r->node->peers, r->conn, WIRE_FORWARD_RES, r->stream);
 
-    /* The other node has disconnected or does not read: its connection will end. */
     if (!out)
         return false;
     (void)wire_forward_answer_put(out, a);
     return peer_frame_send(r->node->peers, r->conn) == 0;
 }
 
-/* The reply was sent, or cannot be sent. */
+/* The reply was sent, or cannot be sent. The other node waits for it while it is connected. */
 static void answer_over(struct forwarded_reply *r, bool sent)
 {
     r->state = REPLY_PART_SENT;
-    if (!sent)
+    if (!sent) {
+        peer_conn_close(r->node->peers, r->conn);
         reply_drop(r);
-    else if (!r->more)
+    } else if (!r->more) {
         reply_over(r);
+    }
 }
 
 static void unsent_send(struct forwarded_reply *r)
@@ -148,7 +149,8 @@ static void unsent_begin(struct forwarded_reply *r, const struct node_answer *a)
     if (buf_append_slice(&r->unsent, a->body)) {
         struct wire_forward_answer failed = {.rc = ERR_RESET,
                                              .text = slice_str(NODE_REPLY_LOST_TEXT)};
-        (void)answer_send(r, &failed);
+        if (!answer_send(r, &failed))
+            peer_conn_close(r->node->peers, r->conn);
         reply_drop(r);
         return;
     }

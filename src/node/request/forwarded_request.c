@@ -261,8 +261,10 @@ void forwarded_request_run(struct node *n, peer_conn c, const struct wire_frame 
     struct auth_request q;
     struct incoming_request *s = mem_zalloc(sizeof(*s));
 
-    if (!s)
-        return; /* the requester has its own timeout */
+    if (!s) {
+        peer_conn_close(n->peers, c); /* the requester may wait for as long as it is connected */
+        return;
+    }
     list_init(&s->link);
     s->node = n;
     s->conn = c;

@@ -46,7 +46,8 @@ static void forward_release(struct request_pending *w)
     request_pending_free(w);
 }
 
-static void forward_send(struct request_pending *w, peer_conn c, struct buf *out)
+/* Returns false if nothing was sent. */
+static bool forward_send(struct request_pending *w, peer_conn c, struct buf *out)
 {
     struct node *n = w->node;
     struct wire_forward f = {
@@ -73,6 +74,8 @@ static void forward_send(struct request_pending *w, peer_conn c, struct buf *out
     };
 
     (void)wire_forward_put(out, &f);
+    if (peer_frame_send(n->peers, c))
+        return false;
     buf_reset(&w->out, 0); /* remove output of an earlier attempt */
     w->state = REQUEST_FORWARD;
     w->forward.sent_ns = env_now_ns(n->env);
@@ -87,7 +90,7 @@ static void forward_send(struct request_pending *w, peer_conn c, struct buf *out
     w->forward.conn = c;
     w->forward.stream = forward_stream(w);
     list_push_back(&n->request.forwarding, &w->link);
-    (void)peer_frame_send(n->peers, c);
+    return true;
 }
 
 void request_forward(struct request_pending *w)
@@ -107,10 +110,8 @@ void request_forward(struct request_pending *w)
     }
     peer_conn c = peer_conn_of(n->peers, leader);
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(w));
-    if (out) {
-        forward_send(w, c, out);
+    if (out && forward_send(w, c, out))
         return;
-    }
     struct err_text t;
     if (c)
         request_retry(w, ERR_FULL, NULL);

@@ -182,7 +182,7 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
             rc = text_run(r, sql, &ok);
         r->in_text = rc == DB_MORE;
         count_text(r, rc, ok);
-        if (rc == 0 && wants_pause(r))
+        if (rc == 0 && !r->interrupted && wants_pause(r))
             return DB_MORE;
     }
     if (r->interrupted && rc == 0)
