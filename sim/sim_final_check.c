@@ -317,6 +317,28 @@ static void check_histories(struct sim *s)
     }
 }
 
+/* ---- N1 -------------------------------------------------------------------------------------- */
+
+static bool all_down(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (s->servers[i].stopping && host_up(s->servers[i].host))
+            return false;
+    return true;
+}
+
+/* A node that stops has its memory checked, so a leak on any path of this seed is found. */
+static void check_stop(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated; i++) {
+        s->servers[i].stays_down = true;
+        if (s->servers[i].open)
+            sim_server_stop(&s->servers[i]);
+    }
+    (void)sim_go(s, 10 * ENV_MS_NS, NULL);
+    (void)sim_go(s, SERVE_LIMIT_S * ENV_S_NS, all_down);
+}
+
 void sim_final_check_final(struct sim *s)
 {
     check_liveness(s);
@@ -335,4 +357,5 @@ void sim_final_check_final(struct sim *s)
     free(ledger);
     check_histories(s);
     sim_bounds_check_idle(s);
+    check_stop(s);
 }

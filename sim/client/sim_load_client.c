@@ -61,13 +61,11 @@ static void file_sql(struct sim_load_client *l, char *sql, size_t cap)
 }
 
 /* Returns the file content as SQLite serializes it. Free it with sqlite3_free. */
-static uint8_t *file_make(struct sim_load_client *l, size_t *len)
+static uint8_t *file_make(const char *sql, size_t *len)
 {
-    char sql[4000];
     sqlite3 *conn = NULL;
     sqlite3_int64 bytes = 0;
 
-    file_sql(l, sql, sizeof(sql));
     int rc = sqlite3_open(":memory:", &conn);
     if (rc == SQLITE_OK)
         rc = sqlite3_exec(conn, sql, NULL, NULL, NULL);
@@ -114,13 +112,40 @@ static void request_build(struct sim_load_client *l, struct slice body, bool com
 
 static void file_request_build(struct sim_load_client *l)
 {
+    char sql[4000];
     size_t len;
-    uint8_t *file = file_make(l, &len);
 
-    l->bad = file_corrupt(l, file, &len);
-    l->boot = l->actor.sim->plan.node_count == 1 && prng_chance_ppm(&l->actor.rng, 500000);
+    l->boot = l->actor.sim->plan.node_count == 1 && sim_actor_chance(&l->actor, 60);
+    file_sql(l, sql, sizeof(sql));
+    if (l->boot && sim_actor_chance(&l->actor, 40)) {
+        request_build(l, slice_str(sql), sim_actor_chance(&l->actor, 50));
+        return;
+    }
+    /* The main file of a database whose tables are all in its WAL. */
+    bool unused = sim_actor_chance(&l->actor, 5);
+    uint8_t *file = file_make(unused ? "PRAGMA user_version=1" : sql, &len);
+    if (unused)
+        file[18] = file[19] = 2;
+    l->bad = unused || file_corrupt(l, file, &len);
     request_build(l, slice_of(file, len), prng_chance_ppm(&l->actor.rng, 200000));
     sqlite3_free(file);
+}
+
+/* All but the first two texts must be refused, so their DELETE must have no effect. */
+static void text_request_build(struct sim_load_client *l)
+{
+    static const char *const texts[] = {
+        "CREATE TABLE IF NOT EXISTS added(x); INSERT INTO added VALUES(random());",
+        "BEGIN;CREATE TABLE IF NOT EXISTS added(x);\nINSERT INTO added VALUES(Inf);\n"
+        "CREATE TABLE IF NOT EXISTS sqlite_stat1(tbl,idx,stat);COMMIT;",
+        "BEGIN;DELETE FROM child;\nINSERT INTO nowhere VALUES(1);",
+        "BEGIN;DELETE FROM child;",
+        "BEGIN;DELETE FROM child;\nROLLBACK; -- due to errors\n",
+    };
+    uint64_t at = prng_below(&l->actor.rng, sim_actor_chance(&l->actor, 50) ? 2 : 5);
+
+    l->bad = at >= 2;
+    request_build(l, slice_str(texts[at]), true);
 }
 
 /* ---- a load ---------------------------------------------------------------------------------- */
@@ -169,7 +194,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 
     if (a)
         sim_evaluated(actor->sim, SIM_C8);
-    if (a && l->bad && a->status == 200)
+    if (a && l->bad && a->status == 200 && !strstr(a->body, "\"error\""))
         sim_violate(actor->sim, SIM_C8, "load %llu, of a corrupt file, got the response: %.200s",
                     (unsigned long long)l->loads, a->body);
     load_end(l, a ? outcome_of(l, a) : actor->http.sent ? SIM_END_INFO : SIM_END_FAIL);
@@ -215,10 +240,7 @@ static void next(struct sim_actor *a)
     l->bad = l->boot = false;
     l->adds = prng_chance_ppm(&l->actor.rng, 250000);
     if (l->adds)
-        request_build(
-            l,
-            slice_str("CREATE TABLE IF NOT EXISTS added(x); INSERT INTO added VALUES(random());"),
-            true);
+        text_request_build(l);
     else
         load_begin(l);
     sim_actor_send(a, NULL);

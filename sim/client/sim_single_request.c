@@ -1,6 +1,8 @@
 /* sim_single_request.c — single requests of the checks, outside of any history, at any time of the
- * run; also one long request that runs while others are sent. */
+ * run; also long requests that run while others are sent. */
 #include "sim_http_client.h"
+#include <rq/util/assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +15,13 @@ struct sim_requester {
     int status;
     char *body;
     size_t body_len;
+};
+
+enum { LONG_MAX_COUNT = 16 };
+
+struct sim_long_requests {
+    struct sim_requester *at[LONG_MAX_COUNT]; /* NULL until the first use */
+    uint32_t first, count;                    /* of those that are in use */
 };
 
 static void on_answered(void *ctx, const struct sim_answer *a)
@@ -67,7 +76,10 @@ static bool ask_begin(struct sim_requester *k, struct sim_server *v, const char 
                       const char *target, const char *body)
 {
     sim_text_truncate(&k->request, 0);
-    sim_http_request_add(&k->request, &k->http, method, target, "", slice_str(body));
+    if (target[0] == '/')
+        sim_http_request_add(&k->request, &k->http, method, target, "", slice_str(body));
+    else
+        sim_text_put(&k->request, slice_str(target));
     k->server = v;
     k->done = false;
     k->status = 0;
@@ -116,24 +128,40 @@ static struct sim_requester *requester_new(struct sim *s, const char *name)
 
 void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const char *body)
 {
-    if (!s->long_requester)
-        s->long_requester = requester_new(s, "long");
-    (void)ask_begin(s->long_requester, v, "POST", target, body);
+    struct sim_long_requests *all = s->long_requests;
+    uint32_t at = all->first + all->count++;
+    char name[16];
+
+    ASSERT(at < LONG_MAX_COUNT);
+    (void)snprintf(name, sizeof(name), "long%u", at);
+    if (!all->at[at])
+        all->at[at] = requester_new(s, name);
+    (void)ask_begin(all->at[at], v, "POST", target, body);
 }
 
 bool sim_ask_long_done(struct sim *s)
 {
-    return s->long_requester->done;
+    const struct sim_long_requests *all = s->long_requests;
+
+    for (uint32_t i = 0; i < all->count; i++)
+        if (!all->at[all->first + i]->done)
+            return false;
+    return true;
 }
 
 char *sim_ask_long_end(struct sim *s, int *status)
 {
-    return ask_end(s->long_requester, status);
+    struct sim_long_requests *all = s->long_requests;
+    struct sim_requester *k = all->at[all->first];
+
+    all->first = --all->count ? all->first + 1 : 0;
+    return ask_end(k, status);
 }
 
 void sim_requester_create(struct sim *s)
 {
     s->requester = requester_new(s, "c0");
+    s->long_requests = calloc(1, sizeof(*s->long_requests));
 }
 
 static void requester_free(struct sim_requester *k)
@@ -148,5 +176,7 @@ static void requester_free(struct sim_requester *k)
 void sim_requester_destroy(struct sim *s)
 {
     requester_free(s->requester);
-    requester_free(s->long_requester);
+    for (uint32_t i = 0; i < LONG_MAX_COUNT; i++)
+        requester_free(s->long_requests->at[i]);
+    free(s->long_requests);
 }

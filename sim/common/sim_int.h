@@ -216,11 +216,12 @@ struct sim {
     struct sim_leave_state *node_leave;
     struct sim_conf_watch *confs;
     struct clients_shared *shared;
-    struct sim_load_client *loader;                   /* NULL: none */
-    struct sim_backup_client *saver;                  /* NULL: none */
-    struct sim_schema_client *schema_client;          /* NULL: none */
-    struct sim_operator_client *operator_client;      /* NULL: none */
-    struct sim_requester *requester, *long_requester; /* long_requester: NULL until the first use */
+    struct sim_load_client *loader;              /* NULL: none */
+    struct sim_backup_client *saver;             /* NULL: none */
+    struct sim_schema_client *schema_client;     /* NULL: none */
+    struct sim_operator_client *operator_client; /* NULL: none */
+    struct sim_requester *requester;
+    struct sim_long_requests *long_requests;
     struct sim_history *histories[SIM_KEYS_MAX];
     struct sim_result *result;
     struct sim_callbacks on;
@@ -369,10 +370,11 @@ char *sim_single_request(struct sim *s, struct sim_server *v, const char *method
                          const char *target, const char *body, uint64_t timeout_ns, int *status);
 size_t sim_single_request_len(const struct sim *s); /* of the body that it returned last */
 
-/* One long request that runs while the caller makes others. Start it with sim_ask_long, let time
- * pass with other calls, and call sim_ask_long_end exactly once. sim_ask_long_done returns true
- * after the response or a lost connection. sim_ask_long_end before the response closes the
- * connection; it returns the same as sim_single_request. */
+/* Up to 16 long requests that run while the caller makes others. Start one with sim_ask_long, let
+ * time pass with other calls, and call sim_ask_long_end once for each, in the same order. A target
+ * that does not begin with a slash is sent as it is, instead of a request. sim_ask_long_done
+ * returns true when each has its response or has lost its connection. sim_ask_long_end before the
+ * response closes the connection; it returns the same as sim_single_request. */
 void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const char *body);
 bool sim_ask_long_done(struct sim *s);
 char *sim_ask_long_end(struct sim *s, int *status);

@@ -6,11 +6,12 @@
 static const char *const profile_names[SIM_PROFILE_COUNT] = {
     "crash_only", "net_only", "disk_only", "swarm", "membership", "quiet"};
 static const char *const family_names[SIM_FAMILY_COUNT] = {
-    "crash",      "power",        "crash_call", "pause",      "partition", "reset",  "loss",
-    "black_hole", "sync_eio",     "write_eio",  "nospc",      "stall",     "rot",    "wall_jump",
-    "stop",       "transfer",     "member",     "duel",       "overtake",  "depose", "heir",
-    "wipe",       "replace",      "move",       "reap",       "leave",     "flip",   "crash_probe",
-    "cut_probe",  "other_reader", "peer",       "late_upload"};
+    "crash",    "power",      "crash_call", "pause",       "partition", "reset",
+    "loss",     "black_hole", "sync_eio",   "write_eio",   "nospc",     "stall",
+    "rot",      "wall_jump",  "stop",       "transfer",    "member",    "duel",
+    "overtake", "depose",     "heir",       "wipe",        "replace",   "move",
+    "reap",     "leave",      "flip",       "crash_probe", "cut_probe", "other_reader",
+    "read_eio", "no_memory",  "peer",       "late_upload"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -282,6 +283,10 @@ static void draw_clients(struct sim_plan *p)
 
     prng_init(&r, prng_mix(p->seed, 0x636c6965U));
     p->unusual_http = prng_chance_ppm(&r, 400000);
+    bool machine_fails = p->profile == SIM_DISK_ONLY || p->profile == SIM_SWARM;
+    bool damages = p->family[SIM_FAMILY_ROT] || p->family[SIM_FAMILY_FLIP];
+    p->family[SIM_FAMILY_READ_EIO] = prng_chance_ppm(&r, 400000) && machine_fails && !damages;
+    p->family[SIM_FAMILY_NO_MEMORY] = prng_chance_ppm(&r, 350000) && machine_fails;
     if (p->world.net.cut == SIM_SPLIT_BYTE)
         return;
     p->generates_sql = !p->loads && prng_chance_ppm(&r, 450000);

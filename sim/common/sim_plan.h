@@ -64,6 +64,8 @@ enum sim_family {
     SIM_FAMILY_CUT_PROBE,   /* its links or connections are cut, or its disk stalls */
     /* Only in profiles disk_only and swarm. */
     SIM_FAMILY_OTHER_READER, /* another process holds a read transaction on an -on-disk file */
+    SIM_FAMILY_READ_EIO,
+    SIM_FAMILY_NO_MEMORY, /* single allocations of a node fail */
     /* Only with the services that they concern. */
     SIM_FAMILY_PEER,        /* requests to a service fail or are slow */
     SIM_FAMILY_LATE_UPLOAD, /* the upload of a backup arrives after that of the next leader */

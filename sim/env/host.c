@@ -214,5 +214,6 @@ void host_alloc_fail_at(struct host *h, uint64_t k)
     if (!h->up)
         return;
     sim_pool_fail_at(h->pool, k);
-    world_fault(h->world, WORLD_FAULT_ALLOC);
+    if (k > 0)
+        world_fault(h->world, WORLD_FAULT_ALLOC);
 }

@@ -75,8 +75,11 @@ void host_job_computed(struct env *e, uint64_t steps)
 {
     struct host *h = host_of(e);
 
-    if (h->job)
-        h->job_ns += steps * h->world->config.step_ns * h->config.cpu_percent / 100;
+    if (!h->job)
+        return;
+    h->job_ns += steps * h->world->config.step_ns * h->config.cpu_percent / 100;
+    if (h->job_ns >= CANCEL_CHECK_MS * ENV_MS_NS) /* the loop may cancel a long computation */
+        host_job_wait(h, 0);
 }
 
 static void run_job_done(struct world *w, const struct event *ev)

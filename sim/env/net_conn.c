@@ -141,6 +141,9 @@ void end_post_closed(struct end *en)
 
 static void deliver_bytes(struct world *w, struct end *en, struct dir *d, size_t len)
 {
+    enum { READ_BYTES_MAX = 64 * 1024 }; /* as in env_uv */
+
+    len = len < READ_BYTES_MAX ? len : READ_BYTES_MAX;
     if (w->config.net.cut == SIM_SPLIT_BYTE)
         len = 1;
     else if (w->config.net.cut == SIM_SPLIT_RANDOM && prng_below(&w->net_prng, 4) == 0)

@@ -278,7 +278,31 @@ static bool inject_disk_once(struct sim *s, enum sim_disk_once kind)
     c->faults.stall_min_ns = 10 * ENV_MS_NS;
     c->faults.stall_max_ns = 5 * ENV_S_NS;
     v->halt_expected = v->halt_expected || kind != SIM_ONCE_STALL;
+    v->corrupted = v->corrupted || kind == SIM_ONCE_READ_EIO; /* unreadable counts as damaged */
     sim_disk_fail_once(host_disk(v->host), kind, prng_below(&s->nemesis->rng, 10));
+    return true;
+}
+
+static void allocation_fail(void *ctx)
+{
+    struct later *l = ctx;
+    struct sim_nemesis *n = l->sim->nemesis;
+
+    if (!n->off)
+        host_alloc_fail_at(l->server->host, prng_range(&n->rng, 1, 1U << prng_below(&n->rng, 9)));
+}
+
+/* For about a second. A node may stop where it cannot continue without the memory. */
+static bool inject_no_memory(struct sim *s)
+{
+    struct sim_server *v = prng_chance_ppm(&s->nemesis->rng, 500000) ? sim_leader(s) : NULL;
+
+    v = v ? v : draw_server(s, true);
+    if (!v)
+        return false;
+    v->halt_expected = true;
+    for (int i = 0; i < 30; i++)
+        after(s, v, draw_ms(s, 0, 1000), allocation_fail);
     return true;
 }
 
@@ -444,6 +468,10 @@ static bool inject(struct sim *s, enum sim_family f)
         return inject_disk_once(s, SIM_ONCE_SYNC_EIO);
     case SIM_FAMILY_WRITE_EIO:
         return inject_disk_once(s, SIM_ONCE_WRITE_EIO);
+    case SIM_FAMILY_READ_EIO:
+        return inject_disk_once(s, SIM_ONCE_READ_EIO);
+    case SIM_FAMILY_NO_MEMORY:
+        return inject_no_memory(s);
     case SIM_FAMILY_NOSPC:
         return inject_nospc(s);
     case SIM_FAMILY_STALL:
@@ -594,6 +622,7 @@ void sim_nemesis_heal(struct sim *s)
         struct sim_server *v = &s->servers[i];
         sim_disk_config(host_disk(v->host))->quota_bytes = 0;
         host_crash_at_call(v->host, HOST_CRASH_PROCESS, 0);
+        host_alloc_fail_at(v->host, 0);
         if (host_paused(v->host) && !(s->forming && v->host == s->nemesis->paused_first))
             host_resume(v->host);
         if (!host_up(v->host))
