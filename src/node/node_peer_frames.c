@@ -139,17 +139,21 @@ static void on_drained(void *ctx, peer_conn c)
 
 /* ---- raft messages --------------------------------------------------------------------------- */
 
-static void incoming_reserve(struct node *n)
+static int incoming_reserve(struct node *n)
 {
     if (n->replication.incoming.count < n->replication.incoming.cap)
-        return;
+        return 0;
     uint32_t cap = n->replication.incoming.cap ? n->replication.incoming.cap * 2 : 256;
-    n->replication.incoming.entries =
-        mem_realloc(n->replication.incoming.entries, cap * sizeof(struct log_entry *));
-    n->replication.incoming.meta =
-        mem_realloc(n->replication.incoming.meta, cap * sizeof(struct raft_entry));
-    ASSERT(n->replication.incoming.entries && n->replication.incoming.meta);
+    void *entries = mem_realloc(n->replication.incoming.entries, cap * sizeof(struct log_entry *));
+    if (!entries)
+        return ERR_NOMEM;
+    n->replication.incoming.entries = entries;
+    void *meta = mem_realloc(n->replication.incoming.meta, cap * sizeof(struct raft_entry));
+    if (!meta)
+        return ERR_NOMEM;
+    n->replication.incoming.meta = meta;
     n->replication.incoming.cap = cap;
+    return 0;
 }
 
 static int incoming_conf(struct node *n, const struct wire_entry *e, struct raft_entry *meta)
@@ -181,7 +185,8 @@ static int incoming_visit(void *ctx, uint64_t index, const struct wire_entry *e)
     struct wire_cmd cmd;
 
     (void)index;
-    incoming_reserve(n);
+    if (incoming_reserve(n))
+        return ERR_NOMEM;
     struct raft_entry *meta = &n->replication.incoming.meta[n->replication.incoming.count];
     memset(meta, 0, sizeof(*meta));
     meta->term = e->term;
