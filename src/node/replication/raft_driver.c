@@ -20,7 +20,8 @@ static struct log_entry *output_entry(struct node *n, const struct raft_out *out
         return entry_cache_ref(n->replication.conf_entry);
     }
     struct log_entry *e = entry_cache_new_entry(0);
-    ASSERT(e); /* an output of Raft must be executed */
+    if (!e) /* an output of Raft must be executed */
+        env_halt(n->env, "out of memory for an entry of the log");
     e->kind = RAFT_ENTRY_NOOP;
     return e;
 }
