@@ -333,12 +333,12 @@ static void on_end(void *ctx, struct host *h, const char *reason)
 
     if (!v)
         return;
-    if (exits)
-        exit_check(s, v);
     if (v->stopping && v->plan->leaves && v->was_member) {
         s->result->families[SIM_FAMILY_LEAVE] += exits && !sim_conf_has(s, v);
         v->rejoins = true;
     }
+    if (exits)
+        exit_check(s, v);
     v->daemon = NULL;
     v->node = NULL;
     v->api = NULL;
