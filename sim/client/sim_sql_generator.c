@@ -8,7 +8,8 @@
  *   {0}, {1}, {2}  select the table
  *
  * {v} and {k} may become parameters. A table with a hidden rowid always has an index, because
- * VACUUM would change its rowids otherwise. */
+ * VACUUM would change its rowids otherwise. FTS4 is left out: last_insert_rowid() would differ from
+ * the model (http-api.md §6.8). */
 #include "sim_sql_generator.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
@@ -28,7 +29,7 @@ struct rule {
     }
 
 static const struct rule rules[] = {
-    RULE("schema", "{0}{table};{1}{table};{2}{table};CREATE VIRTUAL TABLE {@}fts USING {fts}(body);"
+    RULE("schema", "{0}{table};{1}{table};{2}{table};CREATE VIRTUAL TABLE {@}fts USING fts5(body);"
                    "CREATE TABLE {@}log(n INTEGER PRIMARY KEY AUTOINCREMENT,what TEXT,value)"),
     RULE("table", "CREATE TABLE {t}(id INTEGER PRIMARY KEY,{columns})",
          "CREATE TABLE {t}(id INTEGER PRIMARY KEY AUTOINCREMENT,{columns})",
@@ -44,7 +45,6 @@ static const struct rule rules[] = {
          " REFERENCES {p}(id) ON DELETE SET NULL ON UPDATE CASCADE",
          " REFERENCES {p}(id) DEFERRABLE INITIALLY DEFERRED"),
     RULE("generated", "", "", ",g AS (typeof(a)||length(b))", ",g INT AS (length(a)) STORED"),
-    RULE("fts", "fts5", "fts5", "fts4"),
 
     RULE("alter", "CREATE {unique}INDEX {t}_i{digit} ON {t}({indexed}){partial}",
          "CREATE {unique}INDEX IF NOT EXISTS {t}_i{digit} ON {t}({indexed})",

@@ -331,9 +331,7 @@ static void op_draw(struct sim_client *c, struct sim_client_op *d)
     if (d->kind == SIM_CLIENT_OP_LARGE && c->sim->plan.world.net.cut == SIM_SPLIT_BYTE)
         d->kind = SIM_CLIENT_OP_READ;
     /* A queue repeats its batches, so it needs its keys. */
-    /* The queue drops a write that the leader refuses for lack of memory. */
-    if (sim_client_op_queues(d->kind) &&
-        (c->sim->plan.limits.keys_count || c->sim->plan.family[SIM_FAMILY_NO_MEMORY]))
+    if (sim_client_op_queues(d->kind) && c->sim->plan.limits.keys_count)
         d->kind = SIM_CLIENT_OP_KEYED;
     bool writes = sim_client_op_writes(d->kind);
     d->value = writes ? ++g->next_value : 0;

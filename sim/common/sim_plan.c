@@ -290,7 +290,7 @@ static void draw_clients(struct sim_plan *p)
     if (p->world.net.cut == SIM_SPLIT_BYTE)
         return;
     p->generates_sql = !p->loads && prng_chance_ppm(&r, 450000);
-    p->operates = prng_chance_ppm(&r, 350000) && !p->family[SIM_FAMILY_NO_MEMORY];
+    p->operates = prng_chance_ppm(&r, 350000);
 }
 
 static uint32_t draw_node_count(struct prng *r)
@@ -355,5 +355,6 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     sim_bounds_draw(p);
     sim_services_draw(p);
     /* Known gap: after a failed allocation, an event can pass the table filter. */
+    /* If the filter cannot allocate memory, it lets the table pass (capture_config.c). */
     p->services.all_tables = p->services.all_tables || p->family[SIM_FAMILY_NO_MEMORY];
 }

@@ -11,8 +11,9 @@
 
 enum {
     RETRY_MS = 1000,
-    ATTEMPT_MS = 10 * 1000, /* limit of one attempt, including forwarding */
-    LOG_EVERY = 60,         /* one of so many failed attempts is logged */
+    ATTEMPT_MS = 10 * 1000,  /* limit of one attempt, including forwarding */
+    NO_MEMORY_ATTEMPTS = 60, /* after these, the statements count as the cause */
+    LOG_EVERY = 60,          /* one of so many failed attempts is logged */
 };
 
 /* ---- end of an attempt ----------------------------------------------------------------------- */
@@ -21,7 +22,7 @@ static void batch_end(struct api_queued *d, int rc)
 {
     struct api_queue *q = &d->queue;
     uint64_t sequence = q->batch.sequence;
-    d->attempts = 0;
+    d->attempts = d->no_memory_count = 0;
     api_queue_batch_end(q);
     api_queue_flush_schedule(d);
     d->ended(d, sequence, rc);
@@ -63,7 +64,7 @@ static void attempt_refused(struct api_queued *d, const char *text)
         batch_end(d, ERR_SQL);
         return;
     }
-    d->attempts = 0;
+    d->attempts = d->no_memory_count = 0;
     api_queue_batch_split(&d->queue);
     api_queue_flush_schedule(d);
 }
@@ -90,7 +91,8 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
     struct api_queued *d = ctx;
     ASSERT(d->queue.batch.under_way && d->ticket != 0);
     d->ticket = 0;
-    if (answer->rc == ERR_SQL) {
+    if (answer->rc == ERR_SQL ||
+        (answer->rc == ERR_NOMEM && ++d->no_memory_count >= NO_MEMORY_ATTEMPTS)) {
         attempt_refused(d, answer->text);
         return;
     }

@@ -301,8 +301,8 @@ static bool writer_acquire(struct api_transaction *t, const struct api_transacti
 /* Returns true if the error of a COMMIT shows that it was not proposed. */
 static bool changed_nothing(int rc)
 {
-    return rc == ERR_ABORTED || rc == ERR_SQL || rc == ERR_NOSPC || rc == ERR_NO_LEADER ||
-           rc == ERR_NOT_LEADER || rc == ERR_DENIED;
+    return rc == ERR_ABORTED || rc == ERR_SQL || rc == ERR_NOSPC || rc == ERR_NOMEM ||
+           rc == ERR_NO_LEADER || rc == ERR_NOT_LEADER || rc == ERR_DENIED;
 }
 
 static void commit_replied(struct api_transaction *t, struct node_answer *a)

@@ -106,6 +106,11 @@ static void entry_propose(struct node *n)
 
 /* ---- end of a job ---------------------------------------------------------------------------- */
 
+static bool may_succeed_later(int rc)
+{
+    return rc == ERR_NOSPC || rc == ERR_NOMEM || rc == ERR_ABORTED;
+}
+
 static void request_refuse(struct node *n, struct request_pending *w)
 {
     const struct writer *x = &n->request.writer;
@@ -126,8 +131,7 @@ static void request_refuse(struct node *n, struct request_pending *w)
     else if (x->rc == ERR_CANCELED && ending)
         request_pending_fail(w, ERR_ABORTED, ending);
     else /* not ERR_TIMEOUT and the like: those mean that the outcome is unknown */
-        request_pending_fail(w, x->rc == ERR_NOSPC || x->rc == ERR_ABORTED ? x->rc : ERR_SQL,
-                             x->why.text);
+        request_pending_fail(w, may_succeed_later(x->rc) ? x->rc : ERR_SQL, x->why.text);
 }
 
 /* Nothing was changed. The first request has the blame, or all that were executed. */
