@@ -77,6 +77,7 @@ struct peer_rpc {
     peer_conn conn;
     uint32_t stream;
     bool own_conn;    /* dialled for this request, and closed after it */
+    bool of_leader;   /* REMOVE: the node to remove was the leader when the request was sent */
     bool sees_itself; /* REMOVE: the committed configuration can take the place of the reply */
     uint32_t hops;    /* redirects so far */
     raft_id member;   /* META: the receiver */

@@ -234,6 +234,8 @@ static int rpc_to_leader(struct node *n, enum peer_rpc_kind kind,
     a->conn = c;
     if (o->name.len)
         memcpy(a->name, o->name.data, o->name.len);
+    const struct wire_member *target = conf_history_member_by_name(node_conf(n), o->name);
+    a->of_leader = kind == RPC_REMOVE && target && target->id == n->view.leader;
     n->counters.forwarded.removals += kind == RPC_REMOVE;
     n->counters.forwarded.stepdowns += kind == RPC_STEPDOWN;
     int rc = rpc_send(a, o);
@@ -366,7 +368,7 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
  * removal succeeded. */
 static bool removes_its_leader(const struct node *n, const struct peer_rpc *a)
 {
-    return a->kind == RPC_REMOVE && !conf_history_member_by_name(node_conf(n), slice_str(a->name));
+    return a->of_leader && !conf_history_member_by_name(node_conf(n), slice_str(a->name));
 }
 
 void peer_rpc_on_conf_committed(struct node *n)
