@@ -93,6 +93,13 @@ static void *mem_must(void *p)
     return p;
 }
 
+char *mem_must_strdup(const char *s)
+{
+    size_t len = strlen(s) + 1;
+
+    return memcpy(mem_must(allocator->alloc(len)), s, len);
+}
+
 void *mem_must_alloc(size_t len)
 {
     return mem_must(allocator->alloc(len ? len : 1));

@@ -25,6 +25,7 @@ void *mem_must_alloc(size_t len) MUST_USE;
 void *mem_must_zalloc(size_t len) MUST_USE;
 /* Copy of a NUL-terminated string; NULL if memory is short. Free with mem_free. */
 char *mem_strdup(const char *s) MUST_USE;
+char *mem_must_strdup(const char *s) MUST_USE;
 
 /* Fault injection for single-threaded unit tests: the n-th mem_alloc, mem_zalloc, mem_realloc or
  * mem_strdup from now on returns NULL (n >= 1), once. 0: off. mem_fault_fired returns 1 after that

@@ -109,8 +109,7 @@ int snapshot_parent_sync(struct env *e, const char *path)
 
     if (!slash)
         return env_dir_sync(e, ".");
-    char *directory = mem_strdup(path);
-    ASSERT(directory);
+    char *directory = mem_must_strdup(path);
     directory[slash == path ? 1 : slash - path] = '\0';
     int rc = env_dir_sync(e, directory);
     mem_free(directory);

@@ -247,6 +247,18 @@ int snapshot_main_inspect(struct snapshot_store *im, bool trusted)
     return im->live && trusted ? env_file_stat(im->env, im->main_path, &im->now.main) : 0;
 }
 
+int snapshot_records_switch(struct snapshot_store *im, uint64_t old_generation)
+{
+    if (snapshot_main_inspect(im, true))
+        im->now.main = (struct env_file_facts){.size = 0}; /* it is missing */
+    int rc = snapshot_record_write(im, 0);
+    if (rc == 0)
+        rc = snapshot_record_write(im, 1);
+    if (rc == 0)
+        snapshot_generation_remove(im, old_generation);
+    return rc;
+}
+
 bool snapshot_main_is_known(struct snapshot_store *im)
 {
     struct env_file_facts facts;

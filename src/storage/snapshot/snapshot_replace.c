@@ -133,12 +133,7 @@ static int record_switch(struct replacing *r)
     memset(r->set, 0, sizeof(r->set));
     snapshot_store_now_set(im, &r->head, r->state);
     r->state = NULL;
-    int rc = snapshot_record_write(im, 0);
-    if (rc == 0)
-        rc = snapshot_record_write(im, 1);
-    if (rc == 0)
-        snapshot_generation_remove(im, old);
-    return rc;
+    return snapshot_records_switch(im, old);
 }
 
 /* Undo files_make: remove the new names, open the old files again. */
@@ -173,7 +168,6 @@ int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *
     r.head.metadata.term = m->term;
     r.head.metadata.state = m->state;
     r.head.state_crc = crc32c(0, m->state.data, m->state.len);
-    r.head.main = (struct env_file_facts){.size = 0};
     r.state = mem_must_alloc(m->state.len);
     if (m->state.len)
         memcpy(r.state, m->state.data, m->state.len);

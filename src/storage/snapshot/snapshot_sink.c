@@ -260,11 +260,7 @@ int snapshot_sink_install(struct snapshot_sink *r)
     r->head.generation = r->generation;
     snapshot_store_now_set(im, &r->head, r->state);
     r->state = NULL;
-    int rc = snapshot_record_write(im, 0);
-    if (rc == 0)
-        rc = snapshot_record_write(im, 1);
-    if (rc == 0)
-        snapshot_generation_remove(im, old);
+    int rc = snapshot_records_switch(im, old);
     snapshot_sink_end(r);
     return snapshot_store_poison(im, rc ? ERR_IO : 0);
 }

@@ -175,8 +175,8 @@ static int redo(struct snapshot_store *im, bool *verified, struct err_text *why)
 }
 
 /* Before the main file is moved: the file at main_path may be a user's. If the stored snapshot has
- * its own, the other one is kept. Otherwise it is moved into the stored snapshot only if it is
- * valid. */
+ * its own, the other one is kept, unless the record describes it. Otherwise it is moved into the
+ * stored snapshot only if it is valid. */
 static int place_check(struct snapshot_store *im, struct err_text *why)
 {
     struct env_file_facts own, placed;
@@ -184,7 +184,7 @@ static int place_check(struct snapshot_store *im, struct err_text *why)
     if (!im->keeps || env_file_stat(im->env, im->main_path, &placed) != 0)
         return 0;
     if (snapshot_own_is_there(im, im->now.number ? im->now.generation : 1, &own))
-        return im->live && own.inode != placed.inode
+        return im->live && own.inode != placed.inode && !snapshot_main_is_known(im)
                    ? snapshot_file_keep(im->env, im->main_path, why)
                    : 0;
     if (im->live || im->now.number == 0 || im->update.phase == SNAPSHOT_SEALED ||
@@ -250,13 +250,12 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
     struct snapshot_records found = {.good = {false}};
 
     im->env = e;
-    im->dir = mem_strdup(dir);
-    ASSERT(im->dir);
+    im->dir = mem_must_strdup(dir);
     list_init(&im->sends);
     im->live = place->live;
     im->keeps = place->keeps;
-    im->main_path = place->main_path ? mem_strdup(place->main_path) : NULL;
-    ASSERT(!place->main_path == !im->main_path && (im->main_path || !im->live));
+    im->main_path = place->main_path ? mem_must_strdup(place->main_path) : NULL;
+    ASSERT(im->main_path || !im->live);
     int rc = files_open(im, why);
     if (rc == 0)
         rc = snapshot_records_inspect(im, &found, why);

@@ -155,6 +155,9 @@ int snapshot_pages_finalize(struct snapshot_store *im, const struct snapshot_met
 int snapshot_place_move(struct snapshot_store *im, uint64_t generation) MUST_USE;
 /* Store the attributes of the live main file in im->now; zeros if it is not live or not trusted. */
 int snapshot_main_inspect(struct snapshot_store *im, bool trusted) MUST_USE;
+/* Write both records of a new generation, and remove the old one. Until snapshot_place_finalize,
+ * the records describe the live file that is to be replaced, so that a start recognizes it. */
+int snapshot_records_switch(struct snapshot_store *im, uint64_t old_generation) MUST_USE;
 bool snapshot_main_is_there(struct snapshot_store *im);
 /* Returns true if the main file of that generation is in the stored snapshot's directory; then
  * *facts is set.
