@@ -130,7 +130,9 @@ static char *dump(struct sim *s, struct sim_server *v, const char *query)
     char target[256];
 
     (void)snprintf(target, sizeof(target), "/db/query?level=none&q=%s", query);
-    for (int tries = 0; tries < 5 && !s->result->violated; tries++) {
+    /* The result for a client that is gone keeps its memory for a while. */
+    for (int tries = 0; tries < LIMIT_PARTS_STALL_MS / 1000 / AGAIN_S + 3 && !s->result->violated;
+         tries++) {
         int status = 0;
         char *answer = sim_single_request(s, v, "GET", target, "", 20 * ENV_S_NS, &status);
         if (answer && status == 200 && !strstr(answer, "\"error\""))

@@ -88,12 +88,13 @@ static void disk_check(struct idle_check *c)
     if (p->snapshot_entries)
         idle_require(c, SIM_N3, "entries after the snapshot",
                      x->db.complete_index - x->snapshot_index, p->snapshot_entries);
-    /* The archive keeps entries until they are uploaded; the next snapshot deletes them. */
+    /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
+     * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
     if (c->counters.snapshots > 0 && !c->server->sim->plan.services.archive &&
         x->snapshot_index > x->log.first_index)
         idle_require(c, SIM_N3, "entries before the snapshot",
                      x->snapshot_index - x->log.first_index,
-                     p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN);
+                     2 * p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN);
 }
 
 static void idle_inspect(struct env *e, void *ctx)

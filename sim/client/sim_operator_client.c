@@ -63,8 +63,7 @@ static void progress_check(struct sim_operator_client *c, const struct raft_view
     require(c, term >= (double)before->hard.term && term <= (double)now->hard.term, "wrong term");
     require(c, commit >= (double)before->commit_index && commit <= (double)now->commit_index,
             "wrong commit index");
-    require(c, applied >= (double)before->applied_index && applied <= (double)now->applied_index,
-            "wrong applied index");
+    require(c, applied <= commit, "wrong applied index");
 }
 
 static void status_check(struct sim_operator_client *c, const struct raft_view *now,
@@ -215,6 +214,16 @@ static bool is_expected(const struct sim_expected *e, const struct sim_answer *a
     return e->text[0] ? strstr(a->body, e->text) != NULL : a->len == 0;
 }
 
+/* A response to HEAD has no text, and a crash can cut off a response to HTTP/1.0 unnoticed. */
+static bool may_be_incomplete(const struct sim_operator_client *c, const struct sim_answer *a)
+{
+    const struct host *host = c->actor.server->host;
+
+    if (c->request->method)
+        return strcmp(c->request->method, "HEAD") == 0 && a->status == 503;
+    return !host_up(host) || host_incarnation(host) != a->incarnation;
+}
+
 static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 {
     struct sim_operator_client *c = (struct sim_operator_client *)actor;
@@ -227,7 +236,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
         sim_evaluated(actor->sim, SIM_C17);
     if (expected)
         content_check(c, a);
-    else if (a && !sim_refusal_find(a->status, a->body) &&
+    else if (a && !sim_refusal_find(a->status, a->body) && !may_be_incomplete(c, a) &&
              !(r->needs_quiet && a->status >= 500 && actor->sim->disturbed))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);

@@ -120,7 +120,7 @@ static void on_clustered(struct sim_server *v)
     if (v->role == SIM_ROLE_INTRUDER)
         sim_violate(v->sim, SIM_A1, "%s has joined without the permission", v->name);
     v->was_member = true;
-    if (!v->process->joins)
+    if (!v->process->joins && v->sim->plan.node_count > 1)
         return;
     v->sim->result->families[SIM_FAMILY_MOVE] += v->moving;
     v->moving = v->rejoins = false;

@@ -354,7 +354,9 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_clients(p);
     sim_bounds_draw(p);
     sim_services_draw(p);
-    /* Known gap: after a failed allocation, an event can pass the table filter. */
+    /* The server notices only after seconds that the client of a change stream has left. */
+    if (p->captures && p->services.streams)
+        p->connection_max = 0;
     /* If the filter cannot allocate memory, it lets the table pass (capture_config.c). */
     p->services.all_tables = p->services.all_tables || p->family[SIM_FAMILY_NO_MEMORY];
 }

@@ -150,7 +150,7 @@ static void missing_rejoin(struct sim *s)
     (void)sim_go(s, 10 * ENV_S_NS, has_leader);
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct sim_server *v = &s->servers[i];
-        if (!is_back(s, v))
+        if (!is_back(s, v) || v->rejoins)
             sim_server_rejoin(v);
         else if (v->open)
             (void)host_call(v->host, shutdown_inspect, v);

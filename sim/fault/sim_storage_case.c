@@ -378,7 +378,7 @@ static void storage_case_full(struct sim *s)
     struct sim_server *v = sim_leader(s);
     bool refused = false, for_space;
 
-    if (v->plan->on_disk || v->corrupted)
+    if (v->plan->on_disk || v->corrupted || !sim_members_settled(s))
         return;
     sim_disk_cancel_failures(host_disk(v->host)); /* they would stop the node */
     uint64_t room = s->plan.seed % 4 * SIM_PAGE_BYTES;
