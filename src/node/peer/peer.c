@@ -37,11 +37,7 @@ int peer_set_create(struct env *e, const struct peer_config *config, const struc
     ASSERT(config->dial_timeout_ms > 0 && config->hello_timeout_ms > 0);
     ASSERT(config->backoff_min_ms > 0 && config->backoff_min_ms <= config->backoff_max_ms);
     ASSERT(events->handshake_done && events->frame && events->lost && events->refused);
-    int rc = peer_self_copy(&s->self, self);
-    if (rc) {
-        mem_free(s);
-        return rc;
-    }
+    peer_self_copy(&s->self, self);
     s->env = e;
     s->config = *config;
     if (!s->config.net)
@@ -63,10 +59,7 @@ void peer_self_set(struct peer_set *s, const struct peer_self *self)
 {
     struct peer_self copy;
 
-    if (peer_self_copy(&copy, self)) {
-        env_log(s->env, "cluster", "out of memory: keeping the previous handshake message");
-        return;
-    }
+    peer_self_copy(&copy, self);
     peer_self_free(&s->self);
     s->self = copy;
 }

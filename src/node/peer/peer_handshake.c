@@ -146,18 +146,14 @@ int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wir
     return failed ? failed : peer_output_flush(line);
 }
 
-int peer_self_copy(struct peer_self *dst, const struct peer_self *src)
+void peer_self_copy(struct peer_self *dst, const struct peer_self *src)
 {
     *dst = *src;
-    dst->name = mem_strdup(src->name);
-    dst->raft_addr = mem_strdup(src->raft_addr);
-    dst->api_url = mem_strdup(src->api_url);
-    dst->version = mem_strdup(src->version);
-    dst->sqlite = mem_strdup(src->sqlite);
-    if (dst->name && dst->raft_addr && dst->api_url && dst->version && dst->sqlite)
-        return 0;
-    peer_self_free(dst);
-    return ERR_NOMEM;
+    dst->name = mem_must_strdup(src->name);
+    dst->raft_addr = mem_must_strdup(src->raft_addr);
+    dst->api_url = mem_must_strdup(src->api_url);
+    dst->version = mem_must_strdup(src->version);
+    dst->sqlite = mem_must_strdup(src->sqlite);
 }
 
 void peer_self_free(struct peer_self *self)

@@ -144,7 +144,7 @@ int peer_handshake_check(const struct peer_conn_state *line, const struct wire_h
 /* Send the reason why the other end's WIRE_HELLO is refused. Returns 0, or an error if that is not
  * possible. */
 int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wire_hello *h);
-int peer_self_copy(struct peer_self *dst, const struct peer_self *src);
+void peer_self_copy(struct peer_self *dst, const struct peer_self *src);
 void peer_self_free(struct peer_self *self);
 
 /* ---- peer_conn.c: one connection ------------------------------------------------------------- */
