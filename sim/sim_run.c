@@ -77,6 +77,8 @@ static void phase_form(struct sim *s)
         sim_server_start(&s->servers[i]);
     if (s->plan.services.faults_at_start)
         sim_nemesis_disturb_start(s);
+    if (s->plan.family[SIM_FAMILY_REAP] && !sim_go(s, 20 * ENV_S_NS, formed))
+        sim_members_rejoin_missing(s); /* the leader has reaped a node that was away */
     if (!sim_go(s, 120 * ENV_S_NS, formed))
         sim_violate(s, SIM_L1, "no cluster of %u nodes within 120 s", s->plan.node_count);
     s->forming = false;

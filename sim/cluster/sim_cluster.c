@@ -345,6 +345,7 @@ static void on_end(void *ctx, struct host *h, const char *reason)
     v->open = v->clustered = v->stopping = false;
     if (v->role != SIM_ROLE_MEMBER)
         return;
+    sim_raft_ended(s, v);
     (void)sim_store_inspect_file(s, v);
     s->on.ended(s, v, exits && begins_with(v->failure, "failed to open store: ") ? "halt" : reason);
 }

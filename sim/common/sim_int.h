@@ -431,6 +431,7 @@ void sim_members_heal(struct sim *s); /* waits until all are members again; else
 
 /* All nodes are members as planned and no removal is pending. Only then may a node lose its
  * disk. */
+void sim_members_rejoin_missing(struct sim *s); /* restart them with -join */
 bool sim_members_settled(struct sim *s);
 
 /* sim_node_leave.c */
@@ -513,7 +514,8 @@ const struct sim_power_loss *sim_power_loss_learn(struct sim *s, struct sim_serv
 /* sim_raft.c */
 void sim_raft_watch_create(struct sim *s);
 void sim_raft_watch_destroy(struct sim *s);
-void sim_raft_inspect(struct sim *s);                         /* after every event */
+void sim_raft_inspect(struct sim *s); /* after every event */
+void sim_raft_ended(struct sim *s, struct sim_server *v);
 void sim_raft_restarted(struct sim *s, struct sim_server *v); /* a new incarnation begins */
 void sim_raft_wiped(struct sim *s, struct sim_server *v);     /* its disk is empty */
 void sim_raft_forced(struct sim *s); /* all are down, and a recovery starts another cluster */

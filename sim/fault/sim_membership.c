@@ -81,8 +81,6 @@ static bool remove_one(struct sim *s, struct sim_server *member)
 
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         voters += !m->away[i] && sim_conf_votes(s, &s->servers[i]);
-    if (sim_wipe_pending(s))
-        return false;
     if (!member || (voters <= 1 && sim_conf_votes(s, member)))
         return false;
     m->away[member->at] = true;
@@ -96,6 +94,8 @@ void sim_membership_change(struct sim *s)
 {
     struct prng *r = &s->members->rng;
 
+    if (sim_wipe_pending(s))
+        return;
     if (prng_chance_ppm(r, 100000)) /* a join request of a node that is a member */
         sim_server_rejoin(&s->servers[prng_below(r, s->plan.node_count)]);
     if (remove_one(s, draw(s, prng_chance_ppm(r, 300000))) && prng_chance_ppm(r, 200000))
@@ -145,7 +145,7 @@ static void shutdown_inspect(struct env *e, void *ctx)
         sim_server_rejoin(v);
 }
 
-static void missing_rejoin(struct sim *s)
+void sim_members_rejoin_missing(struct sim *s)
 {
     (void)sim_go(s, 10 * ENV_S_NS, has_leader);
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
@@ -173,7 +173,7 @@ void sim_members_heal(struct sim *s)
     /* Repeated, because a pending removal may take effect after the node was reported as a
      * member. */
     for (uint32_t attempt = 0; attempt < 4 && !s->result->violated; attempt++) {
-        missing_rejoin(s);
+        sim_members_rejoin_missing(s);
         if (!sim_go(s, 30 * ENV_S_NS, all_back))
             continue;
         /* A leader may still reap a node that was unreachable for too long before the links were

@@ -45,8 +45,7 @@ struct sim_storage_case {
 static bool all_running(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (!s->servers[i].node || !s->servers[i].open || s->servers[i].stopping ||
-            s->servers[i].moving)
+        if (!s->servers[i].clustered || s->servers[i].stopping || s->servers[i].moving)
             return false;
     return sim_leader(s) != NULL;
 }

@@ -71,14 +71,15 @@ struct mirror {      /* the log and state of a node at the last check */
 
 struct sim_raft_watch {
     struct mirror nodes[SIM_NODES_MAX];
-    struct map leaders;       /* term → server + 1 */
-    struct map votes;         /* (server + 1, term) → candidate */
-    struct map previous;      /* (index, term) → term of index - 1, plus 1 */
-    struct map entries;       /* (index, term) → checksum, plus 1 */
-    struct map checksums;     /* index → checksum of the database */
-    uint64_t *committed;      /* term of the entry, by index */
-    uint64_t *committed_when; /* term of the node that committed it first */
-    uint64_t *committed_ns;   /* time of that */
+    struct map leaders;                /* term → server + 1 */
+    struct map votes;                  /* (server + 1, term) → candidate */
+    struct map previous;               /* (index, term) → term of index - 1, plus 1 */
+    struct map entries;                /* (index, term) → checksum, plus 1 */
+    struct map checksums;              /* index → checksum of the database */
+    uint64_t *committed;               /* term of the entry, by index */
+    uint64_t *committed_when;          /* term of the node that committed it first */
+    uint64_t *committed_ns;            /* time of that */
+    uint64_t crashed_term, crashed_ns; /* of the last leader whose process has ended */
     uint64_t committed_cap, committed_when_cap, committed_ns_cap, committed_last;
 };
 
@@ -123,6 +124,17 @@ static uint64_t term_at(const struct sim *s, const struct raft *r, const struct 
 {
     return index < view->snapshot_index ? sim_raft_committed_term(s, index)
                                         : raft_term_at(r, index);
+}
+
+/* A leader can commit, respond and crash within one event, after which it is not inspected. */
+void sim_raft_ended(struct sim *s, struct sim_server *v)
+{
+    const struct mirror *m = &s->watch->nodes[v->at];
+
+    if (m->role != RAFT_LEADER || m->role_term <= s->watch->crashed_term)
+        return;
+    s->watch->crashed_term = m->role_term;
+    s->watch->crashed_ns = world_now_ns(s->world);
 }
 
 void sim_raft_restarted(struct sim *s, struct sim_server *v)
@@ -335,7 +347,8 @@ static void committed_record(struct sim *s, struct sim_server *v, const struct r
     for (uint64_t i = w->committed_last + 1; i <= upto; i++) {
         w->committed[i] = raft_term_at(r, i);
         w->committed_when[i] = term;
-        w->committed_ns[i] = world_now_ns(s->world);
+        w->committed_ns[i] =
+            w->committed[i] == w->crashed_term ? w->crashed_ns : world_now_ns(s->world);
         s->result->commits++;
     }
     if (upto > w->committed_last)
