@@ -92,7 +92,8 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
                    config->cache_pages,
                    writer ? "PRAGMA wal_autocheckpoint=0;SELECT 1 FROM sqlite_schema"
                           : "PRAGMA cache_spill=OFF;PRAGMA query_only=ON");
-    return db_exec(conn, sql, why);
+    rc = db_exec(conn, sql, NULL);
+    return rc ? err_set(why, rc, "%s", sqlite3_errmsg(conn)) : 0;
 }
 
 static void set_up_for_pages(sqlite3 *conn)
