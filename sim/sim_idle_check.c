@@ -11,7 +11,7 @@ struct idle_check {
     struct sim_server *server;
     struct node_status status;
     struct node_counters counters;
-    uint32_t snapshots; /* in the directory */
+    uint32_t snapshots, segments; /* in the directory */
     enum sim_oracle oracle;
     struct err_text excess; /* "": none */
 };
@@ -73,10 +73,11 @@ static void file_check(void *ctx, const char *path, uint64_t size)
     if (c->server->sim->plan.disk_profile == SIM_DISK_WEIRD || c->server->corrupted)
         known = known || fnmatch("data/db.sqlite.kept-*", path, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
+    c->segments += fnmatch("data/raft/*.seg", path, 0) == 0;
     c->snapshots += fnmatch("data/image/*.keys", path, 0) == 0;
 }
 
-/* The log is deleted in whole segments, after a snapshot. */
+/* The log is deleted in whole segments, after a snapshot. One batch can exceed their usual size. */
 static void disk_check(struct idle_check *c)
 {
     enum { ENTRY_BYTES_MIN = 32 };
@@ -90,7 +91,7 @@ static void disk_check(struct idle_check *c)
                      x->db.complete_index - x->snapshot_index, p->snapshot_entries);
     /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
      * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
-    if (c->counters.snapshots > 0 && !c->server->sim->plan.services.archive &&
+    if (c->segments > 2 && c->counters.snapshots > 0 && !c->server->sim->plan.services.archive &&
         x->snapshot_index > x->log.first_index)
         idle_require(c, SIM_N3, "entries before the snapshot",
                      x->snapshot_index - x->log.first_index,

@@ -73,11 +73,11 @@ static void stop(struct env *e, void *ctx)
 }
 
 static bool ask_begin(struct sim_requester *k, struct sim_server *v, const char *method,
-                      const char *target, const char *body)
+                      const char *target, struct slice body)
 {
     sim_text_truncate(&k->request, 0);
     if (target[0] == '/')
-        sim_http_request_add(&k->request, &k->http, method, target, "", slice_str(body));
+        sim_http_request_add(&k->request, &k->http, method, target, "", body);
     else
         sim_text_put(&k->request, slice_str(target));
     k->server = v;
@@ -97,8 +97,9 @@ static char *ask_end(struct sim_requester *k, int *status)
     return answer;
 }
 
-char *sim_single_request(struct sim *s, struct sim_server *v, const char *method,
-                         const char *target, const char *body, uint64_t timeout_ns, int *status)
+char *sim_single_request_bytes(struct sim *s, struct sim_server *v, const char *method,
+                               const char *target, struct slice body, uint64_t timeout_ns,
+                               int *status)
 {
     struct sim_requester *k = s->requester;
 
@@ -106,6 +107,12 @@ char *sim_single_request(struct sim *s, struct sim_server *v, const char *method
         return NULL;
     (void)world_run_while(s->world, timeout_ns, unmet, k);
     return ask_end(k, status);
+}
+
+char *sim_single_request(struct sim *s, struct sim_server *v, const char *method,
+                         const char *target, const char *body, uint64_t timeout_ns, int *status)
+{
+    return sim_single_request_bytes(s, v, method, target, slice_str(body), timeout_ns, status);
 }
 
 size_t sim_single_request_len(const struct sim *s)
@@ -136,7 +143,7 @@ void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const
     (void)snprintf(name, sizeof(name), "long%u", at);
     if (!all->at[at])
         all->at[at] = requester_new(s, name);
-    (void)ask_begin(all->at[at], v, "POST", target, body);
+    (void)ask_begin(all->at[at], v, "POST", target, slice_str(body));
 }
 
 bool sim_ask_long_done(struct sim *s)

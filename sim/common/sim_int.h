@@ -368,6 +368,9 @@ void sim_requester_destroy(struct sim *s);
  * Returns the body: NUL-terminated, the caller frees it; NULL if there was no response in time. */
 char *sim_single_request(struct sim *s, struct sim_server *v, const char *method,
                          const char *target, const char *body, uint64_t timeout_ns, int *status);
+char *sim_single_request_bytes(struct sim *s, struct sim_server *v, const char *method,
+                               const char *target, struct slice body, uint64_t timeout_ns,
+                               int *status);
 size_t sim_single_request_len(const struct sim *s); /* of the body that it returned last */
 
 /* Up to 16 long requests that run while the caller makes others. Start one with sim_ask_long, let

@@ -64,7 +64,8 @@ struct sim_disk_faults {
 struct sim_disk_config {
     uint64_t seed;
     enum sim_disk_profile profile;
-    uint64_t quota_bytes; /* 0: no limit. Counts 4 KiB pages of the cached content */
+    uint64_t foreign_bytes; /* used by other programs, beside the quota */
+    uint64_t quota_bytes;   /* 0: no limit. Counts 4 KiB pages of the cached content */
     /* Cost of operations; the real cost is 50–150 % of these. */
     uint64_t read_ns, write_ns, sync_ns, ns_per_kib;
     uint32_t writeback_sectors; /* per file */

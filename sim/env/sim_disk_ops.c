@@ -68,12 +68,13 @@ uint64_t disk_take_cost(struct sim_disk *d)
 
 uint64_t disk_size_bytes(const struct sim_disk *d)
 {
-    return d->config.quota_bytes ? d->config.quota_bytes : UINT64_C(1) << 40;
+    return d->config.foreign_bytes +
+           (d->config.quota_bytes ? d->config.quota_bytes : UINT64_C(1) << 40);
 }
 
 uint64_t disk_free_bytes(const struct sim_disk *d)
 {
-    uint64_t used = sim_disk_used_bytes(d), size = disk_size_bytes(d);
+    uint64_t used = sim_disk_used_bytes(d) + d->config.foreign_bytes, size = disk_size_bytes(d);
     return size > used ? size - used : 0;
 }
 

@@ -4,9 +4,8 @@
  * script does not fix.
  *
  *      sim_scenario.c                                 the list; the plan of one seed
- *      sim_script_link.c  _time.c  _member.c  _sql.c  _transaction.c  the scripts
- *      sim_script_request.c                           scripts about single requests
- *      sim_script.c                                   functions for scripts */
+ *      sim_script_*.c                                 the scripts, by subject
+ *      sim_script.c  sim_script_ask.c                 functions for scripts */
 #ifndef SIM_SCENARIO_H
 #define SIM_SCENARIO_H
 
@@ -27,6 +26,7 @@ extern const struct sim_scenario *const sim_scripts_of_time[];
 extern const struct sim_scenario *const sim_scripts_of_members[];
 extern const struct sim_scenario *const sim_scripts_of_sql[];
 extern const struct sim_scenario *const sim_scripts_of_requests[];
+extern const struct sim_scenario *const sim_scripts_of_state[];
 extern const struct sim_scenario *const sim_scripts_of_daemons[];
 extern const struct sim_scenario *const sim_scripts_of_transactions[];
 

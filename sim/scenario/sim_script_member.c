@@ -1,6 +1,6 @@
 /* sim_script_member.c — scenarios in which membership changes coincide with crashes and changes of
  * leader. */
-#include "sim_scenario.h"
+#include "sim_script_ask.h"
 
 enum { LONG = 60, QUICK = 4, ELECTION = 10, CHANGE = 40 };
 
@@ -503,5 +503,34 @@ static const struct sim_scenario older_copy = {
     .play = play_older_copy,
 };
 
+/* ---- removed without its knowledge ----------------------------------------------------------- */
+
+static void play_uninformed(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *member = sim_script_other(g, leader, 0);
+    int status;
+
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(member), QUICK, 0);
+    sim_script_kill(g, member);
+    if (!removed(g, member))
+        return;
+    sim_script_restart(g, member);
+    sim_script_pass(g, LONG / 3);
+    sim_require_answer(g,
+                       sim_single_request(g->sim, member, "GET", "/metrics", "", ENV_S_NS, &status),
+                       "\nrqlited_removed 1", "the metrics of a removed node");
+    sim_server_rejoin(member);
+    member_again(g, member);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario uninformed = {
+    .name = "removed_node_returns",
+    .text = "a node is removed while it is down, and starts without -join: the members tell it",
+    .nodes = 3,
+    .play = play_uninformed,
+};
+
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &promoted, &reaped, &readded, &removed_leader, &moved, &upgraded, &leaving, &older_copy, NULL};
+    &uninformed, &promoted, &reaped,  &readded,    &removed_leader,
+    &moved,      &upgraded, &leaving, &older_copy, NULL};

@@ -1,77 +1,16 @@
 /* sim_script_request.c — scenarios about single requests: those whose client disconnects or stalls,
  * those that compute for a long time, and the state that they share. */
-#include "sim_scenario.h"
+#include "sim_script_ask.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-/* A step of SQLite takes long in virtual time, so that a long statement needs little real time. */
-enum { STEP_NS = 100 * 1000, STEPS_PER_ROW = 22, PROMPT_MS = 3000 };
-
-#define ENDLESS                                                                                    \
-    "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c) SELECT -max(i) FROM c"
-#define ENDLESS_READ "[\"" ENDLESS "\"]"
-#define ENDLESS_WRITE "[\"DELETE FROM child\",\"DELETE FROM kv WHERE k=(" ENDLESS ")\"]"
-#define SHORT_WRITE "[\"UPDATE kv SET v=v WHERE k=-1\"]"
-
-/* Only the script sends requests. */
-static void plan_alone(struct sim_plan *p)
-{
-    p->client_count = p->transaction_client_count = 0;
-    p->heartbeat_timeout_ms = 500;
-    for (uint32_t i = 0; i < p->node_count; i++)
-        p->nodes[i].vacuum_interval_ms = p->nodes[i].optimize_interval_ms = 0;
-}
-
-static void plan_slow(struct sim_plan *p)
-{
-    plan_alone(p);
-    p->world.step_ns = STEP_NS;
-    for (uint32_t i = 0; i < p->node_count; i++)
-        p->nodes[i].cpu_percent = 100;
-}
-
-static void pass_ms(struct sim_script *g, uint64_t ms)
-{
-    (void)sim_go(g->sim, ms * ENV_MS_NS, NULL);
-}
-
-/* Frees the answer. */
-static void answer_require(struct sim_script *g, char *answer, const char *part, const char *what)
-{
-    sim_evaluated(g->sim, SIM_L1);
-    if (!answer || !strstr(answer, part))
-        sim_violate(g->sim, SIM_L1, "%s: expected %s, got %.200s", what, part,
-                    answer ? answer : "no response in time");
-    free(answer);
-}
-
-static void post_require(struct sim_script *g, struct sim_server *v, const char *target,
-                         const char *body, const char *part, const char *what)
-{
-    int status;
-
-    answer_require(
-        g, sim_single_request(g->sim, v, "POST", target, body, PROMPT_MS * ENV_MS_NS, &status),
-        part, what);
-}
-
-/* The oldest long request must end within limit_ms. */
-static void long_require(struct sim_script *g, uint64_t limit_ms, const char *part,
-                         const char *what)
-{
-    int status;
-
-    (void)sim_go(g->sim, limit_ms * ENV_MS_NS, sim_ask_long_done);
-    answer_require(g, sim_ask_long_end(g->sim, &status), part, what);
-}
 
 static void running_require(struct sim_script *g, struct sim_server *v, const char *part,
                             const char *what)
 {
     int status;
 
-    answer_require(
+    sim_require_answer(
         g, sim_single_request(g->sim, v, "GET", "/db/running", "", PROMPT_MS * ENV_MS_NS, &status),
         part, what);
 }
@@ -94,12 +33,12 @@ static void disconnect(struct sim_script *g, struct sim_server *v, struct sim_se
     int status;
 
     sim_ask_long(g->sim, v, target, body);
-    pass_ms(g, 600);
+    sim_script_pass_ms(g, 600);
     running_require(g, leader, "\"state\":\"running\"", "an endless request");
     free(sim_ask_long_end(g->sim, &status));
-    pass_ms(g, 1500);
+    sim_script_pass_ms(g, 1500);
     running_require(g, leader, "\"requests\":[]", "after its client has disconnected");
-    post_require(g, v, "/db/execute", SHORT_WRITE, "\"results\":[{", "the next write");
+    sim_require_post(g, v, "/db/execute", SHORT_WRITE, "\"results\":[{", "the next write");
 }
 
 /* More reads than may run at once, so one that computes on would block the last. */
@@ -111,8 +50,8 @@ static void play_disconnects(struct sim_script *g, struct sim_server *leader)
         disconnect(g, i % 2 ? leader : follower, leader, "/db/query", ENDLESS_READ);
     disconnect(g, leader, leader, "/db/execute", ENDLESS_WRITE);
     disconnect(g, follower, leader, "/db/execute", ENDLESS_WRITE);
-    post_require(g, leader, "/db/query", "[\"SELECT count(*) FROM child\"]", "[[1]]",
-                 "the rows that canceled writes had deleted");
+    sim_require_post(g, leader, "/db/query", "[\"SELECT count(*) FROM child\"]", "[[1]]",
+                     "the rows that canceled writes had deleted");
     sim_script_met(g);
 }
 
@@ -120,7 +59,7 @@ static const struct sim_scenario disconnects = {
     .name = "clients_disconnect",
     .text = "clients of endless reads and writes disconnect; their statements end on all nodes",
     .nodes = 3,
-    .plan = plan_slow,
+    .plan = sim_plan_slow,
     .play = play_disconnects,
 };
 
@@ -134,12 +73,12 @@ static void play_long_reads(struct sim_script *g, struct sim_server *leader)
     for (int i = 0; i < READS; i++)
         sim_ask_long(g->sim, leader, "/db/query?timeout=2m", work(body, READ_MS, "SELECT "));
     for (int i = 0; i < READS; i++) {
-        pass_ms(g, 500);
-        post_require(g, leader, "/db/query", "[\"SELECT unicode('a')\"]", "[[97]]",
-                     "a short read beside long ones");
+        sim_script_pass_ms(g, 500);
+        sim_require_post(g, leader, "/db/query", "[\"SELECT unicode('a')\"]", "[[97]]",
+                         "a short read beside long ones");
     }
     for (int i = 0; i < READS; i++)
-        long_require(g, 2 * READS * READ_MS, "[[7]]", "a long read");
+        sim_require_long(g, 2 * READS * READ_MS, "[[7]]", "a long read");
     sim_script_met(g);
 }
 
@@ -147,7 +86,7 @@ static const struct sim_scenario long_reads = {
     .name = "long_reads",
     .text = "more long reads than places for them: all complete, and short ones do not wait",
     .nodes = 1,
-    .plan = plan_slow,
+    .plan = sim_plan_slow,
     .play = play_long_reads,
 };
 
@@ -159,11 +98,11 @@ static void play_long_forwarded(struct sim_script *g, struct sim_server *leader)
 
     sim_ask_long(g->sim, follower, "/db/execute?db_timeout=2m",
                  work(body, 45000, "DELETE FROM kv WHERE -k="));
-    long_require(g, 90000, "\"results\":[{", "a forwarded write of 45 s");
+    sim_require_long(g, 90000, "\"results\":[{", "a forwarded write of 45 s");
     sim_ask_long(g->sim, follower, "/db/execute?queue&wait&timeout=2m", ENDLESS_WRITE);
     sim_ask_long(g->sim, follower, "/db/execute?queue&wait&timeout=2m", SHORT_WRITE);
-    long_require(g, 90000, "\"error\"", "an endless queued write");
-    long_require(g, 0, "\"sequence_number\"", "the queued write after an endless one");
+    sim_require_long(g, 90000, "\"error\"", "an endless queued write");
+    sim_require_long(g, 0, "\"sequence_number\"", "the queued write after an endless one");
     sim_script_met(g);
 }
 
@@ -171,7 +110,7 @@ static const struct sim_scenario long_forwarded = {
     .name = "long_writes_through_a_follower",
     .text = "a follower waits for a long write; its queue drops only the write that never ends",
     .nodes = 2,
-    .plan = plan_slow,
+    .plan = sim_plan_slow,
     .play = play_long_forwarded,
 };
 
@@ -206,7 +145,7 @@ static const struct sim_scenario stalls = {
     .name = "clients_stall",
     .text = "clients stop within a header and within a body; the server closes their connections",
     .nodes = 1,
-    .plan = plan_alone,
+    .plan = sim_plan_alone,
     .play = play_stalls,
 };
 
@@ -214,23 +153,23 @@ static const struct sim_scenario stalls = {
 
 static void session_require(struct sim_script *g, struct sim_server *v, const char *what)
 {
-    post_require(g, v, "/db/request",
-                 "[\"BEGIN IMMEDIATE\",\"END\",\"SELECT foreign_keys,"
-                 "last_insert_rowid(),changes() FROM pragma_foreign_keys\"]",
-                 "[[1,78,2]]", what);
+    sim_require_post(g, v, "/db/request",
+                     "[\"BEGIN IMMEDIATE\",\"END\",\"SELECT foreign_keys,"
+                     "last_insert_rowid(),changes() FROM pragma_foreign_keys\"]",
+                     "[[1,78,2]]", what);
 }
 
 static void play_session(struct sim_script *g, struct sim_server *leader)
 {
-    post_require(g, leader, "/db/execute",
-                 "[\"PRAGMA foreign_keys=ON\",\"INSERT INTO child(id) VALUES(77),(78)\"]",
-                 "\"last_insert_id\":78", "two rows");
-    post_require(g, leader, "/db/load", "PRAGMA foreign_keys=OFF;BEGIN;COMMIT;", "\"results\":[{",
-                 "a dump");
+    sim_require_post(g, leader, "/db/execute",
+                     "[\"PRAGMA foreign_keys=ON\",\"INSERT INTO child(id) VALUES(77),(78)\"]",
+                     "\"last_insert_id\":78", "two rows");
+    sim_require_post(g, leader, "/db/load", "PRAGMA foreign_keys=OFF;BEGIN;COMMIT;",
+                     "\"results\":[{", "a dump");
     session_require(g, leader, "the shared connection after a dump");
-    pass_ms(g, 1000);
+    sim_script_pass_ms(g, 1000);
     for (uint32_t i = 0; i < g->sim->plan.node_count; i++) {
-        post_require(g, &g->sim->servers[i], "/snapshot", "", "", "a snapshot");
+        sim_require_post(g, &g->sim->servers[i], "/snapshot", "", "", "a snapshot");
         sim_script_kill(g, &g->sim->servers[i]);
     }
     for (uint32_t i = 0; i < g->sim->plan.node_count; i++)
@@ -247,7 +186,7 @@ static const struct sim_scenario session = {
     .text =
         "settings, last_insert_rowid() and changes() survive a dump and a start from a snapshot",
     .nodes = 1,
-    .plan = plan_alone,
+    .plan = sim_plan_alone,
     .play = play_session,
 };
 
@@ -255,7 +194,7 @@ static const struct sim_scenario session = {
 
 static void plan_many(struct sim_plan *p)
 {
-    plan_slow(p);
+    sim_plan_slow(p);
     p->holder_idle_ms = p->holder_ms = p->writer_wait_ms = 0;
     for (uint32_t i = 0; i < p->node_count; i++)
         p->nodes[i].delay_ms = 5;
@@ -279,12 +218,12 @@ static bool transactions_defer(struct sim_script *g, struct sim_server *leader, 
                                "REPLACE INTO child VALUES(5,NULL,random());COMMIT\"}]}";
 
     sim_ask_long(g->sim, leader, "/db/execute?db_timeout=300ms", ENDLESS_WRITE);
-    pass_ms(g, 30);
+    sim_script_pass_ms(g, 30);
     for (int i = 0; i < count; i++)
         sim_ask_long(g->sim, leader, "/v2/pipeline", body);
     bool defers = sim_go(g->sim, PROMPT_MS * ENV_MS_NS, leader_defers);
     for (int i = 0; i <= count; i++)
-        long_require(g, PROMPT_MS, i ? "\"type\":\"ok\"" : "execute timeout", "a transaction");
+        sim_require_long(g, PROMPT_MS, i ? "\"type\":\"ok\"" : "execute timeout", "a transaction");
     return defers;
 }
 

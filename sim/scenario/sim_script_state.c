@@ -1,0 +1,238 @@
+/* sim_script_state.c — scenarios about what one request must not do to later ones: through the
+ * connections that all clients share, through a read index, or through the space that it takes. */
+#include "sim_model.h"
+#include "sim_script_ask.h"
+#include <stdio.h>
+#include <stdlib.h>
+
+#define CHILDREN "[\"SELECT count(*) FROM child\"]"
+#define DONE "\"results\":[{"
+
+static void child_add(struct sim_script *g, struct sim_server *v)
+{
+    sim_require_post(g, v, "/db/execute", "[\"INSERT INTO child(note) VALUES(1)\"]",
+                     "\"rows_affected\":1", "a new row");
+}
+
+/* ---- the connection of the writer ------------------------------------------------------------ */
+
+/* A long write comes first, so that the requests after it are executed together. */
+static void batch_begin(struct sim_script *g, struct sim_server *v)
+{
+    sim_ask_long(g->sim, v, "/db/execute?db_timeout=300ms", ENDLESS_WRITE);
+    sim_script_pass_ms(g, 30);
+}
+
+static void batch_add(struct sim_script *g, struct sim_server *v, const char *target,
+                      const char *body)
+{
+    sim_ask_long(g->sim, v, target, body);
+    sim_script_pass_ms(g, 30);
+}
+
+static void batch_with_failures(struct sim_script *g, struct sim_server *v)
+{
+    static const char keyed[] = "POST /db/execute HTTP/1.1\r\nHost: sim\r\nIdempotency-Key: k\r\n"
+                                "Content-Length: 37\r\n\r\n[\"INSERT INTO child(note) VALUES(5)\"]";
+
+    batch_begin(g, v);
+    batch_add(g, v, keyed, "");
+    batch_add(g, v, "/db/execute", "[\"INSERT INTO child(id) VALUES(90),('x')\"]");
+    batch_add(g, v, "/db/execute", "[\"INSERT OR ROLLBACK INTO child(id) VALUES(91),(0)\"]");
+    sim_require_long(g, PROMPT_MS, "execute timeout", "an endless write");
+    sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "a write with a key");
+    sim_require_long(g, PROMPT_MS, "datatype mismatch", "a row with a wrong type");
+    sim_require_long(g, PROMPT_MS, "UNIQUE constraint", "a write that rolls back its batch");
+    sim_ask_long(g->sim, v, keyed, "");
+    sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "the write with a key, repeated");
+    sim_require_post(g, v, "/db/query", CHILDREN, "[[2]]", "the rows after the batch");
+}
+
+static void play_writer(struct sim_script *g, struct sim_server *leader)
+{
+    batch_with_failures(g, leader);
+    sim_require_post(g, leader, "/db/execute", "[\"CREATE TABLE temp.mine(a)\"]", DONE,
+                     "a temporary table");
+    sim_require_post(g, leader, "/db/execute", "[\"INSERT INTO mine VALUES(1)\"]", "no such table",
+                     "the temporary table of an earlier request");
+    sim_require_post(g, leader, "/db/execute?db_timeout=300ms",
+                     "[\"PRAGMA auto_vacuum=FULL\",\"DELETE FROM kv WHERE k=(" ENDLESS ")\"]",
+                     "execute timeout", "a setting in a write that is rolled back");
+    sim_ask_long(g->sim, leader, "/db/request", "[\"VACUUM\",\"PRAGMA auto_vacuum\"]");
+    sim_require_long(g, 60000, "[[0]]", "the setting of a write that was rolled back");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario writer = {
+    .name = "failed_writes_leave_nothing",
+    .text = "rows, settings and temporary tables of one write do not reach the others",
+    .nodes = 1,
+    .plan = sim_plan_slow,
+    .play = play_writer,
+};
+
+/* ---- the connections of readers -------------------------------------------------------------- */
+
+static void play_readers(struct sim_script *g, struct sim_server *leader)
+{
+    static const char pooled[] = "[\"SELECT unicode('a')*0+count(*) FROM child\"]";
+
+    for (int rows = 1; rows < 4; rows++) {
+        char expected[16];
+        sim_require_post(g, leader, "/db/query", "[\"BEGIN\",\"SELECT count(*) FROM child\"]",
+                         "\"results\"", "a read that leaves its transaction open");
+        host_pause(leader->host); /* so that the reads arrive together */
+        for (int i = 0; i < 6; i++)
+            batch_add(g, leader, "/db/query?level=none", "[\"SELECT max(id) FROM child\"]");
+        host_resume(leader->host);
+        for (int i = 0; i < 6; i++)
+            sim_require_long(g, PROMPT_MS, "\"values\"", "several short reads at once");
+        child_add(g, leader);
+        (void)snprintf(expected, sizeof(expected), "[[%d]]", rows + 1);
+        sim_require_post(g, leader, "/db/query", pooled, expected, "a read after a write");
+        sim_require_post(g, leader, "/db/query", "[\"SELECT max(id)+1 FROM child\"]", expected,
+                         "a short read after a write");
+    }
+    sim_script_met(g);
+}
+
+static const struct sim_scenario readers = {
+    .name = "reads_leave_no_snapshot",
+    .text = "no read finds the transaction of an earlier read on its connection",
+    .nodes = 1,
+    .plan = sim_plan_alone,
+    .play = play_readers,
+};
+
+/* ---- read indexes ---------------------------------------------------------------------------- */
+
+/* The reply with the first read index is delayed until a write is complete and a second read has
+ * arrived. That index is too old for the second read (etcd-io/etcd#20418). */
+static void play_read_index(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+
+    sim_script_block(g, leader, follower);
+    batch_add(g, follower, "/db/query?level=linearizable&linearizable_timeout=5s", CHILDREN);
+    child_add(g, leader);
+    batch_add(g, follower, "/db/query?level=linearizable&linearizable_timeout=5s", CHILDREN);
+    sim_script_repair(g, leader, follower);
+    sim_require_long(g, PROMPT_MS, "\"values\"", "a read before a write");
+    sim_require_long(g, PROMPT_MS, "[[2]]", "a linearizable read after a write");
+    sim_script_met(g);
+}
+
+static void plan_patient(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->heartbeat_timeout_ms = 5000;
+}
+
+static const struct sim_scenario read_index = {
+    .name = "read_index_arrives_late",
+    .text = "a read arrives at a follower while the read index of an earlier read is on its way",
+    .nodes = 3,
+    .plan = plan_patient,
+    .play = play_read_index,
+};
+
+/* ---- space ----------------------------------------------------------------------------------- */
+
+static void plan_short_wal(struct sim_plan *p)
+{
+    sim_plan_slow(p);
+    p->limits.held_wal_bytes = 1;
+}
+
+static void play_slow_read(struct sim_script *g, struct sim_server *leader)
+{
+    sim_ask_long(g->sim, leader, "/db/query", "[\"SELECT (" ENDLESS ") FROM child\"]");
+    for (int i = 0; i < 100 && !sim_ask_long_done(g->sim); i++)
+        sim_require_post(g, leader, "/db/execute",
+                         "[\"REPLACE INTO child VALUES(1,NULL,randomblob(9000))\"]", DONE,
+                         "a write beside an endless read");
+    sim_require_long(g, PROMPT_MS, "too much was written meanwhile", "an endless read");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario slow_read = {
+    .name = "read_holds_the_wal",
+    .text = "a read never ends while the WAL grows: the node ends the read",
+    .nodes = 1,
+    .plan = plan_short_wal,
+    .play = play_slow_read,
+};
+
+static void play_reserve(struct sim_script *g, struct sim_server *leader)
+{
+    enum { DISK_BYTES = 32 << 20, FREE_BYTES = 1 << 20 };
+    struct sim_disk *disk = host_disk(leader->host);
+
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + FREE_BYTES;
+    sim_disk_config(disk)->foreign_bytes = DISK_BYTES;
+    for (int i = 0; i < 3; i++) { /* a write starts the next check of the free space */
+        sim_require_post(g, leader, "/db/execute", "[\"DELETE FROM kv WHERE k=-1\"]", DONE,
+                         "a DELETE with little free space");
+        sim_script_pass_ms(g, 1000);
+    }
+    sim_require_post(g, leader, "/db/execute", "[\"INSERT INTO child(note) VALUES(1)\"]",
+                     "below the reserve", "an INSERT with little free space");
+    sim_disk_config(disk)->quota_bytes = 0;
+    sim_script_met(g);
+}
+
+static const struct sim_scenario reserve = {
+    .name = "disk_nearly_full",
+    .text = "other files fill the disk up to its reserve: only deletions are accepted",
+    .nodes = 1,
+    .plan = sim_plan_alone,
+    .play = play_reserve,
+};
+
+/* ---- files that must not be loaded ----------------------------------------------------------- */
+
+static void load_refused(struct sim_script *g, struct sim_server *v, const char *sql, bool wal,
+                         const char *part, const char *what)
+{
+    enum { VERSIONS_AT = 18, VERSION_WAL = 2 }; /* https://sqlite.org/fileformat2.html §1.3.3 */
+    sqlite3 *db = sim_model_open();
+    sqlite3_int64 len;
+    int status;
+
+    (void)sqlite3_exec(db, sql, NULL, NULL, NULL);
+    uint8_t *file = sqlite3_serialize(db, "main", &len, 0);
+    if (wal)
+        file[VERSIONS_AT] = file[VERSIONS_AT + 1] = VERSION_WAL;
+    char *answer = sim_single_request_bytes(
+        g->sim, v, "POST", "/db/load", slice_of(file, (size_t)len), PROMPT_MS * ENV_MS_NS, &status);
+    sim_require_answer(g, answer, part, what);
+    sqlite3_free(file);
+    (void)sqlite3_close(db);
+}
+
+static void play_files(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+
+    sim_script_pass_ms(g, 1000); /* the follower applies the tables */
+    load_refused(g, follower, "PRAGMA user_version=0", true, "-wal",
+                 "a file whose tables are in its WAL");
+    load_refused(g, follower,
+                 "CREATE TABLE t(a);PRAGMA writable_schema=ON;"
+                 "UPDATE sqlite_schema SET sql='CREATE TABLE t(a CHECK(missing>0))'",
+                 false, "databases: malformed database schema",
+                 "a file with an invalid constraint");
+    sim_require_post(g, follower, "/db/query", CHILDREN, "[[1]]", "the rows after refused loads");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario files = {
+    .name = "unusable_files_are_loaded",
+    .text = "a file without its WAL, and one with an invalid schema, do not replace the database",
+    .nodes = 2,
+    .plan = sim_plan_alone,
+    .play = play_files,
+};
+
+const struct sim_scenario *const sim_scripts_of_state[] = {
+    &writer, &readers, &read_index, &slow_read, &reserve, &files, NULL};
