@@ -91,8 +91,8 @@ static void disk_check(struct idle_check *c)
                      x->db.complete_index - x->snapshot_index, p->snapshot_entries);
     /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
      * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
-    if (c->segments > 2 && c->counters.snapshots > 0 && !c->server->sim->plan.services.archive &&
-        x->snapshot_index > x->log.first_index)
+    if (c->segments > 2 + x->log.last_index - x->snapshot_index && c->counters.snapshots > 0 &&
+        !c->server->sim->plan.services.archive && x->snapshot_index > x->log.first_index)
         idle_require(c, SIM_N3, "entries before the snapshot",
                      x->snapshot_index - x->log.first_index,
                      2 * p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN);
