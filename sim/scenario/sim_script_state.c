@@ -37,7 +37,7 @@ static void batch_with_failures(struct sim_script *g, struct sim_server *v)
 
     batch_begin(g, v);
     batch_add(g, v, keyed, "");
-    batch_add(g, v, "/db/execute", "[\"INSERT INTO child(id) VALUES(90),('x')\"]");
+    batch_add(g, v, "/db/execute", "[\"REPLACE INTO child(id) VALUES(90),('x')\"]");
     batch_add(g, v, "/db/execute", "[\"INSERT OR ROLLBACK INTO child(id) VALUES(91),(0)\"]");
     sim_require_long(g, PROMPT_MS, "execute timeout", "an endless write");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "a write with a key");
