@@ -149,15 +149,16 @@ static int place_change(struct snapshot_store *im, const char *own)
 int snapshot_place_move(struct snapshot_store *im, uint64_t generation)
 {
     char name[SNAPSHOT_NAME_MAX];
+    struct env_file_facts own_facts, placed;
 
     if (!im->main_path)
         return 0;
     snapshot_set_name(name, generation, SNAPSHOT_MAIN, false);
     char *own = snapshot_path_of(im, name);
-    bool own_there = is_there(im, own);
-    int rc = im->live == own_there && (own_there || is_there(im, im->main_path))
-                 ? place_change(im, own)
-                 : 0;
+    bool has_own = env_file_stat(im->env, own, &own_facts) == 0;
+    bool has_placed = env_file_stat(im->env, im->main_path, &placed) == 0;
+    bool moves = im->live ? has_own : has_placed && (!has_own || own_facts.inode == placed.inode);
+    int rc = moves ? place_change(im, own) : 0;
     mem_free(own);
     return rc;
 }
