@@ -2,6 +2,7 @@
 import ctypes
 import os
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -27,6 +28,8 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    # A shell starts a background job with SIGINT ignored, and the nodes would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     if config.option.build:
         os.environ["RQ_BUILD"] = os.path.abspath(config.option.build)
 
