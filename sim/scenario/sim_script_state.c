@@ -37,11 +37,13 @@ static void batch_with_failures(struct sim_script *g, struct sim_server *v)
 
     batch_begin(g, v);
     batch_add(g, v, keyed, "");
-    batch_add(g, v, "/db/execute", "[\"REPLACE INTO child(id) VALUES(90),('x')\"]");
+    batch_add(
+        g, v, "/db/execute",
+        "[\"INSERT INTO child(note) SELECT value FROM (VALUES('[1]'),('[')),json_each(column1)\"]");
     batch_add(g, v, "/db/execute", "[\"INSERT OR ROLLBACK INTO child(id) VALUES(91),(0)\"]");
     sim_require_long(g, PROMPT_MS, "execute timeout", "an endless write");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "a write with a key");
-    sim_require_long(g, PROMPT_MS, "datatype mismatch", "a row with a wrong type");
+    sim_require_long(g, PROMPT_MS, "malformed JSON", "a statement that fails at its second row");
     sim_require_long(g, PROMPT_MS, "UNIQUE constraint", "a write that rolls back its batch");
     sim_ask_long(g->sim, v, keyed, "");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "the write with a key, repeated");
