@@ -25,6 +25,7 @@ struct nodes_op {
     uint64_t started_ns;
     uint32_t waiting; /* number of missing replies, plus one while requests are being sent */
     uint32_t count;
+    uint64_t leader_term;  /* the highest in which a member leads */
     uint32_t behind_count; /* as reported by the leader */
     struct wire_behind behind[RAFT_NODES_MAX];
     struct nodes_entry entries[];
@@ -170,12 +171,15 @@ static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const ch
     e->elapsed_ns = env_now_ns(e->op->env) - e->op->started_ns;
     if (rc == 0) {
         e->reachable = true;
-        e->leader = meta->leader;
         e->ready = meta->ready;
         e->commit_index = meta->commit_index;
         e->applied_index = meta->applied_index;
         e->usage = meta->usage;
-        if (meta->leader) {
+        /* A former leader may not know yet that it has a successor. */
+        if (meta->leader && meta->term > e->op->leader_term) {
+            for (uint32_t i = 0; i < e->op->count; i++)
+                e->op->entries[i].leader = &e->op->entries[i] == e;
+            e->op->leader_term = meta->term;
             e->op->behind_count = meta->behind_count;
             memcpy(e->op->behind, meta->behind, sizeof(e->op->behind));
         }

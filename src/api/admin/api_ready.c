@@ -29,7 +29,10 @@ static void ready_reply(struct api_request *r, int status, const struct buf *tex
 {
     const struct api_reply reply = {
         .status = status, .content_type = API_TYPE_TEXT, .parts = {buf_slice(text)}};
-    api_reply(r, &reply);
+    if (text->failed)
+        api_reply_text(r, 503, err_text_of(text->failed));
+    else
+        api_reply(r, &reply);
 }
 
 static void ready_free(struct ready_op *op)
