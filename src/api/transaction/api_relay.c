@@ -31,8 +31,11 @@ static void response_pass(struct api_request *r, const struct http_message *m)
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (header_of(m, names[i]).len > 0)
             http_put_header(headers, names[i], header_of(m, names[i]));
-    api_reply(r, &(struct api_reply){
-                     .status = m->status, .headers = buf_slice(headers), .parts = {m->body}});
+    if (headers->failed) /* not a 503: the request was executed */
+        api_reply_abort(r, err_text_of(headers->failed));
+    else
+        api_reply(r, &(struct api_reply){
+                         .status = m->status, .headers = buf_slice(headers), .parts = {m->body}});
 }
 
 /* The stream is closed now, and frees the operation later. */
