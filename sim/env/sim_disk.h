@@ -64,6 +64,7 @@ struct sim_disk_faults {
 struct sim_disk_config {
     uint64_t seed;
     enum sim_disk_profile profile;
+    bool hides_quota;       /* the whole size is reported as free */
     uint64_t foreign_bytes; /* used by other programs, beside the quota */
     uint64_t quota_bytes;   /* 0: no limit. Counts 4 KiB pages of the cached content */
     /* Cost of operations; the real cost is 50–150 % of these. */

@@ -75,6 +75,9 @@ uint64_t disk_size_bytes(const struct sim_disk *d)
 uint64_t disk_free_bytes(const struct sim_disk *d)
 {
     uint64_t used = sim_disk_used_bytes(d) + d->config.foreign_bytes, size = disk_size_bytes(d);
+
+    if (d->config.hides_quota)
+        return size;
     return size > used ? size - used : 0;
 }
 

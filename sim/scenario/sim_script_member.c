@@ -503,6 +503,56 @@ static const struct sim_scenario older_copy = {
     .play = play_older_copy,
 };
 
+/* ---- replies to a removal -------------------------------------------------------------------- */
+
+static bool another_leads(struct sim *s)
+{
+    return sim_leader(s) && sim_leader(s) != s->watched;
+}
+
+static void play_retires(struct sim_script *g, struct sim_server *leader)
+{
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), ELECTION, 3);
+    if (!removed(g, leader))
+        return;
+    if (!sim_script_until(g, ELECTION, another_leads) && !g->sim->result->violated)
+        sim_violate(g->sim, SIM_L1, "%s leads although it was removed", leader->name);
+    sim_server_rejoin(leader);
+    member_again(g, leader);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario retires = {
+    .name = "leader_removes_itself",
+    .text = "the leader removes itself and keeps running: another node takes over",
+    .nodes = 3,
+    .play = play_retires,
+};
+
+static void play_unanswered(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+
+    host_pause(leader->host);
+    sim_ask_long(
+        g->sim, follower,
+        "DELETE /remove HTTP/1.1\r\nHost: sim\r\nContent-Length: 11\r\n\r\n{\"id\":\"n9\"}", "");
+    sim_script_pass_ms(g, 30);
+    sim_script_kill(g, leader);
+    sim_require_long(g, PROMPT_MS, "connection", "a removal that the leader never read");
+    sim_script_restart(g, leader);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario unanswered = {
+    .name = "removal_gets_no_reply",
+    .text = "the leader crashes before it reads a forwarded removal of a node that the follower "
+            "does not know",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_unanswered,
+};
+
 /* ---- removed without its knowledge ----------------------------------------------------------- */
 
 static void play_uninformed(struct sim_script *g, struct sim_server *leader)
@@ -532,5 +582,5 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &uninformed, &promoted, &reaped,  &readded,    &removed_leader,
-    &moved,      &upgraded, &leaving, &older_copy, NULL};
+    &retires,        &unanswered, &uninformed, &promoted, &reaped,     &readded,
+    &removed_leader, &moved,      &upgraded,   &leaving,  &older_copy, NULL};

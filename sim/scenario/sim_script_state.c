@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #define CHILDREN "[\"SELECT count(*) FROM child\"]"
+#define LARGE_WRITE "[\"REPLACE INTO child VALUES(1,NULL,randomblob(9000))\"]"
 #define DONE "\"results\":[{"
 
 static void child_add(struct sim_script *g, struct sim_server *v)
@@ -150,8 +151,7 @@ static void play_slow_read(struct sim_script *g, struct sim_server *leader)
 {
     sim_ask_long(g->sim, leader, "/db/query", "[\"SELECT (" ENDLESS ") FROM child\"]");
     for (int i = 0; i < 100 && !sim_ask_long_done(g->sim); i++)
-        sim_require_post(g, leader, "/db/execute",
-                         "[\"REPLACE INTO child VALUES(1,NULL,randomblob(9000))\"]", DONE,
+        sim_require_post(g, leader, "/db/execute", LARGE_WRITE, DONE,
                          "a write beside an endless read");
     sim_require_long(g, PROMPT_MS, "too much was written meanwhile", "an endless read");
     sim_script_met(g);
@@ -189,6 +189,42 @@ static const struct sim_scenario reserve = {
     .nodes = 1,
     .plan = sim_plan_alone,
     .play = play_reserve,
+};
+
+static void plan_in_memory(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    for (uint32_t i = 0; i < p->node_count; i++)
+        p->nodes[i].on_disk = false; /* with -on-disk, a full disk stops the node */
+}
+
+/* As with a quota, the file system reports free space nevertheless. */
+static void play_quota(struct sim_script *g, struct sim_server *leader)
+{
+    enum { UNITS = 60 };
+    struct sim_disk_config *disk = sim_disk_config(host_disk(leader->host));
+
+    disk->quota_bytes = sim_disk_used_bytes(host_disk(leader->host));
+    disk->hides_quota = true;
+    for (int i = 0; i < UNITS && sim_leader(g->sim) == leader; i++) {
+        int status;
+        free(sim_single_request(g->sim, leader, "POST", "/db/execute", LARGE_WRITE, g->unit_ns,
+                                &status));
+        sim_script_idle(g, 1);
+    }
+    sim_evaluated(g->sim, SIM_N5);
+    if (sim_leader(g->sim) == leader)
+        sim_violate(g->sim, SIM_N5, "%s leads although its log cannot grow", leader->name);
+    disk->quota_bytes = 0;
+    sim_script_met(g);
+}
+
+static const struct sim_scenario quota = {
+    .name = "leader_exceeds_its_quota",
+    .text = "the files of the leader cannot grow, although its disk has free space",
+    .nodes = 3,
+    .plan = plan_in_memory,
+    .play = play_quota,
 };
 
 /* ---- files that must not be loaded ----------------------------------------------------------- */
@@ -237,4 +273,4 @@ static const struct sim_scenario files = {
 };
 
 const struct sim_scenario *const sim_scripts_of_state[] = {
-    &writer, &readers, &read_index, &slow_read, &reserve, &files, NULL};
+    &writer, &readers, &read_index, &slow_read, &reserve, &quota, &files, NULL};
