@@ -72,13 +72,16 @@ uint64_t disk_size_bytes(const struct sim_disk *d)
            (d->config.quota_bytes ? d->config.quota_bytes : UINT64_C(1) << 40);
 }
 
-uint64_t disk_free_bytes(const struct sim_disk *d)
+static uint64_t room_bytes(const struct sim_disk *d)
 {
     uint64_t used = sim_disk_used_bytes(d) + d->config.foreign_bytes, size = disk_size_bytes(d);
 
-    if (d->config.hides_quota)
-        return size;
     return size > used ? size - used : 0;
+}
+
+uint64_t disk_free_bytes(const struct sim_disk *d)
+{
+    return d->config.hides_quota ? disk_size_bytes(d) : room_bytes(d);
 }
 
 /* True if there is space for the file to grow to this size. */
@@ -90,7 +93,7 @@ static bool has_space(struct sim_disk *d, const struct sim_inode *n, uint64_t si
 
     if (fault(d, SIM_ONCE_NOSPC, d->config.faults.nospc_ppm))
         return false;
-    return want <= have || d->config.quota_bytes == 0 || want - have <= disk_free_bytes(d);
+    return want <= have || d->config.quota_bytes == 0 || want - have <= room_bytes(d);
 }
 
 static int refuse_space(struct sim_disk *d, const char *path)
