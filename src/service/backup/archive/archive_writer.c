@@ -311,10 +311,20 @@ static void appended(struct archive *a)
                        part_request);
 }
 
+/* A round ends with its term. A snapshot that it uploaded later could have entries of the next
+ * leader, whose history_check would take them for those of another history. */
+static bool still_leads(const struct archive *a)
+{
+    const struct node_export_position now = node_export_position(a->node);
+    return now.leads && now.term == a->position.term;
+}
+
 static void part_received(void *ctx, const struct node_export_part *p)
 {
     struct archive *a = ctx;
-    if (p->rc == ERR_BUSY) {
+    if (!still_leads(a)) {
+        submit(a, drop_run, rest);
+    } else if (p->rc == ERR_BUSY) {
         env_task_after(&a->task, BUSY_MS * ENV_MS_NS, part_request);
     } else if (p->rc == ERR_NOT_FOUND && !a->is_snapshot) {
         submit(a, drop_run, skip_gap);
@@ -340,7 +350,7 @@ static void part_request(void *ctx)
 {
     struct archive *a = ctx;
     a->step_ns = env_now_ns(a->env);
-    if (!node_export_position(a->node).leads)
+    if (!still_leads(a))
         submit(a, drop_run, rest);
     else if (a->is_snapshot)
         node_export_snapshot(a->node, a->position.index, !a->file.file, part_received, a);
@@ -351,7 +361,7 @@ static void part_request(void *ctx)
 static void refreshed(struct archive *a)
 {
     const struct node_export_position now = node_export_position(a->node);
-    a->position.leads = a->position.leads && now.leads;
+    a->position.leads = a->position.leads && still_leads(a);
     if (!a->position.leads) {
         succeed(a);
     } else if (a->summary.index > now.index) {
