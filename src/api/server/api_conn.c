@@ -438,7 +438,7 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
         size_t taken = conn_feed(c, fresh);
         buf_append(&c->in, fresh.data + taken, fresh.len - taken);
     }
-    if (buf_len(&c->in) == 0)
+    if (buf_len(&c->in) == 0 && !c->in.failed)
         buf_reset(&c->in, KEEP_BYTES);
     c->pumping = false;
     if (c->in.failed) {
