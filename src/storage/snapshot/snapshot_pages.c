@@ -192,8 +192,8 @@ static bool may_have_tables(struct env *e, const char *path, const char *wal, ui
     }
     /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. A
      * power failure can leave the first page of a new node without its header. */
-    uint64_t page_bytes = header[0][0] ? get_be16(header[0] + 16) : NEW_PAGE_BYTES;
-    return size > page_bytes || header[1][0] != 0;
+    uint64_t page_bytes = get_be16(header[0] + 16);
+    return size > (page_bytes < 512 ? NEW_PAGE_BYTES : page_bytes) || header[1][0] != 0;
 }
 
 static int name_add(struct env *e, const char *from, const char *to)
