@@ -228,6 +228,11 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 {
     struct sim_operator_client *c = (struct sim_operator_client *)actor;
     const struct sim_operator_request *r = c->request;
+
+    /* After a failed allocation, these diagnostics lack the members that did not fit. */
+    if (actor->sim->plan.family[SIM_FAMILY_NO_MEMORY] &&
+        (strncmp(r->target, "/status", 7) == 0 || strncmp(r->target, "/debug/vars", 11) == 0))
+        a = NULL;
     bool expected = a && (is_expected(&r->expected[0], a) || is_expected(&r->expected[1], a));
 
     c->follow_up.method = NULL;

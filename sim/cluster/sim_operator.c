@@ -135,6 +135,16 @@ static void discovery_flags(const struct sim_server *v, struct sim_process *p)
     }
 }
 
+/* A server that runs with -join does not use the discovery service, so that may not know the
+ * leader. */
+static bool any_joins(const struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (s->servers[i].process->joins)
+            return true;
+    return false;
+}
+
 /* A server keeps the flags of its first start, or drops -join when it is a member. To make a
  * removed or moved server join again, the operator restarts it with -join. */
 static void cluster_flags(const struct sim_server *v, struct sim_process *p)
@@ -145,7 +155,8 @@ static void cluster_flags(const struct sim_server *v, struct sim_process *p)
     bool keeps = plan->services.keeps_join && !v->failure[0];
     bool has_others = plan->voter_count > 1 || v->at > 0;
 
-    p->joins = has_others && (v->rejoins || (listed && !v->bootstrap && (!v->was_member || keeps)));
+    p->joins = has_others && (v->rejoins || (v->wiped && any_joins(v->sim)) ||
+                              (listed && !v->bootstrap && (!v->was_member || keeps)));
     flag(p, "-join-attempts=20");
     flag(p, "-join-interval=300ms");
     if (p->joins || (!listed && start == SIM_START_EXPECT))

@@ -216,6 +216,8 @@ static void play_quota(struct sim_script *g, struct sim_server *leader)
     if (sim_leader(g->sim) == leader)
         sim_violate(g->sim, SIM_N5, "%s leads although its log cannot grow", leader->name);
     disk->quota_bytes = 0;
+    sim_script_watch(g, sim_script_all(g), UNITS, 3);
+    sim_script_pass(g, 10);
     sim_script_met(g);
 }
 
