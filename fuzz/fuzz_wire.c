@@ -62,7 +62,7 @@ static void fuzz_conf(struct slice in, struct buf *out)
 
     if (wire_conf_get(in, &c))
         return;
-    wire_conf_to_raft(&c, &r);
+    wire_conf_to_raft(&c, 1, 1, &r);
     (void)wire_conf_put(out, &c);
     same(out, in);
 }

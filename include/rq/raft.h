@@ -34,6 +34,9 @@ enum raft_role { RAFT_FOLLOWER, RAFT_PRECANDIDATE, RAFT_CANDIDATE, RAFT_LEADER }
 struct raft_member {
     raft_id id;
     bool voter; /* false: learner or read replica; not part of any quorum */
+    /* The member has the id of this node, but was an earlier node with another data directory. This
+     * node reads such configurations in the log while it catches up; they do not include it. */
+    bool predecessor;
 };
 /* Members are ordered by id and unique. count 0: no configuration yet. Such a node waits until a
  * leader adds it, and never campaigns. */

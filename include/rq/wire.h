@@ -158,8 +158,9 @@ struct wire_conf {
 raft_id wire_member_id(struct slice name); /* never 0 */
 int wire_conf_put(struct buf *out, const struct wire_conf *c);
 int wire_conf_get(struct slice payload, struct wire_conf *c) MUST_USE; /* 0, ERR_PROTOCOL */
-/* Converts to the configuration of the raft module. */
-void wire_conf_to_raft(const struct wire_conf *c, struct raft_conf *out);
+/* Converts to the configuration of the raft module, for the node with this id and store id. */
+void wire_conf_to_raft(const struct wire_conf *c, raft_id self, uint64_t store_id,
+                       struct raft_conf *out);
 
 /* JOIN: add this node. NOTIFY: this node is ready to bootstrap a cluster. */
 struct wire_join {

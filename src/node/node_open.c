@@ -322,7 +322,7 @@ static int create_raft(struct node *n)
     for (uint32_t i = 0; i < n->replication.confs.count; i++) {
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
-        wire_conf_to_raft(&n->replication.confs.at[i].conf, &at->conf);
+        wire_conf_to_raft(&n->replication.confs.at[i].conf, n->id, n->store_id, &at->conf);
         if (at->index <= n->snapshot.stored.index)
             restore.snapshot_conf = at->conf;
         else

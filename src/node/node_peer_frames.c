@@ -174,7 +174,7 @@ static int incoming_conf(struct node *n, const struct wire_entry *e, struct raft
     if (!out)
         return ERR_NOMEM;
     n->replication.incoming.confs[n->replication.incoming.conf_count++] = out;
-    wire_conf_to_raft(&conf, out);
+    wire_conf_to_raft(&conf, n->id, n->store_id, out);
     meta->conf = out;
     return 0;
 }

@@ -17,7 +17,7 @@ static void status_members(const struct node *n, struct node_status *out)
         memcpy(v->addr, m->addr, sizeof(v->addr));
         v->voter = m->voter;
         v->leader = m->id == n->view.leader;
-        v->self = m->id == n->id;
+        v->self = m->id == n->id && n->view.am_member; /* not its predecessor */
         v->connected = !v->self && peer_conn_of(n->peers, m->id) != 0;
         const char *other = v->self ? NULL : sqlite_build_other(n, m->id);
         v->build_differs = other != NULL;

@@ -445,8 +445,9 @@ void raft_view_get(const struct raft *r, struct raft_view *out)
     out->conf = conf_active(r);
     out->conf_index = conf_active_index(r);
     out->conf_committed = r->confs.pending_count == 0;
-    out->am_member = conf_find(out->conf, r->config.id) != NULL;
-    out->am_voter = conf_has_voter(out->conf, r->config.id);
+    const struct raft_member *self = conf_find(out->conf, r->config.id);
+    out->am_member = self && !self->predecessor;
+    out->am_voter = out->am_member && self->voter;
     out->leader_contact_ms = r->leader_contact_ms;
     view_peers(r, out);
 }

@@ -54,17 +54,20 @@ void election_follow(struct raft *r, uint64_t term, raft_id leader)
 
 /* Only voters campaign. This includes a node if its removal is in the log but not known to be
  * committed: possibly no other node has that entry (§4.2.2). Such a leader commits its removal
- * without counting itself, then steps down. The term table must have space for the no-op. */
+ * without counting itself, then steps down. A node never campaigns in the name of its predecessor.
+ * The term table must have space for the no-op. */
 static bool may_campaign(const struct raft *r)
 {
     const struct confs *c = &r->confs;
-    bool voter = conf_has_voter(&c->base.conf, r->config.id);
+    bool voter = false;
 
-    if ((c->pending_count == 0 && !voter) || r->hard.missing_index)
-        return false;
-    for (uint32_t i = 0; i < c->pending_count; i++)
-        voter = voter || conf_has_voter(&c->pending[i].conf, r->config.id);
-    return voter && raft_terms_has_room(&r->terms, r->hard.term + 1);
+    for (uint32_t i = 0; i <= c->pending_count; i++) {
+        const struct raft_conf *conf = i == 0 ? &c->base.conf : &c->pending[i - 1].conf;
+        const struct raft_member *m = conf_find(conf, r->config.id);
+        if (m)
+            voter = !m->predecessor && (voter || m->voter);
+    }
+    return voter && !r->hard.missing_index && raft_terms_has_room(&r->terms, r->hard.term + 1);
 }
 
 static void ask_voters(struct raft *r, enum raft_msg_kind kind, bool transfer)

@@ -90,13 +90,16 @@ int wire_conf_get(struct slice payload, struct wire_conf *c)
     return wire_reader_end(&r);
 }
 
-void wire_conf_to_raft(const struct wire_conf *c, struct raft_conf *out)
+void wire_conf_to_raft(const struct wire_conf *c, raft_id self, uint64_t store_id,
+                       struct raft_conf *out)
 {
     ASSERT(c->count <= RAFT_NODES_MAX);
     memset(out, 0, sizeof(*out));
     out->count = c->count;
     for (uint32_t i = 0; i < c->count; i++) {
-        out->members[i].id = c->members[i].id;
-        out->members[i].voter = c->members[i].voter;
+        const struct wire_member *m = &c->members[i];
+        out->members[i].id = m->id;
+        out->members[i].voter = m->voter;
+        out->members[i].predecessor = m->id == self && m->store_id && m->store_id != store_id;
     }
 }

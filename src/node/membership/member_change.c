@@ -68,7 +68,7 @@ static int change_propose(struct node *n, const struct wire_conf *conf)
     memcpy(n->replication.conf_entry->payload, buf_slice(&b).data, buf_len(&b));
     n->replication.conf_entry->kind = RAFT_ENTRY_CONF;
     buf_fini(&b);
-    wire_conf_to_raft(conf, &numbers);
+    wire_conf_to_raft(conf, n->id, n->store_id, &numbers);
     struct raft_in in = {.kind = RAFT_IN_CONF, .u.conf = &numbers};
     rc = raft_driver_step(n, &in);
     entry_cache_unref(n->replication.conf_entry);

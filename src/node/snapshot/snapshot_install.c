@@ -39,7 +39,7 @@ static void notify_raft(struct node *n)
     ASSERT(x->step == INSTALL_SWITCH || x->step == INSTALL_RESET_LOG);
     ASSERT(!n->request.apply.busy);
     uint64_t before = n->applied_index;
-    wire_conf_to_raft(&x->conf, &conf);
+    wire_conf_to_raft(&x->conf, n->id, n->store_id, &conf);
     in.u.snapshot.conf = &conf;
     n->applied_index = x->index;
     n->request.apply.target =

@@ -121,6 +121,27 @@ static void test_create_refuses_what_contradicts_itself(void **state)
     refuse(&f);
 }
 
+/* The first node has lost its disk and joined again. So far it has only the first entries. */
+static void test_a_node_does_not_campaign_as_its_predecessor(void **state)
+{
+    struct raft_config c = config_of(1);
+    struct raft_restore f = voters_of(1);
+    struct raft_in in = {.kind = RAFT_IN_TICK, .now_ms = 1000};
+    struct raft *r = NULL;
+    struct err_text why;
+    struct raft_out out;
+    struct raft_view v;
+
+    (void)state;
+    f.snapshot_conf.members[0].predecessor = true;
+    assert_int_equal(raft_create(&c, &f, 0, &r, &why), 0);
+    assert_int_equal(step_stored(r, &in, &out), 0);
+    raft_view_get(r, &v);
+    assert_int_equal(v.role, RAFT_FOLLOWER);
+    assert_false(v.am_member || v.am_voter);
+    raft_destroy(r);
+}
+
 static void test_create_survives_every_failed_allocation(void **state)
 {
     (void)state;
@@ -322,6 +343,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_create_refuses_what_contradicts_itself),
+        cmocka_unit_test(test_a_node_does_not_campaign_as_its_predecessor),
         cmocka_unit_test(test_create_survives_every_failed_allocation),
         cmocka_unit_test(test_reads_beyond_the_bound_are_refused),
         cmocka_unit_test(test_more_unstored_outputs_than_the_ring_holds_count_late_but_right),

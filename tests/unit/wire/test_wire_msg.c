@@ -203,7 +203,11 @@ static void test_conf_round_trip_is_exact_to_the_padding(void **state)
     assert_int_equal(wire_conf_get(buf_slice(&b), &conf_read), 0);
     assert_memory_equal(&conf_made, &conf_read, sizeof(conf_made));
     check_form(&b, conf_get);
-    wire_conf_to_raft(&conf_read, &r);
+    const struct wire_member *self = &conf_made.members[0];
+    wire_conf_to_raft(&conf_read, self->id, self->store_id + 1, &r);
+    assert_true(r.members[0].predecessor && !r.members[1].predecessor);
+    wire_conf_to_raft(&conf_read, self->id, self->store_id, &r);
+    assert_false(r.members[0].predecessor || r.members[1].predecessor);
     assert_int_equal(r.count, 2);
     for (uint32_t i = 0; i < 2; i++)
         assert_true(r.members[i].id == conf_made.members[i].id &&
