@@ -274,6 +274,7 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
               void *ctx)
 {
     const struct wire_meta meta = {.leader = true,
+                                   .term = 1,
                                    .api_url = slice_str("http://127.0.0.1:4001"),
                                    .version = slice_str("v10.3.0")};
     (void)n;
