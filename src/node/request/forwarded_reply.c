@@ -5,7 +5,8 @@
  *              ▲                                                 with `more`  ▼
  *              └─────── next part ◄── RUNNING ◄── FORWARD_PULL ◄──────────── TAKEN
  *
- * So other messages for that node, such as those of Raft, wait for at most one such frame.
+ * So other messages for that node, such as those of Raft, wait for at most one such frame. A short
+ * reply also goes through SENDING if half of the connection's output is in use.
  *
  * A FORWARD_PULL with `stop`, or the loss of the connection, ends the request at any time. */
 #include "node_int.h"
@@ -91,7 +92,7 @@ static void unsent_send(struct forwarded_reply *r)
     struct slice left = buf_slice(&r->unsent);
     size_t max = frame_bytes(n);
 
-    if (left.len > max) {
+    if (r->rc == 0 && left.len > max) {
         struct slice chunk = slice_of(left.data, max);
         if (peer_send(n->peers, r->conn, WIRE_FORWARD_PART, r->stream, chunk)) {
             answer_over(r, false);
@@ -103,12 +104,15 @@ static void unsent_send(struct forwarded_reply *r)
                        &r->link); /* the replies on one connection take turns */
         return;
     }
-    struct wire_forward_answer a = {.more = r->more,
-                                    .raft_index = r->raft_index,
-                                    .phases = r->phases,
-                                    .session = r->session,
-                                    .in_transaction = r->in_transaction,
-                                    .body = left};
+    struct wire_forward_answer a = {
+        .rc = r->rc,
+        .more = r->more,
+        .raft_index = r->raft_index,
+        .phases = r->phases,
+        .session = r->session,
+        .in_transaction = r->in_transaction,
+    };
+    *(r->rc ? &a.text : &a.body) = left;
     bool sent = answer_send(r, &a);
     buf_reset(&r->unsent, 0);
     answer_over(r, sent);
@@ -136,8 +140,9 @@ void forwarded_reply_on_drained(struct node *n, peer_conn c)
         peer_drained_want(n->peers, c);
 }
 
-static void unsent_begin(struct forwarded_reply *r, const struct node_answer *a)
+static void unsent_begin(struct forwarded_reply *r, const struct wire_forward_answer *a)
 {
+    r->rc = a->rc;
     r->raft_index = a->raft_index;
     r->phases = a->phases;
     r->session = a->session;
@@ -146,7 +151,7 @@ static void unsent_begin(struct forwarded_reply *r, const struct node_answer *a)
         reply_drop(r); /* a lost connection never becomes idle */
         return;
     }
-    if (buf_append_slice(&r->unsent, a->body)) {
+    if (buf_append_slice(&r->unsent, a->rc ? a->text : a->body)) {
         struct wire_forward_answer failed = {.rc = ERR_RESET,
                                              .text = slice_str(NODE_REPLY_LOST_TEXT)};
         if (!answer_send(r, &failed))
@@ -176,8 +181,9 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
     buf_reset(&r->unsent, 0); /* the request failed while a part was being sent */
     list_remove(&r->link);
     list_push_back(&r->node->request.forwarded_replies, &r->link);
-    if (a->body.len > frame_bytes(r->node))
-        unsent_begin(r, a);
+    if (a->body.len > frame_bytes(r->node) ||
+        peer_pending(r->node->peers, r->conn) > r->node->config.limits.peer_output_bytes / 2)
+        unsent_begin(r, &answer);
     else
         answer_over(r, answer_send(r, &answer));
 }

@@ -373,12 +373,13 @@ struct forwarded_reply {
     uint32_t stream;
     uint64_t ticket;
     enum forwarded_reply_state state;
+    int rc;
     bool more;
     uint64_t raft_index;
     struct wire_phases phases;
     struct wire_session session;
     bool in_transaction;
-    struct buf unsent; /* SENDING */
+    struct buf unsent; /* SENDING: the body, or the text of rc */
     void (*over)(struct forwarded_reply *r);
 };
 
