@@ -284,9 +284,10 @@ enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not app
  * results. If the condition of a request is not met (note UNMET), or cannot be evaluated, it
  * changes nothing and returns a request error.
  *   returns  0: also after errors of SQL, which the sinks get.
- *            ERR_TIMEOUT, ERR_CANCELED (limit), ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot be
- *            read), ERR_ABORTED (WIRE_CMD_RESULTS differ): the first write has changed nothing, and
- *            its transaction was rolled back. *why: text for the client.
+ *            ERR_TIMEOUT, ERR_CANCELED (limit), ERR_TOO_BIG (the limit of memory for one write),
+ *            ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot be read), ERR_ABORTED
+ *            (WIRE_CMD_RESULTS differ): the first write has changed nothing, and its transaction
+ *            was rolled back. *why: text for the client.
  *            ERR_CORRUPT: a page is damaged. ERR_IO: the node must stop.
  *   lane     APPLY */
 int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;

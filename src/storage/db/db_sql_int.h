@@ -22,9 +22,10 @@ struct db_exec_context {
     struct prng chance; /* private: see db_context_random */
     bool seeded;        /* private: chance was initialised with seed */
     uint64_t seed;
-    int machine_rc;       /* first ERR_* of the VFS or the allocator since the statement started */
-    const char *refused;  /* reason for a denial by the authorizer; static text */
-    struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */
+    int machine_rc; /* first ERR_* of the VFS or the allocator since the statement started */
+    bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
+    const char *refused;    /* reason for a denial by the authorizer; static text */
+    struct db_temp *temp;   /* for temporary files of client SQL; NULL: they stay in memory */
     /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
     uint32_t page_reads_max, page_reads;
     struct env *lock_env; /* of the last lock request, for the sleep before the next; or NULL */

@@ -152,9 +152,9 @@ static void test_a_write_has_a_limit_of_memory(void **state)
 
     (void)state;
     node.db->config.memory_bytes = 32 * 1024 * 1024;
-    expect_refused(ERR_NOMEM, payload_make('e', ARRAY("BEGIN; DELETE FROM t; COMMIT", LARGE)),
+    expect_refused(ERR_TOO_BIG, payload_make('e', ARRAY("BEGIN; DELETE FROM t; COMMIT", LARGE)),
                    none);
-    expect_refused(ERR_NOMEM, payload_make('e', ARRAY("SELECT hex(zeroblob(20000000))")), none);
+    expect_refused(ERR_TOO_BIG, payload_make('e', ARRAY("SELECT hex(zeroblob(20000000))")), none);
     node_db_fini(&node);
     open_node(true); /* changed pages leave the cache */
     node.db->config.memory_bytes = 32 * 1024 * 1024;
@@ -174,7 +174,7 @@ static void test_the_steps_of_a_transaction_share_the_limit(void **state)
             &node, payload_make('r', ARRAY(savepoint)),
             &(struct db_write){.step = i ? WIRE_STEP_CONTINUE : WIRE_STEP_BEGIN, .transaction = 5});
     }
-    assert_int_equal(rc, ERR_NOMEM);
+    assert_int_equal(rc, ERR_TOO_BIG);
 }
 
 /* Otherwise no write would ever succeed again. */

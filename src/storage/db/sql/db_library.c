@@ -22,8 +22,10 @@ void db_heap_limit(uint64_t bytes)
 
 static bool heap_take(int64_t len)
 {
-    if (len > 0 && heap_used + len > heap_max)
+    if (len > 0 && heap_used + len > heap_max) {
+        db_exec_context()->over_memory_limit = true;
         return false;
+    }
     heap_used += len;
     return true;
 }

@@ -19,7 +19,7 @@ void db_context_seed(int64_t wall_ns, uint64_t seed)
 
 void db_context_query(int64_t wall_ns, uint64_t seed)
 {
-    now_of_thread.writer = false;
+    now_of_thread.writer = now_of_thread.over_memory_limit = false;
     db_context_seed(wall_ns, seed);
     db_context_statement();
 }

@@ -98,8 +98,10 @@ static int room_check(struct db_files *s, uint64_t end)
     struct db_wal_room *r = &s->wal.room;
     uint64_t bytes = end > r->from ? end - r->from : 0, free_bytes = 0;
 
-    if (r->memory_bytes && bytes > r->memory_bytes)
+    if (r->memory_bytes && bytes > r->memory_bytes) {
+        db_exec_context()->over_memory_limit = true;
         return ERR_NOMEM;
+    }
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;
     r->checked = end;

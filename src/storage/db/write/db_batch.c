@@ -308,6 +308,7 @@ static int refusal_explain(int rc, struct err_text *why)
     case ERR_CANCELED:
         return err_set(why, rc, "canceled: nothing was changed");
     case ERR_NOMEM:
+    case ERR_TOO_BIG:
         return err_set(why, rc, "not enough memory to execute this: nothing was changed");
     case ERR_NOSPC:
         return err_set(why, rc,
@@ -338,6 +339,8 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     int rc = w->step == DB_WRITER_IDLE ? batch_begin(d, b->term, why) : 0;
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b) : requests_run(d, b, why);
+    if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)
+        rc = ERR_TOO_BIG;
     if (rc)
         b->has_entry = b->in_transaction = false;
     if (b->in_transaction || b->has_entry)
