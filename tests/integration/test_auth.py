@@ -59,6 +59,18 @@ def test_hashed(cluster):
           f"{slowest * 1000:.0f} ms")
 
 
+def test_with_a_fips_configuration(cluster):
+    """Such a configuration of OpenSSL offers no SipHash."""
+    path = f"{cluster.root}/openssl.cnf"
+    with open(path, "w") as file:
+        file.write("openssl_conf = init\n[init]\nalg_section = algorithms\n[algorithms]\ndefault_properties = fips=yes\n")
+    node = cluster.node("fips", flags=cluster.credentials("fips.json", BOB, ALL_USERS))
+    node.env["OPENSSL_CONF"] = path
+    node.start().wait_ready()
+    check_response(request_as(node, "GET", "/status", "bob:s"), 200)
+    check_response(request_as(node, "GET", "/status", "bob:t"), 401)
+
+
 def test_stop_during_bcrypt(cluster):
     node = cluster.start("stopped", flags=cluster.credentials("stopped.json", ANN, ALL_USERS))
 

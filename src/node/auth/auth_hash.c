@@ -16,7 +16,9 @@ int auth_digest_start(struct err_text *why)
 {
     if (siphash)
         return 0;
-    EVP_MAC *mac = EVP_MAC_fetch(NULL, "SIPHASH", NULL);
+    /* A library context of its own: the system's configuration may allow only FIPS algorithms. */
+    OSSL_LIB_CTX *library = OSSL_LIB_CTX_new();
+    EVP_MAC *mac = library ? EVP_MAC_fetch(library, "SIPHASH", NULL) : NULL;
     siphash = mac ? EVP_MAC_CTX_new(mac) : NULL;
     EVP_MAC_free(mac);
     return siphash ? 0 : err_set(why, ERR_NOT_SUPPORTED, "OpenSSL does not provide SipHash");
