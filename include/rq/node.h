@@ -29,8 +29,8 @@ struct node_codec {
     bool (*sink_pause)(struct db_sink *s);
     void (*sink_resume)(struct db_sink *s); /* further rows follow; out is empty */
     void (*sink_free)(struct db_sink *s);
-    /* Returns the error text of a completed response if the complete request failed; else len 0.
-     * Borrowed like body. */
+    /* Returns the error text of a completed response if the complete request failed; else len 0,
+     * also if only its results could not be encoded. Borrowed like body. */
     struct slice (*error_of)(struct slice body);
     uint32_t qualify_columns_option; /* option that requests DB_QUALIFY_COLUMNS */
     uint32_t describe_option; /* Option of a QUERY: its statements are described, not executed. */

@@ -487,7 +487,8 @@ static void codec_free(struct db_sink *s)
 static struct slice codec_error_of(struct slice body)
 {
     bool failed = body.len > 1 && body.data[0] != API_BODY_RESULTS &&
-                  body.data[0] != API_BODY_REPLAYED && body.data[0] != API_BODY_HRANA;
+                  body.data[0] != API_BODY_FAIL && body.data[0] != API_BODY_REPLAYED &&
+                  body.data[0] != API_BODY_HRANA;
     return failed ? slice_of(body.data + 1, body.len - 1) : slice_of(NULL, 0);
 }
 

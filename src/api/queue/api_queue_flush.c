@@ -100,8 +100,7 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
         attempt_failed(d, answer->rc, answer->text);
         return;
     }
-    /* If only its results could not be encoded, the batch was written. */
-    if (api_codec()->error_of(answer->body).len > 0 && answer->body.data[0] != API_BODY_FAIL) {
+    if (api_codec()->error_of(answer->body).len > 0) { /* its transaction was rolled back */
         attempt_failed(d, ERR_SQL, "its transaction was not committed");
         return;
     }
