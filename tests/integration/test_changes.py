@@ -208,6 +208,7 @@ def test_refusals(cluster):
     for i, (config, message, *flags) in enumerate([
             ("stdout", "non-voting", "-raft-non-voter"),  # O3.16
             ("ftp://x", 'unsupported scheme "ftp"'), ("/none", "failed to create CDC config: open /none"),
+            ("http://[::x]/", "not a valid URL"),
             ({}, "endpoint is required"), ({"endpoint": "stdout", "table_filter": "a\\"}, "table_filter"),
             ({"endpoint": "stdout", "max_batch_delay": "soon"}, "max_batch_delay must be a duration")]):
         node = launch(cluster, f"bad{i}", config, *flags)

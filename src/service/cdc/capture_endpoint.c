@@ -1,9 +1,11 @@
 /* capture_endpoint.c — delivers one envelope of changes to a URL or to stdout (operations.md §3.3).
  * It runs in one job at a time. */
+#include <arpa/inet.h>
 #include <rq/capture.h>
 
 #include <rq/env_fetch.h>
 #include <rq/limits.h>
+#include <stdio.h>
 #include <strings.h>
 
 static int stdout_post(void *ctx, struct slice body, const atomic_bool *cancel,
@@ -49,8 +51,11 @@ static size_t host_len(const char *text)
 {
     if (text[0] != '[')
         return strcspn(text, " \r\n\t/:#?!@{}[]\\$'\"^`*<>=;,+&()");
+    char address[INET6_ADDRSTRLEN + 1];
+    struct in6_addr parsed;
     size_t len = strcspn(text, "]/");
-    return text[len] == ']' ? len + 1 : 0;
+    (void)snprintf(address, sizeof(address), "%.*s", (int)strcspn(text + 1, "]%"), text + 1);
+    return text[len] == ']' && inet_pton(AF_INET6, address, &parsed) == 1 ? len + 1 : 0;
 }
 
 /* host: the rest of a URL, from its host on. */
