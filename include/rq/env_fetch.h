@@ -18,8 +18,10 @@ struct env_fetch_header {
 
 /* For https. A text that is NULL or empty is not set. */
 struct env_fetch_tls {
-    const char *ca_file, *ca_dir; /* neither, and no ca_pem: the authorities of the system */
-    bool system_ca_dir;           /* without ca_dir, the directory of the system is trusted too */
+    /* Neither, and no ca_pem: the authorities of the system, or of SSL_CERT_FILE and SSL_CERT_DIR.
+     */
+    const char *ca_file, *ca_dir;
+    bool system_ca_dir; /* without ca_dir, the directory of the system is trusted too */
     const char *cert_file, *key_file;
     struct slice ca_pem, cert_pem, key_pem; /* instead of the files */
     const char *server_name;                /* verified instead of the host of the URL */

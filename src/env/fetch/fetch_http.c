@@ -3,6 +3,7 @@
 
 #include <rq/env_impl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <strings.h>
 
 enum {
@@ -111,8 +112,14 @@ static void pem_set(CURL *c, CURLoption option, struct slice pem)
 static void tls_set(CURL *c, const struct env_fetch_tls *tls)
 {
     (void)curl_easy_setopt(c, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
-    if ((is_set(tls->ca_file) || tls->ca_pem.len > 0) && !tls->system_ca_dir)
+    /* Go programs and OpenSSL read these variables, but libcurl does not. */
+    bool has_own = is_set(tls->ca_file) || tls->ca_pem.len > 0;
+    if (!has_own)
+        text_set(c, CURLOPT_CAINFO, getenv("SSL_CERT_FILE"));
+    if (has_own && !tls->system_ca_dir)
         (void)curl_easy_setopt(c, CURLOPT_CAPATH, NULL);
+    else
+        text_set(c, CURLOPT_CAPATH, getenv("SSL_CERT_DIR"));
     text_set(c, CURLOPT_CAINFO, tls->ca_file);
     text_set(c, CURLOPT_CAPATH, tls->ca_dir);
     text_set(c, CURLOPT_SSLCERT, tls->cert_file);
@@ -217,6 +224,8 @@ static int protocol_set(CURL *c, const struct env_fetch *f)
     (void)curl_easy_setopt(c, CURLOPT_POSTREDIR, (long)CURL_REDIR_POST_ALL);
     if (f->http1)
         (void)curl_easy_setopt(c, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    if (!https && !getenv("http_proxy")) /* libcurl reads this one only in lower case */
+        text_set(c, CURLOPT_PROXY, getenv("HTTP_PROXY"));
     if (!f->http2)
         return 0;
     (void)curl_easy_setopt(c, CURLOPT_PROXY, "");

@@ -127,6 +127,19 @@ static void test_cancel_ends_the_wait_for_a_response(void **state)
     finish();
 }
 
+static void test_the_proxy_may_be_named_in_upper_case(void **state)
+{
+    struct env_fetch f = put("$");
+
+    (void)state;
+    f.url = "http://server.invalid/";
+    assert_int_equal(unsetenv("http_proxy") | setenv("no_proxy", "other", 1), 0);
+    assert_int_equal(setenv("HTTP_PROXY", url, 1), 0);
+    assert_int_equal(env_fetch(env, &f, &cancel, &why), 0);
+    finish();
+    assert_non_null(strstr(request, "PUT http://server.invalid/ "));
+}
+
 #define TEST(name) cmocka_unit_test_setup(name, set_up)
 int main(void)
 {
@@ -134,6 +147,7 @@ int main(void)
         TEST(test_connections_are_kept_only_on_request),
         TEST(test_request_and_response_are_passed_unchanged),
         TEST(test_cancel_ends_the_wait_for_a_response),
+        TEST(test_the_proxy_may_be_named_in_upper_case), /* last: it changes the environment */
     };
     if (setenv("no_proxy", "*", 1) != 0)
         return 1;

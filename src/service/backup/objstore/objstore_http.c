@@ -42,17 +42,6 @@ static void on_header(void *ctx, struct slice name, struct slice value)
         value_keep(value, x->mark.cluster, sizeof(x->mark.cluster));
 }
 
-/* CA certificates: the same variables as in Go programs and the AWS CLI. */
-static struct env_fetch_tls authorities(struct env *e)
-{
-    const char *bundle = env_variable_text(e, "AWS_CA_BUNDLE");
-    return (struct env_fetch_tls){
-        .ca_file = bundle[0] != '\0' ? bundle : env_variable(e, "SSL_CERT_FILE"),
-        .ca_dir = env_variable(e, "SSL_CERT_DIR"),
-        .system_ca_dir = true,
-    };
-}
-
 int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
                   struct err_text *why)
 {
@@ -64,7 +53,7 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
         .headers = x->headers,
         .header_count = x->header_count,
         .body = x->body,
-        .tls = authorities(l->env),
+        .tls = {.ca_file = env_variable(l->env, "AWS_CA_BUNDLE"), .system_ca_dir = true},
         .timeout_ms = l->deadline_ns > now_ns ? (l->deadline_ns - now_ns) / ENV_MS_NS + 1 : 0,
         .connect_ms = CONNECT_MS,
         .stall_ms = STALL_MS,
