@@ -274,6 +274,7 @@ static int record(struct claim *c, bool changed)
         return 0;
     rc = database_clear(c);
     int written = rc == 0 && (changed || c->mark) ? owned_write(c) : 0;
+    (void)!env_file_remove(c->env, path_of(c, "owned.new", path)); /* of a failed attempt */
     env_lock_release(lock);
     if (written == ERR_NOSPC && !changed) /* a full disk must not prevent the start */
         c->mark = c->old_mark;
