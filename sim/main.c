@@ -324,8 +324,10 @@ static bool parse_options(struct options *o, char **args)
         o->has_range |= args[0][0] != '-';
         if (args[0][0] != '-' ? parse_range(*args, &o->campaign) : parse_flag(&o->campaign, *args))
             continue;
-        if (!args[1] || !parse_option(o, args[0], args[1]))
+        if (!args[1] || !parse_option(o, args[0], args[1])) {
+            (void)fprintf(stderr, "rqsim: not valid: %s %s\n\n", args[0], args[1] ? args[1] : "");
             return false;
+        }
         args++;
     }
     return true;
@@ -372,6 +374,8 @@ int main(int argc, char **argv)
     seeds_default(&o, scenario);
     if (scenario)
         return o.from ? run_file(&o) : run_scenarios(&o, argv[2]);
+    if (!o.has_seed && !o.has_range && !o.from)
+        return usage();
     if (strcmp(command, "run") == 0)
         return run_one(&o);
     if (strcmp(command, "shrink") == 0)
