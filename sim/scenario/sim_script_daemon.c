@@ -2,6 +2,7 @@
  * further daemon that the script starts with flags of its own. */
 #include "sim_peers.h"
 #include "sim_scenario.h"
+#include <rq/daemon/flags.h>
 #include <stdlib.h>
 
 enum { QUICK = 4, ELECTION = 10, START_S = 60 };
@@ -123,6 +124,11 @@ static void start_check(struct sim *s, struct sim_server *v, const struct start 
         sim_violate(s, SIM_N4, "a start that failed has changed %s", row->foreign);
 }
 
+static void usage_line(void *ctx, const char *text)
+{
+    *(bool *)ctx |= strstr(text, "-raft-addr") != NULL;
+}
+
 static void play_refused(struct sim_script *g, struct sim_server *leader)
 {
     struct sim *s = g->sim;
@@ -133,6 +139,10 @@ static void play_refused(struct sim_script *g, struct sim_server *leader)
     sim_script_watch(g, sim_script_all(g), QUICK, 0);
     for (size_t i = 0; i < sizeof(starts) / sizeof(starts[0]) && !s->result->violated; i++)
         start_check(s, v, &starts[i]);
+    bool explained = false; /* main() prints the usage after a wrong flag */
+    flags_usage(usage_line, &explained);
+    if (!explained)
+        sim_violate(s, SIM_N4, "the usage text lacks a flag");
     sim_script_pass(g, QUICK);
     sim_script_met(g);
 }
