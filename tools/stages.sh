@@ -1,6 +1,12 @@
 # shellcheck shell=bash
 # Stages with a summary, for tools/test, .ci/run and .ci/nightly. Source it in the top directory of the tree.
 
+# -h prints the comment at the top of the calling script.
+if [[ ${1:-} = -h || ${1:-} = --help ]]; then
+    sed -n '2,/^[^#]/s/^# //p' "$(cd "$OLDPWD" && realpath "$0")"
+    exit 0
+fi
+
 jobs=$(nproc)
 stage_lines=()
 failed=0
