@@ -24,8 +24,9 @@ def store_of(cluster, kind):
     client.create_bucket(Bucket="nightly", CreateBucketConfiguration={"LocationConstraint": "lab"})
     for i in range(501):  # the archive is on the second page of the list
         client.put_object(Bucket="nightly", Key=f"a b/d&b.archive/!{i}", Body=b"")
+    slash = "/" if kind == "minio" else ""  # MinIO 2025-01-20 drops it from keys, but not from the prefix of a list
     return {"type": "s3", "sub": {"endpoint": f"http://127.0.0.1:{server.port}", "region": "lab", "bucket": "nightly",
-                                  "path": "a b/d&b", "access_key_id": stores.KEY, "secret_access_key": stores.SECRET}}
+                                  "path": slash + "a b/d&b", "access_key_id": stores.KEY, "secret_access_key": stores.SECRET}}
 
 
 def status(node):

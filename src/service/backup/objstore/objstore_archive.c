@@ -9,7 +9,9 @@ enum { NAME_BYTES = 2 * OBJSTORE_DESTINATION_MAX, TOKEN_MAX = 4096, PAGES_MAX = 
 static int name_make(const struct objstore *s, const char *name, char out[NAME_BYTES],
                      struct err_text *why)
 {
-    int len = snprintf(out, NAME_BYTES, "%s" OBJSTORE_ARCHIVE_FOLDER "%s", s->name, name);
+    /* MinIO drops a leading slash from a key, but not from the prefix of a list. */
+    const char *backup = s->name + strspn(s->name, "/");
+    int len = snprintf(out, NAME_BYTES, "%s" OBJSTORE_ARCHIVE_FOLDER "%s", backup, name);
     return len < NAME_BYTES ? 0 : err_set(why, ERR_TOO_BIG, "the name of the backup is too long");
 }
 
