@@ -214,14 +214,17 @@ static bool is_expected(const struct sim_expected *e, const struct sim_answer *a
     return e->text[0] ? strstr(a->body, e->text) != NULL : a->len == 0;
 }
 
-/* A response to HEAD has no text, and a crash can cut off a response to HTTP/1.0 unnoticed. */
+/* A response to HEAD has no text. A client of HTTP/1.0 does not notice that a crash, a load or a
+ * failed allocation has cut off its response. */
 static bool may_be_incomplete(const struct sim_operator_client *c, const struct sim_answer *a)
 {
     const struct host *host = c->actor.server->host;
+    const struct sim_plan *p = &c->actor.sim->plan;
 
     if (c->request->method)
         return strcmp(c->request->method, "HEAD") == 0 && a->status == 503;
-    return !host_up(host) || host_incarnation(host) != a->incarnation;
+    return !host_up(host) || host_incarnation(host) != a->incarnation ||
+           (a->status == 200 && (p->loads || p->family[SIM_FAMILY_NO_MEMORY]));
 }
 
 static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
