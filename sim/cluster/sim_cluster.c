@@ -288,6 +288,10 @@ static bool failure_is_expected(const struct sim_server *v)
     if (v->role == SIM_ROLE_STRANGER)
         return true;
 
+    /* A start may fail with an allocation. cJSON reports that like a syntax error. */
+    if (v->sim->plan.family[SIM_FAMILY_NO_MEMORY] && v->halt_expected && !v->clustered &&
+        (strstr(why, "memory") || strstr(why, "JSON")))
+        return true;
     if (strstr(why, "canceled") || strstr(why, "node is the only node"))
         return begins_with(why, "clustering failure: ");
     if (begins_with(why, "failed to open store: ") ||

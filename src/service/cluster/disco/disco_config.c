@@ -130,7 +130,9 @@ static int token_from_file(const char *path, struct disco_settings *s, struct er
     buf_init(&text, LIMIT_PEM_BYTES);
     int rc = env_file_load(s->env, path, &text, &reason);
     if (rc == 0)
-        rc = buf_append_byte(&text, '\0') ? err_set(&reason, text.failed, "it is too large") : 0;
+        rc = buf_append_byte(&text, '\0')
+                 ? err_set(&reason, text.failed, "%s", err_text_of(text.failed))
+                 : 0;
     if (rc == 0)
         (void)snprintf(s->token, sizeof(s->token), "%s", (const char *)buf_slice(&text).data);
     s->token[strcspn(s->token, " \t\r\n")] = '\0';
@@ -300,7 +302,8 @@ int disco_settings_read(struct env *e, enum disco_kind kind, struct slice json, 
     buf_init(&text, DISCO_BODY_MAX);
     int rc = env_expand(e, json, &text);
     if (rc != 0) {
-        rc = err_set(why, rc, "the configuration is too long");
+        rc = err_set(why, rc, "%s",
+                     rc == ERR_NOMEM ? err_text_of(rc) : "the configuration is too long");
     } else if (buf_len(&text) > 0) {
         root = json_tree_parse(buf_slice(&text));
         if (!cJSON_IsObject(root))
