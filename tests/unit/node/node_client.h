@@ -11,6 +11,7 @@ struct call {
     /* The caller may set these before submit(). */
     uint64_t db_timeout_ns;
     bool waits_while_connected, is_query, is_backup;
+    bool on_leader; /* a query is forwarded */
     enum wire_step step;
     uint64_t transaction;
     const char *key;
@@ -50,7 +51,7 @@ static void call_submit(struct env *e, void *ctx)
     struct node_request r = {.f = {.kind = c->is_query ? WIRE_QUERY
                                            : c->step   ? WIRE_REQUEST
                                                        : WIRE_EXECUTE,
-                                   .level = WIRE_LEVEL_NONE,
+                                   .level = c->on_leader ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE,
                                    .encode_options = ENCODE_VALUES,
                                    .timeout_ms = 30000,
                                    .db_timeout_ns = c->db_timeout_ns,

@@ -1,0 +1,40 @@
+/* test_forward.c — tests the replies to requests that a follower has forwarded. */
+#include "node_client.h"
+
+/* The connection also carries the messages of Raft, so it must stay open. */
+static void test_replies_wait_for_a_full_connection(void **state)
+{
+    static struct call calls[100];
+
+    (void)state;
+    world_begin();
+    server_init(&t.a, "a", true);
+    server_init(&t.b, "b", false);
+    t.a.config.limits.peer_output_bytes = 64 * 1024;
+    host_start(t.a.host, boot, &t.a);
+    run_ms(3000);
+    start_and_join(&t.b);
+    execute("CREATE TABLE t AS " ENDLESS "SELECT i AS x FROM c LIMIT 5000");
+    t.statements_may_fail = true; /* in the attempt as a short read */
+    peer_conn before = peer_conn_of(t.b.node->peers, t.a.node->id);
+    for (size_t i = 0; i < 100; i++) {
+        calls[i] = (struct call){.is_query = true, .on_leader = true};
+        submit(&calls[i], &t.b, "SELECT x FROM t");
+    }
+    run_ms(2);
+    world_link_set(t.world, t.a.host, t.b.host, false);
+    run_ms(500);
+    world_link_set(t.world, t.a.host, t.b.host, true);
+    for (size_t i = 0; i < 100; i++) {
+        assert_int_equal(await(&calls[i]), 0);
+        assert_int_equal(calls[i].reply.value, 1);
+    }
+    assert_int_equal(peer_conn_of(t.b.node->peers, t.a.node->id), before);
+    world_destroy(t.world);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_replies_wait_for_a_full_connection)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
