@@ -239,7 +239,7 @@ static void tables_parse(struct slice list, struct buf *out)
     }
 }
 
-/* Returns NULL, or the text for a 400. */
+/* Returns NULL, or the text for a 400, or err_text_of(ERR_NOMEM). */
 static const char *request_parse(struct api_request *r, struct stream *s, uint64_t applied)
 {
     const struct http_header *accept = http_header_find(r->message, "Accept");
@@ -248,9 +248,10 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
     uint32_t count = 0;
 
     tables_parse(r->params.tables, &s->tables);
-    if (http_query_parse(r->query_raw, &r->conn->arena, list, PARAMS_MAX, &count, NULL) ||
-        s->tables.failed)
-        return "the query is too long";
+    int rc = http_query_parse(r->query_raw, &r->conn->arena, list, PARAMS_MAX, &count, NULL);
+    rc = rc ? rc : s->tables.failed;
+    if (rc)
+        return rc == ERR_NOMEM ? err_text_of(rc) : "the query is too long";
     s->reader.after = applied;
     s->end = UINT64_MAX;
     for (const struct http_param *p = list; p < list + count; p++) {
@@ -302,7 +303,7 @@ void api_changes(struct api_request *r)
     applied = status.applied_index;
     const char *refusal = request_parse(r, s, applied);
     if (refusal)
-        api_reply_text(stream_end(s), 400, refusal);
+        api_reply_text(stream_end(s), refusal == err_text_of(ERR_NOMEM) ? 503 : 400, refusal);
     else if (s->other_cluster)
         api_reply_text(stream_end(s), 409,
                        "the index is of another cluster, for example from before a restore: copy "
