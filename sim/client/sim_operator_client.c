@@ -234,7 +234,8 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 
     /* After a failed allocation, these diagnostics lack the members that did not fit. */
     if (actor->sim->plan.family[SIM_FAMILY_NO_MEMORY] &&
-        (strncmp(r->target, "/status", 7) == 0 || strncmp(r->target, "/debug/vars", 11) == 0))
+        (strncmp(r->target, "/status", 7) == 0 || strncmp(r->target, "/debug/vars", 11) == 0 ||
+         strcmp(r->target, "/db/running") == 0))
         a = NULL;
     bool expected = a && (is_expected(&r->expected[0], a) || is_expected(&r->expected[1], a));
 

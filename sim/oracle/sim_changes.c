@@ -20,12 +20,13 @@ static bool text_is(const cJSON *object, const char *key, const char *expected)
 }
 
 /* A voter stores the changes of an entry when it applies the entry. So some voter has them, unless
- * voters were removed, or their disks were lost, damaged or full. */
+ * voters were removed, or their disks were lost, damaged or full, or the leader had no memory for
+ * the events. */
 static bool gap_is_possible(const struct sim *s)
 {
     static const enum sim_family causes[] = {
         SIM_FAMILY_WIPE,      SIM_FAMILY_MEMBER, SIM_FAMILY_NOSPC, SIM_FAMILY_SYNC_EIO,
-        SIM_FAMILY_WRITE_EIO, SIM_FAMILY_ROT,    SIM_FAMILY_FLIP};
+        SIM_FAMILY_WRITE_EIO, SIM_FAMILY_ROT,    SIM_FAMILY_FLIP,  SIM_FAMILY_NO_MEMORY};
 
     for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
         if (s->plan.family[causes[i]])

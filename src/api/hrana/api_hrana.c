@@ -639,6 +639,8 @@ static void text_store(struct hrana *h, const struct hrana_text *t, struct api_h
 
     if (rc == ERR_EXISTS)
         *e = error_of("SQL_STORE_EXISTS", "this sql_id is in use");
+    else if (rc == ERR_NOMEM)
+        *e = error_of("SQLITE_NOMEM", err_text_of(rc));
     else if (rc)
         *e = error_of("SQL_STORE_TOO_LARGE", "the stream has too many stored SQL texts");
 }
