@@ -36,11 +36,12 @@ static void batch_with_failures(struct sim_script *g, struct sim_server *v)
     static const char keyed[] = "POST /db/execute HTTP/1.1\r\nHost: sim\r\nIdempotency-Key: k\r\n"
                                 "Content-Length: 37\r\n\r\n[\"INSERT INTO child(note) VALUES(5)\"]";
 
+    /* With a constraint, SQLite would undo a failed statement itself. */
+    sim_require_post(g, v, "/db/execute", "[\"CREATE TABLE plain(a)\"]", DONE, "a new table");
     batch_begin(g, v);
     batch_add(g, v, keyed, "");
-    batch_add(
-        g, v, "/db/execute",
-        "[\"INSERT INTO child(note) SELECT value FROM (VALUES('[1]'),('[')),json_each(column1)\"]");
+    batch_add(g, v, "/db/execute",
+              "[\"INSERT INTO plain SELECT value FROM (VALUES('[1]'),('[')),json_each(column1)\"]");
     batch_add(g, v, "/db/execute", "[\"INSERT OR ROLLBACK INTO child(id) VALUES(91),(0)\"]");
     sim_require_long(g, PROMPT_MS, "execute timeout", "an endless write");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "a write with a key");
@@ -49,6 +50,8 @@ static void batch_with_failures(struct sim_script *g, struct sim_server *v)
     sim_ask_long(g->sim, v, keyed, "");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "the write with a key, repeated");
     sim_require_post(g, v, "/db/query", CHILDREN, "[[2]]", "the rows after the batch");
+    sim_require_post(g, v, "/db/query", "[\"SELECT count(*) FROM plain\"]", "[[0]]",
+                     "the first row of the statement that failed");
 }
 
 static void play_writer(struct sim_script *g, struct sim_server *leader)
