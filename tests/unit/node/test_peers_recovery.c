@@ -389,6 +389,23 @@ static struct sim_disk *disk_make(void)
     return d;
 }
 
+/* A node that has only waited for its cluster has a log, but nothing to recover. */
+static void test_a_node_without_a_cluster_is_not_recovered(void **state)
+{
+    static const char peers[] = "[{\"id\":\"a\",\"address\":\"h:1\"}]";
+    struct expectation b = {false, false};
+    struct sim_disk_config c;
+    char violation[300];
+
+    (void)state;
+    sim_disk_config_default(&c, 1);
+    struct sim_disk *d = sim_disk_create(&c);
+    sim_disk_file_put(d, DIR "/peers.json", peers, sizeof(peers) - 1);
+    assert_true(startup_run(d, false, 0, &b, violation));
+    assert_non_null(strstr(violation, "there is no state to recover"));
+    sim_disk_destroy(d);
+}
+
 static void search(void)
 {
     struct sim_disk *d = disk_make();
@@ -475,6 +492,7 @@ int main(void)
         cmocka_unit_test(test_invalid_files_are_refused_with_exact_texts),
         cmocka_unit_test(test_more_members_than_a_cluster_has_are_refused),
         cmocka_unit_test(test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_damage),
+        cmocka_unit_test(test_a_node_without_a_cluster_is_not_recovered),
         cmocka_unit_test(test_every_crash_leaves_the_recovery_to_the_next_start_or_done),
         cmocka_unit_test(test_every_sync_is_needed),
     };

@@ -121,6 +121,27 @@ static void test_create_refuses_what_contradicts_itself(void **state)
     refuse(&f);
 }
 
+static void test_create_accepts_the_least_value_of_each_setting(void **state)
+{
+    const struct raft_config least = {.id = 1,
+                                      .heartbeat_ms = 1,
+                                      .election_ms = 2,
+                                      .campaign_ms = 2,
+                                      .lease_ms = 1,
+                                      .append_count_max = 1,
+                                      .append_bytes_max = 1,
+                                      .window_msgs = 1,
+                                      .window_bytes = 1,
+                                      .term_runs_max = 8};
+    struct raft_restore f = voters_of(3);
+    struct raft *r = NULL;
+    struct err_text why;
+
+    (void)state;
+    assert_int_equal(raft_create(&least, &f, 0, &r, &why), 0);
+    raft_destroy(r);
+}
+
 /* The first node has lost its disk and joined again. So far it has only the first entries. */
 static void test_a_node_does_not_campaign_as_its_predecessor(void **state)
 {
@@ -343,6 +364,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_create_refuses_what_contradicts_itself),
+        cmocka_unit_test(test_create_accepts_the_least_value_of_each_setting),
         cmocka_unit_test(test_a_node_does_not_campaign_as_its_predecessor),
         cmocka_unit_test(test_create_survives_every_failed_allocation),
         cmocka_unit_test(test_reads_beyond_the_bound_are_refused),

@@ -84,6 +84,9 @@ static void test_moved_bytes_are_copied(void **state)
     assert_in_range(round_trip(old), 6, 16);
     memcpy(now + 2001, old + 1003, 2000); /* cells, after a defragmentation */
     assert_in_range(round_trip(old), 12, 40);
+    pages_make(&p);
+    memcpy(now + 100, old + 102, 600); /* cell pointers, after a delete */
+    assert_in_range(round_trip(old), 6, 16);
 }
 
 static void test_bytes_of_neighbors_are_copied(void **state)
