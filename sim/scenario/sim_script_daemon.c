@@ -203,6 +203,53 @@ static const struct sim_scenario second_cluster = {
     .play = play_second_cluster,
 };
 
+/* ---- the configurations of a predecessor ----------------------------------------------------- */
+
+/* The log stays complete, and a follower gets it entry by entry. */
+static void plan_predecessor(struct sim_plan *p)
+{
+    for (uint32_t i = 0; i < p->node_count; i++) {
+        p->nodes[i].append_count_max = p->nodes[i].window_msgs = 1;
+        p->nodes[i].snapshot_trailing = 1000000;
+    }
+}
+
+static bool has_first_configuration(struct sim *s)
+{
+    struct raft_view view = {.conf = NULL};
+
+    if (s->watched->open)
+        raft_view_get(node_raft(s->watched->node), &view);
+    return view.conf && view.conf->count == 1;
+}
+
+static void play_predecessor(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *first = &s->servers[0];
+
+    (void)leader;
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(first), ELECTION, 3);
+    sim_script_kill(g, first);
+    sim_wipe_server(s, first);
+    sim_script_pass(g, ELECTION);
+    sim_script_restart(g, first);
+    s->watched = first;
+    if (!sim_go(s, START_S * ENV_S_NS, has_first_configuration))
+        return;
+    sim_script_isolate(g, first);
+    sim_script_pass(g, ELECTION);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario predecessor = {
+    .name = "first_node_reads_its_old_log",
+    .text = "the first node joins with an empty disk, and is cut off after the first entry",
+    .nodes = 3,
+    .plan = plan_predecessor,
+    .play = play_predecessor,
+};
+
 /* ---- another place for the database ---------------------------------------------------------- */
 
 static void play_storage(struct sim_script *g, struct sim_server *leader)
@@ -284,5 +331,5 @@ static const struct sim_scenario outage = {
     .play = play_outage,
 };
 
-const struct sim_scenario *const sim_scripts_of_daemons[] = {&refused, &second_cluster, &storage,
-                                                             &outage, NULL};
+const struct sim_scenario *const sim_scripts_of_daemons[] = {
+    &refused, &second_cluster, &predecessor, &storage, &outage, NULL};
