@@ -36,26 +36,35 @@ static void batch_with_failures(struct sim_script *g, struct sim_server *v)
     static const char keyed[] = "POST /db/execute HTTP/1.1\r\nHost: sim\r\nIdempotency-Key: k\r\n"
                                 "Content-Length: 37\r\n\r\n[\"INSERT INTO child(note) VALUES(5)\"]";
 
-    /* With a constraint, SQLite would undo a failed statement itself. */
-    sim_require_post(g, v, "/db/execute", "[\"CREATE TABLE plain(a)\"]", DONE, "a new table");
     batch_begin(g, v);
     batch_add(g, v, keyed, "");
-    batch_add(g, v, "/db/execute",
-              "[\"INSERT INTO plain SELECT value FROM (VALUES('[1]'),('[')),json_each(column1)\"]");
     batch_add(g, v, "/db/execute", "[\"INSERT OR ROLLBACK INTO child(id) VALUES(91),(0)\"]");
     sim_require_long(g, PROMPT_MS, "execute timeout", "an endless write");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "a write with a key");
-    sim_require_long(g, PROMPT_MS, "malformed JSON", "a statement that fails at its second row");
     sim_require_long(g, PROMPT_MS, "UNIQUE constraint", "a write that rolls back its batch");
     sim_ask_long(g->sim, v, keyed, "");
     sim_require_long(g, PROMPT_MS, "\"rows_affected\":1", "the write with a key, repeated");
     sim_require_post(g, v, "/db/query", CHILDREN, "[[2]]", "the rows after the batch");
+}
+
+static void batch_with_half_a_statement(struct sim_script *g, struct sim_server *v)
+{
+    /* With a constraint, SQLite would undo a failed statement itself. */
+    sim_require_post(g, v, "/db/execute", "[\"CREATE TABLE plain(a)\"]", DONE, "a new table");
+    batch_begin(g, v);
+    batch_add(g, v, "/db/execute", "[\"UPDATE child SET note=note\"]");
+    batch_add(g, v, "/db/execute",
+              "[\"INSERT INTO plain SELECT value FROM (VALUES('[1]'),('[')),json_each(column1)\"]");
+    sim_require_long(g, PROMPT_MS, "execute timeout", "an endless write");
+    sim_require_long(g, PROMPT_MS, "rows_affected", "the first write of a batch");
+    sim_require_long(g, PROMPT_MS, "malformed JSON", "a statement that fails at its second row");
     sim_require_post(g, v, "/db/query", "[\"SELECT count(*) FROM plain\"]", "[[0]]",
                      "the first row of the statement that failed");
 }
 
 static void play_writer(struct sim_script *g, struct sim_server *leader)
 {
+    batch_with_half_a_statement(g, leader);
     batch_with_failures(g, leader);
     sim_require_post(g, leader, "/db/execute", "[\"CREATE TABLE temp.mine(a)\"]", DONE,
                      "a temporary table");
