@@ -2,6 +2,8 @@
  * syncs, a full disk and bit rot. */
 #include "log_store_fixture.h"
 #include "log_store_format.h"
+#include <rq/util/crc.h>
+#include <rq/util/endian.h>
 
 enum { SEGMENT = 4096, STORE = 0x77 };
 
@@ -267,6 +269,21 @@ static void expect_corrupt(struct fixture *r, const char *file)
     r->log = NULL;
     if (!strstr(r->why.text, file))
         fail_msg("\"%s\" does not name %s", r->why.text, file);
+}
+
+static void test_an_older_format_is_recognized(void **state)
+{
+    struct fixture *r = fixture_make(0);
+    uint8_t sector[LOG_STORE_SECTOR] = "rqloghrd";
+
+    (void)state;
+    fixture_close(r);
+    assert_false(log_store_is_older(r->env, DIR));
+    put_u32(sector + 8, LOG_STORE_VERSION - 1);
+    put_u32(sector + 12, crc32c(crc32c(0, sector, 12), sector + 16, sizeof(sector) - 16));
+    sim_disk_file_put(r->disk, DIR "/hard.b", sector, sizeof(sector));
+    assert_true(log_store_is_older(r->env, DIR));
+    fixture_end(r);
 }
 
 static void test_two_bad_copies_fail_the_open(void **state)
@@ -540,6 +557,7 @@ int main(void)
         cmocka_unit_test(test_reset_replaces_everything),
         cmocka_unit_test(test_hard_state_survives_one_bad_copy),
         cmocka_unit_test(test_missing_copy_is_made_again),
+        cmocka_unit_test(test_an_older_format_is_recognized),
         cmocka_unit_test(test_two_bad_copies_fail_the_open),
         cmocka_unit_test(test_lost_segments_are_not_a_fresh_directory),
         cmocka_unit_test(test_bad_mark_never_matters),
