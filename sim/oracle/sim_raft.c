@@ -282,8 +282,12 @@ static void check_log(struct sim *s, struct sim_server *v, const struct raft *r,
 static void check_acked(struct sim *s, struct sim_server *v, const struct raft *r,
                         const struct raft_view *view)
 {
-    const struct mirror *m = &s->watch->nodes[v->at];
+    struct mirror *m = &s->watch->nodes[v->at];
+    uint64_t covered = m->acked < view->snapshot_index ? m->acked : view->snapshot_index;
 
+    /* A snapshot that arrived just before the crash has replaced uncommitted entries. */
+    if (covered && m->terms[covered] != term_at(s, r, view, covered))
+        m->acked = m->acked_term = 0;
     if (m->acked == 0)
         return;
     sim_evaluated(s, SIM_P2);
