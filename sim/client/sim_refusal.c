@@ -75,6 +75,7 @@ static const struct refusal refusals[] = {
     REFUSED("no space left"),
     REFUSED("no memory left for writes"),
     REFUSED("out of memory"),
+    REFUSED("snapshot already in progress"),
     REFUSED("no memory for "),
     {413, SIM_NOT_EXECUTED, "", ALWAYS},
     {414, SIM_NOT_EXECUTED, "", ALWAYS},

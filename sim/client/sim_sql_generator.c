@@ -98,7 +98,7 @@ static const struct rule rules[] = {
 
     RULE("read", "SELECT * FROM {t} ORDER BY id", "SELECT * FROM {t} WHERE {where} ORDER BY id",
          "SELECT id,b FROM {t} WHERE a={v} OR c={k} ORDER BY id DESC LIMIT {n}",
-         "SELECT count(*),max(id),min(+a),group_concat(typeof(b)) AS kinds FROM {t} NOT INDEXED",
+         "SELECT count(*),max(id),min(+a),sum(length(typeof(b))) AS kinds FROM {t} NOT INDEXED",
          "SELECT x.id,x.a,y.a,y.b AS b FROM {t} x LEFT JOIN {p} y ON y.id=x.c ORDER BY x.id,y.id",
          "SELECT id,count(a) OVER (ORDER BY id) AS seen FROM {t} ORDER BY id",
          "SELECT {v} AS first,{v} AS \"<second>\",{k} AS first", "VALUES({v},{v}),({v},{k})",
