@@ -286,6 +286,27 @@ static void test_an_older_format_is_recognized(void **state)
     fixture_end(r);
 }
 
+static void test_a_segment_of_another_store_is_refused(void **state)
+{
+    struct fixture *r = fixture_make(0);
+    static uint8_t file[SEGMENT];
+    struct log_store_seg_head head;
+    size_t len = 0;
+
+    (void)state;
+    assert_int_equal(append(r, 1, 1, 1, 96), 0);
+    fixture_close(r);
+    assert_int_equal(sim_disk_cache_read(r->disk, DIR "/0000000001.seg", file, SEGMENT, 0, &len),
+                     0);
+    assert_int_equal(log_store_seg_head_get(file, &head), 0);
+    head.store_id++;
+    log_store_seg_head_put(file, &head);
+    sim_disk_file_put(r->disk, DIR "/0000000001.seg", file, len);
+    assert_int_equal(fixture_open(r), ERR_CORRUPT);
+    assert_non_null(strstr(r->why.text, "segment of another store"));
+    fixture_end(r);
+}
+
 static void test_two_bad_copies_fail_the_open(void **state)
 {
     (void)state;
@@ -558,6 +579,7 @@ int main(void)
         cmocka_unit_test(test_hard_state_survives_one_bad_copy),
         cmocka_unit_test(test_missing_copy_is_made_again),
         cmocka_unit_test(test_an_older_format_is_recognized),
+        cmocka_unit_test(test_a_segment_of_another_store_is_refused),
         cmocka_unit_test(test_two_bad_copies_fail_the_open),
         cmocka_unit_test(test_lost_segments_are_not_a_fresh_directory),
         cmocka_unit_test(test_bad_mark_never_matters),

@@ -142,6 +142,21 @@ static void test_create_accepts_the_least_value_of_each_setting(void **state)
     raft_destroy(r);
 }
 
+static void test_a_second_leader_of_the_term_is_ignored(void **state)
+{
+    struct raft *r = make(3);
+    struct raft_msg m = {.kind = RAFT_MSG_APPEND_REQ, .to = 1, .term = 1, .span.first = 1};
+    struct raft_in in = {.kind = RAFT_IN_MSG, .u.msg = &m};
+    struct raft_out out;
+
+    (void)state;
+    for (m.from = 2; m.from <= 3; m.from++) {
+        assert_int_equal(step_stored(r, &in, &out), 0);
+        assert_int_equal(out.send_now.count + out.send_stored.count, m.from == 2);
+    }
+    raft_destroy(r);
+}
+
 /* The first node has lost its disk and joined again. So far it has only the first entries. */
 static void test_a_node_does_not_campaign_as_its_predecessor(void **state)
 {
@@ -365,6 +380,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_create_refuses_what_contradicts_itself),
         cmocka_unit_test(test_create_accepts_the_least_value_of_each_setting),
+        cmocka_unit_test(test_a_second_leader_of_the_term_is_ignored),
         cmocka_unit_test(test_a_node_does_not_campaign_as_its_predecessor),
         cmocka_unit_test(test_create_survives_every_failed_allocation),
         cmocka_unit_test(test_reads_beyond_the_bound_are_refused),
