@@ -75,6 +75,7 @@ static void tick(struct node *n)
 {
     watch_lanes(n);
     member_change_progress(n);
+    member_change_resume(n);
     member_reap_check(n);
     address_change_check(n);
     cluster_conflict_check(n);

@@ -396,6 +396,37 @@ int member_change_remove(struct node *n, struct slice name, node_done_fn *done, 
     return 0;
 }
 
+static void resumed(void *ctx, int rc, const char *why)
+{
+    (void)ctx;
+    (void)rc;
+    (void)why;
+}
+
+/* A crash can end a join after its first step. The learner has a configuration from then on, and
+ * may never send its request again. */
+void member_change_resume(struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+
+    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || !list_empty(&n->membership.changes))
+        return;
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        if (m->voter || m->replica || !has_recent_contact(n, m->id) ||
+            !caught_up(n, m->id, n->view.conf_index))
+            continue;
+        struct member_change *c = change_new(n, false, slice_str(m->name));
+        if (!c)
+            return;
+        memcpy(c->addr, m->addr, sizeof(c->addr));
+        c->voter = true;
+        c->step = CHANGE_CATCHING_UP;
+        c->done = resumed;
+        change_queue(n, c);
+        return;
+    }
+}
+
 static void change_timer_fired(struct env_timer *t)
 {
     member_change_progress(t->ctx);

@@ -41,6 +41,7 @@ struct member_change {
 void member_change_init(struct node *n);
 int member_change_remove(struct node *n, struct slice name, node_done_fn *done, void *ctx);
 void member_change_progress(struct node *n);
+void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
 void member_change_on_step_down(struct node *n);
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
