@@ -307,6 +307,31 @@ static void test_a_segment_of_another_store_is_refused(void **state)
     fixture_end(r);
 }
 
+static const struct env_ops *real_ops;
+static unsigned file_reads;
+
+static int read_count(struct env_file *f, void *to, size_t len, uint64_t offset, size_t *got)
+{
+    file_reads++;
+    return real_ops->file_read(f, to, len, offset, got);
+}
+
+static void test_consecutive_entries_share_a_read_of_the_file(void **state)
+{
+    struct fixture *r = fixture_make(0);
+    struct env_ops ops = *(real_ops = r->env->ops);
+    int n = 0;
+
+    (void)state;
+    assert_int_equal(append(r, 1, 1, 20, 10), 0);
+    ops.file_read = read_count;
+    r->env->ops = &ops;
+    assert_int_equal(log_store_read(r->log, 1, 20, SIZE_MAX, visit_count, &n), 0);
+    assert_int_equal(n, 20);
+    assert_int_equal(file_reads, 1);
+    fixture_end(r);
+}
+
 static void test_two_bad_copies_fail_the_open(void **state)
 {
     (void)state;
@@ -580,6 +605,7 @@ int main(void)
         cmocka_unit_test(test_missing_copy_is_made_again),
         cmocka_unit_test(test_an_older_format_is_recognized),
         cmocka_unit_test(test_a_segment_of_another_store_is_refused),
+        cmocka_unit_test(test_consecutive_entries_share_a_read_of_the_file),
         cmocka_unit_test(test_two_bad_copies_fail_the_open),
         cmocka_unit_test(test_lost_segments_are_not_a_fresh_directory),
         cmocka_unit_test(test_bad_mark_never_matters),
