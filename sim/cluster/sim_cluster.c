@@ -246,7 +246,8 @@ static void stop_overdue(void *ctx)
     struct stop_watch *w = ctx;
     struct sim_server *v = w->server;
 
-    if (v->stopping && host_up(v->host) && host_incarnation(v->host) == w->incarnation)
+    if (v->stopping && host_up(v->host) && host_incarnation(v->host) == w->incarnation &&
+        world_now_ns(v->sim->world) >= w->due_ns)
         sim_violate(v->sim, SIM_N1, "%s did not stop within %d s", v->name, STOP_LIMIT_S);
 }
 
@@ -254,6 +255,8 @@ void sim_server_stop(struct sim_server *v)
 {
     struct stop_watch *w = &v->sim->stop_watches[v->at];
 
+    if (!w->server || w->incarnation != host_incarnation(v->host))
+        w->due_ns = world_now_ns(v->sim->world) + STOP_LIMIT_S * ENV_S_NS;
     w->server = v;
     w->incarnation = host_incarnation(v->host);
     host_post(v->host, 0, stop, v);

@@ -171,7 +171,7 @@ struct sim_requester;          /* sim_single_request.c */
 /* Checks that a shutdown ends in time. */
 struct stop_watch {
     struct sim_server *server;
-    uint64_t incarnation;
+    uint64_t incarnation, due_ns;
 };
 
 struct sim_callbacks {
