@@ -203,6 +203,22 @@ static void test_compact_recycles_segments_and_keeps_the_rest(void **state)
     fixture_end(r);
 }
 
+static void test_surplus_spares_are_removed_at_the_start(void **state)
+{
+    struct fixture *r = fixture_make(2);
+    struct env_file_facts facts;
+
+    (void)state;
+    for (uint64_t i = 1; i <= 4; i++)
+        assert_int_equal(append(r, i, i, 1, 3000), 0);
+    assert_int_equal(log_store_compact(r->log, 3, 3), 0);
+    assert_int_equal(env_file_stat(r->env, DIR "/spare.1", &facts), 0);
+    r->spares = 0;
+    fixture_reopen(r);
+    assert_int_equal(env_file_stat(r->env, DIR "/spare.1", &facts), ERR_NOT_FOUND);
+    fixture_end(r);
+}
+
 static void test_reset_replaces_everything(void **state)
 {
     (void)state;
@@ -600,6 +616,7 @@ int main(void)
         cmocka_unit_test(test_entries_of_any_size_come_back),
         cmocka_unit_test(test_read_stops_at_count_bytes_and_end),
         cmocka_unit_test(test_compact_recycles_segments_and_keeps_the_rest),
+        cmocka_unit_test(test_surplus_spares_are_removed_at_the_start),
         cmocka_unit_test(test_reset_replaces_everything),
         cmocka_unit_test(test_hard_state_survives_one_bad_copy),
         cmocka_unit_test(test_missing_copy_is_made_again),

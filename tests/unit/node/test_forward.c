@@ -1,12 +1,10 @@
 /* test_forward.c — tests the replies to requests that a follower has forwarded. */
 #include "node_client.h"
 
-/* The connection also carries the messages of Raft, so it must stay open. */
-static void test_replies_wait_for_a_full_connection(void **state)
+static int set_up(void **state)
 {
-    static struct call calls[100];
-
     (void)state;
+    memset(&t, 0, sizeof(t));
     world_begin();
     server_init(&t.a, "a", true);
     server_init(&t.b, "b", false);
@@ -16,6 +14,15 @@ static void test_replies_wait_for_a_full_connection(void **state)
     start_and_join(&t.b);
     execute("CREATE TABLE t AS " ENDLESS "SELECT i AS x FROM c LIMIT 5000");
     t.statements_may_fail = true; /* in the attempt as a short read */
+    return 0;
+}
+
+/* The connection also carries the messages of Raft, so it must stay open. */
+static void test_replies_wait_for_a_full_connection(void **state)
+{
+    static struct call calls[100];
+
+    (void)state;
     peer_conn before = peer_conn_of(t.b.node->peers, t.a.node->id);
     for (size_t i = 0; i < 100; i++) {
         calls[i] = (struct call){.is_query = true, .on_leader = true};
@@ -33,8 +40,28 @@ static void test_replies_wait_for_a_full_connection(void **state)
     world_destroy(t.world);
 }
 
+/* Otherwise a message of Raft could wait for the whole reply. */
+static void test_a_large_reply_is_sent_in_several_frames(void **state)
+{
+    struct call c = {.is_query = true, .on_leader = true};
+    struct peer_counters before, after;
+
+    (void)state;
+    peer_counters_get(t.a.node->peers, &before);
+    submit(&c, &t.b, "SELECT a.x FROM t a, t b WHERE b.x <= 50");
+    assert_int_equal(await(&c), 0);
+    peer_counters_get(t.a.node->peers, &after);
+    assert_true(after.bytes_out - before.bytes_out > 5000 * 50 * 8);
+    assert_true((after.bytes_out - before.bytes_out) / (after.frames_out - before.frames_out) <
+                70000);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_replies_wait_for_a_full_connection)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_replies_wait_for_a_full_connection, set_up),
+        cmocka_unit_test_setup(test_a_large_reply_is_sent_in_several_frames, set_up),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

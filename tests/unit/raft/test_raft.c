@@ -157,6 +157,27 @@ static void test_a_second_leader_of_the_term_is_ignored(void **state)
     raft_destroy(r);
 }
 
+static void test_a_leader_without_followers_wakes_for_deferred_entries(void **state)
+{
+    struct raft_config c = config_of(1);
+    struct raft_restore f = voters_of(1);
+    struct raft_in in = {.kind = RAFT_IN_CAMPAIGN};
+    const uint32_t bytes = 10;
+    struct raft *r = NULL;
+    struct err_text why;
+    struct raft_out out;
+
+    (void)state;
+    c.commit_delay_ms = 1;
+    assert_int_equal(raft_create(&c, &f, 0, &r, &why), 0);
+    assert_int_equal(step_stored(r, &in, &out), 0);
+    in = (struct raft_in){.kind = RAFT_IN_PROPOSE,
+                          .u.propose = {.count = 1, .bytes = &bytes, .more = true}};
+    assert_int_equal(raft_step(r, &in, &out), 0);
+    assert_int_equal(out.wake_ms, 1);
+    raft_destroy(r);
+}
+
 /* The first node has lost its disk and joined again. So far it has only the first entries. */
 static void test_a_node_does_not_campaign_as_its_predecessor(void **state)
 {
@@ -381,6 +402,7 @@ int main(void)
         cmocka_unit_test(test_create_refuses_what_contradicts_itself),
         cmocka_unit_test(test_create_accepts_the_least_value_of_each_setting),
         cmocka_unit_test(test_a_second_leader_of_the_term_is_ignored),
+        cmocka_unit_test(test_a_leader_without_followers_wakes_for_deferred_entries),
         cmocka_unit_test(test_a_node_does_not_campaign_as_its_predecessor),
         cmocka_unit_test(test_create_survives_every_failed_allocation),
         cmocka_unit_test(test_reads_beyond_the_bound_are_refused),
