@@ -1,6 +1,7 @@
 /* fetch_http.c — sends one HTTP request with libcurl, and waits for the response. */
 #include "fetch_int.h"
 
+#include <arpa/inet.h>
 #include <rq/env_impl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -214,6 +215,23 @@ static void limits_set(CURL *c, const struct env_fetch *f)
     (void)curl_easy_setopt(c, CURLOPT_QUICK_EXIT, 1L); /* the limits also apply to DNS */
 }
 
+/* A proxy cannot reach this machine, or the metadata service of its cloud, by such an address. */
+static bool is_local(const char *text)
+{
+    CURLU *url = curl_url();
+    char *host = NULL;
+    uint8_t v4[4];
+
+    bool local =
+        url && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK &&
+        curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK &&
+        (strcasecmp(host, "localhost") == 0 || strcmp(host, "[::1]") == 0 ||
+         (inet_pton(AF_INET, host, v4) == 1 && (v4[0] == 127 || (v4[0] == 169 && v4[1] == 254))));
+    curl_free(host);
+    curl_url_cleanup(url);
+    return local;
+}
+
 static int protocol_set(CURL *c, const struct env_fetch *f)
 {
     bool https = strncasecmp(f->url, "https://", 8) == 0;
@@ -224,11 +242,12 @@ static int protocol_set(CURL *c, const struct env_fetch *f)
     (void)curl_easy_setopt(c, CURLOPT_POSTREDIR, (long)CURL_REDIR_POST_ALL);
     if (f->http1)
         (void)curl_easy_setopt(c, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
-    if (!https && !getenv("http_proxy")) /* libcurl reads this one only in lower case */
+    if (f->http2 || is_local(f->url))
+        (void)curl_easy_setopt(c, CURLOPT_PROXY, "");
+    else if (!https && !getenv("http_proxy")) /* libcurl reads this one only in lower case */
         text_set(c, CURLOPT_PROXY, getenv("HTTP_PROXY"));
     if (!f->http2)
         return 0;
-    (void)curl_easy_setopt(c, CURLOPT_PROXY, "");
     long version = https ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE;
     return curl_easy_setopt(c, CURLOPT_HTTP_VERSION, version) == CURLE_OK ? 0 : ERR_NOT_SUPPORTED;
 }

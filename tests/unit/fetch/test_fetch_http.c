@@ -132,8 +132,10 @@ static void test_the_proxy_may_be_named_in_upper_case(void **state)
     struct env_fetch f = put("$");
 
     (void)state;
-    f.url = "http://server.invalid/";
     assert_int_equal(unsetenv("http_proxy") | setenv("no_proxy", "other", 1), 0);
+    assert_int_equal(setenv("HTTP_PROXY", "http://127.0.0.1:1", 1), 0);
+    assert_int_equal(env_fetch(env, &f, &cancel, &why), 0); /* loopback: without the proxy */
+    f.url = "http://server.invalid/";
     assert_int_equal(setenv("HTTP_PROXY", url, 1), 0);
     assert_int_equal(env_fetch(env, &f, &cancel, &why), 0);
     finish();
