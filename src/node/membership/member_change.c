@@ -137,7 +137,8 @@ static void start_join(struct node *n, struct member_change *c)
         return;
     }
     const struct wire_member *stale = same_name ? same_name : same_addr;
-    bool keep = same_name && same_name == same_addr && same_name->store_id == c->store_id;
+    bool keep =
+        c->voter && same_name && same_name == same_addr && same_name->store_id == c->store_id;
     if (stale && !keep) {
         n->counters.removed_before_joins++;
         env_log(n->env, "store", "removed node %s prior to rejoin with changed ID or address",

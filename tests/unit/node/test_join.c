@@ -125,11 +125,39 @@ static void test_recovered_member_gets_a_snapshot_before_any_commit(void **state
     world_destroy(t.world);
 }
 
+static void test_a_learner_can_become_a_read_replica(void **state)
+{
+    (void)state;
+    memset(&t, 0, sizeof(t));
+    world_begin();
+    server_init(&t.a, "a", true);
+    server_init(&t.b, "b", false);
+    host_start(t.a.host, boot, &t.a);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(3000);
+    host_post(t.b.host, 0, join_now, &t.b);
+    while (t.a.node->view.conf->count == 1)
+        assert_true(world_step(t.world));
+    host_crash(t.b.host, HOST_CRASH_PROCESS);
+    run_ms(70000); /* the leader gives the join up */
+    t.b.config.non_voter = true;
+    t.b.open = false;
+    host_start(t.b.host, boot, &t.b);
+    while (!t.b.open)
+        assert_true(world_step(t.world));
+    host_post(t.b.host, 0, join_now, &t.b);
+    run_ms(5000);
+    assert_true(t.b.joined && t.b.node->view.am_member);
+    assert_false(t.b.node->view.am_voter);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wiped_member_is_added_again),
         cmocka_unit_test(test_wiped_member_is_added_again_after_a_truncated_addition),
+        cmocka_unit_test(test_a_learner_can_become_a_read_replica),
         cmocka_unit_test(test_joining_node_applies_entries_from_before_a_recovery),
         cmocka_unit_test(test_recovered_member_gets_a_snapshot_before_any_commit),
     };
