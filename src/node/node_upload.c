@@ -372,6 +372,13 @@ static void upload_opened(struct node_upload *u)
         u->config.taken(u->config.ctx);
 }
 
+/* Only a leader that has applied its log knows that the database of the cluster is empty. */
+static bool may_have_data(const struct node *n)
+{
+    return n->request.apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
+           n->applied_index < n->view.term_start_index || !database_access_allows(n, USE_WRITER);
+}
+
 static void upload_checked(struct node_upload *u)
 {
     if (u->state == UPLOAD_CHECKING && u->is_text) {
@@ -379,7 +386,7 @@ static void upload_checked(struct node_upload *u)
         return;
     }
     /* Such a file is probably copied without its -wal file, and would remove all data. */
-    if (u->file_facts.wal && u->file_facts.unused && u->node->request.apply.state.page_count > 1) {
+    if (u->file_facts.wal && u->file_facts.unused && may_have_data(u->node)) {
         (void)err_set(&u->why, ERR_INVALID, "the database has no tables");
         upload_fail(u, db_import_explain_wal(&u->why), u->why.text);
         return;
