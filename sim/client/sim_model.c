@@ -267,11 +267,23 @@ static void counts_put(struct sim_text *out, sqlite3_stmt *s)
         sim_text_add(out, "\"rows_affected\":%lld", changes);
 }
 
+/* The server executes a request in a transaction. There FTS5 may replace last_insert_rowid()
+ * (findings/sqlite_fts4_resets_rowid.sh). */
+static int step_first(sqlite3_stmt *s)
+{
+    int rc = sqlite3_step(s);
+
+    if (changes_rows(s) && strstr(sqlite3_sql(s), "fts") &&
+        (rc != SQLITE_DONE || !begins_with_one_of(s, ",INSERT,")))
+        sqlite3_set_last_insert_rowid(sqlite3_db_handle(s), SIM_ROWID_UNKNOWN);
+    return rc;
+}
+
 static int entry_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_form *f)
 {
     bool has_rows = (changes_rows(s) && sqlite3_column_count(s) > 0) ||
                     (f->endpoint != SIM_EXECUTE && only_reads(s));
-    int rc = sqlite3_step(s);
+    int rc = step_first(s);
 
     sim_text_add(out, "{");
     if (has_rows)
@@ -317,7 +329,7 @@ static void cols_put(struct sim_text *out, sqlite3_stmt *s)
 static int result_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_form *f)
 {
     bool cursor = f->endpoint == SIM_CURSOR;
-    int rc = sqlite3_step(s);
+    int rc = step_first(s);
 
     if (rc != SQLITE_ROW && rc != SQLITE_DONE)
         return rc;
@@ -340,8 +352,9 @@ static int result_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_fo
     long long changes = changes_rows(s) ? sqlite3_changes64(sqlite3_db_handle(s)) : 0;
     sim_text_add(out, "%s,\"affected_row_count\":%lld,\"last_insert_rowid\":",
                  cursor ? ",{\"type\":\"step_end\"" : "]", changes);
-    sim_text_add(out, f->any_id && changes == 0 ? "\"*\"}" : "\"%lld\"}",
-                 sqlite3_last_insert_rowid(sqlite3_db_handle(s)));
+    long long id = sqlite3_last_insert_rowid(sqlite3_db_handle(s));
+    bool any = id == SIM_ROWID_UNKNOWN || (f->any_id && changes == 0);
+    sim_text_add(out, any ? "\"*\"}" : "\"%lld\"}", id);
     return rc;
 }
 
