@@ -90,6 +90,8 @@ void member_reap_check_own_removal(struct node *n)
     const struct raft_view *v = &n->view;
 
     n->membership.was_member = n->membership.was_member || v->am_member;
+    if (node_now_ms(n) < n->membership.joins_until_ms) /* it may read of an earlier removal */
+        return;
     if (!n->config.remove_shutdown || n->replication.stopped || !n->membership.was_member ||
         v->am_member || !v->conf_committed || !leader_is_unreachable(n))
         return;
