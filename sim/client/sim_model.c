@@ -132,7 +132,9 @@ static void typed_value_put(struct sim_text *out, sqlite3_stmt *s, int i)
 {
     int type = sqlite3_column_type(s, i);
 
-    if (type == SQLITE_INTEGER) {
+    if (type == SQLITE_INTEGER && sqlite3_column_int64(s, i) == SIM_ROWID_UNKNOWN) {
+        sim_text_add(out, "{\"type\":\"integer\",\"value\":\"*\"");
+    } else if (type == SQLITE_INTEGER) {
         sim_text_add(out, "{\"type\":\"integer\",\"value\":\"%lld\"", sqlite3_column_int64(s, i));
     } else if (type == SQLITE_FLOAT) {
         sim_text_add(out, "{\"type\":\"float\",\"value\":");
