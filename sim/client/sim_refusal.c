@@ -92,6 +92,7 @@ static const struct refusal refusals[] = {
     REFUSED("the database was replaced during the query"),
     REFUSED("the database is being replaced"),
     REFUSED("the query was too slow"),
+    REFUSED("the backup was too slow"),
     REFUSED("the query was ended"),
     REFUSED("the query needs more memory"),
     REFUSED("the query could not be run"),
