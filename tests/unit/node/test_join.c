@@ -152,12 +152,36 @@ static void test_a_learner_can_become_a_read_replica(void **state)
     world_destroy(t.world);
 }
 
+static void test_the_first_node_creates_its_cluster_after_any_crash(void **state)
+{
+    bool done = false;
+
+    (void)state;
+    for (uint64_t k = 1; !done; k += 1 + k / 20) {
+        memset(&t, 0, sizeof(t));
+        world_begin();
+        server_init(&t.a, "a", true);
+        host_start(t.a.host, boot, &t.a);
+        host_crash_at_call(t.a.host, HOST_CRASH_PROCESS, k);
+        while (host_up(t.a.host) && !(done = t.a.open && t.a.node->view.role == RAFT_LEADER))
+            assert_true(world_step(t.world));
+        if (!done) {
+            host_start(t.a.host, boot, &t.a);
+            run_ms(3000);
+            assert_int_equal(t.a.node->view.role, RAFT_LEADER);
+            assert_int_equal(t.a.node->cluster_id, node_conf(t.a.node)->cluster_id);
+        }
+        world_destroy(t.world);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wiped_member_is_added_again),
         cmocka_unit_test(test_wiped_member_is_added_again_after_a_truncated_addition),
         cmocka_unit_test(test_a_learner_can_become_a_read_replica),
+        cmocka_unit_test(test_the_first_node_creates_its_cluster_after_any_crash),
         cmocka_unit_test(test_joining_node_applies_entries_from_before_a_recovery),
         cmocka_unit_test(test_recovered_member_gets_a_snapshot_before_any_commit),
     };
