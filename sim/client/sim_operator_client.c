@@ -78,7 +78,8 @@ static void status_check(struct sim_operator_client *c, const struct raft_view *
                    cJSON_GetNumberValue(item_at(raft, "applied_index")));
     if (now->hard.term == c->before.hard.term && now->role == c->before.role)
         require(c, leads == (now->role == RAFT_LEADER), "wrong state");
-    require(c, !leads || strcmp(text_at(root, "store.leader.node_id"), c->actor.server->name) == 0,
+    const char *leader = text_at(root, "store.leader.node_id"); /* none while it removes itself */
+    require(c, !leads || !leader[0] || strcmp(leader, c->actor.server->name) == 0,
             "a leader names another one");
 }
 
@@ -214,17 +215,16 @@ static bool is_expected(const struct sim_expected *e, const struct sim_answer *a
     return e->text[0] ? strstr(a->body, e->text) != NULL : a->len == 0;
 }
 
-/* A response to HEAD has no text. A client of HTTP/1.0 does not notice that a crash, a load or a
- * failed allocation has cut off its response. */
+/* A response to HEAD has no text. A client of HTTP/1.0 does not notice that a crash, or an error
+ * after the first rows, has cut off its response. */
 static bool may_be_incomplete(const struct sim_operator_client *c, const struct sim_answer *a)
 {
     const struct host *host = c->actor.server->host;
-    const struct sim_plan *p = &c->actor.sim->plan;
 
     if (c->request->method)
         return strcmp(c->request->method, "HEAD") == 0 && a->status == 503;
     return !host_up(host) || host_incarnation(host) != a->incarnation ||
-           (a->status == 200 && (p->loads || p->family[SIM_FAMILY_NO_MEMORY]));
+           (a->status == 200 && strstr(a->body, "\"values\"") && !strstr(a->body, "]}]}"));
 }
 
 static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)

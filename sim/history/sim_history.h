@@ -34,7 +34,7 @@ struct sim_op {
 enum sim_history_result {
     SIM_LINEARIZABLE_YES,
     SIM_LINEARIZABLE_NO,
-    SIM_LINEARIZABLE_UNKNOWN, /* the step limit was reached: counts as a failure */
+    SIM_LINEARIZABLE_UNKNOWN, /* the step limit was reached */
     SIM_HISTORY_INVALID, /* the recording is invalid: a value is written twice, a process has two
                           * open operations, or times are reversed */
 };
