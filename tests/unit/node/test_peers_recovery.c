@@ -392,7 +392,6 @@ static struct sim_disk *disk_make(void)
 /* A node that has only waited for its cluster has a log, but nothing to recover. */
 static void test_a_node_without_a_cluster_is_not_recovered(void **state)
 {
-    static const char peers[] = "[{\"id\":\"a\",\"address\":\"h:1\"}]";
     struct expectation b = {false, false};
     struct sim_disk_config c;
     char violation[300];
