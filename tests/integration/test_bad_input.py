@@ -368,9 +368,12 @@ def test_too_many_connections(node):
     wanted = CONNECTIONS_MAX + REFUSALS_MAX + 200
     if hard < wanted + 100:
         pytest.skip(f"only {hard} files may be open, {wanted + 100} are needed")
-    sockets = [connect(node) for _ in range(CONNECTIONS_MAX)]
+    sockets = []
+    for _ in range(CONNECTIONS_MAX):
+        sockets.append(connect(node))
+        sockets[-1].sendall(HEAD)  # an unused connection would be closed for a new one
     for s in (sockets[0], sockets[-1]):
-        s.sendall(HEAD + b"\r\n")
+        s.sendall(b"\r\n" + HEAD)
         assert read_answer(s)[0] == 200, "a connection within the limit"
     with connect(node) as s:
         assert read_answer(s)[:2] == (503, b"too many connections\n"), "one connection too many"
@@ -380,7 +383,7 @@ def test_too_many_connections(node):
     for s in sockets[1:] + refused:
         s.close()
     time.sleep(0.5)
-    sockets[0].sendall(HEAD + b"\r\n")
+    sockets[0].sendall(b"\r\n")
     assert read_answer(sockets[0])[0] == 200, "the first connection still serves"
     sockets[0].close()
 
