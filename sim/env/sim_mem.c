@@ -83,6 +83,9 @@ static void count_alloc(struct sim_pool *p)
     }
 }
 
+/* sim_flip.c searches blocks of this size, so they must not keep bytes of an earlier use. */
+enum { SEARCHED_BYTES = 64 * 1024 };
+
 static void *pool_alloc(size_t len)
 {
     struct block *b = sim_block_alloc(sizeof(*b) + len);
@@ -93,7 +96,7 @@ static void *pool_alloc(size_t len)
     b->pad_ = 0;
     block_link(current, b);
     if (current) {
-        memset(b + 1, current->fill, len < FILL_MAX ? len : FILL_MAX);
+        memset(b + 1, current->fill, len < FILL_MAX || len == SEARCHED_BYTES ? len : FILL_MAX);
         count_alloc(current);
     }
     return b + 1;
@@ -111,6 +114,8 @@ static void *pool_realloc(void *bytes, size_t len)
         block_link(p, b);
         return NULL;
     }
+    if (p && len == SEARCHED_BYTES && len > moved->len)
+        memset((uint8_t *)(moved + 1) + moved->len, p->fill, len - moved->len);
     moved->len = len;
     block_link(p, moved);
     if (current)
