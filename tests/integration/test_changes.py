@@ -195,6 +195,14 @@ def test_options(cluster):
     assert r.groups[0]["events"] == [{"op": "INSERT", "table": "a", "new_row_id": 2}], r.groups  # O3.10, O3.11
     assert node.request("GET", "/debug/vars").json()["cdc.service"]["dropped_failed_to_send"] == 1, "one dropped"  # O3.13
     stop(node)
+    r.groups.clear()
+    config = {"endpoint": url, "tls": {"cert_file": cert, "key_file": key, "server_name": "hooks.test"}}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SSL_CERT_FILE", cert)
+        node = start(cluster, "variable", config)
+    insert(node)
+    until(lambda: r.groups, "a group for a server that SSL_CERT_FILE trusts")
+    stop(node)
     for name, config, message in [("name", {"endpoint": url, "tls": tls}, "certificate"),
                                 ("slow", {"endpoint": serve(lambda _: time.sleep(60)), "transmit_timeout": "50ms"}, "timed out"),
                                 ("out", "stdout", '{"node_id":"out","payload":[{"index":')]:
