@@ -1,6 +1,7 @@
 /* sim_script_member.c — scenarios in which membership changes coincide with crashes and changes of
  * leader. */
 #include "sim_script_ask.h"
+#include <stdio.h>
 
 enum { LONG = 60, QUICK = 4, ELECTION = 10, CHANGE = 40 };
 
@@ -271,6 +272,36 @@ static const struct sim_scenario removed_leader = {
     .text = "the leader removes itself and crashes before the removal is committed",
     .nodes = 3,
     .play = play_removed_leader,
+};
+
+/* Without the follower, the leader and the node that is down would be the only voters. */
+static void play_needed(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *down = sim_script_other(g, leader, 0);
+    struct sim_server *needed = g->sim->plan.seed % 2 ? leader : sim_script_other(g, leader, 1);
+    char body[64];
+    int status;
+
+    sim_script_kill(g, down);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(down), QUICK, 0);
+    sim_script_pass_ms(g, 20 + prng_below(&g->rng, 100)); /* its last replies arrive */
+    (void)snprintf(body, sizeof(body), "{\"id\":\"%s\"}", needed->name);
+    sim_require_answer(
+        g,
+        sim_single_request(g->sim, leader, "DELETE", "/remove", body, CHANGE * g->unit_ns, &status),
+        "would have no quorum", "the removal of a voter that the quorum needs");
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(down), QUICK, 0);
+    sim_script_pass(g, LONG / 6);
+    sim_script_restart(g, down);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario needed = {
+    .name = "removal_would_end_the_quorum",
+    .text = "one of three voters is down, and the removal of another one is requested",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_needed,
 };
 
 /* ---- addresses ------------------------------------------------------------------------------- */
@@ -582,5 +613,5 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &retires,        &unanswered, &uninformed, &promoted, &reaped,     &readded,
-    &removed_leader, &moved,      &upgraded,   &leaving,  &older_copy, NULL};
+    &retires, &unanswered, &uninformed, &promoted,   &reaped, &readded, &removed_leader,
+    &moved,   &upgraded,   &leaving,    &older_copy, &needed, NULL};

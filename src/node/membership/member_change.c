@@ -2,7 +2,7 @@
  *
  *   START ─► (old record of that name or address?) REMOVING ─► START
  *         ─► ADDING as learner ─► CATCHING_UP ─► PROMOTING ─► reply
- *         ─► removal: REMOVING ─► reply
+ *         ─► removal, when enough of the other voters have replied: REMOVING ─► reply
  *
  * Each step is one CONF entry of Raft (thesis §4.1); a step ends when its entry is committed. A new
  * member starts as a learner, so that a slow or crashed node never weakens the quorum (thesis
@@ -10,6 +10,7 @@
 #include "node_int.h"
 
 enum { CHANGE_LIMIT_MS = 60 * 1000, CHANGE_RETRY_MS = 20, CHANGES_MAX = 64, CATCH_UP_SLACK = 64 };
+enum { QUORUM_WAIT_TIMEOUTS = 2 };
 
 static void change_answer(struct node *n, struct member_change *c, int rc, const char *text)
 {
@@ -205,6 +206,38 @@ static void remove_unknown(struct node *n, struct member_change *c)
     change_answer(n, c, 0, text.text);
 }
 
+/* Counts the voters other than `removed`. Returns true if a majority of them has replied since
+ * since_ms. */
+static bool quorum_remains(const struct node *n, raft_id removed, uint64_t since_ms)
+{
+    uint32_t voters = n->view.am_voter && n->id != removed, replied = voters;
+
+    for (uint32_t i = 0; i < n->view.peer_count; i++) {
+        const struct raft_peer_view *p = &n->view.peers[i];
+        const struct wire_member *m = node_member(n, p->id);
+        if (!m || !m->voter || p->id == removed)
+            continue;
+        voters++;
+        replied += p->last_reply_ms > since_ms;
+    }
+    return voters == 0 /* Raft refuses that */ || replied > voters / 2;
+}
+
+/* A configuration takes effect when it is in the log (thesis §4.1). If it cannot be committed, the
+ * removed node cannot help to elect a leader any more, although it runs. */
+static void start_removal(struct node *n, struct member_change *c, const struct wire_member *m)
+{
+    if (c->started_ms == 0)
+        c->started_ms = node_now_ms(n);
+    memcpy(c->addr, m->addr, sizeof(c->addr));
+    if (!m->voter || quorum_remains(n, m->id, c->started_ms))
+        change_remove(n, c, m->id);
+    else if (node_now_ms(n) - c->started_ms > QUORUM_WAIT_TIMEOUTS * n->config.heartbeat_timeout_ms)
+        change_answer(n, c, ERR_INVALID,
+                      "nothing was removed: the remaining voters would have no quorum; first "
+                      "restart or remove the voters that are unreachable");
+}
+
 static void start_change(struct node *n, struct member_change *c)
 {
     if (!c->is_remove) {
@@ -212,12 +245,10 @@ static void start_change(struct node *n, struct member_change *c)
         return;
     }
     const struct wire_member *m = conf_history_member_by_name(node_conf(n), slice_str(c->name));
-    if (!m) {
+    if (m)
+        start_removal(n, c, m);
+    else
         remove_unknown(n, c);
-        return;
-    }
-    memcpy(c->addr, m->addr, sizeof(c->addr));
-    change_remove(n, c, m->id);
 }
 
 static void removed(struct node *n, struct member_change *c)
@@ -240,6 +271,12 @@ static bool caught_up(const struct node *n, raft_id id, uint64_t index)
             return n->view.peers[i].match >= index &&
                    n->view.peers[i].match + CATCH_UP_SLACK >= n->view.commit_index;
     return false;
+}
+
+bool member_is_catching_up(const struct node *n, raft_id id)
+{
+    return n->view.role == RAFT_LEADER && has_recent_contact(n, id) &&
+           !caught_up(n, id, n->snapshot.stored.index);
 }
 
 static void promote(struct node *n, struct member_change *c)

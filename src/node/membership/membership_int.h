@@ -31,6 +31,7 @@ struct member_change {
     uint64_t store_id;
     uint64_t conf_index; /* entry of the current step */
     uint64_t catch_up_index;
+    uint64_t started_ms; /* of a removal; 0: not yet */
     uint64_t deadline_ns;
     node_done_fn *done; /* NULL: the reply is sent on conn */
     void *ctx;
@@ -43,6 +44,8 @@ int member_change_remove(struct node *n, struct slice name, node_done_fn *done, 
 void member_change_progress(struct node *n);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
 void member_change_on_step_down(struct node *n);
+/* This node leads, and the member replies but lacks the stored snapshot or many entries. */
+bool member_is_catching_up(const struct node *n, raft_id id);
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
 /* ---- leader_transfer.c ----------------------------------------------------------------------- */
