@@ -300,8 +300,10 @@ void api_conn_part(struct api_conn *c, const struct slice *parts, uint32_t count
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Refuses the request that is being read. If its handler has a part of the body, it is canceled. */
 static void conn_refuse(struct api_conn *c, const struct http_refusal *refusal)
 {
+    conn_request_drop(c);
     http_put_status(&c->out, refusal->status);
     http_put_header(&c->out, "Content-Type", slice_str("text/plain; charset=utf-8"));
     http_put_header(&c->out, "Connection", slice_str("close"));
@@ -371,13 +373,6 @@ static bool conn_wants_input(const struct api_conn *c)
     return c->busy ? c->request.body_open && c->request.body_wanted : !c->close_after;
 }
 
-/* Refuses a request whose body cannot be continued. */
-static void conn_body_broken(struct api_conn *c, const struct http_refusal *refusal)
-{
-    conn_request_drop(c);
-    conn_refuse(c, refusal);
-}
-
 /* Parses bytes until a request is complete or its body has enough. Returns the number of parsed
  * bytes. */
 static size_t conn_feed(struct api_conn *c, struct slice bytes)
@@ -416,7 +411,7 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
                 conn_write(c, NULL, 0);
             break;
         case HTTP_BAD:
-            conn_body_broken(c, &refusal);
+            conn_refuse(c, &refusal);
             break;
         }
     }

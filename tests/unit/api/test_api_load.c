@@ -137,6 +137,19 @@ static void test_early_answer_closes(void **state)
     assert_string_equal(fake_written(&conn), "");
 }
 
+static void test_refusal_for_too_much_input_cancels_the_load(void **state)
+{
+    (void)state;
+    fake_send(&conn, "POST /db/load HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
+                     "2f\r\n" FILE_HEAD "\r\n");
+    fake.upload.taken(fake.upload.ctx);
+    fake.upload.taken(fake.upload.ctx);
+    api->limits.http_input_bytes = api->limits.http_input_small_bytes = 0;
+    fake_send(&conn, "0");
+    expect_answer(503, "too much input in progress\n");
+    assert_true(fake.upload_canceled);
+}
+
 static void test_a_disconnect_cancels_the_load(void **state)
 {
     (void)state;
@@ -284,6 +297,7 @@ int main(void)
         T(test_chunked_file_has_no_announced_length),
         T(test_client_that_sends_faster_waits),
         T(test_early_answer_closes),
+        T(test_refusal_for_too_much_input_cancels_the_load),
         T(test_a_disconnect_cancels_the_load),
         T(test_client_that_pauses_too_long_is_closed),
         T(test_complete_file_has_no_body_timeout),
