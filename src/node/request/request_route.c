@@ -163,6 +163,10 @@ void request_route_dispatch(struct request_pending *w)
     bool leader = w->node->view.role == RAFT_LEADER;
 
     ASSERT(w->state != REQUEST_FREE && !w->in_lane);
+    if (w->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
+        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+        return;
+    }
     /* The restore would overwrite a write. */
     if (node_awaits_restore(w->node) && !is_part_of_file(w)) {
         request_pending_fail(w, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);

@@ -17,6 +17,7 @@ struct call {
     const char *key;
 
     const char *sql; /* NULL: no statement */
+    bool is_request; /* may read or write */
     struct server *at;
     uint64_t ticket;
     struct call_reply {
@@ -48,9 +49,9 @@ static void call_replied(void *ctx, const struct node_answer *a)
 static void call_submit(struct env *e, void *ctx)
 {
     struct call *c = ctx;
-    struct node_request r = {.f = {.kind = c->is_query ? WIRE_QUERY
-                                           : c->step   ? WIRE_REQUEST
-                                                       : WIRE_EXECUTE,
+    struct node_request r = {.f = {.kind = c->is_query                ? WIRE_QUERY
+                                           : c->step || c->is_request ? WIRE_REQUEST
+                                                                      : WIRE_EXECUTE,
                                    .level = c->on_leader ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE,
                                    .encode_options = ENCODE_VALUES,
                                    .timeout_ms = 30000,
@@ -64,9 +65,9 @@ static void call_submit(struct env *e, void *ctx)
     (void)e;
     buf_init(&b, 4096);
     wire_cmd_begin(&b,
-                   c->is_query ? WIRE_CMD_QUERY
-                   : c->step   ? WIRE_CMD_REQUEST
-                               : WIRE_CMD_EXECUTE,
+                   c->is_query                ? WIRE_CMD_QUERY
+                   : c->step || c->is_request ? WIRE_CMD_REQUEST
+                                              : WIRE_CMD_EXECUTE,
                    0, slice_str(c->key ? c->key : ""));
     if (c->sql)
         wire_cmd_statement(&b, slice_str(c->sql));

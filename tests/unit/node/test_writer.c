@@ -432,6 +432,25 @@ static void test_a_node_stops_in_the_midst_of_a_write(void **state)
     }
 }
 
+/* Some requests are in a job when the queues are emptied, and turn out to write. */
+static void test_a_node_stops_while_it_classifies_requests(void **state)
+{
+    enum { CALLS = 100 };
+    struct call calls[CALLS];
+
+    (void)state;
+    cluster_begin(1, false, NULL);
+    t.a.node->request.apply.state.bytes_since_snapshot = 0; /* no snapshot delays the stop */
+    for (size_t i = 0; i < CALLS; i++) {
+        calls[i] = (struct call){.is_request = true, .on_leader = true};
+        submit(&calls[i], &t.a, "INSERT INTO t(x) VALUES(1)");
+    }
+    stop_a();
+    for (size_t i = 0; i < CALLS; i++)
+        assert_true(answered(&calls[i]));
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -452,6 +471,7 @@ int main(void)
         cmocka_unit_test(test_a_series_that_a_transfer_interrupts_is_executed_once),
         cmocka_unit_test(test_a_snapshot_within_a_series_survives_a_restart),
         cmocka_unit_test(test_a_node_stops_in_the_midst_of_a_write),
+        cmocka_unit_test(test_a_node_stops_while_it_classifies_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
