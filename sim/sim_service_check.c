@@ -32,8 +32,9 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     const struct sim_server *leader = sim_leader(s);
     bool may_be_foreign = s->plan.storage_case == SIM_STORAGE_CASE_FORCED && leader &&
                           node_export_position(leader->node).former.cluster_id == 0;
-    if (sim_store_is_remote(x) && !may_be_foreign && x->stored != SIM_STORED_FOREIGN &&
-        !x->refuses_conditions && !x->timestamp && store->last_row != row)
+    bool may_be_old = may_be_foreign || x->refuses_conditions;
+    if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
+        (may_be_old ? !store->has_backup : store->last_row != row))
         return "the backup";
     if (x->store == SIM_STORE_FILE && !x->timestamp &&
         (!sim_leader(s) || sim_store_inspect_file(s, sim_leader(s)) != row))

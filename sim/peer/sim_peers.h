@@ -39,7 +39,8 @@ struct sim_store {
     struct sim_upload *uploads; /* by upload ID */
     size_t upload_count;
     uint64_t generation;
-    uint64_t last_row;  /* of the ledger, in the backup that was written last */
+    uint64_t last_row; /* of the ledger, in the backup that was written last */
+    bool has_backup;
     bool delays_upload; /* the next upload of a backup arrives late */
 };
 

@@ -66,6 +66,7 @@ static void backup_check(struct sim *s, const struct sim_object *o, struct slice
 
     if (x->stored == SIM_STORED_FOREIGN && strcmp(o->name, SIM_BACKUP_PATH) == 0)
         sim_violate(s, SIM_B1, "the backup of another cluster was replaced");
+    s->peers->store.has_backup = true;
     s->peers->store.last_row = sim_copy_take(s, &copy, bytes);
 }
 
