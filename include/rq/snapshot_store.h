@@ -147,8 +147,10 @@ int snapshot_source_begin(struct snapshot_store *im, struct snapshot_source **ou
  * change faster than they are sent, see why; ERR_CANCELED: the stored snapshot was replaced. */
 int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf *out, bool *last,
                          struct err_text *why) MUST_USE;
-void snapshot_source_end(
-    struct snapshot_source *s); /* may be NULL; call it before snapshot_store_close */
+/* Returns true if each page was sent more than twice on average, because updates changed pages. */
+bool snapshot_source_repeats(const struct snapshot_source *s);
+/* s may be NULL. Call it before snapshot_store_close. */
+void snapshot_source_end(struct snapshot_source *s);
 /* Append a chunk to out, compressed as one zstd frame. ERR_TOO_BIG: it would not become smaller; or
  * the error of out. Any lane. */
 int snapshot_pack(struct slice chunk, struct buf *out) MUST_USE;

@@ -4,7 +4,7 @@
  * Pre-vote, leader stickiness and check-quorum together must keep a leader that reaches a quorum,
  * replace one that does not, and keep the term stable. Each of them alone was not sufficient in a
  * real cluster. */
-#include "sim_scenario.h"
+#include "sim_script_ask.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -286,6 +286,64 @@ static const struct sim_scenario deposed = {
     .play = play_deposed,
 };
 
+/* ---- a distant follower ---------------------------------------------------------------------- */
+
+static void plan_distant(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        n->snapshot_entries = 2;
+        n->snapshot_trailing = 1;
+        n->snapshot_interval_ms = 0;
+        n->append_count_max = n->window_msgs = n->delta_bytes = 0;
+    }
+}
+
+static uint64_t commit_index(const struct sim_server *v)
+{
+    struct raft_view view = {0};
+
+    if (v->open && node_raft(v->node))
+        raft_view_get(node_raft(v->node), &view);
+    return view.commit_index;
+}
+
+/* Each write is a small entry, but changes more pages than a transfer sends until the next one. */
+static void play_distant(struct sim_script *g, struct sim_server *leader)
+{
+    enum { WRITES_MAX = 400, NEAR_ENTRIES = 12, LATENCY_MS = 100 };
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+    uint32_t near_count = 0;
+
+    sim_require_post(g, leader, "/db/execute",
+                     "[\"CREATE TABLE wide AS SELECT 1000 n,randomblob(3000) FROM "
+                     "json_each('[1,2,3,4,5,6,7,8,9,10]')\"]",
+                     "\"results\"", "a table with one row in each page");
+    sim_script_kill(g, follower);
+    world_link_tune(g->sim->world, leader->host, follower->host, LATENCY_MS * ENV_MS_NS, 0);
+    for (uint32_t i = 0; i < WRITES_MAX && near_count < 30 && !g->sim->result->violated; i++) {
+        if (i == 2 * NEAR_ENTRIES)
+            sim_script_restart(g, follower);
+        sim_require_post(g, leader, "/db/execute", "[\"UPDATE wide SET n=n+1\"]", "rows_affected",
+                         "a write while a follower catches up");
+        sim_script_pass_ms(g, 40);
+        bool near = commit_index(follower) + NEAR_ENTRIES > commit_index(leader);
+        near_count = near ? near_count + 1 : 0;
+    }
+    if (near_count < 30 && !g->sim->result->violated)
+        sim_violate(g->sim, SIM_L1, "%s has not caught up after %d writes", follower->name,
+                    WRITES_MAX);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario distant = {
+    .name = "snapshots_outrun_a_transfer",
+    .text = "a distant follower needs a snapshot, while the leader takes one after the other",
+    .nodes = 3,
+    .plan = plan_distant,
+    .play = play_distant,
+};
+
 const struct sim_scenario *const sim_scripts_of_links[] = {
     &half_linked,
     &leader_crash,
@@ -298,5 +356,6 @@ const struct sim_scenario *const sim_scripts_of_links[] = {
     &follower_to_leader,
     &follower_receives_nothing,
     &deposed,
+    &distant,
     NULL,
 };

@@ -109,13 +109,20 @@ static void change_remove(struct node *n, struct member_change *c, raft_id id)
     change_move(n, c, &conf, CHANGE_REMOVING);
 }
 
-static bool has_recent_contact(const struct node *n, raft_id id)
+static const struct raft_peer_view *peer_of(const struct node *n, raft_id id)
 {
     for (uint32_t i = 0; i < n->view.peer_count; i++)
         if (n->view.peers[i].id == id)
-            return n->view.peers[i].last_reply_ms &&
-                   node_now_ms(n) - n->view.peers[i].last_reply_ms < n->config.heartbeat_timeout_ms;
-    return false;
+            return &n->view.peers[i];
+    return NULL;
+}
+
+static bool has_recent_contact(const struct node *n, raft_id id)
+{
+    const struct raft_peer_view *p = peer_of(n, id);
+
+    return p && p->last_reply_ms &&
+           node_now_ms(n) - p->last_reply_ms < n->config.heartbeat_timeout_ms;
 }
 
 static void start_join(struct node *n, struct member_change *c)
@@ -266,17 +273,17 @@ static bool change_committed(const struct node *n, const struct member_change *c
 
 static bool caught_up(const struct node *n, raft_id id, uint64_t index)
 {
-    for (uint32_t i = 0; i < n->view.peer_count; i++)
-        if (n->view.peers[i].id == id)
-            return n->view.peers[i].match >= index &&
-                   n->view.peers[i].match + CATCH_UP_SLACK >= n->view.commit_index;
-    return false;
+    const struct raft_peer_view *p = peer_of(n, id);
+
+    return p && p->match >= index && p->match + CATCH_UP_SLACK >= n->view.commit_index;
 }
 
 bool member_is_catching_up(const struct node *n, raft_id id)
 {
+    const struct raft_peer_view *p = peer_of(n, id);
+
     return n->view.role == RAFT_LEADER && has_recent_contact(n, id) &&
-           !caught_up(n, id, n->snapshot.stored.index);
+           (p->match <= n->snapshot.stored.index || p->next <= n->applied_index);
 }
 
 static void promote(struct node *n, struct member_change *c)

@@ -44,7 +44,7 @@ int member_change_remove(struct node *n, struct slice name, node_done_fn *done, 
 void member_change_progress(struct node *n);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
 void member_change_on_step_down(struct node *n);
-/* This node leads, and the member replies but lacks the stored snapshot or many entries. */
+/* This node leads, and the member replies, but still needs entries that a snapshot could delete. */
 bool member_is_catching_up(const struct node *n, raft_id id);
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 

@@ -154,6 +154,8 @@ struct snapshot_policy {
     uint64_t started_bytes,
         started_load_bytes; /* not in the stored snapshot when the last one started */
     bool wanted;            /* the stored snapshot has members of a former cluster */
+    raft_id last_receiver;  /* of the stored snapshot; 0: none */
+    raft_id late_receiver;  /* snapshots are postponed until it has caught up; 0: none */
 };
 
 void snapshot_policy_init(struct node *n);
@@ -208,6 +210,7 @@ struct snapshot_receiver {
 void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 void snapshot_send_on_drained(struct node *n, peer_conn c);
 void snapshot_send_on_disconnect(struct node *n, peer_conn c);
+bool snapshot_send_is_active(struct node *n, raft_id to);
 void snapshot_send_stop(struct node *n);
 void snapshot_send_close(struct node *n); /* APPLY */
 void snapshot_send_fini(struct node *n);

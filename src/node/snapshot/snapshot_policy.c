@@ -41,15 +41,35 @@ static bool may_begin(const struct node *n)
            n->request.apply.state.complete_index > n->snapshot.stored.index;
 }
 
+/* Each snapshot changes pages that a transfer must send again, and deletes entries that its
+ * receiver needs next. A member that this keeps from catching up gets a limited time without
+ * snapshots. */
+static bool waits_for_receiver(struct node *n)
+{
+    struct snapshot_policy *p = &n->snapshot.policy;
+
+    if (p->late_receiver == 0)
+        return false;
+    raft_view_get(n->replication.raft, &n->view);
+    if (snapshot_send_is_active(n, p->late_receiver) || member_is_catching_up(n, p->late_receiver))
+        return n->request.apply.state.bytes_since_snapshot < LIMIT_SNAPSHOT_POSTPONED_BYTES;
+    p->late_receiver = 0;
+    return false;
+}
+
+static bool is_due(struct node *n)
+{
+    return n->snapshot.policy.wanted || due_by_load(n) ||
+           ((due_by_bytes(n) || due_by_entries(n)) && !waits_for_receiver(n));
+}
+
 static void check_now(struct node *n)
 {
-    bool wal = due_by_bytes(n);
-
-    if (!may_begin(n) || !(wal || due_by_entries(n) || due_by_load(n) || n->snapshot.policy.wanted))
+    if (!may_begin(n) || !is_due(n))
         return;
+    n->counters.snapshots_wal += due_by_bytes(n);
     n->snapshot.policy.started_bytes = n->request.apply.state.bytes_since_snapshot;
     n->snapshot.policy.started_load_bytes = n->request.apply.state.load_bytes_since_snapshot;
-    n->counters.snapshots_wal += wal;
     snapshot_take_begin(n);
 }
 

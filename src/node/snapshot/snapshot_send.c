@@ -27,6 +27,7 @@ struct snapshot_sender {
     uint32_t acked, sent, made; /* numbers of chunks: acknowledged; sent; created */
     uint32_t window;
     bool zstd, last, over; /* last: the newest chunk is the last one */
+    bool repeats;          /* the pages were sent twice on average */
     bool nothing;          /* the last job created no chunk */
     struct snapshot_source *send;
     struct snapshot_sent_chunk ring[NODE_SNAPSHOT_WINDOW]; /* chunks acked .. made - 1 */
@@ -145,6 +146,7 @@ static void make_run(struct snapshot_task *t)
         t->rc = snapshot_source_next(l->send, t->node->config.snapshot_chunk_bytes, &l->raw,
                                      &l->last, &t->why);
     l->nothing = buf_len(&l->raw) == 0;
+    l->repeats = t->rc == 0 && snapshot_source_repeats(l->send);
     if (t->rc == 0 && !l->nothing)
         chunk_pack(l, chunk_of(l, l->made));
 }
@@ -163,6 +165,8 @@ static void made(struct snapshot_task *t)
     } else if (l->nothing) { /* the stored snapshot is being updated */
         env_timer_arm(&l->pause, PAUSE_MS * ENV_MS_NS);
     } else {
+        if (l->repeats)
+            n->snapshot.policy.late_receiver = l->to;
         l->made++;
         sender_progress(l);
     }
@@ -233,6 +237,11 @@ static struct snapshot_sender *sender_find(struct node *n, raft_id to, uint64_t 
     return NULL;
 }
 
+bool snapshot_send_is_active(struct node *n, raft_id to)
+{
+    return sender_find(n, to, 0) != NULL;
+}
+
 /* Returns NULL if the request was refused; the receiver gets the reason. */
 static struct snapshot_sender *sender_begin(struct node *n, const struct peer_conns_entry *from,
                                             uint32_t stream, const struct wire_snapshot_req *q)
@@ -253,6 +262,9 @@ static struct snapshot_sender *sender_begin(struct node *n, const struct peer_co
         refuse(n, from->conn, stream, ERR_FULL, "too many snapshots are being sent");
         return NULL;
     }
+    if (n->snapshot.policy.last_receiver == from->id) /* the last one may not have been enough */
+        n->snapshot.policy.late_receiver = from->id;
+    n->snapshot.policy.last_receiver = from->id;
     l->zstd = q->zstd && n->config.compress_snapshots;
     l->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
     return l;

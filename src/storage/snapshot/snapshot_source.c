@@ -180,6 +180,11 @@ int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf
     return rc;
 }
 
+bool snapshot_source_repeats(const struct snapshot_source *s)
+{
+    return s->sent > 2 * s->total;
+}
+
 void snapshot_source_end(struct snapshot_source *s)
 {
     if (!s)
