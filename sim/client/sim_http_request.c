@@ -45,7 +45,9 @@ static void body_put(struct sim_text *b, const struct sim_client_op *d, const st
     else if (sim_client_op_queues(d->kind))
         sim_text_add(b, "[" ADD_ROW "]", number);
     else
-        sim_text_add(b, "[" SET_VALUE "," ADD_ROW "]", d->key, value, number);
+        sim_text_add(b, "[%s" SET_VALUE "," ADD_ROW "]",
+                     number % 7 ? "" : "\"" SIM_SQL_EXCHANGE_STATISTICS "\",", d->key, value,
+                     number);
 }
 
 static void write_put(struct sim_text *q, const struct sim_http_client *t,

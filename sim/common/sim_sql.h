@@ -6,7 +6,7 @@
  *   bulk    the rows of the last large write
  *   child   has a foreign key, to show whether it is enforced
  *   pick    for each row of the ledger a trigger changes one row; the query plan determines which
- *           one. Every seventh row exchanges the statistics of two indexes, so the plan changes */
+ *           one. Some writes exchange the statistics of two indexes, so the plan changes */
 #ifndef SIM_SQL_H
 #define SIM_SQL_H
 
@@ -31,10 +31,12 @@
     "UPDATE pick SET mark=" SIM_SQL_MARKER " WHERE id=2;"                                          \
     "CREATE INDEX pick_b ON pick(b,y);CREATE INDEX pick_a ON pick(a,x);ANALYZE;"                   \
     "CREATE TRIGGER pick_one AFTER INSERT ON ledger BEGIN "                                        \
-    "UPDATE pick SET mark=new.n WHERE id=(SELECT id FROM pick WHERE a=1 AND b=3 LIMIT 1);END;"     \
-    "CREATE TRIGGER pick_plan AFTER INSERT ON ledger WHEN new.n%7=0 BEGIN "                        \
+    "UPDATE pick SET mark=new.n WHERE id=(SELECT id FROM pick WHERE a=1 AND b=3 LIMIT 1);END;"
+/* After it all readers open new connections. As a part of a trigger it would have that effect for
+ * every write, and no reader would ever use a cached statement across writes. */
+#define SIM_SQL_EXCHANGE_STATISTICS                                                                \
     "UPDATE sqlite_stat1 SET stat=CASE stat WHEN '60 30 1' THEN '60 10 1' ELSE '60 30 1' END "     \
-    "WHERE tbl='pick';END;"
+    "WHERE tbl='pick'"
 
 /* Each node would compute other values for this row. */
 #define SIM_SQL_ADD_ROW(op)                                                                        \
