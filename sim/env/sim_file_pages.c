@@ -117,7 +117,10 @@ void content_write(struct sim_content *m, const void *src, size_t len, uint64_t 
     while (len) {
         size_t in_page = (size_t)(offset % SIM_PAGE_BYTES);
         size_t n = SIM_PAGE_BYTES - in_page < len ? SIM_PAGE_BYTES - in_page : len;
-        memcpy(page_own(m, (size_t)(offset / SIM_PAGE_BYTES)) + in_page, in, n);
+        size_t page = (size_t)(offset / SIM_PAGE_BYTES);
+        /* New segments of the log are filled with zeros, which need no page. */
+        if (content_page(m, page) != zeros || memcmp(in, zeros, n) != 0)
+            memcpy(page_own(m, page) + in_page, in, n);
         in += n;
         offset += n;
         len -= n;
