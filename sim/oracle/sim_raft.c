@@ -451,7 +451,7 @@ static void check_quorum_contact(struct sim *s, struct sim_server *v, const stru
     bool same =
         m->role == RAFT_LEADER && m->role_term == view->hard.term && contact == m->last_contact_ms;
 
-    if (!same || now - m->checked_ns > limit_ns)
+    if (!same || now - m->checked_ns > limit_ns || v->stopping) /* its Raft part may have stopped */
         m->contact_at_ns = now;
     m->last_contact_ms = contact;
     m->checked_ns = now;
