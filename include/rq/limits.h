@@ -134,7 +134,8 @@ enum {
     /* Log entries that are kept although a snapshot contains them, also limited by -raft-snap: for
      * followers that are a little behind. Followers that need older ones receive the snapshot. */
     LIMIT_LOG_TRAILING_BYTES = 64 * 1024 * 1024,
-    /* Changes that may wait for a snapshot, so that a member can catch up (snapshot_policy.c). */
+    /* Changed pages, and growth of the log, for which a snapshot is postponed so that a member can
+       catch up (snapshot_policy.c). */
     LIMIT_SNAPSHOT_POSTPONED_BYTES = 64 * 1024 * 1024,
     LIMIT_NODE_PENDING_COUNT = 16 * 1024,         /* client requests without a reply */
     LIMIT_NODE_PENDING_BYTES = 256 * 1024 * 1024, /* payloads of these requests */

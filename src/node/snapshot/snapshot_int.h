@@ -156,6 +156,7 @@ struct snapshot_policy {
     bool wanted;            /* the stored snapshot has members of a former cluster */
     raft_id last_receiver;  /* of the stored snapshot; 0: none */
     raft_id late_receiver;  /* snapshots are postponed until it has caught up; 0: none */
+    uint64_t log_bytes_max; /* ends the postponement; 0: no snapshot is postponed */
 };
 
 void snapshot_policy_init(struct node *n);

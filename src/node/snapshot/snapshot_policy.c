@@ -51,10 +51,16 @@ static bool waits_for_receiver(struct node *n)
     if (p->late_receiver == 0)
         return false;
     raft_view_get(n->replication.raft, &n->view);
-    if (snapshot_send_is_active(n, p->late_receiver) || member_is_catching_up(n, p->late_receiver))
-        return n->request.apply.state.bytes_since_snapshot < LIMIT_SNAPSHOT_POSTPONED_BYTES;
-    p->late_receiver = 0;
-    return false;
+    if (!snapshot_send_is_active(n, p->late_receiver) &&
+        !member_is_catching_up(n, p->late_receiver)) {
+        p->late_receiver = 0;
+        return false;
+    }
+    uint64_t log_bytes = n->replication.log.stat.disk_bytes;
+    if (p->log_bytes_max == 0)
+        p->log_bytes_max = log_bytes + LIMIT_SNAPSHOT_POSTPONED_BYTES;
+    return log_bytes < p->log_bytes_max &&
+           n->request.apply.state.bytes_since_snapshot < LIMIT_SNAPSHOT_POSTPONED_BYTES;
 }
 
 static bool is_due(struct node *n)
@@ -67,6 +73,7 @@ static void check_now(struct node *n)
 {
     if (!may_begin(n) || !is_due(n))
         return;
+    n->snapshot.policy.log_bytes_max = 0;
     n->counters.snapshots_wal += due_by_bytes(n);
     n->snapshot.policy.started_bytes = n->request.apply.state.bytes_since_snapshot;
     n->snapshot.policy.started_load_bytes = n->request.apply.state.load_bytes_since_snapshot;
