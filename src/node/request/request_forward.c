@@ -211,6 +211,10 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
             (void)pull_send(n, c, f->stream, (struct wire_forward_pull){.stop = true});
         return;
     }
+    if (from && rc == 0 && got.rc && w->part_out) {
+        answer_unusable(w, got.rc, "the leader has ended the request while the client read a part");
+        return;
+    }
     if (!from || rc || w->part_out) {
         answer_malformed(w);
         return;

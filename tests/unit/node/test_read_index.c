@@ -275,6 +275,7 @@ static void test_a_higher_term_repeats_the_request(void **state)
     w->read_index.index = 5;
     w->read_index.term = 3;
     t.node.applied_index = 5;
+    t.node.phase = NODE_OPEN;
     assert_true(host_call(t.host, dispatch, w));
     assert_int_equal(w->state, REQUEST_LEADER_INDEX);
     assert_int_equal(unsent(), 5);
