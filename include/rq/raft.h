@@ -320,7 +320,7 @@ void raft_destroy(struct raft *r);
  *           ERR_BUSY        CONF: a change is uncommitted, or no entry of this term is committed
  *                           yet (thesis erratum of 2015), or a transfer is running; TRANSFER: one
  *                           is running
- *           ERR_INVALID     CONF: not a change of exactly one member, or no voter would remain.
+ *           ERR_INVALID     CONF: a change of several members, or no voter would remain.
  *                           TRANSFER: not a voter, or this node.
  *                           SNAPSHOT: beyond the applied index, or inconsistent with the log
  * After an error the state is unchanged and out contains no outputs, only a valid wake_ms.

@@ -335,6 +335,100 @@ static const struct sim_scenario moved = {
     .play = play_moved,
 };
 
+static void play_moved_needed(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *down = sim_script_other(g, leader, 0);
+    struct sim_server *v = sim_script_other(g, leader, 1);
+
+    sim_script_kill(g, down);
+    sim_script_kill(g, v);
+    sim_server_move(v);
+    sim_script_restart(g, v);
+    sim_script_idle(g, LONG / 2);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(down), QUICK, 0);
+    sim_script_pass(g, LONG / 6);
+    if (!v->clustered && !g->sim->result->violated)
+        sim_violate(g->sim, SIM_L1, "%s has not joined with its new address", v->name);
+    sim_script_restart(g, down);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario moved_needed = {
+    .name = "address_changes_while_a_voter_is_down",
+    .text = "one of three voters is down, and another one restarts with a new address",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_moved_needed,
+};
+
+static void play_moved_alone(struct sim_script *g, struct sim_server *v)
+{
+    int status;
+
+    sim_script_kill(g, v);
+    sim_server_move(v);
+    v->rejoins = false;
+    sim_script_restart(g, v);
+    sim_script_idle(g, ELECTION);
+    sim_require_answer(g, sim_single_request(g->sim, v, "GET", "/leader", "", ENV_S_NS, &status),
+                       v->raft_addr, "the address of the only node");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario moved_alone = {
+    .name = "address_of_the_only_voter_changes",
+    .text = "a single node restarts with a new address, which later members need",
+    .nodes = 1,
+    .plan = sim_plan_alone,
+    .play = play_moved_alone,
+};
+
+/* ---- a learner that crashes ------------------------------------------------------------------ */
+
+static bool is_learner(struct sim *s)
+{
+    bool known, committed;
+    const struct raft_member *m = in_log(s, &known, &committed);
+    return m && !m->voter;
+}
+
+/* Its join stays in the queue of the leader for a minute. */
+static void play_dead_learner(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *learner = sim_script_other(g, leader, 0);
+
+    if (!removed(g, learner))
+        return;
+    sim_server_rejoin(learner);
+    if (!sim_go(g->sim, CHANGE * g->unit_ns, is_learner))
+        return;
+    sim_script_kill(g, learner);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(learner), QUICK, 0);
+    if (g->sim->plan.seed % 2)
+        (void)removed(g, learner);
+    else if (!sim_script_until(g, 4 * CHANGE, is_removed) && !g->sim->result->violated)
+        sim_violate(g->sim, SIM_L1, "the learner %s is not reaped", learner->name);
+    sim_script_met(g);
+    sim_server_rejoin(learner);
+    sim_script_restart(g, learner);
+    member_again(g, learner);
+}
+
+static void plan_dead_learner(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    for (uint32_t i = 0; i < p->node_count && p->seed % 2 == 0; i++)
+        p->nodes[i].reap_voter_ms = 10 * p->heartbeat_timeout_ms;
+}
+
+static const struct sim_scenario dead_learner = {
+    .name = "learner_crashes",
+    .text = "a node crashes in the middle of its join; it is removed by a request, or reaped",
+    .nodes = 3,
+    .plan = plan_dead_learner,
+    .play = play_dead_learner,
+};
+
 /* ---- another version of SQLite --------------------------------------------------------------- */
 
 struct look {
@@ -613,5 +707,6 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &retires, &unanswered, &uninformed, &promoted,   &reaped, &readded, &removed_leader,
-    &moved,   &upgraded,   &leaving,    &older_copy, &needed, NULL};
+    &retires,        &unanswered,  &uninformed,   &promoted, &reaped,     &readded,
+    &removed_leader, &moved,       &upgraded,     &leaving,  &older_copy, &needed,
+    &moved_needed,   &moved_alone, &dead_learner, NULL};

@@ -67,7 +67,7 @@ static uint32_t count_missing(const struct raft_conf *of, const struct raft_conf
 bool conf_is_one_change(const struct raft_conf *from, const struct raft_conf *to)
 {
     ASSERT(conf_is_sane(from) && conf_is_sane(to));
-    return count_missing(from, to, true) + count_missing(to, from, false) == 1;
+    return count_missing(from, to, true) + count_missing(to, from, false) <= 1;
 }
 
 void conf_push(struct raft *r, uint64_t index, const struct raft_conf *c)

@@ -10,7 +10,7 @@
 #include "node_int.h"
 
 enum { CHANGE_LIMIT_MS = 60 * 1000, CHANGE_RETRY_MS = 20, CHANGES_MAX = 64, CATCH_UP_SLACK = 64 };
-enum { QUORUM_WAIT_TIMEOUTS = 2 };
+enum { REPLY_WAIT_TIMEOUTS = 2 };
 
 static void change_answer(struct node *n, struct member_change *c, int rc, const char *text)
 {
@@ -102,13 +102,6 @@ static void change_move(struct node *n, struct member_change *c, const struct wi
     }
 }
 
-static void change_remove(struct node *n, struct member_change *c, raft_id id)
-{
-    struct wire_conf conf = *node_conf(n);
-    conf_erase(&conf, id);
-    change_move(n, c, &conf, CHANGE_REMOVING);
-}
-
 static const struct raft_peer_view *peer_of(const struct node *n, raft_id id)
 {
     for (uint32_t i = 0; i < n->view.peer_count; i++)
@@ -123,6 +116,47 @@ static bool has_recent_contact(const struct node *n, raft_id id)
 
     return p && p->last_reply_ms &&
            node_now_ms(n) - p->last_reply_ms < n->config.heartbeat_timeout_ms;
+}
+
+/* Counts the voters other than `removed`. Returns true if a majority of them has replied since
+ * since_ms. */
+static bool quorum_remains(const struct node *n, raft_id removed, uint64_t since_ms)
+{
+    uint32_t voters = n->view.am_voter && n->id != removed, replied = voters;
+
+    for (const struct raft_peer_view *p = n->view.peers; p < n->view.peers + n->view.peer_count;
+         p++) {
+        voters += p->voter && p->id != removed;
+        replied += p->voter && p->id != removed && p->last_reply_ms > since_ms;
+    }
+    return voters == 0 /* Raft refuses that */ || replied > voters / 2;
+}
+
+static bool has_waited(const struct node *n, uint64_t since_ms)
+{
+    return node_now_ms(n) - since_ms > REPLY_WAIT_TIMEOUTS * n->config.heartbeat_timeout_ms;
+}
+
+/* A configuration takes effect when it is in the log (thesis §4.1). If it cannot be committed, the
+ * removed node cannot help to elect a leader any more, although it runs. So this waits for replies
+ * of the other voters first. moves: m is the node that joins, with its data and a new address. */
+static void change_remove(struct node *n, struct member_change *c, const struct wire_member *m,
+                          bool moves)
+{
+    struct wire_conf conf = *node_conf(n);
+
+    if (!m->voter || quorum_remains(n, m->id, c->started_ms)) {
+        conf_erase(&conf, m->id);
+        memcpy(c->removed_name, m->name, sizeof(c->removed_name));
+        change_move(n, c, &conf, CHANGE_REMOVING);
+    } else if (has_waited(n, c->started_ms) && moves) {
+        memcpy(conf.members[m - node_conf(n)->members].addr, c->addr, sizeof(c->addr));
+        change_move(n, c, &conf, CHANGE_PROMOTING); /* it keeps its vote */
+    } else if (has_waited(n, c->started_ms)) {
+        change_answer(n, c, ERR_INVALID,
+                      "nothing was removed: the remaining voters would have no quorum; first "
+                      "restart or remove the voters that are unreachable");
+    }
 }
 
 static void start_join(struct node *n, struct member_change *c)
@@ -145,13 +179,10 @@ static void start_join(struct node *n, struct member_change *c)
         return;
     }
     const struct wire_member *stale = same_name ? same_name : same_addr;
-    bool keep =
-        c->voter && same_name && same_name == same_addr && same_name->store_id == c->store_id;
+    bool same_node = c->voter && same_name && same_name->store_id == c->store_id;
+    bool keep = same_node && same_name == same_addr;
     if (stale && !keep) {
-        n->counters.removed_before_joins++;
-        env_log(n->env, "store", "removed node %s prior to rejoin with changed ID or address",
-                stale->name);
-        change_remove(n, c, stale->id);
+        change_remove(n, c, stale, same_node && !same_addr);
         return;
     }
     if (keep) { /* a learner from an earlier attempt */
@@ -213,38 +244,6 @@ static void remove_unknown(struct node *n, struct member_change *c)
     change_answer(n, c, 0, text.text);
 }
 
-/* Counts the voters other than `removed`. Returns true if a majority of them has replied since
- * since_ms. */
-static bool quorum_remains(const struct node *n, raft_id removed, uint64_t since_ms)
-{
-    uint32_t voters = n->view.am_voter && n->id != removed, replied = voters;
-
-    for (uint32_t i = 0; i < n->view.peer_count; i++) {
-        const struct raft_peer_view *p = &n->view.peers[i];
-        const struct wire_member *m = node_member(n, p->id);
-        if (!m || !m->voter || p->id == removed)
-            continue;
-        voters++;
-        replied += p->last_reply_ms > since_ms;
-    }
-    return voters == 0 /* Raft refuses that */ || replied > voters / 2;
-}
-
-/* A configuration takes effect when it is in the log (thesis §4.1). If it cannot be committed, the
- * removed node cannot help to elect a leader any more, although it runs. */
-static void start_removal(struct node *n, struct member_change *c, const struct wire_member *m)
-{
-    if (c->started_ms == 0)
-        c->started_ms = node_now_ms(n);
-    memcpy(c->addr, m->addr, sizeof(c->addr));
-    if (!m->voter || quorum_remains(n, m->id, c->started_ms))
-        change_remove(n, c, m->id);
-    else if (node_now_ms(n) - c->started_ms > QUORUM_WAIT_TIMEOUTS * n->config.heartbeat_timeout_ms)
-        change_answer(n, c, ERR_INVALID,
-                      "nothing was removed: the remaining voters would have no quorum; first "
-                      "restart or remove the voters that are unreachable");
-}
-
 static void start_change(struct node *n, struct member_change *c)
 {
     if (!c->is_remove) {
@@ -252,16 +251,27 @@ static void start_change(struct node *n, struct member_change *c)
         return;
     }
     const struct wire_member *m = conf_history_member_by_name(node_conf(n), slice_str(c->name));
-    if (m)
-        start_removal(n, c, m);
-    else
+    if (!m) {
         remove_unknown(n, c);
+        return;
+    }
+    memcpy(c->addr, m->addr, sizeof(c->addr));
+    change_remove(n, c, m, false);
 }
 
 static void removed(struct node *n, struct member_change *c)
 {
     env_log(n->env, "store", "node with ID %s, at %s, removed from the cluster", c->name, c->addr);
     change_answer(n, c, 0, NULL);
+}
+
+static void stale_removed(struct node *n, struct member_change *c)
+{
+    n->counters.removed_before_joins++;
+    env_log(n->env, "store", "removed node %s prior to rejoin with changed ID or address",
+            c->removed_name);
+    c->step = CHANGE_START;
+    c->started_ms = 0;
 }
 
 /* ---- waiting for commit and catch-up --------------------------------------------------------- */
@@ -303,8 +313,23 @@ static void joined(struct node *n, struct member_change *c)
     change_answer(n, c, 0, NULL);
 }
 
+/* A learner that has crashed must neither get a vote nor delay other changes. If it returns,
+ * member_change_resume() completes its join. */
+static void catch_up_check(struct node *n, struct member_change *c)
+{
+    raft_id id = wire_member_id(slice_str(c->name));
+    bool replies = has_recent_contact(n, id), others_wait = c->link.next != &n->membership.changes;
+
+    if (!replies && others_wait && has_waited(n, c->started_ms))
+        change_answer(n, c, ERR_TIMEOUT, "the joining node does not reply to the leader");
+    else if (replies && caught_up(n, id, c->catch_up_index))
+        (c->voter ? promote : joined)(n, c);
+}
+
 static void change_progress(struct node *n, struct member_change *c)
 {
+    if (c->started_ms == 0)
+        c->started_ms = node_now_ms(n);
     switch (c->step) {
     case CHANGE_START:
         start_change(n, c);
@@ -315,7 +340,7 @@ static void change_progress(struct node *n, struct member_change *c)
         if (c->is_remove)
             removed(n, c);
         else
-            c->step = CHANGE_START;
+            stale_removed(n, c);
         return;
     case CHANGE_ADDING:
         if (!change_committed(n, c))
@@ -324,12 +349,7 @@ static void change_progress(struct node *n, struct member_change *c)
         c->catch_up_index = n->view.commit_index;
         return;
     case CHANGE_CATCHING_UP:
-        if (!caught_up(n, wire_member_id(slice_str(c->name)), c->catch_up_index))
-            return;
-        if (c->voter)
-            promote(n, c);
-        else
-            joined(n, c);
+        catch_up_check(n, c);
         return;
     case CHANGE_PROMOTING:
         if (change_committed(n, c))
@@ -338,9 +358,30 @@ static void change_progress(struct node *n, struct member_change *c)
     }
 }
 
+/* The only voter cannot join again after its address has changed. Later members would get its old
+ * address. */
+static void own_address_correct(struct node *n)
+{
+    const struct wire_conf *now = node_conf(n);
+    const struct wire_member *self = conf_history_member_by_id(now, n->id);
+
+    if (!self || strcmp(self->addr, n->raft_addr) == 0)
+        return;
+    for (const struct wire_member *m = now->members; m < now->members + now->count; m++)
+        if (m->voter && m != self)
+            return; /* address_change.c */
+    struct wire_conf conf = *now;
+    (void)snprintf(conf.members[self - now->members].addr, sizeof(self->addr), "%s", n->raft_addr);
+    if (change_propose(n, &conf) == 0)
+        env_log(n->env, "store", "the address of this node is now %s", n->raft_addr);
+}
+
 void member_change_progress(struct node *n)
 {
-    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || list_empty(&n->membership.changes))
+    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN)
+        return;
+    own_address_correct(n);
+    if (list_empty(&n->membership.changes))
         return;
     struct member_change *c = LIST_ENTRY(n->membership.changes.next, struct member_change, link);
     raft_view_get(n->replication.raft, &n->view);

@@ -36,7 +36,7 @@ static bool reap(struct node *n, const struct raft_peer_view *p)
 {
     const struct wire_member *m = node_member(n, p->id);
 
-    if (!m || (!m->voter && !m->replica)) /* a learner: member_change.c handles it */
+    if (!m)
         return false;
     uint64_t limit_ms = m->replica ? n->config.reap_replica_ms : n->config.reap_voter_ms;
     if (limit_ms == 0 || no_contact_ms(n, p) <= limit_ms)

@@ -28,10 +28,11 @@ struct member_change {
     bool is_remove, voter;
     enum member_change_step step;
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
+    char removed_name[WIRE_NAME_MAX + 1]; /* in CHANGE_REMOVING */
     uint64_t store_id;
     uint64_t conf_index; /* entry of the current step */
     uint64_t catch_up_index;
-    uint64_t started_ms; /* of a removal; 0: not yet */
+    uint64_t started_ms; /* its last entry into CHANGE_START; 0: it waits in the queue */
     uint64_t deadline_ns;
     node_done_fn *done; /* NULL: the reply is sent on conn */
     void *ctx;
