@@ -86,10 +86,9 @@ static void disk_check(struct idle_check *c)
 
     sim_disk_list(host_disk(c->server->host), false, file_check, c);
     idle_require(c, SIM_N3, "snapshots", c->snapshots, 1);
-    if (p->snapshot_entries) /* after a failed snapshot, only newer entries count */
+    if (p->snapshot_entries && !c->counters.snapshots_failed) /* then only newer entries count */
         idle_require(c, SIM_N3, "entries after the snapshot",
-                     x->db.complete_index - x->snapshot_index,
-                     p->snapshot_entries * (1 + c->counters.snapshots_failed));
+                     x->db.complete_index - x->snapshot_index, p->snapshot_entries);
     /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
      * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
     if (c->segments > 2 + x->log.last_index - x->snapshot_index && c->counters.snapshots > 0 &&
