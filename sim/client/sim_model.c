@@ -394,6 +394,8 @@ bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, st
     size_t start = out->len;
     int rc = SQLITE_DONE;
 
+    if (strstr(sql, "changes()")) /* findings/sqlite_fts5_replaces_changes.sh */
+        (void)sqlite3_exec(model, "SAVEPOINT flush;RELEASE flush", NULL, NULL, NULL);
     while (*sql && rc == SQLITE_DONE) {
         sqlite3_stmt *s = NULL;
         rc = sqlite3_prepare_v2(model, sql, -1, &s, &sql);

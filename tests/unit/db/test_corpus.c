@@ -477,6 +477,34 @@ static void test_readers_plan_with_new_statistics(void **state)
     node_db_fini(&n);
 }
 
+/* In a transaction, SQLite 3.54.1 counts the internal
+ * writes of FTS5 (findings/sqlite_fts5_replaces_changes.sh). */
+static void test_a_full_text_index_does_not_replace_changes(void **state)
+{
+    struct db_config c = config_default();
+    struct node_db n;
+    struct db_reader *r;
+    struct record out;
+    struct err_text why;
+
+    (void)state;
+    library_once();
+    record_init(&out);
+    node_db_init(&n, 1, &c);
+    apply(&n, 'e',
+          "CREATE VIRTUAL TABLE f USING fts5(a); CREATE TABLE t(id INTEGER PRIMARY KEY, n);"
+          "CREATE TABLE log(n);"
+          "CREATE TRIGGER logged AFTER INSERT ON t BEGIN INSERT INTO log VALUES(new.n); END");
+    apply(&n, 'e',
+          "BEGIN; INSERT INTO f VALUES('one'); UPDATE t SET n=0 WHERE id=8;"
+          "INSERT INTO t VALUES(1, 70 + changes()); COMMIT");
+    assert_int_equal(db_reader_open(n.db, &r, &why), 0);
+    assert_non_null(strstr(query(r, &out, 'q', "SELECT n FROM t"), "row 70\n"));
+    db_reader_close(r);
+    record_fini(&out);
+    node_db_fini(&n);
+}
+
 static void test_corpus_is_equal_on_all_nodes(void **state)
 {
     (void)state;
@@ -543,6 +571,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_snapshot_holds_what_waits_for_a_vacuum),
         cmocka_unit_test(test_readers_plan_with_new_statistics),
+        cmocka_unit_test(test_a_full_text_index_does_not_replace_changes),
         cmocka_unit_test(test_corpus_is_equal_on_all_nodes),
         cmocka_unit_test(test_corpus_is_equal_with_foreign_keys),
         cmocka_unit_test(test_corpus_with_keys_is_equal_on_all_nodes),

@@ -87,20 +87,27 @@ int db_session_changes_restore(struct db_session *s)
     enum db_authorizer_mode mode = g->mode;
     int64_t total = total_of(s);
     char sql[400];
+    int rc = SQLITE_OK;
 
-    if (s->changes < 0 || sqlite3_changes64(g->conn) == s->changes)
+    if (s->changes < 0)
         return SQLITE_OK;
-    /* One row is changed again and again. Without a rowid, last_insert_rowid() stays. */
-    (void)snprintf(sql, sizeof(sql),
-                   "CREATE TEMP TABLE rq_changes(x PRIMARY KEY) WITHOUT ROWID;"
-                   "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c)"
-                   " REPLACE INTO temp.rq_changes SELECT i FROM c LIMIT %lld;"
-                   "DROP TABLE temp.rq_changes",
-                   (long long)s->changes);
     g->mode = DB_AUTHORIZER_OFF;
-    int rc = sqlite3_exec(g->conn, sql, NULL, NULL, NULL);
+    /* Otherwise FTS5 writes its pending terms when the statement begins, and replaces the count
+     * (findings/sqlite_fts5_replaces_changes.sh). */
+    if (!sqlite3_get_autocommit(g->conn))
+        rc = sqlite3_exec(g->conn, "SAVEPOINT rq_changes;RELEASE rq_changes", NULL, NULL, NULL);
+    if (rc == SQLITE_OK && sqlite3_changes64(g->conn) != s->changes) {
+        /* One row is changed again and again. Without a rowid, last_insert_rowid() stays. */
+        (void)snprintf(sql, sizeof(sql),
+                       "CREATE TEMP TABLE rq_changes(x PRIMARY KEY) WITHOUT ROWID;"
+                       "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c)"
+                       " REPLACE INTO temp.rq_changes SELECT i FROM c LIMIT %lld;"
+                       "DROP TABLE temp.rq_changes",
+                       (long long)s->changes);
+        rc = sqlite3_exec(g->conn, sql, NULL, NULL, NULL);
+        g->temporary |= rc != SQLITE_OK; /* the table may be left */
+    }
     g->mode = mode;
-    g->temporary |= rc != SQLITE_OK; /* the table may be left */
     s->total_shift = (uint64_t)total - (uint64_t)sqlite3_total_changes64(g->conn);
     return rc;
 }
