@@ -91,7 +91,10 @@ static void disk_check(struct idle_check *c)
                      x->db.complete_index - x->snapshot_index, p->snapshot_entries);
     /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
      * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
+    struct raft_view view;
+    raft_view_get(node_raft(c->server->node), &view);
     if (c->segments > 2 + x->log.last_index - x->snapshot_index && c->counters.snapshots > 0 &&
+        view.snapshot_index + p->snapshot_trailing <= x->snapshot_index &&
         !c->server->sim->plan.services.archive && x->snapshot_index > x->log.first_index)
         idle_require(c, SIM_N3, "entries before the snapshot",
                      x->snapshot_index - x->log.first_index,
