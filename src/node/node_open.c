@@ -155,6 +155,14 @@ static int fit_log(struct node *n)
     bool agrees = recovered->compacted_index == index ? recovered->compacted_term == term
                                                       : n->start.stored_term == term;
     PROBE(INSTALL_INTERRUPTED, !agrees);
+    /* The node knew this term, but crashed before it was durable. So it has sent no vote in it. */
+    if (term > recovered->hard.term) {
+        recovered->hard.term = term;
+        recovered->hard.vote = 0;
+        int rc = log_store_hard_save(n->replication.log_store, &recovered->hard);
+        if (rc)
+            return err_set(&n->start.why, rc, "%s/raft: the term cannot be stored", n->dir);
+    }
     if (!agrees) {
         int rc = log_store_reset(n->replication.log_store, index, term);
         if (rc)

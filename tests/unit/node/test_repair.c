@@ -424,9 +424,37 @@ static void test_a_damaged_leader_passes_no_snapshot_on(void **state)
     }
 }
 
+/* A node stores its term in one lane and a snapshot in another, so a crash can keep only the
+ * snapshot. Here the files of the term are put back instead. */
+static void test_a_snapshot_may_be_newer_than_the_stored_term(void **state)
+{
+    static const char *const paths[] = {"data/raft/hard.a", "data/raft/hard.b"};
+    uint8_t old[4096];
+    size_t len;
+
+    (void)state;
+    cluster_begin(1, false, NULL);
+    struct sim_disk *disk = host_disk(t.a.host);
+    assert_int_equal(sim_disk_durable_read(disk, paths[0], old, sizeof(old), 0, &len), 0);
+    for (int start = 0; start < 2; start++) {
+        host_crash(t.a.host, HOST_CRASH_POWER);
+        for (int i = 0; i < 2 && start == 1; i++)
+            sim_disk_file_put(disk, paths[i], old, len);
+        host_start(t.a.host, boot, &t.a);
+        run_ms(3000);
+        assert_true(leads(&t.a));
+        execute("INSERT INTO t(x) VALUES(1)");
+        assert_true(host_call(t.a.host, snapshot_now, NULL));
+        run_ms(1000);
+    }
+    assert_int_equal(number(&t.a, "SELECT count(*) FROM t"), 2);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_snapshot_may_be_newer_than_the_stored_term),
         cmocka_unit_test(test_a_damaged_page_is_named_and_the_node_repairs_itself),
         cmocka_unit_test(test_damaged_checksums_are_repaired),
         cmocka_unit_test(test_one_damaged_record_is_repaired_and_two_are_refused),
