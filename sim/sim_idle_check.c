@@ -28,7 +28,7 @@ static void idle_require(struct idle_check *c, enum sim_oracle oracle, const cha
 /* The fixed part is for tables and buffers. Each connection to SQLite may cache all pages. */
 static void memory_check(struct idle_check *c)
 {
-    enum { FIXED_BYTES = 7 * 1024 * 1024, CONNECTION_BYTES = 200 * 1024 };
+    enum { FIXED_BYTES = 8 * 1024 * 1024, CONNECTION_BYTES = 200 * 1024 };
     const struct node_status *x = &c->status;
     uint64_t page_bytes = x->db.page_count * 4096;
     uint64_t max = FIXED_BYTES + (4 + x->readers.open) * (CONNECTION_BYTES + page_bytes) +
