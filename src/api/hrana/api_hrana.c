@@ -300,9 +300,14 @@ static void canceled(struct hrana *h, const struct node_answer *a)
 {
     struct api_hrana_error e = error_of_answer(a);
     bool unchanged = a->text && strstr(a->text, "changed nothing");
+    struct err_text text;
 
-    if (unchanged && h->executed)
-        e.text = slice_str("a statement was canceled; those before it were executed");
+    if (h->executed) {
+        (void)err_set(&text, 0, "a statement was canceled; those before it were executed%s%.*s",
+                      unchanged ? "" : ": ", unchanged ? 0 : (int)e.text.len,
+                      (const char *)e.text.data);
+        e.text = slice_str(text.text);
+    }
     give_up(h, unchanged && !h->executed ? 503 : 500, &e);
 }
 
