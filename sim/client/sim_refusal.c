@@ -90,6 +90,7 @@ static const struct refusal refusals[] = {
     REFUSED("query timeout"),
     REFUSED("context deadline exceeded"),
     REFUSED("the database was replaced during the query"),
+    REFUSED("the database was replaced while a backup was made"),
     REFUSED("the database is being replaced"),
     REFUSED("the query was too slow"),
     REFUSED("the backup was too slow"),

@@ -157,12 +157,24 @@ void sim_members_rejoin_missing(struct sim *s)
     }
 }
 
+/* A node that has missed the last election may have a configuration that was never committed. */
+static bool all_follow(struct sim *s)
+{
+    struct raft_view view;
+
+    raft_view_get(node_raft(sim_leader(s)->node), &view);
+    for (uint32_t i = 0; i < view.peer_count; i++)
+        if (view.peers[i].match < view.term_start_index)
+            return false;
+    return true;
+}
+
 bool sim_members_settled(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (s->members->away[i] || s->servers[i].rejoins || s->servers[i].stopping)
             return false;
-    return !s->plan.family[SIM_FAMILY_MEMBER] || all_back(s);
+    return !s->plan.family[SIM_FAMILY_MEMBER] || (all_back(s) && has_leader(s) && all_follow(s));
 }
 
 void sim_members_heal(struct sim *s)
