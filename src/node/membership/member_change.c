@@ -288,12 +288,12 @@ static bool caught_up(const struct node *n, raft_id id, uint64_t index)
     return p && p->match >= index && p->match + CATCH_UP_SLACK >= n->view.commit_index;
 }
 
-bool member_is_catching_up(const struct node *n, raft_id id)
+bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index)
 {
     const struct raft_peer_view *p = peer_of(n, id);
 
     return n->view.role == RAFT_LEADER && has_recent_contact(n, id) &&
-           (p->match <= n->snapshot.stored.index || p->next <= n->applied_index);
+           (p->match <= stored_index || p->next <= n->applied_index);
 }
 
 static void promote(struct node *n, struct member_change *c)

@@ -46,7 +46,7 @@ void member_change_progress(struct node *n);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
 void member_change_on_step_down(struct node *n);
 /* This node leads, and the member replies, but still needs entries that a snapshot could delete. */
-bool member_is_catching_up(const struct node *n, raft_id id);
+bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index);
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
 /* ---- leader_transfer.c ----------------------------------------------------------------------- */

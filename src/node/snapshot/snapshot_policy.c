@@ -52,7 +52,7 @@ static bool waits_for_receiver(struct node *n)
         return false;
     raft_view_get(n->replication.raft, &n->view);
     if (!snapshot_send_is_active(n, p->late_receiver) &&
-        !member_is_catching_up(n, p->late_receiver)) {
+        !member_is_catching_up(n, p->late_receiver, n->snapshot.stored.index)) {
         p->late_receiver = 0;
         return false;
     }
