@@ -89,7 +89,9 @@ static void net_heal(void *ctx)
 static void quota_lift(void *ctx)
 {
     struct later *l = ctx;
-    sim_disk_config(host_disk(l->server->host))->quota_bytes = 0;
+
+    if (!l->server->sim->faults_over) /* otherwise the quota is that of a storage case */
+        sim_disk_config(host_disk(l->server->host))->quota_bytes = 0;
 }
 
 void sim_nemesis_ended(struct sim *s, struct sim_server *v, const char *reason)
