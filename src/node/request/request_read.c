@@ -170,7 +170,7 @@ void request_read_reply(struct request_pending *w)
 
     if (w->rc == 0 && w->out.failed) {
         a.rc = w->out.failed;
-        a.text = "the result is larger than the limit";
+        a.text = a.rc == ERR_TOO_BIG ? "the result is larger than the limit" : err_text_of(a.rc);
     } else if (w->rc) {
         a.text = w->why.text[0] ? w->why.text : err_text_of(w->rc);
     } else {

@@ -156,11 +156,12 @@ static void job_failed(struct node *n)
 static void step_reply(struct writer *x)
 {
     struct request_pending *w = x->requests[--x->count];
-    struct node_answer a = {.rc = w->out.failed,
-                            .text = w->out.failed ? "the result is larger than the limit" : NULL,
-                            .body = w->out.failed ? slice_of(NULL, 0) : buf_slice(&w->out),
-                            .session = x->writes[0].session_after,
-                            .in_transaction = x->batch.in_transaction};
+    struct node_answer a = {
+        .rc = w->out.failed,
+        .text = w->out.failed == ERR_TOO_BIG ? "the result is larger than the limit" : NULL,
+        .body = w->out.failed ? slice_of(NULL, 0) : buf_slice(&w->out),
+        .session = x->writes[0].session_after,
+        .in_transaction = x->batch.in_transaction};
 
     ASSERT(x->count == 0 && w->state == REQUEST_EXECUTE);
     a.phases.wait_ns = x->started_ns - w->submitted_ns;
