@@ -3,6 +3,7 @@
  * The runs are numbered, seed by seed and within a seed by profile. Worker i does every jobs-th run
  * and writes the results to its pipe. If it dies, a new worker continues with its next run. */
 #include "sim_campaign.h"
+#include "env/sim_blocks.h"
 #include "sim_explain.h"
 #include "sim_scenario.h"
 #include <rq/util/assert.h>
@@ -59,6 +60,7 @@ static _Noreturn void worker_main(const struct campaign *x, uint64_t run, bool s
     struct sim_plan plan;
     struct sim_result result;
 
+    sim_blocks_use_huge_pages();
     (void)setenv("RQSIM_SALT", second ? "a longer environment than before" : "", 1);
     for (; plan_of(x, run, &plan); run += x->config->jobs) {
         sim_cpu_limit(x->config->cpu_limit);

@@ -1,9 +1,11 @@
 /* sim_blocks.c — one free list for each multiple of 32 bytes. Each block comes from malloc, so
  * realloc accepts it. Small blocks are never returned to libc. */
 #include "env/sim_blocks.h"
+#include <malloc.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #ifdef RQ_SANITIZED
 enum { STEP = 1, LISTS = 1 }; /* no block is small */
@@ -19,6 +21,21 @@ static _Thread_local bool is_main_thread;
 __attribute__((constructor)) static void main_thread_mark(void)
 {
     is_main_thread = true;
+}
+
+void sim_blocks_use_huge_pages(void)
+{
+#if defined(__GLIBC__) && !defined(RQ_SANITIZED)
+    enum { HEAP_BYTES = 512 * 1024 * 1024, PAGE_BYTES = 4096 };
+
+    /* The heap grows once, and keeps the advice after the block is freed. */
+    (void)mallopt(M_MMAP_MAX, 0);
+    (void)mallopt(M_TRIM_THRESHOLD, -1);
+    void *heap = aligned_alloc(PAGE_BYTES, HEAP_BYTES);
+    if (heap)
+        (void)madvise(heap, HEAP_BYTES, MADV_HUGEPAGE);
+    free(heap);
+#endif
 }
 
 static size_t steps_of(size_t len)

@@ -13,4 +13,8 @@ void sim_block_free(void *block, size_t len);
 /* Like realloc; block must not be NULL. */
 void *sim_block_resize(void *block, size_t len, size_t new_len);
 
+/* For a process that runs many seeds: its free blocks are spread over more pages than the TLB
+ * holds. */
+void sim_blocks_use_huge_pages(void);
+
 #endif
