@@ -135,7 +135,7 @@ enum {
      * followers that are a little behind. Followers that need older ones receive the snapshot. */
     LIMIT_LOG_TRAILING_BYTES = 64 * 1024 * 1024,
     /* Changed pages, and growth of the log, for which a snapshot is postponed so that a member can
-       catch up (snapshot_policy.c). */
+     * catch up (snapshot_policy.c). */
     LIMIT_SNAPSHOT_POSTPONED_BYTES = 64 * 1024 * 1024,
     LIMIT_NODE_PENDING_COUNT = 16 * 1024,         /* client requests without a reply */
     LIMIT_NODE_PENDING_BYTES = 256 * 1024 * 1024, /* payloads of these requests */
@@ -216,6 +216,7 @@ enum {
     X(held_wal_bytes, LIMIT_HELD_WAL_BYTES)                                                        \
     X(peer_output_bytes, LIMIT_PEER_OUTPUT_BYTES)                                                  \
     X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES)                                                \
+    X(snapshot_postponed_bytes, LIMIT_SNAPSHOT_POSTPONED_BYTES)                                    \
     X(load_bytes_since_snapshot, LIMIT_LOAD_BYTES_SINCE_SNAPSHOT)                                  \
     X(load_ahead_bytes, LIMIT_LOAD_AHEAD_BYTES)                                                    \
     X(keys_count, LIMIT_KEYS_COUNT)                                                                \

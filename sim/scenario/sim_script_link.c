@@ -308,11 +308,14 @@ static uint64_t commit_index(const struct sim_server *v)
     return view.commit_index;
 }
 
-/* Each write is a small entry, but changes more pages than a transfer sends until the next one. */
+/* With an odd seed each write is a small entry, but changes more pages than a transfer sends until
+ * the next one. With an even seed a transfer ends soon, but the entries after it are deleted. */
 static void play_distant(struct sim_script *g, struct sim_server *leader)
 {
     enum { WRITES_MAX = 400, NEAR_ENTRIES = 12, LATENCY_MS = 100 };
     struct sim_server *follower = sim_script_other(g, leader, 0);
+    const char *update = g->sim->plan.seed % 2 ? "[\"UPDATE wide SET n=n+1\"]"
+                                               : "[\"UPDATE wide SET n=n+1 WHERE rowid=1\"]";
     uint32_t near_count = 0;
 
     sim_require_post(g, leader, "/db/execute",
@@ -324,7 +327,7 @@ static void play_distant(struct sim_script *g, struct sim_server *leader)
     for (uint32_t i = 0; i < WRITES_MAX && near_count < 30 && !g->sim->result->violated; i++) {
         if (i == 2 * NEAR_ENTRIES)
             sim_script_restart(g, follower);
-        sim_require_post(g, leader, "/db/execute", "[\"UPDATE wide SET n=n+1\"]", "rows_affected",
+        sim_require_post(g, leader, "/db/execute", update, "rows_affected",
                          "a write while a follower catches up");
         sim_script_pass_ms(g, 40);
         bool near = commit_index(follower) + NEAR_ENTRIES > commit_index(leader);

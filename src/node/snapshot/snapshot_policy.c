@@ -57,10 +57,10 @@ static bool waits_for_receiver(struct node *n)
         return false;
     }
     uint64_t log_bytes = n->replication.log.stat.disk_bytes;
+    uint64_t bytes_max = n->config.limits.snapshot_postponed_bytes;
     if (p->log_bytes_max == 0)
-        p->log_bytes_max = log_bytes + LIMIT_SNAPSHOT_POSTPONED_BYTES;
-    return log_bytes < p->log_bytes_max &&
-           n->request.apply.state.bytes_since_snapshot < LIMIT_SNAPSHOT_POSTPONED_BYTES;
+        p->log_bytes_max = log_bytes + bytes_max;
+    return log_bytes < p->log_bytes_max && n->request.apply.state.bytes_since_snapshot < bytes_max;
 }
 
 static bool is_due(struct node *n)

@@ -429,7 +429,7 @@ static void test_a_damaged_leader_passes_no_snapshot_on(void **state)
 static void test_a_snapshot_may_be_newer_than_the_stored_term(void **state)
 {
     static const char *const paths[] = {"data/raft/hard.a", "data/raft/hard.b"};
-    uint8_t old[4096];
+    uint8_t old[4096], now[4096];
     size_t len;
 
     (void)state;
@@ -440,7 +440,11 @@ static void test_a_snapshot_may_be_newer_than_the_stored_term(void **state)
         host_crash(t.a.host, HOST_CRASH_POWER);
         for (int i = 0; i < 2 && start == 1; i++)
             sim_disk_file_put(disk, paths[i], old, len);
+        t.a.node = NULL;
         host_start(t.a.host, boot, &t.a);
+        RUN_UNTIL(t.a.node && t.a.node->db); /* before its election stores another term */
+        assert_int_equal(sim_disk_durable_read(disk, paths[0], now, sizeof(now), 0, &len), 0);
+        assert_true(start == 0 || memcmp(now, old, len) != 0);
         run_ms(3000);
         assert_true(leads(&t.a));
         execute("INSERT INTO t(x) VALUES(1)");

@@ -12,7 +12,7 @@
  *   deliver [A>B] [KIND] [N|last]       first fitting message (or N of them, or the last)   all
  *   drop …  dup …                       likewise
  *   stored ID [quiet]                   stores the oldest batch (quiet: raft is not notified)
- *   applied ID | propose ID N [BYTES [more]] | read ID [READER] | conf ID CHANGE TARGET
+ *   applied ID | propose ID N [BYTES [more]] | read ID [READER] | conf ID (CHANGE TARGET)…
  *   transfer ID TO
  *   suspect ID PEER | snapshot ID INDEX | install ID [now] | sent ID TO ok|failed
  *   crash ID | restart ID [APPLIED] | cut A>B | heal | settle | dump | net
@@ -214,12 +214,13 @@ static void do_net(struct world *w)
 static void do_conf(struct world *w, const struct words *s)
 {
     struct world_node *n = node_at(w, s, 1);
-    struct raft_conf from = *n->view.conf, to;
+    struct raft_conf to = *n->view.conf;
 
-    if (strcmp(word_at(s, 2), "same") == 0)
-        to = from;
-    else if (!rworld_conf_changed(&from, word_at(s, 2)[0], number_at(s, 3), &to))
-        fail_msg("no such change: %s %s", word_at(s, 2), word_at(s, 3));
+    for (uint32_t i = 2; i + 1 < s->count; i += 2) { /* none for "same" */
+        const struct raft_conf from = to;
+        if (!rworld_conf_changed(&from, word_at(s, i)[0], number_at(s, i + 1), &to))
+            fail_msg("no such change: %s %s", word_at(s, i), word_at(s, i + 1));
+    }
     (void)rworld_conf(w, n->id, &to);
 }
 
