@@ -265,6 +265,7 @@ const struct raft_member *conf_find(const struct raft_conf *c, raft_id id);
 bool conf_has_voter(const struct raft_conf *c, raft_id id);
 uint32_t conf_voter_count(const struct raft_conf *c);
 bool conf_is_sane(const struct raft_conf *c); /* ordered by id, unique, no id 0 */
+/* At most one member differs. None does if only an address changes, which Raft does not know. */
 bool conf_is_one_change(const struct raft_conf *from, const struct raft_conf *to);
 void conf_push(struct raft *r, uint64_t index, const struct raft_conf *c);
 void conf_truncate(struct raft *r, uint64_t from); /* remove configurations of truncated entries */

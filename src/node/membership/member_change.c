@@ -320,10 +320,16 @@ static void catch_up_check(struct node *n, struct member_change *c)
     raft_id id = wire_member_id(slice_str(c->name));
     bool replies = has_recent_contact(n, id), others_wait = c->link.next != &n->membership.changes;
 
-    if (!replies && others_wait && has_waited(n, c->started_ms))
+    if (!replies && others_wait && has_waited(n, c->started_ms)) {
         change_answer(n, c, ERR_TIMEOUT, "the joining node does not reply to the leader");
-    else if (replies && caught_up(n, id, c->catch_up_index))
-        (c->voter ? promote : joined)(n, c);
+        return;
+    }
+    if (!replies || !caught_up(n, id, c->catch_up_index))
+        return;
+    if (c->voter)
+        promote(n, c);
+    else
+        joined(n, c);
 }
 
 static void change_progress(struct node *n, struct member_change *c)

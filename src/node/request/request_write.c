@@ -219,10 +219,7 @@ static void read_continue(struct request_pending *w)
     ASSERT(w->state == REQUEST_PROPOSED && !w->executed);
     n->request.strong_read_term = w->term;
     w->strong_index = w->index;
-    if (n->phase == NODE_OPEN)
-        n->events->dispatch(w);
-    else
-        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+    n->events->dispatch(w);
 }
 
 void request_write_on_applied(struct node *n, const struct db_entry *entries, uint32_t count)

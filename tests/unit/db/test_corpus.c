@@ -477,8 +477,8 @@ static void test_readers_plan_with_new_statistics(void **state)
     node_db_fini(&n);
 }
 
-/* In a transaction, SQLite 3.54.1 counts the internal
- * writes of FTS5 (findings/sqlite_fts5_replaces_changes.sh). */
+/* In a transaction, SQLite 3.54.1 counts the internal writes of FTS5
+ * (findings/sqlite_fts5_replaces_changes.sh). */
 static void test_a_full_text_index_does_not_replace_changes(void **state)
 {
     struct db_config c = config_default();
