@@ -370,8 +370,17 @@ static void others_must_write(struct sim *s, const struct sim_server *full)
                     full->name, FULL_TAKES_OVER_S);
 }
 
+static bool any_corrupted(const struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (s->servers[i].corrupted)
+            return true;
+    return false;
+}
+
 /* Not for an on-disk database, where a full disk is a machine failure. Not for a damaged one, which
- * serves no reads before its repair. */
+ * serves no reads before its repair. A damaged database of another node is a second failure, and
+ * three voters tolerate only one. */
 static void storage_case_full(struct sim *s)
 {
     struct sim_server *v = sim_leader(s);
@@ -393,7 +402,7 @@ static void storage_case_full(struct sim *s)
     bool met = refused || !leads(v);
     if (met && !s->result->violated) {
         must_read(s, v);
-        if (s->plan.voter_count >= 3)
+        if (s->plan.voter_count >= 3 && !any_corrupted(s))
             others_must_write(s, v);
         must_read(s, v);
     }
