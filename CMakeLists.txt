@@ -193,7 +193,7 @@ if(BUILD_TESTING)
   rq_tests(api LINK rq_env_sim)
   rq_tests(tls)
   rq_tests(disco LINK rq_env_uv)
-  rq_tests(objstore LINK rq_env_uv)
+  rq_tests(objstore LINK rq_env_uv rq_env_sim)
   rq_tests(cli)
   rq_tests(archive LINK rq_api rq_env_sim)
   target_include_directories(archive_test_archive PRIVATE $<TARGET_PROPERTY:rq_node,RQ_FOLDERS>) # its model reads applied entries

@@ -34,6 +34,13 @@ static int settle(struct env *e, const char *dir, const char *from, const char *
     return rc ? rc : env_dir_sync(e, dir);
 }
 
+/* A file can have its final name although its upload failed or crashed at the sync in settle. A
+ * writer does not upload again what it finds, so it first makes the names durable. */
+static int names_sync(struct objstore *s, const char *dir)
+{
+    return s->dir.writes ? env_dir_sync(s->env, dir) : 0;
+}
+
 /* to: NULL only computes *sum, which may be NULL too.
  * durable: The directory may be on the disk of the node's log, whose syncs wait for earlier large
  * ones. So each step is synced, followed by a pause of the same duration. */
@@ -232,6 +239,7 @@ static int version_read(struct objstore *s, const char *name, struct objstore_fo
         rc = rc ? rc : env_file_size(f, &bytes);
         rc = rc ? rc : copy(f, bytes, NULL, false, &sum, l);
         env_file_close(f);
+        rc = rc ? rc : names_sync(s, s->dir.dir);
         if (rc != 0)
             return rc;
         s->dir.summed = facts;
@@ -393,6 +401,7 @@ static int dir_list(struct objstore *s, const char *folder, struct buf *token,
     char path[PATH_BYTES];
     (void)token;
     int rc = path_make(path, s->dir.dir, folder, "");
+    rc = rc ? rc : names_sync(s, path);
     rc = rc ? rc : env_dir_list(l->env, path, name_listed, &v);
     return rc && rc != ERR_NOT_FOUND ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
@@ -434,7 +443,8 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
     (void)snprintf(s->destination, sizeof(s->destination), "dir:%s, file:%s", s->dir.dir,
                    s->dir.name);
     s->name = s->dir.name;
-    return use == OBJSTORE_BACKUP ? try_writing(s, why) : 0;
+    s->dir.writes = use == OBJSTORE_BACKUP;
+    return s->dir.writes ? try_writing(s, why) : 0;
 }
 
 const struct objstore_kind objstore_dir = {dir_open, dir_put,    dir_stat,

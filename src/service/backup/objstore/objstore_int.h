@@ -200,6 +200,7 @@ struct objstore {
         const char *dir, *name;
         struct env_file_facts summed; /* the last file whose checksum was computed */
         uint32_t sum;
+        bool writes; /* opened for OBJSTORE_BACKUP */
     } dir;
 };
 

@@ -1,0 +1,107 @@
+/* The directory store on a simulated disk whose syncs fail. */
+#include "objstore_int.h"
+
+#include "env/env_sim.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+static const atomic_bool cancel = false;
+
+static struct env_file *file_create(struct env *env)
+{
+    struct env_file *f;
+
+    assert_int_equal(env_file_open(env, "/from", ENV_FILE_CREATE, &f), 0);
+    assert_int_equal(env_file_write(f, "data", 4, 0), 0);
+    return f;
+}
+
+static void name_count(void *ctx, struct slice name)
+{
+    (void)name;
+    ++*(int *)ctx;
+}
+
+/* Each of these two functions uploads a small file, and returns true if the store then has it.
+ * *rc is the result of the upload. */
+static bool backup_upload(struct objstore *s, int *rc)
+{
+    const struct objstore_mark mark = {"7", "c1"};
+    struct objstore_found found = {.exists = false};
+    const struct objstore_upload upload = {"/from", &mark, 0, &found};
+    struct err_text why;
+
+    env_file_close(file_create(s->env));
+    *rc = objstore_put(s, &upload, &cancel, &why);
+    return objstore_stat(s, 0, 0, &found, &cancel, &why) == 0 && found.exists;
+}
+
+static bool segment_upload(struct objstore *s, int *rc)
+{
+    struct err_text why;
+    struct env_file *from = file_create(s->env);
+    int count = 0;
+
+    *rc = objstore_archive_put(s, "segment", from, 4, &cancel, &why);
+    env_file_close(from);
+    return objstore_archive_list(s, (struct objstore_visitor){name_count, &count}, &cancel, &why) ==
+               0 &&
+           count > 0;
+}
+
+/* Lets each sync of the upload fail in turn. */
+static void expect_durable_if_found(bool (*upload)(struct objstore *, int *), const char *path)
+{
+    static const char json[] =
+        "{\"interval\":\"1s\",\"type\":\"file\",\"sub\":{\"dir\":\"/backups\",\"name\":\"db\"}}";
+    int found_after_error = 0;
+
+    for (uint64_t after = 0; after < 20; after++) {
+        struct sim_disk_config disk_config;
+        struct objstore_config config;
+        struct objstore *s;
+        struct err_text why;
+        uint64_t bytes;
+        int rc;
+
+        sim_disk_config_default(&disk_config, 1);
+        struct sim_disk *disk = sim_disk_create(&disk_config);
+        struct env *env = env_sim_create(disk, 1);
+        assert_int_equal(objstore_parse(env, slice_str(json), OBJSTORE_BACKUP, &config, &s, &why),
+                         0);
+        sim_disk_fail_once(disk, SIM_ONCE_SYNC_EIO, after);
+        if (upload(s, &rc)) {
+            assert_int_equal(sim_disk_durable_size(disk, path, &bytes), 0);
+            found_after_error += rc != 0;
+        }
+        objstore_free(s);
+        env_sim_destroy(env);
+        sim_disk_destroy(disk);
+    }
+    assert_true(found_after_error > 0);
+}
+
+static void test_a_backup_that_is_found_is_durable(void **state)
+{
+    (void)state;
+    expect_durable_if_found(backup_upload, "/backups/db");
+}
+
+static void test_a_segment_that_is_listed_is_durable(void **state)
+{
+    (void)state;
+    expect_durable_if_found(segment_upload, "/backups/db.archive/segment");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_backup_that_is_found_is_durable),
+        cmocka_unit_test(test_a_segment_that_is_listed_is_durable),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
