@@ -43,7 +43,7 @@ static bool may_begin(const struct node *n)
 
 /* Each snapshot changes pages that a transfer must send again, and deletes entries that its
  * receiver needs next. A member that this keeps from catching up gets a limited time without
- * snapshots. */
+ * snapshots, if the disk has room for the longer log. */
 static bool waits_for_receiver(struct node *n)
 {
     struct snapshot_policy *p = &n->snapshot.policy;
@@ -58,6 +58,9 @@ static bool waits_for_receiver(struct node *n)
     }
     uint64_t log_bytes = n->replication.log.stat.disk_bytes;
     uint64_t bytes_max = n->config.limits.snapshot_postponed_bytes;
+    const struct disk_reserve *space = &n->request.space;
+    if (space->reserve_bytes && space->free_bytes < space->reserve_bytes + bytes_max)
+        return false;
     if (p->log_bytes_max == 0)
         p->log_bytes_max = log_bytes + bytes_max;
     return log_bytes < p->log_bytes_max && n->request.apply.state.bytes_since_snapshot < bytes_max;
