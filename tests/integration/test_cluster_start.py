@@ -306,6 +306,18 @@ def test_name_and_address_of_two_members(cluster):
     assert sorted(seen) == ["1", "2", "3", "5"] and seen["3"]["addr"] == f"localhost:{four.raft}", seen
 
 
+def test_voter_moves_to_the_address_of_a_dead_voter(cluster):
+    """§3.4: the dead voter is removed first, because the quorum needs the one that moves"""
+    one, two, three = cluster.three_by_join()
+    three.kill()
+    two.kill()
+    two.raft = three.raft
+    two.start().wait_ready()
+    seen = wait_members([one, two], 2)
+    assert seen["2"]["addr"] == f"localhost:{three.raft}", seen
+    one.execute("CREATE TABLE t (n INTEGER)")
+
+
 def test_restart_without_join(cluster):
     """§3.6: a member restarts without -join; with an unreachable -join target it exits"""
     nodes = cluster.three_by_join()

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from common import BOTH_MODES
-from harness import free_ports, start_all, wait_equal, wait_leader
+from harness import eventually, free_ports, start_all, wait_equal, wait_leader
 
 FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
 
@@ -74,6 +74,17 @@ def test_addresses(cluster, flags):
     assert wait_leader(nodes).rows("SELECT count(*) FROM t", "strong") == [[41]], "what came after is there, too"
     for node in nodes:
         node.terminate()
+
+
+def test_new_voters_start_one_at_a_time(cluster):
+    """The file names two new nodes. The quorum needs the first one, and its join succeeds all the same."""
+    one = filled(cluster, [], 3)[0]
+    new = cluster.node("new", flags=["-join", f"localhost:{one.raft}"])
+    force(one, [member(one.name, one.raft), member(new.name, new.raft), member("later", free_ports(1)[0])])
+    one.start()
+    new.start()
+    eventually(lambda: "successfully joined" in new.log(), "the new node has joined")
+    one.execute("INSERT INTO t(v) VALUES('after')")
 
 
 @BOTH_MODES

@@ -118,18 +118,25 @@ static bool has_recent_contact(const struct node *n, raft_id id)
            node_now_ms(n) - p->last_reply_ms < n->config.heartbeat_timeout_ms;
 }
 
-/* Counts the voters other than `removed`. Returns true if a majority of them has replied since
- * since_ms. */
-static bool quorum_remains(const struct node *n, raft_id removed, uint64_t since_ms)
+/* A reply alone is not enough: the voter may have a full disk, or be receiving a snapshot. */
+static bool can_commit(const struct node *n, const struct member_change *c,
+                       const struct raft_peer_view *p)
 {
-    uint32_t voters = n->view.am_voter && n->id != removed, replied = voters;
+    return p->last_reply_ms > c->started_ms && has_recent_contact(n, p->id) &&
+           p->match >= c->catch_up_index;
+}
+
+/* Returns true if a majority of the voters other than `removed` can commit an entry. */
+static bool quorum_remains(const struct node *n, const struct member_change *c, raft_id removed)
+{
+    uint32_t voters = n->view.am_voter && n->id != removed, ready = voters;
 
     for (const struct raft_peer_view *p = n->view.peers; p < n->view.peers + n->view.peer_count;
          p++) {
         voters += p->voter && p->id != removed;
-        replied += p->voter && p->id != removed && p->last_reply_ms > since_ms;
+        ready += p->voter && p->id != removed && can_commit(n, c, p);
     }
-    return voters == 0 /* Raft refuses that */ || replied > voters / 2;
+    return voters == 0 /* Raft refuses that */ || ready > voters / 2;
 }
 
 static bool has_waited(const struct node *n, uint64_t since_ms)
@@ -139,23 +146,26 @@ static bool has_waited(const struct node *n, uint64_t since_ms)
 
 /* A configuration takes effect when it is in the log (thesis §4.1). If it cannot be committed, the
  * removed node cannot help to elect a leader any more, although it runs. So this waits for replies
- * of the other voters first. moves: m is the node that joins, with its data and a new address. */
+ * of the other voters first. may_update: m is the node that joins, so its record can be updated
+ * instead. */
 static void change_remove(struct node *n, struct member_change *c, const struct wire_member *m,
-                          bool moves)
+                          bool may_update)
 {
     struct wire_conf conf = *node_conf(n);
 
-    if (!m->voter || quorum_remains(n, m->id, c->started_ms)) {
+    if (!m->voter || quorum_remains(n, c, m->id)) {
         conf_erase(&conf, m->id);
         memcpy(c->removed_name, m->name, sizeof(c->removed_name));
         change_move(n, c, &conf, CHANGE_REMOVING);
-    } else if (has_waited(n, c->started_ms) && moves) {
-        memcpy(conf.members[m - node_conf(n)->members].addr, c->addr, sizeof(c->addr));
+    } else if (has_waited(n, c->started_ms) && may_update) {
+        struct wire_member *updated = &conf.members[m - node_conf(n)->members];
+        memcpy(updated->addr, c->addr, sizeof(c->addr));
+        updated->store_id = c->store_id;
         change_move(n, c, &conf, CHANGE_PROMOTING); /* it keeps its vote */
     } else if (has_waited(n, c->started_ms)) {
         change_answer(n, c, ERR_INVALID,
                       "nothing was removed: the remaining voters would have no quorum; first "
-                      "restart or remove the voters that are unreachable");
+                      "restart or remove the voters that are unreachable or behind");
     }
 }
 
@@ -178,16 +188,20 @@ static void start_join(struct node *n, struct member_change *c)
         change_answer(n, c, ERR_IDENTITY, "a node with this ID is alive and in the cluster");
         return;
     }
-    const struct wire_member *stale = same_name ? same_name : same_addr;
-    bool same_node = c->voter && same_name && same_name->store_id == c->store_id;
-    bool keep = same_node && same_name == same_addr;
-    if (stale && !keep) {
-        change_remove(n, c, stale, same_node && !same_addr);
+    /* The former owner of the address is removed first, while the joining node still votes. */
+    bool addr_taken = same_addr && same_addr != same_name;
+    if (addr_taken && (!same_name || same_addr->id != n->id)) {
+        change_remove(n, c, same_addr, false);
         return;
     }
-    if (keep) { /* a learner from an earlier attempt */
-        c->step = CHANGE_CATCHING_UP;
-        c->catch_up_index = n->view.commit_index;
+    if (same_name && c->voter && same_name == same_addr && same_name->store_id == c->store_id) {
+        c->step = CHANGE_CATCHING_UP; /* a learner from an earlier attempt */
+        return;
+    }
+    if (same_name) {
+        /* A member that peers.json has added has no store ID yet. */
+        bool same_node = same_name->store_id == c->store_id || same_name->store_id == 0;
+        change_remove(n, c, same_name, c->voter && same_node && !addr_taken);
         return;
     }
     struct wire_conf conf = *now;
@@ -313,20 +327,48 @@ static void joined(struct node *n, struct member_change *c)
     change_answer(n, c, 0, NULL);
 }
 
-/* A learner that has crashed must neither get a vote nor delay other changes. If it returns,
- * member_change_resume() completes its join. */
+static bool removal_waits(const struct node *n)
+{
+    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
+        if (LIST_ENTRY(l, struct member_change, link)->is_remove)
+            return true;
+    return false;
+}
+
+bool member_change_allows_reaping(const struct node *n, const char *name)
+{
+    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next) {
+        const struct member_change *c = LIST_ENTRY(l, struct member_change, link);
+        if (c->step != CHANGE_CATCHING_UP || strcmp(c->name, name) == 0)
+            return false;
+    }
+    return true;
+}
+
+/* Catching up can take long, so removals go first. A learner that has crashed must neither get a
+ * vote nor delay other joins. If it returns, member_change_resume() completes its join. */
 static void catch_up_check(struct node *n, struct member_change *c)
 {
     raft_id id = wire_member_id(slice_str(c->name));
+    const struct wire_member *m = node_member(n, id);
     bool replies = has_recent_contact(n, id), others_wait = c->link.next != &n->membership.changes;
 
+    if (!m || m->store_id != c->store_id || m->replica == c->voter) {
+        change_answer(n, c, ERR_CANCELED, "the joining node was removed before it had the data");
+        return;
+    }
+    if (removal_waits(n)) {
+        list_remove(&c->link);
+        list_push_back(&n->membership.changes, &c->link);
+        return;
+    }
     if (!replies && others_wait && has_waited(n, c->started_ms)) {
         change_answer(n, c, ERR_TIMEOUT, "the joining node does not reply to the leader");
         return;
     }
     if (!replies || !caught_up(n, id, c->catch_up_index))
         return;
-    if (c->voter)
+    if (c->voter && !m->voter)
         promote(n, c);
     else
         joined(n, c);
@@ -334,8 +376,10 @@ static void catch_up_check(struct node *n, struct member_change *c)
 
 static void change_progress(struct node *n, struct member_change *c)
 {
-    if (c->started_ms == 0)
+    if (c->started_ms == 0) {
         c->started_ms = node_now_ms(n);
+        c->catch_up_index = n->view.commit_index;
+    }
     switch (c->step) {
     case CHANGE_START:
         start_change(n, c);
@@ -511,6 +555,7 @@ void member_change_resume(struct node *n)
         if (!c)
             return;
         memcpy(c->addr, m->addr, sizeof(c->addr));
+        c->store_id = m->store_id;
         c->voter = true;
         c->step = CHANGE_CATCHING_UP;
         c->done = resumed;

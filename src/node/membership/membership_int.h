@@ -30,9 +30,9 @@ struct member_change {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     char removed_name[WIRE_NAME_MAX + 1]; /* in CHANGE_REMOVING */
     uint64_t store_id;
-    uint64_t conf_index; /* entry of the current step */
-    uint64_t catch_up_index;
-    uint64_t started_ms; /* its last entry into CHANGE_START; 0: it waits in the queue */
+    uint64_t conf_index;     /* entry of the current step */
+    uint64_t catch_up_index; /* the commit index when the step began */
+    uint64_t started_ms;     /* its last entry into CHANGE_START; 0: it waits in the queue */
     uint64_t deadline_ns;
     node_done_fn *done; /* NULL: the reply is sent on conn */
     void *ctx;
@@ -43,6 +43,8 @@ struct member_change {
 void member_change_init(struct node *n);
 int member_change_remove(struct node *n, struct slice name, node_done_fn *done, void *ctx);
 void member_change_progress(struct node *n);
+/* Returns true if a removal of `name` would start at once, and that member is not joining. */
+bool member_change_allows_reaping(const struct node *n, const char *name);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
 void member_change_on_step_down(struct node *n);
 /* This node leads, and the member replies, but still needs entries that a snapshot could delete. */

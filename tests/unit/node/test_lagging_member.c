@@ -10,18 +10,24 @@ static void frequent_snapshots(struct node_config *c)
     c->limits.snapshot_postponed_bytes = POSTPONED_BYTES;
 }
 
+/* Node c replies to the leader, but stores no more entries. */
+static void fill_the_disk_of_c(void)
+{
+    sim_disk_config(host_disk(t.c.host))->quota_bytes = 1;
+    for (int i = 0; i < 20; i++)
+        execute("INSERT INTO t(x) VALUES(randomblob(9000))");
+    run_ms(1000);
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
 static void expect_a_postponed_snapshot(const char *sql)
 {
     cluster_begin(3, false, frequent_snapshots);
     execute("CREATE TABLE wide AS SELECT 1000 n, randomblob(3000) "
             "FROM json_each('[1,2,3,4,5,6,7,8,9,10]')");
     run_ms(1000);
-    /* c replies to the leader, but soon stores no more entries. */
-    struct sim_disk *disk = host_disk(t.c.host);
-    sim_disk_config(disk)->quota_bytes = 1;
-    for (int i = 0; i < 20; i++)
-        execute("INSERT INTO t(x) VALUES(randomblob(9000))");
-    run_ms(1000);
+    fill_the_disk_of_c();
     struct node *n = t.a.node;
     uint64_t index = n->snapshot.stored.index, log_bytes = n->replication.log.stat.disk_bytes;
     uint64_t waiting = 0; /* bytes of changed pages, or of new log */
@@ -52,6 +58,78 @@ static void test_a_growing_log_ends_the_postponement_of_a_snapshot(void **state)
     expect_a_postponed_snapshot(sql);
 }
 
+static void test_a_postponed_snapshot_does_not_fill_the_disk(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, frequent_snapshots);
+    fill_the_disk_of_c();
+    struct sim_disk *disk = host_disk(t.a.host);
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + POSTPONED_BYTES * 3 / 4;
+    t.a.node->snapshot.policy.late_receiver = t.c.node->id;
+    for (int i = 0; i < 100; i++) {
+        execute("REPLACE INTO t VALUES(1, randomblob(9000))");
+        run_ms(300);
+    }
+    world_destroy(t.world);
+}
+
+/* ---- removals -------------------------------------------------------------------------------- */
+
+static struct {
+    bool done;
+    int rc;
+} removal;
+
+static void removal_done(void *ctx, int rc, const char *why)
+{
+    (void)ctx;
+    (void)why;
+    removal.done = true;
+    removal.rc = rc;
+}
+
+static void remove_now(struct env *e, void *ctx)
+{
+    const struct server *s = ctx;
+    const struct node_member_request r = {.name = slice_str(s->name), .timeout_ms = 100000};
+
+    (void)e;
+    removal.done = false;
+    assert_int_equal(node_remove(t.a.node, &r, removal_done, NULL), 0);
+}
+
+static void test_a_voter_with_a_full_disk_does_not_allow_a_removal(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, frequent_snapshots);
+    fill_the_disk_of_c();
+    assert_true(host_call(t.a.host, remove_now, &t.b));
+    RUN_UNTIL(removal.done);
+    assert_int_equal(removal.rc, ERR_INVALID);
+    execute("INSERT INTO t(x) VALUES(1)");
+    world_destroy(t.world);
+}
+
+static void test_a_voter_that_crashed_while_a_removal_waited_does_not_allow_it(void **state)
+{
+    struct call write = {.db_timeout_ns = 5 * ENV_S_NS};
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    t.statements_may_fail = true;
+    submit(&write, &t.a, ENDLESS "INSERT INTO t(x) SELECT count(*) FROM c");
+    run_ms(200);
+    assert_true(host_call(t.a.host, remove_now, &t.b));
+    run_ms(500);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    RUN_UNTIL(removal.done && answered(&write));
+    assert_int_equal(removal.rc, ERR_INVALID);
+    execute("INSERT INTO t(x) VALUES(1)");
+    world_destroy(t.world);
+}
+
+/* ---- learners -------------------------------------------------------------------------------- */
+
 static struct member_change *catching_up(void)
 {
     struct list *changes = &t.a.node->membership.changes;
@@ -61,18 +139,53 @@ static struct member_change *catching_up(void)
     return c && c->step == CHANGE_CATCHING_UP ? c : NULL;
 }
 
+/* Starts a join that does not catch up. */
+static void start_a_slow_join(struct server *s, const char *name)
+{
+    server_init(s, name, false);
+    host_start(s->host, boot, s);
+    run_ms(500);
+    host_post(s->host, 0, join_now, s);
+    RUN_UNTIL(catching_up());
+    catching_up()->catch_up_index = UINT64_MAX;
+    run_ms(1000);
+}
+
+static void test_a_learner_is_removed_while_it_catches_up(void **state)
+{
+    (void)state;
+    cluster_begin(1, false, NULL);
+    start_a_slow_join(&t.b, "b");
+    assert_true(host_call(t.a.host, remove_now, &t.b));
+    run_ms(1000);
+    assert_true(removal.done && removal.rc == 0 && t.b.refused);
+    assert_int_equal(node_conf(t.a.node)->count, 1);
+    world_destroy(t.world);
+}
+
+static void test_a_voter_is_reaped_while_a_learner_catches_up(void **state)
+{
+    static struct server d;
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    t.a.node->config.reap_voter_ms = 2000;
+    start_a_slow_join(&d, "d");
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    run_ms(4000);
+    assert_true(was_logged("successfully reaped voting node c"));
+    catching_up()->catch_up_index = 0;
+    run_ms(1000);
+    assert_true(d.joined);
+    world_destroy(t.world);
+}
+
 /* With a vote for b, a would have no quorum. */
 static void test_a_learner_that_crashed_after_it_caught_up_gets_no_vote(void **state)
 {
     (void)state;
     cluster_begin(1, false, NULL);
-    server_init(&t.b, "b", false);
-    host_start(t.b.host, boot, &t.b);
-    run_ms(500);
-    host_post(t.b.host, 0, join_now, &t.b);
-    RUN_UNTIL(catching_up());
-    catching_up()->catch_up_index = UINT64_MAX; /* as if its join waited behind others */
-    run_ms(1000);
+    start_a_slow_join(&t.b, "b");
     assert_int_equal(t.b.node->applied_index, t.a.node->applied_index);
     host_crash(t.b.host, HOST_CRASH_POWER);
     run_ms(3000);
@@ -88,6 +201,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_changed_pages_end_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_growing_log_ends_the_postponement_of_a_snapshot),
+        cmocka_unit_test(test_a_postponed_snapshot_does_not_fill_the_disk),
+        cmocka_unit_test(test_a_voter_with_a_full_disk_does_not_allow_a_removal),
+        cmocka_unit_test(test_a_voter_that_crashed_while_a_removal_waited_does_not_allow_it),
+        cmocka_unit_test(test_a_learner_is_removed_while_it_catches_up),
+        cmocka_unit_test(test_a_voter_is_reaped_while_a_learner_catches_up),
         cmocka_unit_test(test_a_learner_that_crashed_after_it_caught_up_gets_no_vote),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
