@@ -117,6 +117,13 @@ static void test_a_canceled_write_is_never_a_machine_failure(void **state)
                    limit);
     for (int i = 0; i < 400; i++)
         expect_refused(ERR_CANCELED, payload_make('E', ARRAY("INSERT INTO t VALUES(2)")), limit);
+    /* These limits are reached only after the write has started. */
+    for (int i = 0; i < 1000; i++) {
+        struct db_write w = {.limit.deadline_ns = env_now_ns(node.env) + 1};
+        int rc = write_with(&node, payload_make('E', ARRAY("UPDATE t SET x = x + 1")), &w);
+        assert_true(rc == 0 || rc == ERR_TIMEOUT);
+        commit_all(&node);
+    }
 }
 
 static void test_a_long_write_does_not_fail_those_before_it(void **state)

@@ -53,8 +53,27 @@ static void test_wiped_member_is_added_again_after_a_truncated_addition(void **s
     joins_again();
 }
 
-/* The log starts with the members of a former cluster, which are ignored. It also has an entry that
- * requires a snapshot before the joining node has any configuration of the current cluster. */
+/* Its own join request, like all requests for the leader, would go to its old address. */
+static void test_leader_with_a_new_address_transfers_leadership(void **state)
+{
+    (void)state;
+    memset(&t, 0, sizeof(t));
+    three_begin();
+    host_crash(t.b.host, HOST_CRASH_PROCESS);
+    execute("CREATE TABLE t(x)"); /* so that b cannot be elected */
+    host_crash(t.a.host, HOST_CRASH_PROCESS);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    (void)snprintf(t.a.addr, sizeof(t.a.addr), "a:4012");
+    host_start(t.a.host, boot, &t.a);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(10000);
+    assert_int_equal(t.b.node->view.role, RAFT_LEADER);
+    world_destroy(t.world);
+}
+
+/* The log starts with the members of a former cluster, which are ignored. The joining node takes a
+ * snapshot, as a load would require, before it has applied any configuration of the current
+ * cluster. */
 static void test_joining_node_applies_entries_from_before_a_recovery(void **state)
 {
     static const char peers[] = "[{\"id\":\"a\",\"address\":\"a:4002\"}]";
@@ -64,19 +83,31 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     world_begin();
     server_init(&t.a, "a", true); /* in memory: without a snapshot */
     t.a.config.snapshot.trailing = 1000;
+    t.a.config.replication.append_count_max = 8;
     t.on_disk = true;
     server_init(&t.b, "b", false);
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     execute("CREATE TABLE t(x)");
-    execute("VACUUM");
-    execute("INSERT INTO t VALUES(1)");
+    for (int i = 0; i < 20; i++)
+        execute("INSERT INTO t VALUES(1)");
+    uint64_t former_index = t.a.node->applied_index;
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     assert_int_equal(t.a.node->counters.recoveries, 1);
-    start_and_join(&t.b);
+    t.b.config.snapshot.entries = 2;
+    host_start(t.b.host, boot, &t.b);
+    run_ms(500);
+    host_post(t.b.host, 0, join_now, &t.b);
+    while (t.b.node->view.last_index == 0)
+        assert_true(world_step(t.world));
+    world_link_set(t.world, t.a.host, t.b.host, false);
+    run_ms(1000);
+    assert_in_range(t.b.node->snapshot.stored.index, 1, former_index);
+    world_links_heal(t.world);
+    run_ms(5000);
     execute("INSERT INTO t VALUES(2)");
     run_ms(5000);
     assert_int_equal(t.b.node->counters.installs, 0); /* by the log */
@@ -183,6 +214,7 @@ int main(void)
         cmocka_unit_test(test_a_learner_can_become_a_read_replica),
         cmocka_unit_test(test_the_first_node_creates_its_cluster_after_any_crash),
         cmocka_unit_test(test_joining_node_applies_entries_from_before_a_recovery),
+        cmocka_unit_test(test_leader_with_a_new_address_transfers_leadership),
         cmocka_unit_test(test_recovered_member_gets_a_snapshot_before_any_commit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
