@@ -47,7 +47,7 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     f->dirty.all = true;
     f->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     if (!f->mutex || !d->view.mutex) /* SQLite would ignore the calls that lock them */
-        return err_set(why, ERR_NOMEM, "no memory to open the database");
+        return err_set(why, ERR_NOMEM, "no memory for opening the database");
     return len < (int)sizeof(f->path)
                ? 0
                : err_set(why, ERR_INVALID, "the database's path is too long");
@@ -93,7 +93,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     d->keys.limit = (struct db_keys_limit){
         .count = d->config.limits.keys_count, .bytes = LIMIT_KEYS_BYTES, .age_ns = DB_KEY_AGE_NS};
     if (config->capture && !(d->capture = db_capture_create(d)))
-        return err_set(why, ERR_NOMEM, "no memory to capture changes");
+        return err_set(why, ERR_NOMEM, "no memory for capturing changes");
     if (db_temp_init(&d->temp, e, config->temp_dir))
         return err_set(why, ERR_INVALID, "the path for temporary files is too long");
     d->config.temp_dir = d->temp.dir;

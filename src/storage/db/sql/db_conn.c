@@ -82,7 +82,7 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
         return rc;
     set_limits(conn);
     if (db_functions_install(conn))
-        return err_set(why, ERR_NOMEM, "cannot install functions");
+        return err_set(why, ERR_NOMEM, "no memory for the functions of a connection");
     (void)sqlite3_extended_result_codes(conn, 1);
     /* A reader never commits, so it keeps SQLite's default of wal_autocheckpoint, which tools
      * compare (http-api.md §19.5). The first read of the schema fixes the text encoding. */
