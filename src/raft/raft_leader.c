@@ -382,14 +382,17 @@ void leader_snapshot_sent(struct raft *r, raft_id to, bool ok)
 /* ---- timers ---------------------------------------------------------------------------------- */
 
 /* Repeat messages that may have been lost: an unacknowledged probe, or the oldest message of a
- * window. A message that was received, but is not durable yet, is not repeated. */
+ * window. A message that was received, but is not durable yet, is not repeated, unless the peer
+ * has lost it in a crash. The window does not contain the entries of a received probe. */
 static void peer_retry(struct raft *r, struct peer *p)
 {
+    uint64_t expected = p->flight_count ? p->window[p->flight_head].last_index : p->next - 1;
+
     if (p->state == PEER_PROBE)
         p->probe_sent = false;
     else if (p->state == PEER_SNAPSHOT)
         peer_offer_snapshot(r, p, false);
-    else if (p->flight_count && p->received < p->window[p->flight_head].last_index)
+    else if (p->received < expected)
         peer_probe(r, p, p->received + 1);
 }
 
