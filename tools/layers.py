@@ -36,6 +36,7 @@ TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 ONLY_FOR = {
     "rq/fetch.h": {"env_uv", "fetch"},
     "rq/env_impl.h": {"env", "fetch", "env_uv", "env_sim", "tls", "node"},
+    "rq/platform.h": {"platform", "env_uv", "process"},
     "rq/env_uv.h": {"env_uv", "process", "bench"},
 }
 

@@ -41,8 +41,6 @@ int descriptors_reserve(struct env *e, struct descriptors *out, struct err_text 
 
 /* Fills out with the network interfaces, ordered by name. Returns their number, at most max. */
 uint32_t host_info_interfaces(struct api_interface *out, uint32_t max);
-/* Returns the memory of this process in bytes: resident and mapped. 0: unknown. Any thread. */
-void host_info_memory(uint64_t *resident, uint64_t *mapped);
 /* Returns the memory that this process may use, in bytes: that of the machine, or the limit of the
  * control group (cgroups(7)) or RLIMIT_DATA. 0: unknown. */
 uint64_t host_info_memory_max(void);

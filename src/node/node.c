@@ -218,7 +218,7 @@ void node_destroy(struct node *n)
     mem_free(n->replication.incoming.entries);
     mem_free(n->replication.incoming.meta);
     mem_free(n->replication.incoming.confs);
-    explicit_bzero(n->join_password, sizeof(n->join_password));
+    mem_wipe(n->join_password, sizeof(n->join_password));
     mem_free(n);
 }
 

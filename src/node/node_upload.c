@@ -97,7 +97,7 @@ static void upload_free(struct node_upload *u)
     upload_notify(u);
     buf_fini(&u->bytes);
     gunzip_free(u->gunzip);
-    explicit_bzero(u->credentials, sizeof(u->credentials));
+    mem_wipe(u->credentials, sizeof(u->credentials));
     mem_free(u);
     n->events->job_ended(n);
 }

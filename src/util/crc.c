@@ -1,5 +1,5 @@
-/* crc.c — CRC32C: the SSE4.2 instruction where the CPU has it, else a nibble table. Both give the
- * same result. */
+/* crc.c — CRC32C: the instruction of SSE4.2 or ARMv8 where the CPU has it, else a nibble table.
+ * Both give the same result. */
 #include <rq/util/crc.h>
 #include <string.h>
 
@@ -14,7 +14,7 @@ static uint32_t crc_byte(uint32_t crc, uint8_t byte)
 #if defined(__x86_64__)
 #include <wmmintrin.h>
 
-__attribute__((target("sse4.2"))) static uint32_t crc_hw(uint32_t crc, const uint8_t *p, size_t len)
+__attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, const uint8_t *p, size_t len)
 {
     uint64_t c = crc;
     for (; len >= 8; p += 8, len -= 8) {
@@ -39,7 +39,7 @@ __attribute__((target("sse4.2"))) static uint32_t crc_hw(uint32_t crc, const uin
  * Computation for iSCSI Polynomial Using CRC32 Instruction", 2011). */
 enum { BLOCK_BYTES = 1360, BLOCKS_BYTES = 3 * BLOCK_BYTES };
 
-__attribute__((target("sse4.2,pclmul"))) static uint32_t crc_blocks(uint32_t crc, const uint8_t *p)
+__attribute__((target("sse4.2,crc32,pclmul"))) static uint32_t crc_blocks(uint32_t crc, const uint8_t *p)
 {
     const __m128i factors = _mm_set_epi64x(0x3f70cc6fLL, 0x5aa1f3cfLL); /* one block, two blocks */
     uint64_t c[3] = {crc, 0, 0}, word;
@@ -56,6 +56,19 @@ __attribute__((target("sse4.2,pclmul"))) static uint32_t crc_blocks(uint32_t crc
     const __m128i moved = _mm_xor_si128(_mm_clmulepi64_si128(both, factors, 0x00),
                                         _mm_clmulepi64_si128(both, factors, 0x11));
     return (uint32_t)(__builtin_ia32_crc32di(0, (uint64_t)_mm_cvtsi128_si64(moved)) ^ c[2]);
+}
+#elif defined(__ARM_FEATURE_CRC32)
+#include <arm_acle.h>
+
+static uint32_t crc_hw(uint32_t crc, const uint8_t *p, size_t len)
+{
+    for (uint64_t word; len >= sizeof(word); p += sizeof(word), len -= sizeof(word)) {
+        memcpy(&word, p, sizeof(word));
+        crc = __crc32cd(crc, word);
+    }
+    for (; len > 0; p++, len--)
+        crc = __crc32cb(crc, *p);
+    return crc;
 }
 #endif
 
@@ -89,6 +102,8 @@ uint32_t crc32c(uint32_t seed, const void *data, size_t len)
         crc = crc_blocks(crc, p);
     if (__builtin_cpu_supports("sse4.2"))
         return ~crc_hw(crc, p, len);
+#elif defined(__ARM_FEATURE_CRC32)
+    return ~crc_hw(crc, p, len);
 #endif
     return ~crc_soft(crc, p, len);
 }

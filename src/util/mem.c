@@ -84,6 +84,12 @@ void mem_trim(void)
 #endif
 }
 
+void mem_wipe(void *p, size_t len)
+{
+    memset(p, 0, len);
+    __asm__ volatile("" : : "r"(p) : "memory");
+}
+
 static void *mem_must(void *p)
 {
     if (!p) {

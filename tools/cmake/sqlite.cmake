@@ -29,7 +29,10 @@ set(sqlite_build
   SQLITE_THREADSAFE=1 # the mode is chosen at start: db_library_init
   SQLITE_DEFAULT_MEMSTATUS=0
   SQLITE_OMIT_SHARED_CACHE
-  HAVE_FDATASYNC=1 HAVE_GMTIME_R=1 HAVE_ISNAN=1 HAVE_LOCALTIME_R=1 HAVE_STRCHRNUL=1 HAVE_USLEEP=1)
+  HAVE_FDATASYNC=1 HAVE_GMTIME_R=1 HAVE_ISNAN=1 HAVE_LOCALTIME_R=1 HAVE_USLEEP=1)
+if(CMAKE_SYSTEM_NAME STREQUAL "Linux")
+  list(APPEND sqlite_build HAVE_STRCHRNUL=1)
+endif()
 
 if(RQ_SQLITE STREQUAL "system" AND NOT RQ_SQLITE_AMALGAMATION)
   pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.40)
@@ -71,7 +74,8 @@ else()
   add_library(rq_sqlite STATIC ${sqlite_folder}/sqlite3.c)
   target_include_directories(rq_sqlite SYSTEM PRIVATE ${sqlite_folder})
   target_compile_definitions(rq_sqlite PRIVATE ${sqlite_features} ${sqlite_build})
-  target_compile_options(rq_sqlite PRIVATE -O2 -w -fPIE ${speed_options})
+  # On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
+  target_compile_options(rq_sqlite PRIVATE -O2 -w -fPIE -ffp-contract=off ${speed_options})
 endif()
 target_include_directories(rq_sqlite SYSTEM INTERFACE ${sqlite_folder})
 target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=1)

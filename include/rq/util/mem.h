@@ -21,6 +21,8 @@ void mem_free(void *p); /* p may be NULL */
 /* Return freed memory to the operating system, which malloc would keep. Takes about 0.1 ms per MB
  * returned. Any thread. */
 void mem_trim(void);
+/* Overwrites a secret with zeros. Unlike with memset, the compiler cannot omit that. */
+void mem_wipe(void *p, size_t len);
 void *mem_must_alloc(size_t len) MUST_USE;
 void *mem_must_zalloc(size_t len) MUST_USE;
 /* Copy of a NUL-terminated string; NULL if memory is short. Free with mem_free. */

@@ -48,11 +48,11 @@ static const struct notice notices[] = {
      "\n" MIT_TERMS},
     {"libzstd", RQ_ZSTD_VERSION, "BSD-3-Clause", "https://facebook.github.io/zstd/",
      "Copyright (c) Meta Platforms, Inc. and affiliates. All rights reserved.\n"
-     "Linked dynamically and unchanged, under the BSD licence:\n"
+     "Linked unchanged, under the BSD licence:\n"
      "https://github.com/facebook/zstd/blob/dev/LICENSE\n"},
     {"OpenSSL", RQ_OPENSSL_VERSION, "Apache-2.0", "https://www.openssl.org",
      "Copyright (c) 1998 The OpenSSL Project Authors. All rights reserved.\n"
-     "Linked dynamically and unchanged, under the Apache License, version 2.0:\n"
+     "Linked unchanged, under the Apache License, version 2.0:\n"
      "https://www.apache.org/licenses/LICENSE-2.0\n"},
     {"libcurl", RQ_CURL_VERSION, "curl", "https://curl.se/docs/copyright.html",
      "Copyright (c) 1996 - 2022, Daniel Stenberg, <daniel@haxx.se>, and many contributors.\n"
@@ -67,7 +67,7 @@ static const struct notice notices[] = {
      "\n" MIT_TERMS},
     {"PCRE2", RQ_PCRE2_VERSION, "BSD-3-Clause", "https://github.com/PCRE2Project/pcre2",
      "Copyright (c) 1997-2022 University of Cambridge.\n"
-     "Linked dynamically and unchanged, under the BSD licence:\n"
+     "Linked unchanged, under the BSD licence:\n"
      "https://www.pcre.org/licence.txt\n"},
     {"Expat", RQ_EXPAT_VERSION, "MIT", "https://libexpat.github.io",
      "Copyright (c) 1998-2000 Thai Open Source Software Center Ltd and Clark Cooper\n"
@@ -75,22 +75,22 @@ static const struct notice notices[] = {
      "\n" MIT_TERMS},
     {"libarchive", RQ_LIBARCHIVE_VERSION, "BSD-2-Clause", "https://libarchive.org",
      "Copyright (c) 2003-2018 Tim Kientzle and others.\n"
-     "Linked dynamically and unchanged, under the BSD licence:\n"
+     "Linked unchanged, under the BSD licence:\n"
      "https://github.com/libarchive/libarchive/blob/master/COPYING\n"},
     {"zlib", RQ_ZLIB_VERSION, "Zlib", "https://zlib.net",
      "Copyright (C) 1995-2022 Jean-loup Gailly and Mark Adler\n"
-     "Linked dynamically and unchanged. This software is provided 'as-is', without any express or\n"
+     "Linked unchanged. This software is provided 'as-is', without any express or\n"
      "implied warranty. Permission is granted to anyone to use, alter and redistribute it freely:\n"
      "https://zlib.net/zlib_license.html\n"},
     {"libcrypt (libxcrypt)", RQ_CRYPT_VERSION, "LGPL-2.1-or-later",
      "https://github.com/besser82/libxcrypt",
      "Copyright Thorsten Kukuk, Bjorn Esser, Zack Weinberg and others.\n"
-     "Linked dynamically and unchanged; it may be replaced by another version. Its bcrypt is by "
+     "Linked unchanged. Its bcrypt is by "
      "Solar\n"
      "Designer and in the public domain. The GNU Lesser General Public License, version 2.1:\n"
      "https://www.gnu.org/licenses/old-licenses/lgpl-2.1.html\n"},
     {"GNU C Library", "", "LGPL-2.1-or-later", "https://www.gnu.org/software/libc/",
-     "Copyright Free Software Foundation, Inc. Linked dynamically and unchanged.\n"
+     "Copyright Free Software Foundation, Inc. Linked unchanged.\n"
      "https://www.gnu.org/licenses/old-licenses/lgpl-2.1.html\n"},
 };
 

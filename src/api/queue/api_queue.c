@@ -47,14 +47,14 @@ static struct slice item_password(const struct queue_item *item)
 
 static void item_free(struct queue_item *item)
 {
-    explicit_bzero(item->bytes + item->len, item->user_len + item->password_len);
+    mem_wipe(item->bytes + item->len, item->user_len + item->password_len);
     mem_free(item);
 }
 
 static void secrets_drop(struct api_queue_batch *b)
 {
     if (b->secrets.cap > 0)
-        explicit_bzero(b->secrets.data, b->secrets.cap);
+        mem_wipe(b->secrets.data, b->secrets.cap);
     buf_reset(&b->secrets, 0);
     b->user_len = 0;
 }

@@ -193,7 +193,7 @@ void api_transaction_end(struct api_transaction *t)
     state_leave(t, API_TRANSACTION_FAILED);
     ASSERT(t->api->transaction_count > 0);
     t->api->transaction_count--;
-    explicit_bzero(t->credentials, t->user.len + t->password.len);
+    mem_wipe(t->credentials, t->user.len + t->password.len);
     mem_free(t);
 }
 

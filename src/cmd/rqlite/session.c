@@ -1,6 +1,8 @@
 /* session.c — prints results and messages, and sends requests for the commands. */
 #include "session.h"
 
+#include <openssl/rand.h>
+
 #include "interrupt.h"
 #include "pager.h"
 #include "reason.h"
@@ -10,7 +12,6 @@
 #include <rq/util/mem.h>
 
 #include <errno.h>
-#include <sys/random.h>
 
 void session_init(struct session *s)
 {
@@ -151,7 +152,7 @@ void session_output(struct session *s, const char *path, bool append)
 bool session_key_make(char key[SESSION_KEY_MAX])
 {
     uint8_t random[16];
-    if (getrandom(random, sizeof(random), 0) != (ssize_t)sizeof(random))
+    if (RAND_bytes(random, sizeof(random)) != 1)
         return false;
     (void)strcpy(key, "rqlite-");
     *hex_write(slice_of(random, sizeof(random)), HEX_LOWER, key + strlen(key)) = '\0';

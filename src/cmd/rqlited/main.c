@@ -2,6 +2,7 @@
  * it. */
 #include <rq/db.h>
 #include <rq/env_uv.h>
+#include <rq/platform.h>
 #include <rq/process.h>
 
 #include <rq_commit.h>
@@ -14,6 +15,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include <uv.h>
 
 #ifndef RQ_VERSION
 #define RQ_VERSION "10"
@@ -72,8 +74,8 @@ static int flags_failed(enum flags_outcome outcome, const struct err_text *why)
 {
     switch (outcome) {
     case FLAGS_VERSION:
-        fprintf(stderr, "rqlited %s linux %s %s sqlite%s (commit %s, compiler %s)\n", RQ_VERSION,
-                ARCH, COMPILER, db_library_version(), RQ_COMMIT, COMPILER);
+        fprintf(stderr, "rqlited %s %s %s %s sqlite%s (commit %s, compiler %s)\n", RQ_VERSION,
+                platform_name(), ARCH, COMPILER, db_library_version(), RQ_COMMIT, COMPILER);
         fprintf(stderr, "release %s, compatible with rqlite %s\n", RQ_RELEASE, RQ_VERSION);
         return 0;
     case FLAGS_HELP:
@@ -139,7 +141,8 @@ static struct api_facts machine_inspect(struct machine *m, char **argv)
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
 
-    (void)!readlink("/proc/self/exe", m->executable, sizeof(m->executable) - 1);
+    if (uv_exepath(m->executable, &(size_t){sizeof(m->executable)}) != 0)
+        m->executable[0] = '\0';
     if (gethostname(m->hostname, sizeof(m->hostname) - 1) != 0)
         m->hostname[0] = '\0';
     if (!getcwd(m->working_dir, sizeof(m->working_dir)))
@@ -150,12 +153,12 @@ static struct api_facts machine_inspect(struct machine *m, char **argv)
         .compiler = COMPILER,
         .executable = m->executable,
         .hostname = m->hostname,
-        .os = "linux",
+        .os = platform_name(),
         .arch = ARCH,
         .args = (const char *const *)argv,
         .interfaces = m->interfaces,
         .interface_count = host_info_interfaces(m->interfaces, INTERFACES_MAX),
-        .memory = host_info_memory,
+        .memory = platform_memory,
         .pid = (uint32_t)getpid(),
         .ppid = (uint32_t)getppid(),
         .page_size = (uint32_t)sysconf(_SC_PAGESIZE),

@@ -17,6 +17,7 @@
 #include <rq/env_impl.h>
 #include <rq/env_uv.h>
 #include <rq/fetch.h>
+#include <rq/platform.h>
 #include <rq/util/assert.h>
 #include <rq/util/buf.h>
 #include <rq/util/list.h>
@@ -72,17 +73,17 @@ struct uv_batch {
         int result; /* transferred bytes, or UV_E* */
     } transfers[UV_BATCH_MAX];
     unsigned count;
-    uint8_t *bytes; /* for all transfers; part of the ring */
+    uint8_t *bytes; /* for all transfers; allocated with the ring */
 };
 
 struct uv_batches {
-    bool allowed;         /* by the configuration, and io_uring has not failed */
-    struct uv_ring *ring; /* NULL: not needed so far */
+    bool allowed;               /* by the configuration, and io_uring has not failed */
+    struct platform_ring *ring; /* NULL: not needed so far */
     struct uv_batch input, output;
 };
 
 struct uv_workers {
-    int poll_fd, wake_fd, timer_fd;
+    struct platform_waiter *waiter;
     uv_thread_t threads[UV_WORKERS];
     unsigned thread_count;
 
@@ -93,7 +94,7 @@ struct uv_workers {
         struct uv_job_queue queue;
         bool running;
     } lanes[UV_SERIAL_LANES];
-    uint64_t timer_ms; /* when timer_fd expires; 0: it has */
+    uint64_t timer_ms; /* when the waiter's timer expires; 0: it has */
     bool keeps_loop;   /* high load: its thread runs no jobs. Only that thread changes it */
     bool ending;
 };

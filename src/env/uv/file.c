@@ -4,7 +4,6 @@
  * carry, unless the error is one that callers expect. A failed sync is never repeated: the kernel
  * may have discarded the dirty pages, and the second call would succeed without writing them. An
  * interrupted sync has not failed, and is repeated like other interrupted calls. */
-#define _GNU_SOURCE /* fallocate, F_OFD_SETLK, TEMP_FAILURE_RETRY */
 #include "env_uv_int.h"
 #include <dirent.h>
 #include <errno.h>
@@ -117,7 +116,7 @@ static void check_may_block(struct env *e)
 
 static int open_again(const char *path, int flags, mode_t mode)
 {
-    return (int)TEMP_FAILURE_RETRY(open(path, flags | O_CLOEXEC, mode));
+    return (int)PLATFORM_RETRY(open(path, flags | O_CLOEXEC, mode));
 }
 
 int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
@@ -196,18 +195,16 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
     return 0;
 }
 
-/* fdatasync also stores the new size of a file that has grown, because POSIX requires what is
- * necessary to read the data. */
 int uv_env_file_sync(struct env_file *f)
 {
     check_may_block(f->env);
-    return TEMP_FAILURE_RETRY(fdatasync(fd_of(f))) == 0 ? 0 : file_failed(f, "sync");
+    return platform_file_sync(fd_of(f)) == 0 ? 0 : file_failed(f, "sync");
 }
 
 int uv_env_file_truncate(struct env_file *f, uint64_t size)
 {
     check_may_block(f->env);
-    long rc = TEMP_FAILURE_RETRY(ftruncate(fd_of(f), (off_t)size));
+    long rc = PLATFORM_RETRY(ftruncate(fd_of(f), (off_t)size));
     return rc == 0 ? 0 : growth_failed(f, "truncate");
 }
 
@@ -225,9 +222,7 @@ int uv_env_file_size(struct env_file *f, uint64_t *out)
 int uv_env_file_punch(struct env_file *f, uint64_t offset, uint64_t len)
 {
     check_may_block(f->env);
-    long rc = TEMP_FAILURE_RETRY(
-        fallocate(fd_of(f), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)offset, (off_t)len));
-    if (rc == 0)
+    if (platform_file_punch(fd_of(f), offset, len) == 0)
         return 0;
     if (errno == EOPNOTSUPP || errno == ENOSYS)
         return ERR_NOT_SUPPORTED;
@@ -237,13 +232,13 @@ int uv_env_file_punch(struct env_file *f, uint64_t offset, uint64_t len)
 int uv_env_file_rename(struct env *e, const char *from, const char *to)
 {
     check_may_block(e);
-    return TEMP_FAILURE_RETRY(rename(from, to)) == 0 ? 0 : path_failed(e, "rename to", to);
+    return PLATFORM_RETRY(rename(from, to)) == 0 ? 0 : path_failed(e, "rename to", to);
 }
 
 int uv_env_file_link(struct env *e, const char *from, const char *to)
 {
     check_may_block(e);
-    if (TEMP_FAILURE_RETRY(link(from, to)) == 0)
+    if (PLATFORM_RETRY(link(from, to)) == 0)
         return 0;
     return errno == EPERM || errno == EOPNOTSUPP || errno == EMLINK ? ERR_NOT_SUPPORTED
                                                                     : path_failed(e, "link to", to);
@@ -254,7 +249,7 @@ static struct env_file_facts facts_of(const struct stat *st)
     return (struct env_file_facts){
         .size = (uint64_t)st->st_size,
         .inode = (uint64_t)st->st_ino,
-        .changed_ns = (int64_t)st->st_mtim.tv_sec * 1000000000 + st->st_mtim.tv_nsec,
+        .changed_ns = platform_modified_ns(st),
         .allocated_bytes = (uint64_t)st->st_blocks * BLOCK_BYTES,
         .kind = S_ISREG(st->st_mode)   ? ENV_KIND_REGULAR
                 : S_ISDIR(st->st_mode) ? ENV_KIND_DIRECTORY
@@ -282,13 +277,13 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
         return error_of(errno);
     mode_t mode = st.st_mode & 0777;
     mode = on ? mode & ~(mode_t)0222 : mode | 0200;
-    return TEMP_FAILURE_RETRY(chmod(path, mode)) == 0 ? 0 : path_failed(e, "chmod", path);
+    return PLATFORM_RETRY(chmod(path, mode)) == 0 ? 0 : path_failed(e, "chmod", path);
 }
 
 int uv_env_file_remove(struct env *e, const char *path)
 {
     check_may_block(e);
-    return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? 0 : path_failed(e, "remove", path);
+    return PLATFORM_RETRY(unlink(path)) == 0 ? 0 : path_failed(e, "remove", path);
 }
 
 /* ---- files that other processes use ---------------------------------------------------------- */
@@ -307,8 +302,6 @@ int uv_env_file_copy_mode(struct env_file *f, struct env_file *model)
     return 0;
 }
 
-/* A lock of the open file description conflicts with the traditional locks of other processes, but
- * is not released when this process closes another descriptor of the file. */
 int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len)
 {
     static const short types[] = {
@@ -317,8 +310,7 @@ int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offse
         .l_type = types[lock], .l_whence = SEEK_SET, .l_start = (off_t)offset, .l_len = (off_t)len};
 
     check_may_block(f->env);
-    long rc = TEMP_FAILURE_RETRY(fcntl(fd_of(f), F_OFD_SETLK, &range));
-    if (rc == 0)
+    if (platform_file_lock(fd_of(f), &range) == 0)
         return 0;
     return errno == EAGAIN || errno == EACCES ? ERR_BUSY : file_failed(f, "lock");
 }
@@ -353,7 +345,7 @@ int uv_env_dir_sync(struct env *e, const char *path)
     int fd = open_again(path, O_RDONLY | O_DIRECTORY, 0);
     if (fd < 0)
         return path_failed(e, "open", path);
-    int rc = TEMP_FAILURE_RETRY(fsync(fd)) == 0 ? 0 : logged(e, "sync", path, ERR_IO);
+    int rc = PLATFORM_RETRY(fsync(fd)) == 0 ? 0 : logged(e, "sync", path, ERR_IO);
     (void)close(fd);
     return rc;
 }
@@ -364,7 +356,7 @@ static int dir_create_one(struct env *e, const char *path)
     char parent[PATH_BYTES];
     struct stat st;
 
-    bool made = TEMP_FAILURE_RETRY(mkdir(path, 0755)) == 0;
+    bool made = PLATFORM_RETRY(mkdir(path, 0755)) == 0;
     if (!made && errno != EEXIST)
         return path_failed(e, "mkdir", path);
     if (!made && stat(path, &st) != 0)
@@ -468,7 +460,7 @@ int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out)
     l->base.env = e;
     l->fd = open_again(path, O_RDWR | O_CREAT, 0600);
     int rc = l->fd < 0 ? path_failed(e, "open", path) : 0;
-    if (rc == 0 && TEMP_FAILURE_RETRY(flock(l->fd, LOCK_EX | LOCK_NB)) != 0)
+    if (rc == 0 && PLATFORM_RETRY(flock(l->fd, LOCK_EX | LOCK_NB)) != 0)
         rc = errno == EWOULDBLOCK ? ERR_BUSY : logged(e, "lock", path, ERR_IO);
     if (rc == 0) {
         *out = &l->base;

@@ -44,7 +44,7 @@ int uv_env_file_load(struct env *e, const char *path, struct buf *out, struct er
         else if (got > 0 && buf_append(out, bytes, (size_t)got) != 0)
             rc = err_set(why, out->failed, "read %s: %s", path, err_text_of(out->failed));
     }
-    explicit_bzero(bytes, sizeof(bytes)); /* it may be a key */
+    mem_wipe(bytes, sizeof(bytes)); /* it may be a key */
     (void)close(fd);
     return rc;
 }

@@ -8,35 +8,23 @@
  *        ▼                                                  │
  *   run the loop, if it is free ─► release it ─► run a job, if one can start
  *        ▲                                                  │ none
- *        └─ socket, timer or `wake_fd` ◄─ wait in `poll_fd` ◄┘
+ *        └─ socket, timer or wake_one ◄── wait in `waiter` ◄──┘
  *
- * While the loop is free, `poll_fd` contains libuv's own epoll descriptor and a timer for its next
+ * While the loop is free, `waiter` watches libuv's own descriptor and a timer for its next
  * timeout. At most two threads are in jobs, so the third handles any event at once: a job never
  * delays the loop.
  *
  * Without jobs a thread keeps the loop, and waits within libuv. It also does under high load: one
- * wake-up then serves many requests, and to move the loop to another core would cost its caches. */
+ * wake-up then serves many requests, and to move the loop to another core would cost its caches.
+ * On a system that cannot watch the loop from another thread, it always does. */
 #include "env_uv_int.h"
-#include <errno.h>
-#include <sys/epoll.h>
-#include <sys/eventfd.h>
-#include <sys/timerfd.h>
-#include <unistd.h>
 
 /* ---- waiting --------------------------------------------------------------------------------- */
-
-static bool watch(struct uv_workers *w, int operation, int fd, uint32_t events)
-{
-    struct epoll_event event = {.events = events, .data.fd = fd};
-
-    return epoll_ctl(w->poll_fd, operation, fd, &event) == 0;
-}
 
 /* on: the next event of the loop, or one that is pending, wakes one thread. */
 static void watch_loop(struct uv_env *u, bool on)
 {
-    if (!watch(&u->workers, EPOLL_CTL_MOD, uv_backend_fd(&u->loop),
-               on ? EPOLLIN | EPOLLONESHOT : EPOLLONESHOT))
+    if (platform_can_watch_loop() && !platform_waiter_watch_loop(u->workers.waiter, on))
         env_halt(&u->base, "cannot watch the event loop");
 }
 
@@ -44,33 +32,29 @@ static void watch_loop(struct uv_env *u, bool on)
 static void watch_timeout(struct uv_env *u, int timeout_ms)
 {
     struct uv_workers *w = &u->workers;
-    /* Not uv_now(): that clock can be a coarse one, which lags behind that of timer_fd. */
+    /* Not uv_now(): that clock can be a coarse one, which lags behind that of the timer. */
     uint64_t due_ms = uv_hrtime() / ENV_MS_NS + (uint64_t)timeout_ms;
-    const struct itimerspec at = {.it_value = {.tv_sec = (time_t)(due_ms / 1000),
-                                               .tv_nsec = (long)(due_ms % 1000 * ENV_MS_NS)}};
 
     if (timeout_ms < 0 || (w->timer_ms != 0 && w->timer_ms <= due_ms))
         return;
     w->timer_ms = due_ms;
-    if (timerfd_settime(w->timer_fd, TFD_TIMER_ABSTIME, &at, NULL) != 0)
+    if (!platform_waiter_set_timer(w->waiter, due_ms))
         env_halt(&u->base, "cannot set a timer");
 }
 
 /* Several calls can wake a single thread. So each thread calls this again if it leaves work. */
 static void wake_one(struct uv_workers *w)
 {
-    (void)eventfd_write(w->wake_fd, 1);
+    platform_waiter_wake(w->waiter);
 }
 
-/* Returns the descriptor that has ended the wait, or -1. */
-static int wait_for_work(struct uv_env *u)
+static enum platform_event wait_for_work(struct uv_env *u)
 {
-    struct epoll_event event;
-    int count = epoll_wait(u->workers.poll_fd, &event, 1, -1);
+    enum platform_event event = platform_waiter_wait(u->workers.waiter);
 
-    if (count < 0 && errno != EINTR)
+    if (event == PLATFORM_FAILED)
         env_halt(&u->base, "cannot wait for events");
-    return count == 1 ? event.data.fd : -1;
+    return event;
 }
 
 /* ---- one thread; the mutex is locked when these functions begin and end ---------------------- */
@@ -99,7 +83,9 @@ static void loop_run(struct uv_env *u, bool watched)
 
     w->loop = UV_LOOP_TAKEN;
     uv_env_of_loop_thread = u;
-    for (bool leaves_job = false; timeout_ms == 0 && !u->stop_wanted; watched = false) {
+    w->keeps_loop = w->keeps_loop || !platform_can_watch_loop();
+    for (bool leaves_job = w->keeps_loop && ready_lane(w); timeout_ms == 0 && !u->stop_wanted;
+         watched = false) {
         uv_mutex_unlock(&w->mutex);
         if (watched)
             watch_loop(u, false);
@@ -108,7 +94,7 @@ static void loop_run(struct uv_env *u, bool watched)
         uv_env_round_run(u);
         uv_mutex_lock(&w->mutex);
         leaves_job = !w->keeps_loop && ready_lane(w); /* else its submit has woken a thread */
-        w->keeps_loop = uv_env_load_is_high(u);
+        w->keeps_loop = uv_env_load_is_high(u) || !platform_can_watch_loop();
         if (u->serial_jobs > 0 && !w->keeps_loop)
             timeout_ms = loop_timeout_ms(u);
     }
@@ -137,16 +123,16 @@ static void worker_main(void *arg)
 {
     struct uv_env *u = arg;
     struct uv_workers *w = &u->workers;
-    int woken_by = -1;
+    enum platform_event woken_by = PLATFORM_INTERRUPTED;
 
     uv_mutex_lock(&w->mutex);
     while (!w->ending) {
-        bool for_job = woken_by == w->wake_fd && ready_lane(w) && w->loop != UV_LOOP_STARTING;
+        bool for_job = woken_by == PLATFORM_WOKEN && ready_lane(w) && w->loop != UV_LOOP_STARTING;
         bool runs_loop = (w->loop == UV_LOOP_FREE || w->loop == UV_LOOP_STARTING) && !for_job;
-        if (woken_by == w->timer_fd)
+        if (woken_by == PLATFORM_TIMER)
             w->timer_ms = 0;
         if (runs_loop)
-            loop_run(u, woken_by != uv_backend_fd(&u->loop));
+            loop_run(u, woken_by != PLATFORM_LOOP);
         bool released = runs_loop && w->loop == UV_LOOP_FREE;
         struct uv_serial_lane *lane = ready_lane(w);
         struct env_job *j = lane ? uv_job_queue_pop(&lane->queue) : NULL;
@@ -158,7 +144,7 @@ static void worker_main(void *arg)
             watch_loop(u, true);
         if (more)
             wake_one(w);
-        woken_by = j ? -1 : wait_for_work(u);
+        woken_by = j ? PLATFORM_INTERRUPTED : wait_for_work(u);
         if (j)
             j->run(j);
         uv_mutex_lock(&w->mutex);
@@ -208,13 +194,8 @@ int uv_env_workers_start(struct uv_env *u)
 
     if (uv_mutex_init(&w->mutex) != 0 || uv_cond_init(&w->stopped) != 0)
         env_halt(&u->base, "no mutex for the threads");
-    w->poll_fd = epoll_create1(EPOLL_CLOEXEC);
-    w->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    w->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-    /* Edge-triggered: each write or expiry wakes one thread, and nothing has to be read. */
-    if (!watch(w, EPOLL_CTL_ADD, w->wake_fd, EPOLLIN | EPOLLET) ||
-        !watch(w, EPOLL_CTL_ADD, w->timer_fd, EPOLLIN | EPOLLET) ||
-        !watch(w, EPOLL_CTL_ADD, uv_backend_fd(&u->loop), EPOLLONESHOT))
+    w->waiter = platform_waiter_create(uv_backend_fd(&u->loop));
+    if (!w->waiter)
         return ERR_IO;
     for (; w->thread_count < UV_WORKERS; w->thread_count++)
         if (uv_thread_create(&w->threads[w->thread_count], worker_main, u) != 0)
@@ -229,12 +210,11 @@ void uv_env_workers_stop(struct uv_env *u)
     uv_mutex_lock(&w->mutex);
     w->ending = true;
     uv_mutex_unlock(&w->mutex);
-    wake_one(w);
+    if (w->waiter)
+        wake_one(w);
     for (unsigned i = 0; i < w->thread_count; i++)
         (void)uv_thread_join(&w->threads[i]);
-    (void)close(w->timer_fd);
-    (void)close(w->wake_fd);
-    (void)close(w->poll_fd);
+    platform_waiter_destroy(w->waiter);
     uv_cond_destroy(&w->stopped);
     uv_mutex_destroy(&w->mutex);
 }

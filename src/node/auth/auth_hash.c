@@ -90,8 +90,8 @@ int auth_hash_run(struct auth_hash *h)
     for (size_t i = 0; different == 0 && i < AUTH_HASH_TEXT; i++)
         different |= (unsigned)(got[i] ^ h->hash[i]);
     h->matched = different == 0 && !h->decoy;
-    explicit_bzero(data, sizeof(*data));
-    explicit_bzero(h->password, sizeof(h->password));
+    mem_wipe(data, sizeof(*data));
+    mem_wipe(h->password, sizeof(h->password));
     mem_free(data);
     return 0;
 }

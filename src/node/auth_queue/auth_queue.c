@@ -138,7 +138,7 @@ static void check_free(struct auth_queue_check *c)
     ASSERT(list_empty(&c->waits));
     list_remove(&c->link);
     c->auth_queue->check_count--;
-    explicit_bzero(&c->hash, sizeof(c->hash));
+    mem_wipe(&c->hash, sizeof(c->hash));
     mem_free(c);
 }
 
@@ -323,7 +323,7 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *g, const struct auth_re
     struct auth_queue_check *c = check_find(g, &hash);
     if (!c)
         c = check_new(g, &hash, w->source);
-    explicit_bzero(&hash, sizeof(hash));
+    mem_wipe(&hash, sizeof(hash));
     if (!c)
         return AUTH_QUEUE_FULL;
     w->granted = auth_grants(g->auth, q->user, q->perms);

@@ -29,7 +29,7 @@ static void incoming_free(struct incoming_request *s)
     list_remove(&s->link);
     if (s->kept) {
         s->node->request.authorizing_bytes -= s->kept_len;
-        explicit_bzero(s->kept, s->kept_len);
+        mem_wipe(s->kept, s->kept_len);
         mem_free(s->kept);
     }
     mem_free(s);

@@ -332,8 +332,7 @@ void request_pending_free(struct request_pending *w)
     entry_cache_unref(w->payload);
     w->payload = NULL;
     if (w->forward.credentials)
-        explicit_bzero(w->forward.credentials,
-                       (size_t)w->forward.user_len + w->forward.password_len);
+        mem_wipe(w->forward.credentials, (size_t)w->forward.user_len + w->forward.password_len);
     mem_free(w->forward.credentials);
     w->forward.credentials = NULL;
     w->state = REQUEST_FREE;

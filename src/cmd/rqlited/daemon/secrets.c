@@ -20,7 +20,7 @@ static const char *or_null(const char *text)
 static void buf_wipe(struct buf *b)
 {
     if (b->cap > 0)
-        explicit_bzero(b->data, b->cap);
+        mem_wipe(b->data, b->cap);
     buf_fini(b);
 }
 
@@ -210,7 +210,7 @@ void secrets_destroy(struct secrets *s)
     tls_destroy(s->tls);
     tls_destroy(s->node_tls);
     if (s->join_password)
-        explicit_bzero(s->join_password, AUTH_PASSWORD_MAX);
+        mem_wipe(s->join_password, AUTH_PASSWORD_MAX);
     mem_free(s->join_password);
     memset(s, 0, sizeof(*s));
 }

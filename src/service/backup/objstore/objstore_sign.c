@@ -79,7 +79,7 @@ static int first_key(const char *secret, struct slice day, uint8_t key[HASH_BYTE
              : HMAC(EVP_sha256(), s.data, (int)s.len, day.data, day.len, key, &len) ? 0
                                                                                     : ERR_NOMEM;
     if (s.len > 0)
-        explicit_bzero(text.data, text.cap);
+        mem_wipe(text.data, text.cap);
     buf_fini(&text);
     return rc;
 }

@@ -346,7 +346,7 @@ void disco_destroy(struct disco *d)
     buf_fini(&d->value);
     buf_fini(&d->x.body);
     buf_fini(&d->x.answer);
-    explicit_bzero(d->token, sizeof(d->token));
+    mem_wipe(d->token, sizeof(d->token));
     mem_free(d);
 }
 

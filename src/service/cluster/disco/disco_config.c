@@ -321,6 +321,6 @@ void disco_settings_fini(struct disco_settings *s)
     buf_fini(&s->tls.ca_pem);
     buf_fini(&s->tls.cert_pem);
     buf_fini(&s->tls.key_pem);
-    explicit_bzero(s->password, sizeof(s->password));
-    explicit_bzero(s->token, sizeof(s->token));
+    mem_wipe(s->password, sizeof(s->password));
+    mem_wipe(s->token, sizeof(s->token));
 }

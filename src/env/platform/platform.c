@@ -1,0 +1,452 @@
+/* platform.c — the only file that depends on the operating system. Its first half is for Linux.
+ * Its second half uses libuv and POSIX; the CMake option RQ_PORTABLE selects it on Linux too, so
+ * that tests can run it. */
+#define _GNU_SOURCE /* fallocate, F_OFD_SETLK, liburing.h */
+#include <rq/platform.h>
+
+#include <rq/util/assert.h>
+#include <rq/util/mem.h>
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <uv.h>
+
+const char *platform_name(void)
+{
+#if defined(__APPLE__)
+    return "darwin";
+#elif defined(__FreeBSD__)
+    return "freebsd";
+#else
+    return "linux";
+#endif
+}
+
+int64_t platform_modified_ns(const struct stat *st)
+{
+#if defined(__APPLE__)
+    const struct timespec t = st->st_mtimespec;
+#else
+    const struct timespec t = st->st_mtim;
+#endif
+    return (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+}
+
+/* A lock of the open file description conflicts with the traditional locks of other processes. */
+int platform_file_lock(int fd, struct flock *range)
+{
+#if defined(F_OFD_SETLK)
+    return (int)PLATFORM_RETRY(fcntl(fd, F_OFD_SETLK, range));
+#else
+    return (int)PLATFORM_RETRY(fcntl(fd, F_SETLK, range));
+#endif
+}
+
+#if defined(__linux__) && !defined(RQ_PORTABLE)
+
+#include <dirent.h>
+#include <liburing.h>
+#include <linux/if_packet.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/timerfd.h>
+
+/* ---- Linux: idle threads --------------------------------------------------------------------- */
+
+struct platform_waiter {
+    int poll_fd, wake_fd, timer_fd, loop_fd;
+};
+
+static bool watch(struct platform_waiter *w, int operation, int fd, uint32_t events)
+{
+    struct epoll_event event = {.events = events, .data.fd = fd};
+
+    return epoll_ctl(w->poll_fd, operation, fd, &event) == 0;
+}
+
+struct platform_waiter *platform_waiter_create(int loop_fd)
+{
+    struct platform_waiter *w = mem_alloc(sizeof(*w));
+
+    if (!w)
+        return NULL;
+    w->poll_fd = epoll_create1(EPOLL_CLOEXEC);
+    w->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    w->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+    w->loop_fd = loop_fd;
+    /* Edge-triggered: each write or expiry wakes one thread, and nothing has to be read. */
+    if (watch(w, EPOLL_CTL_ADD, w->wake_fd, EPOLLIN | EPOLLET) &&
+        watch(w, EPOLL_CTL_ADD, w->timer_fd, EPOLLIN | EPOLLET) &&
+        watch(w, EPOLL_CTL_ADD, loop_fd, EPOLLONESHOT))
+        return w;
+    platform_waiter_destroy(w);
+    return NULL;
+}
+
+void platform_waiter_destroy(struct platform_waiter *w)
+{
+    if (!w)
+        return;
+    (void)close(w->timer_fd);
+    (void)close(w->wake_fd);
+    (void)close(w->poll_fd);
+    mem_free(w);
+}
+
+enum platform_event platform_waiter_wait(struct platform_waiter *w)
+{
+    struct epoll_event event;
+    int count = epoll_wait(w->poll_fd, &event, 1, -1);
+
+    if (count != 1)
+        return count == 0 || errno == EINTR ? PLATFORM_INTERRUPTED : PLATFORM_FAILED;
+    return event.data.fd == w->wake_fd    ? PLATFORM_WOKEN
+           : event.data.fd == w->timer_fd ? PLATFORM_TIMER
+                                          : PLATFORM_LOOP;
+}
+
+void platform_waiter_wake(struct platform_waiter *w)
+{
+    (void)eventfd_write(w->wake_fd, 1);
+}
+
+bool platform_can_watch_loop(void)
+{
+    return true;
+}
+
+bool platform_waiter_watch_loop(struct platform_waiter *w, bool on)
+{
+    return watch(w, EPOLL_CTL_MOD, w->loop_fd, on ? EPOLLIN | EPOLLONESHOT : EPOLLONESHOT);
+}
+
+bool platform_waiter_set_timer(struct platform_waiter *w, uint64_t due_ms)
+{
+    const struct itimerspec at = {.it_value = {.tv_sec = (time_t)(due_ms / 1000),
+                                               .tv_nsec = (long)(due_ms % 1000 * 1000000)}};
+
+    return timerfd_settime(w->timer_fd, TFD_TIMER_ABSTIME, &at, NULL) == 0;
+}
+
+/* ---- Linux: io_uring(7) ---------------------------------------------------------------------- */
+
+struct platform_ring {
+    struct io_uring queue;
+    int count; /* of added transfers */
+};
+
+int platform_ring_create(unsigned capacity, struct platform_ring **out)
+{
+    struct platform_ring *r = mem_zalloc(sizeof(*r));
+    /* The flag also excludes kernels before 5.18. */
+    int rc = r ? io_uring_queue_init(capacity, &r->queue, IORING_SETUP_SUBMIT_ALL) : UV_ENOMEM;
+
+    if (rc != 0)
+        mem_free(r);
+    else
+        *out = r;
+    return rc;
+}
+
+void platform_ring_destroy(struct platform_ring *r)
+{
+    if (r)
+        io_uring_queue_exit(&r->queue);
+    mem_free(r);
+}
+
+/* With MSG_DONTWAIT a transfer ends within platform_ring_run. So the kernel keeps no buffer and no
+ * socket afterwards, and the next batch may come from another thread. */
+void platform_ring_add(struct platform_ring *r, int fd, bool sends, void *bytes, size_t len,
+                       int *result)
+{
+    struct io_uring_sqe *request = io_uring_get_sqe(&r->queue);
+
+    ASSERT(request);
+    if (sends)
+        io_uring_prep_send(request, fd, bytes, len, MSG_DONTWAIT | MSG_NOSIGNAL);
+    else
+        io_uring_prep_recv(request, fd, bytes, len, MSG_DONTWAIT);
+    io_uring_sqe_set_data(request, result);
+    r->count++;
+}
+
+static bool result_take(struct io_uring *queue)
+{
+    struct io_uring_cqe *done;
+    int rc;
+
+    do
+        rc = io_uring_wait_cqe(queue, &done);
+    while (rc == UV_EINTR);
+    if (rc != 0)
+        return false;
+    bool temporary = done->res == UV_EINTR || done->res == UV_ENOBUFS || done->res == UV_ENOMEM;
+    *(int *)io_uring_cqe_get_data(done) = temporary ? UV_EAGAIN : done->res;
+    io_uring_cqe_seen(queue, done);
+    return true;
+}
+
+int platform_ring_run(struct platform_ring *r)
+{
+    int count = r->count, submitted = io_uring_submit(&r->queue);
+
+    r->count = 0;
+    for (int i = 0; i < submitted; i++)
+        if (!result_take(&r->queue))
+            return UV_EIO;
+    return submitted >= count ? 0 : submitted < 0 ? submitted : UV_ENOMEM;
+}
+
+/* ---- Linux: files and facts ------------------------------------------------------------------ */
+
+/* fdatasync also stores the new size of a file that has grown, because POSIX requires what is
+ * necessary to read the data. */
+int platform_file_sync(int fd)
+{
+    return (int)PLATFORM_RETRY(fdatasync(fd));
+}
+
+int platform_file_punch(int fd, uint64_t offset, uint64_t len)
+{
+    return (int)PLATFORM_RETRY(
+        fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)offset, (off_t)len));
+}
+
+const uint8_t *platform_hardware_address(const struct sockaddr *a)
+{
+    const struct sockaddr_ll *link = (const void *)a;
+
+    return a->sa_family == AF_PACKET && link->sll_halen == 6 ? link->sll_addr : NULL;
+}
+
+void platform_memory(uint64_t *resident, uint64_t *mapped)
+{
+    unsigned long long pages_mapped = 0, pages_resident = 0;
+    uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
+    /* Generated by the kernel, so it never waits for a disk. */
+    FILE *f = fopen("/proc/self/statm", "r");
+    if (f && fscanf(f, "%llu %llu", &pages_mapped, &pages_resident) != 2)
+        pages_mapped = pages_resident = 0;
+    if (f)
+        fclose(f);
+    *resident = pages_resident * page;
+    *mapped = pages_mapped * page;
+}
+
+/* Reads a number from a file; UINT64_MAX if there is no file or no number ("max"). */
+static uint64_t number_in(const char *path)
+{
+    unsigned long long v = 0;
+    FILE *f = fopen(path, "r");
+    bool found = f && fscanf(f, "%llu", &v) == 1;
+    if (f)
+        fclose(f);
+    return found ? v : UINT64_MAX;
+}
+
+/* Returns the lowest limit of a control group and its parents. path: relative to root; the function
+ * changes it. */
+static uint64_t group_limit(const char *root, char *path, const char *file)
+{
+    uint64_t lowest = UINT64_MAX;
+    for (;;) {
+        char name[4096 + 128];
+        (void)snprintf(name, sizeof(name), "%s%s/%s", root, path, file);
+        uint64_t v = number_in(name);
+        lowest = v < lowest ? v : lowest;
+        char *slash = strrchr(path, '/');
+        if (!slash)
+            return lowest;
+        *slash = '\0';
+    }
+}
+
+uint64_t platform_memory_limit(void)
+{
+    char line[4096];
+    uint64_t lowest = UINT64_MAX;
+    FILE *f = fopen("/proc/self/cgroup", "r"); /* hierarchy:controllers:/path */
+    while (f && fgets(line, sizeof(line), f)) {
+        char *controllers = strchr(line, ':'),
+             *path = controllers ? strchr(controllers + 1, ':') : NULL;
+        if (!path)
+            continue;
+        path[strcspn(path, "\n")] = '\0';
+        *path++ = '\0';
+        uint64_t v = UINT64_MAX;
+        if (controllers[1] == '\0')
+            v = group_limit("/sys/fs/cgroup", path, "memory.max");
+        else if (strstr(controllers + 1, "memory"))
+            v = group_limit("/sys/fs/cgroup/memory", path, "memory.limit_in_bytes");
+        lowest = v < lowest ? v : lowest;
+    }
+    if (f)
+        fclose(f);
+    return lowest;
+}
+
+/* Since Linux 6.2 the size of the directory is that number. */
+uint64_t platform_descriptor_count(void)
+{
+    static const char path[] = "/proc/self/fd";
+    uint64_t count = 0;
+    struct stat st;
+
+    if (stat(path, &st) == 0 && st.st_size > 0)
+        return (uint64_t)st.st_size;
+    DIR *dir = opendir(path);
+    if (!dir)
+        return 0;
+    for (const struct dirent *entry; (entry = readdir(dir));)
+        count += entry->d_name[0] != '.';
+    (void)closedir(dir);
+    return count - 1; /* without that of `dir` */
+}
+
+#else
+
+/* ---- libuv and POSIX ------------------------------------------------------------------------- */
+
+struct platform_waiter {
+    uv_mutex_t mutex;
+    uv_cond_t changed;
+    bool woken;
+};
+
+struct platform_waiter *platform_waiter_create(int loop_fd)
+{
+    struct platform_waiter *w = mem_zalloc(sizeof(*w));
+
+    (void)loop_fd;
+    if (w && uv_mutex_init(&w->mutex) == 0) {
+        if (uv_cond_init(&w->changed) == 0)
+            return w;
+        uv_mutex_destroy(&w->mutex);
+    }
+    mem_free(w);
+    return NULL;
+}
+
+void platform_waiter_destroy(struct platform_waiter *w)
+{
+    if (!w)
+        return;
+    uv_cond_destroy(&w->changed);
+    uv_mutex_destroy(&w->mutex);
+    mem_free(w);
+}
+
+enum platform_event platform_waiter_wait(struct platform_waiter *w)
+{
+    uv_mutex_lock(&w->mutex);
+    while (!w->woken)
+        uv_cond_wait(&w->changed, &w->mutex);
+    w->woken = false;
+    uv_mutex_unlock(&w->mutex);
+    return PLATFORM_WOKEN;
+}
+
+void platform_waiter_wake(struct platform_waiter *w)
+{
+    uv_mutex_lock(&w->mutex);
+    w->woken = true;
+    uv_cond_signal(&w->changed);
+    uv_mutex_unlock(&w->mutex);
+}
+
+bool platform_can_watch_loop(void)
+{
+    return false;
+}
+
+bool platform_waiter_watch_loop(struct platform_waiter *w, bool on)
+{
+    (void)w;
+    (void)on;
+    return false;
+}
+
+bool platform_waiter_set_timer(struct platform_waiter *w, uint64_t due_ms)
+{
+    (void)w;
+    (void)due_ms;
+    return false;
+}
+
+int platform_ring_create(unsigned capacity, struct platform_ring **out)
+{
+    (void)capacity;
+    (void)out;
+    return UV_ENOTSUP;
+}
+
+void platform_ring_destroy(struct platform_ring *r)
+{
+    ASSERT(r == NULL);
+}
+
+void platform_ring_add(struct platform_ring *r, int fd, bool sends, void *bytes, size_t len,
+                       int *result)
+{
+    (void)r;
+    (void)fd;
+    (void)sends;
+    (void)bytes;
+    (void)len;
+    *result = UV_EAGAIN;
+}
+
+int platform_ring_run(struct platform_ring *r)
+{
+    (void)r;
+    return UV_ENOTSUP;
+}
+
+/* On macOS, fsync leaves the data in the cache of the drive (fsync(2)). */
+int platform_file_sync(int fd)
+{
+#if defined(F_FULLFSYNC)
+    return (int)PLATFORM_RETRY(fcntl(fd, F_FULLFSYNC));
+#else
+    return (int)PLATFORM_RETRY(fdatasync(fd));
+#endif
+}
+
+int platform_file_punch(int fd, uint64_t offset, uint64_t len)
+{
+    (void)fd;
+    (void)offset;
+    (void)len;
+    errno = EOPNOTSUPP;
+    return -1;
+}
+
+const uint8_t *platform_hardware_address(const struct sockaddr *a)
+{
+    (void)a;
+    return NULL;
+}
+
+void platform_memory(uint64_t *resident, uint64_t *mapped)
+{
+    size_t bytes = 0;
+
+    *resident = uv_resident_set_memory(&bytes) == 0 ? bytes : 0;
+    *mapped = 0;
+}
+
+uint64_t platform_memory_limit(void)
+{
+    return UINT64_MAX;
+}
+
+uint64_t platform_descriptor_count(void)
+{
+    return 0;
+}
+
+#endif
