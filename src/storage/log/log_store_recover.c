@@ -33,7 +33,8 @@ struct recovery {
     uint32_t *offsets; /* offset / 8 of each entry in the current batch */
     uint64_t *terms;
     uint32_t entry_count, entry_cap;
-    uint64_t bad_offset; /* valid after VERDICT_BAD */
+    uint64_t last_offset; /* of the last batch that was read, in its segment */
+    uint64_t bad_offset;  /* valid after VERDICT_BAD */
     bool torn;
 };
 
@@ -287,6 +288,7 @@ static int batch_read(struct recovery *r, struct segment *s, int *rc)
                                 .number = head.batch,
                                 .index = head.index,
                                 .term = head.term};
+    r->last_offset = s->end;
     log_store_batch_adopt(l, &b, chain, end);
     for (uint32_t i = 0; i < r->entry_count; i++)
         log_store_index_push(l, (uint64_t)r->offsets[i] * 8, r->terms[i]);
@@ -303,6 +305,7 @@ static int segment_open(struct recovery *r, uint64_t number)
     const uint8_t *p;
     uint64_t size = 0;
 
+    r->last_offset = 0;
     log_store_segment_name(name, number);
     char *path = log_store_path(l, name);
     int rc = env_file_open(l->env, path, 0, &s->file);
@@ -479,6 +482,21 @@ static int leftovers_repair(struct recovery *r)
     return rc;
 }
 
+/* After a failed sync the kernel may keep the last batch in its cache without ever writing it, and
+ * the sync of the next start would succeed. The batch may also have been acknowledged long ago, so
+ * it must not be invalidated. Writing it again gives it to that next sync. */
+static void last_batch_rewrite(struct recovery *r)
+{
+    const struct segment *s = log_store_tail(r->l);
+    uint8_t sector[LOG_STORE_SECTOR];
+    size_t got = 0;
+
+    for (uint64_t at = r->last_offset; at > 0 && at < s->end; at += sizeof(sector))
+        if (env_file_read(s->file, sector, sizeof(sector), at, &got) ||
+            env_file_write(s->file, sector, got, at))
+            return; /* nothing else can be done */
+}
+
 /* The last batches may only be in the page cache, if the process that wrote them crashed before its
  * sync. Make them durable before they are reported. */
 static int tail_repair(struct recovery *r)
@@ -489,8 +507,11 @@ static int tail_repair(struct recovery *r)
                                   .index = l->last_index,
                                   .term = l->last_term};
 
-    return r->torn ? log_store_batch_write(l, &cut)
-                   : log_store_file_sync(l, log_store_tail(l)->file);
+    int rc =
+        r->torn ? log_store_batch_write(l, &cut) : log_store_file_sync(l, log_store_tail(l)->file);
+    if (rc == ERR_IO)
+        last_batch_rewrite(r);
+    return rc;
 }
 
 static int directory_create(struct recovery *r, uint64_t store_id)

@@ -575,6 +575,36 @@ static void test_failed_sync_poisons_and_is_not_trusted_after_restart(void **sta
     }
 }
 
+static int sync_skip(struct env_file *f)
+{
+    (void)f;
+    return 0;
+}
+
+/* The first process crashes before it syncs its batch. The second one cannot sync it. */
+static void test_a_batch_is_durable_after_a_failed_sync_at_the_start(void **state)
+{
+    (void)state;
+    for (uint64_t after = 0; after < 6; after++) {
+        struct fixture *r = fixture_make(0);
+        struct env_ops ops = *(real_ops = r->env->ops);
+        ops.file_sync = sync_skip;
+        r->env->ops = &ops;
+        assert_int_equal(append(r, 1, 1, 1, 1000), 0);
+        fixture_close(r);
+        r->env->ops = real_ops;
+        sim_disk_config(r->disk)->faults.sync_eio_mode = SIM_SYNC_EIO_CLEAN;
+        sim_disk_fail_once(r->disk, SIM_ONCE_SYNC_EIO, after);
+        (void)fixture_open(r);
+        sim_disk_cancel_failures(r->disk);
+        fixture_reopen(r);
+        assert_int_equal(r->seen.found.last_index, 1);
+        fixture_power_loss(r);
+        assert_int_equal(r->seen.found.last_index, 1);
+        fixture_end(r);
+    }
+}
+
 static void test_every_failing_operation_keeps_acknowledged_data(void **state)
 {
     (void)state;
@@ -634,6 +664,7 @@ int main(void)
         cmocka_unit_test(test_damage_while_running_is_never_served),
         cmocka_unit_test(test_full_disk_refuses_and_allows_a_retry),
         cmocka_unit_test(test_failed_sync_poisons_and_is_not_trusted_after_restart),
+        cmocka_unit_test(test_a_batch_is_durable_after_a_failed_sync_at_the_start),
         cmocka_unit_test(test_every_failing_operation_keeps_acknowledged_data),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
