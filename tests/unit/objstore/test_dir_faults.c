@@ -1,4 +1,4 @@
-/* The directory store on a simulated disk whose syncs fail. */
+/* The directory store on a simulated disk that is full, or whose syncs fail. */
 #include "objstore_int.h"
 
 #include "env/env_sim.h"
@@ -10,6 +10,8 @@
 #include <cmocka.h>
 
 static const atomic_bool cancel = false;
+static const char json[] =
+    "{\"interval\":\"1s\",\"type\":\"file\",\"sub\":{\"dir\":\"/backups\",\"name\":\"db\"}}";
 
 static struct env_file *file_create(struct env *env)
 {
@@ -56,8 +58,6 @@ static bool segment_upload(struct objstore *s, int *rc)
 /* Lets each sync of the upload fail in turn. */
 static void expect_durable_if_found(bool (*upload)(struct objstore *, int *), const char *path)
 {
-    static const char json[] =
-        "{\"interval\":\"1s\",\"type\":\"file\",\"sub\":{\"dir\":\"/backups\",\"name\":\"db\"}}";
     int found_after_error = 0;
 
     for (uint64_t after = 0; after < 20; after++) {
@@ -97,11 +97,33 @@ static void test_a_segment_that_is_listed_is_durable(void **state)
     expect_durable_if_found(segment_upload, "/backups/db.archive/segment");
 }
 
+static void test_a_full_disk_only_delays_the_first_backup(void **state)
+{
+    struct sim_disk_config disk_config;
+    struct objstore_config config;
+    struct objstore *s;
+    struct err_text why;
+    int rc;
+
+    (void)state;
+    sim_disk_config_default(&disk_config, 1);
+    disk_config.quota_bytes = 1;
+    struct sim_disk *disk = sim_disk_create(&disk_config);
+    struct env *env = env_sim_create(disk, 1);
+    assert_int_equal(objstore_parse(env, slice_str(json), OBJSTORE_BACKUP, &config, &s, &why), 0);
+    sim_disk_config(disk)->quota_bytes = 0;
+    assert_true(backup_upload(s, &rc) && rc == 0);
+    objstore_free(s);
+    env_sim_destroy(env);
+    sim_disk_destroy(disk);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_backup_that_is_found_is_durable),
         cmocka_unit_test(test_a_segment_that_is_listed_is_durable),
+        cmocka_unit_test(test_a_full_disk_only_delays_the_first_backup),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -314,6 +314,10 @@ static int backup_put(struct objstore *s, const struct objstore_put *p,
     int rc = listing_make(s, "mark", "", &old_marks);
     bool keeps_name = strcmp(p->name, s->dir.name) == 0;
     rc = rc ? rc : path_make(path, s->dir.dir, p->name, "");
+    if (rc == 0 && !s->dir.was_created) {
+        rc = env_dir_create(s->env, s->dir.dir);
+        s->dir.was_created = rc == 0;
+    }
     rc = rc ? rc : part_write(s, p, part, version, l);
     rc = rc ? rc : version_read(s, p->name, &now, l);
     if (rc == 0 && !objstore_is_unchanged(&now, p->expected))
@@ -406,22 +410,25 @@ static int dir_list(struct objstore *s, const char *folder, struct buf *token,
     return rc && rc != ERR_NOT_FOUND ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
 
-/* For a backup the directory must be writable now, not only at the first upload. */
+/* For a backup the directory must be writable now, not only at the first upload. A full disk is no
+ * error of the configuration, and must not keep the node from starting. */
 static int try_writing(struct objstore *s, struct err_text *why)
 {
-    char path[PATH_BYTES];
+    char path[PATH_BYTES] = "";
     struct env_file *f = NULL;
     int rc = env_dir_create(s->env, s->dir.dir);
-    if (rc != 0)
+    s->dir.was_created = rc == 0;
+    if (rc != 0 && rc != ERR_NOSPC)
         return err_set(why, rc, "failed to create directory %s: %s", s->dir.dir, err_text_of(rc));
-    rc = part_create(s, path, &f);
+    rc = rc ? rc : part_create(s, path, &f);
     if (rc == 0)
         rc = env_file_write(f, "", 1, 0);
     env_file_close(f);
-    (void)!env_file_remove(s->env, path); /* an upload of another node may have removed it */
-    return rc ? err_set(why, rc, "failed to test writing to directory %s: %s", s->dir.dir,
-                        err_text_of(rc))
-              : 0;
+    if (path[0] != '\0')
+        (void)!env_file_remove(s->env, path); /* an upload of another node may have removed it */
+    return rc && rc != ERR_NOSPC ? err_set(why, rc, "failed to test writing to directory %s: %s",
+                                           s->dir.dir, err_text_of(rc))
+                                 : 0;
 }
 
 static int dir_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,

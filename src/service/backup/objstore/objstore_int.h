@@ -201,6 +201,9 @@ struct objstore {
         struct env_file_facts summed; /* the last file whose checksum was computed */
         uint32_t sum;
         bool writes; /* opened for OBJSTORE_BACKUP */
+        /* false: the disk was full at the start. A directory that vanishes later is not created
+         * again, because its disk may have been unmounted. */
+        bool was_created;
     } dir;
 };
 
