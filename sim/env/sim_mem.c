@@ -19,7 +19,7 @@ struct block { /* the bytes follow; their length is a multiple of 16 */
     struct sim_pool *pool; /* NULL: allocated without a pool, not listed */
     size_t len;
     uint64_t magic;
-    uint64_t pad_;
+    uint64_t growable; /* 1: it comes from mem_realloc, as each struct buf does */
 };
 
 struct sim_pool {
@@ -93,7 +93,7 @@ static void *pool_alloc(size_t len)
         return NULL;
     b->len = len;
     b->magic = BLOCK_MAGIC;
-    b->pad_ = 0;
+    b->growable = 0;
     block_link(current, b);
     if (current) {
         memset(b + 1, current->fill, len < FILL_MAX || len == SEARCHED_BYTES ? len : FILL_MAX);
@@ -104,8 +104,12 @@ static void *pool_alloc(size_t len)
 
 static void *pool_realloc(void *bytes, size_t len)
 {
-    if (!bytes)
-        return pool_alloc(len);
+    if (!bytes) {
+        struct block *fresh = pool_alloc(len);
+        if (fresh)
+            fresh[-1].growable = 1;
+        return fresh;
+    }
     struct block *b = block_of(bytes);
     struct sim_pool *p = b->pool;
     block_unlink(b);
@@ -114,9 +118,8 @@ static void *pool_realloc(void *bytes, size_t len)
         block_link(p, b);
         return NULL;
     }
-    if (p && len == SEARCHED_BYTES && len > moved->len)
-        memset((uint8_t *)(moved + 1) + moved->len, p->fill, len - moved->len);
     moved->len = len;
+    moved->growable = 1;
     block_link(p, moved);
     if (current)
         count_alloc(current);
@@ -189,7 +192,8 @@ void sim_pool_fail_at(struct sim_pool *p, uint64_t k)
 void sim_pool_each(struct sim_pool *p, void (*fn)(void *ctx, uint8_t *bytes, size_t len), void *ctx)
 {
     for (struct block *b = p->blocks; b; b = b->next)
-        fn(ctx, (uint8_t *)(b + 1), b->len);
+        if (!b->growable)
+            fn(ctx, (uint8_t *)(b + 1), b->len);
 }
 
 /* mem.h has one global countdown. It applies to the pool that is current. */

@@ -26,7 +26,7 @@ uint64_t sim_pool_allocs(const struct sim_pool *p); /* total number of allocatio
  * mem_realloc, mem_strdup) returns NULL once. 0: off. */
 void sim_pool_fail_at(struct sim_pool *p, uint64_t k);
 
-/* Calls fn for each allocated block, which may change its bytes. */
+/* Calls fn for each block that does not come from mem_realloc. fn may change its bytes. */
 void sim_pool_each(struct sim_pool *p, void (*fn)(void *ctx, uint8_t *bytes, size_t len),
                    void *ctx);
 

@@ -68,7 +68,7 @@ bool sim_flip(struct sim_server *v, struct prng *r)
         file_flip(&f, "data/db.sqlite-wal");
         v->wal_flipped |= f.count > before;
     } else if (!sim_loader_is_busy(v->sim) && !host_has_preempted_job(v->host)) {
-        /* Otherwise a buffer with a request, or a statement journal, would look like a chunk. */
+        /* Otherwise the file of a load, or a statement journal, would look like the database. */
         sim_pool_each(host_pool(v->host), block_seen, &f);
     }
     return f.count > 0;
