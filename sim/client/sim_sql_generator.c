@@ -77,7 +77,7 @@ static const struct rule rules[] = {
          "REPLACE INTO {t}(id,b) VALUES({k},{long})",
          "INSERT INTO {t}(id,a,b) VALUES({k},{v},{v}) ON CONFLICT(id) DO UPDATE SET a=excluded.b",
          "INSERT INTO {t}(id,a) VALUES({k},{v}) ON CONFLICT DO NOTHING",
-         "INSERT{or} INTO {t}(id,a,b) SELECT id,b,a FROM {p} NOT INDEXED WHERE id<{k}",
+         "INSERT{or} INTO {t}(id,a,b) SELECT id,b,a FROM {p} WHERE id<{k} ORDER BY id",
          "WITH w(i) AS (VALUES({k}),({k})) INSERT{or} INTO {t}(id,a) SELECT i,i/2.0 FROM w"),
     RULE("change", "UPDATE{or} {t} NOT INDEXED SET a={v} WHERE {where}",
          "UPDATE{or} {t} NOT INDEXED SET b=a,c={k} WHERE {where}",
@@ -120,7 +120,7 @@ static const struct rule rules[] = {
          "{change};INSERT INTO {t}(id,a) VALUES({k},changes())", "DROP TABLE {t};{table};{insert}",
          "ALTER TABLE {t} RENAME TO {t}_new;"
          "ALTER TABLE {t}_new RENAME TO {t}",
-         "CREATE TABLE temp.{@}copy AS SELECT id,b FROM {t} NOT INDEXED;DELETE FROM {t} WHERE id>3;"
+         "CREATE TABLE temp.{@}copy AS SELECT id,b FROM {t} ORDER BY id;DELETE FROM {t} WHERE id>3;"
          "REPLACE INTO {t}(id,a) SELECT * FROM {@}copy",
          " /* no statement */ "),
 };
