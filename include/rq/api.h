@@ -40,12 +40,36 @@ struct api_disk {
     int64_t snapshot_wall_ns; /* when the snapshot was last written; 0: unknown */
 };
 
+struct api_process_usage { /* 0: unknown */
+    uint64_t cpu_ns;       /* of all threads, in user and kernel mode */
+    uint64_t descriptors, descriptors_max;
+};
+
 /* Values for /status and /metrics. The callbacks must not block; each may be NULL. */
 struct api_monitor {
     void (*disk)(void *ctx, struct api_disk *out);
     /* Unix times at which the certificates expire; 0: no certificate. */
     void (*expiry)(void *ctx, uint64_t *http_s, uint64_t *node_s);
     void (*otlp)(void *ctx, struct buf *out); /* appends the object `otlp_metrics`, or nothing */
+    void *ctx;
+};
+
+/* GET /db/history. */
+enum { API_HISTORY_ROWS_MAX = 1000, API_HISTORY_TEXT_MAX = 1024 };
+struct api_history_query {    /* borrowed for the call */
+    uint64_t before;          /* only entries with a lower index */
+    uint32_t limit;           /* of rows, 1..API_HISTORY_ROWS_MAX; the last entry may exceed it */
+    struct slice user, match; /* empty: any; at most API_HISTORY_TEXT_MAX bytes */
+    char until[64];           /* the latest time, as the client wrote it; "": any */
+    bool pretty;
+};
+/* text: the body of the response, or the error if rc is not 0; borrowed. */
+typedef void api_history_done_fn(void *ctx, int rc, struct slice text);
+struct api_history {
+    /* Returns 0: done() is called once, in a later turn and before api_destroy. Or an error with
+     * `why`. May be NULL. */
+    int (*find)(void *ctx, const struct api_history_query *q, api_history_done_fn *done,
+                void *done_ctx, struct err_text *why);
     void *ctx;
 };
 
@@ -87,8 +111,11 @@ struct api_config {
         /* Interfaces of the machine; borrowed until api_destroy. */
         const struct api_interface *interfaces;
         uint32_t interface_count;
-        /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
-        void (*memory)(uint64_t *resident, uint64_t *mapped);
+        struct api_process_facts {
+            /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
+            void (*memory)(uint64_t *resident, uint64_t *mapped);
+            void (*usage)(struct api_process_usage *out); /* likewise */
+        } process;
         /* Append the JSON object `disco` of /status, or nothing. NULL: none. */
         void (*disco)(void *ctx, struct buf *out);
         void *disco_ctx;
@@ -113,6 +140,7 @@ struct api_config {
         int64_t auto_vacuum_ns; /* -auto-vacuum-int; 0: off */
     } facts;
     struct api_monitor monitor;
+    struct api_history history;
 };
 
 const struct node_codec *api_codec(void);

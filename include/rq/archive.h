@@ -29,8 +29,44 @@ struct archive_counters {
     uint64_t success_ms; /* Unix time of the last complete round as leader; 0: none */
 };
 struct archive_counters archive_counters(const struct archive *a);
+/* Returns the error of the last round; "": none. Borrowed until the next turn. */
+const char *archive_error(const struct archive *a);
 /* Writes the object `auto_backups.archive` of /status. */
 void archive_status(const struct archive *a, struct json_writer *w);
+
+/* ---- reading entries ------------------------------------------------------------------------- */
+
+struct db_entry;
+
+/* e: borrowed. ms: its Unix time; 0: it has none. */
+typedef void archive_entry_fn(void *ctx, const struct db_entry *e, uint64_t ms);
+/* Calls visit for each entry in the format of rq/node/export.h. Returns 0 or ERR_CORRUPT. Pure. */
+int archive_entries_visit(struct slice entries, archive_entry_fn *visit, void *ctx) MUST_USE;
+
+struct archive_reader;
+/* path, dir: as for archive_start. Opens nothing yet. Returns NULL without memory. */
+struct archive_reader *archive_reader_create(struct env *e, const char *path, const char *dir);
+void archive_reader_destroy(struct archive_reader *r); /* r may be NULL */
+struct archive_search {
+    uint64_t cluster_id;
+    uint64_t before, until_ms; /* only entries before that index and up to that time are needed */
+    archive_entry_fn *visit;
+    void *ctx;
+};
+/* Downloads the newest segment that can have such an entry, and visits all its entries in order.
+ * *first: the index of its first entry; 0: there is no such segment, or no archive is configured.
+ * Returns 0, ERR_CORRUPT, or an error of the store or of files. run(), one job at a time. */
+int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
+                           uint64_t *first, const atomic_bool *cancel,
+                           struct err_text *why) MUST_USE;
+
+/* ---- times as text; pure --------------------------------------------------------------------- */
+
+enum { ARCHIVE_TIME_MAX = 48 };
+/* ms: Unix time. Returns out: "2026-12-19T10:15:00.000Z". */
+const char *archive_time_text(uint64_t ms, char out[ARCHIVE_TIME_MAX]);
+/* Parses a time of RFC 3339 with its zone into Unix time in ms. Returns false if it is none. */
+bool archive_time_parse(const char *text, uint64_t *out);
 
 /* ---- restoring ------------------------------------------------------------------------------- */
 

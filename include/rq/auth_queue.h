@@ -26,6 +26,9 @@ struct auth_queue;
  * `why`. */
 int auth_queue_create(struct env *e, struct slice json, struct auth_queue **out,
                       struct err_text *why) MUST_USE;
+/* Replace the credentials by those of another file. Pending requests are decided by the old ones.
+ * Returns like auth_queue_create; after an error the old credentials stay. */
+int auth_queue_replace(struct auth_queue *g, struct slice json, struct err_text *why) MUST_USE;
 /* Call it when no request is pending. stopped() is called exactly once, in a later turn, after the
  * running job; then call auth_queue_destroy. */
 void auth_queue_stop(struct auth_queue *g, void (*stopped)(void *ctx), void *ctx);

@@ -19,9 +19,9 @@ struct daemon_parts {
     const char *failure; /* the first reason for exit status 1; "": none */
 };
 
-/* For the simulator, which needs smaller limits than flags allow, and inspects the parts. */
+/* For the service manager, and for the simulator, which needs smaller limits than flags allow. */
 struct daemon_observer {
-    /* May change what was derived from the flags, before the part is created. */
+    /* May change what was derived from the flags, before the part is created. May be NULL. */
     void (*api_config)(void *ctx, struct api_config *c);
     void (*node_config)(void *ctx, struct node_config *c);
     /* Called after each change, also within daemon_start. It must not call the daemon. */
@@ -50,6 +50,9 @@ unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count);
 int daemon_start(struct env *e, const struct daemon_config *config,
                  void (*finished)(void *ctx, int status), void *ctx, struct daemon **out,
                  struct err_text *why) MUST_USE;
+/* Reads credentials, secrets and certificates again, and logs the results. No effect during the
+ * shutdown. */
+void daemon_reload(struct daemon *d);
 /* Starts a graceful shutdown after a signal. Further calls are ignored. */
 void daemon_stop(struct daemon *d);
 void daemon_destroy(struct daemon *d);

@@ -280,9 +280,34 @@ int env_stdout_write(struct env *e, struct slice bytes, const atomic_bool *cance
 
 /* ---- log and halt ---------------------------------------------------------------------------- */
 
-/* Write a log line to stderr: "[component] YYYY/MM/DD HH:MM:SS text". The simulator writes it to
- * the trace. LOOP and run(). */
-void env_log(struct env *e, const char *component, const char *fmt, ...) PRINTF_LIKE(3, 4);
+enum env_log_level {
+    ENV_LOG_DEBUG,
+    ENV_LOG_INFO,
+    ENV_LOG_WARN,  /* something is wrong, but the node or its peers can deal with it */
+    ENV_LOG_ERROR, /* something has failed, and an operator should act */
+};
+const char *env_log_level_name(enum env_log_level level); /* static: "debug", "info", … */
+bool env_log_level_parse(const char *name, enum env_log_level *out); /* ignores case */
+
+/* Write a log line to stderr (daemon.md §1.8). The simulator writes it to the trace. LOOP and
+ * run(). */
+void env_log_at(struct env *e, enum env_log_level level, const char *component, const char *fmt,
+                ...) PRINTF_LIKE(4, 5);
+#define env_log(e, ...) env_log_at(e, ENV_LOG_INFO, __VA_ARGS__)
+#define env_warn(e, ...) env_log_at(e, ENV_LOG_WARN, __VA_ARGS__)
+#define env_error(e, ...) env_log_at(e, ENV_LOG_ERROR, __VA_ARGS__)
+
+/* For lines that clients can cause. Zeroed at first; one thread at a time. */
+struct env_log_limit {
+    uint64_t until_ns;
+    uint32_t logged, omitted;
+};
+enum { ENV_LOG_LIMIT_LINES = 10, ENV_LOG_LIMIT_S = 10 };
+/* Like env_log_at, but at most ENV_LOG_LIMIT_LINES in ENV_LOG_LIMIT_S. The next line that is
+ * written says how many were omitted. The message is cut at 1,000 bytes. */
+void env_log_limited(struct env *e, struct env_log_limit *limit, enum env_log_level level,
+                     const char *component, const char *fmt, ...) PRINTF_LIKE(5, 6);
+
 /* Stop the node after an error that it cannot recover from (untrusted disk, system error while
  * applying). Logs reason and ends the process with status 1; in the simulator only the simulated
  * node. LOOP and run(). Never returns. */

@@ -93,7 +93,7 @@ struct env_ops {
     const char *(*variable)(struct env *, const char *);
     int (*file_load)(struct env *, const char *, struct buf *, struct err_text *);
     int (*stdout_write)(struct env *, struct slice, const atomic_bool *, struct err_text *);
-    void (*log)(struct env *, const char *component, const char *fmt, va_list);
+    void (*log)(struct env *, enum env_log_level, const char *component, const char *fmt, va_list);
     void (*halt)(struct env *, const char *reason); /* never returns */
 };
 

@@ -4,7 +4,21 @@
 
 #include <rq/env.h>
 
+enum { ENV_UV_OFFSETS_MAX = 64 };
+struct env_uv_log {           /* zeroed: all lines, as text, in UTC */
+    enum env_log_level level; /* lines below it are dropped */
+    bool json;
+    /* The time zone: offsets from UTC, each from a Unix time on, ascending. None: text lines show
+     * no offset. */
+    unsigned offset_count;
+    struct env_uv_offset {
+        int64_t from_s;
+        int32_t offset_s;
+    } offsets[ENV_UV_OFFSETS_MAX];
+};
+
 struct env_uv_config {
+    struct env_uv_log log;
     unsigned read_threads; /* number of threads of lane READ, >= 1 */
     bool io_uring;         /* under high load, use it for sockets if the kernel allows that */
 };

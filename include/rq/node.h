@@ -55,10 +55,13 @@ struct node_config {
     struct node_peers_config {         /* connections between nodes */
         /* Their environment (tls_net); NULL: that of the node. Borrowed until node_destroy. */
         struct env *net;
-        uint32_t accepted_max; /* on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
+        const struct peer_secrets *secrets; /* as in struct peer_config */
+        uint32_t accepted_max;              /* on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
         /* -cluster-connect-timeout: for nodes that are not members yet; 0: 30 s. Members are
          * dialled repeatedly, for at most 2 s each time. */
         uint64_t connect_timeout_ms;
+        /* Credentials of -join-as, for requests to other nodes; NULL: none; copied. */
+        const char *join_user, *join_password;
     } peers;
     const char *api_url;            /* advertised URL "http://host:port" */
     const char *version;            /* "v10.…" */
@@ -66,8 +69,14 @@ struct node_config {
     /* Checks credentials of forwarded requests; NULL: everything is allowed. Borrowed until
      * node_destroy. */
     struct auth_queue *auth_queue;
-    /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
-    void (*memory)(uint64_t *resident, uint64_t *mapped);
+    struct node_report_config { /* what other nodes show about this one */
+        /* Returns the text for wire_meta.problem, of at most WIRE_TEXT_MAX bytes, borrowed until
+         * the next call. NULL: there is none. LOOP; must not block. */
+        const char *(*problem)(void *ctx);
+        void *problem_ctx;
+        /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
+        void (*memory)(uint64_t *resident, uint64_t *mapped);
+    } report;
     bool non_voter; /* -raft-non-voter */
     bool bootstrap; /* with an empty data directory: bootstrap a new cluster … */
     /* … with these voters, which have all granted a reservation (node_bootstrap_start); copied.
@@ -84,8 +93,6 @@ struct node_config {
     bool remove_shutdown;
     /* The leader removes members that it could not reach for this long; 0: never. */
     uint64_t reap_voter_ms, reap_replica_ms;
-    /* Credentials of -join-as, for requests to other nodes; NULL: none; copied. */
-    const char *join_user, *join_password;
 
     struct db_config db; /* path NULL: <dir>/db.sqlite */
     uint32_t segment_bytes;
@@ -107,6 +114,7 @@ struct node_config {
      * The READ lane needs threads for both, one for health checks, and some for other jobs. */
     uint32_t reader_long_jobs;
     uint32_t read_short_ms;   /* 0: LIMIT_READ_SHORT_MS */
+    uint64_t slow_ns;         /* a request that computes for longer is logged; 0: none is */
     uint64_t read_timeout_ns; /* limit for the execution of a read without db_timeout; 0: none */
     /* Limit for the execution of a write without db_timeout; 0: none. */
     uint64_t write_timeout_ns;

@@ -54,7 +54,23 @@ struct peer_events {
     void (*drained)(void *ctx, peer_conn c);
 };
 
+/* The content of -node-secret-file. A node proves that it knows the first secret, and accepts a
+ * proof of any. */
+enum { PEER_SECRETS_MAX = 4, PEER_SECRET_MIN = 16, PEER_SECRET_MAX = 256 };
+struct peer_secrets {
+    uint32_t count;
+    struct peer_secret {
+        uint8_t bytes[PEER_SECRET_MAX];
+        size_t len;
+    } at[PEER_SECRETS_MAX];
+};
+/* text: one secret on each line; borrowed. White space around a secret and empty lines are ignored.
+ * Returns 0 with count >= 1, or ERR_INVALID with `why`. Pure. */
+int peer_secrets_parse(struct slice text, struct peer_secrets *out, struct err_text *why) MUST_USE;
+
 struct peer_config {
+    /* Borrowed until peer_set_destroy; the owner may replace the content. NULL: no secret. */
+    const struct peer_secrets *secrets;
     uint16_t protocol_min, protocol_max; /* supported protocol versions; 0: all that wire.h lists */
     /* Environment for streams and listeners (tls_net); NULL: the environment of the set. Borrowed
      * until peer_set_destroy. */

@@ -5,8 +5,16 @@
 #define RQ_PROCESS_H
 
 #include <rq/daemon.h>
+#include <rq/env_uv.h>
 
 void banner_print(void); /* to stdout (daemon.md §1.8) */
+
+/* Computes the options of the log, and then sets the time zone of the process to UTC. Call it
+ * before the first thread starts. Returns 0; ERR_INVALID or ERR_NOMEM with `why`. */
+int log_options_of(const struct flags *f, struct env_uv_log *out, struct err_text *why) MUST_USE;
+
+/* Sends a state such as "READY=1" to systemd, if it has started this process. Any thread. */
+void service_manager_notify(const char *state);
 
 /* ---- signals (daemon.md §1.10) --------------------------------------------------------------- */
 
@@ -16,8 +24,8 @@ struct signals {
     struct daemon *daemon;
 };
 
-/* From now on each signal is logged, and some stop the daemon. s: borrowed until the environment is
- * destroyed. */
+/* From now on each signal is logged, SIGHUP reloads files, and some stop the daemon. s: borrowed
+ * until the environment is destroyed. */
 void signals_watch(struct signals *s);
 
 /* ---- file descriptors ------------------------------------------------------------------------ */
@@ -41,6 +49,8 @@ int descriptors_reserve(struct env *e, struct descriptors *out, struct err_text 
 
 /* Fills out with the network interfaces, ordered by name. Returns their number, at most max. */
 uint32_t host_info_interfaces(struct api_interface *out, uint32_t max);
+/* Returns the current use of CPU and descriptors. Any thread. */
+void host_info_usage(struct api_process_usage *out);
 /* Returns the memory that this process may use, in bytes: that of the machine, or the limit of the
  * control group (cgroups(7)) or RLIMIT_DATA. 0: unknown. */
 uint64_t host_info_memory_max(void);

@@ -20,6 +20,7 @@ struct tls;
 
 struct tls_config {                   /* strings and slices are copied */
     const char *cert_path, *key_path; /* Loaded again when they change. NULL: no certificate. */
+    const char *ca_path;              /* loaded again when it changes; NULL: `ca` stays */
     /* Current content of the files, PEM. cert: certificate of this node, then its chain. */
     struct slice cert, key;
     struct slice ca;         /* PEM, for both directions; len 0: the CAs of the system */
@@ -42,6 +43,8 @@ struct env *tls_net(struct tls *t);
 /* Returns the Unix time at which the certificate in use, or one of its chain, expires; 0: none.
  * Also starts a check of the files, so that a later call reports a renewed certificate. */
 uint64_t tls_expiry(struct tls *t);
+/* Starts a check of the files now. Otherwise the next handshake does. */
+void tls_reload(struct tls *t);
 /* Call it when all listeners are closed and all streams are closing. stopped() is called exactly
  * once, in a later turn; then call tls_destroy. */
 void tls_stop(struct tls *t, void (*stopped)(void *ctx), void *ctx);

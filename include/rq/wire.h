@@ -21,7 +21,8 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 4, WIRE_PROTOCOL_MAX = 4 };
+enum { WIRE_PROTOCOL_MIN = 4, WIRE_PROTOCOL_MAX = 5 };
+enum { WIRE_PROTOCOL_OF_PROBLEMS = 5 }; /* the first with wire_meta.problem */
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -55,7 +56,9 @@ enum wire_kind {
     WIRE_REFUSED = 25, /* the same in all versions */
     /* Delivery of changes (rq/cdc.h): u8 kind, u64 mark, u64 until. */
     WIRE_CDC,
-    WIRE_RELAY, /* bytes of a stream between two api modules (src/node/node_relay.c) */
+    WIRE_RELAY,     /* bytes of a stream between two api modules (src/node/node_relay.c) */
+    WIRE_CHALLENGE, /* before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c)
+                     */
     WIRE_KIND_MAX_
 };
 
@@ -222,6 +225,7 @@ struct wire_meta {
     bool leader, ready;
     struct slice api_url, version;
     struct wire_usage usage;
+    struct slice problem; /* what an operator should look at, as sentences; empty: nothing */
     /* Only from a leader. */
     uint32_t behind_count;
     struct wire_behind behind[RAFT_NODES_MAX];

@@ -179,6 +179,25 @@ static void sync_check(struct sim_operator_client *c, const struct raft_view *no
 
 /* ---- requests and responses ------------------------------------------------------------------ */
 
+static void history_check(struct sim_operator_client *c, const struct raft_view *now,
+                          const cJSON *root)
+{
+    const cJSON *command,
+        *end = item_at(root, "next") ? item_at(root, "next") : item_at(root, "first_index");
+    double later = (double)now->commit_index;
+
+    cJSON_ArrayForEach(command, item_at(root, "commands"))
+    {
+        double index = cJSON_GetNumberValue(item_at(command, "index"));
+        require(c, index <= later && sim_raft_committed_ns(c->actor.sim, (uint64_t)index),
+                "a command is out of order, or not committed");
+        later = index;
+    }
+    require(c,
+            end && end->valuedouble <= later + (cJSON_GetArraySize(item_at(root, "commands")) == 0),
+            "the next page would repeat a command");
+}
+
 static void content_check(struct sim_operator_client *c, const struct sim_answer *a)
 {
     const struct sim_server *v = c->actor.server;
@@ -193,6 +212,8 @@ static void content_check(struct sim_operator_client *c, const struct sim_answer
         status_check(c, &now, root);
     else if (check == SIM_CHECK_NODES)
         nodes_check(c, &now, root);
+    else if (check == SIM_CHECK_HISTORY)
+        history_check(c, &now, root);
     else if (check == SIM_CHECK_RUNNING)
         running_end(c, root);
     else if (check == SIM_CHECK_METRICS)
@@ -235,7 +256,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     /* After a failed allocation, these diagnostics lack the members that did not fit. */
     if (actor->sim->plan.family[SIM_FAMILY_NO_MEMORY] &&
         (strncmp(r->target, "/status", 7) == 0 || strncmp(r->target, "/debug/vars", 11) == 0 ||
-         strcmp(r->target, "/db/running") == 0))
+         r->check == SIM_CHECK_RUNNING))
         a = NULL;
     bool expected = a && (is_expected(&r->expected[0], a) || is_expected(&r->expected[1], a));
 

@@ -77,6 +77,8 @@ static const struct refusal refusals[] = {
     REFUSED("out of memory"),
     REFUSED("snapshot already in progress"),
     REFUSED("no memory for "),
+    REFUSED("cannot read the history: "),
+    REFUSED("this node is searching its history"),
     {413, SIM_NOT_EXECUTED, "", ALWAYS},
     {414, SIM_NOT_EXECUTED, "", ALWAYS},
     {431, SIM_NOT_EXECUTED, "", ALWAYS},

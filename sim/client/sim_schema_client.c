@@ -455,6 +455,17 @@ static void failed(struct sim_schema_client *c, bool unknown)
         c->handle[0] = '\0';
 }
 
+/* A CREATE VIEW that was in doubt can run after the tables of its generation were dropped. Such a
+ * view makes ALTER TABLE fail. Returns its generation; 0: the response does not name one. */
+static uint32_t late_view_generation(const struct sim_schema_client *c, const char *body)
+{
+    static const char lead[] = "error in view g";
+    const char *at = strstr(body, lead);
+    uint32_t g = at ? (uint32_t)strtoul(at + strlen(lead), NULL, 10) : 0;
+
+    return g < c->generation ? g : 0;
+}
+
 static void response_take(struct sim_schema_client *c, const struct sim_answer *a)
 {
     struct sim *s = c->actor.sim;
@@ -462,6 +473,11 @@ static void response_take(struct sim_schema_client *c, const struct sim_answer *
 
     if (!a || (is_backup && a->status != 200)) {
         failed(c, c->actor.http.sent);
+    } else if (!is_backup && late_view_generation(c, a->body)) {
+        c->dropped = late_view_generation(c, a->body) - 1;
+        generation_begin(c);
+        c->in_doubt = false;
+        c->abandons = true;
     } else if (is_backup || (a->status == 200 && !sim_refusal_find(a->status, a->body))) {
         c->in_doubt = false;
         succeeded(c, a);

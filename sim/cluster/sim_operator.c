@@ -206,6 +206,12 @@ static void auth_flags(const struct sim_server *v, struct sim_process *p)
     static const char hash[] = "$2b$04$SimulatedSaltSimulate.WQdQyT/3TNOx7vGRajkXakrV6f..gTu";
     uint64_t hashed = prng_mix(v->sim->plan.world.seed, 0x68617368U) % 8; /* bcrypt takes 1 ms */
 
+    if (hashed % 2 == 0) { /* as during a rotation: each node proves one of two secrets */
+        flag(p, "-node-secret-file=/etc/secret");
+        file(p, "/etc/secret",
+             v->at % 2 ? "the first secret\nthe second secret\n"
+                       : " the second secret\r\n\nthe first secret");
+    }
     flag(p, "-auth=/etc/users.json");
     flag(p, "-join-as=%s", v->role == SIM_ROLE_INTRUDER ? "reader" : "member");
     file(p, "/etc/users.json",

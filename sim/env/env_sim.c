@@ -177,8 +177,10 @@ static void op_job_computed(struct env *e, uint64_t steps)
     of(e)->now_ns += steps * 100;
 }
 
-static void op_log(struct env *e, const char *component, const char *fmt, va_list args)
+static void op_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,
+                   va_list args)
 {
+    (void)level;
     (void)component;
     (void)fmt;
     (void)args;

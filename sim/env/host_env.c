@@ -171,12 +171,13 @@ void host_process_set(struct host *h, const struct host_process *p)
 
 /* ---- log and halt ---------------------------------------------------------------------------- */
 
-static void PRINTF_LIKE(3, 0)
-    op_log(struct env *e, const char *component, const char *fmt, va_list args)
+static void PRINTF_LIKE(4, 0) op_log(struct env *e, enum env_log_level level, const char *component,
+                                     const char *fmt, va_list args)
 {
     struct host *h = host_note(e, "log", 0, 0);
     struct world *w = h->world;
     char line[1024];
+    (void)level;
 
     if (!w->on_log && !w->config.trace)
         return;

@@ -379,7 +379,8 @@ static bool inject_rot(struct sim *s)
     if (prng_chance_ppm(&n->rng, 300000)) { /* one of the two copies: the node repairs it from the
                                              * other copy */
         bool first = prng_chance_ppm(&n->rng, 500000);
-        if (sim_disk_flip(c.disk, first ? "data/raft/hard.a" : "data/raft/hard.b",
+        if (!v->open /* it may not have repaired the last one yet */ ||
+            sim_disk_flip(c.disk, first ? "data/raft/hard.a" : "data/raft/hard.b",
                           prng_below(&n->rng, 32), 3))
             return false;
         host_crash(v->host, HOST_CRASH_PROCESS);

@@ -344,6 +344,8 @@ static void must_read(struct sim *s, struct sim_server *v)
                     (!strstr(answer, "\"error\"") || strstr(answer, "no such table"));
         free(answer);
         sim_evaluated(s, SIM_N5);
+        if (v->halted_in_load)
+            return;
         if (!host_up(v->host) || host_incarnation(v->host) != incarnation)
             sim_violate(s, SIM_N5, "%s stopped because of a full disk", v->name);
         else if (!read)

@@ -71,6 +71,8 @@ static const struct start {
     {"SnapshotInterval is too low", .flags = {"-raft-snap-int=1ms"}},
     {"failed to get credential store", .flags = {"-auth=x"}, "[{\"username\":1}]"},
     {"failed to get credential store", .flags = {"-auth=missing"}},
+    {"must have 16 to 256", .flags = {"-node-secret-file=x"}, "short"},
+    {"contains no secret", .flags = {"-node-secret-file=x"}, "\n"},
     {"failed to start HTTP server", .flags = {"-http-cert=missing", "-http-key=missing"}},
     {"failed to start node mux", .flags = {"-node-cert=missing", "-node-key=missing"}},
     {"failed to create TLS config", .flags = {"-otlp-endpoint=c:1", "-otlp-ca-cert=missing"}},

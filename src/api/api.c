@@ -19,6 +19,7 @@ static int api_strings_copy(struct api *a, const struct api_config *config)
     a->allow_origin = copy_string(&a->arena, config->allow_origin);
     a->facts = config->facts;
     a->monitor = config->monitor;
+    a->history = config->history;
     const char **facts[] = {&a->facts.release,
                             &a->facts.dir,
                             &a->facts.commit,

@@ -265,6 +265,8 @@ struct api_request { /* part of its connection; valid until the response */
     struct api_op *op; /* NULL: none */
 };
 
+enum { API_STATUS_FIRST = 200, API_STATUS_END = 600 };
+
 struct api {
     struct env *env;
     struct node *node; /* NULL: none yet */
@@ -274,6 +276,7 @@ struct api {
     struct arena arena; /* holds the strings below */
     const char *bind_addr, *adv_addr, *raft_addr, *version, *allow_origin;
     struct api_monitor monitor;
+    struct api_history history;
     struct api_facts facts;
     struct buf common;    /* headers that are the same in every response */
     struct buf preflight; /* replaces them for a CORS preflight: a proxy may allow the origin */
@@ -281,6 +284,8 @@ struct api {
         struct buf header; /* Date */
         int64_t second;
     } date;
+    uint64_t responses[API_STATUS_END - API_STATUS_FIRST]; /* by status */
+    struct env_log_limit refusals_limit;
     int64_t start_wall_ns;
     uint64_t start_ns;
     /* All connections that are not freed yet. Idle ones are in the order in which they became
@@ -290,9 +295,11 @@ struct api {
     uint32_t conn_closed_count; /* those that have no file descriptor any more */
     uint32_t conn_max;
     struct limits limits;
-    uint64_t conns_refused, conns_unused_closed; /* totals caused by conn_max */
-    uint64_t conns_full_ns;                      /* time of the last log line about that; 0: none */
-    size_t input_bytes;                          /* sum over all connections */
+    struct { /* effects of conn_max */
+        uint64_t refused, unused_closed;
+        uint64_t logged_ns; /* time of the last log line; 0: none */
+    } overflow;
+    size_t input_bytes; /* sum over all connections */
     struct api_spare_buffers {
         struct list stores; /* unused buffers (api_conn_buffers.c) */
         uint32_t store_count;
@@ -307,7 +314,9 @@ struct api {
     uint32_t transaction_count;  /* open transactions (api_transaction.c) */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
-    struct histogram write_total, read_total;
+    struct {
+        struct histogram write, read;
+    } latency;
 
     int64_t backup_wall_ns; /* end of the last backup through this node; 0: none */
     bool stopping, stopped_reported;
@@ -414,6 +423,14 @@ void api_reply_empty(struct api_request *r, int status);
 void api_reply_empty_json(struct api_request *r, int status); /* empty, with type JSON (§1.4) */
 void api_reply_json(struct api_request *r, struct slice body);
 void api_reply_location(struct api_request *r, int status, struct slice location);
+/* Begins the head of a response, and counts it. */
+static inline void api_status_put(struct api *a, struct buf *head, int status)
+{
+    ASSERT(status >= API_STATUS_FIRST && status < API_STATUS_END);
+    a->responses[status - API_STATUS_FIRST]++;
+    http_put_status(head, status);
+}
+
 /* Send body, or a 503 if the buffer ran out of memory. */
 void api_reply_buf(struct api_request *r, const char *content_type, const struct buf *body);
 
@@ -550,6 +567,7 @@ void api_db_transaction(struct api_request *r); /* api_db_transaction.c */
 void api_boot(struct api_request *r);
 void api_changes(struct api_request *r);
 void api_snapshot(struct api_request *r);
+void api_history(struct api_request *r);
 void api_running(struct api_request *r);
 void api_running_end(struct api_request *r);
 void api_reap(struct api_request *r);

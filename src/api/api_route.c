@@ -35,6 +35,7 @@ static const struct api_route route_table[] = {
      api_db_transaction},
     {"/db/backup", true, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_backup},
     {"/db/changes", false, true, GET, AUTH_QUERY, API_COUNT_NONE, api_changes},
+    {"/db/history", false, true, GET, AUTH_BACKUP, API_COUNT_NONE, api_history},
     {"/db/load", true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
     {"/db/sql", true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
     {"/v2/pipeline", false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
@@ -85,6 +86,22 @@ static void route_handle(struct api_request *r)
         api_reply_empty(r, 405);
 }
 
+/* Not for a request without credentials: many clients send them only after a 401. */
+static void refusal_log(const struct api_request *r)
+{
+    struct api *a = r->conn->api;
+    struct slice user = api_auth_user(r);
+
+    if (user.len == 0)
+        return;
+    if (slice_equal_str(user, ":"))
+        user = slice_str("(a token)");
+    env_log_limited(a->env, &a->refusals_limit, ENV_LOG_WARN, "http",
+                    "refused user %.*s from %s for %s: wrong password or missing permission",
+                    (int)user.len, (const char *)user.data, env_stream_peer(r->conn->stream),
+                    r->route->path);
+}
+
 static void route_auth_done(struct api_request *r, enum auth_queue_result answer)
 {
     struct api *a = r->conn->api;
@@ -95,6 +112,7 @@ static void route_auth_done(struct api_request *r, enum auth_queue_result answer
         return;
     case AUTH_QUEUE_NO:
         a->counters[API_COUNT_AUTH_FAIL]++;
+        refusal_log(r);
         if (api_console_sign_in(r))
             return;
         if (r->route->json)

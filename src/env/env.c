@@ -6,6 +6,9 @@
 #include <rq/env_impl.h>
 #include <rq/util/assert.h>
 
+#include <stdio.h>
+#include <strings.h>
+
 static const struct env_ops *ops_of(const struct env *e)
 {
     ASSERT(e != NULL);
@@ -372,12 +375,55 @@ void env_listener_close(struct env_listener *l)
 
 /* ---- log, halt ------------------------------------------------------------------------------- */
 
-void env_log(struct env *e, const char *component, const char *fmt, ...)
+static const char *const level_names[] = {"debug", "info", "warn", "error"};
+
+const char *env_log_level_name(enum env_log_level level)
+{
+    return level_names[level];
+}
+
+bool env_log_level_parse(const char *name, enum env_log_level *out)
+{
+    for (*out = ENV_LOG_ERROR; *out > ENV_LOG_DEBUG; (*out)--)
+        if (strcasecmp(name, level_names[*out]) == 0)
+            return true;
+    return strcasecmp(name, level_names[*out]) == 0;
+}
+
+void env_log_limited(struct env *e, struct env_log_limit *limit, enum env_log_level level,
+                     const char *component, const char *fmt, ...)
+{
+    const uint64_t now_ns = env_now_ns(e);
+    char message[1000];
+    va_list args;
+
+    if (now_ns >= limit->until_ns) {
+        limit->until_ns = now_ns + ENV_LOG_LIMIT_S * ENV_S_NS;
+        limit->logged = 0;
+    }
+    if (limit->logged == ENV_LOG_LIMIT_LINES) {
+        limit->omitted++;
+        return;
+    }
+    va_start(args, fmt);
+    (void)vsnprintf(message, sizeof(message), fmt, args);
+    va_end(args);
+    if (limit->omitted > 0)
+        env_log_at(e, level, component, "%s (%u similar lines were omitted)", message,
+                   limit->omitted);
+    else
+        env_log_at(e, level, component, "%s", message);
+    limit->logged++;
+    limit->omitted = 0;
+}
+
+void env_log_at(struct env *e, enum env_log_level level, const char *component, const char *fmt,
+                ...)
 {
     va_list args;
 
     va_start(args, fmt);
-    ops_of(e)->log(e, component, fmt, args);
+    ops_of(e)->log(e, level, component, fmt, args);
     va_end(args);
 }
 

@@ -36,10 +36,10 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
         rc = copy_text(n->api_url, sizeof(n->api_url), config->api_url, "API address", why);
     if (!rc)
         rc = copy_text(n->version, sizeof(n->version), config->version, "version", why);
-    if (!rc && config->join_user)
-        rc = copy_text(n->join_user, sizeof(n->join_user), config->join_user, "user", why);
-    if (!rc && config->join_user && config->join_password[0])
-        rc = copy_text(n->join_password, sizeof(n->join_password), config->join_password,
+    if (!rc && config->peers.join_user)
+        rc = copy_text(n->join_user, sizeof(n->join_user), config->peers.join_user, "user", why);
+    if (!rc && config->peers.join_user && config->peers.join_password[0])
+        rc = copy_text(n->join_password, sizeof(n->join_password), config->peers.join_password,
                        "password", why);
     if (rc)
         return rc;
@@ -95,6 +95,7 @@ static int create_peers(struct node *n)
         .dial_timeout_ms = node_member_dial_ms(n),
         .backoff_min_ms = 20,
         .backoff_max_ms = 1000,
+        .secrets = n->config.peers.secrets,
         .hello_timeout_ms = NODE_HANDSHAKE_MS,
         .idle_timeout_ms = 2000,
         .output_bytes_max = n->config.limits.peer_output_bytes,

@@ -67,8 +67,8 @@ static void watch_lanes(struct node *n)
         return;
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     if (raft_driver_step(n, &in) == 0)
-        env_log(n->env, "store", "transferring leadership: the %s makes no progress",
-                log_stuck ? "log's disk" : "database");
+        env_warn(n->env, "store", "transferring leadership: the %s makes no progress",
+                 log_stuck ? "log's disk" : "database");
 }
 
 static void tick(struct node *n)

@@ -400,9 +400,9 @@ static void open_log_done(struct env_job *job)
     }
     env_log(n->env, "store", "%d preexisting snapshots present", n->snapshot.stored.index ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
-        env_log(n->env, "store", "removed an incomplete write at the end of the log");
+        env_warn(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)
-        env_log(n->env, "store", "repaired one damaged copy of term and vote from the other");
+        env_warn(n->env, "store", "repaired one damaged copy of term and vote from the other");
     n->counters.recoveries += n->start.peers_recovered;
     n->replication.start_index = n->start.recovered.last_index;
     n->config.db.start_index = &n->replication.start_index;

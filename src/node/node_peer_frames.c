@@ -287,6 +287,8 @@ static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
     if (!out)
         return;
     peer_rpc_fill_member_info(n, &m);
+    if (peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_OF_PROBLEMS)
+        m.problem.len = 0;
     (void)wire_meta_put(out, &m);
     (void)peer_frame_send(n->peers, c);
     n->counters.served.meta_replies++;
@@ -358,6 +360,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_BYE:
     case WIRE_PING: /* handled by src/node/peer */
     case WIRE_PONG:
+    case WIRE_CHALLENGE:
     case WIRE_KIND_MAX_:
         return;
     }

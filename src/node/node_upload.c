@@ -327,8 +327,8 @@ static void snapshot_done(void *ctx, int rc, const char *why)
 
     u->in_flight--;
     if (rc != 0 && rc != ERR_EXISTS)
-        env_log(u->node->env, "snapshot", "after booting: %s",
-                why && why[0] ? why : err_text_of(rc));
+        env_warn(u->node->env, "snapshot", "after booting: %s",
+                 why && why[0] ? why : err_text_of(rc));
     env_turn_schedule(&u->turn);
 }
 
@@ -337,7 +337,7 @@ static void upload_installed(struct node_upload *u)
 {
     ASSERT(u->in_flight == 0);
     if (u->state == UPLOAD_INSTALLING && u->file_facts.wal)
-        env_log(
+        env_warn(
             u->node->env, "load",
             "the loaded file was in WAL mode: rows that were only in its -wal file are missing; "
             "use VACUUM INTO to copy a database that is open");

@@ -120,3 +120,10 @@ void buf_truncate(struct buf *b, size_t len)
     b->end = b->start + len;
     b->failed = 0;
 }
+
+void buf_wipe(struct buf *b)
+{
+    if (b->cap > 0)
+        mem_wipe(b->data, b->cap);
+    buf_fini(b);
+}

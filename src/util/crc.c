@@ -14,7 +14,8 @@ static uint32_t crc_byte(uint32_t crc, uint8_t byte)
 #if defined(__x86_64__)
 #include <wmmintrin.h>
 
-__attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, const uint8_t *p, size_t len)
+__attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, const uint8_t *p,
+                                                               size_t len)
 {
     uint64_t c = crc;
     for (; len >= 8; p += 8, len -= 8) {
@@ -39,7 +40,8 @@ __attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, con
  * Computation for iSCSI Polynomial Using CRC32 Instruction", 2011). */
 enum { BLOCK_BYTES = 1360, BLOCKS_BYTES = 3 * BLOCK_BYTES };
 
-__attribute__((target("sse4.2,crc32,pclmul"))) static uint32_t crc_blocks(uint32_t crc, const uint8_t *p)
+__attribute__((target("sse4.2,crc32,pclmul"))) static uint32_t crc_blocks(uint32_t crc,
+                                                                          const uint8_t *p)
 {
     const __m128i factors = _mm_set_epi64x(0x3f70cc6fLL, 0x5aa1f3cfLL); /* one block, two blocks */
     uint64_t c[3] = {crc, 0, 0}, word;

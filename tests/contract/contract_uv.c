@@ -257,7 +257,7 @@ static void test_halt_prints_the_reason_and_exits_with_1(struct contract *c)
 
     (void)c;
     CHECK(capture_stderr(halt_with_message, output, sizeof(output)) == 1);
-    check_line(output, "[rqlited] ", "FATAL: the disk lied\n");
+    check_line(output, "[rqlited] ", "[ERROR] FATAL: the disk lied\n");
 }
 
 static unsigned mode_of(const char *path)

@@ -284,9 +284,9 @@ def test_other_versions(cluster):
         conn = Connection(node.raft)
         conn.send(hello(identity, name, (lowest, highest)))
         kind, body = conn.frame()
-        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (4, 4), f"its own versions: {body[:4]}"
+        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (4, 5), f"its own versions: {body[:4]}"
         conn.close()
-        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 4 to 4"
+        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 4 to 5"
         eventually(lambda: message in node.log(), node.tail)
     conn = Connection(node.raft)
     conn.send(hello(identity, protocol=(1, 9)))

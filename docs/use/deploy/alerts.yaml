@@ -86,6 +86,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Uploads of {{ $labels.instance }} fail. See auto_backups.last_error in /status."
+      - alert: RqlitedArchiveBehind
+        expr: rqlited_archive_lag_entries > 0 and time() - rqlited_archive_last_success_seconds > 900
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The log archive lacks recent changes. See auto_backups.archive in /status of {{ $labels.instance }}."
+      - alert: RqlitedArchiveGap
+        expr: delta(rqlited_archive_gaps[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The log archive has a new gap, so some moments cannot be restored."
+      - alert: RqlitedRequestsFail
+        expr: sum without (status) (rate(rqlited_http_responses_total{status=~"5.."}[5m])) > 0.05 * sum without (status) (rate(rqlited_http_responses_total[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5 % of the responses of {{ $labels.instance }} have a status of 500 or above."
       - alert: RqlitedCertificateExpires
         expr: rqlited_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

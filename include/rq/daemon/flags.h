@@ -14,6 +14,10 @@
     X(BOOL, version, "version", false)                                                             \
     X(TEXT, node_id, "node-id", "")                                                                \
     X(TEXT, extensions_path, "extensions-path", "")                                                \
+    X(TEXT, log_level, "log-level", "info")                                                        \
+    X(TEXT, log_format, "log-format", "text")                                                      \
+    X(TEXT, log_timezone, "log-timezone", "")                                                      \
+    X(TIME, log_slow, "log-slow", FLAGS_S)                                                         \
     X(TEXT, http_addr, "http-addr", "localhost:4001")                                              \
     X(TEXT, http_adv_addr, "http-adv-addr", "")                                                    \
     X(TEXT, http_allow_origin, "http-allow-origin", "")                                            \
@@ -25,6 +29,7 @@
     X(TEXT, auth, "auth", "")                                                                      \
     X(TEXT, raft_addr, "raft-addr", "localhost:4002")                                              \
     X(TEXT, raft_adv_addr, "raft-adv-addr", "")                                                    \
+    X(TEXT, node_secret_file, "node-secret-file", "")                                              \
     X(TEXT, node_ca_cert, "node-ca-cert", "")                                                      \
     X(TEXT, node_cert, "node-cert", "")                                                            \
     X(TEXT, node_key, "node-key", "")                                                              \

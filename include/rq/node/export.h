@@ -1,5 +1,5 @@
 /* export.h — reads the applied log entries and the stored snapshot of an open node, for the
- * log archive. One caller, one pending call. LOOP thread. */
+ * log archive and the history. Each of them has one pending call. LOOP thread. */
 #ifndef RQ_NODE_EXPORT_H
 #define RQ_NODE_EXPORT_H
 
@@ -53,6 +53,14 @@ void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_exp
 /* The callback does not run after this call, and no further call is allowed. Call it before
  * node_stop. */
 void node_export_cancel(struct node *n);
+
+/* For the history: as node_export_entries and node_export_cancel, beside the calls of the archive.
+ */
+void node_export_history(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
+                         void *ctx);
+void node_export_history_cancel(struct node *n);
+/* Returns the index of the first entry that is known to be in the log; at least 1. */
+uint64_t node_export_first_index(const struct node *n);
 
 /* Compaction keeps the entries after index on disk, but only the newest of about bytes_max. */
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max);

@@ -18,6 +18,7 @@ struct buf {
 
 void buf_init(struct buf *b, size_t max_bytes);
 void buf_fini(struct buf *b);
+void buf_wipe(struct buf *b); /* buf_fini for a secret: overwrites the memory first */
 /* Remove all bytes and clear `failed`. The memory is kept, unless it is larger than keep_bytes. */
 void buf_reset(struct buf *b, size_t keep_bytes);
 

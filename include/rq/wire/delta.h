@@ -22,6 +22,7 @@
 #include <rq/wire.h>
 
 enum { WIRE_PAGE_BYTES = 4096, WIRE_DELTA_FILES = 2, WIRE_COMMAND_TEXT_MAX = 1024 };
+enum { WIRE_COMMANDS_MAX = 64 }; /* that a leader writes into one entry */
 enum { WIRE_NEIGHBORS_MAX = 2, WIRE_BASE_BYTES = (1 + WIRE_NEIGHBORS_MAX) * WIRE_PAGE_BYTES };
 enum { /* flags */
        WIRE_DELTA_FIRST = 1,

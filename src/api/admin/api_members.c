@@ -232,7 +232,7 @@ static void leader_post(struct api_request *r)
      * client names a successor, the request is forwarded to the leader (daemon.md, Q-16). */
     const struct node_member_request order = member_order(r, id);
     if (rc == 0 && (leads || id.len > 0) && node_stepdown(a->node, &order, ignore_done, NULL) != 0)
-        env_log(a->env, "http", "leadership transfer could not be started");
+        env_warn(a->env, "http", "leadership transfer could not be started");
     const struct api_reply reply = {.status = 200, .served_by = a->adv_addr};
     api_reply(r, &reply);
 }

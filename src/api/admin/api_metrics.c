@@ -84,6 +84,35 @@ static void histogram_put(const struct metrics *m, const char *name, const char 
 #define GAUGE(name, help, v) (family(m, name, "gauge", help), value(m, name, (uint64_t)(v)))
 #define COUNTER(name, help, v) (family(m, name, "counter", help), value(m, name, (uint64_t)(v)))
 
+static void metrics_usage(const struct metrics *m)
+{
+    struct api_process_usage u = {.cpu_ns = 0};
+    if (!m->a->facts.process.usage)
+        return;
+    m->a->facts.process.usage(&u);
+    family(m, "cpu_seconds_total", "counter", "CPU time of the process, in user and kernel mode.");
+    buf_append_str(m->text, "rqlited_cpu_seconds_total ");
+    seconds(m->text, u.cpu_ns);
+    buf_append_byte(m->text, '\n');
+    if (u.descriptors == 0)
+        return;
+    GAUGE("descriptors", "Open file descriptors.", u.descriptors);
+    GAUGE("descriptors_max", "The limit of open file descriptors.", u.descriptors_max);
+}
+
+/* The common statuses are there from the start, so that the first error shows as an increase. */
+static void metrics_responses(const struct metrics *m)
+{
+    family(m, "http_responses_total", "counter", "Responses by HTTP status.");
+    for (int status = API_STATUS_FIRST; status < API_STATUS_END; status++) {
+        uint64_t count = m->a->responses[status - API_STATUS_FIRST];
+        if (count > 0 || status == 200 || status == 400 || status == 401 || status == 500 ||
+            status == 503)
+            buf_printf(m->text, "rqlited_http_responses_total{status=\"%d\"} %llu\n", status,
+                       (unsigned long long)count);
+    }
+}
+
 static void metrics_process(const struct metrics *m)
 {
     const struct api *a = m->a;
@@ -91,21 +120,23 @@ static void metrics_process(const struct metrics *m)
     buf_append_str(m->text, "rqlited_build_info{");
     label_put(m->text, "version", a->version);
     buf_append_byte(m->text, ',');
+    label_put(m->text, "release", a->facts.release);
+    buf_append_byte(m->text, ',');
     label_put(m->text, "sqlite", a->facts.sqlite_version);
     buf_append_byte(m->text, ',');
     label_put(m->text, "commit", a->facts.commit);
     buf_append_str(m->text, "} 1\n");
     duration_put(m, "uptime_seconds", "Time since the API was started.",
                  env_now_ns(a->env) - a->start_ns);
-    if (a->facts.memory) {
+    if (a->facts.process.memory) {
         uint64_t resident = 0, mapped = 0;
-        a->facts.memory(&resident, &mapped);
+        a->facts.process.memory(&resident, &mapped);
         GAUGE("memory_bytes", "Memory of the process that is in RAM.", resident);
     }
     GAUGE("http_connections", "Open HTTP connections.", a->conn_count);
     GAUGE("http_connections_max", "The limit of open HTTP connections.", a->conn_max);
     COUNTER("http_connections_refused_total", "HTTP connections refused because of that limit.",
-            a->conns_refused);
+            a->overflow.refused);
 }
 
 static void metrics_http(const struct metrics *m)
@@ -400,6 +431,8 @@ void api_metrics(struct api_request *r)
         node_counters_get(a->node, &m->c);
     }
     metrics_process(m);
+    metrics_usage(m);
+    metrics_responses(m);
     metrics_http(m);
     metrics_raft(m);
     metrics_members(m);
@@ -410,8 +443,8 @@ void api_metrics(struct api_request *r)
     metrics_backups(m);
     if (a->node)
         metrics_times(m, node_times_get(a->node));
-    histogram_put(m, "write_total_seconds", "Writes: request to response.", &a->write_total);
-    histogram_put(m, "read_total_seconds", "Reads: request to response.", &a->read_total);
+    histogram_put(m, "write_total_seconds", "Writes: request to response.", &a->latency.write);
+    histogram_put(m, "read_total_seconds", "Reads: request to response.", &a->latency.read);
     mem_free(m);
     api_reply_buf(r, "text/plain; version=0.0.4; charset=utf-8", &text);
     buf_fini(&text);

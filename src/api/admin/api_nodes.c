@@ -3,6 +3,8 @@
  * last one has replied or timed out. */
 #include "api_int.h"
 
+#include <stdio.h>
+
 struct nodes_op;
 
 struct nodes_entry {
@@ -13,6 +15,7 @@ struct nodes_entry {
     uint64_t commit_index, applied_index;
     struct wire_usage usage;
     char api_url[WIRE_ADDR_MAX + 1], version[WIRE_TEXT_MAX + 1], error[WIRE_TEXT_MAX + 1];
+    char problem[WIRE_TEXT_MAX + 1];
     uint64_t elapsed_ns;
 };
 
@@ -97,6 +100,10 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
             json_u64(w, e->applied_index);
             usage_write(w, &e->usage);
         }
+        if (progress && e->problem[0] != '\0') {
+            json_key_str(w, "problem");
+            json_string_str(w, e->problem);
+        }
     } else {
         json_key_str(w, "error");
         json_string_str(w, e->error);
@@ -175,6 +182,8 @@ static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const ch
         e->commit_index = meta->commit_index;
         e->applied_index = meta->applied_index;
         e->usage = meta->usage;
+        (void)snprintf(e->problem, sizeof(e->problem), "%.*s", (int)meta->problem.len,
+                       meta->problem.len ? (const char *)meta->problem.data : "");
         /* A former leader may not know yet that it has a successor. */
         if (meta->leader && meta->term > e->op->leader_term) {
             for (uint32_t i = 0; i < e->op->count; i++)

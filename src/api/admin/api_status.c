@@ -90,8 +90,8 @@ static void status_http(cJSON *root, const struct api *a, const struct node_stat
     api_json_tree_text(cluster, "timeout", "30s");
     api_json_tree_u64(http, "connections", a->conn_count);
     api_json_tree_u64(http, "connections_max", a->conn_max);
-    api_json_tree_u64(http, "connections_refused", a->conns_refused);
-    api_json_tree_u64(http, "connections_unused_closed", a->conns_unused_closed);
+    api_json_tree_u64(http, "connections_refused", a->overflow.refused);
+    api_json_tree_u64(http, "connections_unused_closed", a->overflow.unused_closed);
     /* Not in rqlite; clients use it to detect this feature. */
     api_json_tree_bool(http, "idempotency_keys", true);
     http_queue(http, a);

@@ -140,8 +140,8 @@ static void vars_get(const struct api *a, struct vars *v)
 {
     struct node_status status;
     memset(v, 0, sizeof(*v));
-    if (a->facts.memory)
-        a->facts.memory(&v->resident_bytes, &v->mapped_bytes);
+    if (a->facts.process.memory)
+        a->facts.process.memory(&v->resident_bytes, &v->mapped_bytes);
     if (a->cdc)
         cdc_counters_get(a->cdc, &v->c);
     if (a->facts.transfers)

@@ -245,7 +245,7 @@ static void total_count(struct api_request *r, const struct node_answer *answer)
 {
     struct api *a = r->conn->api;
     if (answer->rc == 0)
-        histogram_add(answer->raft_index ? &a->write_total : &a->read_total,
+        histogram_add(answer->raft_index ? &a->latency.write : &a->latency.read,
                       env_now_ns(a->env) - r->started_ns);
 }
 

@@ -57,9 +57,9 @@ static void attempt_refused(struct api_queued *d, const char *text)
     bool alone = b->request_count == 1;
     d->api->counters[API_COUNT_QUEUED_FAILED]++;
     d->api->counters[API_COUNT_QUEUED_UNKNOWN_ERROR]++;
-    env_log(d->api->env, "http", "queued batch %llu of %u requests: %s; %s",
-            (unsigned long long)b->sequence, (unsigned)b->request_count, text,
-            alone ? "dropped" : "its requests are sent one by one");
+    env_warn(d->api->env, "http", "queued batch %llu of %u requests: %s; %s",
+             (unsigned long long)b->sequence, (unsigned)b->request_count, text,
+             alone ? "dropped" : "its requests are sent one by one");
     if (alone) {
         batch_end(d, ERR_SQL);
         return;
@@ -76,9 +76,9 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
     bool again = !refused_for_good(rc);
     count_failure(d, rc);
     if (!again || d->attempts % LOG_EVERY == 0)
-        env_log(d->api->env, "http", "queued batch %llu of %u requests: %s%s",
-                (unsigned long long)b->sequence, (unsigned)b->request_count, error_text,
-                again ? "; trying again every second" : "; dropped");
+        env_error(d->api->env, "http", "queued batch %llu of %u requests: %s%s",
+                  (unsigned long long)b->sequence, (unsigned)b->request_count, error_text,
+                  again ? "; trying again every second" : "; dropped");
     d->attempts++;
     if (again)
         env_timer_arm(&d->timer, RETRY_MS * ENV_MS_NS);
@@ -203,8 +203,8 @@ void api_queue_flush_abandon(struct api_queued *d)
         node_abandon(d->api->node, d->ticket);
     d->ticket = 0;
     if (lost > 0)
-        env_log(d->api->env, "http", "stopping: %u queued requests may not have been written",
-                (unsigned)lost);
+        env_error(d->api->env, "http", "stopping: %u queued requests may not have been written",
+                  (unsigned)lost);
     const struct api_queue_config config = d->queue.config;
     api_queue_fini(&d->queue);
     api_queue_init(&d->queue, &config, d->queue.start);

@@ -304,7 +304,7 @@ void api_conn_part(struct api_conn *c, const struct slice *parts, uint32_t count
 static void conn_refuse(struct api_conn *c, const struct http_refusal *refusal)
 {
     conn_request_drop(c);
-    http_put_status(&c->out, refusal->status);
+    api_status_put(c->api, &c->out, refusal->status);
     http_put_header(&c->out, "Content-Type", slice_str("text/plain; charset=utf-8"));
     http_put_header(&c->out, "Connection", slice_str("close"));
     if (refusal->status == 503)
@@ -586,10 +586,10 @@ static bool conn_is_unused(const struct api_conn *c)
 static void conns_full_log(struct api *a)
 {
     uint64_t now = env_now_ns(a->env);
-    if (a->conns_full_ns != 0 && now - a->conns_full_ns < 60 * ENV_S_NS)
+    if (a->overflow.logged_ns != 0 && now - a->overflow.logged_ns < 60 * ENV_S_NS)
         return;
-    a->conns_full_ns = now;
-    env_log(
+    a->overflow.logged_ns = now;
+    env_warn(
         a->env, "http",
         "the limit of %u open connections is reached: unused ones are closed, new ones refused if "
         "there are none%s",
@@ -609,7 +609,7 @@ static bool conn_room_make(struct api *a)
             continue;
         if (now - c->unused_ns < LIMIT_HTTP_SPARED_MS * ENV_MS_NS)
             return false; /* the following ones are newer */
-        a->conns_unused_closed++;
+        a->overflow.unused_closed++;
         api_conn_close(c);
         return true;
     }
@@ -634,7 +634,7 @@ void api_conn_accept(struct api *a, struct env_stream *s)
 {
     bool room = conns_open(a) < a->conn_max || conn_room_make(a);
     struct api_conn *c = conn_new(a, s);
-    a->conns_refused += !room;
+    a->overflow.refused += !room;
     if (!c) {
         env_stream_attach(s, &refused_events, NULL);
         env_stream_close(s);

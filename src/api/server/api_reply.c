@@ -19,7 +19,7 @@ static struct slice reply_date(struct api *a)
 
 FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api_reply *reply)
 {
-    http_put_status(head, reply->status);
+    api_status_put(a, head, reply->status);
     buf_append_slice(head, buf_slice(reply->preflight ? &a->preflight : &a->common));
     if (a->auth_queue && !reply->no_challenge)
         http_put_header(head, "WWW-Authenticate", slice_str("Basic realm=\"rqlite\""));
@@ -122,8 +122,8 @@ void api_reply_end(struct api_request *r, struct slice bytes, struct slice tail)
 void api_reply_abort(struct api_request *r, const char *why)
 {
     struct api_conn *c = r->conn;
-    env_log(c->api->env, "http", "%s: closing in the middle of a response: %s",
-            env_stream_peer(c->stream), why);
+    env_warn(c->api->env, "http", "%s: closing in the middle of a response: %s",
+             env_stream_peer(c->stream), why);
     api_conn_close(c);
 }
 

@@ -28,6 +28,8 @@ command_fn command_columns, command_describe, command_explain, command_indexes, 
 command_fn command_import;
 /* command_archive.c */
 void command_archive_list(struct session *s); /* .restore --list */
+/* command_commits.c */
+command_fn command_commits;
 /* command_file.c */
 command_fn command_backup, command_boot, command_dump, command_restore;
 /* command_local.c */

@@ -59,7 +59,7 @@ struct repeat repeat_take(struct slice *text)
 
     if (take_number(text, &r.seconds))
         (void)take_number(text, &r.count);
-    r.seconds = r.seconds > SECONDS_MAX ? SECONDS_MAX : r.seconds;
+    r.seconds = r.seconds > (double)SECONDS_MAX ? (double)SECONDS_MAX : r.seconds;
     return r;
 }
 

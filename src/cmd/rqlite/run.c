@@ -78,6 +78,8 @@ static const struct command more[] = {
     {".begin", "Begin a transaction, as BEGIN does; also .commit and .rollback", command_begin},
     {".cd DIRECTORY", "Change the working directory", command_cd},
     {".columns TABLE", "Show the names and types of the columns", command_columns},
+    {".commits [TEXT] [--user NAME] [--until TIME] [--before INDEX] [--limit N]",
+     "Show committed commands, newest first", command_commits},
     {".confirm [on|off]", "Ask on a terminal before data or nodes are removed", command_confirm},
     {".connect URL", "Continue with another node or cluster", command_connect},
     {".describe NAME", "Show columns, indexes and triggers of a table", command_describe},

@@ -45,8 +45,8 @@ int descriptors_reserve(struct env *e, struct descriptors *out, struct err_text 
     }
     int rc = descriptors_divide(files.rlim_cur, out, why);
     if (rc == 0 && out->http_max < LIMIT_HTTP_CONNECTIONS)
-        env_log(e, "rqlited",
-                "%llu files may be open (`ulimit -n`): at most %u HTTP connections instead of %d",
-                (unsigned long long)files.rlim_cur, out->http_max, LIMIT_HTTP_CONNECTIONS);
+        env_warn(e, "rqlited",
+                 "%llu files may be open (`ulimit -n`): at most %u HTTP connections instead of %d",
+                 (unsigned long long)files.rlim_cur, out->http_max, LIMIT_HTTP_CONNECTIONS);
     return rc;
 }

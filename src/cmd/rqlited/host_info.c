@@ -122,3 +122,20 @@ uint64_t host_info_memory_max(void)
     struct rlimit data;
     return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur < lowest ? data.rlim_cur : lowest;
 }
+
+static uint64_t ns_of(struct timeval t)
+{
+    return (uint64_t)t.tv_sec * ENV_S_NS + (uint64_t)t.tv_usec * 1000;
+}
+
+void host_info_usage(struct api_process_usage *out)
+{
+    struct rusage used;
+    struct rlimit files;
+
+    *out = (struct api_process_usage){.descriptors = platform_descriptor_count()};
+    if (getrusage(RUSAGE_SELF, &used) == 0)
+        out->cpu_ns = ns_of(used.ru_utime) + ns_of(used.ru_stime);
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+        out->descriptors_max = (uint64_t)files.rlim_cur;
+}

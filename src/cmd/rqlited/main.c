@@ -44,6 +44,7 @@ struct program {
     struct daemon *daemon;
     struct signals signals;
     int status;
+    const char *state; /* last reported to the service manager; NULL: none */
 };
 
 /* Another error than ENOENT is reported, with its reason, when the path is opened. */
@@ -111,7 +112,7 @@ static void profiles_create(const struct flags *f)
     }
 }
 
-static void log_start(struct env *e, int argc, char **argv)
+static void log_start(struct env *e, const struct flags *f, int argc, char **argv)
 {
     char line[2048] = "";
     size_t len = 0;
@@ -121,6 +122,8 @@ static void log_start(struct env *e, int argc, char **argv)
             "rqlited starting, version %s, SQLite %s, commit %s, compiler (toolchain) %s, compiler "
             "(command) %s",
             RQ_VERSION, db_library_version(), RQ_COMMIT, COMPILER, COMPILER);
+    env_log(e, "rqlited", "this is release %s of rqlited; times in the log are %s", RQ_RELEASE,
+            f->log_timezone[0] != '\0' ? f->log_timezone : "UTC");
     env_log(e, "rqlited", "launch command: %s", line);
 }
 
@@ -129,6 +132,18 @@ static void finished(void *ctx, int status)
     struct program *p = ctx;
     p->status = status;
     env_uv_stop(p->env);
+}
+
+/* The node counts as started before it has a leader: that may need the other nodes to start. */
+static void state_changed(void *ctx, const struct daemon_parts *parts)
+{
+    static const char ready[] = "READY=1", stopping[] = "STOPPING=1";
+    struct program *p = ctx;
+    const char *state = parts->stopping ? stopping : parts->open ? ready : p->state;
+
+    if (state != p->state)
+        service_manager_notify(state);
+    p->state = state;
 }
 
 struct machine {
@@ -158,7 +173,7 @@ static struct api_facts machine_inspect(struct machine *m, char **argv)
         .args = (const char *const *)argv,
         .interfaces = m->interfaces,
         .interface_count = host_info_interfaces(m->interfaces, INTERFACES_MAX),
-        .memory = platform_memory,
+        .process = {.memory = platform_memory, .usage = host_info_usage},
         .pid = (uint32_t)getpid(),
         .ppid = (uint32_t)getppid(),
         .page_size = (uint32_t)sysconf(_SC_PAGESIZE),
@@ -166,25 +181,28 @@ static struct api_facts machine_inspect(struct machine *m, char **argv)
     };
 }
 
-static int run(struct flags *f, int argc, char **argv)
+static int run(struct flags *f, const struct env_uv_log *log, int argc, char **argv)
 {
     struct program p = {.status = 1};
     struct machine machine = {.hostname = ""};
     struct descriptors descriptors = {.http_max = 0};
     struct err_text why = {""};
     const struct api_facts facts = machine_inspect(&machine, argv);
-    const struct env_uv_config uv = {.read_threads = daemon_read_threads(f, facts.cpu_count),
+    const struct env_uv_config uv = {.log = *log,
+                                     .read_threads = daemon_read_threads(f, facts.cpu_count),
                                      .io_uring = f->io_uring};
     if (env_uv_create(&uv, &p.env, &why) != 0) {
         fprintf(stderr, "fatal: %s\n", why.text);
         return 1;
     }
-    log_start(p.env, argc, argv);
+    log_start(p.env, f, argc, argv);
     profiles_create(f);
     int rc = db_library_init(false);
     if (rc == 0)
         rc = descriptors_reserve(p.env, &descriptors, &why);
+    const struct daemon_observer observer = {.changed = state_changed, .ctx = &p};
     const struct daemon_config config = {.flags = f,
+                                         .observer = &observer,
                                          .version = RQ_VERSION,
                                          .working_dir = machine.working_dir,
                                          .facts = facts,
@@ -194,7 +212,7 @@ static int run(struct flags *f, int argc, char **argv)
     if (rc == 0)
         rc = daemon_start(p.env, &config, finished, &p, &p.daemon, &why);
     if (rc != 0) {
-        env_log(p.env, "rqlited", "%s", why.text[0] != '\0' ? why.text : err_text_of(rc));
+        env_error(p.env, "rqlited", "%s", why.text[0] != '\0' ? why.text : err_text_of(rc));
     } else {
         p.signals = (struct signals){.env = p.env, .daemon = p.daemon};
         signals_watch(&p.signals);
@@ -208,18 +226,15 @@ static int run(struct flags *f, int argc, char **argv)
 int main(int argc, char **argv)
 {
     struct flags flags;
+    struct env_uv_log log;
     struct err_text why = {""};
     enum flags_outcome outcome =
         flags_parse(argc - 1, (const char *const *)argv + 1, path_exists, &flags, &why);
     if (outcome != FLAGS_RUN)
         return flags_failed(outcome, &why);
-    /* SQLite's localtime must not depend on the node that executes a statement. Set before the
-     * first thread starts. */
-    if (setenv("TZ", "UTC0", 1) != 0) {
-        fprintf(stderr, "fatal: cannot set the time zone: %s\n", strerror(errno));
-        return 1;
-    }
-    tzset();
-    banner_print();
-    return run(&flags, argc, argv);
+    if (log_options_of(&flags, &log, &why) != 0)
+        return flags_failed(FLAGS_REFUSED, &why);
+    if (!log.json)
+        banner_print();
+    return run(&flags, &log, argc, argv);
 }

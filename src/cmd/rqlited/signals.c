@@ -10,16 +10,14 @@
 
 static const struct {
     int number;
-    const char *name;    /* as rqlite logs it */
-    const char *ignored; /* the rest of the log line; NULL: the daemon stops */
+    const char *name;   /* as rqlite logs it */
+    const char *effect; /* the rest of the log line; NULL: the daemon stops */
 } watched[] = {
     {SIGINT, "interrupt", NULL},
     {SIGTERM, "terminated", NULL},
     {SIGQUIT, "quit", NULL},
     {SIGXCPU, "CPU time limit exceeded", NULL},
-    {SIGHUP, "hangup",
-     ": the node continues; changed certificates and keys are loaded without a signal, other files "
-     "at the next start"},
+    {SIGHUP, "hangup", ": reloading credentials, secrets and certificates"},
     {SIGUSR1, "user defined signal 1", ": ignored"},
     {SIGUSR2, "user defined signal 2", ": ignored"},
     {SIGALRM, "alarm clock", ": ignored"},
@@ -40,8 +38,10 @@ static void received(void *ctx, int number)
     while (watched[i].number != number)
         i++;
     env_log(s->env, "rqlited", "received signal \"%s\"%s", watched[i].name,
-            watched[i].ignored ? watched[i].ignored : "");
-    if (!watched[i].ignored)
+            watched[i].effect ? watched[i].effect : "");
+    if (number == SIGHUP)
+        daemon_reload(s->daemon);
+    else if (!watched[i].effect)
         daemon_stop(s->daemon);
 }
 

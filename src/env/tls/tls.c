@@ -90,6 +90,7 @@ static int config_copy(struct tls *t, const struct tls_config *c)
     bool failed = false;
     t->cert_path = copy_string(&t->arena, c->cert_path, &failed);
     t->key_path = copy_string(&t->arena, c->key_path, &failed);
+    t->ca_path = copy_string(&t->arena, c->ca_path, &failed);
     t->component = copy_string(&t->arena, c->component ? c->component : "tls", &failed);
     t->rules.common_name = copy_string(&t->arena, c->common_name, &failed);
     t->rules.server_name = copy_string(&t->arena, c->server_name, &failed);

@@ -68,7 +68,7 @@ struct tls {
     struct env *env;
     struct arena arena;
     struct tls_rules rules;
-    const char *cert_path, *key_path, *component;
+    const char *cert_path, *key_path, *ca_path, *component;
     struct tls_contexts contexts;
     struct tls_reload reload;
     uint32_t stream_count, listener_count;

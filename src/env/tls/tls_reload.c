@@ -1,24 +1,26 @@
-/* tls_reload.c — loads certificate and key again when their files have changed (daemon.md §9.3).
+/* tls_reload.c — loads certificate, key and CA again when their files have changed (daemon.md
+ * §9.3).
  *
  * If the last check is more than a second old, a new handshake waits for another one: a READ job
- * reads both files and compares their digest. It does not use modification times, because a file
- * can change without a new time. If the new pair is invalid, the old one stays in use and the error
- * is logged once. Existing connections keep their context. */
+ * reads the files and compares their digest. It does not use modification times, because a file
+ * can change without a new time. If the new files are invalid, the old ones stay in use and the
+ * error is logged once. Existing connections keep their context. */
 #include "tls_int.h"
 
 #include <openssl/evp.h>
 
 enum { CHECK_INTERVAL_NS = 1000000000 };
 
-static void digest_of(struct slice cert, struct slice key, uint8_t out[TLS_DIGEST_BYTES])
+static void digest_of(struct slice cert, struct slice key, struct slice ca,
+                      uint8_t out[TLS_DIGEST_BYTES])
 {
     EVP_MD_CTX *md = EVP_MD_CTX_new();
-    uint64_t cert_len = cert.len;
+    const uint64_t lens[] = {cert.len, key.len};
     memset(out, 0, TLS_DIGEST_BYTES);
     /* Out of memory: matches no other digest, so the next check tries again. */
     if (!md || !EVP_DigestInit_ex(md, EVP_sha256(), NULL) ||
-        !EVP_DigestUpdate(md, &cert_len, sizeof(cert_len)) ||
-        !EVP_DigestUpdate(md, cert.data, cert.len) || !EVP_DigestUpdate(md, key.data, key.len) ||
+        !EVP_DigestUpdate(md, lens, sizeof(lens)) || !EVP_DigestUpdate(md, cert.data, cert.len) ||
+        !EVP_DigestUpdate(md, key.data, key.len) || !EVP_DigestUpdate(md, ca.data, ca.len) ||
         !EVP_DigestFinal_ex(md, out, NULL))
         memset(out, 0, TLS_DIGEST_BYTES);
     EVP_MD_CTX_free(md);
@@ -28,7 +30,10 @@ static void digest_of(struct slice cert, struct slice key, uint8_t out[TLS_DIGES
 
 static int file_get(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
-    int rc = env_file_load(e, path, out, why);
+    int rc = path ? env_file_load(e, path, out, why) : 0;
+    if (rc == 0 && path &&
+        buf_len(out) == 0) /* it would mean no certificate, or the system's CAs */
+        return err_set(why, ERR_INVALID, "%s is empty", path);
     return rc == 0 ? 0 : err_set(why, rc, "%s: %s", path, err_text_of(rc));
 }
 
@@ -36,25 +41,30 @@ static void look_run(struct env_job *job)
 {
     struct tls *t = LIST_ENTRY(job, struct tls, reload.job);
     struct tls_reload *r = &t->reload;
-    struct buf cert, key;
+    struct tls_rules rules = t->rules;
+    struct buf cert, key, ca;
+    buf_init(&ca, LIMIT_PEM_BYTES);
     buf_init(&cert, LIMIT_PEM_BYTES);
     buf_init(&key, LIMIT_PEM_BYTES);
     r->rc = file_get(t->env, t->cert_path, &cert, &r->why);
     if (r->rc == 0)
         r->rc = file_get(t->env, t->key_path, &key, &r->why);
+    if (r->rc == 0)
+        r->rc = file_get(t->env, t->ca_path, &ca, &r->why);
+    if (t->ca_path)
+        rules.ca = buf_slice(&ca);
     memset(r->found, 0, sizeof(r->found));
     if (r->rc == 0) {
-        digest_of(buf_slice(&cert), buf_slice(&key), r->found);
+        digest_of(buf_slice(&cert), buf_slice(&key), rules.ca, r->found);
         bool known = memcmp(r->found, r->loaded, sizeof(r->found)) == 0 ||
                      memcmp(r->found, r->refused, sizeof(r->found)) == 0;
         r->rc = known ? ERR_EXISTS
-                      : tls_contexts_make(&t->rules, buf_slice(&cert), buf_slice(&key),
-                                          &r->contexts, &r->why);
+                      : tls_contexts_make(&rules, buf_slice(&cert), buf_slice(&key), &r->contexts,
+                                          &r->why);
     }
-    if (key.cap > 0)
-        OPENSSL_cleanse(key.data, key.cap);
     buf_fini(&cert);
-    buf_fini(&key);
+    buf_wipe(&key);
+    buf_fini(&ca);
 }
 
 /* ---- on the loop ----------------------------------------------------------------------------- */
@@ -65,8 +75,11 @@ static void look_take(struct tls *t)
     if (r->rc == ERR_EXISTS)
         return;
     if (r->rc == 0) {
-        env_log(t->env, t->component, "reloading certificate at %s and key at %s", t->cert_path,
-                t->key_path);
+        if (t->cert_path)
+            env_log(t->env, t->component, "reloading certificate at %s and key at %s", t->cert_path,
+                    t->key_path);
+        if (t->ca_path)
+            env_log(t->env, t->component, "reloading CA certificates at %s", t->ca_path);
         tls_contexts_free(&t->contexts);
         t->contexts = r->contexts;
         memset(&r->contexts, 0, sizeof(r->contexts));
@@ -76,8 +89,8 @@ static void look_take(struct tls *t)
     }
     /* Zeros: the files could not be read. Each digest is logged once. */
     if (memcmp(r->refused, r->found, sizeof(r->refused)) != 0)
-        env_log(t->env, t->component, "failed to reload certificate (%s), returning prior cert",
-                r->why.text);
+        env_warn(t->env, t->component, "failed to reload certificate (%s), returning prior cert",
+                 r->why.text);
     memcpy(r->refused, r->found, sizeof(r->refused));
 }
 
@@ -104,19 +117,19 @@ void tls_reload_init(struct tls *t, struct slice cert, struct slice key)
     struct tls_reload *r = &t->reload;
     list_init(&r->waiters);
     r->checked_ns = env_now_ns(t->env);
-    digest_of(cert, key, r->loaded);
+    digest_of(cert, key, t->rules.ca, r->loaded);
     memset(r->refused, 0xff, sizeof(r->refused));
     r->job.run = look_run;
     r->job.done = lookup_done;
 }
 
-/* Starts a check unless there was a recent one. Returns true if a check is running. */
-static bool check_start(struct tls *t)
+/* Starts a check unless there was one within interval_ns. Returns true if a check is running. */
+static bool check_start(struct tls *t, uint64_t interval_ns)
 {
     struct tls_reload *r = &t->reload;
-    if (!t->cert_path || t->stopped)
+    if ((!t->cert_path && !t->ca_path) || t->stopped)
         return false;
-    if (!r->busy && env_now_ns(t->env) - r->checked_ns < CHECK_INTERVAL_NS)
+    if (!r->busy && env_now_ns(t->env) - r->checked_ns < interval_ns)
         return false;
     if (!r->busy) {
         r->busy = true;
@@ -127,10 +140,15 @@ static bool check_start(struct tls *t)
 
 bool tls_reload_wait(struct tls *t, struct tls_waiter *w)
 {
-    if (!check_start(t))
+    if (!check_start(t, CHECK_INTERVAL_NS))
         return false;
     list_push_back(&t->reload.waiters, &w->link);
     return true;
+}
+
+void tls_reload(struct tls *t)
+{
+    (void)check_start(t, 0);
 }
 
 uint64_t tls_expiry(struct tls *t)
@@ -139,7 +157,7 @@ uint64_t tls_expiry(struct tls *t)
     struct tm when;
     if (!t->contexts.server)
         return 0;
-    (void)check_start(t);
+    (void)check_start(t, CHECK_INTERVAL_NS);
     const ASN1_TIME *first = X509_get0_notAfter(SSL_CTX_get0_certificate(t->contexts.server));
     (void)SSL_CTX_get0_chain_certs(t->contexts.server, &chain);
     for (int i = 0; i < sk_X509_num(chain); i++) {

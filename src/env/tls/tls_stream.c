@@ -66,9 +66,9 @@ static void failure_log(struct tls_stream *s, const char *message)
         return;
     }
     t->log_after_ns = now + LOG_EVERY_MS * ENV_MS_NS;
-    env_log(t->env, t->component, "TLS with %s failed: %s", env_stream_peer(s->under), message);
+    env_warn(t->env, t->component, "TLS with %s failed: %s", env_stream_peer(s->under), message);
     if (t->log_skipped > 0)
-        env_log(t->env, t->component, "%u more failed before it", (unsigned)t->log_skipped);
+        env_warn(t->env, t->component, "%u more failed before it", (unsigned)t->log_skipped);
     t->log_skipped = 0;
 }
 

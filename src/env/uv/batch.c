@@ -8,8 +8,8 @@ static void ring_failed(struct uv_env *u, int uv_rc)
 {
     u->batches.allowed = false;
     if (uv_rc != UV_ENOTSUP)
-        env_log(&u->base, "rqlited", "io_uring is not available (%s): continuing without it",
-                uv_strerror(uv_rc));
+        env_warn(&u->base, "rqlited", "io_uring is not available (%s): continuing without it",
+                 uv_strerror(uv_rc));
 }
 
 static void ring_create(struct uv_env *u)

@@ -135,6 +135,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
         return err_set(why, ERR_NOMEM, "out of memory");
     u->base.ops = &uv_ops;
     u->batches.allowed = config->io_uring;
+    u->log = config->log;
     u->creator = uv_thread_self();
     list_init(&u->streams);
     list_init(&u->listeners);

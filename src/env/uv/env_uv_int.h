@@ -154,7 +154,8 @@ struct uv_env {
     struct uv_batches batches;
     uint8_t *read_bytes; /* UV_READ_BYTES; borrowed by data() */
 
-    struct fetch *fetch; /* constant; jobs use it */
+    struct env_uv_log log; /* constant */
+    struct fetch *fetch;   /* constant; jobs use it */
     struct list signals;
     uint64_t random[UV_RANDOM_WORDS];
     unsigned random_left;
@@ -345,8 +346,8 @@ void uv_env_listener_close(struct env_listener *l);
 void uv_env_listeners_close(struct uv_env *u);
 
 /* log.c */
-void uv_env_log(struct env *e, const char *component, const char *fmt, va_list args)
-    PRINTF_LIKE(3, 0);
+void uv_env_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,
+                va_list args) PRINTF_LIKE(4, 0);
 void uv_env_halt(struct env *e, const char *reason);
 /* Writes the text of an errno value, starting in lower case, and returns `text`. */
 const char *uv_env_errno_text(int number, char *text, size_t cap);

@@ -83,7 +83,7 @@ static int logged(struct env *e, const char *call, const char *path, int rc)
 {
     char text[128];
 
-    env_log(e, "disk", "%s %s: %s", call, path, uv_env_errno_text(errno, text, sizeof(text)));
+    env_error(e, "disk", "%s %s: %s", call, path, uv_env_errno_text(errno, text, sizeof(text)));
     return rc;
 }
 

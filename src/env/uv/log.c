@@ -1,45 +1,83 @@
-/* log.c — writes log lines to stderr, one write(2) per line, so that lines of several threads are
- * not mixed. */
+/* log.c — writes log lines to stderr as text or JSON (daemon.md §1.8). Each line is one write(2),
+ * so that lines of several threads are not mixed. */
 #include "env_uv_int.h"
+#include <rq/util/date.h>
+#include <rq/util/utf8.h>
+
 #include <errno.h>
 #include <stdio.h>
-#include <time.h>
+#include <stdlib.h>
 #include <unistd.h>
 
-enum { LOG_LINE_BYTES = 4096 };
+enum { LOG_LINE_BYTES = 4096, HEAD_BYTES = 200 };
 
-/* Replaces control characters: client data in a message must not start a new log line. */
-static void flatten(char *text, size_t len)
+static int32_t utc_offset_s(const struct env_uv_log *o, int64_t unix_s)
 {
-    for (size_t i = 0; i < len; i++)
-        if ((unsigned char)text[i] < 0x20 || text[i] == 0x7F)
-            text[i] = ' ';
+    unsigned i = o->offset_count;
+
+    while (i > 0 && o->offsets[i - 1].from_s > unix_s)
+        i--;
+    return i > 0 ? o->offsets[i - 1].offset_s : 0;
 }
 
-static size_t at_most(int printed, size_t room)
+/* Writes what precedes the message, and returns its length. */
+static size_t head_put(const struct env_uv_log *o, int64_t wall_ns, enum env_log_level level,
+                       const char *component, char line[HEAD_BYTES])
 {
-    if (printed < 0)
-        return 0;
-    return (size_t)printed < room ? (size_t)printed : room - 1;
+    static const char *const tags[] = {"", "", "[WARN] ", "[ERROR] "};
+    const int64_t unix_s = wall_ns / (int64_t)ENV_S_NS;
+    const int32_t offset_s = utc_offset_s(o, unix_s);
+    const struct date d = date_of_seconds(unix_s + offset_s);
+    char zone[16] = "", date[DATE_TEXT_MAX];
+
+    if (o->offset_count > 0)
+        (void)snprintf(zone, sizeof(zone), "%c%02d:%02d", offset_s < 0 ? '-' : '+',
+                       abs(offset_s) / 3600, abs(offset_s) / 60 % 60);
+    if (o->json)
+        return (size_t)snprintf(
+            line, HEAD_BYTES,
+            "{\"time\":\"%s.%03d%s\",\"level\":\"%s\",\"component\":\"%.40s\",\"message\":\"",
+            date_text(d, date), (int)(wall_ns / (int64_t)ENV_MS_NS % 1000), zone[0] ? zone : "Z",
+            env_log_level_name(level), component);
+    /* The messages of Raft begin with their level, as in rqlite. */
+    return (size_t)snprintf(line, HEAD_BYTES, "[%.40s] %04d/%02u/%02u %02u:%02u:%02u%s %s",
+                            component, (int)d.year, d.month, d.day, d.hour, d.minute, d.second,
+                            zone, strcmp(component, "raft") == 0 ? "" : tags[level]);
 }
 
-void uv_env_log(struct env *e, const char *component, const char *fmt, va_list args)
+/* Appends as much of the message as fits before `end`, and returns the new position. It replaces
+ * control characters: client data in a message must not start a new log line. */
+static char *message_put(struct slice message, bool json, char *at, const char *end)
 {
-    char line[LOG_LINE_BYTES];
-    struct tm local;
-    time_t now = time(NULL);
+    enum { STEP_MAX = 4 };
 
-    (void)e;
-    if (!localtime_r(&now, &local))
-        memset(&local, 0, sizeof(local));
-    size_t room = sizeof(line) - 1; /* one byte for the newline */
-    size_t len = at_most(snprintf(line, room, "[%s] %04d/%02d/%02d %02d:%02d:%02d ", component,
-                                  local.tm_year + 1900, local.tm_mon + 1, local.tm_mday,
-                                  local.tm_hour, local.tm_min, local.tm_sec),
-                         room);
-    len += at_most(vsnprintf(line + len, room - len, fmt, args), room - len);
-    flatten(line, len);
-    line[len++] = '\n';
+    for (size_t i = 0, len; i < message.len && at + STEP_MAX <= end; i += len ? len : 1) {
+        const uint8_t byte = message.data[i];
+        len = json ? utf8_len(message.data + i, message.len - i) : 1;
+        if (json && (byte == '"' || byte == '\\'))
+            *at++ = '\\';
+        if (len == 0 || byte < 0x20 || byte == 0x7F)
+            *at++ = len == 0 ? '?' : ' ';
+        else
+            at = (char *)memcpy(at, message.data + i, len) + len;
+    }
+    return at;
+}
+
+void uv_env_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,
+                va_list args)
+{
+    const struct env_uv_log *o = &uv_env_of(e)->log;
+    const struct slice tail = slice_str(o->json ? "\"}\n" : "\n");
+    char message[LOG_LINE_BYTES] = "", line[LOG_LINE_BYTES];
+
+    if (level < o->level)
+        return;
+    (void)vsnprintf(message, sizeof(message), fmt, args);
+    char *at = line + head_put(o, env_wall_ns(e), level, component, line);
+    at = message_put(slice_str(message), o->json, at, line + sizeof(line) - tail.len);
+    memcpy(at, tail.data, tail.len);
+    const size_t len = (size_t)(at - line) + tail.len;
     for (size_t done = 0; done < len;) {
         ssize_t written = write(STDERR_FILENO, line + done, len - done);
         if (written > 0)
@@ -60,6 +98,6 @@ const char *uv_env_errno_text(int number, char *text, size_t cap)
 
 void uv_env_halt(struct env *e, const char *reason)
 {
-    env_log(e, "rqlited", "FATAL: %s", reason);
+    env_error(e, "rqlited", "FATAL: %s", reason);
     _exit(1);
 }

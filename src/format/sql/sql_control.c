@@ -136,3 +136,13 @@ bool sql_creates_temporary(struct slice statement)
         t.text = slice_of(t.text.data + 1, t.text.len - 2);
     return sql_token_is(t, "temp") && slice_equal_str(sql_tokens_next(&tokens).text, ".");
 }
+
+bool sql_changes_schema(struct slice statement)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, statement);
+    const struct sql_token first = sql_tokens_first(&tokens);
+    return sql_token_is(first, "CREATE") || sql_token_is(first, "ALTER") ||
+           sql_token_is(first, "DROP");
+}

@@ -32,7 +32,7 @@
 #include <rq/wire.h>
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
-enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4 };
+enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_PROBLEM = 8 };
 enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2 };
@@ -205,7 +205,8 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
     wire_give_u64(out, m->applied_index);
     wire_give_u64(out, m->term);
     wire_give_u8(out, (uint8_t)((m->leader ? FLAG_LEADER : 0) | (m->ready ? FLAG_READY : 0) |
-                                (m->usage.known ? FLAG_USAGE : 0)));
+                                (m->usage.known ? FLAG_USAGE : 0) |
+                                (m->problem.len ? FLAG_PROBLEM : 0)));
     wire_give_text(out, m->api_url, WIRE_ADDR_MAX);
     wire_give_text(out, m->version, WIRE_TEXT_MAX);
     if (m->usage.known) {
@@ -213,6 +214,8 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
         wire_give_u64(out, m->usage.memory_bytes);
         wire_give_u64(out, m->usage.contact_ms);
     }
+    if (m->problem.len)
+        wire_give_text(out, m->problem, WIRE_TEXT_MAX);
     ASSERT(m->behind_count <= RAFT_NODES_MAX);
     if (m->behind_count)
         wire_give_u8(out, (uint8_t)m->behind_count);
@@ -247,7 +250,7 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
     m->commit_index = wire_take_u64(&r);
     m->applied_index = wire_take_u64(&r);
     m->term = wire_take_u64(&r);
-    uint8_t flags = wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE);
+    uint8_t flags = wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_PROBLEM);
     m->leader = (flags & FLAG_LEADER) != 0;
     m->ready = (flags & FLAG_READY) != 0;
     m->api_url = wire_take_text(&r, WIRE_ADDR_MAX);
@@ -258,6 +261,8 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
         m->usage.memory_bytes = wire_take_u64(&r);
         m->usage.contact_ms = wire_take_u64(&r);
     }
+    m->problem = flags & FLAG_PROBLEM ? wire_take_text(&r, WIRE_TEXT_MAX) : slice_of(NULL, 0);
+    r.bad = r.bad || ((flags & FLAG_PROBLEM) && m->problem.len == 0);
     m->behind_count = 0;
     if (!r.bad && r.left)
         behind_get(&r, m);

@@ -98,23 +98,35 @@ static void delay_over(struct env_timer *t)
     delay_timer_set(g);
 }
 
+/* Each file gets another key. So no result of a check for the previous file is ever used for it. */
+int auth_queue_replace(struct auth_queue *g, struct slice json, struct err_text *why)
+{
+    uint8_t key[AUTH_KEY_BYTES];
+    struct auth *auth;
+    for (size_t at = 0; at < sizeof(key); at += sizeof(uint64_t)) {
+        uint64_t word = env_random_u64(g->env);
+        memcpy(key + at, &word, sizeof(word));
+    }
+    int rc = auth_create(json, key, &auth, why);
+    if (rc != 0)
+        return rc;
+    auth_destroy(g->auth);
+    g->auth = auth;
+    return 0;
+}
+
 int auth_queue_create(struct env *e, struct slice json, struct auth_queue **out,
                       struct err_text *why)
 {
-    uint8_t key[AUTH_KEY_BYTES];
-    for (size_t at = 0; at < sizeof(key); at += sizeof(uint64_t)) {
-        uint64_t word = env_random_u64(e);
-        memcpy(key + at, &word, sizeof(word));
-    }
     struct auth_queue *g = mem_zalloc(sizeof(*g));
     if (!g)
         return err_set(why, ERR_NOMEM, "out of memory");
-    int rc = auth_create(json, key, &g->auth, why);
+    g->env = e;
+    int rc = auth_queue_replace(g, json, why);
     if (rc != 0) {
         mem_free(g);
         return rc;
     }
-    g->env = e;
     list_init(&g->checks);
     list_init(&g->delayed);
     env_timer_init(&g->delay_timer, e, delay_over, g);

@@ -42,7 +42,7 @@ static void log_once(struct node *n, const char *text)
     if (slot->at_ms && now_ms - slot->at_ms < (slot->hash == hash ? LOG_AGAIN_MS : LOG_OTHER_MS))
         return;
     *slot = (struct logged_text){.hash = hash, .at_ms = now_ms ? now_ms : 1};
-    env_log(n->env, "cluster", "%s", text);
+    env_error(n->env, "cluster", "%s", text);
 }
 
 static void conflict_end(struct node *n, const char *why)
@@ -52,7 +52,7 @@ static void conflict_end(struct node *n, const char *why)
     env_timer_disarm(&n->membership.conflict.timer);
     memset(n->membership.conflict.logged, 0,
            sizeof(n->membership.conflict.logged)); /* log the next text at once */
-    env_log(n->env, "cluster", "%s", why);
+    env_error(n->env, "cluster", "%s", why);
 }
 
 /* ---- another cluster ------------------------------------------------------------------------- */
@@ -88,11 +88,11 @@ static void conflict_begin(struct node *n)
         return;
     c->kind = NODE_CONFLICT_CLUSTER;
     if (n->counters.commands_proposed)
-        env_log(n->env, "cluster",
-                "%llu writes were accepted here since the start of this node. They exist in "
-                "cluster %016llx only, and are lost if its data directory is deleted",
-                (unsigned long long)n->counters.commands_proposed,
-                (unsigned long long)n->cluster_id);
+        env_error(n->env, "cluster",
+                  "%llu writes were accepted here since the start of this node. They exist in "
+                  "cluster %016llx only, and are lost if its data directory is deleted",
+                  (unsigned long long)n->counters.commands_proposed,
+                  (unsigned long long)n->cluster_id);
 }
 
 static void log_without_leader(struct node *n)

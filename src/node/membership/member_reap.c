@@ -16,7 +16,7 @@ static void reaped(void *ctx, int rc, const char *why)
         env_log(n->env, "store", "successfully reaped %s node %s", kind, r->name);
     } else {
         n->counters.members_not_reaped++;
-        env_log(n->env, "store", "failed to reap %s node %s: %s", kind, r->name, why);
+        env_warn(n->env, "store", "failed to reap %s node %s: %s", kind, r->name, why);
     }
 }
 
@@ -97,6 +97,6 @@ void member_reap_check_own_removal(struct node *n)
     n->replication.stopped = true;
     n->view.role = RAFT_FOLLOWER;
     n->view.leader = 0;
-    env_log(n->env, "store", "this node was removed from the cluster: its Raft part is shut down");
+    env_warn(n->env, "store", "this node was removed from the cluster: its Raft part is shut down");
     (void)peer_members_set(n->peers, NULL, 0);
 }

@@ -278,8 +278,8 @@ static struct wire_usage usage_of(const struct node *n)
     uint64_t mapped;
 
     u.disk_bytes += n->events->database_disk_bytes(n);
-    if (n->config.memory)
-        n->config.memory(&u.memory_bytes, &mapped);
+    if (n->config.report.memory)
+        n->config.report.memory(&u.memory_bytes, &mapped);
     if (n->view.role != RAFT_LEADER)
         u.contact_ms =
             n->view.leader_contact_ms ? node_now_ms(n) - n->view.leader_contact_ms : UINT64_MAX;
@@ -297,6 +297,8 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
     m->api_url = slice_str(n->api_url);
     m->version = slice_str(n->version);
     m->usage = usage_of(n);
+    if (n->config.report.problem)
+        m->problem = slice_str(n->config.report.problem(n->config.report.problem_ctx));
     m->behind_count = member_lag_get(n, m->behind);
 }
 

@@ -164,6 +164,22 @@ static int handshake_refuse(struct peer_conn_state *line, int rc, const struct w
     return 0;
 }
 
+static int handshake_deny(struct peer_conn_state *line)
+{
+    if (line->dialled || peer_handshake_deny(line))
+        return ERR_DENIED;
+    handshake_leave(line);
+    return 0;
+}
+
+static int handshake_challenged(struct peer_conn_state *line, struct slice body)
+{
+    if (!line->set->config.secrets)
+        return handshake_deny(line);
+    int rc = peer_secret_challenge_take(line, body);
+    return rc ? rc : line->dialled ? peer_handshake_put(line) : peer_secret_challenge(line);
+}
+
 /* A member that has connected is running again. Requests may already need the other direction. */
 static void redial_delay_end(struct peer_set *s, raft_id member)
 {
@@ -182,6 +198,8 @@ static int handshake_take(struct peer_conn_state *line, struct slice body)
     struct peer_set *s = line->set;
     struct wire_hello h;
 
+    if (!peer_secret_verify(line, &body))
+        return handshake_deny(line);
     int rc = wire_hello_get(body, &h);
     if (rc)
         return rc;
@@ -209,8 +227,9 @@ static int handshake_rejected(struct peer_conn_state *line, struct slice body)
 {
     struct peer_set *s = line->set;
     struct wire_answer a;
+    bool proven = peer_secret_verify(line, &body);
 
-    if (!line->dialled || wire_answer_get(body, &a) || a.rc == 0)
+    if (!line->dialled || wire_answer_get(body, &a) || a.rc == 0 || (!proven && a.rc != ERR_DENIED))
         return ERR_PROTOCOL;
     line->explained = true;
     s->events->rejected(s->ctx, line->target ? line->target->id : 0, line->number, &a);
@@ -225,6 +244,8 @@ static int frame_take(struct peer_conn_state *line, const struct wire_frame *f)
 {
     struct peer_set *s = line->set;
 
+    if (line->state == PEER_HANDSHAKE && f->kind == WIRE_CHALLENGE)
+        return handshake_challenged(line, f->body);
     if (line->state == PEER_HANDSHAKE && f->kind == WIRE_REFUSED)
         return handshake_rejected(line, f->body);
     if (line->state == PEER_HANDSHAKE)
@@ -237,6 +258,7 @@ static int frame_take(struct peer_conn_state *line, const struct wire_frame *f)
         return 0; /* input is read only so that the BYE can arrive */
     switch ((int)f->kind) {
     case WIRE_HELLO:
+    case WIRE_CHALLENGE:
         return ERR_PROTOCOL;
     case WIRE_PING:
         if (peer_output_pending(line) > s->config.output_bytes_max)
@@ -347,7 +369,7 @@ static void line_opened(void *ctx, int rc)
     if (line->state == PEER_CLOSING)
         return;
     if (!rc)
-        rc = peer_handshake_put(line);
+        rc = line->set->config.secrets ? peer_secret_challenge(line) : peer_handshake_put(line);
     if (rc) {
         peer_conn_end(line, rc);
         return;

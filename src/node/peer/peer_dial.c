@@ -45,8 +45,8 @@ static void log_identity_error(struct peer_target *d, int rc)
     if (d->identity_error_logged || (rc != ERR_IDENTITY && rc != ERR_VERSION))
         return;
     d->identity_error_logged = true;
-    env_log(d->set->env, "cluster", "the node at %s is not the member expected there: %s", d->addr,
-            err_text_of(rc));
+    env_warn(d->set->env, "cluster", "the node at %s is not the member expected there: %s", d->addr,
+             err_text_of(rc));
 }
 
 /* After a process was killed, its sockets are not all closed at once. Its listener may still accept

@@ -45,7 +45,7 @@ int peer_handshake_put(struct peer_conn_state *line)
         h.version = slice_str(padded);
     }
     (void)wire_hello_put(peer_output_begin(line, WIRE_HELLO, 0), &h);
-    return peer_output_commit(line);
+    return peer_secret_commit(line);
 }
 
 static bool unlike(uint64_t expected, uint64_t actual)
@@ -94,9 +94,9 @@ int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice byte
     if (joins)
         rqlite_reply(line);
     if ((joins || b[0] == RQLITE_RAFT) && foreign_log_is_due(line->set))
-        env_log(line->set->env, "cluster",
-                "refusing a node of rqlite: it has another protocol between nodes, so the two "
-                "programs cannot be in one cluster; to migrate, load a backup into a new cluster");
+        env_warn(line->set->env, "cluster",
+                 "refusing a node of rqlite: it has another protocol between nodes, so the two "
+                 "programs cannot be in one cluster; to migrate, load a backup into a new cluster");
     return ERR_VERSION;
 }
 
@@ -104,7 +104,7 @@ static void foreign_log(struct peer_set *s, const struct wire_hello *h)
 {
     if (!foreign_log_is_due(s))
         return;
-    env_log(
+    env_warn(
         s->env, "cluster",
         "refusing node %.*s at %.*s, version %.*s: it supports protocol versions %u to %u, this "
         "node %u to %u",
@@ -141,6 +141,22 @@ int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wir
 
     a.rc = s->events->refusing(s->ctx, rc, h, &why);
     a.text = slice_str(why.text);
+    (void)wire_answer_put(peer_output_begin(line, WIRE_REFUSED, 0), &a);
+    int failed = peer_secret_commit(line);
+    return failed ? failed : peer_output_flush(line);
+}
+
+/* The reply has no proof and no facts about the cluster: anyone can cause it. */
+int peer_handshake_deny(struct peer_conn_state *line)
+{
+    struct peer_set *s = line->set;
+    const char *text = !s->config.secrets ? "only the connecting node has -node-secret-file"
+                       : line->challenged ? "the nodes have different secrets in -node-secret-file"
+                                          : "the connecting node lacks -node-secret-file";
+    const struct wire_answer a = {.rc = ERR_DENIED, .text = slice_str(text)};
+
+    env_log_limited(s->env, &s->denied_limit, ENV_LOG_WARN, "cluster",
+                    "refusing a connection from %s: %s", env_stream_peer(line->stream), text);
     (void)wire_answer_put(peer_output_begin(line, WIRE_REFUSED, 0), &a);
     int failed = peer_output_commit(line);
     return failed ? failed : peer_output_flush(line);

@@ -3,7 +3,9 @@
  *   peer.c                            public functions
  *   peer_dial.c, peer_accept.c        dialled and accepted connections
  *   peer_conn.c                       one connection
- *   peer_handshake.c, peer_output.c   HELLO; output
+ *   peer_handshake.c                  HELLO
+ *   peer_secret.c                     proofs of the shared secret
+ *   peer_output.c                     output
  *   peer_conn_table.c                 all connections of a set
  *
  * A *target* is a member to which this node keeps a connection. The variable `line` stands
@@ -17,6 +19,7 @@
 
 enum {
     PEER_HELLO_BYTES_MAX = 4096, /* limit for received data before the handshake */
+    PEER_CHALLENGE_BYTES = 16,
     PEER_BUF_KEEP_BYTES = 64 * 1024,
     PEER_LEAVING_MS = 1000, /* maximum duration of sending a BYE */
     PEER_NO_REPLY_MAX = 5,
@@ -46,7 +49,9 @@ struct peer_conn_state {
     bool explained; /* dialled: rejected() was called. Accepted: a reply to rqlite is being sent. */
     int end_rc;     /* reason of the end; 0: closed by this node */
     raft_id id;     /* the other end; 0 before the handshake */
-    uint16_t protocol; /* negotiated version; 0 before the handshake */
+    uint16_t protocol;                           /* negotiated version; 0 before the handshake */
+    bool challenged;                             /* the other end's WIRE_CHALLENGE has arrived */
+    uint8_t challenges[2][PEER_CHALLENGE_BYTES]; /* of the accepting end, of the dialling end */
     raft_id expect_id;
     uint64_t expect_store_id;
     uint64_t opened_ns;       /* time of the transition to OPEN */
@@ -96,6 +101,7 @@ struct peer_set {
     peer_conn last_number;
     uint32_t last_stream;
     uint64_t foreign_ns; /* last log line about an unsupported protocol; 0: none */
+    struct env_log_limit denied_limit;
     struct peer_target *targets[RAFT_NODES_MAX];
     uint32_t target_count;
     size_t largest_frame; /* bytes, of those that were sent */
@@ -131,6 +137,16 @@ int peer_output_flush(struct peer_conn_state *line); /* 0, or the error of the s
 /* Call writable() and drained() if they are due. */
 void peer_output_relieve(struct peer_conn_state *line);
 
+/* ---- peer_secret.c: the shared secret -------------------------------------------------------- */
+
+int peer_secret_challenge(struct peer_conn_state *line); /* sends it */
+int peer_secret_challenge_take(struct peer_conn_state *line,
+                               struct slice body); /* 0, ERR_PROTOCOL */
+/* peer_output_commit for a frame of the handshake. After the challenges it appends the proof. */
+int peer_secret_commit(struct peer_conn_state *line);
+/* Returns true if there is no secret, or if the body ends with a valid proof, which it removes. */
+bool peer_secret_verify(const struct peer_conn_state *line, struct slice *body);
+
 /* ---- peer_handshake.c: WIRE_HELLO ------------------------------------------------------------ */
 
 int peer_handshake_put(struct peer_conn_state *line);
@@ -144,6 +160,8 @@ int peer_handshake_check(const struct peer_conn_state *line, const struct wire_h
 /* Send the reason why the other end's WIRE_HELLO is refused. Returns 0, or an error if that is not
  * possible. */
 int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wire_hello *h);
+/* The same for an accepted connection whose other end has not proven the same secret. */
+int peer_handshake_deny(struct peer_conn_state *line);
 void peer_self_copy(struct peer_self *dst, const struct peer_self *src);
 void peer_self_free(struct peer_self *self);
 

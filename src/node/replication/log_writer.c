@@ -51,7 +51,7 @@ static void log_no_space(struct node *n)
 
     PROBE(LOG_FULL, true);
     if (!l->full)
-        env_log(n->env, "store", "no space left for the log in %s: refusing writes", n->dir);
+        env_error(n->env, "store", "no space left for the log in %s: refusing writes", n->dir);
     l->full = true;
     if (l->run_range && (!l->range_pending || l->run_first < l->range_first))
         l->range_first = l->run_first;

@@ -20,7 +20,11 @@ void raft_logging_line(const struct node *n, enum node_raft_log level, const cha
     va_start(args, fmt);
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
-    env_log(n->env, "raft", "%s %s", names[level], text);
+    env_log_at(n->env,
+               level == NODE_RAFT_LOG_ERROR  ? ENV_LOG_ERROR
+               : level == NODE_RAFT_LOG_WARN ? ENV_LOG_WARN
+                                             : ENV_LOG_INFO, /* -raft-log-level has selected it */
+               "raft", "%s %s", names[level], text);
 }
 
 static const struct wire_member *member(const struct node *n, raft_id id)

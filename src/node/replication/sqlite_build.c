@@ -65,17 +65,17 @@ void sqlite_build_on_handshake(struct node *n, const struct wire_hello *h)
     (void)snprintf(m->sqlite, sizeof(m->sqlite), "%.*s", (int)v.len, (const char *)v.data);
     struct slice theirs = extensions_of(v), ours = extensions_of(own);
     if (!differed && !slice_equal(theirs, ours))
-        env_log(n->env, "cluster",
-                "node %.*s has other SQLite extensions (%.*s) than this node (%.*s): use the same "
-                "files for -extensions-path on all nodes",
-                (int)h->name.len, (const char *)h->name.data, (int)theirs.len,
-                (const char *)theirs.data, (int)ours.len, (const char *)ours.data);
+        env_warn(n->env, "cluster",
+                 "node %.*s has other SQLite extensions (%.*s) than this node (%.*s): use the same "
+                 "files for -extensions-path on all nodes",
+                 (int)h->name.len, (const char *)h->name.data, (int)theirs.len,
+                 (const char *)theirs.data, (int)ours.len, (const char *)ours.data);
     else if (differs && !differed)
-        env_log(n->env, "cluster",
-                "node %.*s has SQLite %s%s, this node has %.*s: use one version on all nodes soon",
-                (int)h->name.len, (const char *)h->name.data, m->sqlite,
-                slice_equal(v, own) ? " of another build or CPU architecture" : "", (int)own.len,
-                (const char *)own.data);
+        env_warn(n->env, "cluster",
+                 "node %.*s has SQLite %s%s, this node has %.*s: use one version on all nodes soon",
+                 (int)h->name.len, (const char *)h->name.data, m->sqlite,
+                 slice_equal(v, own) ? " of another build or CPU architecture" : "", (int)own.len,
+                 (const char *)own.data);
 }
 
 const char *sqlite_build_other(const struct node *n, raft_id id)

@@ -93,9 +93,9 @@ static void space_known(struct env_job *job)
     if (may_check(n) && u->free_bytes < needed) {
         n->counters.vacuums_put_off++;
         u->not_before_ns = env_now_ns(n->env) + PUT_OFF_MS * ENV_MS_NS;
-        env_log(n->env, "store",
-                "automatic VACUUM put off: it needs %llu bytes of disk, %llu are free",
-                (unsigned long long)needed, (unsigned long long)u->free_bytes);
+        env_warn(n->env, "store",
+                 "automatic VACUUM put off: it needs %llu bytes of disk, %llu are free",
+                 (unsigned long long)needed, (unsigned long long)u->free_bytes);
     } else if (may_check(n)) {
         submit(n, DB_MAINTENANCE_VACUUM);
     }

@@ -27,7 +27,7 @@ static void became_low(struct node *n)
 {
     const struct disk_reserve *s = &n->request.space;
 
-    env_log(
+    env_error(
         n->env, "store",
         "%llu MB are free on the disk of %s, less than the reserve of %llu MB: writes are refused, "
         "but for DELETE and DROP",

@@ -116,7 +116,7 @@ static void obstacle_met(struct node *n)
     (void)err_set(&a->obstacle, a->rc, "entries of the log cannot be applied now: %.400s",
                   a->why.text);
     if (!known)
-        env_log(n->env, "store", "%s", a->obstacle.text);
+        env_error(n->env, "store", "%s", a->obstacle.text);
     batch_drop(a, a->count);
     if (n->phase == NODE_OPEN)
         env_timer_arm(&a->retry, OBSTACLE_RETRY_MS * ENV_MS_NS);
@@ -138,7 +138,7 @@ void log_apply_finished(struct node *n)
         return;
     }
     if (a->rc && a->rc != DB_PREPARE && !is_short) {
-        env_log(n->env, "store", "apply failed: %s", a->why.text);
+        env_error(n->env, "store", "apply failed: %s", a->why.text);
         env_halt(n->env, "an entry could not be applied because the machine failed");
     }
     a->state = a->run_state;

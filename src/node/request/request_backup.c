@@ -332,13 +332,13 @@ void request_backup_remove_leftovers(struct node *n)
 
     buf_init(&l.names, 1024 * 1024);
     if (env_dir_list(n->env, n->dir, leftover_note, &l))
-        env_log(n->env, "store", "cannot search %s for leftover files", n->dir);
+        env_warn(n->env, "store", "cannot search %s for leftover files", n->dir);
     for (struct slice rest = buf_slice(&l.names); rest.len > 0;) {
         const char *name = (const char *)rest.data;
         size_t bytes = strlen(name) + 1;
         (void)snprintf(path, sizeof(path), "%s/%s", n->dir, name);
         if (env_file_remove(n->env, path))
-            env_log(n->env, "store", "cannot remove %s", path);
+            env_warn(n->env, "store", "cannot remove %s", path);
         rest = slice_of(rest.data + bytes, rest.len - bytes);
     }
     buf_fini(&l.names);

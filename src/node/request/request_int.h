@@ -396,9 +396,15 @@ void forwarded_reply_on_drained(struct node *n, peer_conn c);
 void forwarded_reply_on_disconnect(struct node *n, peer_conn c);
 void forwarded_reply_fini(struct node *n);
 
+/* ---- request_running.c ----------------------------------------------------------------------- */
+
+/* Logs a request that has computed for config.slow_ns or longer. kind: "read" or "write". */
+void request_running_log_slow(const struct request_pending *w, const char *kind, uint64_t run_ns);
+
 /* ---- state of the module --------------------------------------------------------------------- */
 
 struct request_module {
+    struct env_log_limit slow_log;
     struct request_table table;
     /* Queues of struct request_pending, by state. */
     struct list submitted, write_queue, entry_queue, proposed, confirming, read_queue, paused,

@@ -184,6 +184,7 @@ void request_read_reply(struct request_pending *w)
         histogram_add(&w->node->replication.latency.times.read_wait, a.phases.wait_ns);
         histogram_add(&w->node->replication.latency.times.read_run, a.phases.run_ns);
     }
+    request_running_log_slow(w, "read", w->read.run_ns);
     if (a.rc || w->options.step == WIRE_STEP_NONE) {
         request_pending_reply(w, &a);
         return;

@@ -1,6 +1,6 @@
 /* request_running.c — lists the SQL requests that have no reply yet, and ends one for an operator
- * (http-api.md §22.8). It reads the table of pending requests when it is called; requests store
- * nothing for it. LOOP. */
+ * (http-api.md §22.8). Also logs slow requests. It reads the table of pending requests when it is
+ * called; requests store nothing for it. LOOP. */
 #include "node_int.h"
 
 static const char ended_text[] = "the request was ended by an operator, and has changed nothing";
@@ -34,6 +34,23 @@ static bool statements_get(const struct request_pending *w, struct node_running 
             return false;
     out->statement_count = c.statement_count - earlier;
     return true;
+}
+
+void request_running_log_slow(const struct request_pending *w, const char *kind, uint64_t run_ns)
+{
+    enum { SQL_BYTES_MAX = 500 };
+    struct node *n = w->node;
+    struct node_running r;
+
+    if (n->config.slow_ns == 0 || run_ns < n->config.slow_ns || !statements_get(w, &r))
+        return;
+    env_log_limited(n->env, &n->request.slow_log, ENV_LOG_WARN, "slow",
+                    "a %s with %u statement%s took %llu ms%s%.*s: %.*s", kind, r.statement_count,
+                    r.statement_count == 1 ? "" : "s", (unsigned long long)(run_ns / ENV_MS_NS),
+                    w->forward.user_len ? ", user " : "", w->forward.user_len,
+                    w->forward.user_len ? (const char *)w->forward.credentials : "",
+                    (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX),
+                    (const char *)r.sql.data);
 }
 
 /* Only the first write of a group can take long, and only it can be interrupted. */

@@ -120,9 +120,9 @@ static void request_refuse(struct node *n, struct request_pending *w)
     w->in_lane = false;
     if (x->rc != ERR_ABORTED && !ending) {
         n->counters.executions_refused++;
-        env_log(n->env, "store", "a write was refused after %llu ms: %s",
-                (unsigned long long)((env_now_ns(n->env) - x->started_ns) / ENV_MS_NS),
-                x->why.text);
+        env_warn(n->env, "store", "a write was refused after %llu ms: %s",
+                 (unsigned long long)((env_now_ns(n->env) - x->started_ns) / ENV_MS_NS),
+                 x->why.text);
     }
     if (w->abandoned)
         request_pending_free(w);
@@ -142,7 +142,7 @@ static void job_failed(struct node *n)
     ASSERT(x->rc != 0 && x->rc != DB_MORE);
     if (x->rc == ERR_IO || (x->rc == ERR_CORRUPT && !n->events->damaged(n, x->why.text))) {
         if (x->rc != ERR_IO) /* env has logged the file and the cause */
-            env_log(n->env, "store", "%s", x->why.text);
+            env_error(n->env, "store", "%s", x->why.text);
         env_halt(n->env, "a write could not be executed because the machine failed");
     }
     bool interrupted = x->lost || x->rc == ERR_CORRUPT || (x->stopping && x->rc == ERR_CANCELED);
@@ -180,6 +180,8 @@ static void job_done(struct env_job *job)
     ASSERT(x->state == WRITER_RUNNING);
     state_set(n, made ? WRITER_MADE : WRITER_IDLE, made);
     h->idle_ns = env_now_ns(n->env);
+    if (x->executes && x->count > 0) /* only the first write of a batch can take long */
+        request_running_log_slow(x->requests[0], "write", h->idle_ns - x->started_ns);
     if (!ok)
         job_failed(n);
     else

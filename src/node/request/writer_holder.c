@@ -127,10 +127,10 @@ void writer_holder_check(struct node *n)
         return;
     }
     n->counters.transactions_aborted++;
-    env_log(n->env, "store",
-            "rolling back a transaction after %llu ms: %s while other writes waited",
-            (unsigned long long)((now_ns - h->began_ns) / ENV_MS_NS),
-            idle_ns < long_ns ? "it was idle" : "it stayed open");
+    env_warn(n->env, "store",
+             "rolling back a transaction after %llu ms: %s while other writes waited",
+             (unsigned long long)((now_ns - h->began_ns) / ENV_MS_NS),
+             idle_ns < long_ns ? "it was idle" : "it stayed open");
     ending_set(n, idle_ns < long_ns ? idle_text : long_text);
 }
 

@@ -104,7 +104,7 @@ static void stall(struct node *n)
     (void)err_set(&r->stall, ERR_NOT_READY,
                   "writes are refused until a load has been applied, which needs a snapshot: %s",
                   obstacle);
-    env_log(n->env, "store", "%s", r->stall.text);
+    env_error(n->env, "store", "%s", r->stall.text);
     step_set(n, REPLACE_STALLED);
     env_timer_arm(&r->timer, 0);
     (void)err_set(&why, ERR_TIMEOUT,
@@ -135,7 +135,7 @@ static void stalled_progress(struct node *n)
 {
     if (!snapshot_is_current(n))
         return;
-    env_log(n->env, "store", "the snapshot has succeeded: writes are accepted");
+    env_error(n->env, "store", "the snapshot has succeeded: writes are accepted");
     env_timer_disarm(&n->snapshot.replace.timer);
     step_set(n, REPLACE_IDLE);
     log_apply_start_next(n);

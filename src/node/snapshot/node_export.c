@@ -21,10 +21,8 @@ struct node_export_position node_export_position(const struct node *n)
     };
 }
 
-static struct node_export *part_begin(struct node *n, node_export_fn *done, void *ctx)
+static struct node_export *part_begin(struct node_export *x, node_export_fn *done, void *ctx)
 {
-    struct node_export *x = &n->snapshot.exported;
-
     ASSERT(!x->done && !x->reader.busy && !x->task.queued);
     x->done = done;
     x->ctx = ctx;
@@ -69,7 +67,7 @@ static void entry_put(struct node_export *x, uint64_t index, const struct log_en
 
 static void entries_read(struct log_reader *l)
 {
-    struct node_export *x = &l->node->snapshot.exported;
+    struct node_export *x = LIST_ENTRY(l, struct node_export, reader);
     int rc = l->rc == 0 && l->count == 0 ? ERR_NOT_FOUND : l->rc;
 
     for (uint32_t i = 0; i < l->count; i++)
@@ -78,11 +76,9 @@ static void entries_read(struct log_reader *l)
     part_end(x, rc);
 }
 
-void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
-                         void *ctx)
+static void entries_get(struct node *n, struct node_export *x, uint64_t first, uint64_t last)
 {
     const struct entry_cache *cache = &n->replication.cache;
-    struct node_export *x = part_begin(n, done, ctx);
 
     ASSERT(first <= last);
     /* Until its reset, the log may have entries that a received snapshot has replaced. */
@@ -105,6 +101,30 @@ void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_exp
         entry_put(x, i, e);
     }
     part_end(x, x->part.index ? 0 : ERR_NOT_FOUND);
+}
+
+void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
+                         void *ctx)
+{
+    entries_get(n, part_begin(&n->snapshot.exported, done, ctx), first, last);
+}
+
+void node_export_history(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
+                         void *ctx)
+{
+    entries_get(n, part_begin(&n->snapshot.history, done, ctx), first, last);
+}
+
+void node_export_history_cancel(struct node *n)
+{
+    n->snapshot.history.done = NULL;
+}
+
+uint64_t node_export_first_index(const struct node *n)
+{
+    uint64_t stored = n->replication.log.stat.first_index;
+
+    return stored > 0 && stored <= n->view.snapshot_index ? stored : n->view.snapshot_index + 1;
 }
 
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
@@ -152,7 +172,7 @@ static void chunk_done(struct snapshot_task *t)
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx)
 {
-    struct node_export *x = part_begin(n, done, ctx);
+    struct node_export *x = part_begin(&n->snapshot.exported, done, ctx);
 
     if (n->snapshot.stored.index < index) {
         bool failed = n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.take.index >= index;

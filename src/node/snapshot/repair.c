@@ -61,8 +61,8 @@ static void tried(struct env_timer *timer)
         snapshot_take_rewrite_all(n);
     } else if (n->view.role == RAFT_LEADER) {
         if (!n->view.transferring && raft_driver_step(n, &in) == 0)
-            env_log(n->env, "repair",
-                    "transferring leadership: the database of this node is unusable");
+            env_warn(n->env, "repair",
+                     "transferring leadership: the database of this node is unusable");
     } else {
         receiver_try(n);
     }
@@ -83,10 +83,11 @@ static void repair_begin(struct node *n, bool exclusive, const char *text)
     r->tries = 0;
     r->since_ns = env_wall_ns(n->env);
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
-    env_log(n->env, "repair", "%s", text);
-    env_log(n->env, "repair", "%s",
-            exclusive ? "requests are refused until the database has been copied from another node"
-                      : "the stored snapshot is written again from the database in memory");
+    env_error(n->env, "repair", "%s", text);
+    env_error(n->env, "repair", "%s",
+              exclusive
+                  ? "requests are refused until the database has been copied from another node"
+                  : "the stored snapshot is written again from the database in memory");
     n->counters.repairs_begun++;
     if (exclusive)
         request_read_cancel_all(n, true);
@@ -109,7 +110,7 @@ void repair_on_damage(struct node *n, const char *text)
         return;
     if (n->config.db.on_disk && !repair_possible(n)) {
         if (!n->snapshot.repair.text.text[0]) /* log it once */
-            env_log(n->env, "repair", "%s; there is no other node to fetch it from", text);
+            env_error(n->env, "repair", "%s; there is no other node to fetch it from", text);
         (void)err_set(&n->snapshot.repair.text, ERR_CORRUPT, "%s", text);
         return;
     }

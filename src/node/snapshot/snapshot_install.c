@@ -108,7 +108,7 @@ static void switched(struct snapshot_task *t)
 
     ASSERT(n->snapshot.install.step == INSTALL_SWITCH);
     if (t->rc) {
-        env_log(n->env, "snapshot", "%s", t->why.text);
+        env_error(n->env, "snapshot", "%s", t->why.text);
         env_halt(n->env, "the database cannot be opened from the snapshot that was received");
     }
     if (n->phase != NODE_OPEN)
@@ -181,9 +181,10 @@ void snapshot_install_progress(struct node *n)
     step_set(n, INSTALL_SWITCH);
     PROBE(INSTALL_TOO_LATE, late);
     if (early && !late)
-        env_log(n->env, "snapshot",
-                "ignoring the snapshot of index %llu: its term is newer than the term of this node",
-                (unsigned long long)x->index);
+        env_warn(
+            n->env, "snapshot",
+            "ignoring the snapshot of index %llu: its term is newer than the term of this node",
+            (unsigned long long)x->index);
     if (late || early || n->view.role == RAFT_LEADER || stalled)
         install_drop(n);
     else
@@ -218,10 +219,10 @@ void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
     if (snapshot_tasks_decode_state(m->state, &x->conf_index, &x->conf, &db_state) ||
         x->conf.cluster_id != n->cluster_id) {
-        env_log(n->env, "snapshot", "the state beside a received snapshot is malformed");
+        env_warn(n->env, "snapshot", "the state beside a received snapshot is malformed");
         x->index = 0;
     } else if (!has_checksums_of_log(receive, db_state)) {
-        env_log(
+        env_error(
             n->env, "snapshot",
             "refusing the snapshot of index %llu: its pages do not have the checksums of the log",
             (unsigned long long)x->index);

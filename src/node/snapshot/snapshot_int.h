@@ -348,7 +348,7 @@ struct snapshot_module {
     struct main_file_replace replace;
     struct repair repair;
     struct scrub scrub;
-    struct node_export exported;
+    struct node_export exported, history; /* for the archive; for the history, only entries */
 };
 
 #endif

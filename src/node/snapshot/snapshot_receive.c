@@ -48,7 +48,7 @@ static void receiver_end(struct node *n, const char *why)
     struct snapshot_receiver *f = &n->snapshot.receiver;
 
     ASSERT(f->active && !f->over);
-    env_log(n->env, "snapshot", "receiving a snapshot failed: %s", why);
+    env_warn(n->env, "snapshot", "receiving a snapshot failed: %s", why);
     n->counters.snapshot_receive.failed++;
     env_timer_disarm(&f->timer);
     disconnect(n);

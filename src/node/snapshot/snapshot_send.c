@@ -100,7 +100,7 @@ static void refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const c
 
 static void sender_fail(struct snapshot_sender *l, int rc, const char *text)
 {
-    env_log(l->task.node->env, "snapshot", "sending a snapshot failed: %s", text);
+    env_warn(l->task.node->env, "snapshot", "sending a snapshot failed: %s", text);
     if (rc == ERR_CORRUPT)
         repair_on_damage(l->task.node, text);
     l->task.node->counters.snapshot_send.failed++;

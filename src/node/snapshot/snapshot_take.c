@@ -142,7 +142,7 @@ static void log_failure(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
 
-    env_log(n->env, "snapshot", "%s", c->task.why.text);
+    env_error(n->env, "snapshot", "%s", c->task.why.text);
     c->obstacle = c->task.why;
     if (c->task.rc == ERR_CORRUPT)
         (void)n->events->damaged(n, c->task.why.text);
@@ -178,7 +178,7 @@ static void stall(struct snapshot_take *c, const struct err_text *obstacle)
     struct node *n = c->task.node;
 
     if (c->obstacle.text[0] == '\0')
-        env_log(n->env, "snapshot", "waiting: %s", obstacle->text);
+        env_warn(n->env, "snapshot", "waiting: %s", obstacle->text);
     c->obstacle = *obstacle;
     n->counters.snapshots_asked_failed += c->manual.done != NULL;
     c->manual.started = false;
@@ -207,8 +207,8 @@ static void blocked_by_reader(struct snapshot_take *c)
         uint32_t ended = request_read_cancel_older(
             n, c->captured_ns, "the query was ended: it blocked a snapshot for too long");
         if (ended)
-            env_log(n->env, "snapshot", "canceled %u queries that blocked a snapshot for %u s",
-                    ended, LIMIT_READ_BLOCKS_SNAPSHOT_MS / 1000);
+            env_warn(n->env, "snapshot", "canceled %u queries that blocked a snapshot for %u s",
+                     ended, LIMIT_READ_BLOCKS_SNAPSHOT_MS / 1000);
     }
     env_timer_arm(&c->retry, BLOCKED_POLL_MS * ENV_MS_NS);
     /* The attempt that failed began after local_readers_ended was set. */

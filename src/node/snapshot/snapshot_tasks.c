@@ -25,7 +25,7 @@ static void task_done(struct env_job *job)
     i->running = NULL;
     t->queued = false;
     if (t->rc == ERR_IO) {
-        env_log(n->env, "snapshot", "%s", t->why.text);
+        env_error(n->env, "snapshot", "%s", t->why.text);
         env_halt(
             n->env,
             "the stored snapshot of the database cannot be written or read: the machine failed");
@@ -182,7 +182,7 @@ static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why
                                 &n->snapshot.stored.why);
 
     if (rc)
-        env_log(n->env, "store", "%s", n->snapshot.stored.why.text);
+        env_error(n->env, "store", "%s", n->snapshot.stored.why.text);
     return rc ? err_set(why, rc, "%s", n->snapshot.stored.why.text) : 0;
 }
 
@@ -212,6 +212,9 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     next.state = buf_slice(&n->snapshot.stored.state);
     if (rc == 0)
         rc = snapshot_replace(n->snapshot.stored.stored, &next);
+    if (rc == ERR_NOSPC) /* the old database is closed already; the next start repeats the entry */
+        env_halt(n->env,
+                 "no space left to install a loaded database: free some, then start the node");
     if (rc)
         return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
                        err_text_of(rc));

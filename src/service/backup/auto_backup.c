@@ -331,8 +331,8 @@ static void upload_failed(struct auto_backup *b)
 {
     b->counters.uploads_failed++;
     (void)err_set(&b->health.error, b->task.rc, "%s", error_text_of(b));
-    env_log(b->env, "uploader", "failed to upload to %s: %s", objstore_destination(b->store),
-            error_text_of(b));
+    env_error(b->env, "uploader", "failed to upload to %s: %s", objstore_destination(b->store),
+              error_text_of(b));
 }
 
 static bool is_leader(const struct auto_backup *b)
@@ -644,6 +644,18 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
     json_key_str(&w, "upload_interval");
     json_string(&w, slice_of(text, http_duration_text(b->settings.interval_ns, text)));
     json_object_end(&w);
+}
+
+void auto_backup_problem(const struct auto_backup *b, struct err_text *out)
+{
+    if (!b->node || !is_leader(b)) /* the errors of a former leader are out of date */
+        return;
+    if (b->health.error.text[0] != '\0')
+        (void)err_set(out, 0, "Backups fail: %.300s.", b->health.error.text);
+    else if (b->archive && archive_error(b->archive)[0] != '\0')
+        (void)err_set(out, 0, "The log archive fails: %.300s.", archive_error(b->archive));
+    else if (b->archive && archive_counters(b->archive).gaps > 0)
+        (void)err_set(out, 0, "The log archive has a gap, so some moments cannot be restored.");
 }
 
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out)

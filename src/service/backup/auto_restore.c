@@ -284,7 +284,7 @@ static void load_failed(struct auto_restore *r, const char *why)
     r->counters.restores_failed++;
     r->failures++;
     (void)err_set(&r->failure, ERR_INVALID, "failed to preload auto-restore data: %.400s", why);
-    env_log(r->env, "store", "failed to auto-restore from %s: %s", r->path, why);
+    env_error(r->env, "store", "failed to auto-restore from %s: %s", r->path, why);
 }
 
 static void load_taken(void *ctx)
@@ -369,7 +369,7 @@ static void hand_over(struct auto_restore *r, const struct node_status *status, 
     const struct node_member_view *m =
         &status->members[env_random_u64(r->env) % status->member_count];
     if (first)
-        env_log(
+        env_error(
             r->env, "store",
             "the cluster waits for the restore of a backup, but this leader has no -auto-restore: "
             "start a voter with that flag, or start all nodes with empty directories");
@@ -464,9 +464,9 @@ static void fetched(void *ctx)
         return;
     }
     if (continues) {
-        env_log(r->env, "rqlited", "%s, %s", r->task.why.text,
-                r->wanted ? "continuing with node startup anyway"
-                          : "trying again, because the restore has begun");
+        env_warn(r->env, "rqlited", "%s, %s", r->task.why.text,
+                 r->wanted ? "continuing with node startup anyway"
+                           : "trying again, because the restore has begun");
         release(r);
     }
     if (!r->prepared)

@@ -116,7 +116,7 @@ static void lookup_done(void *ctx, int rc, const char *const *addrs, uint32_t co
 {
     struct cluster *c = ctx;
     if (rc != 0)
-        env_log(c->env, "cluster-bootstrap", "provider lookup failed %s", why);
+        env_warn(c->env, "cluster-bootstrap", "provider lookup failed %s", why);
     if (c->boot)
         bootstrap_loop_targets(c->boot, rc, addrs, count);
 }

@@ -64,7 +64,8 @@ static void reported(void *ctx, int rc, const char *why)
 {
     struct report *r = ctx;
     if (rc != 0)
-        env_log(r->env, "disco", "failed to update discovery service with leader details: %s", why);
+        env_warn(r->env, "disco", "failed to update discovery service with leader details: %s",
+                 why);
 }
 
 static void report_check(struct env_timer *t)

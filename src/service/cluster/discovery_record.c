@@ -68,7 +68,7 @@ static void seed_joined(void *ctx, int rc, const char *addr)
     struct discovery_record *s = ctx;
     s->join = NULL;
     if (rc != 0) {
-        env_log(s->env, "disco", "failed to join cluster at %s", s->addr);
+        env_warn(s->env, "disco", "failed to join cluster at %s", s->addr);
         seed_pause(s, JOIN_PAUSE_MS);
         return;
     }
@@ -98,7 +98,7 @@ static void seed_claimed(void *ctx, int rc, const char *why)
         return;
     }
     if (rc != 0) {
-        env_log(s->env, "disco", "failed to register with discovery service: %s", why);
+        env_warn(s->env, "disco", "failed to register with discovery service: %s", why);
         seed_pause_long(s);
         return;
     }
@@ -173,7 +173,7 @@ static void seed_read_done(void *ctx, int rc, const struct disco_record *record,
         return;
     }
     if (rc != ERR_NOT_FOUND)
-        env_log(s->env, "disco", "failed to read from discovery service: %s", why);
+        env_warn(s->env, "disco", "failed to read from discovery service: %s", why);
     seed_pause_long(s);
 }
 

@@ -90,11 +90,11 @@ static void join_failed(struct join *j, int rc, const char *why)
     if (j->config.creating && !is_refusal(rc))
         join_log_waiting(j, rc, addr, why);
     else if (j->config.purpose == JOIN_MEMBER)
-        env_log(j->env, "cluster-join", "failed to join via node at %s: %s%s", addr, why,
-                j->config.anonymous && rc == ERR_DENIED ? " (did you forget to set -join-as?)"
-                                                        : "");
+        env_warn(j->env, "cluster-join", "failed to join via node at %s: %s%s", addr, why,
+                 j->config.anonymous && rc == ERR_DENIED ? " (did you forget to set -join-as?)"
+                                                         : "");
     else
-        env_log(j->env, "cluster-bootstrap", "failed to notify all targets: %s: %s", addr, why);
+        env_warn(j->env, "cluster-bootstrap", "failed to notify all targets: %s: %s", addr, why);
     j->first_rc = j->first_rc ? j->first_rc : rc;
     join_next(j, addr);
 }

@@ -4,6 +4,7 @@
 
 #include <rq/env_task.h>
 #include <rq/otlp.h>
+#include <rq/util/date.h>
 #include <rq/util/mem.h>
 
 #include <stdio.h>
@@ -126,6 +127,28 @@ static void expiry_get(void *ctx, uint64_t *http_s, uint64_t *node_s)
 
     *http_s = m->http_tls ? tls_expiry(m->http_tls) : 0;
     *node_s = m->node_tls ? tls_expiry(m->node_tls) : 0;
+}
+
+static void expiry_warn(const struct monitor *m, struct tls *t, const char *flag,
+                        struct err_text *out)
+{
+    enum { DAY_S = 24 * 3600, WARN_DAYS = 14 };
+    const struct err_text before = *out;
+    char date[DATE_TEXT_MAX];
+    const int64_t expiry_s = t ? (int64_t)tls_expiry(t) : 0;
+    const int64_t left_s =
+        expiry_s ? expiry_s - env_wall_ns(m->env) / (int64_t)ENV_S_NS : INT64_MAX;
+
+    if (left_s < WARN_DAYS * DAY_S)
+        (void)err_set(out, 0, "%s%sThe certificate of %s %s at %sZ.", before.text,
+                      before.text[0] ? " " : "", flag, left_s < 0 ? "expired" : "expires",
+                      date_text(date_of_seconds(expiry_s), date));
+}
+
+void monitor_problem(const struct monitor *m, struct err_text *out)
+{
+    expiry_warn(m, m->http_tls, "-http-cert", out);
+    expiry_warn(m, m->node_tls, "-node-cert", out);
 }
 
 /* ---- OTLP ------------------------------------------------------------------------------------ */

@@ -83,7 +83,7 @@ static void job_done(struct env_job *job)
     if (c->phase == CDC_STOPPED) {
         c->owner.job_ended(c->owner.ctx);
     } else if (f->rc) {
-        env_log(c->env, CDC_LOG, "cannot use %s: %s", c->store.dir, err_text_of(f->rc));
+        env_warn(c->env, CDC_LOG, "cannot use %s: %s", c->store.dir, err_text_of(f->rc));
         env_timer_arm(&f->timer, RETRY_MS * ENV_MS_NS);
     } else {
         job_start(c, f->due);

@@ -124,8 +124,8 @@ static void backoff_start(struct cdc *c)
     uint64_t max_ns = c->config->backoff_max_ns;
 
     if ((s->attempts & (s->attempts - 1)) == 0) /* attempts 1, 2, 4, 8, … */
-        env_log(c->env, CDC_LOG, "attempt %llu to send the changes after index %llu failed: %s",
-                (unsigned long long)s->attempts, (unsigned long long)c->mark, s->why.text);
+        env_warn(c->env, CDC_LOG, "attempt %llu to send the changes after index %llu failed: %s",
+                 (unsigned long long)s->attempts, (unsigned long long)c->mark, s->why.text);
     if (c->config->exponential)
         s->backoff_ns = s->backoff_ns > max_ns / 2 ? max_ns : 2 * s->backoff_ns;
     c->counters.retries++;
@@ -144,9 +144,9 @@ static void post_done(struct env_job *job)
         return;
     }
     if (failed) {
-        env_log(c->env, CDC_LOG,
-                "failed to send request to endpoint after %llu retries, last error: %s",
-                (unsigned long long)s->attempts, s->why.text);
+        env_warn(c->env, CDC_LOG,
+                 "failed to send request to endpoint after %llu retries, last error: %s",
+                 (unsigned long long)s->attempts, s->why.text);
         c->counters.dropped++;
         c->counters.failed += s->body_groups;
     } else if (s->rc == 0) {
@@ -205,15 +205,15 @@ static void missing_ask(struct cdc *c)
     }
     if (unreachable) {
         if (s->logged_until != last)
-            env_log(c->env, CDC_LOG,
-                    "delivery waits: only an unreachable voter can have the changes of entries "
-                    "%llu to %llu; start it or remove it",
-                    first, last);
+            env_warn(c->env, CDC_LOG,
+                     "delivery waits: only an unreachable voter can have the changes of entries "
+                     "%llu to %llu; start it or remove it",
+                     first, last);
         s->logged_until = last;
         return;
     }
-    env_log(c->env, CDC_LOG,
-            "no voter has the changes of entries %llu to %llu: sending a GAP event", first, last);
+    env_warn(c->env, CDC_LOG,
+             "no voter has the changes of entries %llu to %llu: sending a GAP event", first, last);
     c->counters.gaps++;
     (void)buf_printf(&s->lines,
                      "{\"index\":%llu,\"events\":[{\"op\":\"GAP\",\"error\":\"the changes of "

@@ -105,7 +105,7 @@ static int flush(struct cdc_store *s)
         return 0;
     int rc = record_write(s, s->file, g->bytes, s->last, buf_slice(&s->pending));
     if (rc && !s->failing)
-        env_log(s->env, CDC_LOG, "cannot write to %s: %s", s->dir, err_text_of(rc));
+        env_warn(s->env, CDC_LOG, "cannot write to %s: %s", s->dir, err_text_of(rc));
     s->failing = rc != 0;
     if (rc)
         return rc;
@@ -281,9 +281,9 @@ void cdc_store_prune(struct cdc_store *s, uint64_t mark)
         if (rc && rc != ERR_NOT_FOUND)
             return;
         if (!delivered)
-            env_log(s->env, CDC_LOG,
-                    "max_queue_bytes is reached: deleted undelivered changes up to index %llu",
-                    (unsigned long long)s->segments[1].after);
+            env_warn(s->env, CDC_LOG,
+                     "max_queue_bytes is reached: deleted undelivered changes up to index %llu",
+                     (unsigned long long)s->segments[1].after);
         memmove(s->segments, s->segments + 1, --s->count * sizeof(*s->segments));
     }
 }

@@ -105,6 +105,7 @@ struct db_view {
         uint64_t fingerprint, index;
     } origin;     /* see struct db_state */
     bool damaged; /* a restart of the WAL has failed */
+    struct env_log_limit schema_log;
     /* The entries of own_term up to own_index are on the tip; the complete ones have a mark. */
     uint64_t own_term, own_index;
     struct db_mark marks[DB_UNPUBLISHED_MAX];

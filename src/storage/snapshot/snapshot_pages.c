@@ -230,10 +230,10 @@ int snapshot_file_keep(struct env *e, const char *path, struct err_text *why)
                        "%.200s may not be the database of this node, and cannot be kept under "
                        "another name: %s. Move it away",
                        path, err_text_of(rc));
-    env_log(e, "store",
-            "%s is damaged or is not the database of this node. It is kept as %s: remove that "
-            "file, or load it with POST /boot or POST /db/load",
-            path, kept);
+    env_error(e, "store",
+              "%s is damaged or is not the database of this node. It is kept as %s: remove that "
+              "file, or load it with POST /boot or POST /db/load",
+              path, kept);
     return 0;
 }
 

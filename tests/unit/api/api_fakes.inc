@@ -121,8 +121,9 @@ static void f_listener_close(struct env_listener *l)
     (void)l;
     fake.listening = false;
 }
-static void f_log(struct env *e, const char *component, const char *fmt, va_list args)
+static void f_log(struct env *e, enum env_log_level level, const char *component, const char *fmt, va_list args)
 {
+    (void)level;
     (void)e;
     (void)component;
     (void)fmt;

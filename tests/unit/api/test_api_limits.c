@@ -119,8 +119,8 @@ static void test_the_longest_unused_connection_is_evicted(void **state)
     assert_true(second.closed && !first.closed && !busy.closed && !conn.closed);
     fake_send(&new, small_request);
     expect_has(fake_written(&new), "HTTP/1.1 404 ");
-    assert_int_equal(api->conns_unused_closed, 1);
-    assert_int_equal(api->conns_refused, 1);
+    assert_int_equal(api->overflow.unused_closed, 1);
+    assert_int_equal(api->overflow.refused, 1);
     fake_stream_end(&second);
     fake_stream_end(&first);
     fake_stream_end(&busy);

@@ -207,10 +207,11 @@ static void w_listener_close(struct env_listener *l)
     (void)l;
     world.accepted = NULL;
 }
-static void PRINTF_LIKE(3, 0)
-    w_log(struct env *e, const char *component, const char *fmt, va_list args)
+static void PRINTF_LIKE(4, 0) w_log(struct env *e, enum env_log_level level, const char *component,
+                                    const char *fmt, va_list args)
 {
     size_t len = strlen(world.logged);
+    (void)level;
     (void)e;
     (void)component;
     (void)vsnprintf(world.logged + len, sizeof(world.logged) - len, fmt, args);

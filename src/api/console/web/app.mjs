@@ -6,11 +6,13 @@ import { readSchema } from './schema.mjs';
 import { transactionBar } from './transaction.mjs';
 import { ClusterView } from './view_cluster.mjs';
 import { DataView } from './view_data.mjs';
+import { HistoryView } from './view_history.mjs';
 import { SqlView } from './view_sql.mjs';
 
 const VIEWS = [
   { id: 'data', title: 'Data', may: 'query', Type: DataView },
   { id: 'sql', title: 'SQL', may: 'query', or: 'execute', Type: SqlView },
+  { id: 'history', title: 'History', may: 'backup', Type: HistoryView },
   { id: 'cluster', title: 'Cluster', may: 'status', Type: ClusterView },
 ];
 const main = document.getElementById('main');

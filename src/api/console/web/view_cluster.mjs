@@ -118,14 +118,23 @@ export class ClusterView {
   }
 
   drawFacts() {
-    const { status: { store, node, build }, metrics } = monitor;
+    const { status: { store, node, build, auto_backups: backups }, metrics } = monitor;
+    const ago = (time) => (Date.parse(time) > 0 ? `${seconds(Math.max(1, (Date.now() - Date.parse(time)) / 1000))} ago` : 'never');
+    const uploaded = (time) => (store.raft.state === 'Leader' ? ago(time) : 'see the leader');
+    const expiry = (use) => {
+      const unix = metrics.get(`certificate_expiry_timestamp_seconds{use="${use}"}`);
+      return unix && `until ${new Date(unix * 1000).toISOString().slice(0, 10)}`;
+    };
     const contact = store.raft.last_contact;
     const facts = [
       ['Database', bytes(metrics.get('db_bytes'))], ['Free pages in it', bytes(metrics.get('db_free_bytes'))], ['Data directory', bytes(store.dir_size)],
       ['Memory', metrics.has('memory_bytes') && bytes(metrics.get('memory_bytes'))], ['Running for', seconds(duration(node.uptime))],
       ['Last contact', store.raft.state === 'Leader' ? 'is the leader' : contact === 'never' ? 'never' : `${seconds(duration(contact))} ago`],
       ['Connections', count(metrics.get('http_connections'))], ['Writes in progress', count(store.pending_writes)], ['Reads waiting', count(store.pending_reads)],
-      ['Log entry', count(store.raft.applied_index)], ['SQLite', store.sqlite3.version], ['Version', build.version],
+      ['Log entry', count(store.raft.applied_index)], ['SQLite', store.sqlite3.version], ['Release', build.release], ['Compatible with', build.compatible_with],
+      ['Backup up to date', backups ? uploaded(backups.last_current_time) : 'not configured'],
+      ['Archive up to date', backups?.archive ? uploaded(backups.archive.last_success_time) : 'not configured'],
+      ['HTTP certificate', expiry('http')], ['Node certificate', expiry('node')],
     ];
     update(this.facts, h('h2', {}, `Node ${store.node_id}`), h('dl', { class: 'facts' }, facts.filter(([, value]) => value).map(([title, value]) => h('div', {}, h('dt', {}, title), h('dd', {}, value)))));
   }

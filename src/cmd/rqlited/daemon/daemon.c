@@ -20,6 +20,7 @@
 #include <rq/cluster.h>
 #include <rq/cluster/leave.h>
 #include <rq/extensions.h>
+#include <rq/history.h>
 #include <rq/monitor.h>
 
 #include <rq/limits.h>
@@ -60,6 +61,7 @@ struct daemon {
     struct cluster *cluster;
     struct capture *capture;          /* NULL: no -cdc-config */
     struct auto_backup *backup;       /* NULL: not started */
+    struct history *history;          /* NULL: not requested yet */
     struct auto_restore *restore;     /* NULL: not started */
     bool clustered;                   /* cluster_ready was called */
     struct wire_conf initial_members; /* count 0: this node alone */
@@ -75,6 +77,7 @@ struct daemon {
     bool open;          /* daemon_parts.open */
     bool stopping;
     struct err_text failure; /* "": none */
+    struct err_text problem; /* the last result of problem_of */
     struct env_turn stop_turn;
     void (*finished)(void *ctx, int status);
     void *ctx;
@@ -108,7 +111,7 @@ static bool has_failed(const struct daemon *d)
 /* A fatal error after the flags were parsed: logs it, then stops the daemon. */
 static void daemon_fail(struct daemon *d, const char *what, const char *why)
 {
-    env_log(d->env, "rqlited", "%s%s", what, why);
+    env_error(d->env, "rqlited", "%s%s", what, why);
     if (!has_failed(d))
         (void)err_set(&d->failure, ERR_INVALID, "%s%s", what, why);
     ASSERT(has_failed(d));
@@ -144,16 +147,10 @@ static void daemon_finish(struct daemon *d)
     api_destroy(d->api);
     d->api = NULL;
     report(d);
-    d->stop_waits += (d->secrets.auth_queue ? 1U : 0) + (d->secrets.tls ? 1 : 0) +
-                     (d->secrets.node_tls ? 1 : 0) + (d->cluster ? 1 : 0);
+    d->stop_waits += d->cluster ? 2 : 1;
     if (d->cluster)
         cluster_finish(d->cluster, part_stopped, d);
-    if (d->secrets.auth_queue)
-        auth_queue_stop(d->secrets.auth_queue, part_stopped, d);
-    if (d->secrets.tls)
-        tls_stop(d->secrets.tls, part_stopped, d);
-    if (d->secrets.node_tls)
-        tls_stop(d->secrets.node_tls, part_stopped, d);
+    secrets_stop(&d->secrets, part_stopped, d);
     part_stopped(d);
 }
 
@@ -172,6 +169,10 @@ static void services_stop(struct daemon *d)
         d->stop_waits++;
         auto_restore_node(d->restore, NULL);
         auto_restore_stop(d->restore, part_stopped, d);
+    }
+    if (d->history) {
+        d->stop_waits++;
+        history_stop(d->history, part_stopped, d);
     }
     if (d->backup) {
         d->stop_waits++;
@@ -250,6 +251,12 @@ static void daemon_stop_begin(struct daemon *d)
     if (d->cluster)
         (void)cluster_stop(d->cluster, &message);
     env_turn_schedule(&d->stop_turn);
+}
+
+void daemon_reload(struct daemon *d)
+{
+    if (!d->stopping)
+        secrets_reload(&d->secrets);
 }
 
 void daemon_stop(struct daemon *d)
@@ -385,6 +392,19 @@ static void daemon_cluster(struct daemon *d)
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
+/* rqlite keeps its database on disk, so an operator who comes from it may not expect this limit. */
+static void memory_check(const struct daemon *d)
+{
+    struct node_status s;
+    node_status_get(d->node, &s);
+    uint64_t bytes = s.db.page_count * (uint64_t)s.db_settings.page_size;
+    if (!d->flags->on_disk && d->config.memory_bytes && bytes > d->config.memory_bytes / 2)
+        env_warn(d->env, "rqlited",
+                 "the database is in memory and has %llu MB; this process may use %llu MB, and "
+                 "refuses writes at three quarters of that: restart the node with -on-disk",
+                 (unsigned long long)bytes >> 20, (unsigned long long)d->config.memory_bytes >> 20);
+}
+
 static void node_opened(void *ctx, int rc, const char *why)
 {
     struct daemon *d = ctx;
@@ -403,6 +423,7 @@ static void node_opened(void *ctx, int rc, const char *why)
                 d->flags->raft_adv_addr);
         d->open = true;
         report(d);
+        memory_check(d);
         monitor_start(d->monitor);
         daemon_cluster(d);
     }
@@ -439,8 +460,8 @@ static uint32_t long_read_jobs(uint32_t cpu_count)
 /* A service blocks a thread while it waits for the network, so each gets its own. */
 unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
 {
-    unsigned transfers =
-        f->auto_backup[0] != '\0' ? 2 /* backup, log archive */ : f->auto_restore[0] != '\0';
+    unsigned transfers = f->auto_backup[0] != '\0' ? 3 /* backup, log archive, history */
+                                                   : f->auto_restore[0] != '\0';
     unsigned clients = (unsigned)(f->disco_mode[0] != '\0') + (f->cdc_config[0] != '\0') +
                        (f->otlp_endpoint[0] != '\0');
 
@@ -468,7 +489,18 @@ static enum node_raft_log raft_log_of(const char *text)
     return NODE_RAFT_LOG_INFO;
 }
 
-static struct node_config node_config_of(const struct daemon *d, const struct raft_timeouts *timing)
+static const char *problem_of(void *ctx)
+{
+    struct daemon *d = ctx;
+    d->problem.text[0] = '\0';
+    if (d->backup)
+        auto_backup_problem(d->backup, &d->problem);
+    if (!d->stopping)
+        monitor_problem(d->monitor, &d->problem);
+    return d->problem.text;
+}
+
+static struct node_config node_config_of(struct daemon *d, const struct raft_timeouts *timing)
 {
     const struct flags *f = d->flags;
 
@@ -479,6 +511,9 @@ static struct node_config node_config_of(const struct daemon *d, const struct ra
         .raft_bind = f->raft_addr,
         .raft_addr = f->raft_adv_addr,
         .peers = {.net = d->secrets.node_tls ? tls_net(d->secrets.node_tls) : NULL,
+                  .join_user = d->secrets.join_user,
+                  .join_password = d->secrets.join_password,
+                  .secrets = d->secrets.of_nodes.count > 0 ? &d->secrets.of_nodes : NULL,
                   .accepted_max = d->config.peer_max,
                   .connect_timeout_ms = ms_of(f->cluster_connect_timeout)},
         .api_url = d->api_url,
@@ -494,9 +529,9 @@ static struct node_config node_config_of(const struct daemon *d, const struct ra
         .remove_shutdown = f->raft_remove_shutdown,
         .reap_voter_ms = ms_of(f->raft_reap_node_timeout),
         .reap_replica_ms = ms_of(f->raft_reap_read_only_node_timeout),
-        .memory = d->config.facts.memory,
-        .join_user = d->secrets.join_user,
-        .join_password = d->secrets.join_password,
+        .report = {.memory = d->config.facts.process.memory,
+                   .problem = problem_of,
+                   .problem_ctx = d},
         .db = {.path = f->on_disk_path[0] != '\0' ? f->on_disk_path : NULL,
                .on_disk = f->on_disk,
                .mark = d->found.mark,
@@ -515,6 +550,7 @@ static struct node_config node_config_of(const struct daemon *d, const struct ra
         .reader_jobs = short_read_jobs(d->config.facts.cpu_count),
         .reader_long_jobs = long_read_jobs(d->config.facts.cpu_count),
         .read_timeout_ns = f->db_read_timeout > 0 ? (uint64_t)f->db_read_timeout : 0,
+        .slow_ns = f->log_slow > 0 ? (uint64_t)f->log_slow : 0,
         .snapshot.entries = f->raft_snap,
         .write_timeout_ns = f->db_write_timeout > 0 ? (uint64_t)f->db_write_timeout : 0,
         .transaction = {.idle_ms = ms_of(f->tx_lock_idle),
@@ -535,7 +571,7 @@ static void daemon_open_node(struct daemon *d)
     struct err_text why = {""};
     struct raft_timeouts timing;
     if (d->bootstrapping && d->found_by_ns != 0 && env_now_ns(d->env) > d->found_by_ns) {
-        env_log(d->env, "store", "cluster bootstrap failed: it took too long to stop this node");
+        env_warn(d->env, "store", "cluster bootstrap failed: it took too long to stop this node");
         d->bootstrapping = false;
         d->initial_members.count = 0;
     }
@@ -551,7 +587,7 @@ static void daemon_open_node(struct daemon *d)
     env_log(d->env, "store", "opening store with node ID %s, listening on %s", f->node_id,
             f->raft_adv_addr);
     struct node_config config = node_config_of(d, &timing);
-    if (d->config.observer)
+    if (d->config.observer && d->config.observer->node_config)
         d->config.observer->node_config(d->config.observer->ctx, &config);
     int rc = node_create(d->env, &config, node_opened, d, &d->node, &why);
     if (rc != 0) {
@@ -689,6 +725,18 @@ static void count_transfers(void *ctx, struct api_transfers *out)
         auto_restore_counters(d->restore, out);
 }
 
+static int history_requested(void *ctx, const struct api_history_query *q,
+                             api_history_done_fn *done, void *done_ctx, struct err_text *why)
+{
+    struct daemon *d = ctx;
+    if (!d->open || !d->clustered) /* until then, a bootstrap may replace the node */
+        return err_set(why, ERR_NOT_READY, "store not open");
+    if (!d->history)
+        d->history = history_create(d->env, d->node, d->dir, d->flags->auto_backup);
+    return d->history ? history_find(d->history, q, done, done_ctx, why)
+                      : err_set(why, ERR_NOMEM, "out of memory");
+}
+
 static int daemon_open_api(struct daemon *d, struct err_text *why)
 {
     const struct flags *f = d->flags;
@@ -710,6 +758,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .connection_max = d->config.http_max,
         .net = f->http_cert[0] != '\0' ? tls_net(d->secrets.tls) : NULL,
         .facts = d->config.facts,
+        .history = {history_requested, d},
     };
     struct err_text reason = {""};
     d->monitor = monitor_open(d, &api.monitor);
@@ -724,7 +773,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
     api.facts.auto_backups = status_backups;
     api.facts.transfers = count_transfers;
     api.facts.transfers_ctx = d;
-    if (d->config.observer)
+    if (d->config.observer && d->config.observer->api_config)
         d->config.observer->api_config(d->config.observer->ctx, &api);
     int rc = api_create(d->env, &api, &d->api, &reason);
     if (rc != 0)
@@ -764,6 +813,7 @@ int daemon_start(struct env *e, const struct daemon_config *config,
         mem_free(d);
         return rc;
     }
+    secrets_watch(&d->secrets);
     d->state_job.run = state_run;
     d->state_job.done = state_done;
     d->checking = true;
@@ -780,6 +830,7 @@ void daemon_destroy(struct daemon *d)
     extensions_close(d->extensions);
     cluster_destroy(d->cluster);
     capture_destroy(d->capture);
+    history_destroy(d->history);
     auto_backup_destroy(d->backup);
     auto_restore_destroy(d->restore);
     secrets_destroy(&d->secrets);

@@ -21,6 +21,13 @@ static const struct help help_table[] = {
      "Raft address"},
     {"extensions-path", "SQLite extensions: files, directories, archives, comma-separated"},
 
+    {NULL, "Log"},
+    {"log-level", "lowest level that is logged: debug, info, warn or error"},
+    {"log-format", "text, or json: one object on each line"},
+    {"log-timezone",
+     "UTC, local or a name like Europe/Berlin; unset: UTC, without an offset in text lines"},
+    {"log-slow", "log the SQL of requests that compute for longer than this; 0: off"},
+
     {NULL, "HTTP API"},
     {"http-addr", "address the HTTP API listens on"},
     {"http-adv-addr", "address of the HTTP API that is advertised; unset: -http-addr"},
@@ -31,11 +38,13 @@ static const struct help help_table[] = {
     {"http-verify-client", "clients must show a certificate of -http-ca-cert"},
     {"http-verify-common-name", "… whose subject has this common name"},
     {"http-no-verify", "accept any certificate of https:// addresses in -join"},
-    {"auth", "JSON file of users, passwords and permissions"},
+    {"auth", "JSON file of users, passwords and permissions; reloaded when it changes"},
 
     {NULL, "Between nodes"},
     {"raft-addr", "address this node listens on for other nodes"},
     {"raft-adv-addr", "address that is advertised to other nodes; unset: -raft-addr"},
+    {"node-secret-file",
+     "file with a secret that other nodes must know; during a rotation, several on separate lines"},
     {"node-ca-cert", "PEM file of the authorities that sign nodes' certificates"},
     {"node-cert", "PEM certificate; with -node-key nodes use TLS with each other"},
     {"node-key", "PEM private key"},
@@ -63,7 +72,7 @@ static const struct help help_table[] = {
     {"on-disk", "keep the working database in a file, not in memory; what is acknowledged is on "
                 "disk either way"},
     {"on-disk-path", "that file; unset: db.sqlite in the data directory"},
-    {"on-disk-startup", "never build the database in memory first (it never is)"},
+    {"on-disk-startup", "accepted for compatibility; has no effect"},
     {"fk", "enforce foreign keys; on all nodes or none"},
     {"io-uring",
      "under high load, serve many sockets with one system call if the kernel allows it"},

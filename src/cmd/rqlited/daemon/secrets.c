@@ -17,49 +17,61 @@ static const char *or_null(const char *text)
     return given(text) ? text : NULL;
 }
 
-static void buf_wipe(struct buf *b)
-{
-    if (b->cap > 0)
-        mem_wipe(b->data, b->cap);
-    buf_fini(b);
-}
+/* ---- credentials, and the secret of the nodes ----------------------------------------------- */
 
 /* Loads the user with which this node joins and leaves. Without a usable password the node starts
  * nevertheless, because a member does not need it. Other nodes refuse to let a new node join. */
-static int join_as_load(struct env *e, const struct flags *f, struct slice json,
-                        struct secrets *out)
+static void join_as_load(struct secrets *s, struct slice json)
 {
-    if (!given(f->join_as))
-        return 0;
-    out->join_password = mem_zalloc(AUTH_PASSWORD_MAX + 1);
-    if (!out->join_password)
-        return ERR_NOMEM;
-    int rc = auth_password_find(json, f->join_as, out->join_password);
-    if (rc != ERR_NOT_FOUND)
-        out->join_user = f->join_as;
+    const char *user = s->flags->join_as;
+    int rc = auth_password_find(json, user, s->join_password);
+
+    s->join_user = rc == ERR_NOT_FOUND ? NULL : user;
     if (rc == ERR_INVALID)
-        env_log(e, "rqlited",
-                "the password of user %s is a hash, so this node cannot join as that user: add a "
-                "user with a plain password and the permission join, and name it in -join-as",
-                f->join_as);
+        env_warn(s->env, "rqlited",
+                 "the password of user %s is a hash, so this node cannot join as that user: add a "
+                 "user with a plain password and the permission join, and name it in -join-as",
+                 user);
     if (rc == ERR_NOT_FOUND)
-        env_log(e, "rqlited", "user %s of -join-as is not in the credentials file", f->join_as);
-    return 0;
+        env_warn(s->env, "rqlited", "user %s of -join-as is not in the credentials file", user);
 }
 
-static int credentials_load(struct env *e, const struct flags *f, struct secrets *out,
-                            struct err_text *why)
+static int credentials_use(struct secrets *s, struct slice json, struct err_text *why)
 {
+    int rc = s->auth_queue ? auth_queue_replace(s->auth_queue, json, why)
+                           : auth_queue_create(s->env, json, &s->auth_queue, why);
+    if (rc == 0 && given(s->flags->join_as))
+        join_as_load(s, json);
+    return rc;
+}
+
+static int node_secrets_use(struct secrets *s, struct slice text, struct err_text *why)
+{
+    struct peer_secrets found;
+    int rc = peer_secrets_parse(text, &found, why);
+
+    if (rc == 0)
+        s->of_nodes = found;
+    mem_wipe(&found, sizeof(found));
+    return rc;
+}
+
+static int files_load(struct secrets *s, struct err_text *why)
+{
+    static const char *const failures[] = {"failed to get credential store",
+                                           "failed to load -node-secret-file"};
     struct err_text reason = {""};
-    struct buf json;
-    buf_init(&json, AUTH_FILE_MAX);
-    int rc = env_file_load(e, f->auth, &json, &reason);
-    if (rc == 0)
-        rc = auth_queue_create(e, buf_slice(&json), &out->auth_queue, &reason);
-    if (rc == 0)
-        rc = join_as_load(e, f, buf_slice(&json), out);
-    buf_wipe(&json);
-    return rc == 0 ? 0 : err_set(why, rc, "failed to get credential store: %s", reason.text);
+
+    s->files[SECRETS_CREDENTIALS] =
+        (struct secrets_file){.path = or_null(s->flags->auth), .use = credentials_use};
+    s->files[SECRETS_OF_NODES] =
+        (struct secrets_file){.path = or_null(s->flags->node_secret_file), .use = node_secrets_use};
+    for (int i = 0; i < SECRETS_FILE_COUNT; i++) {
+        int rc = s->files[i].path ? secrets_file_load(s, &s->files[i], &reason) : 0;
+        if (rc != 0)
+            return err_set(why, rc, "%s: %s", failures[i], reason.text);
+    }
+    return 0;
 }
 
 /* ---- certificates ---------------------------------------------------------------------------- */
@@ -74,8 +86,7 @@ static int pem_read(struct env *e, const char *path, struct buf *out, struct err
 }
 
 /* config: everything except the content of the files. */
-static int tls_load(struct env *e, struct tls_config config, const char *ca_path, struct tls **out,
-                    struct err_text *why)
+static int tls_load(struct env *e, struct tls_config config, struct tls **out, struct err_text *why)
 {
     struct pems p;
     buf_init(&p.cert, LIMIT_PEM_BYTES);
@@ -85,7 +96,7 @@ static int tls_load(struct env *e, struct tls_config config, const char *ca_path
     if (rc == 0)
         rc = pem_read(e, config.key_path, &p.key, why);
     if (rc == 0)
-        rc = pem_read(e, ca_path, &p.ca, why);
+        rc = pem_read(e, config.ca_path, &p.ca, why);
     config.cert = buf_slice(&p.cert);
     config.key = buf_slice(&p.key);
     config.ca = buf_slice(&p.ca);
@@ -105,9 +116,10 @@ static int otlp_check(struct env *e, const struct flags *f, struct err_text *why
     const struct tls_config config = {
         .cert_path = or_null(f->otlp_cert),
         .key_path = or_null(f->otlp_key),
+        .ca_path = or_null(f->otlp_ca_cert),
         .component = "otlp-metrics",
     };
-    int rc = tls_load(e, config, or_null(f->otlp_ca_cert), &tls, &reason);
+    int rc = tls_load(e, config, &tls, &reason);
     tls_destroy(tls);
     if (rc == 0)
         return 0;
@@ -122,13 +134,14 @@ static int https_load(struct env *e, const struct flags *f, struct tls **out, st
     const struct tls_config config = {
         .cert_path = or_null(f->http_cert),
         .key_path = or_null(f->http_key),
+        .ca_path = or_null(f->http_ca_cert),
         .verify_client = f->http_verify_client,
         .common_name = or_null(f->http_verify_common_name),
         .no_verify = f->http_no_verify,
         .http = true,
         .component = "http",
     };
-    int rc = tls_load(e, config, or_null(f->http_ca_cert), out, &reason);
+    int rc = tls_load(e, config, out, &reason);
     if (rc != 0)
         return err_set(why, rc, "failed to start HTTP server: %s", reason.text);
     if (given(f->http_cert))
@@ -150,6 +163,7 @@ static int node_tls_load(struct env *e, const struct flags *f, struct tls **out,
     const struct tls_config config = {
         .cert_path = or_null(f->node_cert),
         .key_path = or_null(f->node_key),
+        .ca_path = or_null(f->node_ca_cert),
         .verify_client = f->node_verify_client,
         .common_name = or_null(f->node_verify_common_name),
         .no_verify = f->node_no_verify,
@@ -160,7 +174,7 @@ static int node_tls_load(struct env *e, const struct flags *f, struct tls **out,
         return err_set(
             why, ERR_INVALID,
             "failed to create cluster client: -node-ca-cert needs -node-cert and -node-key");
-    int rc = tls_load(e, config, or_null(f->node_ca_cert), out, &reason);
+    int rc = tls_load(e, config, out, &reason);
     if (rc != 0)
         return err_set(why, rc, "failed to start node mux: %s", reason.text);
     bool named = f->node_verify_client && given(f->node_verify_common_name);
@@ -183,22 +197,21 @@ static bool joins_https(const struct flags *f)
 
 int secrets_load(struct env *e, const struct flags *f, struct secrets *out, struct err_text *why)
 {
-    int rc = 0;
-    memset(out, 0, sizeof(*out));
-    if (given(f->auth))
-        rc = credentials_load(e, f, out, why);
+    *out = (struct secrets){.env = e, .flags = f};
+    int rc = files_load(out, why);
     if (rc == 0 && (given(f->http_cert) || joins_https(f)))
         rc = https_load(e, f, &out->tls, why);
     if (rc == 0 && (given(f->node_cert) || given(f->node_ca_cert)))
         rc = node_tls_load(e, f, &out->node_tls, why);
     if (rc == 0 && (given(f->otlp_cert) || given(f->otlp_ca_cert)))
         rc = otlp_check(e, f, why);
-    if (rc == 0 && given(f->auth) && !(out->node_tls && f->node_verify_client))
-        env_log(e, "rqlited",
-                "-auth does not protect the traffic between nodes: keep %s on a private network, "
-                "or use "
-                "-node-verify-client",
-                f->raft_addr);
+    if (rc == 0 && given(f->auth) && !given(f->node_secret_file) &&
+        !(out->node_tls && f->node_verify_client))
+        env_warn(
+            e, "rqlited",
+            "-auth does not protect the traffic between nodes: anyone who can reach %s can read "
+            "and change all data; use -node-secret-file or -node-verify-client",
+            f->raft_addr);
     if (rc != 0)
         secrets_destroy(out);
     return rc;
@@ -209,8 +222,7 @@ void secrets_destroy(struct secrets *s)
     auth_queue_destroy(s->auth_queue);
     tls_destroy(s->tls);
     tls_destroy(s->node_tls);
-    if (s->join_password)
-        mem_wipe(s->join_password, AUTH_PASSWORD_MAX);
-    mem_free(s->join_password);
-    memset(s, 0, sizeof(*s));
+    for (int i = 0; i < SECRETS_FILE_COUNT; i++)
+        buf_wipe(&s->files[i].content);
+    mem_wipe(s, sizeof(*s));
 }

@@ -1,24 +1,58 @@
-/* secrets.h — loads the files of -auth and of the certificate flags -http-… and -node-… at the
- * start. */
+/* secrets.h — the files of -auth, -node-secret-file and of the certificate flags -http-… and
+ * -node-…. secrets.c loads them at the start, and secrets_watch.c again after a change. LOOP. */
 #ifndef RQ_DAEMON_SECRETS_H
 #define RQ_DAEMON_SECRETS_H
 
 #include <rq/daemon/flags.h>
 
 #include <rq/auth_queue.h>
+#include <rq/env_task.h>
+#include <rq/peer.h>
 #include <rq/tls.h>
 
+struct secrets;
+
+enum { SECRETS_CREDENTIALS, SECRETS_OF_NODES, SECRETS_FILE_COUNT };
+struct secrets_file {
+    const char *path; /* NULL: its flag is not given */
+    /* Puts a content to use. After an error nothing has changed. */
+    int (*use)(struct secrets *s, struct slice content, struct err_text *why);
+    uint64_t digest; /* of the last content, valid or not; 0: the file could not be read */
+    /* These belong to the job while it runs. */
+    bool was_read;
+    struct buf content;
+    int rc;
+    struct err_text why;
+};
+
 struct secrets {
+    struct env *env;
+    const struct flags *flags;
     struct auth_queue *auth_queue; /* NULL: no -auth */
     struct tls *tls;               /* NULL: neither -http-cert nor an https:// address in -join */
     struct tls *node_tls; /* NULL: no -node-cert; connections between nodes are not encrypted */
+    struct peer_secrets of_nodes; /* count 0: no -node-secret-file */
     /* User of -join-as, borrowed from the flags; NULL: none, or not in the credentials file. */
     const char *join_user;
-    char *join_password; /* its password */
+    char join_password[AUTH_PASSWORD_MAX + 1];
+
+    struct secrets_file files[SECRETS_FILE_COUNT];
+    struct env_task task;
+    bool reload_wanted, reloads_all; /* the next check, or the running one, follows a signal */
 };
-/* Returns 0; or an error with the text of the fatal log line, and nothing is loaded. */
+/* f: borrowed until secrets_destroy. Returns 0; or an error with the text of the fatal log line,
+ * and nothing is loaded. */
 int secrets_load(struct env *e, const struct flags *f, struct secrets *out,
                  struct err_text *why) MUST_USE;
-void secrets_destroy(struct secrets *s); /* call it when all parts that use them have stopped */
+/* Call it before secrets_watch, or after secrets_stop has completed. */
+void secrets_destroy(struct secrets *s);
+
+void secrets_watch(struct secrets *s);  /* from now on, changed files are loaded again */
+void secrets_reload(struct secrets *s); /* reads all files now; not after secrets_stop */
+/* Call it when no other part uses the secrets any more. stopped() is called once, later. */
+void secrets_stop(struct secrets *s, void (*stopped)(void *ctx), void *ctx);
+
+/* Between the two files. */
+int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text *why) MUST_USE;
 
 #endif

@@ -19,3 +19,16 @@ int archive_entry_take(struct slice *rest, struct db_entry *e, uint64_t *ms)
     *ms = archive_ms(cmd.wall_ns);
     return 0;
 }
+
+int archive_entries_visit(struct slice entries, archive_entry_fn *visit, void *ctx)
+{
+    struct db_entry e;
+    uint64_t ms;
+
+    while (entries.len > 0) {
+        if (archive_entry_take(&entries, &e, &ms) != 0)
+            return ERR_CORRUPT;
+        visit(ctx, &e, ms);
+    }
+    return 0;
+}

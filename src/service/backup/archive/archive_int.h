@@ -1,6 +1,7 @@
 /* archive_int.h — private functions of the archive module. A file calls only files below it:
  *
  *   archive_writer.c   archive_restore.c                 uploads; plan and replay of a restore
+ *   archive_reader.c                                     single segments, for the history
  *   archive_catalog.c  archive_file.c  archive_db.c      names; content; the replayed database
  *   archive_target.c                                     times and flags as text */
 #ifndef RQ_ARCHIVE_INT_H
@@ -17,13 +18,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { ARCHIVE_NAME_MAX = 160, ARCHIVE_TIME_MAX = 48 };
+enum { ARCHIVE_NAME_MAX = 160 };
 
 /* ---- archive_target.c ------------------------------------------------------------------------ */
 
 uint64_t archive_ms(int64_t wall_ns); /* rounded up */
-/* Returns out: "2026-12-19T10:15:00.000Z". */
-const char *archive_time_text(uint64_t ms, char out[ARCHIVE_TIME_MAX]);
 
 /* ---- archive_catalog.c ----------------------------------------------------------------------- */
 

@@ -34,7 +34,7 @@ static int pair(const char *text)
     return (text[0] - '0') * 10 + text[1] - '0';
 }
 
-static bool time_parse(const char *text, uint64_t *out)
+bool archive_time_parse(const char *text, uint64_t *out)
 {
     struct date date;
     if (!date_parse(text, &date) || date.year < 1970)
@@ -73,7 +73,7 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
         out->kind = ARCHIVE_TARGET_LATEST;
     } else if (*time) {
         out->kind = ARCHIVE_TARGET_TIME;
-        if (!time_parse(time, &out->value))
+        if (!archive_time_parse(time, &out->value))
             return err_set(
                 why, ERR_INVALID,
                 "-restore-to must be latest, or a time with its zone such as 2026-12-19T10:15:00Z");

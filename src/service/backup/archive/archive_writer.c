@@ -234,7 +234,7 @@ static void rest(struct archive *a)
 static void fail(struct archive *a, int rc, const char *why)
 {
     (void)err_set(&a->error, rc, "%s", why[0] ? why : err_text_of(rc));
-    env_log(a->env, "archive", "failed to update the archive: %s", a->error.text);
+    env_error(a->env, "archive", "failed to update the archive: %s", a->error.text);
     a->failures++;
     a->failures_in_row++;
     a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
@@ -292,10 +292,10 @@ static void skip_gap(struct archive *a)
         object_begin(a, true);
         return;
     }
-    env_log(a->env, "archive",
-            "the archive has a gap between index %" PRIu64 " and %" PRIu64
-            ": the log no longer contains these entries",
-            a->summary.index, a->summary.snapshot.last);
+    env_error(a->env, "archive",
+              "the archive has a gap between index %" PRIu64 " and %" PRIu64
+              ": the log no longer contains these entries",
+              a->summary.index, a->summary.snapshot.last);
     a->summary.index = a->found.index = a->resume_index = a->summary.snapshot.last;
     next_object(a);
 }
@@ -470,6 +470,11 @@ static void cluster_put(struct json_writer *w, uint64_t id)
     (void)snprintf(text, sizeof(text), "%016" PRIx64, id);
     json_key_str(w, "cluster");
     json_string_str(w, text);
+}
+
+const char *archive_error(const struct archive *a)
+{
+    return a->error.text;
 }
 
 void archive_status(const struct archive *a, struct json_writer *w)

@@ -270,7 +270,7 @@ static int put_expected(struct objstore *s, struct objstore_put *p,
                        "not replaced; allow reading, or set \"timestamp\": true");
     if (!objstore_is_unchanged(&now, expected) || s->kind != &objstore_s3 || s->unconditional)
         return changed(why);
-    env_log(
+    env_warn(
         s->env, "uploader",
         "%s does not support conditional writes: two uploads at the same time can end in any order",
         s->destination);

@@ -21,7 +21,7 @@ void objstore_conflict_record(struct env *e, const char *dir, uint64_t fingerpri
     env_file_close(f);
     rc = rc ? rc : env_dir_sync(e, dir);
     if (rc != 0)
-        env_log(e, "uploader", "cannot create %s: %s", path, err_text_of(rc));
+        env_error(e, "uploader", "cannot create %s: %s", path, err_text_of(rc));
 }
 
 bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fingerprint)

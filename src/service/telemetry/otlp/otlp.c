@@ -28,7 +28,7 @@ static int message_send(struct otlp *o, const struct buf *message, const atomic_
                              : otlp_send(o->env, &o->config, buf_slice(message), cancel, why);
 
     if (rc != 0 && !atomic_load(cancel))
-        env_log(o->env, "otlp-metrics", "error exporting metrics: %s", why->text);
+        env_warn(o->env, "otlp-metrics", "error exporting metrics: %s", why->text);
     return rc;
 }
 

@@ -60,6 +60,22 @@ void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
     }
 }
 
+/* Not for the entries that are applied again after a start, or by a restore. */
+static void schema_changes_log(struct db *d, uint64_t index, struct slice commands)
+{
+    struct slice user, text, statement;
+
+    if (!d->config.start_index || index <= *d->config.start_index)
+        return;
+    while (wire_delta_next_command(&commands, &user, &text))
+        while (sql_split_next(&text, &statement))
+            if (sql_changes_schema(statement))
+                env_log_limited(
+                    d->env, &d->view.schema_log, ENV_LOG_INFO, "schema", "index %llu%s%.*s: %.*s",
+                    (unsigned long long)index, user.len > 0 ? ", user " : "", (int)user.len,
+                    (const char *)user.data, (int)statement.len, (const char *)statement.data);
+}
+
 void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
                      const struct db_replicated *state, const struct wire_delta *delta)
 {
@@ -77,6 +93,7 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         db_wal_publish(db_files_of(d, i), at[i]);
     if (plans) {
+        schema_changes_log(d, e->index, delta->commands);
         atomic_store(&d->reader_settings, db_settings_shared(&d->config, state));
         atomic_fetch_add(&d->plans, 1);
     }

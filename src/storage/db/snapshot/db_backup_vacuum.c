@@ -45,7 +45,7 @@ void db_backup_vacuum_free(struct db_vacuum *v)
     mem_free(v->files.dirty.page);
     sqlite3_mutex_free(v->files.mutex);
     if (there && env_file_remove(v->files.env, v->files.path))
-        env_log(v->files.env, "store", "cannot remove %s", v->files.path);
+        env_warn(v->files.env, "store", "cannot remove %s", v->files.path);
     mem_free(v);
 }
 

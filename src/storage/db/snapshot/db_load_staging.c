@@ -32,7 +32,7 @@ static void part_drop(struct db *d, struct db_load_staging_part *p)
     db_backing_drop(&p->store);
     path_of(d, p->slot, path);
     if (on_disk && env_file_remove(d->env, path))
-        env_log(d->env, "store", "cannot remove %s", path);
+        env_warn(d->env, "store", "cannot remove %s", path);
     *p = (struct db_load_staging_part){.slot = p->slot};
 }
 

@@ -77,9 +77,9 @@ int db_page_sums_read(struct db_files *files, struct db_backing *store, void *ds
     if (rc || !sums || (*got == 0 && sums == &files->wal.main_sums) ||
         (*got == len && crc_of(dst, len) == crc))
         return rc;
-    env_log(files->env, "store", "%s%s: offset %llu: %s %u is damaged", files->path,
-            sums == &files->wal.main_sums ? "" : "-wal", (unsigned long long)offset,
-            sums == &files->wal.main_sums ? "page" : "frame", number);
+    env_error(files->env, "store", "%s%s: offset %llu: %s %u is damaged", files->path,
+              sums == &files->wal.main_sums ? "" : "-wal", (unsigned long long)offset,
+              sums == &files->wal.main_sums ? "page" : "frame", number);
     return ERR_CORRUPT;
 }
 

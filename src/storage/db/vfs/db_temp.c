@@ -20,7 +20,7 @@ static void remove_leftover(void *ctx, const char *name)
         return;
     (void)snprintf(path, sizeof(path), "%s/%s", t->dir, name);
     if (env_file_remove(t->env, path) != 0)
-        env_log(t->env, "store", "cannot remove the temporary file %s", path);
+        env_warn(t->env, "store", "cannot remove the temporary file %s", path);
 }
 
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir)
@@ -47,7 +47,7 @@ static void file_remove(struct db_temp *t, uint32_t number, struct env_file *fil
     env_file_close(file);
     path_of(t, number, path, sizeof(path));
     if (env_file_remove(t->env, path) != 0)
-        env_log(t->env, "store", "cannot remove the temporary file %s", path);
+        env_warn(t->env, "store", "cannot remove the temporary file %s", path);
     atomic_fetch_sub(&t->file_count, 1);
 }
 

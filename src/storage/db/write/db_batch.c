@@ -15,7 +15,7 @@ enum {
     JOIN_NS = 20 * 1000 * 1000,     /* for the batch, and then for the write that joins it last */
     JOIN_BYTES_MAX = 64 * 1024,     /* of a write that joins */
     EXTRAS_BYTES_MAX = 1024 * 1024, /* of keys, and of captured rows; then no write joins */
-    COMMANDS_MAX = 32,              /* in an entry */
+    COMMANDS_MAX = WIRE_COMMANDS_MAX / 2, /* in an entry; the rest is for changes of the schema */
 };
 
 /* ---- what may run together ------------------------------------------------------------------- */
@@ -100,15 +100,33 @@ static void command_note(struct db_writer *w, struct slice user, struct slice sq
     w->command_count++;
 }
 
+static void schema_changes_note(struct db_writer *writer, struct slice user, struct slice text)
+{
+    struct slice statement;
+
+    while (writer->command_count < WIRE_COMMANDS_MAX && sql_split_next(&text, &statement))
+        if (sql_changes_schema(statement))
+            command_note(writer, user, statement);
+}
+
+/* An operator must find a DROP TABLE, also if it follows many statements or ends a long text. */
 static void commands_note(struct db_writer *writer, const struct db_write *w, struct wire_cmd cmd)
 {
+    const bool schema_changed = writer->state.plans_index == DB_NEXT_ENTRY;
+    const uint32_t max = schema_changed ? WIRE_COMMANDS_MAX : COMMANDS_MAX;
     struct slice sql;
     uint32_t params;
 
-    for (uint32_t i = 0;
-         writer->command_count < COMMANDS_MAX && wire_cmd_next(&cmd, &sql, &params) == 0; i++)
-        if (i >= cmd.results.count)
+    for (uint32_t i = 0; writer->command_count < max && wire_cmd_next(&cmd, &sql, &params) == 0;
+         i++) {
+        bool has_room = writer->command_count < COMMANDS_MAX;
+        if (i < cmd.results.count)
+            continue;
+        if (has_room)
             command_note(writer, w->user, sql);
+        if (schema_changed && (!has_room || sql.len > WIRE_COMMAND_TEXT_MAX))
+            schema_changes_note(writer, w->user, sql);
+    }
 }
 
 /* ---- waiting requests ------------------------------------------------------------------------ */

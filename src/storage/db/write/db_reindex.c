@@ -28,10 +28,10 @@ static int rebuild(struct db *d, const char *name, struct err_text *why)
         return rc;
     /* A loaded file has a collation of another program. No statement can change this index. */
     if (rc || (!ok && sqlite3_extended_errcode(conn) != SQLITE_ERROR_MISSING_COLLSEQ))
-        env_log(d->env, "store",
-                "the index %s cannot be rebuilt for SQLite %s: %s. If it needs an extension, add "
-                "that to -extensions-path; otherwise remove the cause and run REINDEX",
-                name, sqlite3_libversion(), rc ? err_text_of(rc) : sqlite3_errmsg(conn));
+        env_error(d->env, "store",
+                  "the index %s cannot be rebuilt for SQLite %s: %s. If it needs an extension, add "
+                  "that to -extensions-path; otherwise remove the cause and run REINDEX",
+                  name, sqlite3_libversion(), rc ? err_text_of(rc) : sqlite3_errmsg(conn));
     if (rc)
         db_undo_restore(d, &before);
     return db_writer_open(d, why);

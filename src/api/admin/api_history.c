@@ -1,0 +1,90 @@
+/* api_history.c — GET /db/history: committed commands, newest first (http-api.md §22.10). */
+#include "api_int.h"
+
+#include <stdio.h>
+
+enum { PARAMS_MAX = 256, ROWS_DEFAULT = 50 };
+
+static void found(void *ctx, int rc, struct slice text)
+{
+    struct api_request *r = api_op_end(ctx);
+    struct err_text why;
+
+    if (r && rc == 0) {
+        api_reply_json(r, text);
+    } else if (r) {
+        (void)err_set(&why, rc, "cannot read the history: %.*s", (int)text.len,
+                      (const char *)text.data);
+        api_reply_text(r, 503, why.text);
+    }
+    mem_free(ctx);
+}
+
+static bool number_parse(struct slice text, uint64_t max, uint64_t *out)
+{
+    *out = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        unsigned digit = (unsigned)text.data[i] - '0';
+        if (digit > 9 || *out > (max - digit) / 10)
+            return false;
+        *out = *out * 10 + digit;
+    }
+    return *out > 0;
+}
+
+/* Returns NULL, or the text of an error. */
+static const char *param_take(const struct http_param *p, struct api_history_query *q)
+{
+    uint64_t limit;
+
+    if (p->value.len > API_HISTORY_TEXT_MAX)
+        return "a parameter is too long";
+    if (slice_equal_str(p->key, "limit")) {
+        if (!number_parse(p->value, API_HISTORY_ROWS_MAX, &limit))
+            return "limit must be a number from 1 to 1000";
+        q->limit = (uint32_t)limit;
+    } else if (slice_equal_str(p->key, "before")) {
+        if (!number_parse(p->value, INT64_MAX, &q->before))
+            return "before must be an index of the log";
+    } else if (slice_equal_str(p->key, "until") && p->value.len > 0) {
+        (void)snprintf(q->until, sizeof(q->until), "%.*s", (int)p->value.len,
+                       (const char *)p->value.data);
+    } else if (slice_equal_str(p->key, "user")) {
+        q->user = p->value;
+    } else if (slice_equal_str(p->key, "match")) {
+        q->match = p->value;
+    }
+    return NULL;
+}
+
+void api_history(struct api_request *r)
+{
+    const struct api_history *history = &r->conn->api->history;
+    struct api_history_query q = {.limit = ROWS_DEFAULT,
+                                  .before = UINT64_MAX,
+                                  .pretty = api_params_has(&r->params, API_FLAG_PRETTY)};
+    struct http_param params[PARAMS_MAX];
+    struct err_text why = {"store not open"};
+    uint32_t count = 0;
+
+    if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, &why) != 0) {
+        api_reply_text(r, 503, err_text_of(ERR_NOMEM)); /* the router has checked the syntax */
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        const char *error = param_take(&params[i], &q);
+        if (error) {
+            api_reply_text(r, 400, error);
+            return;
+        }
+    }
+    struct api_op *op = api_op_begin(r, sizeof(*op));
+    if (!op)
+        return;
+    int rc = history->find ? history->find(history->ctx, &q, found, op, &why) : ERR_NOT_READY;
+    if (rc == 0)
+        return;
+    (void)api_op_end(op);
+    mem_free(op);
+    api_reply_text(r, rc == ERR_INVALID ? 400 : 503, why.text);
+}

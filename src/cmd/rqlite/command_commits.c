@@ -1,0 +1,118 @@
+/* command_commits.c — `.commits`: lists committed commands from GET /db/history, newest first
+ * (docs/spec/shell-and-tools.md §1.12). */
+#include "command.h"
+
+#include <rq/http.h>
+#include <rq/json/value.h>
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { BYTES_MAX = 1 << 25, ROWS_DEFAULT = 20, PAGE_ROWS = 1000 };
+
+struct search {
+    struct buf filter; /* parameters of each request */
+    uint64_t left, before;
+    uint64_t first_index; /* not 0: there is no earlier history */
+};
+
+static bool arguments_parse(const struct statement_words *w, struct search *s)
+{
+    bool has_text = false;
+
+    for (size_t i = 0; i < w->count; i++) {
+        const char *word = w->words[i];
+        bool is_option = strncmp(word, "--", 2) == 0;
+        if (is_option ? ++i == w->count : has_text)
+            return false;
+        if (!is_option || strcmp(word, "--user") == 0 || strcmp(word, "--until") == 0) {
+            has_text = has_text || !is_option;
+            (void)buf_printf(&s->filter, "&%s=", is_option ? word + 2 : "match");
+            http_percent_encode(&s->filter, slice_str(w->words[i]), false);
+            continue;
+        }
+        char *end;
+        uint64_t *number = strcmp(word, "--limit") == 0    ? &s->left
+                           : strcmp(word, "--before") == 0 ? &s->before
+                                                           : NULL;
+        if (!number || (*number = strtoull(w->words[i], &end, 10)) == 0 || *end != '\0' ||
+            *number > INT64_MAX)
+            return false;
+    }
+    return true;
+}
+
+/* Keeps a command on one line, and keeps its control characters from the terminal. */
+static void text_put(struct buf *out, struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++)
+        (void)buf_append_byte(out, text.data[i] < ' ' || text.data[i] == 0x7F ? ' ' : text.data[i]);
+}
+
+static void page_print(struct session *session, const struct json_value *page, struct search *s)
+{
+    const struct json_value *commands = json_member(page, "commands");
+    struct buf out;
+
+    buf_init(&out, BYTES_MAX);
+    for (const struct json_value *c = commands ? commands->child : NULL; c; c = c->next) {
+        const struct slice user = json_member_text(c, "user");
+        text_put(&out, json_member_text(c, "time"));
+        (void)buf_printf(&out, "  %8llu  ", (unsigned long long)json_member_u64(c, "index"));
+        text_put(&out, user.len > 0 ? user : slice_str("-"));
+        (void)buf_append_str(&out, "  ");
+        text_put(&out, json_member_text(c, "sql"));
+        (void)buf_append_byte(&out, '\n');
+        s->left -= s->left > 0;
+    }
+    session_write(session, &out);
+    buf_fini(&out);
+    s->before = json_member_u64(page, "next");
+    s->first_index = json_member_u64(page, "first_index");
+}
+
+static bool page_fetch(struct session *session, struct search *s)
+{
+    struct client_reply reply;
+    struct arena arena;
+    struct buf path;
+
+    buf_init(&path, BYTES_MAX);
+    buf_init(&reply.body, 0);
+    arena_init(&arena, BYTES_MAX);
+    (void)buf_printf(&path, "db/history?limit=%llu&before=%llu",
+                     (unsigned long long)(s->left < PAGE_ROWS ? s->left : PAGE_ROWS),
+                     (unsigned long long)s->before);
+    (void)buf_append_slice(&path, buf_slice(&s->filter));
+    (void)buf_append_byte(&path, '\0');
+    const struct client_request r = {.method = "GET", .path = (const char *)buf_slice(&path).data};
+    bool ok = !path.failed && session_fetch(session, &r, &reply);
+    if (ok)
+        page_print(session, json_value_parse(buf_slice(&reply.body), &arena), s);
+    arena_fini(&arena);
+    buf_fini(&reply.body);
+    buf_fini(&path);
+    return ok;
+}
+
+void command_commits(struct session *session, const struct statement_words *w)
+{
+    struct search s = {.left = ROWS_DEFAULT, .before = INT64_MAX};
+
+    buf_init(&s.filter, BYTES_MAX);
+    bool ok = arguments_parse(w, &s);
+    if (!ok)
+        session_error(
+            session,
+            "usage: .commits [TEXT] [--user NAME] [--until TIME] [--before INDEX] [--limit N]");
+    while (ok && s.left > 0 && s.before > 0) {
+        ok = page_fetch(session, &s);
+        if (ok && s.left > 0 && s.before > 0 && session->interactive)
+            (void)fprintf(stderr, "searching before index %llu; Ctrl-C stops\n",
+                          (unsigned long long)s.before);
+    }
+    if (ok && s.first_index > 1 && !session->batch)
+        (void)printf("The history of this node begins at index %llu.\n",
+                     (unsigned long long)s.first_index);
+    buf_fini(&s.filter);
+}

@@ -1,0 +1,115 @@
+/* peer_secret.c — with -node-secret-file, both ends prove that they know a shared secret
+ * (docs/decisions/0033). The secret itself is never sent.
+ *
+ *   dialling end                       accepting end
+ *   WIRE_CHALLENGE: random bytes  ──►
+ *                                 ◄──  WIRE_CHALLENGE: random bytes
+ *   WIRE_HELLO and proof          ──►
+ *                                 ◄──  WIRE_HELLO or WIRE_REFUSED, and proof
+ *
+ * A proof is the HMAC-SHA256 (RFC 2104) of the sender's role, both challenges and the body before
+ * the proof. So it cannot be replayed, reflected, or attached to another WIRE_HELLO. */
+#include "peer_int.h"
+#include <rq/util/endian.h>
+
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+
+enum { PROOF_BYTES = 32 };
+
+static struct slice trimmed(struct slice s)
+{
+    while (s.len > 0 && s.data[s.len - 1] <= ' ')
+        s.len--;
+    while (s.len > 0 && s.data[0] <= ' ')
+        s = slice_of(s.data + 1, s.len - 1);
+    return s;
+}
+
+int peer_secrets_parse(struct slice text, struct peer_secrets *out, struct err_text *why)
+{
+    out->count = 0;
+    for (size_t at = 0, end; at < text.len; at = end + 1) {
+        const uint8_t *newline = memchr(text.data + at, '\n', text.len - at);
+        end = newline ? (size_t)(newline - text.data) : text.len;
+        const struct slice line = trimmed(slice_of(text.data + at, end - at));
+        if (line.len == 0)
+            continue;
+        if (line.len < PEER_SECRET_MIN || line.len > PEER_SECRET_MAX)
+            return err_set(
+                why, ERR_INVALID,
+                "a secret must have %d to %d characters; `openssl rand -hex 32` makes one",
+                PEER_SECRET_MIN, PEER_SECRET_MAX);
+        if (out->count == PEER_SECRETS_MAX)
+            return err_set(why, ERR_INVALID, "there are more than %d secrets", PEER_SECRETS_MAX);
+        memcpy(out->at[out->count].bytes, line.data, line.len);
+        out->at[out->count++].len = line.len;
+    }
+    return out->count > 0 ? 0 : err_set(why, ERR_INVALID, "the file contains no secret");
+}
+
+int peer_secret_challenge(struct peer_conn_state *line)
+{
+    uint8_t *own = line->challenges[line->dialled];
+
+    for (size_t at = 0; at < PEER_CHALLENGE_BYTES; at += sizeof(uint64_t))
+        put_u64(own + at, env_random_u64(line->set->env));
+    return peer_output_frame(line, WIRE_CHALLENGE, 0, slice_of(own, PEER_CHALLENGE_BYTES));
+}
+
+int peer_secret_challenge_take(struct peer_conn_state *line, struct slice body)
+{
+    if (line->challenged || body.len != PEER_CHALLENGE_BYTES)
+        return ERR_PROTOCOL;
+    memcpy(line->challenges[!line->dialled], body.data, body.len);
+    line->challenged = true;
+    return 0;
+}
+
+static bool proof_make(const struct peer_conn_state *line, const struct peer_secret *secret,
+                       bool of_dialling_end, struct slice body, uint8_t out[PROOF_BYTES])
+{
+    uint8_t text[1 + sizeof(line->challenges) + PEER_HELLO_BYTES_MAX] = {of_dialling_end};
+    const size_t head = 1 + sizeof(line->challenges);
+
+    if (body.len > PEER_HELLO_BYTES_MAX)
+        return false;
+    memcpy(text + 1, line->challenges, sizeof(line->challenges));
+    memcpy(text + head, body.data, body.len);
+    return HMAC(EVP_sha256(), secret->bytes, (int)secret->len, text, head + body.len, out, NULL);
+}
+
+int peer_secret_commit(struct peer_conn_state *line)
+{
+    const size_t body_at = line->out_ready + WIRE_FRAME_HEADER;
+    const struct slice frames = buf_slice(&line->out);
+    uint8_t proof[PROOF_BYTES];
+
+    if (line->challenged && !line->out.failed) {
+        if (!proof_make(line, &line->set->config.secrets->at[0], line->dialled,
+                        slice_of(frames.data + body_at, frames.len - body_at), proof))
+            return ERR_NOMEM;
+        (void)buf_append(&line->out, proof, sizeof(proof));
+    }
+    return peer_output_commit(line);
+}
+
+bool peer_secret_verify(const struct peer_conn_state *line, struct slice *body)
+{
+    const struct peer_secrets *secrets = line->set->config.secrets;
+    uint8_t proof[PROOF_BYTES];
+
+    if (!secrets)
+        return true;
+    if (!line->challenged || body->len < PROOF_BYTES)
+        return false;
+    const struct slice proven = slice_of(body->data, body->len - PROOF_BYTES);
+    for (uint32_t i = 0; i < secrets->count; i++) {
+        if (proof_make(line, &secrets->at[i], !line->dialled, proven, proof) &&
+            CRYPTO_memcmp(proof, proven.data + proven.len, PROOF_BYTES) == 0) {
+            *body = proven;
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,111 @@
+/* archive_reader.c — reads single segments of the archive, for the history of commands. A search
+ * reads many in a row, so the list of objects is kept for a while. */
+#include "archive_int.h"
+
+enum { LIST_KEEP_S = 60, DOWNLOAD_LIMIT_S = 60 };
+
+struct archive_reader {
+    struct env *env;
+    const char *config_path;
+    char path[DB_PATH_MAX];
+    struct objstore *store;
+    struct objstore_config settings;
+    struct archive_catalog catalog;
+    uint64_t listed_until_ns;
+};
+
+struct archive_reader *archive_reader_create(struct env *e, const char *path, const char *dir)
+{
+    struct archive_reader *r = mem_zalloc(sizeof(*r));
+
+    if (!r)
+        return NULL;
+    r->env = e;
+    r->config_path = path;
+    /* The node removes files of this kind when it opens its directory. */
+    (void)snprintf(r->path, sizeof(r->path), "%s/rqlite-backup-temp-history", dir);
+    return r;
+}
+
+void archive_reader_destroy(struct archive_reader *r)
+{
+    if (!r)
+        return;
+    objstore_free(r->store);
+    mem_free(r->catalog.at);
+    mem_free(r);
+}
+
+/* Returns the newest segment with an entry before the index, but none after the first one that
+ * reaches beyond the time. */
+static const struct archive_object *segment_find(const struct archive_catalog *c,
+                                                 const struct archive_search *s)
+{
+    const struct archive_object *found = NULL;
+
+    for (const struct archive_object *o = c->at; o < c->at + c->count; o++) {
+        if (o->cluster_id != s->cluster_id || archive_is_snapshot(o) || o->base + 1 >= s->before)
+            continue;
+        if (!found || (o->last > found->last && found->ms <= s->until_ms))
+            found = o;
+    }
+    return found;
+}
+
+static int catalog_refresh(struct archive_reader *r, const struct archive_search *s,
+                           const atomic_bool *cancel, struct err_text *why)
+{
+    const struct archive_object *o = segment_find(&r->catalog, s);
+    bool covers = o && (o->last + 1 >= s->before || o->ms > s->until_ms);
+
+    if (covers && env_now_ns(r->env) < r->listed_until_ns)
+        return 0;
+    int rc = archive_catalog_list(&r->catalog, r->store, cancel, why);
+    r->listed_until_ns = env_now_ns(r->env) + LIST_KEEP_S * ENV_S_NS;
+    return rc;
+}
+
+static int records_visit(struct archive_file *file, const struct archive_search *s)
+{
+    enum archive_record kind = ARCHIVE_RECORD_PART;
+    struct buf record;
+    int rc = 0;
+
+    buf_init(&record, NODE_EXPORT_PART_MAX);
+    while (rc == 0 && kind != ARCHIVE_RECORD_END) {
+        rc = archive_file_get(file, &kind, &record);
+        if (rc == 0 && kind == ARCHIVE_RECORD_PART)
+            rc = archive_entries_visit(buf_slice(&record), s->visit, s->ctx);
+    }
+    buf_fini(&record);
+    return rc;
+}
+
+int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
+                           uint64_t *first, const atomic_bool *cancel, struct err_text *why)
+{
+    char name[ARCHIVE_NAME_MAX];
+    struct archive_file file = {.file = NULL};
+    int rc = r->store ? 0
+                      : objstore_open(r->env, r->config_path, OBJSTORE_BACKUP, &r->settings,
+                                      &r->store, why);
+
+    *first = 0;
+    if (rc != 0 || !r->settings.archive)
+        return rc;
+    rc = catalog_refresh(r, s, cancel, why);
+    const struct archive_object *o = segment_find(&r->catalog, s);
+    if (rc != 0 || !o)
+        return rc;
+    rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &file.file);
+    rc = rc ? rc
+            : objstore_archive_get(r->store, archive_object_name(o, name), file.file,
+                                   DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS, cancel, why);
+    rc = rc ? rc : records_visit(&file, s);
+    env_file_close(file.file);
+    (void)!env_file_remove(r->env, r->path);
+    if (rc != 0) /* the leader may have pruned the segment */
+        r->listed_until_ns = 0;
+    *first = o->base + 1;
+    return rc;
+}

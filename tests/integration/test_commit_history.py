@@ -1,0 +1,127 @@
+"""GET /db/history and `.commits` (http-api.md §22.10), and the procedure "Bring back a dropped table" of docs/use/operations.md."""
+import os
+import subprocess
+import urllib.parse
+
+from harness import Writers, eventually, program, stores, wait_equal, wait_leader
+
+SMALL_LOG = ["-raft-snap=20", "-raft-snap-int=20ms"]
+
+
+def page(node, **parameters):
+    response = node.request("GET", "/db/history?" + urllib.parse.urlencode(parameters))
+    assert response.status == 200, response
+    return response.json()
+
+
+def history(node, **parameters):
+    """Returns the commands of all pages, and the index at which they begin."""
+    commands = []
+    while True:
+        found = page(node, **parameters)
+        commands += found["commands"]
+        if "next" not in found:
+            return commands, found["first_index"]
+        parameters["before"] = found["next"]
+
+
+def shell(node, *commands):
+    arguments = [word for command in commands for word in ("-e", command)]
+    return subprocess.run([program("rqlite"), "-p", str(node.http), *arguments], capture_output=True, text=True, check=True, timeout=60).stdout
+
+
+def archive_config(cluster):
+    return stores.config(cluster, "b", interval="1h", archive=True, archive_interval="50ms", archive_retention="1h",
+                         archive_snapshot_interval="1h", type="file",
+                         sub={"dir": os.path.join(cluster.root, "store"), "name": "db"})
+
+
+def wait_archived(node):
+    def done():
+        archive = node.status().get("auto_backups", {}).get("archive", {})
+        return archive.get("ranges") and archive["lag_entries"] == 0
+    eventually(done, "the archive is up to date")
+
+
+def test_pages_and_filters(cluster):
+    node = cluster.start(flags=cluster.credentials("users.json", {"username": "ann", "password": "x", "perms": ["all"]},
+                                                   {"username": "*", "perms": ["ready", "status", "backup"]}))
+    texts = ["CREATE TABLE t(x)", *(f"INSERT INTO t VALUES({i})" for i in range(9))]
+    for request in (texts[:1], texts[1:4], texts[4:5], texts[5:]):
+        node.request("POST", "/db/execute", request, user="ann:x").result()
+    commands, first_index = history(node)
+    assert [c["sql"] for c in commands] == texts[::-1] and {c["user"] for c in commands} == {"ann"} and first_index == 1
+    assert history(node, limit=1)[0] == commands, "a page ends between two entries"
+    assert len(page(node, limit=1)["commands"]) == 5
+    assert history(node, match="create table")[0] == commands[-1:] == history(node, before=commands[-1]["index"] + 1)[0]
+    assert history(node, user="bob")[0] == [] == history(node, until="2020-01-01T00:00:00Z")[0]
+    assert history(node, until=commands[0]["time"])[0] == commands
+    for query in ("limit=0", "limit=1001", "before=-1", "before=" + "9" * 30, "until=yesterday", "match=" + "x" * 2000):
+        assert node.request("GET", "/db/history?" + query).status == 400, query
+
+
+def test_it_needs_the_permission_backup(cluster):
+    node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status", "query", "execute"]}))
+    assert node.request("GET", "/db/history").status == 401
+
+
+def test_a_drop_is_found_behind_many_statements(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(x); CREATE TABLE a(x); CREATE TABLE b(x)")
+    inserts = [f"INSERT INTO t VALUES({i})" for i in range(200)]
+    node.request("POST", "/db/execute?transaction", [*inserts, "DROP TABLE a"]).result()
+    node.execute(f"BEGIN; {'; '.join(inserts)}; DROP TABLE b; COMMIT")
+    assert [c["sql"].strip(" ;") for c in history(node, match="DROP")[0]] == ["DROP TABLE b", "DROP TABLE a"]
+
+
+def test_it_continues_in_the_archive(cluster):
+    node = cluster.start(flags=[*SMALL_LOG, "-auto-backup", archive_config(cluster)])
+    wait_archived(node)
+    texts = ["CREATE TABLE t(x)", *(f"INSERT INTO t VALUES({i})" for i in range(300))]
+    for sql in texts:
+        node.execute(sql)
+    wait_archived(node)
+    node.terminate()
+    node.start().wait_ready()
+    commands = history(node, limit=7)[0]
+    assert [c["sql"] for c in commands] == texts[::-1]
+    middle = commands[150]["time"]
+    assert history(node, until=middle)[0] == [c for c in commands if c["time"] <= middle]
+
+
+def test_bring_back_a_dropped_table(cluster):
+    config = archive_config(cluster)
+    nodes = cluster.three([*SMALL_LOG, "-auto-backup", config])
+    leader = wait_leader(nodes)
+    wait_archived(leader)
+    leader.execute("CREATE TABLE t(number); CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT, item); CREATE INDEX by_item ON orders(item);"
+                   "CREATE TRIGGER counted AFTER INSERT ON orders BEGIN INSERT INTO t VALUES(-1); END;"
+                   "CREATE TABLE other(id INTEGER PRIMARY KEY AUTOINCREMENT);"
+                   "INSERT INTO orders(item) VALUES('ink'), (x'00ff'), (1.5), ('last'); DELETE FROM orders WHERE id = 4")
+    checks = ["SELECT * FROM orders", "SELECT sql FROM sqlite_schema WHERE tbl_name = 'orders' ORDER BY name",
+              "SELECT seq FROM sqlite_sequence WHERE name = 'orders'", "SELECT count(*) FROM t WHERE number < 0"]
+    before = [leader.rows(sql) for sql in checks]
+    with Writers(nodes, count=2, pause_s=0.002) as writers:
+        leader.execute("DROP TABLE orders")
+        leader.execute("INSERT INTO other VALUES(7); DELETE FROM other")
+        eventually(lambda: len(writers.writes) > 200, "more writes than the log keeps")
+        line = shell(nodes[2], ".commits 'DROP TABLE' --limit 1").splitlines()[0].split(maxsplit=3)
+        assert line[2:] == ["-", "DROP TABLE orders"]
+        past = cluster.start("past", flags=["-auto-restore", config, "-restore-index", str(int(line[1]) - 1)])
+        dump = past.request("GET", "/db/backup?fmt=sql&tables=orders").body
+        nodes[1].request("POST", "/db/load", dump).result()
+    assert not writers.failed()
+    assert [leader.rows(sql, "weak") for sql in checks] == before
+    assert leader.rows("SELECT seq FROM sqlite_sequence WHERE name = 'other'") == [[7]], "other tables keep their later state"
+    assert leader.rows("SELECT count(*) FROM t WHERE number > 0") == [[len(writers.acknowledged())]]
+    wait_equal(nodes)
+
+
+def test_other_nodes_report_a_failing_backup(cluster):
+    config = stores.config(cluster, "b", interval="100ms", type="s3", sub={
+        "endpoint": "http://127.0.0.1:1", "region": "lab", "bucket": "b", "path": "db", "access_key_id": "k", "secret_access_key": "s"})
+    nodes = cluster.three(["-auto-backup", config])
+    leader = wait_leader(nodes)
+    leader.execute("CREATE TABLE t(x)")
+    follower = next(n for n in nodes if n is not leader)
+    eventually(lambda: follower.members("?progress")[leader.name].get("problem", "").startswith("Backups fail: "), "the problem", 60)
