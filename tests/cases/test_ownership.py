@@ -55,7 +55,7 @@ def test_24_directory_of_rqlite(cluster):
         node = cluster.node(name, flags=["-on-disk", "-auto-backup", file, "-auto-restore", file] if name == "v10" else [])
         write_files(node.folder, {**common, **dict.fromkeys(files, b"of rqlite")})
         before = tree(node.folder)
-        assert contains(outcome(node), "status 1", "data directory of rqlite", "/db/backup", "/boot"), name
+        assert contains(outcome(node), "status 1", "data directory of rqlite", ".migrate"), name
         assert tree(node.folder) == before, f"files of {name}"
 
 

@@ -32,6 +32,11 @@ void command_archive_list(struct session *s); /* .restore --list */
 command_fn command_commits;
 /* command_file.c */
 command_fn command_backup, command_boot, command_dump, command_restore;
+/* The work of .backup and .restore. They return false after printing an error. */
+bool command_file_save(struct session *s, const char *file);
+bool command_file_load(struct session *s, const char *file);
+/* command_migrate.c */
+command_fn command_migrate;
 /* command_local.c */
 command_fn command_cd, command_history, command_log, command_print;
 /* command_program.c */
@@ -48,6 +53,11 @@ command_fn command_freshness, command_queue, command_timeout;
 command_fn command_licenses, command_ping, command_version;
 /* command_connect.c */
 command_fn command_connect, command_use;
+/* Creates a client for a URL, with the TLS options of the session. storage: borrowed as long as the
+ * client exists. *level, unless level is NULL: that of the URL, or NULL. Returns false after
+ * printing an error. */
+bool command_connect_client(struct session *s, const char *url, struct connect_storage *storage,
+                            struct client **out, const char **level);
 /* command_members.c */
 command_fn command_hosts, command_top, command_verify;
 

@@ -23,27 +23,39 @@ static struct options options_kept(const struct client_settings *c)
                             .timeout_ms = c->timeout_ms};
 }
 
-void command_connect(struct session *s, const struct statement_words *w)
+bool command_connect_client(struct session *s, const char *url, struct connect_storage *storage,
+                            struct client **out, const char **level)
 {
     struct options o = options_kept(client_settings_of(s->client));
+    struct err_text why;
+
+    if (options_url_parse(&o, url, storage->url, &why) != 0 ||
+        connect_client(out, &o, storage, &why) != 0) {
+        session_error(s, "%s", why.text);
+        return false;
+    }
+    if (level)
+        *level = o.level;
+    return true;
+}
+
+void command_connect(struct session *s, const struct statement_words *w)
+{
     struct connect_storage *storage = mem_zalloc(sizeof(*storage));
     struct client *c = NULL;
-    struct err_text why;
+    const char *level = NULL;
 
     if (w->count != 1) {
         session_error(s, "please specify one address, such as http://host:4001");
     } else if (!storage) {
         session_error(s, "out of memory");
-    } else if (options_url_parse(&o, w->all, storage->url, &why) != 0 ||
-               connect_client(&c, &o, storage, &why) != 0) {
-        session_error(s, "%s", why.text);
-    } else if (connect_greet(s, c, "")) {
+    } else if (command_connect_client(s, w->all, storage, &c, &level) && connect_greet(s, c, "")) {
         client_destroy(s->client);
         mem_free(s->storage);
         s->client = c;
         s->storage = storage;
-        if (o.level)
-            command_consistency(s, &(struct statement_words){.count = 1, .all = o.level});
+        if (level)
+            command_consistency(s, &(struct statement_words){.count = 1, .all = level});
         return;
     }
     client_destroy(c);

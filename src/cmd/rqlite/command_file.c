@@ -36,16 +36,17 @@ static bool dump_is_complete(const struct client_download *d)
 
 /* The file is replaced only by complete content. HTTP does not show that: a proxy that uses
  * HTTP/1.0 towards the node ends its response normally when the node fails. */
-static void download(struct session *s, const char *path, const char *file,
-                     bool (*is_complete)(const struct client_download *), const char *done)
+static bool download(struct session *s, const char *path, const char *file,
+                     bool (*is_complete)(const struct client_download *))
 {
     struct client_reply reply = {0};
     struct err_text why;
     struct target t;
+    bool ok = false;
 
     if (target_open(&t, file, &why) != 0) {
         session_error(s, "%s", why.text);
-        return;
+        return false;
     }
     buf_init(&reply.body, 0);
     const struct client_request r = {
@@ -64,17 +65,23 @@ static void download(struct session *s, const char *path, const char *file,
     } else if (target_commit(&t, &why) != 0) {
         session_error(s, "%s", why.text);
     } else {
-        (void)printf("%s\n", done);
+        ok = true;
     }
     buf_fini(&reply.body);
+    return ok;
+}
+
+bool command_file_save(struct session *s, const char *file)
+{
+    return download(s, "db/backup", file, database_is_complete);
 }
 
 void command_backup(struct session *s, const struct statement_words *w)
 {
     if (w->count == 0)
         session_error(s, "please specify an output file for the backup");
-    else
-        download(s, "db/backup", w->all, database_is_complete, "backup file written successfully");
+    else if (command_file_save(s, w->all))
+        (void)printf("backup file written successfully\n");
 }
 
 /* Appends the comma-separated names, without surrounding spaces, as one query parameter. */
@@ -112,8 +119,8 @@ void command_dump(struct session *s, const struct statement_words *w)
     (void)buf_append_str(&path, "db/backup?fmt=sql");
     put_tables(&path, w);
     (void)buf_append_byte(&path, '\0');
-    download(s, (const char *)buf_slice(&path).data, w->words[0], dump_is_complete,
-             "SQL text file written successfully");
+    if (download(s, (const char *)buf_slice(&path).data, w->words[0], dump_is_complete))
+        (void)printf("SQL text file written successfully\n");
     buf_fini(&path);
 }
 
@@ -196,22 +203,15 @@ static void say_restored(struct session *s, const struct client_reply *reply, en
     arena_fini(&arena);
 }
 
-void command_restore(struct session *s, const struct statement_words *w)
+bool command_file_load(struct session *s, const char *file)
 {
+    const unsigned failures = s->failures;
     struct client_reply reply;
     enum source kind = SOURCE_TEXT;
 
-    if (w->count == 0) {
-        session_error(s, "please specify an input file to restore from");
-        return;
-    }
-    if (strcmp(w->all, "--list") == 0) {
-        command_archive_list(s);
-        return;
-    }
-    FILE *f = status_check(s) ? source_open(s, w->all, &kind) : NULL;
+    FILE *f = status_check(s) ? source_open(s, file, &kind) : NULL;
     if (!f)
-        return;
+        return false;
     buf_init(&reply.body, 0);
     const struct client_request r = {
         .method = "POST",
@@ -220,7 +220,7 @@ void command_restore(struct session *s, const struct statement_words *w)
         .body = slice_str(kind == SOURCE_TEXT ? s->load_tail : ""),
         .content_type = kind == SOURCE_TEXT ? "text/plain" : "application/octet-stream",
         .once = true,
-        .label = w->all};
+        .label = file};
     if (session_send(s, &r, &reply)) {
         if (reply.status == 200)
             say_restored(s, &reply, kind);
@@ -229,6 +229,17 @@ void command_restore(struct session *s, const struct statement_words *w)
     }
     buf_fini(&reply.body);
     (void)fclose(f);
+    return s->failures == failures;
+}
+
+void command_restore(struct session *s, const struct statement_words *w)
+{
+    if (w->count == 0)
+        session_error(s, "please specify an input file to restore from");
+    else if (strcmp(w->all, "--list") == 0)
+        command_archive_list(s);
+    else
+        (void)command_file_load(s, w->all);
 }
 
 void command_boot(struct session *s, const struct statement_words *w)

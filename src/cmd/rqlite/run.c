@@ -102,6 +102,8 @@ static const struct command more[] = {
     {".licenses", "Show the licenses of the server and its libraries", command_licenses},
     {".log FILE|off", "Append error messages to FILE as well", command_log},
     {".maxrows [N]", "Show at most N rows in modes with a frame; 0: all", command_maxrows},
+    {".migrate URL|DIRECTORY", "Copy the database of rqlite into this empty cluster",
+     command_migrate},
     {".multiline [on|off]", "Run SQL only after a semicolon", command_multiline},
     {".nullvalue [TEXT]", "Show or set what stands for NULL", command_nullvalue},
     {".once FILE", "Write the next result to FILE", command_once},

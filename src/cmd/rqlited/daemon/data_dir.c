@@ -77,9 +77,8 @@ static int refuse_rqlite(const struct claim *c, const char *name)
     return err_set(c->why, ERR_EXISTS,
                    "failed to open store: %.150s is a data directory of rqlite (it contains %s), "
                    "which this program cannot read; nothing was changed. "
-                   "To migrate, start rqlite on it and save GET /db/backup to a file. Then start "
-                   "this program with an empty directory, "
-                   "and load the file with POST /boot, POST /db/load or -auto-restore%s",
+                   "To migrate, start this program with an empty directory, and give rqlite's "
+                   "directory or URL to the command .migrate of the shell%s",
                    c->dir, name,
                    c->has_state ? ". If you have migrated, move rqlite's files away" : "");
 }

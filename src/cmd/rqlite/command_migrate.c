@@ -1,0 +1,278 @@
+/* command_migrate.c — `.migrate`: copies the database of rqlite v10 into an empty cluster, from the
+ * directory of a stopped node or from a running one (docs/use/from-rqlite.md). It only reads the
+ * source, and refuses a copy that could lack a write.
+ *
+ * rqlite keeps db.sqlite at its last snapshot, and later writes in db.sqlite-wal and in its log. A
+ * graceful stop takes a snapshot, and each snapshot writes size and checksum of db.sqlite to the
+ * file clean_snapshot. */
+#include "command.h"
+
+#include "connect.h"
+#include "reason.h"
+
+#include <rq/json/value.h>
+#include <rq/shell_text/rqlite_log.h>
+#include <rq/util/crc.h>
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { PATH_BYTES = 4096, ARENA_MAX = 1 << 26 };
+
+/* Requests a JSON document, which is valid until the arena is reset. NULL: an error was printed. */
+static const struct json_value *document_fetch(struct session *s, const char *path, struct arena *a)
+{
+    const struct client_request r = {.method = "GET", .path = path};
+    const struct json_value *root = NULL;
+    struct client_reply reply;
+
+    buf_init(&reply.body, 0);
+    if (session_fetch(s, &r, &reply)) {
+        const char *text = arena_dup(a, buf_slice(&reply.body).data, buf_len(&reply.body));
+        root = text ? json_value_parse(slice_of(text, buf_len(&reply.body)), a) : NULL;
+        if (!root)
+            session_error(s, "the response of %s is not JSON", client_address(s->client));
+    }
+    buf_fini(&reply.body);
+    return root;
+}
+
+static bool target_is_empty(struct session *s, struct arena *a)
+{
+    const struct json_value *root = document_fetch(
+        s,
+        "db/"
+        "query?level=strong&q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1",
+        a);
+    const struct json_value *results = json_member(root, "results");
+    const struct json_value *first = results ? results->child : NULL;
+
+    if (json_member(first, "columns") && !json_member(first, "values"))
+        return true;
+    if (root)
+        session_error(
+            s, "the database of %s is not empty, and was not changed: migrate into a new cluster",
+            client_address(s->client));
+    return false;
+}
+
+/* ---- from a directory ------------------------------------------------------------------------ */
+
+struct mapped {
+    int fd; /* -1: the file is missing */
+    struct slice bytes;
+};
+
+static bool file_map(struct session *s, const char *dir, const char *name, struct mapped *out)
+{
+    char path[PATH_BYTES], reason[REASON_MAX];
+    struct stat st = {.st_size = 0};
+    void *bytes = NULL;
+
+    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
+    *out = (struct mapped){.fd = open(path, O_RDONLY | O_CLOEXEC)};
+    bool ok = out->fd < 0 ? errno == ENOENT : fstat(out->fd, &st) == 0;
+    if (ok && st.st_size > 0)
+        bytes = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_SHARED, out->fd, 0);
+    if (!ok || bytes == MAP_FAILED) {
+        session_error(s, "read %s: %s", path, reason_of(errno, reason));
+        return false;
+    }
+    out->bytes = slice_of(bytes, (size_t)st.st_size);
+    return true;
+}
+
+static void file_unmap(struct mapped *m)
+{
+    if (m->bytes.len > 0)
+        (void)munmap((void *)(uintptr_t)m->bytes.data, m->bytes.len);
+    if (m->fd >= 0)
+        (void)close(m->fd);
+}
+
+/* The folder of a complete snapshot is named TERM-INDEX-TIME. Returns 0 if there is none. */
+static uint64_t snapshot_index(const char *dir)
+{
+    char path[PATH_BYTES], *end;
+    uint64_t newest = 0;
+
+    (void)snprintf(path, sizeof(path), "%s/wsnapshots", dir);
+    DIR *list = opendir(path);
+    for (const struct dirent *e; list && (e = readdir(list));) {
+        const char *dash = strchr(e->d_name, '-');
+        uint64_t index = dash && !strchr(e->d_name, '.') ? strtoull(dash + 1, &end, 10) : 0;
+        newest = index > newest && *end == '-' ? index : newest;
+    }
+    if (list)
+        (void)closedir(list);
+    return newest;
+}
+
+enum { FILE_LOG, FILE_DATABASE, FILE_WAL, FILE_MARKER, FILE_COUNT };
+
+/* Returns NULL if db.sqlite has all writes of the node, and else the reason. */
+static const char *incompleteness(const struct mapped f[FILE_COUNT], uint64_t index,
+                                  struct arena *a)
+{
+    const struct json_value *marker = json_value_parse(f[FILE_MARKER].bytes, a);
+    const struct slice database = f[FILE_DATABASE].bytes;
+    uint64_t write_index;
+
+    if (f[FILE_WAL].bytes.len > 0)
+        return "it was not stopped gracefully, so later writes are in db.sqlite-wal and in its log";
+    if (!marker || index == 0)
+        return "it has no complete snapshot";
+    if (rqlite_log_last_write(f[FILE_LOG].bytes, index, &write_index) != 0)
+        return "its raft.db cannot be read";
+    if (write_index != 0)
+        return "its log has a write after the last snapshot";
+    if (json_member_u64(marker, "size") != database.len ||
+        json_member_u64(marker, "crc32") != crc32c(0, database.data, database.len))
+        return "its db.sqlite does not have the checksum of the last snapshot";
+    return NULL;
+}
+
+static void directory_load(struct session *s, const char *dir, const struct mapped f[FILE_COUNT],
+                           struct arena *a)
+{
+    char path[PATH_BYTES];
+
+    if (f[FILE_LOG].fd < 0) {
+        session_error(s, "%s has no raft.db, so it is not a data directory of rqlite", dir);
+        return;
+    }
+    /* The lock also keeps rqlite from starting during the copy. */
+    if (flock(f[FILE_LOG].fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+        session_error(
+            s, "rqlite is running in %s: stop it with SIGTERM, or give its URL to .migrate", dir);
+        return;
+    }
+    const uint64_t index = snapshot_index(dir);
+    const char *reason = incompleteness(f, index, a);
+    if (reason) {
+        session_error(s,
+                      "nothing was copied, because the database in %s could be incomplete: %s. "
+                      "Start rqlite with a quorum of its nodes, and give its URL to .migrate",
+                      dir, reason);
+        return;
+    }
+    (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
+    if (command_file_load(s, path))
+        (void)printf("It has the writes of that node up to index %llu.\n",
+                     (unsigned long long)index);
+}
+
+static void from_directory(struct session *s, const char *dir, struct arena *a)
+{
+    static const char *const names[] = {"raft.db", "db.sqlite", "db.sqlite-wal", "clean_snapshot"};
+    struct mapped files[FILE_COUNT];
+    int count = 0;
+    bool ok = true;
+
+    for (; ok && count < FILE_COUNT; count++)
+        ok = file_map(s, dir, names[count], &files[count]);
+    if (ok)
+        directory_load(s, dir, files, a);
+    while (count > 0)
+        file_unmap(&files[--count]);
+}
+
+/* ---- from a running cluster ------------------------------------------------------------------ */
+
+/* Returns the index of the last write, as a text; empty: an error was printed. The strong read
+ * passes through the log, and a follower is then asked until it has applied that read. */
+static struct slice last_write(struct session *s, struct client *source, struct arena *a)
+{
+    enum { TRIES = 100, PAUSE_US = 100 * 1000 };
+    struct client *target = s->client;
+    struct slice index = slice_of(NULL, 0);
+
+    s->client = source;
+    const struct json_value *read =
+                                document_fetch(s, "db/query?level=strong&raft_index&q=SELECT+1", a),
+                            *status = read;
+    for (int i = 0; status && index.len == 0; i++) {
+        status = document_fetch(s, "status", a);
+        const struct json_value *store = json_member(status, "store");
+        if (json_member_u64(store, "fsm_index") >= json_member_u64(read, "raft_index"))
+            index = json_member_text(store, "db_applied_index");
+        if (status && index.len == 0 && i == TRIES) {
+            session_error(s, "%s is behind its leader, or is not a node of rqlite v10",
+                          client_address(source));
+            break;
+        }
+        if (index.len == 0)
+            (void)usleep(PAUSE_US);
+    }
+    s->client = target;
+    return index;
+}
+
+static bool is_unchanged(struct session *s, struct client *source, struct slice before,
+                         const char *effect, struct arena *a)
+{
+    const struct slice now = last_write(s, source, a);
+
+    if (now.len > 0 && !slice_equal(before, now))
+        session_error(s, "rqlite has accepted writes during the copy, %s", effect);
+    return slice_equal(before, now);
+}
+
+static void source_copy(struct session *s, struct client *source, const char *file, struct arena *a)
+{
+    struct client *target = s->client;
+    const struct slice before = last_write(s, source, a);
+
+    s->client = source;
+    bool ok = before.len > 0 && command_file_save(s, file);
+    s->client = target;
+    if (ok && is_unchanged(s, source, before, "so nothing was loaded: stop its clients first", a) &&
+        command_file_load(s, file) &&
+        is_unchanged(s, source, before,
+                     "which this cluster lacks: stop its clients, and migrate into a new cluster",
+                     a))
+        (void)printf("It has all writes of rqlite, up to index %.*s.\n", (int)before.len,
+                     (const char *)before.data);
+}
+
+static void from_cluster(struct session *s, const char *url, struct arena *a)
+{
+    const char *folder = getenv("TMPDIR");
+    char file[PATH_BYTES], reason[REASON_MAX];
+    struct connect_storage storage = {.url = ""};
+    struct client *source = NULL;
+
+    if (!command_connect_client(s, url, &storage, &source, NULL))
+        return;
+    (void)snprintf(file, sizeof(file), "%s/rqlite-migrate-XXXXXX", folder ? folder : "/var/tmp");
+    int fd = mkstemp(file);
+    if (fd < 0) {
+        session_error(s, "create %s: %s; TMPDIR selects the folder", file,
+                      reason_of(errno, reason));
+    } else {
+        (void)close(fd);
+        source_copy(s, source, file, a);
+        (void)unlink(file);
+    }
+    client_destroy(source);
+}
+
+void command_migrate(struct session *s, const struct statement_words *w)
+{
+    struct arena a;
+
+    arena_init(&a, ARENA_MAX);
+    if (w->count == 0)
+        session_error(
+            s,
+            "please specify the URL of a running rqlite, or the data directory of a stopped one");
+    else if (target_is_empty(s, &a))
+        (strstr(w->all, "://") ? from_cluster : from_directory)(s, w->all, &a);
+    arena_fini(&a);
+}

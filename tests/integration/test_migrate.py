@@ -1,0 +1,178 @@
+"""`.migrate` (docs/use/from-rqlite.md). The directories are written here, in the formats of rqlite v10. The tests marked slow
+use a real rqlite, whose path must be in RQ_RQLITE."""
+import contextlib
+import fcntl
+import json
+import os
+import pathlib
+import sqlite3
+import struct
+import subprocess
+import time
+
+import pytest
+
+from harness import Node, Writers, content, eventually, free_ports, program, wait_equal
+
+PAGE = 512
+NOOP, WRITE, READ = (1, b""), (0, b"\x08\x02data"), (0, b"\x08\x01data")
+
+
+def migrate(node, source):
+    done = subprocess.run([program("rqlite"), "-p", str(node.http), "-e", f".migrate {source}"], capture_output=True, text=True, check=False, timeout=900)
+    return done.returncode, done.stdout + done.stderr
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def raft_db(entries):
+    """A bbolt file: two meta pages, the root, a branch, and a leaf for each entry. entries: (type, data), from index 1."""
+    def page(kind, count, body):
+        return (struct.pack("<QHHI", 0, kind, count, 0) + body).ljust(PAGE, b"\0")
+
+    def leaf(key, value):
+        return page(2, 1, struct.pack("<IIII", 0, 16, len(key), len(value)) + key + value)
+
+    def meta(root, transaction):
+        body, checksum = struct.pack("<IIIIQQQQQ", 0xED0CDAED, 2, PAGE, 0, root, 0, 0, 0, transaction), 14695981039346656037
+        for byte in body:
+            checksum = (checksum ^ byte) * 1099511628211 % 2**64
+        return page(4, 0, body + struct.pack("<Q", checksum))
+
+    leaves = [leaf(struct.pack(">Q", index), b"\x83\xa4Data\xda" + struct.pack(">H", len(data)) + data + b"\xa5Index\xcd\0\1\xa4Type" + bytes([kind]))
+              for index, (kind, data) in enumerate(entries, 1)]
+    branch = page(1, len(leaves), b"".join(struct.pack("<IIQ", 0, 0, 4 + i) for i in range(len(leaves))))
+    return b"".join([meta(0, 6), meta(2, 7), leaf(b"logs", struct.pack("<QQ", 3, 0)), branch, *leaves])
+
+
+def stopped_rqlite(cluster, later=()):
+    """A directory with a snapshot at index 2, and these entries after it."""
+    folder = pathlib.Path(cluster.root, "rqlite")
+    (folder / "wsnapshots" / "2-2-1700000000000").mkdir(parents=True)
+    (folder / "wsnapshots" / "2-9-1700000000001.tmp").mkdir()
+    with contextlib.closing(sqlite3.connect(folder / "db.sqlite")) as db:
+        db.executescript("PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    data = (folder / "db.sqlite").read_bytes()
+    (folder / "clean_snapshot").write_text(json.dumps({"size": len(data), "crc32": crc32c(data)}))
+    (folder / "raft.db").write_bytes(raft_db([NOOP, WRITE, *later]))
+    return folder
+
+
+def files_of(folder):
+    return {path: (path.stat().st_mtime_ns, path.stat().st_size) for path in pathlib.Path(folder).rglob("*")}
+
+
+def test_directory(cluster):
+    node, folder = cluster.start(), stopped_rqlite(cluster, [NOOP, READ])
+    before = files_of(folder)
+    status, output = migrate(node, folder)
+    assert status == 0 and "up to index 2." in output, output
+    assert node.rows("SELECT * FROM t") == [[1]] and files_of(folder) == before
+    node.execute("INSERT INTO t VALUES(2)")
+    status, output = migrate(node, folder)
+    assert status != 0 and "is not empty" in output and node.rows("SELECT count(*) FROM t") == [[2]]
+
+
+def test_what_could_be_incomplete_is_refused(cluster):
+    node, folder = cluster.start(), stopped_rqlite(cluster)
+
+    def refused(message):
+        status, output = migrate(node, folder)
+        assert status != 0 and message in output, output
+
+    database = (folder / "db.sqlite").read_bytes()
+    for name, data, message in [("db.sqlite-wal", b"frames", "not stopped gracefully"), ("clean_snapshot", b"", "no complete snapshot"),
+                                ("raft.db", raft_db([NOOP, WRITE, WRITE, READ]), "a write after the last snapshot"),
+                                ("raft.db", raft_db([NOOP, WRITE, READ])[:-PAGE], "cannot be read"),
+                                ("db.sqlite", database[:-1] + b"\2", "checksum")]:
+        original = (folder / name).read_bytes() if (folder / name).exists() else b""
+        (folder / name).write_bytes(data)
+        refused(message)
+        (folder / name).write_bytes(original)
+    with open(folder / "raft.db", "rb") as log:
+        fcntl.flock(log, fcntl.LOCK_EX)
+        refused("rqlite is running")
+    (folder / "raft.db").unlink()
+    refused("not a data directory")
+    assert node.rows("SELECT count(*) FROM sqlite_schema") == [[0]]
+
+
+def test_running_cluster(cluster):
+    """This program has the same API, so it can be the source."""
+    sources, node = cluster.three(), cluster.start("target")
+    sources[0].execute("CREATE TABLE t(number); CREATE TABLE large AS SELECT zeroblob(10000000)")
+    with Writers(sources, count=3) as writers:
+        eventually(writers.acknowledged, "a write")
+        status, output = migrate(node, f"http://localhost:{sources[2].http}")
+    assert status != 0 and "so nothing was loaded" in output and node.rows("SELECT count(*) FROM sqlite_schema") == [[0]], output
+    status, output = migrate(node, f"http://localhost:{sources[2].http}")
+    assert status == 0 and "It has all writes" in output, output
+    assert node.rows("SELECT count(*) FROM t") == [[len(writers.acknowledged())]]
+
+
+# ---- with rqlite itself ----
+
+def rqlite_start(cluster, count):
+    if not os.environ.get("RQ_RQLITE"):
+        pytest.skip("RQ_RQLITE does not name rqlite's rqlited")
+    nodes = [Node(os.environ["RQ_RQLITE"], cluster.root, f"old{i}", free_ports(2)) for i in range(count)]
+    for node in nodes:
+        node.flags = [] if node is nodes[0] else ["-join", f"localhost:{nodes[0].raft}"]
+        cluster.callback(lambda node=node: node.running() and node.kill())
+        eventually(node.start().ready, node.tail, 60)
+    return nodes
+
+
+@pytest.mark.slow
+def test_real_directory(cluster):
+    [old], new = rqlite_start(cluster, 1), cluster.start()
+    old.execute("CREATE TABLE t(x)")
+    for i in range(300):
+        old.execute("INSERT INTO t VALUES(?)", i)
+    assert "rqlite is running" in migrate(new, old.folder)[1]
+    old.request("POST", "/snapshot")
+    old.execute("INSERT INTO t VALUES('last')")
+    old.kill()
+    assert "not stopped gracefully" in migrate(new, old.folder)[1]
+    os.remove(os.path.join(old.folder, "db.sqlite-wal"))
+    assert "a write after the last snapshot" in migrate(new, old.folder)[1]
+    eventually(old.start().ready, old.tail)
+    old.rows("SELECT 1", "strong")
+    old.request("POST", "/snapshot")
+    old.rows("SELECT 1", "strong")
+    expected = content(old)
+    old.terminate()
+    before = files_of(old.folder)
+    status, output = migrate(new, old.folder)
+    assert status == 0, output
+    assert content(new) == expected and files_of(old.folder) == before
+
+
+@pytest.mark.slow
+def test_real_cluster(cluster, options):
+    """--rounds: the size in units of 10 MB. It prints the time without writes, and goes back to rqlite."""
+    old, new = rqlite_start(cluster, 3), cluster.three(["-on-disk"])
+    old[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)")
+    for _ in range(options.rounds or 3):
+        old[0].execute("WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c WHERE i < 10000) "
+                       "INSERT INTO t(a, b) SELECT (SELECT count(*) FROM sqlite_schema) * i, printf('%.1000c', char(65 + i % 26)) FROM c")
+    summary = "SELECT count(*), sum(id * a), sum(id * unicode(b)), sum(length(b)) FROM t"
+    expected = old[0].rows(summary, "strong")
+    began = time.monotonic()
+    status, output = migrate(new[1], f"http://localhost:{old[2].http}")
+    assert status == 0, output
+    new[0].execute("CREATE TABLE later(x)", timeout_s=300)
+    print(f"\n{expected[0][3] // 10**6} MB: {time.monotonic() - began:.1f} s without writes")
+    for node in new:
+        eventually(lambda node=node: node.request("GET", "/db/query?level=none&q=SELECT+*+FROM+later").text.count("error") == 0, "the copy", 300)
+        assert node.rows(summary) == expected
+    if not options.rounds:
+        assert old[0].request("POST", "/db/load", new[0].request("GET", "/db/backup").body, timeout_s=120).status == 200
+        assert content(old[0]) == wait_equal(new)
