@@ -8,11 +8,12 @@ Required: an unsuccessful response is 503 with Retry-After, or "store not open" 
 a request only if its node is killed; a node that shuts down completes its pending requests. If the leader is killed, pending
 requests have an unknown outcome. No acknowledged write is missing or duplicated."""
 import collections
+import os
 import time
 
 import pytest
 
-from harness import Writers, check_outcomes, leader_of, wait_equal, wait_leader
+from harness import Writers, check_outcomes, leader_of, wait_equal, wait_equal_bytes, wait_leader
 
 pytestmark = pytest.mark.timed
 
@@ -41,6 +42,11 @@ def check_step(writers, name, act, restarted=(), killed=False):
     for kind, node in seen:
         allowed = {"starting": node in restarted, "cut": killed and node in restarted, "unknown": killed}
         assert kind in ("ok", "later", "unsent") or allowed.get(kind), f"{name}: {kind} at node {node}"
+
+
+def check_stored(writers, node):
+    told = {"ok": "ok", "later": "refused", "starting": "refused", "unsent": "refused"}
+    check_outcomes({w.number: told.get(kind_of(w), "unknown") for w in writers.writes}, [n for n, in node.rows("SELECT number FROM t", "strong")])
 
 
 def restart(node):
@@ -74,7 +80,24 @@ def test_rolling_restart(cluster, options, flags):
             leader = wait_leader(nodes)
             check_step(writers, f"kill -9 of {leader.name}, leader", lambda: kill(leader), [leader.name], killed=True)
     wait_equal(nodes)
-    told = {"ok": "ok", "later": "refused", "starting": "refused", "unsent": "refused"}
-    check_outcomes({w.number: told.get(kind_of(w), "unknown") for w in writers.writes}, [n for n, in nodes[0].rows("SELECT number FROM t", "strong")])
+    check_stored(writers, nodes[0])
     for node in nodes:
         node.terminate()
+
+
+@pytest.mark.slow
+def test_upgrade_and_rollback(cluster, options):
+    """RQ_OTHER names the rqlited of an earlier build. A round replaces it on one node at a time, and then goes back."""
+    new, cluster.binary = cluster.binary, os.environ.get("RQ_OTHER") or pytest.skip("RQ_OTHER does not name an earlier rqlited")
+    nodes = cluster.three(["-on-disk"])
+    nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, number INTEGER)")
+    with Writers(nodes, count=16, rate=1000) as writers:
+        began = time.monotonic()
+        for binary in [new, cluster.binary] * (options.rounds or 1):
+            for node in nodes:
+                node.binary = binary
+                restart(node)
+                time.sleep(0.1)
+        print(f"longest gap {1000 * writers.longest_gap(began, time.monotonic()):.0f} ms")
+    check_stored(writers, nodes[0])
+    wait_equal_bytes(nodes)
