@@ -208,9 +208,9 @@ def test_42_version(cluster):
     assert f"commit {commit}," in output_of(program("rqlite"), "--version"), "rqlite"
 
 
-@pytest.mark.case(42, "sibling: the commit of a changed checkout, a worktree, an archive and a container's context")
+@pytest.mark.case(42, "sibling: the commit of a changed checkout, a worktree and an archive")
 def test_42_commit_of_each_source(cluster):
-    tree, linked, unpacked, context = (os.path.join(cluster.root, name) for name in ("tree", "linked", "tree/unpacked", "context"))
+    tree, linked, unpacked = (os.path.join(cluster.root, name) for name in ("tree", "linked", "tree/unpacked"))
     script, header = "tools/cmake/commit.cmake", os.path.join(cluster.root, "commit.h")
     env = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "RQ_COMMIT"))}
 
@@ -239,9 +239,6 @@ def test_42_commit_of_each_source(cluster):
     git("archive", "--prefix=unpacked/", "-o", "a.tar", "HEAD~")
     output_of("tar", "xf", "a.tar", cwd=tree)
     assert commit_of(unpacked) == git("rev-parse", "HEAD~"), "archive"
-    shutil.copytree(tree, context, ignore=lambda folder, names: set(names) - {"HEAD", "refs"} if folder.endswith(".git") else [])
-    os.mkdir(os.path.join(context, ".git/objects"))
-    assert commit_of(context) == head, "what .dockerignore leaves"
     with open(os.path.join(tree, script), "a", encoding="utf-8") as f:
         f.write("\n")
     assert commit_of(tree) == head + "-dirty", "changed"
@@ -264,23 +261,10 @@ def test_43_other_files(cluster):
     unit = os.path.join(cluster.root, "rqlited.service")
     with open(os.path.join(ROOT, "tools/deploy/rqlited.service"), encoding="utf-8") as f, open(unit, "w", encoding="utf-8") as copy:
         copy.write(f.read().replace("/usr/bin/rqlited", cluster.binary))
-    assert [line for line in output_of("systemd-analyze", "verify", unit).splitlines() if "rqlited" in line] == [], "systemd-analyze"
+    assert [line for line in output_of("systemd-analyze", "verify", "--man=false", unit).splitlines() if "rqlited" in line] == [], "systemd-analyze"
+    output_of("systemd-analyze", "security", "--offline=true", "--threshold=25", unit)
     complete = '. tools/completion/rqlite && COMP_WORDS=(rqlite --level lin) COMP_CWORD=2 && _rqlite && echo "${COMPREPLY[@]}"'
     assert output_of("bash", "-c", complete, cwd=ROOT) == "linearizable\n", "bash"
-
-
-@pytest.mark.case(43, "the image installs CA certificates and the libraries of rqlited")
-def test_43_image_packages(cluster):
-    with open(os.path.join(ROOT, "tools/deploy/Dockerfile"), encoding="utf-8") as f:
-        last_stage = f.read().split("\nFROM ")[-1].replace("\\\n", " ")
-    installed = "".join(re.findall(r"--no-install-recommends ([^&\n]*)", last_stage)).split()
-    linked = re.findall(r"NEEDED.*\[(.*)\]", output_of("readelf", "-d", cluster.binary))
-    needed = {"ca-certificates"}
-    for library in linked:
-        if not re.match(r"lib(c|m|gcc_s|[a-z]+san)\.|ld-", library):  # of the base image, or of a sanitizer
-            package = output_of("dpkg-query", "-S", f"*/{output_of('gcc', '-print-multiarch').strip()}/{library}").split(":")[0]
-            needed.add(package.removesuffix("t64").replace("libcares", "libc-ares"))  # the name in Debian 12
-    assert sorted(needed - set(installed)) == [], "missing packages"
 
 
 @pytest.mark.case(43, "the release preset compiles for arm64")

@@ -13,7 +13,7 @@ from harness import REPORTS, ROOT
 pytestmark = [pytest.mark.root, pytest.mark.needs("ip", "unshare", "curl")]
 
 
-ENTRY = os.path.join(ROOT, "tools", "deploy", "entrypoint")
+ENTRY = os.path.join(ROOT, "tools", "deploy", "docker-entrypoint.sh")
 NAMES = ("rqlite-0", "rqlite-1", "rqlite-2")
 ARGUMENTS = ["-disco-mode=dns", '-disco-config={"name":"rqlite-svc-internal"}', "-bootstrap-expect=3", "-join-interval=1s",
              "-join-attempts=120"]

@@ -1,7 +1,6 @@
 """Tests the entry point of the container with a stub for rqlited that prints its arguments. Also makes static checks of the
-Dockerfile and the Kubernetes manifest; case 43 of tools/cases runs the real tools."""
+Kubernetes manifest; case 43 of tools/cases runs the real tools."""
 import os
-import re
 import subprocess
 
 import pytest
@@ -11,7 +10,7 @@ from harness import ROOT
 pytestmark = pytest.mark.quick
 
 
-ENTRY = os.path.join(ROOT, "tools", "deploy", "entrypoint")
+ENTRY = os.path.join(ROOT, "tools", "deploy", "docker-entrypoint.sh")
 
 
 @pytest.fixture
@@ -65,9 +64,6 @@ def test_others(folder):
 def test_files():
     with open(os.path.join(ROOT, "docs", "use", "deploy", "kubernetes.yaml"), encoding="utf-8") as f:
         manifest = f.read()
-    for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 10",
+    for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 60",
                  "-bootstrap-expect=3"):
         assert line in manifest, f"the manifest lacks {line}"
-    with open(os.path.join(ROOT, "tools", "deploy", "Dockerfile"), encoding="utf-8") as f:
-        for source in re.findall(r"^COPY (?!--from)(\S+)", f.read(), re.M):
-            assert os.path.exists(os.path.join(ROOT, source)), f"the Dockerfile copies {source}"

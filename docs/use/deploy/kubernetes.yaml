@@ -43,12 +43,27 @@ spec:
     metadata:
       labels: {app: rqlite}
     spec:
-      terminationGracePeriodSeconds: 10
+      terminationGracePeriodSeconds: 60 # running requests get 10 s, the last snapshot 20 s
+      affinity:
+        podAntiAffinity: # two pods on one machine would lose the quorum together
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: rqlite}
       securityContext: {runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
       containers:
         - name: rqlite
-          image: rqlited # built by tools/deploy/Dockerfile
+          image: rqlited:0.9.0 # built by tools/package
+          resources:
+            requests: {cpu: 500m, memory: 512Mi}
+            limits: {memory: 512Mi} # no limit of CPU time: throttling would delay heartbeats
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+            runAsNonRoot: true
+            seccompProfile: {type: RuntimeDefault}
           args:
+            - -on-disk
             - -disco-mode=dns
             - -disco-config={"name":"rqlite-svc-internal"}
             - -bootstrap-expect=3

@@ -1,0 +1,78 @@
+/* compat.c — linked into the packaged programs only, so that they run on other systems than
+ * Debian 12, for which their static libraries were built. */
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* ---- functions that glibc 2.17 lacks --------------------------------------------------------- */
+
+/* On 64-bit systems it is the same function as fcntl. */
+int fcntl64(int fd, int command, ...)
+{
+    va_list args;
+
+    va_start(args, command);
+    void *argument = va_arg(args, void *);
+    va_end(args);
+    return fcntl(fd, command, argument);
+}
+
+void __explicit_bzero_chk(void *p, size_t len, size_t capacity)
+{
+    if (len > capacity)
+        abort();
+    memset(p, 0, len);
+    __asm__ volatile("" : : "r"(p) : "memory");
+}
+
+/* ---- parts of libgcc that zig lacks ---------------------------------------------------------- */
+
+#if defined(__aarch64__)
+/* Compare and swap with a full barrier, for libuv. Returns the previous value. */
+unsigned __aarch64_cas4_sync(unsigned expected, unsigned desired, unsigned *at)
+{
+    (void)__atomic_compare_exchange_n(at, &expected, desired, 0, __ATOMIC_SEQ_CST,
+                                      __ATOMIC_SEQ_CST);
+    __atomic_thread_fence(__ATOMIC_SEQ_CST);
+    return expected;
+}
+#endif
+
+#if defined(__x86_64__)
+#include <cpuid.h>
+
+struct { /* what __builtin_cpu_supports reads */
+    unsigned vendor, type, subtype, features;
+} __cpu_model;
+
+/* Only the features that src/util/crc.c asks for. The bits are those of libgcc. */
+__attribute__((constructor)) static void features_find(void)
+{
+    unsigned a, b, c, d;
+
+    if (__get_cpuid(1, &a, &b, &c, &d))
+        __cpu_model.features = (c & bit_SSE4_2 ? 1U << 8 : 0) | (c & bit_PCLMUL ? 1U << 19 : 0);
+}
+#endif
+
+/* ---- CA certificates ------------------------------------------------------------------------- */
+
+/* OpenSSL looks for CA certificates where Debian has them. Other distributions use other paths. */
+__attribute__((constructor)) static void certificates_find(void)
+{
+    static const char *const paths[] = {
+        "/etc/ssl/certs/ca-certificates.crt", /* Debian, Ubuntu, Arch */
+        "/etc/pki/tls/certs/ca-bundle.crt",   /* Red Hat, Fedora, Amazon Linux */
+        "/etc/ssl/ca-bundle.pem",             /* SUSE */
+        "/etc/ssl/cert.pem",
+    };
+
+    if (getenv("SSL_CERT_DIR"))
+        return;
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
+        if (access(paths[i], R_OK) == 0)
+            (void)setenv("SSL_CERT_FILE", paths[i], 0); /* does not replace a value */
+}

@@ -1,0 +1,108 @@
+"""Compiles the programs with zig's C compiler, which can link against an old glibc of any architecture."""
+
+import os
+import sys
+
+from .common import ARCHITECTURES, PROGRAMS, run
+
+ZIG = "ziglang==0.15.2"
+GLIBC = "2.17"
+PROCESSORS = {"amd64": "baseline", "arm64": "generic+crc"}
+
+CURL_OPTIONS = {
+    "BUILD_CURL_EXE": "OFF", "BUILD_SHARED_LIBS": "OFF", "BUILD_TESTING": "OFF", "HTTP_ONLY": "ON",
+    "CURL_USE_OPENSSL": "ON", "USE_NGHTTP2": "ON", "CURL_ZLIB": "ON",
+    "CURL_USE_LIBPSL": "OFF", "CURL_USE_LIBSSH2": "OFF", "USE_LIBIDN2": "OFF", "CURL_DISABLE_NTLM": "ON",
+    # OpenSSL's default locations apply, and with them SSL_CERT_FILE (compat.c).
+    "CURL_CA_BUNDLE": "none", "CURL_CA_PATH": "none", "CURL_CA_FALLBACK": "ON",
+    # CMake cannot run programs of another architecture to find these out.
+    "HAVE_POLL_FINE_EXITCODE": "0", "HAVE_H_ERRNO_ASSIGNABLE_EXITCODE": "0",
+}
+
+
+def zig(work):
+    folder = work / ZIG.replace("==", "-")
+    if not folder.exists():
+        run(sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", folder, ZIG)
+    return folder / "ziglang" / "zig"
+
+
+class Toolchain:
+    def __init__(self, release, root, target=None):
+        """target: a system of zig; default: Linux with the old glibc."""
+        processor = ARCHITECTURES[root.arch]
+        self.root = root
+        self.folder = release.work / (target or root.arch) / "toolchain"
+        self.folder.mkdir(parents=True, exist_ok=True)
+        include = root.files / "usr" / "include"
+        compiler = (f"cc -target {target or f'{processor}-linux-gnu.{GLIBC}'} -mcpu={PROCESSORS[root.arch]} "
+                    f"-ffile-prefix-map={release.work}=. -idirafter {include} -idirafter {include}/{processor}-linux-gnu")
+        for name, arguments in {"cc": compiler, "ar": "ar", "ranlib": "ranlib"}.items():
+            script = self.folder / name
+            script.write_text(f'#!/bin/sh\nexec {zig(release.work)} {arguments} "$@"{" -g0" if name == "cc" else ""}\n')
+            script.chmod(0o755)
+        self.env = {
+            "ZIG_GLOBAL_CACHE_DIR": str(release.work / "zig-cache"), "ZIG_LOCAL_CACHE_DIR": str(release.work / "zig-cache"),
+            "PKG_CONFIG_LIBDIR": f"{root.libraries}/pkgconfig", "PKG_CONFIG_SYSROOT_DIR": str(root.files), "PKG_CONFIG_PATH": "",
+            "RQ_SQLITE_ARCHIVE": "", "RQ_COMMIT": release.commit, "CMAKE_C_COMPILER_LAUNCHER": "", "CFLAGS": "", "LDFLAGS": "",
+        }
+        self.settings = {
+            "CMAKE_SYSTEM_NAME": "Linux", "CMAKE_SYSTEM_PROCESSOR": processor, "CMAKE_BUILD_TYPE": "Release",
+            "CMAKE_C_COMPILER": self.folder / "cc", "CMAKE_AR": self.folder / "ar", "CMAKE_C_COMPILER_AR": self.folder / "ar",
+            "CMAKE_RANLIB": self.folder / "ranlib", "CMAKE_C_COMPILER_RANLIB": self.folder / "ranlib",
+            "CMAKE_FIND_ROOT_PATH": root.files, "CMAKE_LIBRARY_ARCHITECTURE": f"{processor}-linux-gnu",
+            "CMAKE_FIND_ROOT_PATH_MODE_LIBRARY": "ONLY", "CMAKE_FIND_ROOT_PATH_MODE_INCLUDE": "ONLY",
+            "CMAKE_FIND_ROOT_PATH_MODE_PACKAGE": "ONLY", "CMAKE_FIND_ROOT_PATH_MODE_PROGRAM": "NEVER",
+            "CMAKE_LINK_DEPENDS_USE_LINKER": "OFF",
+        }
+
+    def compile(self, source, output):
+        run(self.folder / "cc", "-O2", "-fPIE", "-c", source, "-o", output, env=self.env)
+
+    def cmake(self, source, build, settings, targets):
+        definitions = [f"-D{key}={value}" for key, value in {**self.settings, **settings}.items()]
+        run("cmake", "-G", "Ninja", "-S", source, "-B", build, *definitions, env=self.env)
+        run("cmake", "--build", build, "-j", os.cpu_count(), "--target", *targets, env=self.env)
+
+
+def library_add(root, name, headers, library):
+    """Adds the headers and the pkg-config file of a library that was compiled here. Its archive is already there."""
+    include = root.files / "usr" / "include" / name
+    include.mkdir(exist_ok=True)
+    for header in headers:
+        (include / header.name).write_bytes(header.read_bytes())
+    version = root.component(name)[1].split("-")[0]
+    (root.libraries / "pkgconfig" / f"lib{name}.pc").write_text(
+        f"Name: {name}\nDescription:\nVersion: {version}\nCflags: -I/usr/include/{name}\nLibs: -L/usr/lib/{root.libraries.name} {library}\n")
+
+
+def libraries_build(tools, compat):
+    root = tools.root
+    if (root.libraries / "pkgconfig" / "libcurl.pc").exists():
+        return
+    tools.compile(root.source("cjson") / "cJSON.c", tools.folder / "cJSON.o")
+    run(tools.folder / "ar", "rcsD", root.libraries / "libcjson.a", tools.folder / "cJSON.o")
+    library_add(root, "cjson", [root.source("cjson") / "cJSON.h"], "-lcjson")
+    build = root.folder / "build-curl"
+    tools.cmake(root.source("curl"), build, {**CURL_OPTIONS, "CMAKE_C_FLAGS_RELEASE": "-Os -fPIE", "CMAKE_EXE_LINKER_FLAGS": compat}, ["libcurl"])
+    (root.libraries / "libcurl.a").write_bytes(next(build.glob("lib/libcurl*.a")).read_bytes())
+    library_add(root, "curl", root.source("curl").glob("include/curl/*.h"), "-lcurl")
+
+
+def build(release, root):
+    """Returns the folder with the programs."""
+    tools = Toolchain(release, root)
+    compat = tools.folder / "compat.o"
+    tools.compile(release.source / "tools" / "release" / "compat.c", compat)
+    libraries_build(tools, compat)
+    # What the static libraries need themselves. The linker takes only the members that are used.
+    indirect = "nghttp2 ssl crypto z lzma bz2 zstd nettle tinfo bsd md"
+    folder = release.work / root.arch / "build"
+    for name in PROGRAMS:  # ninja does not know that they depend on compat.o
+        (folder / name).unlink(missing_ok=True)
+    tools.cmake(release.source, folder, {
+        "RQ_HARDEN": "ON", "RQ_LTO": "ON", "BUILD_TESTING": "OFF",
+        "CMAKE_EXE_LINKER_FLAGS": f"-s -L{root.libraries} {compat} -Wl,-T,{release.source}/tools/release/programs.ld",
+        "CMAKE_C_STANDARD_LIBRARIES": " ".join(f"-l{name}" for name in indirect.split()),
+    }, PROGRAMS)
+    return folder
