@@ -195,7 +195,7 @@ def run_group(given, rows, number, table, reference):
         clusters = {name: Servers(stack, given, given.servers[name], rows[0].delay_ms) for name in names}
         measured = {name: {} for name in names}
         for row in rows:
-            compared = reference and row.workload in postgres.SCRIPTS and row == Row(row.workload, 32)
+            compared = reference and row.workload in postgres.SCRIPTS and row.clients in (32, 64) and not row.delay_ms
             rate = reference.rate(row.workload, row.clients, given.seconds) if compared else 0
             for name, cluster in clusters.items():
                 measures, failures = cluster.create_index() if row == INDEX else cluster.load(row)
@@ -220,7 +220,7 @@ def arguments():
     parser.add_argument("--seconds", type=float, default=1.5, help="of each row, server and round")
     parser.add_argument("--rate", type=int, default=0, help="send this many requests per second, and print latencies")
     parser.add_argument("--index-rows", type=int, default=5000000)
-    parser.add_argument("--postgres", action="store_true", help="compare transactions of 32 clients with PostgreSQL")
+    parser.add_argument("--postgres", action="store_true", help="compare inserts, point reads and transactions with PostgreSQL")
     given = parser.parse_args()
     if not (given.servers or given.list) or not all("=" in s for s in given.servers):
         parser.error("name each server as NAME=PROGRAM")

@@ -12,12 +12,15 @@ import tempfile
 from harness import free_ports, until
 
 SCHEMA = """
+CREATE TABLE plain(id serial PRIMARY KEY, name text);
 CREATE TABLE account(id int PRIMARY KEY, balance bigint); INSERT INTO account SELECT generate_series(1, 50000), 0;
 CREATE TABLE branch(id int PRIMARY KEY, balance bigint); INSERT INTO branch SELECT generate_series(1, 10), 0;
 CREATE TABLE history(account int, delta int, at timestamp);
 CREATE TABLE person(id serial PRIMARY KEY, mail text); CREATE TABLE profile(id serial PRIMARY KEY, person int, bio text)"""
 # Scripts of pgbench for the workloads of the same names, with one round trip for each statement.
 SCRIPTS = {
+    "insert": "INSERT INTO plain(name) VALUES('abcdefghijklmnopqrstuvwxyz');",
+    "point_read": "\\set account random(1, 50000)\nSELECT balance FROM account WHERE id=:account;",
     "tx_bank": r"""\set delta random(0, 999)
 \set account random(1, 50000)
 \set branch random(1, 10)
