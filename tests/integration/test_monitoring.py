@@ -74,7 +74,8 @@ def check_certificate(node, certificates):
 
 def check_documents(cluster, node):
     queries = [t["expr"] for p in json.loads((DOCS / "deploy/grafana.json").read_text())["panels"] for t in p["targets"]]
-    have = metrics(node)
+    config = cluster.write_json("archive.json", {"type": "file", "interval": "1h", "archive": True, "sub": {"dir": cluster.root + "/archive", "name": "db"}})
+    have = {*metrics(node), *metrics(cluster.start("archiver", flags=["-auto-backup", config]))}
     for text in (*queries, (DOCS / "deploy/alerts.yaml").read_text(), (DOCS / "monitoring.md").read_text()):
         used = re.findall(r"rqlited_(\w+)(?:{(.*?)})?", text)
         assert used, f"no metric in {text}"
