@@ -25,6 +25,7 @@ struct db_exec_context {
     int machine_rc; /* first ERR_* of the VFS or the allocator since the statement started */
     bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
     const char *refused;    /* reason for a denial by the authorizer; static text */
+    const char *sql_error;  /* reason for the last ERR_SQL of this job; static text, or NULL */
     struct db_temp *temp;   /* for temporary files of client SQL; NULL: they stay in memory */
     /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
     uint32_t page_reads_max, page_reads;
@@ -38,6 +39,8 @@ void db_context_statement(void);                       /* before each statement 
 void db_context_idle(void);
 struct prng *db_context_random(void);
 int db_context_failed(int rc); /* records a system error; returns rc */
+/* Like err_text_of, but for ERR_SQL it returns the reason. */
+const char *db_context_error_text(int rc);
 /* Register random() and randomblob(), which use db_context_random. Returns a SQLite code. */
 int db_functions_install(sqlite3 *conn);
 
@@ -57,12 +60,14 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
                  sqlite3 **out, struct err_text *why);
 /* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
 int db_extensions_install(sqlite3 *conn, struct err_text *why) MUST_USE;
-/* Execute internal SQL. Every failure is a system error. */
+/* Execute internal SQL. Returns 0, or as db_machine_code. */
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
 /* Returns the name of a token without its quotes; free it with sqlite3_free. NULL: the token is no
  * name, or memory is short. */
 char *db_name_of(struct sql_token token);
-int db_machine_code(int sqlite_rc); /* ERR_* for a SQLite code of internal SQL */
+/* Translates the failure of internal SQL. Returns the system error that the VFS or the allocator
+ * has recorded; otherwise ERR_NOMEM, ERR_CANCELED or ERR_SQL, which fail only the request. */
+int db_machine_code(int sqlite_rc);
 enum db_check_kind { DB_CHECK_ALL, DB_CHECK_WITHOUT_ORDER /* of indexes and primary keys */ };
 /* Run SQLite's integrity check, like db_integrity_check. */
 int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why);

@@ -58,7 +58,8 @@ static int statement_run(struct dump_run *x, struct slice statement, struct err_
     if (is_canceled(x))
         return err_set(why, ERR_CANCELED, "canceled");
     if (rc)
-        return err_set(why, rc, "line %llu: %s", (unsigned long long)x->line, err_text_of(rc));
+        return err_set(why, rc, "line %llu: %s", (unsigned long long)x->line,
+                       db_context_error_text(rc));
     if (!ok)
         return err_set(why, ERR_SQL, "line %llu: %s", (unsigned long long)x->line, x->failure.text);
     x->ran = true;

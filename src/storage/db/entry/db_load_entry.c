@@ -139,7 +139,7 @@ static int staged_open(struct db *d, const char **refused)
         .exists = true, .size = d->stage.now.bytes, .read = staged_read, .read_ctx = d};
     db_context_statement();
     int rc = db_conn_open(&d->staged, &d->config, DB_CONN_CHECKING, &source, NULL);
-    if (rc == ERR_CORRUPT && db_exec_context()->machine_rc == 0) {
+    if (rc == ERR_SQL) {
         *refused = "invalid SQLite data";
         rc = 0;
     } else if (rc == 0) {

@@ -94,11 +94,8 @@ static int refused(const struct db_dump *d, int rc, struct err_text *why)
 {
     int machine = db_exec_context()->machine_rc;
 
-    if (machine)
-        return err_set(why, machine, "%s", err_text_of(machine));
-    if ((rc & 0xFF) == SQLITE_CORRUPT || (rc & 0xFF) == SQLITE_NOMEM)
-        return err_set(why, db_machine_code(rc), "%s", sqlite3_errmsg(d->conn));
-    return err_set(why, ERR_SQL, "%s", sqlite3_errmsg(d->conn));
+    return err_set(why, db_machine_code(rc), "%s",
+                   machine ? db_context_error_text(machine) : sqlite3_errmsg(d->conn));
 }
 
 static int unrestorable(const char *table, sqlite3 *conn, struct err_text *why)

@@ -1,22 +1,22 @@
 /* db_conn.c — opens a connection with the settings of this module, and executes internal SQL. */
 #include "db_int.h"
 
+/* SQLite's code alone never shows that the machine has failed: a client's schema can make any
+ * statement fail, also with SQLITE_CORRUPT or SQLITE_IOERR. Pages with valid checksums are equal on
+ * all nodes, so neither a stop nor a repair would help. */
 int db_machine_code(int sqlite_rc)
 {
+    struct db_exec_context *now = db_exec_context();
+
     ASSERT(sqlite_rc != SQLITE_OK);
-    switch (sqlite_rc & 0xFF) {
-    case SQLITE_NOMEM:
+    if (now->machine_rc)
+        return now->machine_rc;
+    if ((sqlite_rc & 0xFF) == SQLITE_NOMEM)
         return ERR_NOMEM;
-    case SQLITE_FULL:
-        return ERR_NOSPC;
-    case SQLITE_INTERRUPT: /* the limit of a write also interrupts internal SQL */
+    if (sqlite_rc == SQLITE_INTERRUPT) /* the limit of a write also interrupts internal SQL */
         return ERR_CANCELED;
-    case SQLITE_CORRUPT:
-    case SQLITE_NOTADB:
-        return ERR_CORRUPT;
-    default:
-        return ERR_IO;
-    }
+    now->sql_error = sqlite3_errstr(sqlite_rc);
+    return ERR_SQL;
 }
 
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why)
@@ -122,8 +122,5 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     else
         rc = set_up(*out, config, writer, why);
     db_vfs_opening(NULL);
-    /* Recorded by the VFS or the allocator; more precise than SQLite's code. */
-    int machine = db_exec_context()->machine_rc;
-    /* The pages have their checksums, so all nodes have this schema, and a repair cannot help. */
-    return machine ? machine : rc == ERR_CORRUPT && files->wal.tip ? ERR_SQL : rc;
+    return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
 }

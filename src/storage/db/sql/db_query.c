@@ -240,12 +240,13 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         query_paused(r);
         return DB_MORE;
     }
+    const char *reason = rc ? db_context_error_text(rc) : NULL;
     r->holds = r->holds && rc == 0;
     query_over(r);
     if (rc == ERR_NOMEM && memory_max(r))
         return err_set(why, rc, "the query needs more memory than the %llu MB that one may use",
                        (unsigned long long)memory_max(r) >> 20);
-    return rc ? err_set(why, rc, "the query could not be run: %s", err_text_of(rc)) : 0;
+    return rc ? err_set(why, rc, "the query could not be run: %s", reason) : 0;
 }
 
 static void query_set(struct db_reader *r, const struct db_query *q)

@@ -20,6 +20,7 @@ void db_context_seed(int64_t wall_ns, uint64_t seed)
 void db_context_query(int64_t wall_ns, uint64_t seed)
 {
     now_of_thread.writer = now_of_thread.over_memory_limit = false;
+    now_of_thread.sql_error = NULL;
     db_context_seed(wall_ns, seed);
     db_context_statement();
 }
@@ -58,6 +59,11 @@ struct prng *db_context_random(void)
         prng_init(&n->chance, n->seed);
     n->seeded = true;
     return &n->chance;
+}
+
+const char *db_context_error_text(int rc)
+{
+    return rc == ERR_SQL && now_of_thread.sql_error ? now_of_thread.sql_error : err_text_of(rc);
 }
 
 int db_context_failed(int rc)

@@ -354,8 +354,6 @@ static int batch_begin(struct db *d, uint64_t term, struct err_text *why)
 static int refusal_explain(int rc, struct err_text *why)
 {
     switch (rc) {
-    case ERR_SQL:
-        return rc;
     case ERR_TIMEOUT:
         return err_set(why, rc, "execute timeout: nothing was changed; db_timeout sets the limit");
     case ERR_CANCELED:
@@ -371,9 +369,16 @@ static int refusal_explain(int rc, struct err_text *why)
         return err_set(why, rc,
                        "conflict: another client has changed data that this transaction has "
                        "used; nothing was changed: repeat the transaction");
-    default:
+    case ERR_IO:
+    case ERR_READ_ONLY:
+    case ERR_PERMISSION:
+    case ERR_CORRUPT:
         return err_set(why, rc == ERR_CORRUPT ? rc : ERR_IO, "executing a write: %s",
                        err_text_of(rc));
+    default:
+        return rc == ERR_SQL && why->text[0]
+                   ? rc
+                   : err_set(why, ERR_SQL, "%s: nothing was changed", db_context_error_text(rc));
     }
 }
 
@@ -383,6 +388,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     bool steps = b->count > 0 && b->writes->step != WIRE_STEP_NONE;
 
     ASSERT(w->step == DB_WRITER_IDLE || (w->step == DB_WRITER_HELD && steps));
+    why->text[0] = '\0';
     b->done = 0;
     b->in_transaction = false;
     b->has_entry = !steps;
@@ -402,6 +408,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         db_writer_entry_reset(d);
     if (!b->in_transaction && w->authorizer.temporary)
         db_writer_close(d); /* temporary objects end here */
+    rc = rc ? refusal_explain(rc, why) : 0;
     db_context_idle();
-    return rc ? refusal_explain(rc, why) : 0;
+    return rc;
 }

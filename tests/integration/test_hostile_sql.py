@@ -1,0 +1,30 @@
+"""Unusual schemas and statements fail their request, and never the node. The scenario `hostile_sql` of the simulator and
+fuzz/fuzz_schema.c generate many more."""
+import contextlib
+
+from harness import librqlite, wait_equal_bytes
+
+
+def assert_healthy(node):
+    node.execute("CREATE TABLE healthy(x); DROP TABLE healthy")
+    assert node.status("store.image.repair.begun") == 0
+
+
+def test_dropping_a_view_without_its_table_as_a_table_is_an_sql_error(cluster):
+    nodes = cluster.three()
+    nodes[0].execute("CREATE TABLE b(a); CREATE VIEW items AS SELECT a FROM b; DROP TABLE b; CREATE TABLE items_new(a)")
+    for node in nodes:
+        response = node.request("POST", "/v2/pipeline", {"requests": [{"type": "execute", "stmt": {"sql": "DROP TABLE IF EXISTS items"}}]})
+        assert response.json()["results"][0]["type"] == "error"
+    assert_healthy(nodes[0])
+    wait_equal_bytes(nodes)
+
+
+def test_a_dump_of_tables_that_a_client_has_made_inconsistent_is_no_damage_of_the_node(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    with contextlib.closing(librqlite.connect(librqlite.urls([node]))) as db:
+        db.execute("PRAGMA writable_schema=ON")
+        db.execute("UPDATE sqlite_schema SET sql='CREATE TABLE t(x PRIMARY KEY) WITHOUT ROWID'")
+    assert "malformed" in node.request("GET", "/db/backup?fmt=sql").text
+    assert_healthy(node)
