@@ -59,6 +59,17 @@ def test_foreign_keys(cluster):
     assert execute(node, "DROP TABLE p") == [] == node.rows("SELECT * FROM c")
 
 
+def test_the_pragmas_of_an_application_start_succeed_without_effect(cluster):
+    node = cluster.start()
+    assert execute(node, "PRAGMA journal_mode=WAL") == [["wal"]] == execute(node, "pragma main.journal_mode('off')")
+    settings = [f"PRAGMA {setting}" for setting in ("journal_mode=DELETE", "synchronous=NORMAL", "wal_autocheckpoint=1", "query_only=0", "busy_timeout=9")]
+    show = [setting.split("=")[0] for setting in settings]
+    for begin in ("SELECT 1", "BEGIN", "BEGIN IMMEDIATE"):
+        results = pipeline(node, None, begin, *show, *settings[:3], *show, *settings[3:], "ROLLBACK")["results"][1:-1]
+        assert {result["type"] for result in results} == {"ok"} and results[:5] == results[8:13]
+    assert "mode read" in execute(node, "PRAGMA query_only=ON")["message"]
+
+
 @pytest.mark.case(60, "codes and texts of errors")
 def test_errors(cluster):
     node = cluster.start()

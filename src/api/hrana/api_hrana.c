@@ -383,16 +383,11 @@ static void statement_put(struct buf *payload, const struct hrana_statement *s)
 static bool payload_finish(struct hrana *h)
 {
     struct buf *payload = &h->op.conn->payload;
-    const struct api_hrana_error refused = api_hrana_error_of("SQLITE_AUTH", "disallowed pragma");
     int rc = wire_cmd_finish(payload);
 
     if (rc)
         answered_now(h, &(struct node_answer){.rc = rc});
-    else if (db_disallowed_pragma(buf_slice(payload)))
-        request_over(h, &refused);
-    else
-        return true;
-    return false;
+    return rc == 0;
 }
 
 /* Submits the payload of the connection outside of an open transaction. */

@@ -253,8 +253,6 @@ static void test_an_invalid_request_is_refused(void **state)
     expect_has(
         post("/v2/pipeline", "{\"requests\":[" EXECUTE("COMMIT") "," EXECUTE("RELEASE a") "]}"),
         "no transaction is active");
-    expect_has(post("/v2/pipeline", "{\"requests\":[" EXECUTE("PRAGMA journal_mode=DELETE") "]}"),
-               "disallowed pragma");
     assert_int_equal(fake.submitted, 0);
 }
 

@@ -211,7 +211,7 @@ static void test_dangerous_settings_are_refused_with_the_next_step(void **state)
         {"PRAGMA schema_version=7", "user_version"},
         {"PRAGMA max_page_count=7", "VACUUM"},
         {"PRAGMA secure_delete=fast", "encrypt the disk"},
-        {"PRAGMA journal_mode=OFF", "leave this statement out"},
+        {"PRAGMA locking_mode=EXCLUSIVE", "leave this statement out"},
         {"PRAGMA wal_checkpoint", "POST /snapshot"},
         {"PRAGMA auto_vacuum=on", "NONE, FULL or INCREMENTAL"}};
 

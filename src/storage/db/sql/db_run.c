@@ -351,11 +351,30 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     return rc;
 }
 
+/* Setting the journal mode has no effect, but clients read the resulting mode from the statement.
+ */
+static int prepare_pragma(const struct db_run *r, struct slice sql, struct db_stmt **out,
+                          struct slice *tail)
+{
+    struct sql_pragma p;
+    struct slice ignored;
+    int rc = prepare_plain(r, sql, out, tail);
+
+    if (rc != SQLITE_OK || !*out || !sql_pragma_parse(sql, &p) || !p.has_value ||
+        !sql_token_is((struct sql_token){SQL_TOKEN_WORD, p.name}, "journal_mode"))
+        return rc;
+    db_stmt_release(*out);
+    return prepare_plain(r, slice_str("SELECT 'wal' AS journal_mode"), out, &ignored);
+}
+
 /* Like prepare_plain, but also accepts a vector index. why: an error that is not SQLite's. */
 static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **out,
                    struct slice *tail, struct err_text *why)
 {
     struct slice rest = sql, statement, ignored;
+
+    if (begins_with(sql, "PRAGMA"))
+        return prepare_pragma(r, sql, out, tail);
     char *index = begins_with(sql, "CREATE") && sql_split_next(&rest, &statement)
                       ? db_vector_index_translate(r->conn, statement, why)
                       : NULL;
