@@ -64,10 +64,11 @@ struct db_config {
      * (src/storage/db/sql/db_session.c). */
     bool foreign_keys;
     const _Atomic uint64_t *start_index; /* borrowed until db_close; NULL: 0 */
-    uint32_t statement_cache;            /* prepared statements cached per connection; 0: none */
-    uint32_t delta_bytes;                /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
-    uint32_t cache_pages;                /* page cache of each connection in pages, >= 10 */
-    uint64_t wal_limit_bytes;            /* a longer WAL is checkpointed */
+    const char *rebuild_prefix; /* -fk-rebuild-prefix; borrowed until db_close; NULL: none */
+    uint32_t statement_cache;   /* prepared statements cached per connection; 0: none */
+    uint32_t delta_bytes;       /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
+    uint32_t cache_pages;       /* page cache of each connection in pages, >= 10 */
+    uint64_t wal_limit_bytes;   /* a longer WAL is checkpointed */
     struct limits limits;
     const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */
     /* Borrowed until db_close; NULL: changes are not captured. */

@@ -261,8 +261,6 @@ enum wire_level {
 };
 enum { /* bits of wire_session.settings; src/storage/db/sql/db_session.c has the others */
        WIRE_SETTING_FOREIGN_KEYS = 1,
-       WIRE_SETTING_LIBSQL = 1 << 15, /* the session is a stream of a libSQL client */
-       WIRE_SETTINGS_OF_LIBSQL = WIRE_SETTING_FOREIGN_KEYS | WIRE_SETTING_LIBSQL,
 };
 /* What SQLite keeps for a connection. A client that has a connection of its own (a libSQL stream,
  * a transaction) sends it with each request, and gets it back with the reply. */

@@ -15,8 +15,8 @@ CLIENT = "@libsql/client@0.18.0"
 slow = pytest.mark.slow
 
 
-def run(cluster, options, commands, env):
-    nodes = [] if options.other_server else cluster.three()
+def run(cluster, options, commands, env, flags=()):
+    nodes = [] if options.other_server else cluster.three(list(flags))
     env = {**os.environ, **env, "DATABASE_URL": f"http://127.0.0.1:{options.other_server or proxy.round_robin(cluster, nodes)}"}
     kills = 0
     for command in commands:
@@ -58,7 +58,8 @@ def test_javascript(cluster, options, name):
     pathlib.Path(cluster.root, "package.json").write_text('{"type": "module"}')
     for script in HERE.glob("*.mjs"):
         shutil.copy(script, cluster.root)
-    run(cluster, options, [["node", *command.split()] for command in commands], {"PATH": path})
+    run(cluster, options, [["node", *command.split()] for command in commands], {"PATH": path},
+        ["-fk-rebuild-prefix", "__new_"] if name == "payload" else [])
 
 
 @pytest.mark.needs("haproxy")

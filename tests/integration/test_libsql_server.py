@@ -47,15 +47,32 @@ def test_foreign_keys(cluster):
     assert execute(node, "INSERT INTO c VALUES(7)")["extended_code"] == "SQLITE_CONSTRAINT_FOREIGNKEY"
     execute(node, "DELETE FROM p WHERE id = 1")
     assert node.rows("SELECT * FROM c") == [[2]] and node.rows("PRAGMA foreign_keys") == [[0]]
-    for sql in ("PRAGMA foreign_keys=OFF", "CREATE TABLE __new_p(id INTEGER PRIMARY KEY)", "INSERT INTO __new_p SELECT * FROM p", "DROP TABLE `p`",
-                "ALTER TABLE __new_p RENAME TO p"):
+
+
+def test_the_name_of_another_table_does_not_change_drop_table(cluster):
+    node = cluster.start()
+    node.execute(FAMILY + "; CREATE TABLE r(p REFERENCES p ON DELETE RESTRICT); INSERT INTO r VALUES(1)")
+    for name in ("new_p", "temp_p", "__new_p", "p_new", "_alembic_tmp_p"):
+        node.execute(f"CREATE TABLE {name}(id)")
+        assert "FOREIGN KEY constraint failed" in str(execute(node, "DROP TABLE p")), name
+    assert execute(node, "DROP TABLE r") == execute(node, "DROP TABLE p") == [] == node.rows("SELECT * FROM c")
+
+
+def test_a_declared_rebuild_keeps_child_rows_and_checks_their_parents(cluster):
+    node = cluster.start(flags=["-fk-rebuild-prefix", "__new_"])
+    node.execute(FAMILY + "; ALTER TABLE p ADD name; UPDATE p SET name = 'n' || id; CREATE UNIQUE INDEX i ON p(id, name);"
+                 "CREATE TABLE d(a, b, FOREIGN KEY(a, b) REFERENCES P(id, name)); INSERT INTO d VALUES('1', 'n1'), (9, NULL)")
+    create, copy, rename = "CREATE TABLE __new_p(id INTEGER PRIMARY KEY, name)", "REPLACE INTO __new_p SELECT * FROM p", "ALTER TABLE __new_p RENAME TO p"
+    node.execute(create)
+    for rows, child in (("(1, 'n1')", "c"), ("(1, 'other'), (2, 'n2')", "d")):
+        node.execute(f"REPLACE INTO __new_p VALUES{rows}")
+        assert f"a row of {child} would have no parent in __new_p" in execute(node, "DROP TABLE p")["message"]
+    assert "error" in node.request("POST", "/db/query", ["DROP TABLE p"]).text
+    for sql in (copy, "DROP TABLE `p`", rename):
         assert execute(node, sql) == []
-    assert node.rows("SELECT * FROM c") == [[2]], "a migration on separate streams keeps the child rows"
-    for new in ("_alembic_tmp_p", "p_new"):
-        pipeline(node, None, "BEGIN", "PRAGMA foreign_keys=OFF", f"CREATE TABLE {new}(id INTEGER PRIMARY KEY)", f"INSERT INTO {new} SELECT * FROM p",
-                 ";DROP TABLE main.p", f"ALTER TABLE {new} RENAME TO p", "COMMIT")
-        assert node.rows("SELECT * FROM c") == [[2]] and node.rows("SELECT count(*) FROM sqlite_schema") == [[2]]
-    node.execute("CREATE TABLE new_p(unrelated)")
+    results = pipeline(node, None, "BEGIN", create, copy, ";DROP TABLE IF EXISTS [main].p;", rename, "INSERT INTO c VALUES(7)", "COMMIT")["results"]
+    assert [result["type"] for result in results] == ["ok"] * 5 + ["error", "ok"] and node.rows("SELECT * FROM c") == [[1], [2]]
+    node.execute("DROP TABLE d; CREATE TABLE new_p(id)")
     assert execute(node, "DROP TABLE p") == [] == node.rows("SELECT * FROM c")
 
 

@@ -191,7 +191,7 @@ struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
     s->owner = owner_of(r);
     s->fixed = fixed;
     s->session = (struct wire_session){
-        .own = true, .has_settings = !fixed, .settings = fixed ? 0 : WIRE_SETTINGS_OF_LIBSQL};
+        .own = true, .has_settings = !fixed, .settings = fixed ? 0 : WIRE_SETTING_FOREIGN_KEYS};
     buf_init(&s->savepoints, LIMIT_STREAM_SAVEPOINTS * sizeof(uint64_t));
     baton_renew(s);
     if (fixed)

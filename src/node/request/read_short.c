@@ -192,7 +192,7 @@ void read_short_start(struct request_pending *w)
     /* An extension can replace any function or collation, and no limit interrupts its code. */
     if (db_extensions()->count > 0 || n->phase != NODE_OPEN ||
         w->payload->len > LIMIT_SHORT_REQUEST_BYTES || o->health ||
-        (w->session.settings & ~(uint32_t)WIRE_SETTINGS_OF_LIBSQL) != 0 ||
+        (w->session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
         (o->encode & n->config.codec->describe_option) ||
         (o->db_timeout_ns && o->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS)) {
         request_read_start(w, false);

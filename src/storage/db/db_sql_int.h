@@ -130,9 +130,6 @@ int db_session_enter(struct db_session *s, const struct wire_session *client);
 int db_session_changes_restore(struct db_session *s);
 /* Store its counters in *client, and its settings if a PRAGMA may have changed them. */
 int db_session_leave(struct db_session *s, struct wire_session *client);
-/* Sets *replaces if sql is the DROP TABLE of a migration that replaces the table by a new one, and
- * the client is one of libSQL. Foreign keys must be off for it (docs/decisions/0034). */
-int db_session_replaces_table(const struct db_session *s, struct slice sql, bool *replaces);
 /* Set the PRAGMAs of a connection that differ between `from` and `to`; 0 is SQLite's default. */
 int db_settings_apply(sqlite3 *conn, uint32_t from, uint32_t to);
 
@@ -220,6 +217,10 @@ bool db_alter_column_is(struct slice sql);
 /* Executes such a statement on the writer. Returns a SQLite code; after an error, why has the text
  * and nothing was changed. */
 int db_alter_column(struct db_authorizer *g, struct slice statement, struct err_text *why);
+/* db_rebuild.c: if the first statement drops a table T while foreign keys are on, and a table with
+ * the name prefix + T exists, executes it and keeps the child rows. Returns SQLITE_DONE after that;
+ * SQLITE_OK for any other statement; else an error with why, and nothing was changed. */
+int db_rebuild_drop(sqlite3 *conn, const char *prefix, struct slice sql, struct err_text *why);
 
 /* ---- one SQL text (db_run.c) ----------------------------------------------------------------- */
 
@@ -251,6 +252,7 @@ struct db_run {
     struct db_sink *sink; /* NULL: results are discarded */
     uint64_t deadline_ns;
     const char *timeout_text;
+    const char *rebuild_prefix; /* see db_config */
     struct db_session *session; /* NULL: SQLite's own counters are used */
     struct db_capture *capture; /* NULL: a read, or changes are not captured */
     bool *schema_touched;       /* set after a statement that is not plain; may be NULL */

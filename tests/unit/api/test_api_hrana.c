@@ -303,7 +303,7 @@ static void test_a_stream_has_its_own_session(void **state)
     assert_int_equal(fake.last.f.session.settings, 5);
     step_succeeded(WIRE_STEP_NONE);
     PIPELINE(EXECUTE("SELECT 1"));
-    assert_int_equal(fake.last.f.session.settings, WIRE_SETTINGS_OF_LIBSQL);
+    assert_int_equal(fake.last.f.session.settings, WIRE_SETTING_FOREIGN_KEYS);
 }
 
 static void test_after_an_abort_nothing_runs_until_rollback(void **state)

@@ -45,6 +45,7 @@
     X("disco-key", TEXT, "rqlite")                                                                 \
     X("disco-config", TEXT, "")                                                                    \
     X("fk", BOOL, "false")                                                                         \
+    X("fk-rebuild-prefix", TEXT, "")                                                               \
     X("db-max-ro-conns", INT, "256")                                                               \
     X("io-uring", BOOL, "true")                                                                    \
     X("db-write-timeout", TIME, "10m")                                                             \

@@ -76,6 +76,7 @@ static const struct help help_table[] = {
     {"on-disk-path", "that file; unset: db.sqlite in the data directory"},
     {"on-disk-startup", "accepted for compatibility; has no effect"},
     {"fk", "enforce foreign keys; on all nodes or none"},
+    {"fk-rebuild-prefix", "DROP TABLE t keeps child rows if the table PREFIXt has their parents"},
     {"io-uring",
      "under high load, serve many sockets with one system call if the kernel allows it"},
     {"db-write-timeout", "a write may compute for so long, unless it has db_timeout; 0: no limit"},

@@ -99,6 +99,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
                .on_disk = f->on_disk,
                .shared = true, /* only if the database is at the default path */
                .foreign_keys = f->fk,
+               .rebuild_prefix = f->fk_rebuild_prefix[0] ? f->fk_rebuild_prefix : NULL,
                .statement_cache = STATEMENT_CACHE,
                .cache_pages = cache_pages(c->memory_bytes),
                .memory_bytes = c->memory_bytes,

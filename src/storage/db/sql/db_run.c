@@ -476,8 +476,16 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
     struct err_text why;
     why.text[0] = '\0';
-    int rc =
-        r->dump ? prepare_of_dump(r, *rest, out, &tail, &why) : prepare(r, *rest, out, &tail, &why);
+    int rc = r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY
+                 ? db_rebuild_drop(r->conn, r->rebuild_prefix, *rest, &why)
+                 : SQLITE_OK;
+    if (rc == SQLITE_DONE) {
+        tail = *rest;
+        (void)sql_split_next(&tail, &(struct slice){0});
+        rc = prepare_substitute(r, out);
+    } else if (rc == SQLITE_OK) {
+        rc = (r->dump ? prepare_of_dump : prepare)(r, *rest, out, &tail, &why);
+    }
     if (db_exec_context()->machine_rc == 0 && rc == SQLITE_OK) {
         *rest = tail;
         return true;

@@ -112,36 +112,6 @@ int db_session_changes_restore(struct db_session *s)
     return rc;
 }
 
-/* Tools name the new table __new_T, new_T, T_new, _alembic_tmp_T, temporary_T and the like. */
-int db_session_replaces_table(const struct db_session *s, struct slice sql, bool *replaces)
-{
-    struct sql_tokens t;
-    int found = 0;
-
-    *replaces = false;
-    if ((s->settings & WIRE_SETTINGS_OF_LIBSQL) != WIRE_SETTINGS_OF_LIBSQL)
-        return 0;
-    sql_tokens_init(&t, sql);
-    if (!sql_token_is(sql_tokens_first(&t), "DROP") || !sql_tokens_take(&t, "TABLE"))
-        return 0;
-    (void)sql_tokens_take(&t, "IF EXISTS");
-    (void)(sql_tokens_take(&t, "main.") || sql_tokens_take(&t, "\"main\"."));
-    char *table = db_name_of(sql_tokens_next(&t));
-    char *query = sqlite3_mprintf(
-        "WITH old(t) AS (SELECT replace(lower(%Q), '_', '')),"
-        " word(w) AS (VALUES ('new'), ('tmp'), ('temp'), ('temporary'), ('alembictmp'))"
-        " SELECT 1 FROM sqlite_schema s, old, word WHERE s.type = 'table' AND s.rootpage"
-        " AND replace(lower(s.name), '_', '') IN (w || t, t || w) AND EXISTS (SELECT name"
-        " FROM pragma_table_info(s.name) INTERSECT SELECT name FROM pragma_table_info(%Q))",
-        table, table);
-    int rc = table && query ? db_query_integer(s->authorizer, query, &found)
-                            : db_exec_context()->machine_rc;
-    sqlite3_free(table);
-    sqlite3_free(query);
-    *replaces = found;
-    return rc;
-}
-
 int db_session_leave(struct db_session *s, struct wire_session *client)
 {
     struct db_authorizer *g = s->authorizer;
@@ -151,7 +121,7 @@ int db_session_leave(struct db_session *s, struct wire_session *client)
     client->total_changes = total_of(s);
     if (!g->settings)
         return 0;
-    s->settings &= WIRE_SETTING_LIBSQL;
+    s->settings = 0;
     for (unsigned i = 0; i < PRAGMA_COUNT; i++) {
         char sql[64];
         int on = 0;

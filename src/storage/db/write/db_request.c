@@ -133,21 +133,15 @@ static int text_run(struct request *x, struct slice sql, uint32_t param_count, b
     struct db_writer *writer = &x->d->writer;
     const char *refusal = text_refusal(x, sql);
     int rc = db_params_read(&writer->params, &x->cmd, param_count);
-    bool replaces = false;
 
     *ok = false;
     x->run.params = writer->params; /* the array may have been reallocated */
-    rc = rc ? rc : db_session_replaces_table(&writer->session, sql, &replaces);
-    if (replaces)
-        (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL);
     if (rc == 0 && refusal)
         db_run_refuse(&x->run, refusal);
     else if (rc == 0 && x->w->describe && x->run.mode != DB_RUN_QUERY)
         rc = db_run_describe(&x->run, sql, ok);
     else if (rc == 0)
         rc = db_run_text(&x->run, sql, ok);
-    if (replaces)
-        (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_ENABLE_FKEY, 1, NULL);
     return rc == 0 && db_limit_reached(x->d) ? writer->limit_rc : rc;
 }
 
@@ -320,6 +314,7 @@ static int execute(struct request *x, struct db_sink *sink)
         .tables = sink != x->w->sink,
         .sink = sink,
         .timeout_text = "execute timeout",
+        .rebuild_prefix = d->config.rebuild_prefix,
         .session = &writer->session,
         .capture = d->capture,
         .schema_touched = &writer->schema_touched,
