@@ -1,12 +1,14 @@
 """The SQL that libSQL adds to SQLite (docs/use/sql.md): ALTER COLUMN, REGEXP and vectors."""
+import collections
 import contextlib
+import importlib
 import random
 import sqlite3
 import struct
 
 import pytest
 
-from harness import content, wait_equal_bytes
+from harness import content, packages, wait_equal_bytes
 
 
 def error(node, sql):
@@ -30,11 +32,11 @@ def test_alter_column(cluster):
 
 def test_a_refused_alter_column_changes_nothing(cluster):
     node = cluster.start()
-    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, u UNIQUE, g AS (a)); INSERT INTO t VALUES(1, NULL, 1), (2, 5, '1'); CREATE VIEW v AS SELECT 1 a;"
-                 "CREATE VIRTUAL TABLE r USING fts4(a)")
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, u UNIQUE, g AS (a)); INSERT INTO t VALUES(1, NULL, 'x'), (2, 5, 'X');"
+                 "CREATE VIEW v AS SELECT 1 a; CREATE VIRTUAL TABLE r USING fts4(a)")
     before = content(node)
     for change, text in [("a TO a NOT NULL", "NOT NULL constraint failed"), ("a TO a CHECK(a < 5)", "CHECK constraint failed"),
-                         ("u TO u TEXT UNIQUE ON CONFLICT REPLACE", "UNIQUE constraint failed"), ("a TO a UNIQUE", "cannot be altered"),
+                         ("u TO u COLLATE NOCASE UNIQUE ON CONFLICT REPLACE", "UNIQUE constraint failed"), ("a TO a UNIQUE", "cannot be altered"),
                          ("u TO u", "cannot be altered"), ("a TO a CHECK(id > 1)", "CHECK constraint failed"),
                          ("a TO a DEFAULT 'open", "ALTER COLUMN: syntax error"), ("a TO a CHECK(1", "ALTER COLUMN: syntax error"),
                          ("id TO id INT PRIMARY KEY", "cannot be altered"), ("id TO id", "cannot be altered"), ("g TO g", "cannot be altered"),
@@ -43,7 +45,7 @@ def test_a_refused_alter_column_changes_nothing(cluster):
         assert text in error(node, f"ALTER TABLE t ALTER COLUMN {change}"), change
     for table in ("v", "r", "r_content", "sqlite_schema", "missing"):
         assert "no such table" in error(node, f"ALTER TABLE {table} ALTER COLUMN a TO a TEXT")
-    node.execute("BEGIN; ALTER TABLE t ALTER COLUMN a TO a TEXT; ROLLBACK")
+    node.execute("BEGIN; ALTER TABLE t ALTER COLUMN a TO a INT; ROLLBACK")
     assert "query operation" in node.request("POST", "/db/query", ["ALTER TABLE t ALTER COLUMN a TO a TEXT"]).text
     assert content(node) == before
     node.execute("CREATE TABLE w(k TEXT PRIMARY KEY) WITHOUT ROWID")
@@ -53,9 +55,104 @@ def test_a_refused_alter_column_changes_nothing(cluster):
 
 def test_alter_column_keeps_whole_real_numbers(cluster):
     node = cluster.start()
-    node.execute("CREATE TABLE t(a REAL, b REAL, c); INSERT INTO t VALUES(5, 5, 5);"
+    node.execute("CREATE TABLE t(a REAL, b REAL, c INT); INSERT INTO t VALUES(5, 5, 5);"
                  "ALTER TABLE t ALTER COLUMN a TO a TEXT; ALTER TABLE t ALTER COLUMN b TO b; ALTER TABLE t ALTER COLUMN c TO c TEXT")
     assert node.rows("SELECT a, b / 2, c FROM t") == [["5.0", 2.5, "5"]]
+
+
+def test_alter_column_loses_no_information(cluster):
+    node = cluster.start()
+    cases = [("TEXT", value, new) for value in ("'01234'", "'1.10'", "'12345678901234567890123'") for new in ("STRING", "JSON", "numeric", "UUID")]
+    for old, value, new in [*cases, ("INT", 2**53 + 1, "REAL"), ("REAL", "9e999", "TEXT"), ("", 5, "TEXT")]:
+        node.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t(c {old}); INSERT INTO t VALUES({value})")
+        assert "irreversibly" in error(node, f"ALTER TABLE t ALTER COLUMN c TO c {new}"), (value, new)
+        assert node.rows(f"SELECT quote(c) = quote({value}) FROM t") == [[1]]
+        node.execute(f"UPDATE t SET c = CAST(c AS {new}); ALTER TABLE t ALTER COLUMN c TO c {new}")
+
+
+def test_alter_column_keeps_other_tables_consistent(cluster):
+    node = cluster.start()
+    search = "CREATE VIEW v AS SELECT rowid, c FROM t; CREATE VIRTUAL TABLE f USING {}; INSERT INTO f(f) VALUES('rebuild')"
+    for setup, change, text in [
+            ("CREATE TABLE o(k TEXT PRIMARY KEY); INSERT INTO o VALUES('5')", "c INT REFERENCES o", ""),
+            ("CREATE TABLE o(k TEXT PRIMARY KEY); INSERT INTO o VALUES('5')", "c REAL REFERENCES o", "t would have no parent in o"),
+            ("SELECT 1", "c INT REFERENCES missing", "t would have no parent in missing"),
+            ("CREATE TABLE o(k TEXT REFERENCES t(c)); INSERT INTO o VALUES('5')", "c TEXT", ""),
+            ("CREATE TABLE o(k TEXT REFERENCES T(C)); INSERT INTO o VALUES('05')", "c TEXT", "o would have no parent"),
+            ("CREATE TABLE o(k REFERENCES t(half)); INSERT INTO o VALUES(2)", "c REAL", "o would have no parent"),
+            ("CREATE TABLE o(k REFERENCES t(c)); CREATE UNIQUE INDEX i ON t(c COLLATE BINARY)", "c INT COLLATE NOCASE", "foreign key mismatch"),
+            (search.format("fts5(c, content=t)"), "c TEXT", ""),
+            (search.format("fts5(c, content=t)"), "c REAL", "full-text index"),
+            (search.format("fts5(c, content=v)"), "c REAL", "full-text index"),
+            (search.format("fts4(c, content=t)"), "c REAL", "full-text index"),
+            ("CREATE VIRTUAL TABLE f USING fts4(c, content='')", "c REAL", ""),
+            ("CREATE TEMP TRIGGER g AFTER UPDATE ON t BEGIN DELETE FROM t; END", "c INT", "temporary trigger g")]:
+        results = node.request("POST", "/db/request", [
+            "BEGIN; CREATE TABLE t(c INT, half AS (c / 2)); INSERT INTO t VALUES(5)", setup, f"ALTER TABLE t ALTER COLUMN c TO {change}",
+            "SELECT quote(c) FROM t", "ROLLBACK"]).json()["results"]
+        assert ["error" in result for result in results] == [False, False, bool(text), False, False], (setup, change, results)
+        assert not text or (text in results[2]["error"] and results[3]["values"] == [["5"]]), results
+
+
+@pytest.fixture
+def libsql(monkeypatch):
+    monkeypatch.syspath_prepend(packages.pip("libsql_reference", ["libsql==0.1.11"]))
+    return importlib.import_module("libsql")
+
+
+TYPES = ["", "TEXT", "VARCHAR(9)", "INTEGER", "BIGINT", "REAL", "DOUBLE", "BLOB", "NUMERIC", "STRING", "JSON", "UUID", "DECIMAL(9, 2)", "ANY"]
+STRICT_TYPES = ["TEXT", "INT", "REAL", "BLOB", "ANY"]
+
+
+def generated_value(rng):
+    number = rng.choice([rng.randint(-9, 99), rng.randint(-2**63, 2**63 - 1), rng.randint(-99, 99) / 4, 2**53 + 1])
+    return rng.choice([number, number, f"'{number}'", f"'0{abs(number)}'", f"'{number}0'", f"' {number}'", "'1e3'", "'word'", "''", "x'3031'", "NULL"])
+
+
+@pytest.mark.parametrize("count", [150, pytest.param(5000, marks=pytest.mark.slow)])
+def test_alter_column_has_the_values_of_libsql_or_changes_nothing(cluster, libsql, count):
+    """libSQL keeps each value as it is. If its file then passes the integrity check with the same values, we must have that result.
+    Otherwise we may fail, or convert so that the way back gives libSQL's values."""
+    node, outcomes = cluster.start(), collections.Counter()
+    select = "SELECT id, other, typeof(c), iif(typeof(c) = 'blob', hex(c), c) FROM t ORDER BY id"
+    columns = "SELECT name, upper(type), `notnull`, dflt_value FROM pragma_table_xinfo('t')"
+
+    def rows(db, sql):
+        return [list(row) for row in db.execute(sql).fetchall()]
+
+    def ours():
+        return [[*row[:3], float(row[3]) if row[2] == "real" else row[3]] for row in node.rows(select)]
+
+    for seed in range(count):
+        rng, db = random.Random(seed), libsql.connect(":memory:", isolation_level=None)
+        option = rng.choice(["", "", "WITHOUT ROWID", "STRICT"])
+        old, new = rng.choices(STRICT_TYPES if option == "STRICT" else TYPES, k=2)
+        unique, extra = rng.choice(["", "", "UNIQUE"]), rng.choice(["", "", "NOT NULL", "DEFAULT '7'", "CHECK(c <> 'word')", "COLLATE RTRIM"])
+        setup = ["DROP TABLE IF EXISTS t", f"CREATE TABLE t(id INTEGER PRIMARY KEY, c {old} {unique}, other TEXT, g ANY AS (length(other))) {option}",
+                 "CREATE INDEX i ON t" + rng.choice(["(other)", "(c DESC, other)", "(c > 5)", "(other) WHERE c > 5"]),
+                 *(f"INSERT INTO t VALUES({n}, {generated_value(rng)}, '0{n}')" for n in range(rng.randint(1, 3)))]
+        node.request("POST", "/db/execute", setup)
+        for sql in setup:
+            with contextlib.suppress(ValueError):
+                db.execute(sql)
+        values, before, alter = rows(db, select), node.rows(columns), f"ALTER TABLE t ALTER COLUMN c TO c {new} {unique} {extra}"
+        assert ours() == values, seed
+        db.execute(alter)
+        definition, refusal = rows(db, columns), error(node, alter)
+        try:
+            db.execute("REINDEX")
+            db.execute("UPDATE t SET c = c")
+            kept = rows(db, select) == values and rows(db, "PRAGMA integrity_check") == [["ok"]]
+        except ValueError:
+            kept = False
+        assert not (kept and refusal), (seed, refusal)
+        assert node.rows(columns) == (before if refusal else definition) and node.rows("PRAGMA integrity_check") == [["ok"]], seed
+        if not kept and not refusal:
+            assert error(node, f"ALTER TABLE t ALTER COLUMN c TO c {old} {unique}") == "" or new in ("", "BLOB", "ANY"), seed
+        assert ours() == values, seed
+        outcomes["kept" if kept else "refused" if refusal else "converted"] += 1
+    print(outcomes)
+    assert min(outcomes[name] for name in ("kept", "refused", "converted")) > count / 20
 
 
 @pytest.mark.case(64, "REGEXP")

@@ -7,76 +7,28 @@
  *
  *   1. A temporary table with the new text must have the same keys and generated columns, because
  *      these decide how rows are stored.
- *   2. Each row is written, because a row from before ADD COLUMN would take the new default.
- *   3. The text is replaced.
- *   4. Each row is written again. That converts it to the new type, and checks the constraints. */
-#include "db_int.h"
+ *   2. If the new type converts values, the old type must convert each of them back.
+ *   3. Each row is written, because a row from before ADD COLUMN would take the new default.
+ *   4. The text is replaced.
+ *   5. Each row is written again, which converts it.
+ *   6. Constraints, indexes, foreign keys and full-text indexes are checked. */
+#include "db_steps.h"
 
-struct alter {
-    sqlite3 *conn;
-    char *table, *column;    /* without quotes */
-    struct slice definition; /* with the name */
-    char *create;            /* the new CREATE TABLE */
-    struct err_text *why;
-    int rc; /* of SQLite: the first error. Later steps do nothing. */
-};
-
-/* Executes SQL, which has the formats of sqlite3_mprintf. */
-static void run(struct alter *a, const char *format, ...)
-{
-    va_list arguments;
-
-    if (a->rc)
-        return;
-    va_start(arguments, format);
-    char *sql = sqlite3_vmprintf(format, arguments);
-    va_end(arguments);
-    a->rc = sql ? sqlite3_exec(a->conn, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
-    if (a->rc)
-        (void)err_set(a->why, 0, "%s", sqlite3_errmsg(a->conn));
-    sqlite3_free(sql);
-}
-
-/* Returns the first value of the first statement, whose parameters are table, column and schema;
- * free it with sqlite3_free. NULL: there is none. */
-static char *text_of(struct alter *a, const char *sql, const char *schema)
-{
-    const char *const parameters[] = {a->table, a->column, schema};
-    sqlite3_stmt *s = NULL;
-    char *text = NULL;
-
-    if (a->rc)
-        return NULL;
-    a->rc = sqlite3_prepare_v2(a->conn, sql, -1, &s, NULL);
-    for (int i = 0; s && i < 3; i++)
-        (void)sqlite3_bind_text(s, i + 1, parameters[i], -1, SQLITE_STATIC);
-    if (s && sqlite3_step(s) == SQLITE_ROW && sqlite3_column_text(s, 0))
-        text = sqlite3_mprintf("%s", sqlite3_column_text(s, 0));
-    a->rc = s ? sqlite3_finalize(s) : a->rc;
-    if (a->rc)
-        (void)err_set(a->why, 0, "%s", sqlite3_errmsg(a->conn));
-    return text;
-}
-
-static void refuse(struct alter *a, const char *text, const char *name)
-{
-    if (a->rc == SQLITE_OK)
-        a->rc = err_set(a->why, SQLITE_ERROR, "%s%s", text, name);
-}
+#include <stdlib.h>
 
 /* ---- the new text ---------------------------------------------------------------------------- */
 
-static bool is_column(const struct alter *a, struct sql_token token)
+static bool is_column(const struct db_steps *s, struct sql_token token)
 {
     char *name = db_name_of(token);
-    bool same = name && sqlite3_stricmp(name, a->column) == 0;
+    bool same = name && sqlite3_stricmp(name, s->column) == 0;
 
     sqlite3_free(name);
     return same;
 }
 
 /* Columns precede the constraints of a table, so the first item with that name is the column. */
-static void create_edit(struct alter *a, const char *old)
+static char *create_edit(const struct db_steps *s, const char *old, struct slice definition)
 {
     struct sql_tokens t;
 
@@ -85,190 +37,260 @@ static void create_edit(struct alter *a, const char *old)
     for (bool more = sql_tokens_take(&t, "("); more; more = sql_tokens_take(&t, ",")) {
         struct sql_tokens first = t;
         const struct slice item = sql_tokens_until(&t, ",");
-        if (!is_column(a, sql_tokens_next(&first)))
-            continue;
-        a->create =
-            sqlite3_mprintf("%.*s%.*s%s", (int)((const char *)item.data - old), old,
-                            (int)a->definition.len, a->definition.data, item.data + item.len);
-        break;
+        if (is_column(s, sql_tokens_next(&first)))
+            return sqlite3_mprintf("%.*s%.*s%s", (int)((const char *)item.data - old), old,
+                                   (int)definition.len, definition.data, item.data + item.len);
     }
+    return NULL;
 }
 
-static void create_make(struct alter *a)
+/* Returns the new CREATE TABLE; NULL after an error. */
+static char *create_make(struct db_steps *s, struct slice definition)
 {
-    char *old =
-        text_of(a,
-                "SELECT sql FROM sqlite_schema JOIN pragma_table_list(?1) l USING (name)"
-                " WHERE l.type = 'table' AND sql GLOB 'CREATE TABLE *' AND name NOT GLOB 'sqlite_*'"
-                " AND NOT EXISTS (SELECT 1 FROM pragma_table_list(?1) WHERE schema <> 'main')",
-                NULL);
-    char *column =
-        text_of(a, "SELECT 1 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE", NULL);
+    char *old = db_steps_text(s, "SELECT sql FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE"
+                                 " AND sql GLOB 'CREATE TABLE *' AND " DB_STEPS_IS_ORDINARY);
+    char *create = NULL;
 
-    if (old && column)
-        create_edit(a, old);
-    if (!a->create)
-        refuse(a, old ? "no such column: " : "no such table: ", old ? a->column : a->table);
+    if (old &&
+        db_steps_run(s, "SELECT 1 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE"))
+        create = create_edit(s, old, definition);
+    if (!create)
+        db_steps_refuse(s,
+                        old ? "no such column: " : "no such table: ", old ? s->column : s->table);
     sqlite3_free(old);
-    sqlite3_free(column);
+    return create;
 }
 
-/* ---- the steps ------------------------------------------------------------------------------- */
+/* ---- checks before the change ---------------------------------------------------------------- */
+
+/* A vector index contains the size of its vectors (db_vector_index.c). Temporary triggers cannot be
+ * switched off. */
+static void dependents_check(struct db_steps *s)
+{
+    db_steps_check(s, "SELECT 'ALTER COLUMN: first drop the vector index ' || s.name"
+                      " FROM sqlite_schema s, pragma_index_info(s.name) i"
+                      " WHERE s.type = 'index' AND s.tbl_name = ?1 COLLATE NOCASE"
+                      " AND i.name = ?2 COLLATE NOCASE AND instr(s.sql, '/* libsql_vector_idx');"
+                      "SELECT 'ALTER COLUMN: first drop the temporary trigger ' || name"
+                      " FROM sqlite_temp_schema WHERE tbl_name = ?1 COLLATE NOCASE");
+}
 
 /* The text has what decides how the table is stored. In a table without rowid, that includes the
  * types and collations of the primary key. Its value is NULL if the column is generated. */
-static char *layout_of(struct alter *a, const char *schema)
+static char *layout_of(struct db_steps *s, const char *schema)
 {
-    return text_of(
-        a,
-        "SELECT json_array("
-        " (SELECT group_concat(pk || ' ' || hidden) FROM pragma_table_xinfo(?1, ?3)),"
-        " (SELECT count(*) FROM pragma_table_xinfo(?1, ?3) WHERE pk AND type = 'INTEGER' COLLATE "
-        "NOCASE"
-        "  AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1, ?3) WHERE origin = 'pk')),"
-        " (SELECT group_concat(format('%s %s %d %d %s', l.name, l.origin, x.cid, x.desc,"
-        "   iif(t.wr AND l.origin = 'pk', upper(x.coll || c.type), '')))"
-        "  FROM (SELECT * FROM pragma_index_list(?1, ?3) ORDER BY name) l,"
-        "   pragma_index_xinfo(l.name, ?3) x, pragma_table_xinfo(?1, ?3) c, pragma_table_list(?1) t"
-        "  WHERE l.origin <> 'c' AND x.key AND c.cid = x.cid AND t.schema = ?3))"
-        " FROM pragma_table_xinfo(?1, ?3) WHERE name = ?2 COLLATE NOCASE AND NOT hidden",
-        schema);
+    return db_steps_text(
+        s,
+        "WITH c AS (SELECT * FROM pragma_table_xinfo(?1, %Q)),"
+        " l AS (SELECT * FROM pragma_index_list(?1, %Q))"
+        "SELECT json_array((SELECT group_concat(pk || ' ' || hidden) FROM c),"
+        " (SELECT count(*) FROM c WHERE pk AND type = 'INTEGER' COLLATE NOCASE"
+        "  AND NOT EXISTS (SELECT 1 FROM l WHERE origin = 'pk')),"
+        " (SELECT group_concat(part) FROM (SELECT json_array(l.name, l.origin, x.cid, x.desc,"
+        "   iif(t.wr AND l.origin = 'pk', upper(x.coll || c.type), '')) part"
+        "  FROM l, pragma_index_xinfo(l.name, %Q) x, c, pragma_table_list(?1) t"
+        "  WHERE l.origin <> 'c' AND x.key AND c.cid = x.cid AND t.schema = %Q"
+        "  ORDER BY l.name, x.seqno)))"
+        " FROM c WHERE name = ?2 COLLATE NOCASE AND NOT hidden",
+        schema, schema, schema, schema);
+}
+
+/* Returns INT, REAL, NUM, TEXT or "": https://sqlite.org/lang_createtable.html#createtabas */
+static char *affinity_of(struct db_steps *s, const char *schema)
+{
+    return db_steps_text(s,
+                         "CREATE TEMP TABLE \"rqlited %s\" AS SELECT \"%w\" FROM %s.\"%w\" LIMIT 0;"
+                         "SELECT type FROM pragma_table_info('rqlited %s', 'temp')",
+                         schema, s->column, schema, s->table, schema);
 }
 
 /* The text is partly the client's, and no authorizer checks it, so it must be one statement. */
-static void trial_create(struct alter *a)
+static void trial_create(struct db_steps *s, const char *create)
 {
-    char *sql = a->rc ? NULL : sqlite3_mprintf("CREATE TEMP %s", a->create + strlen("CREATE "));
-    const char *tail = "";
-    sqlite3_stmt *s = NULL;
-
-    if (a->rc)
+    if (s->rc)
         return;
-    a->rc = sql ? sqlite3_prepare_v2(a->conn, sql, -1, &s, &tail) : SQLITE_NOMEM;
-    if (s && *tail == '\0')
-        (void)sqlite3_step(s);
-    a->rc = s ? sqlite3_finalize(s) : a->rc;
-    if (a->rc)
-        (void)err_set(a->why, 0, "%s", sqlite3_errmsg(a->conn));
+    char *sql = sqlite3_mprintf("CREATE TEMP %s", create + strlen("CREATE "));
+    const char *tail = "";
+    sqlite3_stmt *stmt = NULL;
+
+    s->rc = sql ? sqlite3_prepare_v2(s->conn, sql, -1, &stmt, &tail) : SQLITE_NOMEM;
+    if (stmt && *tail == '\0')
+        (void)sqlite3_step(stmt);
+    s->rc = stmt ? sqlite3_finalize(stmt) : s->rc;
+    if (s->rc)
+        (void)err_set(s->why, 0, "%s", sqlite3_errmsg(s->conn));
     if (*tail)
-        refuse(a, "ALTER COLUMN: syntax error", "");
+        db_steps_refuse(s, "ALTER COLUMN: syntax error", "");
     sqlite3_free(sql);
 }
 
-static void layout_check(struct alter *a)
+/* Lets SQLite convert each value to the new affinity and back. Returns true if any is converted.
+ * The CHECK only saves the space for the other values. */
+static bool values_check(struct db_steps *s, const char *from, const char *to)
 {
-    char *before = layout_of(a, "main");
+    db_steps_check(
+        s,
+        "CREATE TEMP TABLE \"rqlited values\"(old, new %s, back %s AS (new),"
+        " CHECK (typeof(old) <> typeof(new)));"
+        "INSERT OR IGNORE INTO temp.\"rqlited values\" SELECT \"%w\", \"%w\" FROM main.\"%w\";"
+        "SELECT 'ALTER COLUMN: the new type would change ' || substr(quote(old), 1, 60) || ' to '"
+        " || quote(new) || ' irreversibly: choose another type, or first convert the values with"
+        " UPDATE and CAST' FROM temp.\"rqlited values\""
+        " WHERE typeof(old) <> typeof(back) OR +old <> +back",
+        to, from, s->column, s->column, s->table);
+    return db_steps_run(s, "SELECT 1 FROM temp.\"rqlited values\"");
+}
 
-    run(a, "SAVEPOINT rq_entry_trial");
-    trial_create(a);
-    char *after = layout_of(a, "temp");
-    run(a, "ROLLBACK TO rq_entry_trial; RELEASE rq_entry_trial");
+struct conversion {
+    bool any;       /* a value gets another type */
+    bool from_real; /* such a column stores 5.0 as an integer, which another type would read as 5 */
+};
+
+static struct conversion trial_run(struct db_steps *s, const char *create)
+{
+    struct conversion conversion = {.any = false};
+    char *before = layout_of(s, "main");
+
+    db_steps_run(s, "SAVEPOINT rq_entry_trial");
+    trial_create(s, create);
+    char *after = layout_of(s, "temp");
     if (!before || !after || strcmp(before, after) != 0)
-        refuse(a,
-               "PRIMARY KEY, UNIQUE and GENERATED cannot be altered: create a new table to change "
-               "them for ",
-               a->column);
+        db_steps_refuse(s,
+                        "PRIMARY KEY, UNIQUE and GENERATED cannot be altered: create a new table "
+                        "to change them for ",
+                        s->column);
+    char *from = affinity_of(s, "main"), *to = affinity_of(s, "temp");
+    if (from && to && strcmp(from, to) != 0)
+        conversion = (struct conversion){values_check(s, from, to), strcmp(from, "REAL") == 0};
+    db_steps_run(s, "ROLLBACK TO rq_entry_trial; RELEASE rq_entry_trial");
     sqlite3_free(before);
     sqlite3_free(after);
+    sqlite3_free(from);
+    sqlite3_free(to);
+    return conversion;
 }
 
-static bool has_autoincrement(const char *create)
+/* ---- other tables that depend on the column -------------------------------------------------- */
+
+/* Returns statements that succeed now, and must still succeed after the change. They check that
+ * foreign keys of other tables find their index, which depends on the collation; and, if values are
+ * converted, that full-text indexes with options, such as content=, match their source. */
+static char *probes_find(struct db_steps *s, bool converts)
 {
-    return create && sql_has_word(slice_str(create), "AUTOINCREMENT");
+    char *all = db_steps_text(
+        s,
+        "SELECT group_concat(probe, '') FROM ("
+        " SELECT format('EXPLAIN PRAGMA main.foreign_key_check(%%Q);', t.name) probe"
+        "  FROM sqlite_schema t, pragma_foreign_key_list(t.name, 'main') k WHERE t.type = 'table'"
+        "  AND k.\"table\" = ?1 COLLATE NOCASE AND t.name <> ?1 COLLATE NOCASE"
+        " UNION SELECT format('INSERT INTO main.\"%%w\"(\"%%w\"%%s);', t.name, t.name,"
+        "   iif(d.name = t.name || '_config', ', rank) VALUES(''integrity-check'', 1',"
+        "    ') VALUES(''integrity-check'' '))"
+        "  FROM sqlite_schema t, pragma_table_list d WHERE %d AND t.type = 'table'"
+        "  AND d.type = 'shadow' AND d.name IN (t.name || '_config', t.name || '_segdir')"
+        "  AND instr(t.sql, '='))",
+        converts);
+    struct slice rest = slice_str(all ? all : ""), probe;
+    sqlite3_str *passed = sqlite3_str_new(NULL);
+
+    while (s->rc == SQLITE_OK && sql_split_next(&rest, &probe)) {
+        db_steps_run(s, "%.*s", (int)probe.len, probe.data);
+        if (s->rc == SQLITE_OK)
+            sqlite3_str_append(passed, (const char *)probe.data, (int)probe.len);
+        else if (s->rc == SQLITE_ERROR || s->rc == SQLITE_CORRUPT_VTAB)
+            s->rc = SQLITE_OK;
+    }
+    sqlite3_free(all);
+    return sqlite3_str_finish(passed);
 }
 
-/* A vector index contains the size of its vectors (db_vector_index.c). */
-static void vector_index_check(struct alter *a)
+static void probes_check(struct db_steps *s, const char *probes)
 {
-    char *index = text_of(a,
-                          "SELECT s.name FROM sqlite_schema s, pragma_index_info(s.name) i"
-                          " WHERE s.type = 'index' AND s.tbl_name = ?1 COLLATE NOCASE"
-                          " AND i.name = ?2 COLLATE NOCASE AND instr(s.sql, 'libsql_vector_idx')",
-                          NULL);
+    struct slice rest = slice_str(probes ? probes : ""), probe;
 
-    if (index)
-        refuse(a, "ALTER COLUMN: first drop the vector index ", index);
-    sqlite3_free(index);
+    while (s->rc == SQLITE_OK && sql_split_next(&rest, &probe)) {
+        db_steps_run(s, "%.*s", (int)probe.len, probe.data);
+        if (s->rc == SQLITE_CORRUPT_VTAB)
+            s->rc = err_set(s->why, SQLITE_ERROR,
+                            "ALTER COLUMN: first drop the full-text index that would not match the "
+                            "converted values: this check fails: %.*s",
+                            (int)probe.len, (const char *)probe.data);
+    }
 }
 
-static bool has_integers(struct alter *a)
-{
-    char *sql = sqlite3_mprintf("SELECT 1 FROM main.\"%w\" WHERE typeof(\"%w\") = 'integer'",
-                                a->table, a->column);
-    char *found = sql ? text_of(a, sql, NULL) : NULL;
-    const bool some = found != NULL;
+/* ---- the change ------------------------------------------------------------------------------ */
 
-    sqlite3_free(found);
-    sqlite3_free(sql);
-    return some;
+static void rows_write(struct db_steps *s, bool from_real)
+{
+    const char *c = s->column;
+
+    db_steps_run(s,
+                 "UPDATE OR ABORT main.\"%w\" SET \"%w\" ="
+                 " iif(%d AND typeof(\"%w\") = 'integer', CAST(\"%w\" AS REAL), \"%w\")",
+                 s->table, c, from_real, c, c, c);
 }
 
-/* were_real: a REAL column stores 5.0 as an integer, which another type would read as 5. */
-static void rows_write(struct alter *a, bool were_real)
+static void text_replace(struct db_steps *s, const char *create)
 {
-    const char *c = a->column;
+    char *version = db_steps_text(s, "PRAGMA schema_version");
 
-    run(a,
-        "UPDATE OR ABORT main.\"%w\" SET \"%w\" ="
-        " iif(%d AND typeof(\"%w\") = 'integer', CAST(\"%w\" AS REAL), \"%w\")",
-        a->table, c, were_real, c, c, c);
-}
-
-/* The UPDATE skips a CHECK that does not use the column. */
-static void rows_check(struct alter *a)
-{
-    char *result = text_of(a, "SELECT * FROM pragma_quick_check(?1)", NULL);
-
-    if (result && strcmp(result, "ok") != 0)
-        refuse(a, result, "");
-    sqlite3_free(result);
-}
-
-static void steps_run(struct alter *a)
-{
-    create_make(a);
-    vector_index_check(a);
-    layout_check(a);
-    if (has_autoincrement(a->create)) /* the table may not have had it */
-        run(a, "%s", DB_SEQUENCE_CREATE_SQL);
-    rows_write(a, false);
-    const bool were_real = a->rc == SQLITE_OK && !has_integers(a);
-    char *version =
-        text_of(a, "SELECT (schema_version + 1) % 2147483648 FROM pragma_schema_version", NULL);
-    run(a,
+    db_steps_run(
+        s,
         "PRAGMA writable_schema=ON;"
-        "UPDATE sqlite_schema SET sql = %Q WHERE type = 'table' AND name = %Q COLLATE NOCASE;"
-        "PRAGMA schema_version=%s; PRAGMA writable_schema=RESET; REINDEX main.\"%w\"",
-        a->create, a->table, version, a->table);
+        "UPDATE sqlite_schema SET sql = %Q WHERE type = 'table' AND name = ?1 COLLATE NOCASE;"
+        "PRAGMA schema_version=%llu; PRAGMA writable_schema=RESET; REINDEX main.\"%w\"",
+        create, version ? (strtoull(version, NULL, 10) + 1) & INT32_MAX : 0, s->table);
     sqlite3_free(version);
-    rows_write(a, were_real);
-    rows_check(a);
 }
 
-static void savepoint_run(struct alter *a)
+static void steps_run(struct db_steps *s, struct slice definition)
+{
+    char *create = create_make(s, definition);
+
+    if (!create)
+        return;
+    dependents_check(s);
+    const struct conversion conversion = trial_run(s, create);
+    char *probes = probes_find(s, conversion.any);
+    if (sql_has_word(definition, "AUTOINCREMENT")) /* the table may not have had it */
+        db_steps_run(s, "%s", DB_SEQUENCE_CREATE_SQL);
+    rows_write(s, false);
+    text_replace(s, create);
+    rows_write(s, conversion.from_real);
+    /* The UPDATE skips a CHECK that does not use the column. */
+    db_steps_check(s, "SELECT nullif(integrity_check, 'ok') FROM pragma_integrity_check(?1)");
+    db_steps_foreign_keys_check(s, NULL);
+    probes_check(s, probes);
+    sqlite3_free(probes);
+    sqlite3_free(create);
+}
+
+static void savepoint_run(struct db_steps *s, struct slice definition)
 {
     static const int switched_off[] = {SQLITE_DBCONFIG_DEFENSIVE, SQLITE_DBCONFIG_ENABLE_TRIGGER,
                                        SQLITE_DBCONFIG_ENABLE_FKEY};
+    const int64_t rowid = sqlite3_last_insert_rowid(s->conn);
     int was_on[3];
 
-    run(a, "SAVEPOINT rq_entry_schema");
-    if (a->rc)
+    db_steps_run(s, "SAVEPOINT rq_entry_schema");
+    if (s->rc)
         return;
     for (int i = 0; i < 3; i++) {
-        (void)sqlite3_db_config(a->conn, switched_off[i], -1, &was_on[i]);
-        (void)sqlite3_db_config(a->conn, switched_off[i], 0, NULL);
+        (void)sqlite3_db_config(s->conn, switched_off[i], -1, &was_on[i]);
+        (void)sqlite3_db_config(s->conn, switched_off[i], 0, NULL);
     }
-    steps_run(a);
-    run(a, "RELEASE rq_entry_schema");
-    if (a->rc) {
-        int undone = sqlite3_exec(a->conn, "ROLLBACK TO rq_entry_schema; RELEASE rq_entry_schema",
+    steps_run(s, definition);
+    db_steps_run(s, "RELEASE rq_entry_schema");
+    if (s->rc) {
+        int undone = sqlite3_exec(s->conn, "ROLLBACK TO rq_entry_schema; RELEASE rq_entry_schema",
                                   NULL, NULL, NULL);
-        if (undone != SQLITE_OK && !sqlite3_get_autocommit(a->conn))
+        if (undone != SQLITE_OK && !sqlite3_get_autocommit(s->conn))
             (void)db_context_failed(db_machine_code(undone));
-        (void)sqlite3_exec(a->conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
+        (void)sqlite3_exec(s->conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
     }
     for (int i = 0; i < 3; i++)
-        (void)sqlite3_db_config(a->conn, switched_off[i], was_on[i], NULL);
+        (void)sqlite3_db_config(s->conn, switched_off[i], was_on[i], NULL);
+    sqlite3_set_last_insert_rowid(s->conn, rowid);
 }
 
 /* ---- the statement --------------------------------------------------------------------------- */
@@ -278,8 +300,7 @@ static bool head_parse(struct sql_tokens *t, struct sql_token *table, struct sql
 {
     if (!sql_token_is(sql_tokens_first(t), "ALTER") || !sql_tokens_take(t, "TABLE"))
         return false;
-    (void)(sql_tokens_take(t, "main.") || sql_tokens_take(t, "\"main\"."));
-    *table = sql_tokens_next(t);
+    *table = db_main_name_take(t);
     if (!sql_tokens_take(t, "ALTER COLUMN"))
         return false;
     *column = sql_tokens_next(t);
@@ -295,21 +316,6 @@ bool db_alter_column_is(struct slice sql)
     return head_parse(&t, &table, &column);
 }
 
-/* An open quote or parenthesis would continue in the rest of the CREATE TABLE. */
-static bool is_complete(struct slice definition)
-{
-    struct sql_tokens t;
-    int depth = 0;
-
-    sql_tokens_init(&t, definition);
-    for (struct sql_token token; (token = sql_tokens_next(&t)).kind != SQL_TOKEN_END;) {
-        if (token.kind == SQL_TOKEN_ILLEGAL || memchr(token.text.data, 0, token.text.len))
-            return false;
-        depth += slice_equal_str(token.text, "(") - slice_equal_str(token.text, ")");
-    }
-    return depth == 0;
-}
-
 int db_alter_column(struct db_authorizer *g, struct slice statement, struct err_text *why)
 {
     const enum db_authorizer_mode mode = g->mode;
@@ -320,21 +326,16 @@ int db_alter_column(struct db_authorizer *g, struct slice statement, struct err_
     if (!head_parse(&t, &table, &column))
         UNREACHABLE();
     struct sql_tokens name = t;
-    struct alter a = {.conn = g->conn,
-                      .table = db_name_of(table),
-                      .column = db_name_of(column),
-                      .definition = sql_tokens_until(&t, ","),
-                      .why = why};
-    if (!a.table || !a.column || !is_complete(a.definition) ||
+    const struct slice definition = sql_tokens_until(&t, ",");
+    struct db_steps s = {
+        .conn = g->conn, .table = db_name_of(table), .column = db_name_of(column), .why = why};
+    if (!s.table || !s.column || !db_fragment_is_complete(definition) ||
         sql_tokens_first(&t).kind != SQL_TOKEN_END)
-        refuse(&a, "ALTER COLUMN: syntax error", "");
-    else if (!is_column(&a, sql_tokens_next(&name)))
-        refuse(&a, "ALTER COLUMN cannot rename a column: use RENAME COLUMN", "");
+        db_steps_refuse(&s, "ALTER COLUMN: syntax error", "");
+    else if (!is_column(&s, sql_tokens_next(&name)))
+        db_steps_refuse(&s, "ALTER COLUMN cannot rename a column: use RENAME COLUMN", "");
     g->mode = DB_AUTHORIZER_OFF;
-    savepoint_run(&a);
+    savepoint_run(&s, definition);
     g->mode = mode;
-    sqlite3_free(a.table);
-    sqlite3_free(a.column);
-    sqlite3_free(a.create);
-    return a.rc;
+    return db_steps_end(&s);
 }
