@@ -211,3 +211,26 @@ def test_a_vector_index_works_in_plain_sqlite(cluster, tmp_path):
     assert node.request("POST", "/db/load", (tmp_path / "db").read_bytes()).status == 200
     node.execute("INSERT INTO t(e) VALUES('[null,1]')")
     assert node.rows("SELECT id FROM vector_top_k('i', '[1,0.9]', 2)") == [[3], [1]]
+
+
+def test_a_query_is_refused_before_its_statement_is_translated(cluster):
+    node = cluster.start()
+    for sql in ("CREATE INDEX i ON missing(libsql_vector_idx(e))", "CREATE INDEX i ON t(libsql_vector_idx(e, 'x'))", "ALTER TABLE t ALTER COLUMN e TO f"):
+        assert "attempt to change database" in node.request("POST", "/db/query", [sql]).text, sql
+        result = node.request("POST", "/v2/pipeline", {"requests": [{"type": "describe", "sql": sql}]}).json()["results"][0]
+        assert result["response"]["result"] == {"params": [], "cols": [], "is_explain": False, "is_readonly": False}
+
+
+def test_a_vector_index_is_only_for_a_column_of_an_ordinary_table(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(e F32_BLOB(2), odd F32_BLOB(2, 3), _rowid_); CREATE VIEW v AS SELECT e FROM t;"
+                 "CREATE TABLE w(a, b, e F32_BLOB(2), PRIMARY KEY(a, b)) WITHOUT ROWID")
+    for table, rest, text in [("v", "e))", "not an ordinary table"), ("missing", "e))", "not an ordinary table"), ("w", "e))", "composite primary key"),
+                              ("t", "x))", "no such column"), ("t", "1))", "expected the names"), ("t", "odd))", "unexpected vector column type"),
+                              ("t", "e, 'metric=l2 x'))", "invalid vector index parameter"), ("t", "e)) WHERE e <> '", "syntax error in the WHERE")]:
+        assert text in error(node, f"CREATE INDEX i ON {table}(libsql_vector_idx({rest}"), (table, rest)
+    assert "not an ordinary table" in error(node, "CREATE TEMP TABLE t(e F32_BLOB(3)); CREATE INDEX main.i ON t(libsql_vector_idx(e))")
+    node.execute("CREATE INDEX plain ON t(e) WHERE (e <> '/* libsql_vector_idx metric='); CREATE INDEX i ON t(libsql_vector_idx(e));"
+                 "INSERT INTO t VALUES(vector('[1,2]'), NULL, 'not the rowid')")
+    assert "not a vector index" in error(node, "SELECT * FROM vector_top_k('plain', '[1,2]', 1)")
+    assert node.rows("SELECT id FROM vector_top_k('i', '[1,2]', 1)") == [[1]]

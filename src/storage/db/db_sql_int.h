@@ -206,9 +206,10 @@ char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement);
 int db_regexp_install(sqlite3 *conn);
 int db_vector_functions_install(sqlite3 *conn);
 int db_vector_search_install(sqlite3 *conn);
-/* If the statement creates an index with libsql_vector_idx, returns the statement to prepare
- * instead; free it with sqlite3_free. Otherwise returns NULL, and sets why only if the statement is
- * invalid. */
+/* Returns true if the first statement creates an index with libsql_vector_idx. */
+bool db_vector_index_is(struct slice sql);
+/* Returns the statement to prepare instead of such a one; free it with sqlite3_free. NULL: why has
+ * the error, or memory is short. */
 char *db_vector_index_translate(sqlite3 *conn, struct slice statement, struct err_text *why);
 /* Returns an error text of SQLite; if such an index has raised it, without SQLite's own words. */
 struct slice db_vector_index_error(const char *text);

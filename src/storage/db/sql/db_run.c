@@ -375,12 +375,11 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
 
     if (begins_with(sql, "PRAGMA"))
         return prepare_pragma(r, sql, out, tail);
-    char *index = begins_with(sql, "CREATE") && sql_split_next(&rest, &statement)
-                      ? db_vector_index_translate(r->conn, statement, why)
-                      : NULL;
-
+    if (!db_vector_index_is(sql) || !sql_split_next(&rest, &statement))
+        return prepare_plain(r, sql, out, tail);
+    char *index = db_vector_index_translate(r->conn, statement, why);
     if (!index)
-        return why->text[0] ? SQLITE_ERROR : prepare_plain(r, sql, out, tail);
+        return SQLITE_ERROR;
     *tail = rest;
     int rc = prepare_plain(r, slice_str(index), out, &ignored);
     sqlite3_free(index);
@@ -429,8 +428,6 @@ static bool alter_column(const struct db_run *r, struct slice *rest, struct db_s
     struct slice statement;
     struct err_text why;
 
-    if (r->mode == DB_RUN_QUERY)
-        return fail(r, true, SQLITE_READONLY, query_changes_text);
     (void)sql_split_next(rest, &statement);
     if (r->capture)
         db_capture_suspend(r->capture);
@@ -465,11 +462,17 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         *rest = tail;
         return true;
     }
-    if (executes && db_alter_column_is(*rest))
-        return alter_column(r, rest, out);
+    /* Only a client that writes may reach the code that translates libSQL's statements. */
+    const bool alters = db_alter_column_is(*rest), translated = alters || db_vector_index_is(*rest);
+    if (translated && !executes) /* they have the description of any other change of the schema */
+        return prepare_plain(r, slice_str("DROP TRIGGER IF EXISTS \"\""), out, &tail) ==
+                   SQLITE_OK ||
+               fail(r, true, SQLITE_ERROR, sqlite3_errmsg(r->conn));
     r->authorizer->vacuum = begins_with(*rest, "VACUUM");
-    if (r->authorizer->vacuum && r->mode == DB_RUN_QUERY)
+    if ((translated || r->authorizer->vacuum) && r->mode == DB_RUN_QUERY)
         return fail(r, true, SQLITE_READONLY, query_changes_text);
+    if (alters)
+        return alter_column(r, rest, out);
     /* SQLite calls the authorizer only after it has computed the file name, which can be a query
      * that never ends. */
     if (r->authorizer->vacuum && has_into(*rest))

@@ -9,6 +9,7 @@
  *
  * MARKER is a comment with the metric. The CASE is false for a value that fits the type of the
  * column, and raises an error for any other. db_vector_search.c scans the table itself. */
+#include "db_steps.h"
 #include "db_vector.h"
 
 #define MARKER "/* libsql_vector_idx metric="
@@ -30,28 +31,20 @@ static bool head_parse(struct sql_tokens *t, struct sql_token *table)
 {
     if (!sql_token_is(sql_tokens_first(t), "CREATE") || !sql_tokens_take(t, "INDEX"))
         return false;
-    while (!sql_tokens_take(t, "ON"))
-        if (sql_tokens_next(t).kind == SQL_TOKEN_END)
-            return false;
+    (void)sql_tokens_take(t, "IF NOT EXISTS");
+    (void)db_main_name_take(t);
+    if (!sql_tokens_take(t, "ON"))
+        return false;
     *table = sql_tokens_next(t);
     return sql_tokens_take(t, "(");
 }
 
-/* Reads the type of the column, such as F32_BLOB(384). */
-static bool type_read(sqlite3 *conn, struct definition *d, struct err_text *why)
+/* Parses a type such as F32_BLOB(384). */
+static bool type_parse(const char *type, struct definition *d)
 {
-    char *table = db_name_of(d->table), *column = db_name_of(d->column);
-    const char *type = NULL;
     struct sql_tokens t;
-    int rc = table && column ? sqlite3_table_column_metadata(conn, NULL, table, column, &type, NULL,
-                                                             NULL, NULL, NULL)
-                             : SQLITE_NOMEM;
 
-    sqlite3_free(table);
-    sqlite3_free(column);
-    if (rc != SQLITE_OK)
-        return err_set(why, 0, "vector index: %s", sqlite3_errmsg(conn));
-    sql_tokens_init(&t, slice_str(type ? type : ""));
+    sql_tokens_init(&t, slice_str(type));
     d->type = sql_tokens_take(&t, "F32_BLOB(") || sql_tokens_take(&t, "FLOAT32(")   ? DB_VECTOR_32
               : sql_tokens_take(&t, "F64_BLOB(") || sql_tokens_take(&t, "FLOAT64(") ? DB_VECTOR_64
                                                                                     : 0;
@@ -61,11 +54,40 @@ static bool type_read(sqlite3 *conn, struct definition *d, struct err_text *why)
         d->count = digits.data[i] >= '0' && digits.data[i] <= '9'
                        ? d->count * 10 + (uint32_t)(digits.data[i] - '0')
                        : UINT32_MAX;
-    return (d->type && d->count > 0 && d->count <= DB_VECTOR_COUNT_MAX) ||
-           err_set(
-               why, 0,
-               "vector index: unexpected vector column type: %s; use F32_BLOB(n) or F64_BLOB(n)",
-               type ? type : "");
+    return d->type && d->count > 0 && d->count <= DB_VECTOR_COUNT_MAX && sql_tokens_take(&t, ")");
+}
+
+/* Reads the type of the column. Returns the key of the table as SQL; free it with sqlite3_free.
+ * NULL: why has the error. */
+static char *table_read(sqlite3 *conn, struct definition *d, struct err_text *why)
+{
+    struct db_steps s = {
+        .conn = conn, .table = db_name_of(d->table), .column = db_name_of(d->column), .why = why};
+
+    if (!s.table || !s.column)
+        db_steps_refuse(&s, "vector index: expected the names of a table and a column", "");
+    if (!db_steps_run(&s, "SELECT 1 WHERE " DB_STEPS_IS_ORDINARY))
+        db_steps_refuse(&s, "vector index: not an ordinary table of the schema main: ", s.table);
+    char *type =
+        db_steps_text(&s, "SELECT type FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE");
+    if (!type)
+        db_steps_refuse(&s, "vector index: no such column: ", s.column);
+    else if (!type_parse(type, d))
+        s.rc = err_set(
+            why, SQLITE_ERROR,
+            "vector index: unexpected vector column type: %s; use F32_BLOB(n) or F64_BLOB(n)",
+            type);
+    sqlite3_free(type);
+    char *key = db_steps_text(
+        &s, "WITH c AS (SELECT * FROM pragma_table_xinfo(?1)) SELECT iif(wr,"
+            " (SELECT format('\"%%w\"', name) FROM c WHERE pk GROUP BY NULL HAVING count(*) = 1),"
+            " (VALUES ('rowid'), ('_rowid_'), ('oid') EXCEPT SELECT lower(name) FROM c))"
+            " FROM pragma_table_list(?1)");
+    if (!key)
+        db_steps_refuse(
+            &s, "vector index: unsupported for tables without ROWID and composite primary key", "");
+    (void)db_steps_end(&s);
+    return key;
 }
 
 /* ---- creation -------------------------------------------------------------------------------- */
@@ -73,8 +95,8 @@ static bool type_read(sqlite3 *conn, struct definition *d, struct err_text *why)
 /* Parameters of libSQL's approximate search have no effect. */
 static bool parameter_read(struct sql_token parameter, struct definition *d)
 {
-    static const char *const ignored[] = {
-        "type=", "compress_neighbors=", "alpha=", "search_l=", "insert_l=", "max_neighbors="};
+    static const char *const ignored[] = {"type=diskann", "compress_neighbors=", "alpha=",
+                                          "search_l=",    "insert_l=",           "max_neighbors="};
     struct sql_tokens t;
 
     if (parameter.kind != SQL_TOKEN_STRING)
@@ -84,8 +106,9 @@ static bool parameter_read(struct sql_token parameter, struct definition *d)
         if (sql_tokens_take(&t, ignored[i]))
             return true;
     d->metric = sql_tokens_take(&t, "metric=l2") ? DB_VECTOR_L2 : DB_VECTOR_COSINE;
-    return d->metric == DB_VECTOR_L2 || sql_tokens_take(&t, "metric=cosine") ||
-           sql_tokens_take(&t, "metric=cos");
+    return (d->metric == DB_VECTOR_L2 || sql_tokens_take(&t, "metric=cosine") ||
+            sql_tokens_take(&t, "metric=cos")) &&
+           sql_tokens_next(&t).kind == SQL_TOKEN_END;
 }
 
 /* Reads the statement after "libsql_vector_idx(". */
@@ -100,6 +123,8 @@ static bool arguments_parse(struct sql_tokens *t, struct definition *d, struct e
     }
     bool closed = sql_tokens_take(t, "))");
     d->condition = sql_tokens_take(t, "WHERE") ? sql_tokens_until(t, NULL) : slice_str("1");
+    if (!db_fragment_is_complete(d->condition))
+        return err_set(why, 0, "vector index: syntax error in the WHERE clause");
     return (closed && sql_tokens_first(t).kind == SQL_TOKEN_END) ||
            err_set(why, 0,
                    "vector index: must contain exactly one column wrapped into the "
@@ -124,19 +149,31 @@ static char *definition_text(const struct definition *d)
         wide ? " + 1" : "", len, v, len, v, d->count, d->count, wide ? 64 : 32, len, v);
 }
 
+bool db_vector_index_is(struct slice sql)
+{
+    struct sql_token table;
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, sql);
+    return head_parse(&t, &table) && sql_tokens_take(&t, "libsql_vector_idx(");
+}
+
 char *db_vector_index_translate(sqlite3 *conn, struct slice statement, struct err_text *why)
 {
     struct definition d = {.metric = DB_VECTOR_COSINE};
     struct sql_tokens t;
 
     sql_tokens_init(&t, statement);
-    if (!head_parse(&t, &d.table))
+    if (!head_parse(&t, &d.table)) { /* the statement has ended before its parenthesis */
+        (void)err_set(why, 0, "vector index: syntax error");
         return NULL;
+    }
     d.head = slice_of(statement.data, t.at);
-    return sql_tokens_take(&t, "libsql_vector_idx(") && arguments_parse(&t, &d, why) &&
-                   type_read(conn, &d, why)
-               ? definition_text(&d)
-               : NULL;
+    (void)sql_tokens_take(&t, "libsql_vector_idx(");
+    char *key = arguments_parse(&t, &d, why) ? table_read(conn, &d, why) : NULL;
+    char *text = key ? definition_text(&d) : NULL;
+    sqlite3_free(key);
+    return text;
 }
 
 struct slice db_vector_index_error(const char *text)
@@ -150,55 +187,48 @@ struct slice db_vector_index_error(const char *text)
 
 /* ---- the stored index ------------------------------------------------------------------------ */
 
-/* key: NULL: the table has none. */
-static bool stored_parse(sqlite3 *conn, const char *sql, const char *key,
-                         struct db_vector_index *out, struct err_text *why)
+static bool stored_parse(sqlite3 *conn, const char *sql, struct db_vector_index *out,
+                         struct err_text *why)
 {
-    const char *marker = sql ? strstr(sql, MARKER) : NULL;
+    static const char after_column[] = ") " MARKER;
     struct definition d;
     struct sql_tokens t;
 
-    sql_tokens_init(&t, slice_str(marker ? sql : ""));
-    bool valid = marker && head_parse(&t, &d.table);
+    sql_tokens_init(&t, slice_str(sql));
+    bool valid = head_parse(&t, &d.table);
     d.column = sql_tokens_next(&t);
-    if (!valid || !sql_tokens_take(&t, ") WHERE ("))
+    const char *marker = sql + t.at;
+    if (!valid || strncmp(marker, after_column, strlen(after_column)) != 0 ||
+        !sql_tokens_take(&t, ") WHERE ("))
         return err_set(why, 0, "vector index(search): this is not a vector index");
+    char *key = table_read(conn, &d, why);
     if (!key)
-        return err_set(
-            why, 0, "vector index: unsupported for tables without ROWID and composite primary key");
-    if (!type_read(conn, &d, why))
         return false;
     const struct slice condition = sql_tokens_until(&t, NULL);
     *out = (struct db_vector_index){
-        .metric = marker[strlen(MARKER)] == 'l' ? DB_VECTOR_L2 : DB_VECTOR_COSINE,
+        .metric = marker[strlen(after_column)] == 'l' ? DB_VECTOR_L2 : DB_VECTOR_COSINE,
         .type = d.type,
         .count = d.count,
         .query =
             sqlite3_mprintf("SELECT %.*s, %s FROM main.%.*s WHERE (%.*s)", (int)d.column.text.len,
                             d.column.text.data, key, (int)d.table.text.len, d.table.text.data,
                             (int)condition.len, condition.data)};
+    sqlite3_free(key);
     return out->query || err_set(why, 0, "out of memory");
 }
 
 bool db_vector_index_find(sqlite3 *conn, const char *name, struct db_vector_index *out,
                           struct err_text *why)
 {
-    /* The entries of an index end with the rowid, or else with the primary key. */
-    static const char query[] =
-        "SELECT sql, (SELECT iif(count(*) = 1, iif(cid < 0, '_rowid_', format('\"%w\"', name)), "
-        "NULL)"
-        " FROM pragma_index_xinfo(s.name) WHERE NOT key) FROM sqlite_schema s"
-        " WHERE type = 'index' AND lower(?1) IN (lower(name), 'main.' || lower(name))";
-    sqlite3_stmt *s = NULL;
-    int rc = sqlite3_prepare_v2(conn, query, -1, &s, NULL);
+    struct db_steps s = {.conn = conn, .why = why};
+    char *sql = db_steps_text(&s,
+                              "SELECT sql FROM sqlite_schema WHERE type = 'index'"
+                              " AND lower(%Q) IN (lower(name), 'main.' || lower(name))",
+                              name);
+    const bool found = sql && stored_parse(conn, sql, out, why);
 
-    rc = rc ? rc : sqlite3_bind_text(s, 1, name, -1, SQLITE_STATIC);
-    rc = rc ? rc : sqlite3_step(s);
-    bool found = rc == SQLITE_ROW
-                     ? stored_parse(conn, (const char *)sqlite3_column_text(s, 0),
-                                    (const char *)sqlite3_column_text(s, 1), out, why)
-                     : err_set(why, 0, "vector index(search): %s",
-                               rc == SQLITE_DONE ? "index not found" : sqlite3_errmsg(conn));
-    (void)sqlite3_finalize(s);
+    if (!sql)
+        db_steps_refuse(&s, "vector index(search): index not found", "");
+    sqlite3_free(sql);
     return found;
 }
