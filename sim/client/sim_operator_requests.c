@@ -247,7 +247,7 @@ static const struct sim_operator_request others[] = {
          200, "\"value\":\"1\""),
     POST("/v2/pipeline",
          "{\"requests\":[{\"type\":\"sequence\",\"sql\":\"BEGIN IMMEDIATE;CREATE TABLE v(e "
-         "F32_BLOB(1),n);"
+         "F32_BLOB(1),n INT);"
          "CREATE INDEX vi ON v(libsql_vector_idx(e));INSERT INTO v VALUES('[1]',1),('[-1]',2);"
          "ALTER TABLE v ALTER COLUMN n TO n TEXT NOT NULL;SELECT id FROM "
          "vector_top_k('vi','[2]',1);ROLLBACK\"},{\"type\":\"close\"}]}",
@@ -271,7 +271,7 @@ static const struct sim_operator_request others[] = {
          200, "ARGS_INVALID"),
     POST("/v2/pipeline",
          "{\"requests\":[{\"type\":\"execute\",\"stmt\":{\"sql\":\"PRAGMA wal_checkpoint\"}}]}",
-         200, "disallowed pragma"),
+         200, "managed by the node"),
     POST("/v2/pipeline",
          "{\"requests\":[{\"type\":\"execute\",\"stmt\":{\"sql\":\"CREATE TEMP TABLE t(a)\"}}]}",
          200, "SQLITE_UNKNOWN"),
