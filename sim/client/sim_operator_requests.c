@@ -198,10 +198,8 @@ static const struct sim_operator_request others[] = {
          200, "{\"results\":[{},{},{\"...\":0,\"values\":[[0]]}]}"),
     POST("/db/query", "[\"PRAGMA user_version=1\",\"VACUUM\"]", 200,
          "{\"results\":[{\"error\":\"*query operation\"},{\"error\":\"*query operation\"}]}"),
-    POST("/db/request",
-         "[\"PRAGMA recursive_triggers=1\",\"PRAGMA recursive_triggers\",\"PRAGMA "
-         "recursive_triggers=0\"]",
-         200, "\"values\":[[1]]"),
+    POST("/db/request", "[\"PRAGMA recursive_triggers=1\",\"PRAGMA recursive_triggers\"]", 200,
+         "\"values\":[[1]]"),
     POST("/db/request",
          "[\"PRAGMA user_version=7;PRAGMA application_id=8;PRAGMA optimize\",\"PRAGMA "
          "user_version\"]",

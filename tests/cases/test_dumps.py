@@ -77,7 +77,7 @@ def test_31_text_bytes(cluster):
 @pytest.mark.case(31, "sibling: rowids, user_version, and rows that violate a CHECK")
 def test_31_hidden_state(cluster):
     source, target = restored(cluster, [
-        "CREATE TABLE t(x CHECK (x > 0))", "PRAGMA ignore_check_constraints=ON", "INSERT INTO t(rowid, x) VALUES(-3, 1), (7, 0), (8, 2)",
+        "CREATE TABLE t(x CHECK (x > 0))", "PRAGMA ignore_check_constraints=ON; INSERT INTO t(rowid, x) VALUES(-3, 1), (7, 0), (8, 2)",
         "PRAGMA user_version=12", "PRAGMA application_id=34"])
     assert content(target) == content(source), "content"
     assert target.rows("SELECT * FROM pragma_user_version, pragma_application_id") == [[12, 34]], "versions"

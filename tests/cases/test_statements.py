@@ -208,8 +208,8 @@ def test_39_fts_integrity(cluster):
 def test_40_legacy_rebuild(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t(x); INSERT INTO t VALUES(1), (2), (9); CREATE VIEW v AS SELECT x FROM t")
-    for sql in ("PRAGMA legacy_alter_table=ON", "CREATE TABLE new_t(x NOT NULL)", "INSERT INTO new_t SELECT x FROM t", "DROP TABLE t"):
+    for sql in ("CREATE TABLE new_t(x NOT NULL)", "INSERT INTO new_t SELECT x FROM t", "DROP TABLE t"):
         assert errors(node, "/db/execute", [sql]) == [], sql
     restart(node, [], snapshot=True)
-    assert errors(node, "/db/execute", ["ALTER TABLE new_t RENAME TO t", "PRAGMA legacy_alter_table=OFF"]) == [], "the rename, after a restart"
+    assert errors(node, "/db/execute", ["PRAGMA legacy_alter_table=ON", "ALTER TABLE new_t RENAME TO t"]) == [], "the rename, after a restart"
     assert node.rows("SELECT median(x), percentile(x, 100) FROM v") == [[2, 9]], "median and percentile"

@@ -112,6 +112,11 @@ def tables_of(reference):
     return [quoted(name.decode()) for name, in reference.run("SELECT name FROM sqlite_schema WHERE type='table' AND rootpage")["rows"]]
 
 
+def settings_end(reference):
+    for name in ("ignore_check_constraints", "legacy_alter_table", "recursive_triggers"):
+        reference.run(f"PRAGMA {name}=OFF")
+
+
 def run_seed(clients, reference, seed):
     generator, choices = Generator(seed, comparable=True), random.Random(seed)
     end = seen["statements"] + STATEMENTS_PER_SEED
@@ -126,11 +131,14 @@ def run_seed(clients, reference, seed):
             sql = generator.statement(reads=30)
             if transaction and choices.random() < 0.1:
                 sql = choices.choice(["SAVEPOINT s", "SAVEPOINT s", "RELEASE s", "ROLLBACK TO s"])
-            if (stream or transaction) and re.match("PRAGMA .*=(ON|OFF)$", sql):
+            if (stream or transaction) and re.match("PRAGMA foreign_keys=", sql):
                 continue  # it would belong to that connection only; the reference has one for all
             transaction = compare(route, reference, sql)
+            if not stream and not transaction:
+                settings_end(reference)
         if transaction and compare(route, reference, "COMMIT" if choices.random() < 0.8 else "ROLLBACK"):
             compare(route, reference, "ROLLBACK")  # a deferred foreign key has failed
+        settings_end(reference)
     for table in tables_of(reference):
         columns = [quoted(row[1].decode()) for row in reference.run(f"PRAGMA table_xinfo({table})")["rows"]]
         if not re.search("_(data|idx|segdir|segments|stat)\"$", table):  # the layout of a full-text index follows from the transactions
@@ -143,7 +151,7 @@ def test_same_results(cluster, options):
     for seed in range(options.seed, options.seed + (options.rounds or 10)):
         print(f"--seed={seed}", flush=True)
         assert nodes[0].send("POST", "/db/load", empty, "application/octet-stream", 60).status == 200, nodes[0].tail()
-        nodes[0].execute("PRAGMA foreign_keys=OFF; PRAGMA ignore_check_constraints=OFF; PRAGMA legacy_alter_table=OFF; PRAGMA recursive_triggers=OFF")
+        nodes[0].execute("PRAGMA foreign_keys=OFF")
         with contextlib.closing(Reference(program("plain_sqlite"))) as reference:
             run_seed(clients, reference, seed)
         wait_equal_bytes(nodes)

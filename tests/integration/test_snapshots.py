@@ -39,7 +39,7 @@ def test_one_node(cluster, flags):
     for _ in range(300):
         node.execute("INSERT INTO t(v) VALUES(?)", "x" * 100)
     wait_snapshot(node, 200)
-    node.execute("PRAGMA recursive_triggers=ON")
+    node.execute("PRAGMA foreign_keys=ON")
     assert node.request("POST", "/snapshot?trailing_logs=1").status == 200, "a snapshot"
     assert len(node.status("store")["snapshot_store"]["snapshots"]) == 1, "one snapshot is reported"
     node.kill()

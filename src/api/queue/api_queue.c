@@ -114,7 +114,11 @@ enum api_queue_transaction api_queue_transaction_of(struct slice payload)
         return use;
     while (wire_cmd_next(&c, &sql, &params) == 0) {
         while (sql_split_next(&sql, &statement)) {
-            if (sql_classify(statement) != SQL_CLASS_TRANSACTION)
+            const enum sql_class class_of = sql_classify(statement);
+            if (use == API_QUEUE_TRANSACTION_UNUSED &&
+                (class_of > SQL_CLASS_ORDINARY || sql_creates_temporary(statement)))
+                use = API_QUEUE_TRANSACTION_USED;
+            if (class_of != SQL_CLASS_TRANSACTION)
                 continue;
             sql_tokens_init(&tokens, statement);
             struct sql_token first = sql_tokens_first(&tokens);

@@ -61,9 +61,11 @@ struct api_queue {
 };
 
 enum api_queue_transaction {
-    API_QUEUE_TRANSACTION_UNUSED, /* no statement begins or ends a transaction or a savepoint */
+    API_QUEUE_TRANSACTION_UNUSED,
+    /* A transaction, savepoint, setting or temporary object, which must not reach other requests.
+     */
     API_QUEUE_TRANSACTION_USED,
-    API_QUEUE_TRANSACTION_UNENDED, /* the last of these statements is BEGIN or SAVEPOINT */
+    API_QUEUE_TRANSACTION_UNENDED, /* the last transaction control is BEGIN or SAVEPOINT */
 };
 enum api_queue_transaction api_queue_transaction_of(struct slice payload);
 

@@ -512,10 +512,14 @@ static bool run_setting(struct session *s, struct slice sql)
     } else if (!outside && !setting.outlasts_transaction) {
         return false;
     } else if (s->input.typed && !s->settings.given) {
-        say_line(s, "This setting is for all clients of the cluster.");
-        return false;
+        if (setting.shared)
+            say_line(s, "This setting is for all clients of the cluster.");
+        if (setting.shared || t->state == SESSION_TRANSACTION_OPEN)
+            return false;
+        session_error(s, "this setting would end with its statement: type it after BEGIN, or put "
+                         "it in a script");
     } else if (t->state == SESSION_TRANSACTION_OPEN) {
-        session_error(s, "this setting would stay in effect for all clients: put it before BEGIN");
+        session_error(s, "this setting would end with the open transaction: put it before BEGIN");
     } else if (syntax_check(s, sql)) {
         settings_set(s, &setting, sql);
         if (outside && t->forced)

@@ -30,7 +30,8 @@ bool settings_parse(struct slice sql, struct setting *out)
         if (!sql_token_is((struct sql_token){SQL_TOKEN_WORD, pragma.name}, names[i]))
             continue;
         /* Inside a transaction SQLite ignores the first of these, and COMMIT resets the second. */
-        *out = (struct setting){i, pragma.has_value, i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS};
+        *out = (struct setting){i, pragma.has_value, i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS,
+                                i == FOREIGN_KEYS};
         return true;
     }
     return false;
@@ -94,8 +95,8 @@ void settings_end(struct session *s, struct session_settings before)
 
     (void)fflush(stdout);
     if (changed && (now.unused || !s->scripted))
-        (void)fputs("the PRAGMA settings of the script have ended with it; to change one for all "
-                    "clients, type it at the prompt\n",
+        (void)fputs("the PRAGMA settings of the script have ended with it; to change "
+                    "foreign_keys for all clients, type it at the prompt\n",
                     stderr);
     s->settings = before;
     s->settings.unused = before.unused && now.unused;

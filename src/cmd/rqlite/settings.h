@@ -1,6 +1,6 @@
-/* settings.h — the PRAGMA settings of a script, such as foreign_keys. The server has one value of
- * each for all clients. So the shell keeps those of a script, and sends them with each write to
- * /db/load, which restores them afterwards (docs/decisions/0023-scripts.md). */
+/* settings.h — the PRAGMA settings of a script, such as foreign_keys. The server keeps that one for
+ * all clients, and the others for one request. So the shell keeps those of a script, and sends them
+ * with each write to /db/load, which restores them afterwards (docs/decisions/0023-scripts.md). */
 #ifndef RQ_SHELL_SETTINGS_H
 #define RQ_SHELL_SETTINGS_H
 
@@ -10,6 +10,7 @@ struct setting {
     unsigned index;            /* of its bit in struct session_settings */
     bool assigned;             /* the statement has a value; otherwise it is a query */
     bool outlasts_transaction; /* a value that is set inside a transaction holds after it */
+    bool shared;               /* the server keeps the value for all clients */
 };
 
 /* Returns true if the statement is a PRAGMA of such a setting. */

@@ -230,7 +230,7 @@ static void test_readers_show_replicated_settings(void **state)
     assert_non_null(strstr(ask("PRAGMA foreign_keys"), "row 1\n"));
     (void)apply(&node, 'e', "PRAGMA foreign_keys=OFF");
     assert_non_null(strstr(ask("PRAGMA foreign_keys"), "row 0\n"));
-    assert_string_equal(row_of(node.follower, "PRAGMA recursive_triggers"), "1");
+    assert_string_equal(row_of(node.follower, "PRAGMA recursive_triggers"), "0");
 }
 
 int main(void)

@@ -10,7 +10,7 @@ const NOT_IN_TRANSACTION = ['BEGIN', 'COMMIT', 'END', 'ROLLBACK', 'SAVEPOINT', '
 export const isAtomic = (list) => !transaction() && list.length > 1 && list.some((each) => !each.reads)
   && list.every((each) => each.reads || !NOT_IN_TRANSACTION.includes(each.first));
 
-// True if a setting would stay in effect for other clients. COMMIT resets defer_foreign_keys.
+// True if a setting must apply to these statements, and to no others. COMMIT resets defer_foreign_keys.
 function hasSetting(list) {
   let open = Boolean(transaction());
   return list.some(({ control, setting }) => {
@@ -25,6 +25,7 @@ export function refusal(list) {
   if (transaction()?.state === 'failed' && list[0].control !== 'ROLLBACK') return 'The transaction has failed: run ROLLBACK, and repeat it.';
   if (hasSetting(list)) {
     if (transaction()) return 'This PRAGMA cannot be part of the open transaction: run it together with BEGIN, the statements and COMMIT.';
+    if (list.length === 1 && list[0].setting !== 'foreign_keys') return 'This setting would end at once: run it together with the statements that need it.';
     if (list.length > 1 && !session.may.load) return 'Statements with their own PRAGMA settings need the permission "load".';
     return list.some((each) => each.variables.length) ? 'Statements with their own PRAGMA settings cannot have variables.' : '';
   }

@@ -45,7 +45,7 @@ export function tokens(text) {
 const WRITES = new Set(['INSERT', 'UPDATE', 'DELETE', 'REPLACE']);
 const TRIGGER = /^(EXPLAIN (QUERY PLAN )?)?CREATE (TEMP |TEMPORARY )?TRIGGER /;
 const CONTROL = /^(?:(BEGIN)(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|(COMMIT|END)|(ROLLBACK))(?: TRANSACTION(?: \w+)?)?$/;
-// PRAGMAs whose value the cluster keeps for all clients.
+// PRAGMAs that affect later statements. The cluster keeps foreign_keys for all clients, and the others for one request.
 const SETTING = /^(?:EXPLAIN (?:QUERY PLAN )?)?PRAGMA (?:\w+ \. )?((?:DEFER_)?FOREIGN_KEYS|IGNORE_CHECK_CONSTRAINTS|LEGACY_ALTER_TABLE|RECURSIVE_TRIGGERS|WRITABLE_SCHEMA) [=(]/;
 
 const unquoted = (word) => word.replace(/^['"`[]([^]*).$/, '$1');
@@ -75,7 +75,7 @@ function meaning(words) {
 //   changesRows  it is an INSERT, REPLACE, UPDATE or DELETE; unfiltered: one of the last two, without WHERE
 //   control      'BEGIN', 'COMMIT' or 'ROLLBACK' if it begins or ends a transaction; immediate: a BEGIN that takes the writer
 //   savepoint    the name in SAVEPOINT, RELEASE and ROLLBACK TO
-//   setting      the name of a PRAGMA that it would set for all clients
+//   setting      the name of such a PRAGMA that it would set
 export function statements(text) {
   const found = [];
   let current = null;

@@ -60,7 +60,7 @@ async function confirmed(list) {
   const questions = [
     ['Run only a part of a statement?', 'The selection begins or ends inside a statement.', list.filter((each) => each.partial && !each.reads)],
     ['Change every row?', 'An UPDATE or DELETE without WHERE applies to all rows of its table.', list.filter((each) => each.unfiltered)],
-    ['Change a setting for all clients?', 'To use it only for some statements, run it together with them.', list.length === 1 && !transaction() ? list.filter((each) => each.setting) : []],
+    ['Change a setting for all clients?', 'To use it only for some statements, run it together with them.', list.length === 1 && !transaction() ? list.filter((each) => each.setting === 'foreign_keys') : []],
   ];
   for (const [title, text, found] of questions) {
     const shown = found.slice(0, 5).map((each) => code(each.text.slice(0, 500)));

@@ -36,10 +36,8 @@ bool db_replicated_get(struct slice bytes, struct db_replicated *r)
 uint32_t db_settings_shared(const struct db_config *config, const struct db_replicated *r)
 {
     uint64_t since = config->foreign_keys && config->start_index ? *config->start_index : 0;
-    uint32_t settings = (uint32_t)r->settings;
 
     if (r->foreign_keys_index > since)
-        return settings;
-    return (settings & ~(uint32_t)DB_SETTING_FOREIGN_KEYS) |
-           (config->foreign_keys ? DB_SETTING_FOREIGN_KEYS : 0);
+        return (uint32_t)r->settings & DB_SETTING_FOREIGN_KEYS; /* earlier builds stored others */
+    return config->foreign_keys ? DB_SETTING_FOREIGN_KEYS : 0;
 }

@@ -20,7 +20,7 @@ enum value {
     VALUE_ARGUMENT,    /* selects what to return */
     /* In a write: a setting of the session (db_session.c). In a query: ignored, unless the client
      * has a session of its own. */
-    VALUE_REPLICATED,
+    VALUE_OF_SESSION,
     /* In a write: stored in the file. In a query: an error, because the client would lose
      * it silently. */
     VALUE_CHANGE,
@@ -59,18 +59,18 @@ static const struct pragma_rule pragma_rules[] = {
     {"data_version", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"database_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"default_cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"defer_foreign_keys", PLAIN_SHOW, VALUE_REPLICATED, NULL},
+    {"defer_foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
     {"empty_result_callbacks", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"encoding", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"foreign_key_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"foreign_key_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"foreign_keys", PLAIN_SHOW, VALUE_REPLICATED, NULL},
+    {"foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
     {"freelist_count", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"full_column_names", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"function_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"hard_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"ignore_check_constraints", PLAIN_SHOW, VALUE_REPLICATED, NULL},
+    {"ignore_check_constraints", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
     {"incremental_vacuum", PLAIN_CHANGE, VALUE_CHANGE, NULL},
     {"index_info", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"index_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
@@ -78,7 +78,7 @@ static const struct pragma_rule pragma_rules[] = {
     {"integrity_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"journal_mode", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"journal_size_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"legacy_alter_table", PLAIN_SHOW, VALUE_REPLICATED, NULL},
+    {"legacy_alter_table", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
     {"locking_mode", PLAIN_SHOW, VALUE_REFUSED_IF_ON, "locking_mode" MANAGED},
     {"max_page_count", PLAIN_SHOW, VALUE_REFUSED,
      "max_page_count cannot be set: it would limit all clients; delete rows and run VACUUM to free "
@@ -93,8 +93,8 @@ static const struct pragma_rule pragma_rules[] = {
      "query_only cannot be set: use a transaction of mode read, or credentials that may only read"},
     {"quick_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
     {"read_uncommitted", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"recursive_triggers", PLAIN_SHOW, VALUE_REPLICATED, NULL},
-    {"reverse_unordered_selects", PLAIN_SHOW, VALUE_REPLICATED, NULL},
+    {"recursive_triggers", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
+    {"reverse_unordered_selects", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
     {"schema_version", PLAIN_SHOW, VALUE_REFUSED,
      "schema_version is counted by SQLite; use PRAGMA user_version for a version of your own"},
     {"secure_delete", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
@@ -170,7 +170,7 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
         return rule->plain == PLAIN_NOTHING ? SQLITE_IGNORE : SQLITE_OK;
     }
     switch (rule->value) {
-    case VALUE_REPLICATED:
+    case VALUE_OF_SESSION:
         g->settings = true;
         return SQLITE_OK;
     case VALUE_ARGUMENT:
@@ -195,7 +195,7 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
 
 static bool is_of_session(const struct pragma_rule *rule)
 {
-    return rule->value == VALUE_REPLICATED && strcmp(rule->name, "defer_foreign_keys") != 0;
+    return rule->value == VALUE_OF_SESSION && strcmp(rule->name, "defer_foreign_keys") != 0;
 }
 
 static int query_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,

@@ -75,6 +75,8 @@ int db_session_enter(struct db_session *s, const struct wire_session *client)
     g->mode = DB_AUTHORIZER_OFF;
     int rc =
         db_settings_apply(g->conn, g->settings ? ~client->settings : s->settings, client->settings);
+    if (rc == 0 && g->settings) /* the last request has set a PRAGMA, and did not reach its end */
+        rc = db_exec(g->conn, "PRAGMA defer_foreign_keys=OFF", NULL);
     g->mode = mode;
     g->settings = rc != 0; /* then they are unknown */
     s->settings = client->settings;

@@ -70,7 +70,9 @@ static int session_leave(struct db *d, struct db_write *w, bool keeps_settings)
     shared->last_insert_rowid = s.last_insert_rowid;
     shared->changes = s.changes;
     shared->total_changes = s.total_changes;
-    shared_settings_store(d, db_writer_settings(d, &s));
+    /* rqlite's clients send this PRAGMA as a request of its own. The others end with the request.
+     */
+    shared_settings_store(d, db_writer_settings(d, &s) & DB_SETTING_FOREIGN_KEYS);
     return rc;
 }
 

@@ -1,0 +1,38 @@
+"""Clients share SQLite connections, but cannot affect or predict each other through them (docs/use/sql.md)."""
+import pytest
+
+SETTINGS = ["ignore_check_constraints", "recursive_triggers", "legacy_alter_table", "reverse_unordered_selects", "defer_foreign_keys"]
+TEMPORARY = ["CREATE TEMP TABLE t(x)", "CREATE TABLE 'TEMP'.t(x)", "CREATE TABLE IF NOT EXISTS [temp] . t AS SELECT 1 x", "CREATE VIEW temp.t AS SELECT 1",
+             "CREATE VIRTUAL TABLE temp.t USING fts5(x)", "CREATE TEMPORARY TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM t; END",
+             "CREATE TRIGGER temp.g AFTER INSERT ON main.t BEGIN DELETE FROM t; END"]
+ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c) SELECT count(*) FROM c"
+
+
+def test_no_setting_but_foreign_keys_outlives_its_request(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(x CHECK (x > 0))")
+    ignored = ["automatic_index=0", "count_changes=1", "full_column_names=1", "trusted_schema=0", "analysis_limit=1", "cell_size_check=1", "temp_store=2"]
+    settings = [f"PRAGMA {setting}" for setting in (*ignored, *(f"{name}=1" for name in SETTINGS))]
+    show = [setting.split("=")[0] for setting in reversed(settings)]
+
+    def state():
+        return [node.request("POST", path, [*show, "DELETE FROM t"]).json()["results"][:-1] for path in ("/db/request", "/db/query")]
+
+    before = state()
+    for path, more in [("/db/execute", []), ("/db/request?transaction", []), ("/db/execute?queue&wait", []), ("/db/query", []), ("/db/execute", ["BEGIN"]),
+                       ("/db/execute?db_timeout=50ms", [ENDLESS])]:
+        node.request("POST", path, settings + more)
+        assert state() == before, (path, more)
+    assert "error" not in node.request("POST", "/db/execute", [*settings, "INSERT INTO t VALUES(0)", "PRAGMA foreign_keys=ON"]).text
+    assert "CHECK constraint failed" in node.request("POST", "/db/execute", ["INSERT INTO t VALUES(0)"]).text
+    assert node.rows("PRAGMA foreign_keys") == [[1]]
+
+
+@pytest.mark.parametrize("parameter", ["", "queue"])
+def test_settings_and_temporary_objects_do_not_reach_the_next_request(cluster, parameter):
+    node = cluster.start(flags=["-write-queue-timeout", "100ms"])
+    node.execute("CREATE TABLE t(x CHECK (x > 0))")
+    for n, sql in enumerate([*TEMPORARY, "PRAGMA ignore_check_constraints=ON", "EXPLAIN PRAGMA ignore_check_constraints=ON"], 1):
+        assert "error" not in node.request("POST", f"/db/execute?{parameter}", [sql]).text
+        node.request("POST", f"/db/execute?{parameter}&wait", ["INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(0)"])
+        assert node.rows("SELECT x FROM t") == [[1]] * n, sql
