@@ -113,7 +113,7 @@ rq_module(auth DIR src/node/auth DEPS rq_util PkgConfig::CJSON PkgConfig::OPENSS
 rq_module(auth_queue DIR src/node/auth_queue DEPS rq_env rq_auth rq_util)
 rq_module(log_store DIR src/storage/log DEPS rq_env rq_wire rq_util)
 rq_module(snapshot_store DIR src/storage/snapshot DEPS rq_env rq_util PkgConfig::ZSTD)
-rq_module(db DIR src/storage/db SUBDIRS vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::PCRE2 m)
+rq_module(db DIR src/storage/db SUBDIRS vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
 rq_module(cdc DIR src/storage/cdc DEPS rq_env rq_json rq_util)
 rq_module(peer DIR src/node/peer DEPS rq_env rq_wire rq_util PkgConfig::OPENSSL)
 rq_module(node SUBDIRS replication membership request snapshot DEPS rq_cdc rq_json rq_raft rq_log_store rq_snapshot_store rq_db rq_peer rq_auth_queue rq_auth rq_wire rq_env rq_util)

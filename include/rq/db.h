@@ -474,7 +474,6 @@ struct db_import_dump { /* all pointers are borrowed */
     const char *database_path;   /* a backup of format DB_BACKUP_DELETE; created if it is missing */
     const char *temp_dir;        /* for large sorts */
     uint32_t settings;           /* of db_state; 0: the defaults of SQLite */
-    uint64_t seed;               /* of random() */
     uint64_t bytes_max;          /* of the database; a statement that exceeds it fails */
     uint64_t memory_bytes;       /* that SQLite may allocate; 0: no limit */
     uint64_t timeout_ns;         /* of each statement; 0: none */

@@ -388,8 +388,9 @@ int wire_snapshot_res_get(struct slice body, struct wire_snapshot_res *r) MUST_U
  *   32
  *   | key … condition … statements … crc32c |
  *
- *   condition:  flag RESULTS: u32 count, u64 digest, i64 wall ns, u64 seed; flag IF_INDEX: u64
- *               index; flag IF: u32 n, n statements: the query and, with flag IS, the expected
+ *   condition:  flag RESULTS: u32 count, u64 digest, i64 wall ns, u64 unused; flag SEED: 4 u64;
+ *               flag IF_INDEX: u64 index;
+ *               flag IF: u32 n, n statements: the query and, with flag IS, the expected
  *               rows, each as a statement without text. Its parameters are the values of the row.
  *   statement:  u32 sql bytes, sql, u32 parameter count, parameters
  *   parameter:  u8 type, u8 name bytes, name, value: NULL -; INTEGER i64; REAL f64 bits;
@@ -432,14 +433,20 @@ enum { /* flags */
        WIRE_CMD_RESULTS = 128,
        WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
        WIRE_CMD_PAGES = 512,   /* no statements: the body is a request of rq/wire/pages.h */
+       WIRE_CMD_SEED = 1024,   /* the reads of RESULTS use random numbers. Set by the builder. */
+};
+enum { WIRE_SEED_WORDS = 4 };
+struct wire_seed { /* secret */
+    uint64_t words[WIRE_SEED_WORDS];
 };
 /* The results that a client has received from the snapshot of a transaction. */
 struct wire_results {
-    uint32_t count;  /* of statements, from the first one */
-    uint64_t digest; /* of their results (src/storage/db/sql/db_results.c) */
-    int64_t wall_ns; /* the clock for the SQL functions of these statements */
-    uint64_t seed;   /* the same for random() */
-    bool timed_out;  /* a statement has, so they cannot be repeated; not encoded */
+    uint32_t count;        /* of statements, from the first one */
+    uint64_t digest;       /* of their results (src/storage/db/sql/db_results.c) */
+    int64_t wall_ns;       /* the clock for the SQL functions of these statements */
+    struct wire_seed seed; /* the same for random() */
+    bool uses_seed;        /* a statement has; otherwise the seed is not encoded */
+    bool timed_out;        /* a statement has, so they cannot be repeated; not encoded */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };
 

@@ -262,7 +262,6 @@ static void execute_start(struct node_upload *u)
                                 .database_path = u->pages_path,
                                 .temp_dir = n->dir,
                                 .settings = u->config.text ? n->request.apply.state.settings : 0,
-                                .seed = env_random_u64(n->env),
                                 .memory_bytes = n->config.db.memory_bytes / 2,
                                 .timeout_ns = n->config.write_timeout_ns,
                                 .canceled = &u->canceled};

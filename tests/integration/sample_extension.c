@@ -2,7 +2,8 @@
  *
  *   rot13(x)   rotates lower-case letters by SHIFT
  *   hex(x)     replaces the built-in function; returns 0
- *   process()  differs between nodes */
+ *   process()  differs between nodes
+ *   token()    a number from SQLite's generator */
 #include <sqlite3ext.h>
 #include <unistd.h>
 SQLITE_EXTENSION_INIT1
@@ -37,6 +38,16 @@ static void process(sqlite3_context *c, int argc, sqlite3_value **argv)
     sqlite3_result_int(c, getpid());
 }
 
+static void token(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    sqlite3_int64 value;
+
+    (void)argc;
+    (void)argv;
+    sqlite3_randomness(sizeof(value), &value);
+    sqlite3_result_int64(c, value);
+}
+
 int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
 {
     const int pure = SQLITE_UTF8 | SQLITE_DETERMINISTIC | SQLITE_INNOCUOUS;
@@ -45,5 +56,6 @@ int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     SQLITE_EXTENSION_INIT2(api);
     return sqlite3_create_function(db, "rot13", 1, pure, 0, rotate, 0, 0) ||
            sqlite3_create_function(db, "hex", 1, pure, 0, zero, 0, 0) ||
+           sqlite3_create_function(db, "token", 0, SQLITE_UTF8, 0, token, 0, 0) ||
            sqlite3_create_function(db, "process", 0, SQLITE_UTF8, 0, process, 0, 0);
 }

@@ -1,4 +1,6 @@
 """Clients share SQLite connections, but cannot affect or predict each other through them (docs/use/sql.md)."""
+import struct
+
 import pytest
 
 SETTINGS = ["ignore_check_constraints", "recursive_triggers", "legacy_alter_table", "reverse_unordered_selects", "defer_foreign_keys"]
@@ -36,3 +38,35 @@ def test_settings_and_temporary_objects_do_not_reach_the_next_request(cluster, p
         assert "error" not in node.request("POST", f"/db/execute?{parameter}", [sql]).text
         node.request("POST", f"/db/execute?{parameter}&wait", ["INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(0)"])
         assert node.rows("SELECT x FROM t") == [[1]] * n, sql
+
+
+def linear_rank(data):
+    """Undoes the output function of xoshiro256**, our fast generator, and returns the rank over GF(2) of the pieces of 512 bits.
+    If it is lower than 512, some values follow from the others."""
+    basis = {}
+    for piece in struct.iter_unpack("<8Q", data):
+        vector = 0
+        for word in piece:
+            rotated = word * pow(9, -1, 2**64) % 2**64
+            vector = vector << 64 | (rotated >> 7 | rotated << 57) * pow(5, -1, 2**64) % 2**64
+        while vector.bit_length() in basis:
+            vector ^= basis[vector.bit_length()]
+        if vector:
+            basis[vector.bit_length()] = vector
+    return len(basis)
+
+
+def test_random_values_do_not_follow_from_other_ones(cluster):
+    node, seen = cluster.start(), []
+    node.execute("CREATE TABLE t(token)")
+    select = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c) SELECT hex(randomblob(16)) FROM c LIMIT 2400"
+    for _ in range(2):
+        node.kill()
+        node.start().wait_ready()
+        transaction = "/db/transaction/" + node.request("POST", "/db/transaction?mode=deferred").json()["transaction"]
+        for path, sql in [("/db/query", select), ("/db/request", f"INSERT INTO t {select} RETURNING token"), (transaction, select), (transaction, select),
+                          (transaction, f"INSERT INTO t {select} RETURNING token")]:
+            tokens = [token for token, in node.request("POST", path, [sql]).json()["results"][0]["values"]]
+            assert linear_rank(bytes.fromhex("".join(tokens))) == 512, (path, sql)
+            seen += tokens
+    assert len(set(seen)) == len(seen)

@@ -197,3 +197,8 @@ def test_different_values(cluster, rot13):
     leader.execute("CREATE TABLE t(a)")
     leader.execute("INSERT INTO t VALUES(process())")
     has_rows(replica, "SELECT a FROM t", b"[[%d]]" % leader.process.pid)
+
+
+def test_an_extension_gets_other_random_numbers_on_each_node(cluster, rot13):
+    nodes = cluster.three(["-extensions-path", rot13])
+    assert len({node.request("POST", "/db/query?level=none", ["SELECT token()"]).json()["results"][0]["values"][0][0] for node in nodes}) == 3

@@ -256,9 +256,11 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     struct node_request request = request_of(ask, t->number, step, payload);
 
     request.f.session = step == WIRE_STEP_BEGIN ? t->first_session : *t->session;
-    if (step == WIRE_STEP_SNAPSHOT)
-        t->seen = (struct wire_results){.wall_ns = env_wall_ns(t->api->env),
-                                        .seed = env_random_u64(t->api->env)};
+    if (step == WIRE_STEP_SNAPSHOT) {
+        t->seen = (struct wire_results){.wall_ns = env_wall_ns(t->api->env)};
+        for (size_t i = 0; i < WIRE_SEED_WORDS; i++)
+            t->seen.seed.words[i] = env_random_u64(t->api->env);
+    }
     if (step == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
     request.seen = t->seen;

@@ -109,12 +109,14 @@ void wire_cmd_results(struct buf *b, const struct wire_results *r)
     wire_give_u32(b, r->count);
     wire_give_u64(b, r->digest);
     wire_give_u64(b, (uint64_t)r->wall_ns);
-    wire_give_u64(b, r->seed);
+    wire_give_u64(b, 0);
+    for (size_t i = 0; r->uses_seed && i < WIRE_SEED_WORDS; i++)
+        wire_give_u64(b, r->seed.words[i]);
     if (b->failed)
         return;
     ASSERT((get_u16(head_of(b) + AT_FLAGS) & CMD_CONDITION) == 0);
     ASSERT(get_u32(head_of(b) + AT_COUNT) == 0);
-    flag_set(b, WIRE_CMD_RESULTS);
+    flag_set(b, WIRE_CMD_RESULTS | (r->uses_seed ? WIRE_CMD_SEED : 0));
 }
 
 void wire_cmd_if_index(struct buf *b, uint64_t index)
@@ -356,7 +358,10 @@ static void condition_take(struct wire_reader *r, struct wire_cmd *c)
         c->results.count = wire_take_u32(r);
         c->results.digest = wire_take_u64(r);
         c->results.wall_ns = (int64_t)wire_take_u64(r);
-        c->results.seed = wire_take_u64(r);
+        (void)wire_take_u64(r); /* the shorter seed of earlier builds */
+        c->results.uses_seed = (c->flags & WIRE_CMD_SEED) != 0;
+        for (size_t i = 0; c->results.uses_seed && i < WIRE_SEED_WORDS; i++)
+            c->results.seed.words[i] = wire_take_u64(r);
         if (c->results.count > c->statement_count)
             r->bad = true;
     }
@@ -389,7 +394,7 @@ static int head_check(const uint8_t *head, bool sealed)
     if (flags == WIRE_CMD_PAGES && !sealed && head[AT_KIND] != WIRE_CMD_EXECUTE &&
         get_u32(head + AT_COUNT) == 0)
         flags = 0;
-    if (flags & ~CMD_FLAGS)
+    if (flags & ~(CMD_FLAGS | (flags & WIRE_CMD_RESULTS ? WIRE_CMD_SEED : 0)))
         return ERR_PROTOCOL;
     if ((flags & (WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT)) && head[AT_KIND] != WIRE_CMD_EXECUTE)
         return ERR_PROTOCOL;

@@ -142,7 +142,8 @@ int db_open(struct env *e, const struct db_config *config, const struct db_sourc
     if (!d)
         return ERR_NOMEM;
     uint64_t began_ns = env_now_ns(e);
-    db_context_query(0, 1);
+    db_random_seed(e);
+    db_context_query(0);
     int rc = db_init(d, e, config, why);
     if (rc == 0)
         rc = db_connect(d, source, why);

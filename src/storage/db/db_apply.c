@@ -60,7 +60,7 @@ int db_apply(struct db *d, struct db_entry *entries, uint32_t count, struct err_
 
     ASSERT(count > 0 && entries[0].index == d->view.index + 1);
     why->text[0] = '\0';
-    db_context_query(0, 1);
+    db_context_query(0);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (buf_len(&d->view.lines) >= LINES_BYTES_MAX)
             (void)db_capture_flush(d);

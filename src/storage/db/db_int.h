@@ -200,7 +200,6 @@ struct db_reader {
     struct db_session session;
     struct db_stmts stmts;
     struct db_params params;
-    uint64_t queries;
     unsigned plans; /* of the database, when conn was opened */
     bool holds;     /* the snapshot of db_query.seen is open */
     /* the current query */

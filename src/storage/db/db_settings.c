@@ -44,7 +44,7 @@ static void writer_get(struct db *d, struct db_settings *out)
     uint32_t settings = atomic_load(&d->reader_settings);
     sqlite3 *conn = NULL;
 
-    db_context_query(0, 1);
+    db_context_query(0);
     if (db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &conn, NULL) == 0 &&
         db_settings_apply(conn, 0, settings) == 0) {
         pragmas_get(conn, &out->rw);
@@ -67,7 +67,7 @@ void db_settings(struct db *d, struct db_settings *out)
     if (db_reader_open(d, &r, NULL))
         return;
     r->authorizer.mode = DB_AUTHORIZER_OFF;
-    db_context_query(env_wall_ns(d->env), 1);
+    db_context_query(env_wall_ns(d->env));
     pragmas_get(r->conn, &out->ro);
     db_context_idle();
     db_reader_close(r);

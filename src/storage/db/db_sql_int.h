@@ -18,10 +18,11 @@
 
 struct db_exec_context {
     bool writer;
-    int64_t wall_ns;    /* the clock of SQL functions */
-    struct prng chance; /* private: see db_context_random */
-    bool seeded;        /* private: chance was initialised with seed */
-    uint64_t seed;
+    int64_t wall_ns; /* the clock of SQL functions */
+    /* The transaction whose reads the leader must be able to repeat, or NULL; and the number of
+     * random blocks that its current text has used (db_random.c). */
+    struct wire_results *repeatable;
+    uint64_t random_blocks;
     int machine_rc; /* first ERR_* of the VFS or the allocator since the statement started */
     bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
     const char *refused;    /* reason for a denial by the authorizer; static text */
@@ -32,16 +33,22 @@ struct db_exec_context {
     struct env *lock_env; /* of the last lock request, for the sleep before the next; or NULL */
 };
 struct db_exec_context *db_exec_context(void);
-void db_context_query(int64_t wall_ns, uint64_t seed); /* before a job uses SQLite */
-void db_context_write(int64_t wall_ns, uint64_t seed); /* the same for the writer */
-void db_context_seed(int64_t wall_ns, uint64_t seed);  /* changes only these two */
-void db_context_statement(void);                       /* before each statement */
+void db_context_query(int64_t wall_ns); /* before a job uses SQLite */
+void db_context_write(int64_t wall_ns); /* the same for the writer */
+void db_context_repeatable(
+    struct wire_results *seen);  /* before each text; uses its clock and seed */
+void db_context_statement(void); /* before each statement */
 void db_context_idle(void);
-struct prng *db_context_random(void);
 int db_context_failed(int rc); /* records a system error; returns rc */
 /* Like err_text_of, but for ERR_SQL it returns the reason. */
 const char *db_context_error_text(int rc);
-/* Register random() and randomblob(), which use db_context_random. Returns a SQLite code. */
+
+/* ---- random numbers (vfs/db_random.c) -------------------------------------------------------- */
+
+/* Give the generator of the process a new seed from env, before SQL of clients runs. Any thread. */
+void db_random_seed(struct env *e);
+int db_random_of_vfs(sqlite3_vfs *vfs, int len, char *out); /* xRandomness */
+/* Register random() and randomblob(). Returns a SQLite code. */
 int db_functions_install(sqlite3 *conn);
 
 /* ---- connections (db_conn.c, db_extensions.c, db_hash.c) ------------------------------------ */

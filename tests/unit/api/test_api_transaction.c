@@ -111,7 +111,7 @@ static void test_a_deferred_transaction_repeats_its_reads_once(void **state)
     assert_int_equal(asked().statement_count, 4);
     assert_int_equal(asked().results.count, 3);
     assert_int_equal(asked().results.digest, 22);
-    assert_int_equal(asked().results.seed, 4);
+    assert_int_equal(fake.last.seen.seed.words[WIRE_SEED_WORDS - 1], 4);
     expect_starts(answer(WIRE_STEP_BEGIN, open_still), 200, "the write");
     assert_int_equal(api->transaction_bytes, 0);
     post("", "", "[\"SELECT 3\"]");

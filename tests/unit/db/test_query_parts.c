@@ -88,7 +88,7 @@ static const char *const mixed[] = {
     "SELECT x FROM t WHERE 0",
     "SELECT abs(x) FROM (SELECT x FROM t WHERE x<5 UNION ALL SELECT -9223372036854775808)",
     "DELETE FROM t",
-    "SELECT length(y), random() FROM t WHERE x<30",
+    "SELECT length(y), datetime('now', x||' days') FROM t WHERE x<30",
     "BEGIN",
     "SELECT count(*) FROM t",
 };
@@ -97,7 +97,7 @@ enum { MIXED = sizeof(mixed) / sizeof(mixed[0]) };
 static void test_the_result_is_the_same_wherever_it_pauses(void **state)
 {
     (void)state;
-    /* The clock does not advance. random() is derived from it. */
+    /* The clock does not advance. */
     sqlite3_progress_handler(reader->conn, 0, NULL, NULL);
     for (int kind = 0; kind < 2; kind++) {
         struct pausing never = {UINT32_MAX, 0};
@@ -106,7 +106,6 @@ static void test_the_result_is_the_same_wherever_it_pauses(void **state)
         char *whole = strdup(out.text);
         for (uint32_t every = 1; every < 9; every++) {
             struct pausing p = {every, 0};
-            reader->queries--; /* seeds random() */
             assert_true(run(letter, mixed, MIXED, &p) >= 50 / every);
             assert_string_equal(out.text, whole);
         }
@@ -180,9 +179,9 @@ static void test_a_paused_statement_sees_its_snapshot(void **state)
     free(p.bytes);
 }
 
-static void test_two_paused_queries_have_separate_random_state(void **state)
+static void test_two_paused_queries_have_separate_clocks(void **state)
 {
-    const char *const sql[] = {"SELECT random() FROM t LIMIT 20"};
+    const char *const sql[] = {"SELECT date('now', x||' days') FROM t LIMIT 20"};
     struct payload p = payload_make('q', sql, 1);
     struct pausing pausing = {1, 0}, other_pausing = {1, 0};
     struct db_query q = query_of(&p, 'q', &pausing);
@@ -201,8 +200,8 @@ static void test_two_paused_queries_have_separate_random_state(void **state)
     q2.sink = &other_out.sink;
     q2.pause_ctx = &other_pausing;
     on_reset(&out.sink);
-    reader->queries--;
     assert_int_equal(db_query_begin(reader, &q, &why), DB_MORE);
+    env_sim_wall_set(node.env, 1);
     assert_int_equal(db_query_begin(other, &q2, &why), DB_MORE);
     while (db_query_resume(reader, &why) == DB_MORE)
         assert_int_equal(db_query_resume(other, &why), DB_MORE);
@@ -317,7 +316,7 @@ int main(void)
         CASE(test_discarded_rows_cause_no_pause),
         CASE(test_a_cancel_at_any_point_resets_the_connection),
         CASE(test_a_paused_statement_sees_its_snapshot),
-        CASE(test_two_paused_queries_have_separate_random_state),
+        CASE(test_two_paused_queries_have_separate_clocks),
         CASE(test_a_pause_does_not_count_as_run_time),
         CASE(test_run_time_before_the_pause_counts),
         CASE(test_canceled_while_it_runs_it_ends),

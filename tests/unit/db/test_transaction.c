@@ -167,7 +167,7 @@ static void test_a_commit_with_a_key_can_be_repeated(void **state)
 /* Reads from one snapshot while another client writes, and then begins to write. */
 static int upgrade(const char *read, const char *other)
 {
-    struct wire_results seen = {.wall_ns = 1650000000000000000, .seed = 3};
+    struct wire_results seen = {.wall_ns = 1650000000000000000, .seed = {{3, 4, 5, 6}}};
     const char *sql[] = {"",  " -- nothing", read, "EXPLAIN SELECT 1", "SELECT * FROM nowhere",
                          read};
     struct db_reader *r;

@@ -98,7 +98,7 @@ int db_wal_restart(struct db *d)
     int rc = 0;
 
     ASSERT(d->config.live);
-    db_context_query(0, 1);
+    db_context_query(0);
     sqlite3_mutex_enter(d->view.mutex);
     if (d->writer.step == DB_WRITER_IDLE && !d->series.on &&
         db_wal_frames(&d->files, &copied) == copied)
@@ -110,7 +110,7 @@ int db_wal_restart(struct db *d)
 
 void db_checkpoint_all(struct db *d)
 {
-    db_context_query(0, 1);
+    db_context_query(0);
     if (!d->view.damaged)
         (void)frames_copy(d, &d->files);
     db_context_idle();

@@ -139,7 +139,7 @@ static int content_check(struct env *e, const char *path, struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
-    db_context_query(0, 1);
+    db_context_query(0);
     int rc = db_import_open(e, path, &i, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
@@ -197,7 +197,7 @@ int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_
     struct db_import_file *i = NULL;
     char *sql = sqlite3_mprintf("PRAGMA page_size=%d;VACUUM INTO %Q", DB_PAGE_BYTES, into);
 
-    db_context_query(0, 1);
+    db_context_query(0);
     int rc =
         sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
     if (rc == 0) {

@@ -126,8 +126,7 @@ static int text_run(struct dump_run *x, struct err_text *why)
     return x->rolled_back ? err_set(why, ERR_INVALID, DB_DUMP_ROLLBACK_TEXT) : 0;
 }
 
-/* With the journal in memory, SQLite does not use its random number generator, which belongs to the
- * writer. The last statement gives an empty file its first page. */
+/* The last statement gives an empty file its first page. */
 static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
                              struct err_text *why)
 {
@@ -172,7 +171,8 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
     struct db_import_file *file = NULL;
 
     dump_run_init(&x, e, config);
-    db_context_query(env_wall_ns(e), config->seed);
+    db_random_seed(e);
+    db_context_query(env_wall_ns(e));
     db_exec_context()->temp = &x.temp;
     db_heap_limit(config->memory_bytes);
     int rc = env_file_open(e, config->text_path, 0, &x.text);

@@ -177,7 +177,7 @@ int db_load_entry_apply(struct db *d, struct db_entry *e, const struct wire_cmd 
 {
     struct db_origin *origin = &d->view.origin;
 
-    db_context_query(cmd->wall_ns, 1);
+    db_context_query(cmd->wall_ns);
     if (cmd->kind == WIRE_CMD_LOAD_CHUNK)
         return db_load_staging_put(d, &cmd->load, e->index, &e->refused);
     if (cmd->kind == WIRE_CMD_LOAD_INSTALL)

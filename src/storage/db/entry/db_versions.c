@@ -264,7 +264,7 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
     wire_pages_reply_put(out, &(struct wire_pages_reply){.version = q->version});
     if (!known || out->failed)
         return 0;
-    db_context_query(0, 1);
+    db_context_query(0);
     int rc = db_reader_transaction_begin(r, why);
     if (rc == 0)
         rc = pages_put(r, q, out);

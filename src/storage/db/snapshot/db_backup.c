@@ -17,7 +17,6 @@ struct db_backup {
     struct db_backup_pages pages;
     struct db_dump *dump;
     struct db_vacuum *vacuum;
-    uint64_t steps;
 };
 
 static int backup_set(struct db_backup *b, const struct db_backup_config *c, struct err_text *why)
@@ -51,7 +50,7 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
     b->db = d;
     b->format = c->format;
 
-    db_context_query(env_wall_ns(d->env), 1);
+    db_context_query(env_wall_ns(d->env));
     sqlite3_mutex_enter(d->view.mutex);
     b->index = d->view.index;
     int rc = backup_set(b, c, why);
@@ -74,7 +73,7 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
 {
     int rc = ERR_INVALID;
 
-    db_context_query(env_wall_ns(b->db->env), ++b->steps);
+    db_context_query(env_wall_ns(b->db->env));
     switch (b->format) {
     case DB_BACKUP_SQL:
         rc = db_dump_step(b->dump, out, bytes, why);

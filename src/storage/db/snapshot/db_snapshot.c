@@ -108,7 +108,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
     if (!c)
         return err_set(why, ERR_NOMEM, "no memory for a snapshot");
     c->db = d;
-    db_context_query(0, 0);
+    db_context_query(0);
     sqlite3_mutex_enter(d->view.mutex);
     db_load_staging_age(d, d->view.complete_index);
     db_state_put(d, &d->view.state, c->state);
@@ -167,7 +167,7 @@ int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_C
 int db_snapshot_wait_readers(struct db_snapshot *c)
 {
     ASSERT(c->db->config.live);
-    db_context_query(0, 0);
+    db_context_query(0);
     int rc = db_pin_clear(&c->pin[DB_SET_MAIN], &c->db->config);
     db_context_idle();
     return rc;
@@ -176,7 +176,7 @@ int db_snapshot_wait_readers(struct db_snapshot *c)
 int db_snapshot_copy(struct db_snapshot *c)
 {
     ASSERT(c->db->config.live);
-    db_context_query(0, 0);
+    db_context_query(0);
     int rc = db_pin_copy(&c->pin[DB_SET_MAIN], &c->db->config);
     db_context_idle();
     return rc;
@@ -190,7 +190,7 @@ uint64_t db_snapshot_new_bytes(const struct db_snapshot *c)
 
 void db_snapshot_end(struct db_snapshot *c, bool kept)
 {
-    db_context_query(0, 0);
+    db_context_query(0);
     sqlite3_mutex_enter(c->db->view.mutex);
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)

@@ -80,7 +80,7 @@ int db_content_hash(struct db *d, uint64_t *out)
 {
     sqlite3 *conn = NULL;
 
-    db_context_query(0, 1);
+    db_context_query(0);
     int rc = db_conn_open(&d->files, &d->config, DB_CONN_READER, &conn, NULL);
     if (rc == 0)
         rc = content_hash(conn, out);
@@ -129,7 +129,7 @@ int db_integrity_check(struct db *d, struct err_text *why)
 {
     sqlite3 *conn = NULL;
 
-    db_context_query(0, 1);
+    db_context_query(0);
     int rc = db_conn_open(&d->files, &d->config, DB_CONN_CHECKING, &conn, why);
     if (rc == 0)
         rc = db_check(conn, DB_CHECK_ALL, why);

@@ -5,7 +5,7 @@
  *     ▲                  │  └── q.pause is true ────────►│
  *     └── done or failed ┘◄─────────── end ──────────────┘
  *
- * Time and randomness of a statement are thread-local (db_exec_context.c). They are saved at a
+ * The clock of a statement is thread-local (db_exec_context.c). It is saved at a
  * pause and restored in the thread that resumes. Deadline and timings do not count the pause.
  *
  * The queries of a transaction (db_query.seen) leave their read transaction open. */
@@ -76,7 +76,7 @@ int db_reader_open(struct db *d, struct db_reader **out, struct err_text *why)
     list_init(&r->stmts.lru);
     r->db = d;
     r->authorizer.mode = DB_AUTHORIZER_READER;
-    db_context_query(env_wall_ns(d->env), 1);
+    db_context_query(env_wall_ns(d->env));
     int rc = reader_connect(r, why);
     db_context_idle();
     if (rc) {
@@ -285,7 +285,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         q->sink->ops->request_error(q->sink, slice_str("context deadline exceeded"));
         return 0;
     }
-    db_context_query(env_wall_ns(e), prng_mix(env_now_ns(e), ++r->queries));
+    db_context_query(env_wall_ns(e));
     ASSERT(q->seen ? !q->pause : !r->holds);
     if (r->conn && !r->holds && r->plans != atomic_load(&r->db->plans))
         /* ANALYZE does not change the schema version, so SQLite would keep using the old
@@ -403,7 +403,7 @@ int db_classify(struct db_reader *r, struct slice payload, bool own_settings, bo
     *read_only = true;
     r->authorizer.own_settings = own_settings;
     int rc = wire_cmd_open(payload, false, &c);
-    db_context_query(env_wall_ns(r->db->env), 1);
+    db_context_query(env_wall_ns(r->db->env));
     if (rc == 0 && !r->conn)
         rc = reader_connect(r, NULL);
     while (rc == 0 && *read_only && wire_cmd_next(&c, &sql, &params) == 0) {

@@ -112,5 +112,5 @@ void db_results_next(struct db_results *r, struct slice sql)
     r->client_full = false;
     r->seen->count++;
     r->seen->digest = prng_mix(r->seen->digest, r->seen->count);
-    db_context_seed(r->seen->wall_ns, prng_mix(r->seen->seed, r->seen->count));
+    db_context_repeatable(r->seen);
 }

@@ -101,7 +101,7 @@ static bool restrict_connection(struct db_short *s)
     sqlite3 *conn = s->reader->conn;
 
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
-    db_context_query(0, 1);
+    db_context_query(0);
     int rc = sqlite3_exec(conn,
                           "PRAGMA cache_size=768;"
                           "SELECT name, sql FROM sqlite_schema WHERE type='table'",
@@ -147,7 +147,7 @@ bool db_short_is_current(const struct db_short *s)
 
 static void limits_begin(struct db_short *s, int64_t wall_ns)
 {
-    db_context_query(wall_ns, 1); /* no allowed function uses the seed */
+    db_context_query(wall_ns);
     db_exec_context()->page_reads_max = PAGE_READS_MAX;
     db_heap_limit(HEAP_BYTES_MAX);
     s->checks = 0;

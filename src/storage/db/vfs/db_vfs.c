@@ -1,7 +1,7 @@
 /* db_vfs.c — implements sqlite3_vfs: files, clock and random numbers.
  *
- * There are two VFSes: a connection that is opened with that of the writer sees the tip. Clock and
- * random numbers come from the context of the thread (db_exec_context.c). Both are
+ * There are two VFSes: a connection that is opened with that of the writer sees the tip. The clock
+ * comes from the context of the thread (db_exec_context.c). Both VFSes are
  * registered once per process and have no state of a database. For a main file, the database is
  * passed in a thread-local variable around sqlite3_open_v2; for its WAL and journal it comes from
  * the handle of the main file. Errors are recorded with db_context_failed, so that a failure of the
@@ -303,16 +303,9 @@ static int vfs_full_pathname(sqlite3_vfs *vfs, const char *name, int cap, char *
     return n >= 0 && n < cap ? SQLITE_OK : SQLITE_CANTOPEN;
 }
 
-/* ---- clock and random numbers ---------------------------------------------------------------- */
+/* ---- clock ----------------------------------------------------------------------------------- */
 
 enum { JULIAN_1970_MS_HIGH = 210866760 }; /* thousands of seconds, see below */
-
-static int vfs_randomness(sqlite3_vfs *vfs, int len, char *out)
-{
-    (void)vfs;
-    prng_fill(db_context_random(), out, (size_t)len);
-    return len;
-}
 
 /* SQLite sleeps for microseconds if two connections request the same lock of the WAL index. Without
  * the sleep, a reader would give up before the other thread runs again. */
@@ -369,7 +362,7 @@ static void vfs_fill(sqlite3_vfs *v, const char *name, const sqlite3_vfs *system
     v->xDelete = vfs_delete;
     v->xAccess = vfs_access;
     v->xFullPathname = vfs_full_pathname;
-    v->xRandomness = vfs_randomness;
+    v->xRandomness = db_random_of_vfs;
     v->xSleep = vfs_sleep;
     v->xCurrentTime = vfs_current_time_double;
     v->xGetLastError = vfs_last_error;

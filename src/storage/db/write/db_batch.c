@@ -393,7 +393,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     b->in_transaction = false;
     b->has_entry = !steps;
     w->wall_ns = env_wall_ns(d->env);
-    db_context_write(w->wall_ns, env_random_u64(d->env));
+    db_context_write(w->wall_ns);
     db_exec_context()->temp = &d->temp;
     int rc = w->step == DB_WRITER_IDLE ? batch_begin(d, b->term, why) : 0;
     if (rc == 0 && b->count > 0)

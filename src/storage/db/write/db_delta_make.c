@@ -215,7 +215,7 @@ int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_tex
     uint8_t flags = w->step == DB_WRITER_ENTRY ? WIRE_DELTA_FIRST : 0;
 
     ASSERT(w->step == DB_WRITER_ENTRY || w->step == DB_WRITER_SERIES);
-    db_context_query(w->wall_ns, 1);
+    db_context_query(w->wall_ns);
     db_exec_context()->writer = true;
     w->index = index;
     wire_delta_begin(out);
