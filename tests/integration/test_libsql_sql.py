@@ -100,6 +100,15 @@ def libsql(monkeypatch):
     return importlib.import_module("libsql")
 
 
+def test_alter_column_does_not_convert_what_libsql_has_kept(cluster, libsql, tmp_path):
+    node = cluster.start()
+    libsql.connect(str(tmp_path / "db")).executescript(
+        "CREATE TABLE t(zip TEXT, c); INSERT INTO t VALUES('01234', 1); ALTER TABLE t ALTER COLUMN zip TO zip STRING;")
+    assert node.request("POST", "/db/load", (tmp_path / "db").read_bytes()).status == 200
+    assert "t.zip would become a number" in error(node, "ALTER TABLE t ALTER COLUMN c TO c NOT NULL")
+    assert node.rows("SELECT zip FROM t") == [["01234"]]
+
+
 # No type has a comma: findings/libsql_alter_column_comma.sh
 TYPES = ["", "TEXT", "VARCHAR(9)", "INTEGER", "BIGINT", "REAL", "DOUBLE", "BLOB", "NUMERIC", "STRING", "JSON", "UUID", "DECIMAL(9)", "ANY"]
 STRICT_TYPES = ["TEXT", "INT", "REAL", "BLOB", "ANY"]
