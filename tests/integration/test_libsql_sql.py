@@ -219,7 +219,6 @@ def test_a_vector_index_works_in_plain_sqlite(cluster, tmp_path):
         assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         other.executescript(node.request("GET", "/dump").text)
     assert node.request("POST", "/db/load", (tmp_path / "db").read_bytes()).status == 200
-    node.execute("INSERT INTO t(e) VALUES('[null,1]')")
     assert node.rows("SELECT id FROM vector_top_k('i', '[1,0.9]', 2)") == [[3], [1]]
 
 
@@ -244,3 +243,21 @@ def test_a_vector_index_is_only_for_a_column_of_an_ordinary_table(cluster):
                  "INSERT INTO t VALUES(vector('[1,2]'), NULL, 'not the rowid')")
     assert "not a vector index" in error(node, "SELECT * FROM vector_top_k('plain', '[1,2]', 1)")
     assert node.rows("SELECT id FROM vector_top_k('i', '[1,2]', 1)") == [[1]]
+
+
+def test_vectors_have_the_results_and_refusals_of_libsql(cluster, libsql):
+    node, db, rng = cluster.start(), libsql.connect(":memory:", isolation_level=None), random.Random(1)
+    values = ["'[]'", "' [ 1 ,\n2 ] '", "'[1,2,]'", "'[null,1]'", """'["1",1]'""", "'[[1],2]'", "'[0x1,1]'", "'[1e]'", "'[1,2]x'", "'[-0,1e-50]'", "5", "NULL",
+              "x''", "x'0000803f0000803f01'", "zeroblob(9)", "zeroblob(16)", "zeroblob(17)", "vector64('[1,2]')", "vector('[1,3]')",
+              *(f"'{[rng.uniform(-9, 9) * 10**rng.randint(-9, 9) for _ in range(2)]}'" for _ in range(20))]
+    statements = [f"SELECT {call}".format(value) for value in values
+                  for call in ("hex(vector({}))", "vector_extract({})", "vector_distance_cos({}, '[1,2]')", "vector_distance_l2({}, '[1,2]')")]
+    for bits in (32, 64):
+        statements += [f"CREATE TABLE t{bits}(e F{bits}_BLOB(2))", f"CREATE INDEX i{bits} ON t{bits}(libsql_vector_idx(e))",
+                       *(f"INSERT INTO t{bits} VALUES({value})" for value in values if bits == 32 or value[0] != "'")]
+    for sql, result in zip(statements, node.request("POST", "/db/request", statements).json()["results"], strict=True):
+        try:
+            expected = [list(row) for row in db.execute(sql).fetchall() or []]
+        except ValueError:
+            expected = None
+        assert (None if "error" in result else result.get("values", [])) == expected, sql

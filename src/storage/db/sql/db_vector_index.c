@@ -134,19 +134,23 @@ static bool arguments_parse(struct sql_tokens *t, struct definition *d, struct e
 static char *definition_text(const struct definition *d)
 {
     const bool wide = d->type == DB_VECTOR_64;
-    const int len = (int)d->column.text.len;
-    const uint8_t *v = d->column.text.data;
-
-    return sqlite3_mprintf(
-        "%.*s%.*s) " MARKER "%s */ WHERE (%.*s) AND CASE WHEN %.*s IS NULL"
-        " OR typeof(%.*s) = 'blob' AND length(%.*s) = %u%s"
-        " OR typeof(%.*s) = 'text' AND json_array_length(%.*s) = %u THEN 0"
+    const uint32_t bytes = d->count * (wide ? 8 : 4);
+    char *v = sqlite3_mprintf("%.*s", (int)d->column.text.len, d->column.text.data);
+    /* A blob ends with its type, which is optional for 32 bits. A text has only numbers. */
+    char *text = sqlite3_mprintf(
+        "%.*s%s) " MARKER "%s */ WHERE (%.*s) AND CASE WHEN %s IS NULL"
+        " OR typeof(%s) = 'blob' AND length(%s) >= %u AND hex(substr(%s, %u)) IN (%s)"
+        " OR typeof(%s) = 'text' AND json_valid(%s) AND json_array_length(%s) = %u"
+        " AND json(%s) NOT GLOB '?*[^0-9eE.,+-]*?' THEN 0"
         " ELSE json_extract('0', '" ERROR_START
-        "dimensions are different: expected %u of %d bits, got '"
-        " || length(%.*s) || ' bytes') END",
-        (int)d->head.len, d->head.data, len, v, d->metric == DB_VECTOR_L2 ? "l2" : "cosine",
-        (int)d->condition.len, d->condition.data, len, v, len, v, len, v, d->count * (wide ? 8 : 4),
-        wide ? " + 1" : "", len, v, len, v, d->count, d->count, wide ? 64 : 32, len, v);
+        "dimensions are different: expected %u numbers of %d bits, got '"
+        " || length(%s) || ' bytes') END",
+        (int)d->head.len, d->head.data, v, d->metric == DB_VECTOR_L2 ? "l2" : "cosine",
+        (int)d->condition.len, d->condition.data, v, v, v, bytes, v, bytes + 1,
+        wide ? "'02'" : "'', '01'", v, v, v, d->count, v, d->count, wide ? 64 : 32, v);
+
+    sqlite3_free(v);
+    return text;
 }
 
 bool db_vector_index_is(struct slice sql)

@@ -118,7 +118,7 @@ static int row_take(struct cursor *c, struct search *s, sqlite3_stmt *scan, int6
     struct db_vector v;
     bool ok = true;
 
-    /* The index accepts any JSON array of the right length. */
+    /* An index of an earlier build accepts any JSON array of the right length. */
     if (sqlite3_value_type(value) == SQLITE_NULL || !vector_get(s, value, &v))
         return db_exec_context()->machine_rc ? SQLITE_NOMEM : SQLITE_OK;
     if (c->count < s->k ||
