@@ -100,18 +100,20 @@ static void test_a_deferred_transaction_repeats_its_reads_once(void **state)
     begin("?mode=deferred");
     post("", "", "[\"SELECT 1\"]");
     assert_int_equal(fake.last.f.level, WIRE_LEVEL_LINEARIZABLE);
-    (void)answer(WIRE_STEP_SNAPSHOT, (struct node_answer){.seen = {1, 11, 3, 4}});
+    (void)answer(WIRE_STEP_SNAPSHOT,
+                 (struct node_answer){.seen = {1, 11, 3, {{4, 5, 6, 7}}, true}});
     post("", "", "[\"SELECT 2\",\"SELECT x\"]");
     assert_int_equal(asked().statement_count, 2);
     assert_int_equal(fake.last.seen.digest, 11);
-    (void)answer(WIRE_STEP_READ, (struct node_answer){.seen = {3, 22, 3, 4}});
+    (void)answer(WIRE_STEP_READ, (struct node_answer){.seen = {3, 22, 3, {{4, 5, 6, 7}}, true}});
     post("", "", "[\"WITH a AS (SELECT 1) DELETE FROM t\"]");
     assert_string_equal(answer(WIRE_STEP_READ, (struct node_answer){.writes = true}), "");
     assert_int_equal(fake.releases, 1);
     assert_int_equal(asked().statement_count, 4);
     assert_int_equal(asked().results.count, 3);
     assert_int_equal(asked().results.digest, 22);
-    assert_int_equal(fake.last.seen.seed.words[WIRE_SEED_WORDS - 1], 4);
+    assert_memory_equal(asked().results.seed.words, ((uint64_t[]){4, 5, 6, 7}),
+                        sizeof(struct wire_seed));
     expect_starts(answer(WIRE_STEP_BEGIN, open_still), 200, "the write");
     assert_int_equal(api->transaction_bytes, 0);
     post("", "", "[\"SELECT 3\"]");
