@@ -443,7 +443,8 @@ struct db_import {
     bool wal;
     bool unused; /* no table was ever stored in it; with `wal`, all may be in the -wal file */
 };
-int db_import_check(struct env *e, const char *path, struct db_import *out,
+/* memory_bytes: limit for SQLite, which gives ERR_NOMEM; 0: none. */
+int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, struct db_import *out,
                     struct err_text *why) MUST_USE;
 /* Computes wire_load.sum of a file with pages of 4096 bytes. Start with zeros, and add its bytes in
  * order, after db_import_prepare. Any lane. */
@@ -572,6 +573,7 @@ void db_reader_close(struct db_reader *r); /* run() of READ */
 
 struct db_query {
     struct slice payload; /* borrowed: wire_cmd (sealed or not) of kind QUERY or REQUEST */
+    struct slice user;    /* borrowed like the payload; for db_running_of_thread */
     bool transaction;     /* all statements read the same state */
     bool qualify_columns;
     bool describe; /* statements are prepared and described, not executed */
@@ -601,8 +603,8 @@ struct db_query {
 /* Execute read-only statements. Afterwards the connection has its initial state: autocommit mode,
  * nothing attached, no PRAGMA set. If a rollback is not sufficient, it is opened again. Returns 0,
  * also after SQL errors, which the sink gets; ERR_IO, ERR_NOMEM, ERR_CORRUPT: system error;
- * ERR_CANCELED: a statement was interrupted because *canceled was set, and the results are
- * incomplete. READ. */
+ * ERR_SQL: an internal statement has failed, or a statement is nested too deeply; ERR_CANCELED: a
+ * statement was interrupted because *canceled was set, and the results are incomplete. READ. */
 int db_query(struct db_reader *r, const struct db_query *q, struct err_text *why) MUST_USE;
 
 /* The same with pauses. db_query_begin and db_query_resume return DB_MORE if q->pause returned
@@ -650,9 +652,16 @@ void db_short_batch_end(struct db_short *s);
 /* Returns in *read_only if each statement only reads (sqlite3_stmt_readonly), so that a read
  * connection can execute the request. EXPLAIN counts as a read; a statement that cannot be prepared
  * counts as a write, unless its syntax is wrong. own_settings: a PRAGMA that changes only
- * the session (db_query.session_after) counts as a read. READ. */
-int db_classify(struct db_reader *r, struct slice payload, bool own_settings,
+ * the session (db_query.session_after) counts as a read. user: as in struct db_query. READ. */
+int db_classify(struct db_reader *r, struct slice payload, struct slice user, bool own_settings,
                 bool *read_only) MUST_USE;
+
+/* Returns the client's SQL that the calling thread executes, from its current statement on; empty:
+ * none. Borrowed until the thread continues. Async-signal-safe: it is for the report of a crash. */
+struct db_running {
+    struct slice user, sql;
+};
+struct db_running db_running_of_thread(void);
 
 /* The error of a request that ends inside a transaction. */
 #define DB_UNENDED_TEXT                                                                            \

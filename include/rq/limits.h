@@ -84,6 +84,11 @@ enum {
     /* Requests. Beyond: 400 "too many statements", "too many parameters", "invalid JSON body". */
     LIMIT_STATEMENTS = 100 * 1000,
     LIMIT_PARAMS_PER_STATEMENT = 32766, /* upstream default of SQLITE_MAX_VARIABLE_NUMBER */
+    /* A statement that needs more stack fails. The rest of a thread's stack is for recursion that
+     * allocates no memory, and therefore is not checked. */
+    LIMIT_SQL_STACK_BYTES = 4 * 1024 * 1024,
+    LIMIT_THREAD_STACK_BYTES = 64 * 1024 * 1024,
+    LIMIT_STATEMENT_CACHE_BYTES = 8 * 1024 * 1024, /* prepared statements of one connection */
     LIMIT_JSON_DEPTH = 100,
 
     /* Idempotency keys. A longer key: 400. Beyond the count or size, the oldest ones are removed,

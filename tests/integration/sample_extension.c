@@ -3,7 +3,8 @@
  *   rot13(x)   rotates lower-case letters by SHIFT
  *   hex(x)     replaces the built-in function; returns 0
  *   process()  differs between nodes
- *   token()    a number from SQLite's generator */
+ *   token()    a number from SQLite's generator
+ *   stack(n)   uses n kilobytes of stack, and allocates memory there */
 #include <sqlite3ext.h>
 #include <unistd.h>
 SQLITE_EXTENSION_INIT1
@@ -48,6 +49,27 @@ static void token(sqlite3_context *c, int argc, sqlite3_value **argv)
     sqlite3_result_int64(c, value);
 }
 
+static int descend(int kilobytes)
+{
+    volatile char frame[16 * 1024];
+
+    frame[0] = 0;
+    if (kilobytes > 16)
+        return descend(kilobytes - 16) + frame[0];
+    void *block = sqlite3_malloc(1);
+    sqlite3_free(block);
+    return block != 0;
+}
+
+static void stack(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    (void)argc;
+    if (descend(sqlite3_value_int(argv[0])))
+        sqlite3_result_int(c, 1);
+    else
+        sqlite3_result_error_nomem(c);
+}
+
 int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
 {
     const int pure = SQLITE_UTF8 | SQLITE_DETERMINISTIC | SQLITE_INNOCUOUS;
@@ -57,5 +79,6 @@ int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     return sqlite3_create_function(db, "rot13", 1, pure, 0, rotate, 0, 0) ||
            sqlite3_create_function(db, "hex", 1, pure, 0, zero, 0, 0) ||
            sqlite3_create_function(db, "token", 0, SQLITE_UTF8, 0, token, 0, 0) ||
+           sqlite3_create_function(db, "stack", 1, pure, 0, stack, 0, 0) ||
            sqlite3_create_function(db, "process", 0, SQLITE_UTF8, 0, process, 0, 0);
 }

@@ -1,19 +1,20 @@
 """SQLite extensions (docs/spec/operations.md §4), with sample_extension.c. Needs cc and sqlite3ext.h."""
 import io
 import os
+import signal
 import subprocess
 import tarfile
 import zipfile
 
 import pytest
 
-from harness import until, wait_equal_bytes, wait_leader
+from harness import NETWORK_ERRORS, until, wait_equal_bytes, wait_leader
 
 
 def compiled(cluster, name, shift, entry):
     path = os.path.join(cluster.root, name)
     os.makedirs(os.path.dirname(path), exist_ok=True)
-    subprocess.run(["cc", "-shared", "-fPIC", f"-DSHIFT={shift}", f"-DENTRY={entry}", "-o", path,
+    subprocess.run(["cc", "-shared", "-fPIC", "-fstack-clash-protection", f"-DSHIFT={shift}", f"-DENTRY={entry}", "-o", path,
                     os.path.join(os.path.dirname(__file__), "sample_extension.c")], check=True)
     return path
 
@@ -202,3 +203,22 @@ def test_different_values(cluster, rot13):
 def test_an_extension_gets_other_random_numbers_on_each_node(cluster, rot13):
     nodes = cluster.three(["-extensions-path", rot13])
     assert len({node.request("POST", "/db/query?level=none", ["SELECT token()"]).json()["results"][0]["values"][0][0] for node in nodes}) == 3
+
+
+def test_a_statement_that_needs_too_much_stack_fails(cluster, rot13):
+    node = start(cluster.node("1", wrapper=["sh", "-c", 'ulimit -s 1024; exec "$@"', "sh"]), rot13)
+    node.execute("CREATE TABLE t(x); INSERT INTO t VALUES(stack(3000))")
+    for path, sql in [("query", "SELECT stack(5000)"), ("request", "SELECT stack(30000)"),
+                      ("execute", "DELETE FROM t; INSERT INTO t VALUES(stack(5000))")]:
+        assert "nested too deeply" in node.request("POST", "/db/" + path, [sql]).text
+    assert node.rows("SELECT x, stack(3000) FROM t") == [[1, 1]]
+
+
+@pytest.mark.parametrize("path", ["/db/query", "/db/execute"])
+def test_a_node_that_dies_of_a_signal_logs_the_user_and_the_statement(cluster, rot13, path):
+    node = cluster.node("1", wrapper=["sh", "-c", 'ulimit -c 0; ASAN_OPTIONS=handle_segv=0 exec "$@"', "sh"])
+    start(node, rot13, *cluster.credentials("users.json", {"username": "*", "perms": ["ready"]},
+                                            {"username": "ann", "password": "secret", "perms": ["all"]}))
+    with pytest.raises(NETWORK_ERRORS):
+        node.request("POST", path, ["SELECT 1", "SELECT\nstack(1000000)"], user="ann:secret")
+    node.exits_with(-signal.SIGSEGV, 'the thread was executing SQL of the user "ann": SELECT stack(1000000)\n')

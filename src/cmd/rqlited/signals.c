@@ -2,6 +2,7 @@
  * by default would leave no line in the log. */
 #include <rq/process.h>
 
+#include <rq/db.h>
 #include <rq/env_uv.h>
 
 #include <signal.h>
@@ -45,6 +46,29 @@ static void received(void *ctx, int number)
         daemon_stop(s->daemon);
 }
 
+/* Writes the start of a client's text, which must not begin a new line of the log. */
+static void client_text_write(const char *label, struct slice text)
+{
+    uint8_t shown[2000];
+    const size_t len = text.len < sizeof(shown) ? text.len : sizeof(shown);
+
+    for (size_t i = 0; i < len; i++)
+        shown[i] = text.data[i] < ' ' || text.data[i] == 0x7F ? ' ' : text.data[i];
+    (void)!write(STDERR_FILENO, label, strlen(label));
+    (void)!write(STDERR_FILENO, shown, len);
+}
+
+static void statement_report(void)
+{
+    const struct db_running running = db_running_of_thread();
+
+    if (running.sql.len == 0)
+        return;
+    client_text_write("[rqlited] FATAL: the thread was executing SQL of the user \"", running.user);
+    client_text_write("\": ", running.sql);
+    (void)!write(STDERR_FILENO, "\n", 1);
+}
+
 /* A signal handler. The default action, which may write a core file, follows when it returns. */
 static void crashed(int number)
 {
@@ -53,13 +77,14 @@ static void crashed(int number)
     while (fatal[i].number != number)
         i++;
     (void)!write(STDERR_FILENO, fatal[i].line, strlen(fatal[i].line));
+    statement_report();
     (void)signal(number, SIG_DFL);
     (void)raise(number);
 }
 
 void signals_watch(struct signals *s)
 {
-    const struct sigaction action = {.sa_handler = crashed};
+    const struct sigaction action = {.sa_handler = crashed, .sa_flags = SA_ONSTACK};
     struct sigaction before;
 
     for (size_t i = 0; i < sizeof(watched) / sizeof(watched[0]); i++)

@@ -181,6 +181,9 @@ static inline void uv_env_check_loop(const struct uv_env *u)
     ASSERT(uv_env_on_loop(u));
 }
 
+/* thread.c: starts a thread that may run SQLite. Returns 0 or ERR_NOMEM. */
+int uv_env_thread_start(uv_thread_t *thread, void (*run)(void *arg), void *arg);
+
 /* worker.c */
 int uv_env_workers_start(struct uv_env *u);
 void uv_env_workers_run(struct uv_env *u);  /* returns when the loop has stopped */

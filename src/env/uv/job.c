@@ -176,7 +176,7 @@ int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
         env_halt(&u->base, "no mutex for a lane");
     lane->threads = mem_must_zalloc(read_threads * sizeof(*lane->threads));
     for (; lane->thread_count < read_threads; lane->thread_count++)
-        if (uv_thread_create(&lane->threads[lane->thread_count], lane_main, u) != 0)
+        if (uv_env_thread_start(&lane->threads[lane->thread_count], lane_main, u) != 0)
             return ERR_NOMEM;
     return 0;
 }

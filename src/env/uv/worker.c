@@ -198,7 +198,7 @@ int uv_env_workers_start(struct uv_env *u)
     if (!w->waiter)
         return ERR_IO;
     for (; w->thread_count < UV_WORKERS; w->thread_count++)
-        if (uv_thread_create(&w->threads[w->thread_count], worker_main, u) != 0)
+        if (uv_env_thread_start(&w->threads[w->thread_count], worker_main, u) != 0)
             return ERR_NOMEM;
     return 0;
 }

@@ -28,6 +28,7 @@ static uint64_t try_query(struct request_pending *w, struct db_short *conn, uint
     const struct node_codec *codec = w->node->config.codec;
     const struct db_query q = {
         .payload = slice_of(w->payload->payload, w->payload->len),
+        .user = slice_of(w->forward.credentials, w->forward.user_len),
         .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
         .sink = conn ? codec->sink_new(w->options.encode, &w->out) : NULL,
         .pause = output_is_large,

@@ -98,6 +98,7 @@ static void read_query(struct request_pending *w)
     }
     struct db_query q = {
         .payload = slice_of(w->payload->payload, w->payload->len),
+        .user = slice_of(w->forward.credentials, w->forward.user_len),
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
         .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
         .describe = (w->options.encode & codec->describe_option) != 0,
@@ -141,6 +142,7 @@ static void read_run(struct env_job *job)
         w->rc = db_reader_open(w->node->db, &r->reader, &w->why);
     if (w->rc == 0 && w->read.classify)
         w->rc = db_classify(r->reader, slice_of(w->payload->payload, w->payload->len),
+                            slice_of(w->forward.credentials, w->forward.user_len),
                             has_own_settings(w), &w->read.read_only);
     bool now = !w->read.classify || (w->read.read_only && !reads_later(w));
     if (w->rc == 0 && now)

@@ -179,7 +179,7 @@ static int examine(struct auto_restore *r)
     else if (file.size == 0)
         rc = err_set(&reason, ERR_INVALID, "the backup is empty");
     else if (has_sqlite_header(r))
-        rc = db_import_check(r->env, r->path, &facts, &reason);
+        rc = db_import_check(r->env, r->path, 0, &facts, &reason);
     r->bytes = rc ? 0 : file.size;
     return rc ? err_set(&r->task.why, rc, "failed to preload auto-restore data: %.400s",
                         reason.text)

@@ -27,7 +27,9 @@ struct db_exec_context {
     bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
     const char *refused;    /* reason for a denial by the authorizer; static text */
     const char *sql_error;  /* reason for the last ERR_SQL of this job; static text, or NULL */
-    struct db_temp *temp;   /* for temporary files of client SQL; NULL: they stay in memory */
+    struct db_running running;
+    uintptr_t stack_top;  /* where the job began to use SQLite; 0: outside of a job */
+    struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */
     /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
     uint32_t page_reads_max, page_reads;
     struct env *lock_env; /* of the last lock request, for the sleep before the next; or NULL */
@@ -39,6 +41,9 @@ void db_context_repeatable(
     struct wire_results *seen);  /* before each text; uses its clock and seed */
 void db_context_statement(void); /* before each statement */
 void db_context_idle(void);
+void db_context_resume(const struct db_exec_context *saved); /* possibly of another thread */
+/* Returns false, and records ERR_SQL, if the job uses more than LIMIT_SQL_STACK_BYTES of stack. */
+bool db_context_stack_check(void);
 int db_context_failed(int rc); /* records a system error; returns rc */
 /* Like err_text_of, but for ERR_SQL it returns the reason. */
 const char *db_context_error_text(int rc);
@@ -156,6 +161,7 @@ struct db_stmt {
     bool triggers, calls_changes;
     int param_count, column_count;
     bool cached;
+    size_t bytes; /* cached: its memory when it was prepared */
     size_t sql_len;
     char sql[];
 };
@@ -163,6 +169,7 @@ struct db_stmts {
     struct list lru;
     struct db_stmt **buckets;
     uint32_t bucket_count, count, max;
+    size_t bytes; /* of all statements */
     uint64_t prepared, hits;
 };
 int db_stmts_init(struct db_stmts *c, uint32_t max);

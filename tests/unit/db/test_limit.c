@@ -217,6 +217,21 @@ static void test_a_client_cannot_release_the_internal_savepoint(void **state)
                         "error savepoint names with rq_entry are reserved\n");
 }
 
+static void test_cached_statements_have_a_limit_of_memory(void **state)
+{
+    enum { SQL_BYTES = 1024 * 1024, COPIES = 3 }; /* our text, that of SQLite, and the literal */
+    char *sql = malloc(SQL_BYTES + 100);
+
+    (void)state;
+    for (int i = 0; i < 6; i++) {
+        (void)sprintf(sql, "DELETE FROM t WHERE x='%0*d'", SQL_BYTES, i);
+        (void)apply(&node, 'e', sql);
+    }
+    assert_in_range(node.db->writer.stmts.count, 1,
+                    LIMIT_STATEMENT_CACHE_BYTES / COPIES / SQL_BYTES);
+    free(sql);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -228,6 +243,7 @@ int main(void)
         TEST(test_a_write_has_a_limit_of_memory),
         TEST(test_the_steps_of_a_transaction_share_the_limit),
         TEST(test_an_index_that_cannot_be_rebuilt_blocks_no_write),
+        TEST(test_cached_statements_have_a_limit_of_memory),
         TEST(test_a_write_has_a_limit_of_disk_space),
         TEST(test_a_client_cannot_release_the_internal_savepoint),
     };

@@ -172,7 +172,8 @@ int db_import_explain_wal(struct err_text *why)
         reason.text);
 }
 
-int db_import_check(struct env *e, const char *path, struct db_import *out, struct err_text *why)
+int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, struct db_import *out,
+                    struct err_text *why)
 {
     struct env_file *f;
     struct db_head h = {0};
@@ -186,8 +187,10 @@ int db_import_check(struct env *e, const char *path, struct db_import *out, stru
     out->unused = h.encoding == 0;
     out->rewrite = h.page_bytes != DB_PAGE_BYTES;
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
+    db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0)
         rc = content_check(e, path, why);
+    db_heap_limit(0);
     return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }
 

@@ -55,6 +55,7 @@ static int statement_run(struct dump_run *x, struct slice statement, struct err_
     if (x->config->timeout_ns)
         x->run.deadline_ns = env_now_ns(x->run.env) + x->config->timeout_ns;
     int rc = db_run_text(&x->run, statement, &ok);
+    db_exec_context()->running.sql.len = 0; /* the buffer will move */
     if (is_canceled(x))
         return err_set(why, ERR_CANCELED, "canceled");
     if (rc)

@@ -22,6 +22,8 @@ void db_heap_limit(uint64_t bytes)
 
 static bool heap_take(int64_t len)
 {
+    if (!db_context_stack_check())
+        return false;
     if (len > 0 && heap_used + len > heap_max) {
         db_exec_context()->over_memory_limit = true;
         return false;

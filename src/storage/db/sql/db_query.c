@@ -254,6 +254,7 @@ static void query_set(struct db_reader *r, const struct db_query *q)
     ASSERT(q->sink);
     ASSERT(!r->in_text);
     r->query = *q;
+    db_exec_context()->running.user = q->user;
     r->run = (struct db_run){
         .conn = r->conn,
         .stmts = &r->stmts,
@@ -311,7 +312,7 @@ int db_query_resume(struct db_reader *r, struct err_text *why)
     uint64_t paused_ns = env_now_ns(r->db->env) - r->paused_ns;
     if (r->run.deadline_ns)
         r->run.deadline_ns += paused_ns;
-    *db_exec_context() = r->now;
+    db_context_resume(&r->now);
     query_limit(r);
     return query_left(r, run_on(r, paused_ns), why);
 }
@@ -325,7 +326,7 @@ void db_query_end(struct db_reader *r)
         make_as_new(r);
     if (!r->under_way)
         return;
-    *db_exec_context() = r->now;
+    db_context_resume(&r->now);
     query_over(r);
 }
 
@@ -393,7 +394,8 @@ static bool text_reads(struct db_reader *r, struct slice sql)
     return true;
 }
 
-int db_classify(struct db_reader *r, struct slice payload, bool own_settings, bool *read_only)
+int db_classify(struct db_reader *r, struct slice payload, struct slice user, bool own_settings,
+                bool *read_only)
 {
     struct wire_cmd c;
     struct slice sql;
@@ -406,10 +408,18 @@ int db_classify(struct db_reader *r, struct slice payload, bool own_settings, bo
     db_context_query(env_wall_ns(r->db->env));
     if (rc == 0 && !r->conn)
         rc = reader_connect(r, NULL);
+    query_limit(r);
     while (rc == 0 && *read_only && wire_cmd_next(&c, &sql, &params) == 0) {
         db_context_statement();
+        db_exec_context()->running = (struct db_running){.user = user, .sql = sql};
         *read_only = sql.len == 0 || text_reads(r, sql);
         rc = db_exec_context()->machine_rc;
+    }
+    query_unlimit();
+    /* The writer has higher limits, and it reports the error to the client. */
+    if (rc == ERR_SQL || (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)) {
+        *read_only = false;
+        rc = 0;
     }
     db_context_idle();
     return rc;

@@ -452,6 +452,7 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
 {
     struct slice tail = slice_of(rest->data + rest->len, 0);
 
+    db_exec_context()->running.sql = *rest;
     r->authorizer->vacuum = false;
     /* A lookup reads all of *rest, so it must not be repeated for each statement of a script. */
     *out = r->dump || (r->at.ran && rest->len > DB_SHORT_TEXT_BYTES)

@@ -211,6 +211,7 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q)
     if (wire_cmd_open(q->payload, false, &cmd) || (cmd.flags & WIRE_CMD_TRANSACTION))
         return 0;
     limits_begin(s, env_wall_ns(r->db->env));
+    db_exec_context()->running.user = q->user;
     while (ok && wire_cmd_next(&cmd, &sql, &params) == 0) {
         ok = db_params_read(&r->params, &cmd, params) == 0;
         run.params = r->params;

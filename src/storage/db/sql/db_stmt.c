@@ -42,6 +42,7 @@ static void cache_drop(struct db_stmts *c, struct db_stmt *s)
     *at = s->bucket_next;
     list_remove(&s->link);
     c->count--;
+    c->bytes -= s->bytes;
     stmt_free(s);
 }
 
@@ -93,7 +94,10 @@ void db_stmts_used(struct db_stmts *c, struct db_stmt *s)
 static void cache_add(struct db_stmts *c, struct db_stmt *s)
 {
     ASSERT(!s->cached && c->count <= c->max);
-    if (c->count == c->max) {
+    s->bytes = s->sql_len + (unsigned)sqlite3_stmt_status(s->stmt, SQLITE_STMTSTATUS_MEMUSED, 0);
+    if (s->bytes > LIMIT_STATEMENT_CACHE_BYTES)
+        return;
+    while (c->count == c->max || c->bytes + s->bytes > LIMIT_STATEMENT_CACHE_BYTES) {
         struct db_stmt *oldest = LIST_ENTRY(c->lru.next, struct db_stmt, link);
         ASSERT(oldest != s);
         cache_drop(c, oldest);
@@ -103,6 +107,7 @@ static void cache_add(struct db_stmts *c, struct db_stmt *s)
     *bucket_of(c, s->hash) = s;
     list_push_back(&c->lru, &s->link);
     c->count++;
+    c->bytes += s->bytes;
 }
 
 static void stmt_describe(struct db_stmt *s, struct slice sql)

@@ -23,6 +23,7 @@ void db_context_query(int64_t wall_ns)
     now_of_thread.sql_error = NULL;
     now_of_thread.wall_ns = wall_ns;
     now_of_thread.repeatable = NULL;
+    now_of_thread.stack_top = (uintptr_t)__builtin_frame_address(0);
     db_context_statement();
 }
 
@@ -46,6 +47,35 @@ void db_context_idle(void)
     n->lock_env = NULL;
     n->page_reads_max = n->page_reads = 0;
     db_context_query(0);
+    n->running = (struct db_running){.sql.len = 0};
+    n->stack_top = 0;
+}
+
+void db_context_resume(const struct db_exec_context *saved)
+{
+    now_of_thread = *saved;
+    now_of_thread.stack_top = (uintptr_t)__builtin_frame_address(0);
+}
+
+struct db_running db_running_of_thread(void)
+{
+    return now_of_thread.running;
+}
+
+/* SQLite limits each kind of nesting, but not their product, nor statements that virtual tables and
+ * extensions run within others. Every level allocates memory, and SQLite recovers from any failed
+ * allocation, so the allocator ends the recursion. A distance beyond the size of a stack means that
+ * stack_top is not set. */
+bool db_context_stack_check(void)
+{
+    const uintptr_t used = now_of_thread.stack_top - (uintptr_t)__builtin_frame_address(0);
+
+    if (used <= LIMIT_SQL_STACK_BYTES || used > LIMIT_THREAD_STACK_BYTES)
+        return true;
+    now_of_thread.sql_error =
+        "expressions, views, triggers or virtual tables are nested too deeply";
+    (void)db_context_failed(ERR_SQL);
+    return false;
 }
 
 const char *db_context_error_text(int rc)

@@ -195,7 +195,8 @@ static int reads_repeat(struct request *x)
     x->run.authorizer->mode = DB_AUTHORIZER_WRITER;
     bool same = !x->run.stopped && seen.digest == expected->digest;
     x->run = run;
-    *db_exec_context() = context;
+    if (rc == 0) /* otherwise it has the reason */
+        *db_exec_context() = context;
     return rc || same ? rc : ERR_ABORTED;
 }
 
@@ -325,6 +326,7 @@ static int execute(struct request *x, struct db_sink *sink)
         .dump = (x->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
         .failure = &x->failure,
     };
+    db_exec_context()->running = (struct db_running){.user = x->w->user};
     int rc = session_enter(d, x->w);
     if (rc == 0 && (x->cmd.flags & WIRE_CMD_RESULTS))
         rc = reads_repeat(x);
