@@ -95,7 +95,8 @@ static void phase_faults(struct sim *s)
     sim_clients_create(s);
     sim_transaction_clients_create(s);
     sim_loader_create(s);
-    sim_saver_create(s);
+    if (!s->plan.scenario || !s->plan.scenario->any_schema)
+        sim_saver_create(s);
     sim_page_client_create(s);
     sim_schema_client_create(s);
     sim_operator_client_create(s);

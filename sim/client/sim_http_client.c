@@ -76,6 +76,19 @@ void sim_socket_message_add(struct sim_text *q, const struct sim_http_client *t,
     frame_add(q, LAST, slice_of(text + first, len - first));
 }
 
+void sim_socket_open_add(struct sim_text *q, const struct sim_http_client *t)
+{
+    sim_text_add(q,
+                 "GET / HTTP/1.1\r\nHost: sim\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                 "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: hrana2, hrana1\r\n"
+                 "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n%s\r\n",
+                 t->sim->plan.services.auth ? SIM_AUTHORIZATION : "");
+    sim_socket_message_add(q, t, "{\"type\":\"hello\"}");
+    sim_socket_message_add(q, t,
+                           "{\"type\":\"request\",\"request_id\":0,\"request\":{\"type\":"
+                           "\"open_stream\",\"stream_id\":7}}");
+}
+
 void sim_http_client_drop(struct sim_http_client *t)
 {
     struct sim_http_conn *k = t->conn;
@@ -191,10 +204,12 @@ static size_t socket_take(struct sim_http_conn *k, struct slice in)
             sim_http_client_break(k->http);
         return k->upgraded ? end + 4 : 0;
     }
-    const size_t head = in.len >= 2 && in.data[1] == 126 ? 4 : 2;
-    const size_t len = in.len < head ? 0
-                       : head == 2   ? in.data[1]
-                                     : (size_t)in.data[2] << 8 | in.data[3];
+    if (in.len < 2)
+        return 0;
+    const size_t head = in.data[1] == 127 ? 10 : in.data[1] == 126 ? 4 : 2;
+    size_t len = head == 2 ? in.data[1] : 0;
+    for (size_t i = 2; i < head && i < in.len; i++)
+        len = len << 8 | in.data[i];
     if (in.len < head + len)
         return 0;
     const struct http_message m = {

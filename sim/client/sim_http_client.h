@@ -40,6 +40,8 @@ struct sim_http_client {
 void sim_http_request_add(struct sim_text *q, const struct sim_http_client *t, const char *method,
                           const char *target, const char *header, struct slice body);
 
+/* Append the handshake of a WebSocket, and the messages that open the libSQL stream 7. */
+void sim_socket_open_add(struct sim_text *q, const struct sim_http_client *t);
 /* Append a text message of a WebSocket to q, sometimes in several frames. */
 void sim_socket_message_add(struct sim_text *q, const struct sim_http_client *t, const char *text);
 

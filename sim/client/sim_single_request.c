@@ -72,14 +72,20 @@ static void stop(struct env *e, void *ctx)
     sim_http_client_drop(&k->http);
 }
 
+/* method NULL: body has the handshake and the frames of a WebSocket. */
 static bool ask_begin(struct sim_requester *k, struct sim_server *v, const char *method,
                       const char *target, struct slice body)
 {
     sim_text_truncate(&k->request, 0);
-    if (target[0] == '/')
+    k->http.socket = !method;
+    if (!method)
+        sim_text_put(&k->request, body);
+    else if (target[0] == '/')
         sim_http_request_add(&k->request, &k->http, method, target, "", body);
     else
         sim_text_put(&k->request, slice_str(target));
+    if (world_tracing(k->http.sim->world))
+        world_trace(k->http.sim->world, "request single to %s: %.4000s", v->name, k->request.data);
     k->server = v;
     k->done = false;
     k->status = 0;
@@ -113,6 +119,21 @@ char *sim_single_request(struct sim *s, struct sim_server *v, const char *method
                          const char *target, const char *body, uint64_t timeout_ns, int *status)
 {
     return sim_single_request_bytes(s, v, method, target, slice_str(body), timeout_ns, status);
+}
+
+char *sim_single_request_socket(struct sim *s, struct sim_server *v, const char *const *messages,
+                                uint64_t timeout_ns)
+{
+    struct sim_text bytes = {0};
+    int status = 0;
+
+    sim_socket_open_add(&bytes, &s->requester->http);
+    for (; *messages; messages++)
+        sim_socket_message_add(&bytes, &s->requester->http, *messages);
+    char *answer =
+        sim_single_request_bytes(s, v, NULL, NULL, sim_text_slice(&bytes), timeout_ns, &status);
+    sim_text_free(&bytes);
+    return answer;
 }
 
 size_t sim_single_request_len(const struct sim *s)

@@ -16,19 +16,7 @@
 
 enum { TABLE_COUNT = 3, KEY_MAX = 12 };
 
-struct rule {
-    const char *name;
-    const char *const *choices; /* NULL-terminated */
-};
-#define RULE(name, ...)                                                                            \
-    {                                                                                              \
-        name, (const char *const[])                                                                \
-        {                                                                                          \
-            __VA_ARGS__, NULL                                                                      \
-        }                                                                                          \
-    }
-
-static const struct rule rules[] = {
+static const struct sim_rule rules[] = {
     RULE("schema", "{0}{table};{1}{table};{2}{table};CREATE VIRTUAL TABLE {@}fts USING fts5(body);"
                    "CREATE TABLE {@}log(n INTEGER PRIMARY KEY AUTOINCREMENT,what TEXT,value)"),
     RULE("table", "CREATE TABLE {t}(id INTEGER PRIMARY KEY,{columns})",
@@ -123,6 +111,7 @@ static const struct rule rules[] = {
          "CREATE TABLE temp.{@}copy AS SELECT id,b FROM {t} ORDER BY id;DELETE FROM {t} WHERE id>3;"
          "REPLACE INTO {t}(id,a) SELECT * FROM {@}copy",
          " /* no statement */ "),
+    {NULL, NULL},
 };
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -214,16 +203,16 @@ static void key_put(const struct sim_sql_generator *g, struct sim_statement *out
 
 /* ---- expansion ------------------------------------------------------------------------------- */
 
-static const char *choice_draw(struct prng *rng, struct slice name)
+static const char *choice_draw(const struct sim_sql_generator *g, struct slice name)
 {
-    const struct rule *r = rules;
+    const struct sim_rule *r = g->rules ? g->rules : rules;
     size_t count = 0;
 
     for (; !slice_equal_str(name, r->name); r++)
-        ASSERT(r + 1 < rules + sizeof(rules) / sizeof(rules[0]));
+        ASSERT(r[1].name);
     while (r->choices[count])
         count++;
-    return r->choices[prng_below(rng, count)];
+    return r->choices[prng_below(g->rng, count)];
 }
 
 /* Expands a name of one character. */
@@ -251,7 +240,7 @@ static void symbol_put(const struct sim_sql_generator *g, char symbol, unsigned 
 void sim_sql_generate(const struct sim_sql_generator *g, const char *pattern,
                       enum sim_binding binding, struct sim_statement *out)
 {
-    enum { DEPTH_MAX = 12 };
+    enum { DEPTH_MAX = 20 };
     const char *rest[DEPTH_MAX] = {pattern}; /* of each rule that is being expanded */
     unsigned table = (unsigned)prng_below(g->rng, TABLE_COUNT);
 
@@ -270,7 +259,7 @@ void sim_sql_generate(const struct sim_sql_generator *g, const char *pattern,
         if (name.len == 1)
             symbol_put(g, open[1], &table, out);
         else
-            rest[++depth] = choice_draw(g->rng, name);
+            rest[++depth] = choice_draw(g, name);
     }
 }
 

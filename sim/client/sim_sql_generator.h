@@ -17,7 +17,23 @@ struct sim_statement {
     uint32_t param_count;
 };
 
+struct sim_rule {
+    const char *name;
+    const char *const *choices; /* NULL-terminated */
+};
+#define RULE(name, ...)                                                                            \
+    {                                                                                              \
+        name, (const char *const[])                                                                \
+        {                                                                                          \
+            __VA_ARGS__, NULL                                                                      \
+        }                                                                                          \
+    }
+
+/* sim_hostile_grammar.c. Its rules for whole statements are statement, script, dump and program. */
+extern const struct sim_rule sim_hostile_grammar[];
+
 struct sim_sql_generator {
+    const struct sim_rule *rules; /* the last one has no name; NULL: those that have a model */
     struct prng *rng;
     char prefix[16];
     int64_t known_id; /* a response has reported it; statements use it as a key */

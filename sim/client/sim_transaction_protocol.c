@@ -1,7 +1,6 @@
 /* sim_transaction_protocol.c — encodes the requests of transactions and parses their responses
  * (sim_transaction_protocol.h). */
 #include "sim_transaction_protocol.h"
-#include "sim_operator.h"
 #include <cjson/cJSON.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -17,17 +16,8 @@ static void socket_put(const struct sim_session *x, const char *sql, struct sim_
     char text[BODY_MAX];
 
     sim_text_truncate(q, 0);
-    if (!x->handle[0]) {
-        sim_text_add(q,
-                     "GET / HTTP/1.1\r\nHost: sim\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-                     "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: hrana2, hrana1\r\n"
-                     "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n%s\r\n",
-                     x->http->sim->plan.services.auth ? SIM_AUTHORIZATION : "");
-        sim_socket_message_add(q, x->http, "{\"type\":\"hello\"}");
-        sim_socket_message_add(q, x->http,
-                               "{\"type\":\"request\",\"request_id\":0,\"request\":{\"type\":"
-                               "\"open_stream\",\"stream_id\":7}}");
-    }
+    if (!x->handle[0])
+        sim_socket_open_add(q, x->http);
     (void)snprintf(text, sizeof(text),
                    "{\"type\":\"request\",\"request_id\":1,\"request\":"
                    "{\"type\":\"execute\",\"stream_id\":7,\"stmt\":{\"sql\":\"%s\"}}}",

@@ -380,6 +380,10 @@ char *sim_single_request(struct sim *s, struct sim_server *v, const char *method
 char *sim_single_request_bytes(struct sim *s, struct sim_server *v, const char *method,
                                const char *target, struct slice body, uint64_t timeout_ns,
                                int *status);
+/* The same on a WebSocket: see sim_socket_open_add and sim_http_client.socket. messages:
+ * NULL-terminated. */
+char *sim_single_request_socket(struct sim *s, struct sim_server *v, const char *const *messages,
+                                uint64_t timeout_ns);
 size_t sim_single_request_len(const struct sim *s); /* of the body that it returned last */
 
 /* Up to 16 long requests that run while the caller makes others. Start one with sim_ask_long, let

@@ -15,6 +15,7 @@ struct sim_script;
 struct sim_scenario {
     const char *name, *text;
     uint32_t nodes;
+    bool any_schema; /* the backups of its database cannot be compared with the ledger */
     void (*plan)(struct sim_plan *p); /* changes the drawn plan; NULL: no change */
     /* Called when the cluster is complete and has a leader. */
     void (*play)(struct sim_script *g, struct sim_server *leader);
@@ -29,6 +30,14 @@ extern const struct sim_scenario *const sim_scripts_of_requests[];
 extern const struct sim_scenario *const sim_scripts_of_state[];
 extern const struct sim_scenario *const sim_scripts_of_daemons[];
 extern const struct sim_scenario *const sim_scripts_of_transactions[];
+extern const struct sim_scenario *const sim_scripts_of_hostile_sql[];
+
+/* ---- sim_script_hostile.c, also for fuzz/fuzz_schema.c --------------------------------------- */
+
+void sim_hostile_plan(struct sim_plan *p);
+/* Sends generated SQL by one route, and then a plain write, which must succeed (L1). Returns the
+ * number of generated statements. seed: determines them, the route and the node. */
+uint32_t sim_hostile_round(struct sim *s, uint64_t seed);
 
 /* ---- sim_scenario.c -------------------------------------------------------------------------- */
 
