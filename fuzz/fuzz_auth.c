@@ -12,7 +12,9 @@ static const uint8_t key[AUTH_KEY_BYTES] = {1, 2, 3};
 
 static void check_basic(const struct auth_basic *b)
 {
-    ASSERT(b->user.len <= AUTH_USER_MAX && b->password.len <= AUTH_PASSWORD_MAX);
+    ASSERT(b->user.len <= AUTH_USER_MAX &&
+           b->password.len <=
+               (slice_equal_str(b->user, AUTH_TOKEN_USER) ? AUTH_JWT_MAX : AUTH_PASSWORD_MAX));
     ASSERT(b->user.len == 0 || !memchr(b->user.data, 0, b->user.len));
     ASSERT(b->password.len == 0 || !memchr(b->password.data, 0, b->password.len));
 }

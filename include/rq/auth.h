@@ -42,11 +42,15 @@ enum auth_perm {
 #define AUTH_PERM_(name, text) AUTH_##name = 1 << AUTH_PERM_BIT_##name,
     AUTH_PERM_TABLE(AUTH_PERM_)
 #undef AUTH_PERM_
+    /* Required in addition where deleted data can be seen. It has no name in the file: all users
+     * have it, and signed tokens unless they may only read. */
+    AUTH_DELETED_DATA = 1 << 24,
 };
 
 enum {
     AUTH_USER_MAX = 255,     /* bytes; no user matches a longer name or password */
     AUTH_PASSWORD_MAX = 511, /* bcrypt uses only the first 72 */
+    AUTH_JWT_MAX = 8192,     /* bytes of a signed token */
     AUTH_USERS_MAX = 4096,
     AUTH_FILE_MAX = 1024 * 1024,
     AUTH_COST_MAX = 15, /* limit for a bcrypt hash: beyond it, one check takes seconds */
@@ -111,15 +115,23 @@ struct auth_jwt;
 int auth_jwt_create(struct slice text, const uint8_t key[AUTH_KEY_BYTES], struct auth_jwt **out,
                     struct err_text *why) MUST_USE;
 void auth_jwt_destroy(struct auth_jwt *j); /* may be NULL */
-/* Returns the permissions that a token has at now_s (Unix time); 0: it is invalid. *expired: that
- * is the reason. The first use of a token takes about 0.1 ms for each key. */
-uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s, bool *expired);
+enum auth_jwt_fault {
+    AUTH_JWT_OTHER, /* also: none */
+    AUTH_JWT_EXPIRED,
+    AUTH_JWT_UNSUPPORTED, /* it has a restriction that cannot be enforced */
+    AUTH_JWT_AMBIGUOUS,   /* it has an unknown claim, and none that states its access */
+};
+/* Returns the permissions that a token has at now_s (Unix time); 0: it is refused because of
+ * *fault. The first use of a token takes about 0.1 ms for each key. */
+uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s,
+                        enum auth_jwt_fault *fault);
+const char *auth_jwt_fault_text(enum auth_jwt_fault fault); /* for the client; static, no quotes */
 
 /* ---- HTTP Basic (RFC 7617), and the same as a Bearer token ----------------------------------- */
 
 struct auth_basic { /* without NUL; user.len 0: no credentials */
     struct slice user, password;
-    char text[AUTH_USER_MAX + AUTH_PASSWORD_MAX + 4];
+    char text[AUTH_JWT_MAX];
 };
 /* Parse the value of an Authorization header: "Basic" and base64 of user:password, or "Bearer" and
  * user:password, or "Bearer" and a token, which becomes the password of the user ":". Anything

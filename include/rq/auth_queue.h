@@ -49,7 +49,7 @@ enum auth_queue_result {
 struct auth_queue_request {
     /* Set by the caller: equal for requests of one client address (auth_queue_source). */
     uint32_t source;
-    bool expired;                  /* result: a token was refused because it has expired */
+    enum auth_jwt_fault fault;     /* result: why a token was refused */
     struct list link;              /* private */
     bool waiting;                  /* it is pending; the caller only reads it */
     bool granted;                  /* private: result if the password is correct */

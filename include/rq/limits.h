@@ -132,7 +132,7 @@ enum {
     /* Responses of the largest size that a node builds at once, or that wait on one WebSocket. */
     LIMIT_HRANA_LARGE_ANSWERS = 4,
     LIMIT_STORED_USE_BYTES = 16 * 1024 * 1024, /* stored SQL in one request, counted for each use */
-    LIMIT_SOCKET_HELLO_BYTES = 8 * 1024,       /* the first message, which has the credentials */
+    LIMIT_SOCKET_HELLO_BYTES = 16 * 1024,      /* the first message, which has the credentials */
     /* Of one WebSocket: its streams, and the memory of its pending requests, beyond which it is not
        read. */
     LIMIT_SOCKET_STREAMS = 256,

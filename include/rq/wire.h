@@ -89,7 +89,7 @@ enum {
     WIRE_ADDR_MAX = 255,
     WIRE_TEXT_MAX = 511,
     WIRE_USER_MAX = 255,
-    WIRE_PASSWORD_MAX = 511,
+    WIRE_PASSWORD_MAX = 8192, /* it may be a signed token */
 };
 
 /* Each wire_x_put appends to out and returns out->failed; a text longer than its maximum gives

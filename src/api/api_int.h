@@ -562,6 +562,10 @@ void api_hrana_v1_batch(struct api_request *r);
 void api_hrana_supported(struct api_request *r); /* GET /v1, /v2, /v3 */
 void api_hrana_no_protobuf(struct api_request *r);
 void api_hrana_no_replica(struct api_request *r);
+void api_hrana_no_namespace(struct api_request *r);
+/* Responds and returns true if the headers ask for another database than the only one, or for its
+ * encryption. by_host: the host name counts too. */
+bool api_hrana_database_refused(struct api_request *r, bool by_host);
 void api_hrana_version(struct api_request *r);
 void api_hrana_dump(struct api_request *r);
 void api_hrana_unauthorized(struct api_request *r);

@@ -46,9 +46,10 @@ static const struct api_route route_table[] = {
     {"/db/pages/read", false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE, api_pages_read},
     {"/db/pages/write", false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE, API_COUNT_NONE,
      api_pages_write},
-    {"/db/backup", true, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_backup},
-    {"/db/changes", false, true, GET, AUTH_QUERY, API_COUNT_NONE, api_changes},
-    {"/db/history", false, true, GET, AUTH_BACKUP, API_COUNT_NONE, api_history},
+    {"/db/backup", true, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
+     api_backup},
+    {"/db/changes", false, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE, api_changes},
+    {"/db/history", false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE, api_history},
     {"/db/load", true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
     {"/db/sql", true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
     {"/v2/pipeline", false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_pipeline},
@@ -68,6 +69,8 @@ static const struct api_route route_table[] = {
     {"/info", false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
     {"/export/", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
     {"/pull-updates", false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/dev/", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
+    {"/v1/namespaces", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
     {"/health", false, false, GET, 0, API_COUNT_NUM_READYZ, api_ready},
     {"/version", false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
     {"/dump", false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
@@ -98,8 +101,27 @@ static const struct api_route *route_find(struct slice path)
     return NULL;
 }
 
+/* Responds and returns true if the request asks for something that its endpoint would ignore. */
+static bool route_refuses(struct api_request *r)
+{
+    const struct api_route *route = r->route;
+    const bool libsql = route->perms == PERMS_OF_LIBSQL || route->handle == api_hrana_dump ||
+                        (route->handle == root_handle && http_header_find(r->message, "Upgrade"));
+
+    if ((libsql || route->perms == AUTH_LOAD) && api_write_options_refused(r)) {
+        api_reply_text(r, 400,
+                       "this endpoint supports neither an Idempotency-Key nor a condition: use "
+                       "/db/execute or /db/request");
+        return true;
+    }
+    /* Embedded replicas always name a namespace, and have an error of their own. */
+    return route->handle != api_hrana_no_replica && api_hrana_database_refused(r, libsql);
+}
+
 static void route_handle(struct api_request *r)
 {
+    if (route_refuses(r))
+        return;
     if (r->route->methods & (1 << r->message->method))
         r->route->handle(r);
     else if (r->route->json)

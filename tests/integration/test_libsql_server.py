@@ -133,6 +133,33 @@ def test_a_stream_survives_its_node(cluster):
     assert [value["value"] for value in results[0]["response"]["result"]["rows"][0]] == ["7", "1", "0"]
 
 
+def test_what_is_not_supported_is_refused_and_writes_nothing(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(a)")
+    sql = "INSERT INTO t VALUES(1)"
+    write = {"stmt": {"sql": sql}}
+    libsql = {"/v1/execute": write, "/v2/pipeline": {"requests": [{"type": "execute", **write}]}, "/v3/cursor": {"batch": {"steps": [write]}}}
+    for name, value, status in ("x-namespace", "a", 404), ("X-Namespace", "", 404), ("x-namespace-bin", "YQ", 404), ("x-turso-encryption-key", "k", 400):
+        for path, body in {**libsql, "/db/execute": [sql], "/db/load": sql, "/dump": None}.items():
+            response = node.request("POST" if body else "GET", path, body, headers={name: value})
+            assert response.status == status and "not supported" in response.text, (name, path)
+        with contextlib.closing(WebSocket(node, headers=f"x-namespace: default\r\n{name}: {value}\r\n")) as socket:
+            assert f" {status} " in socket.head
+    for path, body in libsql.items():
+        assert "namespaces" in node.request("POST", path, body, headers={"Host": "a.localhost:8080"}).text
+        assert "namespaces" in node.request("POST", "/dev/a" + path, body).text
+        assert node.request("POST", path, json.dumps(body) * 2).status == 400
+    for path, body in {**libsql, "/db/load": sql}.items():
+        assert node.request("POST", path + "?if_index=1", body).status == node.request("POST", path, body, headers={"Idempotency-Key": "k"}).status == 400
+    for step in {"condition": {"type": "and"}, **write}, {"stmt": {"sql": sql, "want_rows": 0}}:
+        assert node.request("POST", "/v1/batch", {"batch": {"steps": [step]}}).status == 400
+    assert node.rows("SELECT * FROM t") == []
+    for headers in {"x-namespace": "default"}, {"x-namespace-bin": "ZGVmYXVsdA"}, {"Host": "default.localhost"}, {"Host": "db.example.com"}:
+        assert node.request("POST", "/v1/execute", write, headers=headers).status == 200
+    endless = "WITH RECURSIVE c AS (SELECT 1 UNION ALL SELECT 1 FROM c) SELECT count(*) FROM c"
+    assert "timeout" in node.request("POST", "/v1/execute?db_timeout=50ms", {"stmt": {"sql": endless}}).text
+
+
 # ---- WebSockets ----
 
 def test_handshake(cluster):
@@ -215,7 +242,7 @@ def test_many_pending_requests(cluster):
 
 def test_limits_of_sockets(cluster):
     node = cluster.start()
-    socket = cluster.enter_context(contextlib.closing(WebSocket(node))).hello("x" * 20000)
+    socket = cluster.enter_context(contextlib.closing(WebSocket(node))).hello("x" * 40000)
     assert socket.close_status() == 1009
     store = {"sql_id": 1, "sql": "SELECT 1 -- " + "x" * 1000000}
     batch = {"steps": [{"stmt": {"sql_id": 1}}] * 20}
@@ -260,6 +287,60 @@ class Key:
 
 def encode(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+
+def key_and_flags(cluster):
+    key, path = Key(cluster, "key"), pathlib.Path(cluster.root, "keys")
+    path.write_bytes(key.pem)
+    return key, ["-auth-jwt-key-file", str(path)]
+
+
+@pytest.mark.needs("openssl")
+def test_each_claim_restricts_a_token(cluster):
+    key, flags = key_and_flags(cluster)
+    node = cluster.start(flags=flags)
+    here = {"ns": ["default"]}
+    actions = ["data_read", *(f"{what}_{how}" for what in ("data", "schema") for how in ("add", "update", "delete"))]
+    expected = {
+        "[]": [{"iat": 1, "sub": "x", "id": None}, {"a": "rw", "team": 7}, {"p": {"ro": None, "rw": here}}, {"perm": [{"t": None, "a": actions}]}],
+        "BLOCKED": [{"a": "ro", "p": {"rw": here}}, {"a": "rw", "p": {"ro": here}}, {"a": "roa"}, {"a": "rw", "perm": [{"t": None, "a": ["data_read"]}]}],
+        "unknown claim": [{"readonly": True}, {"A": "ro"}, {"a": None, "role": "reader"}],
+        "not supported": [{"a": "rw", "perm": [{"t": ["t"], "a": actions}]}, {"perm": [{"a": actions[:2]}]}, {"perm": []}, {"a": "rw", "scope": "read"},
+                          {"gid": "g"}, {"p": {"rw": here, "deny": here}}, {"p": {"rw": {**here, "tables": ["t"]}}}, {"a": 1, "p": {"rw": here}}],
+        "invalid": [{"id": "other", "p": {"rw": here}}, {"id": "default\0x"}, {"p": "rw"}],
+    }
+    results = [(text, claims, str(execute(node, "CREATE TABLE t(a)", token=key.sign(**claims))), execute(node, "DROP TABLE t", token=key.sign()))
+               for text, tokens in expected.items() for claims in tokens]
+    assert [(claims, result) for text, claims, result, dropped in results if text not in result or (dropped == []) != (text == "[]")] == []
+
+
+@pytest.mark.needs("openssl")
+def test_a_read_only_token_sees_no_deleted_data(cluster):
+    key, flags = key_and_flags(cluster)
+    node = cluster.start(flags=flags)
+
+    def reached(token):
+        paths = "/dump /db/query /db/history /db/backup /db/changes /db/execute /db/load /db/pages/read /db/running /snapshot /remove /leader"
+        return [path for path in paths.split() if node.request("GET", path, headers={"Authorization": f"Bearer {token}"}).status != 401]
+
+    assert reached(key.sign(a="ro")) == ["/dump", "/db/query"]
+    assert reached(key.sign()) == ["/dump", "/db/query", "/db/history", "/db/backup", "/db/changes", "/db/execute"]
+
+
+@pytest.mark.needs("openssl")
+def test_long_tokens_work_on_every_route(cluster):
+    key, flags = key_and_flags(cluster)
+    nodes = cluster.three(flags)
+    leader = wait_leader(nodes)
+    node, other = (node for node in nodes if node is not leader)
+    token = key.sign(sub="x" * 6040)
+    headers, insert = {"Authorization": f"Bearer {token}"}, "INSERT INTO t VALUES(1)"
+    assert len(token) == 8192 and execute(node, "CREATE TABLE t(a)", token=token) == [] == connect(cluster, node, token).run(insert)
+    transaction = "/db/transaction/" + other.request("POST", "/db/transaction", headers=headers).json()["transaction"]
+    for path in transaction, transaction + "/commit", "/db/execute", "/db/request", "/db/execute?queue&wait":
+        assert node.request("POST", path, None if "commit" in path else [insert], headers=headers).status == 200
+    assert node.request("GET", "/dump", headers={"Authorization": f"Bearer {key.sign(a='ro', sub='x' * 6000)}"}).text.count("INSERT") == 5
+    assert "longer than 8192" in execute(node, "SELECT 1", token=key.sign(sub="x" * 6041))["error"]
 
 
 @pytest.mark.needs("openssl")

@@ -46,9 +46,9 @@ def command(sql):
     return head + struct.pack("<I", len(sql)) + sql.encode() + struct.pack("<I", 0) + bytes(4)
 
 
-def forward(sql, flags, user="", password=""):
+def forward(sql, flags, user="", password="", kind=EXECUTE, level=1):
     payload = command(sql)
-    return frame(FORWARD_REQ, struct.pack("<BBBBIQQQQQB", EXECUTE, 1, flags, 0, 0, 5000, 5000, 0, 0, 0, 0) + text(user) + text(password) +
+    return frame(FORWARD_REQ, struct.pack("<BBBBIQQQQQB", kind, level, flags, 0, 0, 5000, 5000, 0, 0, 0, 0) + text(user) + text(password) +
                  struct.pack("<I", len(payload)) + payload, 1)
 
 
@@ -303,3 +303,17 @@ def test_a_refused_connection_gets_no_memory(cluster):
         with contextlib.suppress(OSError):
             connection.sendall(frame(1, b"no proof") + struct.pack("<IIBBHI", 16 << 20, 0, 1, 2, 0, 0) + bytes(15 << 20))
     assert node.memory_kb() < before + 20_000
+
+
+def test_a_forwarded_write_that_is_declared_a_query_needs_execute(cluster):
+    identity = identity_of(cluster)
+    users = {"username": "*", "perms": ["query", "status", "ready"]}, {"username": "writer", "password": "p", "perms": ["execute"]}
+    node = cluster.start(flags=cluster.credentials("users.json", *users))
+    requests = [forward(f"CREATE TABLE t{level}(a)", 0, kind=2, level=level) for level in range(5)]
+    for request in *requests, forward("CREATE TABLE allowed(a)", 0, "writer", "p"):
+        with contextlib.closing(Connection(node.raft)) as conn:
+            conn.send(hello(identity))
+            assert conn.frame()[0] == HELLO
+            conn.send(request)
+            assert conn.frame()[0] == FORWARD_RES
+    assert node.rows("SELECT name FROM sqlite_schema") == [["allowed"]]

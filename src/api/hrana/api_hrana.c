@@ -405,6 +405,7 @@ static void submit(struct hrana *h, enum wire_request_kind kind, uint32_t option
               .encode_options = API_ENCODE_HRANA | options,
               .timeout_ms = api_params_timeout_ms(&r->params),
               .linearizable_timeout_ms = 10000,
+              .db_timeout_ns = r->params.db_timeout_ns > 0 ? (uint64_t)r->params.db_timeout_ns : 0,
               .in_parts = true,
               .payload = buf_slice(&c->payload),
               .user = api_auth_user(r),

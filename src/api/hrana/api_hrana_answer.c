@@ -70,13 +70,16 @@ struct api_hrana_error api_hrana_error_of_sqlite(uint32_t code, struct slice tex
 
 struct api_hrana_error api_hrana_error_of_credentials(const struct api_request *r)
 {
-    if (api_auth_user(r).len == 0)
+    const enum auth_jwt_fault fault = r->auth_queue_request.fault;
+
+    if (!r->basic)
         return api_hrana_error_of("AUTH_HEADER_NOT_FOUND",
                                   "Expected authorization header but none given");
-    return r->auth_queue_request.expired
-               ? api_hrana_error_of("AUTH_JWT_EXPIRED", "The JWT has expired")
-               : api_hrana_error_of("AUTH_JWT_INVALID",
-                                    "The token is invalid, or lacks the permission");
+    if (api_auth_user(r).len == 0)
+        return api_hrana_error_of("AUTH_JWT_INVALID",
+                                  "The token is malformed, or longer than 8192 characters");
+    return api_hrana_error_of(fault == AUTH_JWT_EXPIRED ? "AUTH_JWT_EXPIRED" : "AUTH_JWT_INVALID",
+                              auth_jwt_fault_text(fault));
 }
 
 void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, bool whole)

@@ -171,6 +171,62 @@ void api_hrana_v1_batch(struct api_request *r)
     start(r, HRANA_FORM_V1_BATCH);
 }
 
+/* ---- namespaces ------------------------------------------------------------------------------ */
+
+void api_hrana_no_namespace(struct api_request *r)
+{
+    const struct api_hrana_error e = api_hrana_error_of(
+        "NOT_SUPPORTED", "namespaces are not supported: a cluster has one database, `default`; "
+                         "name no other in x-namespace or the host name, and none in the path");
+
+    refuse(r, 404, &e);
+}
+
+/* sqld can take the namespace from the first label of the host. A node does not know its names in
+ * DNS, so it can tell that only for NAME.localhost (docs/decisions/0042). */
+static bool host_names_namespace(const struct api_request *r)
+{
+    const struct slice host = http_header_value(r->message, "Host");
+    size_t dot = 0, end = 0;
+
+    while (end < host.len && host.data[end] != ':')
+        end++;
+    while (dot < end && host.data[dot] != '.')
+        dot++;
+    return dot < end && api_text_is(slice_of(host.data + dot, end - dot), ".localhost") &&
+           !api_text_is(slice_of(host.data, dot), "default") &&
+           strncmp(r->conn->api->adv_addr, (const char *)host.data, end) != 0;
+}
+
+bool api_hrana_database_refused(struct api_request *r, bool by_host)
+{
+    const struct http_message *m = r->message;
+    bool other = false;
+
+    for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
+        if (h->name.len == 0 || (h->name.data[0] | 0x20) != 'x')
+            continue;
+        if (api_text_is(h->name, "x-namespace")) {
+            other |= !slice_equal_str(h->value, "default");
+            by_host = false;
+        } else if (api_text_is(h->name, "x-namespace-bin")) { /* base64 */
+            other |= !slice_equal_str(h->value, "ZGVmYXVsdA") &&
+                     !slice_equal_str(h->value, "ZGVmYXVsdA==");
+            by_host = false;
+        } else if (api_text_is(h->name, "x-turso-encryption-key") && h->value.len > 0) {
+            const struct api_hrana_error e = api_hrana_error_of(
+                "NOT_SUPPORTED",
+                "encryption keys are not supported: send none, and encrypt the disks of the nodes");
+            refuse(r, 400, &e);
+            return true;
+        }
+    }
+    other |= by_host && host_names_namespace(r);
+    if (other)
+        api_hrana_no_namespace(r);
+    return other;
+}
+
 /* ---- other endpoints ------------------------------------------------------------------------- */
 
 void api_hrana_unauthorized(struct api_request *r)

@@ -3,6 +3,8 @@
  * order of checks. */
 #include "api_int.h"
 
+_Static_assert((int)AUTH_JWT_MAX <= (int)WIRE_PASSWORD_MAX, "tokens are forwarded as passwords");
+
 int api_auth_read(struct api_request *r)
 {
     const struct http_header *h = http_header_find(r->message, "Authorization");
@@ -26,11 +28,12 @@ static void refusal_log(const struct api_request *r)
         return;
     if (slice_equal_str(user, AUTH_TOKEN_USER))
         user = slice_str("(a token)");
-    env_log_limited(
-        a->env, &a->refusals_limit, ENV_LOG_WARN, "http", "refused user %.*s from %s for %.*s: %s",
-        (int)user.len, (const char *)user.data, env_stream_peer(r->conn->stream),
-        (int)r->path_raw.len, (const char *)r->path_raw.data,
-        r->auth_queue_request.expired ? "it has expired" : "wrong password or missing permission");
+    env_log_limited(a->env, &a->refusals_limit, ENV_LOG_WARN, "http",
+                    "refused user %.*s from %s for %.*s: %s", (int)user.len,
+                    (const char *)user.data, env_stream_peer(r->conn->stream), (int)r->path_raw.len,
+                    (const char *)r->path_raw.data,
+                    r->auth_queue_request.fault ? auth_jwt_fault_text(r->auth_queue_request.fault)
+                                                : "wrong password or missing permission");
 }
 
 static enum auth_queue_result ask(struct api_request *r, uint32_t perms)

@@ -68,7 +68,8 @@ static void stream_data(void *ctx, struct slice bytes)
     if (x->response)
         return;
     enum http_progress progress = http_parser_feed(x->parser, bytes, &used, &message, &refusal);
-    if (progress == HTTP_MESSAGE)
+    if (progress == HTTP_MESSAGE && message->status >= API_STATUS_FIRST &&
+        message->status < API_STATUS_END)
         x->response = message; /* the end of the stream follows */
     else if (progress != HTTP_NEED_MORE)
         relay_end(x);

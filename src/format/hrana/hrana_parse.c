@@ -88,6 +88,8 @@ static int statement_read(const struct parse *p, const struct json_value *n,
 
     if (!n)
         return refuse(p, "stmt is missing");
+    if (rows && rows->kind != JSON_VALUE_TRUE && rows->kind != JSON_VALUE_FALSE)
+        return refuse(p, "want_rows must be true or false");
     out->want_rows = !rows || rows->kind != JSON_VALUE_FALSE;
     int rc = one_text_read(p, n, &out->text);
     return rc ? rc : params_read(p, n, out);
@@ -140,6 +142,10 @@ static int condition_read(const struct parse *p, const struct json_value *n, uin
             return refuse(p, "the step of a condition must be one before it");
         out->step = (uint32_t)number;
     }
+    const struct json_value *list = hrana_member(n, "conds");
+    if ((out->kind == HRANA_AND || out->kind == HRANA_OR) &&
+        (!list || list->kind != JSON_VALUE_ARRAY))
+        return refuse(p, "conds must be an array");
     const struct json_value *part = parts_of(n, out->kind, &out->count);
     struct hrana_condition *parts = arena_alloc(p->arena, (out->count + 1) * sizeof(*parts));
     if (!parts)
@@ -283,7 +289,7 @@ static int request_read(const struct parse *p, const struct json_value *n, enum 
 
 static int root_read(const struct parse *p, struct slice text, struct json_value **root)
 {
-    int rc = json_value_read(text, JSON_VALUE_FINITE, p->arena, root);
+    int rc = json_value_read(text, JSON_VALUE_FINITE | JSON_VALUE_WHOLE, p->arena, root);
 
     return rc == ERR_INVALID || (rc == 0 && (*root)->kind != JSON_VALUE_OBJECT)
                ? refuse(p, "the body is not a JSON object")

@@ -41,7 +41,7 @@ void auth_bearer_parse(struct slice token, struct auth_basic *out)
     memcpy(out->text, token.data, token.len);
     if (memchr(token.data, ':', token.len)) {
         pair_split(out, token.len);
-    } else if (token.len >= AUTH_TOKEN_MIN && token.len <= AUTH_PASSWORD_MAX) {
+    } else if (token.len >= AUTH_TOKEN_MIN) {
         out->user = slice_str(AUTH_TOKEN_USER);
         out->password = slice_of(out->text, token.len);
     }

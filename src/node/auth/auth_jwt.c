@@ -14,7 +14,7 @@ enum {
     SIGNATURE_BYTES = 64,
     CLOCK_SKEW_S = 60, /* the clock of the issuer may be ahead */
     PERMS_READ = AUTH_QUERY | AUTH_BACKUP,
-    PERMS_WRITE = PERMS_READ | AUTH_EXECUTE,
+    PERMS_WRITE = PERMS_READ | AUTH_EXECUTE | AUTH_DELETED_DATA,
 };
 
 struct auth_jwt {
@@ -26,16 +26,16 @@ struct auth_jwt {
 
 /* Decodes base64 with the alphabet for URLs (RFC 4648 §5), or the standard one. Returns the length;
  * 0: the text is invalid. */
-static size_t decode(struct slice text, uint8_t out[AUTH_PASSWORD_MAX])
+static size_t decode(struct slice text, uint8_t out[AUTH_JWT_MAX])
 {
-    uint8_t standard[AUTH_PASSWORD_MAX];
+    uint8_t standard[AUTH_JWT_MAX];
     size_t len;
 
     if (text.len > sizeof(standard))
         return 0;
     for (size_t i = 0; i < text.len; i++)
         standard[i] = text.data[i] == '-' ? '+' : text.data[i] == '_' ? '/' : text.data[i];
-    return base64_decode(slice_of(standard, text.len), out, AUTH_PASSWORD_MAX, &len) ? len : 0;
+    return base64_decode(slice_of(standard, text.len), out, AUTH_JWT_MAX, &len) ? len : 0;
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
@@ -70,7 +70,7 @@ int auth_jwt_create(struct slice text, const uint8_t key[AUTH_KEY_BYTES], struct
                     struct err_text *why)
 {
     struct auth_jwt *j = mem_zalloc(sizeof(*j));
-    uint8_t raw[AUTH_PASSWORD_MAX];
+    uint8_t raw[AUTH_JWT_MAX];
 
     if (!j)
         return err_set(why, ERR_NOMEM, "out of memory");
@@ -110,12 +110,12 @@ static bool is_signed_by(const uint8_t raw[KEY_BYTES], struct slice text, const 
     return valid;
 }
 
-/* The header is not read: Ed25519 is the only algorithm, whatever it says. signed_len: of the token
+/* Ed25519 is the only algorithm, whatever the header says. signed_len: of the token
  * before its second dot. */
 static bool is_signed(struct auth_jwt *j, struct slice token, size_t signed_len)
 {
     const struct auth_digest digest = auth_digest_of(j->cache_key, token);
-    uint8_t signature[AUTH_PASSWORD_MAX];
+    uint8_t signature[AUTH_JWT_MAX];
 
     if (auth_cache_has(&j->signed_tokens, &digest))
         return true;
@@ -131,12 +131,22 @@ static bool is_signed(struct auth_jwt *j, struct slice token, size_t signed_len)
     return false;
 }
 
-/* NULL also for a member that is null. */
-static const cJSON *member(const cJSON *object, const char *name)
-{
-    const cJSON *found = cJSON_GetObjectItemCaseSensitive(object, name);
+/* ---- claims ---------------------------------------------------------------------------------- */
 
-    return cJSON_IsNull(found) ? NULL : found;
+#define COUNT(names) (sizeof(names) / sizeof((names)[0]))
+
+/* Returns a bit for the position of the name; 0: it is not in the list. name: may be NULL. */
+static uint32_t name_bit(const char *name, const char *const *names, size_t count)
+{
+    for (size_t i = 0; name && i < count; i++)
+        if (strcmp(name, names[i]) == 0)
+            return 1U << i;
+    return 0;
+}
+
+static bool is_named(const cJSON *member, const char *name)
+{
+    return member->string && strcmp(member->string, name) == 0;
 }
 
 static bool is_text(const cJSON *value, const char *text)
@@ -144,50 +154,143 @@ static bool is_text(const cJSON *value, const char *text)
     return cJSON_IsString(value) && strcmp(value->valuestring, text) == 0;
 }
 
-/* libSQL's server can have several databases. The only one here has the name "default". */
-static bool scope_applies(const cJSON *scopes, const char *access)
-{
-    const cJSON *name;
+struct verdict {
+    uint32_t perms; /* each claim can only remove some */
+    bool expired, unsupported, has_unknown, states_access;
+};
 
-    cJSON_ArrayForEach(name, member(member(scopes, access), "ns"))
-    {
-        if (is_text(name, "default"))
-            return true;
+/* The value of `a`, or a key of `p`. ATTACH is refused for everyone. */
+static uint32_t access_perms(struct verdict *v, const char *access)
+{
+    static const char *const reads[] = {"ro", "roa"}, *const writes[] = {"rw", "rwa", "ddl"};
+    const uint32_t perms = name_bit(access, reads, COUNT(reads))     ? PERMS_READ
+                           : name_bit(access, writes, COUNT(writes)) ? PERMS_WRITE
+                                                                     : 0;
+
+    v->unsupported |= perms == 0;
+    return perms;
+}
+
+/* sqld's `p`: {"ro":{"ns":["default"]}, …}. The only database here has the name "default". */
+static uint32_t scopes_perms(struct verdict *v, const cJSON *scopes)
+{
+    uint32_t perms = 0;
+
+    for (const cJSON *scope = scopes->child; scope; scope = scope->next) {
+        const uint32_t granted = access_perms(v, scope->string);
+        for (const cJSON *list = scope->child; list; list = list->next) {
+            v->unsupported |= !cJSON_IsNull(list) && !(is_named(list, "ns") && cJSON_IsArray(list));
+            for (const cJSON *name = list->child; name; name = name->next)
+                perms |= is_text(name, "default") ? granted : 0;
+        }
     }
-    return false;
+    return perms;
 }
 
-static uint32_t perms_of(const cJSON *claims)
+/* Turso's `perm`: [{"t":tables,"a":actions}, …], where null means all tables. Only two cases are
+ * permissions here: reading all tables, and all actions on all tables. */
+static uint32_t rules_perms(struct verdict *v, const cJSON *rules)
 {
-    const cJSON *scopes = member(claims, "p"), *access = member(claims, "a");
+    static const char *const actions[] = {"data_read",    "data_add",   "data_update",
+                                          "data_delete",  "schema_add", "schema_update",
+                                          "schema_delete"};
+    const uint32_t read = 1, all = (1U << COUNT(actions)) - 1;
+    uint32_t allowed = 0;
 
-    if (scope_applies(scopes, "rw") || scope_applies(scopes, "rwa") || scope_applies(scopes, "ddl"))
-        return PERMS_WRITE;
-    if (scope_applies(scopes, "ro") || scope_applies(scopes, "roa"))
-        return PERMS_READ;
-    if (scopes || (member(claims, "id") && !is_text(member(claims, "id"), "default")))
-        return 0;
-    return !access || is_text(access, "rw") ? PERMS_WRITE : is_text(access, "ro") ? PERMS_READ : 0;
+    for (const cJSON *rule = rules->child; rule; rule = rule->next) {
+        for (const cJSON *list = rule->child; list; list = list->next) {
+            v->unsupported |= !cJSON_IsNull(list) && !(is_named(list, "a") && cJSON_IsArray(list));
+            for (const cJSON *action = list->child; action; action = action->next) {
+                const uint32_t bit =
+                    name_bit(cJSON_GetStringValue(action), actions, COUNT(actions));
+                v->unsupported |= bit == 0;
+                allowed |= bit;
+            }
+        }
+    }
+    v->unsupported |= !cJSON_IsArray(rules) || (allowed != read && allowed != all);
+    return allowed == all ? PERMS_WRITE : PERMS_READ;
 }
 
-uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s, bool *expired)
+static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
+{
+    /* RFC 7519 §4.1, OpenID Connect Core §2 and §5.1, and Turso's `rid`. */
+    static const char *const descriptive[] = {"iss",         "sub",       "iat",
+                                              "jti",         "rid",       "azp",
+                                              "sid",         "nonce",     "auth_time",
+                                              "acr",         "amr",       "at_hash",
+                                              "client_id",   "name",      "given_name",
+                                              "family_name", "nickname",  "preferred_username",
+                                              "picture",     "email",     "email_verified",
+                                              "locale",      "updated_at"};
+    static const char *const restrictive[] = {"aud",   "gid",         "cnf",
+                                              "scope", "scopes",      "scp",
+                                              "perms", "permissions", "authorization_details"};
+
+    /* A time that is no number gives NaN, which fails both comparisons. */
+    if (is_named(claim, "exp")) {
+        v->expired |= !((double)now_s < cJSON_GetNumberValue(claim));
+    } else if (is_named(claim, "nbf")) {
+        v->perms = (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(claim) ? v->perms : 0;
+    } else if (is_named(claim, "id")) {
+        v->perms = is_text(claim, "default") ? v->perms : 0;
+    } else if (is_named(claim, "a") || is_named(claim, "p") || is_named(claim, "perm")) {
+        v->states_access = true;
+        v->perms &= is_named(claim, "a")   ? access_perms(v, cJSON_GetStringValue(claim))
+                    : is_named(claim, "p") ? scopes_perms(v, claim)
+                                           : rules_perms(v, claim);
+    } else if (name_bit(claim->string, restrictive, COUNT(restrictive))) {
+        v->unsupported = true;
+    } else if (!name_bit(claim->string, descriptive, COUNT(descriptive))) {
+        v->has_unknown = true;
+    }
+}
+
+/* Decodes the part of a token before `end`. NULL: it is invalid. */
+static cJSON *part_parse(const uint8_t *start, const uint8_t *end)
+{
+    char json[AUTH_JWT_MAX];
+
+    json[decode(slice_of(start, (size_t)(end - start)), (uint8_t *)json)] = '\0';
+    /* The strings of cJSON end at a NUL, so a longer name could equal a known one. */
+    return strstr(json, "\\u0000") ? NULL : cJSON_ParseWithOpts(json, NULL, true);
+}
+
+uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s,
+                        enum auth_jwt_fault *fault)
 {
     const uint8_t *end = token.data + token.len;
     const uint8_t *first = token.len > 0 ? memchr(token.data, '.', token.len) : NULL;
     const uint8_t *second = first ? memchr(first + 1, '.', (size_t)(end - first - 1)) : NULL;
-    uint8_t json[AUTH_PASSWORD_MAX];
 
-    *expired = false;
+    *fault = AUTH_JWT_OTHER;
     if (!second || !is_signed(j, token, (size_t)(second - token.data)))
         return 0;
-    size_t len = decode(slice_of(first + 1, (size_t)(second - first - 1)), json);
-    cJSON *claims = cJSON_ParseWithLength((const char *)json, len);
-    const cJSON *until = member(claims, "exp"), *from = member(claims, "nbf");
-    /* A time that is no number gives NaN, which fails both comparisons. */
-    *expired = until && !((double)now_s < cJSON_GetNumberValue(until));
-    bool valid = cJSON_IsObject(claims) && !*expired && !member(claims, "aud") &&
-                 (!from || (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(from));
-    uint32_t perms = valid ? perms_of(claims) : 0;
+    cJSON *header = part_parse(token.data, first), *claims = part_parse(first + 1, second);
+    const bool valid = header && claims && cJSON_IsObject(claims);
+    struct verdict v = {.perms = valid ? PERMS_WRITE : 0,
+                        .unsupported = cJSON_HasObjectItem(header, "crit")}; /* RFC 7515 §4.1.11 */
+    for (const cJSON *claim = valid ? claims->child : NULL; claim; claim = claim->next)
+        if (!cJSON_IsNull(claim))
+            claim_apply(&v, claim, now_s);
+    cJSON_Delete(header);
     cJSON_Delete(claims);
-    return perms;
+    *fault = v.expired                           ? AUTH_JWT_EXPIRED
+             : v.unsupported                     ? AUTH_JWT_UNSUPPORTED
+             : v.has_unknown && !v.states_access ? AUTH_JWT_AMBIGUOUS
+                                                 : AUTH_JWT_OTHER;
+    return *fault == AUTH_JWT_OTHER ? v.perms : 0;
+}
+
+const char *auth_jwt_fault_text(enum auth_jwt_fault fault)
+{
+    static const char *const texts[] = {
+        [AUTH_JWT_OTHER] = "The token is invalid, or lacks the permission",
+        [AUTH_JWT_EXPIRED] = "The JWT has expired",
+        [AUTH_JWT_UNSUPPORTED] =
+            "The JWT has a restriction that is not supported: use only the claim a, with ro or rw",
+        [AUTH_JWT_AMBIGUOUS] = "The JWT has an unknown claim, which may be a restriction: add the "
+                               "claim a, with ro or rw",
+    };
+    return texts[fault];
 }

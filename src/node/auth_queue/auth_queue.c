@@ -349,10 +349,10 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *g, const struct auth_re
     if (!g)
         return AUTH_QUEUE_YES;
     enum auth_decision verdict = auth_decide(g->auth, q, &hash);
-    w->expired = false;
+    w->fault = AUTH_JWT_OTHER;
     if (verdict == AUTH_DECISION_NO && g->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER)) {
         const int64_t now_s = env_wall_ns(g->env) / (int64_t)ENV_S_NS;
-        if ((q->perms & ~auth_jwt_perms(g->jwt, q->password, now_s, &w->expired)) == 0)
+        if ((q->perms & ~auth_jwt_perms(g->jwt, q->password, now_s, &w->fault)) == 0)
             return AUTH_QUEUE_YES;
     }
     if (verdict != AUTH_DECISION_HASH)

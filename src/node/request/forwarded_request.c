@@ -179,7 +179,7 @@ static void incoming_run(struct incoming_request *s, struct slice body)
 
 /* ---- checking the credentials ---------------------------------------------------------------- */
 
-static uint32_t forward_perms(enum wire_request_kind kind)
+static uint32_t kind_perms(enum wire_request_kind kind)
 {
     switch (kind) {
     case WIRE_EXECUTE:
@@ -194,6 +194,26 @@ static uint32_t forward_perms(enum wire_request_kind kind)
         return AUTH_BACKUP;
     }
     UNREACHABLE();
+}
+
+/* The payload decides what is executed, so its kind counts, too. */
+static uint32_t forward_perms(const struct wire_forward *f)
+{
+    const enum wire_cmd_kind cmd = wire_cmd_kind_of(f->payload);
+    uint32_t perms = kind_perms(f->kind);
+    struct wire_backup backup;
+
+    if (f->kind == WIRE_BACKUP)
+        return wire_backup_get(f->payload, &backup) == 0 && backup.format == WIRE_BACKUP_SQL
+                   ? perms
+                   : perms | AUTH_DELETED_DATA;
+    if (cmd > WIRE_CMD_QUERY)
+        perms |= AUTH_LOAD;
+    else if (cmd != WIRE_CMD_EXECUTE)
+        perms |= kind_perms(cmd == WIRE_CMD_QUERY ? WIRE_QUERY : WIRE_REQUEST);
+    else if (f->kind != WIRE_LOAD)
+        perms |= AUTH_EXECUTE;
+    return perms | (wire_cmd_is_pages(f->payload, NULL) ? AUTH_PAGES : 0U);
 }
 
 static uint32_t join_perms(const struct wire_join *j)
@@ -217,9 +237,7 @@ static int incoming_credentials(const struct incoming_request *s, struct slice b
     } else if (s->kind == WIRE_FORWARD_REQ) {
         rc = wire_forward_get(body, &f);
         if (rc == 0)
-            *q = (struct auth_request){f.user, f.password,
-                                       forward_perms(f.kind) |
-                                           (wire_cmd_is_pages(f.payload, NULL) ? AUTH_PAGES : 0U)};
+            *q = (struct auth_request){f.user, f.password, forward_perms(&f)};
     } else {
         rc = wire_member_request_get(body, &o);
         if (rc == 0)
