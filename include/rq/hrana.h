@@ -55,6 +55,7 @@ struct hrana_statement {
     const struct wire_param *params; /* positional ones, then named ones */
     uint32_t param_count;
     bool want_rows;
+    bool inserts;        /* set by the caller: its result has a rowid */
     const char *refusal; /* set by the caller: why hrana_bind has failed; NULL: it has not */
 };
 

@@ -90,6 +90,10 @@ enum {
     LIMIT_THREAD_STACK_BYTES = 64 * 1024 * 1024,
     LIMIT_STATEMENT_CACHE_BYTES = 8 * 1024 * 1024, /* prepared statements of one connection */
     LIMIT_JSON_DEPTH = 100,
+    /* A larger request is decoded in a job, not on the LOOP (docs/decisions/0042). So many of these
+     * jobs run at a time; further ones wait. */
+    LIMIT_LOOP_DECODE_BYTES = 32 * 1024,
+    LIMIT_DECODE_JOBS = 2,
 
     /* Idempotency keys. A longer key: 400. Beyond the count or size, the oldest ones are removed,
      * and a retry writes again. For a larger result only the log index is stored, and a retry gets
@@ -214,6 +218,7 @@ enum {
     X(http_waiting_bytes, LIMIT_HTTP_WAITING_BYTES)                                                \
     X(http_output_bytes, LIMIT_HTTP_OUTPUT_BYTES)                                                  \
     X(http_refusals, LIMIT_HTTP_REFUSALS)                                                          \
+    X(loop_decode_bytes, LIMIT_LOOP_DECODE_BYTES)                                                  \
     X(streams, LIMIT_STREAMS)                                                                      \
     X(stream_idle_ms, LIMIT_STREAM_IDLE_MS)                                                        \
     X(stream_texts, LIMIT_STREAM_TEXTS)                                                            \

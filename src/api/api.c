@@ -94,11 +94,12 @@ static void api_stopped_run(struct env_turn *t)
     a->stopped(a->stopped_ctx);
 }
 
-/* A connection was freed, or queued writes were completed. Calls stopped() if this was the last
- * event that a stop waits for. */
+/* A connection was freed, a job has ended, or queued writes were completed. Calls stopped() if this
+ * was the last event that a stop waits for. */
 static void api_conn_removed(struct api *a)
 {
-    if (!a->stopping || a->stopped_reported || a->conn_count > 0 || !api_queue_idle(a))
+    if (!a->stopping || a->stopped_reported || a->conn_count > 0 || a->jobs.running > 0 ||
+        !api_queue_idle(a))
         return;
     a->stopped_reported = true;
     api_streams_close_all(a); /* frees the leader's writer while the node still runs */
@@ -139,6 +140,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     buf_init(&a->preflight, STRINGS_MAX);
     buf_init(&a->date.header, 4096);
     list_init(&a->conns);
+    list_init(&a->jobs.waiting);
     list_init(&a->spare.stores);
     env_timer_init(&a->grace, e, api_grace_over, a);
     env_turn_init(&a->stopped_turn, e, api_stopped_run, a);

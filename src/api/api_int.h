@@ -18,13 +18,15 @@
  *   api_reply.c          one response per request, complete or in parts
  *   api_params.c         query parameters
  *   api_conn.c           input, output, timeouts; one request at a time
+ *   api_job.c            decodes large requests outside of the LOOP
  *   api_write_options.c  idempotency keys and conditions of writes
  *   api_conn_buffers.c   buffers that only an active connection needs
  *   api_body.c (calls api_slots.c), api_form.c, api_value.c, api_date.c: pure
  *
  * Lower layers notify higher ones through two callbacks in struct api: dispatch and conn_removed.
  * api_encode.c is the codec: it runs in the lane that produces the rows, and uses the pure files.
- * api_resolve.c is a separate HTTP client. Everything except the codec runs on the LOOP. */
+ * api_resolve.c is a separate HTTP client. Everything except the codec and the work of api_job.c
+ * runs on the LOOP. */
 #ifndef RQ_API_INT_H
 #define RQ_API_INT_H
 
@@ -311,7 +313,12 @@ struct api {
     struct {
         size_t input;         /* of all connections */
         size_t hrana_answers; /* the responses to libSQL clients that are being built */
+        size_t transactions;  /* the recorded reads of open transactions */
     } bytes;
+    struct {                 /* api_job.c */
+        struct list waiting; /* at most one for each connection, and each stream of a WebSocket */
+        uint32_t running;
+    } jobs;
     struct api_spare_buffers {
         struct list stores; /* unused buffers (api_conn_buffers.c) */
         uint32_t store_count;
@@ -322,7 +329,6 @@ struct api {
     uint64_t counters[API_COUNT_MAX_];
     struct api_queued *queued;   /* api_queue.h */
     struct api_streams *streams; /* api_stream.c */
-    size_t transaction_bytes;    /* size of the recorded reads of open transactions */
     uint32_t transaction_count;  /* open transactions (api_transaction.c) */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
@@ -359,8 +365,35 @@ struct api_conn { /* api_conn.c */
     struct env_timer timer;
     uint64_t deadline_ns; /* the timer may fire earlier and is armed again */
     size_t unsent_then;   /* unsent output when the deadline was set; must decrease until then */
+    struct api_job *job;  /* of the request; NULL: none */
     struct api_request request;
 };
+
+/* A part of the work on a request (api_job.c). As `work` it may run on any thread: it may read the
+ * message and the parameters, and use payload, text and arena of the connection. */
+typedef void api_job_fn(struct api_request *r, void *state);
+/* Calls work() in a job, and afterwards then() unless the request was dropped. Both get a copy of
+ * state. Returns false, and calls nothing, if memory is short. */
+bool api_job_start(struct api_request *r, api_job_fn *work, api_job_fn *then, const void *state,
+                   size_t state_bytes) MUST_USE;
+/* The same, but both are called now if the input of work() is small, or memory is short. */
+static inline void api_job_run(struct api_request *r, size_t input_bytes, api_job_fn *work,
+                               api_job_fn *then, void *state, size_t state_bytes)
+{
+    if (input_bytes > r->conn->api->limits.loop_decode_bytes &&
+        api_job_start(r, work, then, state, state_bytes))
+        return;
+    work(r, state);
+    then(r, state);
+}
+static inline size_t api_request_bytes(const struct api_request *r)
+{
+    return r->message->target.len + r->message->body.len;
+}
+void api_job_drop(struct api_conn *c); /* its request is dropped */
+/* After the request was dropped: calls release(), which frees memory that work() uses, now or when
+ * the job has ended. */
+void api_job_release(struct api_conn *c, void (*release)(void *ctx), void *ctx);
 
 /* Assign parser, buffers and arena to c, unless it has them. Returns false if out of memory. */
 bool api_conn_buffers_take(struct api_conn *c) MUST_USE;
@@ -594,9 +627,12 @@ void api_root(struct api_request *r);
 bool api_console_sign_in(struct api_request *r);
 void api_licenses(struct api_request *r); /* api_licenses.c */
 void api_pprof(struct api_request *r);
-void api_backup(struct api_request *r);                         /* api_backup.c */
-void api_load(struct api_request *r);                           /* api_load.c */
-void api_db_load_text(struct api_request *r, struct slice sql); /* api_db.c */
+void api_backup(struct api_request *r); /* api_backup.c */
+void api_load(struct api_request *r);   /* api_load.c */
+/* api_db.c. sql: borrowed until the response. refused: returns NULL, or the text for a 400; any
+ * thread. */
+void api_db_load_text(struct api_request *r, struct slice sql,
+                      const char *(*refused)(struct slice sql));
 void api_db_reply_nothing(struct api_request *r, const char *served_by);
 /* Respond with the results or the error. Not for responses in parts. */
 void api_db_reply(struct api_request *r, const struct node_answer *answer);

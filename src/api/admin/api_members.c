@@ -17,6 +17,8 @@ static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32
     int rc = 0;
     *id = slice_of(NULL, 0);
     *members = 0;
+    if (body.len > LIMIT_LOOP_DECODE_BYTES) /* far more than any name */
+        return ERR_PROTOCOL;
     json_reader_init(&reader, body, LIMIT_JSON_DEPTH, a);
     event = json_next(&reader);
     if (event != JSON_OBJECT_BEGIN)

@@ -47,45 +47,56 @@ static int sql_entries(struct json_writer *w, struct slice payload)
     return rc == ERR_EOF ? 0 : rc;
 }
 
+struct analysis {
+    int rc;
+    struct err_text why;
+    struct json_writer writer; /* of the text of the connection */
+};
+
+static void analyze(struct api_request *r, void *state)
+{
+    struct api_conn *c = r->conn;
+    struct analysis *a = state;
+    uint32_t count = 0;
+    if (r->message->method == HTTP_METHOD_GET)
+        a->rc = api_body_plain(r->params.q, WIRE_CMD_QUERY, 0, &c->payload);
+    else
+        a->rc = api_body_decode(r->message->body, WIRE_CMD_QUERY, 0, &c->arena, &c->payload, &count,
+                                &a->why);
+    if (a->rc != 0)
+        return;
+    json_writer_init(&a->writer, &c->text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
+    json_object_begin(&a->writer);
+    json_key_str(&a->writer, "results");
+    json_array_begin(&a->writer);
+    a->rc = sql_entries(&a->writer, buf_slice(&c->payload));
+    json_array_end(&a->writer);
+}
+
+static void analyzed(struct api_request *r, void *state)
+{
+    struct analysis *a = state;
+    const int rc = a->rc ? a->rc : r->conn->text.failed;
+    if (rc != 0) {
+        api_reply_text(r, rc == ERR_INVALID ? 400 : err_http_status(rc),
+                       rc == ERR_INVALID ? a->why.text : err_text_of(rc));
+        return;
+    }
+    if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
+        json_key_str(&a->writer, "time");
+        json_real(&a->writer, (double)(env_now_ns(r->conn->api->env) - r->started_ns) / 1e9);
+    }
+    json_object_end(&a->writer);
+    api_reply_buf(r, API_TYPE_JSON, &r->conn->text);
+}
+
 /* Statements are never rewritten: only the leader executes functions of time and random numbers in
  * a write. So "rewritten" is the original text. */
 void api_db_sql(struct api_request *r)
 {
-    struct api_conn *c = r->conn;
-    struct err_text why;
-    struct buf text;
-    struct json_writer w;
-    uint32_t count = 0;
-    int rc;
-    if (r->message->method == HTTP_METHOD_GET && !r->params.has_q) {
+    struct analysis a = {0};
+    if (r->message->method == HTTP_METHOD_GET && !r->params.has_q)
         api_reply_text(r, 400, "query not specified");
-        return;
-    }
-    if (r->message->method == HTTP_METHOD_GET)
-        rc = api_body_plain(r->params.q, WIRE_CMD_QUERY, 0, &c->payload);
     else
-        rc = api_body_decode(r->message->body, WIRE_CMD_QUERY, 0, &c->arena, &c->payload, &count,
-                             &why);
-    if (rc != 0) {
-        api_reply_text(r, rc == ERR_INVALID ? 400 : err_http_status(rc),
-                       rc == ERR_INVALID ? why.text : err_text_of(rc));
-        return;
-    }
-    buf_init(&text, LIMIT_RESULT_BYTES);
-    json_writer_init(&w, &text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
-    json_object_begin(&w);
-    json_key_str(&w, "results");
-    json_array_begin(&w);
-    rc = sql_entries(&w, buf_slice(&c->payload));
-    json_array_end(&w);
-    if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
-        json_key_str(&w, "time");
-        json_real(&w, (double)(env_now_ns(c->api->env) - r->started_ns) / 1e9);
-    }
-    json_object_end(&w);
-    if (rc != 0)
-        api_reply_text(r, 500, err_text_of(rc));
-    else
-        api_reply_buf(r, API_TYPE_JSON, &text);
-    buf_fini(&text);
+        api_job_run(r, api_request_bytes(r), analyze, analyzed, &a, sizeof(a));
 }

@@ -168,6 +168,8 @@ FLATTEN static void sink_columns(struct db_sink *s, const struct db_columns *c)
     struct encoder *e = encoder_of(s);
     size_t bytes = c->count * (sizeof(*e->columns) + sizeof(*e->order));
 
+    if (e->out->failed) /* nothing would close the entry */
+        return;
     for (uint32_t i = 0; i < c->count; i++)
         bytes += c->names[i].len + c->decltypes[i].len;
     entry_begin(e);

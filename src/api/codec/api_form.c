@@ -26,8 +26,9 @@ static bool is_multipart(const struct http_message *m)
  * "=". */
 static bool is_urlencoded(const struct http_message *m)
 {
+    enum { NAME_BYTES_MAX = 256 };
     size_t at = 0;
-    while (at < m->body.len &&
+    while (at < m->body.len && at < NAME_BYTES_MAX &&
            ((m->body.data[at] | 0x20) >= 'a' && (m->body.data[at] | 0x20) <= 'z'))
         at++;
     return type_begins(m, "application/x-www-form-urlencoded") && at > 0 && at < m->body.len &&

@@ -3,6 +3,7 @@
  * encoded by the node that has the rows. */
 #include "api_int.h"
 
+#include <rq/sql.h>
 #include <rq/util/endian.h>
 #include <rq/util/utf8.h>
 
@@ -338,15 +339,6 @@ static void db_submit(struct api_request *r, const struct ask *ask)
         .retries = api_params_retries(p),
         .waits_while_connected = !p->has_timeout,
     };
-    if (db_disallowed_pragma(request.f.payload)) {
-        error_reply(r, "disallowed pragma");
-        return;
-    }
-    const char *refused = db_condition_refused(request.f.payload);
-    if (refused) {
-        api_reply_text(r, 400, refused);
-        return;
-    }
     /* §6.9: the limit was reached before the first statement, and nothing is sent to src/node. For
      * a read, the time starts when it gets its connection; db checks it. */
     bool logged = ask->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
@@ -368,59 +360,98 @@ uint16_t api_db_cmd_flags(const struct api_request *r)
     return api_params_has(&r->params, API_FLAG_TRANSACTION) ? WIRE_CMD_TRANSACTION : 0;
 }
 
-/* Starts the payload with the options of the request. Returns false if the response was sent. */
-static bool db_begin(struct api_request *r, const struct ask *ask)
+/* The conversion of a request to the payload of its connection. */
+struct decoding {
+    const struct ask *ask;
+    bool json; /* the statements are in the body; otherwise in `sql` */
+    struct slice sql;
+    const char *(*load_refused)(struct slice sql);
+    int rc;           /* ERR_INVALID: status 400. ERR_SQL: the error of the envelope. */
+    const char *text; /* of the error; static or in the arena. NULL: that of rc. */
+    uint32_t count;
+};
+
+static int payload_build(struct api_request *r, struct decoding *d, struct err_text *why)
 {
-    struct err_text why;
+    struct api_conn *c = r->conn;
     int rc = 0;
-    api_conn_buffer_borrow(&r->conn->payload, &r->conn->api->spare.payload);
-    if (ask->cmd == WIRE_CMD_QUERY)
-        wire_cmd_begin(&r->conn->payload, ask->cmd, api_db_cmd_flags(r), no_text);
+
+    if (d->load_refused) {
+        const size_t skipped = sql_dump_preamble_bytes(d->sql);
+        d->text = d->load_refused(d->sql);
+        return d->text ? ERR_INVALID
+                       : api_body_plain(slice_of(d->sql.data + skipped, d->sql.len - skipped),
+                                        WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
+    }
+    if (!d->json && !utf8_valid(d->sql)) {
+        d->text = "string field contains invalid UTF-8";
+        return ERR_SQL;
+    }
+    if (d->ask->cmd == WIRE_CMD_QUERY)
+        wire_cmd_begin(&c->payload, d->ask->cmd, api_db_cmd_flags(r), no_text);
     else
-        rc = api_write_options_begin(r, ask->cmd, api_db_cmd_flags(r), &why);
+        rc = api_write_options_begin(r, d->ask->cmd, api_db_cmd_flags(r), why);
     if (rc != 0)
-        refusal_reply(r, rc, rc == ERR_INVALID ? why.text : NULL);
-    return rc == 0;
+        return rc;
+    if (d->json) {
+        rc = api_body_append(r->message->body, &c->arena, &c->payload, &d->count, why);
+        d->text = rc == ERR_INVALID ? api_form_not_statements(r->message) : NULL;
+        return rc;
+    }
+    d->count = 1;
+    wire_cmd_statement(&c->payload, d->sql);
+    return wire_cmd_finish(&c->payload);
+}
+
+static void decode(struct api_request *r, void *state)
+{
+    struct api_conn *c = r->conn;
+    struct decoding *d = state;
+    struct err_text why;
+
+    why.text[0] = '\0';
+    d->rc = payload_build(r, d, &why);
+    if (d->rc != 0) {
+        d->count = 0;
+        if (d->rc == ERR_INVALID && !d->text) {
+            d->text = arena_dup(&c->arena, why.text, strlen(why.text));
+            d->rc = d->text ? ERR_INVALID : ERR_NOMEM;
+        }
+    } else if (db_disallowed_pragma(buf_slice(&c->payload))) {
+        d->text = "disallowed pragma";
+        d->rc = ERR_SQL;
+    } else {
+        d->text = db_condition_refused(buf_slice(&c->payload));
+        d->rc = d->text ? ERR_INVALID : 0;
+    }
+}
+
+static void decoded(struct api_request *r, void *state)
+{
+    const struct decoding *d = state;
+
+    r->conn->api->counters[d->ask->statements] += d->count;
+    if (d->rc != 0)
+        refusal_reply(r, d->rc, d->text);
+    else
+        db_submit(r, d->ask);
+}
+
+static void db_start(struct api_request *r, struct decoding *d)
+{
+    api_conn_buffer_borrow(&r->conn->payload, &r->conn->api->spare.payload);
+    api_job_run(r, d->load_refused ? d->sql.len : api_request_bytes(r), decode, decoded, d,
+                sizeof(*d));
 }
 
 static void db_body_json(struct api_request *r, const struct ask *ask)
 {
-    struct api_conn *c = r->conn;
-    struct err_text why;
-    uint32_t count = 0;
-    if (!db_begin(r, ask))
-        return;
-    int rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &why);
-    if (rc == ERR_INVALID) {
-        const char *form = api_form_not_statements(r->message);
-        api_reply_text(r, 400, form ? form : why.text);
-        return;
-    }
-    if (rc != 0) {
-        refusal_reply(r, rc, NULL);
-        return;
-    }
-    c->api->counters[ask->statements] += count;
-    db_submit(r, ask);
+    db_start(r, &(struct decoding){.ask = ask, .json = true});
 }
 
 static void db_body_plain(struct api_request *r, struct slice sql, const struct ask *ask)
 {
-    struct api_conn *c = r->conn;
-    if (!utf8_valid(sql)) {
-        error_reply(r, "string field contains invalid UTF-8");
-        return;
-    }
-    if (!db_begin(r, ask))
-        return;
-    wire_cmd_statement(&c->payload, sql);
-    int rc = wire_cmd_finish(&c->payload);
-    if (rc != 0) {
-        refusal_reply(r, rc, NULL);
-        return;
-    }
-    c->api->counters[ask->statements]++;
-    db_submit(r, ask);
+    db_start(r, &(struct decoding){.ask = ask, .sql = sql});
 }
 
 /* §4.4: the content type starts with exactly this text. */
@@ -434,15 +465,11 @@ FLATTEN static bool body_is_plain(const struct http_message *m)
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
  * transaction is open at its end, the text is incomplete, and the request fails. */
-void api_db_load_text(struct api_request *r, struct slice sql)
+void api_db_load_text(struct api_request *r, struct slice sql,
+                      const char *(*refused)(struct slice sql))
 {
     static const struct ask ask = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};
-    struct api_conn *c = r->conn;
-    int rc = api_body_plain(sql, WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
-    if (rc != 0)
-        refusal_reply(r, rc, NULL);
-    else
-        db_submit(r, &ask);
+    db_start(r, &(struct decoding){.ask = &ask, .sql = sql, .load_refused = refused});
 }
 
 void api_db_execute(struct api_request *r)

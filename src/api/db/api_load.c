@@ -143,23 +143,17 @@ static const char *text_refused(struct slice body)
     return NULL;
 }
 
-static void text_load(struct api_request *r, struct slice sql)
-{
-    const char *refused = text_refused(sql);
-    size_t skipped = sql_dump_preamble_bytes(sql);
-    if (refused)
-        api_reply_text(r, 400, refused);
-    else
-        api_db_load_text(r, slice_of(sql.data + skipped, sql.len - skipped));
-}
-
 static void text_received(void *ctx, struct slice sql)
 {
     struct load_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
     ASSERT(r != NULL); /* otherwise the request was canceled */
     mem_free(op);
-    text_load(r, sql);
+    const char *copy = arena_dup(&r->conn->arena, sql.data, sql.len);
+    if (copy)
+        api_db_load_text(r, slice_of(copy, sql.len), text_refused);
+    else
+        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
 }
 
 static bool is_text(struct slice start)
@@ -228,7 +222,7 @@ void api_load(struct api_request *r)
     if (form)
         api_reply_text(r, 400, form);
     else if (is_text(r->message->body) && !r->body_open)
-        text_load(r, r->message->body);
+        api_db_load_text(r, r->message->body, text_refused);
     else if (!status_get(r, &status) || !status.has_leader)
         api_reply_text(r, 500, "store not ready");
     else if (status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))

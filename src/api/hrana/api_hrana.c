@@ -1,15 +1,17 @@
 /* api_hrana.c — executes the requests of a libSQL client on a stream, one after the other
  * (docs/use/libsql.md). Each statement is one request to src/node:
  *
- *   body ─► next request ─► its next statement ─► node_submit ─► encoded records ─► response
+ *   body ─► next request ─► plan its next step ─► node_submit ─► encoded records ─► response
  *              ▲                 ▲───────────────────────────────────┤
  *              └─────────────────────────────────────────────────────┘
  *
  * The steps of a batch from BEGIN to COMMIT (a span) are one request. Other transactions use
- * api_transaction.c. LOOP thread. */
+ * api_transaction.c. LOOP thread; the steps of a large body are planned in jobs. */
 #include "api_hrana.h"
 
 #include <rq/util/endian.h>
+
+enum { REQUESTS_PER_TURN = 1024 }; /* of those without SQL */
 
 struct hrana {
     struct api_op op; /* must be the first field */
@@ -18,22 +20,20 @@ struct hrana {
     struct api_hrana_answer answer;
     void (*done)(struct api_request *r, const struct api_hrana_result *result);
     uint32_t at;   /* number of the current request */
-    uint32_t step; /* BATCH: number of the current step */
     bool begun;    /* the current request is started in the response */
     bool failed;   /* the current request has failed as a whole */
     bool closed;   /* the stream ends with this response */
     bool executed; /* an earlier request to src/node has ended */
-    bool waits;    /* a request to src/node is pending */
+    bool waits;    /* a job, or a request to src/node, is pending */
     bool over;     /* the request to src/node has failed; its later records are ignored */
-    bool in_span;  /* the request to src/node consists of the steps of `span` */
+    bool in_span;  /* the request to src/node consists of the steps of plan.span */
     bool commits;  /* … commits the open transaction */
     struct sql_control control; /* … is this statement of the open transaction */
-    struct hrana_transaction span;
-    struct slice rest;            /* SEQUENCE: the statements that were not executed yet */
-    enum hrana_outcome *outcomes; /* BATCH: outcomes of the steps */
+    struct api_hrana_plan plan;
+    struct env_turn turn;
     struct api *api;
     size_t answer_bytes; /* its part of api.bytes.hrana_answers */
-    size_t stored_bytes; /* of the stored texts that the requests have used, each time */
+    size_t input_bytes;  /* of the body, and of the stored texts that it has used so far */
 };
 
 static void run(struct hrana *h);
@@ -59,9 +59,18 @@ static struct api_hrana_error blocked(void)
 
 static void hrana_free(struct hrana *h)
 {
+    env_turn_cancel(&h->turn);
     h->api->bytes.hrana_answers -= h->answer_bytes;
     api_hrana_answer_fini(&h->answer);
     mem_free(h);
+}
+
+static void hrana_close(void *ctx)
+{
+    struct hrana *h = ctx;
+
+    api_stream_close(h->stream);
+    hrana_free(h);
 }
 
 /* The client has disconnected. It does not know the state of its stream, so the stream is
@@ -70,8 +79,8 @@ static void hrana_disconnected(struct api_op *op)
 {
     struct hrana *h = hrana_of(op);
 
-    api_stream_close(h->stream);
-    hrana_free(h);
+    api_stream_transaction_end(h->stream);
+    api_job_release(h->plan.conn, hrana_close, h);
 }
 
 /* Responds with an error instead of the results. */
@@ -117,7 +126,7 @@ static bool is_batch(const struct hrana *h)
 static void outcome_set(struct hrana *h, enum hrana_outcome outcome)
 {
     if (is_batch(h))
-        h->outcomes[h->step++] = outcome;
+        h->plan.outcomes[h->plan.step++] = outcome;
 }
 
 static void step_done(struct hrana *h)
@@ -146,24 +155,24 @@ static const struct hrana_statement *statement_at_hand(const struct hrana *h)
 {
     const struct hrana_request *q = &h->body.requests[h->at];
 
-    return q->kind == HRANA_BATCH ? &q->steps[h->step].statement : &q->statement;
+    return q->kind == HRANA_BATCH ? &q->steps[h->plan.step].statement : &q->statement;
 }
 
 /* Writes the result of BEGIN, when the first record of the span arrives. */
 static void span_begin(struct hrana *h)
 {
-    if (h->in_span && h->step == h->span.begin)
+    if (h->in_span && h->plan.step == h->plan.span.begin)
         step_done(h);
 }
 
 /* Writes the results of the remaining steps. failed: one of the steps has failed. */
 static void span_end(struct hrana *h, bool failed)
 {
-    uint32_t rollback = h->span.commit + 1;
+    uint32_t rollback = h->plan.span.commit + 1;
 
     span_begin(h);
-    while (h->step <= rollback) {
-        if (h->step == (failed ? rollback : h->span.commit))
+    while (h->plan.step <= rollback) {
+        if (h->plan.step == (failed ? rollback : h->plan.span.commit))
             step_done(h);
         else
             step_skipped(h);
@@ -173,23 +182,13 @@ static void span_end(struct hrana *h, bool failed)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static bool is_insert(struct slice sql)
-{
-    struct sql_tokens t;
-
-    sql_tokens_init(&t, sql);
-    const struct sql_token first = sql_tokens_first(&t);
-    return sql_token_is(first, "INSERT") || sql_token_is(first, "REPLACE") ||
-           (sql_token_is(first, "WITH") && sql_has_word(sql, "INTO"));
-}
-
 /* As in libSQL's server, only the result of an INSERT has the rowid. */
 static void record_done(struct hrana *h, struct slice counts)
 {
     const int64_t rowid = (int64_t)get_u64(counts.data + 8);
 
     api_hrana_done(&h->answer, (int64_t)get_u64(counts.data),
-                   is_insert(statement_at_hand(h)->text.sql) ? &rowid : NULL);
+                   statement_at_hand(h)->inserts ? &rowid : NULL);
     outcome_set(h, HRANA_OK);
 }
 
@@ -244,7 +243,8 @@ static bool records_take(struct hrana *h, struct slice body)
         uint32_t len = get_u32(body.data + at + 1);
         uint8_t kind = body.data[at];
         size_t least = kind == 'D' ? 16 : kind == 'X' || kind == 'Q' ? 4 : 0;
-        if (len > body.len - at - 5 || len < least)
+        if (len > body.len - at - 5 || len < least ||
+            (!h->over && is_batch(h) && h->plan.step == h->plan.request->step_count))
             return false;
         record_take(h, kind, slice_of(body.data + at + 5, len));
         at += 5 + len;
@@ -359,31 +359,10 @@ static void answered_now(struct hrana *h, const struct node_answer *a)
 
 /* ---- requests to src/node -------------------------------------------------------------------- */
 
-static struct buf *payload_begin(struct hrana *h, enum wire_request_kind kind, uint16_t flags)
+/* Returns false if the step has failed because of its payload. */
+static bool payload_check(struct hrana *h)
 {
-    struct buf *payload = &h->op.conn->payload;
-
-    buf_reset(payload, 64 * 1024);
-    wire_cmd_begin(payload,
-                   kind == WIRE_QUERY     ? WIRE_CMD_QUERY
-                   : kind == WIRE_EXECUTE ? WIRE_CMD_EXECUTE
-                                          : WIRE_CMD_REQUEST,
-                   flags, slice_of(NULL, 0));
-    return payload;
-}
-
-static void statement_put(struct buf *payload, const struct hrana_statement *s)
-{
-    wire_cmd_statement(payload, s->text.sql);
-    for (uint32_t i = 0; i < s->param_count; i++)
-        wire_cmd_param(payload, &s->params[i]);
-}
-
-/* Finishes the payload of the connection. Returns false if the step has failed instead. */
-static bool payload_finish(struct hrana *h)
-{
-    struct buf *payload = &h->op.conn->payload;
-    int rc = wire_cmd_finish(payload);
+    const int rc = h->plan.payload_rc;
 
     if (rc)
         answered_now(h, &(struct node_answer){.rc = rc});
@@ -391,16 +370,16 @@ static bool payload_finish(struct hrana *h)
 }
 
 /* Submits the payload of the connection outside of an open transaction. */
-static void submit(struct hrana *h, enum wire_request_kind kind, uint32_t options)
+static void submit(struct hrana *h, uint32_t options)
 {
     struct api_conn *c = h->op.conn;
     struct api_request *r = &c->request;
 
-    ASSERT(kind == WIRE_QUERY || !is_read_only(h));
-    if (!payload_finish(h))
+    ASSERT(h->plan.kind == WIRE_QUERY || !is_read_only(h));
+    if (!payload_check(h))
         return;
     const struct node_request request = {
-        .f = {.kind = kind,
+        .f = {.kind = h->plan.kind,
               .level = WIRE_LEVEL_LINEARIZABLE,
               .encode_options = API_ENCODE_HRANA | options,
               .timeout_ms = api_params_timeout_ms(&r->params),
@@ -420,8 +399,8 @@ static void submit(struct hrana *h, enum wire_request_kind kind, uint32_t option
         answered_now(h, &(struct node_answer){.rc = rc});
 }
 
-/* Executes a statement in the open transaction; s NULL: commits it. */
-static void transaction_step(struct hrana *h, const struct hrana_statement *s, uint32_t options)
+/* Executes the payload in the open transaction, or commits it. */
+static void transaction_step(struct hrana *h, bool commits, uint32_t options)
 {
     struct api_transaction *t = h->stream->transaction;
     const struct api_transaction_request ask = {&h->op.conn->request, API_ENCODE_HRANA | options,
@@ -435,28 +414,16 @@ static void transaction_step(struct hrana *h, const struct hrana_statement *s, u
         request_over(h, &e);
         return;
     }
-    if (s) {
-        statement_put(payload_begin(h, WIRE_REQUEST, 0), s);
-        if (!payload_finish(h))
-            return;
-    }
-    h->commits = !s;
-    h->waits = s ? api_transaction_execute(t, &ask, &now)
-                 : api_transaction_commit(t, &ask, slice_of(NULL, 0), &now);
+    if (!commits && !payload_check(h))
+        return;
+    h->commits = commits;
+    h->waits = commits ? api_transaction_commit(t, &ask, slice_of(NULL, 0), &now)
+                       : api_transaction_execute(t, &ask, &h->plan.statements, &now);
     if (!h->waits)
         answered_now(h, &now);
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */
-
-/* A client that may only read gets a read connection, which refuses all changes. */
-static enum wire_request_kind kind_of(const struct hrana *h, struct slice sql)
-{
-    static const enum wire_request_kind kinds[] = {[SQL_EFFECT_UNKNOWN] = WIRE_REQUEST,
-                                                   [SQL_EFFECT_READS] = WIRE_QUERY,
-                                                   [SQL_EFFECT_WRITES] = WIRE_EXECUTE};
-    return is_read_only(h) ? WIRE_QUERY : kinds[sql_effect_of(sql)];
-}
 
 /* Fails the step with an error of SQLite. */
 static void step_refused(struct hrana *h, const char *code, const char *text)
@@ -467,8 +434,7 @@ static void step_refused(struct hrana *h, const char *code, const char *text)
     step_failed(h, &e);
 }
 
-static void statement_in_transaction(struct hrana *h, const struct hrana_statement *s,
-                                     const struct sql_control *c)
+static void statement_in_transaction(struct hrana *h, const struct sql_control *c)
 {
     struct api_stream *stream = h->stream;
 
@@ -480,19 +446,18 @@ static void statement_in_transaction(struct hrana *h, const struct hrana_stateme
     } else if (c->kind == SQL_CONTROL_COMMIT ||
                (c->kind == SQL_CONTROL_RELEASE &&
                 api_stream_savepoint_depth(stream, c->name) == 1)) {
-        transaction_step(h, NULL, 0);
+        transaction_step(h, true, 0);
     } else if (c->kind == SQL_CONTROL_SAVEPOINT && buf_len(&stream->savepoints) > 0 &&
                !api_stream_savepoint_push(stream, c->name)) {
         step_refused(h, "SQLITE_FULL", "the transaction has too many savepoints");
     } else {
         h->control = *c;
-        transaction_step(h, s, 0);
+        transaction_step(h, false, 0);
     }
 }
 
 /* BEGIN, or a SAVEPOINT outside of a transaction. */
-static void transaction_begin(struct hrana *h, const struct hrana_statement *s,
-                              const struct sql_control *c)
+static void transaction_begin(struct hrana *h, const struct sql_control *c)
 {
     struct api_conn *conn = h->op.conn;
     struct api_stream *stream = h->stream;
@@ -506,172 +471,125 @@ static void transaction_begin(struct hrana *h, const struct hrana_statement *s,
         step_refused(h, "SQLITE_BUSY", "too many transactions are open, try again");
     } else if (c->kind == SQL_CONTROL_SAVEPOINT) {
         h->control = *c;
-        transaction_step(h, s, 0);
+        transaction_step(h, false, 0);
     } else {
         step_done(h);
     }
 }
 
-/* A temporary object ends with its request to src/node. So the rest of a sequence becomes a part of
- * that request. Otherwise a script could copy rows to such a table, and then delete them. */
-static void temporary_run(struct hrana *h, const struct hrana_statement *s)
+static void statement_run(struct hrana *h)
 {
-    bool joins = h->body.requests[h->at].kind == HRANA_SEQUENCE;
-    struct slice rest = h->rest, statement;
+    const struct sql_control c = h->plan.control;
 
-    while (joins && sql_split_next(&rest, &statement))
-        joins = sql_control_parse(statement).kind == SQL_CONTROL_NONE;
-    if (!joins) {
-        step_refused(h, "SQLITE_UNKNOWN", SQL_TEMPORARY_TEXT);
-        return;
-    }
-    const struct slice whole = h->body.requests[h->at].text.sql;
-    wire_cmd_statement(
-        payload_begin(h, WIRE_EXECUTE, 0),
-        slice_of(s->text.sql.data, (size_t)(whole.data + whole.len - s->text.sql.data)));
-    h->rest.len = 0;
-    submit(h, WIRE_EXECUTE, 0);
-}
-
-static void statement_run(struct hrana *h, const struct hrana_statement *s)
-{
-    const struct sql_control c = sql_control_parse(s->text.sql);
-
-    if (s->refusal) {
-        step_failed(h,
-                    &(struct api_hrana_error){.code = "ARGS_INVALID",
-                                              .text = slice_str(s->refusal),
-                                              .prefix = "Arguments do not match SQL parameters: "});
-    } else if (h->stream->transaction) {
-        statement_in_transaction(h, s, &c);
+    if (h->stream->transaction) {
+        statement_in_transaction(h, &c);
     } else if (c.kind == SQL_CONTROL_BEGIN || c.kind == SQL_CONTROL_SAVEPOINT) {
-        transaction_begin(h, s, &c);
+        transaction_begin(h, &c);
     } else if (c.kind == SQL_CONTROL_COMMIT) {
         step_refused(h, "SQLITE_UNKNOWN", "cannot commit - no transaction is active");
     } else if (c.kind == SQL_CONTROL_ROLLBACK) {
         step_refused(h, "SQLITE_UNKNOWN", "cannot rollback - no transaction is active");
     } else if (c.kind != SQL_CONTROL_NONE) {
         step_refused(h, "SQLITE_UNKNOWN", "no such savepoint: no transaction is active");
-    } else if (!is_read_only(h) && sql_creates_temporary(s->text.sql)) {
-        temporary_run(h, s);
     } else {
-        enum wire_request_kind kind = kind_of(h, s->text.sql);
-        statement_put(payload_begin(h, kind, 0), s);
-        submit(h, kind, 0);
+        submit(h, 0);
     }
 }
 
-static void span_run(struct hrana *h, const struct hrana_step *steps)
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void step_run(struct hrana *h)
 {
-    const struct hrana_transaction *t = &h->span;
-    enum wire_request_kind kind = 0;
+    const struct api_hrana_plan *p = &h->plan;
 
-    h->in_span = true;
-    if (t->commit == t->begin + 1) {
-        span_end(h, false);
-        return;
-    }
-    for (uint32_t i = t->begin + 1; i < t->commit; i++) {
-        enum wire_request_kind k = kind_of(h, steps[i].statement.text.sql);
-        kind = kind == 0 || kind == k ? k : WIRE_REQUEST;
-    }
-    if (t->mode == SQL_TRANSACTION_READ)
-        kind = WIRE_QUERY;
-    struct buf *payload = payload_begin(h, kind, WIRE_CMD_TRANSACTION);
-    for (uint32_t i = t->begin + 1; i < t->commit; i++)
-        statement_put(payload, &steps[i].statement);
-    submit(h, kind, 0);
-}
-
-/* Starts the next step of a batch, or the next statement of a sequence. Returns false if there is
- * none. */
-static bool step_run(struct hrana *h)
-{
-    const struct hrana_request *q = &h->body.requests[h->at];
-    bool open = h->stream->transaction != NULL;
-    struct hrana_statement next = {0};
-
-    if (q->kind == HRANA_SEQUENCE && sql_split_next(&h->rest, &next.text.sql))
-        statement_run(h, &next);
-    else if (q->kind != HRANA_BATCH || h->step == q->step_count)
-        return false;
-    else if (!open && hrana_transaction_at(q->steps, q->step_count, h->step, &h->span))
-        span_run(h, q->steps);
-    else if (hrana_condition_met(q->steps[h->step].condition, h->outcomes, !open))
-        statement_run(h, &q->steps[h->step].statement);
-    else
+    switch (p->action) {
+    case API_HRANA_END:
+        break;
+    case API_HRANA_FAIL:
+        api_hrana_fail(&h->answer, &p->error);
+        h->failed = true;
+        break;
+    case API_HRANA_REFUSE:
+        step_failed(h, &p->error);
+        break;
+    case API_HRANA_SKIP:
         step_skipped(h);
-    return true;
+        break;
+    case API_HRANA_STATEMENT:
+        statement_run(h);
+        break;
+    case API_HRANA_SPAN:
+        h->in_span = true;
+        if (p->span.commit == p->span.begin + 1)
+            span_end(h, false);
+        else
+            submit(h, 0);
+        break;
+    case API_HRANA_DESCRIBE:
+        if (p->kind == WIRE_REQUEST)
+            transaction_step(h, false, API_ENCODE_DESCRIBE);
+        else
+            submit(h, API_ENCODE_DESCRIBE);
+        break;
+    }
+}
+
+static bool has_step(const struct hrana *h)
+{
+    const struct api_hrana_plan *p = &h->plan;
+
+    return !h->failed && !h->answer.out.failed &&
+           (p->first || (is_batch(h) && p->step < p->request->step_count) ||
+            (p->request->kind == HRANA_SEQUENCE && p->action != API_HRANA_END));
+}
+
+static void plan_in_job(struct api_request *r, void *state)
+{
+    (void)r;
+    api_hrana_plan_next(&(*(struct hrana **)state)->plan);
+}
+
+static void planned(struct api_request *r, void *state)
+{
+    struct hrana *h = *(struct hrana **)state;
+
+    (void)r;
+    h->waits = false;
+    step_run(h);
+    run(h);
+}
+
+static void step_begin(struct hrana *h)
+{
+    const struct api_transaction *t = h->stream->transaction;
+
+    h->plan.in_transaction = t != NULL;
+    h->plan.holds_writer = t && t->state == API_TRANSACTION_WRITER;
+    h->waits = h->input_bytes > h->api->limits.loop_decode_bytes &&
+               api_job_start(&h->op.conn->request, plan_in_job, planned, (const void *)&h,
+                             sizeof(struct hrana *));
+    if (h->waits)
+        return;
+    api_hrana_plan_next(&h->plan);
+    step_run(h);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* Finds the text of a request. one: it must be a single statement. Returns false and sets *e if
- * there is none. */
-static bool text_find(struct hrana *h, struct hrana_text *t, bool one, struct api_hrana_error *e)
+static size_t stored_len(const struct hrana *h, const struct hrana_text *t)
 {
-    struct slice rest, statement;
+    struct slice sql;
 
-    if (t->has_id && !api_stream_text(h->stream, t->id, &t->sql)) {
-        *e = api_hrana_error_of("SQL_NOT_FOUND", "no SQL text is stored with this sql_id");
-        return false;
-    }
-    rest = t->sql;
-    h->stored_bytes += t->has_id ? t->sql.len : 0;
-    if (h->stored_bytes > LIMIT_STORED_USE_BYTES)
-        *e = api_hrana_error_of("SQL_STORE_TOO_MANY",
-                                "the stored SQL that this request uses is larger than 16 MB");
-    else if (one && !sql_split_next(&rest, &statement))
-        *e = api_hrana_error_of("SQL_NO_STATEMENT", "SQL string does not contain any statement");
-    else if (one && sql_split_next(&rest, &statement))
-        *e = api_hrana_error_of("SQL_MANY_STATEMENTS",
-                                "SQL string contains more than one statement");
-    else
-        return true;
-    return false;
+    return t->has_id && api_stream_text(h->stream, t->id, &sql) ? sql.len : 0;
 }
 
-/* Finds the text of a statement, and orders its arguments. Returns as text_find. */
-static bool statement_find(struct hrana *h, struct hrana_statement *s, struct api_hrana_error *e)
+/* Stops when the input is known to be large. */
+static void input_count(struct hrana *h, const struct hrana_request *q)
 {
-    struct arena *arena = &h->op.conn->arena;
-    struct err_text why;
-
-    if (!text_find(h, &s->text, true, e))
-        return false;
-    int rc = hrana_bind(s, arena, &why);
-    if (rc == ERR_INVALID)
-        s->refusal = arena_dup(arena, why.text, strlen(why.text));
-    if (rc && !s->refusal)
-        *e = api_hrana_error_of("NOMEM", err_text_of(ERR_NOMEM));
-    return !e->code;
-}
-
-static void batch_begin(struct hrana *h, struct hrana_request *q, struct api_hrana_error *e)
-{
-    bool found = true;
-
-    h->step = 0;
-    h->outcomes = arena_alloc(&h->op.conn->arena, (q->step_count + 1) * sizeof(*h->outcomes));
-    if (!h->outcomes)
-        *e = api_hrana_error_of("NOMEM", err_text_of(ERR_NOMEM));
-    for (uint32_t i = 0; !e->code && found && i < q->step_count; i++)
-        found = statement_find(h, &q->steps[i].statement, e);
-}
-
-/* Only the writer knows the schema of a transaction that holds it. */
-static void describe(struct hrana *h, const struct hrana_text *text)
-{
-    const struct api_transaction *t = h->stream->transaction;
-    const struct hrana_statement s = {.text = *text};
-
-    if (t && t->state == API_TRANSACTION_WRITER &&
-        sql_classify(text->sql) != SQL_CLASS_TRANSACTION) {
-        transaction_step(h, &s, API_ENCODE_DESCRIBE);
-        return;
-    }
-    statement_put(payload_begin(h, WIRE_QUERY, 0), &s);
-    submit(h, WIRE_QUERY, API_ENCODE_DESCRIBE);
+    h->input_bytes += stored_len(h, &q->text) + stored_len(h, &q->statement.text);
+    for (uint32_t i = 0; i < q->step_count && h->input_bytes <= h->api->limits.loop_decode_bytes;
+         i++)
+        h->input_bytes += stored_len(h, &q->steps[i].statement.text);
 }
 
 struct api_hrana_error api_hrana_text_store(struct api_stream *s, const struct hrana_text *text)
@@ -690,24 +608,18 @@ static void request_begin(struct hrana *h)
     struct hrana_request *q = &h->body.requests[h->at];
     struct api_hrana_error e = {0};
 
+    h->plan.request = q;
     h->begun = true;
     h->failed = false;
     api_hrana_begin(&h->answer, q->kind);
     switch (q->kind) {
     case HRANA_EXECUTE:
-        if (statement_find(h, &q->statement, &e))
-            statement_run(h, &q->statement);
-        break;
     case HRANA_BATCH:
-        batch_begin(h, q, &e);
-        break;
     case HRANA_SEQUENCE:
-        if (text_find(h, &q->text, false, &e))
-            h->rest = q->text.sql;
-        break;
     case HRANA_DESCRIBE:
-        if (text_find(h, &q->text, true, &e))
-            describe(h, &q->text);
+        h->plan.first = true;
+        h->plan.step = 0;
+        input_count(h, q);
         break;
     case HRANA_STORE_SQL:
         e = api_hrana_text_store(h->stream, &q->text);
@@ -737,11 +649,16 @@ static void request_begin(struct hrana *h)
 
 static void run(struct hrana *h)
 {
-    while (h->at < h->body.count && !h->answer.out.failed) {
+    for (uint32_t count = 0; h->at < h->body.count && (h->waits || !h->answer.out.failed);
+         count++) {
+        if (count == REQUESTS_PER_TURN) {
+            env_turn_schedule(&h->turn);
+            return;
+        }
         if (!h->begun)
             request_begin(h);
-        while (!h->failed && !h->waits && !h->answer.out.failed && step_run(h))
-            continue;
+        while (!h->waits && has_step(h))
+            step_begin(h);
         if (h->waits)
             return;
         if (!h->failed)
@@ -750,6 +667,11 @@ static void run(struct hrana *h)
         h->at++;
     }
     finish(h);
+}
+
+static void turn_run(struct env_turn *t)
+{
+    run(t->ctx);
 }
 
 void api_hrana_start(struct api_request *r, const struct api_hrana_task *task)
@@ -768,6 +690,10 @@ void api_hrana_start(struct api_request *r, const struct api_hrana_task *task)
     h->api = r->conn->api;
     h->stream = task->stream;
     h->body = task->body;
+    h->input_bytes = task->body_bytes;
+    h->plan.conn = r->conn;
+    h->plan.stream = task->stream;
+    env_turn_init(&h->turn, h->api->env, turn_run, h);
     h->done = task->done;
     api_hrana_answer_init(&h->answer, task->form, r->conn->api->limits.hrana_answer_bytes);
     h->answer.request_id = task->request_id;

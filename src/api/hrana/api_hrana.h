@@ -5,6 +5,7 @@
  *   api_hrana_socket.c   a WebSocket: its handshake, messages and limits
  *   api_hrana_lane.c     one stream of a WebSocket
  *   api_hrana.c          executes requests on a stream, one after the other
+ *   api_hrana_plan.c     reads their SQL, and decides how each step is executed
  *   api_hrana_answer.c   writes the body of the response
  *   api_hrana_encode.c   part of the codec: converts rows to records */
 #ifndef RQ_API_HRANA_H
@@ -75,6 +76,42 @@ static inline struct api_hrana_error api_hrana_error_of(const char *code, const 
 /* Returns why the credentials of r were refused. */
 struct api_hrana_error api_hrana_error_of_credentials(const struct api_request *r);
 
+/* ---- planning (api_hrana_plan.c) ------------------------------------------------------------- */
+
+enum api_hrana_action {
+    API_HRANA_END,       /* the request has no further step */
+    API_HRANA_FAIL,      /* it fails as a whole, with `error` */
+    API_HRANA_REFUSE,    /* the step fails with `error` */
+    API_HRANA_SKIP,      /* its condition is not met */
+    API_HRANA_STATEMENT, /* this and the next ones have a payload */
+    API_HRANA_SPAN,
+    API_HRANA_DESCRIBE,
+};
+struct api_hrana_plan {
+    /* Set by the caller. */
+    struct api_conn *conn;         /* only its arena and payload are used, and request.read_only */
+    struct api_stream *stream;     /* only its stored texts are read */
+    struct hrana_request *request; /* EXECUTE, BATCH, SEQUENCE or DESCRIBE */
+    bool first;                    /* the first step of the request; planning resets it */
+    bool in_transaction, holds_writer;
+    uint32_t step; /* BATCH: number of the current step */
+    /* Kept between the steps. */
+    enum hrana_outcome *outcomes; /* BATCH: the caller stores them */
+    struct slice rest;            /* SEQUENCE: the statements that were not planned yet */
+    size_t stored_bytes;          /* of the stored texts that the requests have used, each time */
+    /* The result. */
+    enum api_hrana_action action;
+    struct api_hrana_error error;
+    struct sql_control control; /* STATEMENT */
+    struct hrana_transaction span;
+    enum wire_request_kind kind;                  /* of the payload */
+    int payload_rc;                               /* of wire_cmd_finish */
+    struct api_transaction_statements statements; /* if the payload is for a transaction */
+};
+/* Decides the next step, and builds its payload. This is all the work that grows with the SQL and
+ * its arguments. Any thread. */
+void api_hrana_plan_next(struct api_hrana_plan *p);
+
 /* ---- execution (api_hrana.c) ----------------------------------------------------------------- */
 
 struct api_hrana_result { /* borrowed during the callback */
@@ -87,12 +124,14 @@ struct api_hrana_result { /* borrowed during the callback */
 struct api_hrana_task {
     struct api_stream *stream; /* in use; transferred. It is closed if the client disconnects. */
     struct hrana_body body;    /* borrowed until done() */
+    size_t body_bytes;         /* of the text from which it was parsed */
     enum hrana_form form;
     int32_t request_id;
     /* Called once, possibly before api_hrana_start returns; not if the client disconnects. */
     void (*done)(struct api_request *r, const struct api_hrana_result *result);
 };
-/* Executes the requests. Of the connection it uses only the request, the payload and the arena. */
+/* Executes the requests. Of the connection it uses only the request, the payload, the arena and the
+ * job. */
 void api_hrana_start(struct api_request *r, const struct api_hrana_task *task);
 /* Executes STORE_SQL. Returns the error; its code is NULL if there is none. */
 struct api_hrana_error api_hrana_text_store(struct api_stream *s, const struct hrana_text *text);

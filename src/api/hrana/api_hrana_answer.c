@@ -3,6 +3,7 @@
 #include "api_hrana.h"
 
 enum { CODE_ERROR = 1, CODE_CONSTRAINT = 19, CODE_RANGE = 25 }; /* sqlite.org/rescode.html */
+enum { MESSAGE_BYTES_MAX = 64 * 1024 }; /* an error of SQLite can quote a whole request */
 
 static const char *code_name(uint32_t sqlite_rc)
 {
@@ -89,7 +90,8 @@ void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, boo
 
     buf_init(&text, LIMIT_HTTP_BODY_BYTES);
     buf_append_str(&text, e->prefix ? e->prefix : "");
-    buf_append_slice(&text, e->text);
+    buf_append(&text, e->text.data,
+               e->text.len < MESSAGE_BYTES_MAX ? e->text.len : MESSAGE_BYTES_MAX);
     if (e->position > 0)
         buf_printf(&text, " (at offset %u)", e->position - 1);
     json_writer_init(&w, out, false, 0);

@@ -132,23 +132,42 @@ static void executed(struct api_request *r, const struct api_hrana_result *resul
     api_reply(r, &reply);
 }
 
-static void start(struct api_request *r, enum hrana_form form)
-{
-    struct api_hrana_task task = {.form = form, .done = executed};
+struct parsing {
+    struct api_hrana_task task;
+    int rc;
     struct err_text why;
-    int rc = hrana_parse(r->message->body, form, &r->conn->arena, &task.body, &why);
+};
 
-    if (rc) {
-        const struct api_hrana_error e =
-            api_hrana_error_of("HRANA_PROTO_ERROR", rc == ERR_INVALID ? why.text : err_text_of(rc));
-        refuse(r, rc == ERR_INVALID ? 400 : 503, &e);
+static void parse(struct api_request *r, void *state)
+{
+    struct parsing *p = state;
+
+    p->rc = hrana_parse(r->message->body, p->task.form, &r->conn->arena, &p->task.body, &p->why);
+}
+
+static void parsed(struct api_request *r, void *state)
+{
+    struct parsing *p = state;
+
+    if (p->rc) {
+        const struct api_hrana_error e = api_hrana_error_of(
+            "HRANA_PROTO_ERROR", p->rc == ERR_INVALID ? p->why.text : err_text_of(p->rc));
+        refuse(r, p->rc == ERR_INVALID ? 400 : 503, &e);
         return;
     }
-    task.stream = stream_of(r, task.body.baton);
-    if (!task.stream)
+    p->task.stream = stream_of(r, p->task.body.baton);
+    if (!p->task.stream)
         return;
     api_conn_cancelable(r->conn);
-    api_hrana_start(r, &task);
+    api_hrana_start(r, &p->task);
+}
+
+static void start(struct api_request *r, enum hrana_form form)
+{
+    struct parsing p = {
+        .task = {.body_bytes = r->message->body.len, .form = form, .done = executed}};
+
+    api_job_run(r, p.task.body_bytes, parse, parsed, &p, sizeof(p));
 }
 
 void api_hrana_pipeline(struct api_request *r)
@@ -183,7 +202,7 @@ void api_hrana_no_namespace(struct api_request *r)
 }
 
 /* sqld can take the namespace from the first label of the host. A node does not know its names in
- * DNS, so it can tell that only for NAME.localhost (docs/decisions/0042). */
+ * DNS, so it can tell that only for NAME.localhost. */
 static bool host_names_namespace(const struct api_request *r)
 {
     const struct slice host = http_header_value(r->message, "Host");

@@ -2,6 +2,8 @@
  * it is opened, and keeps the entries, one on each line. */
 #include "api_hrana_socket.h"
 
+enum { TURN_BYTES = 256 * 1024 }; /* of the messages that start in one turn; of one fetch */
+
 struct lane {
     /* The place of its request, payload and arena. It has no transport, and is in no list. */
     struct api_conn conn;
@@ -14,21 +16,32 @@ struct lane {
     /* Between requests it is kept only for a transaction, so idle lanes take no stream from other
      * clients. */
     struct api_stream *stream;
-    struct wire_session session;  /* of its last stream; not `own`: there was none */
-    struct list queue;            /* while conn.busy, its first message runs */
-    struct hrana_request request; /* of the message that runs */
-    struct buf entries;           /* of its cursor, not fetched yet */
+    struct wire_session session;        /* of its last stream; not `own`: there was none */
+    struct list queue;                  /* while conn.busy, its first message runs */
+    struct hrana_request request;       /* of the message that runs */
+    struct buf entries;                 /* of its cursor, not fetched yet */
+    struct api_socket_message *dropped; /* it ran when the lane was closed; NULL: none */
     uint64_t idle_ns;
 };
 
-void api_socket_message_free(struct api_socket *s, struct api_socket_message *m)
+void api_socket_message_detach(struct api_socket *s, struct api_socket_message *m)
 {
-    struct arena arena = m->arena;
-
     s->pending_bytes -= m->bytes;
     s->copied_bytes -= m->copied_bytes;
     list_remove(&m->link);
+}
+
+void api_socket_message_destroy(void *message)
+{
+    struct arena arena = ((struct api_socket_message *)message)->arena;
+
     arena_fini(&arena);
+}
+
+void api_socket_message_free(struct api_socket *s, struct api_socket_message *m)
+{
+    api_socket_message_detach(s, m);
+    api_socket_message_destroy(m);
 }
 
 static struct api_socket_message *first_message(const struct lane *l)
@@ -96,7 +109,8 @@ static void cursor_fetch(struct lane *l, struct api_socket_message *m)
 
     answer_begin(&a, m);
     buf_append_str(&a.out, ",\"entries\":[");
-    for (uint32_t i = 0; i < m->parsed.max_count && buf_len(&l->entries) > 0; i++) {
+    for (uint32_t i = 0;
+         i < m->parsed.max_count && buf_len(&l->entries) > 0 && buf_len(&a.out) < TURN_BYTES; i++) {
         const struct slice rest = buf_slice(&l->entries);
         const size_t len = (size_t)((const uint8_t *)memchr(rest.data, '\n', rest.len) - rest.data);
         buf_append_str(&a.out, i > 0 ? "," : "");
@@ -109,19 +123,31 @@ static void cursor_fetch(struct lane *l, struct api_socket_message *m)
 
 /* ---- execution ------------------------------------------------------------------------------- */
 
+static void lane_destroy(void *ctx)
+{
+    struct lane *l = ctx;
+
+    if (l->dropped)
+        api_socket_message_destroy(l->dropped);
+    buf_fini(&l->conn.payload);
+    arena_fini(&l->conn.arena);
+    mem_free(l);
+}
+
 static void lane_free(struct lane *l)
 {
+    l->dropped = l->conn.busy ? first_message(l) : NULL;
+    if (l->dropped)
+        api_socket_message_detach(l->socket, l->dropped);
     api_conn_request_drop(&l->conn);
     if (l->stream)
         api_stream_close(l->stream);
     while (!list_empty(&l->queue))
         api_socket_message_free(l->socket, first_message(l));
     entries_set(l, NULL);
-    buf_fini(&l->conn.payload);
-    arena_fini(&l->conn.arena);
     list_remove(&l->link);
     l->socket->lane_count--;
-    mem_free(l);
+    api_job_release(&l->conn, lane_destroy, l);
 }
 
 static void stream_keep(struct lane *l, struct api_stream *stream)
@@ -187,6 +213,7 @@ static void execute(struct lane *l, struct api_socket_message *m)
         l->request.kind = HRANA_BATCH;
     const struct api_hrana_task task = {.stream = l->stream,
                                         .body = {.requests = &l->request, .count = 1},
+                                        .body_bytes = m->text.len + m->copied_bytes,
                                         .form = cursor ? HRANA_FORM_CURSOR : HRANA_FORM_SOCKET,
                                         .request_id = m->parsed.request_id,
                                         .done = executed};
@@ -230,15 +257,21 @@ static bool may_start(const struct api_socket *s)
 bool api_socket_lanes_run(struct api_socket *s)
 {
     bool unfinished = false;
+    size_t bytes = 0;
 
     for (struct list *at = s->lanes.next, *next; at != &s->lanes; at = next) {
         struct lane *l = LIST_ENTRY(at, struct lane, link);
         bool exists = true;
         next = at->next;
-        while (exists && !l->conn.busy && !list_empty(&l->queue) && may_start(s))
+        while (exists && !l->conn.busy && !list_empty(&l->queue) && may_start(s) &&
+               bytes < TURN_BYTES) {
+            bytes += first_message(l)->text.len + first_message(l)->copied_bytes;
             exists = lane_step(l);
+        }
         unfinished |= exists && !list_empty(&l->queue);
     }
+    if (bytes >= TURN_BYTES)
+        env_turn_schedule(&s->turn);
     return unfinished;
 }
 

@@ -26,6 +26,11 @@ static void socket_free(struct api_op *op)
     struct api_socket *s = socket_of(op);
 
     api_socket_lanes_close(s);
+    if (s->checking) {
+        struct api_socket_message *m = inbox_first(s);
+        api_socket_message_detach(s, m);
+        api_job_release(s->conn, api_socket_message_destroy, m);
+    }
     while (!list_empty(&s->inbox))
         api_socket_message_free(s, inbox_first(s));
     if (s->texts)
@@ -43,27 +48,19 @@ static void socket_free(struct api_op *op)
 static void message_arrived(void *ctx, struct slice text)
 {
     struct api_socket *s = ctx;
-    struct err_text why;
     struct arena arena;
 
     arena_init(&arena, ARENA_MAX);
     struct api_socket_message *m = arena_alloc(&arena, sizeof(*m));
     const char *copy = m ? arena_dup(&arena, text.data, text.len) : NULL;
-    int rc =
-        copy ? hrana_message_parse(slice_of(copy, text.len), &arena, &m->parsed, &why) : ERR_NOMEM;
-    if (rc == 0 && !s->greeted && m->parsed.request.kind != HRANA_HELLO)
-        rc = err_set(&why, ERR_INVALID, "the first message must be hello");
-    if (rc) {
-        websocket_close(s->websocket,
-                        rc == ERR_INVALID ? WEBSOCKET_POLICY_VIOLATION : WEBSOCKET_TRY_AGAIN,
-                        rc == ERR_INVALID ? why.text : err_text_of(rc));
+    if (!copy) {
+        websocket_close(s->websocket, WEBSOCKET_TRY_AGAIN, err_text_of(ERR_NOMEM));
         arena_fini(&arena);
         return;
     }
-    s->greeted = true;
-    m->arena = arena;
-    m->copied_bytes = 0;
-    m->bytes = arena.used_bytes + MESSAGE_OVERHEAD;
+    *m = (struct api_socket_message){.arena = arena,
+                                     .text = slice_of(copy, text.len),
+                                     .bytes = arena.used_bytes + MESSAGE_OVERHEAD};
     s->pending_bytes += m->bytes;
     list_push_back(&s->inbox, &m->link);
 }
@@ -116,8 +113,45 @@ static void credentials_check(struct api_socket *s)
         auth_bearer_parse(m->token, &s->credentials);
         r->basic = &s->credentials;
     }
-    s->checking = true;
     api_auth_check(r, AUTH_QUERY | AUTH_EXECUTE, true, credentials_checked);
+}
+
+struct parsing {
+    struct api_socket_message *message;
+    int rc;
+    struct err_text why;
+};
+
+static void parse(struct api_request *r, void *state)
+{
+    struct parsing *p = state;
+    struct api_socket_message *m = p->message;
+
+    (void)r;
+    p->rc = hrana_message_parse(m->text, &m->arena, &m->parsed, &p->why);
+}
+
+static void parsed(struct api_request *r, void *state)
+{
+    struct api_socket *s = socket_of(r->op);
+    struct parsing *p = state;
+    struct api_socket_message *m = p->message;
+
+    s->pending_bytes -= m->bytes;
+    m->bytes = m->arena.used_bytes + MESSAGE_OVERHEAD;
+    s->pending_bytes += m->bytes;
+    if (p->rc == 0 && !s->greeted && m->parsed.request.kind != HRANA_HELLO)
+        p->rc = err_set(&p->why, ERR_INVALID, "the first message must be hello");
+    if (p->rc) {
+        websocket_close(s->websocket,
+                        p->rc == ERR_INVALID ? WEBSOCKET_POLICY_VIOLATION : WEBSOCKET_TRY_AGAIN,
+                        p->rc == ERR_INVALID ? p->why.text : err_text_of(p->rc));
+        env_turn_schedule(&s->turn);
+        return;
+    }
+    s->greeted = true;
+    s->progress_ns = env_now_ns(s->api->env);
+    credentials_check(s);
 }
 
 /* ---- the turn -------------------------------------------------------------------------------- */
@@ -134,7 +168,9 @@ static void input_take(struct api_socket *s)
 
     while (takes_input(s) && !s->checking && s->copied_bytes < LIMIT_SOCKET_PENDING_BYTES) {
         if (!list_empty(&s->inbox)) {
-            credentials_check(s);
+            struct parsing p = {.message = inbox_first(s)};
+            s->checking = true;
+            api_job_run(&s->conn->request, p.message->text.len, parse, parsed, &p, sizeof(p));
         } else if (buf_len(in) > 0 && s->pending_bytes < LIMIT_SOCKET_PENDING_BYTES) {
             const size_t len = buf_len(in) < FEED_BYTES ? buf_len(in) : FEED_BYTES;
             websocket_feed(s->websocket, slice_of(buf_slice(in).data, len));
@@ -269,6 +305,7 @@ bool api_hrana_socket(struct api_request *r)
     if (!s)
         return true;
     s->api = r->conn->api;
+    s->conn = r->conn;
     list_init(&s->inbox);
     list_init(&s->lanes);
     buf_init(&s->out, OUT_MAX);

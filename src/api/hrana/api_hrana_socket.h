@@ -1,6 +1,6 @@
 /* api_hrana_socket.h — libSQL's protocol over a WebSocket (docs/decisions/0034). LOOP.
  *
- *   conn->in ─► websocket ─► inbox ─► credentials ─► the queue of a lane ─► api_hrana.c ─► out
+ *   conn->in ─► websocket ─► inbox ─► parser ─► credentials ─► a lane ─► api_hrana.c ─► out
  *
  * A *lane* is one stream of the socket with its pending messages. Lanes work concurrently, and each
  * executes its messages in order. Messages move and output is sent only in the socket's turn, so a
@@ -17,6 +17,7 @@ struct api_socket_message {
     struct arena arena;  /* has this struct, and all that `parsed` points to */
     size_t bytes;        /* its part of pending_bytes */
     size_t copied_bytes; /* part of them that is stored SQL */
+    struct slice text;
     struct hrana_message parsed;
     bool read_only;
 };
@@ -24,6 +25,7 @@ struct api_socket_message {
 struct api_socket {
     struct api_op op; /* must be the first field */
     struct api *api;
+    struct api_conn *conn; /* op.conn, also while the socket is freed */
     struct websocket *websocket;
     struct env_turn turn;
     struct buf out;
@@ -35,7 +37,7 @@ struct api_socket {
     struct api_stream *texts; /* only stores the SQL texts, which all lanes share; may be NULL */
     struct auth_basic credentials;
     bool greeted;  /* hello has arrived */
-    bool checking; /* the credentials for the first message of the inbox are being checked */
+    bool checking; /* the first message of the inbox is being parsed, or its credentials checked */
     struct env_timer timer;
     uint64_t progress_ns; /* when the client last did what the node waits for */
     size_t unsent;        /* output at the last check */
@@ -45,6 +47,9 @@ struct api_socket {
 /* ---- api_hrana_lane.c ------------------------------------------------------------------------ */
 
 void api_socket_message_free(struct api_socket *s, struct api_socket_message *m);
+/* Removes m from the socket, but keeps its memory for a job until api_socket_message_destroy. */
+void api_socket_message_detach(struct api_socket *s, struct api_socket_message *m);
+void api_socket_message_destroy(void *message);
 /* Takes a request, which is not in a list. m: transferred. */
 void api_socket_lanes_add(struct api_socket *s, struct api_socket_message *m);
 /* Starts the next messages of all lanes. Returns true if a lane has unfinished messages. */

@@ -146,7 +146,7 @@ static struct queue_item *item_new(const struct api_queue_entry *e)
     if (!item)
         return NULL;
     item->statement_count = e->statement_count;
-    item->alone = api_queue_transaction_of(e->payload) != API_QUEUE_TRANSACTION_UNUSED;
+    item->alone = e->alone;
     item->len = e->payload.len;
     item->user_len = user_len;
     item->password_len = password_len;

@@ -41,6 +41,7 @@ struct api_queue_batch { /* removed from the queue, and not complete */
 struct api_queue_entry {
     struct slice payload; /* an EXECUTE command; empty: a marker */
     uint32_t statement_count;
+    bool alone;                  /* api_queue_transaction_of(payload) is not UNUSED */
     struct slice user, password; /* checked by the leader; user of len 0: none */
 };
 

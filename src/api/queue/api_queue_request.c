@@ -11,7 +11,7 @@ struct queue_wait {   /* a request without a response */
     struct env_timer timer;
     bool blocked;      /* not in the queue yet */
     uint64_t sequence; /* number in the queue */
-    uint32_t statement_count;
+    struct api_queue_entry entry;
 };
 
 static const char queue_full[] = "write queue is full";
@@ -86,14 +86,14 @@ static void wait_timed_out(struct env_timer *t)
 }
 
 static struct queue_wait *wait_begin(struct api_queued *d, struct api_request *r,
-                                     uint32_t statement_count)
+                                     const struct api_queue_entry *entry)
 {
     struct queue_wait *w = api_op_begin(r, sizeof(*w));
     if (!w)
         return NULL;
     w->op.disconnected = wait_disconnected;
     w->queued = d;
-    w->statement_count = statement_count;
+    w->entry = *entry;
     list_init(&w->link);
     env_timer_init(&w->timer, d->api->env, wait_timed_out, w);
     env_timer_arm(&w->timer, api_params_timeout_ms(&r->params) * ENV_MS_NS);
@@ -115,18 +115,14 @@ static void wait_for_batch(struct queue_wait *w, uint64_t sequence)
 /* Adds a request; the queue has space. w: NULL unless the request was blocked or waits for its
  * batch. */
 static void request_add(struct api_queued *d, struct api_request *r, struct queue_wait *w,
-                        uint32_t statement_count)
+                        const struct api_queue_entry *entry)
 {
     struct api *a = d->api;
     uint64_t sequence = 0;
-    const struct api_queue_entry entry = {.payload = buf_slice(&r->conn->payload),
-                                          .statement_count = statement_count,
-                                          .user = api_auth_user(r),
-                                          .password = api_auth_password(r)};
-    int rc = api_queue_add(&d->queue, &entry, env_now_ns(a->env), &sequence);
+    int rc = api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);
     if (rc == 0) {
-        a->counters[API_COUNT_QUEUED_STMTS_RX] += statement_count;
-        a->counters[API_COUNT_QUEUE_OBJECTS_RX] += statement_count;
+        a->counters[API_COUNT_QUEUED_STMTS_RX] += entry->statement_count;
+        a->counters[API_COUNT_QUEUE_OBJECTS_RX] += entry->statement_count;
         api_queue_flush_schedule(d);
         if (api_params_has(&r->params, API_FLAG_WAIT)) {
             wait_for_batch(w, sequence);
@@ -141,16 +137,17 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
         refusal_reply(r, rc);
 }
 
-static void request_enter(struct api_queued *d, struct api_request *r, uint32_t statement_count)
+static void request_enter(struct api_queued *d, struct api_request *r,
+                          const struct api_queue_entry *entry)
 {
     struct queue_wait *w = NULL;
     if (list_empty(&d->blocked) && api_queue_has_room(&d->queue, buf_len(&r->conn->payload))) {
-        if (!api_params_has(&r->params, API_FLAG_WAIT) || (w = wait_begin(d, r, statement_count)))
-            request_add(d, r, w, statement_count);
+        if (!api_params_has(&r->params, API_FLAG_WAIT) || (w = wait_begin(d, r, entry)))
+            request_add(d, r, w, entry);
     } else if (d->blocked_count >= d->api->limits.queue_blocked_count) {
         api_reply_text(r, 503, queue_full);
         /* The payload stays in the buffer of the connection. */
-    } else if ((w = wait_begin(d, r, statement_count))) {
+    } else if ((w = wait_begin(d, r, entry))) {
         w->blocked = true;
         d->blocked_count++;
         list_push_back(&d->blocked, &w->link);
@@ -165,7 +162,7 @@ static void queue_room(struct api_queued *d)
         struct api_request *r = &w->op.conn->request;
         if (!api_queue_has_room(&d->queue, buf_len(&r->conn->payload)))
             return;
-        request_add(d, r, w, w->statement_count);
+        request_add(d, r, w, &w->entry);
     }
 }
 
@@ -207,38 +204,59 @@ static bool leader_known(const struct api *a)
     return status.has_leader;
 }
 
-void api_queue_execute(struct api_request *r)
+struct decoding {
+    struct api_queue_entry entry;
+    int rc;
+    const char *refusal; /* rc is 0: the error of the envelope; NULL: none */
+    struct err_text why;
+};
+
+static void decode(struct api_request *r, void *state)
 {
     struct api_conn *c = r->conn;
-    struct api *a = c->api;
-    struct err_text why;
-    uint32_t count = 0;
+    struct decoding *d = state;
+    if (api_params_has(&r->params, API_FLAG_WAIT) && body_is_marker(r->message->body, &c->arena))
+        return;
+    d->rc = api_body_decode(r->message->body, WIRE_CMD_EXECUTE, WIRE_CMD_QUEUED, &c->arena,
+                            &c->payload, &d->entry.statement_count, &d->why);
+    if (d->rc != 0)
+        return;
+    d->entry.payload = buf_slice(&c->payload);
+    const enum api_queue_transaction use = api_queue_transaction_of(d->entry.payload);
+    d->entry.alone = use != API_QUEUE_TRANSACTION_UNUSED;
+    if (db_disallowed_pragma(d->entry.payload))
+        d->refusal = "disallowed pragma";
+    else if (use == API_QUEUE_TRANSACTION_UNENDED)
+        d->refusal = DB_UNENDED_TEXT;
+}
+
+static void decoded(struct api_request *r, void *state)
+{
+    const struct decoding *d = state;
+    const char *form = d->rc == ERR_INVALID ? api_form_not_statements(r->message) : NULL;
+    if (d->rc == ERR_INVALID)
+        api_reply_text(r, 400, form ? form : d->why.text);
+    else if (d->rc != 0)
+        refusal_reply(r, d->rc);
+    else if (d->refusal)
+        envelope_reply(r, d->refusal, 0);
+    else
+        request_enter(r->conn->api->queued, r, &d->entry);
+}
+
+void api_queue_execute(struct api_request *r)
+{
+    struct api *a = r->conn->api;
+    struct decoding d = {.entry = {.user = api_auth_user(r), .password = api_auth_password(r)}};
     a->counters[API_COUNT_QUEUED_EXECUTIONS]++;
-    const char *form = api_form_not_statements(r->message);
-    bool wait = api_params_has(&r->params, API_FLAG_WAIT);
-    if (wait)
+    if (api_params_has(&r->params, API_FLAG_WAIT))
         a->counters[API_COUNT_QUEUED_WAIT]++;
     if (!api_params_has(&r->params, API_FLAG_NOLEADER) && !leader_known(a)) {
         a->counters[API_COUNT_QUEUED_NO_LEADER]++;
         api_leader_not_found(r, 503);
         return;
     }
-    if (wait && body_is_marker(r->message->body, &c->arena)) {
-        request_enter(a->queued, r, 0);
-        return;
-    }
-    int rc = api_body_decode(r->message->body, WIRE_CMD_EXECUTE, WIRE_CMD_QUEUED, &c->arena,
-                             &c->payload, &count, &why);
-    if (rc == ERR_INVALID)
-        api_reply_text(r, 400, form ? form : why.text);
-    else if (rc != 0)
-        refusal_reply(r, rc);
-    else if (db_disallowed_pragma(buf_slice(&c->payload)))
-        envelope_reply(r, "disallowed pragma", 0);
-    else if (api_queue_transaction_of(buf_slice(&c->payload)) == API_QUEUE_TRANSACTION_UNENDED)
-        envelope_reply(r, DB_UNENDED_TEXT, 0);
-    else
-        request_enter(a->queued, r, count);
+    api_job_run(r, api_request_bytes(r), decode, decoded, &d, sizeof(d));
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */

@@ -118,6 +118,7 @@ void api_conn_request_drop(struct api_conn *c)
     if (c->request.ticket != 0 && c->api->node)
         node_abandon(c->api->node, c->request.ticket);
     auth_queue_cancel(&c->request.auth_queue_request);
+    api_job_drop(c);
     struct api_op *op = c->request.op;
     c->request.ticket = 0;
     c->request.op = NULL;
@@ -171,7 +172,7 @@ static void conn_removed(struct api_conn *c)
 {
     struct api_request *r = &c->request;
 
-    /* Without a ticket the request is relayed, and only the end of its stream cancels it. */
+    /* Without a ticket the request is relayed or in a job, and only closing cancels it. */
     if (r->in_parts ? !r->part_due && r->parts_given == r->parts_seen : r->ticket == 0) {
         api_conn_close(c);
         return;
@@ -226,18 +227,26 @@ void api_conn_retire(struct api_conn *c)
         conn_deadline_output(c, FINISH_MS);
 }
 
-static void conn_closed(void *ctx)
+static void conn_free(void *ctx)
 {
     struct api_conn *c = ctx;
     struct api *a = c->api;
-    api_conn_request_drop(c);
-    env_timer_disarm(&c->timer);
     api_conn_buffers_give(c);
     list_remove(&c->link);
     a->conn_count--;
-    a->conn_closed_count -= c->state == API_CONN_CLOSED;
+    a->conn_closed_count--;
     mem_free(c);
     a->conn_removed(a);
+}
+
+static void conn_closed(void *ctx)
+{
+    struct api_conn *c = ctx;
+    api_conn_request_drop(c);
+    env_timer_disarm(&c->timer);
+    c->api->conn_closed_count += c->state != API_CONN_CLOSED;
+    c->state = API_CONN_CLOSED;
+    api_job_release(c, conn_free, c);
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */

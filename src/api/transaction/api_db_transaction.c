@@ -24,7 +24,8 @@ struct target {
 struct step {
     struct api_op op; /* must be the first field */
     struct api_stream *stream;
-    bool commits, keyed;
+    bool commits;
+    struct slice key;
 };
 
 static const char path_start[] = "/db/transaction";
@@ -97,7 +98,7 @@ static void step_replied(void *ctx, const struct node_answer *answer)
     const struct api_transaction *t = s->stream->transaction;
     struct node_answer a = *answer;
     struct err_text why;
-    bool may_repeat = s->keyed && t->state == API_TRANSACTION_UNKNOWN;
+    bool may_repeat = s->key.len > 0 && t->state == API_TRANSACTION_UNKNOWN;
 
     if (t->state == API_TRANSACTION_FAILED && a.rc != 0 && a.rc != ERR_DENIED) {
         why = t->why;
@@ -115,12 +116,63 @@ static void step_replied(void *ctx, const struct node_answer *answer)
         api_db_reply(r, &a);
 }
 
-/* key: NULL to execute the payload of the connection, else to commit. */
-static void step_run(struct api_request *r, struct api_stream *stream, const struct slice *key)
+/* statements: of the payload of the connection; NULL: commit. */
+static void step_run(struct api_request *r, const struct api_transaction_statements *statements)
 {
     const struct api_transaction_request ask = {r, api_db_encode_options(r), step_replied};
-    struct step *s = api_op_begin(r, sizeof(*s));
+    struct step *s = LIST_ENTRY(r->op, struct step, op);
+    struct api_transaction *t = s->stream->transaction;
     struct node_answer now;
+
+    api_conn_cancelable(r->conn);
+    if (!(statements ? api_transaction_execute(t, &ask, statements, &now)
+                     : api_transaction_commit(t, &ask, s->key, &now)))
+        step_replied(r->conn, &now);
+}
+
+struct decoding {
+    int rc; /* ERR_SQL: a disallowed pragma */
+    struct err_text why;
+    struct api_transaction_statements statements;
+};
+
+static void decode(struct api_request *r, void *state)
+{
+    struct api_conn *c = r->conn;
+    struct decoding *d = state;
+    uint32_t count;
+
+    wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, api_db_cmd_flags(r), slice_of(NULL, 0));
+    d->rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &d->why);
+    if (d->rc == 0 && db_disallowed_pragma(buf_slice(&c->payload)))
+        d->rc = ERR_SQL;
+    if (d->rc == 0)
+        d->statements = api_transaction_statements_of(buf_slice(&c->payload));
+}
+
+static void decoded(struct api_request *r, void *state)
+{
+    struct step *s = LIST_ENTRY(r->op, struct step, op);
+    const struct decoding *d = state;
+
+    if (d->rc == 0) {
+        step_run(r, &d->statements);
+        return;
+    }
+    (void)api_op_end(&s->op);
+    api_stream_keep(s->stream);
+    mem_free(s);
+    if (d->rc == ERR_SQL)
+        api_db_reply_error(r, 200, "disallowed pragma");
+    else
+        api_reply_text(r, err_http_status(d->rc),
+                       d->rc == ERR_INVALID ? d->why.text : err_text_of(d->rc));
+}
+
+static void step_begin(struct api_request *r, struct api_stream *stream, const struct target *t)
+{
+    struct step *s = api_op_begin(r, sizeof(*s));
+    struct decoding d = {0};
 
     if (!s) {
         api_stream_keep(stream);
@@ -128,31 +180,12 @@ static void step_run(struct api_request *r, struct api_stream *stream, const str
     }
     s->op.disconnected = step_disconnected;
     s->stream = stream;
-    s->commits = key != NULL;
-    s->keyed = key && key->len > 0;
-    api_conn_cancelable(r->conn);
-    if (!(key ? api_transaction_commit(stream->transaction, &ask, *key, &now)
-              : api_transaction_execute(stream->transaction, &ask, &now)))
-        step_replied(r->conn, &now);
-}
-
-static void execute(struct api_request *r, struct api_stream *s)
-{
-    struct api_conn *c = r->conn;
-    struct err_text why;
-    uint32_t count;
-
-    wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, api_db_cmd_flags(r), slice_of(NULL, 0));
-    int rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &why);
-    if (rc == 0 && !db_disallowed_pragma(buf_slice(&c->payload))) {
-        step_run(r, s, NULL);
-        return;
-    }
-    api_stream_keep(s);
-    if (rc == 0)
-        api_db_reply_error(r, 200, "disallowed pragma");
+    s->commits = t->action == ACTION_COMMIT;
+    s->key = t->key;
+    if (s->commits)
+        step_run(r, NULL);
     else
-        api_reply_text(r, err_http_status(rc), rc == ERR_INVALID ? why.text : err_text_of(rc));
+        api_job_run(r, api_request_bytes(r), decode, decoded, &d, sizeof(d));
 }
 
 static bool mode_parse(struct slice text, enum sql_transaction_mode *mode)
@@ -308,10 +341,8 @@ void api_db_transaction(struct api_request *r)
         not_here(r, &t);
     } else if (t.action == ACTION_TERMINATE) {
         terminate(r, s);
-    } else if (t.action == ACTION_EXECUTE) {
-        execute(r, s);
-    } else if (t.action == ACTION_COMMIT) {
-        step_run(r, s, &t.key);
+    } else if (t.action == ACTION_EXECUTE || t.action == ACTION_COMMIT) {
+        step_begin(r, s, &t);
     } else {
         api_stream_close(s);
         api_db_reply_nothing(r, NULL);

@@ -411,7 +411,7 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
     visit(ctx, "open transactions", transactions, a->transactions.open_max);
     visit(ctx, "counted transactions", a->transaction_count, transactions);
     visit(ctx, "bytes of the reads of transactions", read_bytes, a->limits.transactions_bytes);
-    visit(ctx, "counted bytes of reads", a->transaction_bytes, read_bytes);
+    visit(ctx, "counted bytes of reads", a->bytes.transactions, read_bytes);
 }
 
 /* ---- /status --------------------------------------------------------------------------------- */

@@ -107,7 +107,7 @@ static void writer_release(const struct api_transaction *t)
 
 static void reads_drop(struct api_transaction *t)
 {
-    t->api->transaction_bytes -= buf_len(&t->reads);
+    t->api->bytes.transactions -= buf_len(&t->reads);
     buf_reset(&t->reads, 0);
 }
 
@@ -120,9 +120,9 @@ static void reads_append(struct api_transaction *t, struct slice payload)
     if (before == 0)
         wire_cmd_begin(&t->reads, WIRE_CMD_REQUEST, 0, no_key);
     wire_cmd_join(&t->reads, payload);
-    t->api->transaction_bytes += buf_len(&t->reads) - before;
+    t->api->bytes.transactions += buf_len(&t->reads) - before;
     if (t->reads.failed || t->seen.timed_out ||
-        t->api->transaction_bytes > t->api->limits.transactions_bytes) {
+        t->api->bytes.transactions > t->api->limits.transactions_bytes) {
         reads_drop(t);
         t->reads.failed = ERR_TOO_BIG;
     }
@@ -134,7 +134,7 @@ static int reads_repeat(struct api_transaction *t, struct slice statements, stru
     size_t before = buf_len(&t->reads);
     int rc = wire_cmd_finish(&t->reads);
 
-    t->api->transaction_bytes += buf_len(&t->reads) - before;
+    t->api->bytes.transactions += buf_len(&t->reads) - before;
     if (rc)
         return rc;
     wire_cmd_begin(out, WIRE_CMD_REQUEST, cmd_of(statements).flags, no_key);
@@ -358,34 +358,40 @@ static void replied(void *ctx, const struct node_answer *answer)
     ask.reply(c, &a);
 }
 
-/* Counts the statements for /status. Returns true if one of them certainly writes. */
-static bool statements_note(struct api_transaction *t, struct slice payload)
+struct api_transaction_statements api_transaction_statements_of(struct slice payload)
 {
-    struct slice sql = slice_str("");
     struct wire_cmd cmd = cmd_of(payload);
+    struct api_transaction_statements s = {.count = cmd.statement_count};
     uint32_t params;
-    bool writes = false;
 
-    t->statement_count += cmd.statement_count;
-    while (wire_cmd_next(&cmd, &sql, &params) == 0)
-        writes = writes || sql_effect_of(sql) == SQL_EFFECT_WRITES;
+    while (wire_cmd_next(&cmd, &s.last, &params) == 0)
+        s.writes = s.writes || sql_effect_of(s.last) == SQL_EFFECT_WRITES;
+    return s;
+}
+
+/* For /status. */
+static void statements_note(struct api_transaction *t, const struct api_transaction_statements *s)
+{
+    struct slice sql = s->last;
+
+    t->statement_count += s->count;
     if (sql.len >= sizeof(t->last_statement))
         sql.len = sizeof(t->last_statement) - 1;
     t->last_statement[copy_to((uint8_t *)t->last_statement, sql).len] = '\0';
-    return writes;
 }
 
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
+                             const struct api_transaction_statements *statements,
                              struct node_answer *now)
 {
     const struct slice payload = buf_slice(&ask->request->conn->payload);
 
     if (refuses(t, now))
         return false;
-    bool writes = statements_note(t, payload);
+    statements_note(t, statements);
     if (t->state == API_TRANSACTION_WRITER)
         return step_submit(t, ask, WIRE_STEP_CONTINUE, payload, now);
-    if (writes || t->mode == SQL_TRANSACTION_WRITE)
+    if (statements->writes || t->mode == SQL_TRANSACTION_WRITE)
         return writer_acquire(t, ask, now);
     return step_submit(t, ask,
                        t->state == API_TRANSACTION_NEW ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ,

@@ -66,6 +66,15 @@ void api_transaction_end(struct api_transaction *t);
  * nothing if its COMMIT was sent. */
 bool api_transaction_abort(struct api_transaction *t, const char *reason);
 
+/* What a transaction must know about the statements of a payload. */
+struct api_transaction_statements {
+    uint32_t count;
+    bool writes;       /* one of them certainly writes */
+    struct slice last; /* in the payload */
+};
+/* payload: finished without an error. Any thread. */
+struct api_transaction_statements api_transaction_statements_of(struct slice payload);
+
 /* The next two functions return true if ask->reply runs later, or false with the answer in *now.
  * The state of t shows if the transaction continues. If it is FAILED, rc is ERR_ABORTED; or, for
  * the request that caused it, 0 (by_statement), ERR_SQL, ERR_DENIED or ERR_CANCELED. */
@@ -73,6 +82,7 @@ bool api_transaction_abort(struct api_transaction *t, const char *reason);
 /* Executes the finished payload of the request's connection, which has the kind REQUEST and must
  * not change until the reply. In mode read, a payload that may write gets ERR_READ_ONLY. */
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
+                             const struct api_transaction_statements *statements,
                              struct node_answer *now);
 /* Commits. Overwrites the payload of the request's connection. key: borrowed; may be empty. */
 bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,

@@ -160,6 +160,10 @@ int hrana_bind(struct hrana_statement *s, struct arena *arena, struct err_text *
                        s->param_count);
     if (s->param_count == count && (count == 0 || s->params[count - 1].name.len == 0))
         return 0; /* each parameter has a positional argument */
+    /* With ?NNN a few bytes of text would cost the memory and time of thousands of parameters. */
+    if (count - s->param_count > s->text.sql.len)
+        return err_set(why, ERR_INVALID, "too few parameters, expected %u found %u", count,
+                       s->param_count);
     struct slot *slots = arena_alloc(arena, count * sizeof(*slots));
     struct wire_param *values = arena_alloc(arena, count * sizeof(*values));
     if (!slots || !values)

@@ -214,7 +214,7 @@ static uint32_t rules_perms(struct verdict *v, const cJSON *rules)
 
 static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
 {
-    /* RFC 7519 §4.1, OpenID Connect Core §2 and §5.1, and Turso's `rid`. */
+    /* RFC 7519 §4.1, OpenID Connect Core, and Turso's `rid`. */
     static const char *const descriptive[] = {"iss",         "sub",       "iat",
                                               "jti",         "rid",       "azp",
                                               "sid",         "nonce",     "auth_time",

@@ -121,6 +121,7 @@ static bool adds_nothing(struct slice sql)
  * disk space themselves. */
 static bool is_allowed(const struct log_entry *e)
 {
+    enum { SQL_BYTES_MAX = 1024 * 1024 }; /* it is read on the LOOP */
     struct wire_pages_request pages;
     struct wire_cmd c;
     struct slice sql;
@@ -131,8 +132,8 @@ static bool is_allowed(const struct log_entry *e)
         return true;
     if (wire_cmd_is_pages(slice_of(e->payload, e->len), &pages))
         return pages.page_count <= pages.version.page_count;
-    while (wire_cmd_next(&c, &sql, &params) == 0)
-        if (!adds_nothing(sql))
+    for (size_t bytes = 0; wire_cmd_next(&c, &sql, &params) == 0; bytes += sql.len)
+        if (bytes + sql.len > SQL_BYTES_MAX || !adds_nothing(sql))
             return false;
     return true;
 }
@@ -162,10 +163,10 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *w
         return NULL;
     return memory ? "no memory left for writes: the database takes three quarters of it; DELETE "
                     "and DROP "
-                    "are accepted, and -on-disk needs less"
+                    "are accepted (up to 1 MB of SQL), and -on-disk needs less"
                   : "no space left for writes: the free disk space of the leader is below the "
                     "reserve; "
-                    "DELETE and DROP are accepted";
+                    "DELETE and DROP are accepted (up to 1 MB of SQL)";
 }
 
 void disk_reserve_init(struct node *n)

@@ -130,6 +130,23 @@ static bool reads_later(const struct request_pending *w)
            (w->level == WIRE_LEVEL_LINEARIZABLE || w->level == WIRE_LEVEL_STRONG);
 }
 
+/* In a transaction such statements are not classified. So one that cannot be prepared fails on the
+ * snapshot, and does not count as a write. */
+static bool only_selects(const struct request_pending *w)
+{
+    struct slice sql, statement;
+    struct wire_cmd cmd;
+    uint32_t params;
+
+    if (wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd))
+        return false;
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (sql_effect_of(statement) != SQL_EFFECT_READS)
+                return false;
+    return true;
+}
+
 static void read_run(struct env_job *job)
 {
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
@@ -140,6 +157,8 @@ static void read_run(struct env_job *job)
     w->read.run_started_ns = env_now_ns(w->node->env);
     if (!r->reader)
         w->rc = db_reader_open(w->node->db, &r->reader, &w->why);
+    if (w->read.classify && w->options.step && only_selects(w))
+        w->read.classify = false;
     if (w->rc == 0 && w->read.classify)
         w->rc = db_classify(r->reader, slice_of(w->payload->payload, w->payload->len),
                             slice_of(w->forward.credentials, w->forward.user_len),
@@ -440,23 +459,6 @@ static struct request_pending *snapshot_find(struct node *n, uint64_t transactio
     return NULL;
 }
 
-/* Such statements are not classified. So one that cannot be prepared fails on the snapshot, and
- * does not count as a write. */
-static bool only_selects(const struct request_pending *w)
-{
-    struct slice sql, statement;
-    struct wire_cmd cmd;
-    uint32_t params;
-
-    if (wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd))
-        return false;
-    while (wire_cmd_next(&cmd, &sql, &params) == 0)
-        while (sql_split_next(&sql, &statement))
-            if (sql_effect_of(statement) != SQL_EFFECT_READS)
-                return false;
-    return true;
-}
-
 void request_read_step(struct request_pending *w)
 {
     struct node *n = w->node;
@@ -480,8 +482,7 @@ void request_read_step(struct request_pending *w)
         last->reader = NULL;
         request_pending_free(last);
     }
-    request_read_start(w,
-                       !(w->options.encode & n->config.codec->describe_option) && !only_selects(w));
+    request_read_start(w, !(w->options.encode & n->config.codec->describe_option));
 }
 
 void node_snapshot_release(struct node *n, uint64_t transaction)

@@ -177,10 +177,28 @@ static void test_input_is_counted_until_it_is_answered(void **state)
               100000);
     assert_true(api->bytes.input > 100000);
     fake_send(&conn, "'\"]");
+    assert_int_equal(fake.submitted, 0);
+    fake_job();
     assert_int_equal(fake.submitted, 1);
     assert_true(api->bytes.input > 100000);
     fake_reply(0, "R[]");
     assert_int_equal(api->bytes.input, 0);
+}
+
+static void test_a_connection_outlives_the_job_that_decodes_its_request(void **state)
+{
+    struct fake_stream large;
+    (void)state;
+    fake_connect(&large);
+    send_long(&large,
+              "POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: 100013\r\n\r\n[\"SELECT '%",
+              100000);
+    fake_send(&large, "'\"]");
+    fake_stream_end(&large);
+    assert_int_equal(api->conn_count, 2);
+    fake_job();
+    assert_int_equal(api->conn_count, 1);
+    assert_int_equal(fake.submitted, 0);
 }
 
 static void test_a_request_that_finds_no_memory_is_503(void **state)
@@ -334,6 +352,7 @@ int main(void)
         CASE(test_an_idle_connection_keeps_no_buffers),
         CASE(test_large_bodies_are_bounded_together_and_small_ones_pass),
         CASE(test_input_is_counted_until_it_is_answered),
+        CASE(test_a_connection_outlives_the_job_that_decodes_its_request),
         CASE(test_a_request_that_finds_no_memory_is_503),
         CASE(test_a_body_that_finds_no_memory_is_503),
         CASE(test_a_full_node_is_503_with_retry_after),

@@ -42,6 +42,8 @@ static uint64_t add_as(const char *user, const char *password, const char *name,
     assert_int_equal(wire_cmd_finish(&b), 0);
     const struct api_queue_entry entry = {.payload = buf_slice(&b),
                                           .statement_count = count,
+                                          .alone = api_queue_transaction_of(buf_slice(&b)) !=
+                                                   API_QUEUE_TRANSACTION_UNUSED,
                                           .user = slice_str(user),
                                           .password = slice_str(password)};
     assert_int_equal(api_queue_add(&q, &entry, now_ns, &sequence), 0);

@@ -115,7 +115,7 @@ static void test_a_deferred_transaction_repeats_its_reads_once(void **state)
     assert_memory_equal(asked().results.seed.words, ((uint64_t[]){4, 5, 6, 7}),
                         sizeof(struct wire_seed));
     expect_starts(answer(WIRE_STEP_BEGIN, open_still), 200, "the write");
-    assert_int_equal(api->transaction_bytes, 0);
+    assert_int_equal(api->bytes.transactions, 0);
     post("", "", "[\"SELECT 3\"]");
     assert_int_equal(asked().statement_count, 1);
     (void)answer(WIRE_STEP_CONTINUE, open_still);
@@ -130,10 +130,10 @@ static void test_too_many_reads_prevent_only_a_write(void **state)
 {
     (void)state;
     begin("?mode=deferred");
-    api->transaction_bytes += LIMIT_TRANSACTIONS_BYTES;
+    api->bytes.transactions += LIMIT_TRANSACTIONS_BYTES;
     post("", "", "[\"SELECT 1\"]");
     expect_starts(answer(WIRE_STEP_SNAPSHOT, (struct node_answer){.seen.count = 1}), 200, "a read");
-    api->transaction_bytes -= LIMIT_TRANSACTIONS_BYTES;
+    api->bytes.transactions -= LIMIT_TRANSACTIONS_BYTES;
     post("", "", "[\"SELECT 2\"]");
     expect_starts(answer(WIRE_STEP_READ, (struct node_answer){.seen.count = 2}), 200, "a read");
     const char *refusal = post("", "", "[\"DELETE FROM t\"]");
@@ -152,7 +152,7 @@ static void test_mode_read_refuses_writes_and_commits_without_an_entry(void **st
     expect_has(answer(WIRE_STEP_SNAPSHOT, (struct node_answer){.writes = true}), "read-only");
     post("", "", "[\"SELECT 1\"]");
     (void)answer(WIRE_STEP_READ, (struct node_answer){.seen.count = 1});
-    assert_int_equal(api->transaction_bytes, 0);
+    assert_int_equal(api->bytes.transactions, 0);
     expect_starts(post("/commit", KEY, ""), 200, "commit");
     assert_int_equal(fake.submitted, 2);
     assert_int_equal(fake.releases, 1);

@@ -282,7 +282,7 @@ static bool disallowed_text(struct slice sql)
     struct sql_tokens t;
     size_t start = 0;
 
-    /* This runs on the LOOP thread, and the text can be a dump of many megabytes. */
+    /* The text can be a dump of many megabytes. */
     if (!db_text_contains(sql, "journal_mode") && !db_text_contains(sql, "wal_") &&
         !db_text_contains(sql, "synchronous") && !db_text_contains(sql, "query_only"))
         return false;

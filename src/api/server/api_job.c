@@ -1,0 +1,99 @@
+/* api_job.c — runs the work on a large request in a job, so that the LOOP continues to send
+ * heartbeats (docs/decisions/0042).
+ *
+ *   api_job_start ─► waiting ─► READ lane: work() ─► then()
+ *                       └──────────┴─ the request is dropped ─► the functions of api_job_release */
+#include "api_int.h"
+
+enum { RELEASES_MAX = 2 }; /* the operation and the connection */
+
+struct api_job {
+    struct env_job job;
+    struct list link; /* in api.jobs.waiting, until it is submitted */
+    struct api_conn *conn;
+    api_job_fn *work, *then; /* then NULL: the request was dropped */
+    struct {
+        void (*run)(void *ctx);
+        void *ctx;
+    } releases[RELEASES_MAX];
+    uint32_t release_count;
+    max_align_t state[];
+};
+
+static void submit_next(struct api *a)
+{
+    if (a->jobs.running == LIMIT_DECODE_JOBS || list_empty(&a->jobs.waiting))
+        return;
+    struct list *first = list_pop_front(&a->jobs.waiting);
+    a->jobs.running++;
+    env_job_submit(a->env, ENV_LANE_READ, &LIST_ENTRY(first, struct api_job, link)->job);
+}
+
+static void job_run(struct env_job *job)
+{
+    struct api_job *j = LIST_ENTRY(job, struct api_job, job);
+
+    j->work(&j->conn->request, j->state);
+}
+
+static void job_done(struct env_job *job)
+{
+    struct api_job *j = LIST_ENTRY(job, struct api_job, job);
+    struct api *a = j->conn->api;
+
+    j->conn->job = NULL;
+    if (j->then)
+        j->then(&j->conn->request, j->state);
+    for (uint32_t i = 0; i < j->release_count; i++)
+        j->releases[i].run(j->releases[i].ctx);
+    mem_free(j);
+    a->jobs.running--;
+    submit_next(a);
+    a->conn_removed(a);
+}
+
+bool api_job_start(struct api_request *r, api_job_fn *work, api_job_fn *then, const void *state,
+                   size_t state_bytes)
+{
+    struct api_conn *c = r->conn;
+    struct api_job *j = mem_zalloc(sizeof(*j) + state_bytes);
+
+    ASSERT(c->busy && !c->job && !r->body_open);
+    if (!j)
+        return false;
+    j->job = (struct env_job){.run = job_run, .done = job_done};
+    j->conn = c;
+    j->work = work;
+    j->then = then;
+    memcpy(j->state, state, state_bytes);
+    c->job = j;
+    list_push_back(&c->api->jobs.waiting, &j->link);
+    submit_next(c->api);
+    return true;
+}
+
+void api_job_drop(struct api_conn *c)
+{
+    struct api_job *j = c->job;
+
+    if (j && list_empty(&j->link)) {
+        j->then = NULL;
+    } else if (j) {
+        list_remove(&j->link);
+        mem_free(j);
+        c->job = NULL;
+    }
+}
+
+void api_job_release(struct api_conn *c, void (*release)(void *ctx), void *ctx)
+{
+    struct api_job *j = c->job;
+
+    if (!j) {
+        release(ctx);
+        return;
+    }
+    ASSERT(!j->then && j->release_count < RELEASES_MAX);
+    j->releases[j->release_count].run = release;
+    j->releases[j->release_count++].ctx = ctx;
+}

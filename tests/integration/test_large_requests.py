@@ -1,0 +1,158 @@
+"""Large requests neither occupy the event loop nor stop the node (docs/decisions/0042)."""
+import contextlib
+import gzip
+import json
+import os
+import pathlib
+import socket
+import struct
+import subprocess
+
+import pytest
+
+from harness import wait_leader
+from harness.websocket import WebSocket
+
+NULL = {"type": "null"}
+
+
+def tokens(size):
+    """SQLite refuses it at its start, but our own code reads all of it."""
+    return "SELECT pragma wal_ " + "1," * (size // 2)
+
+
+def pipeline(*requests):
+    return "/v2/pipeline", {"requests": requests}
+
+
+def execute(sql, **more):
+    return {"type": "execute", "stmt": {"sql": sql, **more}}
+
+
+def batch(steps):
+    return {"type": "batch", "batch": {"steps": steps}}
+
+
+def span(count):
+    steps = [{"stmt": {"sql": sql}, "condition": {"type": "ok", "step": i}} for i, sql in enumerate(["SELECT 1"] * count + ["COMMIT"])]
+    return batch([{"stmt": {"sql": "BEGIN"}}, *steps, {"stmt": {"sql": "ROLLBACK"}, "condition": {"type": "not", "cond": {"type": "ok", "step": count + 1}}}])
+
+
+def rows(size):
+    return f"WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT {size // 200}) SELECT printf('%100d', i) FROM c"
+
+
+# Each returns a route, and a body of about n bytes or with that effect.
+SQL_SHAPES = {
+    "execute": lambda n: ("/db/execute", [tokens(n)]),
+    "query": lambda n: ("/db/query", [tokens(n)]),
+    "named argument": lambda n: ("/db/request", [[tokens(n), {"a": 1}]]),
+    "queue": lambda n: ("/db/execute?queue&wait", [tokens(n)]),
+    "transaction": lambda n: ("transaction", [tokens(n)]),
+    "load": lambda n: ("/db/load", tokens(n)),
+    "pipeline": lambda n: pipeline(execute(tokens(n))),
+    "WebSocket": lambda n: ("socket", execute(tokens(n))),
+    "stored SQL": lambda n: pipeline({"type": "store_sql", "sql_id": 1, "sql": tokens(16000)}, batch([{"stmt": {"sql_id": 1}}] * min(n // 16000, 750))),
+    "numbered parameter": lambda n: pipeline(batch([{"stmt": {"sql": "SELECT ?32766"}}] * 500)),
+}
+OTHER_SHAPES = {
+    "gzip": lambda n: ("/db/load", gzip.compress(tokens(n).encode(), 1)),
+    "strong": lambda n: ("/db/query?level=strong", [tokens(n)]),
+    "statements": lambda n: ("/db/request", ["SELECT 1" + " " * (n // 100000 - 12)] * 100000),
+    "arguments": lambda n: ("/db/execute", [["x", *[None] * 30000]] * (n // 180000)),
+    "/db/sql": lambda n: ("/db/sql", ["\n" * (n // 4)]),
+    "/leader": lambda n: ("/leader", {"x": [1] * (n // 3)}),
+    "pages": lambda n: ("/db/pages/write", b"\1" * n),
+    "cursor": lambda n: ("/v3/cursor", batch([execute(tokens(n))])),
+    "sequence": lambda n: pipeline({"type": "sequence", "sql": "BEGIN; ROLLBACK;" * 2000 + tokens(n)}),
+    "describe": lambda n: pipeline({"type": "describe", "sql": tokens(n)}),
+    "requests": lambda n: pipeline(*[{"type": "get_autocommit"}] * (n // 100)),
+    "steps": lambda n: pipeline(span(99000)),
+    "typed arguments": lambda n: pipeline(*[execute("x" + "?" * 30000, args=[NULL] * 30000)] * (n // 1500000)),
+    "conditions": lambda n: pipeline(batch([{**execute("x"), "condition": {"type": "and", "conds": [{"type": "is_autocommit"}] * (n // 40)}}])),
+    "long error": lambda n: pipeline(execute("x" * n)),
+    "rows": lambda n: ("/db/query", [rows(n)]),
+    "rows of a write": lambda n: ("/db/request", ["DROP TABLE IF EXISTS t", rows(n)]),
+    "rows on a WebSocket": lambda n: ("socket", execute(rows(n))),
+    "short read": lambda n: ("/db/query?level=none", ["SELECT length(" + "hex(" * 24 + "1" + ")" * 25]),
+}
+
+
+def send(node, route, body):
+    if route == "socket":
+        with contextlib.closing(WebSocket(node)) as client:
+            client.socket.settimeout(300)
+            client.hello().send("open_stream", stream_id=1)
+            client.call(body["type"], stream_id=1, **body)
+        return
+    if route == "transaction":
+        route = "/db/transaction/" + node.request("POST", "/db/transaction?mode=deferred").json()["transaction"]
+    response = node.request("POST", route, body, 300)
+    assert response.status == (400 if route in ("/leader", "/db/pages/write") else 200), response.text[:200]
+
+
+def metered(cluster, count):
+    """Starts nodes. Returns a function that sends a request to the last one and returns the longest iteration of any loop in ms."""
+    library, times = f"{cluster.root}/loop_meter.so", pathlib.Path(cluster.root, "times")
+    subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, pathlib.Path(__file__).with_name("loop_meter.c")], check=True)
+    nodes = []
+    for i in range(count):
+        node = cluster.node(str(i + 1), flags=["-raft-non-voter", "-join", f"localhost:{nodes[0].raft}"] if nodes else [])
+        node.env = {"LD_PRELOAD": library, "LOOP_METER": str(times), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        nodes.append(node.start())
+        node.wait_ready()
+    if not times.exists():
+        pytest.skip("libuv is linked statically")
+
+    def stall_ms(route, body):
+        times.write_text("0\n")
+        send(nodes[-1], route, body)
+        wait_leader(nodes[:1])  # the iteration that has responded is over
+        return max(map(int, times.read_text().split()))
+
+    return stall_ms
+
+
+@pytest.mark.needs("cc")
+def test_the_loop_only_copies_a_large_request(cluster):
+    size, stall_ms = 600_000, metered(cluster, 1)
+    copying = max(stall_ms("/db/query", [["SELECT length(?)", "x" * size]]) for _ in range(3))
+    assert [name for name, shape in SQL_SHAPES.items() if all(stall_ms(*shape(size)) > 3 * copying + 15 for _ in range(3))] == []
+
+
+@pytest.mark.slow
+@pytest.mark.needs("cc")
+@pytest.mark.parametrize("count", [1, 2], ids=["leader", "forwarded"])
+def test_the_largest_requests_cause_no_election(cluster, count):
+    stall_ms, stalls = metered(cluster, count), {}
+    for name, shape in {**SQL_SHAPES, **OTHER_SHAPES}.items():
+        stalls[name] = stall_ms(*shape(60_000_000))
+        print(f"{name}: {stalls[name]} ms", flush=True)
+    assert 0 < max(stalls.values()) < 500
+
+
+def test_clients_disconnect_while_their_requests_are_decoded(cluster):
+    node = cluster.start()
+    for name in ["execute", "queue", "pipeline", "stored SQL", "WebSocket"] * 3:
+        route, body = SQL_SHAPES[name](100_000)
+        if route == "socket":
+            client = WebSocket(node).hello()
+            for stream in range(3):
+                client.send("open_stream", stream_id=stream)
+                client.send("execute", stream_id=stream, **body)
+        else:
+            client, text = socket.create_connection(("localhost", node.http)), json.dumps(body)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            client.sendall(f"POST {route} HTTP/1.1\r\nHost: h\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
+        assert node.rows("SELECT 1") == [[1]]
+        client.close()
+    node.process.terminate()
+    assert node.process.wait(60) == 0
+
+
+def test_statements_after_a_result_that_cannot_be_encoded(cluster):
+    node = cluster.start()
+    node.execute(f"CREATE TABLE t({'a' * 100000})")
+    statements = ["SELECT " + "*," * 700 + "1 FROM t", *["SELECT 1 WHERE 0"] * 300]
+    assert node.request("POST", "/db/query", statements, 60).status == 500
+    assert node.rows("SELECT 1") == [[1]]
