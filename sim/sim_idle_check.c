@@ -61,8 +61,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
                                             "data/raft/*.seg",
                                             "data/raft/spare.?",
                                             "data/raft/peers.info",
-                                            "data/raft/forced",
-                                            "data/raft/former"};
+                                            "data/raft/forced"};
     struct idle_check *c = ctx;
     bool known = fnmatch("data/*", path, 0) != 0;
 

@@ -6,7 +6,6 @@
 #include "sim_epoch.h"
 #include "sim_peers.h"
 #include <inttypes.h>
-#include <rq/node/export.h>
 #include <rq/util/date.h>
 #include <stdlib.h>
 
@@ -28,13 +27,8 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
         return "the endpoint of the changes";
     if (has_event && s->change_client && !sim_changes_has(&s->changes->streamed, row))
         return "the change stream";
-    /* Only a node that was recovered by peers.json may replace the backup of the former cluster. */
-    const struct sim_server *leader = sim_leader(s);
-    bool may_be_foreign = s->plan.storage_case == SIM_STORAGE_CASE_FORCED && leader &&
-                          node_export_position(leader->node).former.cluster_id == 0;
-    bool may_be_old = may_be_foreign || x->refuses_conditions;
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
-        (may_be_old ? !store->has_backup : store->last_row != row))
+        (x->refuses_conditions ? !store->has_backup : store->last_row != row))
         return "the backup";
     if (x->store == SIM_STORE_FILE && !x->timestamp &&
         (!sim_leader(s) || sim_store_inspect_file(s, sim_leader(s)) != row))

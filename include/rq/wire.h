@@ -153,8 +153,16 @@ struct wire_member {
     char name[WIRE_NAME_MAX + 1];
     char addr[WIRE_ADDR_MAX + 1];
 };
+/* A cluster whose log this one continues after a recovery with peers.json. */
+enum { WIRE_FORMER_MAX = 4 };
+#define WIRE_FORMER_PENDING UINT64_MAX
+struct wire_former {
+    uint64_t cluster_id; /* 0: none */
+    uint64_t last_index; /* its later changes are lost; PENDING: no leader has recorded it yet */
+};
 struct wire_conf {
     uint64_t cluster_id;
+    struct wire_former former[WIRE_FORMER_MAX]; /* the latest first */
     uint32_t count;
     struct wire_member members[RAFT_NODES_MAX]; /* ascending by id */
 };

@@ -71,9 +71,19 @@ static void watch_lanes(struct node *n)
                  log_stuck ? "log's disk" : "database");
 }
 
+/* After a recovery, no leader writes before this record is in its log. So the last change is one of
+ * the former cluster, whichever member had it. */
+static void record_former(struct node *n)
+{
+    if (node_former_is_pending(n) && n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
+        n->applied_index >= n->view.term_start_index && !n->snapshot.repair.active)
+        member_change_record_former(n, n->request.apply.state.changed_index);
+}
+
 static void tick(struct node *n)
 {
     watch_lanes(n);
+    record_former(n);
     member_change_progress(n);
     member_change_resume(n);
     member_reap_check(n);

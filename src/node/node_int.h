@@ -138,7 +138,6 @@ struct node {
     /* Values that all modules read. */
     raft_id id;
     uint64_t cluster_id, store_id;
-    struct node_former former;
     struct raft_view view;  /* after the last Raft step */
     uint64_t applied_index; /* the database contains the entries up to here */
     struct peer_set *peers;
@@ -176,6 +175,13 @@ static inline const struct wire_conf *node_conf(const struct node *n)
 static inline const struct wire_member *node_member(const struct node *n, raft_id id)
 {
     return conf_history_member_by_id(node_conf(n), id);
+}
+
+/* Returns true after a recovery, until the log records what was inherited. Writes wait for that. */
+static inline bool node_former_is_pending(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+    return conf && conf->former[0].last_index == WIRE_FORMER_PENDING;
 }
 
 /* A cluster that is created to restore a backup has a LOAD_AWAIT entry at this index. */

@@ -193,7 +193,6 @@ static int recover(struct node *n, const char *log_dir)
         return rc;
     n->start.recovered.identity.cluster_id = r.cluster_id;
     n->start.recovered.hard = r.hard;
-    n->former = r.former;
     n->start.peers_recovered = r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
     if (peers_recovery_confs(&r, &n->replication.confs, n->snapshot.stored.index,

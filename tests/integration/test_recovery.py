@@ -6,7 +6,7 @@ import time
 import pytest
 
 from common import BOTH_MODES
-from harness import eventually, free_ports, start_all, wait_equal, wait_leader
+from harness import eventually, free_ports, start_all, stores, wait_equal, wait_leader
 
 FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
 
@@ -240,3 +240,39 @@ def test_second_daemon(cluster):
     took = time.monotonic() - start
     node.terminate()
     print(f"refused after {took:.1f} s")
+
+
+@pytest.mark.parametrize("uploader", ["was behind", "joined later", "recovered twice"])
+def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader):
+    backups = ["-auto-backup", stores.config(cluster, "b", type="file", interval="100ms", sub={"dir": cluster.root, "name": "backup"})]
+
+    def backed_up(node, rows):
+        stores.fill(node, rows[-1])
+        eventually(lambda: stores.rows_of(stores.read(f"{cluster.root}/backup")) == rows, node.tail)
+
+    def recover(*members):
+        for node in members:
+            force(node, [member(m.name, m.raft) for m in members])
+            node.start()
+        return wait_leader(members)
+
+    nodes = cluster.three(backups)
+    complete = wait_leader(nodes)
+    successor = next(node for node in nodes if node is not complete)
+    successor.kill()
+    backed_up(complete, [1])
+    for node in nodes:
+        node.kill()
+    complete.flags, successor.flags = [], backups  # the first leader uploads nothing
+    if uploader == "was behind":
+        assert recover(complete, successor) is complete
+    elif uploader == "joined later":
+        successor = cluster.start("new", flags=[*backups, "-join", f"localhost:{recover(complete).raft}"])
+        eventually(lambda: "joined successfully" in complete.log().split("recovered successfully")[-1], complete.tail)
+    else:
+        recover(complete).kill()
+        complete.flags, complete.raft = backups, free_ports(1)[0]
+        successor = recover(complete)
+    if successor is not complete:
+        eventually(lambda: complete.request("DELETE", "/remove", {"id": complete.name}).status == 200, complete.tail)
+    backed_up(wait_leader([successor]), [1, 2])

@@ -5,17 +5,12 @@
 
 #include <rq/limits.h>
 #include <rq/util/buf.h>
+#include <rq/wire.h>
 
 #include <stdbool.h>
 #include <stdint.h>
 
 struct node;
-
-/* The cluster of a node before its last recovery with peers.json, and the last entry that the node
- * had then; zeros: none. */
-struct node_former {
-    uint64_t cluster_id, last_index;
-};
 
 struct node_export_position {
     /* The node is leader, has applied an entry of its term, has no known damage, and does not wait
@@ -23,9 +18,9 @@ struct node_export_position {
      * test, and must leave the store to the cluster that wrote the backup. */
     bool leads;
     uint64_t cluster_id, term;
-    struct node_former former;
-    uint64_t term_start_index; /* leader: the first entry of its term */
-    uint64_t index, checksum;  /* last applied entry, and db_state.checksum after it */
+    struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
+    uint64_t term_start_index;                  /* leader: the first entry of its term */
+    uint64_t index, checksum; /* last applied entry, and db_state.checksum after it */
 };
 struct node_export_position node_export_position(const struct node *n);
 

@@ -3,10 +3,11 @@
  * It is the payload of CONF entries and part of the snapshot record. It is stored, hence the
  * version.
  *
- *   0     1        4       8         16
- *   | ver | 0      | count | cluster | members … |
- *     u8    u8[3]    u32     u64
+ *   0     1              2       4       8         16
+ *   | ver | former count | 0     | count | cluster | members … | former clusters … |
+ *     u8    u8             u8[2]   u32     u64
  *
+ *   former:  u64 cluster (not 0), u64 last index
  *   member:  u64 id, u64 store, u8 flags (1 voter, 2 replica), T name, T address
  *            (T: u16 length, bytes; ids ascend strictly) */
 #include "wire_int.h"
@@ -29,7 +30,10 @@ raft_id wire_member_id(struct slice name)
 int wire_conf_put(struct buf *out, const struct wire_conf *c)
 {
     ASSERT(c->count <= RAFT_NODES_MAX);
-    wire_give_u32(out, CONF_VERSION); /* version, then three zeros */
+    uint32_t former_count = 0;
+    while (former_count < WIRE_FORMER_MAX && c->former[former_count].cluster_id != 0)
+        former_count++;
+    wire_give_u32(out, CONF_VERSION | former_count << 8);
     wire_give_u32(out, c->count);
     wire_give_u64(out, c->cluster_id);
     for (uint32_t i = 0; i < c->count; i++) {
@@ -41,6 +45,10 @@ int wire_conf_put(struct buf *out, const struct wire_conf *c)
         wire_give_u8(out, (uint8_t)((m->voter ? FLAG_VOTER : 0) | (m->replica ? FLAG_REPLICA : 0)));
         wire_give_text(out, slice_str(m->name), WIRE_NAME_MAX);
         wire_give_text(out, slice_str(m->addr), WIRE_ADDR_MAX);
+    }
+    for (uint32_t i = 0; i < former_count; i++) {
+        wire_give_u64(out, c->former[i].cluster_id);
+        wire_give_u64(out, c->former[i].last_index);
     }
     return out->failed;
 }
@@ -77,14 +85,21 @@ int wire_conf_get(struct slice payload, struct wire_conf *c)
     memset(c, 0, sizeof(*c));
     if (wire_take_u8(&r) != CONF_VERSION)
         return ERR_PROTOCOL;
-    wire_take_zeros(&r, 3);
+    uint32_t former_count = wire_take_u8(&r);
+    wire_take_zeros(&r, 2);
     c->count = wire_take_u32(&r);
     c->cluster_id = wire_take_u64(&r);
-    if (r.bad || c->count > RAFT_NODES_MAX)
+    if (r.bad || c->count > RAFT_NODES_MAX || former_count > WIRE_FORMER_MAX)
         return ERR_PROTOCOL;
     for (uint32_t i = 0; i < c->count; i++) {
         member_get(&r, &c->members[i]);
         if (i > 0 && c->members[i].id <= c->members[i - 1].id)
+            return ERR_PROTOCOL;
+    }
+    for (uint32_t i = 0; i < former_count; i++) {
+        c->former[i].cluster_id = wire_take_u64(&r);
+        c->former[i].last_index = wire_take_u64(&r);
+        if (c->former[i].cluster_id == 0)
             return ERR_PROTOCOL;
     }
     return wire_reader_end(&r);

@@ -427,6 +427,13 @@ static void own_address_correct(struct node *n)
         env_log(n->env, "store", "the address of this node is now %s", n->raft_addr);
 }
 
+void member_change_record_former(struct node *n, uint64_t last_index)
+{
+    struct wire_conf conf = *node_conf(n);
+    conf.former[0].last_index = last_index;
+    (void)change_propose(n, &conf);
+}
+
 void member_change_progress(struct node *n)
 {
     if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN)

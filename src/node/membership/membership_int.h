@@ -48,6 +48,8 @@ bool member_has_recent_contact(const struct node *n, raft_id id);
 /* Returns true if a removal of `name` would start at once, and that member is not joining. */
 bool member_change_allows_reaping(const struct node *n, const char *name);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
+/* On the leader: proposes wire_former.last_index. After a failure it is still pending. */
+void member_change_record_former(struct node *n, uint64_t last_index);
 void member_change_on_step_down(struct node *n);
 /* This node leads, and the member replies, but still needs entries that a snapshot could delete. */
 bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index);
@@ -224,7 +226,6 @@ struct peers_recovery {
     uint64_t cluster_id;              /* changed by a recovery */
     struct raft_hard hard;            /* a recovery clears the record of missing entries */
     uint64_t last_index;              /* of the log */
-    struct node_former former;        /* the file raft/former */
     bool forced_exists;               /* the file raft/forced */
     bool forced;                      /* its configuration `conf` is valid */
     struct wire_conf conf;

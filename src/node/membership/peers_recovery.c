@@ -18,18 +18,13 @@
  *   raft/forced:  | 'RQF1' | crc32c of the rest | configuration (src/format/wire/wire_conf.c) |
  *                   u32      u32
  *
- * raft/former names the cluster before the recovery, whose automatic backup the new cluster may
- * replace unless it has later entries:  | cluster id u64 | last index u64 | */
+ * The configuration also names the former clusters, whose automatic backup the new cluster may
+ * replace unless it has later changes. The first leader adds the index (node_events.c). */
 #include "node_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
-enum {
-    FORCED_MAGIC = 0x31465152,
-    FORCED_HEAD = 8,
-    FORMER_BYTES = 16,
-    PEERS_BYTES_MAX = 1024 * 1024
-};
+enum { FORCED_MAGIC = 0x31465152, FORCED_HEAD = 8, PEERS_BYTES_MAX = 1024 * 1024 };
 
 static void path_of(const struct peers_recovery *r, const char *name, char out[DB_PATH_MAX + 64])
 {
@@ -87,27 +82,6 @@ static int forced_write(const struct peers_recovery *r)
     return rc ? rc : log_dir_file_rename(r->env, r->dir, "forced.new", "forced");
 }
 
-/* Without a complete file no former cluster is known, and its backup is not replaced. */
-static void former_read(struct peers_recovery *r)
-{
-    struct buf b;
-
-    buf_init(&b, PEERS_BYTES_MAX);
-    if (log_dir_file_read(r->env, r->dir, "former", &b) == 0 && buf_len(&b) == FORMER_BYTES)
-        r->former =
-            (struct node_former){get_u64(buf_slice(&b).data), get_u64(buf_slice(&b).data + 8)};
-    buf_fini(&b);
-}
-
-static int former_write(const struct peers_recovery *r)
-{
-    uint8_t bytes[FORMER_BYTES];
-
-    put_u64(bytes, r->cluster_id);
-    put_u64(bytes + 8, r->last_index);
-    return log_dir_file_write(r->env, r->dir, "former", slice_of(bytes, sizeof(bytes)));
-}
-
 /* ---- the request of the operator ------------------------------------------------------------- */
 
 static bool same_members(const struct wire_conf *a, const struct wire_conf *b)
@@ -154,6 +128,21 @@ static void conf_complete(const struct peers_recovery *r, struct wire_conf *conf
         m->store_id = m->id == r->self ? r->store_id : before ? before->store_id : 0;
     }
     conf->cluster_id = next_cluster(r->cluster_id, conf);
+}
+
+/* There may have been no backup since earlier recoveries, so their clusters stay in the list. */
+static void former_add(const struct peers_recovery *r, struct wire_conf *conf)
+{
+    const struct wire_conf *old = conf_history_latest(r->confs);
+
+    if (r->forced && r->conf.cluster_id == r->cluster_id && !cluster_has_conf(r, r->cluster_id))
+        old = &r->conf;
+    memset(conf->former, 0, sizeof(conf->former));
+    conf->former[0] = (struct wire_former){r->cluster_id, WIRE_FORMER_PENDING};
+    if (old)
+        memcpy(conf->former + 1, old->former, sizeof(conf->former) - sizeof(conf->former[0]));
+    if (conf->former[1].last_index == WIRE_FORMER_PENDING)
+        conf->former[1].last_index = r->last_index;
 }
 
 static int peers_check(const struct peers_recovery *r, const struct wire_conf *conf,
@@ -215,9 +204,9 @@ static int force(struct peers_recovery *r, struct log_store *log, struct wire_co
         return rc;
     if (!done_before(r, requested)) {
         conf_complete(r, requested);
+        former_add(r, requested);
         r->conf = *requested;
-        rc = former_write(r);
-        rc = rc ? rc : forced_write(r);
+        rc = forced_write(r);
     }
     if (rc == 0)
         rc = missing_give_up(r, log);
@@ -244,8 +233,6 @@ int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct e
         rc = peers_read(r, &requested_conf, &requested, why);
     if (rc == 0 && requested)
         rc = force(r, log, &requested_conf, why);
-    if (r->recovered || r->recovered_before)
-        former_read(r);
     /* the operator removed peers.json before the recovery took place */
     if (r->forced && r->conf.cluster_id != r->cluster_id)
         r->forced = false;

@@ -382,7 +382,7 @@ void writer_end_of_turn(struct node *n)
         return;
     if (n->view.role != RAFT_LEADER || n->replication.log.full)
         request_write_refuse_all(n, n->view.role != RAFT_LEADER ? ERR_NOT_LEADER : ERR_NOSPC, NULL);
-    if (n->view.role != RAFT_LEADER)
+    if (n->view.role != RAFT_LEADER || node_former_is_pending(n))
         return;
     if (x->state == WRITER_MADE)
         entry_propose(n);

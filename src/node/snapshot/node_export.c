@@ -8,17 +8,20 @@ enum { PART_BYTES = 512 * 1024, PART_ENTRIES = 4096 };
 
 struct node_export_position node_export_position(const struct node *n)
 {
-    return (struct node_export_position){
+    struct node_export_position p = {
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
                  n->applied_index >= n->view.term_start_index && !n->snapshot.repair.active &&
-                 !node_awaits_restore(n) && !db_state_is_only_restored(&n->request.apply.state),
+                 !node_former_is_pending(n) && !node_awaits_restore(n) &&
+                 !db_state_is_only_restored(&n->request.apply.state),
         .term_start_index = n->view.term_start_index,
         .cluster_id = n->cluster_id,
-        .former = n->former,
         .term = n->view.hard.term,
         .index = n->applied_index,
         .checksum = n->request.apply.state.checksum,
     };
+    if (p.leads)
+        memcpy(p.former, node_conf(n)->former, sizeof(p.former));
+    return p;
 }
 
 static struct node_export *part_begin(struct node_export *x, node_export_fn *done, void *ctx)

@@ -60,7 +60,7 @@ struct backup_source {
     uint64_t index; /* the index in mark */
     uint64_t term, term_start_index;
     uint64_t origin; /* see struct db_state */
-    struct node_former former;
+    struct wire_former former[WIRE_FORMER_MAX];
     bool alone;      /* the cluster has no other member */
     int64_t wall_ns; /* for the name of the object; 0: none */
 };
@@ -141,6 +141,14 @@ static bool is_newer(struct auto_backup *b, uint64_t index)
            objstore_conflict_is_recorded(b->env, b->config.dir, b->stored.fingerprint);
 }
 
+static const struct wire_former *former_find(const struct backup_source *s, uint64_t cluster_id)
+{
+    for (size_t i = 0; i < WIRE_FORMER_MAX; i++)
+        if (s->former[i].cluster_id == cluster_id)
+            return &s->former[i];
+    return NULL;
+}
+
 /* Returns 0 if the stored object may be replaced, else ERR_EXISTS. */
 static int replacement_check(struct auto_backup *b)
 {
@@ -153,10 +161,11 @@ static int replacement_check(struct auto_backup *b)
     if (cluster == 0)
         return refuse(b, "the stored backup was written by rqlite or another program");
     bool own = strcmp(o->mark.cluster, s->mark.cluster) == 0;
-    if (!own && cluster != s->former.cluster_id)
+    const struct wire_former *former = former_find(s, cluster);
+    if (!own && !former)
         (void)err_set(&reason, ERR_EXISTS, "the stored backup belongs to another cluster, %016llx",
                       (unsigned long long)cluster);
-    else if (own ? is_newer(b, index) : index > s->former.last_index)
+    else if (own ? is_newer(b, index) : index > former->last_index)
         (void)err_set(&reason, ERR_EXISTS,
                       "the stored backup is newer: it has changes up to index %llu that this node "
                       "does not have",
@@ -417,9 +426,9 @@ static void source_note(struct auto_backup *b)
                                 .term = status.term,
                                 .term_start_index = position.term_start_index,
                                 .origin = status.db.origin,
-                                .former = position.former,
                                 .alone = status.member_count == 1,
                                 .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
+    memcpy(s->former, position.former, sizeof(s->former));
     (void)snprintf(s->mark.id, sizeof(s->mark.id), "%llu", (unsigned long long)s->index);
     (void)snprintf(s->mark.cluster, sizeof(s->mark.cluster), "%016llx",
                    (unsigned long long)status.cluster_id);

@@ -213,6 +213,13 @@ static void test_conf_round_trip_is_exact_to_the_padding(void **state)
         assert_true(r.members[i].id == conf_made.members[i].id &&
                     r.members[i].voter == conf_made.members[i].voter);
     note("conf, two members", &b);
+    buf_truncate(&b, 0);
+    conf_made.former[0] = (struct wire_former){98, WIRE_FORMER_PENDING};
+    conf_made.former[1] = (struct wire_former){97, 5};
+    assert_int_equal(wire_conf_put(&b, &conf_made), 0);
+    assert_int_equal(wire_conf_get(buf_slice(&b), &conf_read), 0);
+    assert_memory_equal(&conf_made, &conf_read, sizeof(conf_made));
+    check_form(&b, conf_get);
     buf_fini(&b);
 }
 
@@ -225,8 +232,9 @@ static void test_conf_refuses_wrong_order_names_and_counts(void **state)
     buf_init(&b, 1 << 20);
     buf_init(&twice, 1 << 20);
     assert_int_equal(wire_conf_put(&b, &conf_made), 0);
-    assert_int_equal(get_changed(&b, 0, 2, conf_get), ERR_PROTOCOL);                  /* version */
-    assert_int_equal(get_changed(&b, 1, 1, conf_get), ERR_PROTOCOL);                  /* reserved */
+    assert_int_equal(get_changed(&b, 0, 2, conf_get), ERR_PROTOCOL); /* version */
+    assert_int_equal(get_changed(&b, 2, 1, conf_get), ERR_PROTOCOL); /* reserved */
+    assert_int_equal(get_changed(&b, 1, WIRE_FORMER_MAX + 1, conf_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 4, RAFT_NODES_MAX + 1, conf_get), ERR_PROTOCOL); /* count */
     assert_int_equal(get_changed(&b, 16, buf_slice(&b).data[16] ^ 1, conf_get),
                      ERR_PROTOCOL);                                   /* id is not the name's */
