@@ -101,7 +101,12 @@ uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v)
 
 /* ---- the archive ----------------------------------------------------------------------------- */
 
-/* For a snapshot first and last are equal. */
+static bool is_idle_marker(const struct sim_object *o)
+{
+    return strstr(o->name, ".idle") != NULL;
+}
+
+/* For a snapshot and an idle marker, first and last are equal. */
 static bool name_parse(const struct sim_object *o, struct sim_range *out)
 {
     const char *name = strstr(o->name, ".archive/");
@@ -114,12 +119,15 @@ bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range 
 {
     struct sim_range segment;
 
-    if (!name_parse(&store->objects[at], out) || out->first != out->last)
+    if (!name_parse(&store->objects[at], out) || out->first != out->last ||
+        is_idle_marker(&store->objects[at]))
         return false;
     out->last_ms = 0;
     for (size_t i = 0; i < store->count; i++) { /* sorted by cluster and first index */
         if (name_parse(&store->objects[i], &segment) && segment.cluster == out->cluster &&
-            segment.first <= out->last && segment.last > out->last) {
+            segment.first <= out->last &&
+            (segment.last > out->last ||
+             (segment.last == out->last && is_idle_marker(&store->objects[i])))) {
             out->last = segment.last;
             out->last_ms = segment.first_ms > out->last_ms ? segment.first_ms : out->last_ms;
         }
@@ -128,7 +136,7 @@ bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range 
 }
 
 /* An object has expired if a later snapshot is older than the retention period, by the clock of
- * the node that deletes it. */
+ * the node that deletes it. An idle marker also expires with the next one. */
 static bool has_expired(struct sim *s, const struct sim_peer_request *r, const struct sim_object *o)
 {
     const struct sim_store *store = &s->peers->store;
@@ -137,6 +145,11 @@ static bool has_expired(struct sim *s, const struct sim_peer_request *r, const s
     bool clock_jumps = s->plan.family[SIM_FAMILY_WALL_JUMP];
     struct sim_range old, later;
 
+    for (const struct sim_object *p = o + 1; is_idle_marker(o) && p < store->objects + store->count;
+         p++)
+        if (is_idle_marker(p) && name_parse(o, &old) && name_parse(p, &later) &&
+            later.cluster == old.cluster)
+            return true;
     for (size_t i = 0; name_parse(o, &old) && i < store->count; i++)
         if (sim_store_range(store, i, &later) && later.cluster == old.cluster &&
             later.first > old.first && later.first >= old.last &&

@@ -107,3 +107,23 @@ def test_restores(cluster, options, kind):
     for node in [cluster.node(f"n{i}", ports[2 * i:2 * i + 2], flags).start() for i in range(3)]:
         node.wait_ready()
         eventually(lambda: node.rows("SELECT name FROM sqlite_schema") and node.rows(ROWS) == model[max(model)], node.tail, 30)
+
+
+@pytest.mark.parametrize("written", ["in a segment", "before the archive began"])
+def test_restore_to_a_time_after_the_last_write(cluster, written):
+    path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
+                         archive_snapshot_interval="1h", **store_of(cluster, "files"))
+    node = cluster.start("1")
+    stores.fill(node, 1)
+    node.terminate()
+    node.flags = ["-auto-backup", path]
+    node.start().wait_ready()
+    archived(node)
+    if written == "in a segment":
+        stores.fill(node, 2)
+    rows, index = node.rows("SELECT v FROM t", "linearizable"), archived(node)["last_index"]
+    moment = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=0.3)
+    eventually(lambda: status(node)["ranges"][0].get("last_time", "") > moment.isoformat(), lambda: str(status(node)))
+    assert archived(node)["last_index"] == index, "the log of an idle cluster has grown"
+    node.kill()
+    assert cluster.start("2", flags=["-auto-restore", path, "-restore-to", moment.isoformat()]).rows("SELECT v FROM t") == rows

@@ -12,6 +12,12 @@
 
 struct node;
 
+/* No committed entry after `index` has a time before wall_ns, or will have one. Zeros: unknown. */
+struct node_idle {
+    uint64_t index;
+    int64_t wall_ns;
+};
+
 struct node_export_position {
     /* The node is leader, has applied an entry of its term, has no known damage, and does not wait
      * for a restore. After a restore, a client has changed data: until then the cluster may be a
@@ -21,8 +27,12 @@ struct node_export_position {
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
     uint64_t index, checksum; /* last applied entry, and db_state.checksum after it */
+    struct node_idle idle;
 };
 struct node_export_position node_export_position(const struct node *n);
+/* If this node is leader and no write is in progress, `idle` gets the time of this call after one
+ * round of heartbeats, as for a linearizable read (thesis §6.4). */
+void node_export_confirm_idle(struct node *n);
 
 /* Entries are encoded as | index u64 | term u64 | kind u32 | length u32 | payload |. */
 enum { NODE_EXPORT_ENTRY_HEAD = 24, NODE_EXPORT_PART_MAX = LIMIT_ENTRY_BYTES + 1024 * 1024 };

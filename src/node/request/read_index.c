@@ -17,6 +17,7 @@
 
 /* Set in tokens for requests of other nodes; clear in those for a group of reads of this node. */
 #define PEER_BIT (UINT64_C(1) << 31)
+#define IDLE_TOKEN (UINT64_C(1) << 30)
 _Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
 
 void read_index_init(struct node *n)
@@ -350,8 +351,27 @@ static void rpc_confirmed(struct node *n, const struct raft_read *r)
     rpc_answer(n, q->conn, q->stream, &a);
 }
 
+void read_index_confirm_idle(struct node *n)
+{
+    struct node_idle *pending = &n->request.read_index.idle_unconfirmed;
+    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
+
+    if (pending->index != 0 || n->request.writer.state != WRITER_IDLE ||
+        n->applied_index != n->view.last_index)
+        return;
+    *pending = (struct node_idle){n->applied_index, env_wall_ns(n->env)};
+    if (raft_driver_step(n, &in) != 0)
+        pending->index = 0;
+}
+
 void read_index_on_confirmed(struct node *n, const struct raft_read *r)
 {
+    if (r->token == IDLE_TOKEN) {
+        if (r->ok)
+            n->request.read_index.idle = n->request.read_index.idle_unconfirmed;
+        n->request.read_index.idle_unconfirmed.index = 0;
+        return;
+    }
     if (r->token & PEER_BIT) {
         rpc_confirmed(n, r);
         return;

@@ -279,6 +279,7 @@ void read_short_end_of_turn(struct node *n);
 /* ---- read_index.c ---------------------------------------------------------------------------- */
 
 struct read_index_state {
+    struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_idle; zeros: none */
     struct list unsent;  /* LEADER_INDEX: arrived after the request in flight was sent */
     struct list sent;    /* LEADER_INDEX: covered by it */
     struct list indexed; /* INDEX, by the awaited index */
@@ -309,6 +310,8 @@ void read_index_init(struct node *n);
 void read_index_request(struct request_pending *w);
 /* Dispatches the request when the index is applied. */
 void read_index_wait(struct request_pending *w, uint64_t index);
+/* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
+void read_index_confirm_idle(struct node *n);
 void read_index_end_of_turn(struct node *n);
 void read_index_on_applied(struct node *n);
 void read_index_on_confirmed(struct node *n, const struct raft_read *r);

@@ -15,6 +15,7 @@ struct node_export_position node_export_position(const struct node *n)
                  !db_state_is_only_restored(&n->request.apply.state),
         .term_start_index = n->view.term_start_index,
         .cluster_id = n->cluster_id,
+        .idle = n->request.read_index.idle,
         .term = n->view.hard.term,
         .index = n->applied_index,
         .checksum = n->request.apply.state.checksum,
@@ -22,6 +23,12 @@ struct node_export_position node_export_position(const struct node *n)
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
     return p;
+}
+
+void node_export_confirm_idle(struct node *n)
+{
+    if (node_export_position(n).leads)
+        read_index_confirm_idle(n);
 }
 
 static struct node_export *part_begin(struct node_export *x, node_export_fn *done, void *ctx)

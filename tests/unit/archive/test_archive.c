@@ -353,8 +353,22 @@ static struct archive_range settle(unsigned range_count)
     return g;
 }
 
+/* Each idle marker must be true, including those of isolated leaders and those removed since. */
+static void check_idle_markers(void)
+{
+    for (const struct object *o = t.objects; o < t.objects + t.object_count; o++) {
+        uint64_t index, ms;
+        if (!strstr(o->name, ".idle"))
+            continue;
+        assert_int_equal(sscanf(o->name, "%*[^-]-%*[^-]-%" SCNu64 "-%" SCNu64, &index, &ms), 2);
+        while (++index <= t.last)
+            assert_true(t.ms[index] == 0 || t.ms[index] > ms);
+    }
+}
+
 static void end(void)
 {
+    check_idle_markers();
     world_destroy(t.world);
     for (size_t i = 0; i < t.object_count; i++)
         free(t.objects[i].bytes);
@@ -538,7 +552,21 @@ static void test_retention_keeps_its_period(void **state)
     run_ms(9000);
     const struct archive_range g = settle(1);
     check_refused(at_index(10), ERR_NOT_FOUND, "no snapshot before");
-    check_time(g.last_ms - 2000); /* settle() has taken the other 5 s */
+    check_time(g.last_ms - 6500);
+    end();
+}
+
+static void test_a_time_after_the_last_write_is_restored(void **state)
+{
+    begin(3, 3600, 10);
+    const struct archive_range g = settle(1);
+    check_time(t.ms[t.last] + 4000);
+    check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .value = g.last_ms + 1},
+                  ERR_NOT_FOUND, "ends before");
+    unsigned markers = 0;
+    for (size_t i = 0; i < t.object_count; i++)
+        markers += t.objects[i].visible && strstr(t.objects[i].name, ".idle");
+    assert_in_range(markers, 1, 2);
     end();
 }
 
@@ -546,7 +574,9 @@ static void test_damage_is_refused(void **state)
 {
     begin(6, 3600, 10);
     const struct archive_range g = settle(1);
-    struct object *segment = &t.objects[1];
+    struct object *segment = t.objects;
+    while (!strstr(segment->name, ".log"))
+        segment++;
     const struct archive_target target = at_index(g.first + 1);
     for (size_t at = 0; at < segment->len; at += 29) {
         segment->bytes[at] ^= 1;
@@ -635,6 +665,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),
         cmocka_unit_test(test_retention_keeps_its_period),
+        cmocka_unit_test(test_a_time_after_the_last_write_is_restored),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_entries_of_another_sqlite_are_restored),
     };

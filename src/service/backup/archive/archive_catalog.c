@@ -12,7 +12,9 @@ const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE
     (void)snprintf(out, ARCHIVE_NAME_MAX,
                    "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 ".%s",
                    o->cluster_id, o->base, o->last, o->ms, o->term,
-                   archive_is_snapshot(o) ? "snapshot" : "log");
+                   o->idle                  ? "idle"
+                   : archive_is_snapshot(o) ? "snapshot"
+                                            : "log");
     return out;
 }
 
@@ -29,6 +31,7 @@ static bool name_parse(struct slice name, struct archive_object *o)
             return false;
         *fields[i] = strtoull(at + 1, &at, 10);
     }
+    o->idle = o->base == o->last && strcmp(at, ".idle") == 0;
     return o->cluster_id != 0 && o->base > 0 && o->base <= o->last &&
            slice_equal_str(name, archive_object_name(o, text));
 }
@@ -42,6 +45,8 @@ static int compare(const void *left, const void *right)
         return a->base < b->base ? -1 : 1;
     if (a->last != b->last)
         return a->last < b->last ? -1 : 1;
+    if (a->idle != b->idle)
+        return a->idle ? 1 : -1;
     return (a->ms > b->ms) - (a->ms < b->ms);
 }
 
@@ -101,15 +106,19 @@ int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_
 {
     char name[ARCHIVE_NAME_MAX];
     uint64_t needed = 0; /* index of the oldest snapshot that stays */
-    size_t kept = 0;
+    size_t kept = 0, last_idle = 0;
     int rc = 0;
     for (size_t i = 0; i < c->count; i++)
         if (c->at[i].cluster_id == cluster_id && archive_is_snapshot(&c->at[i]) &&
             c->at[i].ms <= since_ms)
             needed = c->at[i].last;
+    for (size_t i = 0; i < c->count; i++)
+        if (c->at[i].cluster_id == cluster_id && c->at[i].idle)
+            last_idle = i;
     for (size_t i = 0; i < c->count; i++) {
         const struct archive_object o = c->at[i];
-        bool expired = o.cluster_id == cluster_id && o.base < needed && o.last <= needed;
+        bool expired = o.cluster_id == cluster_id &&
+                       ((o.idle && i < last_idle) || (o.base < needed && o.last <= needed));
         if (expired && rc == 0 && i - kept < PRUNE_MAX) {
             rc = objstore_archive_remove(s, archive_object_name(&o, name), cancel, why);
             if (rc == 0)
@@ -136,9 +145,9 @@ bool archive_catalog_range(const struct archive_catalog *c, size_t *position,
         const struct archive_object *o = &c->at[i];
         if (i > start && (o->cluster_id != s->cluster_id || o->base > out->last))
             break;
-        if (o->cluster_id != s->cluster_id || o->last <= out->last)
+        if (o->cluster_id != s->cluster_id || (o->idle ? i < start : o->last <= out->last))
             continue;
-        out->last = o->last;
+        out->last = o->last > out->last ? o->last : out->last;
         out->last_ms = o->ms > out->last_ms ? o->ms : out->last_ms;
     }
     *position = i;

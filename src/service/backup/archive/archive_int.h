@@ -27,15 +27,16 @@ uint64_t archive_ms(int64_t wall_ns); /* rounded up */
 /* ---- archive_catalog.c ----------------------------------------------------------------------- */
 
 /* The fields of an object's name. A segment has the entries base + 1 .. last. A snapshot has
- * base == last. */
+ * base == last. So has an idle marker, which states that no later entry has a time up to ms. */
 struct archive_object {
     uint64_t cluster_id, base, last;
     uint64_t ms;   /* upper bound of the times of its entries; 0: they have none */
     uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
+    bool idle;
 };
 static inline bool archive_is_snapshot(const struct archive_object *o)
 {
-    return o->base == o->last;
+    return o->base == o->last && !o->idle;
 }
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
 
@@ -49,7 +50,8 @@ struct archive_catalog {
 int archive_catalog_list(struct archive_catalog *c, struct objstore *s, const atomic_bool *cancel,
                          struct err_text *why) MUST_USE;
 int archive_catalog_add(struct archive_catalog *c, const struct archive_object *o) MUST_USE;
-/* Remove some objects of a cluster that no restore to since_ms or later needs. run() */
+/* Remove some objects of a cluster that no restore to since_ms or later needs, and all its idle
+ * markers but the last. run() */
 int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_t cluster_id,
                           uint64_t since_ms, const atomic_bool *cancel,
                           struct err_text *why) MUST_USE;

@@ -44,7 +44,7 @@ static const struct archive_object *segment_find(const struct archive_catalog *c
     const struct archive_object *found = NULL;
 
     for (const struct archive_object *o = c->at; o < c->at + c->count; o++) {
-        if (o->cluster_id != s->cluster_id || archive_is_snapshot(o) || o->base + 1 >= s->before)
+        if (o->cluster_id != s->cluster_id || o->base == o->last || o->base + 1 >= s->before)
             continue;
         if (!found || (o->last > found->last && found->ms <= s->until_ms))
             found = o;

@@ -94,7 +94,8 @@ static int range_find(struct restore *r)
                        before);
     return err_set(r->why, ERR_NOT_FOUND,
                    "it ends before the target, at index %" PRIu64
-                   ": wait for the next upload, or use -restore-to latest",
+                   ": use -restore-to latest, or, if the cluster still runs, try again after its "
+                   "archive_interval",
                    before);
 }
 

@@ -1,7 +1,8 @@
 /* archive_writer.c — uploads the log and snapshots while this node is leader
  * (docs/spec/operations.md §12.1). One round per interval:
  *
- *   refresh the catalog ─► segment, if entries are new ─► snapshot, if one is due ─► prune
+ *   refresh the catalog ─► segment, if entries are new ─► snapshot, if one is due
+ *                       ─► idle marker, if nothing was written lately ─► prune
  *   each object:  get a part from the node ⇄ append it to a local file ─► upload the file
  *
  * The store is the only durable state: a new leader continues after the last listed segment. Only
@@ -27,8 +28,8 @@ static const char ahead_text[] =
 
 /* What the catalog contains. */
 struct summary {
-    uint64_t index;      /* the next segment continues after it; 0: there is no object */
-    uint64_t restorable; /* end of the last range */
+    uint64_t index; /* the next segment continues after it; 0: there is no object */
+    uint64_t restorable, restorable_ms; /* end of the last range */
     uint64_t gaps;
     struct archive_object snapshot; /* the newest; last 0: none */
     uint64_t ms;                    /* time of the last listing or upload */
@@ -86,7 +87,7 @@ static void summarize(struct archive *a)
     *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env))};
     for (size_t i = 0; i < a->catalog.count; i++) {
         const struct archive_object *o = &a->catalog.at[i];
-        if (o->cluster_id != a->position.cluster_id)
+        if (o->cluster_id != a->position.cluster_id || o->idle)
             continue;
         /* Only the first snapshot makes the entries before it unnecessary. */
         if (o->last > s->index &&
@@ -101,6 +102,7 @@ static void summarize(struct archive *a)
             continue;
         s->gaps += g.last < s->index;
         s->restorable = g.last;
+        s->restorable_ms = g.last_ms;
     }
 }
 
@@ -124,7 +126,8 @@ static int history_check(struct archive *a)
     const struct archive_object *newest = NULL;
     for (size_t i = 0; i < a->catalog.count; i++) {
         const struct archive_object *o = &a->catalog.at[i];
-        if (o->cluster_id == a->position.cluster_id && (!newest || o->last > newest->last))
+        if (o->cluster_id == a->position.cluster_id && !o->idle &&
+            (!newest || o->last > newest->last))
             newest = o;
     }
     if (!newest)
@@ -170,15 +173,18 @@ static int drop_run(void *ctx)
     return 0;
 }
 
+static int file_open(struct archive *a)
+{
+    return a->file.file ? 0
+                        : env_file_open(a->env, a->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE,
+                                        &a->file.file);
+}
+
 static int append_run(void *ctx)
 {
     struct archive *a = ctx;
-    int rc = 0;
     space_measure(a);
-    if (a->spare_bytes < 2 * buf_len(&a->part))
-        rc = ERR_NOSPC;
-    if (rc == 0 && !a->file.file)
-        rc = env_file_open(a->env, a->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &a->file.file);
+    int rc = a->spare_bytes < 2 * buf_len(&a->part) ? ERR_NOSPC : file_open(a);
     rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_PART, buf_slice(&a->part));
     buf_reset(&a->part, 0);
     return rc ? err_set(&a->task.why, rc, "%s: %s", a->path, err_text_of(rc)) : 0;
@@ -189,8 +195,9 @@ static int upload_run(void *ctx)
     struct archive *a = ctx;
     uint8_t end[8 + ARCHIVE_NAME_MAX];
     const char *name = archive_object_name(&a->object, (char *)end + 8);
-    put_u64(end, a->is_snapshot ? 0 : a->position.checksum);
-    int rc = archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + strlen(name)));
+    put_u64(end, a->object.base == a->object.last ? 0 : a->position.checksum);
+    int rc = file_open(a);
+    rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + strlen(name)));
     rc = rc ? rc
             : objstore_archive_put(a->store, name, a->file.file, a->file.offset, &a->task.cancel,
                                    &a->task.why);
@@ -223,12 +230,25 @@ static void submit(struct archive *a, env_task_work_fn *work, void (*then)(struc
     a->then = then;
 }
 
+static uint64_t interval_ns(const struct archive *a)
+{
+    return a->settings.archive_interval_ns > 0 ? (uint64_t)a->settings.archive_interval_ns
+                                               : ENV_S_NS;
+}
+
+/* The other members have the last tenth of the pause to confirm that the cluster is idle. */
+static void round_prepare(void *ctx)
+{
+    struct archive *a = ctx;
+    env_task_after(&a->task, interval_ns(a) / 10, round_begin);
+    node_export_confirm_idle(a->node);
+}
+
 static void rest(struct archive *a)
 {
-    int64_t ns = a->settings.archive_interval_ns;
+    uint64_t ns = interval_ns(a);
     uint64_t factor = a->failures_in_row < BACKOFF_MAX ? a->failures_in_row : BACKOFF_MAX;
-    env_task_after(&a->task, (ns > 0 ? (uint64_t)ns : ENV_S_NS) * (factor ? factor : 1),
-                   round_begin);
+    env_task_after(&a->task, ns * (factor ? factor : 1) - ns / 10, round_prepare);
 }
 
 static void fail(struct archive *a, int rc, const char *why)
@@ -268,6 +288,30 @@ static bool snapshot_is_due(const struct archive *a)
             s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns));
 }
 
+static void prune(struct archive *a)
+{
+    submit(a, prune_run, succeed);
+}
+
+/* Without the marker, a restore could not tell an idle cluster from writes that were never
+ * uploaded. Times of entries are rounded up, so the current millisecond is not covered. */
+static void idle_mark(struct archive *a)
+{
+    const struct node_idle *idle = &a->position.idle;
+    uint64_t ms = archive_ms(idle->wall_ns);
+    if (idle->index > a->summary.restorable || ms <= a->summary.restorable_ms + 1) {
+        prune(a);
+        return;
+    }
+    a->object = (struct archive_object){.cluster_id = a->position.cluster_id,
+                                        .base = a->summary.restorable,
+                                        .last = a->summary.restorable,
+                                        .ms = ms - 1,
+                                        .term = a->position.term,
+                                        .idle = true};
+    submit(a, upload_run, prune);
+}
+
 static void next_object(struct archive *a)
 {
     if (a->summary.snapshot.last != 0 && a->summary.index < a->position.index)
@@ -275,7 +319,7 @@ static void next_object(struct archive *a)
     else if (snapshot_is_due(a))
         object_begin(a, true);
     else
-        submit(a, prune_run, succeed);
+        idle_mark(a);
 }
 
 static void uploaded(struct archive *a)
