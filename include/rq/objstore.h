@@ -67,6 +67,7 @@ struct objstore_found {
      * reports the mark of the last such object. */
     struct objstore_mark mark;
     char version[OBJSTORE_VERSION_MAX]; /* ETag, generation, or size and checksum */
+    uint64_t bytes;                     /* only for S3 */
     uint64_t fingerprint;               /* changes with the object; > 1 if it exists, else 0 */
 };
 
@@ -74,6 +75,10 @@ struct objstore_found {
 const char *objstore_destination(const struct objstore *s);
 
 /* ---- transfers ------------------------------------------------------------------------------- */
+
+/* Find out whether an S3 server checks the conditions of writes, and log a warning if not
+ * (operations.md §1.6). Does nothing once the server has answered. run() */
+void objstore_conditions_test(struct objstore *s, const atomic_bool *cancel);
 
 /* Read the state of the object.
  *   wall_ns     time for the name of the object (operations.md §1.5); 0: the name as configured

@@ -15,7 +15,10 @@ static void draw_store(struct sim_services *x, struct prng *r)
     x->archive_snapshot_ms = (uint32_t)PICK(r, 2000, 5000, 86400000);
     x->retention_ms = (uint32_t)PICK(r, 3000, 20000, 7200000);
     x->part_bytes = (uint32_t)PICK(r, 0, 0, 20000);
+    struct prng copy = *r; /* keeps the other choices of a seed */
     x->refuses_conditions = x->store == SIM_STORE_S3 && prng_chance_ppm(r, 100000);
+    x->loses_metadata =
+        x->store == SIM_STORE_S3 && !x->refuses_conditions && prng_chance_ppm(&copy, 300000);
     if (x->store != SIM_STORE_FILE) /* each node has its own directory */
         x->stored = prng_chance_ppm(r, 400000)   ? SIM_STORED_ORIGIN
                     : prng_chance_ppm(r, 100000) ? SIM_STORED_FOREIGN

@@ -49,6 +49,7 @@ struct sim_services {
     enum sim_keys keys;
     enum sim_stored stored;
     bool refuses_conditions; /* S3 answers a conditional write with 501 */
+    bool loses_metadata;     /* S3 returns none */
     bool vacuum, compress, timestamp, archive;
     uint32_t backup_ms, archive_ms, archive_snapshot_ms, retention_ms;
     uint32_t part_bytes; /* of uploads to S3; 0: the default */

@@ -73,7 +73,7 @@ static void backup_check(struct sim *s, const struct sim_object *o, struct slice
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes)
 {
-    if (!strstr(o->name, ".archive/"))
+    if (!strstr(o->name, ".archive/") && !strstr(o->name, ".marks/"))
         backup_check(s, o, bytes);
     return object_write(s, o, bytes);
 }
@@ -166,7 +166,7 @@ void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const cha
     if (!o)
         return;
     sim_evaluated(s, SIM_B1);
-    if (!has_expired(s, r, o))
+    if (!strstr(name, ".marks/") && !has_expired(s, r, o))
         sim_violate(s, SIM_B1, "%s has deleted %s, which a restore may need", host_name(r->from),
                     name);
     free(o->bytes);

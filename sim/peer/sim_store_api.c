@@ -226,10 +226,11 @@ static int s3_answer(struct call *c)
     }
     if (!o)
         return s3_error(c, 404, "NoSuchKey");
-    (void)buf_printf(&c->out->headers,
-                     "etag: \"%" PRIx64 "\"\nx-amz-meta-x-rqlite-auto-backup-id: %s\n", o->version,
-                     o->id);
-    if (o->cluster[0])
+    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\ncontent-length: %zu\n", o->version,
+                     o->len);
+    if (!c->sim->plan.services.loses_metadata)
+        (void)buf_printf(&c->out->headers, "x-amz-meta-x-rqlite-auto-backup-id: %s\n", o->id);
+    if (o->cluster[0] && !c->sim->plan.services.loses_metadata)
         (void)buf_printf(&c->out->headers, "x-amz-meta-x-rqlite-auto-backup-cluster: %s\n",
                          o->cluster);
     if (is_method(c, "GET"))

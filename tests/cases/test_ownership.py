@@ -341,6 +341,9 @@ class S3(Directory):
 
             def do_PUT(self):
                 data = self.rfile.read(int(self.headers["Content-Length"]))
+                if self.path != "/b/db":
+                    self.reply(403)
+                    return
                 if store.hold:
                     store.hold = False
                     store.held.set()

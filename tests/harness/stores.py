@@ -1,5 +1,6 @@
 """Object stores for automatic backups. moto (PyPI) has S3, the token service and instance metadata of AWS; it does not check
-signatures. MinIO (conda-forge) checks signatures and hashes. gcp-storage-emulator (PyPI) has the JSON API of Google."""
+signatures. MinIO (conda-forge) checks signatures and hashes. gcp-storage-emulator (PyPI) has the JSON API of Google.
+rclone and Garage (conda-forge) ignore the conditions of writes, and rclone loses metadata at a restart."""
 import base64
 import gzip
 import http.server
@@ -26,6 +27,7 @@ PIP = {
 }
 MINIO = "minio-server=2025.01.20.14.49.07"
 KEY, SECRET = "backup-user", "a secret/with+signs"
+GARAGE_KEYS = "GK" + "1" * 24, "2" * 64
 
 
 class Server:
@@ -65,6 +67,28 @@ def minio(cluster, port=0):
                           "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}"], port,
                   {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_DOMAIN": "localhost", "MINIO_REGION": "lab",
                    "HOME": cluster.root})
+
+
+def rclone(cluster):
+    port, folder = free_ports(1)[0], os.path.join(cluster.root, "rclone")
+    os.makedirs(folder)
+    return Server(cluster, [os.path.join(packages.conda("rclone", ["rclone=1.73.3"]), "rclone"), "serve", "s3", folder,
+                            "--addr", f"127.0.0.1:{port}", "--auth-key", f"{KEY},{SECRET}"], port, {"HOME": cluster.root})
+
+
+def garage(cluster):
+    """It accepts only GARAGE_KEYS."""
+    (port, rpc), path = free_ports(2), os.path.join(cluster.root, "garage")
+    with open(f"{path}.toml", "w", encoding="ascii") as f:
+        f.write(f'metadata_dir = "{path}/meta"\ndata_dir = "{path}/data"\nreplication_factor = 1\nrpc_bind_addr = "127.0.0.1:{rpc}"\n'
+                f'rpc_secret = "{"1" * 64}"\n[s3_api]\ns3_region = "lab"\napi_bind_addr = "127.0.0.1:{port}"\n')
+    command = [os.path.join(packages.conda("garage", ["garage=2.2.0"]), "garage"), "-c", f"{path}.toml"]
+    server = Server(cluster, [*command, "server"], port, {})
+    node = subprocess.check_output([*command, "node", "id", "-q"], text=True)[:16]
+    for step in (f"layout assign -z lab -c 1G {node}", "layout apply --version 1", f"key import --yes {' '.join(GARAGE_KEYS)}",
+                 f"key allow --create-bucket {GARAGE_KEYS[0]}"):
+        subprocess.run([*command, *step.split()], check=True)
+    return server
 
 
 def s3_client(server, key=KEY, secret=SECRET):

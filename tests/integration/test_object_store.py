@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from harness import eventually, free_ports, wait_equal, wait_leader
+from harness import eventually, free_ports, stores, wait_equal, wait_leader
 from harness.stores import KEY, SECRET, Tokens, config, fill, gcs, minio, moto, read, rows_of, s3_client
 
 AWS_CLEAN = {name: "" for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE", "AWS_ROLE_ARN")}
@@ -258,7 +258,7 @@ def test_files_requests(cluster):
         node.wait_ready()
         fill(node, 1)
         wait_count(node, "num_uploads_ok", 1)
-        command, at, headers = next(r for r in Recorder.seen if r[0] == "PUT")
+        command, at, headers = next(r for r in Recorder.seen if r[0] == "PUT" and ".marks/" not in r[1])
         headers = {k.lower(): v for k, v in headers.items()}
         assert (command, at, headers["host"]) == ("PUT", path, host), f"{command} {at} {headers}"
         assert headers["x-amz-meta-x-rqlite-auto-backup-id"].isdigit(), headers
@@ -359,6 +359,76 @@ def test_minio(cluster):
     fill(wrong, 1)
     wait_count(wrong, "num_uploads_fail", 1)
     assert "SignatureDoesNotMatch" in wrong.log(), wrong.tail()
+
+
+# ---- differences between S3 servers ------------------------------------------------------------------------------------------
+
+def bucket_of(cluster, kind, **keys):
+    """Returns a new server, its client, and the configuration for the object db in the bucket nightly."""
+    server = getattr(stores, kind)(cluster)
+    key, secret = stores.GARAGE_KEYS if kind == "garage" else (KEY, SECRET)
+    client = s3_client(server, key, secret)
+    client.create_bucket(Bucket="nightly", CreateBucketConfiguration={"LocationConstraint": "lab"})
+    return server, client, config(cluster, "b", type="s3", interval="200ms", **keys, sub={
+        "endpoint": f"http://127.0.0.1:{server.port}", "region": "lab", "bucket": "nightly", "path": "db", "part_size": 5 << 20,
+        "access_key_id": key, "secret_access_key": secret})
+
+
+SERVERS = ["rclone", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("garage", "minio", "moto"))]
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("kind", SERVERS)
+def test_conditional_writes_are_tested_at_the_start(cluster, kind):
+    _, client, path = bucket_of(cluster, kind)
+    node = started(cluster, "1", "-auto-backup", path)
+    eventually(lambda: f"{'ignores' if kind in ('rclone', 'garage') else 'checks'} conditional writes" in node.log(), node.tail)
+    assert "Contents" not in client.list_objects_v2(Bucket="nightly")
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("kind", SERVERS)
+def test_backup_without_metadata_is_recognized_by_its_content(cluster, kind):
+    server, client, path = bucket_of(cluster, kind, no_compress=True)
+
+    def stored():
+        return client.get_object(Bucket="nightly", Key="db")["Body"].read()
+
+    def replace(data):
+        client.delete_object(Bucket="nightly", Key="db")
+        client.put_object(Bucket="nightly", Key="db", Body=data)
+
+    def back_up(node, value):
+        fill(node, value)
+        eventually(lambda: node.status("auto_backups")["last_index"] == str(node.status("store.db_applied_index")), node.tail, 30)
+        assert rows_of(stored())[-1] == value
+
+    def lose_metadata():
+        if kind == "rclone":
+            server.stop()
+            server.start()
+        else:
+            replace(stored())
+        assert "x-rqlite-auto-backup-id" not in client.head_object(Bucket="nightly", Key="db")["Metadata"]
+
+    node = cluster.start("1", flags=["-auto-backup", path])
+    back_up(node, 1)
+    lose_metadata()
+    node.execute("INSERT INTO t VALUES(randomblob(6000000))")  # several parts and ranges
+    back_up(node, 2)
+    node.kill()
+    lose_metadata()
+    restored = cluster.start("restored", flags=["-auto-restore", path, "-auto-backup", path])
+    other = cluster.start("other", flags=["-auto-backup", path])
+    fill(other, 0)
+    eventually(lambda: "belongs to another cluster" in other.log(), other.tail)
+    other.kill()
+    back_up(restored, 3)
+    assert len(client.list_objects_v2(Bucket="nightly")["Contents"]) == 2, "old marks remain"
+    replace(foreign := stored()[:-4] + b"else")
+    fill(restored, 4)
+    eventually(lambda: "written by rqlite or another program" in restored.log(), restored.tail)
+    assert stored() == foreign
 
 
 # ---- Google Cloud Storage ----------------------------------------------------------------------------------------------------

@@ -117,6 +117,15 @@ static int open_run(void *ctx)
                          &b->task.why);
 }
 
+/* At the start, and before uploads until the server has answered. */
+static int conditions_run(void *ctx)
+{
+    struct auto_backup *b = ctx;
+    if (!b->settings.timestamp)
+        objstore_conditions_test(b->store, &b->task.cancel);
+    return 0;
+}
+
 static int refuse(struct auto_backup *b, const char *reason)
 {
     return err_set(
@@ -292,6 +301,7 @@ static int upload_run(void *ctx)
                                            .mark = &b->source.mark,
                                            .wall_ns = b->source.wall_ns,
                                            .expected = &b->stored};
+    (void)conditions_run(b);
     int rc = objstore_put(b->store, &upload, &b->task.cancel, &b->task.why);
     copy_drop(b);
     return rc;
@@ -305,8 +315,9 @@ static int drop_run(void *ctx)
 
 /* ---- the copy -------------------------------------------------------------------------------- */
 
-static void rest(struct auto_backup *b)
+static void rest(void *ctx)
 {
+    struct auto_backup *b = ctx;
     uint64_t least_ns = INTERVAL_MIN_MS * ENV_MS_NS;
     uint64_t ns = (uint64_t)b->settings.interval_ns;
     env_task_after(&b->task, ns > least_ns ? ns : least_ns, check);
@@ -468,7 +479,7 @@ static void opened(void *ctx)
     interval[http_duration_text(b->settings.interval_ns, interval)] = '\0';
     env_log(b->env, "uploader", "starting upload to %s every %s", objstore_destination(b->store),
             interval);
-    rest(b);
+    submit(b, conditions_run, rest);
 }
 
 static void compared(void *ctx)

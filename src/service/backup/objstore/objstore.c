@@ -5,8 +5,9 @@
 #include <rq/http.h>
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
+#include <stdio.h>
 
-enum { RESTORE_TIMEOUT_S = 30, FINGERPRINT_DIGITS = 16 };
+enum { RESTORE_TIMEOUT_S = 30, CONDITIONS_TEST_S = 5, FINGERPRINT_DIGITS = 16 };
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
@@ -211,11 +212,50 @@ static const char *name_make(const struct objstore *s, int64_t wall_ns, struct b
     return buf_append_byte(b, '\0') == 0 ? (const char *)buf_slice(b).data : NULL;
 }
 
+static void conditions_warn(const struct objstore *s, const char *verb)
+{
+    env_warn(s->env, "uploader",
+             "%s %s conditional writes: two uploads at the same time can end in any order; set "
+             "\"timestamp\": true to keep both",
+             s->destination, verb);
+}
+
+void objstore_conditions_test(struct objstore *s, const atomic_bool *cancel)
+{
+    char own[32], name[OBJSTORE_MARKS_NAME_MAX];
+    struct err_text why = {""};
+    if (s->kind != &objstore_s3 || s->conditions_tested)
+        return;
+    const struct objstore_limits l = {.env = s->env,
+                                      .cancel = cancel,
+                                      .deadline_ns =
+                                          env_now_ns(s->env) + CONDITIONS_TEST_S * ENV_S_NS};
+    (void)snprintf(own, sizeof(own), "test-%016llx", (unsigned long long)env_random_u64(s->env));
+    int rc = objstore_s3_put_falsely(s, objstore_marks_name(s, own, name), &l, &why);
+    if (rc == 0 || rc == ERR_NOT_SUPPORTED)
+        conditions_warn(s, rc ? "does not support" : "ignores");
+    else if (rc == ERR_STALE)
+        env_log(s->env, "uploader", "%s checks conditional writes", s->destination);
+    else if (rc == ERR_DENIED || rc == ERR_PROTOCOL)
+        env_warn(s->env, "uploader", "cannot test conditional writes: %s", why.text);
+    else
+        return;
+    s->conditions_tested = true;
+}
+
+/* A backup with a time in its name is never replaced. */
+static bool has_marks(const struct objstore *s, const char *name)
+{
+    return s->kind == &objstore_s3 && strcmp(name, s->name) == 0;
+}
+
 static int stat_named(struct objstore *s, const char *name, struct objstore_found *out,
                       const struct objstore_limits *l, struct err_text *why)
 {
     memset(out, 0, sizeof(*out));
     int rc = s->kind->stat(s, name, out, l, why);
+    if (rc == 0 && out->exists && out->mark.id[0] == '\0' && has_marks(s, name))
+        rc = objstore_marks_find(s, out, l, why);
     if (rc != 0 || !out->exists)
         return rc;
     uint64_t hash = prng_hash(0, out->version, strlen(out->version));
@@ -270,13 +310,24 @@ static int put_expected(struct objstore *s, struct objstore_put *p,
                        "not replaced; allow reading, or set \"timestamp\": true");
     if (!objstore_is_unchanged(&now, expected) || s->kind != &objstore_s3 || s->unconditional)
         return changed(why);
-    env_warn(
-        s->env, "uploader",
-        "%s does not support conditional writes: two uploads at the same time can end in any order",
-        s->destination);
+    conditions_warn(s, "does not support");
     s->unconditional = true;
     p->expected = NULL;
     return s->kind->put(s, p, l, why);
+}
+
+static int put_marked(struct objstore *s, struct objstore_put *p,
+                      const struct objstore_found *expected, const struct objstore_limits *l,
+                      struct err_text *why)
+{
+    struct buf old;
+    buf_init(&old, OBJSTORE_ANSWER_MAX);
+    int rc = has_marks(s, p->name) ? objstore_marks_add(s, p, &old, l, why) : 0;
+    rc = rc ? rc : put_expected(s, p, expected, l, why);
+    if (rc == 0)
+        objstore_marks_remove(s, buf_slice(&old), l);
+    buf_fini(&old);
+    return rc;
 }
 
 int objstore_put(struct objstore *s, const struct objstore_upload *upload,
@@ -291,7 +342,7 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", upload->path, err_text_of(rc));
     else
-        rc = put_expected(s, &p, upload->expected, &l, why);
+        rc = put_marked(s, &p, upload->expected, &l, why);
     env_file_close(p.file);
     buf_fini(&b);
     return rc;

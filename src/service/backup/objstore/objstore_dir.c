@@ -41,11 +41,10 @@ static int names_sync(struct objstore *s, const char *dir)
     return s->dir.writes ? env_dir_sync(s->env, dir) : 0;
 }
 
-/* to: NULL only computes *sum, which may be NULL too.
- * durable: The directory may be on the disk of the node's log, whose syncs wait for earlier large
+/* durable: The directory may be on the disk of the node's log, whose syncs wait for earlier large
  * ones. So each step is synced, followed by a pause of the same duration. */
-static int copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool durable,
-                uint32_t *sum, const struct objstore_limits *l)
+int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool durable,
+                       uint32_t *sum, const struct objstore_limits *l)
 {
     uint8_t *step = mem_alloc(STEP_BYTES);
     int rc = step ? 0 : ERR_NOMEM;
@@ -237,7 +236,7 @@ static int version_read(struct objstore *s, const char *name, struct objstore_fo
         facts.changed_ns != s->dir.summed.changed_ns) {
         rc = env_file_open(s->env, path, ENV_FILE_READONLY, &f);
         rc = rc ? rc : env_file_size(f, &bytes);
-        rc = rc ? rc : copy(f, bytes, NULL, false, &sum, l);
+        rc = rc ? rc : objstore_file_copy(f, bytes, NULL, false, &sum, l);
         env_file_close(f);
         rc = rc ? rc : names_sync(s, s->dir.dir);
         if (rc != 0)
@@ -289,7 +288,7 @@ static int part_write(struct objstore *s, const struct objstore_put *p, char par
     rc = listing_make(s, "part", "", &others);
     rc = rc ? rc : listing_remove(s, &others, part);
     buf_fini(&others.names);
-    rc = rc ? rc : copy(p->file, p->bytes, to, true, &sum, l);
+    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, true, &sum, l);
     rc = rc ? rc : env_file_sync(to);
     env_file_close(to);
     version_make(p->bytes, sum, version);
@@ -351,7 +350,7 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
         return rc;
     (void)!env_file_remove(s->env, part);
     rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-    rc = rc ? rc : copy(p->file, p->bytes, to, true, NULL, l);
+    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, true, NULL, l);
     rc = rc ? rc : env_file_sync(to);
     env_file_close(to);
     rc = rc ? rc : settle(s->env, folder, part, path);
@@ -378,7 +377,7 @@ static int dir_get(struct objstore *s, const char *name, struct env_file *into,
     if (rc == 0)
         rc = env_file_size(from, bytes);
     if (rc == 0)
-        rc = copy(from, *bytes, into, false, NULL, l);
+        rc = objstore_file_copy(from, *bytes, into, false, NULL, l);
     env_file_close(from);
     return rc ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }

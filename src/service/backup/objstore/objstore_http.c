@@ -34,6 +34,8 @@ static void value_keep(struct slice value, char *out, size_t cap)
 static void on_header(void *ctx, struct slice name, struct slice value)
 {
     struct objstore_exchange *x = ctx;
+    if (slice_equal_str(name, "content-length"))
+        value_keep(value, x->length, sizeof(x->length));
     if (slice_equal_str(name, "etag"))
         value_keep(value, x->etag, sizeof(x->etag));
     if (slice_equal_str(name, "x-amz-meta-x-rqlite-auto-backup-id"))
@@ -63,7 +65,7 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
         .answer = &x->answer,
         .into = x->into,
     };
-    x->etag[0] = '\0';
+    x->etag[0] = x->length[0] = '\0';
     memset(&x->mark, 0, sizeof(x->mark));
     buf_reset(&x->answer, OBJSTORE_ANSWER_MAX);
     int rc = l->deadline_ns != 0 && now_ns >= l->deadline_ns
@@ -78,7 +80,7 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
 
 /* ---- repeated requests ----------------------------------------------------------------------- */
 
-static bool is_passing(int rc, long status)
+bool objstore_http_is_passing(int rc, long status)
 {
     if (rc != 0)
         return rc == ERR_TIMEOUT || rc == ERR_REFUSED || rc == ERR_UNREACHABLE;
@@ -101,7 +103,7 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
 {
     uint64_t pause_ms = PAUSE_MS;
     int rc = once(ctx);
-    for (int i = 1; i < OBJSTORE_ATTEMPTS && is_passing(rc, x->status); i++) {
+    for (int i = 1; i < OBJSTORE_ATTEMPTS && objstore_http_is_passing(rc, x->status); i++) {
         if (!objstore_pause(pause_ms + env_random_u64(l->env) % pause_ms, l))
             break;
         pause_ms *= 2;

@@ -2,6 +2,7 @@
  *
  *      objstore.c   objstore_archive.c                   public functions
  *      objstore_conflict.c
+ *      objstore_marks.c                                  for S3 servers that lose metadata
  *      objstore_s3.c   objstore_gcs.c   objstore_dir.c   the three kinds of stores
  *      objstore_keys.c                                   keys for S3, from the same sources as AWS
  *                                                        programs
@@ -99,6 +100,7 @@ struct objstore_exchange {
     struct env_file *into;
     uint64_t received; /* bytes in `into` */
     char etag[OBJSTORE_VERSION_MAX];
+    char length[24];           /* Content-Length */
     struct objstore_mark mark; /* x-amz-meta-x-rqlite-auto-backup-id, …-cluster */
 };
 /* The strings are borrowed. */
@@ -107,6 +109,8 @@ void objstore_header_add(struct objstore_exchange *x, const char *name, const ch
 int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
                   struct err_text *why) MUST_USE;
 
+/* Returns true for a temporary failure of the network (rc) or of the server (status). */
+bool objstore_http_is_passing(int rc, long status);
 /* Wait in a job. false: the time is up, or the work was canceled. */
 bool objstore_pause(uint64_t ms, const struct objstore_limits *l);
 /* Send until the result is not a temporary failure of the network or the server, at most
@@ -173,6 +177,33 @@ struct objstore_kind {
 };
 extern const struct objstore_kind objstore_s3, objstore_gcs, objstore_dir;
 
+/* Compute the CRC32C of an object of this size, by downloading it. run() */
+int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32_t *sum,
+                    const struct objstore_limits *l, struct err_text *why) MUST_USE;
+/* Write a new object with a false condition, and remove it again. Returns 0: the server ignores
+ * conditions; ERR_STALE: it checks them; ERR_NOT_SUPPORTED: it refuses them; other errors. run() */
+int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct objstore_limits *l,
+                            struct err_text *why) MUST_USE;
+/* Copy a file, and continue the CRC32C in *sum. Both to and sum may be NULL. run() */
+int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool durable,
+                       uint32_t *sum, const struct objstore_limits *l) MUST_USE;
+
+/* ---- copies of the marks of backups in S3; all run() ------------------------------------------
+ */
+
+enum { OBJSTORE_MARKS_NAME_MAX = 2 * OBJSTORE_DESTINATION_MAX };
+/* Returns out: the full name of an object in the folder of the marks. */
+const char *objstore_marks_name(const struct objstore *s, const char *name,
+                                char out[OBJSTORE_MARKS_NAME_MAX]);
+/* Before an upload: store its mark. old: receives the marks that the upload makes obsolete. */
+int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct buf *old,
+                       const struct objstore_limits *l, struct err_text *why) MUST_USE;
+/* After the upload. What cannot be removed stays until the next one. */
+void objstore_marks_remove(struct objstore *s, struct slice old, const struct objstore_limits *l);
+/* Fill backup->mark if a stored mark matches the content of the backup. */
+int objstore_marks_find(struct objstore *s, struct objstore_found *backup,
+                        const struct objstore_limits *l, struct err_text *why) MUST_USE;
+
 /* objstore_open for the text of a configuration file; why is only the reason. run() */
 int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
                    struct objstore_config *config, struct objstore **out,
@@ -184,12 +215,16 @@ struct objstore {
     struct arena arena; /* texts of the configuration */
     const char *name;   /* of the backup */
     char destination[OBJSTORE_DESTINATION_MAX];
+    bool conditions_tested;
     bool unconditional; /* the server has refused a condition that was met */
     struct {            /* as configured */
         const char *id, *secret, *region, *bucket, *path, *endpoint;
         bool path_style;
         uint64_t part_bytes;
         struct objstore_key_cache keys;
+        struct objstore_found summed; /* the last object whose checksum was computed */
+        uint32_t sum;
+        bool marks_warned;
     } s3;
     struct {
         const char *bucket, *name, *endpoint, *email, *private_key, *token_url;

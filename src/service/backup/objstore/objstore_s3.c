@@ -10,16 +10,20 @@
 #include "objstore_int.h"
 
 #include <arpa/inet.h>
+#include <rq/util/crc.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 
 enum {
     PART_BYTES = 16 * 1024 * 1024,
+    RANGE_BYTES = 4 * 1024 * 1024,
     PARTS_MAX = 10000, /* of the protocol */
     URL_MAX = 16 * 1024,
     ABORT_LIMIT_S = 2,
     STATUS_OK = 200,
     STATUS_NO_CONTENT = 204,
+    STATUS_PARTIAL_CONTENT = 206,
     STATUS_UNAUTHORIZED = 401,
     STATUS_FORBIDDEN = 403,
     STATUS_NOT_FOUND = 404,
@@ -98,6 +102,7 @@ struct call {
     const char *query;                     /* sorted, each name with '='; "": none */
     const struct objstore_mark *mark;      /* stored with the object; NULL: none */
     const struct objstore_found *expected; /* the condition; NULL: none */
+    const char *range;                     /* RFC 9110 §14.2; NULL: the whole object */
     char hash[OBJSTORE_HASH_HEX];
     struct objstore_exchange x;
 };
@@ -126,6 +131,8 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
         objstore_header_add(x, "if-none-match", "*");
     else if (c->expected && c->expected->version[0] != '\0')
         objstore_header_add(x, "if-match", c->expected->version);
+    if (c->range)
+        objstore_header_add(x, "range", c->range);
     objstore_header_add(x, "x-amz-content-sha256", c->hash);
     objstore_header_add(x, "x-amz-date", time);
     if (c->mark) {
@@ -194,6 +201,8 @@ static int refused(const struct call *c)
     int rc = x->status == STATUS_NOT_FOUND                                       ? ERR_NOT_FOUND
              : x->status == STATUS_FORBIDDEN || x->status == STATUS_UNAUTHORIZED ? ERR_DENIED
                                                                                  : ERR_PROTOCOL;
+    if (objstore_http_is_passing(0, x->status))
+        rc = ERR_BUSY;
     if (c->expected &&
         (x->status == STATUS_PRECONDITION_FAILED || strcmp(code, "PreconditionFailed") == 0))
         rc = ERR_STALE;
@@ -231,6 +240,8 @@ static int call_run(struct call *c)
     int rc = objstore_http_repeat(call_once, c, &c->x, c->l);
     if (rc != 0)
         return rc;
+    if (c->range && c->x.status == STATUS_PARTIAL_CONTENT)
+        return 0;
     return c->x.status == STATUS_OK || c->x.status == STATUS_NO_CONTENT ? 0 : refused(c);
 }
 
@@ -246,6 +257,7 @@ static int s3_stat(struct objstore *s, const char *name, struct objstore_found *
     *out = (struct objstore_found){.exists = rc == 0, .hidden = c.x.status == STATUS_FORBIDDEN};
     if (out->exists) {
         out->mark = c.x.mark;
+        out->bytes = strtoull(c.x.length, NULL, 10);
         memcpy(out->version, c.x.etag, sizeof(out->version));
     }
     buf_fini(&c.x.answer);
@@ -424,6 +436,29 @@ static int s3_get(struct objstore *s, const char *name, struct env_file *into,
     return rc;
 }
 
+/* Ranges need no temporary file. */
+int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32_t *sum,
+                    const struct objstore_limits *l, struct err_text *why)
+{
+    char range[64];
+    struct call c;
+    int rc = 0;
+    call_init(&c, s, l, why);
+    buf_init(&c.x.answer, RANGE_BYTES);
+    c.method = "GET";
+    c.key = name;
+    c.range = range;
+    *sum = 0;
+    for (unsigned long long at = 0; rc == 0 && at < bytes; at += RANGE_BYTES) {
+        (void)snprintf(range, sizeof(range), "bytes=%llu-%llu", at,
+                       (bytes - at < RANGE_BYTES ? bytes : at + RANGE_BYTES) - 1);
+        rc = call_run(&c);
+        *sum = crc32c(*sum, buf_slice(&c.x.answer).data, buf_len(&c.x.answer));
+    }
+    buf_fini(&c.x.answer);
+    return rc;
+}
+
 static int s3_remove(struct objstore *s, const char *name, const struct objstore_limits *l,
                      struct err_text *why)
 {
@@ -433,6 +468,22 @@ static int s3_remove(struct objstore *s, const char *name, const struct objstore
     c.key = name;
     int rc = call_run(&c);
     buf_fini(&c.x.answer);
+    return rc;
+}
+
+/* Some servers check If-Match only if the object exists, so a write that succeeds is repeated. */
+int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct objstore_limits *l,
+                            struct err_text *why)
+{
+    static const struct objstore_found other = {.exists = true,
+                                                .version = "\"00000000000000000000000000000000\""};
+    const struct objstore_put p = {.name = name, .expected = &other};
+    struct err_text ignored;
+    int rc = put_whole(s, &p, l, why);
+    if (rc != 0) /* 404 is also the status for a missing bucket */
+        return rc == ERR_NOT_FOUND && strstr(why->text, "NoSuchKey") ? ERR_STALE : rc;
+    rc = put_whole(s, &p, l, why);
+    (void)!s3_remove(s, name, l, &ignored);
     return rc;
 }
 

@@ -1,0 +1,161 @@
+/* objstore_marks.c — keeps the mark of a backup in S3 a second time, in the name of an empty
+ * object, because some servers and copying tools lose metadata (operations.md §1.6).
+ *
+ *   NAME.marks/SIZExCRC32C-CLUSTER-ID
+ *
+ * A mark is stored before its backup, and removed after a later backup. It applies only to the
+ * content that it names, so it never claims an object that another program has written. */
+#include "objstore_int.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum { LISTED_NAME_MAX = 192, TOKEN_MAX = 4096, PAGES_MAX = 8 };
+
+/* A mark, and its name in the folder. */
+struct listed {
+    char name[LISTED_NAME_MAX];
+    uint64_t bytes, sum, cluster, id;
+};
+
+const char *objstore_marks_name(const struct objstore *s, const char *name,
+                                char out[OBJSTORE_MARKS_NAME_MAX])
+{
+    /* without leading slashes, like the archive */
+    (void)snprintf(out, OBJSTORE_MARKS_NAME_MAX, "%s.marks/%s", s->name + strspn(s->name, "/"),
+                   name);
+    return out;
+}
+
+static void listed_name(struct listed *m)
+{
+    (void)snprintf(m->name, sizeof(m->name), "%" PRIu64 "x%08" PRIx64 "-%016" PRIx64 "-%" PRIu64,
+                   m->bytes, m->sum, m->cluster, m->id);
+}
+
+static uint64_t number_take(char **at, int base)
+{
+    uint64_t number = strtoull(*at, at, base);
+    *at += **at != '\0';
+    return number;
+}
+
+static void listed_add(void *marks, struct slice key)
+{
+    char text[OBJSTORE_MARKS_NAME_MAX];
+    struct listed m = {.bytes = 0};
+    (void)snprintf(text, sizeof(text), "/%.*s", (int)key.len,
+                   key.len ? (const char *)key.data : "");
+    char *name = strrchr(text, '/') + 1, *at = name;
+    m.bytes = number_take(&at, 10);
+    m.sum = number_take(&at, 16);
+    m.cluster = number_take(&at, 16);
+    m.id = number_take(&at, 10);
+    listed_name(&m);
+    if (strcmp(m.name, name) == 0)
+        (void)buf_append(marks, &m, sizeof(m));
+}
+
+static bool listed_take(struct slice *marks, struct listed *out)
+{
+    if (marks->len < sizeof(*out))
+        return false;
+    memcpy(out, marks->data, sizeof(*out));
+    *marks = slice_of(marks->data + sizeof(*out), marks->len - sizeof(*out));
+    return true;
+}
+
+/* There is one mark, and one for each upload that has failed since. Call buf_fini for `marks`. */
+static int marks_list(struct objstore *s, struct buf *marks, const struct objstore_limits *l,
+                      struct err_text *why)
+{
+    char folder[OBJSTORE_MARKS_NAME_MAX];
+    struct buf token;
+    int rc = 0;
+    buf_init(&token, TOKEN_MAX);
+    buf_init(marks, OBJSTORE_ANSWER_MAX);
+    for (int page = 0; rc == 0 && page < PAGES_MAX && (page == 0 || buf_len(&token) > 0); page++)
+        rc = s->kind->list(s, objstore_marks_name(s, "", folder), &token,
+                           (struct objstore_visitor){listed_add, marks}, l, why);
+    buf_fini(&token);
+    return rc;
+}
+
+/* The account may be limited to the name of the backup. That must not stop its backups. */
+static bool is_refusal(int rc)
+{
+    return rc == ERR_DENIED || rc == ERR_NOT_FOUND || rc == ERR_PROTOCOL;
+}
+
+int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct buf *old,
+                       const struct objstore_limits *l, struct err_text *why)
+{
+    char name[OBJSTORE_MARKS_NAME_MAX];
+    struct buf marks;
+    uint32_t sum = 0;
+    int rc = marks_list(s, &marks, l, why);
+    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, NULL, false, &sum, l);
+    struct listed m, own = {.bytes = p->bytes,
+                            .sum = sum,
+                            .cluster = strtoull(p->mark->cluster, NULL, 16),
+                            .id = strtoull(p->mark->id, NULL, 10)};
+    listed_name(&own);
+    for (struct slice rest = buf_slice(&marks); listed_take(&rest, &m);)
+        if (m.cluster != own.cluster || m.id < own.id) /* others may be of the next leader */
+            (void)buf_append(old, &m, sizeof(m));
+    buf_fini(&marks);
+    const struct objstore_put empty = {.name = objstore_marks_name(s, own.name, name)};
+    rc = rc ? rc : s->kind->put(s, &empty, l, why);
+    if (!is_refusal(rc))
+        return rc;
+    if (!s->s3.marks_warned)
+        env_warn(s->env, "uploader",
+                 "cannot list or write %s.marks/ (%s): backups will stop if the server loses their "
+                 "metadata",
+                 s->destination, why->text);
+    s->s3.marks_warned = true;
+    return 0;
+}
+
+void objstore_marks_remove(struct objstore *s, struct slice old, const struct objstore_limits *l)
+{
+    char name[OBJSTORE_MARKS_NAME_MAX];
+    struct err_text ignored;
+    struct listed m;
+    for (int rc = 0; rc == 0 && listed_take(&old, &m);)
+        rc = s->kind->remove(s, objstore_marks_name(s, m.name, name), l, &ignored);
+}
+
+/* The ETag is not always a hash of the content, so it only saves a second download. */
+static int sum_update(struct objstore *s, const struct objstore_found *backup,
+                      const struct objstore_limits *l, struct err_text *why)
+{
+    if (backup->version[0] != '\0' && objstore_is_unchanged(backup, &s->s3.summed))
+        return 0;
+    int rc = objstore_s3_sum(s, s->name, backup->bytes, &s->s3.sum, l, why);
+    s->s3.summed = *backup;
+    s->s3.summed.exists = rc == 0;
+    return rc;
+}
+
+/* Several marks of one content are all true. The highest id keeps former leaders away. */
+int objstore_marks_find(struct objstore *s, struct objstore_found *backup,
+                        const struct objstore_limits *l, struct err_text *why)
+{
+    struct buf marks;
+    struct listed m;
+    int rc = marks_list(s, &marks, l, why);
+    rc = is_refusal(rc) ? 0 : rc;
+    for (struct slice rest = buf_slice(&marks); rc == 0 && listed_take(&rest, &m);) {
+        if (m.bytes != backup->bytes || m.id < strtoull(backup->mark.id, NULL, 10))
+            continue;
+        rc = sum_update(s, backup, l, why);
+        if (rc != 0 || m.sum != s->s3.sum)
+            continue;
+        (void)snprintf(backup->mark.id, OBJSTORE_ID_MAX, "%" PRIu64, m.id);
+        (void)snprintf(backup->mark.cluster, OBJSTORE_ID_MAX, "%016" PRIx64, m.cluster);
+    }
+    buf_fini(&marks);
+    return rc;
+}
