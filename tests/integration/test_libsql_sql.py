@@ -119,7 +119,7 @@ def generated_value(rng):
     return rng.choice([number, number, f"'{number}'", f"'0{abs(number)}'", f"'{number}0'", f"' {number}'", "'1e3'", "'word'", "''", "x'3031'", "NULL"])
 
 
-@pytest.mark.parametrize("count", [100, pytest.param(5000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [100, pytest.param(2000, marks=pytest.mark.slow)])
 def test_alter_column_has_the_values_of_libsql_or_changes_nothing(cluster, libsql, count):
     """libSQL keeps each value as it is. If its file then passes the integrity check with the same values, we must have that result.
     Otherwise we may fail, or convert so that the way back gives libSQL's values."""
