@@ -3,8 +3,10 @@
  *   power off ─► the disk is replaced ─► restart ─► the leader removes the node and adds it again
  *   ─► it catches up and becomes a voter
  *
- * One node at a time, and never together with a damaged disk: the other nodes have the data that
- * it acknowledged. With three nodes there is a harder case: one node is partitioned and misses
+ * One node at a time, and never together with a damaged log or database: the other nodes have the
+ * data that it acknowledged.
+ *
+ * With three nodes there is a harder case: one node is partitioned and misses
  * entries; the node that has them besides the leader loses its disk, and the leader crashes
  * while the first node is connected again. The node with the empty disk must not elect the one
  * that misses the entries. */
@@ -45,7 +47,7 @@ static bool allowed(struct sim *s)
     if (s->plan.voter_count < 3 || s->faults_over || sim_wipe_pending(s) || !sim_members_settled(s))
         return false;
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (s->servers[i].damaged || s->servers[i].stays_down)
+        if (s->servers[i].damaged || s->servers[i].corrupted || s->servers[i].stays_down)
             return false;
     return true;
 }
