@@ -62,7 +62,7 @@ static void files_close(struct db_files *f)
     for (int i = 0; i < DB_SLOT_COUNT; i++)
         db_backing_drop(&f->stores[i]);
     db_shm_free(f);
-    db_live_fini(&f->live);
+    f->live = (struct db_live){.on = false};
     db_wal_fini(f);
     mem_free(f->dirty.page);
     f->dirty = (struct db_dirty){.all = true};

@@ -61,7 +61,7 @@ void db_temp_close(struct db_temp_file *f);
 
 struct db_dirty {
     bool all;
-    uint8_t *page; /* indexed by page number; cap elements */
+    uint8_t *page; /* indexed by page number; cap elements; not 0: changed */
     uint32_t cap;
     uint64_t bytes; /* size of the recorded frames */
 };
@@ -70,9 +70,6 @@ struct db_dirty {
 
 struct db_live {
     bool on;
-    /* Indexed by page number: the page was written for the current snapshot. */
-    uint8_t *copied;
-    uint32_t copied_cap;
     /* kind of the running checkpoint */
     enum db_live_copy { DB_COPY_NONE, DB_COPY_DRY_RUN, DB_COPY_LAST } copy;
 };
@@ -100,14 +97,30 @@ struct db_position {
     uint64_t frames; /* appended since the file was opened */
     uint32_t page_count;
 };
-struct db_page_sums { /* crc32c of pages, by their number or that of their frame */
-    uint32_t *at, cap;
+/* The crc32c of every version of every page. Only lane APPLY changes the tables. */
+struct db_page_sums {
+    struct db_page_sum {
+        uint32_t crc;  /* of the version before the first frame */
+        uint32_t last; /* its last frame; 0: none */
+    } *pages;
+    struct db_frame_sum {
+        uint32_t crc, page;
+        uint32_t previous; /* frame of the same page; 0: none */
+    } *frames;
+    uint32_t page_cap, frame_cap;
+    uint32_t frame_count;    /* including those of an open transaction of the writer */
+    uint32_t first_page_crc; /* as it is in the main file now */
 };
 struct db_wal {
     uint8_t *tip; /* the writer's first region of the WAL index; NULL: not replicated */
-    _Atomic uint64_t published; /* of the published view: frames << 32 | page count */
-    uint64_t dropped;           /* frames that restarts have removed */
-    struct db_page_sums main_sums, frame_sums;
+    /* The WAL index repeats the next four values for SQLite. This module does not rely on it. */
+    uint32_t tip_frames, tip_page_count;
+    _Atomic uint64_t published;     /* of the published view: frames << 32 | page count */
+    atomic_uint copied;             /* frames that the main file contains */
+    atomic_uint header_writes;      /* odd while the published header is being written */
+    uint64_t dropped;               /* frames that restarts have removed */
+    uint32_t next_frame, next_page; /* from the frame header that SQLite has just written */
+    struct db_page_sums sums;
     sqlite3 *checkpointer; /* opened by the first checkpoint */
     uint64_t wait_bytes;   /* a shorter WAL causes no wait for readers */
     /* The space that the current writes may use. */
@@ -122,7 +135,9 @@ struct db_wal {
 
 enum db_slot { DB_SLOT_MAIN, DB_SLOT_WAL, DB_SLOT_JOURNAL, DB_SLOT_COUNT };
 enum { DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
-enum { DB_SHM_LOCK_READ = 3 }; /* number of the first read lock; there are five */
+/* sqlite.org/walformat.html §2.3.1. There are five read locks; with the first, a reader ignores
+ * the WAL. */
+enum { DB_SHM_LOCK_WRITE = 0, DB_SHM_LOCK_CHECKPOINT = 1, DB_SHM_LOCK_READ = 3 };
 
 enum { DB_SHM_REGION_BYTES = 32768 };
 
@@ -162,6 +177,8 @@ struct db_file {
     int lock;                /* SQLITE_LOCK_* held on the main file */
     bool writes;             /* main file: the handle belongs to the writer, and sees the tip */
     uint16_t shm_shared_mask, shm_exclusive_mask;
+    const struct db_file *main; /* the handle of the main file in the same connection */
+    struct db_position view;    /* main file of a reader: what its transaction sees */
 };
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
@@ -203,22 +220,30 @@ void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is em
 
 /* Use the existing file. Returns 0; ERR_CORRUPT: the file is too short; ERR_*. */
 int db_live_adopt(struct db_files *files, uint32_t page_count);
-void db_live_fini(struct db_live *l);
 /* A WAL is truncated in steps of this size, because other threads wait during a step. */
 enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
-/* Like db_page_sums_write, for writes by SQLite. Skips a page that is already copied. Returns
+/* Like db_main_page_write, for a checkpoint. For a live database it writes nothing, and returns
  * ERR_CANCELED during DB_COPY_DRY_RUN. */
-int db_live_write_sqlite(struct db_files *files, struct db_backing *store, const void *src,
-                         size_t len, uint64_t offset);
+int db_live_write_sqlite(struct db_files *files, uint32_t number, const uint8_t *page);
 void db_live_copy_set(struct db_files *files, enum db_live_copy copy);
-/* db_page_sums.c. Like db_backing_read and db_backing_write, for any store; files may be NULL. They
- * verify and record the checksums of whole pages of a replicated file: ERR_CORRUPT. The first takes
- * the mutex of the files; the caller of the second holds it. */
-int db_page_sums_read(struct db_files *files, struct db_backing *store, void *dst, size_t len,
-                      uint64_t offset, size_t *got);
-int db_page_sums_write(struct db_files *files, struct db_backing *store, const void *src,
-                       size_t len, uint64_t offset);
-int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc); /* 0, ERR_NOMEM */
+
+/* db_page_sums.c. Callers of the next six functions hold the mutex of the files; lane APPLY may
+ * call db_page_sums_find without it. */
+int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc);    /* 0, ERR_NOMEM */
+int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc); /* the same */
+void db_page_sums_truncate(struct db_page_sums *s, uint32_t frame_count);
+void db_page_sums_drop(struct db_page_sums *s, uint32_t frames); /* the WAL restarts after them */
+/* Finds the version of a page as of frame `last`. *frame: 0 if it is older than the WAL. Returns
+ * false if the tables are damaged. */
+bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
+                       uint32_t *frame, uint32_t *crc);
+int db_main_page_write(struct db_files *f, uint32_t number, const uint8_t *page); /* 0, ERR_* */
+/* SQLite reads the first page of the main file before it has a view, to find the journal mode. */
+#define DB_NO_VIEW UINT64_MAX
+/* Reads a page from that frame, or from the main file if it is 0. view: db_position.frames. crc:
+ * may be NULL. Returns 0; ERR_CORRUPT: it is not the version of that view; ERR_*. Any lane. */
+int db_page_read(struct db_files *f, uint64_t view, uint32_t number, uint32_t frame, uint8_t *page,
+                 uint32_t *crc);
 /* Returns what a page adds to the checksum of its file. */
 uint64_t db_page_share(uint32_t number, uint32_t crc);
 
@@ -233,28 +258,25 @@ struct db_position db_wal_published(const struct db_files *f);
 /* Returns the frames of the published view, and how many of them the main file contains. */
 uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied);
 uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame);
-/* Returns the last frame of the page in that state; 0: the page is in the main file. */
-uint32_t db_wal_find(const struct db_files *f, struct db_position at, uint32_t number);
-/* Both take a result of db_wal_find. */
-int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page);
-uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame);
-/* What a read connection in a transaction may read without SQLite: a published state that is not
- * older than its own. These two functions are for its lane. */
-struct db_wal_reading {
-    uint32_t frames, page_count;
-};
-struct db_wal_reading db_wal_reading_of(const struct db_files *f, sqlite3 *conn);
-/* Also returns ERR_NOT_FOUND. */
-int db_wal_reading_page(struct db_files *f, struct db_wal_reading at, uint32_t number,
-                        uint8_t *page);
+/* Compares the page numbers of these frames in the index of a view with the table of checksums.
+ * The caller is lane APPLY, or holds the mutex of the files. */
+int db_wal_index_check(const struct db_files *f, bool tip, uint32_t first, uint32_t last);
+/* Reads a page as it is in that state. crc: may be NULL. */
+int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint8_t *page,
+                uint32_t *crc);
+/* The next two are for the lane of a read connection that is in a transaction. */
+const struct db_file *db_file_of(sqlite3 *conn);
+/* Reads a page of its view without SQLite. Also returns ERR_NOT_FOUND. */
+int db_wal_reader_page(const struct db_file *reader, uint32_t number, uint8_t *page);
 /* Read the neighbors of p as they are in that state, to their places in `base`. ERR_CORRUPT also if
  * the file has no such page. */
 int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
                           uint8_t base[WIRE_BASE_BYTES]);
-/* Returns the part of the checksum that a state loses if it shrinks to page_count. */
-uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t page_count);
-/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. */
-int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame);
+/* *share: what `sum`, the checksum of that state, loses if the file shrinks to page_count. */
+int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, uint32_t page_count,
+                       uint64_t *share);
+/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. crc: of the page. */
+int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t crc);
 /* Set the tip to a state that is not older than the published one. The writer has no transaction.
  */
 void db_wal_rewind(struct db_files *f, struct db_position to);
@@ -262,6 +284,19 @@ void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; n
 /* Remove the published frames, if the main file contains them and no reader uses them. The writer
  * has no transaction. *done: it has happened. */
 int db_wal_drop_copied(struct db_files *f, bool *done);
+
+/* SQLite's accesses to a replicated file, in any lane. */
+/* Reads a page of the main file or the WAL. ERR_EOF: the writer has allocated, but not written it.
+ */
+int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset);
+/* Writes to the WAL. The caller holds the mutex of the files. */
+int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset);
+/* The next two take the arguments of xShmLock. The first is for the writer. */
+int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags);
+/* A reader has got or released the lock. The caller holds the mutex of the files. */
+void db_wal_reader_lock(struct db_file *reader, int offset, int flags);
+/* A reader has found the published header invalid. Returns 0 if it was being written. */
+int db_wal_header_check(const struct db_files *f);
 
 /* The counter is odd during a file operation of lane APPLY, which alone writes it. Another thread
  * can so detect a disk that does not respond. count: may be NULL. */
@@ -272,6 +307,8 @@ static inline void db_files_count_operation(atomic_uint *count)
                               memory_order_relaxed);
 }
 
+/* Before and after sqlite3_initialize. Both return a SQLite code. */
+int db_vfs_configure(void);
 int db_vfs_register(void);
 /* A connection that is opened with the first one sees the tip. */
 extern const char db_vfs_writer_name[], db_vfs_reader_name[];

@@ -128,11 +128,19 @@ struct db_series {
 struct db_versions {
     sqlite3_mutex *mutex;       /* protects all other fields, except `published` */
     _Atomic uint64_t published; /* last published entry that may have changed a page */
+    struct env *env;
     uint64_t from, floor;
+    uint64_t noted; /* the entry of the last noted change */
     uint64_t *changed_at;
     uint32_t page_cap;
     bool keeps_pages; /* a client has asked for pages */
-    struct db_former_page *ring;
+    struct db_former_page {
+        uint8_t *bytes;
+        uint64_t index; /* of the entry that replaced this content */
+        uint64_t sum;   /* of the file before that entry */
+        uint32_t number, crc;
+        uint64_t check; /* of index, sum and number */
+    } *ring;
     uint32_t first, count, cap;
 };
 /* APPLY. Forget all changes, and free the memory. No reader is open. */
@@ -268,8 +276,7 @@ struct db_pin { /* db_pages.c: one file at one point in time */
     uint32_t *frame_of;    /* NULL, or the last frame of each page; 0: in the main file */
     struct db_dirty dirty; /* pages changed between the last snapshot and this one */
 };
-/* The caller holds the mutex of the view, because the position is read from the WAL index, not from
- * the connection. */
+/* The caller holds the mutex of the view, so the pin sees the published view. */
 int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why);
 /* Like db_pin_hold, but its connection runs no queries; also moves the set of changed pages to the

@@ -514,8 +514,7 @@ static void test_pages_that_were_never_written_are_zeros(void **state)
     expect_follows(&b, &a);
     assert_int_equal(state_of(&b).page_count, written.page_count + 3);
     for (uint32_t number = written.page_count + 1; number <= written.page_count + 3; number++) {
-        uint32_t frame = db_wal_find(f, db_wal_published(f), number);
-        assert_int_equal(db_wal_read(f, number, frame, page), 0);
+        assert_int_equal(db_wal_read(f, db_wal_published(f), number, page, NULL), 0);
         assert_memory_equal(page, zeros, sizeof(page));
     }
 }

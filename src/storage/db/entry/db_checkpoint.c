@@ -16,7 +16,10 @@ static int frames_copy(struct db *d, struct db_files *f)
     struct db_counters unused = {0}, *c = f == &d->files ? &d->counters : &unused;
     uint64_t began_ns = env_now_ns(d->env);
     int frames = 0, copied = 0;
+    uint32_t before, last = db_wal_frames(f, &before);
 
+    if (db_wal_index_check(f, false, before + 1, last))
+        return ERR_CORRUPT;
     db_context_statement();
     if (!f->wal.checkpointer &&
         (db_conn_open(f, &d->config, DB_CONN_PAGES, &f->wal.checkpointer, NULL) ||

@@ -35,11 +35,11 @@ static int page_apply(struct db *d, const struct wire_page *p)
         return ERR_CORRUPT;
     s->last = p->number;
     if (p->number <= base.page_count) {
-        uint32_t at = db_wal_find(f, base, p->number);
-        int rc = db_wal_read(f, p->number, at, old);
+        uint32_t crc;
+        int rc = db_wal_read(f, base, p->number, old, &crc);
         if (rc)
             return rc;
-        s->sum -= db_page_share(p->number, db_wal_crc(f, p->number, at));
+        s->sum -= db_page_share(p->number, crc);
     } else {
         memset(old, 0, DB_PAGE_BYTES);
         s->added++;
@@ -51,26 +51,29 @@ static int page_apply(struct db *d, const struct wire_page *p)
         db_versions_note(d, d->view.index + 1, d->view.state.files[DB_SET_MAIN].sum, p->number,
                          p->number <= base.page_count ? old : NULL);
     wire_page_apply(p, old, now);
-    rc = db_wal_append(f, p->number, frame);
-    if (rc)
-        return rc;
+    if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
+        return ERR_CORRUPT;
     s->sum += db_page_share(p->number, p->crc);
-    uint32_t appended = (uint32_t)(db_wal_tip(f).frames - f->wal.dropped);
-    return db_wal_crc(f, p->number, appended) == p->crc ? 0 : ERR_CORRUPT;
+    return db_wal_append(f, p->number, frame, p->crc);
 }
 
-/* Returns true if the file has exactly the pages and the checksum of the state. */
-static bool file_is_complete(struct db *d, unsigned set, const struct db_replicated *state)
+/* Returns ERR_CORRUPT unless the file has exactly the pages and the checksum of the state. */
+static int file_check(struct db *d, unsigned set, const struct db_replicated *state)
 {
     struct db_files *f = db_files_of(d, set);
     const struct db_series_file *s = &d->series.files[set];
     const struct db_position base = db_wal_published(f);
     uint32_t count = (uint32_t)state->files[set].page_count;
     uint32_t added = count > base.page_count ? count - base.page_count : 0;
+    uint64_t lost;
 
     added -= base.page_count < DB_LOCK_PAGE && count >= DB_LOCK_PAGE;
-    return s->last <= count && s->added == added &&
-           s->sum - db_wal_share_after(f, base, count) == state->files[set].sum;
+    int rc = db_wal_share_after(f, base, d->view.state.files[set].sum, count, &lost);
+    if (rc)
+        return rc;
+    return s->last <= count && s->added == added && s->sum - lost == state->files[set].sum
+               ? 0
+               : ERR_CORRUPT;
 }
 
 static int series_end(struct db *d, const struct db_entry *e, const struct wire_delta *delta)
@@ -82,8 +85,9 @@ static int series_end(struct db *d, const struct db_entry *e, const struct wire_
     if (!db_replicated_get(delta->state, &state))
         return ERR_CORRUPT;
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
-        if (!file_is_complete(d, i, &state))
-            return ERR_CORRUPT;
+        int rc = file_check(d, i, &state);
+        if (rc)
+            return rc;
         at[i] = (struct db_position){.frames = db_wal_tip(db_files_of(d, i)).frames,
                                      .page_count = (uint32_t)state.files[i].page_count};
     }

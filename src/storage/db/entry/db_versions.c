@@ -6,21 +6,42 @@
  *
  * Lane APPLY notes a change before it is published. So a reader that first fixes its position in
  * the WAL, and then finds no change after its version, reads the right content. A noted change may
- * never be published; that only makes a page look changed. */
+ * never be published; that only makes a page look changed.
+ *
+ * Both are verified when they are used. Damage costs only the former versions, as if they had
+ * become too old, so it needs no repair. */
 #include "db_int.h"
 
+#include <rq/util/crc.h>
 #include <rq/util/endian.h>
-
-struct db_former_page {
-    uint64_t index; /* of the entry that replaced this content */
-    uint64_t sum;   /* of the file before that entry */
-    uint8_t *bytes;
-    uint32_t number;
-};
 
 static struct db_former_page *ring_at(const struct db_versions *v, uint32_t i)
 {
     return &v->ring[(v->first + i) % v->cap];
+}
+
+static uint64_t check_of(const struct db_former_page *p)
+{
+    return p->index ^ p->sum ^ p->number;
+}
+
+static void ring_drop_damaged(struct db_versions *v)
+{
+    env_error(v->env, "store", "a former version of a page is damaged in memory: all are dropped");
+    v->count = 0;
+    v->floor = v->noted > v->floor ? v->noted : v->floor;
+}
+
+/* Verifies the elements that ring_after visits, without their pages. */
+static void ring_verify(struct db_versions *v, uint64_t index)
+{
+    for (uint32_t i = v->count; i > 0 && v->count > 0; i--) {
+        const struct db_former_page *p = ring_at(v, i - 1);
+        if (p->check != check_of(p))
+            ring_drop_damaged(v);
+        else if (p->index <= index)
+            return;
+    }
 }
 
 /* Returns the position of the first element whose entry is after this one. */
@@ -47,7 +68,8 @@ void db_versions_reset(struct db *d)
     v->changed_at = NULL;
     v->first = v->count = v->page_cap = 0;
     v->cap = (uint32_t)d->config.limits.former_pages;
-    v->from = v->floor = d->view.index;
+    v->env = d->env;
+    v->from = v->floor = v->noted = d->view.index;
     atomic_store(&v->published, d->view.index);
 }
 
@@ -64,7 +86,14 @@ static void changed_at_set(struct db_versions *v, uint32_t number, uint64_t inde
         v->changed_at = grown;
         v->page_cap = (uint32_t)cap;
     }
-    v->changed_at[number] = index;
+    v->changed_at[number] = index << 1 | (uint64_t)__builtin_parityll(index);
+}
+
+/* An element of changed_at has an even number of bits set, unless it is damaged. */
+static bool may_have_changed(const struct db_versions *v, uint32_t number, uint64_t after)
+{
+    return number < v->page_cap &&
+           (v->changed_at[number] >> 1 > after || __builtin_parityll(v->changed_at[number]));
 }
 
 /* Returns a new last element with room for a page; NULL: memory is short. */
@@ -72,6 +101,8 @@ static struct db_former_page *ring_push(struct db_versions *v)
 {
     if (!v->ring && !(v->ring = mem_zalloc(v->cap * sizeof(*v->ring))))
         return NULL;
+    if (v->count == v->cap && ring_at(v, 0)->check != check_of(ring_at(v, 0)))
+        ring_drop_damaged(v);
     if (v->count == v->cap) {
         v->floor = ring_at(v, 0)->index > v->floor ? ring_at(v, 0)->index : v->floor;
         v->first = (v->first + 1) % v->cap;
@@ -90,12 +121,19 @@ void db_versions_note(struct db *d, uint64_t index, uint64_t sum, uint32_t numbe
     struct db_versions *v = &d->versions;
 
     sqlite3_mutex_enter(v->mutex);
+    v->noted = index;
     changed_at_set(v, number, index);
     struct db_former_page *p = old && v->keeps_pages ? ring_push(v) : NULL;
-    if (p)
-        *p = (struct db_former_page){index, sum, memcpy(p->bytes, old, DB_PAGE_BYTES), number};
-    else if (old)
+    if (p) {
+        *p = (struct db_former_page){.bytes = memcpy(p->bytes, old, DB_PAGE_BYTES),
+                                     .index = index,
+                                     .sum = sum,
+                                     .number = number,
+                                     .crc = crc32c(0, old, DB_PAGE_BYTES)};
+        p->check = check_of(p);
+    } else if (old) {
         v->floor = index;
+    }
     sqlite3_mutex_leave(v->mutex);
 }
 
@@ -118,7 +156,7 @@ int db_versions_note_size(struct db *d, uint64_t index, uint64_t sum, struct db_
     for (uint32_t number = base.page_count; keeps && rc == 0 && number > page_count; number--) {
         if (number == DB_LOCK_PAGE)
             continue;
-        rc = db_wal_read(&d->files, number, db_wal_find(&d->files, base, number), old);
+        rc = db_wal_read(&d->files, base, number, old, NULL);
         if (rc == 0)
             db_versions_note(d, index, sum, number, old);
     }
@@ -131,7 +169,9 @@ void db_versions_rewind(struct db *d)
     const uint64_t index = d->view.index;
 
     sqlite3_mutex_enter(v->mutex);
+    ring_verify(v, index);
     v->count = ring_after(v, index);
+    v->noted = index;
     v->floor = v->floor < index ? v->floor : index;
     v->from = v->from < index ? v->from : index;
     sqlite3_mutex_leave(v->mutex);
@@ -151,11 +191,12 @@ enum match { MATCH_NO, MATCH_POSSIBLE, MATCH_VERIFIED };
 
 /* Finds out if the client's version is one of this database. Only the checksum verifies that: after
  * a forced recovery, or a start from a copy of the directory, an index is used again. */
-static enum match version_match(const struct db_versions *v, const struct wire_version *known,
+static enum match version_match(struct db_versions *v, const struct wire_version *known,
                                 const struct wire_version *now)
 {
     const bool current = known->index >= atomic_load(&v->published);
 
+    ring_verify(v, known->index);
     if (known->cluster != now->cluster || known->index > now->index ||
         (!current && known->index < v->from))
         return MATCH_NO;
@@ -214,12 +255,16 @@ static enum source page_find(struct db_versions *v, uint64_t index, uint32_t num
     if (index >= atomic_load(&v->published))
         return source;
     sqlite3_mutex_enter(v->mutex);
-    if (index < v->from || (number < v->page_cap && v->changed_at[number] > index)) {
+    if (index < v->from || may_have_changed(v, number, index)) {
+        ring_verify(v, index);
         source = index < v->floor || index < v->from ? SOURCE_NONE : SOURCE_FILE;
         for (uint32_t i = ring_after(v, index); source == SOURCE_FILE && i < v->count; i++) {
             if (ring_at(v, i)->number == number) {
                 memcpy(page, ring_at(v, i)->bytes, DB_PAGE_BYTES);
-                source = SOURCE_RING;
+                source = crc32c(0, page, DB_PAGE_BYTES) == ring_at(v, i)->crc ? SOURCE_RING
+                                                                              : SOURCE_NONE;
+                if (source == SOURCE_NONE)
+                    ring_drop_damaged(v);
             }
         }
     }
@@ -230,8 +275,7 @@ static enum source page_find(struct db_versions *v, uint64_t index, uint32_t num
 static int pages_put(struct db_reader *r, const struct wire_pages_request *q, struct buf *out)
 {
     enum { ELEMENT_BYTES = 4 + DB_PAGE_BYTES };
-    struct db_files *f = &r->db->files;
-    const struct db_wal_reading at = db_wal_reading_of(f, r->conn);
+    const struct db_file *file = db_file_of(r->conn);
     size_t count = q->list.len / 4, room = (out->max_bytes - buf_len(out)) / ELEMENT_BYTES;
 
     count = count < room ? count : room;
@@ -242,7 +286,7 @@ static int pages_put(struct db_reader *r, const struct wire_pages_request *q, st
         if (!element)
             return ERR_NOMEM;
         enum source source = page_find(&r->db->versions, q->version.index, number, element + 4);
-        int rc = source == SOURCE_FILE ? db_wal_reading_page(f, at, number, element + 4) : 0;
+        int rc = source == SOURCE_FILE ? db_wal_reader_page(file, number, element + 4) : 0;
         if (rc && rc != ERR_NOT_FOUND)
             return rc;
         put_u32(element, number);

@@ -14,39 +14,37 @@ enum {
     READ_MARKS = 5,
     /* Two copies of the header, then the progress of checkpoints and the read marks. */
     WAL_INDEX_HEADER = 136,
+    WAL_INDEX_READ_MARKS = 100,
     WAL_INDEX_PAGES = 4096, /* page numbers in each region, before its hash table */
 };
 
 /* ---- the pin --------------------------------------------------------------------------------- */
 
-/* Returns true if the read mark of the pin's lock is F (walformat.html §2.3.1). If all marks are in
- * use, SQLite shares a lock whose mark is older. A checkpoint then stops at that mark, before F. */
-static bool pin_is_at(const struct db_pin *p, const uint32_t *read_mark)
+/* Returns the read mark of the pin's lock (walformat.html §2.3.1); NULL if it ignores the WAL. */
+static uint32_t *read_mark_of(const struct db_pin *p)
 {
-    sqlite3_file *file = NULL;
-
-    (void)sqlite3_file_control(p->conn, "main", SQLITE_FCNTL_FILE_POINTER, &file);
-    const struct db_file *f = (const struct db_file *)(const void *)file;
     for (unsigned i = 1; i < READ_MARKS; i++)
-        if (f->shm_shared_mask & 1U << (DB_SHM_LOCK_READ + i))
-            return read_mark[i] == p->frames;
-    return false;
+        if (db_file_of(p->conn)->shm_shared_mask & 1U << (DB_SHM_LOCK_READ + i))
+            return (uint32_t *)(void *)(p->files->shm[0] + WAL_INDEX_READ_MARKS) + i;
+    return NULL;
 }
 
-static void pin_read_wal_index(struct db_pin *p)
+/* If all marks are in use, SQLite shares a lock whose mark is older than F. A checkpoint then stops
+ * at that mark, so the pin is not exact. */
+static int position_set(struct db_pin *p)
 {
     struct db_files *f = p->files;
-    uint32_t word[WAL_INDEX_HEADER / 4];
+    const uint32_t *mark = read_mark_of(p);
+    uint32_t copied, frames = db_wal_frames(f, &copied);
 
+    p->frames = mark && frames > copied ? frames : 0;
+    p->first = copied + 1;
+    p->page_count = db_wal_published(f).page_count;
+    p->exact = p->frames == 0 || __atomic_load_n(mark, __ATOMIC_RELAXED) == frames;
     sqlite3_mutex_enter(f->mutex);
-    ASSERT(f->shm[0]); /* the WAL index exists: the database is in WAL mode and was read */
-    memcpy(word, f->shm[0], sizeof(word));
+    int rc = db_wal_index_check(f, false, p->first, frames);
     sqlite3_mutex_leave(f->mutex);
-    uint32_t backfilled = word[24];
-    p->frames = word[4] > backfilled ? word[4] : 0;
-    p->first = backfilled + 1;
-    p->page_count = word[5];
-    p->exact = p->frames == 0 || pin_is_at(p, &word[25]);
+    return rc;
 }
 
 static int pin_open(struct db_pin *p, struct db_files *files, const struct db_config *config,
@@ -56,11 +54,12 @@ static int pin_open(struct db_pin *p, struct db_files *files, const struct db_co
     int rc = db_conn_open(files, config, kind, &p->conn, why);
     if (rc == 0)
         rc = db_exec(p->conn, "BEGIN;PRAGMA schema_version", why);
+    if (rc == 0 && position_set(p))
+        rc = err_set(why, ERR_CORRUPT, "%s: the WAL index is damaged", files->path);
     if (rc) {
         db_pin_release(p, true);
         return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
     }
-    pin_read_wal_index(p);
     return 0;
 }
 
@@ -132,8 +131,6 @@ static bool wanted(const struct db_pin *p, uint32_t number, uint32_t known_count
 
 int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page)
 {
-    size_t got = 0;
-
     ASSERT(p->conn && number >= 1 && number <= p->page_count);
     if (!p->frame_of) {
         p->frame_of = mem_zalloc(((size_t)p->page_count + 1) * sizeof(*p->frame_of));
@@ -141,14 +138,11 @@ int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page)
             return ERR_NOMEM;
         frames_map(p, p->frame_of);
     }
-    uint32_t frame = p->frame_of[number];
-    int rc =
-        number == DB_LOCK_PAGE
-            ? 0
-            : db_page_sums_read(p->files, &p->files->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN],
-                                page, DB_PAGE_BYTES, db_page_offset(number, frame), &got);
-    memset(page + got, 0, DB_PAGE_BYTES - got);
-    return rc;
+    if (number != DB_LOCK_PAGE)
+        return db_page_read(p->files, db_file_of(p->conn)->view.frames, number, p->frame_of[number],
+                            page, NULL);
+    memset(page, 0, DB_PAGE_BYTES);
+    return 0;
 }
 
 int db_pin_pages(struct db_pin *p, uint32_t known_count,
@@ -181,6 +175,8 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
     int rc = db_conn_open(p->files, config, DB_CONN_PAGES, &conn, NULL);
     if (rc == 0)
         rc = db_exec(conn, "PRAGMA schema_version", NULL);
+    /* The mark limits the checkpoint and has no checksum. The pin's lock keeps others from it. */
+    __atomic_store_n(read_mark_of(p), p->frames, __ATOMIC_RELAXED);
     db_live_copy_set(p->files, copy);
     PROBE(CHECKPOINT_BEGUN, copy == DB_COPY_LAST);
     int sqlite_rc =
@@ -194,7 +190,8 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
         return rc ? rc : db_exec_context()->machine_rc;
     if (sqlite_rc != SQLITE_OK && (sqlite_rc & 0xFF) != SQLITE_BUSY && !*refused)
         return db_machine_code(sqlite_rc);
-    ASSERT(copied <= (int)p->frames); /* the pin limits the checkpoint */
+    if (copied > (int)p->frames)
+        return ERR_CORRUPT;
     return sqlite_rc == SQLITE_OK && copied == (int)p->frames ? 0 : ERR_BUSY;
 }
 
@@ -215,11 +212,8 @@ int db_pin_clear(struct db_pin *p, const struct db_config *config)
     bool refused;
 
     ASSERT(p->files->live.on && p->exact);
-    if (p->frames == 0) {
-        db_live_copy_set(p->files, DB_COPY_DRY_RUN);
-        db_live_copy_set(p->files, DB_COPY_NONE);
+    if (p->frames == 0)
         return 0;
-    }
     int rc = checkpoint(p, config, DB_COPY_DRY_RUN, &refused);
     /* If no write was refused, all pages changed again after F, and SQLite skipped them. */
     return refused && frames_attempted(p->files) == p->frames ? 0 : rc;

@@ -284,7 +284,9 @@ static int empty_page(void *ctx, unsigned set, uint32_t number, void *dst)
     return 0;
 }
 
-static int file_fill(struct db_files *f, const struct db_source *source, unsigned set)
+/* *sum: the checksum of the file. */
+static int file_fill(struct db_files *f, const struct db_source *source, unsigned set,
+                     uint64_t *sum)
 {
     struct db_backing *store = &f->stores[DB_SLOT_MAIN];
     uint32_t count = source->metadata.page_count[set];
@@ -292,14 +294,17 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     bool adopts = set == DB_SET_MAIN && source->main_sums;
     int rc = adopts ? db_live_adopt(f, count) : db_backing_open(f, store, f->path);
 
-    if (rc == 0)
-        rc = db_page_sums_set(&f->wal.main_sums, count, 0);
-    if (rc == 0 && adopts)
-        memcpy(f->wal.main_sums.at + 1, source->main_sums, count * sizeof(uint32_t));
-    for (uint32_t i = 0; rc == 0 && !adopts && i < count; i++) {
-        rc = source->page(source->ctx, set, i + 1, page);
-        if (rc == 0)
-            rc = db_page_sums_write(f, store, page, sizeof(page), (uint64_t)i * sizeof(page));
+    *sum = 0;
+    for (uint32_t number = 1; rc == 0 && number <= count; number++) {
+        if (!adopts) {
+            rc = source->page(source->ctx, set, number, page);
+            rc = rc ? rc : db_main_page_write(f, number, page);
+        }
+        if (rc)
+            return rc;
+        const uint32_t crc = adopts ? source->main_sums[number - 1] : crc32c(0, page, sizeof(page));
+        *sum += db_page_share(number, crc);
+        rc = db_page_sums_set(&f->wal.sums, number, crc);
     }
     return rc ? rc : db_wal_open(f, count);
 }
@@ -315,10 +320,10 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
         return err_set(why, rc, "the state of the snapshot cannot be read: %s", err_text_of(rc));
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);
-        rc = file_fill(f, source ? source : &empty, i);
+        uint64_t sum;
+        rc = file_fill(f, source ? source : &empty, i, &sum);
         if (rc)
             return err_set(why, rc, "%s cannot be filled: %s", f->path, err_text_of(rc));
-        uint64_t sum = sum_of(f->wal.main_sums.at + 1, m->page_count[i]);
         if (source && sum != v->state.files[i].sum)
             return err_set(
                 why, ERR_CORRUPT,

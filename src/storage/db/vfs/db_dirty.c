@@ -1,6 +1,8 @@
 /* db_dirty.c — records which pages were published since the last snapshot. */
 #include "db_int.h"
 
+enum { CHANGED = 0xFF }; /* a flipped bit cannot hide a page from the next snapshot */
+
 static int dirty_grow(struct db_dirty *d, uint32_t page)
 {
     if (page < d->cap)
@@ -21,7 +23,7 @@ static int dirty_grow(struct db_dirty *d, uint32_t page)
 void db_dirty_note(struct db_dirty *d, uint32_t page)
 {
     if (dirty_grow(d, page) == 0)
-        d->page[page] = 1;
+        d->page[page] = CHANGED;
     else
         d->all = true; /* no memory for the record */
     d->bytes += DB_FRAME_BYTES;
@@ -33,7 +35,7 @@ void db_dirty_merge(struct db_dirty *into, struct db_dirty *from)
     into->bytes += from->bytes;
     for (uint32_t i = 0; i < from->cap; i++)
         if (from->page[i] && dirty_grow(into, i) == 0)
-            into->page[i] = 1;
+            into->page[i] = CHANGED;
         else if (from->page[i])
             into->all = true; /* no memory for the record */
     mem_free(from->page);

@@ -12,14 +12,8 @@
  *              see at least F.
  *   …          pages are copied with db_main_write. Readers do not read them in the main file, but
  *              in frames of the WAL.
- *   last       pages that were copied are skipped. SQLite records the checkpoint as complete. */
+ *   last       its writes are skipped. SQLite records the checkpoint as complete. */
 #include "db_int.h"
-#include <rq/util/crc.h>
-
-static bool is_live_main(const struct db_files *files, const struct db_backing *store)
-{
-    return files && files->live.on && store == &files->stores[DB_SLOT_MAIN];
-}
 
 int db_live_adopt(struct db_files *files, uint32_t page_count)
 {
@@ -34,42 +28,13 @@ int db_live_adopt(struct db_files *files, uint32_t page_count)
     return rc == 0 && store->size < (uint64_t)DB_PAGE_BYTES * page_count ? ERR_CORRUPT : rc;
 }
 
-void db_live_fini(struct db_live *l)
-{
-    mem_free(l->copied);
-    *l = (struct db_live){.on = false};
-}
-
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-static int copied_note(struct db_live *l, uint32_t number)
+int db_live_write_sqlite(struct db_files *files, uint32_t number, const uint8_t *page)
 {
-    if (number >= l->copied_cap) {
-        uint32_t cap = number + number / 2 + 256;
-        uint8_t *grown = mem_realloc(l->copied, cap);
-        if (!grown)
-            return ERR_NOMEM;
-        memset(grown + l->copied_cap, 0, cap - l->copied_cap);
-        l->copied = grown;
-        l->copied_cap = cap;
-    }
-    l->copied[number] = 1;
-    return 0;
-}
-
-int db_live_write_sqlite(struct db_files *files, struct db_backing *store, const void *src,
-                         size_t len, uint64_t offset)
-{
-    const struct db_live *l = &files->live;
-
-    if (is_live_main(files, store) && l->copy != DB_COPY_NONE) {
-        uint64_t number = offset / len + 1;
-        if (l->copy == DB_COPY_DRY_RUN)
-            return ERR_CANCELED;
-        if (number < l->copied_cap && l->copied[number])
-            return 0;
-    }
-    return db_page_sums_write(files, store, src, len, offset);
+    if (!files->live.on)
+        return db_main_page_write(files, number, page);
+    return files->live.copy == DB_COPY_LAST ? 0 : ERR_CANCELED;
 }
 
 void db_live_copy_set(struct db_files *files, enum db_live_copy copy)
@@ -78,8 +43,6 @@ void db_live_copy_set(struct db_files *files, enum db_live_copy copy)
 
     ASSERT(l->on);
     sqlite3_mutex_enter(files->mutex);
-    if (copy == DB_COPY_DRY_RUN && l->copied_cap)
-        memset(l->copied, 0, l->copied_cap);
     l->copy = copy;
     sqlite3_mutex_leave(files->mutex);
 }
@@ -98,12 +61,9 @@ int db_main_write(struct db *d, uint32_t number, const void *bytes, size_t len)
 {
     struct db_files *f = &d->files;
 
-    ASSERT(f->live.on && number >= 1);
+    ASSERT(f->live.on && number >= 1 && len == DB_PAGE_BYTES);
     sqlite3_mutex_enter(f->mutex);
-    int rc = copied_note(&f->live, number);
-    if (rc == 0)
-        rc = db_page_sums_write(f, &f->stores[DB_SLOT_MAIN], bytes, len,
-                                (uint64_t)(number - 1) * len);
+    int rc = db_main_page_write(f, number, bytes);
     sqlite3_mutex_leave(f->mutex);
     return rc;
 }

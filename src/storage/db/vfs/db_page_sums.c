@@ -1,6 +1,11 @@
-/* db_page_sums.c — the checksum of each page of a replicated file: one for each page of the main
- * file, and one for each frame of the WAL. A write records it, and every read compares it. So a
- * changed bit in these files, in memory or on disk, reaches no client, log entry or snapshot.
+/* db_page_sums.c — the checksum of each version of each page of a replicated file
+ * (docs/decisions/0038).
+ *
+ *   pages[7].last ─► frames[9] ─► frames[4] ─► 0: pages[7].crc, the version before the WAL
+ *
+ * The WAL index tells where a page is. These tables tell, independently, which checksum it has in a
+ * view. So a read fails if the page, the WAL index or the tables are damaged, even if it finds an
+ * intact older version. Checkpoints do not change the tables, so their mistakes are found too.
  *
  * The checksum of a whole file is the sum of db_page_share() over its pages. Each entry of the log
  * contains it. */
@@ -28,69 +33,133 @@ void db_checksum_add(struct db_checksum *c, struct slice bytes)
     }
 }
 
+/* ---- the tables ------------------------------------------------------------------------------ */
+
+/* Returns the table with an element `at`; NULL: memory is short. New elements are zeros. */
+static void *table_grow(void *table, uint32_t *cap, size_t element_bytes, uint32_t at)
+{
+    if (at < *cap)
+        return table;
+    const uint64_t count = (uint64_t)at + at / 2 + 256;
+    uint8_t *grown = count <= UINT32_MAX ? mem_realloc(table, count * element_bytes) : NULL;
+    if (!grown)
+        return NULL;
+    memset(grown + *cap * element_bytes, 0, (count - *cap) * element_bytes);
+    *cap = (uint32_t)count;
+    return grown;
+}
+
 int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc)
 {
-    if (number >= s->cap) {
-        uint64_t cap = (uint64_t)number + number / 2 + 256;
-        uint32_t *grown = cap <= UINT32_MAX ? mem_realloc(s->at, cap * sizeof(*grown)) : NULL;
-        if (!grown)
-            return ERR_NOMEM;
-        memset(grown + s->cap, 0, (cap - s->cap) * sizeof(*grown));
-        *s = (struct db_page_sums){.at = grown, .cap = (uint32_t)cap};
-    }
-    s->at[number] = crc;
+    struct db_page_sum *pages = table_grow(s->pages, &s->page_cap, sizeof(*pages), number);
+
+    if (!pages)
+        return ERR_NOMEM;
+    s->pages = pages;
+    pages[number].crc = crc;
     return 0;
 }
 
-/* Finds the checksum of the page with which a range ends. Returns NULL if the file has no
- * checksums, or if the range contains no whole page: SQLite also accesses headers alone. */
-static struct db_page_sums *sums_of(struct db_files *files, const struct db_backing *store,
-                                    size_t len, uint64_t offset, uint32_t *number)
+/* A damaged page number leads to element 0, which no page uses. */
+static struct db_page_sum *page_of(const struct db_page_sums *s, uint32_t frame)
 {
-    if (!files || !files->wal.tip || len < DB_PAGE_BYTES)
-        return NULL;
-    if (store == &files->stores[DB_SLOT_MAIN]) {
-        *number = (uint32_t)((offset + len) / DB_PAGE_BYTES);
-        return *number == DB_LOCK_PAGE ? NULL : &files->wal.main_sums;
+    return &s->pages[s->frames[frame].page < s->page_cap ? s->frames[frame].page : 0];
+}
+
+static void frame_link(struct db_page_sums *s, struct db_frame_sum sum)
+{
+    const uint32_t frame = ++s->frame_count;
+
+    s->frames[frame] = sum;
+    s->frames[frame].previous = page_of(s, frame)->last;
+    page_of(s, frame)->last = frame;
+}
+
+int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc)
+{
+    struct db_frame_sum *frames =
+        table_grow(s->frames, &s->frame_cap, sizeof(*frames), s->frame_count + 1);
+
+    if (!frames)
+        return ERR_NOMEM;
+    s->frames = frames;
+    if (number >= s->page_cap && db_page_sums_set(s, number, 0))
+        return ERR_NOMEM;
+    frame_link(s, (struct db_frame_sum){.crc = crc, .page = number});
+    return 0;
+}
+
+void db_page_sums_truncate(struct db_page_sums *s, uint32_t frame_count)
+{
+    for (; s->frame_count > frame_count; s->frame_count--)
+        page_of(s, s->frame_count)->last = s->frames[s->frame_count].previous;
+}
+
+void db_page_sums_drop(struct db_page_sums *s, uint32_t frames)
+{
+    const uint32_t last = s->frame_count;
+
+    ASSERT(frames <= last);
+    db_page_sums_truncate(s, frames);
+    for (uint32_t frame = 1; frame <= frames; frame++)
+        *page_of(s, frame) = (struct db_page_sum){.crc = s->frames[frame].crc};
+    s->frame_count = 0;
+    for (uint32_t frame = frames + 1; frame <= last; frame++)
+        frame_link(s, s->frames[frame]);
+}
+
+bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
+                       uint32_t *frame, uint32_t *crc)
+{
+    const struct db_page_sum page = s->pages[number < s->page_cap ? number : 0];
+    const bool is_last = last > 0 && last <= s->frame_count && s->frames[last].page == number;
+    uint32_t at = is_last ? last : page.last;
+
+    for (uint32_t later = s->frame_count + 1; at > 0; later = at, at = s->frames[at].previous) {
+        if (at >= later || s->frames[at].page != number)
+            return false;
+        if (at <= last)
+            break;
     }
-    *number = (uint32_t)((offset + len - DB_WAL_HEADER_BYTES) / DB_FRAME_BYTES);
-    return store == &files->stores[DB_SLOT_WAL] ? &files->wal.frame_sums : NULL;
+    *frame = at;
+    *crc = at ? s->frames[at].crc : page.crc;
+    return true;
 }
 
-static uint32_t crc_of(const void *range, size_t len)
-{
-    return crc32c(0, (const uint8_t *)range + len - DB_PAGE_BYTES, DB_PAGE_BYTES);
-}
+/* ---- pages ----------------------------------------------------------------------------------- */
 
-int db_page_sums_read(struct db_files *files, struct db_backing *store, void *dst, size_t len,
-                      uint64_t offset, size_t *got)
+int db_page_read(struct db_files *f, uint64_t view, uint32_t number, uint32_t frame, uint8_t *page,
+                 uint32_t *crc)
 {
-    uint32_t number = 0;
-    const struct db_page_sums *sums = sums_of(files, store, len, offset, &number);
-    sqlite3_mutex *mutex = files ? files->mutex : NULL;
+    const uint64_t offset = db_page_offset(number, frame);
+    size_t got = 0;
 
-    sqlite3_mutex_enter(mutex);
-    int rc = db_backing_read(store, dst, len, offset, got);
-    uint32_t crc = sums && number < sums->cap ? sums->at[number] : 0;
-    sqlite3_mutex_leave(mutex);
-    /* The writer can read a page beyond the end that it has allocated and not yet written. */
-    if (rc || !sums || (*got == 0 && sums == &files->wal.main_sums) ||
-        (*got == len && crc_of(dst, len) == crc))
+    sqlite3_mutex_enter(f->mutex);
+    uint32_t version = 0, expected = f->wal.sums.first_page_crc;
+    const bool known =
+        view == DB_NO_VIEW || (view >= f->wal.dropped &&
+                               db_page_sums_find(&f->wal.sums, (uint32_t)(view - f->wal.dropped),
+                                                 number, &version, &expected));
+    int rc = db_backing_read(&f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN], page, DB_PAGE_BYTES,
+                             offset, &got);
+    sqlite3_mutex_leave(f->mutex);
+    if (crc)
+        *crc = expected;
+    if (rc || (known && got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == expected))
         return rc;
-    env_error(files->env, "store", "%s%s: offset %llu: %s %u is damaged", files->path,
-              sums == &files->wal.main_sums ? "" : "-wal", (unsigned long long)offset,
-              sums == &files->wal.main_sums ? "page" : "frame", number);
+    env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged%s", f->path,
+              frame ? "-wal" : "", (unsigned long long)offset, frame ? "frame" : "page",
+              frame ? frame : number,
+              known && version == frame ? "" : ", or the WAL index has led to a wrong version");
     return ERR_CORRUPT;
 }
 
-int db_page_sums_write(struct db_files *files, struct db_backing *store, const void *src,
-                       size_t len, uint64_t offset)
+int db_main_page_write(struct db_files *f, uint32_t number, const uint8_t *page)
 {
-    uint32_t number = 0;
-    struct db_page_sums *sums = sums_of(files, store, len, offset, &number);
-    int rc = sums ? db_page_sums_set(sums, number, crc_of(src, len)) : 0;
+    int rc =
+        db_backing_write(&f->stores[DB_SLOT_MAIN], page, DB_PAGE_BYTES, db_page_offset(number, 0));
 
-    if (store == &files->stores[DB_SLOT_WAL] && offset + len > files->wal_end)
-        files->wal_end = offset + len;
-    return rc ? rc : db_backing_write(store, src, len, offset);
+    if (rc == 0 && number == 1)
+        f->wal.sums.first_page_crc = crc32c(0, page, DB_PAGE_BYTES);
+    return rc;
 }

@@ -8,8 +8,7 @@
  * WAL, including unpublished frames; without it, the reader tries again. */
 #include "db_int.h"
 
-/* sqlite.org/walformat.html §2.3.1: locks for writer, checkpoint, recovery, then readers. */
-enum { LOCK_WRITE = 0, LOCK_CHECKPOINT = 1, LOCK_READ_WAL = 4 };
+enum { LOCK_READ_WAL = DB_SHM_LOCK_READ + 1 };
 
 static struct db_file *self(sqlite3_file *f)
 {
@@ -122,6 +121,14 @@ static int shm_lock_exclusive(struct db_file *f, uint16_t mask)
     return rc;
 }
 
+static int unless_damaged(int rc, int sqlite_rc)
+{
+    if (rc == 0)
+        return sqlite_rc;
+    (void)db_context_failed(rc);
+    return SQLITE_IOERR_SHMLOCK;
+}
+
 int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
 {
     struct db_file *f = self(file);
@@ -132,10 +139,10 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     /* So a request that fails releases no lock that another connection has. */
     ASSERT(n == 1 || !(flags & SQLITE_SHM_SHARED));
     if (f->writes)
-        return SQLITE_OK;
+        return unless_damaged(db_wal_writer_lock(f->files, offset, n, flags), SQLITE_OK);
     db_exec_context()->lock_env = f->files->env;
-    if (offset == LOCK_WRITE && f->files->wal.tip && (flags & SQLITE_SHM_LOCK))
-        return SQLITE_BUSY;
+    if (offset == DB_SHM_LOCK_WRITE && f->files->wal.tip && (flags & SQLITE_SHM_LOCK))
+        return unless_damaged(db_wal_header_check(f->files), SQLITE_BUSY);
     sqlite3_mutex_enter(f->files->mutex);
     if (flags & SQLITE_SHM_UNLOCK)
         rc = shm_unlock(f, mask, flags);
@@ -143,6 +150,8 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
         rc = shm_lock_shared(f, mask);
     else
         rc = shm_lock_exclusive(f, mask);
+    if (rc == SQLITE_OK && f->files->wal.tip)
+        db_wal_reader_lock(f, offset, flags);
     shm_check(f->files);
     sqlite3_mutex_leave(f->files->mutex);
     return rc;
@@ -152,7 +161,7 @@ bool db_shm_exclude_readers(struct db_file *f)
 {
     const int flags = SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE;
 
-    return db_shm_lock(&f->base, LOCK_CHECKPOINT, 1, flags) == SQLITE_OK &&
+    return db_shm_lock(&f->base, DB_SHM_LOCK_CHECKPOINT, 1, flags) == SQLITE_OK &&
            db_shm_lock(&f->base, LOCK_READ_WAL, DB_SHM_LOCKS - LOCK_READ_WAL, flags) == SQLITE_OK;
 }
 

@@ -71,6 +71,28 @@ static int file_close(sqlite3_file *file)
     return SQLITE_OK; /* the file stays open for the other connections until db_close */
 }
 
+static bool is_replicated(const struct db_file *f, enum db_slot slot)
+{
+    return f->files && f->files->wal.tip && f->store == &f->files->stores[slot];
+}
+
+/* SQLite also reads headers alone: that of the main file, which it reads again with the first page,
+ * and those of frames, for checksums that nothing uses. */
+static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
+{
+    if (len == DB_PAGE_BYTES && (is_replicated(f, DB_SLOT_MAIN) || is_replicated(f, DB_SLOT_WAL))) {
+        count_operation(f);
+        int rc = db_wal_sqlite_read(f, dst, offset);
+        count_operation(f);
+        *got = rc ? 0 : len;
+        return rc == ERR_EOF ? 0 : rc;
+    }
+    enter(f);
+    int rc = db_backing_read(f->store, dst, len, offset, got);
+    leave(f);
+    return rc;
+}
+
 static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offset)
 {
     struct db_file *f = self(file);
@@ -79,9 +101,7 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
 
     if (now->page_reads_max && ++now->page_reads > now->page_reads_max)
         return io_error(ERR_CANCELED, SQLITE_IOERR_READ);
-    count_operation(f);
-    int rc = db_page_sums_read(f->files, f->store, dst, (size_t)len, (uint64_t)offset, &got);
-    count_operation(f);
+    int rc = bytes_read(f, dst, (size_t)len, (uint64_t)offset, &got);
     if (rc)
         return io_error(rc, SQLITE_IOERR_READ);
     if (got == (size_t)len)
@@ -110,6 +130,18 @@ static int room_check(struct db_files *s, uint64_t end)
                : 0;
 }
 
+static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t offset)
+{
+    if (is_replicated(f, DB_SLOT_WAL)) {
+        int rc = room_check(f->files, offset + len);
+        return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
+    }
+    if (!is_replicated(f, DB_SLOT_MAIN))
+        return db_backing_write(f->store, src, len, offset);
+    ASSERT(len == DB_PAGE_BYTES);
+    return db_live_write_sqlite(f->files, (uint32_t)(offset / len) + 1, src);
+}
+
 static int file_write(sqlite3_file *file, const void *src, int len, sqlite3_int64 offset)
 {
     struct db_file *f = self(file);
@@ -120,14 +152,11 @@ static int file_write(sqlite3_file *file, const void *src, int len, sqlite3_int6
         leave(f);
         return rc ? io_error(rc, SQLITE_IOERR_WRITE) : SQLITE_OK;
     }
-    bool to_tip = f->files->wal.tip && f->store == &f->files->stores[DB_SLOT_WAL];
     /* Without a header, no other process recovers unpublished frames after a crash. */
-    if (to_tip && offset == 0)
+    if (is_replicated(f, DB_SLOT_WAL) && offset == 0)
         return SQLITE_OK;
     enter(f);
-    int rc = to_tip ? room_check(f->files, (uint64_t)(offset + len)) : 0;
-    if (rc == 0)
-        rc = db_live_write_sqlite(f->files, f->store, src, (size_t)len, (uint64_t)offset);
+    int rc = bytes_write(f, src, (size_t)len, (uint64_t)offset);
     leave(f);
     if (rc == ERR_CANCELED)
         return SQLITE_INTERRUPT; /* a rehearsed checkpoint, which is not a failure */
@@ -252,6 +281,7 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int 
         if (!f->files)
             return SQLITE_CANTOPEN; /* a path that a client chose */
         f->store = store_by_flags(f->files, flags);
+        f->main = (flags & SQLITE_OPEN_MAIN_DB) ? f : self(sqlite3_database_file_object(name));
         f->writes = (flags & SQLITE_OPEN_MAIN_DB) && vfs->zName == db_vfs_writer_name;
         int rc = db_backing_open(f->files, f->store, name);
         if (rc)
@@ -373,6 +403,28 @@ static void vfs_fill(sqlite3_vfs *v, const char *name, const sqlite3_vfs *system
         v->xDlSym = system_vfs->xDlSym;
         v->xDlClose = system_vfs->xDlClose;
     }
+}
+
+static sqlite3_pcache_methods2 page_cache; /* allowed global: SQLite's own, constant */
+
+/* xRead is not told which page SQLite expects in a frame. It is the page that SQLite has last asked
+ * its cache for. */
+static sqlite3_pcache_page *page_fetch(sqlite3_pcache *cache, unsigned number, int create)
+{
+    db_exec_context()->fetched_page = number;
+    return page_cache.xFetch(cache, number, create);
+}
+
+int db_vfs_configure(void)
+{
+    sqlite3_pcache_methods2 methods;
+    int rc = sqlite3_config(SQLITE_CONFIG_GETPCACHE2, &methods);
+
+    if (rc || methods.xFetch == page_fetch)
+        return rc;
+    page_cache = methods;
+    methods.xFetch = page_fetch;
+    return sqlite3_config(SQLITE_CONFIG_PCACHE2, &methods);
 }
 
 int db_vfs_register(void)

@@ -15,9 +15,13 @@
  *
  * Checkpoints run on connections with the published view, so they cannot copy an unpublished frame.
  * In the writer's region no frame ever counts as copied, so SQLite never restarts the WAL itself.
- * The WAL is never recovered, so its header and the checksums of its frames are not maintained. */
+ * The WAL is never recovered, so its header and the checksums of its frames are not maintained.
+ *
+ * The WAL index has no checksums except for its header, so it only tells where to look for a page.
+ * db_page_sums.c decides whether that is the right version (docs/decisions/0038). */
 #include "db_int.h"
 
+#include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
 enum {
@@ -47,33 +51,105 @@ static struct index_start *start_of(uint8_t *region)
     return (struct index_start *)(void *)region;
 }
 
-/* Readers compare the two copies, and read the first one first. */
-static void header_write(uint8_t *region, uint32_t frames, uint32_t page_count)
+static int index_damaged(const struct db_files *f, const char *part)
 {
-    struct index_header *both = start_of(region)->header;
+    env_error(f->env, "store", "%s: %s of the WAL index is damaged", f->path, part);
+    return ERR_CORRUPT;
+}
+
+/* ---- headers --------------------------------------------------------------------------------- */
+
+enum { HEADER_WORDS = sizeof(struct index_header) / sizeof(uint32_t) };
+
+/* copy: 0 or 1. The result is torn if another thread writes the header meanwhile. */
+static struct index_header header_load(const uint8_t *region, size_t copy)
+{
+    const uint32_t *from = (const uint32_t *)(const void *)region + copy * HEADER_WORDS;
+    uint32_t words[HEADER_WORDS];
+    struct index_header h;
+
+    for (size_t i = 0; i < HEADER_WORDS; i++)
+        words[i] = __atomic_load_n(&from[i], __ATOMIC_RELAXED);
+    memcpy(&h, words, sizeof(h));
+    return h;
+}
+
+static void header_store(uint8_t *region, size_t copy, const struct index_header *h)
+{
+    uint32_t words[HEADER_WORDS], *to = (uint32_t *)(void *)region + copy * HEADER_WORDS;
+
+    memcpy(words, h, sizeof(words));
+    db_memory_barrier();
+    for (size_t i = 0; i < HEADER_WORDS; i++)
+        __atomic_store_n(&to[i], words[i], __ATOMIC_RELAXED);
+}
+
+static void header_checksum(const struct index_header *h, uint32_t sum[2])
+{
+    uint32_t words[offsetof(struct index_header, checksum) / sizeof(uint32_t)];
+
+    memcpy(words, h, sizeof(words));
+    sum[0] = sum[1] = 0;
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i += 2) {
+        sum[0] += words[i] + sum[1];
+        sum[1] += words[i + 1] + sum[0];
+    }
+}
+
+static bool header_is_valid(const struct index_header *h)
+{
+    uint32_t sum[2];
+
+    header_checksum(h, sum);
+    return h->is_initialized && sum[0] == h->checksum[0] && sum[1] == h->checksum[1];
+}
+
+static bool headers_are_valid(const uint8_t *region)
+{
+    const struct index_header first = header_load(region, 0), second = header_load(region, 1);
+
+    return memcmp(&first, &second, sizeof(first)) == 0 && header_is_valid(&first);
+}
+
+/* Readers compare the two copies, and read the first one first. A connection that finds another
+ * header than before empties its cache. */
+static void header_write(uint8_t *region, uint32_t change, uint32_t frames, uint32_t page_count)
+{
     struct index_header h = {.version = INDEX_VERSION,
-                             .change = both[0].change + 1,
+                             .change = change,
                              .is_initialized = 1,
                              .page_bytes = DB_PAGE_BYTES,
                              .frames = frames,
                              .page_count = page_count};
-    uint32_t words[offsetof(struct index_header, checksum) / sizeof(uint32_t)];
 
-    memcpy(words, &h, sizeof(words));
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i += 2) {
-        h.checksum[0] += words[i] + h.checksum[1];
-        h.checksum[1] += words[i + 1] + h.checksum[0];
-    }
-    db_memory_barrier();
-    both[1] = h;
-    db_memory_barrier();
-    both[0] = h;
+    header_checksum(&h, h.checksum);
+    header_store(region, 1, &h);
+    header_store(region, 0, &h);
+}
+
+static void tip_write(struct db_files *f, uint32_t frames, uint32_t page_count)
+{
+    f->wal.tip_frames = frames;
+    f->wal.tip_page_count = page_count;
+    header_write(f->wal.tip, header_load(f->wal.tip, 0).change + 1, frames, page_count);
 }
 
 static void published_write(struct db_files *f, uint32_t frames, uint32_t page_count)
 {
     atomic_store(&f->wal.published, (uint64_t)frames << 32 | page_count);
-    header_write(f->shm[0], frames, page_count);
+    header_write(f->shm[0], atomic_fetch_add(&f->wal.header_writes, 1), frames, page_count);
+    atomic_fetch_add(&f->wal.header_writes, 1);
+}
+
+int db_wal_header_check(const struct db_files *f)
+{
+    const unsigned writes = atomic_load(&f->wal.header_writes);
+    const bool valid = headers_are_valid(f->shm[0]);
+
+    db_memory_barrier();
+    return valid || writes % 2 || writes != atomic_load(&f->wal.header_writes)
+               ? 0
+               : index_damaged(f, "the header");
 }
 
 static void read_marks_reset(struct index_start *s)
@@ -109,16 +185,40 @@ static struct segment segment_of(const struct db_files *f, uint8_t *first, uint3
                             .before = region ? region * REGION_FRAMES - START_WORDS : 0};
 }
 
+static void segment_clear(struct segment s)
+{
+    memset(s.pages, 0, (size_t)((uint8_t *)(s.slots + HASH_SLOTS) - (uint8_t *)s.pages));
+}
+
+/* Returns the slot number `step` of a search. A search ends after HASH_SLOTS steps, because a
+ * damaged table may have no free slot. */
+static uint16_t *slot_of(struct segment s, uint32_t page, uint32_t step)
+{
+    return &s.slots[(page * HASH_FACTOR + step) % HASH_SLOTS];
+}
+
 static void segment_add(struct segment s, uint32_t frame, uint32_t page)
 {
-    uint32_t slot = page * HASH_FACTOR % HASH_SLOTS, count = frame - s.before;
+    uint32_t step = 0, count = frame - s.before;
 
     if (count == 1) /* frames of the time before a restart or a rewind */
-        memset(s.pages, 0, (size_t)((uint8_t *)(s.slots + HASH_SLOTS) - (uint8_t *)s.pages));
-    while (s.slots[slot])
-        slot = (slot + 1) % HASH_SLOTS;
+        segment_clear(s);
+    while (step < HASH_SLOTS && *slot_of(s, page, step))
+        step++;
     s.pages[count - 1] = page;
-    __atomic_store_n(&s.slots[slot], (uint16_t)count, __ATOMIC_RELEASE);
+    __atomic_store_n(slot_of(s, page, step), (uint16_t)count, __ATOMIC_RELEASE);
+}
+
+/* Returns true if a search of the writer for the page of this frame passes the frame's slot. */
+static bool has_slot(const struct db_files *f, uint32_t frame)
+{
+    const struct segment s = segment_of(f, f->wal.tip, frame);
+    const uint32_t page = f->wal.sums.frames[frame].page;
+
+    for (uint32_t step = 0; step < HASH_SLOTS && *slot_of(s, page, step); step++)
+        if (*slot_of(s, page, step) == frame - s.before)
+            return true;
+    return false;
 }
 
 /* Removes the frames after this one. They were added later, so no search passes their slots. */
@@ -140,71 +240,79 @@ static uint32_t frame_of(const struct db_files *f, struct db_position at)
     return (uint32_t)(at.frames - f->wal.dropped);
 }
 
-uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame)
+static uint32_t page_of(const struct db_files *f, uint8_t *first, uint32_t frame)
 {
-    const struct segment s = segment_of(f, f->wal.tip, frame);
+    const struct segment s = segment_of(f, first, frame);
 
     return s.pages[frame - s.before - 1];
 }
 
-/* first: the first region of a view. Frames may be added meanwhile. */
+uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame)
+{
+    return page_of(f, f->wal.tip, frame);
+}
+
+int db_wal_index_check(const struct db_files *f, bool tip, uint32_t first, uint32_t last)
+{
+    for (uint32_t frame = first; frame <= last; frame++)
+        if (frame > f->wal.sums.frame_count ||
+            page_of(f, tip ? f->wal.tip : f->shm[0], frame) != f->wal.sums.frames[frame].page)
+            return index_damaged(f, "a page number");
+    return 0;
+}
+
+/* Searches as SQLite does. first: the first region of a view. Frames may be added meanwhile. */
 static uint32_t frame_find(const struct db_files *f, uint8_t *first, uint32_t last, uint32_t number)
 {
     uint32_t found = 0;
 
     while (last > 0 && found == 0) {
         const struct segment s = segment_of(f, first, last);
-        for (uint32_t slot = number * HASH_FACTOR % HASH_SLOTS, i;
-             (i = __atomic_load_n(&s.slots[slot], __ATOMIC_ACQUIRE)) != 0;
-             slot = (slot + 1) % HASH_SLOTS)
-            if (s.before + i <= last && s.before + i > found && s.pages[i - 1] == number)
+        for (uint32_t step = 0; step < HASH_SLOTS; step++) {
+            const uint32_t i = __atomic_load_n(slot_of(s, number, step), __ATOMIC_ACQUIRE);
+            if (i == 0)
+                break;
+            if (s.before + i <= last && s.pages[i - 1] == number)
                 found = s.before + i;
+        }
         last = s.before;
     }
     return found;
 }
 
-uint32_t db_wal_find(const struct db_files *f, struct db_position at, uint32_t number)
-{
-    return frame_find(f, f->wal.tip, frame_of(f, at), number);
-}
-
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-int db_wal_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page)
+int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint8_t *page,
+                uint32_t *crc)
 {
-    size_t got = 0;
+    const uint32_t last = frame_of(f, at);
+    const bool is_last = last > 0 && db_wal_page_of(f, last) == number;
+    const uint32_t frame = is_last ? last : frame_find(f, f->wal.tip, last, number);
 
     db_files_count_operation(f->operations);
-    int rc = db_page_sums_read(f, &f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN], page,
-                               DB_PAGE_BYTES, db_page_offset(number, frame), &got);
+    int rc = db_page_read(f, at.frames, number, frame, page, crc);
     db_files_count_operation(f->operations);
-    return rc == 0 && got != DB_PAGE_BYTES ? ERR_CORRUPT : rc;
+    return rc;
 }
 
-/* With the first read lock, a reader must ignore the WAL (walformat.html §2.3.1). */
-struct db_wal_reading db_wal_reading_of(const struct db_files *f, sqlite3 *conn)
+const struct db_file *db_file_of(sqlite3 *conn)
 {
-    const uint64_t published = atomic_load(&f->wal.published);
     sqlite3_file *file = NULL;
 
     (void)sqlite3_file_control(conn, "main", SQLITE_FCNTL_FILE_POINTER, &file);
-    const bool ignores =
-        ((const struct db_file *)(void *)file)->shm_shared_mask & 1U << DB_SHM_LOCK_READ;
-    return (struct db_wal_reading){ignores ? 0 : (uint32_t)(published >> 32), (uint32_t)published};
+    return (const struct db_file *)(void *)file;
 }
 
-int db_wal_reading_page(struct db_files *f, struct db_wal_reading at, uint32_t number,
-                        uint8_t *page)
+int db_wal_reader_page(const struct db_file *reader, uint32_t number, uint8_t *page)
 {
-    size_t got = 0;
+    struct db_files *f = reader->files;
 
-    if (number > at.page_count || number == DB_LOCK_PAGE)
+    if (number == 0 || number > reader->view.page_count || number == DB_LOCK_PAGE)
         return ERR_NOT_FOUND;
-    const uint32_t frame = frame_find(f, f->shm[0], at.frames, number);
-    int rc = db_page_sums_read(f, &f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN], page,
-                               DB_PAGE_BYTES, db_page_offset(number, frame), &got);
-    return rc == 0 && got == 0 ? ERR_NOT_FOUND : rc;
+    const uint32_t frame = reader->shm_shared_mask & 1U << DB_SHM_LOCK_READ
+                               ? 0
+                               : frame_find(f, f->shm[0], frame_of(f, reader->view), number);
+    return db_page_read(f, reader->view.frames, number, frame, page, NULL);
 }
 
 int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
@@ -216,96 +324,261 @@ int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struc
         uint32_t number = p->neighbors[i];
         rc = number > at.page_count || number == DB_LOCK_PAGE
                  ? ERR_CORRUPT
-                 : db_wal_read(f, number, db_wal_find(f, at, number),
-                               base + (i + 1) * DB_PAGE_BYTES);
+                 : db_wal_read(f, at, number, base + (i + 1) * DB_PAGE_BYTES, NULL);
     }
     return rc;
 }
 
-uint32_t db_wal_crc(struct db_files *f, uint32_t number, uint32_t frame)
+/* The result enters the log, so the checksums in the tables are verified: against their pages if
+ * these are few, and otherwise all together against the checksum of the file. */
+int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, uint32_t page_count,
+                       uint64_t *share)
 {
-    const struct db_page_sums *s = frame ? &f->wal.frame_sums : &f->wal.main_sums;
-    uint32_t at = frame ? frame : number;
+    enum { LOOKUPS_PER_READ = 256 };
+    const bool reads = at.page_count <= (uint64_t)page_count + page_count / LOOKUPS_PER_READ;
+    uint8_t page[DB_PAGE_BYTES];
+    int rc = 0;
 
-    sqlite3_mutex_enter(f->mutex);
-    uint32_t crc = at < s->cap ? s->at[at] : 0;
-    sqlite3_mutex_leave(f->mutex);
-    return crc;
+    *share = 0;
+    for (uint32_t number = at.page_count; rc == 0 && number > (reads ? page_count : 0); number--) {
+        uint32_t frame, crc = 0;
+        if (!reads)
+            (void)db_page_sums_find(&f->wal.sums, frame_of(f, at), number, &frame, &crc);
+        else if (number != DB_LOCK_PAGE)
+            rc = db_wal_read(f, at, number, page, &crc);
+        sum -= db_page_share(number, crc);
+        *share += number > page_count ? db_page_share(number, crc) : 0;
+    }
+    if (reads || sum == 0)
+        return rc;
+    env_error(f->env, "store", "%s: the checksums of the pages are damaged in memory", f->path);
+    return ERR_CORRUPT;
 }
 
-uint64_t db_wal_share_after(struct db_files *f, struct db_position at, uint32_t page_count)
+/* The caller holds the mutex of the files, as for frame_write. */
+static int bytes_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
 {
-    uint64_t sum = 0;
-
-    for (uint32_t number = at.page_count; number > page_count; number--)
-        sum += db_page_share(number, db_wal_crc(f, number, db_wal_find(f, at, number)));
-    return sum;
+    if (offset + len > f->wal_end)
+        f->wal_end = offset + len;
+    return db_backing_write(&f->stores[DB_SLOT_WAL], src, len, offset);
 }
 
 static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
 {
-    ASSERT(frame > 0 && number > 0);
+    ASSERT(frame > 0);
     memset(bytes, 0, DB_FRAME_HEADER_BYTES);
     put_be32(bytes, number);
-    sqlite3_mutex_enter(f->mutex);
     db_files_count_operation(f->operations);
-    int rc = db_page_sums_write(f, &f->stores[DB_SLOT_WAL], bytes, DB_FRAME_BYTES,
-                                db_frame_offset(frame));
+    int rc = bytes_write(f, bytes, DB_FRAME_BYTES, db_frame_offset(frame));
     db_files_count_operation(f->operations);
-    sqlite3_mutex_leave(f->mutex);
-    if (rc == 0)
-        segment_add(segment_of(f, f->wal.tip, frame), frame, number);
     return rc;
 }
 
-int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame)
+int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t crc)
 {
-    const struct index_header *tip = start_of(f->wal.tip)->header;
+    const uint32_t next = f->wal.tip_frames + 1;
 
-    int rc = db_shm_region_create(f, region_of(tip->frames + 1));
+    ASSERT(f->wal.sums.frame_count == f->wal.tip_frames);
+    int rc = db_shm_region_create(f, region_of(next));
+    if (rc)
+        return rc;
+    sqlite3_mutex_enter(f->mutex);
+    rc = frame_write(f, next, number, frame);
     if (rc == 0)
-        rc = frame_write(f, tip->frames + 1, number, frame);
-    if (rc == 0) /* SQLite would reset an index whose header has a wrong checksum */
-        header_write(f->wal.tip, tip->frames + 1, tip->page_count);
+        rc = db_page_sums_append(&f->wal.sums, number, crc);
+    sqlite3_mutex_leave(f->mutex);
+    if (rc)
+        return rc;
+    segment_add(segment_of(f, f->wal.tip, next), next, number);
+    tip_write(f, next, f->wal.tip_page_count);
+    return 0;
+}
+
+/* ---- accesses by SQLite ---------------------------------------------------------------------- */
+
+static uint32_t frame_at(uint64_t offset)
+{
+    return (uint32_t)((offset - DB_WAL_HEADER_BYTES) / DB_FRAME_BYTES) + 1;
+}
+
+/* The writer's search has passed over this frame of its open transaction. The VFS is not told of a
+ * rollback to a savepoint, but after one the frame's page number and slot are both intact or both
+ * removed. Damage changes only one of them. */
+static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t number)
+{
+    if (!f->shm[region_of(frame)])
+        return true; /* SQLite has failed to add it */
+    if (start_of(f->wal.tip)->copied != 0)
+        return false;
+    return db_wal_page_of(f, frame) == 0 ? !has_slot(f, frame)
+                                         : frame_find(f, f->wal.tip, frame, number) == frame;
+}
+
+static int writer_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page)
+{
+    uint32_t last = f->wal.sums.frame_count, version = last, crc;
+
+    while (db_page_sums_find(&f->wal.sums, last, number, &version, &crc) &&
+           version > f->wal.tip_frames && version != frame && is_rolled_back(f, version, number))
+        last = version - 1;
+    if (frame == 0 && version == 0 && number > db_wal_published(f).page_count)
+        return ERR_EOF;
+    return db_page_read(f, f->wal.dropped + last, number, frame, page, NULL);
+}
+
+int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset)
+{
+    struct db_files *f = file->files;
+    const struct db_file *conn = file->main;
+    const uint32_t frame = file == conn ? 0 : frame_at(offset);
+    const uint32_t number =
+        frame ? db_exec_context()->fetched_page : (uint32_t)(offset / DB_PAGE_BYTES) + 1;
+
+    if (conn->writes)
+        return writer_read(f, number, frame, page);
+    if (frame && conn->shm_exclusive_mask & 1U << DB_SHM_LOCK_CHECKPOINT)
+        return db_page_read(f, f->wal.dropped + frame, page_of(f, f->shm[0], frame), frame, page,
+                            NULL);
+    return db_page_read(f, conn->shm_shared_mask ? conn->view.frames : DB_NO_VIEW, number, frame,
+                        page, NULL);
+}
+
+/* Forgets the frames from this one on, which SQLite has rolled back. */
+static void frames_forget(struct db_files *f, uint32_t frame)
+{
+    db_page_sums_truncate(&f->wal.sums, frame - 1);
+    if (!f->shm[region_of(frame)])
+        return;
+    const struct segment s = segment_of(f, f->wal.tip, frame);
+    if (frame - 1 == s.before)
+        segment_clear(s);
+    else
+        segment_truncate(s, frame - 1);
+}
+
+/* SQLite has searched the index for a frame to overwrite. It does not tell for which page, so the
+ * entries that can lead to this frame are verified: its own, and those of earlier regions whose
+ * slot differs from it in one bit. */
+static int overwrite_check(const struct db_files *f, uint32_t frame)
+{
+    int rc = db_wal_index_check(f, true, frame, frame);
+
+    for (uint32_t bit = REGION_FRAMES; rc == 0 && bit <= UINT16_MAX && bit < frame; bit *= 2)
+        if (!has_slot(f, frame - bit))
+            rc = index_damaged(f, "a hash table");
     return rc;
+}
+
+/* SQLite writes the header of a new frame directly before its page. A page without a header
+ * replaces an earlier version of the same transaction. */
+int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
+{
+    struct db_wal *w = &f->wal;
+    const uint32_t frame = frame_at(offset);
+    const bool appends = frame == w->next_frame;
+
+    ASSERT(len == DB_FRAME_HEADER_BYTES || len == DB_PAGE_BYTES);
+    w->next_frame = 0;
+    if (frame <= w->tip_frames || frame > w->sums.frame_count + 1)
+        return index_damaged(f, "the writer's header");
+    int rc = len == DB_PAGE_BYTES && !appends ? overwrite_check(f, frame) : 0;
+    if (rc == 0)
+        rc = bytes_write(f, src, len, offset);
+    if (rc)
+        return rc;
+    if (len == DB_FRAME_HEADER_BYTES) {
+        w->next_frame = frame;
+        w->next_page = get_be32(src);
+    } else if (appends) {
+        frames_forget(f, frame);
+        rc = db_page_sums_append(&w->sums, w->next_page, crc32c(0, src, len));
+    } else {
+        w->sums.frames[frame].crc = crc32c(0, src, len);
+    }
+    return rc;
+}
+
+/* If frames were rolled back, SQLite has removed their pages from its cache by the numbers in the
+ * index, which are not verified. The rewind makes it empty the cache. */
+static void writer_transaction_ended(struct db_files *f)
+{
+    const struct index_header *both = start_of(f->wal.tip)->header;
+    const struct index_header *h = header_is_valid(&both[0]) ? &both[0] : &both[1];
+
+    if (header_is_valid(h)) {
+        f->wal.tip_frames = h->frames;
+        f->wal.tip_page_count = h->page_count;
+    }
+    if (f->wal.sums.frame_count > f->wal.tip_frames)
+        db_wal_rewind(f, db_wal_tip(f));
+}
+
+/* SQLite asks for several locks at once to rebuild the index, or to restart the WAL. Both would
+ * lose frames, and only damage makes the writer try them. */
+int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags)
+{
+    if (flags & SQLITE_SHM_LOCK)
+        return n > 1 || (offset == DB_SHM_LOCK_WRITE && !headers_are_valid(f->wal.tip))
+                   ? index_damaged(f, "the writer's header")
+                   : 0;
+    if (offset == DB_SHM_LOCK_WRITE)
+        writer_transaction_ended(f);
+    return 0;
+}
+
+/* SQLite verifies the header before it takes a read lock, and starts again if the header differs
+ * afterwards. So the header at this moment is the view of the transaction. */
+void db_wal_reader_lock(struct db_file *reader, int offset, int flags)
+{
+    struct db_files *f = reader->files;
+    uint32_t *copied = &start_of(f->shm[0])->copied;
+
+    if (offset >= DB_SHM_LOCK_READ && flags == (SQLITE_SHM_LOCK | SQLITE_SHM_SHARED)) {
+        const struct index_header h = header_load(f->shm[0], 0);
+        reader->view = (struct db_position){f->wal.dropped + h.frames, h.page_count};
+    } else if (offset == DB_SHM_LOCK_CHECKPOINT && (flags & SQLITE_SHM_LOCK)) {
+        __atomic_store_n(copied, atomic_load(&f->wal.copied), __ATOMIC_RELAXED);
+    } else if (offset == DB_SHM_LOCK_CHECKPOINT && *copied <= db_wal_frames(f, NULL)) {
+        atomic_store(&f->wal.copied, *copied);
+    }
 }
 
 /* ---- views ----------------------------------------------------------------------------------- */
 
-static struct db_position position_of(const struct db_files *f, uint8_t *first)
-{
-    const struct index_header *h = start_of(first)->header;
-
-    return (struct db_position){.frames = f->wal.dropped + h->frames, .page_count = h->page_count};
-}
-
 struct db_position db_wal_tip(const struct db_files *f)
 {
-    return position_of(f, f->wal.tip);
+    return (struct db_position){f->wal.dropped + f->wal.tip_frames, f->wal.tip_page_count};
 }
 
 struct db_position db_wal_published(const struct db_files *f)
 {
-    return position_of(f, f->shm[0]);
+    const uint64_t published = atomic_load(&f->wal.published);
+
+    return (struct db_position){f->wal.dropped + (published >> 32), (uint32_t)published};
 }
 
 uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied)
 {
     if (copied)
-        *copied = __atomic_load_n(&start_of(f->shm[0])->copied, __ATOMIC_RELAXED);
-    return start_of(f->shm[0])->header[0].frames;
+        *copied = atomic_load(&f->wal.copied);
+    return (uint32_t)(atomic_load(&f->wal.published) >> 32);
 }
 
 void db_wal_rewind(struct db_files *f, struct db_position to)
 {
     uint32_t frames = frame_of(f, to);
 
-    ASSERT(to.frames <= db_wal_tip(f).frames);
-    if (frames > 0)
-        segment_truncate(segment_of(f, f->wal.tip, frames), frames);
-    header_write(f->wal.tip, frames, to.page_count);
+    ASSERT(frames <= f->wal.tip_frames);
+    if (frames < f->wal.sums.frame_count) {
+        sqlite3_mutex_enter(f->mutex);
+        frames_forget(f, frames + 1);
+        sqlite3_mutex_leave(f->mutex);
+    }
+    tip_write(f, frames, to.page_count);
 }
 
+/* A damaged page number reaches the published index, where db_wal_index_check finds it before a
+ * snapshot uses the record of changed pages. */
 void db_wal_publish(struct db_files *f, struct db_position to)
 {
     uint32_t from = db_wal_frames(f, NULL), last = frame_of(f, to);
@@ -317,37 +590,47 @@ void db_wal_publish(struct db_files *f, struct db_position to)
         uint32_t number = db_wal_page_of(f, frame);
         if (region_of(frame) == 0)
             segment_add(segment_of(f, f->shm[0], frame), frame, number);
-        db_dirty_note(&f->dirty, number);
+        db_dirty_note(&f->dirty, number <= to.page_count ? number : 0);
     }
     published_write(f, last, to.page_count);
+}
+
+/* The caller holds the mutex of the files: readers of the main file use the checksums meanwhile,
+ * and another lane truncates the WAL after wal_end (db_wal_truncate). */
+static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
+{
+    published_write(f, 0, db_wal_published(f).page_count);
+    read_marks_reset(start_of(f->shm[0]));
+    atomic_store(&f->wal.copied, 0);
+    f->wal.dropped += dropped;
+    db_page_sums_drop(&f->wal.sums, dropped);
+    for (uint32_t frame = 1; frame <= count; frame++)
+        segment_add(segment_of(f, f->wal.tip, frame), frame, f->wal.sums.frames[frame].page);
+    tip_write(f, count, f->wal.tip_page_count);
+    f->wal_end = db_frame_offset(count + 1);
 }
 
 /* The frames after `dropped` move to the start. They do not overlap their new places. */
 static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
 {
-    uint32_t *numbers = count ? mem_alloc(count * sizeof(*numbers)) : NULL;
     uint8_t bytes[DB_FRAME_BYTES];
-    int rc = 0;
 
     ASSERT(dropped > 0 && count <= dropped);
-    if (count && !numbers)
-        return ERR_BUSY;
-    for (uint32_t i = 0; i < count; i++)
-        numbers[i] = db_wal_page_of(f, dropped + 1 + i);
-    published_write(f, 0, db_wal_published(f).page_count);
-    read_marks_reset(start_of(f->shm[0]));
-    f->wal.dropped += dropped;
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        rc = db_wal_read(f, numbers[i], dropped + 1 + i, bytes + DB_FRAME_HEADER_BYTES);
-        if (rc == 0)
-            rc = frame_write(f, 1 + i, numbers[i], bytes);
+    int rc = 0;
+    for (uint32_t i = 1; rc == 0 && i <= count; i++) {
+        const struct db_position at = {.frames = f->wal.dropped + dropped + i};
+        const uint32_t number = db_wal_page_of(f, dropped + i);
+        rc = db_wal_read(f, at, number, bytes + DB_FRAME_HEADER_BYTES, NULL);
+        sqlite3_mutex_enter(f->mutex);
+        rc = rc ? rc : frame_write(f, i, number, bytes);
+        sqlite3_mutex_leave(f->mutex);
     }
-    mem_free(numbers);
-    /* Only now: another lane truncates the file after this end (db_wal_truncate). */
     sqlite3_mutex_enter(f->mutex);
-    f->wal_end = db_frame_offset(count + 1);
+    if (rc == 0)
+        rc = db_wal_index_check(f, true, dropped + 1, dropped + count);
+    if (rc == 0)
+        views_restart(f, dropped, count);
     sqlite3_mutex_leave(f->mutex);
-    header_write(f->wal.tip, count, db_wal_tip(f).page_count);
     return rc == 0 || rc == ERR_CORRUPT ? rc : ERR_IO;
 }
 
@@ -376,7 +659,8 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
         return rc;
     published_write(f, 0, page_count);
     read_marks_reset(start_of(f->shm[0]));
-    header_write(f->wal.tip, 0, page_count);
+    tip_write(f, 0, page_count);
+    f->wal.sums.first_page_crc = f->wal.sums.pages[1].crc;
     (void)snprintf(path, sizeof(path), "%s-wal", f->path);
     return db_backing_open(f, &f->stores[DB_SLOT_WAL], path);
 }
@@ -391,7 +675,7 @@ int db_wal_init(struct db_files *f)
 void db_wal_fini(struct db_files *f)
 {
     mem_free(f->wal.tip);
-    mem_free(f->wal.main_sums.at);
-    mem_free(f->wal.frame_sums.at);
+    mem_free(f->wal.sums.pages);
+    mem_free(f->wal.sums.frames);
     f->wal = (struct db_wal){.tip = NULL};
 }

@@ -8,6 +8,7 @@
  * a page are verified when they are read, so damage in this node never becomes an entry. */
 #include "db_int.h"
 
+#include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <stdlib.h>
 
@@ -43,7 +44,7 @@ static int frames_list(struct db_files *f, struct db_position base, struct db_ch
     for (uint32_t i = 0; i < count && c->pages[i] >> 32 <= tip.page_count; i++)
         if (i + 1 == count || c->pages[i + 1] >> 32 != c->pages[i] >> 32)
             c->pages[c->count++] = c->pages[i];
-    return 0;
+    return db_wal_index_check(f, true, first, first + count - 1);
 }
 
 /* SQLite can extend a file by a free page that it never writes. Older content at that place differs
@@ -61,7 +62,7 @@ static int gaps_fill(struct db_files *f, struct db_position base, const struct d
             i--;
         } else if (number != DB_LOCK_PAGE) {
             memset(frame, 0, sizeof(frame));
-            rc = db_wal_append(f, number, frame);
+            rc = db_wal_append(f, number, frame, crc32c(0, frame, DB_PAGE_BYTES));
             *appended = true;
         }
     }
@@ -75,6 +76,7 @@ static int file_begin(struct db *d, unsigned set)
     struct db_files *f = db_files_of(d, set);
     const struct db_position base = w->base.at[set];
     bool appended = false;
+    uint64_t lost = 0;
     int rc = frames_list(f, base, &w->changed);
 
     if (rc == 0)
@@ -84,8 +86,11 @@ static int file_begin(struct db *d, unsigned set)
     if (rc == 0 && set == DB_SET_MAIN)
         rc = db_versions_note_size(d, w->index, w->base.state.files[set].sum, base,
                                    db_wal_tip(f).page_count);
+    if (rc == 0)
+        rc = db_wal_share_after(f, base, w->base.state.files[set].sum, db_wal_tip(f).page_count,
+                                &lost);
     w->state.files[set].page_count = db_wal_tip(f).page_count;
-    w->state.files[set].sum -= db_wal_share_after(f, base, db_wal_tip(f).page_count);
+    w->state.files[set].sum -= lost;
     return rc;
 }
 
@@ -96,11 +101,12 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     uint8_t old[WIRE_BASE_BYTES], now[DB_PAGE_BYTES];
     struct wire_page p = {.file = (uint8_t)set, .number = (uint32_t)(listed >> 32)};
     bool existed = p.number <= w->base.at[set].page_count;
-    uint32_t old_frame = existed ? db_wal_find(f, w->base.at[set], p.number) : 0;
-    int rc = db_wal_read(f, p.number, (uint32_t)listed, now);
+    const struct db_position written = {.frames = f->wal.dropped + (uint32_t)listed};
+    uint32_t old_crc = 0;
+    int rc = db_wal_read(f, written, p.number, now, &p.crc);
 
     if (rc == 0 && existed)
-        rc = db_wal_read(f, p.number, old_frame, old);
+        rc = db_wal_read(f, w->base.at[set], p.number, old, &old_crc);
     else
         memset(old, 0, DB_PAGE_BYTES);
     if (rc == 0)
@@ -109,14 +115,13 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
         rc = db_wal_read_neighbors(f, w->base.at[set], &p, old);
     if (rc)
         return rc;
-    p.crc = db_wal_crc(f, p.number, (uint32_t)listed);
     const bool differs = wire_delta_page(out, &p, existed || p.neighbor_count ? old : NULL, now);
     w->changed.differs |= differs;
     if (set == DB_SET_MAIN && (differs || !existed))
         db_versions_note(d, w->index, w->base.state.files[set].sum, p.number, existed ? old : NULL);
     w->state.files[set].sum += db_page_share(p.number, p.crc);
     if (existed)
-        w->state.files[set].sum -= db_page_share(p.number, db_wal_crc(f, p.number, old_frame));
+        w->state.files[set].sum -= db_page_share(p.number, old_crc);
     if (set == DB_SET_MAIN && p.number == 1)
         w->state.freelist_count = get_be32(now + FILE_FREELIST_COUNT_AT);
     return out->failed;

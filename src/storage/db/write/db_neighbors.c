@@ -52,7 +52,7 @@ static int outer_cells_read(struct db_files *f, struct db_position base, struct 
         return ERR_NOMEM;
     for (uint32_t i = 0; i < c->count && c->pages[i] >> 32 <= base.page_count; i++) {
         uint32_t number = (uint32_t)(c->pages[i] >> 32);
-        int rc = db_wal_read(f, number, db_wal_find(f, base, number), old);
+        int rc = db_wal_read(f, base, number, old, NULL);
         if (rc)
             return rc;
         for (size_t end = 0; end < 2 && cell_count(old) > 0; end++) {

@@ -37,9 +37,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
 
     if (p->number == DB_LOCK_PAGE || (from_base && p->number > base.page_count))
         return refuse(why, "a page does not exist");
-    int rc = from_base || p->number == 1
-                 ? db_wal_read(&d->files, p->number, db_wal_find(&d->files, base, p->number), old)
-                 : 0;
+    int rc = from_base || p->number == 1 ? db_wal_read(&d->files, base, p->number, old, NULL) : 0;
     if (rc)
         return rc;
     wire_page_apply(p, from_base ? old : zeros, now);
@@ -50,7 +48,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
         *schema_changed = memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
                                  DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
     }
-    return rc ? rc : db_wal_append(&d->files, p->number, frame);
+    return rc ? rc : db_wal_append(&d->files, p->number, frame, p->crc);
 }
 
 static int pages_append(struct db *d, const struct wire_pages_request *q, bool *schema_changed,

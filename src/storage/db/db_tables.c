@@ -1,0 +1,84 @@
+/* db_tables.c — tells tests and the simulator where the tables are that lead to a page or verify
+ * it, so that they can damage them. */
+#include "db_int.h"
+
+#include <rq/db/tables.h>
+
+static uint8_t *byte_of(void *start, size_t len, struct prng *r)
+{
+    return start && len ? (uint8_t *)start + prng_below(r, len) : NULL;
+}
+
+/* Returns a number from 1 to count. The last frames and the first pages are read most often. */
+static uint32_t mostly_low(uint32_t count, struct prng *r)
+{
+    return 1 + (uint32_t)prng_below(r, count > 8 && prng_below(r, 2) ? 8 : count);
+}
+
+/* sqlite.org/walformat.html §2.1, §2.3 */
+static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng *r)
+{
+    enum { START_WORDS = 34, NUMBERS = 4096, SLOTS = 8192 };
+    const bool tip = prng_below(r, 2);
+    const uint32_t frames = tip ? f->wal.sums.frame_count : db_wal_frames(f, NULL);
+    uint8_t *first = tip ? f->wal.tip : f->shm[0];
+
+    if (table == DB_TABLE_INDEX_HEADER)
+        return byte_of(first, START_WORDS * sizeof(uint32_t), r);
+    if (frames == 0)
+        return NULL;
+    const uint32_t word = START_WORDS + frames - mostly_low(frames, r);
+    uint32_t *numbers = (void *)(word < NUMBERS ? first : f->shm[word / NUMBERS]);
+    if (!numbers)
+        return NULL;
+    if (table == DB_TABLE_INDEX_NUMBERS)
+        return byte_of(&numbers[word % NUMBERS], sizeof(*numbers), r);
+    uint16_t *slots = (void *)(numbers + NUMBERS);
+    size_t slot = 0;
+    while (slot < SLOTS && slots[slot] != word % NUMBERS + 1 - (word < NUMBERS ? START_WORDS : 0))
+        slot++;
+    /* A search also reads the next slot, which may be free. */
+    return byte_of(&slots[(slot + prng_below(r, 2)) % SLOTS], sizeof(*slots), r);
+}
+
+static uint8_t *former_byte(struct db_versions *v, struct prng *r)
+{
+    if (v->count == 0)
+        return NULL;
+    struct db_former_page *p = &v->ring[(v->first + v->count - mostly_low(v->count, r)) % v->cap];
+    return prng_below(r, 4)
+               ? byte_of(&p->index, sizeof(*p) - offsetof(struct db_former_page, index), r)
+               : byte_of(p->bytes, DB_PAGE_BYTES, r);
+}
+
+uint8_t *db_table_byte(struct db *d, enum db_table table, struct prng *r)
+{
+    struct db_files *f = db_files_of(d, prng_below(r, 4) ? DB_SET_MAIN : DB_SET_KEYS);
+    struct db_page_sums *s = &f->wal.sums;
+    struct db_versions *v = &d->versions;
+
+    if (!f->wal.tip || db_wal_published(f).page_count == 0)
+        return NULL;
+    const uint32_t page = mostly_low(db_wal_published(f).page_count, r), frames = s->frame_count;
+    switch (table) {
+    case DB_TABLE_PAGE_SUMS:
+        return byte_of(&s->pages[page], sizeof(*s->pages), r);
+    case DB_TABLE_FRAME_SUMS:
+        return frames
+                   ? byte_of(&s->frames[frames + 1 - mostly_low(frames, r)], sizeof(*s->frames), r)
+                   : NULL;
+    case DB_TABLE_DIRTY:
+        return page < f->dirty.cap ? &f->dirty.page[page] : NULL;
+    case DB_TABLE_CHANGED_AT:
+        return page < v->page_cap ? byte_of(&v->changed_at[page], sizeof(*v->changed_at), r) : NULL;
+    case DB_TABLE_FORMER_PAGES:
+        return former_byte(v, r);
+    case DB_TABLE_INDEX_HEADER:
+    case DB_TABLE_INDEX_NUMBERS:
+    case DB_TABLE_INDEX_SLOTS:
+        return index_byte(f, table, r);
+    case DB_TABLE_COUNT:
+        break;
+    }
+    UNREACHABLE();
+}
