@@ -570,6 +570,7 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
 /* For oracles and tests: internal state, read-only; not for the api module. */
 const struct raft *node_raft(const struct node *n); /* NULL while opening */
 void node_check(const struct node *n);              /* asserts the invariants of the module */
+struct db *node_database(const struct node *n);     /* for rq/db/tables.h; may be NULL */
 /* Calls visit for each queue and buffer of the node. It counts their elements, so it is slow. */
 void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx);
 /* Simulator: fn is called after each batch of applied entries with index and checksum. NULL: off.

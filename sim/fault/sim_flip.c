@@ -1,9 +1,11 @@
-/* sim_flip.c — changes bits in the database of a running node: in its pages and its WAL, in memory
- * or in the page cache of its disk. The bits belong to SIM_MARKER, so reads and backups notice if
- * the node returns them or passes them on (S3, S6, S2). SQLite's own page cache is not changed,
+/* sim_flip.c — changes bits in the database of a running node, in memory or in the page cache of
+ * its disk: in its pages and its WAL, in the files of the idempotency keys, or in the tables that
+ * lead to a page and verify it. The bits of pages belong to SIM_MARKER, so reads and backups notice
+ * if the node returns them or passes them on (S3, S6, S2). SQLite's own page cache is not changed,
  * because no checksum protects it. Called by sim_nemesis.c. */
 #include "env/sim_mem.h"
 #include "sim_int.h"
+#include <rq/db/tables.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -57,12 +59,48 @@ static void file_flip(struct flips *f, const char *path)
     free(bytes);
 }
 
+/* The last bytes of a WAL are the most likely to be read. */
+static void file_end_flip(struct flips *f, const char *path)
+{
+    enum { END_BYTES = 16 * 1024 };
+    uint64_t size = 0;
+
+    if (sim_disk_cache_size(f->disk, path, &size) || size == 0)
+        return;
+    const uint64_t offset = size - 1 - prng_below(f->rng, size < END_BYTES ? size : END_BYTES);
+    f->count += sim_disk_flip_cached(f->disk, path, offset, (unsigned)prng_below(f->rng, 8)) == 0;
+}
+
+/* Parity protects the tables of former versions, so each of them gets at most one flip. */
+static void tables_flip(struct flips *f, struct sim_server *v)
+{
+    struct db *d = host_has_preempted_job(v->host) ? NULL : node_database(v->node);
+    const unsigned count = v->versions_flipped ? DB_TABLE_CHANGED_AT : DB_TABLE_COUNT;
+
+    for (unsigned table = 0; d && table < count; table++) {
+        uint8_t *byte =
+            prng_below(f->rng, 2) ? db_table_byte(d, (enum db_table)table, f->rng) : NULL;
+        if (!byte)
+            continue;
+        *byte ^= (uint8_t)(1U << prng_below(f->rng, 8));
+        world_trace(v->sim->world, "flip: table %u of %s", table, v->name);
+        v->versions_flipped |= table >= DB_TABLE_CHANGED_AT;
+        v->wal_flipped |= v->plan->on_disk && table < DB_TABLE_DIRTY;
+        f->count++;
+    }
+}
+
 bool sim_flip(struct sim_server *v, struct prng *r)
 {
     struct flips f = {
         .rng = r, .disk = host_disk(v->host), .ppm = prng_below(r, 2) ? 1000000 : 400000};
 
-    if (v->plan->on_disk) {
+    if (prng_below(r, 2)) {
+        tables_flip(&f, v);
+    } else if (v->plan->on_disk && prng_below(r, 4) == 0) {
+        file_end_flip(&f, "data/db.sqlite-keys");
+        file_end_flip(&f, "data/db.sqlite-keys-wal");
+    } else if (v->plan->on_disk) {
         file_flip(&f, "data/db.sqlite");
         uint32_t before = f.count;
         file_flip(&f, "data/db.sqlite-wal");

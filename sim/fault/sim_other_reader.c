@@ -8,6 +8,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define MAIN_PATH "data/db.sqlite"
 #define WAL_PATH MAIN_PATH "-wal"
@@ -129,6 +130,7 @@ static bool transaction_begin(struct sim_server *v, struct prng *r)
     uint32_t *index = sim_disk_mapped(d, INDEX_PATH, 0);
 
     if (!index || index[VERSION] == 0 ||
+        memcmp(index, index + COPIED / 2, COPIED / 2 * sizeof(*index)) != 0 /* the two headers */ ||
         sim_disk_other_lock(d, MAIN_PATH, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES))
         return false;
     if (could_write(d))

@@ -227,6 +227,11 @@ const char *node_bound_addr(const struct node *n)
     return peer_set_bound_addr(n->peers);
 }
 
+struct db *node_database(const struct node *n)
+{
+    return n->db;
+}
+
 const struct raft *node_raft(const struct node *n)
 {
     return n->replication.raft;
