@@ -4,6 +4,7 @@
  *   hex(x)     replaces the built-in function; returns 0
  *   process()  differs between nodes
  *   token()    a number from SQLite's generator
+ *   forget()   begins a query, and never finalizes it
  *   stack(n)   uses n kilobytes of stack, and allocates memory there */
 #include <sqlite3ext.h>
 #include <unistd.h>
@@ -70,6 +71,16 @@ static void stack(sqlite3_context *c, int argc, sqlite3_value **argv)
         sqlite3_result_error_nomem(c);
 }
 
+static void forget(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    sqlite3_stmt *s = 0;
+
+    (void)argc;
+    (void)argv;
+    sqlite3_prepare_v2(sqlite3_context_db_handle(c), "SELECT 1 FROM sqlite_schema", -1, &s, 0);
+    sqlite3_result_int(c, sqlite3_step(s) == SQLITE_ROW);
+}
+
 int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
 {
     const int pure = SQLITE_UTF8 | SQLITE_DETERMINISTIC | SQLITE_INNOCUOUS;
@@ -80,5 +91,6 @@ int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
            sqlite3_create_function(db, "hex", 1, pure, 0, zero, 0, 0) ||
            sqlite3_create_function(db, "token", 0, SQLITE_UTF8, 0, token, 0, 0) ||
            sqlite3_create_function(db, "stack", 1, pure, 0, stack, 0, 0) ||
+           sqlite3_create_function(db, "forget", 0, SQLITE_UTF8, 0, forget, 0, 0) ||
            sqlite3_create_function(db, "process", 0, SQLITE_UTF8, 0, process, 0, 0);
 }

@@ -222,3 +222,15 @@ def test_a_node_that_dies_of_a_signal_logs_the_user_and_the_statement(cluster, r
     with pytest.raises(NETWORK_ERRORS):
         node.request("POST", path, ["SELECT 1", "SELECT\nstack(1000000)"], user="ann:secret")
     node.exits_with(-signal.SIGSEGV, 'the thread was executing SQL of the user "ann": SELECT stack(1000000)\n')
+
+
+def test_a_connection_that_sqlite_refuses_to_close_stops_nothing(cluster, rot13):
+    node = start(cluster.node("1"), rot13, "-on-disk")
+    node.execute("CREATE TABLE t(x)")
+    empty = node.request("GET", "/db/backup").body
+    assert node.rows("SELECT forget()") == [[1]]
+    node.execute("CREATE TEMP TABLE until_the_close(x); INSERT INTO t VALUES(forget())")
+    assert node.rows("SELECT process() > 0, x FROM t") == [[1, 1]]
+    assert node.send("POST", "/db/load", empty, "application/octet-stream", 60).status == 200
+    node.execute("INSERT INTO t VALUES(2)")
+    assert node.rows("SELECT x FROM t") == [[2]]

@@ -53,7 +53,7 @@ static void writer_get(struct db *d, struct db_settings *out)
         out->hard_heap_limit = pragma_number(conn, "hard_heap_limit");
         out->soft_heap_limit = pragma_number(conn, "soft_heap_limit");
     }
-    (void)sqlite3_close(conn);
+    db_conn_close(conn);
     db_context_idle();
 }
 

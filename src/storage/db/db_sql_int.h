@@ -71,6 +71,7 @@ enum db_conn_kind {
 /* The caller closes *out, also after a failure. */
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
                  sqlite3 **out, struct err_text *why);
+void db_conn_close(sqlite3 *conn); /* rolls back; conn may be NULL */
 /* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
 int db_extensions_install(sqlite3 *conn, struct err_text *why) MUST_USE;
 /* Execute internal SQL. Returns 0, or as db_machine_code. */

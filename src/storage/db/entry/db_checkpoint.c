@@ -121,8 +121,6 @@ void db_checkpoint_all(struct db *d)
 
 void db_checkpoint_close(struct db_files *f)
 {
-    int rc = sqlite3_close(f->wal.checkpointer);
-
-    ASSERT(rc == SQLITE_OK);
+    db_conn_close(f->wal.checkpointer);
     f->wal.checkpointer = NULL;
 }

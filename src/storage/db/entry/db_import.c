@@ -83,8 +83,7 @@ void db_import_close(struct db_import_file *i)
 {
     if (!i)
         return;
-    int rc = sqlite3_close(i->conn);
-    ASSERT(rc == SQLITE_OK);
+    db_conn_close(i->conn);
     for (int s = 0; s < DB_SLOT_COUNT; s++) {
         db_backing_drop(&i->files.stores[s]);
         db_backing_drop(&i->target.stores[s]);

@@ -145,8 +145,7 @@ static int staged_open(struct db *d, const char **refused)
     } else if (rc == 0) {
         rc = schema_refused(source, refused);
     }
-    int closed = sqlite3_close(source);
-    ASSERT(closed == SQLITE_OK);
+    db_conn_close(source);
     *store = (struct db_backing){0};
     return rc;
 }

@@ -123,8 +123,7 @@ static int vacuum_make(struct db_vacuum *v, struct err_text *why)
         rc = space_check(v, conn, why);
     if (rc == 0)
         rc = vacuum_run(v, conn, why);
-    int closed = sqlite3_close(conn);
-    ASSERT(closed == SQLITE_OK);
+    db_conn_close(conn);
     v->made = rc == 0;
     return rc;
 }

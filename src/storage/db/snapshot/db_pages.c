@@ -93,8 +93,7 @@ void db_pin_release(struct db_pin *p, bool kept)
         db_dirty_merge(&p->files->dirty, &p->dirty);
     mem_free(p->frame_of);
     (void)sqlite3_exec(p->conn, "ROLLBACK", NULL, NULL, NULL);
-    int rc = sqlite3_close(p->conn);
-    ASSERT(rc == SQLITE_OK);
+    db_conn_close(p->conn);
     *p = (struct db_pin){.files = NULL};
 }
 
@@ -184,7 +183,7 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
            : sqlite3_wal_checkpoint_v2(conn, NULL, SQLITE_CHECKPOINT_PASSIVE, &in_wal, &copied);
     PROBE(CHECKPOINT_ENDED, copy == DB_COPY_LAST);
     db_live_copy_set(p->files, DB_COPY_NONE);
-    (void)sqlite3_close(conn);
+    db_conn_close(conn);
     *refused = sqlite_rc == SQLITE_INTERRUPT;
     if (rc || db_exec_context()->machine_rc)
         return rc ? rc : db_exec_context()->machine_rc;

@@ -124,3 +124,32 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     db_vfs_opening(NULL);
     return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
 }
+
+static void file_abandon(sqlite3 *conn, const char *schema)
+{
+    sqlite3_file *file = NULL;
+
+    if (sqlite3_file_control(conn, schema, SQLITE_FCNTL_FILE_POINTER, &file) || !file->pMethods)
+        return;
+    if (strcmp(schema, "main") == 0)
+        (void)file->pMethods->xShmUnmap(file, 0);
+    (void)file->pMethods->xClose(file);
+}
+
+/* SQLite refuses to close a connection that has a prepared statement. Extensions and virtual tables
+ * can leave one, depending on the schema, and only its owner may finalize it. Such a connection
+ * gives up its locks, files and caches, and is never used again; the rest of its memory is lost. */
+void db_conn_close(sqlite3 *conn)
+{
+    if (sqlite3_close(conn) == SQLITE_OK)
+        return;
+    (void)sqlite3_set_authorizer(conn, NULL, NULL);
+    sqlite3_progress_handler(conn, 0, NULL, NULL);
+    for (sqlite3_stmt *s = NULL; (s = sqlite3_next_stmt(conn, s)) != NULL;)
+        (void)sqlite3_reset(s);
+    (void)sqlite3_exec(conn, "ROLLBACK", NULL, NULL, NULL);
+    (void)sqlite3_exec(conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
+    (void)sqlite3_db_release_memory(conn);
+    file_abandon(conn, "temp");
+    file_abandon(conn, "main");
+}

@@ -84,7 +84,7 @@ int db_content_hash(struct db *d, uint64_t *out)
     int rc = db_conn_open(&d->files, &d->config, DB_CONN_READER, &conn, NULL);
     if (rc == 0)
         rc = content_hash(conn, out);
-    (void)sqlite3_close(conn);
+    db_conn_close(conn);
     db_context_idle();
     return rc;
 }
@@ -133,7 +133,7 @@ int db_integrity_check(struct db *d, struct err_text *why)
     int rc = db_conn_open(&d->files, &d->config, DB_CONN_CHECKING, &conn, why);
     if (rc == 0)
         rc = db_check(conn, DB_CHECK_ALL, why);
-    (void)sqlite3_close(conn);
+    db_conn_close(conn);
     db_context_idle();
     return rc;
 }

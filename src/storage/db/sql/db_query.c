@@ -31,8 +31,7 @@ static void reader_disconnect(struct db_reader *r)
 {
     ASSERT(!r->under_way);
     db_stmts_fini(&r->stmts);
-    int rc = sqlite3_close(r->conn);
-    ASSERT(rc == SQLITE_OK);
+    db_conn_close(r->conn);
     r->conn = NULL;
     r->holds = false;
 }

@@ -80,8 +80,7 @@ void db_idempotency_keys_close(struct db_idempotency_keys *k)
         (void)sqlite3_finalize(k->sql[i]);
         k->sql[i] = NULL;
     }
-    int rc = sqlite3_close(k->conn);
-    ASSERT(rc == SQLITE_OK);
+    db_conn_close(k->conn);
     k->conn = NULL;
 }
 

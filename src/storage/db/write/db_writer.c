@@ -113,8 +113,7 @@ void db_writer_close(struct db *d)
         (void)sqlite3_finalize(w->control[i]);
         w->control[i] = NULL;
     }
-    int rc = sqlite3_close(w->conn);
-    ASSERT(rc == SQLITE_OK); /* otherwise a statement was not finalized */
+    db_conn_close(w->conn);
     w->conn = NULL;
     db_idempotency_keys_close(&d->keys);
 }
