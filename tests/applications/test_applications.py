@@ -46,13 +46,18 @@ JAVASCRIPT = {
     "langchain": (["--legacy-peer-deps", "@langchain/community@1.1.29", "@langchain/core@1.5.1", CLIENT], ["langchain.mjs"], True),
     "serverless": (["@tursodatabase/serverless@1.4.1"], ["websocket.mjs serverless"], False),
     "websocket": ([CLIENT], ["websocket.mjs"], False),
+    "mikro_orm": (["@mikro-orm/core@7.2.16", "@mikro-orm/libsql@7.2.16"], ["mikro_orm.mjs"], True),
 }
+# further scripts, and the application whose packages they use
+VARIANTS = {"payload_push": "payload", "drizzle_kit_sqlite": "drizzle_kit"}
 
 
 @pytest.mark.needs("haproxy")
-@pytest.mark.parametrize("name", [pytest.param(name, marks=[] if name in ("drizzle_kit", "websocket") else [slow]) for name in JAVASCRIPT])
+@pytest.mark.parametrize("name", [pytest.param(name, marks=[] if name in ("drizzle_kit", "websocket") else [slow]) for name in JAVASCRIPT | VARIANTS])
 def test_javascript(cluster, options, name):
-    wanted, commands, needs_newer = JAVASCRIPT[name]
+    wanted, commands, needs_newer = JAVASCRIPT[VARIANTS.get(name, name)]
+    if name in VARIANTS:
+        name, commands = VARIANTS[name], [f"{name}.mjs"]
     path = f"{packages.conda('nodejs', ['nodejs=24.16.0'])}:{os.environ['PATH']}" if needs_newer else os.environ["PATH"]
     os.symlink(packages.npm(f"application_{name}", wanted), f"{cluster.root}/node_modules")
     pathlib.Path(cluster.root, "package.json").write_text('{"type": "module"}')
@@ -65,6 +70,15 @@ def test_javascript(cluster, options, name):
 @pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("name, wanted", [
     ("django", ["django==5.2.20", "django-libsql-backend==0.1.3"]),
-    pytest.param("libsql_client", ["libsql-client==0.3.1"], marks=slow)], ids=["django", "libsql_client"])
+    pytest.param("libsql_client", ["libsql-client==0.3.1"], marks=slow),
+    pytest.param("libsql", ["libsql==0.1.11"], marks=slow)], ids=["django", "libsql_client", "libsql"])
 def test_python(cluster, options, name, wanted):
     run(cluster, options, [[sys.executable, HERE / f"{name}_app.py"]], {"PYTHONPATH": packages.pip(f"application_{name}", wanted, dependencies=True)})
+
+
+@slow
+@pytest.mark.needs("haproxy")
+def test_go_migrations(cluster, options):
+    folder = packages.install("application_migrations", ["see go.mod"], lambda to: [
+        "env", "CGO_ENABLED=0", "go", "build", "-C", HERE / "migrations", "-o", f"{to}/migrations", "."], reuse=False)
+    run(cluster, options, [[f"{folder}/migrations"]], {})
