@@ -238,6 +238,8 @@ struct db_replacer {
      * database has no file open during the call. */
     int (*replace)(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
                    struct err_text *why);
+    /* Opening the new file has failed with rc. Returns true to try again; may wait. May be NULL. */
+    bool (*repeats)(void *ctx, int rc);
 };
 
 /* ---- writes: on the leader ------------------------------------------------------------------- */
@@ -271,6 +273,9 @@ struct db_batch {
     uint64_t term; /* of the leader; an entry of this term is applied */
     struct db_write *writes;
     uint32_t count; /* 0: only an entry is needed; with a step: 1 */
+    /* Of the disk: what earlier writes still need, and limit_disk_reserve. Large writes must leave
+     * the first free, and at least a quarter of the second. */
+    uint64_t pending_bytes, reserve_bytes;
     /* Results. */
     uint32_t done;       /* the first writes were executed; reset the sinks of the others */
     bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */

@@ -100,6 +100,10 @@ int log_store_compact(struct log_store *l, uint64_t index, uint64_t term) MUST_U
 /* A snapshot at index replaces the complete log. Returns 0, ERR_IO, ERR_NOSPC. */
 int log_store_reset(struct log_store *l, uint64_t index, uint64_t term) MUST_USE;
 
+/* From now on, a write fails with ERR_NOSPC if it needs a new file that would leave fewer bytes
+ * free on the disk. 0, the initial value: no limit. */
+void log_store_keep_free(struct log_store *l, uint64_t bytes);
+
 struct log_store_stat {
     uint64_t first_index, last_index, disk_bytes, sync_count, batch_count;
 };

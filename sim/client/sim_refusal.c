@@ -73,6 +73,7 @@ static const struct refusal refusals[] = {
     REFUSED("too many backups"),
     REFUSED("write queue is full"),
     REFUSED("no space left"),
+    REFUSED("not enough disk space"),
     REFUSED("no memory left for writes"),
     REFUSED("out of memory"),
     REFUSED("snapshot already in progress"),

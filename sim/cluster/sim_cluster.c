@@ -372,10 +372,7 @@ static void on_halt(void *ctx, struct host *h, const char *reason)
     bool no_room = !v->open && sim_disk_config(host_disk(h))->quota_bytes;
     /* A sealed snapshot cannot be abandoned; the next start completes it (storage.md, Repair). */
     bool in_snapshot = v->wal_flipped && strcmp(reason, "the WAL is damaged") == 0;
-    /* Not even an empty file fits, at the end of a load (docs/internals/bugs.md). */
-    v->halted_in_load = begins_with(reason, "no space left to install") &&
-                        sim_disk_config(host_disk(h))->quota_bytes;
-    if (!v->halt_expected && !no_room && !v->halted_in_load && !in_snapshot)
+    if (!v->halt_expected && !no_room && !in_snapshot)
         sim_violate(s, SIM_N4, "%s stopped although its machine was sound: %s", v->name, reason);
 }
 

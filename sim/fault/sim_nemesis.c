@@ -317,10 +317,6 @@ static bool inject_nospc(struct sim *s)
     if (leader && prng_chance_ppm(&s->nemesis->rng, 500000))
         v = s->nemesis->target = leader;
     uint64_t used = sim_disk_used_bytes(host_disk(v->host));
-    /* An on-disk database treats a full disk during apply as a machine failure, so a halt is
-     * allowed. A node with its database in memory must refuse writes, transfer leadership, serve
-     * reads, and recover later (L1). */
-    v->halt_expected = v->halt_expected || v->plan->on_disk;
     /* The disk is full now, or after some more pages: in a log segment, a snapshot update or a
      * received snapshot. */
     uint64_t free_pages =

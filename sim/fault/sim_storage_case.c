@@ -342,10 +342,10 @@ static void must_read(struct sim *s, struct sim_server *v)
         /* With level none, a node that has just started may not have applied the schema yet. */
         bool read = answer && status == 200 &&
                     (!strstr(answer, "\"error\"") || strstr(answer, "no such table"));
+        /* Before the end of -auto-restore, a node refuses reads whatever its disk has. */
+        read |= answer && strstr(answer, "the restore of a backup is not finished");
         free(answer);
         sim_evaluated(s, SIM_N5);
-        if (v->halted_in_load)
-            return;
         if (!host_up(v->host) || host_incarnation(v->host) != incarnation)
             sim_violate(s, SIM_N5, "%s stopped because of a full disk", v->name);
         else if (!read)
@@ -380,15 +380,14 @@ static bool any_corrupted(const struct sim *s)
     return false;
 }
 
-/* Not for an on-disk database, where a full disk is a machine failure. Not for a damaged one, which
- * serves no reads before its repair. A damaged database of another node is a second failure, and
- * three voters tolerate only one. */
+/* Not for a damaged database, which serves no reads before its repair. A damaged database of
+ * another node is a second failure, and three voters tolerate only one. */
 static void storage_case_full(struct sim *s)
 {
     struct sim_server *v = sim_leader(s);
     bool refused = false, for_space;
 
-    if (v->plan->on_disk || v->corrupted || !sim_members_settled(s))
+    if (v->corrupted || !sim_members_settled(s))
         return;
     sim_disk_cancel_failures(host_disk(v->host)); /* they would stop the node */
     uint64_t room = s->plan.seed % 4 * SIM_PAGE_BYTES;

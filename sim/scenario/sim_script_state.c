@@ -207,7 +207,7 @@ static void plan_in_memory(struct sim_plan *p)
 {
     sim_plan_alone(p);
     for (uint32_t i = 0; i < p->node_count; i++)
-        p->nodes[i].on_disk = false; /* with -on-disk, a full disk stops the node */
+        p->nodes[i].on_disk = false; /* so that the log is the first to lack space */
 }
 
 /* As with a quota, the file system reports free space nevertheless. */

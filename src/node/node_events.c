@@ -100,9 +100,17 @@ static void job_ended(struct node *n)
     wal_limit_check(n);
     snapshot_policy_check(n);
     wal_truncate_check(n);
+    snapshot_policy_reclaim(n);
+    disk_reserve_check(n);
     main_file_replace_progress(n);
     snapshot_install_progress(n);
     node_stop_progress(n);
+}
+
+static void space_checked(struct node *n)
+{
+    log_compact_for_space(n);
+    log_apply_start_next(n);
 }
 
 static uint64_t database_disk_bytes(const struct node *n)
@@ -132,6 +140,7 @@ const struct node_events node_events_table = {
     .log_reset = snapshot_install_on_log_reset,
     .dispatch = request_route_dispatch,
     .writer_free = member_change_progress,
+    .space_checked = space_checked,
     .captured = node_capture_update,
     .needs_main_file = main_file_replace_begin,
     .damaged = repair_on_damaged_database,

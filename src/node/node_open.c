@@ -204,11 +204,23 @@ static int recover(struct node *n, const char *log_dir)
     return 0;
 }
 
+/* Several segments must fit into the reserve of a small disk. */
+static uint32_t segment_bytes(struct node *n)
+{
+    enum { STEP_BYTES = 256 * 1024 };
+    uint64_t size = 0;
+
+    if (env_disk_size(n->env, n->dir, &size) != 0)
+        return n->config.segment_bytes;
+    uint64_t steps = limit_disk_reserve(size) / 8 / STEP_BYTES;
+    uint32_t bytes = (uint32_t)(steps ? steps : 1) * STEP_BYTES;
+    return bytes < n->config.segment_bytes ? bytes : n->config.segment_bytes;
+}
+
 static int open_log(struct node *n)
 {
     char path[DB_PATH_MAX + 32];
-    struct log_store_config config = {
-        .dir = path, .segment_bytes = n->config.segment_bytes, .spare_count = 2};
+    struct log_store_config config = {.dir = path, .spare_count = 2};
 
     int rc = env_dir_create(n->env, n->dir);
     if (rc)
@@ -225,6 +237,7 @@ static int open_log(struct node *n)
     if (rc)
         return rc;
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
+    config.segment_bytes = segment_bytes(n);
     rc = log_store_open(n->env, &config, n->store_id, visit_entry, n, &n->start.recovered,
                         &n->replication.log_store, &n->start.why);
     if (rc == 0)

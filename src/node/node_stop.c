@@ -132,6 +132,7 @@ static void stop_now(struct node *n)
     repair_stop(n);
     scrub_stop(n);
     cluster_conflict_stop(n);
+    atomic_store(&n->snapshot.stored.stopping, true);
     snapshot_install_stop(n);
     main_file_replace_stop(n);
     forwarded_request_cancel_all(n);

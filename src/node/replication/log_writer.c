@@ -22,7 +22,8 @@ static void log_run(struct env_job *job)
     l->rc = 0;
     if (l->run_hard)
         l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
-    if (!l->rc && l->run_range)
+    log_store_keep_free(n->replication.log_store, l->run_reset ? 0 : l->run_keep_free_bytes);
+    if (!l->rc && l->run_range && !l->run_reset) /* a reset must not wait for space for them */
         l->rc =
             log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
     if (!l->rc && l->run_reset)
@@ -32,6 +33,13 @@ static void log_run(struct env_job *job)
     if (!l->rc && l->run_compact)
         l->rc =
             log_store_compact(n->replication.log_store, l->run_compact_index, l->run_compact_term);
+    /* The compaction may free the space that the new entries need. It ends before the last stored
+     * entry, so it needs no term. */
+    if (l->rc == ERR_NOSPC && l->run_compact && !l->run_reset && l->run_first > 2) {
+        uint64_t index =
+            l->run_compact_index < l->run_first - 2 ? l->run_compact_index : l->run_first - 2;
+        l->rc = log_store_compact(n->replication.log_store, index, 0) ? ERR_IO : l->rc;
+    }
     log_store_stat(n->replication.log_store, &l->run_stat);
     l->run_ns = env_now_ns(n->env) - began_ns;
 }
@@ -61,8 +69,7 @@ static void log_no_space(struct node *n)
     env_timer_arm(&l->retry, LOG_RETRY_MS * ENV_MS_NS);
 }
 
-/* Returns the last entry that this node has to send to no other. */
-static uint64_t replicated_index(const struct node *n)
+uint64_t log_writer_replicated_index(const struct node *n)
 {
     uint64_t index = n->view.last_index;
 
@@ -105,7 +112,8 @@ static void log_done(struct env_job *job)
     }
     uint64_t durable = n->view.durable_index;
     entry_cache_evict(&n->replication.cache,
-                      durable < n->applied_index ? durable : n->applied_index, replicated_index(n));
+                      durable < n->applied_index ? durable : n->applied_index,
+                      log_writer_replicated_index(n));
     log_writer_start_next(n);
     n->events->job_ended(n);
 }
@@ -174,6 +182,7 @@ static void log_take_rest(struct log_writer *l)
     l->run_reset = l->reset_pending;
     l->run_reset_index = l->reset_index;
     l->run_reset_term = l->reset_term;
+    l->run_keep_free_bytes = l->keep_free_bytes;
     l->run_compact = l->compact_pending;
     l->run_compact_index = l->compact_index;
     l->run_compact_term = l->compact_term;

@@ -111,7 +111,9 @@ const struct wire_member *conf_history_member_by_name(const struct wire_conf *c,
 struct log_writer {
     struct env_job job;
     bool busy;
-    bool full;                  /* the last job ended with ERR_NOSPC */
+    bool full;                                     /* the last job ended with ERR_NOSPC */
+    uint64_t keep_free_bytes, run_keep_free_bytes; /* see log_store_keep_free */
+    uint64_t slow_ns;           /* when the last job ended that outlasted the heartbeat timeout */
     struct env_timer retry;     /* after that */
     uint64_t started_ns;        /* of the running job */
     uint64_t seq_stored;        /* Raft was notified of its outputs up to this one */
@@ -140,6 +142,8 @@ struct log_writer {
 
 void log_writer_init(struct node *n);
 void log_writer_fini(struct node *n);
+/* Returns the last entry that this node has to send to no other. */
+uint64_t log_writer_replicated_index(const struct node *n);
 void log_writer_save_hard_state(struct node *n, const struct raft_hard *hard, uint64_t seq);
 void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq);
 /* After all earlier work: empties the log, which then starts after index. Event: log_reset. */

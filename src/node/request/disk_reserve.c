@@ -5,6 +5,14 @@
  *   write ─► last check older than CHECK_MS ─► READ lane: check ─► result for later writes
  *              └► low: refused, unless the write only deletes
  *
+ * An applied entry needs space again when a snapshot stores it; that is pending. The levels, in
+ * reserves that are free beyond what is pending (docs/decisions/0039):
+ *
+ *   4    near: every node takes snapshots early, and writes wait for them
+ *   1    low: the leader accepts only deletions
+ *   1/4  no large write may leave less, not even a deletion (writer.c)
+ *   1/8  a follower does not extend its log
+ *
  * While its disk is low, a leader also transfers leadership: another node may have more space. If
  * all disks are low, each node transfers leadership at most once in PAUSE_MS, and never while a
  * statement is executed, so that a long DELETE can complete. */
@@ -29,8 +37,8 @@ static void became_low(struct node *n)
 
     env_error(
         n->env, "store",
-        "%llu MB are free on the disk of %s, less than the reserve of %llu MB: writes are refused, "
-        "but for DELETE and DROP",
+        "%llu MB are free on the disk of %s, less than the reserve of %llu MB and what the next "
+        "snapshot needs: while this node leads, writes are refused, but for DELETE and DROP",
         (unsigned long long)s->free_bytes >> 20, n->dir,
         (unsigned long long)s->reserve_bytes >> 20);
 }
@@ -64,6 +72,37 @@ static bool memory_is_low(const struct node *n)
            used > n->config.db.memory_bytes / 4 * 3;
 }
 
+/* Each changed page goes to the journal, and may extend the page file. */
+uint64_t disk_reserve_pending(const struct node *n)
+{
+    const struct db_state *db = &n->request.apply.state;
+    uint64_t changed = db->bytes_since_snapshot + n->request.space.snapshot_bytes;
+    uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
+
+    return 2 * (changed < all ? changed : all);
+}
+
+/* The last check may not include the newest entries in log and WAL, so they count twice. */
+bool disk_reserve_is_near(const struct node *n)
+{
+    const struct disk_reserve *s = &n->request.space;
+
+    return s->reserve_bytes &&
+           (s->repeats || s->free_bytes < 4 * s->reserve_bytes + 2 * disk_reserve_pending(n));
+}
+
+/* A DELETE does not shrink the file, so its free pages count for most of the reserve. After the
+ * disk was low, slightly more must be free. */
+static bool disk_is_low(const struct node *n)
+{
+    const struct disk_reserve *s = &n->request.space;
+    uint64_t unused = n->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
+    uint64_t unused_max = s->reserve_bytes / 4 * 3;
+
+    return s->free_bytes + (unused < unused_max ? unused : unused_max) <
+           s->reserve_bytes + (s->low ? s->reserve_bytes / 8 : 0) + disk_reserve_pending(n);
+}
+
 static void check_done(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
@@ -73,32 +112,58 @@ static void check_done(struct env_job *job)
     s->in_lane = false;
     s->free_bytes = s->run_free_bytes;
     s->reserve_bytes = s->run_reserve_bytes;
-    /* If the free space is unknown, a full disk is reported by the write itself. After the disk was
-     * low, slightly more than the reserve must be free. */
-    s->low =
-        s->run_known && s->free_bytes < s->reserve_bytes + (was_low ? s->reserve_bytes / 8 : 0);
+    if (s->reclaim == RECLAIM_CHECKING)
+        s->reclaim = RECLAIM_IDLE;
+    /* If the free space is unknown, a full disk is reported by the write itself. */
+    if (s->reclaim == RECLAIM_IDLE)
+        s->low = s->run_known && disk_is_low(n);
     if (s->low && !was_low)
         became_low(n);
     else if (!s->low && was_low)
         env_log(n->env, "store", "there is free disk space again: writes are accepted");
-    if (s->low)
+    if (s->low && s->for_write && s->reclaim == RECLAIM_IDLE)
         transfer_leadership(n);
+    s->for_write &= s->reclaim != RECLAIM_IDLE;
     /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
     if (n->view.role == RAFT_LEADER && memory_is_low(n))
         n->request.writer.needs_entry = true;
+    n->events->space_checked(n);
     n->events->job_ended(n);
+}
+
+static bool is_old(const struct node *n, uint64_t ns)
+{
+    return ns == 0 || env_now_ns(n->env) - ns >= CHECK_MS * ENV_MS_NS;
 }
 
 static void check_start(struct node *n)
 {
     struct disk_reserve *s = &n->request.space;
-    uint64_t now_ns = env_now_ns(n->env);
 
-    if (s->in_lane || (s->checked_ns && now_ns - s->checked_ns < CHECK_MS * ENV_MS_NS))
-        return;
-    s->checked_ns = now_ns;
+    s->checked_ns = env_now_ns(n->env);
+    s->checked_bytes = n->request.apply.state.bytes_since_snapshot;
     s->in_lane = true;
+    if (s->reclaim == RECLAIM_ENDED)
+        s->reclaim = RECLAIM_CHECKING;
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
+}
+
+void disk_reserve_check(struct node *n)
+{
+    struct disk_reserve *s = &n->request.space;
+    struct log_writer *log = &n->replication.log;
+    uint64_t bytes = n->request.apply.state.bytes_since_snapshot;
+    bool lacks = log->full || n->request.apply.obstacle.text[0] || disk_reserve_is_near(n);
+
+    /* The leader has checked the space for its entries before it made them. */
+    log->keep_free_bytes =
+        n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8;
+    if (bytes < s->checked_bytes)
+        s->checked_bytes = 0;
+    if (n->phase == NODE_OPEN && !s->in_lane &&
+        (s->reclaim == RECLAIM_ENDED || bytes - s->checked_bytes > s->reserve_bytes / 32 ||
+         (lacks && is_old(n, s->checked_ns))))
+        check_start(n);
 }
 
 static bool adds_nothing(struct slice sql)
@@ -153,13 +218,20 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *w)
 {
     const struct log_entry *e = w->payload;
+    struct disk_reserve *s = &n->request.space;
 
-    check_start(n);
+    if (is_old(n, s->write_ns)) {
+        s->write_ns = env_now_ns(n->env);
+        s->for_write = true;
+        if (!s->in_lane)
+            check_start(n);
+    }
     if (w->kind == WIRE_LOAD && load_exceeds_memory(n, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
     bool memory = memory_is_low(n);
-    if ((!n->request.space.low && !memory) || is_allowed(e))
+    bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
+    if ((!disk && !memory) || is_allowed(e))
         return NULL;
     return memory ? "no memory left for writes: the database takes three quarters of it; DELETE "
                     "and DROP "

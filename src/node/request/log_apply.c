@@ -7,6 +7,7 @@
 #include "node_int.h"
 
 enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, OBSTACLE_RETRY_MS = 1000 };
+enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024 };
 
 /* ---- captured rows of published entries ------------------------------------------------------ */
 
@@ -199,7 +200,9 @@ static void batch_fill(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
     uint64_t index = n->applied_index + 1;
-    size_t bytes = 0;
+    /* The pages of small entries are many times larger than the entries. */
+    size_t bytes = 0,
+           bytes_max = disk_reserve_is_near(n) ? APPLY_NEAR_RESERVE_BYTES : APPLY_BYTES_MAX;
 
     ASSERT(a->count == 0);
     if (!a->entries) {
@@ -207,7 +210,7 @@ static void batch_fill(struct node *n)
         a->refs = mem_must_alloc(APPLY_COUNT_MAX * sizeof(struct log_entry *));
     }
     for (struct log_entry *e; index <= a->target && a->count < APPLY_COUNT_MAX &&
-                              bytes < APPLY_BYTES_MAX && (e = entry_find(n, index)) != NULL;
+                              bytes < bytes_max && (e = entry_find(n, index)) != NULL;
          index++) {
         bytes += e->len;
         a->refs[a->count] = e;
@@ -222,6 +225,10 @@ static bool may_start(const struct node *n)
 {
     const struct log_apply *a = &n->request.apply;
 
+    /* Within a series, the WAL could not restart. */
+    if (n->request.space.reclaim != RECLAIM_IDLE && n->view.role != RAFT_LEADER &&
+        a->state.complete_index == n->applied_index)
+        return false;
     return n->phase == NODE_OPEN && n->applied_index < a->target && !a->busy && !a->load.busy &&
            a->count == 0 && !a->paused && !env_timer_armed(&a->retry) &&
            database_access_allows(n, USE_WRITER);

@@ -172,13 +172,26 @@ void auto_maintenance_on_applied(struct node *n);
 
 /* ---- disk_reserve.c -------------------------------------------------------------------------- */
 
+/* No write is started or applied while disk space is reclaimed. */
+enum reclaim_step {
+    RECLAIM_IDLE,
+    RECLAIM_RUNNING, /* a snapshot, then log and WAL are shortened (snapshot_policy.c) */
+    RECLAIM_ENDED,
+    RECLAIM_CHECKING, /* the free space is read again */
+};
+
 struct disk_reserve {
     struct env_job job; /* reads the free disk space */
     struct env *env;
     const char *dir;
     bool in_lane;
     bool low;
-    uint64_t checked_ns;                 /* the last job was submitted; 0: never */
+    bool for_write; /* a write has asked for the running job */
+    bool repeats;   /* a write has lacked space, and is executed again after a snapshot */
+    enum reclaim_step reclaim;
+    uint64_t checked_ns, write_ns; /* the last job was submitted; the last for a write. 0: never */
+    uint64_t checked_bytes;        /* db_state.bytes_since_snapshot at checked_ns */
+    uint64_t snapshot_bytes;       /* what the running snapshot stores */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
 
@@ -188,6 +201,12 @@ struct disk_reserve {
 };
 
 void disk_reserve_init(struct node *n);
+/* A job has ended: reads the free space again if it may have changed much. */
+void disk_reserve_check(struct node *n);
+/* Returns an upper limit for the bytes that snapshots still need for the applied entries. */
+uint64_t disk_reserve_pending(const struct node *n);
+/* Returns true if so little is free that log and WAL must be kept short. */
+bool disk_reserve_is_near(const struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *w);
 

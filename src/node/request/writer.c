@@ -160,7 +160,12 @@ static void job_failed(struct node *n)
         env_halt(n->env, "a write could not be executed because the machine failed");
     }
     bool interrupted = x->lost || x->rc == ERR_CORRUPT || (x->stopping && x->rc == ERR_CANCELED);
-    give_back(x, interrupted ? 0 : x->batch.has_entry ? x->batch.done : 1);
+    struct disk_reserve *space = &n->request.space;
+    space->repeats = x->rc == ERR_NOSPC && !space->repeats && !interrupted && x->count > 0 &&
+                     !x->batch.has_entry && x->writes[0].step == WIRE_STEP_NONE;
+    if (x->rc == ERR_NOSPC)
+        space->reclaim = RECLAIM_RUNNING;
+    give_back(x, interrupted || space->repeats ? 0 : x->batch.has_entry ? x->batch.done : 1);
     while (x->count > 0)
         request_refuse(n, x->requests[--x->count]);
 }
@@ -198,6 +203,7 @@ static void job_done(struct env_job *job)
     h->idle_ns = env_now_ns(n->env);
     if (x->executes && x->count > 0) /* only the first write of a batch can take long */
         request_running_log_slow(x->requests[0], "write", h->idle_ns - x->started_ns);
+    n->request.space.repeats &= x->rc == ERR_NOSPC || x->count == 0;
     if (!ok)
         job_failed(n);
     else
@@ -237,6 +243,8 @@ static void batch_submit(struct node *n, uint32_t count)
 
     ASSERT(count <= WRITER_BATCH_MAX);
     x->batch = (struct db_batch){.term = n->view.hard.term, .writes = x->writes, .count = count};
+    x->batch.reserve_bytes = n->request.space.reserve_bytes;
+    x->batch.pending_bytes = disk_reserve_pending(n) + 3 * x->unpublished_bytes;
     job_submit(n, true);
 }
 
@@ -249,9 +257,10 @@ static void take(struct node *n, struct list *queue)
 
     ASSERT(w->state == REQUEST_WRITE_QUEUED && !w->in_lane);
     ASSERT(x->count < WRITER_BATCH_MAX);
-    w->sink = codec->sink_new(w->options.encode, &w->out);
+    const char *refusal = n->request.space.low ? disk_reserve_refusal(n, w) : NULL;
+    w->sink = refusal ? NULL : codec->sink_new(w->options.encode, &w->out);
     if (!w->sink) {
-        request_pending_fail(w, ERR_NOMEM, NULL);
+        request_pending_fail(w, refusal ? ERR_NOSPC : ERR_NOMEM, refusal);
         env_turn_schedule(&n->request.turn);
         return;
     }
@@ -350,6 +359,7 @@ static bool may_make_entry(const struct node *n)
 static bool may_execute(const struct node *n)
 {
     return may_make_entry(n) && !n->request.writer.stopping && !n->request.apply.paused &&
+           n->request.space.reclaim == RECLAIM_IDLE &&
            n->applied_index >= n->view.term_start_index &&
            n->applied_index >= n->request.writer.barrier_index;
 }
@@ -387,7 +397,7 @@ void writer_end_of_turn(struct node *n)
     if (x->state == WRITER_MADE)
         entry_propose(n);
     if (!n->replication.next_index_reserved && !n->view.transferring)
-        request_write_propose(n, !x->needs_entry);
+        request_write_propose(n, !x->needs_entry && n->request.space.reclaim == RECLAIM_IDLE);
     writer_holder_check(n);
     if (n->view.role == RAFT_LEADER && database_access_allows(n, USE_WRITER))
         start_next(n);
@@ -417,6 +427,7 @@ void writer_on_step_down(struct node *n)
 
     job_interrupt(x);
     x->lost = true;
+    n->request.space.repeats = false;
     x->needs_entry = false;
     x->barrier_index = x->unpublished_bytes = x->unpublished_count = 0;
     writer_holder_end(n, NULL);

@@ -3,7 +3,7 @@
 #include "node_int.h"
 
 /* The size of entries that the cache does not know is estimated by the average. */
-uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
+static uint64_t trailing_start(const struct node *n, uint64_t stored_index, uint64_t bytes_max)
 {
     const struct log_store_stat *s = &n->replication.log.stat;
     uint64_t keep = n->config.snapshot.trailing, bytes = 0;
@@ -13,10 +13,15 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
     for (uint64_t i = stored_index; i > index; i--) {
         uint32_t size;
         bytes += entry_cache_size(&n->replication.cache, i, &size) ? size : average;
-        if (bytes > n->config.limits.log_trailing_bytes)
+        if (bytes > bytes_max)
             return i;
     }
     return index;
+}
+
+uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
+{
+    return trailing_start(n, stored_index, n->config.limits.log_trailing_bytes);
 }
 
 /* Returns the index up to which the files of the log may be deleted (node_export_keep).
@@ -44,4 +49,26 @@ void log_compact(struct node *n, uint64_t index)
     ASSERT(rc == 0);
     /* The log uses the term only if all entries are deleted. */
     log_writer_compact(n, files_limit(n, index), term);
+}
+
+/* A member with an equally full disk has no space to receive a snapshot. So its entries are kept as
+ * long as it makes progress. */
+void log_compact_for_space(struct node *n)
+{
+    enum { PROGRESS_MS = 10000 };
+    struct snapshot_policy *p = &n->snapshot.policy;
+
+    if (n->phase != NODE_OPEN || !disk_reserve_is_near(n) ||
+        !database_access_allows(n, USE_SNAPSHOT))
+        return;
+    uint64_t index =
+        trailing_start(n, n->snapshot.stored.index, n->request.space.reserve_bytes / 2);
+    uint64_t now_ns = env_now_ns(n->env);
+    raft_view_get(n->replication.raft, &n->view);
+    uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;
+    if (replicated != p->replicated_index || replicated >= index)
+        p->replicated_ns = now_ns;
+    p->replicated_index = replicated;
+    bool keeps = replicated < index && now_ns - p->replicated_ns < PROGRESS_MS * ENV_MS_NS;
+    log_compact(n, keeps ? replicated : index);
 }

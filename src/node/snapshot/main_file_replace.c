@@ -10,7 +10,8 @@
  * The snapshot can fail for lack of disk space, or wait for a reader in another process, for any
  * length of time. Then the entries are returned and the step is STALLED: the old database serves
  * reads, writes are refused with the cause, and a leader transfers leadership. When a snapshot has
- * succeeded, the entry is applied from the beginning.
+ * succeeded, the entry is applied from the beginning. The same holds while the disk has no space
+ * for the small files that the new database needs.
  *
  * If another snapshot is about to be installed, or the database is damaged, the entries are
  * returned: the new snapshot contains them, or they are applied afterwards. */
@@ -44,6 +45,31 @@ static bool given_back(struct node *n, const char *why)
     return other;
 }
 
+/* Writes a file to find out, because a quota does not show in the free space. */
+static void space_probe(struct snapshot_task *t)
+{
+    enum { PAGES = 16 };
+    static const uint8_t page[WIRE_PAGE_BYTES];
+    struct node *n = t->node;
+    struct env_file *f = NULL;
+    char path[DB_PATH_MAX + 32];
+
+    (void)snprintf(path, sizeof(path), "%s/rqlite-temp-probe", n->dir);
+    int rc = env_file_open(n->env, path, ENV_FILE_CREATE, &f);
+    for (uint64_t i = 0; rc == 0 && i < PAGES; i++)
+        rc = env_file_write(f, page, sizeof(page), i * sizeof(page));
+    env_file_close(f);
+    (void)!env_file_remove(n->env, path); /* or the next start does */
+    t->rc = rc == ERR_NOSPC ? rc : 0;
+}
+
+static void space_probed(struct snapshot_task *t)
+{
+    t->node->snapshot.replace.lacks_space = t->rc != 0;
+}
+
+static void stall(struct node *n);
+
 /* The entry was applied, or the remaining entries need the same treatment. */
 static void replaced(struct snapshot_task *t)
 {
@@ -51,6 +77,12 @@ static void replaced(struct snapshot_task *t)
     struct main_file_replace *r = &n->snapshot.replace;
 
     ASSERT(r->step == REPLACE_APPLY);
+    space_probed(t);
+    if (r->lacks_space) {
+        if (!given_back(n, "the write is committed; it was not applied here yet"))
+            stall(n);
+        return;
+    }
     if (r->done) {
         n->snapshot.stored.index = r->index;
         n->snapshot.stored.term = r->term;
@@ -67,6 +99,9 @@ static void replace_run(struct snapshot_task *t)
     struct node *n = t->node;
 
     ASSERT(n->request.readers_busy == 0 && n->request.backup_count == 0);
+    space_probe(t);
+    if (t->rc)
+        return;
     n->request.apply.entries[0].prepared = true;
     n->snapshot.replace.done =
         false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
@@ -98,7 +133,7 @@ static bool snapshot_is_current(const struct node *n)
 static void stall(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
-    const char *obstacle = n->snapshot.take.obstacle.text;
+    const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : n->snapshot.take.obstacle.text;
     struct err_text why;
 
     (void)err_set(&r->stall, ERR_NOT_READY,
@@ -124,6 +159,8 @@ static void stalled_retry(struct node *n)
     ASSERT(r->step == REPLACE_STALLED);
     env_timer_arm(&r->timer, AGAIN_MS * ENV_MS_NS);
     snapshot_take_request(n);
+    if (r->lacks_space && !r->task.queued)
+        snapshot_tasks_submit(n, &r->task, ENV_LANE_READ, space_probe, space_probed);
     if (n->view.role == RAFT_LEADER && !n->view.transferring &&
         (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
         r->transfer_ns = now_ns;
@@ -133,7 +170,7 @@ static void stalled_retry(struct node *n)
 
 static void stalled_progress(struct node *n)
 {
-    if (!snapshot_is_current(n))
+    if (!snapshot_is_current(n) || n->snapshot.replace.lacks_space)
         return;
     env_log(n->env, "store", "the snapshot has succeeded: writes are accepted");
     env_timer_disarm(&n->snapshot.replace.timer);
@@ -146,6 +183,7 @@ void main_file_replace_progress(struct node *n)
     struct main_file_replace *r = &n->snapshot.replace;
 
     if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || n->request.apply.busy ||
+        r->task.queued ||
         given_back(n, "the write is committed; the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
@@ -190,6 +228,7 @@ void main_file_replace_begin(struct node *n)
     struct main_file_replace *r = &n->snapshot.replace;
 
     ASSERT(r->step == REPLACE_IDLE && !n->request.apply.busy && n->request.apply.count > 0);
+    r->lacks_space = false;
     step_set(n, REPLACE_WAIT_READERS);
     request_read_cancel_all(n, false);
     env_timer_arm(&r->timer, READS_TIMEOUT_MS * ENV_MS_NS);

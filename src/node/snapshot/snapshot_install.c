@@ -138,10 +138,11 @@ static void switch_run(struct snapshot_task *t)
         return;
     }
     snapshot_tasks_close_database(n);
-    if (n->live)
-        t->rc = snapshot_place_finalize(n->snapshot.stored.stored, &t->why);
-    if (t->rc == 0)
-        t->rc = snapshot_tasks_open_database(n, &t->why);
+    do {
+        t->rc = n->live ? snapshot_place_finalize(n->snapshot.stored.stored, &t->why) : 0;
+        if (t->rc == 0)
+            t->rc = snapshot_tasks_open_database(n, &t->why);
+    } while (snapshot_tasks_await_space(n, t->rc));
     if (t->rc == 0) {
         db_state(n->db, &n->snapshot.install.state);
         db_settings(n->db, &n->snapshot.install.settings);

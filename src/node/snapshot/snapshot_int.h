@@ -24,6 +24,7 @@ struct snapshot_task {
 };
 
 struct snapshot_tasks {
+    atomic_bool stopping; /* ends snapshot_tasks_await_space */
     struct snapshot_store *stored;
     struct list tasks;
     struct snapshot_task *running;
@@ -33,6 +34,9 @@ struct snapshot_tasks {
     uint64_t index, term; /* of the stored snapshot, for the LOOP thread; 0: none */
 };
 
+/* In a task that has closed the old database and cannot go back: pauses and returns true if rc is
+ * ERR_NOSPC, so that the caller repeats its step. Returns false once the node stops. */
+bool snapshot_tasks_await_space(void *node, int rc);
 void snapshot_tasks_init(struct node *n);
 void snapshot_tasks_fini(struct node *n);
 void snapshot_tasks_start_next(struct node *n);
@@ -141,6 +145,8 @@ const char *snapshot_take_step_name(const struct node *n); /* for /status */
 /* Executes the current step, in its lane. */
 void snapshot_jobs_run(struct snapshot_task *t);
 
+/* Keeps fewer entries than usual if the disk is near its reserve. */
+void log_compact_for_space(struct node *n);
 /* Returns the index that leaves at most config.snapshot.trailing entries and
  * LIMIT_LOG_TRAILING_BYTES before stored_index. */
 uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index);
@@ -157,11 +163,15 @@ struct snapshot_policy {
     raft_id last_receiver;  /* of the stored snapshot; 0: none */
     raft_id late_receiver;  /* snapshots are postponed until it has caught up; 0: none */
     uint64_t log_bytes_max; /* ends the postponement; 0: no snapshot is postponed */
+    uint64_t running_ns;    /* a snapshot was last seen running near the disk's reserve */
+    uint64_t replicated_index, replicated_ns; /* what all members have, and since when */
 };
 
 void snapshot_policy_init(struct node *n);
 /* Entries may have been applied. */
 void snapshot_policy_check(struct node *n);
+/* A job has ended: starts or ends the reclaiming of disk space (enum reclaim_step). */
+void snapshot_policy_reclaim(struct node *n);
 /* Starts the snapshot of a shutdown. Returns true: done() will run; false: none is taken. */
 bool snapshot_policy_final(struct node *n, node_done_fn *done, void *ctx);
 void snapshot_policy_stop(struct node *n);
@@ -266,6 +276,7 @@ enum replace_step {
 };
 
 struct main_file_replace {
+    bool lacks_space; /* for the files of the new database */
     enum replace_step step;
     struct snapshot_task task;
     struct env_timer timer; /* limits WAIT_READERS; repeats a failed snapshot */

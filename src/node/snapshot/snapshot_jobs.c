@@ -22,6 +22,25 @@ static int write_page(void *ctx, unsigned set, uint32_t number, const void *byte
     return rc == 0 && c->chunk_bytes >= io_throttle_chunk_bytes(&c->throttle) ? DB_MORE : rc;
 }
 
+/* A sealed journal cannot be given up. If the page files could not grow, the node would neither
+ * receive a snapshot nor start again. */
+static int growth_check(struct snapshot_take *c)
+{
+    struct node *n = c->task.node;
+    const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
+    const struct snapshot_metadata *now = snapshot_store_now(n->snapshot.stored.stored);
+    uint64_t bytes = 0, free_bytes = 0;
+
+    for (unsigned i = 0; i < DB_SET_COUNT; i++)
+        if (m->page_count[i] > now->set[i].page_count)
+            bytes += (uint64_t)(m->page_count[i] - now->set[i].page_count) * m->page_bytes[i];
+    /* The end of the journal is not written yet. */
+    return bytes && env_disk_free(n->env, n->dir, &free_bytes) == 0 &&
+                   free_bytes < bytes + bytes / 256 + c->chunk_bytes
+               ? ERR_NOSPC
+               : 0;
+}
+
 /* Writes one chunk of changed pages to the journal, and seals it after the last one. */
 static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUNT])
 {
@@ -34,6 +53,8 @@ static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUN
         rc = chunk_flush(c, started_ns);
         return rc ? rc : DB_MORE;
     }
+    if (rc == 0)
+        rc = growth_check(c);
     if (rc == 0)
         rc = snapshot_update_seal(n->snapshot.stored.stored);
     io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);

@@ -1,7 +1,10 @@
 /* snapshot_policy.c — decides when to take a snapshot. It checks at intervals after entries were
  * applied, so an idle node does nothing. Reasons are: the number of entries since the last
- * snapshot, the number of changed bytes, a recovery, and the shutdown of the node. */
+ * snapshot, the number of changed bytes, little disk space, a recovery, and the shutdown of the
+ * node. */
 #include "node_int.h"
+
+enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000 };
 
 /* After a failed snapshot only newer entries count. Otherwise a full disk would cause an attempt at
  * every check. */
@@ -100,6 +103,52 @@ void snapshot_policy_check(struct node *n)
         check_now(n);
     else if (!env_timer_armed(timer))
         env_timer_arm(timer, (interval_ms + env_random_u64(n->env) % interval_ms) * ENV_MS_NS);
+}
+
+static bool due_by_space(const struct node *n)
+{
+    const struct disk_reserve *s = &n->request.space;
+    const struct db_state *db = &n->request.apply.state;
+
+    return db->complete_index > n->snapshot.stored.index &&
+           (n->replication.log.full || n->request.apply.obstacle.text[0] ||
+            db->bytes_since_snapshot >
+                (s->low || s->reclaim == RECLAIM_RUNNING ? 0 : s->reserve_bytes / 4));
+}
+
+/* Returns true if writes would wait too long for a snapshot, or in vain. */
+static bool is_hindered(const struct node *n, uint64_t now_ns)
+{
+    const struct snapshot_take *c = &n->snapshot.take;
+
+    if (c->step == SNAPSHOT_IDLE)
+        return c->result == SNAPSHOT_FAILED && n->snapshot.policy.running_ns &&
+               now_ns - n->snapshot.policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
+    return snapshot_take_stalled(n) || (c->step == SNAPSHOT_WAIT_READERS && c->blocked_ns &&
+                                        now_ns - c->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
+}
+
+void snapshot_policy_reclaim(struct node *n)
+{
+    struct disk_reserve *s = &n->request.space;
+    const struct log_writer *log = &n->replication.log;
+    bool running = n->snapshot.take.step != SNAPSHOT_IDLE;
+
+    if (s->reclaim != RECLAIM_RUNNING && (s->reclaim != RECLAIM_IDLE || !disk_reserve_is_near(n)))
+        return;
+    uint64_t now_ns = env_now_ns(n->env);
+    bool hindered = is_hindered(n, now_ns);
+    bool shortens = n->snapshot.wal_truncate.active || (log->compact_pending && !log->full) ||
+                    (log->busy && log->run_compact);
+    if (running)
+        n->snapshot.policy.running_ns = now_ns;
+    if (!hindered && due_by_space(n) && (running || may_begin(n))) {
+        s->reclaim = RECLAIM_RUNNING;
+        n->snapshot.policy.running_ns = now_ns;
+        snapshot_take_request(n);
+    } else if (s->reclaim == RECLAIM_RUNNING && (hindered || !(running || shortens))) {
+        s->reclaim = RECLAIM_ENDED;
+    }
 }
 
 bool snapshot_policy_final(struct node *n, void (*done)(void *ctx, int rc, const char *why),

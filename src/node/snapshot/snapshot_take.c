@@ -72,7 +72,7 @@ static bool is_urgent(const struct snapshot_take *c)
     const struct node *n = c->task.node;
 
     if (n->request.apply.paused || c->final || n->snapshot.replace.step != REPLACE_IDLE ||
-        n->snapshot.install.step != INSTALL_IDLE ||
+        n->snapshot.install.step != INSTALL_IDLE || n->request.space.reclaim != RECLAIM_IDLE ||
         n->request.apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
@@ -122,6 +122,7 @@ void snapshot_take_begin(struct node *n)
     c->journal = JOURNAL_NONE;
     c->result = SNAPSHOT_FAILED;
     c->blocked_ns = 0;
+    n->request.space.snapshot_bytes = n->request.apply.state.bytes_since_snapshot;
     c->local_readers_ended = false;
     c->obstacle.text[0] = '\0';
     c->manual.started = c->manual.done != NULL;
@@ -157,6 +158,7 @@ static void end(struct snapshot_take *c)
 
     move(c, SNAPSHOT_IDLE);
     c->rewrite_all = false;
+    n->request.space.snapshot_bytes = 0;
     apply_resume(n);
     if (c->manual.started && result == SNAPSHOT_FAILED)
         manual_reply(c, ERR_IO, c->obstacle.text[0] ? c->obstacle.text : "the snapshot failed");
@@ -352,6 +354,8 @@ static void released(struct snapshot_take *c)
     ASSERT(!c->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
     s->load_bytes_since_snapshot = c->released_state.load_bytes_since_snapshot;
+    if (s->applied_index == c->released_state.applied_index)
+        s->bytes_since_snapshot = c->released_state.bytes_since_snapshot;
     s->wal_used_bytes = c->released_state.wal_used_bytes;
     s->wal_has_free_tail = c->released_state.wal_has_free_tail;
     apply_resume(n);
@@ -377,6 +381,7 @@ static void finished(struct snapshot_take *c)
         log_compact(n, c->index > c->manual.trailing ? c->index - c->manual.trailing : 0);
     else
         log_compact(n, log_compact_default_index(n, c->index));
+    log_compact_for_space(n);
     if (c->rewrite_all)
         n->events->repaired(n);
     end(c);

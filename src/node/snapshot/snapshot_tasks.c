@@ -65,6 +65,16 @@ void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lan
     snapshot_tasks_start_next(n);
 }
 
+bool snapshot_tasks_await_space(void *node, int rc)
+{
+    struct node *n = node;
+
+    if (rc != ERR_NOSPC)
+        return false;
+    env_error(n->env, "store", "no space left in %s to open the new database: free some", n->dir);
+    return env_job_sleep(n->env, ENV_S_NS, &n->snapshot.stored.stopping);
+}
+
 void snapshot_tasks_init(struct node *n)
 {
     list_init(&n->snapshot.stored.tasks);
@@ -212,15 +222,15 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     next.state = buf_slice(&n->snapshot.stored.state);
     if (rc == 0)
         rc = snapshot_replace(n->snapshot.stored.stored, &next);
-    if (rc == ERR_NOSPC) /* the old database is closed already; the next start repeats the entry */
-        env_halt(n->env,
-                 "no space left to install a loaded database: free some, then start the node");
+    while (snapshot_tasks_await_space(n, rc))
+        rc = snapshot_replace(n->snapshot.stored.stored, &next);
     if (rc)
         return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
                        err_text_of(rc));
     n->snapshot.replace.done = true;
-    if (n->live)
-        rc = snapshot_place_finalize(n->snapshot.stored.stored, why);
+    do
+        rc = n->live ? snapshot_place_finalize(n->snapshot.stored.stored, why) : 0;
+    while (snapshot_tasks_await_space(n, rc));
     if (rc == 0)
         rc = source_fill(n, source, why);
     live_begin(n);
@@ -231,7 +241,10 @@ static const struct db_replacer *replacer_fill(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
 
-    r->replacer = (struct db_replacer){.ctx = n, .load_page = load_page, .replace = replace};
+    r->replacer = (struct db_replacer){.ctx = n,
+                                       .load_page = load_page,
+                                       .replace = replace,
+                                       .repeats = snapshot_tasks_await_space};
     return &r->replacer;
 }
 

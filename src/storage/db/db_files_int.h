@@ -128,6 +128,8 @@ struct db_wal {
         uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
         uint64_t memory_bytes;  /* 0: no limit */
         const char *dir;        /* of the log and the snapshot; "": no limit */
+        uint64_t pending_bytes, reserve_bytes; /* see struct db_batch */
+        uint32_t page_count, last_page;        /* of the file before them; the highest since */
     } room;
 };
 
@@ -310,6 +312,9 @@ static inline void db_files_count_operation(atomic_uint *count)
 /* Before and after sqlite3_initialize. Both return a SQLite code. */
 int db_vfs_configure(void);
 int db_vfs_register(void);
+/* Checks if the writer may extend its WAL to the offset `end`, for this page (0: unknown). Returns
+ * 0, ERR_NOMEM, ERR_NOSPC. */
+int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page) MUST_USE;
 /* A connection that is opened with the first one sees the tip. */
 extern const char db_vfs_writer_name[], db_vfs_reader_name[];
 /* Limit the net amount of memory that SQLite allocates in this thread from now on. Further

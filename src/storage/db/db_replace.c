@@ -33,5 +33,9 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
         (void)d->config.capture->sync(d->config.capture->ctx, e->index);
     db_disconnect(d);
     int rc = r->replace(r->ctx, &m, &source, why);
-    return rc ? rc : db_connect(d, &source, why);
+    if (rc)
+        return rc;
+    while ((rc = db_connect(d, &source, why)) != 0 && r->repeats && r->repeats(r->ctx, rc))
+        db_disconnect(d);
+    return rc;
 }

@@ -46,6 +46,7 @@ struct log_store {
     struct env *env;
     char *dir;
     uint32_t segment_bytes, spare_max;
+    uint64_t keep_free_bytes;
     bool poisoned;
 
     /* Ascending by number, without gaps. The last one is written to. Never empty while the log is

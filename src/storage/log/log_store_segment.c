@@ -98,6 +98,11 @@ static int zeros_fill(struct log_store *l, struct env_file *f, uint64_t bytes)
     return 0;
 }
 
+void log_store_keep_free(struct log_store *l, uint64_t bytes)
+{
+    l->keep_free_bytes = bytes;
+}
+
 /* Open a spare, or create a file of zeros. Returns its name in `name`. */
 static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_NAME_MAX],
                       struct env_file **out)
@@ -113,6 +118,10 @@ static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_N
         log_store_spare_name(name, slot);
     else
         snprintf(name, LOG_STORE_NAME_MAX, "spare.new");
+    uint64_t free_bytes = 0;
+    if (!recycled && l->keep_free_bytes && env_disk_free(l->env, l->dir, &free_bytes) == 0 &&
+        free_bytes < bytes + l->keep_free_bytes)
+        return ERR_NOSPC;
     char *path = log_store_path(l, name);
     if (!recycled)
         rc = log_store_file_remove(l, name);
@@ -220,7 +229,7 @@ int log_store_segment_drop(struct log_store *l)
     struct segment *s = l->segments[0];
     char name[LOG_STORE_NAME_MAX], spare[LOG_STORE_NAME_MAX];
     uint32_t slot = 0;
-    int rc;
+    int rc = 0;
 
     ASSERT(l->segment_count >= 2);
     log_store_segment_name(name, s->head.number);
@@ -235,10 +244,10 @@ int log_store_segment_drop(struct log_store *l)
     log_store_segment_free(s);
     if (keep) {
         log_store_spare_name(spare, slot);
-        rc = name_change(l, name, spare) ? log_store_poison(l, ERR_IO) : 0;
-    } else {
-        rc = log_store_file_remove(l, name);
+        rc = name_change(l, name, spare);
+        keep = rc != ERR_NOSPC; /* for the new name */
     }
+    rc = !keep ? log_store_file_remove(l, name) : rc ? log_store_poison(l, ERR_IO) : 0;
     if (rc == 0)
         rc = log_store_dir_sync(l);
     if (rc == 0 && keep)

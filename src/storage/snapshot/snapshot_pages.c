@@ -308,6 +308,8 @@ int snapshot_place_finalize(struct snapshot_store *im, struct err_text *why)
     env_file_close(im->set[SNAPSHOT_MAIN].pages);
     im->set[SNAPSHOT_MAIN].pages = NULL;
     int rc = snapshot_place_move(im, im->now.generation);
+    if (rc == ERR_NOSPC)
+        return err_set(why, rc, "%s: %s", im->main_path, err_text_of(rc));
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
         rc = i ? 0 : snapshot_main_inspect(im, true);
         if (rc == 0)

@@ -223,7 +223,12 @@ int snapshot_update_seal(struct snapshot_store *im)
 
 void snapshot_update_drop(struct snapshot_store *im)
 {
+    uint64_t size = 0;
+
     ASSERT(im->update.phase == SNAPSHOT_UPDATING);
+    /* It may have filled the disk. If this fails, the space stays allocated. */
+    if (env_file_size(im->journal, &size) == 0 && size > SNAPSHOT_JOURNAL_KEPT)
+        (void)!env_file_truncate(im->journal, SNAPSHOT_JOURNAL_KEPT);
     snapshot_update_fini(im);
 }
 

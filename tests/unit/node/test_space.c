@@ -77,10 +77,9 @@ static void test_writes_are_refused_before_the_disk_is_full(void **state)
     assert_int_equal(attempt("DELETE FROM t WHERE id=1; INSERT INTO t(b) VALUES(3)"), ERR_NOSPC);
     assert_int_equal(attempt("/* one */ DELETE FROM t WHERE id=1; delete from t WHERE id=2"), 0);
     assert_true(was_logged("writes are refused"));
-    t.cut = false;
-    assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(5000);
-    assert_true(t.cut);
+    assert_int_equal(t.a.node->snapshot.stored.index, t.a.node->applied_index);
+    assert_int_equal(attempt("INSERT INTO t(b) VALUES(zeroblob(10000))"), 0); /* free pages */
     free_set(0);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(4)"), 0);
     assert_true(was_logged("writes are accepted"));

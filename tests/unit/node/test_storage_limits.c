@@ -167,9 +167,8 @@ static void test_vacuum_needs_five_times_the_database(void **state)
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + (uint64_t)LONG_BYTES / 10 * 52;
     execute("VACUUM");
     assert_int_equal(t.a.node->request.apply.state.counters.vacuums.failed, 0);
-    assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(10000);
-    assert_true(t.cut);
+    assert_int_equal(t.a.node->snapshot.stored.index, t.a.node->applied_index);
     assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }

@@ -259,6 +259,8 @@ static void test_without_space_nothing_changes(void **state)
 
 static bool before_step(void *step)
 {
+    if (*(enum snapshot_step *)step == SNAPSHOT_IDLE)
+        return t.a.node->snapshot.replace.step != REPLACE_APPLY;
     const struct node *n = t.a.node;
 
     return n->snapshot.replace.step == REPLACE_IDLE ||
@@ -290,15 +292,15 @@ static void expect_read(const char *sql)
     assert_int_equal(t.answered, before + 1);
 }
 
-/* The load is committed, but the snapshot that must precede it fails (WRITE) or cannot end (COPY).
- */
+/* The load is committed, but the snapshot that must precede it fails (WRITE) or cannot end (COPY),
+ * or the files of the new database do not fit (IDLE). */
 static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluster(void **state)
 {
-    enum snapshot_step steps[] = {SNAPSHOT_WRITE, SNAPSHOT_COPY};
+    enum snapshot_step steps[] = {SNAPSHOT_WRITE, SNAPSHOT_COPY, SNAPSHOT_IDLE, SNAPSHOT_IDLE};
 
     (void)state;
-    for (int i = 0; i < 2; i++) {
-        node_start(false);
+    for (int i = 0; i < 4; i++) {
+        node_start(i == 3);
         server_init(&t.b, "b", false);
         start_and_join(&t.b);
         execute("CREATE TABLE old(a)");

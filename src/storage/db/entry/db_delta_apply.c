@@ -23,6 +23,21 @@ static void series_begin(struct db *d)
         d->series.files[i].sum = d->view.state.files[i].sum;
 }
 
+/* The WAL must leave space for the snapshot that stores its pages, or it could never shrink. */
+static bool lacks_space(struct db *d)
+{
+    enum { CHECK_FRAMES = 64 };
+    const struct db_position base = db_wal_published(&d->files), tip = db_wal_tip(&d->files);
+    uint64_t earlier = d->files.dirty.bytes / DB_FRAME_BYTES, free_bytes = 0;
+
+    if (!d->config.live || (tip.frames + 1) % CHECK_FRAMES != 0)
+        return false;
+    uint64_t pages = 2 * (earlier < base.page_count ? earlier : base.page_count) + tip.frames -
+                     base.frames + d->series.files[DB_SET_MAIN].added;
+    return env_disk_free(d->env, d->temp.dir, &free_bytes) == 0 &&
+           free_bytes < pages * DB_FRAME_BYTES;
+}
+
 static int page_apply(struct db *d, const struct wire_page *p)
 {
     struct db_files *f = db_files_of(d, p->file);
@@ -115,7 +130,7 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
     const struct db_position at[DB_SET_LOAD] = {db_wal_tip(&d->files), db_wal_tip(&d->keys.files)};
     int rc = d->series.on ? 0 : ERR_CORRUPT;
     while (rc == 0 && wire_delta_next_page(&pages, &p))
-        rc = page_apply(d, &p);
+        rc = p.file == DB_SET_MAIN && lacks_space(d) ? ERR_NOSPC : page_apply(d, &p);
     if (rc == 0 && (delta->flags & WIRE_DELTA_LAST))
         rc = series_end(d, e, delta);
     else if (rc == 0)

@@ -110,11 +110,12 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
     return SQLITE_IOERR_SHORT_READ; /* not an error: SQLite reads past the end */
 }
 
-/* Checks if the writer may extend its WAL to `end`. Changed pages are then stored three more times:
- * in the log, in the journal of a snapshot, and in its page file. */
-static int room_check(struct db_files *s, uint64_t end)
+/* Changed pages are stored again in the log and in the journal of a snapshot, new ones also in its
+ * page file. A write that extends the file must leave more, so that an equal write fits once rows
+ * were deleted. */
+int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
 {
-    enum { CHECK_BYTES = 4 * 1024 * 1024, COPIES = 3 };
+    enum { CHECK_BYTES = 256 * 1024 };
     struct db_wal_room *r = &s->wal.room;
     uint64_t bytes = end > r->from ? end - r->from : 0, free_bytes = 0;
 
@@ -122,18 +123,21 @@ static int room_check(struct db_files *s, uint64_t end)
         db_exec_context()->over_memory_limit = true;
         return ERR_NOMEM;
     }
+    r->last_page = page > r->last_page ? page : r->last_page;
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;
     r->checked = end;
-    return env_disk_free(s->env, r->dir, &free_bytes) == 0 && free_bytes / COPIES < bytes
-               ? ERR_NOSPC
-               : 0;
+    uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
+    uint64_t needed = r->pending_bytes + 2 * bytes + growth + r->reserve_bytes / 4 +
+                      (2 * growth < r->reserve_bytes ? 2 * growth : r->reserve_bytes);
+    return env_disk_free(s->env, r->dir, &free_bytes) == 0 && free_bytes < needed ? ERR_NOSPC : 0;
 }
 
 static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t offset)
 {
     if (is_replicated(f, DB_SLOT_WAL)) {
-        int rc = room_check(f->files, offset + len);
+        const uint32_t page = len == DB_FRAME_HEADER_BYTES ? get_be32(src) : 0;
+        int rc = db_vfs_room_check(f->files, offset + len, page);
         return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
     }
     if (!is_replicated(f, DB_SLOT_MAIN))

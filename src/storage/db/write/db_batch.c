@@ -334,11 +334,11 @@ static int indexes_renew(struct db *d, struct err_text *why)
 }
 
 /* Prepares the writer while it has no transaction. */
-static int batch_begin(struct db *d, uint64_t term, struct err_text *why)
+static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *why)
 {
     if (d->writer.term == 0)
-        db_writer_begin(d, term);
-    ASSERT(d->writer.term == term);
+        db_writer_begin(d, b->term);
+    ASSERT(d->writer.term == b->term);
     int rc = d->view.damaged ? ERR_CORRUPT : db_checkpoint(d);
     if (rc == 0)
         rc = db_writer_open(d, why);
@@ -346,7 +346,7 @@ static int batch_begin(struct db *d, uint64_t term, struct err_text *why)
         return rc;
     cache_renew(d);
     db_view_report(d);
-    db_limit_room(d);
+    db_limit_room(d, b);
     d->writer.schema_touched = false;
     return indexes_renew(d, why);
 }
@@ -364,7 +364,8 @@ static int refusal_explain(int rc, struct err_text *why)
     case ERR_NOSPC:
         return err_set(why, rc,
                        "not enough disk space to execute this: nothing was changed; the changed "
-                       "pages need space in the WAL, the log and the snapshot");
+                       "pages need space in the WAL, the log and the snapshot. Delete rows, in "
+                       "several steps if that is refused too");
     case ERR_ABORTED:
         return err_set(why, rc,
                        "conflict: another client has changed data that this transaction has "
@@ -395,11 +396,13 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     w->wall_ns = env_wall_ns(d->env);
     db_context_write(w->wall_ns);
     db_exec_context()->temp = &d->temp;
-    int rc = w->step == DB_WRITER_IDLE ? batch_begin(d, b->term, why) : 0;
+    int rc = w->step == DB_WRITER_IDLE ? batch_begin(d, b, why) : 0;
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
     if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)
         rc = ERR_TOO_BIG;
+    if (rc == ERR_NOSPC)
+        db_limit_wal_release(d);
     if (rc)
         b->has_entry = b->in_transaction = false;
     if (b->in_transaction || b->has_entry)

@@ -15,15 +15,37 @@ static uint64_t memory_max(struct db *d)
     return all == 0 ? 0 : part < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : part;
 }
 
-void db_limit_room(struct db *d)
+uint64_t db_limit_wal_end(const struct db *d)
 {
-    uint64_t from =
-        db_frame_offset((uint32_t)(db_wal_tip(&d->files).frames - d->files.wal.dropped) + 1);
+    return db_frame_offset((uint32_t)(db_wal_tip(&d->files).frames - d->files.wal.dropped) + 1);
+}
+
+void db_limit_wal_release(struct db *d)
+{
+    struct db_files *f = &d->files;
+    struct db_backing *wal = &f->stores[DB_SLOT_WAL];
+    uint64_t end = db_limit_wal_end(d), before = d->view.reported.wal_bytes;
+    uint64_t keep = end > before ? end : before;
+
+    sqlite3_mutex_enter(f->mutex);
+    if (f->on_disk && wal->size > keep && db_backing_truncate(wal, keep) == 0)
+        f->wal_end = end;
+    sqlite3_mutex_leave(f->mutex);
+}
+
+void db_limit_room(struct db *d, const struct db_batch *b)
+{
+    uint64_t from = db_limit_wal_end(d);
+    uint32_t page_count = db_wal_tip(&d->files).page_count;
 
     d->files.wal.room = (struct db_wal_room){.from = from,
                                              .checked = from,
                                              .memory_bytes = d->config.on_disk ? 0 : memory_max(d),
-                                             .dir = d->temp.dir};
+                                             .dir = d->temp.dir,
+                                             .pending_bytes = b->pending_bytes,
+                                             .reserve_bytes = b->reserve_bytes,
+                                             .page_count = page_count,
+                                             .last_page = page_count};
 }
 
 bool db_limit_reached(struct db *d)

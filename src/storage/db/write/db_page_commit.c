@@ -48,6 +48,8 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
         *schema_changed = memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
                                  DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
     }
+    if (rc == 0)
+        rc = db_vfs_room_check(&d->files, db_limit_wal_end(d), p->number);
     return rc ? rc : db_wal_append(&d->files, p->number, frame, p->crc);
 }
 

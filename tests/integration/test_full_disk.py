@@ -1,0 +1,71 @@
+"""Nodes on small disks (docs/use/operations.md, "Limits of a node")."""
+import concurrent.futures
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness import eventually, start_all, wait_leader
+
+pytestmark = [pytest.mark.root, pytest.mark.parametrize("flags", [[], ["-on-disk"]], ids=["memory", "on_disk"])]
+MB = 1 << 20
+
+
+def nodes_on_disks(cluster, flags, *sizes_mb):
+    nodes = [cluster.node(str(i + 1), flags=[*flags, "-raft-heartbeat-timeout=5s", "-raft-election-timeout=5s", "-raft-leader-lease-timeout=5s"]) for i in range(3)]
+    for node, size in zip(nodes, sizes_mb):
+        os.mkdir(node.folder)
+        if subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}m", "none", node.folder], check=False).returncode:
+            pytest.skip("this user cannot mount a file system")
+        cluster.callback(subprocess.run, ["umount", "-l", node.folder], check=True)
+        node.flags += ["-join", f"localhost:{nodes[0].raft}"] * (node is not nodes[0])
+        start_all([node])
+    nodes[0].execute("CREATE TABLE t(b)")
+    return nodes
+
+
+def write(node, sql):
+    """Returns False if it is refused for lack of space. A leader with a full disk transfers leadership, so it may have to be repeated."""
+    def attempt():
+        response = node.request("POST", "/db/execute", [sql], 60)
+        return response if "space" in response.text or (response.status == 200 and "error" not in response.text) else None
+    return "space" not in eventually(attempt, sql).text
+
+
+def fill(node, size):
+    while write(node, f"INSERT INTO t VALUES(randomblob({size}))"):
+        pass
+
+
+def wait_rows(nodes):
+    count = "SELECT count(*) FROM t"
+    eventually(lambda: all(n.rows(count) == wait_leader(nodes).rows(count) for n in nodes), lambda: "\n".join(n.tail() for n in nodes))
+
+
+@pytest.mark.parametrize("disk_mb, row_bytes, clients", [(32, MB, 1), *(pytest.param(*p, marks=pytest.mark.slow) for p in [(120, 3 * MB, 1), (120, 20000, 16)])])
+def test_a_full_cluster_can_be_emptied_and_takes_writes_again(cluster, flags, disk_mb, row_bytes, clients):
+    nodes = nodes_on_disks(cluster, flags, *[disk_mb] * 3)
+    for empty in ["DELETE FROM t"], ["DROP TABLE t", "CREATE TABLE t(b)"]:
+        for size in row_bytes, row_bytes // 10:
+            with concurrent.futures.ThreadPoolExecutor(clients) as pool:
+                list(pool.map(fill, [nodes[0]] * clients, [size] * clients))
+            wait_rows(nodes)
+        stored, free = nodes[0].rows("SELECT sum(length(b)) FROM t")[0][0], [shutil.disk_usage(n.folder).free for n in nodes]
+        print(f"{stored // MB} MB of rows; free: {free}")
+        assert all(write(nodes[0], sql) for sql in empty)
+        assert stored > disk_mb * MB / 4 and write(nodes[0], f"INSERT INTO t VALUES(randomblob({row_bytes // 10}))")
+        wait_rows(nodes)
+
+
+def test_a_full_follower_catches_up_when_the_database_has_shrunk(cluster, flags):
+    leader, _, full = nodes = nodes_on_disks(cluster, flags, 500, 500, 24)
+    for _ in range(40):
+        leader.execute(f"INSERT INTO t VALUES(randomblob({MB}))")
+    eventually(lambda: "no space left" in full.log(), full.tail)
+    assert full.rows("SELECT count(*) < 40 FROM t") == [[1]]
+    leader.execute("DELETE FROM t")
+    leader.execute("VACUUM")
+    assert leader.request("POST", "/snapshot?trailing_logs=1", timeout_s=60).status in (200, 204)
+    leader.execute("INSERT INTO t VALUES(1)")
+    wait_rows(nodes)
