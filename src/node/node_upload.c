@@ -147,6 +147,25 @@ static void served_note(struct node_upload *u, const struct node_answer *a)
     u->served_by = u->served_text;
 }
 
+static void leader_lost(struct node_upload *u)
+{
+    enum { RECENT_S = 30 };
+    const struct node *n = u->node;
+    const struct log_writer *l = &n->replication.log;
+    uint64_t now_ns = env_now_ns(n->env);
+    bool slow = (l->slow_ns && now_ns - l->slow_ns < RECENT_S * ENV_S_NS) ||
+                (l->busy && now_ns - l->started_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS);
+    struct err_text why;
+
+    (void)err_set(
+        &why, ERR_NOT_READY,
+        "store not ready: the leader was lost during the load, and nothing was loaded; %s",
+        l->full ? "the disk of this node is full"
+        : slow ? "the disk of this node has needed longer than -raft-heartbeat-timeout for one sync"
+               : "the logs of the nodes have the cause. Repeat the load");
+    upload_fail(u, ERR_NOT_READY, why.text);
+}
+
 static void proposal_answered(void *ctx, const struct node_answer *a)
 {
     struct node_upload *u = ctx;
@@ -160,6 +179,8 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
         (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
     if (a->rc && u->state == UPLOAD_INSTALLING && outcome_unknown(a->rc)) {
         upload_over(u, a->rc, true, a->text);
+    } else if (a->rc == ERR_NO_LEADER || a->rc == ERR_LEADERSHIP_LOST) {
+        leader_lost(u);
     } else if (a->rc) {
         upload_fail(u, a->rc, a->text);
     } else if (error.len > 0) {

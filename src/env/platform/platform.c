@@ -210,6 +210,15 @@ int platform_file_sync(int fd)
     return (int)PLATFORM_RETRY(fdatasync(fd));
 }
 
+int platform_file_write_back(int fd)
+{
+    int rc = (int)PLATFORM_RETRY(
+        sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE));
+
+    /* Sandboxes may lack or forbid the call. */
+    return rc != 0 && (errno == ENOSYS || errno == EPERM) ? platform_file_sync(fd) : rc;
+}
+
 int platform_file_punch(int fd, uint64_t offset, uint64_t len)
 {
     return (int)PLATFORM_RETRY(
@@ -414,6 +423,11 @@ int platform_file_sync(int fd)
 #else
     return (int)PLATFORM_RETRY(fdatasync(fd));
 #endif
+}
+
+int platform_file_write_back(int fd)
+{
+    return (int)PLATFORM_RETRY(fsync(fd));
 }
 
 int platform_file_punch(int fd, uint64_t offset, uint64_t len)

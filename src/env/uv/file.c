@@ -17,6 +17,10 @@
 
 enum { PATH_BYTES = 4096, BLOCK_BYTES = 512 /* unit of st_blocks */ };
 
+/* A sync of the log can have to wait for all unwritten data of the file system. So a file is sent
+ * to the disk after so many bytes, even if nobody needs it to be durable. */
+enum { WRITE_BACK_BYTES = 16 * 1024 * 1024 };
+
 struct uv_mapping {
     struct uv_mapping *next;
     void *start;
@@ -26,6 +30,7 @@ struct uv_mapping {
 struct uv_file {
     struct env_file base;
     int fd;
+    atomic_size_t unsynced_bytes;
     struct uv_mapping *mappings;
     char path[]; /* at the time of open; for log lines */
 };
@@ -38,6 +43,11 @@ struct uv_lock {
 static int fd_of(const struct env_file *f)
 {
     return ((const struct uv_file *)(const void *)f)->fd;
+}
+
+static atomic_size_t *unsynced_bytes_of(struct env_file *f)
+{
+    return &((struct uv_file *)(void *)f)->unsynced_bytes;
 }
 
 static int error_of(int errnum)
@@ -192,12 +202,16 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
             return n < 0 ? growth_failed(f, "write") : ERR_IO;
         done += (size_t)n;
     }
-    return 0;
+    if (atomic_fetch_add(unsynced_bytes_of(f), len) + len < WRITE_BACK_BYTES)
+        return 0;
+    atomic_store(unsynced_bytes_of(f), 0);
+    return platform_file_write_back(fd_of(f)) == 0 ? 0 : file_failed(f, "write back");
 }
 
 int uv_env_file_sync(struct env_file *f)
 {
     check_may_block(f->env);
+    atomic_store(unsynced_bytes_of(f), 0);
     return platform_file_sync(fd_of(f)) == 0 ? 0 : file_failed(f, "sync");
 }
 

@@ -87,6 +87,8 @@ static void log_done(struct env_job *job)
     ASSERT(l->busy);
     l->busy = false;
     l->stat = l->run_stat;
+    if (l->run_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS)
+        l->slow_ns = env_now_ns(n->env);
     if (l->rc == 0 && l->run_range)
         latency_on_sync(n, l->run_first, l->run_count, l->run_ns);
     log_release(l);

@@ -323,6 +323,27 @@ static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluste
     }
 }
 
+static bool before_chunks(void *ctx)
+{
+    (void)ctx;
+    return t.a.node->request.apply.state.load_bytes_since_snapshot == 0;
+}
+
+static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
+{
+    (void)state;
+    node_start(false);
+    server_init(&t.b, "b", false);
+    start_and_join(&t.b);
+    upload_start(file_large, true);
+    (void)world_run_while(t.world, 10 * ENV_S_NS, before_chunks, NULL);
+    sim_disk_config(host_disk(t.a.host))->sync_ns = 5 * ENV_S_NS;
+    run_ms(25000);
+    assert_int_equal(up.rc, ERR_NOT_READY);
+    assert_non_null(strstr(up.why, "for one sync"));
+    world_destroy(t.world);
+}
+
 /* Then the disk must hold both the file and its chunks. */
 static void test_without_holes_twice_the_space_is_asked_for(void **state)
 {
@@ -518,6 +539,7 @@ int main(void)
         cmocka_unit_test(test_a_file_with_another_page_size_is_rewritten),
         cmocka_unit_test(test_without_space_nothing_changes),
         cmocka_unit_test(test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluster),
+        cmocka_unit_test(test_a_load_that_loses_its_leader_names_a_slow_disk),
         cmocka_unit_test(test_without_holes_twice_the_space_is_asked_for),
         cmocka_unit_test(test_a_file_that_is_no_database_is_refused),
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
