@@ -219,6 +219,32 @@ def test_a_local_file_with_the_name_of_the_label_has_a_journal(cluster, monkeypa
     db.close()
 
 
+def test_a_main_database_without_a_url_is_never_a_local_file(cluster):
+    script = f"""
+import ctypes, os, sqlite3
+from harness import librqlite
+librqlite.load()
+c, db = ctypes.CDLL("libsqlite3.so.0"), ctypes.c_void_p()
+assert c.sqlite3_open_v2(b"lost", ctypes.byref(db), 6, b"rqlite") == sqlite3.SQLITE_CANTOPEN
+other = librqlite.connect("{urls([cluster.start()])}")
+assert (c.sqlite3_open_v2(b"lost", ctypes.byref(db), 6, b"rqlite") or c.sqlite3_exec(db, b"CREATE TABLE t(n)", None, None, None)) == sqlite3.SQLITE_CANTOPEN
+assert c.sqlite3_close(db) == 0 and not os.path.exists("lost")
+other.executescript("CREATE TABLE t(n); VACUUM INTO 'copy'; ATTACH 'copy' AS copy; PRAGMA copy.journal_mode=WAL; INSERT INTO copy.t VALUES(1)")
+assert sqlite3.connect("copy").execute("SELECT * FROM t").fetchall() == [(1,)]
+"""
+    done = subprocess.run([sys.executable, "-c", script], cwd=cluster.root, env={**os.environ, "PYTHONPATH": f"{ROOT}/tests"}, capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and done.stderr.count("no URL has reached") == 2, done.stderr
+
+
+def test_no_parameter_is_ignored(cluster, capfd):
+    nodes = [cluster.start()]
+    connect(cluster, nodes, mode="rw", _busy_timeout=5)
+    for rest, message in [("stalenes=1s", "3 of the URI is unknown"), ("url=http://other", "is repeated"), ("ca_cert=ca.pem", "needs a URL with https")]:
+        with pytest.raises(sqlite3.OperationalError, match="unable to open"):
+            sqlite3.connect(f"file:app?vfs=rqlite&url={urls(nodes)}&{rest}", uri=True)
+        assert message in capfd.readouterr().err
+
+
 def test_limits(cluster, capfd):
     node = cluster.start()
     db, reader = connect(cluster, [node], cache_mb=1), connect(cluster, [node])

@@ -1,5 +1,7 @@
 /* vfs.c — the VFS "rqlite". A database is on a cluster if its URI names this VFS, or if
- * RQLITE_DATABASES lists its path. That variable has lines of the form PATH=URLS. */
+ * RQLITE_DATABASES lists its path. That variable has lines of the form PATH=URLS.
+ *
+ * Under `rqlite run` a copy of it is the default VFS. Only that opens a local main database. */
 #include "vfs_int.h"
 
 #include <pthread.h>
@@ -11,7 +13,8 @@ SQLITE_EXTENSION_INIT1
 
 enum { URLS_MAX = 4096 };
 
-static sqlite3_vfs vfs;   /* a copy of *base, with some other methods */
+static sqlite3_vfs vfs; /* a copy of *base, with some other methods */
+static sqlite3_vfs default_vfs;
 static sqlite3_vfs *base; /* the default before this one was registered */
 static char *databases;   /* RQLITE_DATABASES at that time; NULL: none */
 
@@ -46,6 +49,36 @@ static bool is_remote(const char *name, char urls[URLS_MAX], struct remote_optio
     return o->url || (named && strcmp(named, vfs.zName) == 0);
 }
 
+/* Drivers for Go have parameters that begin with "_". No message has a value, or a key that may be
+ * the rest of a password. */
+static bool parameters_are_known(const char *name)
+{
+    static const char *const known[] = {"url",     "user", "ca_cert", "cache_mb", "staleness",
+                                        "timeout", "vfs",  "mode",    "cache",    "immutable",
+                                        "nolock",  "psow", "modeof"};
+    enum { COUNT = sizeof(known) / sizeof(known[0]) };
+    bool seen[COUNT] = {false};
+    struct err_text why;
+    const char *key;
+
+    for (int i = 0; (key = sqlite3_uri_key(name, i)); i++) {
+        size_t k = 0;
+        while (k < COUNT && strcmp(key, known[k]) != 0)
+            k++;
+        if (k < COUNT && !seen[k]) {
+            seen[k] = true;
+        } else if (key[0] != '_') {
+            (void)err_set(&why, ERR_INVALID,
+                          "parameter %d of the URI is %s; librqlite has url, user, ca_cert, "
+                          "cache_mb, staleness and timeout",
+                          i + 1, k < COUNT ? "repeated" : "unknown");
+            (void)vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
+            return false;
+        }
+    }
+    return true;
+}
+
 static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int flags,
                     int *out_flags)
 {
@@ -53,12 +86,16 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
     struct remote_options options;
     char urls[URLS_MAX];
 
-    (void)self;
     /* With locking_mode=EXCLUSIVE, SQLite could use a WAL, and commit to that local file. */
     if ((flags & SQLITE_OPEN_WAL) && vfs_link_owns(name))
         return SQLITE_CANTOPEN;
-    if (!journal && !(name && (flags & SQLITE_OPEN_MAIN_DB) && is_remote(name, urls, &options)))
-        return base->xOpen(base, name, file, flags, out_flags);
+    const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
+    if (!journal && !(database && is_remote(name, urls, &options)))
+        return database && self == &vfs ? vfs_local_open(base, name, file, flags, out_flags)
+                                        : base->xOpen(base, name, file, flags, out_flags);
+    /* The parameters of a mapped path belong to an unchanged program. */
+    if (!journal && options.url != urls && !parameters_are_known(name))
+        return SQLITE_CANTOPEN;
     if (out_flags)
         *out_flags = flags;
     return journal ? vfs_journal_open(file)
@@ -105,6 +142,8 @@ static int vfs_create(const sqlite3_api_routines *api)
     vfs.xDelete = vfs_delete;
     vfs.xAccess = vfs_access;
     vfs.xSleep = vfs_sleep;
+    default_vfs = vfs;
+    default_vfs.zName = "rqlite-run";
     return sqlite3_vfs_register(&vfs, false);
 }
 
@@ -124,5 +163,5 @@ VFS_EXPORT int sqlite3_rqlite_init(sqlite3 *db, char **error, const sqlite3_api_
 void vfs_make_default(void)
 {
     if (sqlite3_vfs_find(NULL) == base)
-        (void)sqlite3_vfs_register(&vfs, true);
+        (void)sqlite3_vfs_register(&default_vfs, true);
 }

@@ -59,8 +59,7 @@ static struct database *database_of(sqlite3_file *file)
     return d;
 }
 
-/* SQLite cannot pass the text of a VFS to the program. */
-static int report(int code, const char *name, const char *url, const char *text)
+int vfs_report(int code, const char *name, const char *url, const char *text)
 {
     sqlite3_log(code, "librqlite: %s: %s", name, text);
     if ((code & 0xFF) != SQLITE_BUSY)
@@ -71,8 +70,8 @@ static int report(int code, const char *name, const char *url, const char *text)
 
 static int fail(const struct database *d, int code, const char *text)
 {
-    return report(code, d->link.name, remote_link_url(d->link.link),
-                  text ? text : remote_error(d->remote));
+    return vfs_report(code, d->link.name, remote_link_url(d->link.link),
+                      text ? text : remote_error(d->remote));
 }
 
 /* Returns the time for the next operation, which must not begin during a read-ahead. */
@@ -417,9 +416,9 @@ static int database_connect(struct database *d, const char *name, const struct r
     struct err_text why;
 
     if (sqlite3_uri_boolean(name, "nolock", false))
-        return report(SQLITE_CANTOPEN, name, NULL, "nolock is not supported");
+        return vfs_report(SQLITE_CANTOPEN, name, NULL, "nolock is not supported");
     if (vfs_link_take(&d->link, name, o, &why))
-        return report(SQLITE_CANTOPEN, name, NULL, why.text);
+        return vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
     d->remote = remote_link_remote(d->link.link);
     int rc = remote_page_count(d->remote) == 0 ? snapshot_take(d, false) : 0;
     d->state = STATE_IDLE;

@@ -4,6 +4,7 @@
  *   vfs.c            decides which files are on a cluster; passes all others to SQLite's own VFS
  *   vfs_database.c   the file of such a database
  *   vfs_journal.c    its rollback journal, in memory
+ *   vfs_local.c      a database that was opened with this VFS, but without a URL
  *   vfs_links.c      the connections and caches of the process */
 #ifndef RQ_VFS_INT_H
 #define RQ_VFS_INT_H
@@ -36,11 +37,17 @@ void vfs_link_give(struct vfs_link *l, bool keep); /* it has no transaction */
 /* Returns true for the journal or the WAL of an open database on a cluster. A local file may have
  * the same name. */
 bool vfs_link_owns(const char *name);
+bool vfs_link_any(void); /* returns true if a database on a cluster is open */
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
 extern const size_t vfs_database_bytes, vfs_journal_bytes; /* of their structs */
-/* Both return a result code of SQLite. */
+/* Logs and prints the text, which SQLite cannot pass to the program. url may be NULL. Returns code.
+ */
+int vfs_report(int code, const char *name, const char *url, const char *text);
+/* These return a result code of SQLite. */
+int vfs_local_open(sqlite3_vfs *base, const char *name, sqlite3_file *file, int flags,
+                   int *out_flags);
 int vfs_database_open(sqlite3_file *file, const char *name, const struct remote_options *o,
                       bool read_only);
 int vfs_journal_open(sqlite3_file *file);

@@ -101,3 +101,11 @@ bool vfs_link_owns(const char *name)
     unlock();
     return owned;
 }
+
+bool vfs_link_any(void)
+{
+    lock();
+    const bool any = !list_empty(&in_use);
+    unlock();
+    return any;
+}

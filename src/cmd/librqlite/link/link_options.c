@@ -118,5 +118,10 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
         rc = out->config.node_count < LINK_NODES_MAX
                  ? node_parse(slice_of(url, strcspn(url, ",")), out, why)
                  : err_set(why, ERR_INVALID, "at most %d URLs are possible", LINK_NODES_MAX);
+    bool tls = false;
+    for (uint32_t i = 0; i < out->config.node_count; i++)
+        tls |= out->nodes[i].tls;
+    if (rc == 0 && o->ca_cert && o->ca_cert[0] && !tls)
+        return err_set(why, ERR_INVALID, "a certificate authority needs a URL with https://");
     return rc;
 }
