@@ -350,6 +350,82 @@ def test_a_schema_with_the_functions_of_the_program(cluster):
     assert node.rows("SELECT * FROM plain") == [[1]] and value(db, "SELECT sum(g) + (SELECT count(*) FROM plain) FROM own") == 7
 
 
+@pytest.mark.parametrize("columns", ["last", f"{'x' * 9000}, last"], ids=["leaf", "overflow"])
+def test_a_wrong_edit_of_any_page_of_the_schema_is_refused(cluster, columns):
+    node = cluster.start()
+    db = connect(cluster, [node])
+    db.execute("CREATE TABLE first(n)")
+    node.execute(f"{SCHEMA_OF_SEVERAL_PAGES}; CREATE TABLE edited({columns})")
+    db.executescript("INSERT INTO t(n) VALUES(1); PRAGMA writable_schema=ON")
+    assert error(db, "UPDATE sqlite_schema SET sql = replace(sql, 'last', 'la,,') WHERE name = 'edited'") == "SQLITE_IOERR_WRITE"
+    db.execute("UPDATE sqlite_schema SET sql = replace(sql, 'last', 'good') WHERE name = 'edited'")
+    node.execute("INSERT INTO edited(good) VALUES(1)")
+    assert node.rows("SELECT good FROM edited") == [[1]]
+
+
+# ---- another version of SQLite ----
+
+def test_both_sides_index_the_same_text_for_a_real_number(cluster):
+    node = cluster.start()
+    db = connect(cluster, [node])
+    node.execute("CREATE TABLE t(a, b); CREATE INDEX i ON t(CAST(a AS TEXT)); CREATE UNIQUE INDEX u ON t(a || ',' || b)")
+    insert = "INSERT INTO t SELECT column1, ? FROM (VALUES(0.1 + 0.2), (1.0 / 3), (1e15), (1e20), (-1e-7))"
+    node.execute(insert, 1)
+    db.execute(insert, [2])
+    assert error(db, "INSERT INTO t VALUES(0.1 + 0.2, 1)") == "SQLITE_CONSTRAINT_UNIQUE"
+    assert value(db, "PRAGMA integrity_check") == "ok" and node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert db.execute("DELETE FROM t WHERE b = 1").rowcount == node.execute("DELETE FROM t WHERE b = 2")["rows_affected"] == 5
+
+
+def test_a_file_whose_index_has_17_digits_can_be_loaded(cluster):
+    node, path = cluster.start(), pathlib.Path(cluster.root, "new.db")
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.create_function("lower", 1, repr, deterministic=True)
+        db.executescript("CREATE TABLE t AS SELECT 0.1 + 0.2 AS a; CREATE INDEX i ON t(lower(a))")
+    if tuple(map(int, node.rows("SELECT sqlite_version()")[0][0].split("."))) < (3, 52):
+        pytest.skip("this SQLite cannot verify such an index")
+    assert node.send("POST", "/db/load", path.read_bytes(), "application/octet-stream").status == 200
+    assert node.rows("SELECT count(*) FROM t WHERE lower(a) = '0.3'") == [[1]] and node.rows("PRAGMA integrity_check") == [["ok"]]
+
+
+def test_an_index_that_the_program_computes_differently_is_refused(cluster, capfd):
+    node = cluster.start()
+    db = connect(cluster, [node])
+    db.create_function("lower", 1, lambda text: text and text.lower(), deterministic=True)  # SQLite's own changes only ASCII
+    versions = [node.rows("SELECT sqlite_version()")[0][0], sqlite3.sqlite_version]
+    for table, index in [("(n, a)", "(n, lower(a) COLLATE NOCASE DESC)"), ("(n, a)", "(n) WHERE lower(a) = 'ä'"), ("(n, a)", "(n) WHERE lower(a) != 'ä'"),
+                         ("(n, a, rowid AS (lower(a)))", "(rowid)"), ("(n PRIMARY KEY, a) WITHOUT ROWID", "(lower(a))")]:
+        node.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t{table}; CREATE INDEX computed ON t{index}")
+        db.execute("INSERT INTO t VALUES(1, 'AB'), (2, 'ä'), (3, NULL)")
+        assert error(db, "INSERT INTO t VALUES(4, 'Ä')") == error(db, "UPDATE t SET a = 'Ä' WHERE n = 1") == "SQLITE_IOERR_WRITE", index
+        message = capfd.readouterr().err
+        assert all(part in message for part in ["index computed", *versions])
+        db.executescript("DROP INDEX computed; INSERT INTO t VALUES(4, 'Ä')")
+        assert error(db, f"CREATE INDEX computed ON t{index}") == "SQLITE_IOERR_WRITE"
+        assert node.rows("PRAGMA integrity_check") == [["ok"]]
+
+
+def test_no_client_creates_a_schema_that_the_program_cannot_read(cluster):
+    node = cluster.start()
+    db, local = connect(cluster, [node]), cluster.enter_context(contextlib.closing(sqlite3.connect(":memory:")))
+    refused = []
+    for each in db, local:
+        each.execute("CREATE TABLE t(a_1)")
+    for sql in ["CREATE TABLE u(n DEFAULT 1_000)", "ALTER TABLE t ADD m DEFAULT 0xF_F", "CREATE VIEW v AS SELECT group_concat((a_1) ORDER BY a_1) FROM t",
+                "CREATE TRIGGER r AFTER DELETE ON t BEGIN SELECT RAISE(FAIL, 'no ' || old.a_1); END",
+                "CREATE TRIGGER s AFTER DELETE ON t BEGIN SELECT RAISE(FAIL, '1_0'), RAISE(IGNORE); END",
+                "CREATE VIEW w AS SELECT sum(a_1) OVER (ORDER BY 1), a_1 ->> 1 FROM (SELECT * FROM t ORDER BY 1) ORDER BY 1"]:
+        try:
+            local.execute(sql)
+            node.execute(sql)
+        except sqlite3.OperationalError:
+            refused.append(sql)
+            assert f"a program with SQLite 3.{sqlite3.sqlite_version_info[1]}" in node.request("POST", "/db/execute", [sql]).text, sql
+        assert value(db, "SELECT count(*) FROM t") == 0
+    node.execute("VACUUM")
+    assert not any("a program with" in node.request("POST", "/db/execute", [sql]).text for sql in refused)
+
+
 # ---- pages of a faulty client ----
 
 def pages_send(node, operation, version=bytes(28), transaction=0, count=0, rest=b""):
@@ -365,7 +441,7 @@ def commit(node, pages, grows=0, damage=0):
 
 def table_damage(node, table):
     numbers = [n for n, in node.rows(f"SELECT pageno FROM dbstat WHERE name = '{table}' AND pageno > 1", "linearizable")]
-    assert commit(node, dict.fromkeys(numbers, bytes(4096))).status == 200
+    return commit(node, dict.fromkeys(numbers, bytes(4096))).status
 
 
 def test_invalid_pages_are_refused(cluster):
@@ -378,12 +454,11 @@ def test_invalid_pages_are_refused(cluster):
     node.execute("INSERT INTO t VALUES(1)")
 
 
-@pytest.mark.parametrize("table", ["t", "sqlite_schema"])
-def test_a_load_repairs_what_a_client_has_damaged(cluster, table):
+def test_a_load_repairs_what_a_client_has_damaged(cluster):
     nodes = cluster.three()
     nodes[0].execute(SCHEMA_OF_SEVERAL_PAGES)
     backup = nodes[0].request("GET", "/db/backup").body
-    table_damage(nodes[1], table)
+    assert table_damage(nodes[1], "sqlite_schema") == 400 and table_damage(nodes[1], "t") == 200
     for node in nodes:
         for path, sql in [("/db/query?level=none", "SELECT * FROM t"), ("/db/request", "DELETE FROM t"), ("/db/execute", "CREATE TABLE u(n)")]:
             node.request("POST", path, [sql])
@@ -398,8 +473,7 @@ def test_a_load_repairs_what_a_client_has_damaged(cluster, table):
     assert nodes[2].rows("SELECT count(*) FROM t") == [[10]] and not any("damaged" in node.log() for node in nodes)
 
 
-@pytest.mark.parametrize("table", ["t", "sqlite_schema"])
-def test_the_archive_undoes_what_a_client_has_damaged(cluster, table):
+def test_the_archive_undoes_what_a_client_has_damaged(cluster):
     settings = stores.config(cluster, "archive", type="file", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
                              sub={"dir": os.path.join(cluster.root, "store"), "name": "db"})
     node = cluster.start(flags=["-auto-backup", settings])
@@ -411,7 +485,7 @@ def test_the_archive_undoes_what_a_client_has_damaged(cluster, table):
     archived_index()
     connect(cluster, [node]).executescript(SCHEMA_OF_SEVERAL_PAGES)
     good = archived_index()
-    table_damage(node, table)
+    assert table_damage(node, "t") == 200
     assert archived_index() > good and error(connect(cluster, [node]), "SELECT * FROM t") == "SQLITE_CORRUPT"
     restored = cluster.start("restored", flags=["-auto-restore", settings, "-restore-index", str(good)])
     assert value(connect(cluster, [restored]), "SELECT sum(n) FROM t") == 1275 and restored.rows("PRAGMA integrity_check") == [["ok"]]

@@ -15,11 +15,19 @@ enum {
     FILE_FREELIST_COUNT_AT = 36,
     FILE_SCHEMA_COOKIE_AT = 40,
     FILE_SCHEMA_FORMAT_AT = 44,
+    FILE_AUTO_VACUUM_AT = 52, /* 0: off */
     FILE_ENCODING_AT = 56,
+    /* Reserved bytes, which SQLite ignores and VACUUM clears: the oldest SQLITE_VERSION_NUMBER that
+     * has written with librqlite; 0: none. */
+    FILE_PROGRAM_VERSION_AT = 80,
     FILE_VALID_FOR_AT = 92,
     FILE_HEADER_BYTES = 100,
 };
 /* SQLite never uses the page that contains this byte (fileformat2.html §1.4). */
 enum { FILE_LOCK_PAGE = 0x40000000 / WIRE_PAGE_BYTES + 1 };
+/* Digits in the text of a real number, which can be the key of an index. SQLite before 3.52 cannot
+ * use another number (docs/decisions/0036). The option is SQLITE_DBCONFIG_FP_DIGITS; those versions
+ * refuse it without an effect. */
+enum { FILE_REAL_DIGITS = 15, FILE_REAL_DIGITS_OPTION = 1023 };
 
 #endif

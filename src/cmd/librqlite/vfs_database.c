@@ -31,6 +31,7 @@ struct database {
     struct remote_busy_handler busy;
     enum state state;
     bool read_only;
+    bool has_digits; /* FILE_REAL_DIGITS was set */
     uint32_t page_count;
     bool expects_write;                /* READING, with the writer */
     bool drops_cache;                  /* SQLite must do that after this transaction */
@@ -163,6 +164,9 @@ static int read_begin(struct database *d, bool for_writing)
 {
     int rc = snapshot_take(d, for_writing);
 
+    if (d->db && !d->has_digits)
+        (void)sqlite3_db_config(*d->db, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
+    d->has_digits = d->db != NULL;
     if (rc == ERR_DENIED && for_writing) /* the statement may only write a temporary table */
         rc = snapshot_take(d, false);
     return rc ? lock_error(d, rc, false) : SQLITE_OK;
@@ -224,6 +228,12 @@ static int commit(struct database *d)
     d->state = rc ? STATE_FAILED : STATE_COMMITTED;
     if (rc == 0)
         return SQLITE_OK;
+    if (rc == ERR_INVALID) {
+        struct err_text why;
+        (void)err_set(&why, rc, "%s (this program has SQLite %s)", remote_error(d->remote),
+                      sqlite3_libversion());
+        return fail(d, SQLITE_IOERR_WRITE, why.text);
+    }
     /* Programs rely on an open transaction after "database is locked". SQLite keeps it open only
      * after SQLITE_BUSY itself. */
     return fail(d,
@@ -314,6 +324,9 @@ static int database_write(sqlite3_file *file, const void *src, int len, sqlite3_
         memcpy(first + FILE_CHANGE_COUNTER_AT, d->header + FILE_CHANGE_COUNTER_AT, 4);
         memcpy(first + FILE_VALID_FOR_AT, d->header + FILE_VALID_FOR_AT,
                FILE_HEADER_BYTES - FILE_VALID_FOR_AT);
+        const uint32_t own = (uint32_t)sqlite3_libversion_number();
+        const uint32_t oldest = get_be32(d->header + FILE_PROGRAM_VERSION_AT);
+        put_be32(first + FILE_PROGRAM_VERSION_AT, oldest && oldest < own ? oldest : own);
     }
     int rc = remote_page_write(d->remote, number, src);
     if (rc) {
@@ -374,6 +387,7 @@ static int database_control(sqlite3_file *file, int operation, void *argument)
         return pragma(d, argument);
     case SQLITE_FCNTL_PDB:
         d->db = argument;
+        d->has_digits = false;
         return SQLITE_OK;
     case SQLITE_FCNTL_BUSYHANDLER: /* a function and its argument */
         memcpy(&d->busy, argument, sizeof(d->busy));

@@ -131,8 +131,8 @@ static size_t blob_len(struct slice s, enum sql_token_kind *kind)
 
 static size_t digits_end(struct slice s, size_t i)
 {
-    while (is_digit(byte_at(s, i)))
-        i++;
+    while (is_digit(byte_at(s, i))) /* 1_000 */
+        i += byte_at(s, i + 1) == '_' && is_digit(byte_at(s, i + 2)) ? 2 : 1;
     return i;
 }
 
@@ -142,7 +142,7 @@ static size_t number_len(struct slice s, enum sql_token_kind *kind)
 
     *kind = SQL_TOKEN_NUMBER;
     if (byte_at(s, 0) == '0' && to_lower(byte_at(s, 1)) == 'x' && is_hex(byte_at(s, 2))) {
-        for (i = 3; is_hex(byte_at(s, i)); i++)
+        for (i = 3; is_hex(byte_at(s, i)) || byte_at(s, i) == '_'; i++)
             ;
         return i;
     }

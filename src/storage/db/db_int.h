@@ -278,7 +278,7 @@ struct db_pin { /* db_pages.c: one file at one point in time */
 };
 /* The caller holds the mutex of the view, so the pin sees the published view. */
 int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                struct err_text *why);
+                enum db_conn_kind kind, struct err_text *why);
 /* Like db_pin_hold, but its connection runs no queries; also moves the set of changed pages to the
  * pin. ERR_BUSY: the database is live and the pin is not exact. */
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,

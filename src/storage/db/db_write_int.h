@@ -120,6 +120,14 @@ void db_changed_reset(struct db_changed *c);
 int db_neighbors_find(struct db_files *f, struct db_position base, struct db_changed *c,
                       const uint8_t *old, const uint8_t *now, struct wire_page *p);
 
+/* What the checks of pages from programs need of the schema; it ends with the connection. */
+struct db_page_checks {
+    bool known;
+    uint32_t cookie;         /* of that schema */
+    struct buf schema_pages; /* u32 numbers */
+    struct buf indexes;      /* of db_index_check.c */
+};
+
 struct db_writer {
     uint64_t term; /* of the writes on the tip; 0: none */
     enum db_writer_step step;
@@ -151,6 +159,7 @@ struct db_writer {
     struct buf keys, commands;
     uint32_t command_count;
     struct db_changed changed;
+    struct db_page_checks checks;
 };
 
 void db_writer_init(struct db_writer *w);
@@ -183,6 +192,29 @@ void db_limit_wal_release(struct db *d); /* frees the disk space of writes that 
 void db_limit_set(struct db *d, const struct db_limit *limit); /* also limits memory; NULL: none */
 bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */
 
+/* db_btree.c: appends the u32 numbers of all pages of sqlite_schema at the tip. Returns 0;
+ * ERR_INVALID: they are malformed; a system error. */
+int db_btree_schema_pages(struct db *d, struct buf *out);
+/* If `now` is a leaf of a table, appends the u64 rowids of the cells that `old` does not have. */
+void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out);
+
+/* db_index_check.c: fills writer.checks.indexes. Returns 0 or a system error. */
+int db_index_check_prepare(struct db *d);
+/* Verifies computed indexes after the list `pages` of a COMMIT was appended. Returns 0; ERR_SQL
+ * with why; a system error, or that of the writer's limit. */
+int db_index_check(struct db *d, struct slice pages, struct slice rowids, bool schema_changed,
+                   struct err_text *why);
+
+/* db_program_syntax.c: returns ERR_SQL with why if the SQLite of a program could not read the
+ * schema after this command; else 0 or a system error. */
+int db_program_syntax_check(struct db *d, struct wire_cmd cmd, struct err_text *why);
+
+/* Selects the names of the indexes whose content SQL computes. cid -2 is an expression of an index;
+ * hidden 2 is a virtual generated column. */
+#define DB_COMPUTED_INDEXES_SQL                                                                    \
+    "SELECT DISTINCT i.name FROM sqlite_schema t, pragma_index_list(t.name) i,"                    \
+    " pragma_index_xinfo(i.name) x LEFT JOIN pragma_table_xinfo(t.name) c ON c.cid=x.cid"          \
+    " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)"
 /* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. Returns 0 or a
  * system error. */
 int db_reindex(struct db *d, struct err_text *why);

@@ -3,6 +3,7 @@
 #include "db_fixture.h"
 
 #define SQLITE_ENABLE_PREUPDATE_HOOK 1
+#include "db_int.h"
 #include <sqlite3.h>
 
 static struct node_db n;
@@ -574,6 +575,21 @@ static void test_out_of_memory_is_reported(void **state)
     }
 }
 
+static void test_pages_are_copied_whatever_the_schema_is(void **state)
+{
+    (void)state;
+    (void)apply(&n, 'e', "CREATE TABLE t(a)");
+    (void)sqlite3_db_config(n.db->writer.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    (void)sqlite3_db_config(n.db->writer.conn, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    (void)apply(&n, 'e', "UPDATE sqlite_schema SET sql='CREATE TABLE t(,)'");
+    struct buf file = take(&n, DB_BACKUP_DELETE, NULL, 4096);
+    sqlite3 *c = open_file(&file, 1);
+    expect_rows(c, "PRAGMA writable_schema=ON", "");
+    expect_rows(c, "SELECT sql FROM sqlite_schema", "CREATE TABLE t(,)");
+    sqlite3_close(c);
+    buf_fini(&file);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
@@ -585,6 +601,7 @@ int main(void)
         T(test_an_empty_database_is_a_file),
         T(test_a_canceled_backup_holds_nothing),
         T(test_text_is_as_documented),
+        T(test_pages_are_copied_whatever_the_schema_is),
         T(test_only_these_tables),
         T(test_parts_of_any_size_make_the_same_text),
         T(test_text_reads_back),

@@ -134,7 +134,20 @@ static bool substitute_add(sqlite3 *conn, const char *error)
                                    NULL) == SQLITE_OK;
 }
 
-static int content_check(struct env *e, const char *path, struct err_text *why)
+/* By default, newer versions of SQLite put real numbers into indexes with 17 digits. Returns true
+ * if the file is valid in that way, and its indexes were rebuilt. */
+static bool digits_convert(sqlite3 *conn)
+{
+    struct err_text ignored;
+    bool valid = sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, 17, NULL) == SQLITE_OK &&
+                 db_check(conn, DB_CHECK_ALL, &ignored) == 0;
+
+    (void)sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
+    return valid && db_exec(conn, "PRAGMA journal_mode=OFF;REINDEX", NULL) == 0;
+}
+
+static int content_check(struct env *e, const char *path, struct db_import *out,
+                         struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
@@ -145,6 +158,10 @@ static int content_check(struct env *e, const char *path, struct err_text *why)
     if (rc == 0) {
         (void)sqlite3_drop_modules(i->conn, NULL);
         rc = db_check(i->conn, DB_CHECK_ALL, why);
+        if (rc && strstr(why->text, "index") && digits_convert(i->conn)) {
+            out->rewrite = true; /* its size may have changed */
+            rc = 0;
+        }
     }
     /* An index with a collation or a function of another program cannot be compared with its table.
      */
@@ -188,7 +205,7 @@ int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, stru
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0)
-        rc = content_check(e, path, why);
+        rc = content_check(e, path, out, why);
     db_heap_limit(0);
     return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }

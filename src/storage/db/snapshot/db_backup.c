@@ -28,7 +28,9 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
         b->vacuum = db_backup_vacuum_new(d, c->path, c->canceled);
         return b->vacuum ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
     }
-    int rc = db_pin_hold(&b->pin, &d->files, &d->config, why);
+    /* A copy of the pages must not depend on a schema that SQLite can read. */
+    int rc = db_pin_hold(&b->pin, &d->files, &d->config,
+                         c->format == DB_BACKUP_SQL ? DB_CONN_READER : DB_CONN_PAGES, why);
     if (rc)
         return rc;
     b->pages = (struct db_backup_pages){

@@ -47,8 +47,8 @@ static int position_set(struct db_pin *p)
     return rc;
 }
 
-static int pin_open(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                    enum db_conn_kind kind, struct err_text *why)
+int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
+                enum db_conn_kind kind, struct err_text *why)
 {
     *p = (struct db_pin){.files = files};
     int rc = db_conn_open(files, config, kind, &p->conn, why);
@@ -63,16 +63,10 @@ static int pin_open(struct db_pin *p, struct db_files *files, const struct db_co
     return 0;
 }
 
-int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                struct err_text *why)
-{
-    return pin_open(p, files, config, DB_CONN_READER, why);
-}
-
 int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 struct err_text *why)
 {
-    int rc = pin_open(p, files, config, DB_CONN_PAGES, why);
+    int rc = db_pin_hold(p, files, config, DB_CONN_PAGES, why);
 
     if (rc == 0 && files->live.on && !p->exact) {
         db_pin_release(p, true);

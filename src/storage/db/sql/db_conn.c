@@ -76,6 +76,7 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
     /* Each execution of a statement allocates its cursors and values. */
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_LOOKASIDE, NULL, 1200, 24);
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+    (void)sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
     /* An extension may replace these functions, but not the limits and functions after it. */
     if (db_regexp_install(conn) || db_vector_functions_install(conn) ||
         db_vector_search_install(conn))

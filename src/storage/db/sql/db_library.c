@@ -157,8 +157,9 @@ const char *db_library_identity(void)
         options[i] = sqlite3_compileoption_used(result_options[i]) ? '1' : '0';
     options[n] = '\0';
     const char *digest = db_extensions()->digest;
-    (void)snprintf(text, sizeof(text), "%s%s%s %.100s/%s/%s", sqlite3_libversion(),
-                   digest[0] ? "+" : "", digest, sqlite3_sourceid(), options, DB_ARCH);
+    (void)snprintf(text, sizeof(text), "%s%s%s %.100s/%s.%d/%s", sqlite3_libversion(),
+                   digest[0] ? "+" : "", digest, sqlite3_sourceid(), options, FILE_REAL_DIGITS,
+                   DB_ARCH);
     return text;
 }
 

@@ -218,6 +218,9 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     ASSERT(d->writer.conn && d->writer.step == DB_WRITER_IDLE);
     cmd_open(b->writes, &first);
     enum effect effect = effect_of(d, &first);
+    int refused = effect == EFFECT_ROWS ? 0 : db_program_syntax_check(d, first, why);
+    if (refused)
+        return refused;
     struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
     /* The COMMIT after a rollback to a savepoint can change the header of the file. */
     bool own_transaction =
@@ -283,6 +286,9 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
         cmd_open(w, &cmd);
     if (w->step == WIRE_STEP_BEGIN)
         rc = db_control(d, DB_BEGIN, NULL);
+    if (rc == 0 && w->step < WIRE_STEP_COMMIT && cmd.flags != WIRE_CMD_PAGES &&
+        effect_of(d, &cmd) != EFFECT_ROWS)
+        rc = db_program_syntax_check(d, cmd, why);
     if (w->step == WIRE_STEP_COMMIT && cmd.flags == WIRE_CMD_PAGES) {
         rc = pages_run(d, w, &cmd, why);
         b->has_entry = true;

@@ -2,6 +2,7 @@
  * connection had committed them (docs/decisions/0036). Called by db_batch.c.
  *
  *   its key ─► is its version the tip? ─► each page, with its checksum ─► header ─► schema
+ *           ─► computed indexes
  *
  * The content of other pages is not checked: that would mean to read the whole database. */
 #include "db_int.h"
@@ -27,9 +28,44 @@ static int header_check(const uint8_t *old, const uint8_t *now, uint32_t page_co
     return 0;
 }
 
-/* *schema_changed: set if the first page shows that. */
+struct changes {
+    bool schema;
+    struct buf rowids; /* only if there are computed indexes */
+};
+
+/* Brings writer.checks up to the tip. With auto_vacuum, pages move without a new schema cookie. */
+static int checks_renew(struct db *d, struct changes *c)
+{
+    struct db_page_checks *k = &d->writer.checks;
+    uint8_t first[DB_PAGE_BYTES];
+    int rc = db_wal_read(&d->files, db_wal_tip(&d->files), 1, first, NULL);
+
+    if (rc)
+        return rc;
+    const bool known = k->known && k->cookie == get_be32(first + FILE_SCHEMA_COOKIE_AT);
+    if (known && get_be32(first + FILE_AUTO_VACUUM_AT) == 0)
+        return 0;
+    k->cookie = get_be32(first + FILE_SCHEMA_COOKIE_AT);
+    buf_reset(&k->schema_pages, 0);
+    rc = known ? 0 : db_index_check_prepare(d);
+    rc = rc ? rc : db_btree_schema_pages(d, &k->schema_pages);
+    k->known = rc == 0;
+    c->schema |= rc == ERR_INVALID;
+    return rc == ERR_INVALID ? 0 : rc;
+}
+
+static bool schema_has_page(const struct db *d, uint32_t from, uint32_t to)
+{
+    const struct slice list = buf_slice(&d->writer.checks.schema_pages);
+
+    for (size_t at = 0; at < list.len; at += 4)
+        if (get_u32(list.data + at) >= from && get_u32(list.data + at) <= to)
+            return true;
+    return false;
+}
+
 static int page_append(struct db *d, struct db_position base, const struct wire_page *p,
-                       uint32_t page_count, bool *schema_changed, struct err_text *why)
+                       uint32_t page_count, struct changes *c, struct err_text *why)
 {
     static const uint8_t zeros[DB_PAGE_BYTES];
     uint8_t old[DB_PAGE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
@@ -45,15 +81,20 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
         return refuse(why, "a page has a wrong checksum");
     if (p->number == 1) {
         rc = header_check(old, now, page_count, why);
-        *schema_changed = memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
-                                 DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
+        memcpy(old + FILE_PROGRAM_VERSION_AT, now + FILE_PROGRAM_VERSION_AT, 4);
+        c->schema |= memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
+                            DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
+    } else {
+        c->schema = c->schema || schema_has_page(d, p->number, p->number);
+        if (buf_len(&d->writer.checks.indexes) > 0)
+            db_btree_changed_rowids(from_base ? old : zeros, now, &c->rowids);
     }
     if (rc == 0)
         rc = db_vfs_room_check(&d->files, db_limit_wal_end(d), p->number);
     return rc ? rc : db_wal_append(&d->files, p->number, frame, p->crc);
 }
 
-static int pages_append(struct db *d, const struct wire_pages_request *q, bool *schema_changed,
+static int pages_append(struct db *d, const struct wire_pages_request *q, struct changes *c,
                         struct err_text *why)
 {
     const struct db_position base = db_wal_tip(&d->files);
@@ -68,8 +109,9 @@ static int pages_append(struct db *d, const struct wire_pages_request *q, bool *
         count += p.number <= base.page_count;
         rc = memory_bytes && count * DB_FRAME_BYTES > memory_bytes
                  ? ERR_TOO_BIG
-                 : page_append(d, base, &p, q->page_count, schema_changed, why);
+                 : page_append(d, base, &p, q->page_count, c, why);
     }
+    c->schema = c->schema || schema_has_page(d, q->page_count + 1, UINT32_MAX);
     if (rc == 0 && !has_header && q->page_count != base.page_count)
         rc = refuse(why, "the header has another size than the database");
     if (rc == 0)
@@ -86,6 +128,36 @@ static int schema_check(struct db *d, struct err_text *why)
     int rc = db_writer_open(d, &reason);
     d->writer.state.plans_index = DB_NEXT_ENTRY;
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
+}
+
+static int indexes_check(struct db *d, const struct db_write *w, struct slice pages,
+                         const struct changes *c, struct err_text *why)
+{
+    struct err_text reason;
+
+    db_limit_set(d, &w->limit);
+    int rc = db_index_check(d, pages, buf_slice(&c->rowids), c->schema, &reason);
+    db_limit_set(d, NULL);
+    return rc == ERR_SQL ? refuse(why, reason.text) : rc;
+}
+
+static int pages_commit(struct db *d, const struct db_write *w, const struct wire_pages_request *q,
+                        bool *schema_changed, struct err_text *why)
+{
+    struct changes c = {.schema = false};
+
+    buf_init(&c.rowids, LIMIT_ENTRY_BYTES);
+    int rc = checks_renew(d, &c);
+    rc = rc ? rc : pages_append(d, q, &c, why);
+    if (rc == 0 && c.schema)
+        rc = schema_check(d, why);
+    if (rc == 0 && c.schema)
+        rc = checks_renew(d, &c);
+    rc = rc ? rc : c.rowids.failed;
+    rc = rc ? rc : indexes_check(d, w, q->list, &c, why);
+    buf_fini(&c.rowids);
+    *schema_changed = c.schema;
+    return rc;
 }
 
 /* The checksum also covers automatic maintenance, which does not set changed_index. */
@@ -115,9 +187,7 @@ int db_page_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
         return rc;
     if (!is_tip(d, &q.version))
         return db_idempotency_abort(d, w, &found);
-    rc = pages_append(d, &q, schema_changed, why);
-    if (rc == 0 && *schema_changed)
-        rc = schema_check(d, why);
+    rc = pages_commit(d, w, &q, schema_changed, why);
     d->writer.of_program = true;
     d->counters.requests.transactions += rc == 0;
     return rc ? rc : db_idempotency_end(d, cmd->idempotency_key, &found);

@@ -6,12 +6,6 @@
  * Source: https://sqlite.org/lang_reindex.html */
 #include "db_int.h"
 
-/* cid -2 is an expression of an index; hidden 2 is a virtual generated column. */
-static const char find_sql[] =
-    "SELECT DISTINCT i.name FROM sqlite_schema t, pragma_index_list(t.name) i,"
-    " pragma_index_xinfo(i.name) x LEFT JOIN pragma_table_xinfo(t.name) c ON c.cid=x.cid"
-    " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)";
-
 /* An index that cannot be rebuilt stays as it is: all other writes remain possible. */
 static int rebuild(struct db *d, const char *name, struct err_text *why)
 {
@@ -46,7 +40,7 @@ int db_reindex(struct db *d, struct err_text *why)
 
     buf_init(&names, LIMIT_ENTRY_BYTES);
     d->writer.authorizer.mode = DB_AUTHORIZER_OFF;
-    if (sqlite3_prepare_v2(d->writer.conn, find_sql, -1, &find, NULL) == SQLITE_OK)
+    if (sqlite3_prepare_v2(d->writer.conn, DB_COMPUTED_INDEXES_SQL, -1, &find, NULL) == SQLITE_OK)
         while (sqlite3_step(find) == SQLITE_ROW)
             (void)buf_append(&names, sqlite3_column_text(find, 0),
                              (size_t)sqlite3_column_bytes(find, 0) + 1);

@@ -115,6 +115,7 @@ void db_writer_close(struct db *d)
     }
     db_conn_close(w->conn);
     w->conn = NULL;
+    w->checks.known = false;
     db_idempotency_keys_close(&d->keys);
 }
 
@@ -207,6 +208,8 @@ void db_writer_init(struct db_writer *w)
 {
     list_init(&w->stmts.lru);
     db_outcome_init(&w->record);
+    buf_init(&w->checks.schema_pages, LIMIT_ENTRY_BYTES);
+    buf_init(&w->checks.indexes, LIMIT_ENTRY_BYTES);
     buf_init(&w->keys, LIMIT_ENTRY_BYTES);
     buf_init(&w->commands, LIMIT_ENTRY_BYTES);
 }
@@ -215,6 +218,8 @@ void db_writer_fini(struct db_writer *w)
 {
     ASSERT(!w->conn);
     db_outcome_fini(&w->record);
+    buf_fini(&w->checks.schema_pages);
+    buf_fini(&w->checks.indexes);
     buf_fini(&w->keys);
     buf_fini(&w->commands);
     mem_free(w->params.at);

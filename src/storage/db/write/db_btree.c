@@ -1,0 +1,116 @@
+/* db_btree.c — reads pages of tables without SQLite, to find out what a program has changed
+ * (db_page_commit.c). A page may have any content.
+ *
+ * Source: https://sqlite.org/fileformat2.html §1.6, §1.7 */
+#include "db_int.h"
+
+#include <rq/util/endian.h>
+
+enum { INTERIOR = 5, LEAF = 13, COUNT_AT = 3, RIGHT_CHILD_AT = 8, RESERVED_BYTES_AT = 20 };
+
+/* Returns the offset of cell i; 0: there is none. head: the offset of the page's header. */
+static size_t cell_at(const uint8_t *page, size_t head, size_t i)
+{
+    const size_t pointer = head + (page[head] == LEAF ? 8 : 12) + 2 * i;
+
+    if (i >= get_be16(page + head + COUNT_AT) || pointer + 2 > DB_PAGE_BYTES)
+        return 0;
+    const size_t at = get_be16(page + pointer);
+    return at + 4 <= DB_PAGE_BYTES ? at : 0;
+}
+
+static uint64_t varint_take(const uint8_t *page, size_t *at)
+{
+    uint64_t value = 0;
+
+    for (int i = 0; i < 9 && *at < DB_PAGE_BYTES; i++) {
+        const uint8_t byte = page[(*at)++];
+        value = i == 8 ? value << 8 | byte : value << 7 | (byte & 0x7FU);
+        if (byte < 0x80)
+            break;
+    }
+    return value;
+}
+
+void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out)
+{
+    bool was_cell[DB_PAGE_BYTES] = {false};
+    uint8_t rowid[8];
+
+    for (size_t i = 0, at; old[0] == LEAF && (at = cell_at(old, 0, i)) != 0; i++)
+        was_cell[at] = true;
+    for (size_t i = 0, start; now[0] == LEAF && (start = cell_at(now, 0, i)) != 0; i++) {
+        size_t at = start;
+        const uint64_t payload = varint_take(now, &at);
+        put_u64(rowid, varint_take(now, &at));
+        if (!was_cell[start] || payload > DB_PAGE_BYTES - at ||
+            memcmp(old + start, now + start, at - start + (size_t)payload) != 0)
+            (void)buf_append(out, rowid, sizeof(rowid));
+    }
+}
+
+/* ---- the pages of the schema ----------------------------------------------------------------- */
+
+static void number_add(struct buf *list, uint32_t number)
+{
+    uint8_t bytes[4];
+
+    put_u32(bytes, number);
+    if (number)
+        (void)buf_append(list, bytes, sizeof(bytes));
+}
+
+/* Returns the first overflow page of the cell of a leaf; 0: none. */
+static uint32_t overflow_of(const uint8_t *page, size_t at, size_t usable)
+{
+    const size_t max = usable - 35, min = (usable - 12) * 32 / 255 - 23;
+    const uint64_t payload = varint_take(page, &at);
+
+    (void)varint_take(page, &at);
+    if (payload <= max)
+        return 0;
+    const size_t local = min + (size_t)((payload - min) % (usable - 4));
+    at += local <= max ? local : min;
+    return at + 4 <= DB_PAGE_BYTES ? get_be32(page + at) : 0;
+}
+
+/* Reads the page whose number is at this offset of the list. Only a cycle makes the list longer
+ * than the file. */
+static int listed_read(struct db *d, const struct buf *list, size_t at, uint8_t *page)
+{
+    const struct db_position tip = db_wal_tip(&d->files);
+    const uint32_t number = get_u32(buf_slice(list).data + at);
+
+    if (buf_len(list) / 4 > tip.page_count || number > tip.page_count || number == DB_LOCK_PAGE)
+        return ERR_INVALID;
+    return db_wal_read(&d->files, tip, number, page, NULL);
+}
+
+int db_btree_schema_pages(struct db *d, struct buf *out)
+{
+    uint8_t page[DB_PAGE_BYTES];
+    size_t next = 0, usable = DB_PAGE_BYTES;
+    struct buf overflows;
+    int rc = 0;
+
+    buf_init(&overflows, LIMIT_ENTRY_BYTES);
+    number_add(out, 1);
+    for (; next < buf_len(out) && (rc = listed_read(d, out, next, page)) == 0; next += 4) {
+        const size_t head = next == 0 ? FILE_HEADER_BYTES : 0;
+        usable -= next == 0 ? page[RESERVED_BYTES_AT] : 0;
+        if (page[head] == INTERIOR)
+            number_add(out, get_be32(page + head + RIGHT_CHILD_AT));
+        for (size_t i = 0, at; (at = cell_at(page, head, i)) != 0; i++) {
+            if (page[head] == INTERIOR)
+                number_add(out, get_be32(page + at));
+            else
+                number_add(&overflows, overflow_of(page, at, usable));
+        }
+    }
+    if (rc == 0)
+        rc = overflows.failed ? overflows.failed : buf_append_slice(out, buf_slice(&overflows));
+    for (; rc == 0 && next < buf_len(out) && (rc = listed_read(d, out, next, page)) == 0; next += 4)
+        number_add(out, get_be32(page));
+    buf_fini(&overflows);
+    return rc ? rc : out->failed;
+}
