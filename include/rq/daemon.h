@@ -27,6 +27,9 @@ struct daemon_observer {
     /* Called after each change, also within daemon_start. It must not call the daemon. */
     void (*changed)(void *ctx, const struct daemon_parts *parts);
     void *ctx;
+    /* The node has caught up, or cannot without other nodes. Called again if a bootstrap replaces
+     * the node. May be NULL. */
+    void (*started)(void *ctx);
 };
 
 struct daemon_config { /* everything that it points to is borrowed until daemon_destroy */

@@ -450,7 +450,8 @@ struct node_status {
     uint32_t append_count_max;    /* maximum entries of one message to another node */
     /* Term of the last strong read that was answered on this node; 0: none. */
     uint64_t strong_read_term;
-    /* Open, leader known, and all entries that were committed at the start are applied. */
+    /* Open, leader known, a voter or read replica, the log from before the start is applied, and no
+     * snapshot is being received. It may still be behind: see node_has_caught_up. */
     bool ready;
     struct err_text not_ready; /* reason; "": ready */
     bool awaits_restore;       /* ready, except that it waits for the restore of a backup */
@@ -472,6 +473,8 @@ struct node_status {
     struct db_settings db_settings;
     struct {
         uint64_t first_index, last_index, disk_bytes, sync_count;
+        uint64_t durable_index; /* the last entry that is synced, or in a snapshot */
+        bool recovered;         /* by raft/peers.json, at this start or an earlier one */
     } log;
     /* In progress; of these: waiting for a read connection. */
     uint32_t pending_writes, pending_reads;
@@ -501,6 +504,27 @@ struct node_status {
     } transfers; /* of snapshots */
 };
 void node_status_get(const struct node *n, struct node_status *out);
+
+/* Returns the record of the node in its own configuration; NULL: it has none. */
+static inline const struct node_member_view *node_status_self(const struct node_status *s)
+{
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if (s->members[i].self)
+            return &s->members[i];
+    return NULL;
+}
+
+/* Returns true if the node has synced and applied all entries that were committed when a leader
+ * reported this term and commit index (docs/decisions/0040). The commit index of a new leader can
+ * be too low, so an entry of its term is required as well (thesis §6.4). That is enough on the
+ * leader, which acknowledges a write only after applying it. */
+static inline bool node_has_caught_up(const struct node_status *s, uint64_t term,
+                                      uint64_t commit_index)
+{
+    return s->db.applied_term >= term &&
+           ((s->role == RAFT_LEADER && s->term == term) ||
+            (s->applied_index >= commit_index && s->log.durable_index >= commit_index));
+}
 
 /* Totals since the start. */
 struct node_counters {

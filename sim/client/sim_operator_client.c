@@ -165,16 +165,18 @@ static void console_follow(struct sim_operator_client *c, const struct sim_answe
         "GET", c->target, c->header, .expected = {{again ? 304 : 200, again ? "" : "\x1f\x8b"}}};
 }
 
-/* The node has the commit index of the leader; it need not have applied it (http-api.md). */
-static void sync_check(struct sim_operator_client *c, const struct raft_view *now)
+/* A ready follower has synced and applied what its leader had committed before the request. */
+static void ready_check(struct sim_operator_client *c, const struct raft_view *now)
 {
-    const struct sim_server *leader = sim_leader(c->actor.server->sim);
-    uint64_t term = c->leader_before.hard.term;
-    struct raft_view leader_now;
+    const struct raft_view *leader = &c->leader_before;
 
-    if (leader && view_get(leader, &leader_now) && leader_now.hard.term == term &&
-        c->before.hard.term == term)
-        require(c, now->commit_index >= c->leader_before.commit_index, "it has not caught up");
+    if (leader->hard.term == 0 || c->before.hard.term != leader->hard.term ||
+        c->before.role == RAFT_LEADER || now->hard.term != leader->hard.term)
+        return;
+    require(c, now->applied_index >= leader->commit_index, "it is ready, but lacks rows");
+    require(c, now->durable_index >= leader->commit_index, "it is ready, but lacks entries");
+    if (now->conf_index == c->before.conf_index)
+        require(c, now->am_voter || c->actor.server->plan->replica, "it is ready, but has no vote");
 }
 
 /* ---- requests and responses ------------------------------------------------------------------ */
@@ -220,8 +222,8 @@ static void content_check(struct sim_operator_client *c, const struct sim_answer
         metrics_check(c, &now, a->body);
     else if (check == SIM_CHECK_CONSOLE)
         console_follow(c, a);
-    else if (check == SIM_CHECK_SYNC)
-        sync_check(c, &now);
+    else if (check == SIM_CHECK_READY)
+        ready_check(c, &now);
     cJSON_Delete(root);
 }
 

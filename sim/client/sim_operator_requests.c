@@ -15,6 +15,10 @@
         NULL, request, .expected = { {status, text} }                                              \
     }
 
+static const struct sim_operator_request readiness = {
+    "GET", "/readyz", .expected = {{200, "[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok"}},
+    .check = SIM_CHECK_READY, .needs_quiet = true};
+
 /* http-api.md §13.5, §14, §15, §22.6, §22.8. */
 static const struct sim_operator_request operations[] = {
     {"GET", "/status", NULL, NULL,
@@ -37,10 +41,8 @@ static const struct sim_operator_request operations[] = {
     {"GET", "/leader?progress", NULL, NULL,
      .expected = {{200, "{\"id\":\"*\",\"...\":0,\"leader\":\"*\",\"...\":0}"}},
      .needs_quiet = true},
-    {"GET", "/readyz", NULL, NULL,
-     .expected = {{200, "[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok"}}, .needs_quiet = true},
     {"GET", "/readyz?sync&timeout=500ms", NULL, NULL,
-     .expected = {{200, "[+]store ok\n[+]sync ok\n[+]db ok"}}, .check = SIM_CHECK_SYNC,
+     .expected = {{200, "[+]store ok\n[+]sync ok\n[+]db ok"}}, .check = SIM_CHECK_READY,
      .needs_quiet = true},
     GET("/readyz?noleader", 200, "[+]node ok"),
     {"GET", "/db/running", NULL, NULL,
@@ -303,6 +305,8 @@ static const struct sim_operator_request others[] = {
 
 const struct sim_operator_request *sim_operator_request_draw(struct prng *rng)
 {
+    if (prng_chance_ppm(rng, 150000)) /* often, because a node is behind only for moments */
+        return &readiness;
     return prng_chance_ppm(rng, 400000)
                ? &operations[prng_below(rng, sizeof(operations) / sizeof(operations[0]))]
                : &others[prng_below(rng, sizeof(others) / sizeof(others[0]))];

@@ -14,7 +14,7 @@ enum sim_operator_check {
     SIM_CHECK_RUNNING,
     SIM_CHECK_METRICS,
     SIM_CHECK_CONSOLE,
-    SIM_CHECK_SYNC,
+    SIM_CHECK_READY,
     SIM_CHECK_TRANSFER, /* it is a fault of that family */
 };
 

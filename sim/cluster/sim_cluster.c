@@ -146,6 +146,14 @@ static void on_changed(void *ctx, const struct daemon_parts *parts)
     (void)snprintf(v->failure, sizeof(v->failure), "%s", parts->failure);
 }
 
+static void on_started(void *ctx)
+{
+    struct sim_server *v = ctx;
+
+    ASSERT(v->open && !v->stopping);
+    world_trace(v->sim->world, "%s tells its service manager that it has started", v->name);
+}
+
 static void destroy(struct env *e, void *ctx)
 {
     struct sim_server *v = ctx;
@@ -175,7 +183,7 @@ static void boot(struct env *e, void *ctx)
                                          .observer = &p->observer};
     struct err_text why = {""};
 
-    p->observer = (struct daemon_observer){fill_api_config, fill_config, on_changed, v};
+    p->observer = (struct daemon_observer){fill_api_config, fill_config, on_changed, v, on_started};
     if (daemon_start(e, &config, on_finished, v, &v->daemon, &why) == 0)
         return;
     (void)snprintf(v->failure, sizeof(v->failure), "%s", why.text);

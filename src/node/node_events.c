@@ -146,4 +146,5 @@ const struct node_events node_events_table = {
     .damaged = repair_on_damaged_database,
     .repaired = repair_finish,
     .database_disk_bytes = database_disk_bytes,
+    .is_ready = node_is_ready,
 };

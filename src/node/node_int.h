@@ -79,6 +79,8 @@ struct node_events {
 
     /* Returns the disk space of the database; 0 if it is in memory. */
     uint64_t (*database_disk_bytes)(const struct node *n);
+    /* Returns node_status.ready. */
+    bool (*is_ready)(const struct node *n);
 };
 
 /* node_open.c */
@@ -208,6 +210,7 @@ extern const struct peer_events node_peer_events;
 
 void node_capture_update(struct node *n);
 void node_capture_on_message(struct node *n, raft_id from, struct slice body);
+bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
 void node_relay_on_frame(struct node *n, const struct peer_conns_entry *from,
                          const struct wire_frame *f);

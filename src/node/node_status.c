@@ -44,33 +44,52 @@ static void status_behind(const struct node *n, struct node_status *out)
     }
 }
 
+/* Returns 0 if the node is ready, apart from a pending restore. */
+static int obstacle_of(const struct node *n, struct err_text *why)
+{
+    const struct wire_member *self = n->view.am_member ? node_member(n, n->id) : NULL;
+
+    if (n->phase != NODE_OPEN)
+        return err_set(why, ERR_NOT_READY, "the log and the database are not open");
+    if (n->membership.conflict.kind != NODE_CONFLICT_NONE)
+        return err_set(why, ERR_NOT_READY, "%s", n->membership.conflict.text.text);
+    if (n->snapshot.repair.exclusive)
+        return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
+                       n->snapshot.repair.text.text);
+    if (n->request.apply.obstacle.text[0])
+        return err_set(why, ERR_NOT_READY, "%s", n->request.apply.obstacle.text);
+    if (n->view.leader == 0)
+        return err_set(why, ERR_NO_LEADER, "no leader is known");
+    if (n->snapshot.receiver.active || n->snapshot.install.step != INSTALL_IDLE)
+        return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
+    if (n->applied_index < n->start.recovered.last_index &&
+        n->applied_index < n->view.last_index) /* a leader may have removed entries */
+        return err_set(why, ERR_NOT_READY,
+                       "entries of the log from before the start are being applied: %llu of %llu",
+                       (unsigned long long)n->applied_index,
+                       (unsigned long long)n->start.recovered.last_index);
+    if (n->applied_index < NODE_AWAIT_INDEX)
+        return err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
+    if (!self || !(self->voter || self->replica))
+        return err_set(why, ERR_NOT_READY, "this node is joining or leaving, and does not vote");
+    return 0;
+}
+
+bool node_is_ready(const struct node *n)
+{
+    struct err_text why;
+
+    return obstacle_of(n, &why) == 0 && !node_awaits_restore(n);
+}
+
 static void status_ready(const struct node *n, struct node_status *out)
 {
-    struct err_text *why = &out->not_ready;
-
-    if (!out->open)
-        (void)err_set(why, ERR_NOT_READY, "the log and the database are not open");
-    else if (n->membership.conflict.kind != NODE_CONFLICT_NONE)
-        *why = n->membership.conflict.text;
-    else if (n->snapshot.repair.exclusive)
-        (void)err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
-                      n->snapshot.repair.text.text);
-    else if (n->request.apply.obstacle.text[0])
-        *why = n->request.apply.obstacle;
-    else if (n->view.leader == 0)
-        (void)err_set(why, ERR_NO_LEADER, "no leader is known");
-    else if (n->applied_index < n->start.recovered.last_index &&
-             n->applied_index < n->view.last_index) /* a leader may have removed entries */
-        (void)err_set(why, ERR_NOT_READY,
-                      "entries of the log from before the start are being applied: %llu of %llu",
-                      (unsigned long long)n->applied_index,
-                      (unsigned long long)n->start.recovered.last_index);
-    else if (n->applied_index < NODE_AWAIT_INDEX)
-        (void)err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
-    else if (node_awaits_restore(n))
-        out->awaits_restore = err_set(why, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT) != 0;
-    else
-        out->ready = true;
+    if (obstacle_of(n, &out->not_ready) != 0)
+        return;
+    out->awaits_restore = node_awaits_restore(n);
+    out->ready = !out->awaits_restore;
+    if (out->awaits_restore)
+        (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
 }
 
 static void status_leader(const struct node *n, struct node_status *out)
@@ -169,6 +188,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->role = v->role;
     out->shutdown = n->replication.stopped;
     out->voter = v->am_voter;
+    out->log.recovered = n->membership.conflict.recovered;
     out->term = v->hard.term;
     out->snapshot_index = n->snapshot.stored.index;
     out->snapshot_term = n->snapshot.stored.term;
@@ -185,6 +205,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->db_settings = n->db_settings;
     out->log.first_index = n->replication.log.stat.first_index;
     out->log.last_index = n->replication.log.stat.last_index;
+    out->log.durable_index = v->durable_index;
     out->log.disk_bytes = n->replication.log.stat.disk_bytes;
     out->log.sync_count = n->replication.log.stat.sync_count;
     out->pending_writes = n->request.table.live_count;

@@ -167,7 +167,7 @@ class Node:
         return False
 
     def settled(self):
-        """Ready, and done with joining: a learner that catches up is ready before that."""
+        """Ready, and done with joining: a member is ready before its join request has ended."""
         return "node HTTP API available" in self.log_since_start() and self.ready()
 
     def wait_ready(self, limit_s=30):

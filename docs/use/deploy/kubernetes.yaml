@@ -67,8 +67,6 @@ spec:
             - -disco-mode=dns
             - -disco-config={"name":"rqlite-svc-internal"}
             - -bootstrap-expect=3
-            - -join-interval=1s
-            - -join-attempts=120
           ports:
             - {name: http, containerPort: 4001}
             - {name: raft, containerPort: 4002}

@@ -178,8 +178,7 @@ static void metrics_raft(const struct metrics *m)
         connected += s->members[i].connected;
     }
     GAUGE("store_open", "1 once the log and the database are open.", s->open);
-    GAUGE("store_ready", "1 while a leader is known and the log of before the start is applied.",
-          s->ready);
+    GAUGE("store_ready", "1 while /status has no reason in store.not_ready.", s->ready);
     family(m, "raft_role", "gauge", "1 for the role this node has.");
     value_of(m, "raft_role", "role", "follower", s->open && s->role == RAFT_FOLLOWER);
     value_of(m, "raft_role", "role", "candidate",

@@ -1,19 +1,24 @@
-/* api_ready.c — GET /readyz: is this node ready for requests (http-api.md §14.6)?
+/* api_ready.c — GET /readyz: can this node replace another one (http-api.md §14.6)?
  *
- *   node ok ─► leader known? ─► leader replies? ─► store ready? ─► (sync: caught up?) ─► SELECT 1
+ *   node ok ─► leader known? ─► leader replies? ─► store ready? ─► caught up? ─► SELECT 1
  *
  * The first step that fails ends the text, with status 503. Failures also start with "[+]", as in
  * rqlite. */
 #include "api_int.h"
 
-enum { SYNC_POLL_MS = 10, TEXT_MAX = 4096 };
+enum {
+    /* Under writes a follower always lacks the newest entries, so it gets this time for them. */
+    CATCH_UP_MS = 1000,
+    POLL_MS = 10,
+    TEXT_MAX = 4096,
+};
 
 struct ready_op {
     struct api_op op; /* must be the first field */
     struct buf text;
     struct api_meta leader;
     struct env_timer timer;
-    uint64_t target_index; /* the leader's commit index */
+    uint64_t term, commit_index; /* from the leader's reply */
     uint64_t deadline_ns;
 };
 
@@ -92,34 +97,53 @@ static void ready_db(struct ready_op *op, struct api *a)
     ready_end(op, 503, line.text);
 }
 
-static void ready_sync(struct ready_op *op, struct api *a)
+static void ready_refuse(struct ready_op *op, const char *reason)
 {
+    if (reason[0] != '\0')
+        ready_line(&op->text, reason);
+    ready_end(op, 503, "store not ready");
+}
+
+static void ready_store(struct ready_op *op, struct api *a)
+{
+    bool sync = api_params_has(&op->op.conn->request.params, API_FLAG_SYNC);
     struct node_status status = {.open = false};
+    struct err_text line;
     if (a->node)
         node_status_get(a->node, &status);
-    if (status.open && status.commit_index >= op->target_index) {
-        ready_line(&op->text, "sync ok");
+    if (status.ready && node_has_caught_up(&status, op->term, op->commit_index)) {
+        ready_line(&op->text, "store ok");
+        if (sync)
+            ready_line(&op->text, "sync ok");
         ready_db(op, a);
-    } else if (env_now_ns(a->env) >= op->deadline_ns) {
+    } else if ((status.ready || (sync && status.applied_index < op->commit_index)) &&
+               env_now_ns(a->env) < op->deadline_ns) {
+        env_timer_arm(&op->timer, POLL_MS * ENV_MS_NS);
+    } else if (!status.ready) {
+        ready_refuse(op, status.not_ready.text);
+    } else if (sync) {
+        ready_line(&op->text, "store ok");
         ready_end(op, 503, "sync timeout waiting for commit index");
     } else {
-        env_timer_arm(&op->timer, SYNC_POLL_MS * ENV_MS_NS);
+        err_set(&line, 0, "this node is behind: of %llu entries, %llu are synced and %llu applied",
+                (unsigned long long)op->commit_index, (unsigned long long)status.log.durable_index,
+                (unsigned long long)status.applied_index);
+        ready_refuse(op, line.text);
     }
 }
 
-static void ready_sync_again(struct env_timer *t)
+static void ready_store_again(struct env_timer *t)
 {
     struct ready_op *op = t->ctx;
     struct api *a = ready_api(op);
     if (a)
-        ready_sync(op, a);
+        ready_store(op, a);
 }
 
 static void ready_leader_done(void *ctx, int rc, const struct wire_meta *meta, const char *why)
 {
     struct ready_op *op = ctx;
     struct api *a = ready_api(op);
-    struct node_status status = {.open = false};
     struct err_text line;
     if (!a)
         return;
@@ -129,21 +153,17 @@ static void ready_leader_done(void *ctx, int rc, const struct wire_meta *meta, c
         ready_end(op, 503, line.text);
         return;
     }
-    op->target_index = meta->commit_index;
-    ready_line(&op->text, "leader ok");
-    if (a->node)
-        node_status_get(a->node, &status);
-    if (!status.ready) {
-        if (status.not_ready.text[0] != '\0')
-            ready_line(&op->text, status.not_ready.text);
-        ready_end(op, 503, "store not ready");
+    if (!meta->leader) {
+        ready_end(op, 503, "leader not contactable: not leader");
         return;
     }
-    ready_line(&op->text, "store ok");
-    if (api_params_has(&op->op.conn->request.params, API_FLAG_SYNC))
-        ready_sync(op, a);
-    else
-        ready_db(op, a);
+    op->term = meta->term;
+    op->commit_index = meta->commit_index;
+    uint64_t limit_ns = env_now_ns(a->env) + CATCH_UP_MS * ENV_MS_NS;
+    if (!api_params_has(&op->op.conn->request.params, API_FLAG_SYNC) && limit_ns < op->deadline_ns)
+        op->deadline_ns = limit_ns;
+    ready_line(&op->text, "leader ok");
+    ready_store(op, a);
 }
 
 /* The client has disconnected: ends a wait for a timer. A pending request ends by itself. */
@@ -189,7 +209,7 @@ void api_ready(struct api_request *r)
     if (!op)
         return;
     buf_init(&op->text, TEXT_MAX);
-    env_timer_init(&op->timer, a->env, ready_sync_again, op);
+    env_timer_init(&op->timer, a->env, ready_store_again, op);
     op->deadline_ns = env_now_ns(a->env) + timeout_ms * ENV_MS_NS;
     ready_line(&op->text, "node ok");
     op->op.disconnected = ready_disconnected;

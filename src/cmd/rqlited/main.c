@@ -44,7 +44,7 @@ struct program {
     struct daemon *daemon;
     struct signals signals;
     int status;
-    const char *state; /* last reported to the service manager; NULL: none */
+    bool stopping; /* the service manager knows it */
 };
 
 /* Another error than ENOENT is reported, with its reason, when the path is opened. */
@@ -134,16 +134,19 @@ static void finished(void *ctx, int status)
     env_uv_stop(p->env);
 }
 
-/* The node counts as started before it has a leader: that may need the other nodes to start. */
+static void started(void *ctx)
+{
+    (void)ctx;
+    service_manager_notify("READY=1");
+}
+
 static void state_changed(void *ctx, const struct daemon_parts *parts)
 {
-    static const char ready[] = "READY=1", stopping[] = "STOPPING=1";
     struct program *p = ctx;
-    const char *state = parts->stopping ? stopping : parts->open ? ready : p->state;
 
-    if (state != p->state)
-        service_manager_notify(state);
-    p->state = state;
+    if (parts->stopping && !p->stopping)
+        service_manager_notify("STOPPING=1");
+    p->stopping = parts->stopping;
 }
 
 struct machine {
@@ -200,7 +203,8 @@ static int run(struct flags *f, const struct env_uv_log *log, int argc, char **a
     int rc = db_library_init(false);
     if (rc == 0)
         rc = descriptors_reserve(p.env, &descriptors, &why);
-    const struct daemon_observer observer = {.changed = state_changed, .ctx = &p};
+    const struct daemon_observer observer = {
+        .changed = state_changed, .ctx = &p, .started = getenv("NOTIFY_SOCKET") ? started : NULL};
     const struct daemon_config config = {.flags = f,
                                          .observer = &observer,
                                          .version = RQ_VERSION,

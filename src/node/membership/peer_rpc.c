@@ -290,7 +290,7 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
     m->applied_index = n->applied_index;
     m->term = n->view.hard.term;
     m->leader = n->view.role == RAFT_LEADER;
-    m->ready = n->view.leader != 0;
+    m->ready = n->events->is_ready(n);
     m->api_url = slice_str(n->api_url);
     m->version = slice_str(n->version);
     m->usage = usage_of(n);

@@ -369,6 +369,7 @@ void fake_reset(void)
     stream_count = 0;
     fake.status.open = fake.status.ready = fake.status.has_leader = true;
     fake.status.role = RAFT_LEADER;
+    fake.status.db.applied_term = 1;
     fake.status.store_id = 77;
     fake.queue = (struct api_queue_config){1024, 128, 50 * ENV_MS_NS, false};
     strcpy(fake.status.leader_name, "n1");

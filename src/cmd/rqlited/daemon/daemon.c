@@ -14,6 +14,7 @@
 #include "facts.h"
 #include "node_config.h"
 #include "secrets.h"
+#include "start_watch.h"
 #include <rq/backup/auto_backup.h>
 #include <rq/backup/auto_restore.h>
 #include <rq/capture.h>
@@ -70,6 +71,7 @@ struct daemon {
     void *ctx;
     char api_url[300];
     struct monitor *monitor;
+    struct start_watch start_watch;
     struct extensions *extensions; /* written by state_job, as is the next field */
     struct err_text state_error;   /* "": none */
 };
@@ -191,10 +193,7 @@ static bool has_other_members(const struct node *n)
 {
     struct node_status status;
     node_status_get(n, &status);
-    bool self = false;
-    for (uint32_t i = 0; i < status.member_count; i++)
-        self = self || status.members[i].self;
-    return self && status.member_count > 1;
+    return node_status_self(&status) && status.member_count > 1;
 }
 
 /* Removes this node from the cluster before the shutdown (-raft-cluster-remove-shutdown). Not if it
@@ -234,6 +233,7 @@ static void daemon_stop_begin(struct daemon *d)
     if (d->stopping)
         return;
     d->stopping = true;
+    start_watch_cancel(&d->start_watch);
     report(d);
     if (d->cluster)
         (void)cluster_stop(d->cluster, &message);
@@ -329,6 +329,7 @@ static void cluster_create_requested(void *ctx, const struct wire_conf *initial_
         d->found_by_ns = env_now_ns(d->env) + NODE_FOUND_BY_MS * ENV_MS_NS;
     }
     d->node_stopping = true;
+    start_watch_cancel(&d->start_watch);
     api_changes_set(d->api, NULL);
     node_withdraw(d);
     auto_restore_node(d->restore, NULL);
@@ -414,6 +415,9 @@ static void node_opened(void *ctx, int rc, const char *why)
         report(d);
         memory_check(d);
         monitor_start(d->monitor);
+        const struct daemon_observer *o = d->config.observer;
+        if (o && o->started)
+            start_watch_begin(&d->start_watch, d->env, d->node, o->started, o->ctx);
         daemon_cluster(d);
     }
 }
