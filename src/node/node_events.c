@@ -38,6 +38,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     if (n->view.leader != was->leader) {
         log_leader(n);
         cluster_conflict_leader_changed(n);
+        member_advice_check(n);
     }
 }
 
@@ -91,6 +92,7 @@ static void tick(struct node *n)
     cluster_conflict_check(n);
     member_lag_check(n);
     request_write_resume(n); /* a leadership transfer may have failed */
+    member_advice_check(n);
 }
 
 /* A job of a lane has ended: continues everything that waits for this. */

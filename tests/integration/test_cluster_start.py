@@ -319,7 +319,7 @@ def test_voter_moves_to_the_address_of_a_dead_voter(cluster):
 
 
 def test_restart_without_join(cluster):
-    """§3.6: a member restarts without -join; with an unreachable -join target it exits"""
+    """§3.6: a member restarts without -join; with an unreachable -join target it continues"""
     nodes = cluster.three_by_join()
     nodes[0].execute("CREATE TABLE t (n INTEGER)")
     for n in nodes:
@@ -330,8 +330,46 @@ def test_restart_without_join(cluster):
     wait_equal(nodes)
     nodes[2].terminate()
     nodes[2].flags = ["-join", f"localhost:{free_ports(1)[0]}", "-join-attempts", "1"]
-    nodes[2].start()
-    nodes[2].exits_with(1, "failed to join cluster", 10)
+    nodes[2].start().wait_ready()
+    assert "-join has no effect" in nodes[2].log_since_start()
+
+
+SHORT_TIMEOUTS = ["-raft-heartbeat-timeout=300ms", "-raft-election-timeout=300ms", "-raft-leader-lease-timeout=300ms"]
+
+
+@pytest.mark.parametrize("limit", [["-join-attempts=1"], ["-bootstrap-expect=2", "-bootstrap-expect-timeout=200ms"]], ids=["join", "expect"])
+def test_member_without_quorum_waits_and_names_the_guide(cluster, limit):
+    one = cluster.start("1", flags=SHORT_TIMEOUTS)
+    two = cluster.start("2", flags=[*SHORT_TIMEOUTS, "-join", f"localhost:{one.raft}"])
+    eventually(lambda: "this cluster has two voters" in one.log() + two.log(), "a warning about the size")
+    one.kill()
+    two.kill()
+    two.flags += limit
+    two.start()
+    eventually(lambda: "Recovery by raft/peers.json" in two.log_since_start(), two.tail)
+    assert "a quorum needs 2 of 2 voters, and 1 are connected" in two.log_since_start()
+    one.start()
+    two.wait_ready()
+
+
+def test_role_and_address_change_only_by_a_join(cluster):
+    one, _, node = cluster.three_by_join()
+    join = node.flags
+
+    def restart(*flags):
+        node.terminate()
+        node.flags = list(flags)
+        node.start()
+        eventually(lambda: "node HTTP API available" in node.log_since_start(), node.tail)
+        return node.log_since_start()
+
+    assert "-raft-non-voter has no effect: this node stays a voter" in restart("-raft-non-voter", *join)
+    assert one.request("DELETE", "/remove", {"id": node.name}).status == 200
+    assert "no effect" not in restart("-raft-non-voter", *join)
+    assert not one.members()[node.name]["voter"]
+    assert "stays a read replica" in restart(*join)
+    [node.raft] = free_ports(1)
+    assert f"the new Raft address localhost:{node.raft} has no effect" in restart("-raft-non-voter")
 
 
 # ---- §3.5: -bootstrap-expect --------------------------------------------------------------------------------

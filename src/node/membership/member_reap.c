@@ -85,6 +85,7 @@ static bool leader_is_unreachable(const struct node *n)
 void node_cluster_ready(struct node *n)
 {
     n->membership.started = true;
+    member_advice_on_flags(n);
 }
 
 /* This node is no longer a member: it stops to send and receive Raft messages. The database can

@@ -137,6 +137,16 @@ uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_
 /* Sets match_index and lag_ms of a member. */
 void member_lag_progress(const struct node *n, raft_id id, struct node_member_view *out);
 
+/* ---- member_advice.c ------------------------------------------------------------------------- */
+
+struct member_advice {
+    enum member_risk { RISK_NONE, RISK_TWO_VOTERS, RISK_NO_LEADER } risk;
+    uint64_t due_ms; /* of the next warning, if the risk lasts */
+};
+
+void member_advice_check(struct node *n);          /* also when the leader changes */
+void member_advice_on_flags(const struct node *n); /* once, when the node has found its cluster */
+
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
 
 struct bootstrap_state {
@@ -258,6 +268,7 @@ struct membership_module {
     struct bootstrap_state bootstrap;
     struct member_reap reap;
     struct member_lag lag;
+    struct member_advice advice;
     struct cluster_conflict conflict;
     bool was_member; /* at some time since the start */
     bool started;    /* node_cluster_ready was called */

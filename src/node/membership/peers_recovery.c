@@ -219,6 +219,11 @@ static int force(struct peers_recovery *r, struct log_store *log, struct wire_co
     r->cluster_id = r->conf.cluster_id;
     r->forced = r->forced_exists = r->recovered = true;
     env_log(r->env, "store", "node recovered successfully using %s/peers.json", r->dir);
+    env_warn(r->env, "store",
+             "the log of this node ends at index %llu. Later writes are lost, unless another "
+             "recovered node has them. A log archive or a backup may have more: see \"Recovery by "
+             "raft/peers.json\" in docs/use/operations.md",
+             (unsigned long long)r->last_index);
     return 0;
 }
 

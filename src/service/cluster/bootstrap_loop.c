@@ -176,11 +176,8 @@ static bool boot_over(const struct bootstrap_loop *b)
     if (b->step == BOOT_CREATING)
         return false;
     node_status_get(b->node, &status);
-    bool member = false;
-    for (uint32_t i = 0; i < status.member_count; i++)
-        member =
-            member || (status.members[i].self && (status.members[i].voter || !b->config.voter));
-    return status.has_leader && member;
+    const struct node_member_view *self = node_status_self(&status);
+    return status.has_leader && self && (self->voter || !b->config.voter);
 }
 
 static void boot_watch(struct env_timer *t)
@@ -193,7 +190,8 @@ static void boot_watch(struct env_timer *t)
         boot_end(b, 0, "");
         return;
     }
-    if (recallable && b->step != BOOT_CREATING && b->end_ns != 0 && now >= b->end_ns) {
+    if (recallable && b->step != BOOT_CREATING && b->end_ns != 0 && now >= b->end_ns &&
+        !join_must_go_on(b->node)) {
         boot_end(b, ERR_TIMEOUT, "boot timeout");
         return;
     }

@@ -25,7 +25,7 @@ struct boot_config {
     const char *const *addrs; /* borrowed until the loop ends */
     uint32_t count;
     bool voter;        /* false: only join (-raft-non-voter) */
-    uint64_t limit_ns; /* time limit for everything; 0: none */
+    uint64_t limit_ns; /* time limit, unless join_must_go_on; 0: none */
     struct env *https;
     uint64_t connect_timeout_ms;
     bool anonymous;

@@ -63,19 +63,45 @@ static void cluster_failed(struct cluster *c, const char *message)
 
 /* ---- join (§3.3) ----------------------------------------------------------------------------- */
 
+static void go_join(struct cluster *c, uint64_t delay_ns);
+
+/* Returns true if the node has all that a join could give it. */
+static bool is_active_member(const struct cluster *c)
+{
+    struct node_status status;
+    node_status_get(c->node, &status);
+    const struct node_member_view *self = node_status_self(&status);
+    return status.has_leader && self && (self->voter || c->config.options.raft_non_voter) &&
+           strcmp(self->addr, c->config.options.raft_adv_addr) == 0;
+}
+
+static void join_unsuccessful(struct cluster *c, int rc)
+{
+    if (is_active_member(c)) {
+        env_warn(c->env, "rqlited",
+                 "-join has no effect: the request failed, but this node is already a member of a "
+                 "cluster with a leader, and continues");
+        cluster_ready(c);
+    } else if (rc != ERR_DENIED && join_must_go_on(c->node)) {
+        go_join(c, ENV_S_NS);
+    } else {
+        cluster_failed(c, "failed to join cluster: failed to join cluster");
+    }
+}
+
 static void joined(void *ctx, int rc, const char *addr)
 {
     struct cluster *c = ctx;
     c->join = NULL;
     if (rc != 0) {
-        cluster_failed(c, "failed to join cluster: failed to join cluster");
+        join_unsuccessful(c, rc);
         return;
     }
     env_log(c->env, "rqlited", "successfully joined cluster at %s", addr);
     cluster_ready(c);
 }
 
-static void go_join(struct cluster *c)
+static void go_join(struct cluster *c, uint64_t delay_ns)
 {
     const struct cluster_options *o = &c->config.options;
     const struct join_config config = {
@@ -85,6 +111,7 @@ static void go_join(struct cluster *c)
         .https = c->config.https,
         .attempts = o->join_attempts,
         .interval_ns = o->join_interval,
+        .delay_ns = delay_ns,
         .connect_timeout_ms = ms_of(o->cluster_connect_timeout),
         .anonymous = c->config.anonymous,
     };
@@ -226,16 +253,25 @@ static void probed(void *ctx, const char *addr)
     } else if (c->config.options.bootstrap_expect > 0) {
         go_boot(c);
     } else {
-        go_join(c);
+        go_join(c, 0);
     }
 }
 
 static void go_through_list(struct cluster *c, const struct node_status *status)
 {
     const struct cluster_options *o = &c->config.options;
-    if (o->bootstrap_expect <= 0 && status->member_count == 1 && status->members[0].self) {
+    bool alone = o->bootstrap_expect <= 0 && status->member_count == 1 && status->members[0].self;
+    if (alone && status->log.recovered) {
+        env_warn(
+            c->env, "rqlited",
+            "-join has no effect: this node is the only member of a cluster that was recovered "
+            "with raft/peers.json. To join another cluster, use an empty data directory");
+        cluster_ready(c);
+        return;
+    }
+    if (alone) {
         cluster_failed(c, "node is the only node in a single-node cluster, joining other clusters "
-                          "not supported");
+                          "not supported: start it without -join, or with an empty data directory");
         return;
     }
     int rc = probe_start(c->env, PROBE_HTTP, o->joins, o->join_count, probed, c, &c->probe);
@@ -329,7 +365,8 @@ void cluster_finish(struct cluster *c, void (*stopped)(void *ctx), void *ctx)
 
 bool cluster_stop(struct cluster *c, const char **message)
 {
-    bool was_settled = c->settled;
+    /* The start of a member has succeeded, even if its join request has no reply yet. */
+    bool was_settled = c->settled || ((c->join || c->probe) && is_active_member(c));
     *message = "";
     if (c->stopping)
         return false;

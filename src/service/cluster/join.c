@@ -27,6 +27,7 @@ struct join {
     int64_t round;
     int first_rc; /* JOIN_NOTIFY: the first failure */
     bool asking, canceled;
+    bool refused;                /* a node has replied with a permanent error */
     struct api_resolve *resolve; /* NULL: not running */
     struct probe *probe;         /* NULL: not running */
     struct err_text failure;     /* of the request that the probe follows */
@@ -57,7 +58,7 @@ static void join_next(struct join *j, const char *addr)
     if (j->config.purpose == JOIN_NOTIFY)
         join_end(j, j->first_rc, addr);
     else if (++j->round >= j->config.attempts)
-        join_end(j, ERR_REFUSED, addr);
+        join_end(j, j->refused ? ERR_DENIED : ERR_REFUSED, addr);
     else
         env_timer_arm(&j->timer, j->config.interval_ns > 0 ? (uint64_t)j->config.interval_ns : 0);
 }
@@ -122,6 +123,7 @@ static void join_joined(void *ctx, int rc, const char *why)
 {
     struct join *j = ctx;
     j->asking = false;
+    j->refused |= is_refusal(rc) || rc == ERR_NOT_FOUND; /* the latter: it is another cluster */
     if (join_probe(j, rc, why))
         return;
     if (rc != 0)
@@ -191,9 +193,17 @@ int join_start(struct env *e, struct node *n, const struct join_config *config,
     j->done = done;
     j->ctx = ctx;
     env_timer_init(&j->timer, e, join_timer, j);
-    env_timer_arm(&j->timer, 0);
+    env_timer_arm(&j->timer, config->delay_ns);
     *out = j;
     return 0;
+}
+
+bool join_must_go_on(const struct node *n)
+{
+    struct node_status s;
+
+    node_status_get(n, &s);
+    return s.has_leader || (node_status_self(&s) && s.conflict != NODE_CONFLICT_REMOVED);
 }
 
 void join_cancel(struct join *j)

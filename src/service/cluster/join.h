@@ -21,6 +21,7 @@ struct join_config {
     struct env *https; /* for https:// addresses; NULL: there are none */
     int64_t attempts;  /* passes over the list; JOIN_NOTIFY: one */
     int64_t interval_ns;
+    uint64_t delay_ns; /* before the first pass */
     uint64_t connect_timeout_ms;
     bool anonymous; /* the requests have no credentials; used for a hint after a failure */
     /* There may be no cluster yet, and some nodes may not run: this is logged only if report is
@@ -29,10 +30,14 @@ struct join_config {
 };
 
 /* done() is called exactly once, in a later turn, unless join_cancel is called before. addr: the
- * address that succeeded. JOIN_NOTIFY: rc is the first error. */
+ * address that succeeded. JOIN_NOTIFY: rc is the first error. JOIN_MEMBER: ERR_DENIED if a node
+ * has refused the request, ERR_REFUSED after other failures. */
 int join_start(struct env *e, struct node *n, const struct join_config *config,
                void (*done)(void *ctx, int rc, const char *addr), void *ctx,
                struct join **out) MUST_USE;
+/* Returns true if the node must not exit when its time for joining is over: it is receiving data
+ * from a leader, or it is a member whose vote the others may need. */
+bool join_must_go_on(const struct node *n);
 /* done() will not be called. j may be NULL. Call it before the node is stopped. */
 void join_cancel(struct join *j);
 
