@@ -29,6 +29,7 @@ struct objstore_config {
     bool continue_on_failure; /* restore */
     bool archive;             /* backup: also write the log archive (operations.md §12) */
     int64_t archive_interval_ns, archive_snapshot_ns, archive_retention_ns; /* with archive: > 0 */
+    struct err_text unused; /* a warning about keys without an effect; "": none */
 };
 
 /* The object, and its server or directory. */

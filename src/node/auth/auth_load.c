@@ -94,6 +94,10 @@ static int entry_parse(const cJSON *item, struct entry *out, int number, struct 
     }
     if (!cJSON_IsString(out->username) || out->username->valuestring[0] == '\0')
         REFUSE(why, "entry %d has no username", number);
+    /* After a misspelling, anyone could log in with the empty password. */
+    if (!out->password && !out->token && strcmp(out->username->valuestring, "*") != 0 &&
+        cJSON_GetArraySize(item) > (out->perms ? 2 : 1))
+        REFUSE(why, "entry %d has an unknown key, and no \"password\"", number);
     if (out->password && !cJSON_IsNull(out->password) && !cJSON_IsString(out->password))
         REFUSE(why, "entry %d: password is not a string", number);
     return 0;

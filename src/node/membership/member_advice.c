@@ -23,7 +23,13 @@ static uint32_t voter_count(const struct node *n, bool only_connected)
 void member_advice_on_flags(const struct node *n)
 {
     const struct wire_member *self = n->view.am_member ? node_member(n, n->id) : NULL;
+    const struct wire_conf *conf = node_conf(n);
 
+    for (uint32_t i = 0; !self && conf && i < conf->count; i++)
+        if (conf->members[i].store_id == n->store_id)
+            env_warn(n->env, "cluster",
+                     "the ID %s is not that of a member: this data directory needs -node-id %s",
+                     n->name, conf->members[i].name);
     if (self && self->replica != n->config.non_voter)
         env_warn(n->env, "cluster",
                  "%s. To change its role, remove it (DELETE /remove), and restart it with -join",

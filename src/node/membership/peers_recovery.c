@@ -21,6 +21,7 @@
  * The configuration also names the former clusters, whose automatic backup the new cluster may
  * replace unless it has later changes. The first leader adds the index (node_events.c). */
 #include "node_int.h"
+#include <rq/json/value.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
@@ -169,6 +170,9 @@ static int peers_read(const struct peers_recovery *r, struct wire_conf *conf, bo
     *requested = rc != ERR_NOT_FOUND;
     if (*requested)
         env_log(r->env, "store", "attempting node recovery using %s/peers.json", r->dir);
+    struct err_text unused;
+    if (rc == 0 && json_keys_unused(buf_slice(&b), "id address non_voter", false, &unused))
+        env_warn(r->env, "store", "peers.json: %s", unused.text);
     if (rc == 0)
         rc = peers_file_parse(buf_slice(&b), conf, why);
     else if (*requested)

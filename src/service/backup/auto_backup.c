@@ -113,8 +113,11 @@ static void submit(struct auto_backup *b, env_task_work_fn *work, env_task_step_
 static int open_run(void *ctx)
 {
     struct auto_backup *b = ctx;
-    return objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store,
-                         &b->task.why);
+    int rc = objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store,
+                           &b->task.why);
+    if (b->settings.unused.text[0] != '\0')
+        env_warn(b->env, "rqlited", "-auto-backup: %s", b->settings.unused.text);
+    return rc;
 }
 
 /* At the start, and before uploads until the server has answered. */

@@ -223,6 +223,8 @@ static int fetch_run(void *ctx)
     int rc = env_dir_create(r->env, r->config.dir);
     if (rc == 0)
         rc = objstore_open(r->env, r->config.path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
+    if (r->settings.unused.text[0] != '\0')
+        env_warn(r->env, "rqlited", "-auto-restore: %s", r->settings.unused.text);
     if (rc == 0) {
         r->outcome = uses_archive(r) ? CANNOT_START : CANNOT_DOWNLOAD;
         rc = origin_read(r, store, &reason);

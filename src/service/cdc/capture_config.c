@@ -6,7 +6,9 @@
 #include <rq/db.h>
 #include <rq/http.h>
 #include <rq/json/tree.h>
+#include <rq/json/value.h>
 #include <rq/util/mem.h>
+#include <stdio.h>
 #include <strings.h>
 
 enum { FILE_BYTES_MAX = 64 * 1024, HISTORY_BYTES_MIN = 64 * 1024 };
@@ -125,7 +127,7 @@ static bool value_read(const cJSON *v, enum kind kind, void *to)
     return cJSON_IsString(v) || (double)number == v->valuedouble;
 }
 
-static int keys_read(struct capture *c, struct err_text *why)
+static int keys_read(struct capture *c, struct slice text, struct err_text *why)
 {
     const cJSON *top = c->json, *tls = cJSON_GetObjectItem(top, "tls");
     struct cdc_config *k = &c->config;
@@ -157,13 +159,20 @@ static int keys_read(struct capture *c, struct err_text *why)
         {tls, "server_name", TEXT, &c->server_name},
         {tls, "insecure_skip_verify", BOOL, &c->insecure},
     };
+    char known[1024];
+    size_t len = 0;
+    struct err_text unused;
 
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        len += (size_t)snprintf(known + len, sizeof(known) - len, "%s%s ",
+                                keys[i].in == top ? "" : "tls.", keys[i].name);
         const cJSON *v = cJSON_GetObjectItem(keys[i].in, keys[i].name);
         if (v && !cJSON_IsNull(v) && !value_read(v, keys[i].kind, keys[i].to))
             return err_set(why, ERR_INVALID, "%s must be %s", keys[i].name,
                            kind_names[keys[i].kind]);
     }
+    if (json_keys_unused(text, known, true, &unused))
+        env_warn(c->env, "rqlited", "-cdc-config: %s", unused.text);
     if (!c->endpoint)
         return err_set(why, ERR_INVALID, "endpoint is required");
     if (k->history_bytes < HISTORY_BYTES_MIN || k->history_bytes > k->queue_bytes)
@@ -182,10 +191,11 @@ static int file_read(struct capture *c, const char *path, struct err_text *why)
     int rc = env_file_load(c->env, path, &text, why);
     if (rc == 0)
         c->json = json_tree_parse(buf_slice(&text));
-    buf_fini(&text);
     if (rc == 0 && !cJSON_IsObject(c->json))
         rc = err_set(why, ERR_INVALID, "%s is not a JSON object", path);
-    return rc ? rc : keys_read(c, why);
+    rc = rc ? rc : keys_read(c, buf_slice(&text), why);
+    buf_fini(&text);
+    return rc;
 }
 
 int capture_create(struct env *e, const char *value, struct capture **out, struct err_text *why)

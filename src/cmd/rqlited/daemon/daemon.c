@@ -12,6 +12,7 @@
 
 #include "data_dir.h"
 #include "facts.h"
+#include "flags_int.h"
 #include "node_config.h"
 #include "secrets.h"
 #include "start_watch.h"
@@ -689,6 +690,7 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     env_turn_init(&d->stop_turn, e, daemon_stop_run, d);
     (void)snprintf(d->api_url, sizeof(d->api_url), "%s://%s",
                    d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
+    flags_log_unused(e, d->flags);
     int rc = secrets_load(e, d->flags, &d->secrets, why);
     if (rc == 0)
         rc = capture_create(e, d->flags->cdc_config, &d->capture, why);

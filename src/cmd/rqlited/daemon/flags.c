@@ -28,6 +28,11 @@ const struct flags *flags_defaults(void)
     return &flag_defaults;
 }
 
+struct cli_flags flags_rows(void)
+{
+    return (struct cli_flags){flag_table, FLAG_COUNT};
+}
+
 const struct cli_flag *flags_row_find(const char *name, size_t len)
 {
     return cli_flag_find(flag_table, FLAG_COUNT, name, len);
@@ -80,7 +85,7 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
                 "failed to parse command-line flags: missing required argument: DataPath");
         return FLAGS_MISSING;
     }
-    const struct cli_flags flags = {flag_table, FLAG_COUNT};
+    const struct cli_flags flags = flags_rows();
     const struct cli_flag *taken = NULL;
     enum cli_outcome parsed;
     while ((parsed = cli_flag_parse(&flags, argc, argv, &at, out, &taken, why)) == CLI_STORED)
@@ -99,5 +104,3 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
     }
     return flags_check(out, path_exists, why) == 0 ? FLAGS_RUN : FLAGS_REFUSED;
 }
-
-/* ---- flags without effect -------------------------------------------------------------------- */

@@ -1,11 +1,13 @@
-/* flags_int.h — shared by flags.c (syntax), flags_check.c (combinations) and flags_help.c. */
+/* flags_int.h — functions on flags that only this module uses. */
 #ifndef RQ_DAEMON_FLAGS_INT_H
 #define RQ_DAEMON_FLAGS_INT_H
 
 #include <rq/daemon/flags.h>
 
 #include <rq/cli.h>
+#include <rq/env.h>
 
+struct cli_flags flags_rows(void);
 /* Returns NULL if there is no such flag. */
 const struct cli_flag *flags_row_find(const char *name, size_t len);
 
@@ -16,5 +18,9 @@ int flags_check_reap(const struct flags *f, struct err_text *why) MUST_USE;
  * flags_check_reap. */
 int flags_check(struct flags *f, bool (*path_exists)(const char *path),
                 struct err_text *why) MUST_USE;
+
+bool flags_join_by_https(const struct flags *f); /* -join has such an address */
+/* Logs a warning for each flag that has no effect, or whose value is replaced. */
+void flags_log_unused(struct env *e, const struct flags *f);
 
 #endif

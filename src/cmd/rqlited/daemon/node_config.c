@@ -61,8 +61,7 @@ static uint32_t reader_count(int64_t flag)
     return flag <= 0 || flag > LIMIT_NODE_READERS ? LIMIT_NODE_READERS : (uint32_t)flag;
 }
 
-/* daemon.md §1.3: case-insensitive; unknown values mean INFO. */
-static enum node_raft_log raft_log_of(const char *text)
+enum node_raft_log node_config_raft_log(const char *text)
 {
     static const struct {
         const char *name;
@@ -80,7 +79,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
                                         const struct raft_timeouts *timing)
 {
     return (struct node_config){
-        .raft_log = raft_log_of(f->raft_log_level),
+        .raft_log = node_config_raft_log(f->raft_log_level),
         .name = f->node_id,
         .raft_bind = f->raft_addr,
         .raft_addr = f->raft_adv_addr,

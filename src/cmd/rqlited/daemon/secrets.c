@@ -1,7 +1,9 @@
 /* secrets.c — loads credentials and certificates. */
 #include "secrets.h"
 
-#include <rq/cluster.h>
+#include "flags_int.h"
+
+#include <rq/json/value.h>
 #include <rq/limits.h>
 #include <rq/util/mem.h>
 
@@ -38,8 +40,14 @@ static void join_as_load(struct secrets *s, struct slice json)
 
 static int credentials_use(struct secrets *s, struct slice json, struct err_text *why)
 {
+#define PERM_PATH_(name, text) " perms." text
+    static const char known[] = "username password token perms" AUTH_PERM_TABLE(PERM_PATH_);
+#undef PERM_PATH_
+    struct err_text unused;
     int rc = s->auth_queue ? auth_queue_replace(s->auth_queue, json, why)
                            : auth_queue_create(s->env, json, &s->auth_queue, why);
+    if (rc == 0 && json_keys_unused(json, known, true, &unused))
+        env_warn(s->env, "rqlited", "-auth: %s", unused.text);
     if (rc == 0 && given(s->flags->join_as))
         join_as_load(s, json);
     return rc;
@@ -201,19 +209,16 @@ static int node_tls_load(struct env *e, const struct flags *f, struct tls **out,
     return 0;
 }
 
-static bool joins_https(const struct flags *f)
-{
-    for (uint32_t i = 0; i < f->join_count; i++)
-        if (cluster_address_is_url(f->joins[i]) && (f->joins[i][4] == 's' || f->joins[i][4] == 'S'))
-            return true;
-    return false;
-}
-
 int secrets_load(struct env *e, const struct flags *f, struct secrets *out, struct err_text *why)
 {
     *out = (struct secrets){.env = e, .flags = f};
+    /* A warning would not be enough: the port would be open to everyone. */
+    if (f->http_verify_client && !given(f->http_cert))
+        return err_set(why, ERR_INVALID, "-http-verify-client needs -http-cert and -http-key");
+    if (f->node_verify_client && !given(f->node_cert))
+        return err_set(why, ERR_INVALID, "-node-verify-client needs -node-cert and -node-key");
     int rc = files_load(out, why);
-    if (rc == 0 && (given(f->http_cert) || joins_https(f)))
+    if (rc == 0 && (given(f->http_cert) || flags_join_by_https(f)))
         rc = https_load(e, f, &out->tls, why);
     if (rc == 0 && (given(f->node_cert) || given(f->node_ca_cert)))
         rc = node_tls_load(e, f, &out->node_tls, why);

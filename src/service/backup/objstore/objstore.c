@@ -122,6 +122,23 @@ static int kind_find(const struct json_value *root, struct arena *a,
     return *out ? 0 : err_set(why, ERR_INVALID, "unsupported storage type");
 }
 
+/* One file may serve backup and restore, so the keys of both are known. */
+static void unused_find(const struct objstore *s, struct slice text, struct objstore_config *c)
+{
+    char known[512];
+
+    (void)snprintf(known, sizeof(known),
+                   "version type interval timeout vacuum no_compress timestamp replace "
+                   "continue_on_failure archive %s sub %s",
+                   c->archive ? "archive_interval archive_snapshot_interval archive_retention" : "",
+                   s->kind == &objstore_dir ? "sub.dir sub.name"
+                   : s->kind == &objstore_gcs
+                       ? "sub.bucket sub.name sub.endpoint sub.credentials_path"
+                       : "sub.bucket sub.path sub.endpoint sub.region sub.access_key_id "
+                         "sub.secret_access_key sub.force_path_style sub.part_size");
+    (void)json_keys_unused(text, known, false, &c->unused);
+}
+
 static int root_read(struct objstore *s, struct slice text, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
@@ -156,6 +173,8 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
     int rc = env_expand(e, text, &root);
     if (rc == 0)
         rc = root_read(s, buf_slice(&root), use, config, &reason);
+    if (rc == 0)
+        unused_find(s, buf_slice(&root), config);
     buf_fini(&root);
     if (rc != 0) {
         (void)err_set(why, rc, "%s", reason.text[0] != '\0' ? reason.text : err_text_of(rc));

@@ -310,7 +310,11 @@ static int disco_fill(struct disco *d, const struct disco_config *config, struct
         return err_set(why, ERR_INVALID, "unknown mode");
     if ((size_t)snprintf(d->key, sizeof(d->key), "%s", config->key) >= sizeof(d->key))
         return err_set(why, ERR_TOO_BIG, "-disco-key is too long");
-    return disco_settings_read(d->env, d->kind, config->json, config->raft_port, &d->settings, why);
+    int rc =
+        disco_settings_read(d->env, d->kind, config->json, config->raft_port, &d->settings, why);
+    if (d->settings.unused.text[0] != '\0')
+        env_warn(d->env, "disco", "-disco-config: %s", d->settings.unused.text);
+    return rc;
 }
 
 int disco_create(struct env *e, const struct disco_config *config, struct disco **out,

@@ -2,6 +2,7 @@
  * §4.1–§4.3). Unknown keys are ignored. */
 #include "disco_int.h"
 
+#include <rq/json/value.h>
 #include <rq/limits.h>
 #include <rq/util/base64.h>
 
@@ -272,6 +273,17 @@ static int read_etcd(const cJSON *root, struct disco_settings *s, struct err_tex
 
 /* ---- all modes ------------------------------------------------------------------------------- */
 
+static const char *const known_keys[] = {
+    [DISCO_DNS] = "name port servers",
+    [DISCO_DNS_SRV] = "name service servers",
+    [DISCO_CONSUL] = "address scheme datacenter token token_file namespace partition basic_auth "
+                     "basic_auth.username basic_auth.password tls_config tls_config.address "
+                     "tls_config.ca_file tls_config.ca_path tls_config.ca_pem tls_config.cert_file "
+                     "tls_config.cert_pem tls_config.key_file tls_config.key_pem "
+                     "tls_config.insecure_skip_verify",
+    [DISCO_ETCD] = "endpoints username password dial-timeout",
+};
+
 static int read_object(enum disco_kind kind, const cJSON *root, struct disco_settings *s,
                        struct err_text *why)
 {
@@ -311,6 +323,8 @@ int disco_settings_read(struct env *e, enum disco_kind kind, struct slice json, 
     }
     if (rc == 0)
         rc = read_object(kind, root, s, why);
+    if (rc == 0 && root)
+        (void)json_keys_unused(buf_slice(&text), known_keys[kind], false, &s->unused);
     cJSON_Delete(root);
     buf_fini(&text);
     return rc;
