@@ -183,7 +183,7 @@ target_compile_definitions(rqlited PRIVATE RQ_VERSION="${RQ_VERSION}" RQ_RELEASE
 rq_list_modules(rqlited)
 add_executable(rqlite src/cmd/rqlite/main.c)
 target_link_libraries(rqlite PRIVATE rq_shell rq_commit)
-target_compile_definitions(rqlite PRIVATE RQ_VERSION="${RQ_VERSION}")
+target_compile_definitions(rqlite PRIVATE RQ_VERSION="${RQ_VERSION}" RQ_RELEASE="${PROJECT_VERSION}")
 add_executable(rqbench src/cmd/rqbench/main.c)
 target_link_libraries(rqbench PRIVATE rq_bench)
 add_executable(rqsim sim/main.c)

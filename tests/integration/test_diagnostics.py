@@ -325,6 +325,7 @@ def check_nodes(node, voters, others):
 def check_licenses(node, binary):
     """O9.1: each library that the program loads has a notice."""
     text = node.request("GET", "/licenses").body.decode()
+    assert f" {node.status('build.release')}, compatible with rqlite v" in text.splitlines()[0]
     names = {"sqlite3": "SQLite", "uv": "libuv", "uring": "liburing", "cjson": "cJSON", "crypt": "libcrypt", "zstd": "libzstd",
              "ssl": "OpenSSL", "crypto": "OpenSSL", "curl": "libcurl", "cares": "c-ares", "z": "zlib", "c": "GNU C Library",
              "m": "GNU C Library", "pcre2-8": "PCRE2", "expat": "Expat", "archive": "libarchive", "wslay": "wslay"}

@@ -144,7 +144,12 @@ def test_the_permissions_of_the_guide_suffice(cluster):
 
     old, new = start("old", "query", "status", "backup"), start("new", "query", "status", "load")
     old.request("POST", "/db/execute", ["CREATE TABLE t AS SELECT 7"], user="root:x").result()
-    subprocess.run([program("rqlite"), "-p", str(new.http), "-u", "new:x", "-e", f".migrate http://old:x@localhost:{old.http}"], check=True, timeout=60)
+    url = f"http://localhost:{old.http}"
+    assert f":{new.http} without credentials: the new cluster needs a user with the permissions query, status and load" in migrate(new, url)[1]
+    os.environ.update(RQLITE_USER="new:x", RQLITE_MIGRATE_USER="old:x")
+    status, output = migrate(new, url.replace("//", "//ann:secret@"))
+    assert status != 0 and f"{url} as user ann: the old cluster" in output and "backup" in output and "secret" not in output
+    assert migrate(new, url)[0] == 0
     assert new.request("POST", "/db/query", ["SELECT * FROM t"], user="new:x").rows() == [[7]]
 
 

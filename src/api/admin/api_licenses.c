@@ -2,6 +2,8 @@
  * linked with, each with a heading and a separator line. The versions are those of the build. */
 #include "api_int.h"
 
+#include <stdio.h>
+
 /* CMakeLists.txt defines the macros RQ_…_VERSION. */
 
 #define MIT_TERMS                                                                                  \
@@ -114,11 +116,13 @@ static void notice_put(struct buf *text, const struct notice *n, const char *ver
 void api_licenses(struct api_request *r)
 {
     const struct api *a = r->conn->api;
+    char own[160];
     struct buf text;
+    (void)snprintf(own, sizeof(own), "%s, compatible with rqlite %s", a->facts.release, a->version);
     buf_init(&text, 256 * 1024);
     for (size_t i = 0; i < sizeof(notices) / sizeof(notices[0]); i++)
         notice_put(&text, &notices[i],
-                   i == 0               ? a->version
+                   i == 0               ? own
                    : notices[i].version ? notices[i].version
                                         : a->facts.sqlite_version);
     api_reply_buf(r, API_TYPE_TEXT, &text);

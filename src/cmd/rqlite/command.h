@@ -55,9 +55,10 @@ command_fn command_licenses, command_ping, command_version;
 command_fn command_connect, command_use;
 /* Creates a client for a URL, with the TLS options of the session. storage: borrowed as long as the
  * client exists. *level, unless level is NULL: that of the URL, or NULL. Returns false after
- * printing an error. */
-bool command_connect_client(struct session *s, const char *url, struct connect_storage *storage,
-                            struct client **out, const char **level);
+ * printing an error. user: credentials for a URL without any; may be NULL. */
+bool command_connect_client(struct session *s, const char *url, const char *user,
+                            struct connect_storage *storage, struct client **out,
+                            const char **level);
 /* command_members.c */
 command_fn command_hosts, command_top, command_verify;
 

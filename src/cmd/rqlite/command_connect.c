@@ -23,12 +23,14 @@ static struct options options_kept(const struct client_settings *c)
                             .timeout_ms = c->timeout_ms};
 }
 
-bool command_connect_client(struct session *s, const char *url, struct connect_storage *storage,
-                            struct client **out, const char **level)
+bool command_connect_client(struct session *s, const char *url, const char *user,
+                            struct connect_storage *storage, struct client **out,
+                            const char **level)
 {
     struct options o = options_kept(client_settings_of(s->client));
     struct err_text why;
 
+    o.user = user ? user : "";
     if (options_url_parse(&o, url, storage->url, &why) != 0 ||
         connect_client(out, &o, storage, &why) != 0) {
         session_error(s, "%s", why.text);
@@ -49,7 +51,8 @@ void command_connect(struct session *s, const struct statement_words *w)
         session_error(s, "please specify one address, such as http://host:4001");
     } else if (!storage) {
         session_error(s, "out of memory");
-    } else if (command_connect_client(s, w->all, storage, &c, &level) && connect_greet(s, c, "")) {
+    } else if (command_connect_client(s, w->all, NULL, storage, &c, &level) &&
+               connect_greet(s, c, "")) {
         client_destroy(s->client);
         mem_free(s->storage);
         s->client = c;

@@ -25,6 +25,18 @@
 
 enum { PATH_BYTES = 4096, ARENA_MAX = 1 << 26 };
 
+static const char source_needs[] =
+    "the old cluster needs a user with the permissions query, status and backup. Set "
+    "RQLITE_MIGRATE_USER=NAME:PASSWORD, or use http://NAME@HOST to be asked for the password";
+static const char target_needs[] = "the new cluster needs a user with the permissions query, "
+                                   "status and load. Use -u or RQLITE_USER";
+
+static void client_select(struct session *s, struct client *c, const char *needs)
+{
+    s->client = c;
+    s->needs = needs;
+}
+
 /* Requests a JSON document, which is valid until the arena is reset. NULL: an error was printed. */
 static const struct json_value *document_fetch(struct session *s, const char *path, struct arena *a)
 {
@@ -196,7 +208,7 @@ static struct position position_of(struct session *s, struct client *source, str
     enum { TRIES = 100, PAUSE_US = 100 * 1000 };
     struct client *target = s->client;
 
-    s->client = source;
+    client_select(s, source, source_needs);
     const struct json_value *status =
         document_fetch(s, "db/query?level=strong&raft_index&q=SELECT+1", a);
     struct position p = {.read_index = json_member_u64(status, "raft_index")};
@@ -213,7 +225,7 @@ static struct position position_of(struct session *s, struct client *source, str
         if (p.write.len == 0)
             (void)usleep(PAUSE_US);
     }
-    s->client = target;
+    client_select(s, target, target_needs);
     return p;
 }
 
@@ -236,9 +248,9 @@ static void source_copy(struct session *s, struct client *source, const char *fi
     struct client *target = s->client;
     struct position p = position_of(s, source, a);
 
-    s->client = source;
+    client_select(s, source, source_needs);
     bool ok = p.write.len > 0 && command_file_save(s, file);
-    s->client = target;
+    client_select(s, target, target_needs);
     if (ok && is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first", a) &&
         target_is_empty(s, a) && command_file_load(s, file) &&
         is_unchanged(
@@ -255,7 +267,7 @@ static void from_cluster(struct session *s, const char *url, struct arena *a)
     struct connect_storage storage = {.url = ""};
     struct client *source = NULL;
 
-    if (!command_connect_client(s, url, &storage, &source, NULL))
+    if (!command_connect_client(s, url, getenv("RQLITE_MIGRATE_USER"), &storage, &source, NULL))
         return;
     (void)snprintf(file, sizeof(file), "%s/rqlite-migrate-XXXXXX", folder ? folder : "/var/tmp");
     int fd = mkstemp(file);
@@ -275,11 +287,13 @@ void command_migrate(struct session *s, const struct statement_words *w)
     struct arena a;
 
     arena_init(&a, ARENA_MAX);
+    s->needs = target_needs;
     /* The text is not repeated: it may be an address with a password. */
     if (w->count == 0 || (!strstr(w->all, "://") && access(w->all, F_OK) != 0 && errno == ENOENT))
         session_error(s, "please specify the URL of a running rqlite (http://…), or the existing "
                          "data directory of a stopped one");
     else if (target_is_empty(s, &a))
         (strstr(w->all, "://") ? from_cluster : from_directory)(s, w->all, &a);
+    s->needs = NULL;
     arena_fini(&a);
 }

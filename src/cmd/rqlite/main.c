@@ -206,6 +206,8 @@ static int shell_run(struct session *s, struct options *o)
     return exit_status(s, o);
 }
 
+static const char release[] = "release " RQ_RELEASE ", compatible with rqlite " RQ_VERSION;
+
 int main(int argc, char **argv)
 {
     static struct connect_storage storage;
@@ -223,6 +225,7 @@ int main(int argc, char **argv)
         return show_usage(&o);
     if (o.version) {
         (void)printf("Version %s, commit %s, built on %s\n", RQ_VERSION, RQ_COMMIT, RQ_BUILD_TIME);
+        (void)puts(release);
         return 0;
     }
     if (o.ignored)
@@ -231,7 +234,7 @@ int main(int argc, char **argv)
     if (connect_address(&o, &storage, &why) != 0)
         return usage_failure(&o, "", why.text);
     session_init(&s);
-    s.version = RQ_VERSION;
+    s.version = release;
     int status = 1;
     if (connect_client(&s.client, &o, &storage, &why) != 0) {
         session_error(&s, "%s", why.text);

@@ -194,7 +194,12 @@ void session_refused(struct session *s, const struct client_reply *reply, const 
 
     if (reply->status == 401) {
         enum session_outcome before = s->outcome;
-        session_error(s, "unauthorized");
+        const char *user = client_settings_of(s->client)->user;
+        if (s->needs)
+            session_error(s, "unauthorized at %s %s%s: %s", client_address(s->client),
+                          user[0] ? "as user " : "without credentials", user, s->needs);
+        else
+            session_error(s, "unauthorized");
         s->outcome = before == SESSION_GOOD ? SESSION_UNAUTHORIZED : before;
         return;
     }

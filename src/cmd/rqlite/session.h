@@ -91,6 +91,8 @@ struct session {
     bool keys; /* the server supports idempotency keys */
     /* SQL to append to a text for /db/load, if the server does not restore its settings itself. */
     const char *load_tail;
+    /* During a command with two clusters: what a user needs at that of `client`. Otherwise NULL. */
+    const char *needs;
 
     /* settings of dot-commands */
     bool blobarray, changes, forcewrites, timer, writetime, bail;
