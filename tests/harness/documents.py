@@ -1,12 +1,21 @@
 """A shell for the commands that documents show."""
 import contextlib
 import os
+import re
 import signal
 import socket
 import subprocess
+import textwrap
 
-from .node import REPORTS, program
+from .node import REPORTS, ROOT, program
 from .wait import until
+
+
+def examples_of(heading):
+    """The blocks of commands in a section of docs/use/operations.md."""
+    with open(os.path.join(ROOT, "docs", "use", "operations.md"), encoding="utf-8") as f:
+        section = f.read().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return [textwrap.dedent(text) for language, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```$", section, re.M | re.S) if not language]
 
 
 def ports_are_free():
@@ -34,8 +43,8 @@ class Shell:
         with open(self.home / "log", "ab") as log:
             self.group = subprocess.Popen(["bash", "-c", script], stdout=log, stderr=log, start_new_session=True, **self.options)
 
-    def run(self, commands, check=True):
-        done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", commands], capture_output=True, text=True, timeout=60, **self.options)
+    def run(self, commands, check=True, limit_s=60):
+        done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", commands], capture_output=True, text=True, timeout=limit_s, **self.options)
         assert done.returncode == 0 or not check, f"{commands}\nended with {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout
 
@@ -46,6 +55,9 @@ class Shell:
         return self
 
     def __exit__(self, *_):
+        self.stop()
+
+    def stop(self):
         if self.group:
             os.killpg(self.group.pid, signal.SIGTERM)
             try:
@@ -54,6 +66,7 @@ class Shell:
             finally:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(self.group.pid, signal.SIGKILL)
+            self.group = None
             log = (self.home / "log").read_text(errors="replace")
             print(log[-3000:])
             assert not any(report in log for report in REPORTS)

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from harness import ROOT
-from harness.documents import Shell
+from harness.documents import Shell, examples_of
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
@@ -57,12 +57,6 @@ def test_quick_start(shell, name):
         printed = shell.run(blocks["requests"])
         assert '"columns":["id","name"]' in printed and '"error"' not in printed
         assert "INSERT" not in blocks["requests"] or blocks["requests"].count("SELECT * FROM foo") == printed.count('"values":[[1,"bar"]]')
-
-
-def examples_of(heading):
-    with open(os.path.join(ROOT, "docs", "use", "operations.md"), encoding="utf-8") as f:
-        section = f.read().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return re.findall(r"^```\n(.*?)^```$", section, re.M | re.S)
 
 
 @pytest.mark.needs("sqlite3", "openssl")

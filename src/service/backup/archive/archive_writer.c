@@ -142,6 +142,24 @@ static int history_check(struct archive *a)
     return err_set(&a->task.why, ERR_STALE, "%s", ahead_text);
 }
 
+/* A recovery from a node that was behind loses writes that the archive still has. */
+static void recovery_check(struct archive *a)
+{
+    const struct wire_former *former = &a->position.former[0];
+    struct archive_range g;
+    uint64_t last = 0;
+
+    for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);)
+        last = g.cluster_id == former->cluster_id ? g.last : last;
+    if (last > former->last_index)
+        env_warn(a->env, "archive",
+                 "the archive has entries up to index %" PRIu64
+                 ", but the recovery kept only those up to %" PRIu64
+                 ". To get the lost writes, start a node with an empty directory, "
+                 "-auto-restore and -restore-to latest -restore-cluster %016" PRIx64,
+                 last, former->last_index, former->cluster_id);
+}
+
 static int refresh_run(void *ctx)
 {
     struct archive *a = ctx;
@@ -157,6 +175,8 @@ static int refresh_run(void *ctx)
         return rc;
     a->rounds_to_list = LIST_ROUNDS;
     rc = archive_catalog_list(&a->catalog, a->store, &a->task.cancel, &a->task.why);
+    if (rc == 0 && elected)
+        recovery_check(a);
     if (rc == 0)
         summarize(a);
     if (rc == 0 && elected && (rc = history_check(a)) == 0)

@@ -1,0 +1,212 @@
+"""The procedures of docs/use/operations.md, with the commands of that page, on three nodes of which one is far behind: it lacks
+--megabytes of data, and needs a snapshot. For the network, see test_documents.py."""
+import itertools
+import json
+import re
+import shutil
+import time
+
+import pytest
+
+from harness import Writers, eventually, start_all, until, wait_leader
+from harness.documents import Shell, examples_of
+
+pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
+
+LIMIT_S = 600  # for catching up, at any size
+
+
+class Site:
+    """The nodes of the guide, with its ports and directories."""
+
+    def __init__(self, cluster, shell, megabytes):
+        self.shell, self.megabytes = shell, megabytes
+        self.nodes = [cluster.node(str(i), (3999 + 2 * i, 4000 + 2 * i)) for i in (1, 2, 3)]
+
+    def start(self, *flags):
+        for node in self.nodes:
+            node.folder = str(self.shell.home / f"node{node.name}")
+            node.flags = [*flags, *(["-join", "http://localhost:4001"] if node.name != "1" else [])]
+            start_all([node])
+        self.nodes[0].execute("CREATE TABLE large(v); CREATE TABLE t(id INTEGER PRIMARY KEY, number)")
+        self.wait_ready()
+        return self.nodes
+
+    def start_with_archive(self):
+        path = self.shell.home / "backup.json"
+        path.write_text(json.dumps({"type": "file", "interval": "1h", "archive": True, "archive_interval": "100ms", "archive_retention": "1h",
+                                    "archive_snapshot_interval": "1h", "sub": {"dir": str(self.shell.home / "store"), "name": "db"}}))
+        self.start("-auto-backup", str(path))
+        self.wait_archived()
+        return self.nodes
+
+    def wait_archived(self):
+        leader = wait_leader(self.nodes)
+        index = int(leader.status("store.raft.commit_index"))
+        eventually(lambda: leader.status("auto_backups.archive").get("last_index", 0) >= index, leader.tail, LIMIT_S)
+
+    def leave_behind(self, node):
+        node.terminate()
+        others = [n for n in self.nodes if n is not node]
+        leader = wait_leader(others)
+        for _ in range(self.megabytes):
+            leader.execute("INSERT INTO large VALUES(randomblob(1 << 20))")
+        for other in others:
+            other.wait_ready(LIMIT_S)
+            assert other.request("POST", "/snapshot?trailing_logs=1", timeout_s=LIMIT_S).status in (200, 204)
+
+    def wait_ready(self):
+        self.shell.run(examples_of("Upgrading")[0], limit_s=LIMIT_S)
+
+    def check_complete(self, *nodes):
+        """At its first 200, a node must have the data, and vote."""
+        for node in nodes:
+            until(node.ready, f"node {node.name} is ready", LIMIT_S)
+            assert node.rows("SELECT count(*) FROM large") == [[self.megabytes]] and node.status("store.raft.voter")
+
+
+@pytest.fixture
+def site(own_network, tmp_path, cluster, options):
+    with Shell(tmp_path) as shell:
+        yield Site(cluster, shell, options.megabytes or 8)
+        for node in cluster.nodes:
+            if node.running():
+                node.kill()
+    for folder in tmp_path.glob("node?"):
+        shutil.rmtree(folder)
+
+
+def longest_wait(writers, began, ended):
+    """The longest time that one client needed for a write, including failed attempts and their repetition at other nodes."""
+    times = [[began, *(w.ended for w in writers.writes if w.thread == i and w.outcome == "ok"), ended] for i in range(len(writers.threads))]
+    return max((b - a, a - began) for each in times for a, b in itertools.pairwise(each))
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize("flags", [["-on-disk"], pytest.param([], marks=pytest.mark.slow)], ids=["disk", "memory"])
+def test_rolling_upgrade(site, flags):
+    nodes = site.start(*flags)
+    site.leave_behind(nodes[2])
+    began = time.monotonic()
+    with Writers(nodes, count=8, roam=True, pause_s=0.005) as writers:
+        nodes[2].start()
+        for node in nodes:
+            site.wait_ready()
+            print(f"{time.monotonic() - began:.1f} s: all are ready; node {node.name} stops")
+            node.terminate()
+            assert node.process.returncode == 0, node.tail()
+            node.start()
+        site.wait_ready()
+    wait_s, at_s = longest_wait(writers, began, time.monotonic())
+    print(f"{site.megabytes} MB behind, {len(writers.acknowledged())} writes; the longest waited {wait_s:.3f} s, from {at_s:.1f} s on")
+    assert wait_s < 2
+    site.check_complete(*nodes)
+    for node in nodes:
+        assert {number for number, in node.rows("SELECT number FROM t")} >= set(writers.acknowledged())
+
+
+def test_lost_disk(site):
+    one, *_ = site.start()
+    site.leave_behind(one)
+    site.shell.start(examples_of("A node lost its disk")[0])
+    site.check_complete(one)
+
+
+@pytest.mark.slow
+def test_older_copy(site):
+    *_, three = site.start()
+    three.terminate()
+    site.shell.run("cp -a node3 copy")
+    site.leave_behind(start_all([three])[0])
+    site.check_complete(three.start())
+    three.terminate()
+    site.shell.run("rm -r node3 && mv copy node3")
+    site.check_complete(three.start())
+
+
+@pytest.mark.slow
+def test_secret_changes_while_a_node_is_down(site):
+    """The steps of docs/use/security.md. The files of a stopped node change too."""
+    old, new = "a" * 32, "b" * 32
+    site.shell.run(f"echo {old} > secret")
+    *running, three = site.start("-node-secret-file", str(site.shell.home / "secret"))
+    site.leave_behind(three)
+    with Writers(running, count=2, pause_s=0.005) as writers:
+        for step, lines in enumerate([f"{old} {new}", f"{new} {old}", new], 1):
+            site.shell.run(f"printf '%s\\n' {lines} > secret.new && mv secret.new secret")
+            until(lambda step=step: all(n.log().count("reloaded ") >= step for n in running), "the nodes read the file")
+        site.check_complete(three.start())
+    assert not writers.failed()
+
+
+@pytest.mark.slow
+def test_removed_node_returns(site):
+    one, _, three = site.start()
+    site.leave_behind(three)
+    site.shell.wait_for(examples_of("Which node is behind")[0].splitlines()[0].removeprefix("$ "), lambda seen: '"id":"3"' in seen)
+    assert one.request("DELETE", "/remove", {"id": "3"}).status == 200
+    site.shell.start(examples_of("A removed node returns")[0])
+    site.check_complete(three)
+
+
+def test_recovery_with_the_usual_flags(site):
+    one, two, three = site.start()
+    site.leave_behind(three)
+    one.kill()
+    two.kill()
+    site.shell.start(examples_of("Recovery by `raft/peers.json`")[-1])
+    until(two.ready, "the recovered node is ready", 60)
+    site.check_complete(two, one)
+    one.execute("INSERT INTO t(number) VALUES(1)")
+
+
+def test_archive_is_newer_than_the_survivor(site):
+    end_of_log, list_archive, restore, recover = examples_of("Recovery by `raft/peers.json`")
+    one, two, three = site.start_with_archive()
+    site.leave_behind(two)
+    site.wait_archived()
+    one.kill()
+    three.kill()
+    two.start()
+    eventually(lambda: two.status("store.open") is True, two.tail)
+    cluster_id, archived = re.findall(r"cluster (\w+): index \d+ to (\d+)", site.shell.run(f"exec 2>&1; {list_archive}", check=False))[-1]
+    assert int(archived) >= int(site.shell.run(end_of_log)) + site.megabytes
+    two.terminate()
+    site.shell.start(restore)
+    site.check_complete(two)
+    site.shell.stop()
+
+    site.shell.run(recover.splitlines()[0])  # an operator who has not compared them is told
+    two.start().wait_ready()
+    eventually(lambda: f"the archive has entries up to index {archived}," in two.log(), two.tail)
+    assert f"-restore-to latest -restore-cluster {cluster_id}" in two.log()
+
+
+@pytest.mark.slow
+def test_backup_and_load_at_a_node_that_is_behind(site):
+    backup, load, *_ = examples_of("Backup and load")
+    one, two, three = site.start()
+    site.leave_behind(one)
+    one.start()
+    eventually(lambda: one.status("store.leader").get("node_id"), one.tail)
+    site.shell.run(backup.splitlines()[0], limit_s=LIMIT_S)
+    two.execute("DELETE FROM large")
+    site.shell.run(load, limit_s=LIMIT_S)
+    site.check_complete(one, two, three)
+
+
+@pytest.mark.slow
+def test_dropped_table(site):
+    find, restore, copy, cascade = examples_of("Bring back a dropped table")
+    one, _, three = site.start_with_archive()
+    site.leave_behind(three)
+    one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE TABLE items(id INTEGER PRIMARY KEY, name); INSERT INTO items VALUES(1, 'ink')")
+    one.execute("DROP TABLE orders")
+    one.execute("DELETE FROM items")
+    site.wait_archived()
+    site.shell.start(restore.replace("4710", str(int(site.shell.run(find).split()[1]) - 1)))
+    site.shell.wait_for("curl -sf localhost:5001/readyz", bool)
+    three.start()
+    assert "error" not in site.shell.run(copy + cascade)
+    site.check_complete(three)
+    assert three.rows("SELECT orders.id, name FROM orders, items") == [[7, "ink"]]
