@@ -131,6 +131,15 @@ def test_the_largest_requests_cause_no_election(cluster, count):
     assert 0 < max(stalls.values()) < 500
 
 
+def test_a_large_strong_read_is_not_copied_to_the_log(cluster):
+    node = cluster.start()
+    for path in "/db/query", "/db/request":
+        assert node.request("POST", path + "?level=strong", [["SELECT length(?)", "large" * 20000]]).rows() == [[100000]]
+    assert node.rows("SELECT 'a small one'", "strong") == [["a small one"]]
+    log = b"".join(path.read_bytes() for path in pathlib.Path(cluster.root).rglob("*.seg"))
+    assert (log.count(b"a small one"), log.count(b"large")) == (1, 0)
+
+
 def test_clients_disconnect_while_their_requests_are_decoded(cluster):
     node = cluster.start()
     for name in ["execute", "queue", "pipeline", "stored SQL", "WebSocket"] * 3:

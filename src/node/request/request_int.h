@@ -87,6 +87,7 @@ struct request_pending {
     enum request_class class;
     struct request_options options;
     struct wire_session session; /* after its execution: the new one */
+    struct log_entry *marker;    /* large strong read: its entry, without the statements; or NULL */
     struct log_entry *payload;
     struct env_timer timer;
     uint64_t submitted_ns;

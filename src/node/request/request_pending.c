@@ -330,6 +330,7 @@ void request_pending_free(struct request_pending *w)
     buf_reset(&w->out, OUT_KEEP_BYTES);
     n->request.table.live_bytes -= w->payload->len;
     n->request.table.live_count--;
+    entry_cache_unref(w->marker);
     entry_cache_unref(w->payload);
     w->payload = NULL;
     if (w->forward.credentials)

@@ -23,6 +23,29 @@ static bool is_entry_itself(const struct request_pending *w)
     return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST && kind != WIRE_CMD_LOAD_INSTALL;
 }
 
+/* No node reads the statements in the entry of a strong read, and heartbeats would wait behind a
+ * large one. Returns false if memory is short. */
+static bool marker_make(struct request_pending *w)
+{
+    struct buf b;
+
+    if (w->marker || w->payload->len <= w->node->config.limits.loop_decode_bytes ||
+        wire_cmd_kind_of(slice_of(w->payload->payload, w->payload->len)) != WIRE_CMD_QUERY)
+        return true;
+    buf_init(&b, 256);
+    wire_cmd_begin(&b, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
+    w->marker = wire_cmd_finish(&b) == 0 ? entry_cache_new_entry(buf_len(&b)) : NULL;
+    if (w->marker)
+        memcpy(w->marker->payload, buf_slice(&b).data, buf_len(&b));
+    buf_fini(&b);
+    return w->marker != NULL;
+}
+
+static struct log_entry *entry_of(const struct request_pending *w)
+{
+    return w->marker ? w->marker : w->payload;
+}
+
 void request_write_queue(struct request_pending *w, struct list *queue)
 {
     struct node *n = w->node;
@@ -35,6 +58,8 @@ void request_write_queue(struct request_pending *w, struct list *queue)
         request_pending_fail(w, ERR_NOSPC, refusal);
     } else if (n->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
         request_pending_fail(w, ERR_NOT_READY, n->membership.conflict.text.text);
+    } else if (!marker_make(w)) {
+        request_pending_fail(w, ERR_NOMEM, NULL);
     } else {
         if (!queue)
             queue = is_entry_itself(w) ? &n->request.entry_queue : &n->request.write_queue;
@@ -142,7 +167,7 @@ void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
     ASSERT(first + count - 1 == n->view.last_index);
     for (uint32_t i = 0; i < count; i++) {
         struct request_pending *w = first_of(&n->request.entry_queue);
-        struct log_entry *e = w->payload;
+        struct log_entry *e = entry_of(w);
         list_remove(&w->link);
         wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
         request_write_proposed(w, first + i);
@@ -156,7 +181,7 @@ void request_write_propose(struct node *n, bool loads)
     uint32_t count = 0;
 
     for (struct list *l = queue->next; l != queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
-        const struct log_entry *e = LIST_ENTRY(l, struct request_pending, link)->payload;
+        const struct log_entry *e = entry_of(LIST_ENTRY(l, struct request_pending, link));
         if (!loads && wire_cmd_kind_of(slice_of(e->payload, e->len)) != WIRE_CMD_QUERY)
             break;
         n->request.propose_bytes[count++] = e->len;
