@@ -149,6 +149,16 @@ static void test_an_older_frame_of_a_page_is_not_used(void **state)
     nodes_fini();
 }
 
+static void test_a_damaged_header_is_reported_as_damage(void **state)
+{
+    (void)state;
+    table_create(1000, ROWS(1));
+    victim.db->files.shm[0][16] ^= 1;
+    assert_false(both_read(SUM));
+    assert_non_null(strstr(victim.why.text, "damaged"));
+    nodes_fini();
+}
+
 /* Frames that were rolled back stay in the later regions of the index. */
 static void test_a_rollback_across_regions_is_no_damage(void **state)
 {
@@ -309,6 +319,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_older_frame_of_a_page_is_not_used),
+        cmocka_unit_test(test_a_damaged_header_is_reported_as_damage),
         cmocka_unit_test(test_a_rollback_across_regions_is_no_damage),
         cmocka_unit_test(test_the_checksum_of_a_removed_page_is_verified),
         cmocka_unit_test(test_no_flipped_bit_changes_a_result_or_an_entry),

@@ -19,12 +19,18 @@ int db_machine_code(int sqlite_rc)
     return ERR_SQL;
 }
 
+/* SQLite reports every failure of the VFS as an I/O error. */
+static const char *error_of(sqlite3 *conn)
+{
+    return db_exec_context()->machine_rc == ERR_CORRUPT ? err_text_of(ERR_CORRUPT)
+                                                        : sqlite3_errmsg(conn);
+}
+
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why)
 {
     ASSERT(conn);
     int rc = sqlite3_exec(conn, sql, NULL, NULL, NULL);
-    return rc == SQLITE_OK ? 0
-                           : err_set(why, db_machine_code(rc), "%s: %s", sql, sqlite3_errmsg(conn));
+    return rc == SQLITE_OK ? 0 : err_set(why, db_machine_code(rc), "%s: %s", sql, error_of(conn));
 }
 
 int db_exec_internal(struct db_authorizer *g, const char *sql, struct err_text *why)
@@ -97,7 +103,7 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
                    writer ? "PRAGMA wal_autocheckpoint=0;SELECT 1 FROM sqlite_schema"
                           : "PRAGMA cache_spill=OFF;PRAGMA query_only=ON");
     rc = db_exec(conn, sql, NULL);
-    return rc ? err_set(why, rc, "%s", sqlite3_errmsg(conn)) : 0;
+    return rc ? err_set(why, rc, "%s", error_of(conn)) : 0;
 }
 
 static void set_up_for_pages(sqlite3 *conn)
