@@ -130,7 +130,7 @@ struct sim_server {
     bool damaged;     /* bits of its durable log were flipped: recovery may refuse to start */
     bool corrupted;   /* the nemesis changed its stored snapshot or its pages: it may find damage */
     bool wal_flipped; /* sim_flip has changed the WAL of its -on-disk database, or a table */
-    bool versions_flipped;       /* sim_flip has changed its former versions of pages */
+    unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
     uint64_t restart_at_ns;      /* 0: no restart is planned */
     struct sim_process *process; /* sim_operator.h */

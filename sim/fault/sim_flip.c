@@ -75,16 +75,15 @@ static void file_end_flip(struct flips *f, const char *path)
 static void tables_flip(struct flips *f, struct sim_server *v)
 {
     struct db *d = host_has_preempted_job(v->host) ? NULL : node_database(v->node);
-    const unsigned count = v->versions_flipped ? DB_TABLE_CHANGED_AT : DB_TABLE_COUNT;
 
-    for (unsigned table = 0; d && table < count; table++) {
+    for (unsigned table = 0; d && table < DB_TABLE_COUNT; table++) {
         uint8_t *byte =
             prng_below(f->rng, 2) ? db_table_byte(d, (enum db_table)table, f->rng) : NULL;
-        if (!byte)
+        if (!byte || (table >= DB_TABLE_CHANGED_AT && v->tables_flipped >> table & 1))
             continue;
         *byte ^= (uint8_t)(1U << prng_below(f->rng, 8));
         world_trace(v->sim->world, "flip: table %u of %s", table, v->name);
-        v->versions_flipped |= table >= DB_TABLE_CHANGED_AT;
+        v->tables_flipped |= 1U << table;
         v->wal_flipped |= v->plan->on_disk && table < DB_TABLE_DIRTY;
         f->count++;
     }
