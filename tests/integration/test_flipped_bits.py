@@ -134,9 +134,11 @@ class Run:
         return until(attempt, self.victim.tail, LIMIT_S, NETWORK_ERRORS)
 
     def revive(self):
-        """What the guide says for a node with a damaged log. No other damage may stop it."""
-        assert "/raft/" in self.victim.log_since_start()[-600:] or "Raft log cannot be read" in self.victim.tail(), self.victim.tail()
-        shutil.rmtree(self.victim.folder)
+        """Only damage of the log, or during a sealed snapshot, may stop a node (docs/internals/storage.md, Repair)."""
+        end = self.victim.log_since_start()[-600:]
+        if "the WAL is damaged" not in end:
+            assert "/raft/" in end or "Raft log cannot be read" in end, self.victim.tail()
+            shutil.rmtree(self.victim.folder)
         self.victim.start().wait_ready(LIMIT_S)
 
     def send(self, number):
