@@ -132,13 +132,15 @@ def test_rpm():
 
 
 class Store(http.server.BaseHTTPRequestHandler):
-    """An empty bucket that keeps what it receives in server.uploads."""
+    """An empty bucket that keeps the backups that it receives in server.uploads."""
 
     def do_HEAD(self):
         self.send_error(404)
 
     def do_PUT(self):
-        self.server.uploads.append(self.rfile.read(int(self.headers["Content-Length"])))
+        data = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path == "/b/db":
+            self.server.uploads.append(data)
         self.send_response(200)
         self.send_header("Content-Length", "0")
         self.end_headers()
