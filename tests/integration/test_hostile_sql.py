@@ -28,3 +28,12 @@ def test_a_dump_of_tables_that_a_client_has_made_inconsistent_is_no_damage_of_th
         db.execute("UPDATE sqlite_schema SET sql='CREATE TABLE t(x PRIMARY KEY) WITHOUT ROWID'")
     assert "malformed" in node.request("GET", "/db/backup?fmt=sql").text
     assert_healthy(node)
+
+
+def test_a_loaded_trigger_on_a_shadow_table_blocks_no_write(cluster):
+    node = cluster.start()
+    dump = "CREATE VIRTUAL TABLE f USING fts5(x); CREATE TRIGGER noted AFTER INSERT ON f_content BEGIN SELECT 1; END;"
+    node.send("POST", "/db/load", dump, "text/plain").result()
+    node.execute("BEGIN; CREATE TABLE t(x); ROLLBACK")
+    assert_healthy(node)
+    assert "may not be modified" in node.request("POST", "/db/execute", ["DELETE FROM f_content"]).text

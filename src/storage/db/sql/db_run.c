@@ -335,6 +335,22 @@ static bool has_into(struct slice sql)
     return sql_split_next(&sql, &statement) && sql_has_word(statement, "INTO");
 }
 
+/* In defensive mode SQLite cannot read a schema with a trigger on a shadow table, which a load or a
+ * program may have stored. It reads the schema again after a rollback, for example. Returns true if
+ * it has now read it without that mode. */
+static bool schema_read_again(struct db_authorizer *g)
+{
+    int defensive = 0;
+
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, -1, &defensive);
+    if (!defensive)
+        return false;
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    int rc = db_exec_internal(g, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL);
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    return rc == 0;
+}
+
 /* Prepares a statement and records what the authorizer has seen. */
 static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stmt **out,
                          struct slice *tail)
@@ -343,6 +359,8 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
 
     g->statistics = g->triggers = g->changes = false;
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
+    if (rc == SQLITE_CORRUPT && schema_read_again(g))
+        rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_OK && *out) {
         (*out)->statistics = g->statistics;
         (*out)->triggers = g->triggers && (*out)->is_dml;
