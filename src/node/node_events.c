@@ -35,6 +35,8 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     member_reap_check_own_removal(n);
     cluster_conflict_stepped(n);
     node_capture_update(n);
+    if (n->request.space.awaits_member)
+        request_write_resume(n);
     if (n->view.leader != was->leader) {
         log_leader(n);
         cluster_conflict_leader_changed(n);

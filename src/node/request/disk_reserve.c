@@ -91,6 +91,33 @@ bool disk_reserve_is_near(const struct node *n)
            (s->repeats || s->free_bytes < 4 * s->reserve_bytes + 2 * disk_reserve_pending(n));
 }
 
+/* The entries that a member lacks would fill the leader's disk, and then its own all at once. */
+bool disk_reserve_awaits_member(struct node *n)
+{
+    enum { PROGRESS_MS = 3000 };
+    struct disk_reserve *s = &n->request.space;
+    uint64_t bytes = 0;
+
+    s->awaits_member = false;
+    if (!disk_reserve_is_near(n) ||
+        s->free_bytes > 2 * (s->reserve_bytes + n->config.replication.window_bytes))
+        return false;
+    raft_view_get(n->replication.raft, &n->view);
+    uint64_t index = log_writer_replicated_index(n), now_ns = env_now_ns(n->env);
+    if (index != s->member_index)
+        s->member_ns = 0;
+    s->member_index = index;
+    if (s->member_ns && now_ns - s->member_ns >= PROGRESS_MS * ENV_MS_NS)
+        return false;
+    for (uint32_t size; index < n->view.last_index && bytes <= s->reserve_bytes / 8 &&
+                        entry_cache_size(&n->replication.cache, ++index, &size);)
+        bytes += size;
+    s->awaits_member = bytes > s->reserve_bytes / 8;
+    if (s->awaits_member && s->member_ns == 0)
+        s->member_ns = now_ns;
+    return s->awaits_member;
+}
+
 /* A DELETE does not shrink the file, so its free pages count for most of the reserve. After the
  * disk was low, slightly more must be free. */
 static bool disk_is_low(const struct node *n)

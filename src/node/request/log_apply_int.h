@@ -189,6 +189,9 @@ struct disk_reserve {
     bool for_write; /* a write has asked for the running job */
     bool repeats;   /* a write has lacked space, and is executed again after a snapshot */
     enum reclaim_step reclaim;
+    bool awaits_member; /* the last result of disk_reserve_awaits_member */
+    uint64_t member_index,
+        member_ns;                 /* what the slowest member has, and since when it is awaited */
     uint64_t checked_ns, write_ns; /* the last job was submitted; the last for a write. 0: never */
     uint64_t checked_bytes;        /* db_state.bytes_since_snapshot at checked_ns */
     uint64_t snapshot_bytes;       /* what the running snapshot stores */
@@ -205,6 +208,8 @@ void disk_reserve_init(struct node *n);
 void disk_reserve_check(struct node *n);
 /* Returns an upper limit for the bytes that snapshots still need for the applied entries. */
 uint64_t disk_reserve_pending(const struct node *n);
+/* Returns true if the next write must wait until the slowest member has more entries. */
+bool disk_reserve_awaits_member(struct node *n);
 /* Returns true if so little is free that log and WAL must be kept short. */
 bool disk_reserve_is_near(const struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */

@@ -374,7 +374,7 @@ static void start_next(struct node *n)
         job_submit(n, false);
     else if (x->state == WRITER_IDLE && n->request.holder.transaction)
         holder_continue(n);
-    else if (x->state != WRITER_IDLE || !may_execute(n))
+    else if (x->state != WRITER_IDLE || !may_execute(n) || disk_reserve_awaits_member(n))
         return;
     else if (request_write_is_due(n))
         batch_submit(n, 0);
