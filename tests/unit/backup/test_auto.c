@@ -71,16 +71,17 @@ static int64_t number(sqlite3 *db, const char *sql)
 
 /* Rows that were written after the restore, as the backup has them; -1: there is none; -2: it is
  * not whole. */
-static int64_t backup_rows(void)
+static int64_t backup_rows(bool durable)
 {
     static unsigned char bytes[BYTES_MAX];
     uint64_t size = 0;
     size_t got = 0;
     sqlite3 *db;
-    if (sim_disk_cache_size(disk(), "/store/db", &size) != 0)
+    if ((durable ? sim_disk_durable_size : sim_disk_cache_size)(disk(), "/store/db", &size) != 0)
         return -1;
     assert_true(size <= sizeof(bytes));
-    if (size < 100 || sim_disk_cache_read(disk(), "/store/db", bytes, (size_t)size, 0, &got) != 0)
+    if (size < 100 || (durable ? sim_disk_durable_read : sim_disk_cache_read)(
+                          disk(), "/store/db", bytes, (size_t)size, 0, &got) != 0)
         return -2;
     bytes[18] = bytes[19] = 1; /* a copy in memory cannot be in WAL mode */
     assert_int_equal(sqlite3_open(":memory:", &db), SQLITE_OK);
@@ -96,8 +97,9 @@ static int64_t backup_rows(void)
 
 static void check_invariants(void)
 {
-    int64_t rows = backup_rows();
-    if (rows < t.rows_stored || rows > t.rows)
+    /* After a crash between rename and sync, a power failure can still undo the rename. */
+    int64_t rows = backup_rows(true), visible = backup_rows(false);
+    if (rows < t.rows_stored || visible < rows || visible > t.rows)
         fail_msg("seed %llu: the backup has %lld of %lld rows", (unsigned long long)t.seed,
                  (long long)rows, (long long)t.rows);
     t.rows_stored = rows;
@@ -232,7 +234,7 @@ static void end(void)
     int64_t rows = -1;
     for (int i = 0; i < 200 && (rows < t.rows_answered || i < 10); i++) {
         (void)world_run_for(t.world, 100 * ENV_MS_NS);
-        rows = backup_rows();
+        rows = backup_rows(true);
     }
     check_invariants();
     if (rows < t.rows_answered)

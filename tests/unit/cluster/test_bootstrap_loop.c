@@ -301,6 +301,7 @@ static void test_a_reservation_for_a_crashed_node_expires(void **state)
         run_judged(prng_below(&rng, 150) * 20);
         host_crash(gone->host, HOST_CRASH_POWER);
         gone->node = NULL;
+        t.cluster_id = 0; /* a cluster that no other node has heard of ends with this one */
         /* With refused connections, several reservations of 60 s may have to expire in turn. */
         for (uint32_t k = 0; k < 400 && !living_done(gone); k++)
             run_judged(1000);
