@@ -37,3 +37,14 @@ def test_a_loaded_trigger_on_a_shadow_table_blocks_no_write(cluster):
     node.execute("BEGIN; CREATE TABLE t(x); ROLLBACK")
     assert_healthy(node)
     assert "may not be modified" in node.request("POST", "/db/execute", ["DELETE FROM f_content"]).text
+
+
+def test_a_loaded_trigger_on_a_shadow_table_blocks_no_statement_of_libsql(cluster):
+    node = cluster.start(flags=["-fk", "-fk-rebuild-prefix", "new_"])
+    dump = "CREATE VIRTUAL TABLE f USING fts5(x); CREATE TRIGGER noted AFTER INSERT ON f_content BEGIN SELECT 1; END;"
+    node.send("POST", "/db/load", dump + "CREATE TABLE t(v F32_BLOB(2));", "text/plain").result()
+    for _ in range(2):  # the second INSERT is from the cache of statements
+        node.execute("INSERT INTO t VALUES(NULL)")
+        assert "NOT NULL" in node.request("POST", "/db/execute", ["ALTER TABLE t ALTER COLUMN v TO v NOT NULL"]).text
+    for sql in ("CREATE INDEX i ON t(libsql_vector_idx(v))", "DROP TABLE t"):
+        node.execute(f"BEGIN; CREATE TABLE u(x); ROLLBACK; {sql}")

@@ -456,8 +456,10 @@ static bool alter_column(const struct db_run *r, struct slice *rest, struct db_s
         r->session->total_shift -= (uint64_t)(sqlite3_total_changes64(r->conn) - total);
     if (db_exec_context()->machine_rc)
         return false;
-    if (rc)
+    if (rc) {
+        db_stmts_clear(r->stmts); /* the schema was reset: see schema_read_again */
         return fail(r, false, rc, rc == SQLITE_INTERRUPT ? r->timeout_text : why.text);
+    }
     rc = prepare_substitute(r, out);
     return rc == SQLITE_OK || db_context_failed(db_machine_code(rc)) == 0;
 }
@@ -498,9 +500,11 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
     struct err_text why;
     why.text[0] = '\0';
-    int rc = r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY
-                 ? db_rebuild_drop(r->conn, r->rebuild_prefix, *rest, &why)
-                 : SQLITE_OK;
+    const bool drops =
+        r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && begins_with(*rest, "DROP");
+    if (drops || translated) /* their internal SQL does not use prepare_plain */
+        (void)schema_read_again(r->authorizer);
+    int rc = drops ? db_rebuild_drop(r->conn, r->rebuild_prefix, *rest, &why) : SQLITE_OK;
     if (rc == SQLITE_DONE) {
         tail = *rest;
         (void)sql_split_next(&tail, &(struct slice){0});
