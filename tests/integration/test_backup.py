@@ -311,3 +311,11 @@ def test_backups(cluster, options, flags):
     for node in nodes[1:]:
         node.terminate()
         assert node.process.returncode == 0, f"node {node.name} ended with {node.process.returncode}"
+
+
+def test_a_partial_dump_has_only_the_shadow_tables_of_the_module(cluster):
+    node = cluster.start()
+    node.execute("""CREATE VIRTUAL TABLE f USING "FTS5"(rtree); CREATE VIRTUAL TABLE v using fts5vocab(f, row);
+                    CREATE TABLE f_parent(private); CREATE TABLE f_stat(private); CREATE TABLE v_data(private)""")
+    dump = node.request("GET", "/db/backup?fmt=sql&tables=f,v").text
+    assert "private" not in dump and all(f"f_{name}" in dump for name in ("data", "idx", "config", "content", "docsize")), dump

@@ -333,7 +333,9 @@ void db_capture_statement_begin(struct db_capture *c);
 void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, bool ok);
 /* Call it after a successful statement that may have changed transactions or savepoints. */
 void db_capture_control(struct db_capture *c, sqlite3_stmt *s);
-/* Returns true if the name ends like that of a table in which FTS or R-Tree store their data. */
-bool db_table_has_shadow_suffix(const char *table);
+/* Tells whether the virtual table T with this CREATE statement stores data in the table T_suffix.
+ */
+enum db_shadow { DB_SHADOW_NO, DB_SHADOW_YES, DB_SHADOW_UNKNOWN /* module of an extension */ };
+enum db_shadow db_shadow_of(const char *create, const char *suffix);
 
 #endif

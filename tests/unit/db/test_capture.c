@@ -75,6 +75,9 @@ static void test_events_have_the_specified_form(void **state)
         {"CREATE TABLE f_node(x); INSERT INTO f_node VALUES(1)",
          "{'op':'INSERT','table':'f_node','new_row_id':1,'after':{'x':1}}"},
         {"CREATE VIRTUAL TABLE rt USING RTREE(i,a,b); INSERT INTO rt VALUES(1,2,3)", ""},
+        {"CREATE VIRTUAL TABLE work USING rtree(i,a,b,+shifts); CREATE TABLE work_content(x);"
+         "INSERT INTO work_content VALUES(1)",
+         "{'op':'INSERT','table':'work_content','new_row_id':1,'after':{'x':1}}"},
         {"CREATE TABLE u_data(x); INSERT INTO u_data VALUES('')",
          "{'op':'INSERT','table':'u_data','new_row_id':1,'after':{'x':''}}"},
         {"INSERT INTO u VALUES(zeroblob(26000000)),(1)",

@@ -172,20 +172,15 @@ static bool wanted(const struct db_dump *d, const char *table)
 
 /* Returns true if the table may hold data of this virtual table. Modules of extensions do not
  * report all their tables, so each one with the prefix counts. */
-static bool is_shadow(const char *table, const char *owner, struct slice owner_sql)
+static bool is_shadow(const char *table, const char *owner, const char *owner_sql)
 {
-    static const char *const modules[] = {"fts3", "fts4", "fts5", "rtree", "rtree_i32", "geopoly"};
     size_t len = strlen(owner);
 
-    if (sqlite3_strnicmp(table, owner, (int)len) != 0 || table[len] != '_')
-        return false;
-    for (size_t i = 0; i < sizeof(modules) / sizeof(modules[0]); i++)
-        if (sql_has_word(owner_sql, modules[i]))
-            return !strchr(table + len + 1, '_') && db_table_has_shadow_suffix(table);
-    return true;
+    return sqlite3_strnicmp(table, owner, (int)len) == 0 && table[len] == '_' &&
+           db_shadow_of(owner_sql, table + len + 1) != DB_SHADOW_NO;
 }
 
-static int shadows_select(struct db_dump *d, const char *owner, struct slice owner_sql,
+static int shadows_select(struct db_dump *d, const char *owner, const char *owner_sql,
                           struct err_text *why)
 {
     sqlite3_stmt *s = NULL;
@@ -212,7 +207,7 @@ static int tables_resolve(struct db_dump *d, struct err_text *why)
         if (rc == 0 && (rc = next_row(d, s, why)) == ERR_EOF)
             rc = err_set(why, ERR_SQL, "no such table: %s", name_at(d, at));
         if (rc == 0 && sqlite3_column_int(s, 2))
-            rc = shadows_select(d, text_of(s, 0), slice_str(text_of(s, 1)), why);
+            rc = shadows_select(d, text_of(s, 0), text_of(s, 1), why);
         rc = finish(s, rc);
     }
     return rc;

@@ -3,27 +3,50 @@
  * nothing that SQL can observe. */
 #include "db_capture_int.h"
 
-/* Returns a GLOB pattern for the modules whose data tables have the suffix of this table; NULL:
- * none. */
-static const char *shadow_module(const char *table)
+/* Returns the name after USING, without its quotes. */
+static struct sql_token module_of(const char *create)
 {
-    static const struct {
-        const char *suffix, *module;
-    } all[] = {{"_data", "fts5"},        {"_idx", "fts5"},       {"_config", "fts5"},
-               {"_content", "fts"},      {"_docsize", "fts"},    {"_stat", "fts[34]"},
-               {"_segments", "fts[34]"}, {"_segdir", "fts[34]"}, {"_node", "rtree"},
-               {"_parent", "rtree"},     {"_rowid", "rtree"}};
-    const char *suffix = strrchr(table, '_');
+    struct sql_tokens t;
 
-    for (size_t i = 0; suffix && i < sizeof(all) / sizeof(all[0]); i++)
-        if (strcmp(suffix, all[i].suffix) == 0)
-            return all[i].module;
-    return NULL;
+    sql_tokens_init(&t, slice_str(create ? create : ""));
+    while (!sql_tokens_take(&t, "USING") && sql_tokens_next(&t).kind != SQL_TOKEN_END)
+        continue;
+    struct sql_token name = sql_tokens_next(&t);
+    if (name.kind == SQL_TOKEN_QUOTED || name.kind == SQL_TOKEN_STRING)
+        name.text = slice_of(name.text.data + 1, name.text.len - 2);
+    return name;
 }
 
-bool db_table_has_shadow_suffix(const char *table)
+static bool is_one_of(struct slice name, const char *words)
 {
-    return shadow_module(table) != NULL;
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, slice_str(words));
+    for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
+        if (word.text.len == name.len &&
+            sqlite3_strnicmp((const char *)word.text.data, (const char *)name.data,
+                             (int)name.len) == 0)
+            return true;
+    return false;
+}
+
+/* This is SQLite's rule (https://sqlite.org/vtab.html#the_xshadowname_method). PRAGMA table_list
+ * would tell the same, but it first compiles all views and connects all virtual tables, which a
+ * hook must not do. */
+enum db_shadow db_shadow_of(const char *create, const char *suffix)
+{
+    static const struct {
+        const char *modules, *suffixes;
+    } all[] = {{"fts5", "config content data docsize idx"},
+               {"fts3 fts4", "content docsize segdir segments stat"},
+               {"rtree rtree_i32 geopoly", "node parent rowid"},
+               {"fts5vocab fts4aux fts3tokenize dbstat", ""}};
+    const struct slice module = module_of(create).text;
+
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
+        if (is_one_of(module, all[i].modules))
+            return is_one_of(slice_str(suffix), all[i].suffixes) ? DB_SHADOW_YES : DB_SHADOW_NO;
+    return DB_SHADOW_UNKNOWN;
 }
 
 /* sql: transferred; may be NULL. */
@@ -98,17 +121,20 @@ static bool describe(struct db *d, struct db_capture_table *t)
     if (sqlite3_strnicmp(t->name, "sqlite_", 7) == 0 || !sink->wanted(sink->ctx, t->name))
         return true;
     /* Virtual tables, and the tables in which they store their data, are not captured. */
-    const char *module = shadow_module(t->name);
-    int stem = module ? (int)(strrchr(t->name, '_') - t->name) : 0;
-    int rc = first_step(
-        d, sqlite3_mprintf("SELECT 1 FROM main.sqlite_schema WHERE type='table'"
-                           " AND rootpage=0 AND (name=%Q OR name=%.*Q AND"
-                           " replace(lower(sql),'geopoly','rtree') GLOB '*using*'||%Q||'*')",
-                           t->name, stem, t->name, module));
-    if (rc != SQLITE_DONE)
-        return rc == SQLITE_ROW;
-    t->wanted = true;
-    return columns_read(d, t);
+    const char *suffix = strrchr(t->name, '_');
+    sqlite3_stmt *s = prepare(
+        d, sqlite3_mprintf("SELECT name=%Q, sql FROM main.sqlite_schema WHERE type='table'"
+                           " AND rootpage=0 AND name IN (%Q, %.*Q)",
+                           t->name, t->name, suffix ? (int)(suffix - t->name) : 0, t->name));
+    bool skipped = false;
+    while (s && !skipped && sqlite3_step(s) == SQLITE_ROW)
+        skipped = sqlite3_column_int(s, 0) ||
+                  (suffix && db_shadow_of((const char *)sqlite3_column_text(s, 1), suffix + 1) ==
+                                 DB_SHADOW_YES);
+    if (!s || sqlite3_finalize(s) != SQLITE_OK)
+        return false;
+    t->wanted = !skipped;
+    return skipped || columns_read(d, t);
 }
 
 void db_capture_tables_free(struct db_capture_table **list)
