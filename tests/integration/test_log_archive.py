@@ -1,8 +1,10 @@
 """The log archive with real processes (docs/spec/operations.md §12): three nodes archive while their leader is killed; new
 nodes restore random indexes (--rounds, at most 60), which are compared with a model."""
 import datetime
+import glob
 import os
 import random
+import signal
 import subprocess
 import time
 
@@ -127,3 +129,20 @@ def test_restore_to_a_time_after_the_last_write(cluster, written):
     assert archived(node)["last_index"] == index, "the log of an idle cluster has grown"
     node.kill()
     assert cluster.start("2", flags=["-auto-restore", path, "-restore-to", moment.isoformat()]).rows("SELECT v FROM t") == rows
+
+
+def test_an_idle_marker_that_cannot_be_removed_fails_no_round(cluster):
+    path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
+                         archive_snapshot_interval="1h", **store_of(cluster, "files"))
+    node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.idle"
+    stores.fill(node, 1)
+    eventually(lambda: glob.glob(markers), node.tail)
+    node.process.send_signal(signal.SIGSTOP)
+    os.waitpid(node.process.pid, os.WUNTRACED)
+    locked = max(glob.glob(markers))
+    os.remove(locked)
+    os.makedirs(f"{locked}/not empty")
+    node.process.send_signal(signal.SIGCONT)
+    seen = set()
+    eventually(lambda: seen.update(glob.glob(markers)) or len(seen) > 4, node.tail)
+    assert "failed to update" not in node.log_since_start()

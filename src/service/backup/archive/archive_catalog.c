@@ -107,6 +107,7 @@ int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_
     char name[ARCHIVE_NAME_MAX];
     uint64_t needed = 0; /* index of the oldest snapshot that stays */
     size_t kept = 0, last_idle = 0;
+    bool locked = false; /* a store may protect its objects during the retention period */
     int rc = 0;
     for (size_t i = 0; i < c->count; i++)
         if (c->at[i].cluster_id == cluster_id && archive_is_snapshot(&c->at[i]) &&
@@ -123,11 +124,12 @@ int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_
             rc = objstore_archive_remove(s, archive_object_name(&o, name), cancel, why);
             if (rc == 0)
                 continue;
+            locked = o.idle && o.ms > since_ms;
         }
         c->at[kept++] = o;
     }
     c->count = kept;
-    return rc;
+    return locked ? 0 : rc;
 }
 
 bool archive_catalog_range(const struct archive_catalog *c, size_t *position,
