@@ -276,3 +276,23 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     if successor is not complete:
         eventually(lambda: complete.request("DELETE", "/remove", {"id": complete.name}).status == 200, complete.tail)
     backed_up(wait_leader([successor]), [1, 2])
+
+
+def test_a_recovery_that_loses_nothing_reports_no_lost_writes(cluster):
+    path = stores.config(cluster, "b", type="file", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
+                         archive_snapshot_interval="1h", sub={"dir": cluster.root, "name": "backup"})
+    node = cluster.start(flags=["-auto-backup", path])
+
+    def wait_archived():
+        index = int(node.status()["store"]["raft"]["last_log_index"])
+        eventually(lambda: node.status()["auto_backups"].get("archive", {}).get("last_index", 0) >= index, node.tail)
+
+    stores.fill(node, 1)
+    for recovers in (False, True):  # the first restart adds an entry that is no write
+        wait_archived()
+        node.terminate()
+        if recovers:
+            force(node, [member(node.name, node.raft)])
+        node.start().wait_ready()
+    wait_archived()
+    assert "-restore-cluster" not in node.log()

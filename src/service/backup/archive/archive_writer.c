@@ -148,10 +148,20 @@ static void recovery_check(struct archive *a)
     const struct wire_former *former = &a->position.former[0];
     struct archive_range g;
     uint64_t last = 0;
+    bool written = false; /* entries of elections and of changes of members have no time */
 
-    for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);)
-        last = g.cluster_id == former->cluster_id ? g.last : last;
-    if (last > former->last_index)
+    for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);) {
+        if (g.cluster_id != former->cluster_id)
+            continue;
+        last = g.last;
+        written = g.first > former->last_index;
+    }
+    for (size_t i = 0; i < a->catalog.count; i++) {
+        const struct archive_object *o = &a->catalog.at[i];
+        written |= o->cluster_id == former->cluster_id && o->base < o->last && o->ms != 0 &&
+                   o->last > former->last_index;
+    }
+    if (written && last > former->last_index)
         env_warn(a->env, "archive",
                  "the archive has entries up to index %" PRIu64
                  ", but the recovery kept only those up to %" PRIu64
