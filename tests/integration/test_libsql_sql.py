@@ -25,7 +25,7 @@ def test_alter_column(cluster):
         INSERT INTO "a ""t" VALUES(5, 10, 1), (6, 9, 1); INSERT INTO c VALUES(5); ALTER TABLE "a ""t" ADD COLUMN late DEFAULT 'old'""")
     assert error(node, 'ALTER TABLE "a ""t" ALTER COLUMN "x, y" TO `X, Y` TEXT NOT NULL DEFAULT \'a,b\';') == ""
     node.execute("""ALTER TABLE "a ""t" ALTER COLUMN late TO late DEFAULT 'new'; INSERT INTO "a ""t"(z) VALUES(1)""")
-    assert node.rows('SELECT id, [x, y], late FROM "a ""t" ORDER BY 2') == [[5, "10", "old"], [6, "9", "old"], [7, "a,b", "new"]]
+    assert node.rows('SELECT id, [x, y], late FROM "a ""t" ORDER BY 2', "linearizable") == [[5, "10", "old"], [6, "9", "old"], [7, "a,b", "new"]]
     assert node.rows("SELECT * FROM c") == [[5]] and node.rows("PRAGMA integrity_check") == [["ok"]]
     wait_equal_bytes(nodes)
 
