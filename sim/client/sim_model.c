@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <math.h>
 #include <rq/util/assert.h>
+#include <rq/wire/sqlite_file.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -458,6 +459,8 @@ sqlite3 *sim_model_open(void)
     int rc = sqlite3_open(":memory:", &model);
 
     ASSERT(rc == SQLITE_OK);
+    (void)sqlite3_db_config(model, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS,
+                            NULL); /* as the nodes */
     (void)sqlite3_exec(model, "PRAGMA temp_store=MEMORY", NULL, NULL, NULL);
     return model;
 }

@@ -1,6 +1,7 @@
 /* sim_copy.c — opens a copy of the database with SQLite, checks it, and reads its ledger. */
 #include "sim_copy.h"
 #include <rq/util/assert.h>
+#include <rq/wire/sqlite_file.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
@@ -141,6 +142,8 @@ static bool check_content(struct reading *v, const uint8_t *bytes, size_t len)
     int rc = sqlite3_open(":memory:", &conn);
 
     ASSERT(rc == SQLITE_OK);
+    (void)sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS,
+                            NULL); /* as the nodes */
     bool good = (v->copy->version ? file_open : text_open)(v, conn, bytes, len) &&
                 rows_take(v, conn, "PRAGMA integrity_check", is_ok);
     if (good && !(v->copy->may_be_empty && is_empty(conn)))

@@ -45,7 +45,8 @@ def wait_rows(nodes):
     eventually(lambda: all(n.rows(count) == wait_leader(nodes).rows(count) for n in nodes), lambda: "\n".join(n.tail() for n in nodes))
 
 
-@pytest.mark.parametrize("disk_mb, row_bytes, clients", [(32, MB, 1), *(pytest.param(*p, marks=pytest.mark.slow) for p in [(120, 3 * MB, 1), (120, 20000, 16)])])
+@pytest.mark.parametrize("disk_mb, row_bytes, clients",
+                         [(32, MB, 1), *(pytest.param(*p, marks=pytest.mark.slow) for p in [(120, 3 * MB, 1), (120, 20000, 16)])])
 def test_a_full_cluster_can_be_emptied_and_takes_writes_again(cluster, flags, disk_mb, row_bytes, clients):
     nodes = nodes_on_disks(cluster, flags, *[disk_mb] * 3)
     for empty in ["DELETE FROM t"], ["DROP TABLE t", "CREATE TABLE t(b)"]:

@@ -232,7 +232,8 @@ assert c.sqlite3_close(db) == 0 and not os.path.exists("lost")
 other.executescript("CREATE TABLE t(n); VACUUM INTO 'copy'; ATTACH 'copy' AS copy; PRAGMA copy.journal_mode=WAL; INSERT INTO copy.t VALUES(1)")
 assert sqlite3.connect("copy").execute("SELECT * FROM t").fetchall() == [(1,)]
 """
-    done = subprocess.run([sys.executable, "-c", script], cwd=cluster.root, env={**os.environ, "PYTHONPATH": f"{ROOT}/tests"}, capture_output=True, text=True, check=False)
+    done = subprocess.run([sys.executable, "-c", script], cwd=cluster.root, env={**os.environ, "PYTHONPATH": f"{ROOT}/tests"},
+                          capture_output=True, text=True, check=False)
     assert done.returncode == 0 and done.stderr.count("no URL has reached") == 2, done.stderr
 
 
