@@ -49,11 +49,15 @@ struct db_temp_file { /* used by one thread at a time */
     struct db_temp *temp; /* NULL: the file stays in memory */
     uint32_t number;
     uint64_t unchecked_bytes;
+    uint32_t *sums; /* on disk: the checksum of each block */
+    size_t sum_count;
 };
 /* Remove the files of an earlier process. dir: copied; NULL: none. Returns 0; ERR_INVALID: the path
  * is too long. */
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir);
-/* Returns 0, or ERR_*: the write failed, and the statement fails. */
+/* These return 0, or ERR_*, and the statement fails. ERR_SQL: the file is damaged. */
+int db_temp_read(struct db_temp_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
+int db_temp_truncate(struct db_temp_file *f, uint64_t size);
 int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t offset);
 void db_temp_close(struct db_temp_file *f);
 

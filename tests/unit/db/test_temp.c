@@ -143,12 +143,47 @@ static void test_a_read_has_a_limit_of_memory(void **state)
     node_db_fini(&node);
 }
 
+static int bit_flip(void *ctx)
+{
+    bool *flipped = ctx;
+
+    if (!*flipped)
+        *flipped =
+            sim_disk_flip_cached(node.disk, "n/" DB_TEMP_PREFIX "0", 100 * 4096 - 50, 0) == 0;
+    return 0;
+}
+
+static void test_a_flipped_bit_in_a_temporary_file_fails_the_write(void **state)
+{
+    static const char *const writes[] = {"VACUUM", "CREATE INDEX i ON t(b)",
+                                         "BEGIN; UPDATE t SET b=lower(b); SAVEPOINT s;"
+                                         "UPDATE t SET b=upper(b); ROLLBACK TO s; COMMIT"};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++) {
+        bool flipped = false;
+        open_node(false, 10);
+        fill();
+        const uint64_t before = content_of(&node);
+        sqlite3_progress_handler(node.db->writer.conn, 100, bit_flip, &flipped);
+        assert_int_equal(
+            write_with(&node, payload_make('e', &writes[i], 1), &(struct db_write){.sink = NULL}),
+            ERR_SQL);
+        assert_non_null(strstr(node.why.text, "a temporary file was damaged"));
+        assert_int_equal(content_of(&node), before);
+        assert_null(strstr(apply(&node, 'e', writes[i]), "error"));
+        expect_intact(&node);
+        node_db_fini(&node);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_large_sorts_use_temporary_files),
         cmocka_unit_test(test_without_disk_space_a_large_sort_fails),
         cmocka_unit_test(test_files_of_a_killed_process_are_removed),
+        cmocka_unit_test(test_a_flipped_bit_in_a_temporary_file_fails_the_write),
         cmocka_unit_test(test_a_read_has_a_limit_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

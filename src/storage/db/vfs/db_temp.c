@@ -1,7 +1,11 @@
 /* db_temp.c — SQLite's temporary files: sorts, temporary b-trees, statement journals. A small file
  * is in memory; a larger one is moved to the data directory. SQLite closes the file when the
- * statement ends, and it is removed then. A lack of disk space is an error of the statement. */
+ * statement ends, and it is removed then. A lack of disk space is an error of the statement.
+ *
+ * A file on disk has checksums in memory. Without them, a flipped bit in a sort or in the copy that
+ * VACUUM makes would be replicated as part of a valid page. */
 #include "db_int.h"
+#include <rq/util/crc.h>
 
 /* Bytes written between two checks of the free disk space. */
 enum { ROOM_EVERY_BYTES = 16 * 1024 * 1024 };
@@ -38,6 +42,62 @@ int db_temp_init(struct db_temp *t, struct env *e, const char *dir)
     return 0;
 }
 
+/* ---- checksums ------------------------------------------------------------------------------- */
+
+enum { BLOCK_BYTES = DB_PAGE_BYTES };
+
+/* Without its usual inversions the CRC of zeros is 0, like the sum of a block that was never
+ * written. Bytes after the end of the file count as zeros. */
+static uint32_t block_sum(const uint8_t *block)
+{
+    return ~crc32c(UINT32_MAX, block, BLOCK_BYTES);
+}
+
+/* The database is intact after damage here, so only the request fails. */
+static int block_read(struct db_temp_file *f, size_t number, uint8_t block[BLOCK_BYTES])
+{
+    const uint64_t offset = (uint64_t)number * BLOCK_BYTES;
+    size_t got = 0;
+    int rc =
+        offset < f->store.size ? db_backing_read(&f->store, block, BLOCK_BYTES, offset, &got) : 0;
+
+    memset(block + got, 0, BLOCK_BYTES - got);
+    if (rc || block_sum(block) == (number < f->sum_count ? f->sums[number] : 0))
+        return rc;
+    if (db_exec_context()->machine_rc) /* a failed write has left other bytes */
+        return db_exec_context()->machine_rc;
+    env_error(f->temp->env, "store", "a temporary file in %s is damaged: check the disk",
+              f->temp->dir);
+    db_exec_context()->sql_error = "a temporary file was damaged on the disk of the node";
+    return ERR_SQL;
+}
+
+/* Call it before the bytes are written. */
+static int sums_update(struct db_temp_file *f, const uint8_t *src, size_t len, uint64_t offset)
+{
+    const size_t count = (size_t)((offset + len) / BLOCK_BYTES) + 1;
+    uint8_t block[BLOCK_BYTES];
+
+    if (count > f->sum_count) {
+        uint32_t *grown = mem_realloc(f->sums, 2 * count * sizeof(*grown));
+        if (!grown)
+            return ERR_NOMEM;
+        memset(grown + f->sum_count, 0, (2 * count - f->sum_count) * sizeof(*grown));
+        f->sums = grown;
+        f->sum_count = 2 * count;
+    }
+    for (size_t done = 0, part; done < len; done += part) {
+        const size_t number = (offset + done) / BLOCK_BYTES, at = (offset + done) % BLOCK_BYTES;
+        part = len - done < BLOCK_BYTES - at ? len - done : BLOCK_BYTES - at;
+        int rc = part < BLOCK_BYTES ? block_read(f, number, block) : 0;
+        if (rc)
+            return rc;
+        memcpy(block + at, src + done, part);
+        f->sums[number] = block_sum(block);
+    }
+    return 0;
+}
+
 /* ---- one file -------------------------------------------------------------------------------- */
 
 static void file_remove(struct db_temp *t, uint32_t number, struct env_file *file)
@@ -56,17 +116,22 @@ void db_temp_close(struct db_temp_file *f)
     if (f->store.file)
         file_remove(f->temp, f->number, f->store.file);
     f->store.file = NULL;
+    mem_free(f->sums);
     db_backing_drop(&f->store);
 }
 
-static int copy(struct db_backing *from, struct db_backing *to)
+static int copy(struct db_temp_file *f, struct db_backing *to)
 {
+    struct db_backing *from = &f->store;
     uint8_t *chunk = mem_alloc(STORE_CHUNK_BYTES);
     int rc = chunk ? 0 : ERR_NOMEM;
 
     for (uint64_t at = 0; rc == 0 && at < from->size; at += STORE_CHUNK_BYTES) {
         size_t got;
         rc = db_backing_read(from, chunk, STORE_CHUNK_BYTES, at, &got);
+        memset(chunk + got, 0, STORE_CHUNK_BYTES - got);
+        if (rc == 0)
+            rc = sums_update(f, chunk, STORE_CHUNK_BYTES, at);
         if (rc == 0)
             rc = db_backing_write(to, chunk, got, at);
     }
@@ -90,7 +155,7 @@ static int to_disk(struct db_temp_file *f)
         atomic_fetch_sub(&t->file_count, 1);
         return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
     }
-    rc = copy(&f->store, &disk);
+    rc = copy(f, &disk);
     if (rc) {
         file_remove(t, f->number, disk.file);
         return rc;
@@ -122,5 +187,35 @@ int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t 
         rc = to_disk(f);
     if (rc == 0 && f->store.file)
         rc = space_check(f, len);
+    if (rc == 0 && f->store.file)
+        rc = sums_update(f, src, len, offset);
     return rc ? rc : db_backing_write(&f->store, src, len, offset);
+}
+
+int db_temp_read(struct db_temp_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
+{
+    const uint64_t left = offset < f->store.size ? f->store.size - offset : 0;
+    uint8_t block[BLOCK_BYTES];
+    int rc = 0;
+
+    if (!f->store.file)
+        return db_backing_read(&f->store, dst, len, offset, got);
+    *got = left < len ? (size_t)left : len;
+    for (size_t done = 0, part; rc == 0 && done < *got; done += part) {
+        const size_t at = (offset + done) % BLOCK_BYTES;
+        part = *got - done < BLOCK_BYTES - at ? *got - done : BLOCK_BYTES - at;
+        rc = block_read(f, (offset + done) / BLOCK_BYTES, block);
+        memcpy((uint8_t *)dst + done, block + at, part);
+    }
+    return rc;
+}
+
+int db_temp_truncate(struct db_temp_file *f, uint64_t size)
+{
+    static const uint8_t zeros[BLOCK_BYTES];
+    int rc = f->store.file ? sums_update(f, zeros, BLOCK_BYTES - size % BLOCK_BYTES, size) : 0;
+
+    for (size_t i = size / BLOCK_BYTES + 1; rc == 0 && i < f->sum_count; i++)
+        f->sums[i] = 0;
+    return rc ? rc : db_backing_truncate(&f->store, size);
 }

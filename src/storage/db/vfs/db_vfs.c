@@ -88,7 +88,8 @@ static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset,
         return rc == ERR_EOF ? 0 : rc;
     }
     enter(f);
-    int rc = db_backing_read(f->store, dst, len, offset, got);
+    int rc = f->files ? db_backing_read(f->store, dst, len, offset, got)
+                      : db_temp_read(&f->own, dst, len, offset, got);
     leave(f);
     return rc;
 }
@@ -172,7 +173,8 @@ static int file_truncate(sqlite3_file *file, sqlite3_int64 size)
     struct db_file *f = self(file);
 
     enter(f);
-    int rc = db_backing_truncate(f->store, (uint64_t)size);
+    int rc = f->files ? db_backing_truncate(f->store, (uint64_t)size)
+                      : db_temp_truncate(&f->own, (uint64_t)size);
     leave(f);
     return rc ? io_error(rc, SQLITE_IOERR_TRUNCATE) : SQLITE_OK;
 }
