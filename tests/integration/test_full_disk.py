@@ -15,7 +15,8 @@ MB = 1 << 20
 
 
 def nodes_on_disks(cluster, flags, *sizes_mb):
-    nodes = [cluster.node(str(i + 1), flags=[*flags, "-raft-heartbeat-timeout=5s", "-raft-election-timeout=5s", "-raft-leader-lease-timeout=5s"]) for i in range(3)]
+    nodes = [cluster.node(str(i + 1), flags=[*flags, "-raft-heartbeat-timeout=5s", "-raft-election-timeout=5s", "-raft-leader-lease-timeout=5s"])
+             for i in range(3)]
     for node, size in zip(nodes, sizes_mb):
         os.mkdir(node.folder)
         if subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}m", "none", node.folder], check=False).returncode:

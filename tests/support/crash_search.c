@@ -238,7 +238,7 @@ static void recover_again(struct crash_search *s, const struct path *at,
     sim_disk_destroy(cut);
 }
 
-/* Explores all continuations of a crash at operation k. */
+/* Explores all continuations of the k-th crash that is tried. */
 static void branch(struct crash_search *s, const struct crash_plan *plan, uint64_t k,
                    const struct path *at)
 {
@@ -266,7 +266,7 @@ void crash_script_search(struct crash_search *s, const struct crash_plan *plan)
         ended = process_run(s, d, plan->ops, k, b, steps);
         s->crash_points++;
         struct path at = {d, b, skipped_syncs(s) > before, steps};
-        branch(s, plan, k, &at);
+        branch(s, plan, k / SAMPLE_STEP, &at);
         free(b);
         sim_disk_destroy(d);
     }

@@ -6,6 +6,7 @@
 #include "api_int.h"
 
 #include <rq/env_impl.h>
+#include <stdio.h>
 
 enum { FAKE_TIMERS_MAX = 64, FAKE_ADDRESS = 0xab };
 
@@ -54,7 +55,7 @@ struct fake {
     struct buf uploaded; /* the uploaded bytes; a test that reads them calls buf_init */
     uint32_t upload_gives;
     int order_rc; /* of node_remove and node_stepdown */
-    struct slice order_user;
+    char order_user[32];
 };
 
 extern struct fake fake;

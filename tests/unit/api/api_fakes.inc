@@ -292,7 +292,8 @@ int node_remove(struct node *n, const struct node_member_request *o,
                 void (*done)(void *ctx, int rc, const char *why), void *ctx)
 {
     (void)n;
-    fake.order_user = o->user;
+    (void)snprintf(fake.order_user, sizeof(fake.order_user), "%.*s", (int)o->user.len,
+                   o->user.len ? (const char *)o->user.data : "");
     done(ctx, fake.order_rc, "");
     return 0;
 }
@@ -336,7 +337,8 @@ int node_stepdown(struct node *n, const struct node_member_request *o,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx)
 {
     (void)n;
-    fake.order_user = o->user;
+    (void)snprintf(fake.order_user, sizeof(fake.order_user), "%.*s", (int)o->user.len,
+                   o->user.len ? (const char *)o->user.data : "");
     if (fake.order_rc == 0)
         return ERR_NOT_LEADER;
     done(ctx, fake.order_rc, "");

@@ -179,9 +179,9 @@ static void test_the_leader_may_refuse(void **state)
     fake.order_rc = ERR_DENIED;
     expect_has(ask_as("DELETE", "/remove", MARY, "{\"id\":\"n1\"}"),
                "\r\n\r\nremote remove node not authorized\n");
-    assert_true(slice_equal_str(fake.order_user, "mary"));
+    assert_string_equal(fake.order_user, "mary");
     expect_has(ask_as("POST", "/leader?wait", BOB, ""), "\r\n\r\nremote stepdown not authorized\n");
-    assert_true(slice_equal_str(fake.order_user, "bob"));
+    assert_string_equal(fake.order_user, "bob");
 }
 
 static void test_removal_is_sent_to_the_current_leader(void **state)
