@@ -16,7 +16,8 @@ static void request_check(struct slice bytes)
     if (wire_pages_request_get(bytes, &q) || q.operation != WIRE_PAGES_COMMIT)
         return;
     for (struct wire_page p; wire_delta_next_page(&q.list, &p);)
-        wire_page_apply(&p, old, now);
+        if (wire_page_edits_are_valid(&p))
+            wire_page_apply(&p, old, now);
 }
 
 static int operation_begin(struct remote *r, uint64_t now_ns, uint8_t choice)

@@ -4,6 +4,7 @@ import gzip
 import json
 import os
 import pathlib
+import random
 import socket
 import struct
 import subprocess
@@ -42,6 +43,14 @@ def rows(size):
     return f"WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT {size // 200}) SELECT printf('%100d', i) FROM c"
 
 
+def page_commit(size, edit_bytes):
+    """It is well-formed, but based on a version that never existed."""
+    edits = b"".join(struct.pack("<HH", at, edit_bytes) + bytes(edit_bytes) for at in range(0, 4096, edit_bytes))
+    count = size // len(edits)
+    pages = b"".join(struct.pack("<BIIH", 1, n + 1, 0, len(edits)) + edits for n in range(count))
+    return "/db/pages/write", struct.pack("<BB28xQI", 1, 5, random.getrandbits(60) | 1, count) + pages
+
+
 # Each returns a route, and a body of about n bytes or with that effect.
 SQL_SHAPES = {
     "execute": lambda n: ("/db/execute", [tokens(n)]),
@@ -62,7 +71,7 @@ OTHER_SHAPES = {
     "arguments": lambda n: ("/db/execute", [["x", *[None] * 30000]] * (n // 180000)),
     "/db/sql": lambda n: ("/db/sql", ["\n" * (n // 4)]),
     "/leader": lambda n: ("/leader", {"x": [1] * (n // 3)}),
-    "pages": lambda n: ("/db/pages/write", b"\1" * n),
+    "pages": lambda n: page_commit(n, 1),
     "cursor": lambda n: ("/v3/cursor", batch([execute(tokens(n))])),
     "sequence": lambda n: pipeline({"type": "sequence", "sql": "BEGIN; ROLLBACK;" * 2000 + tokens(n)}),
     "describe": lambda n: pipeline({"type": "describe", "sql": tokens(n)}),
@@ -88,7 +97,7 @@ def send(node, route, body):
     if route == "transaction":
         route = "/db/transaction/" + node.request("POST", "/db/transaction?mode=deferred").json()["transaction"]
     response = node.request("POST", route, body, 300)
-    assert response.status == (400 if route in ("/leader", "/db/pages/write") else 200), response.text[:200]
+    assert response.status == {"/leader": 400, "/db/pages/write": 409}.get(route, 200), response.text[:200]
 
 
 def metered(cluster, count):

@@ -434,9 +434,9 @@ def pages_send(node, operation, version=bytes(28), transaction=0, count=0, rest=
     return node.send("POST", f"/db/pages/{'read' if operation < 3 else 'write'}", body, "application/octet-stream")
 
 
-def commit(node, pages, grows=0, damage=0):
+def commit(node, pages, grows=0, damage=0, offset=0):
     version = pages_send(node, 1).body[2:30]
-    rest = b"".join(struct.pack("<BIIHHH", 1, n, crc32c(page) ^ damage, 4100, 0, 4096) + page for n, page in sorted(pages.items()))
+    rest = b"".join(struct.pack("<BIIHHH", 1, n, crc32c(page) ^ damage, 4100, offset, 4096) + page for n, page in sorted(pages.items()))
     return pages_send(node, 5, version, random.getrandbits(60) | 1, struct.unpack("<I", version[24:])[0] + grows, rest)
 
 
@@ -452,6 +452,7 @@ def test_invalid_pages_are_refused(cluster):
     for pages, options in [({2: bytes(4096)}, {"damage": 1}), ({3: bytes(4096)}, {}), ({}, {"grows": 1}), ({1: first}, {"grows": 1}),
                            ({1: bytes(4096)}, {}), ({1: first[:16] + b"\x20" + first[17:]}, {}), ({1: first.replace(b"CREATE", b"CRUSTY")}, {})]:
         assert commit(node, pages, **options).status == 400, options
+    assert "the edits of a page are malformed" in commit(node, {2: bytes(4096)}, offset=1).text
     node.execute("INSERT INTO t VALUES(1)")
 
 

@@ -64,6 +64,8 @@ void wire_delta_open(const struct wire_cmd *c, struct wire_delta *out);
 /* Both remove the first element, and return false if there is none. */
 bool wire_delta_next_page(struct slice *pages, struct wire_page *out);
 bool wire_delta_next_command(struct slice *commands, struct slice *user, struct slice *sql);
+/* Returns true if wire_page_apply may be called for p. */
+bool wire_page_edits_are_valid(const struct wire_page *p) MUST_USE;
 /* Write the edited page to `now`. old: its base, not overlapping. The caller compares the
  * checksum. */
 void wire_page_apply(const struct wire_page *p, const uint8_t *old, uint8_t *now);

@@ -51,7 +51,8 @@ struct wire_pages_request {
 };
 /* Appends all but the list, which the caller appends then. Errors are stored in out->failed. */
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q);
-/* Validates the request with its list. Returns 0; ERR_VERSION: another format; ERR_PROTOCOL. */
+/* Validates the request with its list, except for the edits of its pages, which can be millions
+ * (wire_page_edits_are_valid). Returns 0; ERR_VERSION: another format; ERR_PROTOCOL. */
 int wire_pages_request_get(struct slice bytes, struct wire_pages_request *q) MUST_USE;
 
 enum {                             /* flags of a reply to SYNC or LOCK */

@@ -154,7 +154,5 @@ void wire_cmd_head(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_
 /* wire_delta.c: returns 0 if the body of a DELTA is valid, else ERR_PROTOCOL. */
 int wire_delta_check(struct slice body);
 enum { NEIGHBOR = 16 /* in the field of the file */, EDIT_HEAD = 4, EDIT_COPY = 0x8000 };
-struct wire_page;
-bool wire_page_edits_are_valid(const struct wire_page *p);
 
 #endif

@@ -41,8 +41,7 @@ static bool commit_is_valid(const struct wire_pages_request *q)
 
     for (struct wire_page p; wire_delta_next_page(&rest, &p); last = p.number)
         if (p.number <= last || p.number > q->page_count || p.file > WIRE_PAGE_FROM_ZEROS ||
-            p.neighbor_count > 0 || ++count > WIRE_PAGES_COMMIT_MAX ||
-            !wire_page_edits_are_valid(&p))
+            p.neighbor_count > 0 || ++count > WIRE_PAGES_COMMIT_MAX)
             return false;
     return rest.len == 0 && q->page_count > 0 && q->page_count <= PAGE_COUNT_MAX &&
            q->page_count <= q->version.page_count + WIRE_PAGES_COMMIT_MAX;

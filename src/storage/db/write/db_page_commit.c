@@ -73,6 +73,8 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
 
     if (p->number == DB_LOCK_PAGE || (from_base && p->number > base.page_count))
         return refuse(why, "a page does not exist");
+    if (!wire_page_edits_are_valid(p))
+        return refuse(why, "the edits of a page are malformed");
     int rc = from_base || p->number == 1 ? db_wal_read(&d->files, base, p->number, old, NULL) : 0;
     if (rc)
         return rc;
