@@ -98,8 +98,8 @@ static void api_stopped_run(struct env_turn *t)
  * was the last event that a stop waits for. */
 static void api_conn_removed(struct api *a)
 {
-    if (!a->stopping || a->stopped_reported || a->conn_count > 0 || a->jobs.running > 0 ||
-        !api_queue_idle(a))
+    if (!a->stopping || a->stopped_reported || a->conn_count > 0 || a->jobs[0].running ||
+        a->jobs[1].running || !api_queue_idle(a))
         return;
     a->stopped_reported = true;
     api_streams_close_all(a); /* frees the leader's writer while the node still runs */
@@ -140,7 +140,8 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     buf_init(&a->preflight, STRINGS_MAX);
     buf_init(&a->date.header, 4096);
     list_init(&a->conns);
-    list_init(&a->jobs.waiting);
+    list_init(&a->jobs[0].waiting);
+    list_init(&a->jobs[1].waiting);
     list_init(&a->spare.stores);
     env_timer_init(&a->grace, e, api_grace_over, a);
     env_turn_init(&a->stopped_turn, e, api_stopped_run, a);

@@ -315,10 +315,10 @@ struct api {
         size_t hrana_answers; /* the responses to libSQL clients that are being built */
         size_t transactions;  /* the recorded reads of open transactions */
     } bytes;
-    struct {                 /* api_job.c */
+    struct api_jobs {        /* api_job.c */
         struct list waiting; /* at most one for each connection, and each stream of a WebSocket */
-        uint32_t running;
-    } jobs;
+        bool running;
+    } jobs[LIMIT_DECODE_JOBS]; /* for moderate inputs, and for the largest */
     struct api_spare_buffers {
         struct list stores; /* unused buffers (api_conn_buffers.c) */
         uint32_t store_count;
@@ -374,14 +374,14 @@ struct api_conn { /* api_conn.c */
 typedef void api_job_fn(struct api_request *r, void *state);
 /* Calls work() in a job, and afterwards then() unless the request was dropped. Both get a copy of
  * state. Returns false, and calls nothing, if memory is short. */
-bool api_job_start(struct api_request *r, api_job_fn *work, api_job_fn *then, const void *state,
-                   size_t state_bytes) MUST_USE;
+bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, api_job_fn *then,
+                   const void *state, size_t state_bytes) MUST_USE;
 /* The same, but both are called now if the input of work() is small, or memory is short. */
 static inline void api_job_run(struct api_request *r, size_t input_bytes, api_job_fn *work,
                                api_job_fn *then, void *state, size_t state_bytes)
 {
     if (input_bytes > r->conn->api->limits.loop_decode_bytes &&
-        api_job_start(r, work, then, state, state_bytes))
+        api_job_start(r, input_bytes, work, then, state, state_bytes))
         return;
     work(r, state);
     then(r, state);

@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import random
+import select
 import socket
 import struct
 import subprocess
@@ -174,3 +175,15 @@ def test_statements_after_a_result_that_cannot_be_encoded(cluster):
     statements = ["SELECT " + "*," * 700 + "1 FROM t", *["SELECT 1 WHERE 0"] * 300]
     assert node.request("POST", "/db/query", statements, 60).status == 500
     assert node.rows("SELECT 1") == [[1]]
+
+
+def test_a_batch_does_not_wait_for_much_larger_requests(cluster):
+    node, text = cluster.start(), json.dumps([tokens(3_000_000)])
+    clients = [cluster.enter_context(socket.create_connection(("localhost", node.http))) for _ in range(16)]
+    for part in f"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: {len(text)}\r\n\r\n{text[:-1]}", text[-1]:
+        for client in clients:
+            client.sendall(part.encode())
+    assert select.select(clients, [], [], 120)[0]
+    send(node, *pipeline(batch([execute("SELECT 1" + " " * 4000)] * 10)))
+    assert len(select.select(clients, [], [], 0)[0]) < 12
+    node.kill()

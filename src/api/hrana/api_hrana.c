@@ -559,6 +559,20 @@ static void planned(struct api_request *r, void *state)
     run(h);
 }
 
+/* Estimates the SQL that the next plan reads. The first step of a batch reads all of it. */
+static size_t step_bytes(const struct hrana *h)
+{
+    const struct api_hrana_plan *p = &h->plan;
+
+    if (p->request->kind == HRANA_SEQUENCE && !p->first) {
+        const uint8_t *end = p->rest.len > 0 ? memchr(p->rest.data, ';', p->rest.len) : NULL;
+        return end ? (size_t)(end - p->rest.data) : p->rest.len;
+    }
+    if (p->first && (p->request->kind != HRANA_EXECUTE || p->request->statement.text.has_id))
+        return h->input_bytes;
+    return statement_at_hand(h)->text.sql.len;
+}
+
 static void step_begin(struct hrana *h)
 {
     const struct api_transaction *t = h->stream->transaction;
@@ -566,8 +580,8 @@ static void step_begin(struct hrana *h)
     h->plan.in_transaction = t != NULL;
     h->plan.holds_writer = t && t->state == API_TRANSACTION_WRITER;
     h->waits = h->input_bytes > h->api->limits.loop_decode_bytes &&
-               api_job_start(&h->op.conn->request, plan_in_job, planned, (const void *)&h,
-                             sizeof(struct hrana *));
+               api_job_start(&h->op.conn->request, step_bytes(h), plan_in_job, planned,
+                             (const void *)&h, sizeof(struct hrana *));
     if (h->waits)
         return;
     api_hrana_plan_next(&h->plan);

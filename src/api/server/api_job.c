@@ -6,10 +6,15 @@
 #include "api_int.h"
 
 enum { RELEASES_MAX = 2 }; /* the operation and the connection */
+/* An input of more than so many times loop_decode_bytes can take seconds. It has a queue of its
+ * own, so that it does not delay each step of a batch. */
+enum { LARGEST_FACTOR = 32 };
+_Static_assert(LIMIT_DECODE_JOBS == 2, "one job runs for each queue");
 
 struct api_job {
     struct env_job job;
-    struct list link; /* in api.jobs.waiting, until it is submitted */
+    struct api_jobs *queue;
+    struct list link; /* in queue->waiting, until it is submitted */
     struct api_conn *conn;
     api_job_fn *work, *then; /* then NULL: the request was dropped */
     struct {
@@ -20,12 +25,12 @@ struct api_job {
     max_align_t state[];
 };
 
-static void submit_next(struct api *a)
+static void submit_next(struct api *a, struct api_jobs *q)
 {
-    if (a->jobs.running == LIMIT_DECODE_JOBS || list_empty(&a->jobs.waiting))
+    if (q->running || list_empty(&q->waiting))
         return;
-    struct list *first = list_pop_front(&a->jobs.waiting);
-    a->jobs.running++;
+    struct list *first = list_pop_front(&q->waiting);
+    q->running = true;
     env_job_submit(a->env, ENV_LANE_READ, &LIST_ENTRY(first, struct api_job, link)->job);
 }
 
@@ -46,14 +51,14 @@ static void job_done(struct env_job *job)
         j->then(&j->conn->request, j->state);
     for (uint32_t i = 0; i < j->release_count; i++)
         j->releases[i].run(j->releases[i].ctx);
+    j->queue->running = false;
+    submit_next(a, j->queue);
     mem_free(j);
-    a->jobs.running--;
-    submit_next(a);
     a->conn_removed(a);
 }
 
-bool api_job_start(struct api_request *r, api_job_fn *work, api_job_fn *then, const void *state,
-                   size_t state_bytes)
+bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, api_job_fn *then,
+                   const void *state, size_t state_bytes)
 {
     struct api_conn *c = r->conn;
     struct api_job *j = mem_zalloc(sizeof(*j) + state_bytes);
@@ -67,8 +72,9 @@ bool api_job_start(struct api_request *r, api_job_fn *work, api_job_fn *then, co
     j->then = then;
     memcpy(j->state, state, state_bytes);
     c->job = j;
-    list_push_back(&c->api->jobs.waiting, &j->link);
-    submit_next(c->api);
+    j->queue = &c->api->jobs[input_bytes / LARGEST_FACTOR > c->api->limits.loop_decode_bytes];
+    list_push_back(&j->queue->waiting, &j->link);
+    submit_next(c->api, j->queue);
     return true;
 }
 
