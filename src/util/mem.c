@@ -8,6 +8,8 @@
 #include <string.h>
 #ifdef __GLIBC__
 #include <malloc.h>
+#include <sys/mman.h>
+#include <unistd.h>
 #endif
 
 enum { THREAD_CACHE_BYTES = 1024 }; /* glibc allocates blocks up to this size without a lock */
@@ -41,11 +43,28 @@ static int fault_now(void)
     return 1;
 }
 
+/* glibc maps each block of this size anew, and page faults then take most of the time of a copy
+ * (docs/decisions/0042). The advice covers the whole mapping, or realloc could not remap it. */
+static void *huge_pages_advise(void *p, size_t len)
+{
+#if defined(__GLIBC__) && defined(MADV_HUGEPAGE)
+    enum { MAPPED_BYTES = 32 * 1024 * 1024 };
+
+    if (len >= MAPPED_BYTES && p && allocator == &libc_allocator) {
+        const size_t before = (uintptr_t)p % (size_t)getpagesize();
+        (void)madvise((char *)p - before, before + malloc_usable_size(p), MADV_HUGEPAGE);
+    }
+#else
+    (void)len;
+#endif
+    return p;
+}
+
 void *mem_alloc(size_t len)
 {
     if (fault_now())
         return NULL;
-    return allocator->alloc(len ? len : 1);
+    return huge_pages_advise(allocator->alloc(len ? len : 1), len);
 }
 
 /* calloc leaves large blocks untouched, so that their unused pages are not resident. For small ones
@@ -67,7 +86,7 @@ void *mem_realloc(void *p, size_t len)
 {
     if (fault_now())
         return NULL;
-    return allocator->realloc(p, len ? len : 1);
+    return huge_pages_advise(allocator->realloc(p, len ? len : 1), len);
 }
 
 void mem_free(void *p)

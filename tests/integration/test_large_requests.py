@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import select
 import socket
 import struct
@@ -187,3 +188,12 @@ def test_a_batch_does_not_wait_for_much_larger_requests(cluster):
     send(node, *pipeline(batch([execute("SELECT 1" + " " * 4000)] * 10)))
     assert len(select.select(clients, [], [], 0)[0]) < 12
     node.kill()
+
+
+def test_large_buffers_may_use_huge_pages(cluster):
+    node = cluster.start()
+    if not os.path.exists("/sys/kernel/mm/transparent_hugepage"):
+        pytest.skip("this system has no transparent huge pages")
+    with socket.create_connection(("localhost", node.http)) as client:
+        client.sendall(b"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: 60000000\r\n\r\n" + bytes(59_000_000))
+        assert re.search(r"VmFlags:.* hg", pathlib.Path(f"/proc/{node.process.pid}/smaps").read_text())
