@@ -10,6 +10,7 @@ import select
 import socket
 import struct
 import subprocess
+import threading
 
 import pytest
 
@@ -197,3 +198,46 @@ def test_large_buffers_may_use_huge_pages(cluster):
     with socket.create_connection(("localhost", node.http)) as client:
         client.sendall(b"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: 60000000\r\n\r\n" + bytes(59_000_000))
         assert re.search(r"VmFlags:.* hg", pathlib.Path(f"/proc/{node.process.pid}/smaps").read_text())
+
+
+def stalling_relay(cluster, port, after_bytes):
+    """Passes connections to a port. A direction stalls after so many bytes. Returns its own port, its connections, and an event for the stall."""
+    listener, accepted, stalled = cluster.enter_context(socket.create_server(("127.0.0.1", 0))), [], threading.Event()
+
+    def copy(source, target):
+        with contextlib.suppress(OSError):
+            count = 0
+            while count < after_bytes:
+                if not (data := source.recv(65536)):
+                    return target.shutdown(socket.SHUT_WR)
+                target.sendall(data)
+                count += len(data)
+            stalled.set()
+        return None
+
+    def accept():
+        with contextlib.suppress(OSError):
+            while True:
+                ends = [cluster.enter_context(listener.accept()[0]), cluster.enter_context(socket.create_connection(("localhost", port)))]
+                accepted.append(ends)
+                for direction in (ends, ends[::-1]):
+                    threading.Thread(target=copy, args=direction, daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return listener.getsockname()[1], accepted, stalled
+
+
+def test_replies_of_raft_do_not_wait_behind_a_forwarded_request(cluster):
+    patient = ["-raft-heartbeat-timeout=5s", "-raft-election-timeout=5s", "-raft-leader-lease-timeout=5s"]
+    leader = cluster.node("1", flags=patient)
+    port, accepted, stalled = stalling_relay(cluster, leader.raft, 100_000)
+    leader.flags += ["-raft-adv-addr", f"127.0.0.1:{port}"]
+    leader.start().wait_ready()
+    follower = cluster.start("2", flags=[*patient, "-join", f"127.0.0.1:{port}"])
+    body = json.dumps([["SELECT length(?)", "x" * 20_000_000]]).encode()
+    with socket.create_connection(("127.0.0.1", follower.http)) as client:
+        client.sendall(b"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        assert stalled.wait(60)
+        count = len(accepted)
+        leader.execute("CREATE TABLE needs_the_follower(x)")
+        assert len(accepted) == count, "the reply has waited for a new connection"

@@ -11,11 +11,29 @@ static struct member_link *link_find(struct node *n, raft_id id)
     return NULL;
 }
 
+/* A follower forwards requests on the connection that it has opened. A reply that waited behind a
+ * large one would delay commits and could end the leader's lease, so it takes the newest connection
+ * that the leader has opened. Raft tolerates the changed order. */
+static peer_conn conn_for(struct node *n, const struct raft_msg *m)
+{
+    enum { BACKLOG_BYTES = 256 * 1024 };
+    peer_conn usual = peer_conns_to(n, m->to), other = 0;
+
+    if (m->kind != RAFT_MSG_APPEND_RES || peer_pending(n->peers, usual) < BACKLOG_BYTES)
+        return usual;
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (k->id == m->to && !k->dialled && k->conn > other)
+            other = k->conn;
+    }
+    return other ? other : usual;
+}
+
 /* Encodes a message into the buffer of the connection. Without a connection, or if the buffer is
  * full, the message is dropped, as on an unreliable network. */
 static void send_encoded(struct node *n, const struct raft_msg *m, const struct wire_entry *entries)
 {
-    peer_conn c = peer_conns_to(n, m->to);
+    peer_conn c = conn_for(n, m);
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_RAFT, 0);
     struct raft_msg sent = *m;
 
