@@ -86,6 +86,7 @@ def test_it_continues_in_the_archive(cluster):
     node.start().wait_ready()
     wait_archived(node)
     os.rename(store := os.path.join(cluster.root, "store"), store + ".away")  # like a volume that is not mounted
+    eventually(lambda: "failed to update the archive" in node.log_since_start(), "an upload fails")
     assert page(node, before=9)["commands"] == [] and not os.path.exists(store)
     os.rename(store + ".away", store)
     commands = history(node, limit=7)[0]

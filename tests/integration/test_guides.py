@@ -2,8 +2,8 @@
 --megabytes of data, and needs a snapshot. For the network, see test_documents.py."""
 import itertools
 import json
+import pathlib
 import re
-import shutil
 import time
 
 import pytest
@@ -66,14 +66,13 @@ class Site:
 
 
 @pytest.fixture
-def site(own_network, tmp_path, cluster, options):
-    with Shell(tmp_path) as shell:
+def site(own_network, cluster, options):
+    (home := pathlib.Path(cluster.root, "home")).mkdir()
+    with Shell(home) as shell:
         yield Site(cluster, shell, options.megabytes or 8)
         for node in cluster.nodes:
             if node.running():
                 node.kill()
-    for folder in tmp_path.glob("node?"):
-        shutil.rmtree(folder)
 
 
 def longest_wait(writers, began, ended):
