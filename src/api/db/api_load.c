@@ -29,6 +29,9 @@ static void load_taken(void *ctx)
 static void load_body(struct api_request *r, struct slice bytes, bool last)
 {
     struct load_op *op = LIST_ENTRY(r->op, struct load_op, op);
+    /* Otherwise a load that its client has given up would replace later writes. */
+    if (last)
+        api_conn_cancelable(r->conn);
     node_upload_give(op->upload, bytes, last);
 }
 

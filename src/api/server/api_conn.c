@@ -482,7 +482,7 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
         return;
     }
     conn_reading_set(c);
-    if (c->busy && c->request.body)
+    if (c->busy && c->request.body && !conn_may_be_disconnected(c))
         conn_deadline_body(c);
     conn_deadline_wait(c, fresh.len > 0);
     if (conn_is_upgraded(c))

@@ -25,6 +25,8 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
         d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
     db_state_put(d, &loaded, state);
     d->counters.loads++;
+    env_log(d->env, "load", "index %llu: a loaded file of %u pages replaces the database",
+            (unsigned long long)e->index, head->page_count);
     db_view_capture(d, e->index, slice_str("{\"op\":\"LOAD\"}"));
     db_view_advance(d, e, true);
     (void)db_capture_flush(d);

@@ -162,6 +162,21 @@ static void test_a_disconnect_cancels_the_load(void **state)
     assert_true(fake.upload_canceled);
 }
 
+static void test_a_disconnect_after_the_body_cancels_the_load(void **state)
+{
+    (void)state;
+    begin("/db/load", strlen(FILE_HEAD) + 4);
+    fake_send(&conn, FILE_HEAD);
+    fake.upload.taken(fake.upload.ctx);
+    fake_send(&conn, "last");
+    fake.upload.taken(fake.upload.ctx);
+    assert_true(fake.upload_last);
+    fake_hang_up(&conn, ERR_EOF);
+    assert_false(fake.upload_canceled); /* the client may have closed only its sending side */
+    fake_pass(1000);
+    assert_true(fake.upload_canceled);
+}
+
 static void test_client_that_pauses_too_long_is_closed(void **state)
 {
     (void)state;
@@ -299,6 +314,7 @@ int main(void)
         T(test_early_answer_closes),
         T(test_refusal_for_too_much_input_cancels_the_load),
         T(test_a_disconnect_cancels_the_load),
+        T(test_a_disconnect_after_the_body_cancels_the_load),
         T(test_client_that_pauses_too_long_is_closed),
         T(test_complete_file_has_no_body_timeout),
         T(test_malformed_chunk_ends_the_load),
