@@ -182,7 +182,7 @@ static int folder_claim(struct claim *c, const char *name)
 static uint64_t mark_take(struct claim *c)
 {
     size_t len = MARK_DIGITS + 1 + strlen(c->database) + 1;
-    char *line = (char *)c->owned.data + c->owned.start, *next;
+    char *line = (char *)buf_slice(&c->owned).data, *next;
 
     for (size_t left = buf_len(&c->owned); left >= len && (next = memchr(line, '\n', left));) {
         size_t found = (size_t)(++next - line);
