@@ -76,3 +76,16 @@ def test_a_full_follower_catches_up_when_the_database_has_shrunk(cluster, flags)
     assert leader.request("POST", "/snapshot?trailing_logs=1", timeout_s=60).status in (200, 204)
     leader.execute("INSERT INTO t VALUES(1)")
     wait_rows(nodes)
+
+
+@pytest.mark.parametrize("first", ["DELETE FROM t", pytest.param("DELETE FROM t LIMIT 1", marks=pytest.mark.slow)], ids=["at_once", "in_steps"])
+def test_captured_rows_do_not_keep_a_cluster_full(cluster, flags, first):
+    nodes = nodes_on_disks(cluster, [*flags, "-cdc-config=stream"], 32, 32, 32)
+    fill(nodes[0], MB // 5)
+    wait_rows(nodes)
+    write(nodes[0], first)  # may be refused
+    while nodes[0].rows("SELECT count(*) FROM t") != [[0]]:
+        assert write(nodes[0], "DELETE FROM t LIMIT 2")
+    eventually(lambda: write(nodes[0], "INSERT INTO t VALUES('last')"), nodes[0].tail)
+    wait_rows(nodes)
+    assert nodes[0].request("GET", "/db/changes?after=0&nofollow").status == 410

@@ -9,6 +9,7 @@
  * reserves that are free beyond what is pending (docs/decisions/0039):
  *
  *   4    near: every node takes snapshots early, and writes wait for them
+ *   3    delivered row changes are deleted (cdc_store.c; it ignores what is pending)
  *   1    low: the leader accepts only deletions
  *   1/4  no large write may leave less, not even a deletion (writer.c)
  *   1/8  a follower does not extend its log
@@ -17,6 +18,7 @@
  * all disks are low, each node transfers leadership at most once in PAUSE_MS, and never while a
  * statement is executed, so that a long DELETE can complete. */
 #include "node_int.h"
+#include <rq/cdc/space.h>
 #include <rq/sql.h>
 
 enum { CHECK_MS = 1000, PAUSE_MS = 10000 };
@@ -175,6 +177,20 @@ static void check_start(struct node *n)
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
 }
 
+/* Captured rows fill the log and cdc/ even if few pages change. Returns true if a check is due. */
+static bool captured_rows_count(struct node *n)
+{
+    struct disk_reserve *s = &n->request.space;
+
+    if (!n->capture.cdc)
+        return false;
+    uint64_t bytes = 2 * cdc_space_take_appended(n->capture.cdc);
+    s->free_bytes -= bytes < s->free_bytes ? bytes : s->free_bytes;
+    bool near = disk_reserve_is_near(n);
+    cdc_space_set_reserve(n->capture.cdc, near ? s->reserve_bytes : 0);
+    return near && bytes > 0;
+}
+
 void disk_reserve_check(struct node *n)
 {
     struct disk_reserve *s = &n->request.space;
@@ -188,8 +204,8 @@ void disk_reserve_check(struct node *n)
     if (bytes < s->checked_bytes)
         s->checked_bytes = 0;
     if (n->phase == NODE_OPEN && !s->in_lane &&
-        (s->reclaim == RECLAIM_ENDED || bytes - s->checked_bytes > s->reserve_bytes / 32 ||
-         (lacks && is_old(n, s->checked_ns))))
+        (captured_rows_count(n) || s->reclaim == RECLAIM_ENDED ||
+         bytes - s->checked_bytes > s->reserve_bytes / 32 || (lacks && is_old(n, s->checked_ns))))
         check_start(n);
 }
 
@@ -260,6 +276,10 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *w
     bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
     if ((!disk && !memory) || is_allowed(e))
         return NULL;
+    if (!memory && n->capture.cdc && n->capture.config->post)
+        return "no space left for writes: the free disk space of the leader is below the reserve; "
+               "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
+               "cdc/ up to max_queue_bytes";
     return memory ? "no memory left for writes: the database takes three quarters of it; DELETE "
                     "and DROP "
                     "are accepted (up to 1 MB of SQL), and -on-disk needs less"

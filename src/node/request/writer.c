@@ -12,6 +12,7 @@
  * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
 #include "node_int.h"
+#include <rq/db/space.h>
 
 #include <rq/util/endian.h>
 
@@ -245,6 +246,7 @@ static void batch_submit(struct node *n, uint32_t count)
     x->batch = (struct db_batch){.term = n->view.hard.term, .writes = x->writes, .count = count};
     x->batch.reserve_bytes = n->request.space.reserve_bytes;
     x->batch.pending_bytes = disk_reserve_pending(n) + 3 * x->unpublished_bytes;
+    db_space_estimate(n->db, n->request.space.free_bytes);
     job_submit(n, true);
 }
 

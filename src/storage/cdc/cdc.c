@@ -7,7 +7,8 @@ static void tick_fired(struct env_timer *t)
 {
     struct cdc *c = t->ctx;
 
-    c->feed.prune_due |= c->applied != c->tick_applied || c->mark != c->tick_mark;
+    c->feed.prune_due |= c->applied != c->tick_applied || c->mark != c->tick_mark ||
+                         atomic_load(&c->store.reserve_bytes) > 0;
     c->tick_applied = c->applied;
     c->tick_mark = c->mark;
     cdc_feed_schedule(c);
@@ -39,7 +40,10 @@ int cdc_open(struct cdc *c, uint64_t store_id, struct err_text *why)
 
 void cdc_append(struct cdc *c, uint64_t after, uint64_t through, struct slice lines)
 {
+    if (lines.len > 0 && atomic_load(&c->store.reserve_bytes) > 0)
+        cdc_store_prune(&c->store, c->store.mark);
     (void)cdc_store_append(&c->store, after, through, lines);
+    atomic_fetch_add(&c->store.appended_bytes, lines.len);
 }
 
 int cdc_sync(struct cdc *c, uint64_t through)
@@ -100,6 +104,16 @@ void cdc_destroy(struct cdc *c)
     buf_fini(&c->sender.lines);
     buf_fini(&c->sender.body);
     mem_free(c);
+}
+
+void cdc_space_set_reserve(struct cdc *c, uint64_t reserve_bytes)
+{
+    atomic_store(&c->store.reserve_bytes, reserve_bytes);
+}
+
+uint64_t cdc_space_take_appended(struct cdc *c)
+{
+    return atomic_exchange(&c->store.appended_bytes, 0);
 }
 
 uint64_t cdc_applied_index(const struct cdc *c)

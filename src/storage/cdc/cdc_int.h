@@ -8,7 +8,7 @@
 #ifndef RQ_CDC_INT_H
 #define RQ_CDC_INT_H
 
-#include <rq/cdc.h>
+#include <rq/cdc/space.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
@@ -44,6 +44,7 @@ struct cdc_store {
         uint64_t segment, through, offset;
     } positions[CDC_POSITIONS];
     uint32_t position_next;
+    _Atomic uint64_t reserve_bytes, appended_bytes; /* shared with the LOOP: rq/cdc/space.h */
 };
 int cdc_store_open(struct cdc_store *s, uint64_t id);
 void cdc_store_close(struct cdc_store *s);

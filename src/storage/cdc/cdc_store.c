@@ -266,16 +266,43 @@ uint64_t cdc_store_bytes(const struct cdc_store *s)
     return bytes;
 }
 
+/* A little history always stays, for the readers that follow the end. */
+static bool lacks_space(const struct cdc_store *s)
+{
+    uint64_t reserve = atomic_load(&s->reserve_bytes), free_bytes = 0;
+
+    return reserve && cdc_store_bytes(s) > reserve / 4 &&
+           env_disk_free(s->env, s->dir, &free_bytes) == 0 && free_bytes < 3 * reserve;
+}
+
+/* Ends the last segment early, so that it can be deleted. Delivered lines that cannot be written
+ * are dropped: they would block the snapshot that frees the log. */
+static void segment_end_for_space(struct cdc_store *s, uint64_t mark)
+{
+    const struct cdc_segment g = s->segments[s->count - 1];
+    const uint64_t last = s->last;
+
+    if (g.bytes + buf_len(&s->pending) <= atomic_load(&s->reserve_bytes) / 16 || !lacks_space(s))
+        return;
+    if (s->count == 1 && (!s->config->post || last <= mark) && flush(s) != 0) {
+        buf_reset(&s->pending, CDC_KEEP_BYTES);
+        s->last = s->written;
+    }
+    (void)segment_begin(s, last);
+}
+
 void cdc_store_prune(struct cdc_store *s, uint64_t mark)
 {
     /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
     mark = mark < s->last ? mark : s->last;
     if (mark > s->mark && mark_write(s, mark) == 0)
         s->mark = mark;
+    segment_end_for_space(s, mark);
     while (s->count > 1) {
         const struct path path = segment_path(s, s->segments[0].after);
         bool delivered = !s->config->post || s->segments[1].after <= mark;
-        if (cdc_store_bytes(s) <= (delivered ? s->config->history_bytes : s->config->queue_bytes))
+        if (cdc_store_bytes(s) <= (delivered ? s->config->history_bytes : s->config->queue_bytes) &&
+            !(delivered && lacks_space(s)))
             return;
         int rc = env_file_remove(s->env, path.text);
         if (rc && rc != ERR_NOT_FOUND)

@@ -9,6 +9,7 @@
  *   a failed statement              unless its changes stay (OR FAIL): see struct probe
  */
 #include "db_capture_int.h"
+#include <rq/db/space.h>
 #include <rq/json.h>
 #include <rq/util/crc.h>
 
@@ -43,6 +44,7 @@ struct db_capture {
     bool tables_stale; /* a rollback may have changed the schema */
     struct db_capture_table *tables;
     struct probe probe;
+    _Atomic uint64_t free_bytes; /* see db_space_estimate */
 };
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -339,6 +341,30 @@ struct slice db_capture_events(const struct db_capture *c, bool *failed)
 {
     *failed = c->no_memory || c->events.failed;
     return buf_slice(&c->events);
+}
+
+void db_space_estimate(struct db *d, uint64_t free_bytes)
+{
+    if (d->capture)
+        atomic_store(&d->capture->free_bytes, free_bytes);
+}
+
+/* Events are stored in the log and by the sink. Those of a DELETE can be far larger than its pages,
+ * which are all that db_vfs_room_check counts. Like there, the reserve covers small writes. */
+int db_capture_room_check(struct db *d, uint64_t end)
+{
+    enum { SMALL_BYTES = 16 * 1024 };
+    const struct db_wal_room *r = &d->files.wal.room;
+
+    if (buf_len(&d->capture->events) < SMALL_BYTES || r->dir[0] == '\0')
+        return 0;
+    uint64_t free_bytes = atomic_load(&d->capture->free_bytes);
+    uint64_t bytes = buf_len(&d->capture->events) + (end > r->from ? end - r->from : 0);
+    uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
+    uint64_t needed = r->pending_bytes + 2 * bytes + growth + r->reserve_bytes / 4;
+    if (free_bytes >= 2 * (needed + r->reserve_bytes))
+        return 0;
+    return env_disk_free(d->env, r->dir, &free_bytes) == 0 && free_bytes < needed ? ERR_NOSPC : 0;
 }
 
 void db_capture_truncate(struct db_capture *c, size_t len)

@@ -1,4 +1,4 @@
-/* db_capture_int.h — the tables of captured rows (db_capture_table.c), for db_capture.c. */
+/* db_capture_int.h — the tables of captured rows (db_capture_table.c), and their disk space. */
 #ifndef RQ_DB_CAPTURE_INT_H
 #define RQ_DB_CAPTURE_INT_H
 
@@ -26,5 +26,8 @@ void db_capture_tables_free(struct db_capture_table **list);
 /* Prepares a query for t->columns and the rowid (0 if there is none). Its parameters are
  * the rowid, or else the key columns. Returns NULL after a failure. */
 sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_table *t);
+
+/* Returns ERR_NOSPC if the current writes and their events do not fit, else 0. end: of the WAL. */
+int db_capture_room_check(struct db *d, uint64_t end) MUST_USE;
 
 #endif

@@ -9,7 +9,7 @@
  * transactions or settings, and if the schema has deferred foreign keys: a transaction has only one
  * counter of their violations. A write that joins others and takes long, or reaches a limit, is
  * taken back and starts the next batch. */
-#include "db_int.h"
+#include "sql/db_capture_int.h"
 
 enum {
     JOIN_NS = 20 * 1000 * 1000,     /* for the batch, and then for the write that joins it last */
@@ -234,6 +234,10 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     for (;;) {
         bool stopped = false;
         int rc = group_try(d, &g, &stopped);
+        if (rc == 0 && !stopped && d->capture) {
+            rc = db_capture_room_check(d, db_limit_wal_end(d));
+            b->done -= rc != 0;
+        }
         d->batches++;
         d->writer.shared = b->done > 1;
         if (rc == 0 && !stopped)
@@ -301,6 +305,8 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
         db_limit_set(d, NULL);
         commands_note(writer, w, cmd);
     }
+    if (rc == 0 && w->step != WIRE_STEP_ROLLBACK && d->capture)
+        rc = db_capture_room_check(d, db_limit_wal_end(d));
     b->done = 1;
     b->in_transaction =
         rc == 0 && w->step != WIRE_STEP_ROLLBACK && !sqlite3_get_autocommit(writer->conn);
@@ -370,7 +376,8 @@ static int refusal_explain(int rc, struct err_text *why)
     case ERR_NOSPC:
         return err_set(why, rc,
                        "not enough disk space to execute this: nothing was changed; the changed "
-                       "pages need space in the WAL, the log and the snapshot. Delete rows, in "
+                       "pages need space in the WAL, the log and the snapshot, and captured rows "
+                       "in the log and in cdc/. Delete rows, in "
                        "several steps if that is refused too");
     case ERR_ABORTED:
         return err_set(why, rc,

@@ -1,0 +1,13 @@
+/* space.h — the disk space of stored row changes (docs/decisions/0039). LOOP. */
+#ifndef RQ_CDC_SPACE_H
+#define RQ_CDC_SPACE_H
+
+#include <rq/cdc.h>
+
+/* Sets the reserve of the disk while the free space is near it; 0: space is ample. Near the
+ * reserve, delivered groups are deleted before history_bytes is reached. */
+void cdc_space_set_reserve(struct cdc *c, uint64_t reserve_bytes);
+/* Returns the bytes that cdc_append has received since the last call. */
+uint64_t cdc_space_take_appended(struct cdc *c);
+
+#endif
