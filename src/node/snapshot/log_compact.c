@@ -61,8 +61,10 @@ void log_compact_for_space(struct node *n)
     if (n->phase != NODE_OPEN || !disk_reserve_is_near(n) ||
         !database_access_allows(n, USE_SNAPSHOT))
         return;
-    uint64_t index =
-        trailing_start(n, n->snapshot.stored.index, n->request.space.reserve_bytes / 2);
+    /* A node that cannot store or apply entries needs the space of the old ones. */
+    bool blocked = n->replication.log.full || n->request.apply.obstacle.text[0];
+    uint64_t keep_bytes = blocked ? 0 : n->request.space.reserve_bytes / 2;
+    uint64_t index = trailing_start(n, n->snapshot.stored.index, keep_bytes);
     uint64_t now_ns = env_now_ns(n->env);
     raft_view_get(n->replication.raft, &n->view);
     uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;
