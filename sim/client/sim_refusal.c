@@ -35,6 +35,7 @@ static const struct refusal refusals[] = {
     UNKNOWN(200, "leadership lost while committing log"),
     UNKNOWN(200, "the outcome of a write is unknown"),
     UNKNOWN(200, "read tcp "),
+    UNKNOWN(500, "{\"message\":\"read tcp "), /* Hrana 1 has no errors with status 200 */
     UNKNOWN(200, "the request may have been executed"),
     UNKNOWN(502, "the request may have been executed"),
     UNKNOWN(200, "the statements were executed"),
