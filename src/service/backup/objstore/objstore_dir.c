@@ -352,7 +352,8 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
     s->dir.has_archive = true;
     (void)!env_file_remove(s->env, part);
     rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-    if (rc == ERR_NOT_FOUND && names_sync(s, s->dir.dir) == 0 && env_dir_create(s->env, folder) == 0)
+    if (rc == ERR_NOT_FOUND && names_sync(s, s->dir.dir) == 0 &&
+        env_dir_create(s->env, folder) == 0)
         rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
     rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, true, NULL, l);
     rc = rc ? rc : env_file_sync(to);

@@ -239,7 +239,8 @@ struct objstore {
         /* false: the disk was full at the start. A directory that vanishes later is not created
          * again, because its disk may have been unmounted. */
         bool was_created;
-        bool has_archive; /* its folder was created; it is created again only if the directory exists */
+        bool has_archive; /* its folder was created; it is created again only if the directory
+                             exists */
     } dir;
 };
 
