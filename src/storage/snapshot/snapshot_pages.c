@@ -118,11 +118,17 @@ static bool is_there(struct snapshot_store *im, const char *path)
     return env_file_stat(im->env, path, &facts) == 0;
 }
 
-/* Add a name to a file. If the file system does not support that, rename it. */
+/* Adds a name to a file. If the file system does not support that, renames it. */
 static int second_name(struct snapshot_store *im, const char *from, const char *to)
 {
-    int rc = env_file_remove(im->env, to);
+    struct env_file_facts source, target;
 
+    /* A crash during a move in the other direction has left both names. Only `to` is known to be
+     * durable, so it must not be removed. */
+    if (env_file_stat(im->env, from, &source) == 0 && env_file_stat(im->env, to, &target) == 0 &&
+        source.inode == target.inode)
+        return 0;
+    int rc = env_file_remove(im->env, to);
     if (rc && rc != ERR_NOT_FOUND)
         return rc;
     rc = env_file_link(im->env, from, to);

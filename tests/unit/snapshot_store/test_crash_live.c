@@ -293,6 +293,24 @@ static void test_every_crash_leaves_one_consistent_state(void **state)
     crash_search_check(&s, 1000, 6000, 300);
 }
 
+/* The main file has two names for only one operation, which a sample of crash points can miss. */
+static void test_the_mode_can_change_after_every_crash(void **state)
+{
+    struct crash_search s = search_begin;
+
+    (void)state;
+    uint64_t created = crash_creation_ops(&s);
+    for (size_t i = SCRIPT_RECEIVE; i < SCRIPT_COUNT && !s.found; i++) {
+        const struct crash_plan plan = {.name = scripts[i].name,
+                                        .ops = scripts[i].ops,
+                                        .first = created,
+                                        .seconds = {{"start", OPS({OP_OWN, 0, 0, 0, 0})}},
+                                        .second_cut = {16, 32}};
+        crash_script_search(&s, &plan);
+    }
+    crash_search_check(&s, 1000, 6000, 300);
+}
+
 static bool site_exempt(int site)
 {
     (void)site;
@@ -325,6 +343,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_crash_leaves_one_consistent_state),
+        cmocka_unit_test(test_the_mode_can_change_after_every_crash),
         cmocka_unit_test(test_every_sync_is_needed),
     };
     setvbuf(stdout, NULL, _IOLBF, 0);
