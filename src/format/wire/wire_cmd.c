@@ -358,7 +358,7 @@ static void condition_take(struct wire_reader *r, struct wire_cmd *c)
         c->results.count = wire_take_u32(r);
         c->results.digest = wire_take_u64(r);
         c->results.wall_ns = (int64_t)wire_take_u64(r);
-        (void)wire_take_u64(r); /* the shorter seed of earlier builds */
+        wire_take_zeros(r, 8);
         c->results.uses_seed = (c->flags & WIRE_CMD_SEED) != 0;
         for (size_t i = 0; c->results.uses_seed && i < WIRE_SEED_WORDS; i++)
             c->results.seed.words[i] = wire_take_u64(r);
