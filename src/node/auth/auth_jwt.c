@@ -289,8 +289,8 @@ const char *auth_jwt_fault_text(enum auth_jwt_fault fault)
         [AUTH_JWT_EXPIRED] = "The JWT has expired",
         [AUTH_JWT_UNSUPPORTED] =
             "The JWT has a restriction that is not supported: use only the claim a, with ro or rw",
-        [AUTH_JWT_AMBIGUOUS] = "The JWT has an unknown claim, which may be a restriction: add the "
-                               "claim a, with ro or rw",
+        [AUTH_JWT_AMBIGUOUS] = ("The JWT has an unknown claim, which may be a restriction: add the "
+                                "claim a, with ro or rw"),
     };
     return texts[fault];
 }
