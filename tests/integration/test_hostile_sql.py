@@ -48,3 +48,9 @@ def test_a_loaded_trigger_on_a_shadow_table_blocks_no_statement_of_libsql(cluste
         assert "NOT NULL" in node.request("POST", "/db/execute", ["ALTER TABLE t ALTER COLUMN v TO v NOT NULL"]).text
     for sql in ("CREATE INDEX i ON t(libsql_vector_idx(v))", "DROP TABLE t"):
         node.execute(f"BEGIN; CREATE TABLE u(x); ROLLBACK; {sql}")
+
+
+def test_explain_shows_no_address_of_the_node(cluster):
+    node = cluster.start()
+    rows = node.request("POST", "/db/query", ["EXPLAIN SELECT 'vtab:text' FROM json_each('[]')"]).json()["results"][0]["values"]
+    assert {row[5] for row in rows if "vtab" in str(row[5])} == {"vtab:text"}

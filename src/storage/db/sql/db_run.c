@@ -15,6 +15,7 @@
 #include "db_int.h"
 
 enum { RUN_COLUMNS_SMALL = 32 };
+enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 }; /* columns; https://sqlite.org/opcode.html */
 
 static uint64_t clock_of(const struct db_run *r)
 {
@@ -111,6 +112,18 @@ NOINLINE static int report_columns(const struct db_run *r, sqlite3_stmt *s, int 
     return 0;
 }
 
+/* Returns true if EXPLAIN prints an address in this process as operand P4 of that opcode. A client
+ * must not learn it. */
+static bool shows_address(struct slice opcode)
+{
+    static const char *const opcodes[] = {"VBegin", "VCheck", "VOpen", "VRename", "VUpdate"};
+
+    for (size_t i = 0; i < sizeof(opcodes) / sizeof(opcodes[0]); i++)
+        if (slice_equal_str(opcode, opcodes[i]))
+            return true;
+    return false;
+}
+
 static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
 {
     struct db_value small[RUN_COLUMNS_SMALL];
@@ -123,6 +136,8 @@ static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
     ASSERT(count > 0); /* a statement without columns returns no rows */
     for (int i = 0; i < count; i++)
         read_value(s, i, &values[i]);
+    if (r->at.stmt->is_explain && count > EXPLAIN_P4 && shows_address(values[EXPLAIN_OPCODE].bytes))
+        values[EXPLAIN_P4] = (struct db_value){.type = DB_NULL};
     ASSERT(r->at.reported); /* the columns are sent before the rows */
     int rc = r->sink->ops->row(r->sink, values, (uint32_t)count);
     if (values != small)
