@@ -147,6 +147,41 @@ static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
 
 /* ---- executing a statement ------------------------------------------------------------------- */
 
+/* In defensive mode SQLite cannot read a schema with a trigger on a shadow table, which a load or a
+ * program may have stored. It reads the schema again after a rollback, for example. Returns true if
+ * it has now read it without that mode. */
+static bool schema_read_again(struct db_authorizer *g)
+{
+    int defensive = 0;
+
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, -1, &defensive);
+    if (!defensive)
+        return false;
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    int rc = db_exec_internal(g, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL);
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    return rc == 0;
+}
+
+/* sqlite3_step prepares a cached statement again after the schema was reset. If that fails, nothing
+ * was executed yet. */
+NOINLINE static int step_after_reset(const struct db_run *r)
+{
+    static const char error[] = "malformed database schema";
+
+    if (!r->at.stmt->cached || strncmp(sqlite3_errmsg(r->conn), error, sizeof(error) - 1) != 0 ||
+        r->at.row_count > 0 || !schema_read_again(r->authorizer))
+        return SQLITE_CORRUPT;
+    return sqlite3_step(r->at.stmt->stmt);
+}
+
+static int step_once(const struct db_run *r)
+{
+    int rc = sqlite3_step(r->at.stmt->stmt);
+
+    return rc == SQLITE_CORRUPT ? step_after_reset(r) : rc;
+}
+
 /* Steps the statement to its end or to a pause, and sends the rows to the sink. If the sink is
  * full, a write continues without it. */
 FLATTEN static void step_rows(struct db_run *r)
@@ -155,7 +190,7 @@ FLATTEN static void step_rows(struct db_run *r)
     sqlite3_stmt *s = at->stmt->stmt;
 
     ASSERT(!at->paused);
-    while ((at->rc = sqlite3_step(s)) == SQLITE_ROW) {
+    while ((at->rc = step_once(r)) == SQLITE_ROW) {
         int count = sqlite3_column_count(s);
         if (at->report && !at->reported)
             at->sink_stopped = report_columns(r, s, count, NULL) != 0;
@@ -191,7 +226,7 @@ static void step(struct db_run *r)
         step_rows(r);
         return;
     }
-    at->rc = sqlite3_step(at->stmt->stmt);
+    at->rc = step_once(r);
     if (at->rc == SQLITE_ROW) { /* a SELECT in EXECUTE mode: one step, its row is discarded */
         at->row_count = 1;
         at->rc = at->stmt->read_only ? SQLITE_DONE : SQLITE_ROW;
@@ -350,22 +385,6 @@ static bool has_into(struct slice sql)
     return sql_split_next(&sql, &statement) && sql_has_word(statement, "INTO");
 }
 
-/* In defensive mode SQLite cannot read a schema with a trigger on a shadow table, which a load or a
- * program may have stored. It reads the schema again after a rollback, for example. Returns true if
- * it has now read it without that mode. */
-static bool schema_read_again(struct db_authorizer *g)
-{
-    int defensive = 0;
-
-    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, -1, &defensive);
-    if (!defensive)
-        return false;
-    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
-    int rc = db_exec_internal(g, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL);
-    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
-    return rc == 0;
-}
-
 /* Prepares a statement and records what the authorizer has seen. */
 static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stmt **out,
                          struct slice *tail)
@@ -471,10 +490,8 @@ static bool alter_column(const struct db_run *r, struct slice *rest, struct db_s
         r->session->total_shift -= (uint64_t)(sqlite3_total_changes64(r->conn) - total);
     if (db_exec_context()->machine_rc)
         return false;
-    if (rc) {
-        db_stmts_clear(r->stmts); /* the schema was reset: see schema_read_again */
+    if (rc)
         return fail(r, false, rc, rc == SQLITE_INTERRUPT ? r->timeout_text : why.text);
-    }
     rc = prepare_substitute(r, out);
     return rc == SQLITE_OK || db_context_failed(db_machine_code(rc)) == 0;
 }
