@@ -1,6 +1,7 @@
 /* test_refused.c — tests SQL that is refused to protect the node, and SQL that works although its
  * effect depends on the node or the connection. The follower gets the same bytes. */
 #include "db_fixture.h"
+#include "db_int.h"
 
 static struct node_db node;
 
@@ -75,6 +76,20 @@ static void test_other_files_code_and_shadow_tables_are_refused(void **state)
                            "DELETE FROM sqlite_schema", "UPDATE sqlite_dbpage SET data=data"));
 }
 
+static void test_no_connection_has_the_function_for_tokenizers(void **state)
+{
+    sqlite3 *conn = NULL;
+
+    (void)state;
+    db_context_query(0);
+    assert_int_equal(db_conn_open(&node.db->files, &node.db->config, DB_CONN_READER, &conn, NULL),
+                     0);
+    (void)sqlite3_exec(conn, "SELECT fts3_tokenizer('none')", NULL, NULL, NULL);
+    assert_string_equal(sqlite3_errmsg(conn), "not authorized to use function: fts3_tokenizer");
+    db_conn_close(conn);
+    db_context_idle();
+}
+
 static void test_like_is_never_replaced(void **state)
 {
     (void)state;
@@ -101,6 +116,7 @@ int main(void)
         TEST(test_temporary_objects_end_with_their_request),
         TEST(test_properties_of_the_leader_can_be_stored),
         TEST(test_other_files_code_and_shadow_tables_are_refused),
+        TEST(test_no_connection_has_the_function_for_tokenizers),
         TEST(test_like_is_never_replaced),
         TEST(test_vacuum_into_is_refused_before_its_name_is_computed),
     };

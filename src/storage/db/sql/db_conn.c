@@ -75,6 +75,25 @@ static void set_limits(sqlite3 *conn)
     (void)sqlite3_limit(conn, SQLITE_LIMIT_WORKER_THREADS, 0);
 }
 
+static void tokenizer_refuse(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    (void)argc;
+    (void)argv;
+    sqlite3_result_error(c, "not authorized to use function: fts3_tokenizer", -1);
+}
+
+/* SQLite's fts3_tokenizer() returns and accepts addresses, so no connection has it, whether or not
+ * an authorizer is active. */
+static int tokenizer_replace(sqlite3 *conn)
+{
+    int rc = SQLITE_OK;
+
+    for (int argc = 1; rc == SQLITE_OK && argc <= 2; argc++)
+        rc = sqlite3_create_function(conn, "fts3_tokenizer", argc, SQLITE_UTF8 | SQLITE_DIRECTONLY,
+                                     NULL, tokenizer_refuse, NULL, NULL);
+    return rc;
+}
+
 static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, struct err_text *why)
 {
     char sql[256];
@@ -91,7 +110,7 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
     if (rc)
         return rc;
     set_limits(conn);
-    if (db_functions_install(conn))
+    if (db_functions_install(conn) || tokenizer_replace(conn))
         return err_set(why, ERR_NOMEM, "no memory for the functions of a connection");
     (void)sqlite3_extended_result_codes(conn, 1);
     /* A reader never commits, so it keeps SQLite's default of wal_autocheckpoint, which tools
