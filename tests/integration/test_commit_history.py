@@ -75,6 +75,16 @@ def test_a_drop_is_found_behind_many_statements(cluster):
     assert [c["sql"].strip(" ;") for c in history(node, match="DROP")[0]] == ["DROP TABLE b", "DROP TABLE a"]
 
 
+def test_a_new_leader_does_not_create_a_missing_backup_directory(cluster):
+    nodes = cluster.three(flags=["-auto-backup", archive_config(cluster)])
+    wait_archived(leader := wait_leader(nodes))
+    os.rename(store := os.path.join(cluster.root, "store"), store + ".away")  # like a volume that is not mounted
+    leader.terminate()
+    leader = wait_leader([n for n in nodes if n is not leader])
+    eventually(lambda: os.path.exists(store) or "failed to update the archive" in leader.log(), "an upload is tried")
+    assert not os.path.exists(store)
+
+
 def test_it_continues_in_the_archive(cluster):
     node = cluster.start(flags=[*SMALL_LOG, "-auto-backup", archive_config(cluster)])
     wait_archived(node)

@@ -336,6 +336,15 @@ static int backup_put(struct objstore *s, const struct objstore_put *p,
 
 /* ---- other operations ------------------------------------------------------------------------ */
 
+/* The sync fails if the directory has vanished. env_dir_create would create it again. */
+static int archive_create(struct objstore *s, const char *folder)
+{
+    int rc = s->dir.was_created ? names_sync(s, s->dir.dir) : 0;
+    rc = rc ? rc : env_dir_create(s->env, folder);
+    s->dir.was_created |= rc == 0;
+    return rc;
+}
+
 /* Two nodes never write the same name of the archive. */
 static int archive_put(struct objstore *s, const struct objstore_put *p,
                        const struct objstore_limits *l)
@@ -346,14 +355,13 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
     rc = rc ? rc : path_make(path, s->dir.dir, p->name, "");
     rc = rc ? rc : path_make(part, s->dir.dir, p->name, ".part");
     if (rc == 0 && !s->dir.has_archive)
-        rc = env_dir_create(s->env, folder);
+        rc = archive_create(s, folder);
     if (rc != 0)
         return rc;
     s->dir.has_archive = true;
     (void)!env_file_remove(s->env, part);
     rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-    if (rc == ERR_NOT_FOUND && names_sync(s, s->dir.dir) == 0 &&
-        env_dir_create(s->env, folder) == 0)
+    if (rc == ERR_NOT_FOUND && archive_create(s, folder) == 0)
         rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
     rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, true, NULL, l);
     rc = rc ? rc : env_file_sync(to);
