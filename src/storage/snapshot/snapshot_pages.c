@@ -211,31 +211,50 @@ static int name_add(struct env *e, const char *from, const char *to)
     return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
+/* Gives a database and its WAL their new names, durably. An interrupted start may have given either
+ * name already. */
+static int names_add(struct env *e, const char *path, const char *wal, const char *kept)
+{
+    char kept_wal[KEPT_PATH_MAX + 8];
+    struct env_file_facts facts;
+    const bool has_wal = env_file_stat(e, wal, &facts) == 0;
+    const bool is_new = env_file_stat(e, kept, &facts) != 0;
+
+    (void)snprintf(kept_wal, sizeof(kept_wal), "%s-wal", kept);
+    if (is_new && has_wal)
+        (void)!env_file_remove(e, kept_wal); /* left by a crash, or missing */
+    int rc = env_file_stat(e, kept_wal, &facts) == 0 ? 0 : name_add(e, wal, kept_wal);
+    if (rc == 0 && is_new)
+        rc = name_add(e, path, kept);
+    /* With hard links the WAL was not renamed, so this one would belong to another database. */
+    if (rc == 0 && is_new && !has_wal && env_file_stat(e, path, &facts) == 0)
+        (void)!env_file_remove(e, kept_wal);
+    return rc ? rc : snapshot_parent_sync(e, kept);
+}
+
 int snapshot_file_keep(struct env *e, const char *path, struct err_text *why)
 {
-    char wal[KEPT_PATH_MAX], kept[KEPT_PATH_MAX], kept_wal[KEPT_PATH_MAX + 8];
+    char wal[KEPT_PATH_MAX], kept[KEPT_PATH_MAX];
     struct env_file_facts facts, other;
+    bool was_kept = false; /* by an earlier start */
 
     (void)snprintf(wal, sizeof(wal), "%s-wal", path);
     if (env_file_stat(e, path, &facts) != 0 || !may_have_tables(e, path, wal, facts.size))
         return 0;
-    for (unsigned long long number = facts.inode;; number++) {
+    for (unsigned long long number = facts.inode; !was_kept; number++) {
         (void)snprintf(kept, sizeof(kept), "%s.kept-%llu", path, number);
         if (env_file_stat(e, kept, &other) != 0)
             break;
-        if (other.inode == facts.inode) /* an earlier start has kept it */
-            return 0;
+        was_kept = other.inode == facts.inode;
     }
-    (void)snprintf(kept_wal, sizeof(kept_wal), "%s-wal", kept);
-    (void)!env_file_remove(e, kept_wal); /* left by a crash, or missing */
-    int rc = name_add(e, wal, kept_wal);
-    rc = rc ? rc : name_add(e, path, kept);
-    rc = rc ? rc : snapshot_parent_sync(e, kept);
+    int rc = names_add(e, path, wal, kept);
     if (rc)
         return err_set(why, rc,
                        "%.200s may not be the database of this node, and cannot be kept under "
                        "another name: %s. Move it away",
                        path, err_text_of(rc));
+    if (was_kept)
+        return 0;
     env_error(e, "store",
               "%s is damaged or is not the database of this node. It is kept as %s: remove that "
               "file, or load it with POST /boot or POST /db/load",
