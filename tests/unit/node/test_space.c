@@ -155,12 +155,40 @@ static void test_a_leader_with_low_disk_space_always_transfers_leadership(void *
     world_destroy(t.world);
 }
 
+static void test_a_full_follower_keeps_no_entries_before_its_snapshot(void **state)
+{
+    (void)state;
+    memset(&t, 0, sizeof(t));
+    t.segment_bytes = 64 * 1024;
+    three_begin();
+    struct node *n = t.c.node;
+    struct sim_disk *disk = host_disk(t.c.host);
+    n->config.snapshot.trailing = 1000;
+    execute("CREATE TABLE t(b)");
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + 1000000;
+    for (int i = 0; i < 60; i++) {
+        execute("INSERT INTO t VALUES(randomblob(12000))");
+        run_ms(100);
+    }
+    run_ms(3000);
+    assert_true(n->view.snapshot_index < n->snapshot.stored.index);
+    execute("INSERT INTO t VALUES(randomblob(1000000))");
+    run_ms(5000);
+    assert_true(n->applied_index < t.a.node->applied_index);
+    assert_int_equal(n->view.snapshot_index, n->snapshot.stored.index);
+    sim_disk_config(disk)->quota_bytes = 0;
+    run_ms(5000);
+    assert_int_equal(n->applied_index, t.a.node->applied_index);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_writes_are_refused_before_the_disk_is_full),
         cmocka_unit_test(test_a_database_in_memory_keeps_a_reserve),
         cmocka_unit_test(test_a_leader_with_low_disk_space_always_transfers_leadership),
+        cmocka_unit_test(test_a_full_follower_keeps_no_entries_before_its_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
