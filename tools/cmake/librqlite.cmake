@@ -9,7 +9,7 @@ list(FILTER library_sources INCLUDE REGEX "/(librqlite|http)/|/(assert|base64|bu
 
 add_library(rqlite_objects OBJECT ${library_sources})
 add_library(rqlite_shared SHARED)
-add_library(rqlite_preload MODULE src/cmd/librqlite/preload/main.c)
+add_library(rqlite_preload MODULE src/librqlite/preload/main.c)
 foreach(target rqlite_objects rqlite_shared rqlite_preload)
   set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden INTERPROCEDURAL_OPTIMIZATION OFF)
   target_compile_definitions(${target} PRIVATE _DEFAULT_SOURCE)

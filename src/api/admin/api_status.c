@@ -147,7 +147,7 @@ static void status_machine(cJSON *root, const struct api *a)
     api_json_tree_u64(os, "ppid", f->ppid);
 }
 
-/* Adds an object that src/cmd/rqlited writes, if there is one. */
+/* Adds an object that src/daemon writes, if there is one. */
 static void status_part(cJSON *root, const char *key, void (*write)(void *ctx, struct buf *out),
                         void *ctx)
 {
