@@ -1,10 +1,15 @@
 """Small helpers and markers that several test files share."""
+import contextlib
 import hashlib
+import http.client
 import os
+import re
+import shutil
+import subprocess
 
 import pytest
 
-from harness import ROOT, Writers, eventually, stores, wait_leader
+from harness import ROOT, Writers, eventually, start_all, stores, until, wait_leader
 
 BOTH_MODES = pytest.mark.parametrize("flags", [[], ["-on-disk"]], ids=["memory", "disk"])
 
@@ -94,3 +99,63 @@ def with_memory(cluster, name, megabytes):
     except OSError:
         pytest.skip("it cannot create a control group to limit memory")
     return ["sh", "-c", f'echo $$ > {group}/cgroup.procs && exec "$@"', "sh"]
+
+
+def restart_with(node, flags, snapshot):
+    node.terminate() if snapshot else node.kill()
+    node.flags = flags
+    node.start().wait_ready()
+
+
+def store_status(node):
+    return node.status()["store"]
+
+
+def repairs(node):
+    return store_status(node)["image"]["repair"]["begun"]
+
+
+def wait_applied(members):
+    index = max(store_status(m)["raft"]["commit_index"] for m in members)
+    until(lambda: all(store_status(m)["raft"]["applied_index"] >= index for m in members), lambda: f"index {index} is applied")
+
+
+def check_everywhere(members, sql, expected):
+    """Each node has these rows in its own database, and none needed a repair for that."""
+    wait_applied(members)
+    for member in members:
+        assert member.rows(sql) == expected, f"node {member.name}: {sql}"
+    assert [repairs(m) for m in members] == [0] * len(members), "repairs"
+
+
+def kill_and_start(*members):
+    for member in members:
+        member.kill()
+    start_all(members)
+
+
+def begin_transaction(node):
+    return "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
+
+
+def failure_text(node, path, body):
+    """The text of a response that reports a failure; None if the request succeeded."""
+    if isinstance(body, bytes):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=60)) as connection:
+            with contextlib.suppress(ConnectionError):  # the node may respond before it has read the body
+                connection.request("POST", path, body, {"Content-Type": "application/octet-stream"})
+            answer = connection.getresponse()
+            status, text = answer.status, answer.read().decode()
+    else:
+        answer = node.request("POST", path, body, 60)
+        status, text = answer.status, answer.body.decode()
+    found = re.search(r'"error":"[^"]*"', text)
+    return found[0] if found else text if status != 200 else None
+
+
+def output_of(*command, **options):
+    """Returns the output of a command that must succeed."""
+    assert shutil.which(command[0]), f"{command[0]} is not installed: run `tools/prepare tests`"
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300, check=False, **options)
+    assert done.returncode == 0, f"{command}: status {done.returncode}\n{done.stdout[-3000:]}"
+    return done.stdout

@@ -17,7 +17,6 @@ def pytest_addoption(parser):
     add = parser.getgroup("rqlited").addoption
     add("--build", metavar="DIR", help="directory with the programs to test (default: build/dev)")
     add("--slow", action="store_true", help="also run the tests with the marker slow")
-    add("--case", type=int, action="append", metavar="NUMBER", help="run only the cases with this number")
     add("--rounds", type=int, help="for a long campaign: the number of kills, databases, seeds or restores; removes the time limit")
     add("--seed", type=int, default=1, help="of the tests that make random choices (default: 1)")
     add("--megabytes", type=int, help="size of the database in the tests of backups, loads and restores")
@@ -37,9 +36,6 @@ def pytest_configure(config):
 @pytest.hookimpl(tryfirst=True)  # pytest-xdist reads the groups in its own hook
 def pytest_collection_modifyitems(config, items):
     def selected(item):
-        case = item.get_closest_marker("case")
-        if config.option.case and not (case and case.args[0] in config.option.case):
-            return False
         return config.option.slow or not item.get_closest_marker("slow")
 
     config.hook.pytest_deselected(items=[item for item in items if not selected(item)])

@@ -131,3 +131,56 @@ def test_bad_files(cluster):
         node = cluster.node(name, flags=flags).start()
         assert node.process.wait(20) == 1, f"exit status {node.process.returncode}"
         assert message in node.log(), f"the log does not contain {message!r}: {node.tail()}"
+
+
+# bcrypt with cost 10 of `secret`.
+SECRET_HASH = "$2y$10$abcdefghijklmnopqrstuuqflPDzB6gcMhKa1rZqKiun2YGL5sa2u"
+
+
+def login(node, user):
+    """Returns the status and the response time in seconds."""
+    begun = time.monotonic()
+    status = node.request("GET", "/status", timeout_s=30, user=f"{user}:secret").status
+    return status, time.monotonic() - begun
+
+
+def log_in_during_guesses(cluster, name, patience_s):
+    """40 clients send wrong passwords without pause and wait patience_s for each answer. Meanwhile ten users log in for the
+    first time."""
+    users = [{"username": f"user{i}", "password": SECRET_HASH, "perms": ["status"]} for i in range(11)]
+    node = cluster.start(name, flags=cluster.credentials(name + ".json", *users, {"username": "*", "perms": ["ready"]}))
+    _, alone = login(node, "user10")
+    over = threading.Event()
+
+    def guess(client):
+        for number in range(1000000):
+            if over.is_set() or node.abandoned:
+                return
+            with contextlib.suppress(*NETWORK_ERRORS):
+                node.request("GET", "/status", timeout_s=patience_s, user=f"user{number % 10}:wrong-{client}-{number}")
+
+    clients = [threading.Thread(target=guess, args=(i,)) for i in range(40)]
+    for client in clients:
+        client.start()
+    time.sleep(1)
+    logins = []
+    for i in range(10):
+        logins.append(login(node, f"user{i}"))
+        time.sleep(0.2)
+    over.set()
+    node.kill()
+    for client in clients:
+        client.join()
+    limit = max(1, 10 * alone)  # a machine that is busy with other tests
+    assert [status for status, _ in logins] == [200] * 10, "answers to the right password"
+    assert round(max(seconds for _, seconds in logins), 3) < limit, "longest wait"
+
+
+@pytest.mark.timed
+def test_login_succeeds_beside_password_guesses(cluster):
+    log_in_during_guesses(cluster, "patient", 30)
+
+
+@pytest.mark.slow
+def test_login_succeeds_beside_guessers_that_reconnect(cluster):
+    log_in_during_guesses(cluster, "impatient", 0.2)

@@ -174,7 +174,6 @@ def notes_open(stage):
     return lambda: [row[0] for row in stage.leader.rows("SELECT id FROM notes", "strong")]
 
 
-@pytest.mark.case(27, "BEGIN, DELETE and ROLLBACK in the console")
 def test_transaction(stage):
     """BEGIN, COMMIT and ROLLBACK use a transaction of the node, and a bar shows that it is open."""
     page, ids = stage.browser, notes_open(stage)
@@ -205,7 +204,6 @@ def test_transaction(stage):
     assert ids() == [2, 3], f"the form wrote beside the transaction: {ids()}"
 
 
-@pytest.mark.case(27, "BEGIN, DELETE and ROLLBACK in the console")
 def test_transaction_ends(stage):
     """After a transaction has expired, no statement runs without it; closing the page rolls it back."""
     page, ids, node = stage.browser, notes_open(stage), stage.nodes[0]
@@ -230,7 +228,6 @@ def test_transaction_ends(stage):
     until(lambda: not listed(), lambda: "the transaction of the closed page is still open", 10)
 
 
-@pytest.mark.case(27, "BEGIN, DELETE and ROLLBACK in the console")
 def test_scripts(stage):
     """Several statements report only what is kept, and their PRAGMA settings do not reach other clients."""
     page, ids = stage.browser, notes_open(stage)
@@ -249,7 +246,6 @@ def test_scripts(stage):
     stage.leader.execute("INSERT INTO orders(customer_id) VALUES(999); DELETE FROM orders WHERE customer_id = 999")
 
 
-@pytest.mark.case(27, "BEGIN, DELETE and ROLLBACK in the console")
 def test_questions(stage):
     """The page asks before it changes every row, runs a part of a statement, or changes a setting for all clients."""
     page, ids = stage.browser, notes_open(stage)

@@ -1,5 +1,5 @@
 """Tests the entry point of the container with a stub for rqlited that prints its arguments. Also makes static checks of the
-Kubernetes manifest; case 43 of tools/cases runs the real tools."""
+Kubernetes manifest; test_shipped_files.py runs the real tools."""
 import os
 import subprocess
 

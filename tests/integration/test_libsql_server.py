@@ -40,7 +40,6 @@ def connect(cluster, node, token=None, **options):
 FAMILY = "CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE); INSERT INTO p VALUES(1), (2); INSERT INTO c VALUES(1), (2)"
 
 
-@pytest.mark.case(58, "foreign keys are on for libSQL's clients")
 def test_foreign_keys(cluster):
     node = cluster.start()
     node.execute(FAMILY)
@@ -87,7 +86,6 @@ def test_the_pragmas_of_an_application_start_succeed_without_effect(cluster):
     assert "mode read" in execute(node, "PRAGMA query_only=ON")["message"]
 
 
-@pytest.mark.case(60, "codes and texts of errors")
 def test_errors(cluster):
     node = cluster.start()
     for sql, code, message in [("SELECT * FROM t", "SQLITE_UNKNOWN", "SQLite error: no such table: t"),
@@ -99,7 +97,6 @@ def test_errors(cluster):
     assert execute(node, "SELEC 1")["code"] == "SQL_PARSE_ERROR"
 
 
-@pytest.mark.case(61, "version 1, /health, /version, /dump, and what is not supported")
 def test_other_endpoints(cluster):
     node = cluster.start()
     steps = [{"stmt": {"sql": sql}} for sql in ("CREATE TABLE t(a)", "INSERT INTO t VALUES(1)", "SELECT * FROM missing")]
@@ -111,7 +108,6 @@ def test_other_endpoints(cluster):
     assert "use JSON" in node.request("GET", "/v3-protobuf").text and "read replica" in node.request("GET", "/info").text
 
 
-@pytest.mark.case(62, "all forms of parameters")
 def test_parameters(cluster):
     node = cluster.start()
     assert execute(node, "SELECT :_a, $1, @é, :_a", **{"_a": 1, "1": 2, "é": 3}) == [["1", "2", "3", "1"]]
@@ -122,7 +118,6 @@ def test_parameters(cluster):
     assert execute(node, "SELECT ?99999999999, :a", a=1)["code"] == "ARGS_INVALID"
 
 
-@pytest.mark.case(63, "a stream without state continues")
 def test_a_stream_survives_its_node(cluster):
     nodes = cluster.three()
     nodes[0].execute("CREATE TABLE t(a)")

@@ -15,7 +15,6 @@ def error(node, sql):
     return node.request("POST", "/db/request", [sql]).json()["results"][0].get("error", "")
 
 
-@pytest.mark.case(59, "ALTER COLUMN")
 def test_alter_column(cluster):
     nodes = cluster.three(["-fk"])
     node = nodes[1]
@@ -165,7 +164,6 @@ def test_alter_column_has_the_values_of_libsql_or_changes_nothing(cluster, libsq
     assert min(outcomes[name] for name in ("kept", "refused", "converted")) > count / 20
 
 
-@pytest.mark.case(64, "REGEXP")
 def test_regexp(cluster):
     node = cluster.start()
     assert node.rows(r"SELECT 'abc' REGEXP 'b+', 'É' REGEXP '(?i)^é$', 12 REGEXP '^\d$', NULL REGEXP 'a',"
@@ -175,7 +173,6 @@ def test_regexp(cluster):
         assert "too much work" in error(node, f"SELECT printf('%.20000c!%.20000c', 'a', 'a') REGEXP '{pattern}'"), pattern
 
 
-@pytest.mark.case(64, "vectors have the bytes of libSQL")
 def test_vector_functions(cluster):
     """The values are those of sqld 0.24.33."""
     node = cluster.start()

@@ -1,5 +1,7 @@
 """Tests access by other processes to the database file of a node with -on-disk. While the node runs, they can only read. If
 they change the file after the node was killed, the node detects it."""
+import concurrent.futures
+import contextlib
 import os
 import random
 import sqlite3
@@ -186,3 +188,60 @@ def test_access_by_other_processes(cluster, options):
     stopped(node, node.rows("SELECT count(*) FROM t"))
     in_use(node)
     print(after_kills(node, writer, options.rounds or 6))
+
+
+@contextlib.contextmanager
+def external_reader(node):
+    """Keeps a read transaction on the file of the node. Yields the text that names it as a cause."""
+    path = os.path.join(node.folder, "db.sqlite")
+    with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        connection.execute("BEGIN")
+        connection.execute("SELECT * FROM t").fetchall()
+        yield "another process has a read transaction open on " + path
+
+
+def on_disk(cluster):
+    node = cluster.start(flags=["-on-disk"])
+    node.execute("CREATE TABLE t(a)")
+    return node
+
+
+def test_snapshot_vacuum_backup_and_stop_beside_a_reader(cluster):
+    """O7.6"""
+    node = on_disk(cluster)
+    with external_reader(node) as cause:
+        node.execute("INSERT INTO t VALUES(1)")
+        for attempt in ("first", "second"):
+            answer = node.request("POST", "/snapshot", timeout_s=15)
+            assert answer.status == 500, f"{attempt} status"
+            assert cause in answer.body.decode(), f"{attempt} error"
+        assert cause in node.tail(), "log"
+        node.execute("VACUUM")
+        for query in ("", "?vacuum", "?fmt=sql"):
+            assert node.request("GET", "/db/backup" + query).status == 200, f"backup{query}"
+    node.execute("INSERT INTO t VALUES(2)")
+    until(lambda: node.request("POST", "/snapshot").status == 200, node.tail)
+    with external_reader(node):
+        node.execute("INSERT INTO t VALUES(3)")
+        node.terminate(limit_s=15)
+        assert node.process.returncode == 0, "exit status"
+    node.start().wait_ready()
+    assert node.rows("SELECT a FROM t") == [[1], [2], [3]], "rows"
+
+
+def test_load_and_boot_beside_a_reader(cluster):
+    node = on_disk(cluster)
+    empty = node.request("GET", "/db/backup").body
+    for path in ("/db/load", "/boot"):
+        with external_reader(node) as cause:
+            node.execute("INSERT INTO t VALUES(1)")
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                load = pool.submit(node.send, "POST", path, empty, "application/octet-stream", timeout_s=15)
+                time.sleep(1)
+                assert bool(node.request("POST", "/db/execute", ["DELETE FROM t WHERE 0"], 15).body), "a write behind the load is answered"
+                assert cause in load.result().body.decode(), path
+            assert node.rows("SELECT a FROM t", level="weak") == [[1]], "a read"
+            write = node.request("POST", "/db/execute", ["INSERT INTO t VALUES(2)"])
+            assert write.status == 503, "status of a write"
+            assert cause in write.body.decode(), "its error"
+        until(lambda: node.rows("SELECT a FROM t") == [], node.tail)

@@ -40,17 +40,15 @@ def ten_slow_reads(nodes, asked, level, path="/db/query"):
     assert round(busy, 2) < 0.4, f"{what}: processors in use after the clients have left"
 
 
-@pytest.mark.case(12, "ten slow reads: others are answered, and the reads end with their clients")
 @pytest.mark.timed
-def test_12_slow_reads(cluster):
+def test_slow_reads_block_no_others_and_end_with_their_clients(cluster):
     leader, follower, _ = nodes = cluster.three()
     ten_slow_reads(nodes, follower, "weak", "/db/request")
     ten_slow_reads(nodes, leader, "strong", "/db/request")
 
 
-@pytest.mark.case(12, "the same at each level, on the leader and on a follower")
 @pytest.mark.slow
-def test_12_slow_reads_everywhere(cluster):
+def test_slow_reads_at_each_level_on_leader_and_follower(cluster):
     leader, follower, _ = nodes = cluster.three()
     for level in ("none", "weak", "linearizable", "strong"):
         for asked in (leader, follower):
@@ -58,9 +56,8 @@ def test_12_slow_reads_everywhere(cluster):
                 ten_slow_reads(nodes, asked, level, path)
 
 
-@pytest.mark.case(13, "a result of 5 GB that is read at 100 kB/s beside writes: bounded memory")
 @pytest.mark.timed
-def test_13_large_result_read_slowly(cluster):
+def test_large_result_that_is_read_slowly_takes_bounded_memory(cluster):
     """tools/bench/slow_reader.py does the same for longer, and prints the figures."""
     nodes = cluster.three()
     for asked in nodes[:2]:

@@ -1,9 +1,10 @@
-"""Cases 9 and 10: long or endless writes with concurrent writers."""
+"""Long or endless writes with concurrent writers."""
 import json
 import time
 
 import pytest
 
+from common import begin_transaction, check_everywhere, errors, failure_text, leader_first
 from harness import Writers, wait_leader
 
 ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c) "
@@ -26,9 +27,8 @@ def three_with_tables(cluster, flags=()):
     return members, leader
 
 
-@pytest.mark.case(9, "a write that computes for longer than its db_timeout")
 @pytest.mark.timed
-def test_9_write_with_limit(cluster):
+def test_write_stops_at_its_db_timeout(cluster):
     members, leader = three_with_tables(cluster)
     follower = next(m for m in members if m is not leader)
     with other_writers([leader, follower], 4) as writers:
@@ -47,9 +47,8 @@ def test_9_write_with_limit(cluster):
         assert member.rows("SELECT count(*) FROM big") == [[0]], f"rows on node {member.name}"
 
 
-@pytest.mark.case(9, "the client of an endless write leaves, or its node stops")
 @pytest.mark.timed
-def test_9_write_is_given_up(cluster):
+def test_endless_write_is_canceled_when_its_client_or_node_leaves(cluster):
     node = cluster.start("1")
     node.execute("CREATE TABLE t(x)")
     for what in ("the client leaves", "the node stops"):
@@ -105,15 +104,33 @@ def create_index(members, leader, rows, timeout_s):
     assert len({str(m.rows(SUMS, "linearizable")) for m in members}) == 1, "equal sums through the index"
 
 
-@pytest.mark.case(10, "CREATE INDEX beside 16 writers, on a small table")
 @pytest.mark.timed
-def test_10_index_on_small_table(cluster):
+def test_small_index_fails_no_other_write(cluster):
     members, leader = three_with_tables(cluster)
     create_index(members, leader, 300000, 120)
 
 
-@pytest.mark.case(10, "CREATE INDEX on 20 million rows beside 16 writers")
 @pytest.mark.slow
-def test_10_index_on_large_table(cluster):
+def test_large_index_fails_no_other_write(cluster):
     members, leader = three_with_tables(cluster)
     create_index(members, leader, 20000000, 1800)
+
+
+@pytest.mark.timed
+def test_time_limit_covers_all_statements_of_a_request(cluster):
+    members = leader_first(cluster, ["-db-write-timeout", "2s"])
+    leader, follower, _ = members
+    append = f"UPDATE doc SET v = json_insert(v, '$[#]', '{'x' * 100}') WHERE id = 1"
+    leader.execute("CREATE TABLE doc(id INTEGER PRIMARY KEY, v); INSERT INTO doc VALUES(1, '[]'); CREATE TABLE other(v)")
+    leader.execute(f"CREATE TABLE event(v); CREATE TRIGGER logged AFTER INSERT ON event BEGIN {append}; END")
+    leader.execute(append)  # one of them is fast
+    limited = "?db_timeout=300ms"
+    rows = [("60,000 updates", leader, "/db/execute" + limited, [append] * 60000),
+            ("through a follower, as one transaction", follower, "/db/request" + limited + "&transaction", [append] * 20000),
+            ("in a trigger", leader, "/db/execute" + limited, ["INSERT INTO event VALUES(1)"] * 20000),
+            ("in a transaction over several requests", leader, begin_transaction(leader) + limited, [append] * 9000),
+            ("-db-write-timeout", leader, "/db/execute", [append] * 20000)]
+    for name, node, path, statements in rows:
+        assert "timeout" in (failure_text(node, path, statements) or "success"), name
+        assert errors(follower, "/db/execute", ["INSERT INTO other VALUES(1)"]) == [], f"{name}: the next write"
+    check_everywhere(members, "SELECT json_array_length(v), (SELECT count(*) FROM other) FROM doc", [[1, len(rows)]])

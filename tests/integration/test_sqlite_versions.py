@@ -6,9 +6,8 @@ import pytest
 from common import execute, former_program, query
 
 
-@pytest.mark.case(5, "a number as a parameter and as a literal are equal")
 @pytest.mark.quick
-def test_5_literal_equals_parameter(cluster):
+def test_literal_equals_parameter(cluster):
     node = cluster.start()
     numbers = [0.002877, 0.1, 1.005, 123456.789, 5e-324, 1.7976931348623157e308]
     execute(node, "CREATE TABLE m(v REAL)", *[["INSERT INTO m VALUES(?)", v] for v in numbers])
@@ -16,8 +15,7 @@ def test_5_literal_equals_parameter(cluster):
         assert query(node, f"SELECT count(*) FROM m WHERE v={v!r}")[0].get("values") == [[1]], f"rows with v={v!r}"
 
 
-@pytest.mark.case(6, "functions that Debian 12's SQLite lacks")
-def test_6_newer_functions(cluster):
+def test_newer_functions_exist(cluster):
     node = cluster.start()
     for expression, value in {
             "(SELECT string_agg(x, ',' ORDER BY x DESC) FROM (SELECT 1 AS x UNION SELECT 2))": "2,1",
@@ -44,9 +42,8 @@ def sell(cluster, former):
     return node, new, query(node, SOLD)[0]["values"]
 
 
-@pytest.mark.case(7, "values do not change when a killed node starts with another SQLite")
 @pytest.mark.slow
-def test_7_killed_and_upgraded(cluster):
+def test_values_survive_a_kill_and_an_upgrade(cluster):
     former = former_program()
     node, new, values = sell(cluster, former)
     node.kill()
@@ -55,9 +52,8 @@ def test_7_killed_and_upgraded(cluster):
     assert query(node, SOLD)[0]["values"] == values, "values"
 
 
-@pytest.mark.case(8, "indexes on expressions after an upgrade of SQLite")
 @pytest.mark.slow
-def test_8_expressions_in_indexes(cluster):
+def test_indexes_on_expressions_survive_an_upgrade(cluster):
     former = former_program()
     node, new, _ = sell(cluster, former)
     node.terminate()

@@ -1,5 +1,4 @@
-"""Cases 48, 49 and 53 to 57: transactions over several requests follow the rules of SQLite, a libSQL stream is one connection,
-and any node accepts any ID or baton."""
+"""Transactions over several requests follow the rules of SQLite, a libSQL stream is one connection, and both work through any node."""
 import concurrent.futures
 import itertools
 
@@ -74,9 +73,8 @@ def wait_for_waiter(leader):
 
 # ---- /db/transaction -----------------------------------------------------------------------------------------------------------
 
-@pytest.mark.case(48, "a read beside a failing statement counts as a read of the transaction")
 @pytest.mark.quick
-def test_48_read_beside_failure(cluster):
+def test_read_beside_a_failing_statement_counts_for_conflicts(cluster):
     leader, follower, other = leader_first(cluster, ["-tx-lock-idle", "1m"])
     leader.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, n); INSERT INTO t VALUES(1, 0)")
     failing = ["SELECT n FROM t", "INSERT INTO t VALUES(1, 0)"]
@@ -93,14 +91,13 @@ def test_48_read_beside_failure(cluster):
                         ("a read that fails because of the row", ["SELECT json(iif(n = 11, '{', 1)) FROM t"])):
         leader.execute("UPDATE t SET n = 11")
         t = Transaction(follower, mode="deferred")
-        assert isinstance(t.run(*reads), str), f"sibling: {name}"
+        assert isinstance(t.run(*reads), str), f"{name}"
         other.execute("UPDATE t SET n = 12")
         assert "conflict:" in t.run("UPDATE t SET n = 0"), "the write"
         assert (t.commit(), stored(leader, "SELECT n FROM t")) == (409, [[12]]), "the commit, and the row"
 
 
-@pytest.mark.case(49, "RAISE(ROLLBACK) and OR ROLLBACK end the transaction")
-def test_49_statement_rolls_back(cluster):
+def test_raise_rollback_and_or_rollback_end_the_transaction(cluster):
     leader, follower, _ = leader_first(cluster)
     leader.execute("CREATE TABLE t(v UNIQUE); CREATE TRIGGER no BEFORE INSERT ON t WHEN new.v < 0 BEGIN SELECT RAISE(ROLLBACK, 'negative'); END")
     for node, sql in itertools.product((leader, follower), ("INSERT INTO t VALUES(-1)", "INSERT OR ROLLBACK INTO t VALUES(1)")):
@@ -110,16 +107,15 @@ def test_49_statement_rolls_back(cluster):
         assert "negative" in text or "UNIQUE" in text, f"node {node.name}: {sql}"
         assert (t.post("", "INSERT INTO t VALUES(3)").status, t.commit()) == (409, 409), "a further statement, and the commit"
         s = Stream(node)
-        assert s.run("BEGIN", "INSERT INTO t VALUES(1)", sql) == "SQLITE_CONSTRAINT", "sibling: a libSQL stream"
+        assert s.run("BEGIN", "INSERT INTO t VALUES(1)", sql) == "SQLITE_CONSTRAINT", "a libSQL stream"
         assert (s.autocommit(), s.run("COMMIT")) == (True, "SQLITE_UNKNOWN"), "it is in autocommit mode"
     assert stored(leader, "SELECT * FROM t") == [], "rows"
     t = Transaction(follower)
-    assert "UNIQUE" in t.run("INSERT OR FAIL INTO t VALUES(1), (2), (1), (3)"), "sibling: OR FAIL keeps earlier rows"
+    assert "UNIQUE" in t.run("INSERT OR FAIL INTO t VALUES(1), (2), (1), (3)"), "OR FAIL keeps earlier rows"
     assert (t.commit(), stored(leader, "SELECT * FROM t")) == ("committed", [[1], [2]]), "rows"
 
 
-@pytest.mark.case(49, "a slow statement of a transaction does not make other writes fail")
-def test_49_slow_statement(cluster):
+def test_slow_statement_fails_no_other_write(cluster):
     leader, follower, other = leader_first(cluster, ["-tx-lock-timeout", "1s"])
     leader.execute("CREATE TABLE t(v)")
     with concurrent.futures.ThreadPoolExecutor() as clients:
@@ -145,8 +141,7 @@ def test_49_slow_statement(cluster):
 
 # ---- libSQL streams ------------------------------------------------------------------------------------------------------------
 
-@pytest.mark.case(53, "last_insert_rowid() and changes() belong to the stream")
-def test_53_counters_of_a_stream(cluster):
+def test_last_insert_rowid_and_changes_belong_to_the_stream(cluster):
     members = leader_first(cluster)
     members[0].execute("CREATE TABLE orders(id INTEGER PRIMARY KEY, who); CREATE TABLE lines(of_order, who)")
     for node in members[:2]:
@@ -160,12 +155,11 @@ def test_53_counters_of_a_stream(cluster):
         assert a.send({"type": "execute", "stmt": {"sql": "SELECT 1"}})["result"]["last_insert_rowid"] is None, "as sqld responds to a read"
         assert a.run("INSERT INTO lines VALUES(last_insert_rowid(), 'a') RETURNING of_order") == [[order]], "A's line"
         assert b.run("BEGIN", counters, "INSERT INTO lines VALUES(last_insert_rowid(), 'b') RETURNING of_order") == [[order + 2]], \
-            "sibling: in a transaction that reads first"
-        assert b.run("COMMIT", "SELECT changes(), total_changes()") == [[1, 3]], "sibling: after its commit"
+            "in a transaction that reads first"
+        assert b.run("COMMIT", "SELECT changes(), total_changes()") == [[1, 3]], "after its commit"
 
 
-@pytest.mark.case(54, "PRAGMA foreign_keys belongs to the stream")
-def test_54_settings_of_a_stream(cluster):
+def test_settings_belong_to_the_stream(cluster):
     members = leader_first(cluster, ["-fk"])
     members[0].execute("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)")
     members[0].execute("INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
@@ -183,12 +177,11 @@ def test_54_settings_of_a_stream(cluster):
     a = Stream(members[1])
     members[0].execute("CREATE TABLE positive(n CHECK(n > 0))")
     assert (a.run("PRAGMA ignore_check_constraints=ON", "INSERT INTO positive VALUES(0)"),
-            Stream(members[1]).run("INSERT INTO positive VALUES(0)")) == ([], "SQLITE_CONSTRAINT"), "sibling: ignore_check_constraints"
+            Stream(members[1]).run("INSERT INTO positive VALUES(0)")) == ([], "SQLITE_CONSTRAINT"), "ignore_check_constraints"
 
 
-@pytest.mark.case(55, "BEGIN IMMEDIATE gets no conflict, and BEGIN reads one snapshot")
 @pytest.mark.quick
-def test_55_modes(cluster):
+def test_begin_immediate_gets_no_conflict_and_begin_reads_one_snapshot(cluster):
     leader, follower, other = leader_first(cluster, ["-tx-lock-idle", "1m"])
     leader.execute("CREATE TABLE t(k TEXT PRIMARY KEY); CREATE TABLE u(v)")
     count = "SELECT count(*) FROM t"
@@ -206,18 +199,17 @@ def test_55_modes(cluster):
         assert (s.run(count), s.run("COMMIT")) == ([[2]], []), "the next read, and COMMIT"
         s.run("BEGIN", count, "SELECT random(), datetime('now', 'subsec')")
         other.execute("INSERT INTO u VALUES(1)")
-        assert s.run("INSERT INTO t VALUES('d')", "COMMIT") == [], "sibling: a write after a change of other rows"
+        assert s.run("INSERT INTO t VALUES('d')", "COMMIT") == [], "a write after a change of other rows"
         s.run("BEGIN", count)
         other.execute("INSERT INTO t VALUES('e')")
-        assert [s.run(sql) for sql in ("DELETE FROM t", "DELETE FROM t", "COMMIT")] == ["SQLITE_BUSY"] * 3, "sibling: a write after a change of what was read"
+        assert [s.run(sql) for sql in ("DELETE FROM t", "DELETE FROM t", "COMMIT")] == ["SQLITE_BUSY"] * 3, "a write after a change of what was read"
         assert s.run("ROLLBACK", count) == [[5]], "after ROLLBACK"
         s.run("BEGIN TRANSACTION READONLY", count)
-        assert [s.run(sql) for sql in ("DELETE FROM t", "WITH a AS (SELECT 1) DELETE FROM t")] == ["SQLITE_READONLY"] * 2, "sibling: writes in mode read"
+        assert [s.run(sql) for sql in ("DELETE FROM t", "WITH a AS (SELECT 1) DELETE FROM t")] == ["SQLITE_READONLY"] * 2, "writes in mode read"
         assert s.run(count, "COMMIT", count) == [[5]], "it continues"
 
 
-@pytest.mark.case(56, "SAVEPOINT and a sequence begin a transaction; it continues after a failed COMMIT")
-def test_56_ways_to_begin(cluster):
+def test_savepoint_and_sequence_begin_a_transaction_that_survives_a_failed_commit(cluster):
     leader, follower, _ = leader_first(cluster, ["-fk"])
     leader.execute("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED)")
     parents = "SELECT id FROM p"
@@ -236,15 +228,14 @@ def test_56_ways_to_begin(cluster):
             assert (s.run(f"INSERT INTO p VALUES({key})", end), s.autocommit()) == ([], True), "with the parent"
         t = Transaction(node)
         t.run("INSERT INTO c VALUES(4)")
-        assert "FOREIGN KEY" in t.commit(), "sibling: /db/transaction"
+        assert "FOREIGN KEY" in t.commit(), "/db/transaction"
         assert (t.run("INSERT INTO p VALUES(4)"), t.commit()) == ([], "committed"), "with the parent"
         assert stored(leader, "SELECT p FROM c") == [[2], [3], [4]], "rows"
 
 
 # ---- a load balancer -----------------------------------------------------------------------------------------------------------
 
-@pytest.mark.case(57, "each request of a transaction goes to another node")
-def test_57_round_robin(cluster):
+def test_each_request_may_go_to_another_node(cluster):
     members = leader_first(cluster)
     members[0].execute("CREATE TABLE t(n, large); INSERT INTO t VALUES(0, NULL)")
     increment, outcomes = "UPDATE t SET n = n + 1", []
@@ -256,12 +247,11 @@ def test_57_round_robin(cluster):
     assert sum(outcomes) == 40, "successful transactions"
     t, large = Transaction(members[1]), "x" * (12 << 20)
     t.nodes = itertools.repeat(members[2])
-    assert t.run(["UPDATE t SET large = ? RETURNING large", large]) == [[large]], "sibling: a large request and response"
+    assert t.run(["UPDATE t SET large = ? RETURNING large", large]) == [[large]], "a large request and response"
     assert (members[0].request("DELETE", t.path).status, t.commit()) == (200, 404), "DELETE at a third node"
 
 
-@pytest.mark.case(57, "sibling: the error is true if the node of an ID or baton is down or has restarted")
-def test_57_owner_is_gone(cluster):
+def test_error_tells_whether_the_owner_is_down_or_has_restarted(cluster):
     leader, owner, other = leader_first(cluster)
     leader.execute("CREATE TABLE t(n)")
     t, s = Transaction(owner), Stream(owner)

@@ -1,8 +1,9 @@
-"""Cases 29 to 36: backups that could not be restored, and dumps and files of other programs."""
+"""Every backup can be restored, and so can the dumps and database files of other programs."""
 import contextlib
 import gzip
 import os
 import resource
+import shutil
 import socket
 import sqlite3
 import subprocess
@@ -11,7 +12,7 @@ import time
 
 import pytest
 
-from common import errors
+from common import errors, post_file
 from harness import content, packages, until, wait_equal
 
 
@@ -42,23 +43,20 @@ def database_file(cluster, script, setup=lambda conn: None):
         return f.read()
 
 
-@pytest.mark.case(29, "definitions that end in a comment")
 @pytest.mark.quick
-def test_29_comments(cluster):
+def test_definitions_may_end_in_a_comment(cluster):
     _, target = restored(cluster, ["CREATE TABLE t(x INT) STRICT -- note", "INSERT INTO t VALUES(1)", "CREATE VIEW v AS SELECT x FROM t -- note",
                                    "CREATE INDEX i ON t(x) /* open", "CREATE VIEW w AS SELECT x FROM v"])
     assert target.rows("SELECT x FROM w") == [[1]], "rows"
 
 
-@pytest.mark.case(30, "sqlite_sequence without an AUTOINCREMENT table")
-def test_30_dropped_sequence(cluster):
+def test_sqlite_sequence_restores_without_an_autoincrement_table(cluster):
     source, target = restored(cluster, ["CREATE TABLE t(i INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE t"])
     assert content(target) == content(source), "content"
     assert load(cluster.start("third"), "BEGIN;\nDELETE FROM sqlite_sequence;\nCOMMIT;\n") is None, "such a dump of sqlite3 3.40"
 
 
-@pytest.mark.case(30, "sibling: a dump keeps the AUTOINCREMENT counters of other tables in the target")
-def test_30_other_counters(cluster):
+def test_dump_keeps_the_counters_of_other_tables(cluster):
     source, target = cluster.start("source"), cluster.start("target")
     source.execute("CREATE TABLE a(i INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO a VALUES(5)")
     target.execute("CREATE TABLE b(i INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO b VALUES(9); DELETE FROM b")
@@ -66,16 +64,14 @@ def test_30_other_counters(cluster):
     assert target.rows("SELECT * FROM sqlite_sequence ORDER BY name") == [["a", 5], ["b", 9]], "counters"
 
 
-@pytest.mark.case(31, "text that is invalid UTF-8, or has NUL or CR LF")
-def test_31_text_bytes(cluster):
+def test_text_keeps_invalid_utf8_nul_and_line_ends(cluster):
     values = ["FF41", "410042", "610D0A62"]
     _, target = restored(cluster, ["CREATE TABLE t(x)"] + [f"INSERT INTO t VALUES(CAST(x'{v}' AS TEXT))" for v in values])
     assert load(target, b"INSERT INTO t VALUES('\xfe')") is None, "invalid UTF-8 in a string, as sqlite3 dumps it"
     assert target.rows("SELECT typeof(x), hex(x) FROM t") == [["text", v] for v in values + ["FE"]], "rows"
 
 
-@pytest.mark.case(31, "sibling: rowids, user_version, and rows that violate a CHECK")
-def test_31_hidden_state(cluster):
+def test_dump_keeps_rowids_user_version_and_rows_that_violate_a_check(cluster):
     source, target = restored(cluster, [
         "CREATE TABLE t(x CHECK (x > 0))", "PRAGMA ignore_check_constraints=ON; INSERT INTO t(rowid, x) VALUES(-3, 1), (7, 0), (8, 2)",
         "PRAGMA user_version=12", "PRAGMA application_id=34"])
@@ -84,9 +80,8 @@ def test_31_hidden_state(cluster):
     assert errors(target, "/db/execute", ["INSERT INTO t VALUES(0)"]) == ["CHECK constraint failed: x > 0"], "the CHECK holds again"
 
 
-@pytest.mark.case(32, "a vec0 table of sqlite-vec (installed with pip)")
 @pytest.mark.slow
-def test_32_vectors(cluster):
+def test_table_of_sqlite_vec_restores(cluster):
     flags = ["-extensions-path", os.path.join(packages.pip("sqlite-vec", ["sqlite-vec==0.1.9"]), "sqlite_vec", "vec0.so")]
     source, target = restored(cluster, ["CREATE VIRTUAL TABLE v USING vec0(e float[2], label text, +note text)",
                                         "INSERT INTO v VALUES(1, '[1, 2]', 'a', 'x'), (2, '[3, 4]', 'b', 'y')"], flags=flags)
@@ -97,8 +92,7 @@ def test_32_vectors(cluster):
         assert node.rows("SELECT rowid, note FROM v WHERE e MATCH '[3, 3]' AND k = 2") == [[2, "y"], [1, "x"]], f"nearest on {node.name}"
 
 
-@pytest.mark.case(32, "sibling: a virtual table whose module the node does not have")
-def test_32_unknown_module(cluster):
+def test_virtual_table_with_an_unknown_module(cluster):
     source, target = cluster.start("source"), cluster.start("target")
     assert load(source, database_file(cluster, """CREATE TABLE v_chunks00(x); INSERT INTO v_chunks00 VALUES(1); PRAGMA writable_schema=ON;
         INSERT INTO sqlite_schema VALUES('table', 'v', 'v', 0, 'CREATE VIRTUAL TABLE v USING other(x)')""")) is None, "file"
@@ -106,16 +100,14 @@ def test_32_unknown_module(cluster):
     assert target.rows("SELECT name FROM sqlite_schema ORDER BY name") == [["v"], ["v_chunks00"]], "objects"
 
 
-@pytest.mark.case(32, "sibling: the tables of a full-text index in a dump give no change events")
-def test_32_shadow_events(cluster):
+def test_shadow_tables_of_a_dump_cause_no_change_events(cluster):
     _, target = restored(cluster, ["CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('word'); CREATE TABLE t AS SELECT 1"],
                          flags=["-cdc-config", "stdout"])
     until(lambda: '"table":"t"' in target.log(), target.tail)
     assert '"table":"f_' not in target.log(), "events of its tables"
 
 
-@pytest.mark.case(33, "tables= beside objects of other tables, with a counter, and in another letter case")
-def test_33_selected_tables(cluster):
+def test_dump_of_selected_tables_restores(cluster):
     source, target = restored(cluster, [
         "CREATE TABLE Abc(i INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO Abc VALUES(1), (9); DELETE FROM Abc WHERE i=9",
         "CREATE INDEX own ON Abc(i); CREATE TABLE b(i INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO b VALUES(1); CREATE INDEX other ON b(i)",
@@ -127,8 +119,7 @@ def test_33_selected_tables(cluster):
     assert (answer.status, answer.body) == (500, b"no such table: typo\n"), "an unknown name"
 
 
-@pytest.mark.case(34, "binary backups without tables, and with an FTS4 index that lacks a row")
-def test_34_undamaged_files(cluster):
+def test_empty_database_and_incomplete_fts_index_restore(cluster):
     source, target = cluster.start("source"), cluster.start("target")
     for sql in ("SELECT 1", "CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts4(a, content=t); INSERT INTO t VALUES('word')"):
         source.execute(sql)
@@ -138,8 +129,7 @@ def test_34_undamaged_files(cluster):
             assert target.rows("SELECT name FROM sqlite_schema ORDER BY name") == source.rows("SELECT name FROM sqlite_schema ORDER BY name")
 
 
-@pytest.mark.case(34, "sibling: compressed backups and SQL text load and boot")
-def test_34_compressed(cluster):
+def test_compressed_backups_load_and_boot(cluster):
     source, target = restored(cluster, ["CREATE TABLE t(x); INSERT INTO t VALUES(1)"], "fmt=sql&compress")
     for parameters, route in (("compress", "/db/load"), ("compress", "/boot"), ("fmt=sql", "/boot"), ("fmt=sql&compress", "/boot")):
         target.execute("CREATE TABLE replaced(x)")
@@ -154,16 +144,14 @@ def test_34_compressed(cluster):
     assert content(target) == content(source), "content after the refusals"
 
 
-@pytest.mark.case(34, "sibling: a generated column that raises an error for an old row")
-def test_34_failing_column(cluster):
+def test_generated_column_may_fail_for_an_old_row(cluster):
     source, target = restored(cluster, ["CREATE TABLE t(j TEXT); INSERT INTO t VALUES('no JSON'); ALTER TABLE t ADD a TEXT AS (j->>'a')"], "")
     assert load(target, backup(source, "vacuum")) is None, "vacuumed"
     assert target.rows("SELECT j FROM t") == [["no JSON"]], "rows"
     assert "table t cannot be restored from SQL text: malformed JSON" in backup(source).decode(), "the SQL backup fails"
 
 
-@pytest.mark.case(34, "sibling: with HTTP/1.0, a database file has a Content-Length")
-def test_34_length_for_proxies(cluster):
+def test_backup_over_http_1_0_has_a_content_length(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t AS SELECT zeroblob(1000000) x")
     for parameters in ("", "vacuum"):
@@ -173,8 +161,7 @@ def test_34_length_for_proxies(cluster):
         assert f"Content-Length: {len(body)}".encode() in head.split(b"\r\n"), f"backup?{parameters}"
 
 
-@pytest.mark.case(35, "sibling: the output of .recover, and a script without a transaction, boot")
-def test_35_recovered(cluster):
+def test_output_of_recover_and_script_without_transaction_boot(cluster):
     node = cluster.start(flags=["-fk"])
     assert load(node, """.dbconfig defensive off
 BEGIN;
@@ -217,8 +204,7 @@ COMMIT;
 """
 
 
-@pytest.mark.case(35, "dumps of sqlite3 with AUTOINCREMENT, sqlite_stat4, infinity, FTS and R-Tree")
-def test_35_foreign_dumps(cluster):
+def test_dumps_of_sqlite3_load(cluster):
     nodes = cluster.three()
     assert load(nodes[1], NEW_DUMP) is None, "version 3.53"
     assert nodes[0].rows("SELECT hex(x), x < -1e308, seq FROM t, sqlite_sequence ORDER BY i", "weak") == [["610D0A62", 0, 6], ["2D496E66", 1, 6]], "rows"
@@ -239,8 +225,7 @@ def test_35_foreign_dumps(cluster):
         assert node.rows("PRAGMA integrity_check", "linearizable") == [["ok"]], f"node {node.name} after the refusals"
 
 
-@pytest.mark.case(35, "a file with a collation and a CHECK function of another program")
-def test_35_foreign_collation(cluster):
+def test_file_with_collation_and_function_of_another_program(cluster):
     def setup(conn):
         conn.create_collation("backwards", lambda a, b: (a < b) - (a > b))
         conn.create_function("own", 1, bool, deterministic=True)
@@ -271,15 +256,13 @@ def load_seconds(cluster, count):
     return seconds
 
 
-@pytest.mark.case(36, "eight times the INSERTs take less than 24 times the CPU time")
-def test_36_linear_time(cluster):
+def test_load_takes_linear_time(cluster):
     small, large = load_seconds(cluster, 10_000), load_seconds(cluster, 80_000)
     assert large < 24 * max(small, 0.05), f"{large:.2f} s against {small:.2f} s"
 
 
-@pytest.mark.case(36, "1,000,000 INSERTs take at most three times the CPU time of the sqlite3 program (release build)")
 @pytest.mark.slow
-def test_36_million_rows(cluster):
+def test_load_takes_at_most_three_times_as_long_as_in_sqlite3(cluster):
     before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
     subprocess.run(["sqlite3", os.path.join(cluster.root, "plain.db")], input=insert_dump(1_000_000), check=True)
     plain = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
@@ -288,9 +271,8 @@ def test_36_million_rows(cluster):
     assert whole <= 2.6 * half, f"{whole:.2f} s against {half:.2f} s for half of them"
 
 
-@pytest.mark.case(36, "sibling: a dump and a single row that are larger than a log entry")
 @pytest.mark.slow
-def test_36_large_dump(cluster):
+def test_dump_and_row_may_exceed_a_log_entry(cluster):
     source, nodes = cluster.start("source"), cluster.three()
     for node in nodes:
         node.wait_ready()
@@ -314,3 +296,104 @@ def test_36_large_dump(cluster):
     expected = [source.rows("SELECT length(x), hex(substr(x, -8)) FROM big")[0] + [1 + len(written)]]
     for node in nodes:
         assert node.rows(query, "linearizable") == expected, f"node {node.name}"
+
+
+# Two indexes of which each gives another row first. Without statistics SQLite takes the one created last, with them the
+# selective one.
+SKEWED = ("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b, x, y, mark)",
+          "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<400) "
+          "INSERT INTO t(a, b, x, y) SELECT i%2, i%50, i, -i FROM n",
+          "CREATE INDEX t_b ON t(b, y)", "CREATE INDEX t_a ON t(a, x)", "ANALYZE")
+FIRST = "SELECT id FROM t WHERE a=1 AND b=3 LIMIT 1"
+
+
+def skewed_dump(node):
+    for sql in SKEWED:
+        node.execute(sql)
+    return node.request("GET", "/db/backup?fmt=sql").body.decode()
+
+
+@pytest.mark.quick
+def test_nodes_change_the_same_rows_after_loading_statistics(cluster):
+    source = cluster.start("source")
+    dump = skewed_dump(source)
+    nodes = cluster.three()
+    assert text_load(nodes[0], dump)[0] == 200, "load"
+    wait_equal(nodes)
+    nodes[1].terminate()  # it starts again from a snapshot, not from the log
+    nodes[1].start().wait_ready()
+    late = cluster.start("4", flags=["-join", f"http://localhost:{nodes[0].http}"])
+    nodes[0].execute(f"UPDATE t SET mark=1 WHERE id IN ({FIRST})")
+    wait_equal(nodes + [late], 10)
+    for node in nodes + [late]:
+        assert node.rows("SELECT id FROM t WHERE mark=1") == [[353]], f"marked row on node {node.name}"
+    assert sum("differs from the others" in n.log() for n in nodes + [late]) == 0, "nodes that found a difference"
+
+
+def test_sqlite_reads_the_statistics_of_a_dump(cluster):
+    node = cluster.start("1")
+    dump = skewed_dump(node)
+    conn = sqlite3.connect(":memory:")
+    conn.executescript(dump)
+    assert conn.execute(FIRST).fetchone()[0] == 353, "first row by the selective index"
+    assert "t_b" in conn.execute("EXPLAIN QUERY PLAN " + FIRST).fetchone()[3], "plan"
+
+
+def open_wal_database(path, rows):
+    """A database in WAL mode whose rows are in the -wal file while the connection is open."""
+    conn = sqlite3.connect(path, isolation_level=None)
+    conn.execute("PRAGMA journal_mode=WAL")
+    conn.execute("PRAGMA wal_autocheckpoint=0")
+    conn.execute("CREATE TABLE app(id INTEGER PRIMARY KEY, v)")
+    conn.executemany("INSERT INTO app(v) VALUES(?)", ((i,) for i in range(rows)))
+    return conn
+
+
+def text_load(node, text):
+    path = os.path.join(os.path.dirname(node.folder), "text.sql")
+    with open(path, "wb") as f:
+        f.write(text.encode())
+    return post_file(node, path)
+
+
+def test_load_of_a_database_in_wal_mode_without_its_wal_file(cluster):
+    node = cluster.start("1")
+    node.execute("CREATE TABLE kept(v)")
+    path, copy = (os.path.join(cluster.root, name) for name in ("a.db", "copy.db"))
+    conn = open_wal_database(path, 100)
+    shutil.copy(path, copy)
+    status, body = post_file(node, copy)
+    assert status == 500, "status of the main file alone"
+    assert "VACUUM INTO" in body, "the answer says how to copy it"
+    assert node.rows("SELECT name FROM sqlite_schema") == [["kept"]], "old table"
+    conn.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+    shutil.copy(path, copy)
+    assert post_file(node, copy)[0] == 200, "status after a checkpoint"
+    assert node.rows("SELECT count(*) FROM app") == [[100]], "rows after a checkpoint"
+    assert "was in WAL mode" in node.log(), "warning in the log"
+    os.remove(copy)
+    conn.execute("VACUUM INTO ?", (copy,))
+    conn.close()
+    assert post_file(node, copy)[0] == 200, "status of a copy by VACUUM INTO"
+
+
+def test_load_without_content(cluster):
+    node = cluster.start("1")
+    node.execute("CREATE TABLE kept(v)")
+    assert node.request("POST", "/db/load").status == 400, "no body"
+    assert text_load(node, "-- nothing\n")[0] == 400, "only a comment"
+    assert text_load(node, "\0" * 4096)[0] == 400, "zeros"
+    status, body = text_load(node, "BEGIN;CREATE TABLE lost(v);INSERT INTO lost VALUES(1);")
+    assert (status, "ends inside a transaction" in body) == (200, True), "a dump without its end"
+    assert node.rows("SELECT name FROM sqlite_schema") == [["kept"]], "old table"
+
+
+def test_dump_does_not_leave_foreign_keys_off(cluster):
+    node = cluster.start("1", flags=["-fk"])
+    status, body = text_load(node, "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n"
+                             "CREATE TABLE child(p REFERENCES parent(id));\nINSERT INTO child VALUES(1);\n"
+                             "CREATE TABLE parent(id INTEGER PRIMARY KEY);\nINSERT INTO parent VALUES(1);\nCOMMIT;\n")
+    assert (status, "error" in body) == (200, False), "load"
+    answer = node.request("POST", "/db/execute", [["INSERT INTO child VALUES(99)"]]).json()
+    assert answer["results"][0].get("error") == "FOREIGN KEY constraint failed", "orphan row"
+    assert node.rows("PRAGMA foreign_keys", "strong") == [[1]], "PRAGMA foreign_keys"

@@ -1,4 +1,4 @@
-"""Cases 16 to 18: nodes whose stored membership or log differs from that of their cluster."""
+"""Nodes whose stored membership or log differs from that of their cluster."""
 import shutil
 
 import pytest
@@ -12,8 +12,7 @@ def three_members(cluster):
     return nodes
 
 
-@pytest.mark.case(16, "a first node that lost its disk, started with the same command")
-def test_16_second_cluster(cluster):
+def test_first_node_restarts_without_its_disk(cluster):
     """D3.24 D3.25"""
     one, two, three = three_members(cluster)
     one.terminate()
@@ -34,8 +33,7 @@ def test_16_second_cluster(cluster):
     eventually(lambda: one.request("POST", "/db/execute", ["CREATE TABLE kept(v)"]).status == 200, "the new cluster accepts writes")
 
 
-@pytest.mark.case(16, "a removed node that returns")
-def test_16_removed_returns(cluster):
+def test_removed_node_returns(cluster):
     one, two, three = three_members(cluster)
     three.terminate()
     assert (lambda a: (a.status, a.body))(two.request("DELETE", "/remove", {"id": "3"})) == (200, b""), "it is removed"
@@ -47,8 +45,7 @@ def test_16_removed_returns(cluster):
     assert "was removed" in three.status()["store"].get("conflict", ""), "its /status names the reason"
 
 
-@pytest.mark.case(17, "a member whose directory is an older copy")
-def test_17_older_copy(cluster):
+def test_member_starts_from_an_older_copy(cluster):
     """D3.27"""
     one, two, three = three_members(cluster)
     copy = three.folder + ".copy"
@@ -66,9 +63,8 @@ def test_17_older_copy(cluster):
     assert leader == "Leader", "the leader did not change"
 
 
-@pytest.mark.case(18, "DELETE /remove with an unknown ID")
 @pytest.mark.quick
-def test_18_remove_unknown(cluster):
+def test_removal_of_an_unknown_id(cluster):
     """D3.29"""
     one, two, _ = three_members(cluster)
     for name, node in (("leader", one), ("follower", two)):
@@ -78,8 +74,7 @@ def test_18_remove_unknown(cluster):
     assert one.log().count("no node has the ID nobody") == 2, "the log of the leader"
 
 
-@pytest.mark.case(18, "a member that is behind")
-def test_18_behind(cluster):
+def test_member_that_is_behind(cluster):
     """D3.28"""
     one, two, three = three_members(cluster)
     three.kill()

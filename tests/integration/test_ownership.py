@@ -11,6 +11,7 @@ import signal
 import socket
 import sqlite3
 import struct
+import tarfile
 import threading
 import time
 
@@ -44,9 +45,8 @@ def running(node):
 
 # ---- data directories ---------------------------------------------------------------------------------------------------------
 
-@pytest.mark.case(24, "a data directory of rqlite is refused and stays untouched")
 @pytest.mark.quick
-def test_24_directory_of_rqlite(cluster):
+def test_directory_of_rqlite_is_refused_untouched(cluster):
     common = {"db.sqlite": database(1), "extensions/x.so": b"x", "rqlite-backup-123": b"x", "raft/peers.json": b"[]"}
     layouts = {"v10": ["raft.db", "wsnapshots/2-5-1/meta.json"], "v8": ["raft.db", "rsnapshots/2-5-1.db"],
                "v7": ["raft.db", "snapshots/2-5-1/state.bin"], "no-log": ["wsnapshots/2-5-1/meta.json"]}
@@ -59,8 +59,7 @@ def test_24_directory_of_rqlite(cluster):
         assert tree(node.folder) == before, f"files of {name}"
 
 
-@pytest.mark.case(24, "sibling: databases and folders of other programs are refused and stay untouched")
-def test_24_files_of_others(cluster):
+def test_files_of_other_programs_are_refused_untouched(cluster):
     write_files(cluster.root, {"x.so": b"x", "cdc.json": b'{"endpoint": "stdout"}'})
     rows = [("database", {"db.sqlite": database(1)}, ["-on-disk"], "is not the database of this node"),
             ("memory", {"db.sqlite": database(1)}, [], "is not the database of this node"),
@@ -79,8 +78,7 @@ def test_24_files_of_others(cluster):
         assert tree(node.folder) == before, f"files of {name}"
 
 
-@pytest.mark.case(24, "sibling: files of the user in the node's directory stay, and -on-disk-path cannot be changed to another database")
-def test_24_files_beside_own(cluster):
+def test_files_of_the_user_in_the_data_directory_stay(cluster):
     files = {"auth.json": b"[]", "lost+found/1": b"x", "extensions/mine.so": b"x", "rqlite-backup-20260101.sqlite": database(1), "app.db": database(2)}
     node = cluster.node("1", flags=["-on-disk", "-on-disk-path", f"{cluster.root}/own.db"])
     write_files(node.folder, files)
@@ -114,8 +112,7 @@ def kept_files(path):
     return [stores.read(name) for name in glob.glob(f"{path}.kept-*[0-9]")]
 
 
-@pytest.mark.case(24, "sibling: a database that is copied to a path that the node has used is refused and stays untouched")
-def test_24_copied_database(cluster):
+def test_database_copied_to_a_used_path_is_refused_untouched(cluster):
     mine = database("mine")
     for name in ("memory", "stopped", "killed", "removed", "to-memory"):
         node = cluster.node(name)
@@ -140,8 +137,7 @@ def test_24_copied_database(cluster):
         node.kill()
 
 
-@pytest.mark.case(24, "sibling: a file that may be the node's or the user's is kept under another name")
-def test_24_unclear_database(cluster):
+def test_file_of_unknown_origin_is_kept_under_another_name(cluster):
     def kept(what, node, path, data):
         replace_file(path, data)
         eventually(lambda: node.rows("SELECT v FROM t", "strong") == [[1]], running(node).tail)
@@ -182,8 +178,7 @@ def test_24_unclear_database(cluster):
     kept("a member that is repaired", node, f"{node.folder}/db.sqlite", database("third"))
 
 
-@pytest.mark.case(24, "sibling: the node knows its own file after each stop, kill and change of mode")
-def test_24_own_database(cluster):
+def test_node_recognizes_its_file_after_stops_kills_and_mode_changes(cluster):
     node = cluster.node("1")
     modes = [[], ["-on-disk"], *(["-on-disk", "-on-disk-path", path] for path in (f"{cluster.root}/own.db", f"{node.folder}/db.sqlite"))]
     count = 0
@@ -196,9 +191,8 @@ def test_24_own_database(cluster):
     assert glob.glob(f"{cluster.root}/**/*.kept-*", recursive=True) == [], "kept files"
 
 
-@pytest.mark.case(24, "sibling: a single node starts again after a kill at each sync of its first start (needs strace)")
 @pytest.mark.slow
-def test_24_crash_of_first_start(cluster):
+def test_node_starts_after_a_kill_at_each_sync_of_its_first_start(cluster):
     for call in ("fsync", "fdatasync"):
         for number in range(1, 30):
             wrapper = ["strace", "-f", "-o", os.devnull, "-e", f"trace={call}", "-e", f"inject={call}:signal=KILL:when={number}"]
@@ -255,8 +249,7 @@ def http_server(handler):
     return server
 
 
-@pytest.mark.case(24, "sibling: a join to rqlite names the cause, and sends nothing that rqlite would misread")
-def test_24_join_to_rqlite(cluster):
+def test_join_to_rqlite_names_the_cause_and_sends_nothing_harmful(cluster):
     raft, api = RqlitePort(), http_server(RqliteApi)
     for name, address in (("raft", f"127.0.0.1:{raft.port}"), ("http", f"http://127.0.0.1:{api.server_port}")):
         node = cluster.node(name, flags=["-join", address, "-join-attempts", "1"])
@@ -274,8 +267,7 @@ def test_24_join_to_rqlite(cluster):
     assert raft.misread == [], "misread"
 
 
-@pytest.mark.case(24, "sibling: a join of rqlite is refused with the cause, on both sides")
-def test_24_join_of_rqlite(cluster):
+def test_join_of_rqlite_is_refused_with_the_cause(cluster):
     node = running(cluster.node("1"))
     for name, command in (("join", b"\x08\x08\x4a\x05\x0a\x01r\x18\x01"), ("notify", b"\x08\x07\x42\x03\x0a\x01r")):
         with socket.create_connection(("127.0.0.1", node.raft), 10) as connection:
@@ -387,8 +379,7 @@ def refusal(node):
     return node.status("auto_backups").get("last_error", "")
 
 
-@pytest.mark.case(24, "the backup of rqlite is replaced only after the operator has named it")
-def test_24_backup_of_rqlite(cluster):
+def test_backup_of_rqlite_is_replaced_only_if_the_operator_names_it(cluster):
     """O1.13"""
     for i, store in enumerate((Directory(cluster), S3(cluster))):
         store.put(database("old"), {"id": "4"})  # the index of the second write below
@@ -409,8 +400,7 @@ def test_24_backup_of_rqlite(cluster):
         node.kill()
 
 
-@pytest.mark.case(24, "sibling: the backup of another cluster stays, also after a failed download and after a later upload of the old cluster")
-def test_24_backup_of_another_cluster(cluster):
+def test_backup_of_another_cluster_stays(cluster):
     store = Directory(cluster)
     old = running(cluster.node("old", flags=["-auto-backup", store.config()]))
     stores.fill(old, 1)
@@ -430,8 +420,7 @@ def test_24_backup_of_another_cluster(cluster):
     assert stores.rows_of(store.get()) == [1, 2], "backup"
 
 
-@pytest.mark.case(24, "sibling: a restore drill leaves backup and archive to the running cluster")
-def test_24_drill(cluster):
+def test_restore_drill_leaves_backup_and_archive_to_the_running_cluster(cluster):
     store = Directory(cluster)
     file = store.config(archive=True, archive_interval="50ms", archive_retention="1h", archive_snapshot_interval="1h")
     live = running(cluster.node("live", flags=["-auto-backup", file]))
@@ -459,8 +448,7 @@ def test_24_drill(cluster):
     assert stores.rows_of(store.get()) == [1, 2], "backup"
 
 
-@pytest.mark.case(24, "sibling: a restored cluster replaces its backup, also through a node that joined later")
-def test_24_successor(cluster):
+def test_restored_cluster_replaces_its_backup(cluster):
     """O1.15"""
     store = S3(cluster)
     store.put(database("old"), {"id": "900"})
@@ -473,8 +461,7 @@ def test_24_successor(cluster):
     assert store.wait_rows("old", "new") == ["old", "new"], "backup"
 
 
-@pytest.mark.case(24, "sibling: a backup of an earlier release, and a store that refuses conditions or reads, are still written")
-def test_24_own_backups(cluster):
+def test_own_backup_is_replaced_in_old_formats_and_limited_stores(cluster):
     store = Directory(cluster)
     node = running(cluster.node("earlier", flags=["-auto-backup", store.config()]))
     stores.fill(node, 1)
@@ -526,8 +513,7 @@ def resume(leader):
     eventually(lambda: not glob.glob(f"{leader.folder}/rqlite-backup-*"), leader.tail)
 
 
-@pytest.mark.case(26, "a leader that was paused while it compressed a backup does not replace a newer one")
-def test_26_paused_leader(cluster):
+def test_paused_leader_does_not_replace_a_newer_backup(cluster):
     """O1.14"""
     store = Directory(cluster)
     leader, others = leader_with_others(cluster, store)
@@ -544,8 +530,7 @@ def has_new(data):
     return False
 
 
-@pytest.mark.case(26, "sibling: with timestamps, the late backup of a paused leader is not the last one")
-def test_26_paused_leader_with_timestamps(cluster):
+def test_late_backup_does_not_get_the_last_timestamp(cluster):
     store = Directory(cluster)
     leader, others = leader_with_others(cluster, store, timestamp=True)
     pause_in_compression(leader)
@@ -559,9 +544,8 @@ def test_26_paused_leader_with_timestamps(cluster):
     assert json.loads(stores.read(f"{store.folder}/METADATA.json"))["name"] == last(), "METADATA.json"
 
 
-@pytest.mark.case(26, "sibling: an upload that reaches S3 late does not replace a newer one")
 @pytest.mark.quick
-def test_26_late_upload(cluster):
+def test_late_upload_does_not_replace_a_newer_backup(cluster):
     store = S3(cluster)
     leader, others = leader_with_others(cluster, store)
     store.hold = True
@@ -587,8 +571,7 @@ def copy_and_continue(node, store):
     return node.folder + ".copy"
 
 
-@pytest.mark.case(26, "sibling: a node from an older copy of its directory changes neither backup nor archive, however far it advances")
-def test_26_older_copy(cluster):
+def test_node_from_an_older_copy_changes_neither_backup_nor_archive(cluster):
     store = Directory(cluster)
     node = cluster.node("1", flags=["-auto-backup", store.config(
         archive=True, archive_interval="50ms", archive_retention="1h", archive_snapshot_interval="1h")])
@@ -611,8 +594,7 @@ def test_26_older_copy(cluster):
     assert tree(f"{store.folder}/db.archive") == before, "objects of the archive"
 
 
-@pytest.mark.case(26, "sibling: after a recovery with peers.json the backup is replaced, unless it has writes that were lost")
-def test_26_recovered(cluster):
+def test_recovered_cluster_replaces_the_backup_unless_it_has_lost_writes(cluster):
     store = Directory(cluster)
     node = cluster.node("1", flags=["-auto-backup", store.config()])
     complete, behind = node.folder, copy_and_continue(node, store)
@@ -636,9 +618,8 @@ def loading(restore):
     return restore.logged(BEGUN)[0]
 
 
-@pytest.mark.case(25, "the next leader repeats a restore; nothing is ready or uploaded before it ends")
 @pytest.mark.quick
-def test_25_killed_restore(cluster):
+def test_next_leader_repeats_an_interrupted_restore(cluster):
     restore = Restore(cluster, "bootstrap", restore_database(10))
     leader = loading(restore)
     leader.kill()
@@ -648,8 +629,7 @@ def test_25_killed_restore(cluster):
     assert [n.rows("SELECT count(*) FROM big") for n in restore.nodes] == [[[100]]] * 3, "rows"
 
 
-@pytest.mark.case(25, "sibling: a paused leader does not restore over the writes after its successor's restore")
-def test_25_paused_restore(cluster):
+def test_paused_leader_does_not_restore_over_later_writes(cluster):
     restore = Restore(cluster, "bootstrap", restore_database(10))
     leader = loading(restore)
     leader.process.send_signal(signal.SIGSTOP)
@@ -662,8 +642,7 @@ def test_25_paused_restore(cluster):
     assert leader.rows("SELECT (SELECT count(*) FROM big), v FROM t", "strong") == [[100, "new"]], "rows"
 
 
-@pytest.mark.case(25, "sibling: after a failed restore, nodes without -auto-restore wait too, and pass leadership to a node that has the flag")
-def test_25_restore_without_flag(cluster):
+def test_nodes_without_auto_restore_pass_leadership_after_a_failed_restore(cluster):
     restore = Restore(cluster, "join", restore_database(1))
     first, others = restore.nodes[0], restore.nodes[1:]
     obstacle = f"{first.folder}/rqlite-load-body"  # the load cannot create this file
@@ -684,3 +663,18 @@ def test_25_restore_without_flag(cluster):
     first.start()
     restore.finish()
     assert restore.logged("auto-restored successfully") == [first], "restored by"
+
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+
+
+def test_directory_of_an_older_format_is_refused_untouched(cluster):
+    """The archive has two directories of a node with one row: after kill -9, and with -on-disk after SIGTERM."""
+    with tarfile.open(os.path.join(HERE, "directories_0.9.0.tar.xz")) as archive:
+        archive.extractall(cluster.root)
+    for name, flags in (("log", []), ("snapshot", ["-on-disk"])):
+        node = cluster.node("1", flags=flags)
+        node.folder = os.path.join(cluster.root, name)
+        before = tree(node.folder)
+        assert contains(outcome(node), "status 1", "/db/backup"), name
+        assert tree(node.folder) == before, f"files of {name}"

@@ -1,6 +1,4 @@
-"""The shell and the web console never run half of a statement, and never report a change that they do not keep.
-
-The tests of the console for case 27 are in tests/integration/test_console.py."""
+"""The shell never runs half of a statement, and never reports a change that it does not keep."""
 import gzip
 import os
 import pty
@@ -95,15 +93,13 @@ def check_scripts(shell, scripts, routes=ROUTES):
         assert seen == dict.fromkeys(routes, (status, ids)), f"{what}: status and rows"
 
 
-@pytest.mark.case(23, "a statement over two lines in a file or a pipe")
 @pytest.mark.quick
-def test_23_two_lines(cluster):
+def test_statement_may_span_lines(cluster):
     check_scripts(Shell(cluster), [("WHERE on the next line", "DELETE FROM t\nWHERE id=1;\n", 0, [2, 3]),
                                    ("a script that fails", "DELETE FROM nosuch;\n", 1, [1, 2, 3])], (*ROUTES, "-e"))
 
 
-@pytest.mark.case(23, "sibling: only a semicolon or the end of the input ends a statement")
-def test_23_statement_ends(cluster):
+def test_only_a_semicolon_or_the_end_of_input_ends_a_statement(cluster):
     trigger = "CREATE TRIGGER g AFTER INSERT ON t {}\n  SELECT 1;\n  DELETE FROM t;\n{}"
     check_scripts(Shell(cluster), [
         ("blank lines and comments", "DELETE FROM t\n\n-- not all;\n/* ;\n.exit\n*/\nWHERE id=1", 0, [2, 3]),
@@ -119,8 +115,7 @@ def test_23_statement_ends(cluster):
     ], ("-f", "pipe"))
 
 
-@pytest.mark.case(23, "sibling: no part of a transaction that fails is kept or reported")
-def test_23_failed_transactions(cluster):
+def test_failed_transaction_is_neither_kept_nor_reported(cluster):
     shell = Shell(cluster)
     shell.command.append("--bail=false")
     check_scripts(shell, [
@@ -144,8 +139,7 @@ def test_23_failed_transactions(cluster):
     assert [line.split()[0] for line in text.splitlines()] == ["3", "0", "1", "0"], "rows reported for DELETE, CREATE, INSERT, DROP"
 
 
-@pytest.mark.case(23, "sibling: input that a read error cuts off")
-def test_23_read_error(cluster):
+def test_input_cut_off_by_a_read_error(cluster):
     shell = Shell(cluster)
     for flags in ((), ("-f", "-")):
         for cut in (b"DELETE FROM t", b"DELETE FROM t\n"):
@@ -158,8 +152,7 @@ def test_23_read_error(cluster):
                 assert (shell.run(*flags, stdin=near)[0], shell.ids()) == (1, [2, 3]), f"{flags} {cut}: status and rows"
 
 
-@pytest.mark.case(23, "sibling: lines pasted at a terminal")
-def test_23_pasted(cluster):
+def test_lines_pasted_at_a_terminal(cluster):
     shell = Shell(cluster, ["-fk"])
     for what, keys in (("marked", "\x1b[200~{}\x1b[201~\r.exit\r"), ("not marked", "{}\r.exit\r")):
         shell.reset(f"{ROWS}; {FAMILY}")
@@ -169,8 +162,7 @@ def test_23_pasted(cluster):
         assert (shell.column("SELECT p FROM c"), shell.enforces()) == ([1, 7], True), "a dump: its rows, and enforcement for others"
 
 
-@pytest.mark.case(23, "sibling: a script stops at its first error")
-def test_23_first_error(cluster):
+def test_script_stops_at_its_first_error(cluster):
     shell = Shell(cluster)
     copy = "CREATE TABLE u AS SELECT * FROM t;\nCOMMIT;\nDELETE FROM t;\n"
     scripts = [("a statement that only SQLite accepts", "CREATE TEMP TABLE u AS SELECT * FROM t;\nDELETE FROM t;\n", 1, [1, 2, 3]),
@@ -191,8 +183,7 @@ def test_23_first_error(cluster):
     assert (shell.script("pipe", ".bail off\nSELEKT;\nDELETE FROM t WHERE id=2;\n")[0], shell.ids()) == (1, [3]), ".bail off"
 
 
-@pytest.mark.case(23, "sibling: rows that a script exports are written, or they are not deleted")
-def test_23_exports(cluster):
+def test_rows_are_not_deleted_after_a_failed_export(cluster):
     shell, path = Shell(cluster), os.path.join(cluster.root, "out")
     query, setting, returning = "SELECT * FROM t;\n", "PRAGMA foreign_keys=ON;\n", ".output out\nDELETE FROM t RETURNING *;\n"
     for text, works in ((f".output out\nBEGIN;\n{query}DELETE FROM t;\nCOMMIT;\n", True),
@@ -217,8 +208,7 @@ def test_23_exports(cluster):
     assert (status, text.splitlines()[-1]) == (0, "c,1,p,0"), "foreign_key_check before COMMIT: status, last line"
 
 
-@pytest.mark.case(23, "sibling: queued writes keep their place in a script")
-def test_23_queued(cluster):
+def test_queued_writes_keep_their_order(cluster):
     shell = Shell(cluster, ["-write-queue-timeout", "300ms"])
     insert = ".queue on\nINSERT INTO t VALUES(4, 'd');\n"
     check_scripts(shell, [("a transaction", insert + "BEGIN;\nDELETE FROM t;\nCOMMIT;\n.queue flush\n", 0, []),
@@ -233,8 +223,7 @@ def test_23_queued(cluster):
     assert shell.ids() == [], "rows after a transaction at a terminal"
 
 
-@pytest.mark.case(25, "sibling: a backup that a proxy ends early does not replace the file")
-def test_25_cut_backups(cluster):
+def test_truncated_backup_does_not_replace_the_file(cluster):
     shell, path = Shell(cluster), os.path.join(cluster.root, "out")
     for command in (".backup", ".dump"):
         assert shell.run("-e", f"{command} out")[0] == 0, f"{command} of an empty database: status"
@@ -249,8 +238,7 @@ def test_25_cut_backups(cluster):
                 assert (status, f.read() == whole) == (int(size < len(whole)), True), f"{command}, {size} of {len(whole)} bytes: status, the file is complete"
 
 
-@pytest.mark.case(28, "PRAGMA foreign_keys=OFF in a script holds for that script only")
-def test_28_script_settings(cluster):
+def test_foreign_keys_off_holds_for_one_script(cluster):
     shell = Shell(cluster, ["-fk"])
     rebuild = "CREATE TABLE n(id INTEGER PRIMARY KEY);\nINSERT INTO n SELECT * FROM p;\nDROP TABLE p;\nALTER TABLE n RENAME TO p;\n"
     for route in (*ROUTES, "-e"):
@@ -269,8 +257,7 @@ def test_28_script_settings(cluster):
     assert shell.enforces(), "enforcement after the shell was killed"
 
 
-@pytest.mark.case(28, "sibling: the other settings of a script")
-def test_28_other_settings(cluster):
+def test_other_settings_hold_for_one_script(cluster):
     shell = Shell(cluster)
     shell.reset(f"{FAMILY}; CREATE TABLE k(x CHECK (x > 0)); CREATE TABLE r(x);"
                 "CREATE TRIGGER g AFTER INSERT ON r WHEN new.x % 10 < 3 BEGIN INSERT INTO r VALUES(new.x + 1); END")
@@ -291,8 +278,7 @@ def test_28_other_settings(cluster):
             f"CHECK and triggers, script {n + 1}: its rows, then those of another client"
 
 
-@pytest.mark.case(31, "line ends and backslashes inside strings pass through the shell")
-def test_31_line_ends(cluster):
+def test_strings_keep_line_ends_and_backslashes(cluster):
     shell = Shell(cluster)
     value = b"a\r\nb\\\n\n  -- c  \r\r\n"
     for route in (*ROUTES, "-e"):
@@ -302,8 +288,7 @@ def test_31_line_ends(cluster):
         assert shell.column("SELECT hex(x) FROM t") == [value.hex().upper()] * 2, route
 
 
-@pytest.mark.case(31, "invalid UTF-8 passes through the shell")
-def test_31_invalid_utf8(cluster):
+def test_strings_keep_invalid_utf8(cluster):
     shell = Shell(cluster)
     insert = b"INSERT INTO t VALUES('\xffA');\n"
     for route in (*ROUTES, "-e"):
@@ -317,8 +302,7 @@ def dump_of(shell):
     return shell.node.request("GET", "/db/backup?fmt=sql").body
 
 
-@pytest.mark.case(23, "our dump with a view over several lines restores through the shell")
-def test_23_own_dump(cluster):
+def test_dump_with_a_multiline_view_restores(cluster):
     shell = Shell(cluster, ["-fk"])
     shell.reset(f"{FAMILY}; {ROWS}; CREATE VIEW v AS SELECT id FROM t\nWHERE id > 1\n\nORDER BY id;"
                 "CREATE TRIGGER g AFTER INSERT ON t BEGIN\nDELETE FROM c;\nEND")
@@ -332,8 +316,7 @@ def test_23_own_dump(cluster):
             f"{route}, without its COMMIT: status, objects"
 
 
-@pytest.mark.case(35, "sibling: dumps of sqlite3 and compressed files restore through the shell")
-def test_35_other_dumps(cluster):
+def test_dumps_of_sqlite3_and_compressed_files_restore(cluster):
     assert shutil.which("sqlite3"), "the program sqlite3 is not installed"
     dump = subprocess.run(["sqlite3", ":memory:", "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, x); INSERT INTO t(x) VALUES(CAST(x'ff0d0a' AS TEXT));"
                            "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('one two'); ANALYZE", ".dump"],
@@ -347,9 +330,8 @@ def test_35_other_dumps(cluster):
         assert shell.column("SELECT hex(x) FROM t UNION ALL SELECT a FROM f('two')") == ["FF0D0A", "one two"], "content"
 
 
-@pytest.mark.case(36, "sibling: the shell restores a dump of 1,000,000 rows in linear time")
 @pytest.mark.slow
-def test_36_large_dump(cluster):
+def test_large_dump_restores_in_linear_time(cluster):
     shell = Shell(cluster)
     for route in ("-f", "pipe"):
         seconds = []

@@ -1,12 +1,15 @@
-"""Cases for responses that client programs need: PRAGMAs, invalid dates, malformed parameters and uploads."""
+"""Responses that client programs need: PRAGMAs, invalid dates, malformed parameters and uploads, CORS."""
+import contextlib
+import http.client
+import re
+
 import pytest
 
 from common import execute, query
 
 
-@pytest.mark.case(19, "PRAGMAs that only read, through /db/query")
 @pytest.mark.quick
-def test_19_reading_pragmas(cluster):
+def test_query_accepts_pragmas_that_read(cluster):
     node = cluster.start()
     values = {"read_uncommitted": 0, "locking_mode": "normal", "mmap_size": 0, "journal_size_limit": -1,
               "soft_heap_limit": 0, "threads": 0}
@@ -19,8 +22,7 @@ def test_19_reading_pragmas(cluster):
     assert query(node, "PRAGMA no_such_pragma")[0] == {}, "no_such_pragma"
 
 
-@pytest.mark.case(20, "PRAGMA name=value: no effect on /db/query, accepted or refused on /db/execute")
-def test_20_setting_pragmas(cluster):
+def test_pragma_assignment_takes_effect_only_in_a_write(cluster):
     node = cluster.start()
     for setting in ("foreign_keys=ON", "busy_timeout=1", "case_sensitive_like(1)", "writable_schema=1", "no_such_pragma=1"):
         assert query(node, f"PRAGMA {setting}")[0] == {}, f"/db/query {setting}"
@@ -36,8 +38,7 @@ def test_20_setting_pragmas(cluster):
     assert execute(node, "INSERT INTO c VALUES(5)").json()["results"][0].get("error") == "FOREIGN KEY constraint failed", "foreign_keys are enforced"
 
 
-@pytest.mark.case(21, "TIMESTAMP columns with values that are no dates")
-def test_21_values_without_dates(cluster):
+def test_timestamp_column_may_hold_other_values(cluster):
     node = cluster.start()
     stored = [1700000000, 1700000000000, 1700000000000000, 1700000000000000000, "2023-11-14 22:13:20", "2023-11-14  22:13:20",
               "next week"]
@@ -47,8 +48,7 @@ def test_21_values_without_dates(cluster):
     assert query(node, "SELECT at FROM e ORDER BY rowid")[0].get("values") == [[v] for v in shown], "at"
 
 
-@pytest.mark.case(22, "a JSON object for a parameter without a name")
-def test_22_object_as_parameter(cluster):
+def test_json_object_for_an_unnamed_parameter(cluster):
     node = cluster.start()
     execute(node, "CREATE TABLE t(v)")
     refused = execute(node, ["INSERT INTO t VALUES(?)", {"a": 1}])
@@ -58,8 +58,7 @@ def test_22_object_as_parameter(cluster):
     assert execute(node, ["INSERT INTO t VALUES(:a)", {"a": 1}]).json() == {"results": [{"last_insert_id": 1, "rows_affected": 1}]}, "by name"
 
 
-@pytest.mark.case(22, "uploads in the form of a web page")
-def test_22_uploads_as_forms(cluster):
+def test_upload_as_a_web_form(cluster):
     node = cluster.start()
     part = b'--x\r\nContent-Disposition: form-data; name="file"; filename="a.db"\r\n\r\nSQLite format 3\0\xff\r\n--x--\r\n'
     urlencoded = "application/x-www-form-urlencoded"
@@ -72,3 +71,29 @@ def test_22_uploads_as_forms(cluster):
         answer = node.send("POST", path, body, kind)
         assert answer.status == 400, f"{path} {kind}"
         assert expected in answer.body.decode(), "text"
+
+
+def listed(response, name):
+    return {word.strip().lower() for word in response.getheader(name, "").split(",")}
+
+
+def exchange(node, method, path, headers, body=None):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=30)) as connection:
+        connection.request(method, path, body, {"Origin": "https://app.example", **headers})
+        return connection.getresponse()
+
+
+@pytest.mark.quick
+def test_cors_allows_the_headers_and_methods_of_the_api(cluster):
+    for name, flags in (("behind-proxy", []), ("with-flag", ["-http-allow-origin", "https://app.example"])):
+        node = cluster.start(name, flags=flags)
+        preflight = exchange(node, "OPTIONS", "/db/transaction", {"Access-Control-Request-Method": "DELETE"})
+        assert {"get", "post", "delete"} - listed(preflight, "Access-Control-Allow-Methods") == set(), "methods that are not allowed"
+        assert {"content-type", "authorization", "idempotency-key", "last-event-id",
+                "x-libsql-client-version"} - listed(preflight, "Access-Control-Allow-Headers") == set(), \
+            "headers that are not allowed"
+    for _ in range(2):
+        write = exchange(node, "POST", "/db/execute", {"Content-Type": "application/json", "Idempotency-Key": "k"}, '["CREATE TABLE t(a)"]')
+    assert write.getheader("Idempotency-Replayed") == "true", "replayed"
+    sent = {name.lower() for name, _ in write.getheaders() if not re.match("Access-Control-|Content-|Date", name)}
+    assert sent - listed(write, "Access-Control-Expose-Headers") == set(), "headers that a page cannot read"

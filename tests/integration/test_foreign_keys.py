@@ -1,0 +1,83 @@
+"""The flag -fk and PRAGMA foreign_keys, across restarts and changes of leader."""
+import signal
+
+import pytest
+
+from common import errors, restart_with
+from harness import start_all, until, wait_leader
+
+FAMILY = "CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE child(id REFERENCES parent ON DELETE CASCADE)"
+VIOLATION = ["FOREIGN KEY constraint failed"]
+
+
+def insert_orphan(node, value):
+    return errors(node, "/db/execute", [f"INSERT INTO child VALUES({value})"])
+
+
+@pytest.mark.quick
+def test_flag_applies_to_new_writes_only(cluster):
+    for name, snapshot in (("log", False), ("snapshot", True)):
+        node = cluster.start(name)
+        node.execute(FAMILY)
+        insert_orphan(node, 1)
+        restart_with(node, ["-fk"], snapshot)
+        assert node.rows("SELECT id FROM child", "linearizable") == [[1]], f"{name}: the old row"
+        assert node.rows("PRAGMA foreign_keys") == [[1]], f"{name}: the setting"
+        assert insert_orphan(node, 2) == VIOLATION, f"{name}: a new orphan"
+        node.execute("INSERT INTO parent VALUES(3); INSERT INTO child VALUES(3); DELETE FROM parent")
+        restart_with(node, [], snapshot)
+        assert node.rows("SELECT id FROM child", "linearizable") == [[1]], f"{name}: without the flag, the old DELETE still cascades"
+        assert insert_orphan(node, 4) == [], f"{name}: without the flag, a new orphan"
+
+
+def test_pragma_ends_with_a_restart_but_not_with_a_change_of_leader(cluster):
+    nodes = cluster.three(flags=["-fk"])
+    nodes[0].execute(FAMILY)
+    nodes[0].execute("PRAGMA foreign_keys=OFF")
+    first = wait_leader(nodes)
+    first.terminate()
+    others = [node for node in nodes if node is not first]
+    assert insert_orphan(wait_leader(others), 1) == [], "an orphan on the next leader"
+    for node in others:
+        node.terminate()
+    start_all(nodes)
+    assert insert_orphan(wait_leader(nodes), 2) == VIOLATION, "an orphan after the restart"
+    for node in nodes:
+        assert node.rows("SELECT id FROM child", "linearizable") == [[1]], f"rows of node {node.name}"
+        assert node.rows("PRAGMA foreign_keys", "linearizable") == [[1]], f"setting of node {node.name}"
+
+
+@pytest.mark.slow
+def test_pragma_on_a_leader_whose_log_was_truncated(cluster):
+    nodes = cluster.three(flags=["-fk"])
+    first = wait_leader(nodes)
+    first.execute(FAMILY)
+    first.execute("INSERT INTO parent DEFAULT VALUES")  # further ones are proposed at once
+    others, clients = [node for node in nodes if node is not first], [first.client(5) for _ in range(40)]
+    for client in clients:
+        client.request("GET", "/readyz")
+    for node in others + [first]:
+        node.process.send_signal(signal.SIGSTOP)
+    for client in clients:  # only the leader appends these
+        client.connection.request("POST", "/db/execute", '["INSERT INTO parent DEFAULT VALUES"]')
+    first.process.send_signal(signal.SIGCONT)
+    until(lambda: first.status()["store"]["raft"]["last_log_index"] > 30, first.tail)
+    for node in nodes:
+        node.kill()
+    for node in others:
+        node.start()
+    wait_leader(others, 30).execute("INSERT INTO parent DEFAULT VALUES")
+    first.start().wait_ready()
+    wait_leader(others).request("POST", "/leader?wait", {"id": first.name})
+    until(lambda: wait_leader(nodes) is first, first.tail)
+    first.execute("PRAGMA foreign_keys=OFF")
+    assert first.rows("PRAGMA foreign_keys") == [[0]], "the setting"
+    assert insert_orphan(first, 99) == [], "an orphan"
+
+
+def test_member_without_the_flag_stores_the_rows_of_the_leader(cluster):
+    leader = cluster.start(flags=["-fk"])
+    follower = cluster.start("2", flags=["-join", f"http://localhost:{leader.http}"])
+    leader.execute(FAMILY)
+    assert insert_orphan(follower, 1) == VIOLATION, "an orphan"
+    assert follower.rows("SELECT id FROM child", "linearizable") == [], "rows of the follower"
