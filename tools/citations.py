@@ -8,8 +8,8 @@ link. Checked are, in every text file:
   - `NAME.md §n`, with lists and ranges: the document in docs/spec has this section. A § without a document
     belongs to the specification that was named last in the same file; in docs/spec, to the file itself.
     After an RFC, a web page or the Raft thesis it refers to that text, and in the files about Raft always to the thesis;
-  - facts (D1.2, O7.1, S4.75), flags and additions (P-1, Q-2): one of the specifications defines them;
-  - numbers of exchanges ([116], [6.5-f]): http-api.md has this row or section;
+  - facts (D1.2, O7.1, S4.75), flags and additions (P-1, Q-2): tests/compat/facts.md or a specification defines them;
+  - numbers of exchanges ([6.5-f], [20.13-a]): http-api.md has this section, or this row of §20;
   - links of Markdown and `docs/NAME.md, "Title"`: file and heading exist;
   - the oracles of the simulator and the facts of simulation.md have the same names.
 Exit status 1, with file:line and the missing target, if a target does not exist.
@@ -21,6 +21,7 @@ import tempfile
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SPEC = "docs/spec"
+FACTS = "tests/compat/facts.md"
 NOT_TEXT = {".git", "build", "findings", "__pycache__"}
 SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", "")
 # Their bare § are those of the Raft thesis.
@@ -62,7 +63,7 @@ class Tree:
         self.texts = dict(self.read())
         self.documents = {path: Document(text) for path, text in self.texts.items() if path.endswith(".md")}
         self.specs = {os.path.basename(p): d for p, d in self.documents.items() if os.path.dirname(p) == SPEC}
-        self.facts = set().union(*[d.facts for d in self.specs.values()])
+        self.facts = set().union(*[d.facts for p, d in self.documents.items() if p == FACTS or os.path.dirname(p) == SPEC])
 
     def read(self):
         for folder, folders, names in os.walk(self.root):
@@ -121,9 +122,9 @@ class Tree:
         api = self.specs.get("http-api.md", Document(""))
         for m in EXCHANGE.finditer(text):
             section, _, row = m[1].partition(".")
-            if not row:
-                self.want(path, m.start(), m[1] in api.rows, f"http-api.md §21 has no row {m[1]}")
-            elif section == "20":
+            if not row:  # a plain number cites nothing
+                continue
+            if section == "20":
                 self.want(path, m.start(), row in api.rows, f"http-api.md §20 has no row {row}")
             else:
                 self.want(path, m.start(), m[1] in api.sections, f"http-api.md has no §{m[1]}")
@@ -178,7 +179,7 @@ SAMPLE = {
     SPEC + "/http-api.md": "# API\n\n## 1. One\n\n### 1.1 First\n\n- **D1.1** A fact.\n\n| 7 | row |\n\nSee §1.1 and [one](#1-one).\n",
     "src/good.c": "/* good (http-api.md\n * §1, §1.1), D1.1; RFC 9112 §6. */\n/* then §1.1; docs/guide.md, \"Use\" */\n",
     "docs/guide.md": "# Guide\n\n## Use\n\n[API](spec/http-api.md#11-first)\n",
-    "tests/exchanges/a.txt": "[7] row\n[1.1-a] section\n",
+    "tests/exchanges/a.txt": "[20.7-a] row\n[1.1-a] section\n",
 }
 BAD = {  # file: (text, expected message)
     "src/section.c": ("/* a\n * http-api.md §1.2 */", "src/section.c:2: http-api.md has no §1.2"),
@@ -189,7 +190,7 @@ BAD = {  # file: (text, expected message)
     "src/fact.c": ("/* D1.2 */", "src/fact.c:1: no specification defines D1.2"),
     "src/title.c": ("/* docs/guide.md, \"Misuse\" */", "src/title.c:1: docs/guide.md has no heading \"Misuse\""),
     "docs/link.md": ("[x](guide.md#misuse)", "docs/link.md:1: the link guide.md#misuse leads nowhere"),
-    "tests/exchanges/b.txt": ("[8] row", "tests/exchanges/b.txt:1: http-api.md §21 has no row 8"),
+    "tests/exchanges/b.txt": ("[20.8-a] row", "tests/exchanges/b.txt:1: http-api.md §20 has no row 8"),
 }
 
 

@@ -1,4 +1,4 @@
-"""Checks that a test cites every fact of the specifications (docs/spec), unless deviations.txt lists it, and that every cited
+"""Checks that a test cites every fact of facts.md, unless deviations.txt lists it, and that every cited
 fact exists. With -s, pytest prints the citations.
 
 A citation does not prove the fact. It helps a reader to find the check, for example after a change of the specification."""
@@ -7,18 +7,14 @@ import re
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TESTS = os.path.dirname(HERE)
-SPEC = os.path.join(os.path.dirname(TESTS), "docs", "spec")
 NUMBER = re.compile(r"(?<![\w.])[DOS]\d+(?:\.\d+)+\b")
 NOT_TESTS = {"deviations.txt", "test_facts.py"}
 
 
 def facts_read():
     """{number: first line of the statement}"""
-    facts = {}
-    for name in os.listdir(SPEC):
-        with open(os.path.join(SPEC, name), encoding="utf-8") as text:
-            facts.update(re.findall(r"^- \*\*([DOS]\d+(?:\.\d+)+)\*\* (.*)", text.read(), re.M))
-    return facts
+    with open(os.path.join(HERE, "facts.md"), encoding="utf-8") as text:
+        return dict(re.findall(r"^- \*\*([DOS]\d+(?:\.\d+)+)\*\* (.*)", text.read(), re.M))
 
 
 def deviations_read():
@@ -52,4 +48,4 @@ def test_every_fact_is_cited():
         print(n, "; ".join(where + ["deviations.txt"] * (n in deviate)) or "NOT CHECKED")
     assert facts
     assert not {n: text for n, text in facts.items() if n not in named and n not in deviate}, "no test names these facts"
-    assert not {n: named.get(n, "deviations.txt") for n in (*named, *deviate) if n not in facts}, "these are no facts of docs/spec"
+    assert not {n: named.get(n, "deviations.txt") for n in (*named, *deviate) if n not in facts}, "these are not in facts.md"

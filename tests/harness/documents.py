@@ -1,6 +1,7 @@
 """A shell for the commands that documents show."""
 import contextlib
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -12,9 +13,10 @@ from .wait import until
 
 
 def examples_of(heading):
-    """The blocks of commands in a section of docs/use/operations.md."""
-    with open(os.path.join(ROOT, "docs", "use", "operations.md"), encoding="utf-8") as f:
-        section = f.read().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """The blocks of commands in the one section of the guides that has this heading."""
+    guides = "\n## \n".join(path.read_text(encoding="utf-8") for path in pathlib.Path(ROOT, "docs", "use").glob("*.md"))
+    _, rest = guides.split(f"\n## {heading}\n")
+    section = rest.split("\n## ")[0]
     return [textwrap.dedent(text) for language, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```$", section, re.M | re.S) if not language]
 
 

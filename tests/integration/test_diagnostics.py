@@ -94,7 +94,7 @@ COUNTERS = {
 INT, BOOL, TEXT, LIST, MAP = "integer", "bool", "text", "list", "object"
 NANOSECONDS = INT
 
-# http-api.md §15.1 and daemon.md §11.2 (D11.12): path, expected value. A type, an exact value, or a pattern.
+# http-api.md §15.1 (D11.12): path, expected value. A type, an exact value, or a pattern.
 STATUS = [
     ("build.version", re.compile(r"v?\d")), ("build.commit", TEXT), ("build.build_time", TEXT),
     ("build.compiler_toolchain", TEXT), ("build.release", TEXT), ("build.compatible_with", TEXT), ("build.compiler_command", TEXT),
@@ -340,7 +340,7 @@ def check_licenses(node, binary):
 def test_single_node(cluster):
     node = cluster.node("solo").start()
     seen_early = False
-    while not seen_early:  # http-api.md §19.5: 200 as soon as the process listens
+    while not seen_early:  # http-api.md §19: 200 as soon as the process listens
         try:
             early = node.request("GET", "/status")
             assert early.status == 200 and "store" in early.json(), f"early /status: {early.status} {early.body!r}"

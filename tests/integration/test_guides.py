@@ -1,4 +1,4 @@
-"""The procedures of docs/use/operations.md, with the commands of that page, on three nodes of which one is far behind: it lacks
+"""The procedures of the guides in docs/use, with their own commands, on three nodes of which one is far behind: it lacks
 --megabytes of data, and needs a snapshot. For the network, see test_documents.py."""
 import itertools
 import json

@@ -1,4 +1,4 @@
-"""The flags -log-…, the lines that clients can cause, and the messages to systemd (daemon.md §1.8, §10.3)."""
+"""The flags -log-…, the lines that clients can cause, and the messages to systemd (daemon.md §1.8, §10)."""
 import datetime
 import json
 import os

@@ -230,7 +230,7 @@ static void leader_post(struct api_request *r)
         stepdown_wait(r, &status, id);
         return;
     }
-    /* Without `wait`, a follower in rqlite has no effect here (http-api.md, fact 182). If the
+    /* Without `wait`, a follower in rqlite has no effect here (http-api.md §14.4). If the
      * client names a successor, the request is forwarded to the leader (daemon.md, Q-16). */
     const struct node_member_request order = member_order(r, id);
     if (rc == 0 && (leads || id.len > 0) && node_stepdown(a->node, &order, ignore_done, NULL) != 0)

@@ -65,7 +65,7 @@ static void usage_write(struct json_writer *w, const struct wire_usage *u)
     json_u64(w, u->contact_ms);
 }
 
-/* progress: also write the indexes and the usage of the member (docs/use/api.md). */
+/* progress: also write the indexes and the usage of the member (http-api.md §14.1). */
 static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool progress)
 {
     char duration[64];

@@ -114,7 +114,7 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
         return err_set(why, ERR_NOMEM, "no memory for the functions of a connection");
     (void)sqlite3_extended_result_codes(conn, 1);
     /* A reader never commits, so it keeps SQLite's default of wal_autocheckpoint, which tools
-     * compare (http-api.md §19.5). The first read of the schema fixes the text encoding. */
+     * compare (http-api.md §19). The first read of the schema fixes the text encoding. */
     (void)snprintf(sql, sizeof(sql),
                    "PRAGMA synchronous=OFF;PRAGMA temp_store=FILE;PRAGMA recursive_triggers=OFF;"
                    "PRAGMA cache_size=%u;PRAGMA foreign_keys=OFF;PRAGMA busy_timeout=5000;%s",
