@@ -159,7 +159,12 @@ if(RQ_SANITIZE)
   target_compile_definitions(rq_env_sim PRIVATE RQ_SANITIZED)
 endif()
 target_compile_options(rq_env_sim PRIVATE ${speed_options})
-rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client fault scenario explain DEPS rq_env_sim rq_daemon rq_remote PkgConfig::CJSON m)
+rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client fault exchange scenario explain DEPS rq_env_sim rq_daemon rq_remote PkgConfig::CJSON PkgConfig::PCRE2 PkgConfig::ZLIB m)
+file(GLOB exchanges CONFIGURE_DEPENDS sim/exchange/files/*.txt tests/compat/exchanges/*.txt)
+list(APPEND exchanges ${CMAKE_SOURCE_DIR}/tests/compat/deviations.txt)
+add_custom_command(OUTPUT sim_exchange_files.c DEPENDS ${exchanges} sim/exchange/embed.cmake VERBATIM
+  COMMAND ${CMAKE_COMMAND} "-DFILES=${exchanges}" -DOUTPUT=sim_exchange_files.c -P ${CMAKE_SOURCE_DIR}/sim/exchange/embed.cmake)
+target_sources(rq_sim PRIVATE ${CMAKE_BINARY_DIR}/sim_exchange_files.c)
 
 if(RQ_SMALL)
   foreach(module console disco objstore otlp unpack cli backup history cluster monitor extensions daemon process fetch)

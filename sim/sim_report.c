@@ -193,6 +193,11 @@ static uint64_t scaled(const struct sim_sums *sums, uint64_t per_thousand)
     return per_thousand * sums->seeds / 1000;
 }
 
+static bool is_only_in_scenarios(enum sim_oracle o)
+{
+    return o == SIM_L4 || o == SIM_C18;
+}
+
 static bool oracle_applies(enum sim_oracle o, enum sim_profile profile)
 {
     bool halts = profile == SIM_DISK_ONLY || profile == SIM_SWARM;
@@ -200,7 +205,7 @@ static bool oracle_applies(enum sim_oracle o, enum sim_profile profile)
     bool has_elections = profile != SIM_QUIET; /* the first leader has no rival, and no log is
                                                 * truncated */
     bool needs_elections = o == SIM_P1 || o == SIM_R7 || o == SIM_R9 || o == SIM_C7;
-    if (o == SIM_L4) /* only in scenarios */
+    if (is_only_in_scenarios(o))
         return false;
     if ((o == SIM_C7 && !sim_client_op_happens(SIM_CLIENT_OP_KEYED)) ||
         (o == SIM_C9 && !sim_client_op_happens(SIM_CLIENT_OP_CONDITION)) ||
@@ -385,7 +390,7 @@ bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
         enough &= occurred(out, "scene", sim_storage_case_name((enum sim_storage_case_kind)i),
                            all->total.storage_cases[i]);
     for (int i = 0; i < SIM_ORACLE_COUNT; i++)
-        if (i != SIM_L4) /* only in scenarios */
+        if (!is_only_in_scenarios((enum sim_oracle)i))
             enough &= occurred(out, "oracle", oracle_name(i), all->total.evaluations[i]);
     return enough;
 }

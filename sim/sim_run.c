@@ -70,8 +70,15 @@ static void create_tables(struct sim *s)
     free(answer);
 }
 
+static bool script_is_alone(const struct sim *s)
+{
+    return s->plan.scenario && s->plan.scenario->prepare;
+}
+
 static void phase_form(struct sim *s)
 {
+    if (script_is_alone(s))
+        s->plan.scenario->prepare(s);
     s->forming = true;
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         sim_server_start(&s->servers[i]);
@@ -86,13 +93,18 @@ static void phase_form(struct sim *s)
         return;
     if (s->plan.services.stored == SIM_STORED_ORIGIN)
         restore_check(s);
-    else
+    else if (!script_is_alone(s))
         create_tables(s);
 }
 
 static void phase_faults(struct sim *s)
 {
     sim_clients_create(s);
+    if (script_is_alone(s)) {
+        sim_script_play(s, s->plan.scenario);
+        create_tables(s); /* for the final checks */
+        return;
+    }
     sim_transaction_clients_create(s);
     sim_loader_create(s);
     if (!s->plan.scenario || !s->plan.scenario->any_schema)

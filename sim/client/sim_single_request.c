@@ -208,3 +208,8 @@ void sim_requester_destroy(struct sim *s)
         requester_free(s->long_requests->at[i]);
     free(s->long_requests);
 }
+
+struct host *sim_requester_host(const struct sim *s)
+{
+    return s->requester->host;
+}

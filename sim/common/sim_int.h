@@ -5,6 +5,7 @@
  *
  *      sim_run.c                     start ─► faults ─► heal ─► quiet ─► final check
  *      sim_scenario.c sim_script*.c  instead of random faults: a scripted scenario (sim_scenario.h)
+ *      exchange/                     requests and expected responses as text, oracle C18
  *      sim_final_check.c             oracles S2, S4, C1–C13 and liveness, at the end of the run
  *      sim_service_check.c           oracles L6 and B2: services catch up, backups restore
  *      sim_nemesis.c                 injects faults within the fault budget
@@ -373,6 +374,7 @@ void sim_operator_client_destroy(struct sim *s);
 /* sim_single_request.c */
 void sim_requester_create(struct sim *s);
 void sim_requester_destroy(struct sim *s);
+struct host *sim_requester_host(const struct sim *s);
 /* Send one request that is part of no history. Time passes until the response or the timeout.
  * Returns the body: NUL-terminated, the caller frees it; NULL if there was no response in time. */
 char *sim_single_request(struct sim *s, struct sim_server *v, const char *method,

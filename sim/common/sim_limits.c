@@ -68,6 +68,8 @@ void sim_bounds_draw(struct sim_plan *p)
 void sim_bounds_configure_api(const struct sim_plan *p, struct api_config *c)
 {
     c->limits = p->limits;
+    if (p->stream_idle_ms == 0) /* the flags apply */
+        return;
     c->limits.stream_idle_ms = c->transactions.idle_ms = p->stream_idle_ms;
     c->connection_max = p->connection_max;
     c->transactions.open_max = p->transaction_max;

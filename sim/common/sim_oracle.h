@@ -49,6 +49,7 @@
     X(C15, "each error response is a known one, whose promise the other oracles check")            \
     X(C16, "generated SQL has the results and the effects that it has in a plain SQLite")          \
     X(C17, "invalid requests and those of operators get the specified responses")                  \
+    X(C18, "each feature of the API gives the responses that its documents or a model predict")    \
     X(N1, "a clean shutdown ends in time and leaks no memory")                                     \
     X(N2, "each queue and buffer, and the memory of a node, stay within their bounds")             \
     X(N3, "the files of a node stay within their bounds, and no temporary one is left")            \

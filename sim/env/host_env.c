@@ -138,14 +138,27 @@ static const char *op_variable(struct env *e, const char *name)
     return text_find(host_note(e, "variable", 0, 0)->process.variables, name);
 }
 
+/* A program reads its configuration before it has jobs. That takes no time, and has no faults. */
+static int cache_load(struct host *h, const char *path, struct buf *out, struct err_text *why)
+{
+    char part[4096];
+
+    for (size_t at = 0, got = sizeof(part); got == sizeof(part); at += got) {
+        if (sim_disk_cache_read(h->disk, path, part, sizeof(part), at, &got))
+            return err_set(why, ERR_NOT_FOUND, "open %s: no such file or directory", path);
+        if (buf_append(out, part, got))
+            return err_set(why, out->failed, "read %s: %s", path, err_text_of(out->failed));
+    }
+    return 0;
+}
+
 static int op_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
     struct host *h = host_note(e, "load", 0, 0);
     const char *text = text_find(h->process.files, path);
 
     if (!text)
-        return h->job ? env_files_load(e, path, out, why)
-                      : err_set(why, ERR_NOT_FOUND, "open %s: no such file or directory", path);
+        return h->job ? env_files_load(e, path, out, why) : cache_load(h, path, out, why);
     int rc = buf_append_str(out, text);
     return rc ? err_set(why, rc, "read %s: %s", path, err_text_of(rc)) : 0;
 }

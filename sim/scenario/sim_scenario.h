@@ -17,6 +17,9 @@ struct sim_scenario {
     uint32_t nodes;
     bool any_schema; /* the backups of its database cannot be compared with the ledger */
     void (*plan)(struct sim_plan *p); /* changes the drawn plan; NULL: no change */
+    /* Called before the nodes start; may be NULL. With it, the script gets an empty database, and is
+     * the only client. */
+    void (*prepare)(struct sim *s);
     /* Called when the cluster is complete and has a leader. */
     void (*play)(struct sim_script *g, struct sim_server *leader);
 };
@@ -31,6 +34,7 @@ extern const struct sim_scenario *const sim_scripts_of_state[];
 extern const struct sim_scenario *const sim_scripts_of_daemons[];
 extern const struct sim_scenario *const sim_scripts_of_transactions[];
 extern const struct sim_scenario *const sim_scripts_of_hostile_sql[];
+extern const struct sim_scenario *const sim_scripts_of_api[];
 
 /* ---- sim_script_hostile.c, also for fuzz/fuzz_schema.c --------------------------------------- */
 

@@ -1,0 +1,116 @@
+/* sim_script_api.c — scenarios that check the content of responses, feature by feature. Each plays
+ * the exchanges of one stage (sim/exchange/README.md), and may then run a model. */
+#include "sim_exchange.h"
+#include "sim_script_ask.h"
+
+struct stage {
+    struct sim_scenario scenario; /* must be the first field */
+    const char *name;
+    const char *self;     /* the role that gets the requests; NULL: each goes to any node */
+    const char *flags[8]; /* of all nodes */
+    void (*model)(struct sim_player *p);
+};
+
+static const struct stage *stage_of(const struct sim_plan *p)
+{
+    return (const struct stage *)(const void *)p->scenario;
+}
+
+/* The exchanges rely on the defaults of the daemon, on equal clocks and on prompt responses. */
+static void plan(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->heartbeat_timeout_ms = 1000;
+    p->holder_idle_ms = 2000;
+    p->holder_ms = 30000;
+    p->writer_wait_ms = 60000;
+    p->stream_idle_ms = 0;
+    p->captures = false;
+    p->sync_ns = ENV_MS_NS / 2;
+    /* Slow steps let a statement reach its time limit in little real time. */
+    p->world.step_ns = stage_of(p)->self ? 200 : 5000;
+    p->world.lane_delay_max_ns = p->world.switch_delay_max_ns = ENV_MS_NS / 10;
+    p->world.net.latency = SIM_LATENCY_UNIFORM;
+    p->limits.loop_decode_bytes = p->seed % 2 * 60;
+    p->voter_count = p->node_count < 3 ? p->node_count : 3;
+    for (uint32_t i = 0; i < p->node_count; i++) {
+        struct sim_node_plan *n = &p->nodes[i];
+        n->replica = i >= p->voter_count;
+        n->on_disk = (p->seed + i) % 3 == 0;
+        n->wall_offset_ns = n->drift_ppm = 0;
+        n->part_bytes = n->load_chunk_bytes = n->delta_bytes = 0;
+        n->snapshot_entries = n->snapshot_trailing = 8192;
+        n->snapshot_wal_bytes = 0;
+        n->snapshot_interval_ms = 10000;
+        n->reader_count = n->cpu_percent = 100;
+    }
+}
+
+static void files_play(struct sim_player *p)
+{
+    for (const struct sim_exchange_file *f = sim_exchange_files; f->path; f++)
+        sim_player_play(p, f->path, (const char *)f->text);
+}
+
+/* Writes the files that the flags name. They allow everything, as the checks of the run require. */
+static void configuration_write(struct sim *s)
+{
+    struct sim_player p;
+
+    sim_player_init(&p, s, "configuration");
+    files_play(&p);
+    sim_player_fini(&p);
+}
+
+static void prepare(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        s->servers[i].more_flags = stage_of(&s->plan)->flags;
+    configuration_write(s);
+}
+
+static void play(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    const struct stage *stage = stage_of(&s->plan);
+    struct sim_player p;
+
+    (void)leader;
+    sim_player_init(&p, s, stage->name);
+    p.self = stage->self ? sim_player_server(&p, stage->self) : NULL;
+    sim_player_roles_name(&p);
+    sim_player_run(&p, "elect leader");
+    files_play(&p);
+    if (stage->model)
+        stage->model(&p);
+    configuration_write(s);
+    sim_player_run(&p, "heal");
+    sim_player_fini(&p);
+    if (s->result->evaluations[SIM_C18] > 0)
+        sim_script_met(g);
+}
+
+#define STAGE(stage_name, node_count, description, ...)                                            \
+    &(const struct stage){.scenario = {.name = "api_" stage_name,                                  \
+                                       .text = (description),                                      \
+                                       .nodes = (node_count),                                      \
+                                       .plan = plan,                                               \
+                                       .prepare = prepare,                                         \
+                                       .play = play},                                              \
+                          .name = (stage_name),                                                    \
+                          __VA_ARGS__}                                                             \
+         .scenario
+
+const struct sim_scenario *const sim_scripts_of_api[] = {
+    STAGE("node", 1, "the API of rqlite, at a single node", .self = "leader"),
+    STAGE("leader", 3, "the API of rqlite, at the leader", .self = "leader"),
+    STAGE("follower", 4, "the API of rqlite, at a follower", .self = "follower"),
+    STAGE("lonely", 4, "the API of rqlite, without a quorum", .self = "follower"),
+    STAGE("auth", 1, "the API of rqlite, with passwords", .self = "leader",
+          .flags = {"-auth=users"}),
+    STAGE("transactions", 4, "modes, conflicts, limits and failures of /db/transaction",
+          .flags = {"-tx-lock-timeout=5s", "-tx-busy-timeout=7s", "-tx-idle-timeout=9s",
+                    "-tx-timeout=20s", "-tx-max-open=4"}),
+    STAGE("libsql", 4, "streams of libSQL, over HTTP and WebSockets",
+          .flags = {"-tx-idle-timeout=15s", "-fk-rebuild-prefix=__new_"}),
+    NULL};
