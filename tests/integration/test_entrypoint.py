@@ -47,6 +47,7 @@ def test_flags(folder):
                           RAFT_ADV_ADDR="r:2", NODE_ID="n 1")
     assert got[-3:] == ['-disco-config={"name":"a b"}', "-http-adv-addr=h:1", "/d"], got
     assert "-fk" in got and "-raft-adv-addr=r:2" in got and "-node-id=n 1" in got, got
+    assert "-fk" in called(folder, "-fk-rebuild-prefix=new_", ENABLE_FK="1")[1]
 
 
 def test_others(folder):

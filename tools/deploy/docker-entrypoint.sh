@@ -25,7 +25,7 @@ given() {
     flag=$1
     shift
     for argument in "$@"; do
-        case "$argument" in "$flag"*) return 0 ;; esac
+        case "$argument" in "$flag" | "$flag"=*) return 0 ;; esac
     done
     return 1
 }
