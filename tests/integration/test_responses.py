@@ -97,3 +97,4 @@ def test_cors_allows_the_headers_and_methods_of_the_api(cluster):
     assert write.getheader("Idempotency-Replayed") == "true", "replayed"
     sent = {name.lower() for name, _ in write.getheaders() if not re.match("Access-Control-|Content-|Date", name)}
     assert sent - listed(write, "Access-Control-Expose-Headers") == set(), "headers that a page cannot read"
+    assert "x-rqlite-cluster" in listed(write, "Access-Control-Expose-Headers"), "a consumer of /db/changes needs it"
