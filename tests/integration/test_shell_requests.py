@@ -386,6 +386,7 @@ def test_help():
         assert [line[:46].rstrip() for line in lines] == \
             SYNOPSES.replace("\n", "").replace("/", "~").replace("|", "\n").replace("~", "|").split("\n")  # S4.29 S1.12.1
         assert all(line[45] == " " and line[46] != " " for line in lines) and "Show" in text, text
+        assert "[--limit N] Show" in text, "a long synopsis is separated from its description"
 
 
 # ---- TLS -------------------------------------------------------------------------------------------------------------

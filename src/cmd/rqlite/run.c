@@ -171,7 +171,7 @@ static void command_exit(struct session *s, const struct statement_words *w)
 static void help_line(const struct command *c, const char *word)
 {
     if (!word || strstr(c->synopsis, word) || strstr(c->about, word))
-        (void)printf("%-*s%s\n", SYNOPSIS_COLUMNS, c->synopsis, c->about);
+        (void)printf("%-*s %s\n", SYNOPSIS_COLUMNS - 1, c->synopsis, c->about);
 }
 
 static void command_help(struct session *s, const struct statement_words *w)
