@@ -2,7 +2,7 @@
  * them to an endpoint (operations.md §3; docs/decisions/0016). The node module owns the object.
  *
  * A group is the changes of one log entry as one line of JSON (rq/db.h, struct db_capture_sink).
- * "lines" are complete groups in ascending order of their indexes. The mark is the index up to
+ * "lines" are complete groups in ascending order of their indexes. The watermark is the index up to
  * which all groups were delivered. Functions run on the LOOP unless they name a lane. */
 #ifndef RQ_CDC_H
 #define RQ_CDC_H
@@ -26,22 +26,22 @@ struct cdc_config {
     uint64_t batch_size;   /* groups in one envelope, >= 1 */
     uint64_t attempts_max; /* for one envelope; 0: no limit */
     bool exponential;
-    uint64_t batch_delay_ns, mark_interval_ns, backoff_min_ns, backoff_max_ns;
-    uint64_t history_bytes; /* size of the files above which delivered groups are deleted */
-    uint64_t queue_bytes;   /* … above which undelivered ones are deleted too */
+    uint64_t batch_delay_ns, watermark_interval_ns, backoff_min_ns, backoff_max_ns;
+    uint64_t retention_bytes; /* size of the files above which delivered groups are deleted */
+    uint64_t queue_bytes;     /* … above which undelivered ones are deleted too */
 };
 
 /* ---- for the node module --------------------------------------------------------------------- */
 
 enum { CDC_VOTERS_MAX = 64 };
 enum cdc_message_kind {
-    CDC_MESSAGE_MARK = 1,
-    CDC_MESSAGE_DELIVER, /* the leader lacks the groups mark+1 .. until: the receiver sends them */
-    CDC_MESSAGE_MISSING, /* reply: the sender lacks the groups mark+1 .. until */
+    CDC_MESSAGE_WATERMARK = 1,
+    CDC_MESSAGE_DELIVER, /* the leader lacks the groups watermark+1 .. until: the receiver sends them */
+    CDC_MESSAGE_MISSING, /* reply: the sender lacks the groups watermark+1 .. until */
 };
 struct cdc_message {
     enum cdc_message_kind kind;
-    uint64_t mark, until;
+    uint64_t watermark, until;
 };
 struct cdc_owner {
     const char *dir, *name; /* of the node; borrowed until cdc_destroy */

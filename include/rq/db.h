@@ -39,13 +39,13 @@ struct db_capture_sink {
 
 /* The origin of a database file, by its header. */
 enum db_file_origin {
-    DB_FILE_MARKED,  /* it has that db_config.mark, and no other program has changed the header */
-    DB_FILE_UNCLEAR, /* a file with a mark can become like this: by a power failure, or a checkpoint
+    DB_FILE_TAGGED,  /* it has that db_config.tag, and no other program has changed the header */
+    DB_FILE_UNCLEAR, /* a file with a tag can become like this: by a power failure, or a checkpoint
                         of another program */
     DB_FILE_FOREIGN,
 };
 /* In run(). A file that cannot be read is foreign. */
-enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t mark);
+enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag);
 
 struct db_config {
     const char *path; /* Copied. On disk: path of the main file. In memory: a name for /status. */
@@ -57,7 +57,7 @@ struct db_config {
     bool live; /* With on_disk: only snapshots (db_snapshot_copy) write to the main file. */
     /* With on_disk and without live: written to the header of the main file, for db_file_origin. 0:
      * none. */
-    uint64_t mark;
+    uint64_t tag;
     /* With live: other processes may read the file with SQLite. */
     bool shared;
     /* -fk, and the last index of the log when this process started

@@ -34,7 +34,7 @@ struct log_store_recovered {
     /* first_index is compacted_index + 1. Empty log: last_index is first_index - 1. */
     uint64_t first_index, last_index;
     uint64_t compacted_index, compacted_term; /* position before the first entry; 0, 0: none */
-    uint64_t marked_index;                    /* highest commit index of log_store_mark; 0: none */
+    uint64_t hinted_index;                    /* highest commit index of log_store_hint; 0: none */
     bool torn_tail_removed;                   /* an unacknowledged batch at the end was removed */
     bool hard_repaired; /* one copy of the hard state was invalid and was rewritten */
 };
@@ -76,9 +76,9 @@ int log_store_hard_save(struct log_store *l, const struct raft_hard *hard) MUST_
 /* Store the cluster id; never 0. It changes once, from 0, and in a recovery with peers.json.
  * Durable on return. Returns 0 or ERR_IO. */
 int log_store_identity_save(struct log_store *l, uint64_t cluster_id) MUST_USE;
-/* Write the commit index without a sync. During recovery, an invalid batch that the mark covers is
+/* Write the commit index without a sync. During recovery, an invalid batch that the hint covers is
  * damage, not a torn tail. Returns 0 or ERR_IO. */
-int log_store_mark(struct log_store *l, uint64_t commit_index) MUST_USE;
+int log_store_hint(struct log_store *l, uint64_t commit_index) MUST_USE;
 
 typedef int log_store_visit_fn(void *ctx, uint64_t index, const struct wire_entry *entry);
 /* Read entries from `first` on and verify their checksums. Calls visit() for each one, until count,

@@ -81,22 +81,23 @@ struct snapshot_live {
     int (*finalize)(void *ctx, uint64_t size); /* set the minimum size of the file, and sync it */
     void *ctx;
 };
-void snapshot_live_begin(struct snapshot_store *im, const struct snapshot_live *live); /* copied */
+void snapshot_live_begin(struct snapshot_store *store,
+                         const struct snapshot_live *live); /* copied */
 /* Call it after the database is closed; no effect without snapshot_live_begin. */
-void snapshot_live_end(struct snapshot_store *im);
+void snapshot_live_end(struct snapshot_store *store);
 /* Returns the checksums of a set's pages; their number is in snapshot_store_now. Borrowed until the
  * next update or receive ends. */
-const uint32_t *snapshot_sums(const struct snapshot_store *im, enum snapshot_set set);
+const uint32_t *snapshot_sums(const struct snapshot_store *store, enum snapshot_set set);
 void snapshot_store_close(
-    struct snapshot_store *im); /* may be NULL; an unsealed update is discarded */
+    struct snapshot_store *store); /* may be NULL; an unsealed update is discarded */
 /* Returns the current metadata; state is borrowed until the next update or receive ends. */
-const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *im);
+const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *store);
 
 /* Read and verify one page. number: from 1. dst: set[].page_bytes. Returns 0; ERR_CORRUPT: wrong
  * checksum (why names file, offset, page); ERR_IO; neither poisons the stored snapshot, because
  * another node may have the page; ERR_BUSY: an update is being applied, try again. */
-int snapshot_page_read(struct snapshot_store *im, enum snapshot_set set, uint32_t number, void *dst,
-                       struct err_text *why) MUST_USE;
+int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
+                       void *dst, struct err_text *why) MUST_USE;
 
 /* ---- update ---------------------------------------------------------------------------------- */
 
@@ -104,26 +105,26 @@ int snapshot_page_read(struct snapshot_store *im, enum snapshot_set set, uint32_
  * of a set changes, the caller must pass all of its pages; otherwise the changed and the new ones.
  * SQLite's lock page at 1 GiB is never passed and reads as zeros. Returns 0; ERR_IO; ERR_NOSPC:
  * unchanged. */
-int snapshot_update_begin(struct snapshot_store *im, const struct snapshot_metadata *m) MUST_USE;
+int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m) MUST_USE;
 /* Add a changed page. bytes: set[].page_bytes of them. If a page is passed twice, the last version
  * is used. Returns 0; ERR_NOSPC: call snapshot_update_drop; ERR_IO. */
-int snapshot_update_page(struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes) MUST_USE;
 /* Make the journal durable. After 0 the update will be completed, if necessary by the next
  * snapshot_store_open. ERR_NOSPC: call snapshot_update_drop. */
-int snapshot_update_seal(struct snapshot_store *im) MUST_USE;
+int snapshot_update_seal(struct snapshot_store *store) MUST_USE;
 /* After the seal: write up to about bytes_max of pages to their files. *all: all pages are written,
  * and snapshot_update_apply only has to finish. Returns 0; ERR_NOSPC: try again later; ERR_IO,
  * ERR_CORRUPT. */
-int snapshot_update_write(struct snapshot_store *im, uint64_t bytes_max, bool *all) MUST_USE;
+int snapshot_update_write(struct snapshot_store *store, uint64_t bytes_max, bool *all) MUST_USE;
 /* Sync the journal or, after the seal, the page files. It is not required for correctness. It makes
  * the last sync short, so that the log on the same disk waits less. Returns 0; ERR_NOSPC: call
  * snapshot_update_drop; ERR_IO. */
-int snapshot_update_flush(struct snapshot_store *im) MUST_USE;
+int snapshot_update_flush(struct snapshot_store *store) MUST_USE;
 /* Continue to apply a sealed update, up to about bytes_max of pages. *done: snapshot_store_now
  * returns m, durably. Returns 0; ERR_NOSPC: try again later; ERR_IO, ERR_CORRUPT. */
-int snapshot_update_apply(struct snapshot_store *im, uint64_t bytes_max, bool *done) MUST_USE;
-void snapshot_update_drop(struct snapshot_store *im); /* discards an unsealed update */
+int snapshot_update_apply(struct snapshot_store *store, uint64_t bytes_max, bool *done) MUST_USE;
+void snapshot_update_drop(struct snapshot_store *store); /* discards an unsealed update */
 
 /* ---- replacement of the main file ------------------------------------------------------------ */
 
@@ -131,7 +132,7 @@ void snapshot_update_drop(struct snapshot_store *im); /* discards an unsealed up
  * afterwards. SNAPSHOT_KEYS is unchanged. No update may be running. No page is copied. Running
  * transfers end. Live: no process may have main_path open. m        index, term and state are used
  * (copied); index must increase returns  0; ERR_IO: poisoned; ERR_NOSPC: nothing changed */
-int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *m) MUST_USE;
+int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadata *m) MUST_USE;
 
 /* ---- sending and receiving ------------------------------------------------------------------- */
 
@@ -140,7 +141,7 @@ int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *
  * transfer. */
 struct snapshot_source;
 /* Returns 0; ERR_NOT_FOUND: no snapshot yet. */
-int snapshot_source_begin(struct snapshot_store *im, struct snapshot_source **out) MUST_USE;
+int snapshot_source_begin(struct snapshot_store *store, struct snapshot_source **out) MUST_USE;
 /* Write the next chunk to out, replacing its content: up to about bytes_max, at least one page.
  * *last: the transfer is complete. If the chunk is empty and not the last one, an update is being
  * applied: try again. Returns 0; ERR_CORRUPT: a damaged page, see why; ERR_IO; ERR_TIMEOUT: pages
@@ -160,7 +161,7 @@ int snapshot_unpack(struct slice packed, struct buf *out) MUST_USE;
 
 struct snapshot_sink;
 /* Start to receive a snapshot; one at a time. Returns 0, ERR_IO, ERR_NOSPC. */
-int snapshot_sink_begin(struct snapshot_store *im, struct snapshot_sink **out) MUST_USE;
+int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out) MUST_USE;
 /* Process one chunk. *complete: it was the last one, and all pages were received and verified.
  * Returns 0; ERR_PROTOCOL: invalid or incomplete, see why; ERR_NOSPC, ERR_IO. After an error call
  * snapshot_sink_end. */
@@ -181,12 +182,12 @@ int snapshot_sink_finalize(struct snapshot_sink *r) MUST_USE;
 int snapshot_sink_install(struct snapshot_sink *r) MUST_USE;
 /* Live: call it after snapshot_sink_install, when the old database is closed. It moves the received
  * file to main_path. After a crash the next open does that. Returns 0 or ERR_IO. */
-int snapshot_place_finalize(struct snapshot_store *im, struct err_text *why) MUST_USE;
+int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why) MUST_USE;
 void snapshot_sink_end(struct snapshot_sink *r); /* discards the received files; may be NULL */
 
 /* Verify up to count pages, starting at *set, *number. Both are advanced; after the last page they
  * continue at SNAPSHOT_MAIN, 1. Returns 0; ERR_CORRUPT: why names the page; ERR_IO; ERR_BUSY. */
-int snapshot_store_scrub(struct snapshot_store *im, enum snapshot_set *set, uint32_t *number,
+int snapshot_store_scrub(struct snapshot_store *store, enum snapshot_set *set, uint32_t *number,
                          uint32_t count, struct err_text *why) MUST_USE;
 
 #endif

@@ -54,7 +54,7 @@ enum wire_kind {
     /* Struct wire_answer with the reason. Instead of WIRE_HELLO: the connection is refused. Later:
        the sender ignores the Raft messages of the receiver. */
     WIRE_REFUSED = 25, /* the same in all versions */
-    /* Delivery of changes (rq/cdc.h): u8 kind, u64 mark, u64 until. */
+    /* Delivery of changes (rq/cdc.h): u8 kind, u64 watermark, u64 until. */
     WIRE_CDC,
     WIRE_RELAY,     /* bytes of a stream between two api modules (src/node/node_relay.c) */
     WIRE_CHALLENGE, /* before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c)

@@ -337,7 +337,7 @@ static void capture_flags(const struct sim_plan *plan, struct sim_process *p)
          "\"1s\",");
     text_add(p,
              "\"endpoint\":\"%s\",\"table_filter\":\"%s\",\"row_ids_only\":%s,\"max_batch_delay\":%"
-             "s,\"transmit_retry_policy\":%d,\"history_bytes\":%d}",
+             "s,\"transmit_retry_policy\":%d,\"retention_bytes\":%d}",
              endpoints[x->sink], x->all_tables ? "" : "^led.er$", bool_text(x->row_ids_only),
              plan->seed % 2 ? "1" : "\"200ms\"", plan->seed % 3 == 0, x->short_history ? 65536 : 0);
 }

@@ -56,37 +56,38 @@ struct edit { /* allocated from the host's pool */
 };
 
 /* A snapshot update that changes only the first page with a marker. */
-static int page_edit(struct snapshot_store *im)
+static int page_edit(struct snapshot_store *store)
 {
-    const struct snapshot_metadata m = *snapshot_store_now(im);
+    const struct snapshot_metadata m = *snapshot_store_now(store);
     uint8_t page[WIRE_PAGE_BYTES], *marker = NULL;
     struct err_text why;
     uint32_t number = 0;
     bool done = false;
 
     while (!marker && ++number <= m.set[SNAPSHOT_MAIN].page_count)
-        if (snapshot_page_read(im, SNAPSHOT_MAIN, number, page, &why) == 0)
+        if (snapshot_page_read(store, SNAPSHOT_MAIN, number, page, &why) == 0)
             marker = sim_marker_find(page, sizeof(page));
     if (!marker)
         return ERR_NOT_FOUND;
     *marker ^= 1;
-    int rc = snapshot_update_begin(im, &m);
-    rc = rc ? rc : snapshot_update_page(im, SNAPSHOT_MAIN, number, page);
-    rc = rc ? rc : snapshot_update_seal(im);
+    int rc = snapshot_update_begin(store, &m);
+    rc = rc ? rc : snapshot_update_page(store, SNAPSHOT_MAIN, number, page);
+    rc = rc ? rc : snapshot_update_seal(store);
     while (rc == 0 && !done)
-        rc = snapshot_update_apply(im, UINT64_MAX, &done);
+        rc = snapshot_update_apply(store, UINT64_MAX, &done);
     return rc;
 }
 
 static void edit_run(struct env_job *job)
 {
     struct edit *x = (struct edit *)(void *)job;
-    struct snapshot_store *im = NULL;
+    struct snapshot_store *store = NULL;
     struct err_text why;
 
-    if (snapshot_store_open(x->env, "data/image", &im, &why) == 0 && snapshot_store_now(im)->index)
-        (void)page_edit(im);
-    snapshot_store_close(im);
+    if (snapshot_store_open(x->env, "data/image", &store, &why) == 0 &&
+        snapshot_store_now(store)->index)
+        (void)page_edit(store);
+    snapshot_store_close(store);
 }
 
 static void edit_done(struct env_job *job)

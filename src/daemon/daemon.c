@@ -450,7 +450,7 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.awaits_restore = !auto_restore_is_finished(d->restore);
     c.report.problem = problem_of;
     c.report.problem_ctx = d;
-    c.db.mark = d->found.mark;
+    c.db.tag = d->found.tag;
     return c;
 }
 

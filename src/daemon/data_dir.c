@@ -10,7 +10,7 @@
  * more line lets a single node repeat the creation of its cluster after a crash.
  *
  * A user may replace a database file later. The stored snapshot verifies db.sqlite by its
- * checksums. The file of -on-disk-path has none, so each start gives it a new random mark, which
+ * checksums. The file of -on-disk-path has none, so each start gives it a new random tag, which
  * precedes the path in `owned`. */
 #include "data_dir.h"
 
@@ -22,7 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PATH_BYTES = 8192, OWNED_BYTES_MAX = 1024 * 1024, MARK_DIGITS = 16 };
+enum { PATH_BYTES = 8192, OWNED_BYTES_MAX = 1024 * 1024, TAG_DIGITS = 16 };
 
 static const char creator_line[] = "(first node)";
 
@@ -35,7 +35,7 @@ struct claim {
     struct buf owned; /* content of that file */
     const char *database; /* path of the database file; NULL: in memory */
     enum { FILE_STAYS, FILE_IS_REMOVED, FILE_IS_KEPT } fate; /* of the file at that path */
-    uint64_t old_mark, mark; /* of the last start with that path, and of this one; 0: none */
+    uint64_t old_tag, tag; /* of the last start with that path, and of this one; 0: none */
 };
 
 static const char *path_of(const struct claim *c, const char *name, char out[PATH_BYTES])
@@ -178,21 +178,21 @@ static int folder_claim(struct claim *c, const char *name)
     return buf_printf(&c->owned, "%s\n", name);
 }
 
-/* Removes the line with the mark of the database from the list, and returns the mark; 0: none. */
-static uint64_t mark_take(struct claim *c)
+/* Removes the line with the tag of the database from the list, and returns the tag; 0: none. */
+static uint64_t tag_take(struct claim *c)
 {
-    size_t len = MARK_DIGITS + 1 + strlen(c->database) + 1;
+    size_t len = TAG_DIGITS + 1 + strlen(c->database) + 1;
     char *line = (char *)buf_slice(&c->owned).data, *next;
 
     for (size_t left = buf_len(&c->owned); left >= len && (next = memchr(line, '\n', left));) {
         size_t found = (size_t)(++next - line);
         left -= found;
-        if (found == len && line[MARK_DIGITS] == ' ' &&
-            memcmp(line + MARK_DIGITS + 1, c->database, strlen(c->database)) == 0) {
-            uint64_t mark = strtoull(line, NULL, 16);
+        if (found == len && line[TAG_DIGITS] == ' ' &&
+            memcmp(line + TAG_DIGITS + 1, c->database, strlen(c->database)) == 0) {
+            uint64_t tag = strtoull(line, NULL, 16);
             memmove(line, next, left);
             buf_truncate(&c->owned, buf_len(&c->owned) - len);
-            return mark;
+            return tag;
         }
         line = next;
     }
@@ -207,22 +207,22 @@ static int database_claim(struct claim *c, bool live)
         is_owned(c, "db.sqlite") && strcmp(c->database, path_of(c, "db.sqlite", other)) == 0;
     bool has_data = has_content(c, c->database);
 
-    c->old_mark = mark_take(c);
+    c->old_tag = tag_take(c);
     enum db_file_origin origin =
-        has_data ? db_file_origin(c->env, c->database, c->old_mark) : DB_FILE_FOREIGN;
+        has_data ? db_file_origin(c->env, c->database, c->old_tag) : DB_FILE_FOREIGN;
     (void)snprintf(other, sizeof(other), "%s-keys", c->database); /* only this program creates it */
-    if (origin == DB_FILE_MARKED || (!of_snapshot && c->earlier && has_content(c, other)))
+    if (origin == DB_FILE_TAGGED || (!of_snapshot && c->earlier && has_content(c, other)))
         c->fate = FILE_IS_REMOVED;
     else if (!of_snapshot && origin == DB_FILE_UNCLEAR)
         c->fate = FILE_IS_KEPT;
     (void)snprintf(other, sizeof(other), "%s-wal", c->database);
     if (!of_snapshot && c->fate == FILE_STAYS &&
-        (has_data || (c->old_mark == 0 && has_content(c, other))))
+        (has_data || (c->old_tag == 0 && has_content(c, other))))
         return refuse_database(c, c->database);
     if (live)
         return of_snapshot ? 0 : buf_printf(&c->owned, "db.sqlite\n");
-    c->mark = env_random_u64(c->env) | 1;
-    return buf_printf(&c->owned, "%016llx %s\n", (unsigned long long)c->mark, c->database);
+    c->tag = env_random_u64(c->env) | 1;
+    return buf_printf(&c->owned, "%016llx %s\n", (unsigned long long)c->tag, c->database);
 }
 
 static int database_clear(const struct claim *c)
@@ -272,11 +272,11 @@ static int record(struct claim *c, bool changed)
     if (rc != 0)
         return 0;
     rc = database_clear(c);
-    int written = rc == 0 && (changed || c->mark) ? owned_write(c) : 0;
+    int written = rc == 0 && (changed || c->tag) ? owned_write(c) : 0;
     (void)!env_file_remove(c->env, path_of(c, "owned.new", path)); /* of a failed attempt */
     env_lock_release(lock);
     if (written == ERR_NOSPC && !changed) /* a full disk must not prevent the start */
-        c->mark = c->old_mark;
+        c->tag = c->old_tag;
     else if (written != 0)
         rc = err_set(c->why, written, "failed to open store: %s/owned: %s", c->dir,
                      err_text_of(written));
@@ -318,7 +318,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
         rc = err_set(why, c.owned.failed, "failed to open store: %s/owned: %s", dir,
                      err_text_of(c.owned.failed));
     *out = (struct data_dir){.has_state = c.has_state,
-                             .mark = c.mark,
+                             .tag = c.tag,
                              .creates_cluster = alone && is_owned(&c, creator_line),
                              .owns_extensions = is_owned(&c, "extensions")};
     buf_fini(&c.owned);

@@ -13,7 +13,7 @@ struct data_dir {
      * empty, the node creates that cluster. */
     bool creates_cluster;
     bool owns_extensions; /* the folder "extensions" may be emptied */
-    uint64_t mark;        /* for the file of -on-disk-path: db_config.mark */
+    uint64_t tag;         /* for the file of -on-disk-path: db_config.tag */
 };
 
 /* Checks the directory and the other paths that the flags make the node write to, and records them

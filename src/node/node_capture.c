@@ -2,7 +2,7 @@
 #include "node_int.h"
 #include <rq/util/endian.h>
 
-enum { AT_MARK = 1, AT_UNTIL = 9, MESSAGE_BYTES = 17 }; /* body of WIRE_CDC */
+enum { AT_WATERMARK = 1, AT_UNTIL = 9, MESSAGE_BYTES = 17 }; /* body of WIRE_CDC */
 _Static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 
 static bool sink_wanted(void *ctx, const char *table)
@@ -41,18 +41,18 @@ static int send_message(void *ctx, uint64_t to, const struct cdc_message *m)
     peer_conn c = peer_conns_to(n, to);
     uint8_t body[MESSAGE_BYTES] = {(uint8_t)m->kind};
 
-    put_u64(body + AT_MARK, m->mark);
+    put_u64(body + AT_WATERMARK, m->watermark);
     put_u64(body + AT_UNTIL, m->until);
     return peer_send(n->peers, c, WIRE_CDC, 0, slice_of(body, sizeof(body)));
 }
 
 void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 {
-    if (body.len < MESSAGE_BYTES || body.data[0] < CDC_MESSAGE_MARK ||
+    if (body.len < MESSAGE_BYTES || body.data[0] < CDC_MESSAGE_WATERMARK ||
         body.data[0] > CDC_MESSAGE_MISSING)
         return;
     struct cdc_message m = {.kind = (enum cdc_message_kind)body.data[0],
-                            .mark = get_u64(body.data + AT_MARK),
+                            .watermark = get_u64(body.data + AT_WATERMARK),
                             .until = get_u64(body.data + AT_UNTIL)};
     if (n->capture.cdc && n->capture.config->post) {
         cdc_receive(n->capture.cdc, from, &m);

@@ -171,13 +171,13 @@ static inline uint64_t node_now_ms(const struct node *n)
 /* Returns the latest configuration in the log, committed or not (thesis §4.1); NULL: none. */
 static inline const struct wire_conf *node_conf(const struct node *n)
 {
-    return conf_history_latest(&n->replication.confs);
+    return conf_list_latest(&n->replication.confs);
 }
 
 /* Returns a member of that configuration; NULL: none has this id. */
 static inline const struct wire_member *node_member(const struct node *n, raft_id id)
 {
-    return conf_history_member_by_id(node_conf(n), id);
+    return conf_member_by_id(node_conf(n), id);
 }
 
 /* Returns true after a recovery, until the log records what was inherited. Writes wait for that. */

@@ -41,7 +41,7 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
         if (wire_conf_get(e->payload, &conf))
             return err_set(&n->start.why, ERR_CORRUPT, "log entry %llu: configuration is malformed",
                            (unsigned long long)index);
-        conf_history_push(&n->replication.confs, index, &conf);
+        conf_list_push(&n->replication.confs, index, &conf);
     }
     return 0;
 }
@@ -84,7 +84,7 @@ static int bootstrap(struct node *n)
     uint32_t count = n->config.awaits_restore ? NODE_AWAIT_INDEX : 1;
 
     first_conf(n, &conf);
-    ASSERT(conf_history_member_by_id(&conf, n->id) != NULL);
+    ASSERT(conf_member_by_id(&conf, n->id) != NULL);
     buf_init(&b, LIMIT_ENTRY_BYTES);
     buf_init(&await, LIMIT_ENTRY_BYTES);
     int rc = wire_conf_put(&b, &conf);
@@ -123,21 +123,21 @@ static int open_snapshot(struct node *n)
     struct snapshot_place place = {
         .main_path = main_path, .live = n->live, .keeps = n->config.db.shared};
     int rc =
-        snapshot_store_open_placed(n->env, path, &place, &n->snapshot.stored.stored, &n->start.why);
+        snapshot_store_open_placed(n->env, path, &place, &n->snapshot.stored.store, &n->start.why);
     /* The record of the snapshot is valid, so index and members are known. */
-    if (rc == ERR_CORRUPT && n->snapshot.stored.stored) {
+    if (rc == ERR_CORRUPT && n->snapshot.stored.store) {
         n->start.damage = n->start.why;
         rc = 0;
     }
-    if (rc || snapshot_store_now(n->snapshot.stored.stored)->index == 0)
+    if (rc || snapshot_store_now(n->snapshot.stored.store)->index == 0)
         return rc;
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.stored);
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.store);
     if (snapshot_tasks_decode_state(m->state, &conf_index, &conf, &db_state))
         return err_set(&n->start.why, ERR_CORRUPT, "%s: the state beside the pages is malformed",
                        path);
     n->snapshot.stored.index = m->index;
     n->snapshot.stored.term = m->term;
-    conf_history_push(&n->replication.confs, conf_index, &conf);
+    conf_list_push(&n->replication.confs, conf_index, &conf);
     return 0;
 }
 
@@ -169,7 +169,7 @@ static int fit_log(struct node *n)
             return err_set(&n->start.why, rc, "%s/raft: cannot be reset", n->dir);
         recovered->last_index = index;
         n->start.run_count = 0;
-        conf_history_truncate(&n->replication.confs, index + 1);
+        conf_list_truncate(&n->replication.confs, index + 1);
     }
     recovered->compacted_index = index;
     recovered->compacted_term = term;

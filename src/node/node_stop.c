@@ -27,7 +27,7 @@ static void close_log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    ASSERT(!n->db && !n->snapshot.stored.stored);
+    ASSERT(!n->db && !n->snapshot.stored.store);
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
     n->replication.log_store = NULL;
@@ -58,8 +58,8 @@ static void close_db_run(struct env_job *job)
     snapshot_receive_close(n);
     snapshot_send_close(n);
     node_export_close(n);
-    snapshot_store_close(n->snapshot.stored.stored);
-    n->snapshot.stored.stored = NULL;
+    snapshot_store_close(n->snapshot.stored.store);
+    n->snapshot.stored.store = NULL;
 }
 
 static void close_db_done(struct env_job *job)

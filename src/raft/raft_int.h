@@ -218,7 +218,7 @@ struct raft {
     uint64_t term_start_index; /* index of this leader's no-op */
     uint64_t beat_ms;          /* time of the next heartbeat */
     uint64_t commit_ms;        /* when commit_index last advanced */
-    uint32_t commit_series;    /* high while commits are frequent or large: see commit_work */
+    uint32_t commit_streak;    /* high while commits are frequent or large: see commit_work */
     uint64_t urgent_index;     /* up to here, entries and commit index are sent without a delay */
     uint64_t deferred_ms;      /* until then no entries are sent; 0: no delay */
     uint64_t quorum_until_ms;  /* until then read rounds go only to peers with in_quorum */

@@ -8,7 +8,7 @@
 #include <string.h>
 
 enum {
-    COMMIT_SERIES = 32, /* shorter series, as from a script, reach all followers without a delay */
+    COMMIT_STREAK = 32, /* shorter streaks, as from a script, reach all followers without a delay */
     ENTRY_DELAYS = 4,   /* a peer outside the quorum gets entries every so many commit_delay_ms */
 };
 
@@ -222,8 +222,8 @@ static void peer_replicate_window(struct raft *r, struct peer *p)
 }
 
 /* Returns the time at which a peer in state REPLICATE gets its next APPEND_REQ; UINT64_MAX: it
- * needs none, or must reply first. During a series of commits, messages that no client waits for
- * are combined (docs/decisions/0020). They leave when the series pauses, whatever the reason is. */
+ * needs none, or must reply first. During a streak of commits, messages that no client waits for
+ * are combined (docs/decisions/0020). They leave when the streak pauses, whatever the reason is. */
 static uint64_t peer_due_ms(const struct raft *r, const struct peer *p)
 {
     bool has_entries = p->next <= r->terms.last_index;
@@ -235,7 +235,7 @@ static uint64_t peer_due_ms(const struct raft *r, const struct peer *p)
         return UINT64_MAX;
     if (r->deferred_ms)
         return r->deferred_ms;
-    if (r->commit_series < COMMIT_SERIES || r->transfer_to || r->confs.pending_count > 0 ||
+    if (r->commit_streak < COMMIT_STREAK || r->transfer_to || r->confs.pending_count > 0 ||
         p->commit_sent < r->urgent_index)
         return r->now_ms;
     if (!has_entries)
@@ -469,7 +469,7 @@ void leader_end(struct raft *r)
         r->peers[i].window = NULL;
     r->peer_count = 0;
     r->term_start_index = r->deferred_ms = 0;
-    r->commit_series = 0;
+    r->commit_streak = 0;
     r->round_is_partial = r->peer_reads = false;
 }
 
@@ -612,13 +612,13 @@ static void commit_work(struct raft *r)
     if (!commit_advance(r))
         return;
     if (changes_conf)
-        r->commit_series = 0;
-    else if (before >= r->term_start_index && r->commit_index - before >= COMMIT_SERIES)
-        r->commit_series = 2 * COMMIT_SERIES; /* large groups can be a delay apart */
+        r->commit_streak = 0;
+    else if (before >= r->term_start_index && r->commit_index - before >= COMMIT_STREAK)
+        r->commit_streak = 2 * COMMIT_STREAK; /* large groups can be a delay apart */
     else if (r->now_ms - r->commit_ms >= r->config.commit_delay_ms)
-        r->commit_series /= 2;
-    else if (r->commit_series < 2 * COMMIT_SERIES)
-        r->commit_series++;
+        r->commit_streak /= 2;
+    else if (r->commit_streak < 2 * COMMIT_STREAK)
+        r->commit_streak++;
     r->commit_ms = r->now_ms;
     r->quorum_until_ms = r->now_ms + r->config.commit_delay_ms;
     for (uint32_t i = 0; i < r->peer_count; i++)

@@ -238,7 +238,7 @@ def test_nofollow_has_acknowledged_writes(cluster):
 
 
 def test_stream(cluster):
-    node = start(cluster, "stream", {"endpoint": "stream", "history_bytes": 65536})
+    node = start(cluster, "stream", {"endpoint": "stream", "retention_bytes": 65536})
     url = f"http://127.0.0.1:{node.http}/db/changes"
     live = OPENER.open(url + "?tables=c,B", timeout=30)  # O3.19
     index = json.loads(live.readline())["index"]

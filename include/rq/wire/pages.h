@@ -58,7 +58,7 @@ int wire_pages_request_get(struct slice bytes, struct wire_pages_request *q) MUS
 enum {                             /* flags of a reply to SYNC or LOCK */
        WIRE_PAGES_ALL_CHANGED = 1, /* the list is empty; any page may have changed */
        /* The node has just begun to keep former pages, so it may lack those of this version. */
-       WIRE_PAGES_HISTORY_BEGUN = 2,
+       WIRE_PAGES_VERSIONS_BEGUN = 2,
 };
 struct wire_pages_reply {
     uint8_t flags;

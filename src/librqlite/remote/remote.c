@@ -234,7 +234,7 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
     r->version = reply->version;
     r->fresh_until_ns = r->config.staleness_ns ? r->began_ns + r->config.staleness_ns : 0;
     r->locked = r->operation == WIRE_PAGES_LOCK;
-    if (r->locked || !(reply->flags & WIRE_PAGES_HISTORY_BEGUN) || r->omissions++ > 0)
+    if (r->locked || !(reply->flags & WIRE_PAGES_VERSIONS_BEGUN) || r->omissions++ > 0)
         return 0;
     body_begin(r, WIRE_PAGES_SYNC);
     int rc = body_send(r);

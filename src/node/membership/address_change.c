@@ -18,7 +18,7 @@ static bool can_be_found(const struct node *n, const struct wire_member *m)
 void address_change_check(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
-    const struct wire_member *self = conf_history_member_by_id(conf, n->id);
+    const struct wire_member *self = conf_member_by_id(conf, n->id);
 
     if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER || n->membership.transfer.active ||
         !self || strcmp(self->addr, n->raft_addr) == 0)

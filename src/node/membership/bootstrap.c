@@ -77,7 +77,7 @@ static bool set_full(const struct node *n)
  * the set if it is on its own join list. */
 static bool set_complete(const struct node *n)
 {
-    return set_full(n) && conf_history_member_by_id(&n->membership.bootstrap.set, n->id) != NULL;
+    return set_full(n) && conf_member_by_id(&n->membership.bootstrap.set, n->id) != NULL;
 }
 
 static void set_note(struct node *n, const struct wire_member *m)

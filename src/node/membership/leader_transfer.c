@@ -47,7 +47,7 @@ static uint64_t transfer_limit_ms(const struct node *n)
 int node_transfer(struct node *n, struct slice name, node_done_fn *done, void *ctx)
 {
     const struct wire_conf *conf = node_conf(n);
-    const struct wire_member *m = name.len ? conf_history_member_by_name(conf, name) : NULL;
+    const struct wire_member *m = name.len ? conf_member_by_name(conf, name) : NULL;
 
     if (!n->replication.raft || n->view.role != RAFT_LEADER)
         return ERR_NOT_LEADER;

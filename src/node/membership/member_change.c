@@ -172,7 +172,7 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
 static void start_join(struct node *n, struct member_change *c)
 {
     const struct wire_conf *now = node_conf(n);
-    const struct wire_member *same_name = conf_history_member_by_name(now, slice_str(c->name));
+    const struct wire_member *same_name = conf_member_by_name(now, slice_str(c->name));
     const struct wire_member *same_addr = find_addr(now, c->addr);
 
     if (same_name && same_name == same_addr && same_name->store_id == c->store_id &&
@@ -213,11 +213,11 @@ static void start_join(struct node *n, struct member_change *c)
         .id = wire_member_id(slice_str(c->name)), .store_id = c->store_id, .replica = !c->voter};
     memcpy(m.name, c->name, sizeof(m.name));
     memcpy(m.addr, c->addr, sizeof(m.addr));
-    if (conf_history_member_by_id(now, m.id)) {
+    if (conf_member_by_id(now, m.id)) {
         change_answer(n, c, ERR_INVALID, "this node ID collides with a member's, choose another");
         return;
     }
-    conf_history_insert_member(&conf, &m);
+    conf_insert_member(&conf, &m);
     change_move(n, c, &conf, CHANGE_ADDING);
 }
 
@@ -264,7 +264,7 @@ static void start_change(struct node *n, struct member_change *c)
         start_join(n, c);
         return;
     }
-    const struct wire_member *m = conf_history_member_by_name(node_conf(n), slice_str(c->name));
+    const struct wire_member *m = conf_member_by_name(node_conf(n), slice_str(c->name));
     if (!m) {
         remove_unknown(n, c);
         return;
@@ -414,7 +414,7 @@ static void change_progress(struct node *n, struct member_change *c)
 static void own_address_correct(struct node *n)
 {
     const struct wire_conf *now = node_conf(n);
-    const struct wire_member *self = conf_history_member_by_id(now, n->id);
+    const struct wire_member *self = conf_member_by_id(now, n->id);
 
     if (!self || strcmp(self->addr, n->raft_addr) == 0)
         return;

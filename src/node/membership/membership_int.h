@@ -232,12 +232,12 @@ struct peers_recovery {
     const char *dir; /* of the log */
     raft_id self;
     uint64_t store_id;
-    const struct conf_history *confs; /* of snapshot and log */
-    uint64_t cluster_id;              /* changed by a recovery */
-    struct raft_hard hard;            /* a recovery clears the record of missing entries */
-    uint64_t last_index;              /* of the log */
-    bool forced_exists;               /* the file raft/forced */
-    bool forced;                      /* its configuration `conf` is valid */
+    const struct conf_list *confs; /* of snapshot and log */
+    uint64_t cluster_id;           /* changed by a recovery */
+    struct raft_hard hard;         /* a recovery clears the record of missing entries */
+    uint64_t last_index;           /* of the log */
+    bool forced_exists;            /* the file raft/forced */
+    bool forced;                   /* its configuration `conf` is valid */
     struct wire_conf conf;
     bool recovered;        /* by this start */
     bool recovered_before; /* by an earlier one */
@@ -249,7 +249,7 @@ int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *
 int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct err_text *why);
 /* Removes configurations of former clusters. *base: that of raft/forced replaces that of the stored
  * snapshot. ERR_CORRUPT: the stored snapshot is of a former cluster, and raft/forced is missing. */
-int peers_recovery_confs(const struct peers_recovery *r, struct conf_history *confs,
+int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs,
                          uint64_t stored_index, bool *base);
 /* Removes raft/forced, when the stored snapshot contains its configuration. */
 void peers_recovery_remove_file(const struct peers_recovery *r);

@@ -236,7 +236,7 @@ static int rpc_to_leader(struct node *n, enum peer_rpc_kind kind,
     a->conn = c;
     if (o->name.len)
         memcpy(a->name, o->name.data, o->name.len);
-    const struct wire_member *target = conf_history_member_by_name(node_conf(n), o->name);
+    const struct wire_member *target = conf_member_by_name(node_conf(n), o->name);
     a->of_leader = kind == RPC_REMOVE && target && target->id == n->view.leader;
     n->counters.forwarded.removals += kind == RPC_REMOVE;
     n->counters.forwarded.stepdowns += kind == RPC_STEPDOWN;
@@ -328,7 +328,7 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
 {
     if (n->phase != NODE_OPEN)
         return ERR_NOT_READY;
-    const struct wire_member *m = conf_history_member_by_name(node_conf(n), name);
+    const struct wire_member *m = conf_member_by_name(node_conf(n), name);
     if (!m)
         return ERR_NOT_FOUND;
     struct peer_rpc *a = rpc_new(n, RPC_META, timeout_ms, ctx);
@@ -372,7 +372,7 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
  * removal succeeded. */
 static bool removes_its_leader(const struct node *n, const struct peer_rpc *a)
 {
-    return a->of_leader && !conf_history_member_by_name(node_conf(n), slice_str(a->name));
+    return a->of_leader && !conf_member_by_name(node_conf(n), slice_str(a->name));
 }
 
 void peer_rpc_on_conf_committed(struct node *n)

@@ -224,7 +224,7 @@ static void conf_of(const struct parse *p, struct wire_conf *out)
         m.replica = s->non_voter;
         memcpy(m.name, s->id.data, s->id.len);
         memcpy(m.addr, s->address.data, s->address.len);
-        conf_history_insert_member(out, &m);
+        conf_insert_member(out, &m);
     }
 }
 

@@ -121,11 +121,11 @@ static uint64_t next_cluster(uint64_t former, const struct wire_conf *conf)
  * unknown. */
 static void conf_complete(const struct peers_recovery *r, struct wire_conf *conf)
 {
-    const struct wire_conf *former = conf_history_latest(r->confs);
+    const struct wire_conf *former = conf_list_latest(r->confs);
 
     for (uint32_t i = 0; i < conf->count; i++) {
         struct wire_member *m = &conf->members[i];
-        const struct wire_member *before = conf_history_member_by_id(former, m->id);
+        const struct wire_member *before = conf_member_by_id(former, m->id);
         m->store_id = m->id == r->self ? r->store_id : before ? before->store_id : 0;
     }
     conf->cluster_id = next_cluster(r->cluster_id, conf);
@@ -134,7 +134,7 @@ static void conf_complete(const struct peers_recovery *r, struct wire_conf *conf
 /* There may have been no backup since earlier recoveries, so their clusters stay in the list. */
 static void former_add(const struct peers_recovery *r, struct wire_conf *conf)
 {
-    const struct wire_conf *old = conf_history_latest(r->confs);
+    const struct wire_conf *old = conf_list_latest(r->confs);
 
     if (r->forced && r->conf.cluster_id == r->cluster_id && !cluster_has_conf(r, r->cluster_id))
         old = &r->conf;
@@ -149,7 +149,7 @@ static void former_add(const struct peers_recovery *r, struct wire_conf *conf)
 static int peers_check(const struct peers_recovery *r, const struct wire_conf *conf,
                        struct err_text *why)
 {
-    const struct wire_member *self = conf_history_member_by_id(conf, r->self);
+    const struct wire_member *self = conf_member_by_id(conf, r->self);
 
     if (r->cluster_id == 0)
         return err_set(why, ERR_INVALID,
@@ -248,10 +248,10 @@ int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct e
     return rc;
 }
 
-int peers_recovery_confs(const struct peers_recovery *r, struct conf_history *confs,
+int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs,
                          uint64_t stored_index, bool *base)
 {
-    struct conf_history kept = {.count = 0};
+    struct conf_list kept = {.count = 0};
     bool held = false, foreign = false;
 
     for (uint32_t i = 0; i < confs->count; i++) {
@@ -264,10 +264,10 @@ int peers_recovery_confs(const struct peers_recovery *r, struct conf_history *co
     if (foreign && !held && !r->forced)
         return ERR_CORRUPT;
     if (*base)
-        conf_history_push(&kept, stored_index, &r->conf);
+        conf_list_push(&kept, stored_index, &r->conf);
     for (uint32_t i = *base && confs->count == NODE_CONFS_MAX ? 1 : 0; i < confs->count; i++)
         if (confs->at[i].conf.cluster_id == r->cluster_id)
-            conf_history_push(&kept, confs->at[i].index, &confs->at[i].conf);
+            conf_list_push(&kept, confs->at[i].index, &confs->at[i].conf);
     *confs = kept;
     return 0;
 }

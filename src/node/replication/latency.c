@@ -1,16 +1,16 @@
 /* latency.c — records when entries were committed and how long the jobs of the log took, until the
- * values are read. The memory is bounded: if more commits wait to be applied than there are marks,
- * the newest mark also counts for all later commits, and their apply time looks longer than it
+ * values are read. The memory is bounded: if more commits wait to be applied than there are samples,
+ * the newest sample also counts for all later commits, and their apply time looks longer than it
  * was. */
 #include "node_int.h"
 
 void latency_on_commit(struct node *n, uint64_t index)
 {
-    struct latency_marks *c = &n->replication.latency;
-    uint32_t at = (c->commit_head + c->commit_count) % NODE_COMMIT_MARKS;
+    struct latency_samples *c = &n->replication.latency;
+    uint32_t at = (c->commit_head + c->commit_count) % NODE_COMMIT_SAMPLES;
 
-    if (c->commit_count == NODE_COMMIT_MARKS) {
-        at = (at + NODE_COMMIT_MARKS - 1) % NODE_COMMIT_MARKS;
+    if (c->commit_count == NODE_COMMIT_SAMPLES) {
+        at = (at + NODE_COMMIT_SAMPLES - 1) % NODE_COMMIT_SAMPLES;
     } else {
         c->commits[at].ns = env_now_ns(n->env);
         c->commit_count++;
@@ -20,10 +20,10 @@ void latency_on_commit(struct node *n, uint64_t index)
 
 uint64_t latency_commit_ns(struct node *n, uint64_t index)
 {
-    struct latency_marks *c = &n->replication.latency;
+    struct latency_samples *c = &n->replication.latency;
 
     while (c->commit_count && c->commits[c->commit_head].index < index) {
-        c->commit_head = (c->commit_head + 1) % NODE_COMMIT_MARKS;
+        c->commit_head = (c->commit_head + 1) % NODE_COMMIT_SAMPLES;
         c->commit_count--;
     }
     return c->commit_count ? c->commits[c->commit_head].ns : 0;
@@ -31,22 +31,22 @@ uint64_t latency_commit_ns(struct node *n, uint64_t index)
 
 void latency_on_sync(struct node *n, uint64_t first, uint32_t count, uint64_t ns)
 {
-    struct latency_marks *c = &n->replication.latency;
+    struct latency_samples *c = &n->replication.latency;
 
     histogram_add(&c->times.log_sync, ns);
     c->syncs[c->sync_next].first = first;
     c->syncs[c->sync_next].end = first + count;
     c->syncs[c->sync_next].ns = ns;
-    c->sync_next = (c->sync_next + 1) % NODE_SYNC_MARKS;
+    c->sync_next = (c->sync_next + 1) % NODE_SYNC_SAMPLES;
 }
 
 uint64_t latency_sync_ns(const struct node *n, uint64_t index)
 {
-    const struct latency_marks *c = &n->replication.latency;
+    const struct latency_samples *c = &n->replication.latency;
 
     /* Newest first: an entry may have been written again. */
-    for (uint32_t i = 1; i <= NODE_SYNC_MARKS; i++) {
-        uint32_t at = (c->sync_next + NODE_SYNC_MARKS - i) % NODE_SYNC_MARKS;
+    for (uint32_t i = 1; i <= NODE_SYNC_SAMPLES; i++) {
+        uint32_t at = (c->sync_next + NODE_SYNC_SAMPLES - i) % NODE_SYNC_SAMPLES;
         if (c->syncs[at].first <= index && index < c->syncs[at].end)
             return c->syncs[at].ns;
     }

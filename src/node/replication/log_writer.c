@@ -10,7 +10,7 @@
  * time. */
 #include "node_int.h"
 
-enum { LOG_RETRY_MS = 250, LOG_MARK_STEP = 64 };
+enum { LOG_RETRY_MS = 250, LOG_HINT_STEP = 64 };
 
 static void log_run(struct env_job *job)
 {
@@ -28,8 +28,8 @@ static void log_run(struct env_job *job)
             log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
     if (!l->rc && l->run_reset)
         l->rc = log_store_reset(n->replication.log_store, l->run_reset_index, l->run_reset_term);
-    if (!l->rc && l->run_mark)
-        l->rc = log_store_mark(n->replication.log_store, l->run_mark);
+    if (!l->rc && l->run_hint)
+        l->rc = log_store_hint(n->replication.log_store, l->run_hint);
     if (!l->rc && l->run_compact)
         l->rc =
             log_store_compact(n->replication.log_store, l->run_compact_index, l->run_compact_term);
@@ -241,11 +241,11 @@ void log_writer_start_next(struct node *n)
     if (l->run_range)
         log_take_range(n);
     l->run_seq = l->seq_pending;
-    l->run_mark = 0;
-    if (n->view.commit_index >= l->mark_written + LOG_MARK_STEP &&
+    l->run_hint = 0;
+    if (n->view.commit_index >= l->hint_written + LOG_HINT_STEP &&
         n->view.commit_index <= n->view.durable_index) {
-        l->run_mark = n->view.commit_index;
-        l->mark_written = l->run_mark;
+        l->run_hint = n->view.commit_index;
+        l->hint_written = l->run_hint;
     }
     l->range_pending = false;
     l->busy = true;

@@ -164,14 +164,14 @@ void message_send_set_members(struct node *n)
     (void)peer_members_set(n->peers, members, count);
     /* A slot whose disk read has not ended is kept. It is used again if its member returns. */
     for (uint32_t i = 0; i < n->replication.link_count; i++)
-        if (!conf_history_member_by_id(conf, n->replication.links[i].id))
+        if (!conf_member_by_id(conf, n->replication.links[i].id))
             n->replication.links[i].count = 0;
     for (uint32_t i = 0; i < count; i++) {
         if (link_find(n, members[i].id))
             continue;
         struct member_link *k = NULL;
         for (uint32_t j = 0; j < n->replication.link_count && !k; j++)
-            if (!conf_history_member_by_id(conf, n->replication.links[j].id) &&
+            if (!conf_member_by_id(conf, n->replication.links[j].id) &&
                 !n->replication.links[j].load.busy)
                 k = &n->replication.links[j];
         if (!k && n->replication.link_count < RAFT_NODES_MAX)

@@ -32,7 +32,7 @@ static void note_conf(struct node *n, uint64_t index, const struct log_entry *e)
     int rc = wire_conf_get(slice_of(e->payload, e->len), &conf);
     ASSERT(rc == 0); /* validated when it arrived */
     if (conf.cluster_id == n->cluster_id)
-        conf_history_push(&n->replication.confs, index, &conf);
+        conf_list_push(&n->replication.confs, index, &conf);
 }
 
 /* Field 2: the log from append.first on is replaced by these entries, in memory now and on disk
@@ -44,7 +44,7 @@ static void process_append(struct node *n, const struct raft_out *out)
     if (first <= n->replication.start_index)
         n->replication.start_index = first - 1;
     entry_cache_truncate(&n->replication.cache, first);
-    conf_history_truncate(&n->replication.confs, first);
+    conf_list_truncate(&n->replication.confs, first);
     if (!out->append_from_msg && out->append_kind == RAFT_ENTRY_NORMAL) {
         n->events->appended(n, first, out->append.count);
     } else {

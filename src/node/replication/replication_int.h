@@ -85,10 +85,10 @@ static inline struct wire_entry entry_cache_wire(const struct log_entry *e)
         .term = e->term, .kind = e->kind, .payload = slice_of(e->payload, e->len)};
 }
 
-/* ---- conf_history.c -------------------------------------------------------------------------- */
+/* ---- conf_list.c ----------------------------------------------------------------------------- */
 
 enum { NODE_CONFS_MAX = 32 };
-struct conf_history {
+struct conf_list {
     struct {
         uint64_t index;
         struct wire_conf conf;
@@ -96,15 +96,15 @@ struct conf_history {
     uint32_t count;
 };
 
-void conf_history_push(struct conf_history *c, uint64_t index, const struct wire_conf *conf);
+void conf_list_push(struct conf_list *c, uint64_t index, const struct wire_conf *conf);
 /* Removes the configurations at index and after it. */
-void conf_history_truncate(struct conf_history *c, uint64_t index);
+void conf_list_truncate(struct conf_list *c, uint64_t index);
 /* conf must have fewer than RAFT_NODES_MAX members. */
-void conf_history_insert_member(struct wire_conf *conf, const struct wire_member *m);
+void conf_insert_member(struct wire_conf *conf, const struct wire_member *m);
 /* These three return NULL if there is none. */
-const struct wire_conf *conf_history_latest(const struct conf_history *c);
-const struct wire_member *conf_history_member_by_id(const struct wire_conf *c, raft_id id);
-const struct wire_member *conf_history_member_by_name(const struct wire_conf *c, struct slice name);
+const struct wire_conf *conf_list_latest(const struct conf_list *c);
+const struct wire_member *conf_member_by_id(const struct wire_conf *c, raft_id id);
+const struct wire_member *conf_member_by_name(const struct wire_conf *c, struct slice name);
 
 /* ---- log_writer.c ---------------------------------------------------------------------------- */
 
@@ -117,7 +117,7 @@ struct log_writer {
     struct env_timer retry;     /* after that */
     uint64_t started_ns;        /* of the running job */
     uint64_t seq_stored;        /* Raft was notified of its outputs up to this one */
-    uint64_t mark_written;      /* last commit index that was passed to log_store_mark */
+    uint64_t hint_written;      /* last commit index that was passed to log_store_hint */
     struct log_store_stat stat; /* after the last job */
 
     /* Work for the next job. */
@@ -131,7 +131,7 @@ struct log_writer {
     bool run_hard, run_range, run_reset, run_compact;
     uint64_t run_reset_index, run_reset_term, run_compact_index, run_compact_term;
     struct raft_hard run_hard_value;
-    uint64_t run_first, run_seq, run_mark;
+    uint64_t run_first, run_seq, run_hint;
     uint32_t run_count, run_cap;
     struct wire_entry *run_entries;
     struct log_entry **run_refs;
@@ -247,18 +247,18 @@ const char *sqlite_build_other(const struct node *n, raft_id id);
 
 /* ---- latency.c ------------------------------------------------------------------------------- */
 
-enum { NODE_COMMIT_MARKS = 512, NODE_SYNC_MARKS = 64 };
-struct latency_marks {
+enum { NODE_COMMIT_SAMPLES = 512, NODE_SYNC_SAMPLES = 64 };
+struct latency_samples {
     struct node_times times;
     /* Commit times of entries that are not applied yet: a ring, oldest first. */
     struct {
         uint64_t index, ns;
-    } commits[NODE_COMMIT_MARKS];
+    } commits[NODE_COMMIT_SAMPLES];
     uint32_t commit_head, commit_count;
     /* Entries and duration of the newest jobs of the log. */
     struct {
         uint64_t first, end, ns;
-    } syncs[NODE_SYNC_MARKS];
+    } syncs[NODE_SYNC_SAMPLES];
     uint32_t sync_next;
 };
 
@@ -284,7 +284,7 @@ struct replication_module {
     struct log_store *log_store;
     struct log_writer log;
     struct entry_cache cache;
-    struct conf_history confs;
+    struct conf_list confs;
 
     struct peer_conns_entry *conns;
     uint32_t conn_count, conn_cap;
@@ -294,7 +294,7 @@ struct replication_module {
     uint32_t deferred_head, deferred_count, deferred_cap;
 
     struct node_builds builds;
-    struct latency_marks latency;
+    struct latency_samples latency;
 };
 
 #endif

@@ -44,7 +44,7 @@ static uint32_t member_place(struct node *n)
 
     if (b->count < RAFT_NODES_MAX)
         return b->count++;
-    while (i + 1 < b->count && conf_history_member_by_id(conf, b->members[i].id))
+    while (i + 1 < b->count && conf_member_by_id(conf, b->members[i].id))
         i++;
     return i;
 }

@@ -155,7 +155,7 @@ static void send_end(struct node_export *x)
 static void chunk_run(struct snapshot_task *t)
 {
     struct node_export *x = &t->node->snapshot.exported;
-    struct snapshot_store *stored = t->node->snapshot.stored.stored;
+    struct snapshot_store *stored = t->node->snapshot.stored.store;
 
     if (x->restart) {
         send_end(x);

@@ -9,21 +9,21 @@ enum { SCRUB_MS = 1000, SCRUB_PAGES = 64, SCRUB_PAUSE_S = 3600 };
 
 static uint64_t pages_of(const struct node *n)
 {
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.stored);
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.store);
     return (uint64_t)m->set[0].page_count + m->set[1].page_count;
 }
 
 static void scrub_run(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
-    struct snapshot_store *im = t->node->snapshot.stored.stored;
+    struct snapshot_store *store = t->node->snapshot.stored.store;
     uint64_t left = pages_of(t->node) > s->at ? pages_of(t->node) - s->at : 0;
 
     s->count = left < SCRUB_PAGES ? (uint32_t)left : SCRUB_PAGES;
     enum snapshot_set set = s->set;
     uint32_t number = s->number;
     if (s->count)
-        t->rc = snapshot_store_scrub(im, &s->set, &s->number, s->count, &t->why);
+        t->rc = snapshot_store_scrub(store, &s->set, &s->number, s->count, &t->why);
     if (t->rc == ERR_BUSY) { /* a snapshot is being written: read the same pages next time */
         s->set = set;
         s->number = number;

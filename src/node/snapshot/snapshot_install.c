@@ -73,7 +73,7 @@ void snapshot_install_on_log_reset(struct node *n)
     ASSERT(x->step == INSTALL_RESET_LOG);
     entry_cache_reset(&n->replication.cache, x->index + 1);
     n->replication.confs.count = 0;
-    conf_history_push(&n->replication.confs, x->conf_index, &x->conf);
+    conf_list_push(&n->replication.confs, x->conf_index, &x->conf);
     notify_raft(n);
 }
 
@@ -139,7 +139,7 @@ static void switch_run(struct snapshot_task *t)
     }
     snapshot_tasks_close_database(n);
     do {
-        t->rc = n->live ? snapshot_place_finalize(n->snapshot.stored.stored, &t->why) : 0;
+        t->rc = n->live ? snapshot_place_finalize(n->snapshot.stored.store, &t->why) : 0;
         if (t->rc == 0)
             t->rc = snapshot_tasks_open_database(n, &t->why);
     } while (snapshot_tasks_await_space(n, t->rc));

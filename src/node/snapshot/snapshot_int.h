@@ -25,7 +25,7 @@ struct snapshot_task {
 
 struct snapshot_tasks {
     atomic_bool stopping; /* ends snapshot_tasks_await_space */
-    struct snapshot_store *stored;
+    struct snapshot_store *store;
     struct list tasks;
     struct snapshot_task *running;
     struct env_job job;

@@ -6,7 +6,7 @@
 static int chunk_flush(struct snapshot_take *c, uint64_t started_ns)
 {
     struct node *n = c->task.node;
-    int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.stored);
+    int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.store);
 
     io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
     return rc;
@@ -15,7 +15,7 @@ static int chunk_flush(struct snapshot_take *c, uint64_t started_ns)
 static int write_page(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
     struct snapshot_take *c = ctx;
-    int rc = snapshot_update_page(c->task.node->snapshot.stored.stored, (enum snapshot_set)set,
+    int rc = snapshot_update_page(c->task.node->snapshot.stored.store, (enum snapshot_set)set,
                                   number, bytes);
 
     c->chunk_bytes += db_snapshot_metadata(c->pinned)->page_bytes[set];
@@ -28,7 +28,7 @@ static int growth_check(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
-    const struct snapshot_metadata *now = snapshot_store_now(n->snapshot.stored.stored);
+    const struct snapshot_metadata *now = snapshot_store_now(n->snapshot.stored.store);
     uint64_t bytes = 0, free_bytes = 0;
 
     for (unsigned i = 0; i < DB_SET_COUNT; i++)
@@ -56,7 +56,7 @@ static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUN
     if (rc == 0)
         rc = growth_check(c);
     if (rc == 0)
-        rc = snapshot_update_seal(n->snapshot.stored.stored);
+        rc = snapshot_update_seal(n->snapshot.stored.store);
     io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
     return rc;
 }
@@ -64,9 +64,9 @@ static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUN
 static int write_journal(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
-    struct snapshot_store *im = n->snapshot.stored.stored;
+    struct snapshot_store *store = n->snapshot.stored.store;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
-    const struct snapshot_metadata *now = snapshot_store_now(im);
+    const struct snapshot_metadata *now = snapshot_store_now(store);
     uint32_t known[DB_SET_COUNT] = {0};
     struct snapshot_metadata next = {
         .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.stored.state)};
@@ -77,11 +77,11 @@ static int write_journal(struct snapshot_take *c)
         next.set[i].page_bytes = m->page_bytes[i];
         next.set[i].page_count = m->page_count[i];
     }
-    int rc = c->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(im, &next);
+    int rc = c->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(store, &next);
     if (rc == 0) {
         rc = write_chunk(c, known);
         if (rc && rc != ERR_IO && rc != DB_MORE)
-            snapshot_update_drop(im);
+            snapshot_update_drop(store);
     }
     c->journal = rc == 0 ? JOURNAL_SEALED : rc == DB_MORE ? JOURNAL_OPEN : JOURNAL_NONE;
     if (c->journal == JOURNAL_NONE)
@@ -98,7 +98,7 @@ static int copy_chunk(struct snapshot_take *c)
     bool complete = false;
 
     ASSERT(c->journal == JOURNAL_SEALED);
-    int rc = snapshot_update_write(n->snapshot.stored.stored, bytes, &complete);
+    int rc = snapshot_update_write(n->snapshot.stored.store, bytes, &complete);
     if (complete)
         c->journal = JOURNAL_COPIED;
     return rc ? rc : chunk_flush(c, started_ns);
@@ -123,7 +123,7 @@ static int finish(struct node *n)
 {
     bool complete = false;
 
-    int rc = snapshot_update_apply(n->snapshot.stored.stored, UINT64_MAX, &complete);
+    int rc = snapshot_update_apply(n->snapshot.stored.store, UINT64_MAX, &complete);
     ASSERT(rc || complete);
     return rc;
 }

@@ -84,7 +84,7 @@ static void chunk_run(struct snapshot_task *t)
     uint64_t began_ns = env_now_ns(t->node->env);
 
     if (!f->receive)
-        t->rc = snapshot_sink_begin(t->node->snapshot.stored.stored, &f->receive);
+        t->rc = snapshot_sink_begin(t->node->snapshot.stored.store, &f->receive);
     if (t->rc == 0 && c->packed) {
         t->rc = snapshot_unpack(chunk, &f->raw);
         chunk = buf_slice(&f->raw);
@@ -191,7 +191,7 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
 static const char *addr_of(struct node *n, raft_id id)
 {
     const struct wire_conf *conf = node_conf(n);
-    const struct wire_member *m = conf ? conf_history_member_by_id(conf, id) : NULL;
+    const struct wire_member *m = conf ? conf_member_by_id(conf, id) : NULL;
 
     for (uint32_t i = 0; i < n->replication.conn_count; i++)
         if (n->replication.conns[i].id == id && n->replication.conns[i].raft_addr[0] != '\0')

@@ -140,7 +140,7 @@ static void make_run(struct snapshot_task *t)
     struct snapshot_sender *l = sender_of(t);
 
     if (!l->send)
-        t->rc = snapshot_source_begin(t->node->snapshot.stored.stored, &l->send);
+        t->rc = snapshot_source_begin(t->node->snapshot.stored.store, &l->send);
     buf_reset(&l->raw, NODE_CHUNK_MAX);
     if (t->rc == 0)
         t->rc = snapshot_source_next(l->send, t->node->config.snapshot_chunk_bytes, &l->raw,

@@ -276,7 +276,7 @@ static void timer_fired(struct env_timer *timer)
  * then has no members, as on a node without a configuration. */
 static bool state_make(struct node *n, uint64_t index, struct slice db_state)
 {
-    const struct conf_history *confs = &n->replication.confs;
+    const struct conf_list *confs = &n->replication.confs;
     const struct wire_conf empty = {.cluster_id = n->cluster_id};
     uint32_t i = confs->count;
 

@@ -124,7 +124,7 @@ int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct
 static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
     struct node *n = ctx;
-    return snapshot_page_read(n->snapshot.stored.stored, (enum snapshot_set)set, number, dst,
+    return snapshot_page_read(n->snapshot.stored.store, (enum snapshot_set)set, number, dst,
                               &n->snapshot.stored.why);
 }
 
@@ -150,14 +150,14 @@ static void live_begin(struct node *n)
         .read = live_read, .write = live_write, .finalize = live_settle, .ctx = n->db};
 
     if (n->live)
-        snapshot_live_begin(n->snapshot.stored.stored, &live);
+        snapshot_live_begin(n->snapshot.stored.store, &live);
 }
 
 void snapshot_tasks_close_database(struct node *n)
 {
     if (!n->db)
         return;
-    snapshot_live_end(n->snapshot.stored.stored);
+    snapshot_live_end(n->snapshot.stored.store);
     db_close(n->db);
     n->db = NULL;
 }
@@ -166,7 +166,7 @@ void snapshot_tasks_close_database(struct node *n)
  * changes. */
 static int source_fill(struct node *n, struct db_source *source, struct err_text *why)
 {
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.stored);
+    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.store);
     struct wire_conf conf;
     uint64_t conf_index;
 
@@ -178,7 +178,7 @@ static int source_fill(struct node *n, struct db_source *source, struct err_text
         source->metadata.page_count[i] = m->set[i].page_count;
     }
     if (n->live)
-        source->main_sums = snapshot_sums(n->snapshot.stored.stored, SNAPSHOT_MAIN);
+        source->main_sums = snapshot_sums(n->snapshot.stored.store, SNAPSHOT_MAIN);
     int rc = snapshot_tasks_decode_state(m->state, &conf_index, &conf, &source->metadata.state);
     return rc ? err_set(why, rc, "%s/image: the state beside the pages is malformed", n->dir) : 0;
 }
@@ -188,7 +188,7 @@ static int source_fill(struct node *n, struct db_source *source, struct err_text
 static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
     struct node *n = ctx;
-    int rc = snapshot_page_read(n->snapshot.stored.stored, SNAPSHOT_LOAD, number, dst,
+    int rc = snapshot_page_read(n->snapshot.stored.store, SNAPSHOT_LOAD, number, dst,
                                 &n->snapshot.stored.why);
 
     if (rc)
@@ -204,7 +204,7 @@ static int state_make(struct node *n, struct slice db_state)
     struct slice old_state;
     uint64_t conf_index;
 
-    int rc = snapshot_tasks_decode_state(snapshot_store_now(n->snapshot.stored.stored)->state,
+    int rc = snapshot_tasks_decode_state(snapshot_store_now(n->snapshot.stored.store)->state,
                                          &conf_index, &conf, &old_state);
     return rc ? rc
               : snapshot_tasks_encode_state(&n->snapshot.stored.state, conf_index, &conf, db_state);
@@ -216,20 +216,20 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     struct node *n = ctx;
     struct snapshot_metadata next = {.index = m->index, .term = m->term};
 
-    ASSERT(snapshot_store_now(n->snapshot.stored.stored)->index + 1 == m->index);
-    snapshot_live_end(n->snapshot.stored.stored);
+    ASSERT(snapshot_store_now(n->snapshot.stored.store)->index + 1 == m->index);
+    snapshot_live_end(n->snapshot.stored.store);
     int rc = state_make(n, m->state);
     next.state = buf_slice(&n->snapshot.stored.state);
     if (rc == 0)
-        rc = snapshot_replace(n->snapshot.stored.stored, &next);
+        rc = snapshot_replace(n->snapshot.stored.store, &next);
     while (snapshot_tasks_await_space(n, rc))
-        rc = snapshot_replace(n->snapshot.stored.stored, &next);
+        rc = snapshot_replace(n->snapshot.stored.store, &next);
     if (rc)
         return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
                        err_text_of(rc));
     n->snapshot.replace.done = true;
     do
-        rc = n->live ? snapshot_place_finalize(n->snapshot.stored.stored, why) : 0;
+        rc = n->live ? snapshot_place_finalize(n->snapshot.stored.store, why) : 0;
     while (snapshot_tasks_await_space(n, rc));
     if (rc == 0)
         rc = source_fill(n, source, why);
@@ -261,7 +261,7 @@ static int open_from(struct node *n, struct err_text *why)
     config.shared = n->live && n->config.db.shared;
     config.replacer = replacer_fill(n);
     config.file_operations = &n->request.apply.file_operations;
-    if (snapshot_store_now(n->snapshot.stored.stored)->index == 0)
+    if (snapshot_store_now(n->snapshot.stored.store)->index == 0)
         return db_open(n->env, &config, NULL, &n->db, why);
     int rc = source_fill(n, &source, why);
     return rc ? rc : db_open(n->env, &config, &source, &n->db, why);
@@ -283,7 +283,7 @@ static int directory_create(struct node *n)
 
 int snapshot_tasks_open_database(struct node *n, struct err_text *why)
 {
-    ASSERT(!n->db && n->snapshot.stored.stored);
+    ASSERT(!n->db && n->snapshot.stored.store);
     int rc = n->config.db.path ? directory_create(n) : 0;
     if (rc)
         return err_set(why, rc, "cannot create the folder of %s: %s", n->db_path, err_text_of(rc));

@@ -11,15 +11,15 @@
 #include <stdio.h>
 #include <strings.h>
 
-enum { FILE_BYTES_MAX = 64 * 1024, HISTORY_BYTES_MIN = 64 * 1024 };
+enum { FILE_BYTES_MAX = 64 * 1024, RETENTION_BYTES_MIN = 64 * 1024 };
 
 static const struct capture defaults = {
     .config = {.batch_size = 10,
                .batch_delay_ns = 200 * ENV_MS_NS,
-               .mark_interval_ns = ENV_S_NS,
+               .watermark_interval_ns = ENV_S_NS,
                .backoff_min_ns = ENV_S_NS,
                .backoff_max_ns = 30 * ENV_S_NS,
-               .history_bytes = UINT64_C(64) << 20,
+               .retention_bytes = UINT64_C(64) << 20,
                .queue_bytes = UINT64_C(4) << 30},
     .timeout_ns = 5 * ENV_S_NS,
 };
@@ -144,13 +144,13 @@ static int keys_read(struct capture *c, struct slice text, struct err_text *why)
         {top, "table_filter", TEXT, &filter},
         {top, "max_batch_size", COUNT, &k->batch_size},
         {top, "max_batch_delay", DURATION, &k->batch_delay_ns},
-        {top, "high_watermark_interval", DURATION, &k->mark_interval_ns},
+        {top, "high_watermark_interval", DURATION, &k->watermark_interval_ns},
         {top, "transmit_timeout", DURATION, &c->timeout_ns},
         {top, "transmit_max_retries", COUNT, &k->attempts_max},
         {top, "transmit_retry_policy", POLICY, &k->exponential},
         {top, "transmit_min_backoff", DURATION, &k->backoff_min_ns},
         {top, "transmit_max_backoff", DURATION, &k->backoff_max_ns},
-        {top, "history_bytes", COUNT, &k->history_bytes},
+        {top, "retention_bytes", COUNT, &k->retention_bytes},
         {top, "max_queue_bytes", COUNT, &k->queue_bytes},
         {top, "tls", OBJECT, NULL},
         {tls, "ca_cert_file", TEXT, &c->ca_file},
@@ -175,9 +175,9 @@ static int keys_read(struct capture *c, struct slice text, struct err_text *why)
         env_warn(c->env, "rqlited", "-cdc-config: %s", unused.text);
     if (!c->endpoint)
         return err_set(why, ERR_INVALID, "endpoint is required");
-    if (k->history_bytes < HISTORY_BYTES_MIN || k->history_bytes > k->queue_bytes)
-        return err_set(why, ERR_INVALID, "history_bytes must be between %d and max_queue_bytes",
-                       HISTORY_BYTES_MIN);
+    if (k->retention_bytes < RETENTION_BYTES_MIN || k->retention_bytes > k->queue_bytes)
+        return err_set(why, ERR_INVALID, "retention_bytes must be between %d and max_queue_bytes",
+                       RETENTION_BYTES_MIN);
     if (!c->cert_file != !c->key_file)
         return err_set(why, ERR_INVALID, "cert_file and key_file must be given together");
     return filter ? filter_compile(c, filter, why) : 0;

@@ -7,13 +7,13 @@ static void tick_fired(struct env_timer *t)
 {
     struct cdc *c = t->ctx;
 
-    c->feed.prune_due |= c->applied != c->tick_applied || c->mark != c->tick_mark ||
+    c->feed.prune_due |= c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
                          atomic_load(&c->store.reserve_bytes) > 0;
     c->tick_applied = c->applied;
-    c->tick_mark = c->mark;
+    c->tick_watermark = c->watermark;
     cdc_feed_schedule(c);
     cdc_sender_tick(c);
-    env_timer_arm(t, c->config->mark_interval_ns);
+    env_timer_arm(t, c->config->watermark_interval_ns);
 }
 
 struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
@@ -21,7 +21,7 @@ struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
 {
     struct cdc *c = mem_must_zalloc(sizeof(*c));
 
-    ASSERT(config->batch_size > 0 && config->mark_interval_ns > 0);
+    ASSERT(config->batch_size > 0 && config->watermark_interval_ns > 0);
     c->env = c->store.env = e;
     c->config = c->store.config = config;
     c->owner = *owner;
@@ -41,7 +41,7 @@ int cdc_open(struct cdc *c, uint64_t store_id, struct err_text *why)
 void cdc_append(struct cdc *c, uint64_t after, uint64_t through, struct slice lines)
 {
     if (lines.len > 0 && atomic_load(&c->store.reserve_bytes) > 0)
-        cdc_store_prune(&c->store, c->store.mark);
+        cdc_store_prune(&c->store, c->store.watermark);
     (void)cdc_store_append(&c->store, after, through, lines);
     atomic_fetch_add(&c->store.appended_bytes, lines.len);
 }
@@ -58,8 +58,9 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
         return;
     if (c->phase == CDC_OPENING) {
         c->phase = CDC_RUNNING;
-        c->mark = c->store.mark; /* only jobs of cdc_feed.c change it, and none has started */
-        env_timer_arm(&c->tick, c->config->mark_interval_ns);
+        c->watermark =
+            c->store.watermark; /* only jobs of cdc_feed.c change it, and none has started */
+        env_timer_arm(&c->tick, c->config->watermark_interval_ns);
     }
     if (applied_index > c->applied) {
         c->applied = applied_index;
@@ -73,7 +74,7 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
     env_log(c->env, CDC_LOG, "leadership changed, this node (ID:%s) %s CDC transmission",
             c->owner.name, leader ? "now leader, starting" : "no longer leader, pausing");
     cdc_sender_restart(c);
-    cdc_sender_tick(c); /* a voter with a higher mark replies */
+    cdc_sender_tick(c); /* a voter with a higher watermark replies */
 }
 
 void cdc_stop(struct cdc *c)
@@ -93,7 +94,7 @@ bool cdc_idle(const struct cdc *c)
 void cdc_close(struct cdc *c)
 {
     if (c->store.file)
-        cdc_store_prune(&c->store, c->mark);
+        cdc_store_prune(&c->store, c->watermark);
     cdc_store_close(&c->store);
 }
 
@@ -128,7 +129,7 @@ void cdc_counters_get(const struct cdc *c, struct cdc_counters *out)
 
 void cdc_status(const struct cdc *c, struct buf *out)
 {
-    bool has_next = c->config->post && c->feed.last_group > c->mark;
+    bool has_next = c->config->post && c->feed.last_group > c->watermark;
     struct json_writer w;
 
     json_writer_init(&w, out, false, 0);
@@ -140,10 +141,10 @@ void cdc_status(const struct cdc *c, struct buf *out)
     json_key_str(&w, "has_next");
     json_bool(&w, has_next);
     json_key_str(&w, "length");
-    json_u64(&w, has_next ? c->feed.last_group - c->mark : 0);
+    json_u64(&w, has_next ? c->feed.last_group - c->watermark : 0);
     json_object_end(&w);
     json_key_str(&w, "highwater_mark");
-    json_u64(&w, c->mark);
+    json_u64(&w, c->watermark);
     json_key_str(&w, "is_leader");
     json_bool(&w, c->leader);
     json_key_str(&w, "node_id");

@@ -13,7 +13,7 @@ static void job_run(struct env_job *job)
     struct cdc_feed *f = &c->feed;
 
     if (f->prunes)
-        cdc_store_prune(&c->store, f->mark);
+        cdc_store_prune(&c->store, f->watermark);
     /* The store has not received the entries of an installed snapshot. */
     f->rc = cdc_store_append(&c->store, f->applied, f->applied, slice_of(NULL, 0));
     if (f->reads && f->after < c->store.last)
@@ -44,7 +44,7 @@ static void job_start(struct cdc *c, uint64_t before)
     f->prunes = f->prune_due;
     f->prune_due = false;
     f->applied = c->applied;
-    f->mark = c->mark;
+    f->watermark = c->watermark;
     env_job_submit(c->env, ENV_LANE_APPLY, &f->job);
 }
 

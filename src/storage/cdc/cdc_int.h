@@ -2,7 +2,7 @@
  *
  *   cdc.c         create, stop, status
  *   cdc_sender.c  delivers groups to the endpoint; messages between the voters
- *   cdc_feed.c    the job that uses the files for the LOOP: reads, stores the mark
+ *   cdc_feed.c    the job that uses the files for the LOOP: reads, stores the watermark
  *   cdc_store.c   the files; APPLY only
  *   cdc_line.c    parts of a group; pure */
 #ifndef RQ_CDC_INT_H
@@ -38,7 +38,7 @@ struct cdc_store {
     struct buf pending;             /* lines that are not written yet */
     uint64_t last, written, synced; /* indexes */
     uint64_t last_group;            /* no group has a higher index */
-    uint64_t mark;                  /* in its file */
+    uint64_t watermark;             /* in its file */
     bool failing;                   /* a failed write was logged */
     struct cdc_position {           /* where recent reads ended */
         uint64_t segment, through, offset;
@@ -53,8 +53,8 @@ int cdc_store_append(struct cdc_store *s, uint64_t after, uint64_t through, stru
 int cdc_store_sync(struct cdc_store *s);
 /* after < s->last. out->lines points into text. Returns 0; ERR_*: try again later. */
 int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct cdc_chunk *out);
-/* Stores the mark, then deletes old segments. */
-void cdc_store_prune(struct cdc_store *s, uint64_t mark);
+/* Stores the watermark, then deletes old segments. */
+void cdc_store_prune(struct cdc_store *s, uint64_t watermark);
 uint64_t cdc_store_bytes(const struct cdc_store *s);
 
 struct cdc_feed {
@@ -67,7 +67,7 @@ struct cdc_feed {
     /* The job. */
     struct env_job job;
     bool reads, prunes;
-    uint64_t after, applied, mark;
+    uint64_t after, applied, watermark;
     int rc;
     struct buf text;
     struct cdc_chunk chunk;
@@ -88,11 +88,11 @@ struct cdc_sender {
     enum cdc_sender_state state;
     struct cdc_reader reader;
     struct env_timer timer;
-    struct buf lines;               /* all groups after the mark … */
+    struct buf lines;               /* all groups after the watermark … */
     uint64_t through;               /* … up to this index */
     bool delayed;                   /* the first of them has waited for batch_delay_ns */
     uint64_t asked_by, asked_until; /* of the last CDC_MESSAGE_DELIVER */
-    /* MISSING: this node and these voters lack the groups from the mark up to missing_until. */
+    /* MISSING: this node and these voters lack the groups from the watermark up to missing_until. */
     uint64_t missing_until, lacking[CDC_VOTERS_MAX];
     uint32_t lacking_count;
     uint64_t logged_until;
@@ -106,7 +106,8 @@ struct cdc_sender {
     struct err_text why;
 };
 void cdc_sender_init(struct cdc *c);
-void cdc_sender_restart(struct cdc *c); /* the role or the mark has changed, or the node stops */
+void cdc_sender_restart(
+    struct cdc *c); /* the role or the watermark has changed, or the node stops */
 void cdc_sender_tick(struct cdc *c);
 
 struct cdc {
@@ -115,8 +116,8 @@ struct cdc {
     struct cdc_owner owner;
     enum { CDC_OPENING, CDC_RUNNING, CDC_STOPPED } phase;
     bool leader;
-    uint64_t applied, mark;
-    uint64_t tick_applied, tick_mark; /* at the last tick */
+    uint64_t applied, watermark;
+    uint64_t tick_applied, tick_watermark; /* at the last tick */
     struct env_timer tick;
     struct cdc_counters counters;
     struct cdc_store store;

@@ -1,32 +1,32 @@
-/* cdc_sender.c — delivers the groups after the mark, one envelope at a time (operations.md §3.3).
+/* cdc_sender.c — delivers the groups after the watermark, one envelope at a time (operations.md §3.3).
  *
- *   IDLE ─► READING ─► (DELAYING ─► READING) ─► POSTING ⇄ BACKOFF ─► the mark advances ─► IDLE
- *              └─► MISSING ─► another voter advances the mark ─► IDLE
+ *   IDLE ─► READING ─► (DELAYING ─► READING) ─► POSTING ⇄ BACKOFF ─► the watermark advances ─► IDLE
+ *              └─► MISSING ─► another voter advances the watermark ─► IDLE
  *                     └─► no voter has the groups ─► POSTING a GAP event
  *
- * Every envelope starts directly after a mark, and a mark only advances over delivered groups. So
+ * Every envelope starts directly after a watermark, and a watermark only advances over delivered groups. So
  * the first copies of the groups arrive in order, also if two nodes send at the same time. */
 #include "cdc_int.h"
 #include <rq/json.h>
 
 static void send_to(struct cdc *c, uint64_t to, enum cdc_message_kind kind, uint64_t until)
 {
-    const struct cdc_message m = {.kind = kind, .mark = c->mark, .until = until};
+    const struct cdc_message m = {.kind = kind, .watermark = c->watermark, .until = until};
     (void)c->owner.send(c->owner.ctx, to, &m); /* the next tick repeats the exchange */
 }
 
-static void mark_broadcast(struct cdc *c)
+static void watermark_broadcast(struct cdc *c)
 {
     uint64_t ids[CDC_VOTERS_MAX];
 
     for (uint32_t i = c->owner.voters(c->owner.ctx, ids); i > 0; i--)
-        send_to(c, ids[i - 1], CDC_MESSAGE_MARK, 0);
+        send_to(c, ids[i - 1], CDC_MESSAGE_WATERMARK, 0);
 }
 
 static bool may_send(const struct cdc *c)
 {
     return c->phase == CDC_RUNNING && c->config->post &&
-           (c->leader || c->mark < c->sender.asked_until);
+           (c->leader || c->watermark < c->sender.asked_until);
 }
 
 /* ---- envelopes ------------------------------------------------------------------------------- */
@@ -86,29 +86,30 @@ static void read_start(struct cdc *c)
 
     buf_reset(&s->lines, CDC_KEEP_BYTES);
     buf_reset(&s->body, CDC_KEEP_BYTES);
-    s->through = s->reader.after = c->mark;
+    s->through = s->reader.after = c->watermark;
     s->state = may_send(c) ? CDC_SENDER_READING : CDC_SENDER_IDLE;
     if (s->state == CDC_SENDER_READING)
         cdc_read(c, &s->reader);
 }
 
-/* Continues with the lines after the mark. */
+/* Continues with the lines after the watermark. */
 static void proceed(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
 
-    if (!may_send(c) || s->through <= c->mark) {
+    if (!may_send(c) || s->through <= c->watermark) {
         read_start(c);
         return;
     }
-    buf_consume(&s->lines, buf_len(&s->lines) - cdc_lines_after(buf_slice(&s->lines), c->mark).len);
+    buf_consume(&s->lines,
+                buf_len(&s->lines) - cdc_lines_after(buf_slice(&s->lines), c->watermark).len);
     envelope_build(c);
     bool partial = s->body_groups > 0 && s->body_groups < c->config->batch_size;
     if (s->lines.failed || s->body.failed || (partial && !s->delayed && s->through >= c->applied)) {
         s->state = CDC_SENDER_DELAYING;
         env_timer_arm(&s->timer, c->config->batch_delay_ns);
     } else if (s->body_groups == 0) {
-        c->mark = s->through;
+        c->watermark = s->through;
         read_start(c);
     } else {
         s->delayed = false;
@@ -125,7 +126,7 @@ static void backoff_start(struct cdc *c)
 
     if ((s->attempts & (s->attempts - 1)) == 0) /* attempts 1, 2, 4, 8, … */
         env_warn(c->env, CDC_LOG, "attempt %llu to send the changes after index %llu failed: %s",
-                 (unsigned long long)s->attempts, (unsigned long long)c->mark, s->why.text);
+                 (unsigned long long)s->attempts, (unsigned long long)c->watermark, s->why.text);
     if (c->config->exponential)
         s->backoff_ns = s->backoff_ns > max_ns / 2 ? max_ns : 2 * s->backoff_ns;
     c->counters.retries++;
@@ -153,13 +154,13 @@ static void post_done(struct env_job *job)
         c->counters.sent += s->body_groups;
         c->counters.sent_bytes += buf_len(&s->body);
     }
-    if ((failed || s->rc == 0) && s->body_through > c->mark)
-        c->mark = s->body_through;
+    if ((failed || s->rc == 0) && s->body_through > c->watermark)
+        c->watermark = s->body_through;
     proceed(c);
     if (c->phase == CDC_STOPPED)
         c->owner.job_ended(c->owner.ctx);
     else
-        mark_broadcast(c);
+        watermark_broadcast(c);
 }
 
 static void timer_fired(struct env_timer *t)
@@ -190,8 +191,8 @@ static bool is_lacking(const struct cdc_sender *s, uint64_t id)
 static void missing_ask(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
-    const struct cdc_message m = {CDC_MESSAGE_DELIVER, c->mark, s->missing_until};
-    unsigned long long first = c->mark + 1, last = s->missing_until;
+    const struct cdc_message m = {CDC_MESSAGE_DELIVER, c->watermark, s->missing_until};
+    unsigned long long first = c->watermark + 1, last = s->missing_until;
     uint64_t ids[CDC_VOTERS_MAX];
     bool unreachable = false;
 
@@ -229,7 +230,7 @@ static void read_done(struct cdc_reader *r, const struct cdc_chunk *chunk)
     struct cdc *c = LIST_ENTRY(r, struct cdc, sender.reader);
     struct cdc_sender *s = &c->sender;
 
-    ASSERT(s->state == CDC_SENDER_READING && r->after == c->mark);
+    ASSERT(s->state == CDC_SENDER_READING && r->after == c->watermark);
     if (!chunk->missing) {
         (void)buf_append_slice(&s->lines, chunk->lines);
         s->through = chunk->through;
@@ -263,11 +264,11 @@ void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m)
 
     if (c->phase != CDC_RUNNING)
         return;
-    if (m->mark > c->mark) {
-        c->mark = m->mark;
+    if (m->watermark > c->watermark) {
+        c->watermark = m->watermark;
         cdc_sender_restart(c);
-    } else if (m->mark < c->mark) {
-        send_to(c, from, CDC_MESSAGE_MARK, 0);
+    } else if (m->watermark < c->watermark) {
+        send_to(c, from, CDC_MESSAGE_WATERMARK, 0);
     }
     if (m->kind == CDC_MESSAGE_DELIVER) {
         s->asked_by = from;
@@ -275,7 +276,7 @@ void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m)
         if (s->state == CDC_SENDER_IDLE)
             read_start(c);
     } else if (m->kind == CDC_MESSAGE_MISSING && s->state == CDC_SENDER_MISSING &&
-               m->mark == c->mark && m->until > c->mark && !is_lacking(s, from) &&
+               m->watermark == c->watermark && m->until > c->watermark && !is_lacking(s, from) &&
                s->lacking_count < CDC_VOTERS_MAX) {
         s->lacking[s->lacking_count++] = from;
         s->missing_until = m->until < s->missing_until ? m->until : s->missing_until;
@@ -286,7 +287,7 @@ void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m)
 void cdc_sender_tick(struct cdc *c)
 {
     if (c->leader && c->config->post)
-        mark_broadcast(c);
+        watermark_broadcast(c);
     if (c->sender.state == CDC_SENDER_MISSING)
         missing_ask(c);
 }

@@ -2,7 +2,7 @@
  *
  *   <store id>-<after>.changes   a segment: records for the entries after index `after`
  *       record: u32 checksum of the rest, u32 length of the lines, u64 through, lines
- *   mark                         one record without lines
+ *   watermark                         one record without lines
  *
  * A segment has all groups from `after` to `through` of its last valid record. The entries from
  * there to the next segment, and those before the first one, are missing. So an installed snapshot,
@@ -22,7 +22,7 @@ enum {
     HEAD_BYTES = 16,
     RECORD_BYTES = 64 * 1024, /* pending lines are written at this size */
     SEGMENT_BYTES = 8 * 1024 * 1024,
-    SEGMENTS_OF_HISTORY = 4, /* at least */
+    SEGMENTS_RETAINED = 4, /* at least */
     HEX_DIGITS = 16,
 };
 
@@ -178,7 +178,7 @@ int cdc_store_append(struct cdc_store *s, uint64_t after, uint64_t through, stru
     s->last_group = lines.len ? through : s->last_group;
     /* After a failure the lines stay pending, and the next call tries again. */
     uint64_t bytes = s->segments[s->count - 1].bytes + buf_len(&s->pending);
-    if (bytes >= SEGMENT_BYTES || bytes >= s->config->history_bytes / SEGMENTS_OF_HISTORY)
+    if (bytes >= SEGMENT_BYTES || bytes >= s->config->retention_bytes / SEGMENTS_RETAINED)
         (void)segment_begin(s, through);
     else if (buf_len(&s->pending) >= RECORD_BYTES)
         (void)flush(s);
@@ -237,16 +237,16 @@ int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct
     return rc;
 }
 
-/* ---- the mark and old segments --------------------------------------------------------------- */
+/* ---- the watermark and old segments --------------------------------------------------------------- */
 
-static int mark_write(struct cdc_store *s, uint64_t mark)
+static int watermark_write(struct cdc_store *s, uint64_t watermark)
 {
     const struct path next = path_of(s, "mark.new"), path = path_of(s, "mark");
     struct env_file *f = NULL;
 
     int rc = env_file_open(s->env, next.text, ENV_FILE_CREATE, &f);
     if (rc == 0)
-        rc = record_write(s, f, 0, mark, slice_str(""));
+        rc = record_write(s, f, 0, watermark, slice_str(""));
     if (rc == 0)
         must_be_synced(s, env_file_sync(f));
     env_file_close(f);
@@ -277,31 +277,32 @@ static bool lacks_space(const struct cdc_store *s)
 
 /* Ends the last segment early, so that it can be deleted. Delivered lines that cannot be written
  * are dropped: they would block the snapshot that frees the log. */
-static void segment_end_for_space(struct cdc_store *s, uint64_t mark)
+static void segment_end_for_space(struct cdc_store *s, uint64_t watermark)
 {
     const struct cdc_segment g = s->segments[s->count - 1];
     const uint64_t last = s->last;
 
     if (g.bytes + buf_len(&s->pending) <= atomic_load(&s->reserve_bytes) / 16 || !lacks_space(s))
         return;
-    if (s->count == 1 && (!s->config->post || last <= mark) && flush(s) != 0) {
+    if (s->count == 1 && (!s->config->post || last <= watermark) && flush(s) != 0) {
         buf_reset(&s->pending, CDC_KEEP_BYTES);
         s->last = s->written;
     }
     (void)segment_begin(s, last);
 }
 
-void cdc_store_prune(struct cdc_store *s, uint64_t mark)
+void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
 {
     /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
-    mark = mark < s->last ? mark : s->last;
-    if (mark > s->mark && mark_write(s, mark) == 0)
-        s->mark = mark;
-    segment_end_for_space(s, mark);
+    watermark = watermark < s->last ? watermark : s->last;
+    if (watermark > s->watermark && watermark_write(s, watermark) == 0)
+        s->watermark = watermark;
+    segment_end_for_space(s, watermark);
     while (s->count > 1) {
         const struct path path = segment_path(s, s->segments[0].after);
-        bool delivered = !s->config->post || s->segments[1].after <= mark;
-        if (cdc_store_bytes(s) <= (delivered ? s->config->history_bytes : s->config->queue_bytes) &&
+        bool delivered = !s->config->post || s->segments[1].after <= watermark;
+        if (cdc_store_bytes(s) <=
+                (delivered ? s->config->retention_bytes : s->config->queue_bytes) &&
             !(delivered && lacks_space(s)))
             return;
         int rc = env_file_remove(s->env, path.text);
@@ -389,8 +390,8 @@ static int tail_recover(struct cdc_store *s)
     return rc ? rc : env_dir_sync(s->env, s->dir);
 }
 
-/* Without a valid mark, the stored groups are delivered again. */
-static int mark_read(struct cdc_store *s)
+/* Without a valid watermark, the stored groups are delivered again. */
+static int watermark_read(struct cdc_store *s)
 {
     const struct path path = path_of(s, "mark");
     struct cdc_position p = {0};
@@ -401,7 +402,7 @@ static int mark_read(struct cdc_store *s)
         rc = record_read(s, f, &p, &s->pending);
     env_file_close(f);
     buf_reset(&s->pending, 0);
-    s->mark = p.through;
+    s->watermark = p.through;
     return rc == ERR_NOT_FOUND || rc == ERR_EOF ? 0 : rc;
 }
 
@@ -413,7 +414,7 @@ int cdc_store_open(struct cdc_store *s, uint64_t id)
     if (rc == 0)
         rc = segments_list(s);
     if (rc == 0)
-        rc = mark_read(s);
+        rc = watermark_read(s);
     if (rc == 0)
         rc = tail_recover(s);
     if (rc)

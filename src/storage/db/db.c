@@ -119,7 +119,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     ASSERT(!d->files.shm[0] && !d->writer.conn);
     d->files.live.on = d->config.live;
     d->files.shared.on = d->config.shared;
-    d->files.stores[DB_SLOT_MAIN].mark = d->config.mark;
+    d->files.stores[DB_SLOT_MAIN].tag = d->config.tag;
     int rc = remove_old(&d->files, in_place, why);
     if (rc == 0)
         rc = remove_old(&d->keys.files, false, why);
@@ -169,7 +169,7 @@ void db_disconnect(struct db *d)
 
 void db_close(struct db *d)
 {
-    if (d->config.mark && d->files.shm[0])
+    if (d->config.tag && d->files.shm[0])
         db_checkpoint_all(d);
     db_disconnect(d);
     files_fini(&d->files);

@@ -26,7 +26,7 @@ struct db_backing {
     /* Reads borrowed content, which is complete and read-only. */
     int (*read)(void *ctx, void *dst, size_t len, uint64_t offset);
     void *read_ctx;
-    uint64_t mark, unmarked; /* see db_config.mark; the bytes that it replaces in the file */
+    uint64_t tag, untagged; /* see db_config.tag; the bytes that it replaces in the file */
 };
 int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got);
 int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t offset);

@@ -1,5 +1,5 @@
 /* log_store.c — public functions of the log: open, append, read, compact; hard state and commit
- * mark. Each function checks its arguments and returns ERR_IO if the log is poisoned. */
+ * hint. Each function checks its arguments and returns ERR_IO if the log is poisoned. */
 #include "log_store_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
@@ -43,7 +43,7 @@ static void found_fill(const struct log_store *l, struct log_store_recovered *fo
     found->compacted_index = log_store_base(l, &found->compacted_term);
     found->first_index = found->compacted_index + 1;
     found->last_index = l->last_index;
-    found->marked_index = l->mark.commit_index;
+    found->hinted_index = l->hint.commit_index;
 }
 
 int log_store_open(struct env *e, const struct log_store_config *config, uint64_t store_id_if_fresh,
@@ -74,8 +74,8 @@ int log_store_open(struct env *e, const struct log_store_config *config, uint64_
 
 void log_store_close(struct log_store *l)
 {
-    /* With a current mark, the next open can tell a torn tail from damage. */
-    if (!l->poisoned && log_store_mark(l, 0))
+    /* With a current hint, the next open can tell a torn tail from damage. */
+    if (!l->poisoned && log_store_hint(l, 0))
         l->poisoned = true;
     log_store_destroy(l);
 }
@@ -90,7 +90,7 @@ static int entry_get(struct log_store *l, uint64_t index, struct wire_entry *e)
     const uint8_t *p;
     uint64_t offset;
     struct segment *s = log_store_index_find(l, index, &offset);
-    int rc = log_store_window_get(l, s, offset, LOG_STORE_MARK_BYTES, &p);
+    int rc = log_store_window_get(l, s, offset, LOG_STORE_HEAD_BYTES, &p);
 
     if (rc)
         return rc;
@@ -98,12 +98,12 @@ static int entry_get(struct log_store *l, uint64_t index, struct wire_entry *e)
         return ERR_CORRUPT;
     if (offset + log_store_entry_bytes(r.length) > s->end)
         return ERR_CORRUPT;
-    rc = log_store_window_get(l, s, offset, LOG_STORE_MARK_BYTES + (size_t)r.length, &p);
+    rc = log_store_window_get(l, s, offset, LOG_STORE_HEAD_BYTES + (size_t)r.length, &p);
     if (rc)
         return rc;
     e->term = r.term;
     e->kind = (enum raft_entry_kind)r.kind;
-    e->payload = slice_of(p + LOG_STORE_MARK_BYTES, r.length);
+    e->payload = slice_of(p + LOG_STORE_HEAD_BYTES, r.length);
     return crc32c(0, e->payload.data, e->payload.len) == r.aux ? 0 : ERR_CORRUPT;
 }
 
@@ -210,7 +210,7 @@ int log_store_reset(struct log_store *l, uint64_t index, uint64_t term)
     return rc ? rc : log_store_compact(l, index, term);
 }
 
-/* ---- hard state and mark --------------------------------------------------------------------- */
+/* ---- hard state and hint --------------------------------------------------------------------- */
 
 int log_store_hard_save(struct log_store *l, const struct raft_hard *hard)
 {
@@ -233,18 +233,18 @@ int log_store_identity_save(struct log_store *l, uint64_t cluster_id)
     return log_store_hard_put(l);
 }
 
-int log_store_mark(struct log_store *l, uint64_t commit_index)
+int log_store_hint(struct log_store *l, uint64_t commit_index)
 {
     if (l->poisoned)
         return ERR_IO;
     if (commit_index > l->last_index)
-        commit_index = l->last_index; /* a mark covers only existing entries */
-    if (commit_index <= l->mark.commit_index && l->mark.batch == l->batch)
+        commit_index = l->last_index; /* a hint covers only existing entries */
+    if (commit_index <= l->hint.commit_index && l->hint.batch == l->batch)
         return 0;
-    if (commit_index > l->mark.commit_index)
-        l->mark.commit_index = commit_index;
-    l->mark.batch = l->batch;
-    return log_store_mark_put(l);
+    if (commit_index > l->hint.commit_index)
+        l->hint.commit_index = commit_index;
+    l->hint.batch = l->batch;
+    return log_store_hint_put(l);
 }
 
 /* ---- statistics and invariants --------------------------------------------------------------- */
@@ -276,7 +276,7 @@ static void segment_check(const struct log_store *l, const struct segment *s, ui
     ASSERT(s->base_index == *next);
     for (uint32_t i = 1; i < s->count; i++)
         ASSERT(s->at[i - 1] < s->at[i]);
-    ASSERT((uint64_t)s->at[s->count - 1] * 8 + LOG_STORE_MARK_BYTES <= s->end);
+    ASSERT((uint64_t)s->at[s->count - 1] * 8 + LOG_STORE_HEAD_BYTES <= s->end);
     *next += s->count;
 }
 
@@ -290,6 +290,6 @@ void log_store_check(const struct log_store *l)
         ASSERT(i == 0 || l->segments[i]->head.number == l->segments[i - 1]->head.number + 1);
     }
     ASSERT(next == l->last_index);
-    ASSERT(l->mark.batch <= l->batch);
+    ASSERT(l->hint.batch <= l->batch);
     ASSERT(l->hard.store_id != 0 && l->hard.number != 0);
 }

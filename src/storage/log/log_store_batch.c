@@ -67,7 +67,7 @@ static int writer_payload(struct writer *w, struct slice payload)
 
 static uint64_t batch_bytes(const struct log_store_batch *b)
 {
-    uint64_t bytes = LOG_STORE_MARK_BYTES;
+    uint64_t bytes = LOG_STORE_HEAD_BYTES;
 
     for (uint32_t i = 0; i < b->count; i++)
         bytes += log_store_entry_bytes(b->entries[i].payload.len);
@@ -79,7 +79,7 @@ static int entry_put(struct writer *w, const struct log_store_seg_head *h,
                      const struct log_store_batch *b, uint32_t i, uint32_t *chain)
 {
     const struct wire_entry *e = &b->entries[i];
-    uint8_t head[LOG_STORE_MARK_BYTES];
+    uint8_t head[LOG_STORE_HEAD_BYTES];
     struct log_store_rec r = {
         .type = LOG_STORE_REC_ENTRY,
         .kind = (uint8_t)e->kind,
@@ -101,7 +101,7 @@ static int batch_put(struct log_store *l, struct segment *s, const struct log_st
                      uint32_t *chain)
 {
     struct writer w = {.l = l, .file = s->file, .offset = s->end};
-    uint8_t head[LOG_STORE_MARK_BYTES];
+    uint8_t head[LOG_STORE_HEAD_BYTES];
     struct log_store_rec r = {
         .type = LOG_STORE_REC_BATCH,
         .kind = (uint8_t)b->kind,
@@ -170,7 +170,7 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
         batch_invalidate(s);
         return rc == ERR_NOSPC && !l->poisoned ? ERR_NOSPC : log_store_poison(l, ERR_IO);
     }
-    uint64_t at = s->end + LOG_STORE_MARK_BYTES;
+    uint64_t at = s->end + LOG_STORE_HEAD_BYTES;
     log_store_batch_adopt(l, b, chain, s->end + bytes);
     for (uint32_t i = 0; i < b->count; i++) {
         log_store_index_push(l, at, b->entries[i].term);

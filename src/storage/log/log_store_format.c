@@ -117,7 +117,7 @@ int log_store_hard_rec_get(const uint8_t in[LOG_STORE_SECTOR], struct log_store_
     return h->number != 0 && h->store_id != 0 ? 0 : ERR_CORRUPT;
 }
 
-void log_store_mark_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_store_mark_rec *m)
+void log_store_hint_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_store_hint_rec *m)
 {
     sector_begin(out, "rqlogmrk");
     put_u64(out + 16, m->store_id);
@@ -126,13 +126,13 @@ void log_store_mark_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_stor
     sector_end(out);
 }
 
-int log_store_mark_rec_get(const uint8_t in[LOG_STORE_SECTOR], struct log_store_mark_rec *m)
+int log_store_hint_rec_get(const uint8_t in[LOG_STORE_SECTOR], struct log_store_hint_rec *m)
 {
     int rc = sector_check(in, "rqlogmrk");
 
     if (rc)
         return rc;
-    *m = (struct log_store_mark_rec){
+    *m = (struct log_store_hint_rec){
         .store_id = get_u64(in + 16),
         .batch = get_u64(in + 24),
         .commit_index = get_u64(in + 32),
@@ -155,7 +155,7 @@ static uint32_t chain_of(uint32_t prev_chain, uint32_t check)
     return crc32c(prev_chain, bytes, sizeof(bytes));
 }
 
-void log_store_rec_put(uint8_t out[LOG_STORE_MARK_BYTES], const struct log_store_seg_head *h,
+void log_store_rec_put(uint8_t out[LOG_STORE_HEAD_BYTES], const struct log_store_seg_head *h,
                        uint32_t prev_chain, struct log_store_rec *r)
 {
     ASSERT(r->batch != 0);
@@ -168,18 +168,18 @@ void log_store_rec_put(uint8_t out[LOG_STORE_MARK_BYTES], const struct log_store
     put_u64(out + 24, r->batch);
     put_u64(out + 32, r->index);
     put_u64(out + 40, r->term);
-    r->check = crc32c(h->seed, out + 12, LOG_STORE_MARK_BYTES - 12);
+    r->check = crc32c(h->seed, out + 12, LOG_STORE_HEAD_BYTES - 12);
     r->chain = chain_of(prev_chain, r->check);
     put_u32(out + 4, r->check);
     put_u32(out + 8, r->chain);
 }
 
-bool log_store_rec_get(const uint8_t in[LOG_STORE_MARK_BYTES], const struct log_store_seg_head *h,
+bool log_store_rec_get(const uint8_t in[LOG_STORE_HEAD_BYTES], const struct log_store_seg_head *h,
                        struct log_store_rec *r)
 {
     if (get_u32(in) != tag_of(h))
         return false;
-    if (get_u32(in + 4) != crc32c(h->seed, in + 12, LOG_STORE_MARK_BYTES - 12))
+    if (get_u32(in + 4) != crc32c(h->seed, in + 12, LOG_STORE_HEAD_BYTES - 12))
         return false;
     if ((in[12] != LOG_STORE_REC_BATCH && in[12] != LOG_STORE_REC_ENTRY) || get_u16(in + 14) != 0)
         return false;

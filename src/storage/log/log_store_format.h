@@ -22,7 +22,7 @@
  *   number - 1, and the chain value there (0: this is the first segment).
  *
  * Batch: one batch head, then its entries. Batch heads and entry heads have the same 48-byte
- * format, called a mark. Its payload follows an entry head, with zeros up to a multiple of 8:
+ * format, called a head. Its payload follows an entry head, with zeros up to a multiple of 8:
  *
  *   0     4       8       12     13     14    16       20      24      32      40     48
  *   | tag | check | chain | type | kind | 0   | length | aux   | batch | index | term | payload …
@@ -30,7 +30,7 @@
  *
  *   tag     upper half of the segment's nonce
  *   check   crc32c seeded with the segment head's crc, over bytes 12 … 48
- *   chain   crc32c seeded with the predecessor's chain (the first mark of a segment: with the
+ *   chain   crc32c seeded with the predecessor's chain (the first head of a segment: with the
  *           segment head's crc), over check
  *   type    1 batch head, 2 entry
  *   kind    batch: 1 append, 2 reset, 3 void; entry: enum raft_entry_kind
@@ -46,7 +46,7 @@
  *           | magic  | version | crc | number | store id | cluster id | term | vote |
  *           56     57      64              72             80      512
  *           | copy | zeros | missing index | missing term | zeros |
- *   mark    4096     4104      4108  4112       4120    4128            4608
+ *   hint    4096     4104      4108  4112       4120    4128            4608
  *           | magic  | version | crc | store id | batch | commit index  | zeros | */
 #ifndef RQ_LOG_STORE_FORMAT_H
 #define RQ_LOG_STORE_FORMAT_H
@@ -59,8 +59,8 @@
 enum {
     LOG_STORE_VERSION = 2, /* 1 had the same layout, but its entries contained SQL text */
     LOG_STORE_SECTOR = 512,
-    LOG_STORE_MARK_BYTES = 48,
-    LOG_STORE_MARK_OFFSET = 4096, /* offset of the commit mark in hard.a and hard.b */
+    LOG_STORE_HEAD_BYTES = 48,
+    LOG_STORE_HINT_OFFSET = 4096, /* offset of the commit hint in hard.a and hard.b */
     LOG_STORE_HARD_BYTES = 8192,  /* size of hard.a and hard.b */
 };
 
@@ -96,13 +96,13 @@ struct log_store_hard_rec {
     char copy; /* 'a' or 'b'; a record with the other letter is invalid */
 };
 
-struct log_store_mark_rec {
+struct log_store_hint_rec {
     uint64_t store_id;
     uint64_t batch; /* batches up to this number were synced */
     uint64_t commit_index;
 };
 
-/* Each put function fills the complete sector (or mark). Each get function validates all bytes. It
+/* Each put function fills the complete sector (or head). Each get function validates all bytes. It
  * returns 0, ERR_CORRUPT, or ERR_VERSION (valid checksum, but written by a newer program). */
 void log_store_seg_head_put(uint8_t out[LOG_STORE_SECTOR], struct log_store_seg_head *h);
 int log_store_seg_head_get(const uint8_t in[LOG_STORE_SECTOR],
@@ -110,18 +110,18 @@ int log_store_seg_head_get(const uint8_t in[LOG_STORE_SECTOR],
 void log_store_hard_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_store_hard_rec *h);
 int log_store_hard_rec_get(const uint8_t in[LOG_STORE_SECTOR],
                            struct log_store_hard_rec *h) MUST_USE;
-void log_store_mark_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_store_mark_rec *m);
-int log_store_mark_rec_get(const uint8_t in[LOG_STORE_SECTOR],
-                           struct log_store_mark_rec *m) MUST_USE;
+void log_store_hint_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_store_hint_rec *m);
+int log_store_hint_rec_get(const uint8_t in[LOG_STORE_SECTOR],
+                           struct log_store_hint_rec *m) MUST_USE;
 /* Returns true for an undamaged hard state of an earlier version. */
 bool log_store_hard_rec_is_older(const uint8_t in[LOG_STORE_SECTOR]);
 
-/* Encode r. prev_chain: chain value of the preceding mark. Sets r->check and r->chain. */
-void log_store_rec_put(uint8_t out[LOG_STORE_MARK_BYTES], const struct log_store_seg_head *h,
+/* Encode r. prev_chain: chain value of the preceding head. Sets r->check and r->chain. */
+void log_store_rec_put(uint8_t out[LOG_STORE_HEAD_BYTES], const struct log_store_seg_head *h,
                        uint32_t prev_chain, struct log_store_rec *r);
-/* Returns true if the bytes are a mark that was written during this use of the segment file, at any
+/* Returns true if the bytes are a head that was written during this use of the segment file, at any
  * offset. It does not check the chain; log_store_rec_follows does. */
-bool log_store_rec_get(const uint8_t in[LOG_STORE_MARK_BYTES], const struct log_store_seg_head *h,
+bool log_store_rec_get(const uint8_t in[LOG_STORE_HEAD_BYTES], const struct log_store_seg_head *h,
                        struct log_store_rec *r) MUST_USE;
 bool log_store_rec_follows(const struct log_store_rec *r, uint32_t prev_chain) MUST_USE;
 
@@ -132,7 +132,7 @@ static inline uint64_t log_store_align(uint64_t n, uint64_t to) /* `to` is a pow
 /* Size of an entry in the file, including head and padding. */
 static inline uint64_t log_store_entry_bytes(uint64_t payload_bytes)
 {
-    return LOG_STORE_MARK_BYTES + log_store_align(payload_bytes, 8);
+    return LOG_STORE_HEAD_BYTES + log_store_align(payload_bytes, 8);
 }
 
 #endif

@@ -1,12 +1,12 @@
-/* log_store_hard.c — stores term, vote and ids in two copies, and the commit mark.
+/* log_store_hard.c — stores term, vote and ids in two copies, and the commit hint.
  *
  * A save writes A, syncs, writes B, syncs. So at least one copy on disk is always valid, and a copy
  * is only overwritten while the other one is durable. Writing in place costs a third of an atomic
  * replacement by rename.
  *
- * The mark is written without a sync, alternately to A and B, so that one copy survives a torn
- * write of the other. It contains only what was already true when it was written, so an old mark is
- * harmless. An invalid mark is ignored. */
+ * The hint is written without a sync, alternately to A and B, so that one copy survives a torn
+ * write of the other. It contains only what was already true when it was written, so an old hint is
+ * harmless. An invalid hint is ignored. */
 #include "log_store_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -40,7 +40,7 @@ static int copy_inspect(struct log_store *l, unsigned i, struct log_store_hard_f
 {
     struct env_file *f = l->hard_file[i];
     uint8_t sector[LOG_STORE_SECTOR];
-    struct log_store_mark_rec mark;
+    struct log_store_hint_rec hint;
 
     if (sector_read(f, 0, sector))
         return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
@@ -48,10 +48,10 @@ static int copy_inspect(struct log_store *l, unsigned i, struct log_store_hard_f
     if (rc == ERR_VERSION)
         return err_set(why, rc, "%s/%s: written by a newer program", l->dir, copy_name[i]);
     found->good[i] = rc == 0 && found->rec[i].copy == "ab"[i];
-    if (sector_read(f, LOG_STORE_MARK_OFFSET, sector))
+    if (sector_read(f, LOG_STORE_HINT_OFFSET, sector))
         return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
-    if (log_store_mark_rec_get(sector, &mark) == 0 && mark.batch > found->mark.batch)
-        found->mark = mark;
+    if (log_store_hint_rec_get(sector, &hint) == 0 && hint.batch > found->hint.batch)
+        found->hint = hint;
     return 0;
 }
 
@@ -121,13 +121,13 @@ int log_store_hard_put(struct log_store *l)
     return rc ? rc : copy_write(l, 1);
 }
 
-int log_store_mark_put(struct log_store *l)
+int log_store_hint_put(struct log_store *l)
 {
     uint8_t sector[LOG_STORE_SECTOR];
 
-    log_store_mark_rec_put(sector, &l->mark);
-    l->mark_turn ^= 1U;
-    if (env_file_write(l->hard_file[l->mark_turn], sector, sizeof(sector), LOG_STORE_MARK_OFFSET))
+    log_store_hint_rec_put(sector, &l->hint);
+    l->hint_turn ^= 1U;
+    if (env_file_write(l->hard_file[l->hint_turn], sector, sizeof(sector), LOG_STORE_HINT_OFFSET))
         return log_store_poison(l, ERR_IO);
     return 0;
 }

@@ -58,12 +58,12 @@ struct log_store {
     /* End of the log. Invariant: between calls, all entries are durable. */
     uint64_t last_index, last_term;
     uint64_t batch; /* number of the last batch */
-    uint32_t chain; /* chain value of the last mark */
+    uint32_t chain; /* chain value of the last head */
 
     struct env_file *hard_file[2]; /* hard.a, hard.b */
     struct log_store_hard_rec hard;
-    struct log_store_mark_rec mark;
-    unsigned mark_turn; /* index of the copy that gets the next mark */
+    struct log_store_hint_rec hint;
+    unsigned hint_turn; /* index of the copy that gets the next hint */
 
     uint8_t *out; /* encoding buffer of LOG_STORE_CHUNK_BYTES; allocated at the first write */
     struct window window;
@@ -138,7 +138,7 @@ struct log_store_hard_found {
     bool there[2];
     bool good[2];
     struct log_store_hard_rec rec[2];
-    struct log_store_mark_rec mark; /* the mark with the higher batch number; batch 0: none */
+    struct log_store_hint_rec hint; /* the hint with the higher batch number; batch 0: none */
 };
 int log_store_hard_inspect(struct log_store *l, struct log_store_hard_found *found,
                            struct err_text *why) MUST_USE;
@@ -149,7 +149,7 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
                             bool *repaired) MUST_USE;
 /* Write l->hard with the next record number to both copies. */
 int log_store_hard_put(struct log_store *l) MUST_USE;
-int log_store_mark_put(struct log_store *l) MUST_USE;
+int log_store_hint_put(struct log_store *l) MUST_USE;
 void log_store_hard_close(struct log_store *l);
 
 /* ---- log_store_recover.c

@@ -7,8 +7,8 @@
  *
  * Torn or damaged: a segment with a successor ends at the offset in the successor's head. All
  * batches before that offset were synced, so an invalid one is damage. In the last segment, an
- * invalid mark is damage if there is proof that its batch was synced: either a mark of a later
- * batch after it, because that is only written after the sync has returned, or the commit mark.
+ * invalid head is damage if there is proof that its batch was synced: either a head of a later
+ * batch after it, because that is only written after the sync has returned, or the commit hint.
  * Otherwise the batch was never acknowledged: a torn tail. It is replaced by a void batch with a
  * number above those of all remains after it.
  *
@@ -169,9 +169,9 @@ static int hard_choose(struct recovery *r)
                        l->dir);
     bool b = h->good[1] && (!h->good[0] || h->rec[1].number > h->rec[0].number);
     l->hard = h->rec[b];
-    if (h->mark.store_id == l->hard.store_id)
-        l->mark = h->mark;
-    l->mark.store_id = l->hard.store_id;
+    if (h->hint.store_id == l->hard.store_id)
+        l->hint = h->hint;
+    l->hint.store_id = l->hard.store_id;
     return 0;
 }
 
@@ -203,15 +203,15 @@ static int verdict_bad(struct recovery *r, uint64_t offset)
     return VERDICT_BAD;
 }
 
-/* Reads a valid mark at offset that follows `chain` into *out. */
+/* Reads a valid head at offset that follows `chain` into *out. */
 static int rec_read(struct recovery *r, struct segment *s, uint64_t offset, uint32_t chain,
                     struct log_store_rec *out, int *rc)
 {
     const uint8_t *p;
 
-    if (offset + LOG_STORE_MARK_BYTES > s->head.file_bytes)
+    if (offset + LOG_STORE_HEAD_BYTES > s->head.file_bytes)
         return verdict_bad(r, offset);
-    *rc = log_store_window_get(r->l, s, offset, LOG_STORE_MARK_BYTES, &p);
+    *rc = log_store_window_get(r->l, s, offset, LOG_STORE_HEAD_BYTES, &p);
     if (*rc)
         return VERDICT_STOP;
     if (!log_store_rec_get(p, &s->head, out) || !log_store_rec_follows(out, chain))
@@ -226,10 +226,10 @@ static int entry_read(struct recovery *r, struct segment *s, uint64_t offset, ui
 
     if (offset + log_store_entry_bytes(e->length) > end)
         return verdict_bad(r, offset);
-    *rc = log_store_window_get(r->l, s, offset, LOG_STORE_MARK_BYTES + (size_t)e->length, &p);
+    *rc = log_store_window_get(r->l, s, offset, LOG_STORE_HEAD_BYTES + (size_t)e->length, &p);
     if (*rc)
         return VERDICT_STOP;
-    if (crc32c(0, p + LOG_STORE_MARK_BYTES, e->length) != e->aux)
+    if (crc32c(0, p + LOG_STORE_HEAD_BYTES, e->length) != e->aux)
         return verdict_bad(r, offset);
     return VERDICT_WHOLE;
 }
@@ -266,7 +266,7 @@ static int batch_read(struct recovery *r, struct segment *s, int *rc)
         *rc = corrupt(r, s->head.number, s->end, "intact batch that does not belong here");
         return VERDICT_STOP;
     }
-    uint64_t at = s->end + LOG_STORE_MARK_BYTES, end = s->end + (uint64_t)head.length * 8;
+    uint64_t at = s->end + LOG_STORE_HEAD_BYTES, end = s->end + (uint64_t)head.length * 8;
     uint32_t chain = head.chain;
     r->entry_count = 0;
     for (uint32_t i = 0; i < head.aux; i++) {
@@ -407,7 +407,7 @@ static int segments_read(struct recovery *r)
 
 /* ---- torn or damaged tail -------------------------------------------------------------------- */
 
-/* Finds valid marks in the len bytes at p. A mark that is cut off at the end is found in the next
+/* Finds valid heads in the len bytes at p. A head that is cut off at the end is found in the next
  * window. */
 static void remains_inspect(const struct segment *s, const uint8_t *p, size_t len,
                             uint64_t *highest)
@@ -416,12 +416,12 @@ static void remains_inspect(const struct segment *s, const uint8_t *p, size_t le
     uint8_t tag_first = (uint8_t)(s->head.nonce >> 32);
     struct log_store_rec m;
 
-    for (size_t at = 0; at + LOG_STORE_MARK_BYTES <= len; at += 8)
+    for (size_t at = 0; at + LOG_STORE_HEAD_BYTES <= len; at += 8)
         if (p[at] == tag_first && log_store_rec_get(p + at, &s->head, &m) && m.batch > *highest)
             *highest = m.batch;
 }
 
-/* Returns the highest batch number of all valid marks from offset on. Marks are at multiples of
+/* Returns the highest batch number of all valid heads from offset on. Heads are at multiples of
  * 8. */
 static int remains_scan(struct recovery *r, struct segment *s, uint64_t offset, uint64_t *highest)
 {
@@ -452,7 +452,7 @@ static int tail_check(struct recovery *r)
                        (unsigned long long)s->head.number);
     if (highest > l->batch + 1)
         return corrupt(r, s->head.number, r->bad_offset, "bad record, followed by a later batch");
-    if (l->mark.batch > l->batch)
+    if (l->hint.batch > l->batch)
         return corrupt(r, s->head.number, r->bad_offset,
                        "bad or missing record of a batch known to be synced");
     r->torn = highest == l->batch + 1;
@@ -522,7 +522,7 @@ static int directory_create(struct recovery *r, uint64_t store_id)
     int rc = log_store_hard_create(l, store_id);
     if (rc == 0)
         rc = log_store_segment_make(l, 0);
-    l->mark.store_id = store_id;
+    l->hint.store_id = store_id;
     return rc ? err_set(r->why, rc, "%s: cannot be created: %s", l->dir, err_text_of(rc)) : 0;
 }
 

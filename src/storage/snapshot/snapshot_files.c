@@ -6,22 +6,22 @@
 static const char *const record_name[2] = {"record.a", "record.b"};
 static const char *const set_name[SNAPSHOT_SET_COUNT] = {"main", "keys", "load"};
 
-char *snapshot_path_of(const struct snapshot_store *im, const char *name)
+char *snapshot_path_of(const struct snapshot_store *store, const char *name)
 {
-    size_t dir_len = strlen(im->dir), name_len = strlen(name);
+    size_t dir_len = strlen(store->dir), name_len = strlen(name);
     char *path = mem_must_alloc(dir_len + name_len + 2);
 
-    memcpy(path, im->dir, dir_len);
+    memcpy(path, store->dir, dir_len);
     path[dir_len] = '/';
     memcpy(path + dir_len + 1, name, name_len + 1);
     return path;
 }
 
-int snapshot_file_open(struct snapshot_store *im, const char *name, unsigned flags,
+int snapshot_file_open(struct snapshot_store *store, const char *name, unsigned flags,
                        struct env_file **out)
 {
-    char *path = snapshot_path_of(im, name);
-    int rc = env_file_open(im->env, path, flags, out);
+    char *path = snapshot_path_of(store, name);
+    int rc = env_file_open(store->env, path, flags, out);
 
     mem_free(path);
     return rc;
@@ -36,40 +36,40 @@ void snapshot_set_name(char out[SNAPSHOT_NAME_MAX], uint64_t generation, enum sn
                    set_name[set], table ? ".sums" : "");
 }
 
-static int generation_file(struct snapshot_store *im, uint64_t generation, enum snapshot_set set,
+static int generation_file(struct snapshot_store *store, uint64_t generation, enum snapshot_set set,
                            bool table, bool empty, struct env_file **out)
 {
     char name[SNAPSHOT_NAME_MAX];
 
     snapshot_set_name(name, generation, set, table);
-    int rc = snapshot_file_open(im, name, empty ? ENV_FILE_CREATE : 0, out);
+    int rc = snapshot_file_open(store, name, empty ? ENV_FILE_CREATE : 0, out);
     if (rc == 0 && empty)
         rc = env_file_truncate(*out, 0);
     return rc;
 }
 
 /* A snapshot from a program version without loads does not have these files. */
-static int load_files_make(struct snapshot_store *im, uint64_t generation,
+static int load_files_make(struct snapshot_store *store, uint64_t generation,
                            struct snapshot_pages *load)
 {
     env_file_close(load->pages);
     load->pages = NULL;
-    int rc = generation_file(im, generation, SNAPSHOT_LOAD, false, true, &load->pages);
+    int rc = generation_file(store, generation, SNAPSHOT_LOAD, false, true, &load->pages);
     if (rc == 0)
-        rc = generation_file(im, generation, SNAPSHOT_LOAD, true, true, &load->table);
-    return rc ? rc : env_dir_sync(im->env, im->dir);
+        rc = generation_file(store, generation, SNAPSHOT_LOAD, true, true, &load->table);
+    return rc ? rc : env_dir_sync(store->env, store->dir);
 }
 
-int snapshot_set_open(struct snapshot_store *im, uint64_t generation, enum snapshot_set set,
+int snapshot_set_open(struct snapshot_store *store, uint64_t generation, enum snapshot_set set,
                       bool empty, struct snapshot_pages *out)
 {
-    int rc = generation_file(im, generation, set, false, empty, &out->pages);
+    int rc = generation_file(store, generation, set, false, empty, &out->pages);
     if (rc == 0)
-        rc = generation_file(im, generation, set, true, empty, &out->table);
+        rc = generation_file(store, generation, set, true, empty, &out->table);
     return rc;
 }
 
-static int generation_open(struct snapshot_store *im, uint64_t generation, bool empty,
+static int generation_open(struct snapshot_store *store, uint64_t generation, bool empty,
                            bool but_main, struct snapshot_pages set[SNAPSHOT_SET_COUNT])
 {
     int rc = 0;
@@ -77,29 +77,29 @@ static int generation_open(struct snapshot_store *im, uint64_t generation, bool 
     ASSERT(generation != 0);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         if (i == SNAPSHOT_MAIN && but_main)
-            rc = generation_file(im, generation, SNAPSHOT_MAIN, true, empty, &set[i].table);
+            rc = generation_file(store, generation, SNAPSHOT_MAIN, true, empty, &set[i].table);
         else
-            rc = snapshot_set_open(im, generation, (enum snapshot_set)i, empty, &set[i]);
-        if (rc == ERR_NOT_FOUND && i == SNAPSHOT_LOAD && im->now.metadata.set[i].page_count == 0)
-            rc = load_files_make(im, generation, &set[i]);
+            rc = snapshot_set_open(store, generation, (enum snapshot_set)i, empty, &set[i]);
+        if (rc == ERR_NOT_FOUND && i == SNAPSHOT_LOAD && store->now.metadata.set[i].page_count == 0)
+            rc = load_files_make(store, generation, &set[i]);
     }
     return rc;
 }
 
-int snapshot_generation_open(struct snapshot_store *im, uint64_t generation, bool empty,
+int snapshot_generation_open(struct snapshot_store *store, uint64_t generation, bool empty,
                              struct snapshot_pages set[SNAPSHOT_SET_COUNT])
 {
-    return generation_open(im, generation, empty, false, set);
+    return generation_open(store, generation, empty, false, set);
 }
 
-int snapshot_present_open(struct snapshot_store *im, uint64_t generation, bool empty)
+int snapshot_present_open(struct snapshot_store *store, uint64_t generation, bool empty)
 {
-    int rc = generation_open(im, generation, empty, im->live, im->set);
+    int rc = generation_open(store, generation, empty, store->live, store->set);
 
-    if (rc == 0 && im->live && !empty)
-        rc = env_file_protect(im->env, im->main_path, false);
-    if (rc == 0 && im->live && !empty)
-        rc = env_file_open(im->env, im->main_path, 0, &im->set[SNAPSHOT_MAIN].pages);
+    if (rc == 0 && store->live && !empty)
+        rc = env_file_protect(store->env, store->main_path, false);
+    if (rc == 0 && store->live && !empty)
+        rc = env_file_open(store->env, store->main_path, 0, &store->set[SNAPSHOT_MAIN].pages);
     return rc;
 }
 
@@ -126,13 +126,13 @@ void snapshot_generation_close(struct snapshot_pages set[SNAPSHOT_SET_COUNT])
     }
 }
 
-void snapshot_generation_remove(struct snapshot_store *im, uint64_t generation)
+void snapshot_generation_remove(struct snapshot_store *store, uint64_t generation)
 {
     for (unsigned i = 0; i < 2 * SNAPSHOT_SET_COUNT; i++) {
         char name[SNAPSHOT_NAME_MAX];
         snapshot_set_name(name, generation, (enum snapshot_set)(i / 2), i % 2 == 1);
-        char *path = snapshot_path_of(im, name);
-        (void)!env_file_remove(im->env, path); /* after an error the next open tries again */
+        char *path = snapshot_path_of(store, name);
+        (void)!env_file_remove(store->env, path); /* after an error the next open tries again */
         mem_free(path);
     }
 }
@@ -152,14 +152,14 @@ int snapshot_generation_sync(struct snapshot_pages set[SNAPSHOT_SET_COUNT])
     return rc;
 }
 
-int snapshot_sums_load(struct snapshot_store *im, enum snapshot_set set, struct err_text *why)
+int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, struct err_text *why)
 {
-    struct snapshot_pages *p = &im->set[set];
-    uint32_t count = im->now.metadata.set[set].page_count;
+    struct snapshot_pages *p = &store->set[set];
+    uint32_t count = store->now.metadata.set[set].page_count;
     uint32_t sectors = snapshot_sums_sectors(count);
     char name[SNAPSHOT_NAME_MAX];
 
-    snapshot_set_name(name, im->now.generation, set, true);
+    snapshot_set_name(name, store->now.generation, set, true);
     mem_free(p->sums);
     p->sums = mem_must_zalloc((size_t)sectors * SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t));
     for (uint32_t i = 0; i < sectors; i++) {
@@ -168,11 +168,11 @@ int snapshot_sums_load(struct snapshot_store *im, enum snapshot_set set, struct 
         int rc =
             env_file_read(p->table, sector, sizeof(sector), (uint64_t)i * SNAPSHOT_SECTOR, &got);
         if (rc)
-            return err_set(why, ERR_IO, "%s/%s: cannot be read", im->dir, name);
+            return err_set(why, ERR_IO, "%s/%s: cannot be read", store->dir, name);
         if (got != sizeof(sector) ||
             !snapshot_sums_get(sector, i, p->sums + (size_t)i * SNAPSHOT_SUMS_PER_SECTOR))
-            return err_set(why, ERR_CORRUPT, "%s/%s: offset %llu: damaged checksums", im->dir, name,
-                           (unsigned long long)i * SNAPSHOT_SECTOR);
+            return err_set(why, ERR_CORRUPT, "%s/%s: offset %llu: damaged checksums", store->dir,
+                           name, (unsigned long long)i * SNAPSHOT_SECTOR);
     }
     return 0;
 }
@@ -205,16 +205,16 @@ uint32_t snapshot_sum_of_zeros(uint32_t page_bytes)
 
 /* Allocate and sync the full size before the first record, so that a full disk cannot interrupt the
  * end of an update. The names are synced later: before the first journal, before an install. */
-int snapshot_record_prepare(struct snapshot_store *im, unsigned copy)
+int snapshot_record_prepare(struct snapshot_store *store, unsigned copy)
 {
     static const uint8_t zeros[SNAPSHOT_SECTOR + SNAPSHOT_STATE_MAX];
     uint64_t size;
-    int rc = env_file_size(im->record[copy], &size);
+    int rc = env_file_size(store->record[copy], &size);
 
     if (rc || size >= sizeof(zeros))
         return rc;
-    rc = env_file_write(im->record[copy], zeros, sizeof(zeros) - (size_t)size, size);
-    return rc ? rc : env_file_sync(im->record[copy]);
+    rc = env_file_write(store->record[copy], zeros, sizeof(zeros) - (size_t)size, size);
+    return rc ? rc : env_file_sync(store->record[copy]);
 }
 
 static bool is_zero(const uint8_t *bytes, size_t len)
@@ -225,118 +225,120 @@ static bool is_zero(const uint8_t *bytes, size_t len)
     return true;
 }
 
-static int record_inspect(struct snapshot_store *im, unsigned copy, struct snapshot_records *found,
-                          struct err_text *why)
+static int record_inspect(struct snapshot_store *store, unsigned copy,
+                          struct snapshot_records *found, struct err_text *why)
 {
     uint8_t sector[SNAPSHOT_SECTOR];
     size_t got = 0;
     struct snapshot_head *h = &found->head[copy];
-    int rc = env_file_read(im->record[copy], sector, sizeof(sector), 0, &got);
+    int rc = env_file_read(store->record[copy], sector, sizeof(sector), 0, &got);
 
     if (rc)
-        return err_set(why, ERR_IO, "%s/%s: cannot be read", im->dir, record_name[copy]);
+        return err_set(why, ERR_IO, "%s/%s: cannot be read", store->dir, record_name[copy]);
     found->empty[copy] = is_zero(sector, got);
     rc = got == sizeof(sector) ? snapshot_head_get(sector, SNAPSHOT_HEAD_RECORD, h) : ERR_CORRUPT;
     if (rc == ERR_VERSION)
-        return err_set(why, rc, "%s/%s: written by a newer program", im->dir, record_name[copy]);
+        return err_set(why, rc, "%s/%s: written by a newer program", store->dir, record_name[copy]);
     if (rc)
         return 0;
     size_t len = h->metadata.state.len;
     uint8_t *state = mem_must_alloc(len);
-    rc = env_file_read(im->record[copy], state, len, SNAPSHOT_SECTOR, &got);
+    rc = env_file_read(store->record[copy], state, len, SNAPSHOT_SECTOR, &got);
     found->state[copy] = state;
     if (rc)
-        return err_set(why, ERR_IO, "%s/%s: cannot be read", im->dir, record_name[copy]);
+        return err_set(why, ERR_IO, "%s/%s: cannot be read", store->dir, record_name[copy]);
     found->good[copy] = got == len && crc32c(0, state, len) == h->state_crc;
     return 0;
 }
 
-int snapshot_records_inspect(struct snapshot_store *im, struct snapshot_records *found,
+int snapshot_records_inspect(struct snapshot_store *store, struct snapshot_records *found,
                              struct err_text *why)
 {
     *found = (struct snapshot_records){.good = {false}};
-    int rc = record_inspect(im, 0, found, why);
-    return rc ? rc : record_inspect(im, 1, found, why);
+    int rc = record_inspect(store, 0, found, why);
+    return rc ? rc : record_inspect(store, 1, found, why);
 }
 
 /* Write only one copy: the other one is durable, with the same or the previous number. */
-int snapshot_record_write(struct snapshot_store *im, unsigned copy)
+int snapshot_record_write(struct snapshot_store *store, unsigned copy)
 {
     uint8_t sector[SNAPSHOT_SECTOR];
-    struct slice state = im->now.metadata.state;
+    struct slice state = store->now.metadata.state;
 
-    ASSERT(im->now.number != 0 && copy < 2);
-    snapshot_head_put(sector, SNAPSHOT_HEAD_RECORD, &im->now);
-    int rc = env_file_write(im->record[copy], sector, sizeof(sector), 0);
+    ASSERT(store->now.number != 0 && copy < 2);
+    snapshot_head_put(sector, SNAPSHOT_HEAD_RECORD, &store->now);
+    int rc = env_file_write(store->record[copy], sector, sizeof(sector), 0);
     if (rc == 0 && state.len)
-        rc = env_file_write(im->record[copy], state.data, state.len, SNAPSHOT_SECTOR);
-    return rc ? rc : env_file_sync(im->record[copy]);
+        rc = env_file_write(store->record[copy], state.data, state.len, SNAPSHOT_SECTOR);
+    return rc ? rc : env_file_sync(store->record[copy]);
 }
 
-int snapshot_record_clear(struct snapshot_store *im, unsigned copy)
+int snapshot_record_clear(struct snapshot_store *store, unsigned copy)
 {
     static const uint8_t zeros[SNAPSHOT_SECTOR];
-    int rc = env_file_write(im->record[copy], zeros, sizeof(zeros), 0);
+    int rc = env_file_write(store->record[copy], zeros, sizeof(zeros), 0);
 
-    return rc ? rc : env_file_sync(im->record[copy]);
+    return rc ? rc : env_file_sync(store->record[copy]);
 }
 
-void snapshot_store_now_set(struct snapshot_store *im, const struct snapshot_head *h,
+void snapshot_store_now_set(struct snapshot_store *store, const struct snapshot_head *h,
                             uint8_t *state)
 {
-    mem_free(im->state);
-    im->now = *h;
-    im->now.nonce = 0;
-    im->state = state;
-    im->now.metadata.state.data = state;
+    mem_free(store->state);
+    store->now = *h;
+    store->now.nonce = 0;
+    store->state = state;
+    store->now.metadata.state.data = state;
 }
 
 /* ---- bytes of the journal -------------------------------------------------------------------- */
 
-static uint8_t *window_data(struct snapshot_store *im)
+static uint8_t *window_data(struct snapshot_store *store)
 {
-    if (!im->window.data)
-        im->window.data =
+    if (!store->window.data)
+        store->window.data =
             mem_must_alloc(SNAPSHOT_BUF_BYTES + SNAPSHOT_FRAME_HEAD + SNAPSHOT_PAGE_MAX);
-    return im->window.data;
+    return store->window.data;
 }
 
-void snapshot_window_begin(struct snapshot_store *im, uint64_t offset)
+void snapshot_window_begin(struct snapshot_store *store, uint64_t offset)
 {
-    im->window.offset = offset;
-    im->window.len = 0;
+    store->window.offset = offset;
+    store->window.len = 0;
 }
 
-int snapshot_window_flush(struct snapshot_store *im)
+int snapshot_window_flush(struct snapshot_store *store)
 {
-    struct snapshot_window *w = &im->window;
-    int rc = w->len ? env_file_write(im->journal, w->data, w->len, w->offset) : 0;
+    struct snapshot_window *w = &store->window;
+    int rc = w->len ? env_file_write(store->journal, w->data, w->len, w->offset) : 0;
 
     w->offset += w->len;
     w->len = 0;
     return rc;
 }
 
-int snapshot_window_put(struct snapshot_store *im, const void *src, size_t len)
+int snapshot_window_put(struct snapshot_store *store, const void *src, size_t len)
 {
-    struct snapshot_window *w = &im->window;
+    struct snapshot_window *w = &store->window;
 
     ASSERT(len <= SNAPSHOT_FRAME_HEAD + SNAPSHOT_PAGE_MAX);
     if (len)
-        memcpy(window_data(im) + w->len, src, len);
+        memcpy(window_data(store) + w->len, src, len);
     w->len += len;
-    return w->len >= SNAPSHOT_BUF_BYTES ? snapshot_window_flush(im) : 0;
+    return w->len >= SNAPSHOT_BUF_BYTES ? snapshot_window_flush(store) : 0;
 }
 
-int snapshot_window_get(struct snapshot_store *im, uint64_t offset, size_t len, const uint8_t **out)
+int snapshot_window_get(struct snapshot_store *store, uint64_t offset, size_t len,
+                        const uint8_t **out)
 {
-    struct snapshot_window *w = &im->window;
+    struct snapshot_window *w = &store->window;
 
     ASSERT(len <= SNAPSHOT_FRAME_HEAD + SNAPSHOT_PAGE_MAX);
     if (offset < w->offset || offset + len > w->offset + w->len) {
         w->offset = offset;
         w->len = 0;
-        int rc = env_file_read(im->journal, window_data(im), SNAPSHOT_BUF_BYTES, offset, &w->len);
+        int rc =
+            env_file_read(store->journal, window_data(store), SNAPSHOT_BUF_BYTES, offset, &w->len);
         if (rc)
             return rc;
     }
@@ -344,8 +346,8 @@ int snapshot_window_get(struct snapshot_store *im, uint64_t offset, size_t len, 
     return 0;
 }
 
-void snapshot_window_free(struct snapshot_store *im)
+void snapshot_window_free(struct snapshot_store *store)
 {
-    mem_free(im->window.data);
-    im->window = (struct snapshot_window){0};
+    mem_free(store->window.data);
+    store->window = (struct snapshot_window){0};
 }

@@ -12,171 +12,174 @@
 
 enum { KEPT_PATH_MAX = 4096 + 32 };
 
-static bool is_borrowed(const struct snapshot_store *im, enum snapshot_set set)
+static bool is_borrowed(const struct snapshot_store *store, enum snapshot_set set)
 {
-    return set == SNAPSHOT_MAIN && im->live && !im->set[SNAPSHOT_MAIN].pages;
+    return set == SNAPSHOT_MAIN && store->live && !store->set[SNAPSHOT_MAIN].pages;
 }
 
-static int pages_read(struct snapshot_store *im, enum snapshot_set set, void *dst, size_t len,
+static int pages_read(struct snapshot_store *store, enum snapshot_set set, void *dst, size_t len,
                       uint64_t offset, size_t *got)
 {
-    if (!is_borrowed(im, set))
-        return env_file_read(im->set[set].pages, dst, len, offset, got);
-    return im->database.read(im->database.ctx, dst, len, offset, got);
+    if (!is_borrowed(store, set))
+        return env_file_read(store->set[set].pages, dst, len, offset, got);
+    return store->database.read(store->database.ctx, dst, len, offset, got);
 }
 
-static void place_name(const struct snapshot_store *im, enum snapshot_set set, char *out,
+static void place_name(const struct snapshot_store *store, enum snapshot_set set, char *out,
                        size_t out_size)
 {
     char name[SNAPSHOT_NAME_MAX];
 
-    snapshot_set_name(name, im->now.generation, set, false);
-    if (set == SNAPSHOT_MAIN && im->live)
-        (void)snprintf(out, out_size, "%s", im->main_path);
+    snapshot_set_name(name, store->now.generation, set, false);
+    if (set == SNAPSHOT_MAIN && store->live)
+        (void)snprintf(out, out_size, "%s", store->main_path);
     else
-        (void)snprintf(out, out_size, "%s/%s", im->dir, name);
+        (void)snprintf(out, out_size, "%s/%s", store->dir, name);
 }
 
-int snapshot_page_read(struct snapshot_store *im, enum snapshot_set set, uint32_t number, void *dst,
-                       struct err_text *why)
+int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
+                       void *dst, struct err_text *why)
 {
-    uint32_t bytes = im->now.metadata.set[set].page_bytes;
+    uint32_t bytes = store->now.metadata.set[set].page_bytes;
     uint64_t offset = (uint64_t)(number - 1) * bytes;
     char name[192];
     size_t got = 0;
 
-    ASSERT(number >= 1 && number <= im->now.metadata.set[set].page_count);
-    if (im->damaged)
-        return err_set(why, ERR_CORRUPT, "%s: the entire snapshot is damaged", im->dir);
-    if (snapshot_is_applying(im) || (is_borrowed(im, set) && !im->database.read))
+    ASSERT(number >= 1 && number <= store->now.metadata.set[set].page_count);
+    if (store->damaged)
+        return err_set(why, ERR_CORRUPT, "%s: the entire snapshot is damaged", store->dir);
+    if (snapshot_is_applying(store) || (is_borrowed(store, set) && !store->database.read))
         return ERR_BUSY;
-    place_name(im, set, name, sizeof(name));
-    if (pages_read(im, set, dst, bytes, offset, &got))
+    place_name(store, set, name, sizeof(name));
+    if (pages_read(store, set, dst, bytes, offset, &got))
         return err_set(why, ERR_IO, "%s: cannot be read", name);
-    if (got != bytes || crc32c(0, dst, bytes) != im->set[set].sums[number - 1])
+    if (got != bytes || crc32c(0, dst, bytes) != store->set[set].sums[number - 1])
         return err_set(why, ERR_CORRUPT, "%s: offset %llu: page %u is damaged", name,
                        (unsigned long long)offset, number);
     return 0;
 }
 
-const uint32_t *snapshot_sums(const struct snapshot_store *im, enum snapshot_set set)
+const uint32_t *snapshot_sums(const struct snapshot_store *store, enum snapshot_set set)
 {
-    return im->set[set].sums;
+    return store->set[set].sums;
 }
 
-int snapshot_pages_write(struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes, size_t len)
 {
-    if (!is_borrowed(im, set))
-        return env_file_write(im->set[set].pages, bytes, len, (uint64_t)(number - 1) * len);
-    ASSERT(im->database.write);
-    return im->database.write(im->database.ctx, number, bytes, len);
+    if (!is_borrowed(store, set))
+        return env_file_write(store->set[set].pages, bytes, len, (uint64_t)(number - 1) * len);
+    ASSERT(store->database.write);
+    return store->database.write(store->database.ctx, number, bytes, len);
 }
 
-int snapshot_pages_sync(struct snapshot_store *im, enum snapshot_set set)
+int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set)
 {
-    return is_borrowed(im, set) ? im->database.finalize(im->database.ctx, 0)
-                                : env_file_sync(im->set[set].pages);
+    return is_borrowed(store, set) ? store->database.finalize(store->database.ctx, 0)
+                                   : env_file_sync(store->set[set].pages);
 }
 
-int snapshot_pages_finalize(struct snapshot_store *im, const struct snapshot_metadata *m)
+int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_metadata *m)
 {
     int rc = 0;
 
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         uint64_t bytes = (uint64_t)m->set[i].page_bytes * m->set[i].page_count;
         /* The file may also grow: SQLite's lock page can be the last one. */
-        rc = is_borrowed(im, (enum snapshot_set)i) ? im->database.finalize(im->database.ctx, bytes)
-                                                   : env_file_truncate(im->set[i].pages, bytes);
+        rc = is_borrowed(store, (enum snapshot_set)i)
+                 ? store->database.finalize(store->database.ctx, bytes)
+                 : env_file_truncate(store->set[i].pages, bytes);
         if (rc == 0)
-            rc = env_file_truncate(im->set[i].table,
+            rc = env_file_truncate(store->set[i].table,
                                    (uint64_t)snapshot_sums_sectors(m->set[i].page_count) *
                                        SNAPSHOT_SECTOR);
     }
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
-        if (i != SNAPSHOT_LOAD || m->set[i].page_count || im->now.metadata.set[i].page_count)
-            rc = snapshot_set_sync(&im->set[i]);
+        if (i != SNAPSHOT_LOAD || m->set[i].page_count || store->now.metadata.set[i].page_count)
+            rc = snapshot_set_sync(&store->set[i]);
     return rc;
 }
 
 /* ---- location of the main file --------------------------------------------------------------- */
 
-void snapshot_live_begin(struct snapshot_store *im, const struct snapshot_live *live)
+void snapshot_live_begin(struct snapshot_store *store, const struct snapshot_live *live)
 {
-    ASSERT(im->live && !im->set[SNAPSHOT_MAIN].pages && !im->database.read);
-    im->database = *live;
+    ASSERT(store->live && !store->set[SNAPSHOT_MAIN].pages && !store->database.read);
+    store->database = *live;
 }
 
-void snapshot_live_end(struct snapshot_store *im)
+void snapshot_live_end(struct snapshot_store *store)
 {
-    im->database = (struct snapshot_live){.read = NULL};
+    store->database = (struct snapshot_live){.read = NULL};
 }
 
-static bool is_there(struct snapshot_store *im, const char *path)
+static bool is_there(struct snapshot_store *store, const char *path)
 {
     struct env_file_facts facts;
-    return env_file_stat(im->env, path, &facts) == 0;
+    return env_file_stat(store->env, path, &facts) == 0;
 }
 
 /* Adds a name to a file. If the file system does not support that, renames it. */
-static int second_name(struct snapshot_store *im, const char *from, const char *to)
+static int second_name(struct snapshot_store *store, const char *from, const char *to)
 {
     struct env_file_facts source, target;
 
     /* A crash during a move in the other direction has left both names. Only `to` is known to be
      * durable, so it must not be removed. */
-    if (env_file_stat(im->env, from, &source) == 0 && env_file_stat(im->env, to, &target) == 0 &&
-        source.inode == target.inode)
+    if (env_file_stat(store->env, from, &source) == 0 &&
+        env_file_stat(store->env, to, &target) == 0 && source.inode == target.inode)
         return 0;
-    int rc = env_file_remove(im->env, to);
+    int rc = env_file_remove(store->env, to);
     if (rc && rc != ERR_NOT_FOUND)
         return rc;
-    rc = env_file_link(im->env, from, to);
-    return rc == ERR_NOT_SUPPORTED ? env_file_rename(im->env, from, to) : rc;
+    rc = env_file_link(store->env, from, to);
+    return rc == ERR_NOT_SUPPORTED ? env_file_rename(store->env, from, to) : rc;
 }
 
-static int place_change(struct snapshot_store *im, const char *own)
+static int place_change(struct snapshot_store *store, const char *own)
 {
-    const char *from = im->live ? own : im->main_path, *to = im->live ? im->main_path : own;
-    int rc = second_name(im, from, to);
+    const char *from = store->live ? own : store->main_path,
+               *to = store->live ? store->main_path : own;
+    int rc = second_name(store, from, to);
 
     if (rc == 0)
-        rc = im->live ? snapshot_parent_sync(im->env, im->main_path)
-                      : env_dir_sync(im->env, im->dir);
+        rc = store->live ? snapshot_parent_sync(store->env, store->main_path)
+                         : env_dir_sync(store->env, store->dir);
     if (rc == 0)
-        rc = env_file_protect(im->env, to, false);
+        rc = env_file_protect(store->env, to, false);
     /* If a power failure restores the old name, the next start moves the file again: both names
      * refer to one file. */
     if (rc == 0)
-        rc = env_file_remove(im->env, from);
+        rc = env_file_remove(store->env, from);
     return rc == ERR_NOT_FOUND ? 0 : rc; /* the file was renamed */
 }
 
-int snapshot_place_move(struct snapshot_store *im, uint64_t generation)
+int snapshot_place_move(struct snapshot_store *store, uint64_t generation)
 {
     char name[SNAPSHOT_NAME_MAX];
     struct env_file_facts own_facts, placed;
 
-    if (!im->main_path)
+    if (!store->main_path)
         return 0;
     snapshot_set_name(name, generation, SNAPSHOT_MAIN, false);
-    char *own = snapshot_path_of(im, name);
-    bool has_own = env_file_stat(im->env, own, &own_facts) == 0;
-    bool has_placed = env_file_stat(im->env, im->main_path, &placed) == 0;
-    bool moves = im->live ? has_own : has_placed && (!has_own || own_facts.inode == placed.inode);
-    int rc = moves ? place_change(im, own) : 0;
+    char *own = snapshot_path_of(store, name);
+    bool has_own = env_file_stat(store->env, own, &own_facts) == 0;
+    bool has_placed = env_file_stat(store->env, store->main_path, &placed) == 0;
+    bool moves =
+        store->live ? has_own : has_placed && (!has_own || own_facts.inode == placed.inode);
+    int rc = moves ? place_change(store, own) : 0;
     mem_free(own);
     return rc;
 }
 
-bool snapshot_own_is_there(struct snapshot_store *im, uint64_t generation,
+bool snapshot_own_is_there(struct snapshot_store *store, uint64_t generation,
                            struct env_file_facts *facts)
 {
     char name[SNAPSHOT_NAME_MAX];
 
     snapshot_set_name(name, generation, SNAPSHOT_MAIN, false);
-    char *own = snapshot_path_of(im, name);
-    int rc = env_file_stat(im->env, own, facts);
+    char *own = snapshot_path_of(store, name);
+    int rc = env_file_stat(store->env, own, facts);
     mem_free(own);
     return rc == 0;
 }
@@ -262,85 +265,87 @@ int snapshot_file_keep(struct env *e, const char *path, struct err_text *why)
     return 0;
 }
 
-bool snapshot_main_is_there(struct snapshot_store *im)
+bool snapshot_main_is_there(struct snapshot_store *store)
 {
-    return is_there(im, im->main_path);
+    return is_there(store, store->main_path);
 }
 
-int snapshot_main_inspect(struct snapshot_store *im, bool trusted)
+int snapshot_main_inspect(struct snapshot_store *store, bool trusted)
 {
-    im->now.main = (struct env_file_facts){.size = 0};
-    return im->live && trusted ? env_file_stat(im->env, im->main_path, &im->now.main) : 0;
+    store->now.main = (struct env_file_facts){.size = 0};
+    return store->live && trusted ? env_file_stat(store->env, store->main_path, &store->now.main)
+                                  : 0;
 }
 
-int snapshot_records_switch(struct snapshot_store *im, uint64_t old_generation)
+int snapshot_records_switch(struct snapshot_store *store, uint64_t old_generation)
 {
-    if (snapshot_main_inspect(im, true))
-        im->now.main = (struct env_file_facts){.size = 0}; /* it is missing */
-    int rc = snapshot_record_write(im, 0);
+    if (snapshot_main_inspect(store, true))
+        store->now.main = (struct env_file_facts){.size = 0}; /* it is missing */
+    int rc = snapshot_record_write(store, 0);
     if (rc == 0)
-        rc = snapshot_record_write(im, 1);
+        rc = snapshot_record_write(store, 1);
     if (rc == 0)
-        snapshot_generation_remove(im, old_generation);
+        snapshot_generation_remove(store, old_generation);
     return rc;
 }
 
-bool snapshot_main_is_known(struct snapshot_store *im)
+bool snapshot_main_is_known(struct snapshot_store *store)
 {
     struct env_file_facts facts;
-    const struct env_file_facts *recorded = &im->now.main;
+    const struct env_file_facts *recorded = &store->now.main;
 
-    return env_file_stat(im->env, im->main_path, &facts) == 0 && facts.size == recorded->size &&
-           facts.inode == recorded->inode && facts.changed_ns == recorded->changed_ns;
+    return env_file_stat(store->env, store->main_path, &facts) == 0 &&
+           facts.size == recorded->size && facts.inode == recorded->inode &&
+           facts.changed_ns == recorded->changed_ns;
 }
 
 /* Returns the first of these pages with a wrong checksum. If all are valid: the number after the
  * last one. */
-static uint32_t first_bad(const struct snapshot_store *im, enum snapshot_set set, uint32_t number,
-                          struct slice pages)
+static uint32_t first_bad(const struct snapshot_store *store, enum snapshot_set set,
+                          uint32_t number, struct slice pages)
 {
-    uint32_t bytes = im->now.metadata.set[set].page_bytes;
+    uint32_t bytes = store->now.metadata.set[set].page_bytes;
 
     for (; pages.len >= bytes; pages = slice_of(pages.data + bytes, pages.len - bytes))
-        if (crc32c(0, pages.data, bytes) != im->set[set].sums[number++ - 1])
+        if (crc32c(0, pages.data, bytes) != store->set[set].sums[number++ - 1])
             return number - 1;
     return number;
 }
 
-int snapshot_pages_verify(struct snapshot_store *im, enum snapshot_set set, struct err_text *why)
+int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set, struct err_text *why)
 {
-    uint32_t bytes = im->now.metadata.set[set].page_bytes,
-             count = im->now.metadata.set[set].page_count;
+    uint32_t bytes = store->now.metadata.set[set].page_bytes,
+             count = store->now.metadata.set[set].page_count;
     uint8_t *pages = mem_must_alloc(SNAPSHOT_BUF_BYTES);
     int rc = 0;
 
     for (uint32_t n = 1, step = SNAPSHOT_BUF_BYTES / (bytes ? bytes : 1); rc == 0 && n <= count;) {
         size_t len = (size_t)(count - n + 1 < step ? count - n + 1 : step) * bytes, got = 0;
         uint32_t next = n;
-        if (pages_read(im, set, pages, len, (uint64_t)(n - 1) * bytes, &got) == 0)
-            next = first_bad(im, set, n, slice_of(pages, got));
+        if (pages_read(store, set, pages, len, (uint64_t)(n - 1) * bytes, &got) == 0)
+            next = first_bad(store, set, n, slice_of(pages, got));
         if (next < n + len / bytes) /* snapshot_page_read sets the error text */
-            rc = snapshot_page_read(im, set, next++, pages, why);
+            rc = snapshot_page_read(store, set, next++, pages, why);
         n = next;
     }
     mem_free(pages);
     return rc;
 }
 
-int snapshot_place_finalize(struct snapshot_store *im, struct err_text *why)
+int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why)
 {
-    ASSERT(im->live && !im->database.read);
-    env_file_close(im->set[SNAPSHOT_MAIN].pages);
-    im->set[SNAPSHOT_MAIN].pages = NULL;
-    int rc = snapshot_place_move(im, im->now.generation);
+    ASSERT(store->live && !store->database.read);
+    env_file_close(store->set[SNAPSHOT_MAIN].pages);
+    store->set[SNAPSHOT_MAIN].pages = NULL;
+    int rc = snapshot_place_move(store, store->now.generation);
     if (rc == ERR_NOSPC)
-        return err_set(why, rc, "%s: %s", im->main_path, err_text_of(rc));
+        return err_set(why, rc, "%s: %s", store->main_path, err_text_of(rc));
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
-        rc = i ? 0 : snapshot_main_inspect(im, true);
+        rc = i ? 0 : snapshot_main_inspect(store, true);
         if (rc == 0)
-            rc = snapshot_record_write(im, i);
+            rc = snapshot_record_write(store, i);
     }
     return rc ? err_set(why, ERR_IO, "%s: the received database cannot replace it: %s",
-                        im->main_path, err_text_of(rc))
+                        store->main_path, err_text_of(rc))
               : 0;
 }

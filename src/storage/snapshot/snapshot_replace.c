@@ -13,7 +13,7 @@
 enum { COPY_BYTES = 256 * 1024 };
 
 struct replacing {
-    struct snapshot_store *im;
+    struct snapshot_store *store;
     uint64_t generation; /* H in the diagram above */
     struct snapshot_pages set[SNAPSHOT_SET_COUNT];
     struct snapshot_head head;
@@ -52,14 +52,14 @@ static int copy(struct env *e, const char *from, const char *to)
     return rc;
 }
 
-static int name_give(struct snapshot_store *im, const char *from, const char *to)
+static int name_give(struct snapshot_store *store, const char *from, const char *to)
 {
-    int rc = env_file_remove(im->env, to);
+    int rc = env_file_remove(store->env, to);
 
     if (rc && rc != ERR_NOT_FOUND)
         return rc;
-    rc = env_file_link(im->env, from, to);
-    return rc == ERR_NOT_SUPPORTED ? copy(im->env, from, to) : rc;
+    rc = env_file_link(store->env, from, to);
+    return rc == ERR_NOT_SUPPORTED ? copy(store->env, from, to) : rc;
 }
 
 /* Give the current file of set `from` the name of set `to` in the next generation; table: its
@@ -69,11 +69,11 @@ static int set_name_give(struct replacing *r, enum snapshot_set to, enum snapsho
 {
     char old_name[SNAPSHOT_NAME_MAX], new_name[SNAPSHOT_NAME_MAX];
 
-    snapshot_set_name(old_name, r->im->now.generation, from, table);
+    snapshot_set_name(old_name, r->store->now.generation, from, table);
     snapshot_set_name(new_name, r->generation, to, table);
-    char *old_path = snapshot_path_of(r->im, old_name),
-         *new_path = snapshot_path_of(r->im, new_name);
-    int rc = name_give(r->im, old_path, new_path);
+    char *old_path = snapshot_path_of(r->store, old_name),
+         *new_path = snapshot_path_of(r->store, new_name);
+    int rc = name_give(r->store, old_path, new_path);
     mem_free(old_path);
     mem_free(new_path);
     return rc;
@@ -92,8 +92,8 @@ static int set_give(struct replacing *r, enum snapshot_set to, enum snapshot_set
     if (rc == 0)
         rc = set_name_give(r, to, from, true);
     /* A file may be open only once: open it again under the new name. */
-    set_close(&r->im->set[from]);
-    return rc ? rc : snapshot_set_open(r->im, r->generation, to, false, &r->set[to]);
+    set_close(&r->store->set[from]);
+    return rc ? rc : snapshot_set_open(r->store, r->generation, to, false, &r->set[to]);
 }
 
 /* ---- the complete replacement ---------------------------------------------------------------- */
@@ -108,8 +108,9 @@ static int files_make(struct replacing *r)
     if (rc == 0)
         rc = set_give(r, SNAPSHOT_MAIN, SNAPSHOT_LOAD);
     if (rc == 0)
-        rc = snapshot_set_open(r->im, r->generation, SNAPSHOT_LOAD, true, &r->set[SNAPSHOT_LOAD]);
-    return rc ? rc : env_dir_sync(r->im->env, r->im->dir);
+        rc =
+            snapshot_set_open(r->store, r->generation, SNAPSHOT_LOAD, true, &r->set[SNAPSHOT_LOAD]);
+    return rc ? rc : env_dir_sync(r->store->env, r->store->dir);
 }
 
 static void sums_move(struct snapshot_pages *to, struct snapshot_pages *from)
@@ -121,19 +122,19 @@ static void sums_move(struct snapshot_pages *to, struct snapshot_pages *from)
 /* The new files are durable: write the record. */
 static int record_switch(struct replacing *r)
 {
-    struct snapshot_store *im = r->im;
-    uint64_t old = im->now.generation;
+    struct snapshot_store *store = r->store;
+    uint64_t old = store->now.generation;
 
-    sums_move(&r->set[SNAPSHOT_KEYS], &im->set[SNAPSHOT_KEYS]);
-    sums_move(&r->set[SNAPSHOT_MAIN], &im->set[SNAPSHOT_LOAD]);
+    sums_move(&r->set[SNAPSHOT_KEYS], &store->set[SNAPSHOT_KEYS]);
+    sums_move(&r->set[SNAPSHOT_MAIN], &store->set[SNAPSHOT_LOAD]);
     r->set[SNAPSHOT_LOAD].sums = mem_must_zalloc(sizeof(uint32_t));
-    snapshot_sources_ended(im);
-    snapshot_generation_close(im->set);
-    memcpy(im->set, r->set, sizeof(im->set));
+    snapshot_sources_ended(store);
+    snapshot_generation_close(store->set);
+    memcpy(store->set, r->set, sizeof(store->set));
     memset(r->set, 0, sizeof(r->set));
-    snapshot_store_now_set(im, &r->head, r->state);
+    snapshot_store_now_set(store, &r->head, r->state);
     r->state = NULL;
-    return snapshot_records_switch(im, old);
+    return snapshot_records_switch(store, old);
 }
 
 /* Undo files_make: remove the new names, open the old files again. */
@@ -142,26 +143,26 @@ static int files_discard(struct replacing *r)
     int rc = 0;
 
     snapshot_generation_close(r->set);
-    snapshot_generation_remove(r->im, r->generation);
+    snapshot_generation_remove(r->store, r->generation);
     mem_free(r->state);
     for (unsigned i = SNAPSHOT_KEYS; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
-        if (!r->im->set[i].table)
-            rc = snapshot_set_open(r->im, r->im->now.generation, (enum snapshot_set)i, false,
-                                   &r->im->set[i]);
+        if (!r->store->set[i].table)
+            rc = snapshot_set_open(r->store, r->store->now.generation, (enum snapshot_set)i, false,
+                                   &r->store->set[i]);
     return rc;
 }
 
-int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *m)
+int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadata *m)
 {
-    struct replacing r = {.im = im, .head = im->now};
+    struct replacing r = {.store = store, .head = store->now};
 
-    if (im->poisoned)
+    if (store->poisoned)
         return ERR_IO;
-    ASSERT(im->now.number != 0 && !im->damaged && im->update.phase == SNAPSHOT_STORE_IDLE);
-    ASSERT(!im->database.read && m->index > im->now.metadata.index);
-    ASSERT(im->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);
+    ASSERT(store->now.number != 0 && !store->damaged && store->update.phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(!store->database.read && m->index > store->now.metadata.index);
+    ASSERT(store->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);
     /* The next number belongs to the running receive. */
-    r.generation = im->now.generation + 1 + im->receiving;
+    r.generation = store->now.generation + 1 + store->receiving;
     r.head.number++;
     r.head.generation = r.generation;
     r.head.metadata.index = m->index;
@@ -174,7 +175,7 @@ int snapshot_replace(struct snapshot_store *im, const struct snapshot_metadata *
     int rc = files_make(&r);
     if (rc) {
         bool back = files_discard(&r) == 0;
-        return rc == ERR_NOSPC && back ? rc : snapshot_store_poison(im, ERR_IO);
+        return rc == ERR_NOSPC && back ? rc : snapshot_store_poison(store, ERR_IO);
     }
-    return snapshot_store_poison(im, record_switch(&r) ? ERR_IO : 0);
+    return snapshot_store_poison(store, record_switch(&r) ? ERR_IO : 0);
 }

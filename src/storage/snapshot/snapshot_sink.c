@@ -5,7 +5,7 @@
 #include "snapshot_store_int.h"
 
 struct snapshot_sink {
-    struct snapshot_store *im;
+    struct snapshot_store *store;
     uint64_t generation;
     struct snapshot_pages set[SNAPSHOT_SET_COUNT];
     struct {
@@ -19,16 +19,16 @@ struct snapshot_sink {
     uint8_t *state;
 };
 
-int snapshot_sink_begin(struct snapshot_store *im, struct snapshot_sink **out)
+int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out)
 {
-    if (im->poisoned)
+    if (store->poisoned)
         return ERR_IO;
-    ASSERT(!im->receiving);
+    ASSERT(!store->receiving);
     struct snapshot_sink *r = mem_must_zalloc(sizeof(*r));
-    im->receiving = true;
-    r->im = im;
-    r->generation = (im->now.number ? im->now.generation : 1) + 1;
-    int rc = snapshot_generation_open(im, r->generation, true, r->set);
+    store->receiving = true;
+    r->store = store;
+    r->generation = (store->now.number ? store->now.generation : 1) + 1;
+    int rc = snapshot_generation_open(store, r->generation, true, r->set);
     if (rc) {
         snapshot_sink_end(r);
         return rc;
@@ -172,7 +172,7 @@ int snapshot_sink_chunk(struct snapshot_sink *r, struct slice chunk, bool *compl
 {
     uint32_t chain = 0;
 
-    if (r->im->poisoned)
+    if (r->store->poisoned)
         return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
     for (size_t at = 0; at < chunk.len;) {
         struct snapshot_frame f;
@@ -192,14 +192,14 @@ int snapshot_sink_chunk(struct snapshot_sink *r, struct slice chunk, bool *compl
 
 int snapshot_sink_flush(struct snapshot_sink *r)
 {
-    int rc = r->im->poisoned ? ERR_IO : 0;
+    int rc = r->store->poisoned ? ERR_IO : 0;
 
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         if (r->got[i].unsynced)
             rc = env_file_sync(r->set[i].pages);
         r->got[i].unsynced = false;
     }
-    return snapshot_store_poison(r->im, rc);
+    return snapshot_store_poison(r->store, rc);
 }
 
 const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *r)
@@ -226,43 +226,43 @@ static int tables_write(struct snapshot_sink *r)
 
 int snapshot_sink_finalize(struct snapshot_sink *r)
 {
-    struct snapshot_store *im = r->im;
+    struct snapshot_store *store = r->store;
 
-    if (im->poisoned)
+    if (store->poisoned)
         return ERR_IO;
     ASSERT(r->complete && !r->settled);
     int rc = tables_write(r);
     if (rc == 0)
-        rc = env_dir_sync(im->env, im->dir);
+        rc = env_dir_sync(store->env, store->dir);
     r->settled = rc == 0;
-    return rc == ERR_NOSPC ? rc : snapshot_store_poison(im, rc);
+    return rc == ERR_NOSPC ? rc : snapshot_store_poison(store, rc);
 }
 
 int snapshot_sink_install(struct snapshot_sink *r)
 {
-    struct snapshot_store *im = r->im;
-    uint64_t old = im->now.number ? im->now.generation : 1;
+    struct snapshot_store *store = r->store;
+    uint64_t old = store->now.number ? store->now.generation : 1;
 
-    ASSERT(r->settled && r->head.metadata.index >= im->now.metadata.index);
-    ASSERT(im->update.phase != SNAPSHOT_UPDATING);
-    if (im->poisoned) {
+    ASSERT(r->settled && r->head.metadata.index >= store->now.metadata.index);
+    ASSERT(store->update.phase != SNAPSHOT_UPDATING);
+    if (store->poisoned) {
         snapshot_sink_end(r);
         return ERR_IO;
     }
     /* A sealed update of the old snapshot is obsolete: its number is not the next one any more. */
-    snapshot_update_fini(im);
-    snapshot_sources_ended(im);
-    snapshot_generation_close(im->set);
-    memcpy(im->set, r->set, sizeof(im->set));
+    snapshot_update_fini(store);
+    snapshot_sources_ended(store);
+    snapshot_generation_close(store->set);
+    memcpy(store->set, r->set, sizeof(store->set));
     memset(r->set, 0, sizeof(r->set));
-    im->damaged = false;
-    r->head.number = im->now.number + 1;
+    store->damaged = false;
+    r->head.number = store->now.number + 1;
     r->head.generation = r->generation;
-    snapshot_store_now_set(im, &r->head, r->state);
+    snapshot_store_now_set(store, &r->head, r->state);
     r->state = NULL;
-    int rc = snapshot_records_switch(im, old);
+    int rc = snapshot_records_switch(store, old);
     snapshot_sink_end(r);
-    return snapshot_store_poison(im, rc ? ERR_IO : 0);
+    return snapshot_store_poison(store, rc ? ERR_IO : 0);
 }
 
 void snapshot_sink_end(struct snapshot_sink *r)
@@ -270,10 +270,10 @@ void snapshot_sink_end(struct snapshot_sink *r)
     if (!r)
         return;
     bool files = r->set[0].pages != NULL;
-    r->im->receiving = false;
+    r->store->receiving = false;
     snapshot_generation_close(r->set);
     if (files)
-        snapshot_generation_remove(r->im, r->generation);
+        snapshot_generation_remove(r->store, r->generation);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         mem_free(r->got[i].have);
     mem_free(r->state);

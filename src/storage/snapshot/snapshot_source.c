@@ -15,7 +15,7 @@ enum { ROUNDS_MAX = 4, ROUNDS_SPARE = 4096 };
 
 struct snapshot_source {
     struct list link;
-    struct snapshot_store *im; /* NULL: the stored snapshot was replaced */
+    struct snapshot_store *store; /* NULL: the stored snapshot was replaced */
     uint8_t *wanted[SNAPSHOT_SET_COUNT];
     uint32_t count[SNAPSHOT_SET_COUNT];
     uint64_t left, total;
@@ -39,9 +39,9 @@ uint64_t snapshot_digest(const struct snapshot_metadata *m,
     return (uint64_t)crc[SNAPSHOT_MAIN] << 32 | (crc[SNAPSHOT_KEYS] ^ crc[SNAPSHOT_LOAD]);
 }
 
-static bool is_lock_page(const struct snapshot_store *im, unsigned set, uint32_t number)
+static bool is_lock_page(const struct snapshot_store *store, unsigned set, uint32_t number)
 {
-    return number == snapshot_lock_page(im->now.metadata.set[set].page_bytes);
+    return number == snapshot_lock_page(store->now.metadata.set[set].page_bytes);
 }
 
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
@@ -57,7 +57,7 @@ static void resize(struct snapshot_source *s)
 {
     s->total = 0;
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
-        uint32_t old = s->count[i], count = s->im->now.metadata.set[i].page_count;
+        uint32_t old = s->count[i], count = s->store->now.metadata.set[i].page_count;
         uint8_t *wanted = mem_must_zalloc(count);
         for (uint32_t n = 0; n < old; n++) {
             if (n < count)
@@ -69,21 +69,21 @@ static void resize(struct snapshot_source *s)
         s->wanted[i] = wanted;
         s->count[i] = count;
         for (uint32_t n = old; n < count; n++)
-            if (!is_lock_page(s->im, i, n + 1))
+            if (!is_lock_page(s->store, i, n + 1))
                 want(s, i, n + 1);
         s->total += count;
     }
 }
 
-int snapshot_source_begin(struct snapshot_store *im, struct snapshot_source **out)
+int snapshot_source_begin(struct snapshot_store *store, struct snapshot_source **out)
 {
-    if (im->poisoned)
+    if (store->poisoned)
         return ERR_IO;
-    if (im->now.number == 0 || im->damaged)
-        return im->damaged ? ERR_CORRUPT : ERR_NOT_FOUND;
+    if (store->now.number == 0 || store->damaged)
+        return store->damaged ? ERR_CORRUPT : ERR_NOT_FOUND;
     struct snapshot_source *s = mem_must_zalloc(sizeof(*s));
-    s->im = im;
-    list_push_back(&im->sends, &s->link);
+    s->store = store;
+    list_push_back(&store->sends, &s->link);
     resize(s);
     *out = s;
     return 0;
@@ -91,9 +91,9 @@ int snapshot_source_begin(struct snapshot_store *im, struct snapshot_source **ou
 
 static int metadata_put(const struct snapshot_source *s, struct buf *out)
 {
-    const struct snapshot_store *im = s->im;
-    const uint32_t *const sums[] = {im->set[0].sums, im->set[1].sums, im->set[2].sums};
-    struct snapshot_head h = im->now;
+    const struct snapshot_store *store = s->store;
+    const uint32_t *const sums[] = {store->set[0].sums, store->set[1].sums, store->set[2].sums};
+    struct snapshot_head h = store->now;
     uint8_t frame[SNAPSHOT_FRAME_HEAD], head[SNAPSHOT_SECTOR];
 
     snapshot_head_put(head, SNAPSHOT_HEAD_RECORD, &h);
@@ -127,12 +127,12 @@ static void search(struct snapshot_source *s)
 static int page_put(struct snapshot_source *s, struct buf *out, uint32_t *chain,
                     struct err_text *why)
 {
-    uint32_t bytes = s->im->now.metadata.set[s->set].page_bytes;
+    uint32_t bytes = s->store->now.metadata.set[s->set].page_bytes;
     uint8_t *at = buf_reserve(out, SNAPSHOT_FRAME_HEAD + (size_t)bytes);
 
     if (!at)
         return out->failed;
-    int rc = snapshot_page_read(s->im, (enum snapshot_set)s->set, s->number + 1,
+    int rc = snapshot_page_read(s->store, (enum snapshot_set)s->set, s->number + 1,
                                 at + SNAPSHOT_FRAME_HEAD, why);
     if (rc)
         return rc;
@@ -140,7 +140,7 @@ static int page_put(struct snapshot_source *s, struct buf *out, uint32_t *chain,
                                .set = (enum snapshot_set)s->set,
                                .length = bytes,
                                .number = s->number + 1,
-                               .crc = s->im->set[s->set].sums[s->number]};
+                               .crc = s->store->set[s->set].sums[s->number]};
     snapshot_frame_put(at, *chain, &f);
     *chain = f.chain;
     buf_commit(out, SNAPSHOT_FRAME_HEAD + (size_t)bytes);
@@ -158,11 +158,11 @@ int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf
 
     *last = false;
     buf_truncate(out, 0);
-    if (!s->im)
+    if (!s->store)
         return err_set(why, ERR_CANCELED, "the stored snapshot was replaced while it was sent");
-    if (s->im->poisoned)
+    if (s->store->poisoned)
         return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
-    if (snapshot_is_applying(s->im))
+    if (snapshot_is_applying(s->store))
         return 0;
     if (s->left > 0 && s->sent > ROUNDS_MAX * s->total + ROUNDS_SPARE)
         return err_set(
@@ -198,22 +198,22 @@ void snapshot_source_end(struct snapshot_source *s)
 /* ---- changes of the stored snapshot during a transfer
  * -------------------------------------------------- */
 
-void snapshot_sources_changed(struct snapshot_store *im, enum snapshot_set set, uint32_t number)
+void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set set, uint32_t number)
 {
-    for (struct list *l = im->sends.next; l != &im->sends; l = l->next)
+    for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         want(LIST_ENTRY(l, struct snapshot_source, link), set, number);
 }
 
-void snapshot_sources_resized(struct snapshot_store *im)
+void snapshot_sources_resized(struct snapshot_store *store)
 {
-    for (struct list *l = im->sends.next; l != &im->sends; l = l->next)
+    for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         resize(LIST_ENTRY(l, struct snapshot_source, link));
 }
 
-void snapshot_sources_ended(struct snapshot_store *im)
+void snapshot_sources_ended(struct snapshot_store *store)
 {
-    for (struct list *l; (l = list_pop_front(&im->sends));) {
-        LIST_ENTRY(l, struct snapshot_source, link)->im = NULL;
+    for (struct list *l; (l = list_pop_front(&store->sends));) {
+        LIST_ENTRY(l, struct snapshot_source, link)->store = NULL;
         list_init(l);
     }
 }

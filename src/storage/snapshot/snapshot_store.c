@@ -30,94 +30,95 @@ static void leftover_seen(void *ctx, const char *name)
     l->found[l->count++] = g;
 }
 
-static int leftovers_remove(struct snapshot_store *im)
+static int leftovers_remove(struct snapshot_store *store)
 {
-    struct leftovers l = {.keep = im->now.number ? im->now.generation : 0};
-    int rc = env_dir_list(im->env, im->dir, leftover_seen, &l);
+    struct leftovers l = {.keep = store->now.number ? store->now.generation : 0};
+    int rc = env_dir_list(store->env, store->dir, leftover_seen, &l);
 
     for (uint32_t i = 0; rc == 0 && i < l.count; i++)
-        snapshot_generation_remove(im, l.found[i]);
+        snapshot_generation_remove(store, l.found[i]);
     return rc;
 }
 
-static int files_open(struct snapshot_store *im, struct err_text *why)
+static int files_open(struct snapshot_store *store, struct err_text *why)
 {
     static const char *const names[] = {"record.a", "record.b", "cut"};
-    struct env_file **files[] = {&im->record[0], &im->record[1], &im->journal};
-    int rc = env_dir_create(im->env, im->dir);
+    struct env_file **files[] = {&store->record[0], &store->record[1], &store->journal};
+    int rc = env_dir_create(store->env, store->dir);
 
     for (unsigned i = 0; rc == 0 && i < 3; i++)
-        rc = snapshot_file_open(im, names[i], ENV_FILE_CREATE, files[i]);
+        rc = snapshot_file_open(store, names[i], ENV_FILE_CREATE, files[i]);
     for (unsigned i = 0; rc == 0 && i < 2; i++)
-        rc = snapshot_record_prepare(im, i);
-    return rc ? err_set(why, rc, "%s: cannot be opened: %s", im->dir, err_text_of(rc)) : 0;
+        rc = snapshot_record_prepare(store, i);
+    return rc ? err_set(why, rc, "%s: cannot be opened: %s", store->dir, err_text_of(rc)) : 0;
 }
 
 /* Select the newer valid copy. If none is valid and b was never written, the first record was
  * incomplete, and nothing depends on it: its update is applied again from the journal. */
-static int record_choose(struct snapshot_store *im, struct snapshot_records *found,
+static int record_choose(struct snapshot_store *store, struct snapshot_records *found,
                          struct err_text *why)
 {
     const struct snapshot_head *a = &found->head[0], *b = &found->head[1];
 
     if (!found->good[0] && !found->good[1]) {
-        int rc = snapshot_update_find(im);
-        if (rc || im->update.phase == SNAPSHOT_SEALED || found->empty[1])
+        int rc = snapshot_update_find(store);
+        if (rc || store->update.phase == SNAPSHOT_SEALED || found->empty[1])
             return rc;
-        return err_set(why, ERR_CORRUPT, "%s/record.a, record.b: offset 0: no good copy", im->dir);
+        return err_set(why, ERR_CORRUPT, "%s/record.a, record.b: offset 0: no good copy",
+                       store->dir);
     }
     if (found->good[0] && found->good[1] && a->number == b->number &&
         (a->metadata.index != b->metadata.index || a->generation != b->generation))
         return err_set(why, ERR_CORRUPT,
                        "%s/record.a, record.b: offset 16: two good copies contradict each other",
-                       im->dir);
+                       store->dir);
     unsigned newer = found->good[1] && (!found->good[0] || b->number > a->number);
-    snapshot_store_now_set(im, &found->head[newer], found->state[newer]);
+    snapshot_store_now_set(store, &found->head[newer], found->state[newer]);
     found->state[newer] = NULL;
-    return snapshot_update_find(im);
+    return snapshot_update_find(store);
 }
 
 /* Data of a crashed process may only be in the page cache, and a power failure would destroy it. So
  * sync before using it. */
-static int recovered_sync(struct snapshot_store *im)
+static int recovered_sync(struct snapshot_store *store)
 {
-    int rc = im->update.phase == SNAPSHOT_SEALED ? env_file_sync(im->journal) : 0;
+    int rc = store->update.phase == SNAPSHOT_SEALED ? env_file_sync(store->journal) : 0;
 
-    if (rc == 0 && im->now.number == 0 && im->update.phase == SNAPSHOT_STORE_IDLE)
+    if (rc == 0 && store->now.number == 0 && store->update.phase == SNAPSHOT_STORE_IDLE)
         return 0;
-    uint64_t generation = im->now.number ? im->now.generation : 1;
+    uint64_t generation = store->now.number ? store->now.generation : 1;
     /* Required before snapshot_place_move removes the file of the previous record. */
-    for (unsigned i = 0; rc == 0 && im->main_path && im->now.number && i < 2; i++)
-        rc = env_file_sync(im->record[i]);
+    for (unsigned i = 0; rc == 0 && store->main_path && store->now.number && i < 2; i++)
+        rc = env_file_sync(store->record[i]);
     if (rc == 0)
-        rc = snapshot_place_move(im, generation);
+        rc = snapshot_place_move(store, generation);
     if (rc == 0)
-        rc = snapshot_present_open(im, generation, false);
+        rc = snapshot_present_open(store, generation, false);
     return rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc;
 }
 
-static int records_finalize(struct snapshot_store *im, const struct snapshot_records *found)
+static int records_finalize(struct snapshot_store *store, const struct snapshot_records *found)
 {
     bool equal = found->good[0] && found->good[1] && found->head[0].number == found->head[1].number;
     int rc = 0;
 
-    if (im->now.number ==
+    if (store->now.number ==
         0) /* the remains of a first record must not be read together with the next one */
-        return found->empty[0] ? 0 : snapshot_record_clear(im, 0);
+        return found->empty[0] ? 0 : snapshot_record_clear(store, 0);
     if (!equal) /* equal numbers: the write of b began after a was durable */
-        rc = snapshot_record_write(im, 0);
-    return rc ? rc : snapshot_record_write(im, 1);
+        rc = snapshot_record_write(store, 0);
+    return rc ? rc : snapshot_record_write(store, 1);
 }
 
 /* The live file was changed from outside, or possibly changed: power failure, restored copy,
  * another program after a crash. So compare all pages with their checksums. Nothing is repaired
  * here, because the changed file may be the only copy of some data. */
-static int main_verify(struct snapshot_store *im, struct err_text *why)
+static int main_verify(struct snapshot_store *store, struct err_text *why)
 {
     struct err_text page;
 
     PROBE(SNAPSHOT_VERIFIED, true);
-    int rc = snapshot_pages_verify(im, SNAPSHOT_MAIN, &page);
+    int rc = snapshot_pages_verify(store, SNAPSHOT_MAIN, &page);
     return rc == 0 ? 0
                    : err_set(why, rc,
                              "%.300s: the file is not as this node left it, another program may "
@@ -126,154 +127,154 @@ static int main_verify(struct snapshot_store *im, struct err_text *why)
                              page.text);
 }
 
-static int main_trust(struct snapshot_store *im, bool verified, struct err_text *why)
+static int main_trust(struct snapshot_store *store, bool verified, struct err_text *why)
 {
-    if (!im->live || im->now.number == 0 || snapshot_main_is_known(im))
+    if (!store->live || store->now.number == 0 || snapshot_main_is_known(store))
         return 0;
-    int rc = verified ? 0 : main_verify(im, why);
+    int rc = verified ? 0 : main_verify(store, why);
     if (rc)
         return rc;
-    rc = snapshot_main_inspect(im, true);
+    rc = snapshot_main_inspect(store, true);
     for (unsigned i = 0; rc == 0 && i < 2; i++)
-        rc = snapshot_record_write(im, i);
+        rc = snapshot_record_write(store, i);
     return rc;
 }
 
 /* The same check after an interrupted update was applied again, but before its record is written:
  * if the file is invalid and the user restores it, the update can be applied once more. */
-static int redone_verify(struct snapshot_store *im, struct err_text *why)
+static int redone_verify(struct snapshot_store *store, struct err_text *why)
 {
-    const struct snapshot_metadata before = im->now.metadata;
+    const struct snapshot_metadata before = store->now.metadata;
 
-    im->now.metadata = im->update.head.metadata; /* the checks below use the new metadata */
-    im->update.phase = SNAPSHOT_STORE_IDLE;
-    int rc = snapshot_sums_load(im, SNAPSHOT_MAIN, why);
+    store->now.metadata = store->update.head.metadata; /* the checks below use the new metadata */
+    store->update.phase = SNAPSHOT_STORE_IDLE;
+    int rc = snapshot_sums_load(store, SNAPSHOT_MAIN, why);
     if (rc == 0)
-        rc = main_verify(im, why);
-    im->update.phase = SNAPSHOT_SEALED;
-    im->now.metadata = before;
+        rc = main_verify(store, why);
+    store->update.phase = SNAPSHOT_SEALED;
+    store->now.metadata = before;
     return rc;
 }
 
-static int redo(struct snapshot_store *im, bool *verified, struct err_text *why)
+static int redo(struct snapshot_store *store, bool *verified, struct err_text *why)
 {
     bool done;
 
     PROBE(SNAPSHOT_REDONE, true);
-    *verified = im->live && im->now.number != 0;
-    int rc = snapshot_update_write(im, UINT64_MAX, &done);
+    *verified = store->live && store->now.number != 0;
+    int rc = snapshot_update_write(store, UINT64_MAX, &done);
     if (rc == 0 && *verified)
-        rc = snapshot_pages_finalize(im, &im->update.head.metadata);
+        rc = snapshot_pages_finalize(store, &store->update.head.metadata);
     if (rc)
-        return err_set(why, rc, "%s: cannot be recovered: %s", im->dir, err_text_of(rc));
+        return err_set(why, rc, "%s: cannot be recovered: %s", store->dir, err_text_of(rc));
     if (*verified)
-        rc = redone_verify(im, why);
+        rc = redone_verify(store, why);
     if (rc)
         return rc;
-    rc = snapshot_update_apply(im, UINT64_MAX, &done);
-    return rc ? err_set(why, rc, "%s: cannot be recovered: %s", im->dir, err_text_of(rc)) : 0;
+    rc = snapshot_update_apply(store, UINT64_MAX, &done);
+    return rc ? err_set(why, rc, "%s: cannot be recovered: %s", store->dir, err_text_of(rc)) : 0;
 }
 
 /* Before the main file is moved: the file at main_path may be a user's. If the stored snapshot has
  * its own, the other one is kept, unless the record describes it. Otherwise it is moved into the
  * stored snapshot only if it is valid. */
-static int place_check(struct snapshot_store *im, struct err_text *why)
+static int place_check(struct snapshot_store *store, struct err_text *why)
 {
     struct env_file_facts own, placed;
 
-    if (!im->keeps || env_file_stat(im->env, im->main_path, &placed) != 0)
+    if (!store->keeps || env_file_stat(store->env, store->main_path, &placed) != 0)
         return 0;
-    if (snapshot_own_is_there(im, im->now.number ? im->now.generation : 1, &own))
-        return im->live && own.inode != placed.inode && !snapshot_main_is_known(im)
-                   ? snapshot_file_keep(im->env, im->main_path, why)
+    if (snapshot_own_is_there(store, store->now.number ? store->now.generation : 1, &own))
+        return store->live && own.inode != placed.inode && !snapshot_main_is_known(store)
+                   ? snapshot_file_keep(store->env, store->main_path, why)
                    : 0;
-    if (im->live || im->now.number == 0 || im->update.phase == SNAPSHOT_SEALED ||
-        snapshot_main_is_known(im))
+    if (store->live || store->now.number == 0 || store->update.phase == SNAPSHOT_SEALED ||
+        snapshot_main_is_known(store))
         return 0;
-    im->live = true;
-    int rc = snapshot_present_open(im, im->now.generation, false);
+    store->live = true;
+    int rc = snapshot_present_open(store, store->now.generation, false);
     if (rc)
         rc = err_set(why, rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc, "%s: cannot be recovered: %s",
-                     im->dir, err_text_of(rc));
-    rc = rc ? rc : snapshot_sums_load(im, SNAPSHOT_MAIN, why);
-    rc = rc ? rc : main_verify(im, why);
-    snapshot_generation_close(im->set);
-    im->live = false;
+                     store->dir, err_text_of(rc));
+    rc = rc ? rc : snapshot_sums_load(store, SNAPSHOT_MAIN, why);
+    rc = rc ? rc : main_verify(store, why);
+    snapshot_generation_close(store->set);
+    store->live = false;
     return rc;
 }
 
-static int snapshot_store_recover(struct snapshot_store *im, struct snapshot_records *found,
+static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_records *found,
                                   struct err_text *why)
 {
     bool verified = false;
 
-    int rc = record_choose(im, found, why);
+    int rc = record_choose(store, found, why);
     if (rc == 0)
-        rc = place_check(im, why);
+        rc = place_check(store, why);
     if (rc)
         return rc;
-    rc = recovered_sync(im);
-    if (rc == ERR_CORRUPT && im->live && !snapshot_main_is_there(im))
+    rc = recovered_sync(store);
+    if (rc == ERR_CORRUPT && store->live && !snapshot_main_is_there(store))
         return err_set(why, rc,
                        "%s is missing: it holds the database. Put it back; or empty the data "
                        "directory and join the cluster again, which then sends everything",
-                       im->main_path);
-    if (rc == 0 && im->update.phase == SNAPSHOT_SEALED) {
-        rc = redo(im, &verified, why);
+                       store->main_path);
+    if (rc == 0 && store->update.phase == SNAPSHOT_SEALED) {
+        rc = redo(store, &verified, why);
         if (rc)
             return rc;
     } else if (rc == 0) {
-        rc = records_finalize(im, found);
+        rc = records_finalize(store, found);
     }
     if (rc == 0)
-        rc = leftovers_remove(im);
+        rc = leftovers_remove(store);
     if (rc)
-        return err_set(why, rc, "%s: cannot be recovered: %s", im->dir, err_text_of(rc));
-    for (unsigned i = 0; rc == 0 && im->now.number && i < SNAPSHOT_SET_COUNT; i++)
-        rc = snapshot_sums_load(im, (enum snapshot_set)i, why);
-    return rc ? rc : main_trust(im, verified, why);
+        return err_set(why, rc, "%s: cannot be recovered: %s", store->dir, err_text_of(rc));
+    for (unsigned i = 0; rc == 0 && store->now.number && i < SNAPSHOT_SET_COUNT; i++)
+        rc = snapshot_sums_load(store, (enum snapshot_set)i, why);
+    return rc ? rc : main_trust(store, verified, why);
 }
 
 /* From now on the database opens the live file. */
-static void main_lend(struct snapshot_store *im)
+static void main_lend(struct snapshot_store *store)
 {
-    if (!im->live)
+    if (!store->live)
         return;
-    env_file_close(im->set[SNAPSHOT_MAIN].pages);
-    im->set[SNAPSHOT_MAIN].pages = NULL;
+    env_file_close(store->set[SNAPSHOT_MAIN].pages);
+    store->set[SNAPSHOT_MAIN].pages = NULL;
 }
 
 int snapshot_store_open_placed(struct env *e, const char *dir, const struct snapshot_place *place,
                                struct snapshot_store **out, struct err_text *why)
 {
-    struct snapshot_store *im = mem_must_zalloc(sizeof(*im));
+    struct snapshot_store *store = mem_must_zalloc(sizeof(*store));
     struct snapshot_records found = {.good = {false}};
 
-    im->env = e;
-    im->dir = mem_must_strdup(dir);
-    list_init(&im->sends);
-    im->live = place->live;
-    im->keeps = place->keeps;
-    im->main_path = place->main_path ? mem_must_strdup(place->main_path) : NULL;
-    ASSERT(im->main_path || !im->live);
-    int rc = files_open(im, why);
+    store->env = e;
+    store->dir = mem_must_strdup(dir);
+    list_init(&store->sends);
+    store->live = place->live;
+    store->keeps = place->keeps;
+    store->main_path = place->main_path ? mem_must_strdup(place->main_path) : NULL;
+    ASSERT(store->main_path || !store->live);
+    int rc = files_open(store, why);
     if (rc == 0)
-        rc = snapshot_records_inspect(im, &found, why);
+        rc = snapshot_records_inspect(store, &found, why);
     if (rc == 0)
-        rc = snapshot_store_recover(im, &found, why);
-    if (rc == ERR_CORRUPT && im->now.number != 0) { /* one record is valid: write both copies */
-        snapshot_update_fini(im);
-        im->damaged = records_finalize(im, &found) == 0;
+        rc = snapshot_store_recover(store, &found, why);
+    if (rc == ERR_CORRUPT && store->now.number != 0) { /* one record is valid: write both copies */
+        snapshot_update_fini(store);
+        store->damaged = records_finalize(store, &found) == 0;
     }
     mem_free(found.state[0]);
     mem_free(found.state[1]);
     *out = NULL;
-    if (rc && !im->damaged) {
-        snapshot_store_close(im);
+    if (rc && !store->damaged) {
+        snapshot_store_close(store);
         return rc;
     }
-    main_lend(im);
-    *out = im;
+    main_lend(store);
+    *out = store;
     return rc;
 }
 
@@ -284,30 +285,30 @@ int snapshot_store_open(struct env *e, const char *dir, struct snapshot_store **
     return snapshot_store_open_placed(e, dir, &own, out, why);
 }
 
-void snapshot_store_close(struct snapshot_store *im)
+void snapshot_store_close(struct snapshot_store *store)
 {
-    if (!im)
+    if (!store)
         return;
-    ASSERT(list_empty(&im->sends));
-    snapshot_update_fini(im);
-    snapshot_generation_close(im->set);
-    env_file_close(im->record[0]);
-    env_file_close(im->record[1]);
-    env_file_close(im->journal);
-    mem_free(im->state);
-    mem_free(im->dir);
-    mem_free(im->main_path);
-    mem_free(im);
+    ASSERT(list_empty(&store->sends));
+    snapshot_update_fini(store);
+    snapshot_generation_close(store->set);
+    env_file_close(store->record[0]);
+    env_file_close(store->record[1]);
+    env_file_close(store->journal);
+    mem_free(store->state);
+    mem_free(store->dir);
+    mem_free(store->main_path);
+    mem_free(store);
 }
 
-const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *im)
+const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *store)
 {
-    return &im->now.metadata;
+    return &store->now.metadata;
 }
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-int snapshot_store_scrub(struct snapshot_store *im, enum snapshot_set *set, uint32_t *number,
+int snapshot_store_scrub(struct snapshot_store *store, enum snapshot_set *set, uint32_t *number,
                          uint32_t count, struct err_text *why)
 {
     uint8_t *page = mem_must_alloc(SNAPSHOT_PAGE_MAX);
@@ -315,12 +316,12 @@ int snapshot_store_scrub(struct snapshot_store *im, enum snapshot_set *set, uint
 
     ASSERT(*number >= 1 && *set < SNAPSHOT_SET_COUNT);
     for (; rc == 0 && count > 0; count--) {
-        if (*number > im->now.metadata.set[*set].page_count) {
+        if (*number > store->now.metadata.set[*set].page_count) {
             *set = (enum snapshot_set)((*set + 1) % SNAPSHOT_SET_COUNT);
             *number = 1;
             continue;
         }
-        rc = snapshot_page_read(im, *set, (*number)++, page, why);
+        rc = snapshot_page_read(store, *set, (*number)++, page, why);
     }
     mem_free(page);
     return rc;

@@ -78,33 +78,33 @@ struct snapshot_store {
 /* ---- snapshot_files.c ---------------------------------------------------------------------------
  */
 
-static inline int snapshot_store_poison(struct snapshot_store *im, int rc)
+static inline int snapshot_store_poison(struct snapshot_store *store, int rc)
 {
-    im->poisoned = im->poisoned || rc == ERR_IO || rc == ERR_CORRUPT;
+    store->poisoned = store->poisoned || rc == ERR_IO || rc == ERR_CORRUPT;
     return rc;
 }
-int snapshot_file_open(struct snapshot_store *im, const char *name, unsigned flags,
+int snapshot_file_open(struct snapshot_store *store, const char *name, unsigned flags,
                        struct env_file **out) MUST_USE;
 void snapshot_set_name(char out[SNAPSHOT_NAME_MAX], uint64_t generation, enum snapshot_set set,
                        bool table);
 /* Open the files of a generation; empty: create them, or truncate them to 0. */
-int snapshot_generation_open(struct snapshot_store *im, uint64_t generation, bool empty,
+int snapshot_generation_open(struct snapshot_store *store, uint64_t generation, bool empty,
                              struct snapshot_pages set[SNAPSHOT_SET_COUNT]) MUST_USE;
 /* The same for one set. */
-int snapshot_set_open(struct snapshot_store *im, uint64_t generation, enum snapshot_set set,
+int snapshot_set_open(struct snapshot_store *store, uint64_t generation, enum snapshot_set set,
                       bool empty, struct snapshot_pages *out) MUST_USE;
 /* The same for the current generation. Live: opens main_path, or (empty) leaves the main file to
  * the database. */
-int snapshot_present_open(struct snapshot_store *im, uint64_t generation, bool empty) MUST_USE;
+int snapshot_present_open(struct snapshot_store *store, uint64_t generation, bool empty) MUST_USE;
 void snapshot_generation_close(struct snapshot_pages set[SNAPSHOT_SET_COUNT]);
-void snapshot_generation_remove(struct snapshot_store *im, uint64_t generation);
+void snapshot_generation_remove(struct snapshot_store *store, uint64_t generation);
 int snapshot_set_sync(struct snapshot_pages *set) MUST_USE;
 int snapshot_generation_sync(struct snapshot_pages set[SNAPSHOT_SET_COUNT]) MUST_USE;
 /* Syncs the directory that contains path. */
 int snapshot_parent_sync(struct env *e, const char *path) MUST_USE;
 /* The caller frees it with mem_free. */
-char *snapshot_path_of(const struct snapshot_store *im, const char *name);
-int snapshot_sums_load(struct snapshot_store *im, enum snapshot_set set,
+char *snapshot_path_of(const struct snapshot_store *store, const char *name);
+int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set,
                        struct err_text *why) MUST_USE;
 /* Writes the complete table, without a sync. */
 int snapshot_table_write(struct snapshot_pages *set, uint32_t count) MUST_USE;
@@ -115,68 +115,69 @@ struct snapshot_records { /* the two copies on disk */
     struct snapshot_head head[2];
     uint8_t *state[2]; /* of valid copies; free with mem_free */
 };
-int snapshot_record_prepare(struct snapshot_store *im, unsigned copy) MUST_USE;
-int snapshot_records_inspect(struct snapshot_store *im, struct snapshot_records *found,
+int snapshot_record_prepare(struct snapshot_store *store, unsigned copy) MUST_USE;
+int snapshot_records_inspect(struct snapshot_store *store, struct snapshot_records *found,
                              struct err_text *why) MUST_USE;
-/* Write im->now to one copy and sync it. */
-int snapshot_record_write(struct snapshot_store *im, unsigned copy) MUST_USE;
-int snapshot_record_clear(struct snapshot_store *im, unsigned copy) MUST_USE; /* zeros, synced */
-/* Set im->now; state is transferred to im. */
-void snapshot_store_now_set(struct snapshot_store *im, const struct snapshot_head *h,
+/* Write store->now to one copy and sync it. */
+int snapshot_record_write(struct snapshot_store *store, unsigned copy) MUST_USE;
+int snapshot_record_clear(struct snapshot_store *store, unsigned copy) MUST_USE; /* zeros, synced */
+/* Set store->now; state is transferred to store. */
+void snapshot_store_now_set(struct snapshot_store *store, const struct snapshot_head *h,
                             uint8_t *state);
 
 /* Append to the journal through a buffer; snapshot_window_flush writes it. */
-int snapshot_window_put(struct snapshot_store *im, const void *src, size_t len) MUST_USE;
-int snapshot_window_flush(struct snapshot_store *im) MUST_USE;
-void snapshot_window_begin(struct snapshot_store *im, uint64_t offset);
+int snapshot_window_put(struct snapshot_store *store, const void *src, size_t len) MUST_USE;
+int snapshot_window_flush(struct snapshot_store *store) MUST_USE;
+void snapshot_window_begin(struct snapshot_store *store, uint64_t offset);
 /* Returns len bytes of the journal at offset, borrowed until the next call; *out NULL: the journal
  * is shorter. */
-int snapshot_window_get(struct snapshot_store *im, uint64_t offset, size_t len,
+int snapshot_window_get(struct snapshot_store *store, uint64_t offset, size_t len,
                         const uint8_t **out) MUST_USE;
-void snapshot_window_free(struct snapshot_store *im);
+void snapshot_window_free(struct snapshot_store *store);
 
 /* Returns true while the page files may contain pages of two versions. Live: from the seal on,
  * because the database may start to write. */
-static inline bool snapshot_is_applying(const struct snapshot_store *im)
+static inline bool snapshot_is_applying(const struct snapshot_store *store)
 {
-    return im->update.phase == SNAPSHOT_SEALED &&
-           (im->live || im->update.frames > 0 || im->update.frames_done);
+    return store->update.phase == SNAPSHOT_SEALED &&
+           (store->live || store->update.frames > 0 || store->update.frames_done);
 }
 
 /* ---- snapshot_pages.c ---------------------------------------------------------------------------
  */
 
-int snapshot_pages_write(struct snapshot_store *im, enum snapshot_set set, uint32_t number,
+int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes, size_t len) MUST_USE;
-int snapshot_pages_sync(struct snapshot_store *im, enum snapshot_set set) MUST_USE;
+int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set) MUST_USE;
 /* Set the file sizes of m, and sync the files. */
-int snapshot_pages_finalize(struct snapshot_store *im, const struct snapshot_metadata *m) MUST_USE;
+int snapshot_pages_finalize(struct snapshot_store *store,
+                            const struct snapshot_metadata *m) MUST_USE;
 /* Move the main file of this generation to the directory where it belongs. Returns 0 or ERR_IO. */
-int snapshot_place_move(struct snapshot_store *im, uint64_t generation) MUST_USE;
-/* Store the attributes of the live main file in im->now; zeros if it is not live or not trusted. */
-int snapshot_main_inspect(struct snapshot_store *im, bool trusted) MUST_USE;
+int snapshot_place_move(struct snapshot_store *store, uint64_t generation) MUST_USE;
+/* Store the attributes of the live main file in store->now; zeros if it is not live or not trusted. */
+int snapshot_main_inspect(struct snapshot_store *store, bool trusted) MUST_USE;
 /* Write both records of a new generation, and remove the old one. Until snapshot_place_finalize,
  * the records describe the live file that is to be replaced, so that a start recognizes it. */
-int snapshot_records_switch(struct snapshot_store *im, uint64_t old_generation) MUST_USE;
-bool snapshot_main_is_there(struct snapshot_store *im);
+int snapshot_records_switch(struct snapshot_store *store, uint64_t old_generation) MUST_USE;
+bool snapshot_main_is_there(struct snapshot_store *store);
 /* Returns true if the main file of that generation is in the stored snapshot's directory; then
  * *facts is set.
  */
-bool snapshot_own_is_there(struct snapshot_store *im, uint64_t generation,
+bool snapshot_own_is_there(struct snapshot_store *store, uint64_t generation,
                            struct env_file_facts *facts);
 /* Returns true if the file has the attributes in the record: no other process changed it. */
-bool snapshot_main_is_known(struct snapshot_store *im);
+bool snapshot_main_is_known(struct snapshot_store *store);
 /* Verify all pages of a set. Returns 0; ERR_CORRUPT: why names the first damaged page. */
-int snapshot_pages_verify(struct snapshot_store *im, enum snapshot_set set,
+int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set,
                           struct err_text *why) MUST_USE;
 
 /* ---- snapshot_update.c --------------------------------------------------------------------------
  */
 
-/* Read the journal. If it is sealed, im->cut is ready for snapshot_update_apply; otherwise it is
+/* Read the journal. If it is sealed, store->cut is ready for snapshot_update_apply; otherwise it is
  * idle. Only reads. */
-int snapshot_update_find(struct snapshot_store *im) MUST_USE;
-void snapshot_update_fini(struct snapshot_store *im);
+int snapshot_update_find(struct snapshot_store *store) MUST_USE;
+void snapshot_update_fini(struct snapshot_store *store);
 static inline uint64_t snapshot_frames_begin(const struct snapshot_head *h)
 {
     return SNAPSHOT_SECTOR + h->metadata.state.len;
@@ -186,10 +187,10 @@ static inline uint64_t snapshot_frames_begin(const struct snapshot_head *h)
  * ---------------------------------------------------------------------------- */
 
 /* Call after a page was written. */
-void snapshot_sources_changed(struct snapshot_store *im, enum snapshot_set set, uint32_t number);
-void snapshot_sources_resized(struct snapshot_store *im); /* call after im->now has changed */
+void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set set, uint32_t number);
+void snapshot_sources_resized(struct snapshot_store *store); /* call after store->now has changed */
 void snapshot_sources_ended(
-    struct snapshot_store *im); /* call when another snapshot replaces this one */
+    struct snapshot_store *store); /* call when another snapshot replaces this one */
 /* Returns a digest of all pages. */
 uint64_t snapshot_digest(const struct snapshot_metadata *m,
                          const uint32_t *const sums[SNAPSHOT_SET_COUNT]);

@@ -20,7 +20,7 @@ enum op_kind {
     OP_TRUNCATE,
     OP_HARD,
     OP_IDENTITY,
-    OP_MARK,
+    OP_HINT,
     OP_COMPACT,
     OP_RESET
 };
@@ -41,8 +41,8 @@ static const struct crash_second scripts[] = {
     {"hard state", OPS({OP_HARD, 0, 1, 7, 0}, {OP_HARD, 0, 1, 8, 0}, {OP_IDENTITY, 0, 0, 99, 0},
                        {OP_HARD, 0, 5, 0, 0})},
     {"marks and hard state",
-     OPS({OP_APPEND, 0, 1, 1, 90}, {OP_MARK, 0, 0, 0, 0}, {OP_HARD, 0, 2, 3, 0},
-         {OP_APPEND, 0, 2, 1, 90}, {OP_MARK, 0, 0, 0, 0}, {OP_APPEND, 1, 3, 1, 90})},
+     OPS({OP_APPEND, 0, 1, 1, 90}, {OP_HINT, 0, 0, 0, 0}, {OP_HARD, 0, 2, 3, 0},
+         {OP_APPEND, 0, 2, 1, 90}, {OP_HINT, 0, 0, 0, 0}, {OP_APPEND, 1, 3, 1, 90})},
     {"segment after segment",
      OPS({OP_APPEND, 0, 1, 1, 2500}, {OP_APPEND, 0, 1, 1, 2500}, {OP_APPEND, 2, 2, 1, 2500})},
     {"an entry larger than a segment", OPS({OP_APPEND, 0, 1, 1, 9000}, {OP_APPEND, 0, 1, 1, 60})},
@@ -211,8 +211,8 @@ static int op_run(struct log_store *l, const struct op *op, struct expectation *
     case OP_IDENTITY:
         b->hard_new.cluster_id = op->count;
         return log_store_identity_save(l, op->count);
-    case OP_MARK:
-        return log_store_mark(l, index);
+    case OP_HINT:
+        return log_store_hint(l, index);
     case OP_COMPACT:
         m->compacted = index;
         b->log_old.compacted = index; /* may be removed as soon as the call starts */

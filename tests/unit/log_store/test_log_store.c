@@ -376,30 +376,30 @@ static void test_lost_segments_are_not_a_fresh_directory(void **state)
     fixture_end(r);
 }
 
-/* Corrupts both copies of the commit mark, so that recovery must work without it. */
-static void mark_corrupt(struct fixture *r)
+/* Corrupts both copies of the commit hint, so that recovery must work without it. */
+static void hint_corrupt(struct fixture *r)
 {
     sim_disk_make_durable(r->disk);
     sim_disk_power_cut(r->disk); /* nothing pends: only the cache is dropped */
-    for (uint64_t at = LOG_STORE_MARK_OFFSET; at < LOG_STORE_MARK_OFFSET + 64; at++) {
+    for (uint64_t at = LOG_STORE_HINT_OFFSET; at < LOG_STORE_HINT_OFFSET + 64; at++) {
         assert_int_equal(sim_disk_flip(r->disk, DIR "/hard.a", at, 1), 0);
         assert_int_equal(sim_disk_flip(r->disk, DIR "/hard.b", at, 1), 0);
     }
 }
 
-static void test_bad_mark_never_matters(void **state)
+static void test_bad_hint_never_matters(void **state)
 {
     (void)state;
     struct fixture *r = fixture_make(0);
     assert_int_equal(append(r, 1, 1, 4, 100), 0);
-    assert_int_equal(log_store_mark(r->log, 3), 0);
-    assert_int_equal(log_store_mark(r->log, 4), 0);
+    assert_int_equal(log_store_hint(r->log, 3), 0);
+    assert_int_equal(log_store_hint(r->log, 4), 0);
     fixture_reopen(r);
-    assert_int_equal(r->seen.found.marked_index, 4);
+    assert_int_equal(r->seen.found.hinted_index, 4);
     fixture_close(r);
-    mark_corrupt(r);
+    hint_corrupt(r);
     assert_int_equal(fixture_open(r), 0);
-    assert_int_equal(r->seen.found.marked_index, 0);
+    assert_int_equal(r->seen.found.hinted_index, 0);
     assert_false(r->seen.found.hard_repaired);
     fixture_matches(r);
     fixture_end(r);
@@ -408,7 +408,7 @@ static void test_bad_mark_never_matters(void **state)
 /* ---- damage ---------------------------------------------------------------------------------- */
 
 /* Flips one bit in each byte of [from, to) of the first segment. The log must never return wrong
- * data. It must not truncate entries that a later batch or the mark proves durable. */
+ * data. It must not truncate entries that a later batch or the hint proves durable. */
 static void flip_all(struct fixture *r, uint64_t from, uint64_t to, bool harmless_allowed)
 {
     fixture_close(r);
@@ -444,7 +444,7 @@ static void test_damage_before_a_later_batch_is_refused(void **state)
     assert_int_equal(append(r, 1, 1, 2, 96), 0); /* 48 + 2 * (48 + 96) = 336 bytes of 512 */
     assert_int_equal(append(r, 3, 1, 1, 96), 0);
     fixture_close(r);
-    mark_corrupt(r);
+    hint_corrupt(r);
     flip_all(r, 0, 512 + 336, false);
     flip_all(r, 512 + 336, 1024, true);
     fixture_end(r);
@@ -455,7 +455,7 @@ static void test_damage_of_a_marked_batch_is_refused(void **state)
     (void)state;
     struct fixture *r = fixture_make(0);
     assert_int_equal(append(r, 1, 1, 2, 96), 0);
-    assert_int_equal(log_store_mark(r->log, 1), 0);
+    assert_int_equal(log_store_hint(r->log, 1), 0);
     flip_all(r, 512, 512 + 336, false);
     fixture_end(r);
 }
@@ -480,7 +480,7 @@ static void test_bad_last_batch_is_truncated_and_never_reappears(void **state)
     /* The state after a power failure during the sync: the first sector of the batch is missing. */
     log_store_close(r->log);
     r->log = NULL;
-    mark_corrupt(r);
+    hint_corrupt(r);
     assert_int_equal(sim_disk_flip(r->disk, DIR "/0000000001.seg", 1024 + 30, 1), 0);
     assert_int_equal(fixture_open(r), 0);
     assert_true(r->seen.found.torn_tail_removed);
@@ -564,7 +564,7 @@ static void test_failed_sync_poisons_and_is_not_trusted_after_restart(void **sta
         sim_disk_fail_once(r->disk, SIM_ONCE_SYNC_EIO, 0);
         assert_int_equal(append(r, 2, 1, 1, 100), ERR_IO);
         assert_int_equal(append(r, 2, 1, 1, 100), ERR_IO);
-        assert_int_equal(log_store_mark(r->log, 1), ERR_IO);
+        assert_int_equal(log_store_hint(r->log, 1), ERR_IO);
         /* The process restarts. The state that it recovers must survive a power failure. */
         fixture_reopen(r);
         uint64_t recovered_last = r->seen.found.last_index;
@@ -655,7 +655,7 @@ int main(void)
         cmocka_unit_test(test_consecutive_entries_share_a_read_of_the_file),
         cmocka_unit_test(test_two_bad_copies_fail_the_open),
         cmocka_unit_test(test_lost_segments_are_not_a_fresh_directory),
-        cmocka_unit_test(test_bad_mark_never_matters),
+        cmocka_unit_test(test_bad_hint_never_matters),
         cmocka_unit_test(test_damage_before_a_later_batch_is_refused),
         cmocka_unit_test(test_damage_of_a_marked_batch_is_refused),
         cmocka_unit_test(test_damage_before_a_later_segment_is_refused),

@@ -31,7 +31,7 @@ static struct {
     struct server a, b, c;
     uint32_t answered;
     uint32_t delay_ms, segment_bytes; /* for struct node_config */
-    bool compress, on_disk, cut;
+    bool compress, on_disk, snapshot_taken;
     bool statements_may_fail;
     uint64_t step_ns;    /* world_config.step_ns; 0: the default */
     char log[64 * 1024]; /* log lines of the nodes */
@@ -215,19 +215,19 @@ static UNUSED void execute(const char *sql)
     assert_int_equal(t.answered, before + 1);
 }
 
-static void cut_done(void *ctx, int rc, const char *why)
+static void snapshot_taken(void *ctx, int rc, const char *why)
 {
     (void)ctx;
     (void)why;
     assert_int_equal(rc, 0);
-    t.cut = true;
+    t.snapshot_taken = true;
 }
 
 static UNUSED void snapshot_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    assert_int_equal(node_snapshot(t.a.node, 0, cut_done, NULL), 0);
+    assert_int_equal(node_snapshot(t.a.node, 0, snapshot_taken, NULL), 0);
 }
 
 static void join_done(void *ctx, int rc, const char *why)

@@ -156,10 +156,10 @@ static void begin(uint64_t seed)
                                            .batch_size = 3,
                                            .exponential = true,
                                            .batch_delay_ns = 50 * ENV_MS_NS,
-                                           .mark_interval_ns = 200 * ENV_MS_NS,
+                                           .watermark_interval_ns = 200 * ENV_MS_NS,
                                            .backoff_min_ns = 10 * ENV_MS_NS,
                                            .backoff_max_ns = 100 * ENV_MS_NS,
-                                           .history_bytes = 4096,
+                                           .retention_bytes = 4096,
                                            .queue_bytes = 1 << 20};
         server_init(s, (char[]){(char)('a' + i), 0}, i == 0);
         s->config.heartbeat_timeout_ms = s->config.election_timeout_ms =
@@ -238,7 +238,7 @@ static void test_changes_before_a_snapshot_survive_a_power_failure(void **state)
     begin(1);
     k.fail_percent = 100;
     for (int i = 0; i < 3; i++)
-        k.configs[i].history_bytes = k.configs[i].queue_bytes; /* no segment ends */
+        k.configs[i].retention_bytes = k.configs[i].queue_bytes; /* no segment ends */
     write_some(30);
     for (int i = 0; i < 3; i++)
         host_crash(servers[i]->host, HOST_CRASH_POWER);
@@ -280,7 +280,7 @@ static void test_changes_that_no_voter_has_are_reported(void **state)
     begin(1);
     k.fail_percent = 100;
     for (int i = 0; i < 3; i++)
-        k.configs[i].queue_bytes = k.configs[i].history_bytes;
+        k.configs[i].queue_bytes = k.configs[i].retention_bytes;
     write_some(120);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     run_ms(500);

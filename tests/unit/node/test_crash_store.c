@@ -86,9 +86,9 @@ static int page_give(void *ctx, unsigned set, uint32_t number, const void *bytes
 }
 
 /* The database as it is now, into the stored snapshot. *out: to be ended. */
-static int snapshot_to_store(struct snapshot_store *im, struct db *d, struct db_snapshot **out)
+static int snapshot_to_store(struct snapshot_store *store, struct db *d, struct db_snapshot **out)
 {
-    const struct snapshot_metadata *now = snapshot_store_now(im);
+    const struct snapshot_metadata *now = snapshot_store_now(store);
     const uint32_t known[DB_SET_COUNT] = {now->set[0].page_count, now->set[1].page_count, 0};
     struct err_text why;
 
@@ -101,14 +101,14 @@ static int snapshot_to_store(struct snapshot_store *im, struct db *d, struct db_
         next.set[i].page_bytes = m->page_bytes[i];
         next.set[i].page_count = m->page_count[i];
     }
-    rc = snapshot_update_begin(im, &next);
-    rc = rc ? rc : db_snapshot_pages(*out, known, page_give, im);
-    return rc ? rc : snapshot_update_seal(im);
+    rc = snapshot_update_begin(store, &next);
+    rc = rc ? rc : db_snapshot_pages(*out, known, page_give, store);
+    return rc ? rc : snapshot_update_seal(store);
 }
 
 static void snapshot_make(struct env *e, struct db *d, struct sent *to)
 {
-    struct snapshot_store *im;
+    struct snapshot_store *store;
     struct snapshot_source *s;
     struct db_snapshot *c;
     struct err_text why;
@@ -117,12 +117,12 @@ static void snapshot_make(struct env *e, struct db *d, struct sent *to)
     char dir[32];
 
     (void)snprintf(dir, sizeof(dir), "sent%u", (unsigned)to->index); /* each from nothing */
-    assert_int_equal(snapshot_store_open(e, dir, &im, &why), 0);
-    assert_int_equal(snapshot_to_store(im, d, &c), 0);
+    assert_int_equal(snapshot_store_open(e, dir, &store, &why), 0);
+    assert_int_equal(snapshot_to_store(store, d, &c), 0);
     db_snapshot_end(c, false);
     while (!done)
-        assert_int_equal(snapshot_update_apply(im, UINT64_MAX, &done), 0);
-    assert_int_equal(snapshot_source_begin(im, &s), 0);
+        assert_int_equal(snapshot_update_apply(store, UINT64_MAX, &done), 0);
+    assert_int_equal(snapshot_source_begin(store, &s), 0);
     buf_init(&chunk, 1 << 20);
     while (!last) {
         assert_int_equal(snapshot_source_next(s, 4096, &chunk, &last, &why), 0);
@@ -131,7 +131,7 @@ static void snapshot_make(struct env *e, struct db *d, struct sent *to)
     }
     buf_fini(&chunk);
     snapshot_source_end(s);
-    snapshot_store_close(im);
+    snapshot_store_close(store);
 }
 
 /* ---- one process run ------------------------------------------------------------------------- */

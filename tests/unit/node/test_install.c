@@ -35,7 +35,7 @@ static void open_run(struct env_job *j)
 
     (void)j;
     assert_int_equal(
-        snapshot_store_open(t.node.env, "n1/image", &t.node.snapshot.stored.stored, &why), 0);
+        snapshot_store_open(t.node.env, "n1/image", &t.node.snapshot.stored.store, &why), 0);
 }
 
 static void turn_run(struct env_turn *turn)
@@ -81,14 +81,14 @@ static int set_up(void **state)
     t.host = world_host_add(t.world, "n", NULL);
     host_start(t.host, boot, NULL);
     run_ms(1000);
-    return t.node.snapshot.stored.stored ? 0 : -1;
+    return t.node.snapshot.stored.store ? 0 : -1;
 }
 
 static void close_run(struct env_job *j)
 {
     (void)j;
     snapshot_sink_end(t.node.snapshot.install.receive);
-    snapshot_store_close(t.node.snapshot.stored.stored);
+    snapshot_store_close(t.node.snapshot.stored.store);
 }
 
 static void fini_now(struct env *e, void *ctx)
@@ -141,7 +141,7 @@ static void receive_run(struct env_job *j)
         assert_int_equal(snapshot_update_apply(from, UINT64_MAX, &done), 0);
     }
     assert_int_equal(snapshot_source_begin(from, &s), 0);
-    assert_int_equal(snapshot_sink_begin(t.node.snapshot.stored.stored, &t.receive),
+    assert_int_equal(snapshot_sink_begin(t.node.snapshot.stored.store, &t.receive),
                      0); /* ASSERTs: only one */
     buf_init(&t.chunk, 1 << 20);
     while (!last) {
@@ -161,7 +161,7 @@ static void install_now(struct env *e, void *ctx)
     snapshot_install_start(&t.node, t.receive);
 }
 
-static void cut_waits(struct env *e, void *ctx)
+static void snapshot_waits(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
@@ -172,7 +172,7 @@ static void cut_waits(struct env *e, void *ctx)
 static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(void **state)
 {
     (void)state;
-    assert_true(host_call(t.host, cut_waits, NULL));
+    assert_true(host_call(t.host, snapshot_waits, NULL));
     for (int i = 0; i < 2; i++) { /* and another may be received */
         call_run(receive_run);
         assert_true(host_call(t.host, install_now, NULL));
@@ -180,7 +180,7 @@ static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(vo
         assert_int_equal(t.node.request.access, ACCESS_SERVING);
         assert_null(t.node.snapshot.install.receive);
     }
-    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.stored)->index, 0);
+    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
 }
 
 static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
@@ -231,7 +231,7 @@ static void test_a_snapshot_of_a_later_term_is_dropped(void **state)
     run_ms(1000);
     assert_int_equal(t.node.request.access, ACCESS_SERVING);
     assert_null(t.node.snapshot.install.receive);
-    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.stored)->index, 0);
+    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
 }
 
 int main(void)

@@ -29,7 +29,7 @@ static void joins_again(void)
     host_post(t.b.host, 0, join_now, &t.b);
     run_ms(10000);
     assert_true(t.b.joined);
-    assert_int_equal(conf_history_latest(&t.b.node->replication.confs)->count, 3);
+    assert_int_equal(conf_list_latest(&t.b.node->replication.confs)->count, 3);
     world_destroy(t.world);
 }
 
@@ -121,7 +121,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     execute("INSERT INTO t VALUES(3)");
     run_ms(1000);
     assert_int_equal(t.b.node->applied_index, t.a.node->applied_index);
-    assert_int_equal(conf_history_latest(&t.b.node->replication.confs)->count, 2);
+    assert_int_equal(conf_list_latest(&t.b.node->replication.confs)->count, 2);
     world_destroy(t.world);
 }
 
@@ -141,7 +141,7 @@ static void test_recovered_member_gets_a_snapshot_before_any_commit(void **state
         execute("INSERT INTO t VALUES(1)");
     host_post(t.a.host, 0, snapshot_now, NULL);
     run_ms(2000);
-    assert_true(t.cut);
+    assert_true(t.snapshot_taken);
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     struct server *members[] = {&t.a, &t.b};

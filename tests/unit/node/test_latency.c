@@ -52,25 +52,25 @@ static void test_each_entry_has_the_time_of_the_commit_that_covered_it(void **st
                      0); /* nothing is kept of what was asked for */
 }
 
-static void test_more_commits_than_marks_stay_in_order_and_known(void **state)
+static void test_more_commits_than_samples_stay_in_order_and_known(void **state)
 {
     (void)state;
     uint64_t last_mark_ns = 0;
-    for (uint64_t i = 1; i <= 3 * NODE_COMMIT_MARKS; i++) {
+    for (uint64_t i = 1; i <= 3 * NODE_COMMIT_SAMPLES; i++) {
         uint64_t at_ns = commit_later(i);
-        if (i == NODE_COMMIT_MARKS)
+        if (i == NODE_COMMIT_SAMPLES)
             last_mark_ns = at_ns;
     }
     uint64_t before_ns = 0;
-    for (uint64_t i = 1; i <= 3 * NODE_COMMIT_MARKS; i++) {
+    for (uint64_t i = 1; i <= 3 * NODE_COMMIT_SAMPLES; i++) {
         uint64_t ns = latency_commit_ns(node, i);
         assert_true(ns != 0 && ns >= before_ns && ns <= env_now_ns(node->env));
-        assert_true(i < NODE_COMMIT_MARKS ||
+        assert_true(i < NODE_COMMIT_SAMPLES ||
                     ns == last_mark_ns); /* the newest stands for the rest */
         before_ns = ns;
     }
-    uint64_t again_ns = commit_later(3 * NODE_COMMIT_MARKS + 1); /* and then it is exact again */
-    assert_int_equal(latency_commit_ns(node, 3 * NODE_COMMIT_MARKS + 1), again_ns);
+    uint64_t again_ns = commit_later(3 * NODE_COMMIT_SAMPLES + 1); /* and then it is exact again */
+    assert_int_equal(latency_commit_ns(node, 3 * NODE_COMMIT_SAMPLES + 1), again_ns);
 }
 
 static void test_a_sync_is_that_of_the_newest_job_with_the_entry(void **state)
@@ -84,11 +84,11 @@ static void test_a_sync_is_that_of_the_newest_job_with_the_entry(void **state)
     assert_int_equal(latency_sync_ns(node, 6), 700);
     assert_int_equal(latency_sync_ns(node, 7), 500);
     assert_int_equal(latency_sync_ns(node, 11), 0);
-    for (uint64_t i = 0; i < NODE_SYNC_MARKS; i++)
+    for (uint64_t i = 0; i < NODE_SYNC_SAMPLES; i++)
         latency_on_sync(node, 100 + i, 1, 900);
     assert_int_equal(latency_sync_ns(node, 5), 0); /* discarded */
     assert_int_equal(latency_sync_ns(node, 100), 900);
-    assert_int_equal(node->replication.latency.times.log_sync.count, 2 + NODE_SYNC_MARKS);
+    assert_int_equal(node->replication.latency.times.log_sync.count, 2 + NODE_SYNC_SAMPLES);
 }
 
 int main(void)
@@ -96,7 +96,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         T(test_each_entry_has_the_time_of_the_commit_that_covered_it),
-        T(test_more_commits_than_marks_stay_in_order_and_known),
+        T(test_more_commits_than_samples_stay_in_order_and_known),
         T(test_a_sync_is_that_of_the_newest_job_with_the_entry),
 #undef T
     };

@@ -36,8 +36,8 @@ static void test_a_file_becomes_members_in_their_order(void **state)
     assert_int_equal(peers_file_parse(slice_str(text), &c, &why), 0);
     assert_int_equal(c.count, 2);
     assert_true(c.members[0].id < c.members[1].id);
-    const struct wire_member *a = conf_history_member_by_name(&c, slice_str("a"));
-    const struct wire_member *b = conf_history_member_by_name(&c, slice_str("b c"));
+    const struct wire_member *a = conf_member_by_name(&c, slice_str("a"));
+    const struct wire_member *b = conf_member_by_name(&c, slice_str("b c"));
     assert_true(a->voter && !a->replica && strcmp(a->addr, "h:1") == 0);
     assert_true(!b->voter && b->replica && strcmp(b->addr, "[::1]:2") == 0);
 }
@@ -167,7 +167,7 @@ struct startup {
     char violation[300];
 };
 struct seen {
-    struct conf_history confs;
+    struct conf_list confs;
     uint64_t entries;
 };
 static uint64_t cluster_wanted; /* that of the first recovery */
@@ -179,7 +179,7 @@ static int visit(void *ctx, uint64_t index, const struct wire_entry *e)
 
     s->entries++;
     if (e->kind == RAFT_ENTRY_CONF && wire_conf_get(e->payload, &conf) == 0)
-        conf_history_push(&s->confs, index, &conf);
+        conf_list_push(&s->confs, index, &conf);
     return 0;
 }
 
@@ -190,7 +190,7 @@ static void member_add(struct wire_conf *c, const char *name, const char *addr)
 
     (void)snprintf(m.name, sizeof(m.name), "%s", name);
     (void)snprintf(m.addr, sizeof(m.addr), "%s", addr);
-    conf_history_insert_member(c, &m);
+    conf_insert_member(c, &m);
 }
 
 static int append_conf(struct log_store *l, uint64_t index, uint64_t term,
@@ -224,14 +224,14 @@ static int log_make(struct log_store *l)
 
 static void judge(struct startup *st, const struct seen *seen, uint64_t cluster_id)
 {
-    const struct wire_conf *c = conf_history_latest(&seen->confs);
-    bool added = c && conf_history_member_by_name(c, slice_str("d")) != NULL;
+    const struct wire_conf *c = conf_list_latest(&seen->confs);
+    bool added = c && conf_member_by_name(c, slice_str("d")) != NULL;
 
     if (cluster_wanted == 0)
         cluster_wanted = cluster_id;
     if (!c || c->count != (added ? 3U : 2U) || c->cluster_id != cluster_wanted ||
         cluster_id != cluster_wanted ||
-        strcmp(conf_history_member_by_name(c, slice_str("a"))->addr, "h:1") != 0)
+        strcmp(conf_member_by_name(c, slice_str("a"))->addr, "h:1") != 0)
         (void)snprintf(st->violation, sizeof(st->violation),
                        "%u members of cluster %llx under %llx, not of %llx", c ? c->count : 0,
                        (unsigned long long)(c ? c->cluster_id : 0), (unsigned long long)cluster_id,
@@ -280,7 +280,7 @@ static void startup_main(void *ctx)
     judge(st, &seen, r.cluster_id);
     if (!st->violation[0] && st->add && !st->b->must) {
         static struct wire_conf c;
-        c = *conf_history_latest(&seen.confs);
+        c = *conf_list_latest(&seen.confs);
         member_add(&c, "d", "h:4");
         st->b->may = true;
         rc = append_conf(l, found.last_index + 1, 2, &c);
@@ -461,7 +461,7 @@ static void test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_dam
 {
     (void)state;
     static struct peers_recovery r;
-    static struct conf_history c;
+    static struct conf_list c;
     static struct wire_conf former, own;
     bool base;
 
@@ -471,14 +471,14 @@ static void test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_dam
     member_add(&own, "a", "h:1");
     r = (struct peers_recovery){.cluster_id = 9};
     c.count = 0;
-    conf_history_push(&c, 5, &former);
+    conf_list_push(&c, 5, &former);
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), ERR_CORRUPT);
     r.forced = true;
     r.conf = own;
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), 0);
     assert_true(base && c.count == 1 && c.at[0].index == 10);
     assert_int_equal(c.at[0].conf.cluster_id, 9);
-    conf_history_push(
+    conf_list_push(
         &c, 11, &former); /* after the stored snapshot, by a node that joined later: not counted */
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), 0);
     assert_true(!base && c.count == 1);

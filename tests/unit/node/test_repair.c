@@ -27,7 +27,7 @@ static void snapshot_of_c(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    assert_int_equal(node_snapshot(t.c.node, 0, cut_done, NULL), 0);
+    assert_int_equal(node_snapshot(t.c.node, 0, snapshot_taken, NULL), 0);
 }
 
 /* Three nodes with the same rows; the third has a snapshot of them. */
@@ -46,10 +46,10 @@ static void begin(bool on_disk)
     for (int i = 0; i < 20; i++)
         execute("INSERT INTO t(v) VALUES(hex(randomblob(500)))");
     run_ms(3000);
-    t.cut = false;
+    t.snapshot_taken = false;
     assert_true(host_call(t.c.host, snapshot_of_c, NULL));
     run_ms(2000);
-    assert_true(t.cut);
+    assert_true(t.snapshot_taken);
     execute("INSERT INTO t(v) VALUES('behind the stored snapshot')");
     run_ms(2000);
     t.log_len = 0;

@@ -68,7 +68,7 @@ static void test_writes_are_refused_before_the_disk_is_full(void **state)
     execute("INSERT INTO t(b) VALUES(zeroblob(1000000)), (zeroblob(1000000))");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(5000);
-    assert_true(t.cut);
+    assert_true(t.snapshot_taken);
     free_set(11);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(1)"), 0);
     free_set(9);

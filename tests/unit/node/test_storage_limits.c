@@ -152,7 +152,7 @@ static void test_a_long_wal_is_truncated_without_further_writes(void **state)
     filled();
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(10000);
-    assert_true(t.cut);
+    assert_true(t.snapshot_taken);
     assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }

@@ -19,7 +19,7 @@ static void begin(bool compress)
                          : "INSERT INTO t(v) VALUES(randomblob(4000))");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(2000);
-    assert_true(t.cut);
+    assert_true(t.snapshot_taken);
     host_start(t.b.host, boot, &t.b);
     run_ms(1000);
     assert_true(t.b.open);

@@ -66,7 +66,7 @@ static void test_values_stay_and_indexes_are_rebuilt_after_an_upgrade(void **sta
         begin(1, i % 2);
         if (i >= 2) {
             assert_true(host_call(t.a.host, snapshot_now, NULL));
-            RUN_UNTIL(t.cut);
+            RUN_UNTIL(t.snapshot_taken);
         }
         restart_as(&t.a, 2);
         assert_int_equal(number(&t.a, "SELECT sum(x) FROM t"), 2);

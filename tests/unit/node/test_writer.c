@@ -186,7 +186,7 @@ static void test_a_snapshot_has_no_unpublished_write(void **state)
         submit(&lost, &t.a, "INSERT INTO t(x) VALUES(2)");
         RUN_UNTIL(is_unpublished());
         host_post(t.a.host, 0, snapshot_now, NULL);
-        RUN_UNTIL(t.cut);
+        RUN_UNTIL(t.snapshot_taken);
         assert_int_equal(t.a.node->snapshot.stored.index, t.a.node->view.last_index - 1);
         host_crash(t.a.host, HOST_CRASH_POWER);
         execute_at(successor(), "INSERT INTO t(x) VALUES(4)");
@@ -208,7 +208,7 @@ static void test_a_vacuum_and_a_snapshot_do_not_wait_for_each_other(void **state
     RUN_UNTIL(is_running());
     host_post(t.a.host, 0, snapshot_now, NULL);
     assert_int_equal(await(&vacuum), 0);
-    RUN_UNTIL(t.cut);
+    RUN_UNTIL(t.snapshot_taken);
     world_destroy(t.world);
 }
 
@@ -396,7 +396,7 @@ static void test_a_snapshot_within_a_series_survives_a_restart(void **state)
         RUN_UNTIL(within_series(&t.a));
         host_post(t.a.host, 0, snapshot_now, NULL);
         assert_int_equal(await(&large), 0);
-        RUN_UNTIL(t.cut);
+        RUN_UNTIL(t.snapshot_taken);
         assert_true(t.a.node->snapshot.stored.index < large.reply.index - 30);
         host_crash(t.a.host, HOST_CRASH_POWER);
         host_start(t.a.host, boot, &t.a);

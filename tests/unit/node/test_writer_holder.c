@@ -374,7 +374,7 @@ static void test_a_snapshot_does_not_wait_for_the_holder(void **state)
         /* More pages than the cache has: some are in the WAL. */
         hold(&c, &t.a, ENDLESS "INSERT INTO t(x) SELECT zeroblob(4000) FROM c LIMIT 50");
         host_post(t.a.host, 0, snapshot_now, NULL);
-        RUN_UNTIL(t.cut);
+        RUN_UNTIL(t.snapshot_taken);
         assert_int_equal(step(&c, WIRE_STEP_CONTINUE, INSERT), 0);
         assert_int_equal(step(&c, WIRE_STEP_COMMIT, NULL), 0);
         host_crash(t.a.host, HOST_CRASH_POWER);

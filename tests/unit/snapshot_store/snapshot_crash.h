@@ -12,16 +12,16 @@ struct expectation {
     struct model old, new; /* durable; in progress */
 };
 
-static void expectation_settle(struct crash_run *l, struct snapshot_store *im)
+static void expectation_settle(struct crash_run *l, struct snapshot_store *store)
 {
     struct expectation *b = l->expectation;
-    const char *old = model_differs(im, &b->old), *new = model_differs(im, &b->new);
+    const char *old = model_differs(store, &b->old), *new = model_differs(store, &b->new);
 
     if (old && new)
         crash_violation(l,
                         "the stored snapshot is neither before (%s) nor after (%s): index %llu, "
                         "wanted %llu or %llu",
-                        old, new, (unsigned long long)snapshot_store_now(im)->index,
+                        old, new, (unsigned long long)snapshot_store_now(store)->index,
                         (unsigned long long)b->old.index, (unsigned long long)b->new.index);
     if (old)
         b->old = b->new;

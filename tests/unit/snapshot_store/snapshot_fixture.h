@@ -62,12 +62,12 @@ static UNUSED struct snapshot_metadata metadata_of(const struct model *m,
 }
 
 /* Begin, give what differs between the two, seal. */
-static UNUSED int update_seal(struct snapshot_store *im, const struct model *from,
+static UNUSED int update_seal(struct snapshot_store *store, const struct model *from,
                               const struct model *to)
 {
     static uint8_t page[SNAPSHOT_PAGE_MAX], state[SNAPSHOT_STATE_MAX];
     struct snapshot_metadata m = metadata_of(to, state);
-    int rc = snapshot_update_begin(im, &m);
+    int rc = snapshot_update_begin(store, &m);
 
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         bool same = from->count[i] && from->page_bytes[i] == to->page_bytes[i];
@@ -75,27 +75,27 @@ static UNUSED int update_seal(struct snapshot_store *im, const struct model *fro
             if (same && n <= from->count[i] && from->version[i][n - 1] == to->version[i][n - 1])
                 continue;
             page_make(page, i, n, to->version[i][n - 1], to->page_bytes[i]);
-            rc = snapshot_update_page(im, (enum snapshot_set)i, n, page);
+            rc = snapshot_update_page(store, (enum snapshot_set)i, n, page);
         }
     }
-    return rc ? rc : snapshot_update_seal(im);
+    return rc ? rc : snapshot_update_seal(store);
 }
 
-static UNUSED int update_apply(struct snapshot_store *im, uint64_t bytes_max)
+static UNUSED int update_apply(struct snapshot_store *store, uint64_t bytes_max)
 {
     bool done = false;
     int rc = 0;
 
     while (rc == 0 && !done)
-        rc = snapshot_update_apply(im, bytes_max, &done);
+        rc = snapshot_update_apply(store, bytes_max, &done);
     return rc;
 }
 
 /* NULL: the stored snapshot is exactly m; else what differs. */
-static UNUSED const char *model_differs(struct snapshot_store *im, const struct model *m)
+static UNUSED const char *model_differs(struct snapshot_store *store, const struct model *m)
 {
     static uint8_t want[SNAPSHOT_PAGE_MAX], got[SNAPSHOT_PAGE_MAX], state[SNAPSHOT_STATE_MAX];
-    const struct snapshot_metadata *now = snapshot_store_now(im);
+    const struct snapshot_metadata *now = snapshot_store_now(store);
     struct snapshot_metadata expected = metadata_of(m, state);
 
     if (now->index != m->index || now->term != m->term)
@@ -110,7 +110,7 @@ static UNUSED const char *model_differs(struct snapshot_store *im, const struct 
             return "size of a page set";
         for (uint32_t n = 1; n <= m->count[i]; n++) {
             struct err_text why;
-            if (snapshot_page_read(im, (enum snapshot_set)i, n, got, &why))
+            if (snapshot_page_read(store, (enum snapshot_set)i, n, got, &why))
                 return "a page that cannot be read";
             page_make(want, i, n, m->version[i][n - 1], m->page_bytes[i]);
             if (memcmp(want, got, m->page_bytes[i]) != 0)
@@ -155,13 +155,13 @@ static UNUSED void model_replace(struct model *m, uint64_t index)
     m->count[SNAPSHOT_LOAD] = 0;
 }
 
-/* Replaces the main set of im to match the model. */
-static UNUSED int replace(struct snapshot_store *im, const struct model *to)
+/* Replaces the main set of store to match the model. */
+static UNUSED int replace(struct snapshot_store *store, const struct model *to)
 {
     static uint8_t state[SNAPSHOT_STATE_MAX];
     struct snapshot_metadata m = metadata_of(to, state);
 
-    return snapshot_replace(im, &m);
+    return snapshot_replace(store, &m);
 }
 
 #endif

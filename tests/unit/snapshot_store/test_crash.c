@@ -113,14 +113,14 @@ static struct crash_syncs syncs = {.site_of_file = site_of_file, .site_of_dir = 
 
 /* ---- one process run ------------------------------------------------------------------------- */
 
-static int receive(struct snapshot_store *im, const struct model *m)
+static int receive(struct snapshot_store *store, const struct model *m)
 {
     struct snapshot_sink *r = NULL;
     struct err_text why;
     bool complete = false;
 
     chunks_make(m);
-    int rc = snapshot_sink_begin(im, &r);
+    int rc = snapshot_sink_begin(store, &r);
     for (size_t i = 0; rc == 0 && i < chunk_count; i++)
         rc = snapshot_sink_chunk(r, slice_of(chunks[i].bytes, chunks[i].len), &complete, &why);
     if (rc == 0)
@@ -128,7 +128,7 @@ static int receive(struct snapshot_store *im, const struct model *m)
     return rc ? rc : snapshot_sink_install(r);
 }
 
-static int op_run(struct snapshot_store *im, const struct op *op, struct expectation *b)
+static int op_run(struct snapshot_store *store, const struct op *op, struct expectation *b)
 {
     static struct model from;
 
@@ -136,7 +136,7 @@ static int op_run(struct snapshot_store *im, const struct op *op, struct expecta
     if (op->kind == OP_REPLACE) {
         doing = DOING_REPLACE;
         model_replace(&b->new, b->new.index + 1);
-        int rc = replace(im, &b->new);
+        int rc = replace(store, &b->new);
         b->old = b->new;
         return rc;
     }
@@ -144,15 +144,15 @@ static int op_run(struct snapshot_store *im, const struct op *op, struct expecta
     model_step_all(&b->new, b->new.index + 1, count, op->stride);
     if (op->kind == OP_RECEIVE) {
         doing = DOING_RECEIVE;
-        int rc = receive(im, &b->new);
+        int rc = receive(store, &b->new);
         b->old = b->new;
         return rc;
     }
     doing = DOING_UPDATE;
-    int rc = update_seal(im, &from, &b->new);
+    int rc = update_seal(store, &from, &b->new);
     if (rc == 0) {
         b->old = b->new; /* sealed: it survives a crash */
-        rc = update_apply(im, 600);
+        rc = update_apply(store, 600);
     }
     return rc;
 }
@@ -161,24 +161,24 @@ static void process_run(struct crash_run *l)
 {
     struct expectation *b = l->expectation;
     struct err_text why = {""};
-    struct snapshot_store *im = NULL;
+    struct snapshot_store *store = NULL;
 
     doing = DOING_OPEN;
-    int rc = snapshot_store_open(l->env, DIR, &im, &why);
+    int rc = snapshot_store_open(l->env, DIR, &store, &why);
     if (rc) {
         crash_violation(l, "cannot be opened: %s: %.200s", err_name_of(rc), why.text);
         return;
     }
-    expectation_settle(l, im);
+    expectation_settle(l, store);
     for (const struct op *op = l->ops; op && !l->violation[0] && op->kind != OP_END; op++) {
-        rc = op_run(im, op, b);
-        const char *differs = rc ? err_name_of(rc) : model_differs(im, &b->old);
+        rc = op_run(store, op, b);
+        const char *differs = rc ? err_name_of(rc) : model_differs(store, &b->old);
         if (differs) {
             crash_violation(l, "operation failed: %s", differs);
             return;
         }
     }
-    snapshot_store_close(im);
+    snapshot_store_close(store);
 }
 
 /* ---- the search ------------------------------------------------------------------------------ */

@@ -120,11 +120,11 @@ static int db_settle(void *ctx, uint64_t size)
     return rc ? rc : env_file_sync(database.file);
 }
 
-static int db_begin(struct snapshot_store *im)
+static int db_begin(struct snapshot_store *store)
 {
     static const uint8_t first_page[512] = "made before there was a snapshot";
     const struct snapshot_live live = {.read = db_read, .write = db_write, .finalize = db_settle};
-    bool fresh = snapshot_store_now(im)->index == 0;
+    bool fresh = snapshot_store_now(store)->index == 0;
     int rc = 0;
 
     if (fresh)
@@ -136,13 +136,13 @@ static int db_begin(struct snapshot_store *im)
     if (rc == 0 && fresh)
         rc = env_file_write(database.file, first_page, sizeof(first_page), 0);
     if (rc == 0)
-        snapshot_live_begin(im, &live);
+        snapshot_live_begin(store, &live);
     return rc;
 }
 
-static void db_end(struct snapshot_store *im)
+static void db_end(struct snapshot_store *store)
 {
-    snapshot_live_end(im);
+    snapshot_live_end(store);
     env_file_close(database.file);
     database.file = NULL;
 }
@@ -167,7 +167,7 @@ static int db_copy(const struct model *from, const struct model *to)
 
 /* ---- one process run ------------------------------------------------------------------------- */
 
-static int receive(struct snapshot_store *im, struct expectation *b)
+static int receive(struct snapshot_store *store, struct expectation *b)
 {
     struct snapshot_sink *r = NULL;
     struct err_text why;
@@ -175,7 +175,7 @@ static int receive(struct snapshot_store *im, struct expectation *b)
 
     chunks_make(&b->new);
     doing = DOING_RECEIVE;
-    int rc = snapshot_sink_begin(im, &r);
+    int rc = snapshot_sink_begin(store, &r);
     for (size_t i = 0; rc == 0 && i < chunk_count; i++)
         rc = snapshot_sink_chunk(r, slice_of(chunks[i].bytes, chunks[i].len), &complete, &why);
     if (rc == 0)
@@ -184,79 +184,79 @@ static int receive(struct snapshot_store *im, struct expectation *b)
         rc = snapshot_sink_install(r);
     b->old = b->new;
     doing = DOING_PLACE;
-    db_end(im);
+    db_end(store);
     if (rc == 0)
-        rc = snapshot_place_finalize(im, &why);
-    return rc ? rc : db_begin(im);
+        rc = snapshot_place_finalize(store, &why);
+    return rc ? rc : db_begin(store);
 }
 
-static int put_in_place(struct snapshot_store *im, struct expectation *b)
+static int put_in_place(struct snapshot_store *store, struct expectation *b)
 {
     struct err_text why;
 
     model_replace(&b->new, b->new.index + 1);
-    db_end(im);
+    db_end(store);
     doing = DOING_REPLACE;
-    int rc = replace(im, &b->new);
+    int rc = replace(store, &b->new);
     b->old = b->new;
     doing = DOING_PLACE;
     if (rc == 0)
-        rc = snapshot_place_finalize(im, &why);
-    return rc ? rc : db_begin(im);
+        rc = snapshot_place_finalize(store, &why);
+    return rc ? rc : db_begin(store);
 }
 
-static int cut(struct snapshot_store *im, struct expectation *b, bool live)
+static int cut(struct snapshot_store *store, struct expectation *b, bool live)
 {
     static struct model from;
 
     doing = DOING_UPDATE;
     from = b->old;
-    int rc = update_seal(im, &from, &b->new);
+    int rc = update_seal(store, &from, &b->new);
     if (rc)
         return rc;
     b->old = b->new; /* sealed: it survives a crash */
     if (live)
         rc = db_copy(&from, &b->new);
-    return rc ? rc : update_apply(im, 600);
+    return rc ? rc : update_apply(store, 600);
 }
 
 static void process_run(struct crash_run *l)
 {
     struct expectation *b = l->expectation;
     struct err_text why = {""};
-    struct snapshot_store *im = NULL;
+    struct snapshot_store *store = NULL;
     const struct op *op = l->ops;
     struct snapshot_place place = {.main_path = MAIN, .live = !op || op->kind != OP_OWN};
 
     doing = DOING_OPEN;
     memset(&database, 0, sizeof(database));
     database.env = l->env;
-    int rc = snapshot_store_open_placed(l->env, DIR, &place, &im, &why);
+    int rc = snapshot_store_open_placed(l->env, DIR, &place, &store, &why);
     if (rc == 0 && place.live)
-        rc = db_begin(im);
+        rc = db_begin(store);
     if (rc) {
         crash_violation(l, "cannot be opened: %s: %.200s", err_name_of(rc), why.text);
         return;
     }
-    expectation_settle(l, im);
+    expectation_settle(l, store);
     for (op = op && op->kind == OP_OWN ? op + 1 : op; op && !l->violation[0] && op->kind != OP_END;
          op++) {
         if (op->kind == OP_REPLACE) {
-            rc = put_in_place(im, b);
+            rc = put_in_place(store, b);
         } else {
             const uint32_t count[SNAPSHOT_SET_COUNT] = {op->main, op->keys, op->load};
             model_step_all(&b->new, b->new.index + 1, count, op->stride);
-            rc = op->kind == OP_RECEIVE ? receive(im, b) : cut(im, b, place.live);
+            rc = op->kind == OP_RECEIVE ? receive(store, b) : cut(store, b, place.live);
         }
-        const char *differs = rc ? err_name_of(rc) : model_differs(im, &b->old);
+        const char *differs = rc ? err_name_of(rc) : model_differs(store, &b->old);
         if (differs) {
             crash_violation(l, "operation failed: %s", differs);
             return;
         }
     }
     if (place.live)
-        db_end(im);
-    snapshot_store_close(im);
+        db_end(store);
+    snapshot_store_close(store);
 }
 
 /* ---- the search ------------------------------------------------------------------------------ */

@@ -233,7 +233,7 @@ int db_pages_sync(struct db *d, const struct wire_version *known, const struct w
     if (follows)
         changes_put(v, known, now, &list);
     reply.flags = (follows && !list.failed ? 0 : WIRE_PAGES_ALL_CHANGED) |
-                  (v->keeps_pages ? 0 : WIRE_PAGES_HISTORY_BEGUN);
+                  (v->keeps_pages ? 0 : WIRE_PAGES_VERSIONS_BEGUN);
     v->keeps_pages = true;
     sqlite3_mutex_leave(v->mutex);
     wire_pages_reply_put(out, &reply);

@@ -1,21 +1,21 @@
 /* db_backing.c — reads and writes the bytes of one SQLite file. The file is in memory (chunks that
  * are never moved), or an env file. The caller holds db_files.mutex, except for db_backing_open.
  *
- * db_config.mark is stored in reserved bytes of the header, which SQLite ignores. Only other
+ * db_config.tag is stored in reserved bytes of the header, which SQLite ignores. Only other
  * processes see it: reads return the bytes that were written. */
 #include "db_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
 /* Offsets in the header, https://sqlite.org/fileformat2.html §1.3. */
-enum { WRITE_VERSION_AT = 18, MARK_AT = 72, MARK_END = 80, LIBRARY_AT = 96, HEADER_END = 100 };
+enum { WRITE_VERSION_AT = 18, TAG_AT = 72, TAG_END = 80, LIBRARY_AT = 96, HEADER_END = 100 };
 
-static uint64_t mark_of(const uint8_t *header, uint64_t mark)
+static uint64_t tag_of(const uint8_t *header, uint64_t tag)
 {
-    return mark ^ crc32c(0, header, MARK_AT);
+    return tag ^ crc32c(0, header, TAG_AT);
 }
 
-/* One write, so that a crash leaves no header without the mark. */
+/* One write, so that a crash leaves no header without the tag. */
 static int marked_write(struct db_backing *s, const void *src, size_t len)
 {
     uint8_t *copy = mem_alloc(len);
@@ -23,14 +23,14 @@ static int marked_write(struct db_backing *s, const void *src, size_t len)
     if (!copy)
         return ERR_NOMEM;
     memcpy(copy, src, len);
-    s->unmarked = get_u64(copy + MARK_AT);
-    put_u64(copy + MARK_AT, mark_of(copy, s->mark));
+    s->untagged = get_u64(copy + TAG_AT);
+    put_u64(copy + TAG_AT, tag_of(copy, s->tag));
     int rc = env_file_write(s->file, copy, len, 0);
     mem_free(copy);
     return rc;
 }
 
-enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t mark)
+enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag)
 {
     static const char magic[] = "SQLite format 3";
     uint8_t header[HEADER_END] = {0};
@@ -41,12 +41,12 @@ enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t mar
     int rc = env_file_open(e, path, ENV_FILE_READONLY, &f);
     rc = rc ? rc : env_file_read(f, header, sizeof(header), 0, &got);
     env_file_close(f);
-    if (rc != 0 || mark == 0)
+    if (rc != 0 || tag == 0)
         return DB_FILE_FOREIGN;
-    uint64_t found = get_u64(header + MARK_AT);
-    if (found == mark_of(header, mark))
-        return DB_FILE_MARKED;
-    /* The first page has no mark in the WAL, but the version of the library that wrote it. */
+    uint64_t found = get_u64(header + TAG_AT);
+    if (found == tag_of(header, tag))
+        return DB_FILE_TAGGED;
+    /* The first page has no tag in the WAL, but the version of the library that wrote it. */
     for (int i = LIBRARY_AT + 1; i < HEADER_END; i++)
         library = library << 8 | header[i];
     bool from_wal = header[WRITE_VERSION_AT] == 2 && library == SQLITE_VERSION_NUMBER;
@@ -101,8 +101,8 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
     }
     if (s->file) {
         int rc = env_file_read(s->file, dst, len, offset, got);
-        if (rc == 0 && s->mark && offset == 0 && *got >= MARK_END)
-            put_u64((uint8_t *)dst + MARK_AT, s->unmarked);
+        if (rc == 0 && s->tag && offset == 0 && *got >= TAG_END)
+            put_u64((uint8_t *)dst + TAG_AT, s->untagged);
         return rc;
     }
     if (offset >= s->size)
@@ -117,7 +117,7 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
     int rc;
 
     ASSERT(!s->read);
-    if (s->file && s->mark && offset == 0 && len >= MARK_END)
+    if (s->file && s->tag && offset == 0 && len >= TAG_END)
         rc = marked_write(s, src, len);
     else if (s->file)
         rc = env_file_write(s->file, src, len, offset);

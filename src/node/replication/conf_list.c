@@ -1,9 +1,9 @@
-/* conf_history.c — stores recent cluster configurations by log index, with names and addresses;
+/* conf_list.c — stores recent cluster configurations by log index, with names and addresses;
  * src/raft stores only member ids. At most one change can follow the committed configuration, so
  * old ones are dropped when new ones are added. */
 #include "node_int.h"
 
-void conf_history_push(struct conf_history *c, uint64_t index, const struct wire_conf *conf)
+void conf_list_push(struct conf_list *c, uint64_t index, const struct wire_conf *conf)
 {
     ASSERT(c->count == 0 || c->at[c->count - 1].index < index);
     if (c->count == NODE_CONFS_MAX) {
@@ -15,18 +15,18 @@ void conf_history_push(struct conf_history *c, uint64_t index, const struct wire
     c->count++;
 }
 
-void conf_history_truncate(struct conf_history *c, uint64_t index)
+void conf_list_truncate(struct conf_list *c, uint64_t index)
 {
     while (c->count && c->at[c->count - 1].index >= index)
         c->count--;
 }
 
-const struct wire_conf *conf_history_latest(const struct conf_history *c)
+const struct wire_conf *conf_list_latest(const struct conf_list *c)
 {
     return c->count ? &c->at[c->count - 1].conf : NULL;
 }
 
-const struct wire_member *conf_history_member_by_id(const struct wire_conf *c, raft_id id)
+const struct wire_member *conf_member_by_id(const struct wire_conf *c, raft_id id)
 {
     for (uint32_t i = 0; c && i < c->count; i++)
         if (c->members[i].id == id)
@@ -34,7 +34,7 @@ const struct wire_member *conf_history_member_by_id(const struct wire_conf *c, r
     return NULL;
 }
 
-const struct wire_member *conf_history_member_by_name(const struct wire_conf *c, struct slice name)
+const struct wire_member *conf_member_by_name(const struct wire_conf *c, struct slice name)
 {
     for (uint32_t i = 0; c && i < c->count; i++)
         if (slice_equal_str(name, c->members[i].name))
@@ -42,7 +42,7 @@ const struct wire_member *conf_history_member_by_name(const struct wire_conf *c,
     return NULL;
 }
 
-void conf_history_insert_member(struct wire_conf *conf, const struct wire_member *m)
+void conf_insert_member(struct wire_conf *conf, const struct wire_member *m)
 {
     ASSERT(conf->count < RAFT_NODES_MAX);
     uint32_t at = conf->count;
