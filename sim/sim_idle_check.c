@@ -52,11 +52,11 @@ static void file_check(void *ctx, const char *path, uint64_t size)
                                             "data/db.sqlite-load[01]",
                                             "data/cdc/*.changes",
                                             "data/cdc/mark",
-                                            "data/image/*.main*",
-                                            "data/image/*.keys*",
-                                            "data/image/*.load*",
-                                            "data/image/record.[ab]",
-                                            "data/image/cut",
+                                            "data/snapshot/*.main*",
+                                            "data/snapshot/*.keys*",
+                                            "data/snapshot/*.load*",
+                                            "data/snapshot/record.[ab]",
+                                            "data/snapshot/journal",
                                             "data/raft/hard.[ab]",
                                             "data/raft/*.seg",
                                             "data/raft/spare.?",
@@ -73,7 +73,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
         known = known || fnmatch("data/db.sqlite.kept-*", path, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
     c->segments += fnmatch("data/raft/*.seg", path, 0) == 0;
-    c->snapshots += fnmatch("data/image/*.keys", path, 0) == 0;
+    c->snapshots += fnmatch("data/snapshot/*.keys", path, 0) == 0;
 }
 
 /* The log is deleted in whole segments, after a snapshot. One batch can exceed their usual size. */

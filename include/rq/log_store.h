@@ -39,17 +39,13 @@ struct log_store_recovered {
     bool hard_repaired; /* one copy of the hard state was invalid and was rewritten */
 };
 
-/* Returns true if dir has a log in the format of an earlier program, which log_store_open would
- * report as damaged. Changes nothing. */
-bool log_store_is_older(struct env *e, const char *dir);
-
 /* Open a log, or create it with the given store id. Calls visit() for each entry, in order; the
  * payload is borrowed. All recovered entries are durable on return: after a process crash, some may
  * have been only in the page cache.
  *   returns  0            *out is returned to the caller, which frees it with log_store_close
  *            ERR_CORRUPT  entries that may have been acknowledged are damaged, or both hard state
  *                         copies; why names file and offset; the disk is unchanged
- *            ERR_VERSION  written by a newer program
+ *            ERR_VERSION  written by another version
  *            ERR_IO, ERR_NOSPC, ERR_NOMEM; or the non-zero result of visit
  *   source   thesis §3.8; docs/internals/storage.md, "Torn or damaged" */
 int log_store_open(struct env *e, const struct log_store_config *config, uint64_t store_id_if_fresh,

@@ -35,8 +35,14 @@ static bool damage(struct sim_server *v, struct prng *r)
 {
     /* An on-disk database has its pages in a separate file. */
     const char *main_end = v->plan->on_disk ? "/db.sqlite" : ".main";
-    const char *const ends[] = {main_end, main_end,     main_end,          ".main.sums",
-                                ".keys",  ".keys.sums", "/image/record.a", "/image/record.b"};
+    const char *const ends[] = {main_end,
+                                main_end,
+                                main_end,
+                                ".main.sums",
+                                ".keys",
+                                ".keys.sums",
+                                "/snapshot/record.a",
+                                "/snapshot/record.b"};
     struct snapshot_file f = {.end = ends[prng_below(r, sizeof(ends) / sizeof(ends[0]))]};
 
     sim_disk_list(host_disk(v->host), true, file_seen, &f);
@@ -84,7 +90,7 @@ static void edit_run(struct env_job *job)
     struct snapshot_store *store = NULL;
     struct err_text why;
 
-    if (snapshot_store_open(x->env, "data/image", &store, &why) == 0 &&
+    if (snapshot_store_open(x->env, "data/snapshot", &store, &why) == 0 &&
         snapshot_store_now(store)->index)
         (void)page_edit(store);
     snapshot_store_close(store);

@@ -44,7 +44,7 @@ static void recovery_run(void *ctx)
     struct err_text why;
 
     struct snapshot_place place = {.main_path = "data/db.sqlite", .live = r->live};
-    r->out->rc = snapshot_store_open_placed(r->env, "data/image", &place, &stored, &why);
+    r->out->rc = snapshot_store_open_placed(r->env, "data/snapshot", &place, &stored, &why);
     /* The node would repair the stored snapshot; vote and log are intact. */
     bool repairable = r->out->rc == ERR_CORRUPT && stored;
     if (r->out->rc && !repairable)

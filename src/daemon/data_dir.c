@@ -15,7 +15,6 @@
 #include "data_dir.h"
 
 #include <rq/db.h>
-#include <rq/log_store.h>
 #include <rq/snapshot_store.h>
 
 #include <stdio.h>
@@ -83,16 +82,15 @@ static int refuse_rqlite(const struct claim *c, const char *name)
                    c->has_state ? ". If you have migrated, move rqlite's files away" : "");
 }
 
-/* docs/decisions/0026 */
+/* Under its former name, the snapshot or its sealed journal would seem to be missing. */
 static int refuse_older(const struct claim *c)
 {
-    return err_set(
-        c->why, ERR_VERSION,
-        "failed to open store: %.150s was written by an earlier rqlited, whose log "
-        "contains SQL text instead of pages; nothing was changed. To migrate, start "
-        "the cluster with the earlier program and save GET /db/backup to a file. Then "
-        "start this program with empty directories, and load the file with POST /db/load",
-        c->dir);
+    return err_set(c->why, ERR_VERSION,
+                   "failed to open store: %.150s was written by an earlier rqlited; nothing was "
+                   "changed. To migrate, rename its folder image to snapshot, then snapshot/cut to "
+                   "snapshot/journal. Before version 1.0.0, save GET /db/backup with the earlier "
+                   "program instead, and send it to POST /db/load of a new cluster",
+                   c->dir);
 }
 
 static int refuse_database(const struct claim *c, const char *path)
@@ -119,7 +117,7 @@ static int others_check(const struct claim *c)
         if (exists(c, of_rqlite[i]))
             return refuse_rqlite(c, of_rqlite[i]);
     if (c->has_state)
-        return log_store_is_older(c->env, path_of(c, "raft", path)) ? refuse_older(c) : 0;
+        return exists(c, "image/record.a") || exists(c, "snapshot/cut") ? refuse_older(c) : 0;
     for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
         found = exists(c, of_others[i]) ? of_others[i] : found;
     if (found)

@@ -118,7 +118,7 @@ static int open_snapshot(struct node *n)
     struct slice db_state;
     uint64_t conf_index;
 
-    (void)snprintf(path, sizeof(path), "%s/image", n->dir);
+    (void)snprintf(path, sizeof(path), "%s/snapshot", n->dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", n->dir);
     struct snapshot_place place = {
         .main_path = main_path, .live = n->live, .keeps = n->config.db.shared};

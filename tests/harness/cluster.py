@@ -135,4 +135,4 @@ def wait_equal_bytes(nodes, limit_s=30):
     files = [n.request("GET", "/db/backup?noleader", timeout_s=60) for n in nodes]
     assert all(f.status == 200 and f.body == files[0].body for f in files), f"the files differ: {[(f.status, len(f.body)) for f in files]}"
     for node in nodes:
-        assert node.status("store.image.repair.begun") == 0, f"node {node.name} needed a repair:\n{node.tail()}"
+        assert node.status("store.snapshot.repair.begun") == 0, f"node {node.name} needed a repair:\n{node.tail()}"

@@ -131,7 +131,7 @@ STATUS = [
     ("store.raft.config.NoSnapshotRestoreOnStart", False), ("store.raft.bolt.TxStats", MAP), ("store.raft.bolt.TxN", INT),
     ("store.raft.transport.compress_snap", False), ("store.request_marshaler.compression_size", INT),
     ("store.request_marshaler.compression_batch", INT), ("store.request_marshaler.force_compression", False),
-    ("store.sqlite3.rw_dsn", TEXT), ("store.sqlite3.ro_dsn", TEXT), ("store.snapshot_store.dir", re.compile("/.*/image$")),
+    ("store.sqlite3.rw_dsn", TEXT), ("store.sqlite3.ro_dsn", TEXT), ("store.snapshot_store.dir", re.compile("/.*/snapshot$")),
     ("store.snapshot_store.dir_size", INT), ("store.open", True), ("store.reap_timeout", "0s"),
     ("store.raft.transport.command_commit_index", INT), ("store.raft.transport.leader_commit_index", INT),
     ("store.fsm_index", INT), ("store.fsm_term", INT), ("store.db_applied_index", INT), ("store.strong_read_term", INT),

@@ -66,7 +66,7 @@ def test_each_data_file_without_permissions(cluster):
     node = cluster.start(flags=["-on-disk"], wrapper=UNPRIVILEGED)
     node.execute("CREATE TABLE t(a)")
     node.terminate()
-    for pattern in ("lock", "raft", "raft/hard.a", "raft/*.seg", "image", "image/*.keys", "image/*.main.sums"):
+    for pattern in ("lock", "raft", "raft/hard.a", "raft/*.seg", "snapshot", "snapshot/*.keys", "snapshot/*.main.sums"):
         path = sorted(glob.glob(os.path.join(node.folder, pattern)))[0]
         mode = os.stat(path).st_mode
         os.chmod(path, 0)

@@ -143,7 +143,7 @@ def test_every_connection(cluster, rot13, rot1):
     node.request("POST", "/snapshot?trailing_logs=1")
     replica = start(cluster.node("replica"), rot13, "-raft-non-voter", "-on-disk", "-join", f"localhost:{node.raft}")
     has_rows(replica, "SELECT b FROM t", b'[["n"]]')
-    assert replica.status("store.image.transfers.received_bytes") > 0, "no snapshot was sent"
+    assert replica.status("store.snapshot.transfers.received_bytes") > 0, "no snapshot was sent"
     replica.kill()
     node.terminate()
     start(node, rot1).execute("UPDATE t SET a='b'")  # fails unless the index was rebuilt with the other function

@@ -110,7 +110,7 @@ TARGETS = {
     "keys": ("db.sqlite-keys", in_data, False),
     "WAL of keys": ("db.sqlite-keys-wal", in_last_frames, False),
     "changes": ("cdc/*.changes", in_data, False),
-    "snapshot": ("image/*", in_data, True),
+    "snapshot": ("snapshot/*", in_data, True),
     "log": ("raft/[0h]*", in_data, True),
 }
 

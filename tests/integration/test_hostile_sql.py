@@ -7,7 +7,7 @@ from harness import librqlite, wait_equal_bytes
 
 def assert_healthy(node):
     node.execute("CREATE TABLE healthy(x); DROP TABLE healthy")
-    assert node.status("store.image.repair.begun") == 0
+    assert node.status("store.snapshot.repair.begun") == 0
 
 
 def test_dropping_a_view_without_its_table_as_a_table_is_an_sql_error(cluster):

@@ -143,7 +143,7 @@ def after_kills(node, writer, count):
                 before = f.read()
             lines = run_external(path_of(node), *harmful[turn // 2 % len(harmful)])
             # O7.7: the kill can interrupt the copy of a snapshot. Then the write fails, and the start completes the copy.
-            if "malformed" not in lines[0] or not os.path.exists(os.path.join(node.folder, "image", "cut")):
+            if "malformed" not in lines[0] or not os.path.exists(os.path.join(node.folder, "snapshot", "journal")):
                 assert "error" not in lines[0], f"external write after the kill: {lines}"
                 refused(node)
             os.chmod(path_of(node), 0o644)

@@ -1,5 +1,6 @@
-"""Damages or edits the image of a stopped node. The node must report it, and repair it from other nodes or refuse to start."""
+"""Damages or edits the snapshot of a stopped node. The node must report it, and repair it from other nodes or refuse to start."""
 import os
+import pathlib
 import shutil
 import sqlite3
 import struct
@@ -14,17 +15,17 @@ from harness.checksum import crc32c
 PAGE, SECTOR, SUMS = 4096, 512, 127
 
 
-def image_file(node, end):
-    folder = os.path.join(node.folder, "image")
+def snapshot_file(node, end):
+    folder = os.path.join(node.folder, "snapshot")
     names = [f for f in sorted(os.listdir(folder)) if f.endswith(end)]
     assert len(names) == 1, f"{node.name}: {names} in {folder}"
     return os.path.join(folder, names[0])
 
 
 def pages_file(node):
-    """The pages of the main database: a file of the image, or with a live one the database itself."""
+    """The pages of the main database: a file of the snapshot, or with a live one the database itself."""
     try:
-        return image_file(node, ".main")
+        return snapshot_file(node, ".main")
     except AssertionError:
         return os.path.join(node.folder, "db.sqlite")
 
@@ -50,7 +51,7 @@ def sums_make_right(node):
         part = sums[number * SUMS:(number + 1) * SUMS]
         sector = struct.pack("<127I", *(part + [0] * (SUMS - len(part))))
         out += sector + struct.pack("<I", crc32c(sector, number))
-    with open(image_file(node, ".main.sums"), "r+b") as f:
+    with open(snapshot_file(node, ".main.sums"), "r+b") as f:
         old = f.read()
         assert len(old) == len(out), f"{len(old)} bytes of checksums, {len(out)} made"
         f.seek(0)
@@ -59,7 +60,7 @@ def sums_make_right(node):
 
 
 def edit(node, sql):
-    """What a person with SQLite's own tools would do to the image of a stopped node."""
+    """What a person with SQLite's own tools would do to the snapshot of a stopped node."""
     assert sums_make_right(node), "the checksums are not what this test takes them for"
     path, copy = pages_file(node), os.path.join(os.path.dirname(node.folder), node.name + ".edit")
     shutil.copyfile(path, copy)
@@ -76,8 +77,8 @@ def edit(node, sql):
     sums_make_right(node)
 
 
-def image_of(node):
-    return node.status()["store"]["image"]
+def snapshot_of(node):
+    return node.status()["store"]["snapshot"]
 
 
 def wait_logged(node, message, limit_s=30):
@@ -113,8 +114,8 @@ def test_damaged_page(cluster, flags):
     wait_logged(victim, f"offset {2 * PAGE}: page 3 is damaged")
     wait_logged(victim, "repaired: the database is valid again")
     victim.wait_ready()
-    image = image_of(victim)
-    assert image["state"] == "whole" and image["serving"] and image["repair"] == {"begun": 1, "done": 1}, f"/status: {image}"
+    snapshot = snapshot_of(victim)
+    assert snapshot["state"] == "whole" and snapshot["serving"] and snapshot["repair"] == {"begun": 1, "done": 1}, f"/status: {snapshot}"
     leader.execute("UPDATE t SET v = v || '.'")
     wait_equal(nodes)
     assert victim.rows("PRAGMA integrity_check") == [["ok"]], "integrity_check"
@@ -126,12 +127,12 @@ def test_damaged_page(cluster, flags):
 def test_damaged_record(cluster):
     nodes, _leader, victim = with_snapshot(cluster, [])
     victim.kill()
-    flip(os.path.join(victim.folder, "image", "record.a"), 30)
+    flip(os.path.join(victim.folder, "snapshot", "record.a"), 30)
     victim.start().wait_ready()
     wait_equal(nodes)
     victim.kill()
-    flip(os.path.join(victim.folder, "image", "record.a"), 30)
-    flip(os.path.join(victim.folder, "image", "record.b"), 30)
+    flip(os.path.join(victim.folder, "snapshot", "record.a"), 30)
+    flip(os.path.join(victim.folder, "snapshot", "record.b"), 30)
     victim.start()
     victim.process.wait(20)
     assert "record.a, record.b: offset 0: no good copy" in victim.log(), f"named: {victim.tail()}"
@@ -147,8 +148,8 @@ def test_edited_by_hand(cluster, flags):
     wait_logged(victim, "repaired: the database is valid again")
     victim.wait_ready()
     assert victim.rows("SELECT count(*) FROM t WHERE v LIKE 'no longer%'") == [[0]], "the edit has remained"
-    assert image_of(victim)["repair"] == {"begun": 1, "done": 1}, f"/status: {image_of(victim)}"
-    assert image_of(leader)["state"] == "whole" and image_of(leader)["repair"]["begun"] == 0, f"/status: {image_of(leader)}"
+    assert snapshot_of(victim)["repair"] == {"begun": 1, "done": 1}, f"/status: {snapshot_of(victim)}"
+    assert snapshot_of(leader)["state"] == "whole" and snapshot_of(leader)["repair"]["begun"] == 0, f"/status: {snapshot_of(leader)}"
     leader.execute("INSERT INTO t(v) VALUES('goes on')")
     wait_equal(nodes)
 
@@ -164,3 +165,27 @@ def test_alone(cluster):
     node.start()
     assert node.process.wait(20) != 0, "it ends with a failure"
     assert "offset 0: page 1 is damaged" in node.log(), f"named: {node.tail()}"
+
+
+def test_former_names_of_the_snapshot_are_refused_until_renamed(cluster):
+    node = cluster.node("1", flags=["-on-disk"])
+    node.start().wait_ready()
+    node.request("POST", "/db/execute", ["CREATE TABLE t AS SELECT 7 AS v"])
+    node.request("POST", "/snapshot")
+    node.kill()
+    folder = pathlib.Path(node.folder)
+
+    def files():
+        return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
+
+    steps = [("image", "snapshot"), ("snapshot/cut", "snapshot/journal")]
+    for old, new in reversed(steps):
+        (folder / new).rename(folder / old)
+    for old, new in steps:
+        before = files()
+        assert node.start().process.wait(20) == 1
+        assert f"{old} to {new}" in node.log_since_start()
+        assert files() == before
+        (folder / old).rename(folder / new)
+    node.start().wait_ready()
+    assert node.rows("SELECT v FROM t", "strong") == [[7]]

@@ -1,4 +1,4 @@
-"""Tests snapshots of real nodes: log compaction, start from the image, and transfer to a node that needs compacted entries."""
+"""Tests snapshots of real nodes: log compaction, start from the snapshot, and transfer to a node that needs compacted entries."""
 import os
 import random
 import time
@@ -56,7 +56,7 @@ def test_one_node(cluster, flags):
 
 @pytest.mark.quick
 def test_transfer(cluster):
-    """D7.4 D7.5: a node that was down during log compaction, and one that joins afterwards, are sent the image."""
+    """D7.4 D7.5: a node that was down during log compaction, and one that joins afterwards, are sent the snapshot."""
     nodes = cluster.three(flags=SMALL)
     nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
     leader = wait_leader(nodes)
@@ -70,8 +70,8 @@ def test_transfer(cluster):
     writer.stop()
     check_rows(nodes + [fourth], writer.acknowledged())
     for node in (away, fourth):
-        assert "installed the snapshot of index" in node.log(), f"{node.name} was not sent an image"
-    print(f"{len(writer.acknowledged())} rows, two nodes were sent an image")
+        assert "installed the snapshot of index" in node.log(), f"{node.name} was not sent a snapshot"
+    print(f"{len(writer.acknowledged())} rows, two nodes were sent a snapshot")
 
 
 def test_kills(cluster, options):

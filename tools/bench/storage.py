@@ -3,7 +3,7 @@
 
     tools/bench/storage.py [--build build/release] [--size 1024] [--folder /tmp] COMMAND…
 
-Commands: restart restart-memory restart-in-cut snapshot pauses join backup load boot vacuum disk; all: each of them.
+Commands: restart restart-memory restart-in-snapshot snapshot pauses join backup load boot vacuum disk; all: each of them.
 --size in MB; every command makes its own database (bytes that do not compress). Latencies are printed next to those of quiet writes in
 the same run, rates next to a plain file copy; quote the ratios. What a build cannot do yet is reported
 as `not there`. Exit status 1: a target was missed."""
@@ -48,7 +48,7 @@ class Bench:
         return node
 
     def filled(self, *flags):
-        """A node with a database of the size asked for, and an image of it."""
+        """A node with a database of the size asked for, and a snapshot of it."""
         node = self.node(*flags)
         start = time.monotonic()
         lib.fill(node, self.size_mb)
@@ -379,7 +379,7 @@ def vacuum(bench):
     bench.done(node)
 
 
-COMMANDS = {"restart": restart, "restart-memory": restart_memory, "restart-in-cut": restart_in_snapshot,
+COMMANDS = {"restart": restart, "restart-memory": restart_memory, "restart-in-snapshot": restart_in_snapshot,
             "snapshot": snapshot, "pauses": pauses, "join": join,
             "backup": backup, "load": load, "boot": boot, "disk": disk, "vacuum": vacuum}
 

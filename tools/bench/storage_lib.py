@@ -43,7 +43,7 @@ def log_tail(node):
 
 
 def snapshot(node, trailing=None):
-    """trailing: entries to keep in the log; a node that needs older entries receives the image."""
+    """trailing: entries to keep in the log; a node that needs older entries receives the snapshot."""
     more = "" if trailing is None else f"?trailing_logs={trailing}"
     answer = node.request("POST", "/snapshot" + more, timeout_s=600)
     assert answer.status in (200, 204), f"POST /snapshot: {answer.status} {answer.body[:200]!r}"

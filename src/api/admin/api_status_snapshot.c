@@ -1,5 +1,5 @@
-/* api_status_snapshot.c — /status, store.image: whether the data of this node is undamaged, and how
- * many snapshots were sent and received. */
+/* api_status_snapshot.c — /status, store.snapshot: whether the data of this node is undamaged, and
+ * how many snapshots were sent and received. */
 #include "api_json_tree.h"
 
 void api_status_snapshot(cJSON *store, const struct api *a, const struct node_status *s)
@@ -7,7 +7,7 @@ void api_status_snapshot(cJSON *store, const struct api *a, const struct node_st
     struct node_counters c;
 
     node_counters_get(a->node, &c);
-    cJSON *stored = api_json_tree_object(store, "image");
+    cJSON *stored = api_json_tree_object(store, "snapshot");
     cJSON *repairs = api_json_tree_object(stored, "repair");
     api_json_tree_u64(repairs, "begun", c.repairs_begun);
     api_json_tree_u64(repairs, "done", c.repairs);

@@ -87,7 +87,7 @@ static void raft_contact(cJSON *raft, int64_t age_ns)
 static void status_snapshots(cJSON *out, const struct api *a, const struct node_status *s)
 {
     char dir[4096 + 16];
-    (void)snprintf(dir, sizeof(dir), "%s/image", a->facts.dir);
+    (void)snprintf(dir, sizeof(dir), "%s/snapshot", a->facts.dir);
     api_json_tree_text(out, "dir", dir);
     api_json_tree_u64(out, "dir_size", /* estimate from the current size of the database */
                       s->snapshot_index ? s->db.page_count * (uint64_t)s->db_settings.page_size
@@ -338,7 +338,6 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
 {
     const struct api_facts *f = &a->facts;
     api_json_tree_duration(store, "heartbeat_timeout", f->heartbeat_timeout_ns);
-    api_status_snapshot(store, a, s);
     status_leader(store, s);
     api_json_tree_wall(store, "leader_appended_at_time", s->db.entry_wall_ns);
     api_json_tree_duration(store, "leader_lease_timeout", f->lease_timeout_ns);
@@ -356,6 +355,7 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_duration(store, "reap_read_only_timeout", f->reap_read_only_timeout_ns);
     api_json_tree_duration(store, "reap_timeout", f->reap_timeout_ns);
     api_imitation_marshaler(store);
+    api_status_snapshot(store, a, s);
     api_imitation_snapshot_cas(store);
     api_json_tree_duration(store, "snapshot_interval", f->snapshot_interval_ns);
     if (s->snapshot_step)

@@ -28,7 +28,7 @@ void api_json_tree_write(struct buf *text, const cJSON *root, const struct api_p
 
 /* Adds "transactions": the open transactions; absent if there are none (api_stream.c). */
 void api_streams_show(const struct api *a, cJSON *parent, bool with_sql);
-/* Adds store.image (api_status_snapshot.c). */
+/* Adds store.snapshot (api_status_snapshot.c). */
 void api_status_snapshot(cJSON *store, const struct api *a, const struct node_status *s);
 /* Adds store and all its members (api_status_store.c). */
 void api_status_store(cJSON *root, const struct api *a, const struct node_status *s);

@@ -180,7 +180,8 @@ static int source_fill(struct node *n, struct db_source *source, struct err_text
     if (n->live)
         source->main_sums = snapshot_sums(n->snapshot.stored.store, SNAPSHOT_MAIN);
     int rc = snapshot_tasks_decode_state(m->state, &conf_index, &conf, &source->metadata.state);
-    return rc ? err_set(why, rc, "%s/image: the state beside the pages is malformed", n->dir) : 0;
+    return rc ? err_set(why, rc, "%s/snapshot: the state beside the pages is malformed", n->dir)
+              : 0;
 }
 
 /* ---- replacing the main file: called by db, within a task (main_file_replace.c) -------------- */
@@ -225,7 +226,7 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     while (snapshot_tasks_await_space(n, rc))
         rc = snapshot_replace(n->snapshot.stored.store, &next);
     if (rc)
-        return err_set(why, rc, "%s/image: another database cannot take its place: %s", n->dir,
+        return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", n->dir,
                        err_text_of(rc));
     n->snapshot.replace.done = true;
     do

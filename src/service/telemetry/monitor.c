@@ -39,7 +39,7 @@ static uint64_t *sum_of(struct api_disk *d, const char *name)
 {
     if (strcmp(name, "raft") == 0)
         return &d->log_bytes;
-    if (strcmp(name, "image") == 0)
+    if (strcmp(name, "snapshot") == 0)
         return &d->snapshot_bytes;
     if (strstr(name, "db.sqlite") == name)
         return &d->database_bytes;
@@ -80,7 +80,7 @@ static int measure_run(void *ctx)
     if (env_disk_free(m->env, m->dir, &m->found.free_bytes) != 0 ||
         env_disk_size(m->env, m->dir, &m->found.size_bytes) != 0)
         return ERR_IO;
-    (void)snprintf(path, sizeof(path), "%s/image/record.a", m->dir);
+    (void)snprintf(path, sizeof(path), "%s/snapshot/record.a", m->dir);
     if (env_file_stat(m->env, path, &record) == 0)
         m->found.snapshot_wall_ns = record.changed_ns;
     return env_dir_scan(m->env, m->dir, entry_measure, &top);

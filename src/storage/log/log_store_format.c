@@ -28,18 +28,11 @@ static uint32_t sector_end(uint8_t s[LOG_STORE_SECTOR])
     return crc;
 }
 
-static bool sector_is_whole(const uint8_t s[LOG_STORE_SECTOR], const char magic[8])
-{
-    return memcmp(s, magic, 8) == 0 && get_u32(s + 12) == sector_crc(s);
-}
-
 static int sector_check(const uint8_t s[LOG_STORE_SECTOR], const char magic[8])
 {
-    if (!sector_is_whole(s, magic))
+    if (memcmp(s, magic, 8) != 0 || get_u32(s + 12) != sector_crc(s))
         return ERR_CORRUPT;
-    if (get_u32(s + 8) > LOG_STORE_VERSION)
-        return ERR_VERSION;
-    return get_u32(s + 8) == LOG_STORE_VERSION ? 0 : ERR_CORRUPT;
+    return get_u32(s + 8) == LOG_STORE_VERSION ? 0 : ERR_VERSION;
 }
 
 void log_store_seg_head_put(uint8_t out[LOG_STORE_SECTOR], struct log_store_seg_head *h)
@@ -91,11 +84,6 @@ void log_store_hard_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_stor
     put_u64(out + 64, h->hard.missing_index);
     put_u64(out + 72, h->hard.missing_term);
     sector_end(out);
-}
-
-bool log_store_hard_rec_is_older(const uint8_t in[LOG_STORE_SECTOR])
-{
-    return sector_is_whole(in, "rqloghrd") && get_u32(in + 8) < LOG_STORE_VERSION;
 }
 
 int log_store_hard_rec_get(const uint8_t in[LOG_STORE_SECTOR], struct log_store_hard_rec *h)

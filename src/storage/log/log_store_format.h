@@ -103,7 +103,7 @@ struct log_store_hint_rec {
 };
 
 /* Each put function fills the complete sector (or head). Each get function validates all bytes. It
- * returns 0, ERR_CORRUPT, or ERR_VERSION (valid checksum, but written by a newer program). */
+ * returns 0, ERR_CORRUPT, or ERR_VERSION (valid checksum, but written by another version). */
 void log_store_seg_head_put(uint8_t out[LOG_STORE_SECTOR], struct log_store_seg_head *h);
 int log_store_seg_head_get(const uint8_t in[LOG_STORE_SECTOR],
                            struct log_store_seg_head *h) MUST_USE;
@@ -113,8 +113,6 @@ int log_store_hard_rec_get(const uint8_t in[LOG_STORE_SECTOR],
 void log_store_hint_rec_put(uint8_t out[LOG_STORE_SECTOR], const struct log_store_hint_rec *m);
 int log_store_hint_rec_get(const uint8_t in[LOG_STORE_SECTOR],
                            struct log_store_hint_rec *m) MUST_USE;
-/* Returns true for an undamaged hard state of an earlier version. */
-bool log_store_hard_rec_is_older(const uint8_t in[LOG_STORE_SECTOR]);
 
 /* Encode r. prev_chain: chain value of the preceding head. Sets r->check and r->chain. */
 void log_store_rec_put(uint8_t out[LOG_STORE_HEAD_BYTES], const struct log_store_seg_head *h,

@@ -46,7 +46,7 @@ static int copy_inspect(struct log_store *l, unsigned i, struct log_store_hard_f
         return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
     int rc = log_store_hard_rec_get(sector, &found->rec[i]);
     if (rc == ERR_VERSION)
-        return err_set(why, rc, "%s/%s: written by a newer program", l->dir, copy_name[i]);
+        return err_set(why, rc, "%s/%s: written by another version", l->dir, copy_name[i]);
     found->good[i] = rc == 0 && found->rec[i].copy == "ab"[i];
     if (sector_read(f, LOG_STORE_HINT_OFFSET, sector))
         return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
@@ -72,25 +72,6 @@ int log_store_hard_inspect(struct log_store *l, struct log_store_hard_found *fou
             return rc;
     }
     return 0;
-}
-
-bool log_store_is_older(struct env *e, const char *dir)
-{
-    bool older = false;
-
-    for (unsigned i = 0; i < 2 && !older; i++) {
-        const size_t bytes = strlen(dir) + strlen(copy_name[i]) + 2;
-        char *path = mem_must_alloc(bytes);
-        struct env_file *f = NULL;
-        uint8_t sector[LOG_STORE_SECTOR];
-
-        (void)snprintf(path, bytes, "%s/%s", dir, copy_name[i]);
-        older = env_file_open(e, path, 0, &f) == 0 && sector_read(f, 0, sector) == 0 &&
-                log_store_hard_rec_is_older(sector);
-        env_file_close(f);
-        mem_free(path);
-    }
-    return older;
 }
 
 void log_store_hard_close(struct log_store *l)

@@ -5,7 +5,7 @@
  * worst, damages the complete sector.
  *
  *   record.a, record.b   metadata of the page files; two copies with one number
- *   cut                  redo journal of the current update
+ *   journal              redo journal of the current update
  *   GGGGGGGG.main  .keys  .load      pages, numbered as in SQLite; G: generation, in hex
  *   GGGGGGGG.main.sums  .keys.sums  .load.sums   their checksums
  *

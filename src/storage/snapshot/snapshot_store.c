@@ -42,7 +42,7 @@ static int leftovers_remove(struct snapshot_store *store)
 
 static int files_open(struct snapshot_store *store, struct err_text *why)
 {
-    static const char *const names[] = {"record.a", "record.b", "cut"};
+    static const char *const names[] = {"record.a", "record.b", "journal"};
     struct env_file **files[] = {&store->record[0], &store->record[1], &store->journal};
     int rc = env_dir_create(store->env, store->dir);
 

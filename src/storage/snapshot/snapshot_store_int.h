@@ -174,7 +174,7 @@ int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set,
 /* ---- snapshot_update.c --------------------------------------------------------------------------
  */
 
-/* Read the journal. If it is sealed, store->cut is ready for snapshot_update_apply; otherwise it is
+/* Read the journal. If it is sealed, store->update is ready for snapshot_update_apply; otherwise it is
  * idle. Only reads. */
 int snapshot_update_find(struct snapshot_store *store) MUST_USE;
 void snapshot_update_fini(struct snapshot_store *store);

@@ -134,7 +134,7 @@ const tests = {
     assert.match(summary([node('1'), node('2'), dead('3')]), /^bad: The cluster has no leader. Writes fail until the nodes have elected a leader/);
     assert.match(summary([node('1', { leader: true, problem: 'Backups fail: no space.' }), node('2'), node('3')]), /^warn: .*Node 1: Backups fail: no space\./);
     assert.match(summary([node('1', { leader: true })]), /^good: The node is up to date. This node has no copies elsewhere/);
-    assert.match(summary([node('1', { leader: true }), node('2')], { image: { trouble: 'page 7', state: 'damaged', serving: false } }), /^bad: .*damaged: page 7/);
+    assert.match(summary([node('1', { leader: true }), node('2')], { snapshot: { trouble: 'page 7', state: 'damaged', serving: false } }), /^bad: .*damaged: page 7/);
   },
 
   histogramsBecomeQuantiles() {

@@ -287,18 +287,18 @@ static void expect_corrupt(struct fixture *r, const char *file)
         fail_msg("\"%s\" does not name %s", r->why.text, file);
 }
 
-static void test_an_older_format_is_recognized(void **state)
+static void test_an_older_format_is_refused(void **state)
 {
     struct fixture *r = fixture_make(0);
     uint8_t sector[LOG_STORE_SECTOR] = "rqloghrd";
 
     (void)state;
     fixture_close(r);
-    assert_false(log_store_is_older(r->env, DIR));
     put_u32(sector + 8, LOG_STORE_VERSION - 1);
     put_u32(sector + 12, crc32c(crc32c(0, sector, 12), sector + 16, sizeof(sector) - 16));
     sim_disk_file_put(r->disk, DIR "/hard.b", sector, sizeof(sector));
-    assert_true(log_store_is_older(r->env, DIR));
+    assert_int_equal(fixture_open(r), ERR_VERSION);
+    r->log = NULL;
     fixture_end(r);
 }
 
@@ -650,7 +650,7 @@ int main(void)
         cmocka_unit_test(test_reset_replaces_everything),
         cmocka_unit_test(test_hard_state_survives_one_bad_copy),
         cmocka_unit_test(test_missing_copy_is_made_again),
-        cmocka_unit_test(test_an_older_format_is_recognized),
+        cmocka_unit_test(test_an_older_format_is_refused),
         cmocka_unit_test(test_a_segment_of_another_store_is_refused),
         cmocka_unit_test(test_consecutive_entries_share_a_read_of_the_file),
         cmocka_unit_test(test_two_bad_copies_fail_the_open),

@@ -294,7 +294,7 @@ static int node_begin(struct node *n, struct err_text *why)
     struct log_store_recovered found = {.last_index = 0};
 
     int rc = env_dir_create(n->env, DIR);
-    rc = rc ? rc : snapshot_store_open_placed(n->env, DIR "/image", &place, &n->stored, why);
+    rc = rc ? rc : snapshot_store_open_placed(n->env, DIR "/snapshot", &place, &n->stored, why);
     rc = rc ? rc : log_store_open(n->env, &config, STORE, entry_found, n, &found, &n->log, why);
     rc = rc ? rc : database_open(n, why);
     if (rc)
@@ -352,7 +352,7 @@ static int append(struct node *n, uint64_t count, struct expectation *b)
 }
 
 /* As snapshot_take.c. */
-static int cut(struct node *n, uint64_t trailing)
+static int take_snapshot(struct node *n, uint64_t trailing)
 {
     if (n->last == snapshot_store_now(n->stored)->index)
         return 0;
@@ -410,7 +410,7 @@ static int op_run(struct node *n, const struct op *op, struct expectation *b)
     case OP_APPEND:
         return append(n, op->count, b);
     case OP_SNAPSHOT:
-        return cut(n, op->count);
+        return take_snapshot(n, op->count);
     case OP_INSTALL:
         return install(n, &sent[op->count], b);
     case OP_END:
@@ -617,7 +617,7 @@ static int site_of_file(struct env_file *f, const char *name)
     (void)f;
     if (ends_in(name, ".seg"))
         return SITE_LOG;
-    if (strcmp(name, "cut") == 0)
+    if (strcmp(name, "journal") == 0)
         return SITE_JOURNAL;
     if (ends_in(name, ".main") || ends_in(name, "db.sqlite"))
         return SITE_MAIN;

@@ -35,7 +35,7 @@ static void open_run(struct env_job *j)
 
     (void)j;
     assert_int_equal(
-        snapshot_store_open(t.node.env, "n1/image", &t.node.snapshot.stored.store, &why), 0);
+        snapshot_store_open(t.node.env, "n1/snapshot", &t.node.snapshot.stored.store, &why), 0);
 }
 
 static void turn_run(struct env_turn *turn)

@@ -5,7 +5,7 @@
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
-#define MAIN "data/image/0000000000000001.main"
+#define MAIN "data/snapshot/0000000000000001.main"
 #define LIVE "data/db.sqlite"
 #define UNCHANGED "SELECT count(*) FROM t WHERE v GLOB 'changed by hand*'"
 
@@ -125,13 +125,13 @@ static void test_one_damaged_record_is_repaired_and_two_are_refused(void **state
     (void)state;
     begin(false);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
-    flip("data/image/record.a", 20);
+    flip("data/snapshot/record.a", 20);
     restart();
     expect_healed(&t.c);
     assert_int_equal(t.c.node->counters.repairs_begun, 0);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
-    flip("data/image/record.a", 20);
-    flip("data/image/record.b", 20);
+    flip("data/snapshot/record.a", 20);
+    flip("data/snapshot/record.b", 20);
     t.c.may_refuse = true;
     restart();
     assert_false(t.c.open);

@@ -20,7 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define DIR "n1/image"
+#define DIR "n1/snapshot"
 #define UNUSED __attribute__((unused))
 
 enum { PAGES_MAX = 600 };

@@ -91,7 +91,7 @@ static int site_of_file(struct env_file *f, const char *name)
 {
     if (strncmp(name, "record", 6) == 0)
         return (int)site_of_record(f, name[7] == 'a');
-    if (strcmp(name, "cut") == 0)
+    if (strcmp(name, "journal") == 0)
         return (int)(doing == DOING_OPEN ? SITE_OPEN_JOURNAL : SITE_JOURNAL);
     bool table = strstr(name, ".sums") != NULL, main = strstr(name, ".main") != NULL;
     if (doing == DOING_RECEIVE)

@@ -64,7 +64,7 @@ static enum doing { DOING_OPEN, DOING_UPDATE, DOING_RECEIVE, DOING_PLACE, DOING_
 static int site_of_file(struct env_file *f, const char *name)
 {
     (void)f;
-    if (strcmp(name, "cut") == 0)
+    if (strcmp(name, "journal") == 0)
         return doing == DOING_OPEN ? SITE_OPEN_JOURNAL : SITE_JOURNAL;
     if (strcmp(name, "db.sqlite") == 0)
         return doing == DOING_OPEN ? SITE_REDO_MAIN : SITE_UPDATE_MAIN;

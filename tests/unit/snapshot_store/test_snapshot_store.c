@@ -133,7 +133,7 @@ static void test_an_update_in_steps_leaves_little_for_its_end(void **state)
         assert_int_equal(snapshot_update_page(f.stored, SNAPSHOT_MAIN, n, page), 0);
         if (n % 50 == 0) {
             assert_int_equal(snapshot_update_flush(f.stored), 0);
-            assert_true(sim_disk_range_is_durable(f.disk, DIR "/cut", 0, n * (24 + 512)));
+            assert_true(sim_disk_range_is_durable(f.disk, DIR "/journal", 0, n * (24 + 512)));
         }
     }
     assert_int_equal(snapshot_update_seal(f.stored), 0);

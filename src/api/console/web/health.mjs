@@ -39,8 +39,8 @@ export function health(nodes, status) {
     add('warn', `${nodesNamed(dead)} cannot be reached: ${dead[0].error.replace(/^dial tcp \S+ (connect: )?/, '')}.${left} Start ${dead.length === 1 ? 'it' : 'them'} again, or remove ${dead.length === 1 ? 'it' : 'them'} if ${dead.length === 1 ? 'it' : 'they'} will not return.`);
   }
   for (const each of nodes) if (each.problem) add('warn', `Node ${each.id}: ${each.problem}`);
-  const image = status?.image;
-  if (image?.trouble) add(image.serving === false ? 'bad' : 'warn', `The database of this node is damaged: ${image.trouble}. It is repaired from the other nodes.`);
+  const snapshot = status?.snapshot;
+  if (snapshot?.trouble) add(snapshot.serving === false ? 'bad' : 'warn', `The database of this node is damaged: ${snapshot.trouble}. It is repaired from the other nodes.`);
   if (status?.disk?.low && leader?.id === status.node_id) add('bad', 'The disk of this node is almost full, so only DELETE and DROP are accepted. Free some space, or enlarge the disk.');
   const reason = status?.conflict ?? status?.not_ready;
   if (reason && leader) add('bad', `This node is not ready: ${reason}.`);

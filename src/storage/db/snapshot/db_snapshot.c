@@ -59,17 +59,8 @@ static void tail_get(struct db *d, const uint8_t *tail)
     };
 }
 
-/* Returns true for the state of a program that replicated SQL text. */
-static bool is_older(struct slice state)
-{
-    return state.len >= 4 && memcmp(state.data, "RBD", 3) == 0 && get_u32(state.data) < STATE_MAGIC;
-}
-
-/* Returns 0, ERR_CORRUPT, ERR_VERSION. */
 static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r)
 {
-    if (is_older(m->state))
-        return ERR_VERSION;
     if (m->state.len != DB_STATE_BYTES || get_u32(m->state.data) != STATE_MAGIC ||
         !db_replicated_get(slice_of(m->state.data + 4, DB_REPLICATED_BYTES), r))
         return ERR_CORRUPT;
