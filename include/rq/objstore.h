@@ -36,10 +36,12 @@ struct objstore_config {
 struct objstore;
 
 /* Read the configuration file at path: expand environment variables, then parse JSON (operations.md
- * §1, §2). config  filled on success out     objstore_free frees it returns 0; ERR_INVALID,
- * ERR_TOO_BIG, ERR_NOMEM, or the error of a file. why begins with "failed to read …" if it is the
- *           configuration file that cannot be read, else with "failed to parse …" or "failed to
- *           create …"
+ * §1, §2).
+ *   config   filled on success
+ *   out      objstore_free frees it
+ *   returns  0; ERR_INVALID, ERR_TOO_BIG, ERR_NOMEM, or the error of a file. why begins with
+ *            "failed to read …" if it is the configuration file that cannot be read, else with
+ *            "failed to parse …" or "failed to create …"
  *   run() */
 int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out,

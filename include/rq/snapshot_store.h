@@ -49,11 +49,14 @@ struct snapshot_metadata {
 
 /* Open the stored snapshot in dir (copied; created if it does not exist). Completes a sealed
  * update, discards an unsealed one, and removes the files of an interrupted receive. Recovered data
- * is durable on return. returns  0            *out is returned to the caller, which frees it with
- * snapshot_store_close ERR_CORRUPT  both copies of the record, or a checksum table, are damaged, or
- * a file is missing; why names file and offset. If *out is not NULL, a record is valid, and
- * snapshot_store_now returns its metadata. Then only snapshot_sink_* can be used, to replace the
- * stored snapshot. ERR_VERSION  written by a newer program ERR_IO, ERR_NOSPC */
+ * is durable on return.
+ *   returns  0            *out is returned to the caller, which frees it with snapshot_store_close
+ *            ERR_CORRUPT  both copies of the record, or a checksum table, are damaged, or a file is
+ *                         missing; why names file and offset. If *out is not NULL, a record is
+ *                         valid, and snapshot_store_now returns its metadata. Then only
+ *                         snapshot_sink_* can be used, to replace the stored snapshot.
+ *            ERR_VERSION  written by a newer program
+ *            ERR_IO, ERR_NOSPC */
 int snapshot_store_open(struct env *e, const char *dir, struct snapshot_store **out,
                         struct err_text *why) MUST_USE;
 /* The same for a snapshot with a live main set, or one that was live before. If the main file is in
@@ -130,8 +133,9 @@ void snapshot_update_drop(struct snapshot_store *store); /* discards an unsealed
 
 /* Replace the main set atomically and durably by the pages of SNAPSHOT_LOAD, which is empty
  * afterwards. SNAPSHOT_KEYS is unchanged. No update may be running. No page is copied. Running
- * transfers end. Live: no process may have main_path open. m        index, term and state are used
- * (copied); index must increase returns  0; ERR_IO: poisoned; ERR_NOSPC: nothing changed */
+ * transfers end. Live: no process may have main_path open.
+ *   m        index, term and state are used (copied); index must increase
+ *   returns  0; ERR_IO: poisoned; ERR_NOSPC: nothing changed */
 int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadata *m) MUST_USE;
 
 /* ---- sending and receiving ------------------------------------------------------------------- */

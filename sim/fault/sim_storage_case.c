@@ -3,13 +3,14 @@
  * are used.
  *
  *   LATE      a node is partitioned until its missing entries are compacted on the leader. It is
- *             connected again, and during the stored snapshot transfer it loses the link to the
- * leader, which transfers its leadership. The next leader may still have the entries. Then the
- * stored snapshot arrives, older than the node's state. TRICKLE   as above; then each connection
- * that transfers the stored snapshot breaks after two chunks. The transfer must complete (L3). FULL
- * the disk of the leader is full. It must serve reads, refuse writes with 503, and let another node
- * become leader and accept writes. Then the disk has free space again (N5). FORCED
- * sim_peers_recovery.c
+ *             connected again, and during the snapshot transfer it loses the link to the leader,
+ *             which transfers its leadership. The next leader may still have the entries. Then the
+ *             snapshot arrives, older than the node's state.
+ *   TRICKLE   as above; then each connection that transfers the snapshot breaks after two chunks.
+ *             The transfer must complete (L3).
+ *   FULL      the disk of the leader is full. It must serve reads, refuse writes with 503, and let
+ *             another node become leader and accept writes. Then the disk has space again (N5).
+ *   FORCED    sim_peers_recovery.c
  *
  * Clients continue to send requests, except in TRICKLE, where only the storage case writes. All
  * oracles check the result. */

@@ -18,8 +18,9 @@ struct data_dir {
 
 /* Checks the directory and the other paths that the flags make the node write to, and records them
  * as the node's own. Creates the directory if it is missing, and removes the file that the last
- * start created at -on-disk-path. run() returns  0 and *out; otherwise why contains the complete
- * log line. ERR_EXISTS: files of another program were found, and nothing was changed. */
+ * start created at -on-disk-path. In run().
+ *   returns  0 and *out; otherwise why contains the complete log line
+ *            ERR_EXISTS: files of another program were found, and nothing was changed */
 int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct data_dir *out,
                    struct err_text *why) MUST_USE;
 

@@ -1,9 +1,10 @@
 /* node_open.c — starts a node from its data directory.
  *
- *   LOG    lock ─► snapshot_store_open ─► log_store_open (collect terms, configurations) ─► compare
- * snapshot and log ─► bootstrap, if this node creates a cluster APPLY  db_open, from the snapshot;
- * empty if there is none LOOP   raft_create ─► listen ─► members ─► first step; entries are applied
- * again when Raft reports them as committed
+ *   LOG    lock ─► snapshot_store_open ─► log_store_open (collect terms, configurations)
+ *          ─► compare snapshot and log ─► bootstrap, if this node creates a cluster
+ *   APPLY  db_open, from the snapshot; empty if there is none
+ *   LOOP   raft_create ─► listen ─► members ─► first step; entries are applied again when Raft
+ *          reports them as committed
  *
  * The database starts with the snapshot, up to index S; only log entries after S add to it. If the
  * snapshot is newer than the log, it was received just before a crash: the log is then deleted, as

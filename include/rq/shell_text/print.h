@@ -46,8 +46,8 @@ struct print_style {
 };
 
 /* Write one result: an object with "columns" and "values" as /db/query returns it. Missing members
- * are empty. Failures to allocate stay in out->failed. returns  false: it is no table of names and
- * rows; nothing was written */
+ * are empty. Failures to allocate stay in out->failed.
+ *   returns  false: it is no table of names and rows; nothing was written */
 bool print_result(struct buf *out, const struct json_value *result,
                   const struct print_style *style) MUST_USE;
 

@@ -60,8 +60,9 @@ struct statement_words {                        /* arguments of a dot-command */
     const char *all; /* the whole argument as one text: file names may contain blanks. "" if none */
 };
 /* Split at blanks. '…' and "…" keep blanks; a leading ~/ that is not quoted becomes home (NULL:
- * stays). storage  receives the texts; borrowed as long as they are used returns  0; ERR_INVALID (a
- * quote is not closed), ERR_TOO_BIG (too many words), ERR_NOMEM */
+ * stays).
+ *   storage  receives the texts; borrowed as long as they are used
+ *   returns  0; ERR_INVALID (a quote is not closed), ERR_TOO_BIG (too many words), ERR_NOMEM */
 int statement_split_words(struct slice argument, const char *home, struct arena *storage,
                           struct statement_words *w) MUST_USE;
 /* Removes the first word and the blanks after it from text. Returns the word with its quotes. */

@@ -6,7 +6,9 @@
  *   'C' columns as JSON    'R' row as JSON
  *   'D' i64 changed rows, i64 last insert rowid: the statement succeeded
  *   'X' u16 SQLite's result code, u16 position of the error from 1 (0: none), text: the statement
- * failed 'Q' the same for the whole request 'P' description as JSON
+ *       failed
+ *   'Q' the same for the whole request
+ *   'P' description as JSON
  *
  * Part of the codec (api_encode.c). Any lane. */
 #include "api_int.h"

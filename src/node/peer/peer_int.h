@@ -29,7 +29,7 @@ enum {
 
 /*   CONNECTING ─opened(0)─► HANDSHAKE ─hello is accepted─► OPEN ─own BYE─► LEAVING
  *        └────────────────────────┴──── any failure ──────────┴───────────────┴──► CLOSING
- * CLOSING ─closed─► freed
+ *   CLOSING ─closed─► freed
  *
  * LEAVING reads until the other end has closed after the BYE. Closing with unread input would
  * reset the connection, and the reset could destroy the BYE. */

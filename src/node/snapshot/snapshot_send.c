@@ -1,7 +1,7 @@
 /* snapshot_send.c — sends the stored snapshot to a node whose log is too old.
  *
- *   SNAPSHOT_REQ (all chunks before `next` are stored) ─► space in the window ─► READ: create a
- * chunk ─► SNAPSHOT_RES, one at a time on the connection ─► …
+ *   SNAPSHOT_REQ (all chunks before `next` are stored) ─► space in the window
+ *     ─► READ: create a chunk ─► SNAPSHOT_RES, one at a time on the connection ─► …
  *
  * The receiver opens a separate connection, so that Raft messages do not wait for a chunk. Up to a
  * window of chunks is created in advance and kept until the receiver acknowledges them. If the

@@ -1,7 +1,7 @@
 /* log_store_int.h — private state and functions of the log. Calls between the files:
  *
- *   log_store.c ──► log_store_recover.c ─┬─► log_store_batch.c ──► log_store_segment.c ──►
- * log_store_format.c └────────────────────────┴─► log_store_hard.c ────────────────────────────┘
+ *   log_store.c ─► log_store_recover.c ─┬─► log_store_batch.c ─► log_store_segment.c ─┐
+ *        └──────────────────────────────┴─► log_store_hard.c ──► log_store_format.c ◄─┘
  *
  * A segment is only appended to: during one use of the file, no byte is overwritten. Entries are
  * replaced by appending a batch that truncates the log first. So batches are in the order of

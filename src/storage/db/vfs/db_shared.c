@@ -8,7 +8,7 @@
  *   120 WRITE   exclusive       no other process can write,
  *   121 CKPT    exclusive       or run a checkpoint
  *   128         shared          the "dead-man switch" of SQLite's os_unix.c: a process that finds
- * it unlocked takes the WAL index for a leftover, and truncates it
+ *                               it unlocked takes the WAL index for a leftover, and truncates it
  *
  * Between the connections of this process these locks are granted in memory (db_shm.c). The read
  * locks 123 … 127 are also requested from the operating system, because another process can change
