@@ -62,7 +62,7 @@ run_ctest() {
 # Tests with real processes mostly wait, so more of them run side by side than there are cores, with their files in memory if there
 # is space. Those with the marker `timed` follow one at a time.
 run_pytest() {
-    local options=(--build="build/$1" -q "${@:3}") side_by_side=0 alone=0
+    local options=(--build="build/$1" -q --durations=25 "${@:3}") side_by_side=0 alone=0
     if [ -w /dev/shm ] && [ "$(df --output=avail -m /dev/shm | tail -n 1)" -ge 8000 ]; then
         local -x RQ_TEST_FOLDER=${RQ_TEST_FOLDER-/dev/shm}
     fi

@@ -10,7 +10,7 @@ import pytest
 
 from harness import eventually, start_all, wait_leader
 
-pytestmark = [pytest.mark.root, pytest.mark.parametrize("flags", [[], ["-on-disk"]], ids=["memory", "on_disk"])]
+pytestmark = [pytest.mark.root, pytest.mark.parametrize("flags", [pytest.param([], marks=pytest.mark.slow), ["-on-disk"]], ids=["memory", "on_disk"])]
 MB = 1 << 20
 
 

@@ -108,7 +108,7 @@ static void test_readers_see_only_applied_entries(void **state)
     write_ahead(&a, "DROP TABLE other");
     assert_non_null(strstr(write_ahead(&a, sql), "row 2\n"));
     for (int applied = 0; applied <= 2; applied++) {
-        char row[16];
+        char row[32];
         snprintf(row, sizeof(row), "row %d\n", applied);
         assert_non_null(strstr(query(r, &a.last, 'q', sql), row));
         assert_string_equal(row_of(&a, "SELECT count(*) FROM other"), "0");
