@@ -8,7 +8,8 @@ add_test(NAME structure/symbols
 add_test(NAME structure/facts COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest ${CMAKE_SOURCE_DIR}/tests/compat/test_facts.py --show-capture=no)
 add_test(NAME structure/citations COMMAND Python3::Interpreter ${CMAKE_SOURCE_DIR}/tools/citations.py)
 add_test(NAME structure/mutants COMMAND Python3::Interpreter ${CMAKE_SOURCE_DIR}/tools/mutants --check)
-set_tests_properties(structure/mutants structure/layers structure/symbols structure/facts structure/citations PROPERTIES LABELS structure)
+add_test(NAME structure/jobs COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest ${CMAKE_SOURCE_DIR}/tests/test_jobs.py)
+set_tests_properties(structure/jobs structure/mutants structure/layers structure/symbols structure/facts structure/citations PROPERTIES LABELS structure)
 
 # The modules of the web console that need no browser.
 find_program(NODE_PROGRAM node)

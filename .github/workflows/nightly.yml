@@ -13,24 +13,45 @@ permissions:
   contents: read
 
 jobs:
-  campaign:
+  nightly:
     runs-on: ubuntu-latest
     timeout-minutes: 330
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [tests, packages, campaign]
     container:
       image: debian:12
-      options: --privileged --init
+      options: --privileged --init --shm-size=10g
     steps:
       - name: Install git
-        run: apt-get update -q && apt-get install -qy --no-install-recommends ca-certificates git
+        run: apt-get update -q && apt-get install -qy --no-install-recommends bzip2 ca-certificates curl git
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/nightly 300
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/applications/migrations/go.mod
+          cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Download rqlite, for the tests of migrations
+        if: matrix.part == 'tests'
+        continue-on-error: true # the other tests still run, and the skipped ones fail the job
+        run: |
+          curl -fsSL https://github.com/rqlite/rqlite/releases/download/v10.3.0/rqlite-v10.3.0-linux-amd64.tar.gz |
+            tar -xz --strip-components=1 -C "$RUNNER_TEMP"
+          echo "RQ_RQLITE=$RUNNER_TEMP/rqlited" >>"$GITHUB_ENV"
+      - run: .ci/nightly 300 ${{ matrix.part }}
         env:
           FIRST_SEED: ${{ inputs.first_seed }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: campaign
+          name: ${{ matrix.part }}
           path: |
             build/coverage/coverage.txt
             build/fuzz/findings

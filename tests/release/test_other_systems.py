@@ -13,7 +13,7 @@ from release.common import Failure, Release, run  # noqa: E402
 
 from release import debian, programs  # noqa: E402
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.packaged]
 
 WORK = pathlib.Path(ROOT, "build", "package")
 

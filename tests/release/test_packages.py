@@ -15,7 +15,7 @@ import pytest
 from harness import ROOT, Client, Writers, eventually, free_ports, packages, start_all, stores, wait_equal_bytes, wait_leader
 from harness.certificates import Certificates
 
-pytestmark = [pytest.mark.slow, pytest.mark.root]
+pytestmark = [pytest.mark.slow, pytest.mark.packaged, pytest.mark.root]
 
 OUT = os.path.join(ROOT, "build", "package", "out")
 QEMU = "qemu-aarch64-static"

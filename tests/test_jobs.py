@@ -1,0 +1,27 @@
+"""Each test is run by .ci/run or .ci/nightly. ctest runs these checks as structure/jobs."""
+import itertools
+import pathlib
+import re
+
+from harness import ROOT
+
+
+def found_in(path, pattern):
+    return re.findall(pattern, pathlib.Path(ROOT, path).read_text(encoding="utf-8"), re.M)
+
+
+def test_a_job_selects_each_combination_of_markers():
+    assert found_in(".ci/run", r"^stage .* tools/test --all$")
+    # Without --slow, which tools/test does not pass, no expression selects a slow test.
+    selections = [f"({text}) and not slow" for text in found_in("tools/test", r"selection='(.*)'")]
+    selections += found_in(".ci/nightly", r"^ +stage .* slow_pytest '(.*)'$")
+    markers = found_in("pytest.ini", r"^    (\w+).*:")
+    for values in itertools.product([False, True], repeat=len(markers)):
+        marked = dict(zip(markers, values))
+        assert any(eval(text, {}, marked) for text in selections), f"no job runs a test with {marked}"
+
+
+def test_the_workflow_runs_each_part_of_the_night():
+    parts = found_in(".ci/nightly", r"^part_(\w+)\(\)")
+    assert found_in(".ci/nightly", r"\|\| parts=\((.*)\)") == [" ".join(parts)]
+    assert found_in(".github/workflows/nightly.yml", r"part: \[(.*)\]") == [", ".join(parts)]
