@@ -112,7 +112,7 @@ def store_status(node):
 
 
 def repairs(node):
-    return store_status(node)["image"]["repair"]["begun"]
+    return store_status(node)["snapshot"]["repair"]["begun"]
 
 
 def wait_applied(members):
