@@ -260,5 +260,6 @@ def test_random_databases(cluster, options):
         check_database(routes, seed, None)
 
 
+@pytest.mark.slow
 def test_real_database(cluster, options):
     check_database(Routes(cluster, options.sqlite3 or ["sqlite3"]), options.seed, options.database)
