@@ -271,6 +271,8 @@ struct db_write {
 };
 struct db_batch {
     uint64_t term; /* of the leader; an entry of this term is applied */
+    /* The index that Raft gave to the last entry for which db_write_entry has returned 0. */
+    uint64_t proposed_index;
     struct db_write *writes;
     uint32_t count; /* 0: only an entry is needed; with a step: 1 */
     /* Of the disk: what earlier writes still need, and limit_disk_reserve. Large writes must leave
@@ -301,15 +303,15 @@ enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not app
  *            ERR_CORRUPT: a page is damaged. ERR_IO: the node must stop.
  *   lane     APPLY */
 int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;
-/* Make the next entry of the executed writes. The caller must propose it with this index and the
- * term of the batch, or never write again in that term. Fewer than DB_UNPUBLISHED_MAX entries may
- * be unpublished.
+/* Make the next entry of the executed writes. It is valid at any index. The caller must propose
+ * these entries in their order and in the term of the batch, or never write again in that term.
+ * Fewer than DB_UNPUBLISHED_MAX entries may be unpublished.
  *   out      empty; receives a sealed payload of at most LIMIT_ENTRY_BYTES
  *   returns  0: it is the last entry of the batch. DB_MORE: call again for the next of the series.
  *            ERR_NOMEM, ERR_NOSPC, ERR_CORRUPT, ERR_IO: the writes were taken back. If a series was
  *            begun, the next entry of a batch ends it without effect.
  *   lane     APPLY */
-int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_text *why) MUST_USE;
+int db_write_entry(struct db *d, struct buf *out, struct err_text *why) MUST_USE;
 /* Returns the checksum of the database at the tip. Call it after the last entry of a batch. APPLY.
  */
 uint64_t db_write_sum(const struct db *d);
@@ -380,9 +382,10 @@ struct db_state { /* of the published view */
     uint64_t applied_index, applied_term;
     /* Later applied entries belong to an incomplete series. A snapshot has this index. */
     uint64_t complete_index;
-    uint64_t checksum;      /* of all pages of the database and of the idempotency keys */
-    uint64_t main_sum;      /* checksum of the pages of the database alone */
-    uint64_t changed_index; /* last entry that changed data */
+    uint64_t transaction_index; /* last entry that completed a transaction or a load; 0: none */
+    uint64_t checksum;          /* of all pages of the database and of the idempotency keys */
+    uint64_t main_sum;          /* checksum of the pages of the database alone */
+    uint64_t changed_index;     /* last entry that changed data */
     /* Fingerprint of the stored backup that the cluster was restored from (wire_load.origin).
      * DB_ORIGIN_UNKNOWN after a LOAD_AWAIT entry; 0: there was no restore. */
     uint64_t origin;

@@ -255,7 +255,6 @@ void node_check(const struct node *n)
     ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);
     ASSERT(n->request.table.live_count + n->request.table.free_count == n->request.table.cap);
     ASSERT(n->request.access == access_state(n));
-    ASSERT(!n->replication.next_index_reserved || n->request.writer.state != WRITER_IDLE);
     ASSERT(n->view.role == RAFT_LEADER || n->request.holder.transaction == 0);
     read_index_check(n);
     uint64_t index = 0;

@@ -143,7 +143,6 @@ const struct node_events node_events_table = {
     .tick = tick,
     .log_reset = snapshot_install_on_log_reset,
     .dispatch = request_route_dispatch,
-    .writer_free = member_change_progress,
     .space_checked = space_checked,
     .captured = node_capture_update,
     .needs_main_file = main_file_replace_begin,

@@ -64,8 +64,6 @@ struct node_events {
 
     /* The condition that the request waited for is met. */
     void (*dispatch)(struct request_pending *w);
-    /* The writer no longer needs the next index of the log. */
-    void (*writer_free)(struct node *n);
     /* The store of captured rows has received further entries. */
     void (*captured)(struct node *n);
     /* The next committed entry replaces the main file of the database. */

@@ -56,8 +56,6 @@ static int change_propose(struct node *n, const struct wire_conf *conf)
     struct raft_conf numbers;
     struct buf b;
 
-    if (n->replication.next_index_reserved)
-        return ERR_BUSY; /* a write is being executed with the next index */
     buf_init(&b, LIMIT_ENTRY_BYTES);
     int rc = wire_conf_put(&b, conf);
     ASSERT(rc == 0 || rc == ERR_NOMEM);

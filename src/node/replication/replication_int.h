@@ -276,8 +276,7 @@ struct replication_module {
     _Atomic uint64_t start_index;
     struct raft *raft; /* NULL until the node is open */
     struct env_timer tick;
-    bool stopped;             /* this node was removed, with -raft-remove-shutdown */
-    bool next_index_reserved; /* a write is being executed for it: nothing else may be proposed */
+    bool stopped; /* this node was removed, with -raft-remove-shutdown */
     struct raft_driver_incoming incoming;
     struct log_entry *conf_entry; /* the configuration that the current step proposes */
 

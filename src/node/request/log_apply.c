@@ -7,7 +7,7 @@
 #include "node_int.h"
 
 enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, OBSTACLE_RETRY_MS = 1000 };
-enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024 };
+enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024, LONG_WRITE_MS = 100 };
 
 /* ---- captured rows of published entries ------------------------------------------------------ */
 
@@ -221,6 +221,17 @@ static void batch_fill(struct node *n)
     }
 }
 
+/* The jobs of the snapshot that has set the pause may wait behind a long write. Responses and reads
+ * must not wait with them; the WAL is then restarted later. */
+static bool is_paused(const struct node *n)
+{
+    const struct writer *x = &n->request.writer;
+
+    return n->request.apply.paused &&
+           (x->state != WRITER_RUNNING || !x->executes ||
+            env_now_ns(n->env) - x->started_ns < LONG_WRITE_MS * ENV_MS_NS);
+}
+
 static bool may_start(const struct node *n)
 {
     const struct log_apply *a = &n->request.apply;
@@ -230,7 +241,7 @@ static bool may_start(const struct node *n)
         a->state.complete_index == n->applied_index)
         return false;
     return n->phase == NODE_OPEN && n->applied_index < a->target && !a->busy && !a->load.busy &&
-           a->count == 0 && !a->paused && !env_timer_armed(&a->retry) &&
+           a->count == 0 && !is_paused(n) && !env_timer_armed(&a->retry) &&
            database_access_allows(n, USE_WRITER);
 }
 

@@ -94,6 +94,7 @@ struct writer {
     bool stopping;              /* writer_stop */
     bool needs_entry;           /* also without writes: to end a series, or for a checkpoint */
     bool had_requests;          /* the last batch was one of requests, so a transaction is next */
+    uint64_t proposed_index;    /* see struct db_batch */
     uint64_t barrier_index;     /* nothing is executed before this entry is applied */
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
@@ -107,7 +108,6 @@ struct writer {
     struct db *db;
     struct db_batch batch;
     struct db_write writes[WRITER_BATCH_MAX];
-    uint64_t index; /* of the entry */
     struct buf entry;
     uint64_t started_ns;
     int rc;

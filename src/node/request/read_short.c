@@ -168,7 +168,7 @@ static void pages_start(struct request_pending *w, const struct wire_pages_reque
     struct node *n = w->node;
     const struct db_state *s = &n->request.apply.state;
 
-    w->read.version = (struct wire_version){n->cluster_id, s->complete_index, s->main_sum,
+    w->read.version = (struct wire_version){n->cluster_id, s->transaction_index, s->main_sum,
                                             (uint32_t)s->page_count};
     w->read.run_started_ns = env_now_ns(n->env);
     if (q->operation != WIRE_PAGES_READ && n->phase == NODE_OPEN &&

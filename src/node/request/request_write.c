@@ -46,6 +46,23 @@ static struct log_entry *entry_of(const struct request_pending *w)
     return w->marker ? w->marker : w->payload;
 }
 
+static bool is_strong_read(const struct request_pending *w)
+{
+    return wire_cmd_kind_of(slice_of(w->payload->payload, w->payload->len)) == WIRE_CMD_QUERY;
+}
+
+/* Strong reads pass the chunks of a load, which wait for the writer. */
+static void enqueue(struct request_pending *w, struct list *queue)
+{
+    struct list *before = queue;
+
+    list_remove(&w->link);
+    while (is_strong_read(w) && before->prev != queue &&
+           !is_strong_read(LIST_ENTRY(before->prev, struct request_pending, link)))
+        before = before->prev;
+    list_push_back(before, &w->link);
+}
+
 void request_write_queue(struct request_pending *w, struct list *queue)
 {
     struct node *n = w->node;
@@ -63,8 +80,7 @@ void request_write_queue(struct request_pending *w, struct list *queue)
     } else {
         if (!queue)
             queue = is_entry_itself(w) ? &n->request.entry_queue : &n->request.write_queue;
-        list_remove(&w->link);
-        list_push_back(queue, &w->link);
+        enqueue(w, queue);
         request_pending_wait_for_writer(w);
         env_turn_schedule(&n->request.turn);
     }
@@ -128,11 +144,12 @@ bool request_write_is_due(const struct node *n)
 void request_write_resume(struct node *n)
 {
     const struct request_module *r = &n->request;
+    bool has_work = first_of(&r->write_queue) || first_of(&r->holder.waiting) ||
+                    first_of(&r->holder.steps) || r->holder.ending ||
+                    r->writer.state != WRITER_IDLE || request_write_is_due(n);
 
-    if (n->phase == NODE_OPEN && r->writer.state != WRITER_RUNNING &&
-        (first_of(&r->write_queue) || first_of(&r->entry_queue) || first_of(&r->holder.waiting) ||
-         first_of(&r->holder.steps) || r->holder.ending || r->writer.state != WRITER_IDLE ||
-         request_write_is_due(n)))
+    if (n->phase == NODE_OPEN &&
+        (first_of(&r->entry_queue) || (has_work && r->writer.state != WRITER_RUNNING)))
         env_turn_schedule(&n->request.turn);
 }
 

@@ -6,8 +6,8 @@
  *              └──────────────────────── the next entry ─────────────────────────┘
  *
  * The next job starts without waiting for Raft, as long as few entries are unpublished. Batches of
- * waiting requests alternate with transactions (writer_holder.c). A job that makes an entry is
- * given its index, so nothing else is proposed meanwhile.
+ * waiting requests alternate with transactions (writer_holder.c). An entry gets its index when it
+ * is proposed, so strong reads and membership changes can pass a write that is being executed.
  *
  * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
@@ -17,12 +17,6 @@
 #include <rq/util/endian.h>
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
-
-static void state_set(struct node *n, enum writer_state state, bool reserves)
-{
-    n->request.writer.state = state;
-    n->replication.next_index_reserved = reserves;
-}
 
 /* Queues the requests from number `first` on again. The last one is first, so they keep their
  * order. */
@@ -53,7 +47,7 @@ static void job_run(struct env_job *job)
         x->requests[i]->node->config.codec->sink_finish(x->writes[i].sink);
     if (x->rc != 0 || !x->batch.has_entry)
         return;
-    x->rc = db_write_entry(x->db, x->index, &x->entry, &x->why);
+    x->rc = db_write_entry(x->db, &x->entry, &x->why);
     if (x->rc == 0 && x->count > 0 && wire_cmd_is_pages(x->writes[0].payload, NULL))
         sum_append(x);
 }
@@ -69,8 +63,10 @@ void writer_on_appended(struct node *n)
     x->unpublished_count++;
     x->unpublished_bytes += x->proposal->len;
     x->needs_entry = !last;
+    if (last)
+        x->proposed_index = n->view.last_index;
     buf_reset(&x->entry, ENTRY_KEEP_BYTES);
-    state_set(n, last ? WRITER_IDLE : WRITER_SERIES, false);
+    x->state = last ? WRITER_IDLE : WRITER_SERIES;
     for (uint32_t i = 0; last && i < x->count; i++) {
         struct request_pending *w = x->requests[i];
         w->in_lane = false;
@@ -81,7 +77,7 @@ void writer_on_appended(struct node *n)
         if (w->abandoned)
             request_pending_free(w);
         else
-            request_write_proposed(w, x->index);
+            request_write_proposed(w, x->proposed_index);
     }
     x->count = last ? 0 : x->count;
     request_write_cache(n, x->proposal);
@@ -106,17 +102,15 @@ static void entry_propose(struct node *n)
 
     if (!e)
         return;
-    ASSERT(x->index == n->view.last_index + 1 && x->batch.term == n->view.hard.term);
+    ASSERT(x->batch.term == n->view.hard.term);
     memcpy(e->payload, buf_slice(&x->entry).data, e->len);
     e->of_writer = true;
     struct raft_in in = {.kind = RAFT_IN_PROPOSE, .u.propose = {.count = 1, .bytes = &e->len}};
     in.u.propose.more = many_wait(&n->request.holder);
     x->proposal = e;
-    int rc = raft_driver_step(n, &in); /* calls writer_on_appended */
+    (void)!raft_driver_step(n, &in); /* calls writer_on_appended, unless it fails */
     x->proposal = NULL;
     entry_cache_unref(e);
-    if (rc == 0)
-        n->events->writer_free(n);
 }
 
 /* ---- end of a job ---------------------------------------------------------------------------- */
@@ -200,7 +194,7 @@ static void job_done(struct env_job *job)
     bool ok = x->rc == 0 || x->rc == DB_MORE, made = ok && !x->lost && x->batch.has_entry;
 
     ASSERT(x->state == WRITER_RUNNING);
-    state_set(n, made ? WRITER_MADE : WRITER_IDLE, made);
+    x->state = made ? WRITER_MADE : WRITER_IDLE;
     h->idle_ns = env_now_ns(n->env);
     if (x->executes && x->count > 0) /* only the first write of a batch can take long */
         request_running_log_slow(x->requests[0], "write", h->idle_ns - x->started_ns);
@@ -225,16 +219,14 @@ static void job_done(struct env_job *job)
 static void job_submit(struct node *n, bool executes)
 {
     struct writer *x = &n->request.writer;
-    enum wire_step step = executes && x->batch.count > 0 ? x->writes[0].step : WIRE_STEP_NONE;
 
     ASSERT(x->state == (executes ? WRITER_IDLE : WRITER_SERIES));
     ASSERT(n->db);
     x->executes = executes;
     x->lost = false;
     x->db = n->db;
-    x->index = n->view.last_index + 1;
     x->started_ns = executes ? env_now_ns(n->env) : x->started_ns;
-    state_set(n, WRITER_RUNNING, step == WIRE_STEP_NONE || step == WIRE_STEP_COMMIT);
+    x->state = WRITER_RUNNING;
     env_job_submit(n->env, ENV_LANE_APPLY, &x->job);
 }
 
@@ -244,6 +236,7 @@ static void batch_submit(struct node *n, uint32_t count)
 
     ASSERT(count <= WRITER_BATCH_MAX);
     x->batch = (struct db_batch){.term = n->view.hard.term, .writes = x->writes, .count = count};
+    x->batch.proposed_index = x->proposed_index;
     x->batch.reserve_bytes = n->request.space.reserve_bytes;
     x->batch.pending_bytes = disk_reserve_pending(n) + 3 * x->unpublished_bytes;
     db_space_estimate(n->db, n->request.space.free_bytes);
@@ -398,8 +391,11 @@ void writer_end_of_turn(struct node *n)
         return;
     if (x->state == WRITER_MADE)
         entry_propose(n);
-    if (!n->replication.next_index_reserved && !n->view.transferring)
-        request_write_propose(n, !x->needs_entry && n->request.space.reclaim == RECLAIM_IDLE);
+    /* A chunk of a load is applied by a job, which would wait for that of the writer, and delay
+     * all later entries. It would also end a series. */
+    if (!n->view.transferring)
+        request_write_propose(n, x->state == WRITER_IDLE && !x->needs_entry &&
+                                     n->request.space.reclaim == RECLAIM_IDLE);
     writer_holder_check(n);
     if (n->view.role == RAFT_LEADER && database_access_allows(n, USE_WRITER))
         start_next(n);
@@ -435,7 +431,7 @@ void writer_on_step_down(struct node *n)
     writer_holder_end(n, NULL);
     if (x->state == WRITER_RUNNING)
         return;
-    state_set(n, WRITER_IDLE, false);
+    x->state = WRITER_IDLE;
     buf_reset(&x->entry, 0);
     give_back(x, 0);
 }

@@ -16,6 +16,10 @@
 
 /* ---- replicated state (snapshot/db_replicated.c) -------------------------------------------- */
 
+/* An entry is made before it has an index (docs/decisions/0049). Until then, and in the entry
+ * itself, the fields that refer to it have this value. */
+#define DB_THIS_ENTRY UINT64_MAX
+
 /* What the last entry of each transaction contains beside pages. All fields have 64 bits. */
 struct db_replicated {
     struct {
@@ -35,10 +39,19 @@ struct db_replicated {
         int64_t wall_ns;       /* latest time of one */
     } keys;
     struct db_maintenance maintenance;
+    uint64_t last_index; /* the entry that contains this state */
+    /* The last transaction that has stored idempotency keys: its commit number, which their rows
+     * contain, and its index. */
+    uint64_t keys_number, keys_index;
 };
 enum { DB_REPLICATED_BYTES = sizeof(struct db_replicated) };
 void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES]);
-bool db_replicated_get(struct slice bytes, struct db_replicated *r); /* false: invalid */
+/* Decodes the state of the entry or the snapshot with this index. Returns false if it is invalid. */
+bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated *r);
+void db_replicated_resolve(struct db_replicated *r, uint64_t index); /* replaces DB_THIS_ENTRY */
+/* Returns the commit number of the transaction that follows this state. It is the same on all
+ * nodes, higher than the index of each earlier transaction, and not higher than its own. */
+uint64_t db_commit_number(const struct db_replicated *before);
 /* Returns the settings of clients without their own. */
 uint32_t db_settings_shared(const struct db_config *config, const struct db_replicated *r);
 
@@ -90,7 +103,7 @@ void db_load_staging_snapshot_end(struct db *d, bool kept);
 
 /* The tip after an entry of this node's writer. */
 struct db_mark {
-    uint64_t index;
+    uint64_t commit_number;
     struct db_position at[DB_SET_LOAD];
 };
 /* db_publish uses these fields on another thread, so a job that can run at the same time locks the
@@ -106,8 +119,8 @@ struct db_view {
     } origin;     /* see struct db_state */
     bool damaged; /* a restart of the WAL has failed */
     struct env_log_limit schema_log;
-    /* The entries of own_term up to own_index are on the tip; the complete ones have a mark. */
-    uint64_t own_term, own_index;
+    /* The next own_count deltas of own_term are on the tip; the complete ones have a mark. */
+    uint64_t own_term, own_count;
     struct db_mark marks[DB_UNPUBLISHED_MAX];
     uint32_t mark_first, mark_count;
     struct buf lines; /* for db_config.capture, of the entries after lines_after */
@@ -130,13 +143,13 @@ struct db_versions {
     _Atomic uint64_t published; /* last published entry that may have changed a page */
     struct env *env;
     uint64_t from, floor;
-    uint64_t noted; /* the entry of the last noted change */
+    uint64_t noted; /* the commit number of the last noted change */
     uint64_t *changed_at;
     uint32_t page_cap;
     bool keeps_pages; /* a client has asked for pages */
     struct db_former_page {
         uint8_t *bytes;
-        uint64_t index; /* of the entry that replaced this content */
+        uint64_t index; /* commit number of the transaction that replaced this content */
         uint64_t sum;   /* of the file before that entry */
         uint32_t number, crc;
         uint64_t check; /* of index, sum and number */
@@ -145,13 +158,12 @@ struct db_versions {
 };
 /* APPLY. Forget all changes, and free the memory. No reader is open. */
 void db_versions_reset(struct db *d);
-/* The entry changes a page of the database. sum: of the file before its transaction. old: NULL if
- * the page is new. */
-void db_versions_note(struct db *d, uint64_t index, uint64_t sum, uint32_t number,
+/* The transaction after the state `before` changes a page. old: NULL if the page is new. */
+void db_versions_note(struct db *d, const struct db_replicated *before, uint32_t number,
                       const uint8_t *old);
-/* The entry leaves page_count pages of those at `base`. Returns as db_wal_read. */
-int db_versions_note_size(struct db *d, uint64_t index, uint64_t sum, struct db_position base,
-                          uint32_t page_count) MUST_USE;
+/* It leaves the file with page_count pages. Returns 0 or a system error. */
+int db_versions_note_size(struct db *d, const struct db_replicated *before, struct db_position base,
+                          uint32_t page_count);
 void db_versions_rewind(struct db *d); /* forgets the entries that are not applied */
 
 struct db {

@@ -18,7 +18,7 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     loaded.files[DB_SET_MAIN].page_count = head->page_count;
     loaded.files[DB_SET_MAIN].sum = cmd->load.sum;
     loaded.freelist_count = head->freelist_count;
-    loaded.changed_index = loaded.plans_index = e->index;
+    loaded.last_index = loaded.changed_index = loaded.plans_index = e->index;
     loaded.changed_by_many = loaded.auto_vacuum = 0;
     loaded.build = cmd->build; /* its SQLite has checked the indexes of the file (db_import.c) */
     if (cmd->load.origin)

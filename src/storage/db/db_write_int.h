@@ -36,6 +36,7 @@ enum db_keys_sql {
     DB_KEYS_OLDEST,
     DB_KEYS_DROP,
     DB_KEYS_DROPPED,
+    DB_KEYS_RESOLVE,
     DB_KEYS_SQL_COUNT
 };
 struct db_idempotency_keys {
@@ -65,6 +66,8 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, in
                              struct db_key *found, struct buf *outcome);
 /* Get the highest entry of a key that was removed; 0: none. */
 int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index);
+/* Replace the commit number in the newest keys by the index of their entry. */
+int db_idempotency_keys_resolve(struct db_idempotency_keys *k, uint64_t number, uint64_t index);
 /* Store seen->index and seen->print. seen->row: the file may contain the expired key. */
 int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
                             const struct db_key *seen, struct slice outcome);
@@ -73,12 +76,12 @@ int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int
  * error that the key belongs to another request. Otherwise execute the write with *sink. */
 int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
                          struct db_key *found, struct db_sink **sink);
-/* Keep the outcome that *sink received until the index of its entry is known. */
+/* Keep the outcome that *sink received until its entry is made. */
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
 /* A COMMIT with an unknown key cannot succeed: sets w->aborted and w->key_lost. */
 int db_idempotency_abort(struct db *d, struct db_write *w, const struct db_key *found);
 bool db_idempotency_is_pending(const struct db *d, struct slice key);
-int db_idempotency_store(struct db *d, uint64_t index); /* all pending ones */
+int db_idempotency_store(struct db *d); /* all pending ones */
 
 /* ---- the writer (db_writer.c) --------------------------------------------------------------- */
 
@@ -91,8 +94,6 @@ enum db_control {
     DB_ROLLBACK_TO,
     DB_CONTROL_COUNT
 };
-/* In the state of the tip: the index of the entry that is made next. */
-#define DB_NEXT_ENTRY UINT64_MAX
 
 /* All that writes change, as of a moment without a transaction. */
 struct db_undo {
@@ -153,7 +154,6 @@ struct db_writer {
     struct db_outcome_record record;
     /* For the next entry. */
     int64_t wall_ns;
-    uint64_t index;           /* while it is made */
     bool of_program;          /* its pages are from db_page_commit */
     bool shared, maintenance; /* it has several requests; only maintenance */
     struct buf keys, commands;

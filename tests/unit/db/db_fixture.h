@@ -563,7 +563,9 @@ static int entry_make(struct node_db *n)
     struct buf b;
 
     buf_init(&b, LIMIT_ENTRY_BYTES);
-    int rc = db_write_entry(n->db, n->next, &b, &n->why);
+    int rc = db_write_entry(n->db, &b, &n->why);
+    if (rc == 0)
+        n->batch.proposed_index = n->next;
     if (rc == 0 || rc == DB_MORE)
         propose(n, payload_take(&b));
     else
@@ -577,7 +579,10 @@ static int batch_execute(struct node_db *n, struct db_write *writes, uint32_t co
     lead(n);
     for (uint32_t i = 0; i < count; i++)
         on_reset(writes[i].sink);
-    n->batch = (struct db_batch){.term = n->term, .writes = writes, .count = count};
+    n->batch = (struct db_batch){.term = n->term,
+                                 .proposed_index = n->batch.proposed_index,
+                                 .writes = writes,
+                                 .count = count};
     return db_write(n->db, &n->batch, &n->why);
 }
 

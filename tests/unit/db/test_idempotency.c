@@ -66,6 +66,24 @@ static void test_retry_gets_the_first_outcome_and_writes_nothing(void **state)
     assert_int_equal(count_rows(), 2);
 }
 
+/* Other entries precede each write, so its index is higher than its commit number. */
+static void test_retry_gets_the_index_of_the_entry(void **state)
+{
+    static const char *const keys[] = {"a", "b", "c"};
+    char expected[3][64];
+
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        propose(&node, (struct payload){NULL, 0});
+        once(keys[i], 'e', "");
+        snprintf(expected[i], sizeof(expected[i]), "note replayed %d\n", (int)node.applied);
+        for (int k = 0; k <= i; k++)
+            assert_string_equal(once(keys[k], 'e', ""), expected[k]);
+        term_begin(&node);
+        assert_string_equal(once(keys[i], 'e', ""), expected[i]);
+    }
+}
+
 static void test_errors_and_rows_are_outcomes_too(void **state)
 {
     (void)state;
@@ -387,6 +405,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_node, close_node)
     const struct CMUnitTest tests[] = {
         TEST(test_retry_gets_the_first_outcome_and_writes_nothing),
+        TEST(test_retry_gets_the_index_of_the_entry),
         TEST(test_errors_and_rows_are_outcomes_too),
         TEST(test_another_request_under_the_key_is_refused),
         TEST(test_each_client_gets_the_names_it_requests),

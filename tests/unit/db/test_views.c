@@ -215,7 +215,7 @@ static void test_the_next_write_ends_an_abandoned_series(void **state)
     (void)state;
     series_begin();
     buf_init(&small, 100);
-    assert_int_equal(db_write_entry(a.db, a.next, &small, &a.why), ERR_NOMEM);
+    assert_int_equal(db_write_entry(a.db, &small, &a.why), ERR_NOMEM);
     buf_fini(&small);
     apply(&a, 'e', "INSERT INTO other VALUES(2)");
     expect_follows(&c, &a);

@@ -12,6 +12,7 @@ struct call {
     uint64_t db_timeout_ns;
     bool waits_while_connected, is_query, is_backup;
     bool on_leader; /* a query is forwarded */
+    bool is_strong; /* … and goes through the log */
     enum wire_step step;
     uint64_t transaction;
     const char *key;
@@ -52,7 +53,9 @@ static void call_submit(struct env *e, void *ctx)
     struct node_request r = {.f = {.kind = c->is_query                ? WIRE_QUERY
                                            : c->step || c->is_request ? WIRE_REQUEST
                                                                       : WIRE_EXECUTE,
-                                   .level = c->on_leader ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE,
+                                   .level = c->is_strong   ? WIRE_LEVEL_STRONG
+                                            : c->on_leader ? WIRE_LEVEL_WEAK
+                                                           : WIRE_LEVEL_NONE,
                                    .encode_options = ENCODE_VALUES,
                                    .timeout_ms = 30000,
                                    .db_timeout_ns = c->db_timeout_ns,

@@ -66,11 +66,12 @@ static void apply_sql(const char *sql)
     wire_cmd_statement(&b, slice_str(sql));
     assert_int_equal(wire_cmd_finish(&b), 0);
     struct db_write w = {.payload = buf_slice(&b), .sink = &(struct db_sink){.ops = &ops}};
-    struct db_batch batch = {.term = 1, .writes = &w, .count = 1};
+    db_state(t.node.db, &s);
+    struct db_batch batch = {
+        .term = 1, .proposed_index = s.applied_index, .writes = &w, .count = 1};
     assert_int_equal(db_write(t.node.db, &batch, &why), 0);
     buf_reset(&b, 0);
-    db_state(t.node.db, &s);
-    assert_int_equal(db_write_entry(t.node.db, s.applied_index + 1, &b, &why), 0);
+    assert_int_equal(db_write_entry(t.node.db, &b, &why), 0);
     apply(RAFT_ENTRY_NORMAL, buf_slice(&b));
     buf_fini(&b);
 }

@@ -488,16 +488,18 @@ static void on_write(struct db_sink *s, int64_t id, int64_t rows, uint64_t ns)
 static void write_add(struct buf *b, const char *sql)
 {
     static const struct db_sink_ops ops = {.write = on_write};
+    static uint64_t proposed_index;
     struct err_text why;
 
     wire_cmd_begin(b, WIRE_CMD_EXECUTE, 0, slice_of(NULL, 0));
     wire_cmd_statement(b, slice_str(sql));
     assert_int_equal(wire_cmd_finish(b), 0);
     struct db_write w = {.payload = buf_slice(b), .sink = &(struct db_sink){.ops = &ops}};
-    struct db_batch batch = {.term = 1, .writes = &w, .count = 1};
+    struct db_batch batch = {.term = 1, .proposed_index = proposed_index, .writes = &w, .count = 1};
     assert_int_equal(db_write(node.db, &batch, &why), 0);
     buf_reset(b, 0);
-    assert_int_equal(db_write_entry(node.db, node.last + 1, b, &why), 0);
+    assert_int_equal(db_write_entry(node.db, b, &why), 0);
+    proposed_index = node.last + 1;
     entry_add(b);
 }
 

@@ -110,20 +110,27 @@ static void test_a_voter_with_a_full_disk_does_not_allow_a_removal(void **state)
     world_destroy(t.world);
 }
 
+static void long_transfers(struct node_config *c)
+{
+    frequent_snapshots(c);
+    c->election_timeout_ms = 5000;
+}
+
+/* The removal waits for a leadership transfer to a node that cannot catch up. */
 static void test_a_voter_that_crashed_while_a_removal_waited_does_not_allow_it(void **state)
 {
-    struct call write = {.db_timeout_ns = 5 * ENV_S_NS};
-
     (void)state;
-    cluster_begin(3, false, NULL);
-    t.statements_may_fail = true;
-    submit(&write, &t.a, ENDLESS "INSERT INTO t(x) SELECT count(*) FROM c");
-    run_ms(200);
-    assert_true(host_call(t.a.host, remove_now, &t.b));
+    cluster_begin(3, false, long_transfers);
+    fill_the_disk_of_c();
+    assert_true(host_call(t.a.host, transfer_now, &t.c));
+    assert_true(host_call(t.a.host, remove_now, &t.c));
     run_ms(500);
-    host_crash(t.c.host, HOST_CRASH_POWER);
-    RUN_UNTIL(removal.done && answered(&write));
+    assert_false(removal.done);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    RUN_UNTIL(removal.done && !t.a.node->view.transferring);
     assert_int_equal(removal.rc, ERR_INVALID);
+    sim_disk_config(host_disk(t.c.host))->quota_bytes = 0;
+    run_ms(5000);
     execute("INSERT INTO t(x) VALUES(1)");
     world_destroy(t.world);
 }

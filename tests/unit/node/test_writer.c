@@ -67,6 +67,54 @@ static void test_writes_wait_for_a_long_one_longer_than_the_apply_timeout(void *
     world_destroy(t.world);
 }
 
+static void change_done(void *ctx, int rc, const char *why)
+{
+    (void)why;
+    *(bool *)ctx = rc == 0;
+}
+
+static void remove_c_now(struct env *e, void *ctx)
+{
+    (void)e;
+    assert_int_equal(member_change_remove(t.a.node, slice_str("c"), change_done, ctx), 0);
+}
+
+static void snapshot_request_now(struct env *e, void *ctx)
+{
+    (void)e;
+    assert_int_equal(node_snapshot(t.a.node, 0, change_done, ctx), 0);
+}
+
+/* With -on-disk and a long WAL, a snapshot pauses the publication of entries. */
+static void test_other_entries_do_not_wait_for_a_long_write(void **state)
+{
+    (void)state;
+    for (int on_disk = 0; on_disk < 2; on_disk++) {
+        struct call long_one = {0}, read = {.is_query = true, .is_strong = true};
+        bool removed = false, stored = false;
+        cluster_begin(3, on_disk, NULL);
+        t.statements_may_fail = true;
+        links_set(&t.c, false);
+        submit(&long_one, &t.a,
+               ENDLESS "INSERT INTO t(x) SELECT max(i) FROM (SELECT i FROM c LIMIT 7000)");
+        RUN_UNTIL(is_running());
+        t.a.node->config.db.wal_limit_bytes = 1;
+        assert_true(host_call(t.a.host, snapshot_request_now, &stored));
+        assert_int_equal(t.a.node->request.apply.paused, on_disk);
+        assert_true(host_call(t.a.host, remove_c_now, &removed));
+        submit(&read, &t.b, ROWS);
+        run_ms(500);
+        assert_true(removed && answered(&read) && !answered(&long_one));
+        assert_int_equal(read.reply.value, 0);
+        assert_int_equal(await(&long_one), 0);
+        assert_true(long_one.reply.index > read.reply.index);
+        RUN_UNTIL(stored && caught_up(&t.b));
+        assert_int_equal(t.a.node->request.apply.state.changed_index, long_one.reply.index);
+        assert_int_equal(t.b.node->request.apply.state.changed_index, long_one.reply.index);
+        world_destroy(t.world);
+    }
+}
+
 static void abandon_now(struct env *e, void *ctx)
 {
     (void)e;
@@ -456,6 +504,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_endless_write_is_refused_and_others_continue),
         cmocka_unit_test(test_writes_wait_for_a_long_one_longer_than_the_apply_timeout),
+        cmocka_unit_test(test_other_entries_do_not_wait_for_a_long_write),
         cmocka_unit_test(test_a_client_that_leaves_ends_its_write),
         cmocka_unit_test(test_a_follower_waits_as_long_as_its_leader_works),
         cmocka_unit_test(test_writes_that_wait_share_an_entry),

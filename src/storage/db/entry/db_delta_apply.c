@@ -63,8 +63,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     if (rc)
         return rc;
     if (p->file == DB_SET_MAIN)
-        db_versions_note(d, d->view.index + 1, d->view.state.files[DB_SET_MAIN].sum, p->number,
-                         p->number <= base.page_count ? old : NULL);
+        db_versions_note(d, &d->view.state, p->number, p->number <= base.page_count ? old : NULL);
     wire_page_apply(p, old, now);
     if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
         return ERR_CORRUPT;
@@ -97,7 +96,7 @@ static int series_end(struct db *d, const struct db_entry *e, const struct wire_
     struct db_replicated state;
 
     ASSERT(d->series.on);
-    if (!db_replicated_get(delta->state, &state))
+    if (!db_replicated_get(delta->state, e->index, &state))
         return ERR_CORRUPT;
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         int rc = file_check(d, i, &state);
@@ -106,8 +105,8 @@ static int series_end(struct db *d, const struct db_entry *e, const struct wire_
         at[i] = (struct db_position){.frames = db_wal_tip(db_files_of(d, i)).frames,
                                      .page_count = (uint32_t)state.files[i].page_count};
     }
-    int rc = db_versions_note_size(d, e->index, d->view.state.files[DB_SET_MAIN].sum,
-                                   db_wal_published(&d->files), at[DB_SET_MAIN].page_count);
+    int rc = db_versions_note_size(d, &d->view.state, db_wal_published(&d->files),
+                                   at[DB_SET_MAIN].page_count);
     if (rc)
         return rc;
     for (unsigned i = 0; i < DB_SET_LOAD; i++)

@@ -1,8 +1,11 @@
 /* db_versions.c — gives librqlite the pages of the database as of an earlier entry, and tells it
  * which pages have changed since (docs/decisions/0036).
  *
- *   changed_at[page]   the last entry that changed it; complete for the entries after `from`
- *   ring               former content, in order of the entries; complete for those after `floor`
+ *   changed_at[page]   the last transaction that changed it; complete for those after `from`
+ *   ring               former content, oldest first; complete for transactions after `floor`
+ *
+ * Both contain commit numbers, because the leader notes a change before its entry has an index. A
+ * version is the index of a transaction, so it contains a change if it is not below that number.
  *
  * Lane APPLY notes a change before it is published. So a reader that first fixes its position in
  * the WAL, and then finds no change after its version, reads the right content. A noted change may
@@ -69,8 +72,8 @@ void db_versions_reset(struct db *d)
     v->first = v->count = v->page_cap = 0;
     v->cap = (uint32_t)d->config.limits.former_pages;
     v->env = d->env;
-    v->from = v->floor = v->noted = d->view.index;
-    atomic_store(&v->published, d->view.index);
+    v->from = v->floor = v->noted = d->view.state.last_index;
+    atomic_store(&v->published, d->view.state.last_index);
 }
 
 static void changed_at_set(struct db_versions *v, uint32_t number, uint64_t index)
@@ -115,10 +118,11 @@ static struct db_former_page *ring_push(struct db_versions *v)
     return p;
 }
 
-void db_versions_note(struct db *d, uint64_t index, uint64_t sum, uint32_t number,
+void db_versions_note(struct db *d, const struct db_replicated *before, uint32_t number,
                       const uint8_t *old)
 {
     struct db_versions *v = &d->versions;
+    const uint64_t index = db_commit_number(before);
 
     sqlite3_mutex_enter(v->mutex);
     v->noted = index;
@@ -127,7 +131,7 @@ void db_versions_note(struct db *d, uint64_t index, uint64_t sum, uint32_t numbe
     if (p) {
         *p = (struct db_former_page){.bytes = memcpy(p->bytes, old, DB_PAGE_BYTES),
                                      .index = index,
-                                     .sum = sum,
+                                     .sum = before->files[DB_SET_MAIN].sum,
                                      .number = number,
                                      .crc = crc32c(0, old, DB_PAGE_BYTES)};
         p->check = check_of(p);
@@ -138,10 +142,11 @@ void db_versions_note(struct db *d, uint64_t index, uint64_t sum, uint32_t numbe
 }
 
 /* With auto_vacuum, many small transactions shorten the file, so their pages are kept too. */
-int db_versions_note_size(struct db *d, uint64_t index, uint64_t sum, struct db_position base,
+int db_versions_note_size(struct db *d, const struct db_replicated *before, struct db_position base,
                           uint32_t page_count)
 {
     struct db_versions *v = &d->versions;
+    const uint64_t index = db_commit_number(before);
     uint8_t old[DB_PAGE_BYTES];
     int rc = 0;
 
@@ -158,7 +163,7 @@ int db_versions_note_size(struct db *d, uint64_t index, uint64_t sum, struct db_
             continue;
         rc = db_wal_read(&d->files, base, number, old, NULL);
         if (rc == 0)
-            db_versions_note(d, index, sum, number, old);
+            db_versions_note(d, before, number, old);
     }
     return rc;
 }
@@ -166,7 +171,7 @@ int db_versions_note_size(struct db *d, uint64_t index, uint64_t sum, struct db_
 void db_versions_rewind(struct db *d)
 {
     struct db_versions *v = &d->versions;
-    const uint64_t index = d->view.index;
+    const uint64_t index = d->view.state.last_index;
 
     sqlite3_mutex_enter(v->mutex);
     ring_verify(v, index);

@@ -110,13 +110,14 @@ static bool own_publish(struct db *d, const struct db_entry *e, const struct wir
     struct db_replicated state;
     struct wire_delta delta;
 
+    v->own_count--;
     wire_delta_open(cmd, &delta);
     if (!(delta.flags & WIRE_DELTA_LAST)) {
         db_view_advance(d, e, false);
         return true;
     }
-    ASSERT(v->mark_count > 0 && mark->index == e->index);
-    if (!db_replicated_get(delta.state, &state))
+    ASSERT(v->mark_count > 0 && mark->commit_number == db_commit_number(&v->state));
+    if (!db_replicated_get(delta.state, e->index, &state))
         UNREACHABLE();
     db_view_publish(d, e, mark->at, &state, &delta);
     v->mark_first = (v->mark_first + 1) % DB_UNPUBLISHED_MAX;
@@ -129,7 +130,7 @@ bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd
     struct db_view *v = &d->view;
 
     if (e->kind == RAFT_ENTRY_NORMAL && cmd->kind != WIRE_CMD_QUERY)
-        return cmd->kind == WIRE_CMD_DELTA && e->term == v->own_term && e->index <= v->own_index &&
+        return cmd->kind == WIRE_CMD_DELTA && e->term == v->own_term && v->own_count > 0 &&
                own_publish(d, e, cmd);
     if (e->kind == RAFT_ENTRY_NORMAL)
         v->wall_ns = cmd->wall_ns;
@@ -167,6 +168,7 @@ static void state_fill(struct db *d, struct db_state *out)
     out->applied_term = v->term;
     out->complete_index = v->complete_index;
     out->checksum = prng_mix(v->state.files[DB_SET_MAIN].sum, v->state.files[DB_SET_KEYS].sum);
+    out->transaction_index = v->state.last_index;
     out->main_sum = v->state.files[DB_SET_MAIN].sum;
     out->changed_index = v->state.changed_index;
     out->origin = v->origin.fingerprint;

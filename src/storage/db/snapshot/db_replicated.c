@@ -4,7 +4,7 @@
 
 #include <rq/util/endian.h>
 
-_Static_assert(DB_REPLICATED_BYTES == 23 * 8, "the format of entries and snapshots");
+_Static_assert(DB_REPLICATED_BYTES == 26 * 8, "the format of entries and snapshots");
 
 void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES])
 {
@@ -15,19 +15,44 @@ void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_
     }
 }
 
-bool db_replicated_get(struct slice bytes, struct db_replicated *r)
+void db_replicated_resolve(struct db_replicated *r, uint64_t index)
 {
-    if (bytes.len != DB_REPLICATED_BYTES)
+    uint64_t *const fields[] = {&r->last_index,
+                                &r->changed_index,
+                                &r->plans_index,
+                                &r->foreign_keys_index,
+                                &r->keys_index,
+                                &r->maintenance.vacuum.index,
+                                &r->maintenance.optimize.index};
+
+    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)
+        if (*fields[i] == DB_THIS_ENTRY)
+            *fields[i] = index;
+}
+
+uint64_t db_commit_number(const struct db_replicated *before)
+{
+    ASSERT(before->last_index != DB_THIS_ENTRY);
+    return before->last_index + 1;
+}
+
+/* The state of a build without commit numbers ends before last_index. */
+bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated *r)
+{
+    if (bytes.len != DB_REPLICATED_BYTES && bytes.len != offsetof(struct db_replicated, last_index))
         return false;
-    for (size_t at = 0; at < DB_REPLICATED_BYTES; at += sizeof(uint64_t)) {
+    *r = (struct db_replicated){.last_index = DB_THIS_ENTRY};
+    for (size_t at = 0; at < bytes.len; at += sizeof(uint64_t)) {
         uint64_t field = get_u64(bytes.data + at);
         memcpy((uint8_t *)r + at, &field, sizeof(field));
     }
+    db_replicated_resolve(r, index);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         if (r->files[i].page_count == 0 || r->files[i].page_count > UINT32_MAX / 2)
             return false;
     return r->auto_vacuum <= 3 && r->changed_by_many <= 1 && r->changed_index <= INT64_MAX &&
-           r->keys.count <= LIMIT_KEYS_COUNT && r->keys.bytes <= LIMIT_KEYS_BYTES;
+           r->last_index <= INT64_MAX && r->keys.count <= LIMIT_KEYS_COUNT &&
+           r->keys.bytes <= LIMIT_KEYS_BYTES;
 }
 
 /* The flag -fk of this node applies, unless a client's PRAGMA foreign_keys has overridden it. A

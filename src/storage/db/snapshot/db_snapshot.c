@@ -15,7 +15,10 @@
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
-enum { STATE_MAGIC = 0x37444252 /* "RBD7" */, STATE_TAIL = 4 + DB_REPLICATED_BYTES };
+enum {
+    STATE_MAGIC = 0x37444252 /* "RBD7" */,
+    TAIL_BYTES = DB_STATE_BYTES - 4 - DB_REPLICATED_BYTES
+};
 
 struct db_snapshot {
     struct db *db;
@@ -30,7 +33,7 @@ struct db_snapshot {
 void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out[DB_STATE_BYTES])
 {
     const struct db_load_staging_state *s = &d->stage.now;
-    uint8_t *tail = out + STATE_TAIL;
+    uint8_t *tail = out + DB_STATE_BYTES - TAIL_BYTES;
 
     put_u32(out, STATE_MAGIC);
     db_replicated_put(r, out + 4);
@@ -61,8 +64,8 @@ static void tail_get(struct db *d, const uint8_t *tail)
 
 static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r)
 {
-    if (m->state.len != DB_STATE_BYTES || get_u32(m->state.data) != STATE_MAGIC ||
-        !db_replicated_get(slice_of(m->state.data + 4, DB_REPLICATED_BYTES), r))
+    if (m->state.len < 4 + TAIL_BYTES || get_u32(m->state.data) != STATE_MAGIC ||
+        !db_replicated_get(slice_of(m->state.data + 4, m->state.len - 4 - TAIL_BYTES), m->index, r))
         return ERR_CORRUPT;
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         if (m->page_bytes[i] != DB_PAGE_BYTES || m->page_count[i] != r->files[i].page_count)
@@ -325,7 +328,7 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
         f->dirty.all = !source;
     }
     if (source)
-        tail_get(d, m->state.data + STATE_TAIL);
+        tail_get(d, m->state.data + m->state.len - TAIL_BYTES);
     v->index = v->complete_index = v->lines_after = m->index;
     v->term = v->complete_term = m->term;
     return 0;

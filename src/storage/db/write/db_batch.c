@@ -127,7 +127,7 @@ static bool is_one_schema_change(struct slice sql)
 /* An operator must find a DROP TABLE, also if it follows many statements or ends a long text. */
 static void commands_note(struct db_writer *writer, const struct db_write *w, struct wire_cmd cmd)
 {
-    const bool schema_changed = writer->state.plans_index == DB_NEXT_ENTRY;
+    const bool schema_changed = writer->state.plans_index == DB_THIS_ENTRY;
     bool complete = true;
     struct slice sql;
     uint32_t params;
@@ -351,6 +351,9 @@ static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *
     if (d->writer.term == 0)
         db_writer_begin(d, b->term);
     ASSERT(d->writer.term == b->term);
+    ASSERT(d->writer.state.last_index != DB_THIS_ENTRY || b->proposed_index > 0);
+    db_replicated_resolve(&d->writer.state, b->proposed_index);
+    db_replicated_resolve(&d->writer.base.state, b->proposed_index);
     int rc = d->view.damaged ? ERR_CORRUPT : db_checkpoint(d);
     if (rc == 0)
         rc = db_writer_open(d, why);

@@ -4,8 +4,8 @@
  *   frames after the last entry ─► the last frame of each page ─► compare with its former content
  *
  * The pages of the database fill entries of config.delta_bytes. The last entry also contains the
- * idempotency keys, the state and the captured rows, because they need its index. Both versions of
- * a page are verified when they are read, so damage in this node never becomes an entry. */
+ * idempotency keys, the state and the captured rows. No entry contains its own index. Both versions
+ * of a page are verified when they are read, so damage in this node never becomes an entry. */
 #include "db_int.h"
 
 #include <rq/util/crc.h>
@@ -84,8 +84,7 @@ static int file_begin(struct db *d, unsigned set)
     if (rc == 0 && appended)
         rc = frames_list(f, base, &w->changed);
     if (rc == 0 && set == DB_SET_MAIN)
-        rc = db_versions_note_size(d, w->index, w->base.state.files[set].sum, base,
-                                   db_wal_tip(f).page_count);
+        rc = db_versions_note_size(d, &w->base.state, base, db_wal_tip(f).page_count);
     if (rc == 0)
         rc = db_wal_share_after(f, base, w->base.state.files[set].sum, db_wal_tip(f).page_count,
                                 &lost);
@@ -118,7 +117,7 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     const bool differs = wire_delta_page(out, &p, existed || p.neighbor_count ? old : NULL, now);
     w->changed.differs |= differs;
     if (set == DB_SET_MAIN && (differs || !existed))
-        db_versions_note(d, w->index, w->base.state.files[set].sum, p.number, existed ? old : NULL);
+        db_versions_note(d, &w->base.state, p.number, existed ? old : NULL);
     w->state.files[set].sum += db_page_share(p.number, p.crc);
     if (existed)
         w->state.files[set].sum -= db_page_share(p.number, old_crc);
@@ -145,24 +144,7 @@ static int pages_put(struct db *d, unsigned set, size_t bytes_max, struct buf *o
 
 /* ---- the last entry -------------------------------------------------------------------------- */
 
-static void indexes_set(struct db_writer *w, uint64_t index)
-{
-    struct db_replicated *s = &w->state;
-    uint64_t *const fields[] = {&s->plans_index, &s->foreign_keys_index,
-                                &s->maintenance.vacuum.index, &s->maintenance.optimize.index};
-
-    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)
-        if (*fields[i] == DB_NEXT_ENTRY)
-            *fields[i] = index;
-    if (w->changed.differs && !w->maintenance) {
-        s->changed_index = index;
-        s->changed_by_many = w->shared;
-    }
-    if (s->maintenance.first_wall_ns == 0)
-        s->maintenance.first_wall_ns = w->wall_ns;
-}
-
-static int last_put(struct db *d, uint64_t index, uint8_t flags, struct buf *out)
+static int last_put(struct db *d, uint8_t flags, struct buf *out)
 {
     struct db_writer *w = &d->writer;
     uint8_t state[DB_REPLICATED_BYTES] = {0};
@@ -172,8 +154,14 @@ static int last_put(struct db *d, uint64_t index, uint8_t flags, struct buf *out
     bool failed = false;
 
     const bool has_no_rows = w->of_program && w->changed.differs;
-    indexes_set(w, index);
-    int rc = db_idempotency_store(d, index);
+    w->state.last_index = DB_THIS_ENTRY;
+    if (w->changed.differs && !w->maintenance) {
+        w->state.changed_index = DB_THIS_ENTRY;
+        w->state.changed_by_many = w->shared;
+    }
+    if (w->state.maintenance.first_wall_ns == 0)
+        w->state.maintenance.first_wall_ns = w->wall_ns;
+    int rc = db_idempotency_store(d);
     if (rc == 0)
         rc = file_begin(d, DB_SET_KEYS);
     if (rc == 0)
@@ -194,9 +182,10 @@ static int last_put(struct db *d, uint64_t index, uint8_t flags, struct buf *out
 }
 
 /* The entry is on the tip. The last one of a transaction gets a mark. */
-static void entry_note(struct db *d, uint64_t index, bool last)
+static void entry_note(struct db *d, bool last)
 {
     struct db_view *v = &d->view;
+    const uint64_t commit_number = db_commit_number(&d->writer.base.state);
 
     if (last) {
         db_writer_entry_reset(d);
@@ -204,17 +193,17 @@ static void entry_note(struct db *d, uint64_t index, bool last)
         db_view_report(d);
     }
     sqlite3_mutex_enter(v->mutex);
-    ASSERT(index > v->index && index > v->own_index && v->mark_count < DB_UNPUBLISHED_MAX);
-    v->own_index = index;
+    ASSERT(v->mark_count < DB_UNPUBLISHED_MAX);
+    v->own_count++;
     if (last) {
         struct db_mark *m = &v->marks[(v->mark_first + v->mark_count++) % DB_UNPUBLISHED_MAX];
-        m->index = index;
+        m->commit_number = commit_number;
         memcpy(m->at, d->writer.base.at, sizeof(m->at));
     }
     sqlite3_mutex_leave(v->mutex);
 }
 
-int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_text *why)
+int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
 {
     struct db_writer *w = &d->writer;
     uint8_t flags = w->step == DB_WRITER_ENTRY ? WIRE_DELTA_FIRST : 0;
@@ -222,7 +211,6 @@ int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_tex
     ASSERT(w->step == DB_WRITER_ENTRY || w->step == DB_WRITER_SERIES);
     db_context_query(w->wall_ns);
     db_exec_context()->writer = true;
-    w->index = index;
     wire_delta_begin(out);
     int rc = flags ? file_begin(d, DB_SET_MAIN) : 0;
     if (rc == 0)
@@ -230,11 +218,11 @@ int db_write_entry(struct db *d, uint64_t index, struct buf *out, struct err_tex
     bool more = rc == DB_MORE;
     if (rc == 0 || more)
         rc = more ? wire_delta_finish(out, &(struct wire_delta){.flags = flags})
-                  : last_put(d, index, flags, out);
+                  : last_put(d, flags, out);
     if (rc == 0) {
         wire_cmd_seal(out->data + out->start, buf_len(out), w->wall_ns, d->build);
         w->step = DB_WRITER_SERIES;
-        entry_note(d, index, !more);
+        entry_note(d, !more);
     } else {
         db_undo_restore(d, &w->base);
         db_writer_entry_reset(d);

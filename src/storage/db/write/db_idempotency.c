@@ -5,8 +5,9 @@
  *   known, same request        execute nothing; return the first outcome
  *   known, another request     execute nothing; return a request error
  *
- * A key is stored with the index of its entry, which is known only when the entry is made. Until
- * then it is pending: struct pending, the key and the outcome are in db_writer.keys. */
+ * A key is stored when its entry is made. Until then it is pending: struct pending, the key and the
+ * outcome are in db_writer.keys. The entry has no index yet, so the key gets the commit number. If
+ * the index turns out to be higher, the next transaction that stores keys corrects it. */
 #include "db_int.h"
 
 struct pending {
@@ -32,6 +33,8 @@ int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wi
                                       &record->bytes);
     if (rc)
         return rc;
+    if (found->index == d->writer.state.keys_number)
+        found->index = d->writer.state.keys_index;
     if (!found->known) {
         found->print = print;
         *sink = db_outcome_begin(record, w->sink, w->qualify_columns);
@@ -99,8 +102,9 @@ bool db_idempotency_is_pending(const struct db *d, struct slice key)
     return false;
 }
 
-int db_idempotency_store(struct db *d, uint64_t index)
+int db_idempotency_store(struct db *d)
 {
+    struct db_replicated *state = &d->writer.state;
     struct slice rest = buf_slice(&d->writer.keys), key, outcome;
     struct db_key seen;
 
@@ -109,8 +113,12 @@ int db_idempotency_store(struct db *d, uint64_t index)
     int rc = db_idempotency_keys_open(&d->keys, &d->config);
     if (rc == 0)
         rc = db_idempotency_keys_run(&d->keys, DB_KEYS_BEGIN);
+    if (rc == 0 && state->keys_index != state->keys_number)
+        rc = db_idempotency_keys_resolve(&d->keys, state->keys_number, state->keys_index);
+    state->keys_number = db_commit_number(&d->writer.base.state);
+    state->keys_index = DB_THIS_ENTRY;
     while (rc == 0 && pending_next(&rest, &seen, &key, &outcome)) {
-        seen.index = index;
+        seen.index = state->keys_number;
         rc = db_idempotency_keys_put(&d->keys, key, d->writer.wall_ns, &seen, outcome);
     }
     return rc ? rc : db_idempotency_keys_run(&d->keys, DB_KEYS_COMMIT);

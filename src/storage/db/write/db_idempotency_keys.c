@@ -3,7 +3,8 @@
  * snapshots contain its pages like those of the database.
  *
  *   seen(row, entry, wall, key, print, outcome)
- *     entry: index in the log; wall: the newest clock of any key so far
+ *     entry: index in the log; in the rows of the last transaction, its commit number
+ *     wall: the newest clock of any key so far
  *   dropped(entry)
  *     one row: the highest entry of a key that was removed; 0: none
  *
@@ -51,6 +52,8 @@ static int keys_prepare(struct db_idempotency_keys *k)
         [DB_KEYS_OLDEST] = "SELECT row,wall,length(outcome) FROM seen ORDER BY row LIMIT 1",
         [DB_KEYS_DROP] = "DELETE FROM seen WHERE row=?1",
         [DB_KEYS_DROPPED] = "SELECT entry FROM dropped",
+        [DB_KEYS_RESOLVE] = ("UPDATE seen SET entry=?2 WHERE row>ifnull("
+                             "(SELECT row FROM seen WHERE entry<?1 ORDER BY row DESC LIMIT 1),0)"),
     };
 
     for (size_t i = 0; i < DB_KEYS_SQL_COUNT; i++)
@@ -136,6 +139,14 @@ int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index)
     *index = sqlite3_step(s) == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(s, 0) : UINT64_MAX;
     int rc = sqlite3_reset(s);
     return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
+}
+
+int db_idempotency_keys_resolve(struct db_idempotency_keys *k, uint64_t number, uint64_t index)
+{
+    ASSERT(!sqlite3_get_autocommit(k->conn));
+    (void)sqlite3_bind_int64(k->sql[DB_KEYS_RESOLVE], 1, (sqlite3_int64)number);
+    (void)sqlite3_bind_int64(k->sql[DB_KEYS_RESOLVE], 2, (sqlite3_int64)index);
+    return db_idempotency_keys_run(k, DB_KEYS_RESOLVE);
 }
 
 static int drop(struct db_idempotency_keys *k, uint64_t row, uint64_t bytes)

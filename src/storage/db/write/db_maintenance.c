@@ -38,7 +38,7 @@ int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, ui
     struct db_maintenance_counts *counts = vacuum ? &d->counters.vacuums : &d->counters.optimizes;
 
     last->wall_ns = d->writer.wall_ns;
-    last->index = DB_NEXT_ENTRY;
+    last->index = DB_THIS_ENTRY;
     counts->done += !failed;
     counts->failed += failed;
     counts->last_ns = env_now_ns(d->env) - began_ns;

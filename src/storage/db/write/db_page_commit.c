@@ -128,7 +128,7 @@ static int schema_check(struct db *d, struct err_text *why)
 
     db_writer_close(d);
     int rc = db_writer_open(d, &reason);
-    d->writer.state.plans_index = DB_NEXT_ENTRY;
+    d->writer.state.plans_index = DB_THIS_ENTRY;
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 

@@ -46,9 +46,9 @@ static void shared_settings_store(struct db *d, uint32_t settings)
     if (foreign_keys == d->config.foreign_keys)
         shared->foreign_keys_index = 0;
     else if ((settings ^ before) & DB_SETTING_FOREIGN_KEYS)
-        shared->foreign_keys_index = DB_NEXT_ENTRY;
+        shared->foreign_keys_index = DB_THIS_ENTRY;
     shared->settings = settings;
-    shared->plans_index = DB_NEXT_ENTRY;
+    shared->plans_index = DB_THIS_ENTRY;
 }
 
 /* A dump contains PRAGMA foreign_keys=OFF and does not reset it, so its settings are not kept. */
@@ -337,7 +337,7 @@ static int execute(struct request *x, struct db_sink *sink)
     if (writer->schema_touched)
         writer->deferred_keys = DB_DEFERRED_UNKNOWN;
     if (x->plans_changed)
-        writer->state.plans_index = DB_NEXT_ENTRY;
+        writer->state.plans_index = DB_THIS_ENTRY;
     if (rc == 0)
         rc = session_leave(d, x->w, !x->run.dump);
     /* The limit also interrupts internal statements. */

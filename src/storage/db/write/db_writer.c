@@ -200,7 +200,7 @@ void db_writer_end(struct db *d)
         db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));
     db_writer_entry_reset(d);
     db_versions_rewind(d);
-    d->writer.term = d->view.own_term = d->view.own_index = 0;
+    d->writer.term = d->view.own_term = d->view.own_count = 0;
     d->view.mark_count = 0;
 }
 
