@@ -19,7 +19,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
         count++;
         bytes += w->payload->len;
         readers += w->reader != NULL;
-        kept += w->read.kept;
+        kept += w->read.hold == HOLD_CONNECTION;
         backups += w->backup != NULL;
         if (!w->in_lane)
             visit(ctx, "bytes of a result", buf_len(&w->out), c->limits.result_bytes);

@@ -269,7 +269,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *w
         if (!s->in_lane)
             check_start(n);
     }
-    if (w->kind == WIRE_LOAD && load_exceeds_memory(n, e))
+    if (w->args.f.kind == WIRE_LOAD && load_exceeds_memory(n, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
     bool memory = memory_is_low(n);

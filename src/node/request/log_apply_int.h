@@ -123,9 +123,6 @@ void writer_on_appended(struct node *n);
 void writer_on_step_down(struct node *n); /* also when the node stops */
 /* Before the shutdown: interrupts the running job; no other write starts. */
 void writer_stop(struct node *n);
-/* Interrupts a write that is being executed; returns false for any other request. It fails with rc
- * and text (static), unless its execution is complete. */
-bool writer_interrupt(struct request_pending *w, int rc, const char *text);
 
 /* ---- writer_holder.c ------------------------------------------------------------------------ */
 

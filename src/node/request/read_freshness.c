@@ -34,10 +34,9 @@ bool read_freshness_check(const struct node *n, const struct request_pending *w)
         .applied_wall_ns = n->request.apply.wall_ns,
     };
 
-    if (w->options.freshness_ns == 0 || n->view.role == RAFT_LEADER)
+    if (w->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)
         return true;
-    return read_freshness_allows(&f, (uint64_t)w->options.freshness_ns,
-                                 w->options.freshness_strict);
+    return read_freshness_allows(&f, (uint64_t)w->args.freshness_ns, w->args.freshness_strict);
 }
 
 /* Records the contact if Raft has accepted the message as one of the current leader. Raft's clock

@@ -66,7 +66,7 @@ void read_index_wait(struct request_pending *w, uint64_t index)
            LIST_ENTRY(after, struct request_pending, link)->read_index.awaited > index)
         after = after->prev; /* most reads need a recent index, so the loop is short */
     list_push_back(after->next, &w->link);
-    if (index == w->options.wait_index && index > w->node->view.commit_index) {
+    if (index == w->args.f.wait_index && index > w->node->view.commit_index) {
         w->node->request.read_index.wanted = true;
         env_turn_schedule(&w->node->request.turn);
     }
@@ -139,10 +139,10 @@ void read_index_request(struct request_pending *w)
     w->read_index.confirm_ns = env_now_ns(n->env);
     if (!under_way)
         w->read_index.until_ns =
-            w->read_index.confirm_ns + w->options.linearizable_timeout_ms * ENV_MS_NS;
+            w->read_index.confirm_ns + w->args.f.linearizable_timeout_ms * ENV_MS_NS;
     if (n->view.role == RAFT_LEADER) {
         want_here(w);
-    } else if (w->options.forwarded) {
+    } else if (w->args.forwarded) {
         request_pending_fail(w, ERR_NOT_LEADER, NULL); /* requests are forwarded only once */
     } else if (n->view.leader == 0 && !under_way) {
         w->read_index.until_ns = 0;

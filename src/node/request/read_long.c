@@ -27,7 +27,7 @@ static uint32_t places(const struct node *n)
 /* Returns true if the read cannot start again on another connection. */
 static bool is_bound(const struct request_pending *w)
 {
-    return w->parts_end_ns != 0 || w->options.step != WIRE_STEP_NONE;
+    return w->parts_end_ns != 0 || w->args.f.step != WIRE_STEP_NONE;
 }
 
 /* Returns true if the read may continue as a long one. */
@@ -43,19 +43,19 @@ static void too_long(struct request_pending *w)
 {
     struct node *n = w->node;
 
-    ASSERT(w->in_lane && !w->read.is_long);
-    if (w->abandoned)
+    ASSERT(w->in_lane && w->read.place == PLACE_SHORT);
+    if (w->client == CLIENT_GONE)
         return; /* it is being interrupted */
     if (n->phase != NODE_OPEN) {
         request_pending_fail(w, ERR_CANCELED, stopping_text);
     } else if (has_place(w)) {
-        w->read.is_long = true;
+        w->read.place = PLACE_LONG;
         n->request.reads_running--;
         n->request.reading.long_count++;
     } else if (is_bound(w)) {
         request_pending_fail(w, ERR_FULL, "too many long queries are running, try again later");
     } else {
-        w->read.yields = true;
+        w->read.place = PLACE_YIELDING;
         atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
     }
 }
@@ -83,7 +83,8 @@ void read_long_stop(struct node *n)
 {
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
         struct request_pending *w = n->request.table.slots[i];
-        if (w && w->state != REQUEST_FREE && w->read.is_long && w->in_lane && !w->abandoned)
+        if (w && w->state != REQUEST_FREE && w->read.place == PLACE_LONG && w->in_lane &&
+            w->client != CLIENT_GONE)
             request_pending_fail(w, ERR_CANCELED, stopping_text);
     }
 }
@@ -100,7 +101,7 @@ struct request_pending *read_long_start_next(struct node *n)
         return NULL;
     struct request_pending *w =
         LIST_ENTRY(n->request.read_queue.next, struct request_pending, link);
-    uint32_t own = w->options.health; /* one additional place for a health check */
+    uint32_t own = w->args.health; /* one additional place for a health check */
     if (n->request.reads_running >= n->config.reader_jobs + own || at_work >= places(n) + own)
         return NULL;
     list_remove(&w->link);
@@ -113,7 +114,7 @@ void read_long_job_started(struct request_pending *w)
 
     ASSERT(w->reader && !w->in_lane);
     w->read.job_submitted_ns = env_now_ns(n->env);
-    if (w->read.is_long) {
+    if (w->read.place == PLACE_LONG) {
         n->request.reading.long_count++;
         return;
     }
@@ -127,20 +128,22 @@ void read_long_job_ended(struct request_pending *w)
 {
     struct node *n = w->node;
 
-    ASSERT(w->read.is_long ? n->request.reading.long_count > 0 : n->request.reads_running > 0);
+    ASSERT(w->read.place == PLACE_LONG ? n->request.reading.long_count > 0
+                                       : n->request.reads_running > 0);
     list_remove(&w->link);
-    if (w->read.is_long)
+    if (w->read.place == PLACE_LONG)
         n->request.reading.long_count--;
     else
         n->request.reads_running--;
-    w->read.is_long = false;
+    if (w->read.place == PLACE_LONG)
+        w->read.place = PLACE_SHORT;
 }
 
 bool read_long_yielded(struct request_pending *w)
 {
-    bool again = w->read.yields && !w->abandoned && !w->read.replaced;
+    bool again = w->read.place == PLACE_YIELDING && w->client != CLIENT_GONE && !w->cancel_rc;
 
-    w->read.yields = false;
+    w->read.place = PLACE_SHORT;
     if (!again)
         return false;
     atomic_store_explicit(&w->canceled, false, memory_order_relaxed);
@@ -156,8 +159,8 @@ void read_long_wait(struct request_pending *w)
         request_pending_fail(w, ERR_CANCELED, stopping_text);
         return;
     }
-    w->read.is_long = true;
+    w->read.place = PLACE_LONG;
     w->read.queued_ns = env_now_ns(n->env);
-    request_pending_set_timeout(w, w->read.queued_ns + w->options.timeout_ms * ENV_MS_NS);
+    request_pending_set_timeout(w, w->read.queued_ns + w->args.f.timeout_ms * ENV_MS_NS);
     list_push_back(&n->request.reading.waiting, &w->link);
 }

@@ -27,10 +27,10 @@ static uint64_t try_query(struct request_pending *w, struct db_short *conn, uint
 {
     const struct node_codec *codec = w->node->config.codec;
     const struct db_query q = {
-        .payload = slice_of(w->payload->payload, w->payload->len),
-        .user = slice_of(w->forward.credentials, w->forward.user_len),
-        .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
-        .sink = conn ? codec->sink_new(w->options.encode, &w->out) : NULL,
+        .payload = w->args.f.payload,
+        .user = w->args.f.user,
+        .qualify_columns = (w->args.f.encode_options & codec->qualify_columns_option) != 0,
+        .sink = conn ? codec->sink_new(w->args.f.encode_options, &w->out) : NULL,
         .pause = output_is_large,
         .pause_ctx = w,
     };
@@ -50,7 +50,7 @@ static void tried(struct request_pending *w)
     struct node *n = w->node;
 
     ASSERT(!w->in_lane);
-    if (w->abandoned) {
+    if (w->client == CLIENT_GONE) {
         request_pending_free(w);
     } else if (w->read.short_statements && database_access_allows(n, USE_READ_QUEUE)) {
         n->counters.short_reads++;
@@ -182,20 +182,20 @@ static void pages_start(struct request_pending *w, const struct wire_pages_reque
 void read_short_start(struct request_pending *w)
 {
     struct node *n = w->node;
-    const struct request_options *o = &w->options;
+    const struct wire_forward *f = &w->args.f;
     struct wire_pages_request pages;
 
     ASSERT(!w->in_lane && !w->reader);
-    if (wire_cmd_is_pages(slice_of(w->payload->payload, w->payload->len), &pages)) {
+    if (wire_cmd_is_pages(w->args.f.payload, &pages)) {
         pages_start(w, &pages);
         return;
     }
     /* An extension can replace any function or collation, and no limit interrupts its code. */
     if (db_extensions()->count > 0 || n->phase != NODE_OPEN ||
-        w->payload->len > LIMIT_SHORT_REQUEST_BYTES || o->health ||
-        (w->session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
-        (o->encode & n->config.codec->describe_option) ||
-        (o->db_timeout_ns && o->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS)) {
+        w->payload->len > LIMIT_SHORT_REQUEST_BYTES || w->args.health ||
+        (w->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
+        (f->encode_options & n->config.codec->describe_option) ||
+        (f->db_timeout_ns && f->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS)) {
         request_read_start(w, false);
         return;
     }

@@ -56,7 +56,7 @@ static void backup_free(struct request_pending *w)
     mem_free(b);
     w->backup = NULL;
     w->release = NULL;
-    w->read.holds_wal = false;
+    w->read.hold = HOLD_NONE;
 }
 
 /* The names of the tables are borrowed from the payload. */
@@ -176,7 +176,7 @@ static void request_backup_end(struct request_pending *w)
 {
     ASSERT(w->backup && !w->in_lane);
     list_remove(&w->link);
-    w->abandoned = true;
+    w->client = CLIENT_GONE;
     backup_submit(w, ENV_LANE_READ, end_run, ended);
 }
 
@@ -204,7 +204,7 @@ static void over(struct request_pending *w)
         a.body = buf_slice(&w->out);
     a.phases.run_ns = w->read.run_ns;
     backup_free(w);
-    if (w->abandoned)
+    if (w->client == CLIENT_GONE)
         request_pending_free(w);
     else
         request_pending_reply(w, &a);
@@ -216,7 +216,7 @@ static void paused(struct request_pending *w)
     struct node *n = w->node;
     struct node_answer a = {.more = true, .body = buf_slice(&w->out)};
 
-    if (w->abandoned) {
+    if (w->client == CLIENT_GONE) {
         request_backup_end(w);
         return;
     }
@@ -229,7 +229,7 @@ static void paused(struct request_pending *w)
     if (!request_pending_part(w, &a))
         return;
     buf_reset(&w->out, 2 * n->config.part_bytes);
-    if (!w->part_out)
+    if (w->client == CLIENT_WAITING)
         request_backup_next_part(w);
 }
 
@@ -259,7 +259,7 @@ static void part_submit(struct request_pending *w)
 
 void request_backup_next_part(struct request_pending *w)
 {
-    ASSERT(w->state == REQUEST_PAUSED && w->backup && !w->part_out);
+    ASSERT(w->state == REQUEST_PAUSED && w->backup && w->client == CLIENT_WAITING);
     list_remove(&w->link);
     part_submit(w);
 }
@@ -271,7 +271,7 @@ static void begun(struct env_job *job)
     w->in_lane = false;
     if (w->rc)
         over(w);
-    else if (w->abandoned)
+    else if (w->client == CLIENT_GONE)
         request_backup_end(w);
     else if (cancel_reason(w->node))
         request_pending_fail(w, ERR_CANCELED, cancel_reason(w->node));
@@ -285,8 +285,8 @@ void request_backup_start(struct request_pending *w)
     struct wire_backup want;
 
     list_remove(&w->link);
-    int rc = wire_backup_get(slice_of(w->payload->payload, w->payload->len), &want);
-    if (rc || !w->options.in_parts) {
+    int rc = wire_backup_get(w->args.f.payload, &want);
+    if (rc || !w->args.f.in_parts) {
         request_pending_fail(w, rc ? rc : ERR_PROTOCOL, NULL);
         return;
     }

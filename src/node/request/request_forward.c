@@ -19,10 +19,10 @@ static uint32_t forward_stream(const struct request_pending *w)
  * connected leader is still working on it. */
 static uint64_t answer_limit_ms(const struct request_pending *w)
 {
-    bool reads = w->kind == WIRE_QUERY || w->kind == WIRE_BACKUP;
+    bool reads = w->args.f.kind == WIRE_QUERY || w->args.f.kind == WIRE_BACKUP;
 
-    return w->options.waits_while_connected && !reads ? (uint64_t)LIMIT_WRITE_QUEUED_MS
-                                                      : w->options.timeout_ms;
+    return w->args.waits_while_connected && !reads ? (uint64_t)LIMIT_WRITE_QUEUED_MS
+                                                   : w->args.f.timeout_ms;
 }
 
 static int pull_send(struct node *n, peer_conn c, uint32_t stream, struct wire_forward_pull p)
@@ -50,41 +50,24 @@ static void forward_release(struct request_pending *w)
 static bool forward_send(struct request_pending *w, peer_conn c, struct buf *out)
 {
     struct node *n = w->node;
-    struct wire_forward f = {
-        .kind = w->kind,
-        .level = w->level,
-        .encode_options = w->options.encode,
-        /* The leader stops waiting slightly earlier than this node, so that its error text reaches
-         * the client. */
-        .timeout_ms = w->options.timeout_ms -
-                      (w->options.wait_index && !w->options.step ? w->options.timeout_ms / 8 : 0),
-        .linearizable_timeout_ms = w->options.linearizable_timeout_ms,
-        .db_timeout_ns = w->options.db_timeout_ns,
-        .wait_index = w->options.wait_index,
-        .in_parts = w->options.in_parts,
-        .payload = slice_of(w->payload->payload, w->payload->len),
-        .further = w->options.further,
-        .session = w->session,
-        .step = w->options.step,
-        .transaction = w->options.transaction,
-        .user = slice_of(w->forward.credentials, w->forward.user_len),
-        .password =
-            slice_of(w->forward.credentials ? w->forward.credentials + w->forward.user_len : NULL,
-                     w->forward.password_len),
-    };
+    struct wire_forward f = w->args.f;
 
+    /* The leader stops waiting slightly earlier than this node, so that its error text reaches the
+     * client. */
+    if (f.wait_index && !f.step)
+        f.timeout_ms -= f.timeout_ms / 8;
     (void)wire_forward_put(out, &f);
     if (peer_frame_send(n->peers, c))
         return false;
     buf_reset(&w->out, 0); /* remove output of an earlier attempt */
     w->state = REQUEST_FORWARD;
     w->forward.sent_ns = env_now_ns(n->env);
-    n->counters.forwarded.executions += w->kind == WIRE_EXECUTE;
-    n->counters.forwarded.queries += w->kind == WIRE_QUERY;
-    n->counters.forwarded.requests += w->kind == WIRE_REQUEST;
+    n->counters.forwarded.executions += w->args.f.kind == WIRE_EXECUTE;
+    n->counters.forwarded.queries += w->args.f.kind == WIRE_QUERY;
+    n->counters.forwarded.requests += w->args.f.kind == WIRE_REQUEST;
     /* First chunk of a load. */
-    n->counters.forwarded.loads += w->kind == WIRE_LOAD && !w->options.further;
-    n->counters.forwarded.backups += w->kind == WIRE_BACKUP;
+    n->counters.forwarded.loads += w->args.f.kind == WIRE_LOAD && !w->args.f.further;
+    n->counters.forwarded.backups += w->args.f.kind == WIRE_BACKUP;
     request_pending_set_timeout(w, env_now_ns(n->env) + answer_limit_ms(w) * ENV_MS_NS);
     w->release = forward_release;
     w->forward.conn = c;
@@ -100,7 +83,7 @@ void request_forward(struct request_pending *w)
     const struct wire_member *m = node_member(n, leader);
 
     list_remove(&w->link);
-    if (w->options.forwarded || (w->options.redirect && m && leader != n->id)) {
+    if (w->args.forwarded || (w->args.redirect && m && leader != n->id)) {
         request_pending_fail(w, ERR_NOT_LEADER, NULL);
         return;
     }
@@ -140,9 +123,9 @@ static void forward_count_failed(const struct request_pending *w, int rc)
 
     if (rc == 0)
         return;
-    c->forwarded.executions_failed += w->kind == WIRE_EXECUTE;
-    c->forwarded.queries_failed += w->kind == WIRE_QUERY;
-    c->forwarded.requests_failed += w->kind == WIRE_REQUEST;
+    c->forwarded.executions_failed += w->args.f.kind == WIRE_EXECUTE;
+    c->forwarded.queries_failed += w->args.f.kind == WIRE_QUERY;
+    c->forwarded.requests_failed += w->args.f.kind == WIRE_REQUEST;
 }
 
 /* The reply arrives as usual, even if this message is lost. */
@@ -162,7 +145,7 @@ void request_forward_next_part(struct request_pending *w)
 /* The leader has executed the request, but its reply cannot be used. */
 static void answer_unusable(struct request_pending *w, int rc, const char *text)
 {
-    if (w->kind == WIRE_QUERY || w->kind == WIRE_BACKUP)
+    if (w->args.f.kind == WIRE_QUERY || w->args.f.kind == WIRE_BACKUP)
         request_pending_fail(w, rc, text);
     else
         request_pending_fail(w, ERR_RESET, NODE_REPLY_LOST_TEXT);
@@ -179,7 +162,7 @@ void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *
 
     if (!w)
         return; /* timed out or canceled */
-    if (f->body.len == 0 || w->part_out)
+    if (f->body.len == 0 || w->client == CLIENT_READING_PART)
         answer_malformed(w);
     else if (buf_append_slice(&w->out, f->body))
         answer_unusable(w, w->out.failed, "the leader's answer does not fit into memory");
@@ -187,14 +170,14 @@ void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *
 
 static void forward_gave_part(struct request_pending *w, const struct node_answer *a)
 {
-    if (!w->options.in_parts || w->part_out) {
+    if (!w->args.f.in_parts || w->client == CLIENT_READING_PART) {
         answer_malformed(w);
         return;
     }
     if (!request_pending_part(w, a))
         return;
     buf_reset(&w->out, 0);
-    if (!w->part_out)
+    if (w->client == CLIENT_WAITING)
         request_forward_next_part(w);
 }
 
@@ -211,11 +194,11 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
             (void)pull_send(n, c, f->stream, (struct wire_forward_pull){.stop = true});
         return;
     }
-    if (from && rc == 0 && got.rc && w->part_out) {
+    if (from && rc == 0 && got.rc && w->client == CLIENT_READING_PART) {
         answer_unusable(w, got.rc, "the leader has ended the request while the client read a part");
         return;
     }
-    if (!from || rc || w->part_out) {
+    if (!from || rc || w->client == CLIENT_READING_PART) {
         answer_malformed(w);
         return;
     }
@@ -261,7 +244,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
  * part of the result. A REQUEST may write. */
 static bool may_repeat(const struct request_pending *w)
 {
-    return (w->kind == WIRE_QUERY || w->kind == WIRE_BACKUP) && !w->parts_end_ns;
+    return (w->args.f.kind == WIRE_QUERY || w->args.f.kind == WIRE_BACKUP) && !w->parts_end_ns;
 }
 
 void request_forward_on_disconnect(struct node *n, peer_conn c)

@@ -25,16 +25,12 @@ enum request_state {
 
 enum request_class { CLASS_UNKNOWN, CLASS_READS, CLASS_WRITES };
 
-/* Copies of the fields of struct node_request. They do not change. */
-struct request_options {
-    uint32_t encode;
-    bool forwarded, redirect, waits_while_connected, health, further, in_parts, freshness_strict;
-    int64_t freshness_ns;
-    uint64_t linearizable_timeout_ms, db_timeout_ns, timeout_ms;
-    uint64_t wait_index;
-    enum wire_step step;
-    uint64_t transaction;
-    raft_id origin;
+/* What the caller of node_submit is doing. */
+enum request_client {
+    CLIENT_WAITING,
+    CLIENT_READING_PART, /* until node_request_next_part */
+    CLIENT_ANSWERED,     /* it is in its last reply, or keeps a snapshot after it */
+    CLIENT_GONE,         /* no reply may run; the request is freed when nothing uses it */
 };
 
 /* The part of a request for read_index.c. */
@@ -53,21 +49,27 @@ struct request_forward {
     uint64_t sent_ns;
     uint32_t attempts_left;
     uint64_t retry_at_ns;
-    uint8_t *credentials; /* user, then password; NULL: none */
-    uint8_t user_len;
-    uint16_t password_len;
+};
+
+/* The kind of place in which a read runs (read_long.c). */
+enum read_place {
+    PLACE_SHORT,
+    PLACE_YIELDING, /* interrupted, because no place for long reads is free: it starts again */
+    PLACE_LONG,     /* it has such a place, or waits for one */
+};
+
+/* A read transaction keeps SQLite's WAL from restarting (wal_limit.c). */
+enum read_hold {
+    HOLD_NONE,
+    HOLD_WAL,
+    HOLD_CONNECTION, /* also a read connection between two jobs, which counts in parts_count */
 };
 
 /* The part of a request for queries and backups. */
 struct request_read {
-    bool classify, read_only;    /* the job checks first if the request only reads; its result */
-    bool replaced;               /* canceled, because the database is being replaced */
-    bool is_long;                /* has a place for long reads, or waits for one */
-    bool yields;                 /* canceled, because no such place is free: it starts again */
-    bool kept;                   /* its connection counts in parts_count */
+    enum read_place place;
+    enum read_hold hold;
     struct wire_version version; /* WIRE_CMD_PAGES: of this node when the read was started */
-    struct wire_results seen;    /* steps SNAPSHOT and READ */
-    bool holds_wal;              /* wal_limit.c */
     uint64_t wal_bytes;          /* size of the WAL at its start */
     uint64_t deadline_ns;        /* of the statements; 0: none */
     uint64_t queued_ns;          /* waits for a read connection since; 0: it does not */
@@ -82,12 +84,12 @@ struct request_pending {
     struct node *node;
     uint32_t slot, generation;
     enum request_state state;
-    enum wire_request_kind kind;
-    enum wire_level level;
     enum request_class class;
-    struct request_options options;
-    struct wire_session session; /* after its execution: the new one */
-    struct log_entry *marker;    /* large strong read: its entry, without the statements; or NULL */
+    /* A copy of the argument of node_submit, whose slices point to `payload` and `credentials`. The
+     * execution updates f.session and seen. */
+    struct node_request args;
+    uint8_t *credentials;     /* user, then password; NULL: none */
+    struct log_entry *marker; /* large strong read: its entry, without the statements; or NULL */
     struct log_entry *payload;
     struct env_timer timer;
     uint64_t submitted_ns;
@@ -98,20 +100,13 @@ struct request_pending {
     void *ctx;
     struct buf out;
     struct db_sink *sink; /* writes into out */
-    bool answered;
-    bool abandoned;        /* reply must not be called */
-    bool part_out;         /* the client is reading a part (node_request_next_part) */
+    enum request_client client;
     bool replying;         /* within the call of reply by request_pending_part */
     uint64_t parts_end_ns; /* limit for all parts; 0: none was sent yet */
     /* Ends the use of a connection, then frees the request. NULL: it uses none. */
     void (*release)(struct request_pending *w);
 
     /* Requests that go through the log. */
-    bool executed; /* the sink has its results */
-    bool key_lost; /* db_write.key_lost */
-    bool aborted;  /* a COMMIT whose transaction and key are unknown */
-    int cancel_rc; /* writer_interrupt */
-    const char *cancel_text;
     uint64_t index, term;
     uint64_t proposed_ns, committed_ns;
     uint64_t strong_index; /* a strong read after its entry was applied; else 0 */
@@ -124,10 +119,12 @@ struct request_pending {
 
     /* Jobs. */
     struct env_job job;
-    bool in_lane;         /* a job uses the request: only its done() may free it */
-    atomic_bool canceled; /* read by the job: the result is not needed */
-    int rc;
-    struct err_text why; /* last: only its first byte is cleared */
+    bool in_lane;            /* a job uses the request: only its done() may free it */
+    atomic_bool canceled;    /* read by the job: the result is not needed */
+    int cancel_rc;           /* not 0: the request fails with this error after the job */
+    const char *cancel_text; /* static */
+    int rc;                  /* result of the job */
+    struct err_text why;     /* last: only its first byte is cleared */
 };
 
 struct request_table {
@@ -147,6 +144,12 @@ static inline uint64_t request_pending_ticket(const struct request_pending *w)
     return ((uint64_t)w->generation << 32) | (w->slot + 1U);
 }
 
+/* Returns the kind of the command in the payload; 0: the payload is no command. */
+static inline enum wire_cmd_kind request_command(const struct request_pending *w)
+{
+    return w->args.f.kind < WIRE_BACKUP ? wire_cmd_kind_of(w->args.f.payload) : 0;
+}
+
 /* Returns NULL if a limit is reached or memory is short; *rc has the reason. */
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc);
@@ -160,9 +163,11 @@ void request_pending_free(struct request_pending *w);
  * reply. Its timer is stopped. */
 void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a);
 void request_table_fini(struct request_table *t); /* when no request is pending */
-/* Replies with a part. Returns true: continue when part_out is false, which it may be already.
+/* Replies with a part. Returns true: continue when the client waits, maybe already now.
  * Returns false: the request was abandoned, and has ended. */
 bool request_pending_part(struct request_pending *w, const struct node_answer *a);
+/* Makes the running job end soon. rc, text: for cancel_rc and cancel_text. */
+void request_pending_interrupt(struct request_pending *w, int rc, const char *text);
 void request_pending_next_part(struct request_pending *w);
 void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns);
 /* Sets the state WRITE_QUEUED and its timeout. */
@@ -258,7 +263,7 @@ bool read_long_yielded(struct request_pending *w);
 /* Queues such a read for a place. */
 void read_long_wait(struct request_pending *w);
 
-/* The request needs the current state of the database until read.holds_wal is false. */
+/* The request needs the current state of the database until read.hold is HOLD_NONE. */
 void wal_limit_hold(struct request_pending *w);
 /* Entries may have been applied: cancels reads and backups that are too slow. */
 void wal_limit_check(struct node *n);

@@ -84,7 +84,7 @@ void request_pending_wait_for_writer(struct request_pending *w)
     uint64_t now_ns = env_now_ns(n->env), at_ns = now_ns + n->config.apply_timeout_ms * ENV_MS_NS;
     uint64_t busy_ns = w->submitted_ns + n->config.transaction.wait_ms * ENV_MS_NS;
 
-    if (w->options.forwarded && w->until_ns > now_ns && w->until_ns < at_ns)
+    if (w->args.forwarded && w->until_ns > now_ns && w->until_ns < at_ns)
         at_ns = w->until_ns;
     w->state = REQUEST_WRITE_QUEUED;
     request_pending_set_timeout(w, busy_ns > now_ns && busy_ns < at_ns ? busy_ns : at_ns);
@@ -98,7 +98,7 @@ static void timed_out(struct env_timer *timer)
     int rc = ERR_TIMEOUT;
 
     ASSERT(w->state != REQUEST_FREE);
-    if (w->part_out) {
+    if (w->client == CLIENT_READING_PART) {
         request_pending_fail(w, rc, "the client did not read the result");
         return;
     }
@@ -133,7 +133,7 @@ static void timed_out(struct env_timer *timer)
     case REQUEST_READ:
     case REQUEST_PAUSED:
         (void)err_set(&t, rc, "%s",
-                      w->read.is_long && !w->reader
+                      w->read.place == PLACE_LONG && !w->reader
                           ? "timed out: other long queries are running; try again later, or wait "
                             "longer with the parameter timeout"
                           : "timed out waiting for a database connection");
@@ -158,7 +158,7 @@ void request_pending_clear_timeout(struct request_pending *w)
 {
     if (w->parts_end_ns)
         request_pending_set_timeout(w, w->parts_end_ns);
-    else if (w->options.forwarded && w->state != REQUEST_EXECUTE && w->state != REQUEST_PROPOSED)
+    else if (w->args.forwarded && w->state != REQUEST_EXECUTE && w->state != REQUEST_PROPOSED)
         /* The timeout is later than that of the other node, so that the client gets the error text
          * of that node. Only that node limits a write. */
         request_pending_set_timeout(w, w->until_ns + ENV_S_NS);
@@ -169,7 +169,7 @@ void request_pending_clear_timeout(struct request_pending *w)
 struct db_limit request_pending_db_limit(const struct request_pending *w)
 {
     const struct node *n = w->node;
-    uint64_t ns = w->options.db_timeout_ns ? w->options.db_timeout_ns : n->config.write_timeout_ns;
+    uint64_t ns = w->args.f.db_timeout_ns ? w->args.f.db_timeout_ns : n->config.write_timeout_ns;
 
     return (struct db_limit){.deadline_ns = ns ? env_now_ns(n->env) + ns : 0,
                              .canceled = &w->canceled};
@@ -184,7 +184,7 @@ void request_pending_phases(const struct request_pending *w, uint64_t applied_ns
     p->queue_ns = w->proposed_ns - w->submitted_ns;
     p->quorum_ns = w->committed_ns - w->proposed_ns;
     p->apply_ns = applied_ns - w->committed_ns;
-    if (w->options.encode & n->config.codec->phases_option)
+    if (w->args.f.encode_options & n->config.codec->phases_option)
         p->sync_ns = latency_sync_ns(n, w->index);
 }
 
@@ -213,16 +213,17 @@ static struct request_pending *slot_alloc(struct node *n)
 
 static int credentials_copy(struct request_pending *w, const struct wire_forward *f)
 {
+    w->args.f.user = w->args.f.password = slice_of(NULL, 0);
     if (f->user.len == 0 || f->user.len > WIRE_USER_MAX || f->password.len > WIRE_PASSWORD_MAX)
         return 0; /* no credentials */
-    w->forward.credentials = mem_alloc(f->user.len + f->password.len);
-    if (!w->forward.credentials)
+    w->credentials = mem_alloc(f->user.len + f->password.len);
+    if (!w->credentials)
         return ERR_NOMEM;
-    memcpy(w->forward.credentials, f->user.data, f->user.len);
+    memcpy(w->credentials, f->user.data, f->user.len);
     if (f->password.len)
-        memcpy(w->forward.credentials + f->user.len, f->password.data, f->password.len);
-    w->forward.user_len = (uint8_t)f->user.len;
-    w->forward.password_len = (uint16_t)f->password.len;
+        memcpy(w->credentials + f->user.len, f->password.data, f->password.len);
+    w->args.f.user = slice_of(w->credentials, f->user.len);
+    w->args.f.password = slice_of(w->credentials + f->user.len, f->password.len);
     return 0;
 }
 
@@ -247,31 +248,14 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     w->reply = reply;
     w->ctx = ctx;
     w->payload = payload;
-    w->kind = r->f.kind;
-    w->level = r->f.level;
-    w->options.encode = r->f.encode_options;
-    w->options.forwarded = r->forwarded;
-    w->options.origin = r->origin;
-    w->options.redirect = r->redirect;
-    w->options.waits_while_connected = r->waits_while_connected;
-    w->options.in_parts = r->f.in_parts && r->f.step == WIRE_STEP_NONE;
-    w->options.further = r->f.further;
-    w->options.timeout_ms = r->f.timeout_ms;
-    w->options.linearizable_timeout_ms = r->f.linearizable_timeout_ms;
-    w->options.db_timeout_ns = r->f.db_timeout_ns;
-    w->options.wait_index = r->f.wait_index;
-    w->options.freshness_ns = r->freshness_ns;
-    w->options.freshness_strict = r->freshness_strict;
-    w->options.health = r->health;
-    w->options.step = r->f.step;
-    w->options.transaction = r->f.transaction;
-    w->session = r->f.session;
-    w->read.seen = r->seen;
+    w->args = *r;
+    w->args.f.payload.data = payload->payload;
+    w->args.f.in_parts &= r->f.step == WIRE_STEP_NONE;
     /* One more attempt than the client requested: the first can fail on an old connection
      * (http-api.md §11.4). */
     w->forward.attempts_left = r->retries + 1;
     w->submitted_ns = env_now_ns(n->env);
-    w->until_ns = w->submitted_ns + w->options.timeout_ms * ENV_MS_NS;
+    w->until_ns = w->submitted_ns + w->args.f.timeout_ms * ENV_MS_NS;
     env_timer_init(&w->timer, n->env, timed_out, w);
     env_timer_arm_at(&w->timer, w->until_ns);
     t->live_count++;
@@ -297,9 +281,8 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
     struct request_pending *w = request_pending_new(n, r, reply, ctx, &rc);
     if (!w)
         return rc;
-    if (w->level == WIRE_LEVEL_AUTO)
-        w->level = n->view.am_voter ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE;
-    w->state = REQUEST_SUBMITTED;
+    if (w->args.f.level == WIRE_LEVEL_AUTO)
+        w->args.f.level = n->view.am_voter ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE;
     list_push_back(&n->request.submitted, &w->link);
     env_turn_schedule(&n->request.turn);
     if (ticket)
@@ -333,10 +316,9 @@ void request_pending_free(struct request_pending *w)
     entry_cache_unref(w->marker);
     entry_cache_unref(w->payload);
     w->payload = NULL;
-    if (w->forward.credentials)
-        mem_wipe(w->forward.credentials, (size_t)w->forward.user_len + w->forward.password_len);
-    mem_free(w->forward.credentials);
-    w->forward.credentials = NULL;
+    if (w->credentials)
+        mem_wipe(w->credentials, w->args.f.user.len + w->args.f.password.len);
+    mem_free(w->credentials);
     w->state = REQUEST_FREE;
     n->request.table.free_slots[n->request.table.free_count++] = w->slot;
 }
@@ -347,7 +329,7 @@ static void release(struct request_pending *w)
     ASSERT(w->state != REQUEST_FREE);
     env_timer_disarm(&w->timer);
     if (w->in_lane) {
-        w->abandoned = true; /* done() of the job frees it */
+        w->client = CLIENT_GONE; /* done() of the job frees it */
         atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
     } else if (w->release) {
         w->release(w);
@@ -359,8 +341,8 @@ static void release(struct request_pending *w)
 void request_pending_reply(struct request_pending *w, const struct node_answer *a)
 {
     ASSERT(!w->replying);
-    if (!w->answered && !w->abandoned) {
-        w->answered = true;
+    if (w->client < CLIENT_ANSWERED) {
+        w->client = CLIENT_ANSWERED;
         w->reply(w->ctx, a);
     }
     release(w);
@@ -368,19 +350,28 @@ void request_pending_reply(struct request_pending *w, const struct node_answer *
 
 void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a)
 {
-    ASSERT(!w->answered && !w->abandoned);
+    ASSERT(w->client == CLIENT_WAITING);
     env_timer_disarm(&w->timer);
-    w->answered = w->replying = true;
+    w->client = CLIENT_ANSWERED;
+    w->replying = true;
     w->reply(w->ctx, a);
     w->replying = false;
     buf_reset(&w->out, 0);
-    if (w->abandoned)
+    if (w->client == CLIENT_GONE)
         release(w);
+}
+
+void request_pending_interrupt(struct request_pending *w, int rc, const char *text)
+{
+    ASSERT(w->in_lane);
+    w->cancel_rc = rc;
+    w->cancel_text = text;
+    atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
 }
 
 void request_pending_discard(struct request_pending *w)
 {
-    w->abandoned = true;
+    w->client = CLIENT_GONE;
     if (!w->replying) /* otherwise request_pending_part continues */
         release(w);
 }
@@ -397,30 +388,30 @@ static void arm_within(struct request_pending *w, uint64_t ms)
 
 static uint64_t parts_total_ms(const struct request_pending *w)
 {
-    return w->kind == WIRE_BACKUP ? LIMIT_BACKUP_TOTAL_MS : LIMIT_PARTS_TOTAL_MS;
+    return w->args.f.kind == WIRE_BACKUP ? LIMIT_BACKUP_TOTAL_MS : LIMIT_PARTS_TOTAL_MS;
 }
 
 bool request_pending_part(struct request_pending *w, const struct node_answer *a)
 {
     ASSERT(a->more && a->rc == 0);
-    ASSERT(w->options.in_parts && !w->part_out && !w->in_lane && !w->answered && !w->abandoned);
+    ASSERT(w->args.f.in_parts && w->client == CLIENT_WAITING && !w->in_lane);
     if (!w->parts_end_ns)
         w->parts_end_ns = env_now_ns(w->node->env) + parts_total_ms(w) * ENV_MS_NS;
     arm_within(w, LIMIT_PARTS_STALL_MS);
-    w->part_out = true;
+    w->client = CLIENT_READING_PART;
     w->replying = true;
     w->reply(w->ctx, a);
     w->replying = false;
-    if (w->abandoned)
+    if (w->client == CLIENT_GONE)
         release(w);
-    return !w->abandoned;
+    return w->client != CLIENT_GONE;
 }
 
 void request_pending_next_part(struct request_pending *w)
 {
-    ASSERT(w->part_out);
-    w->part_out = false;
-    arm_within(w, w->options.timeout_ms);
+    ASSERT(w->client == CLIENT_READING_PART);
+    w->client = CLIENT_WAITING;
+    arm_within(w, w->args.f.timeout_ms);
 }
 
 void request_pending_fail(struct request_pending *w, int rc, const char *text)

@@ -36,16 +36,16 @@ static void reader_give_back(struct request_pending *w)
     struct node *n = w->node;
 
     ASSERT(w->reader && w->reader->busy && !w->in_lane);
-    ASSERT(n->request.readers_busy > 0 && n->request.parts_count >= w->read.kept);
+    ASSERT(n->request.readers_busy > 0 &&
+           n->request.parts_count >= (w->read.hold == HOLD_CONNECTION));
     w->reader->busy = false;
     w->reader->open = w->reader->reader != NULL;
     w->reader->counts = w->reader->run_counts;
     w->reader = NULL;
     w->release = NULL;
-    w->read.holds_wal = false;
     n->request.readers_busy--;
-    n->request.parts_count -= w->read.kept;
-    w->read.kept = false;
+    n->request.parts_count -= w->read.hold == HOLD_CONNECTION;
+    w->read.hold = HOLD_NONE;
 }
 
 /* ---- in the READ lane ------------------------------------------------------------------------ */
@@ -72,7 +72,7 @@ static void read_stepped(struct request_pending *w)
 /* Within a transaction only the writer changes settings. */
 static bool has_own_settings(const struct request_pending *w)
 {
-    return w->session.own && w->options.step == WIRE_STEP_NONE;
+    return w->args.f.session.own && w->args.f.step == WIRE_STEP_NONE;
 }
 
 static void read_query(struct request_pending *w)
@@ -81,34 +81,33 @@ static void read_query(struct request_pending *w)
     struct wire_pages_request pages;
     struct wire_cmd cmd;
 
-    if (!w->options.step &&
-        wire_cmd_is_pages(slice_of(w->payload->payload, w->payload->len), &pages)) {
+    if (!w->args.f.step && wire_cmd_is_pages(w->args.f.payload, &pages)) {
         w->rc = pages.operation == WIRE_PAGES_READ
                     ? db_pages_read(w->reader->reader, &pages, &w->read.version, &w->out, &w->why)
                     : db_pages_sync(w->node->db, &pages.version, &w->read.version, true, &w->out);
         return;
     }
-    w->rc = wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd);
+    w->rc = wire_cmd_open(w->args.f.payload, false, &cmd);
     if (w->rc)
         return;
-    w->sink = codec->sink_new(w->options.encode, &w->out);
+    w->sink = codec->sink_new(w->args.f.encode_options, &w->out);
     if (!w->sink) {
         w->rc = ERR_NOMEM;
         return;
     }
     struct db_query q = {
-        .payload = slice_of(w->payload->payload, w->payload->len),
-        .user = slice_of(w->forward.credentials, w->forward.user_len),
+        .payload = w->args.f.payload,
+        .user = w->args.f.user,
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
-        .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
-        .describe = (w->options.encode & codec->describe_option) != 0,
-        .session = w->session,
-        .session_after = has_own_settings(w) ? &w->session : NULL,
-        .seen = w->options.step ? &w->read.seen : NULL,
+        .qualify_columns = (w->args.f.encode_options & codec->qualify_columns_option) != 0,
+        .describe = (w->args.f.encode_options & codec->describe_option) != 0,
+        .session = w->args.f.session,
+        .session_after = has_own_settings(w) ? &w->args.f.session : NULL,
+        .seen = w->args.f.step ? &w->args.seen : NULL,
         .deadline_ns = w->read.deadline_ns,
-        .timeout_text = w->options.db_timeout_ns ? NULL : w->node->request.read_timeout_text.text,
+        .timeout_text = w->args.f.db_timeout_ns ? NULL : w->node->request.read_timeout_text.text,
         .sink = w->sink,
-        .pause = w->options.in_parts ? part_full : NULL,
+        .pause = w->args.f.in_parts ? part_full : NULL,
         .pause_ctx = w,
         .canceled = &w->canceled,
     };
@@ -123,11 +122,15 @@ static void read_job_ends(struct request_pending *w, uint64_t began_ns)
     w->read.run_ns += env_now_ns(w->node->env) - began_ns;
 }
 
-/* A request that was classified as a read: its level requires an index first. */
-static bool reads_later(const struct request_pending *w)
+/* Returns true if the job only classifies the request: it may write, or its level requires an index
+ * first. */
+static bool is_only_classified(const struct request_pending *w)
 {
-    return w->options.step == WIRE_STEP_NONE &&
-           (w->level == WIRE_LEVEL_LINEARIZABLE || w->level == WIRE_LEVEL_STRONG);
+    bool needs_index =
+        w->args.f.step == WIRE_STEP_NONE &&
+        (w->args.f.level == WIRE_LEVEL_LINEARIZABLE || w->args.f.level == WIRE_LEVEL_STRONG);
+
+    return w->state == REQUEST_CLASSIFY && (w->class == CLASS_WRITES || needs_index);
 }
 
 /* In a transaction such statements are not classified. So one that cannot be prepared fails on the
@@ -138,7 +141,7 @@ static bool only_selects(const struct request_pending *w)
     struct wire_cmd cmd;
     uint32_t params;
 
-    if (wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd))
+    if (wire_cmd_open(w->args.f.payload, false, &cmd))
         return false;
     while (wire_cmd_next(&cmd, &sql, &params) == 0)
         while (sql_split_next(&sql, &statement))
@@ -157,14 +160,14 @@ static void read_run(struct env_job *job)
     w->read.run_started_ns = env_now_ns(w->node->env);
     if (!r->reader)
         w->rc = db_reader_open(w->node->db, &r->reader, &w->why);
-    if (w->read.classify && w->options.step && only_selects(w))
-        w->read.classify = false;
-    if (w->rc == 0 && w->read.classify)
-        w->rc = db_classify(r->reader, slice_of(w->payload->payload, w->payload->len),
-                            slice_of(w->forward.credentials, w->forward.user_len),
-                            has_own_settings(w), &w->read.read_only);
-    bool now = !w->read.classify || (w->read.read_only && !reads_later(w));
-    if (w->rc == 0 && now)
+    if (w->rc == 0 && w->state == REQUEST_CLASSIFY) {
+        bool read_only = w->args.f.step && only_selects(w);
+        if (!read_only)
+            w->rc = db_classify(r->reader, w->args.f.payload, w->args.f.user, has_own_settings(w),
+                                &read_only);
+        w->class = read_only ? CLASS_READS : CLASS_WRITES;
+    }
+    if (w->rc == 0 && !is_only_classified(w))
         read_query(w);
     read_job_ends(w, w->read.run_started_ns);
 }
@@ -195,7 +198,8 @@ static void read_run_end(struct env_job *job)
 
 void request_read_reply(struct request_pending *w)
 {
-    struct node_answer a = {.rc = w->rc, .raft_index = w->strong_index, .session = w->session};
+    struct node_answer a = {
+        .rc = w->rc, .raft_index = w->strong_index, .session = w->args.f.session};
 
     if (w->rc == 0 && w->out.failed) {
         a.rc = w->out.failed;
@@ -214,13 +218,13 @@ void request_read_reply(struct request_pending *w)
         histogram_add(&w->node->replication.latency.times.read_run, a.phases.run_ns);
     }
     request_running_log_slow(w, "read", w->read.run_ns);
-    if (a.rc || w->options.step == WIRE_STEP_NONE) {
+    if (a.rc || w->args.f.step == WIRE_STEP_NONE) {
         request_pending_reply(w, &a);
         return;
     }
     a.in_transaction = true;
-    a.writes = w->read.classify && !w->read.read_only;
-    a.seen = w->read.seen;
+    a.writes = w->class == CLASS_WRITES;
+    a.seen = w->args.seen;
     request_pending_reply_and_keep(w, &a);
 }
 
@@ -229,7 +233,7 @@ static void read_ended(struct env_job *job)
     struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
     struct node *n = w->node;
 
-    ASSERT(w->in_lane && w->abandoned);
+    ASSERT(w->in_lane && w->client == CLIENT_GONE);
     read_long_job_ended(w);
     w->in_lane = false;
     reader_give_back(w);
@@ -245,7 +249,7 @@ static void request_read_end(struct request_pending *w)
     list_remove(&w->link);
     /* May exceed the limit by one: this job is short, and the next reads start later. */
     read_long_job_started(w);
-    w->abandoned = true;
+    w->client = CLIENT_GONE;
     w->in_lane = true;
     w->job.run = read_run_end;
     w->job.done = read_ended;
@@ -266,19 +270,19 @@ static bool read_keep(struct request_pending *w)
     struct node *n = w->node;
 
     ASSERT(w->reader && !w->in_lane);
-    if (w->abandoned) {
+    if (w->client == CLIENT_GONE) {
         request_read_end(w);
     } else if (n->phase != NODE_OPEN) {
         request_pending_fail(w, ERR_CANCELED, "the node is stopping");
-    } else if (w->read.replaced || !database_access_allows(n, USE_READ_PAUSE)) {
+    } else if (w->cancel_rc || !database_access_allows(n, USE_READ_PAUSE)) {
         request_pending_fail(w, ERR_CANCELED, replaced_text);
-    } else if (!w->read.kept && n->request.parts_count >= parts_max(n)) {
+    } else if (w->read.hold != HOLD_CONNECTION && n->request.parts_count >= parts_max(n)) {
         request_pending_fail(w, ERR_FULL,
-                             w->options.step ? "too many transactions are reading, try again"
-                                             : "too many large results are being read, try again");
+                             w->args.f.step ? "too many transactions are reading, try again"
+                                            : "too many large results are being read, try again");
     } else {
-        n->request.parts_count += !w->read.kept;
-        w->read.kept = true;
+        n->request.parts_count += w->read.hold != HOLD_CONNECTION;
+        w->read.hold = HOLD_CONNECTION;
         w->state = REQUEST_PAUSED;
         list_push_back(&n->request.paused, &w->link);
         return true;
@@ -297,7 +301,7 @@ static void read_paused(struct request_pending *w)
     if (!request_pending_part(w, &a))
         return;
     buf_reset(&w->out, 0);
-    if (!w->part_out)
+    if (w->client == CLIENT_WAITING)
         request_read_next_part(w);
 }
 
@@ -306,18 +310,14 @@ static void read_over(struct request_pending *w)
     struct node *n = w->node;
 
     reader_give_back(w);
-    if (w->abandoned) {
+    if (w->client == CLIENT_GONE)
         request_pending_free(w);
-    } else if (w->read.replaced) {
-        request_pending_fail(w, ERR_CANCELED, replaced_text);
-    } else if (w->rc || !w->read.classify) {
-        request_read_reply(w);
-    } else if (w->read.read_only && !reads_later(w)) {
-        request_read_reply(w);
-    } else {
-        w->class = w->read.read_only ? CLASS_READS : CLASS_WRITES;
+    else if (w->cancel_rc)
+        request_pending_fail(w, w->cancel_rc, w->cancel_text);
+    else if (w->rc == 0 && is_only_classified(w))
         n->events->dispatch(w);
-    }
+    else
+        request_read_reply(w);
 }
 
 /* Deletes the output and queues the read for a place. */
@@ -347,7 +347,7 @@ static void read_done(struct env_job *job)
         read_again(w);
     else if (w->rc == DB_MORE)
         read_paused(w);
-    else if (w->options.step == WIRE_STEP_NONE)
+    else if (w->args.f.step == WIRE_STEP_NONE)
         read_over(w);
     else if (read_keep(w))
         request_read_reply(w);
@@ -384,7 +384,7 @@ void request_read_start_next(struct node *n)
         }
         if (begins) {
             uint64_t limit_ns =
-                w->options.db_timeout_ns ? w->options.db_timeout_ns : n->config.read_timeout_ns;
+                w->args.f.db_timeout_ns ? w->args.f.db_timeout_ns : n->config.read_timeout_ns;
             w->read.deadline_ns = limit_ns ? env_now_ns(n->env) + limit_ns : 0;
         }
         if (w->read.queued_ns) {
@@ -407,8 +407,8 @@ uint32_t request_read_cancel_older(struct node *n, uint64_t than_ns, const char 
 
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
         struct request_pending *w = n->request.table.slots[i];
-        if (!w || w->state == REQUEST_FREE || !w->reader || w->abandoned || w->replying ||
-            w->read.connected_ns >= than_ns)
+        if (!w || w->state == REQUEST_FREE || !w->reader || w->client == CLIENT_GONE ||
+            w->replying || w->read.connected_ns >= than_ns)
             continue;
         request_pending_fail(w, ERR_CANCELED, why);
         count++;
@@ -419,7 +419,7 @@ uint32_t request_read_cancel_older(struct node *n, uint64_t than_ns, const char 
 static void read_enqueue(struct request_pending *w)
 {
     list_remove(&w->link);
-    if (w->options.health)
+    if (w->args.health)
         list_push_front(&w->node->request.read_queue, &w->link);
     else
         list_push_back(&w->node->request.read_queue, &w->link);
@@ -428,7 +428,7 @@ static void read_enqueue(struct request_pending *w)
 
 void request_read_next_part(struct request_pending *w)
 {
-    ASSERT(w->state == REQUEST_PAUSED && w->reader && !w->part_out);
+    ASSERT(w->state == REQUEST_PAUSED && w->reader && w->client == CLIENT_WAITING);
     w->state = REQUEST_READ;
     read_enqueue(w); /* after the other reads: one part per turn */
 }
@@ -437,7 +437,6 @@ void request_read_start(struct request_pending *w, bool classify)
 {
     ASSERT(!w->in_lane);
     w->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
-    w->read.classify = classify;
     if (!database_access_allows(w->node, USE_READ_QUEUE)) {
         request_pending_fail(w, ERR_NOT_READY, "the database of this node is being repaired");
         return;
@@ -453,7 +452,7 @@ static struct request_pending *snapshot_find(struct node *n, uint64_t transactio
 {
     for (struct list *l = n->request.paused.next; l != &n->request.paused; l = l->next) {
         struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        if (w->options.step && w->options.transaction == transaction && !w->abandoned)
+        if (w->args.f.step && w->args.f.transaction == transaction && w->client != CLIENT_GONE)
             return w;
     }
     return NULL;
@@ -462,10 +461,10 @@ static struct request_pending *snapshot_find(struct node *n, uint64_t transactio
 void request_read_step(struct request_pending *w)
 {
     struct node *n = w->node;
-    bool first = w->options.step == WIRE_STEP_SNAPSHOT;
-    struct request_pending *last = first ? NULL : snapshot_find(n, w->options.transaction);
+    bool first = w->args.f.step == WIRE_STEP_SNAPSHOT;
+    struct request_pending *last = first ? NULL : snapshot_find(n, w->args.f.transaction);
 
-    ASSERT(w->options.step >= WIRE_STEP_SNAPSHOT && !w->reader);
+    ASSERT(w->args.f.step >= WIRE_STEP_SNAPSHOT && !w->reader);
     if (!first && !last) {
         request_pending_fail(w, ERR_ABORTED,
                              "the snapshot of the transaction has ended: it was open for too long "
@@ -476,13 +475,13 @@ void request_read_step(struct request_pending *w)
     if (last) {
         w->reader = last->reader;
         w->release = request_read_end;
-        w->read.kept = w->read.holds_wal = true;
+        w->read.hold = HOLD_CONNECTION;
         w->read.wal_bytes = last->read.wal_bytes;
         w->read.connected_ns = last->read.connected_ns;
         last->reader = NULL;
         request_pending_free(last);
     }
-    request_read_start(w, !(w->options.encode & n->config.codec->describe_option));
+    request_read_start(w, !(w->args.f.encode_options & n->config.codec->describe_option));
 }
 
 void node_snapshot_release(struct node *n, uint64_t transaction)
@@ -525,9 +524,7 @@ void request_read_cancel_all(struct node *n, bool running)
     }
     for (uint32_t i = 0; running && i < n->request.table.cap; i++) {
         struct request_pending *w = n->request.table.slots[i];
-        if (!w || !w->in_lane || !w->reader || w->abandoned)
-            continue;
-        w->read.replaced = true;
-        atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
+        if (w && w->in_lane && w->reader && w->client != CLIENT_GONE)
+            request_pending_interrupt(w, ERR_CANCELED, replaced_text);
     }
 }

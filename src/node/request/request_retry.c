@@ -32,10 +32,10 @@ void request_retry(struct request_pending *w, int rc, const char *text)
     w->forward.attempts_left--;
     n->counters.retried.last_attempts += w->forward.attempts_left == 0;
     buf_reset(&w->out, 0); /* remove output of the failed attempt */
-    n->counters.retried.executions += w->kind == WIRE_EXECUTE;
-    n->counters.retried.queries += w->kind == WIRE_QUERY;
-    n->counters.retried.requests += w->kind == WIRE_REQUEST;
-    n->counters.retried.loads += w->kind == WIRE_LOAD && !w->options.further;
+    n->counters.retried.executions += w->args.f.kind == WIRE_EXECUTE;
+    n->counters.retried.queries += w->args.f.kind == WIRE_QUERY;
+    n->counters.retried.requests += w->args.f.kind == WIRE_REQUEST;
+    n->counters.retried.loads += w->args.f.kind == WIRE_LOAD && !w->args.f.further;
     if (list_empty(&n->request.retrying))
         env_timer_arm(&n->request.retry_timer, RETRY_PAUSE_MS * ENV_MS_NS);
     w->state = REQUEST_RETRY;
@@ -46,7 +46,7 @@ void request_retry(struct request_pending *w, int rc, const char *text)
 
 void request_retry_leaderless(struct request_pending *w)
 {
-    if (w->forward.attempts_left > 1 && !w->options.redirect)
+    if (w->forward.attempts_left > 1 && !w->args.redirect)
         request_retry(w, ERR_NO_LEADER, NULL);
     else
         request_pending_fail(w, ERR_NO_LEADER, NULL);

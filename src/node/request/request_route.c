@@ -20,7 +20,7 @@ void node_abandon(struct node *n, uint64_t ticket)
 {
     struct request_pending *w = request_pending_find(n, ticket);
 
-    if (!w || w->answered)
+    if (!w || w->client >= CLIENT_ANSWERED)
         return;
     /* A proposed write may still be applied; all others are not executed. */
     request_pending_discard(w);
@@ -33,11 +33,14 @@ void node_cancel(struct node *n, uint64_t ticket)
         "side of the connection before the answer came";
     struct request_pending *w = request_pending_find(n, ticket);
 
-    if (!w || w->answered || w->abandoned || w->state == REQUEST_PROPOSED)
+    if (!w || w->client >= CLIENT_ANSWERED || w->state == REQUEST_PROPOSED)
         return;
-    if (w->state == REQUEST_FORWARD && w->kind != WIRE_QUERY && w->kind != WIRE_BACKUP)
+    if (w->state == REQUEST_FORWARD && w->args.f.kind != WIRE_QUERY &&
+        w->args.f.kind != WIRE_BACKUP)
         request_forward_cancel(w); /* the leader knows if the request is in the log */
-    else if (!writer_interrupt(w, ERR_CANCELED, text))
+    else if (w->state == REQUEST_EXECUTE)
+        request_pending_interrupt(w, ERR_CANCELED, text);
+    else
         request_pending_fail(w, ERR_CANCELED, text);
 }
 
@@ -45,7 +48,7 @@ void node_request_next_part(struct node *n, uint64_t ticket)
 {
     struct request_pending *w = request_pending_find(n, ticket);
 
-    ASSERT(w && w->part_out);
+    ASSERT(w && w->client == CLIENT_READING_PART);
     request_pending_next_part(w);
     if (w->replying)
         return; /* request_pending_part has called the client, and continues */
@@ -68,9 +71,9 @@ static void dispatch_linearizable(struct request_pending *w)
         read_index_request(w);
     else if (w->read_index.index > n->applied_index)
         read_index_wait(w, w->read_index.index);
-    else if (w->kind == WIRE_BACKUP)
+    else if (w->args.f.kind == WIRE_BACKUP)
         request_backup_start(w);
-    else if (w->options.step)
+    else if (w->args.f.step)
         request_read_step(w);
     else
         read_short_start(w);
@@ -80,7 +83,7 @@ static void dispatch_linearizable(struct request_pending *w)
  * all acknowledged writes. With level none every node creates it. */
 static void dispatch_backup(struct request_pending *w, bool leader)
 {
-    if (w->level == WIRE_LEVEL_NONE)
+    if (w->args.f.level == WIRE_LEVEL_NONE)
         request_backup_start(w);
     else if (leader)
         dispatch_linearizable(w);
@@ -90,11 +93,11 @@ static void dispatch_backup(struct request_pending *w, bool leader)
 
 static bool answered_here(const struct request_pending *w, bool leader)
 {
-    switch (w->level) {
+    switch (w->args.f.level) {
     case WIRE_LEVEL_NONE:
         return true;
     case WIRE_LEVEL_LINEARIZABLE:
-        return leader || !w->options.forwarded;
+        return leader || !w->args.forwarded;
     case WIRE_LEVEL_WEAK:
     case WIRE_LEVEL_AUTO:
     case WIRE_LEVEL_STRONG:
@@ -105,17 +108,17 @@ static bool answered_here(const struct request_pending *w, bool leader)
 
 static void dispatch_reads(struct request_pending *w, bool leader)
 {
-    bool classify = w->kind == WIRE_REQUEST && w->class == CLASS_UNKNOWN;
+    bool classify = w->args.f.kind == WIRE_REQUEST && w->class == CLASS_UNKNOWN;
 
     if (!answered_here(w, leader))
         request_forward(w);
-    else if (w->options.wait_index > w->node->applied_index)
-        read_index_wait(w, w->options.wait_index);
-    else if (w->level == WIRE_LEVEL_NONE && !read_freshness_check(w->node, w))
+    else if (w->args.f.wait_index > w->node->applied_index)
+        read_index_wait(w, w->args.f.wait_index);
+    else if (w->args.f.level == WIRE_LEVEL_NONE && !read_freshness_check(w->node, w))
         request_pending_fail(w, ERR_STALE, NULL);
     else if (classify)
         request_read_start(w, true);
-    else if (w->level != WIRE_LEVEL_LINEARIZABLE)
+    else if (w->args.f.level != WIRE_LEVEL_LINEARIZABLE)
         read_short_start(w);
     else
         dispatch_linearizable(w);
@@ -127,21 +130,21 @@ static bool must_classify(struct request_pending *w)
 {
     struct log_entry *e = w->payload;
 
-    if (w->kind != WIRE_REQUEST || w->level != WIRE_LEVEL_STRONG ||
+    if (w->args.f.kind != WIRE_REQUEST || w->args.f.level != WIRE_LEVEL_STRONG ||
         wire_cmd_must_log(slice_of(e->payload, e->len)))
         return false;
     if (w->class == CLASS_READS) {
         wire_cmd_make_query(e->payload, e->len);
-        w->kind = WIRE_QUERY;
+        w->args.f.kind = WIRE_QUERY;
     }
     return w->class == CLASS_UNKNOWN;
 }
 
 static void dispatch_step(struct request_pending *w, bool leader)
 {
-    if (w->options.step == WIRE_STEP_SNAPSHOT && w->level == WIRE_LEVEL_LINEARIZABLE)
+    if (w->args.f.step == WIRE_STEP_SNAPSHOT && w->args.f.level == WIRE_LEVEL_LINEARIZABLE)
         dispatch_linearizable(w);
-    else if (w->options.step >= WIRE_STEP_SNAPSHOT)
+    else if (w->args.f.step >= WIRE_STEP_SNAPSHOT)
         request_read_step(w);
     else if (leader)
         writer_holder_dispatch(w);
@@ -153,8 +156,7 @@ static bool is_part_of_file(const struct request_pending *w)
 {
     struct wire_cmd cmd;
 
-    return w->kind == WIRE_LOAD &&
-           wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &cmd) == 0 &&
+    return w->args.f.kind == WIRE_LOAD && wire_cmd_open(w->args.f.payload, false, &cmd) == 0 &&
            wire_cmd_loads(&cmd);
 }
 
@@ -172,11 +174,11 @@ void request_route_dispatch(struct request_pending *w)
         request_pending_fail(w, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
         return;
     }
-    if (w->kind == WIRE_BACKUP) {
+    if (w->args.f.kind == WIRE_BACKUP) {
         dispatch_backup(w, leader);
         return;
     }
-    if (w->options.step) {
+    if (w->args.f.step) {
         dispatch_step(w, leader);
         return;
     }
@@ -189,9 +191,9 @@ void request_route_dispatch(struct request_pending *w)
         request_read_start(w, true);
         return;
     }
-    bool log = w->kind == WIRE_EXECUTE || w->kind == WIRE_LOAD || w->class == CLASS_WRITES ||
-               w->level == WIRE_LEVEL_STRONG ||
-               wire_cmd_must_log(slice_of(w->payload->payload, w->payload->len));
+    bool log = w->args.f.kind == WIRE_EXECUTE || w->args.f.kind == WIRE_LOAD ||
+               w->class == CLASS_WRITES || w->args.f.level == WIRE_LEVEL_STRONG ||
+               wire_cmd_must_log(w->args.f.payload);
 
     if (!log)
         dispatch_reads(w, leader);

@@ -13,7 +13,7 @@ static uint64_t id_of(const struct request_pending *w)
 
 static bool awaits_reply(const struct request_pending *w)
 {
-    return w && w->state != REQUEST_FREE && !w->answered && !w->abandoned;
+    return w && w->state != REQUEST_FREE && w->client < CLIENT_ANSWERED;
 }
 
 /* Finds the first statement that a client has sent with this request, and their number. Returns
@@ -23,8 +23,7 @@ static bool statements_get(const struct request_pending *w, struct node_running 
     struct wire_cmd c;
     uint32_t params;
 
-    if (w->kind == WIRE_BACKUP || w->options.health ||
-        wire_cmd_open(slice_of(w->payload->payload, w->payload->len), false, &c) != 0 ||
+    if (!request_command(w) || w->args.health || wire_cmd_open(w->args.f.payload, false, &c) != 0 ||
         wire_cmd_loads(&c) || (c.flags & WIRE_CMD_MAINTENANCE))
         return false;
     /* The first write of a transaction begins with its earlier reads. */
@@ -47,8 +46,8 @@ void request_running_log_slow(const struct request_pending *w, const char *kind,
     env_log_limited(n->env, &n->request.slow_log, ENV_LOG_WARN, "slow",
                     "a %s with %u statement%s took %llu ms%s%.*s: %.*s", kind, r.statement_count,
                     r.statement_count == 1 ? "" : "s", (unsigned long long)(run_ns / ENV_MS_NS),
-                    w->forward.user_len ? ", user " : "", w->forward.user_len,
-                    w->forward.user_len ? (const char *)w->forward.credentials : "",
+                    w->credentials ? ", user " : "", (int)w->args.f.user.len,
+                    w->credentials ? (const char *)w->credentials : "",
                     (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX),
                     (const char *)r.sql.data);
 }
@@ -75,7 +74,7 @@ static const char *refusal_of(const struct request_pending *w)
 {
     if (w->state == REQUEST_PROPOSED)
         return "the request is in the log and cannot be ended";
-    if (w->state == REQUEST_FORWARD && w->kind != WIRE_QUERY)
+    if (w->state == REQUEST_FORWARD && w->args.f.kind != WIRE_QUERY)
         return "the request was forwarded and may write: end it at the leader";
     if (follows_in_group(w))
         return "the request is executed together with another write: end that one";
@@ -118,7 +117,9 @@ int node_running_end(struct node *n, uint64_t id, struct err_text *why)
     if (refusal)
         return err_set(why, ERR_INVALID, "%s", refusal);
     /* Not ERR_CANCELED: clients and the write queue repeat a request after that error. */
-    if (!writer_interrupt(w, ERR_SQL, ended_text))
+    if (w->state == REQUEST_EXECUTE)
+        request_pending_interrupt(w, ERR_SQL, ended_text);
+    else
         request_pending_fail(w, ERR_SQL, ended_text);
     return 0;
 }

@@ -18,7 +18,7 @@ static struct request_pending *first_of(const struct list *queue)
 
 static bool is_entry_itself(const struct request_pending *w)
 {
-    enum wire_cmd_kind kind = wire_cmd_kind_of(slice_of(w->payload->payload, w->payload->len));
+    enum wire_cmd_kind kind = request_command(w);
 
     return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST && kind != WIRE_CMD_LOAD_INSTALL;
 }
@@ -30,7 +30,7 @@ static bool marker_make(struct request_pending *w)
     struct buf b;
 
     if (w->marker || w->payload->len <= w->node->config.limits.loop_decode_bytes ||
-        wire_cmd_kind_of(slice_of(w->payload->payload, w->payload->len)) != WIRE_CMD_QUERY)
+        request_command(w) != WIRE_CMD_QUERY)
         return true;
     buf_init(&b, 256);
     wire_cmd_begin(&b, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
@@ -48,7 +48,7 @@ static struct log_entry *entry_of(const struct request_pending *w)
 
 static bool is_strong_read(const struct request_pending *w)
 {
-    return wire_cmd_kind_of(slice_of(w->payload->payload, w->payload->len)) == WIRE_CMD_QUERY;
+    return request_command(w) == WIRE_CMD_QUERY;
 }
 
 /* Strong reads pass the chunks of a load, which wait for the writer. */
@@ -97,7 +97,7 @@ void request_write_again(struct request_pending *w)
     w->in_lane = false;
     buf_reset(&w->out, 0);
     atomic_store_explicit(&w->canceled, false, memory_order_relaxed);
-    if (w->abandoned) {
+    if (w->client == CLIENT_GONE) {
         request_pending_free(w);
     } else if (w->cancel_rc) {
         request_pending_fail(w, w->cancel_rc, w->cancel_text);
@@ -105,8 +105,7 @@ void request_write_again(struct request_pending *w)
         request_pending_fail(w, ERR_CANCELED, "the node is stopping");
     } else {
         /* The transaction of a step has ended, so it is dispatched again. */
-        list_push_front(w->options.step ? &n->request.submitted : &n->request.write_queue,
-                        &w->link);
+        list_push_front(w->args.f.step ? &n->request.submitted : &n->request.write_queue, &w->link);
         request_pending_wait_for_writer(w);
         env_turn_schedule(&n->request.turn);
     }
@@ -126,7 +125,7 @@ void request_write_refuse_all(struct node *n, int rc, const char *text)
         list_remove(&w->link);
         if (rc != ERR_NOT_LEADER)
             request_pending_fail(w, rc, text);
-        else if (n->view.leader == 0 && !w->options.forwarded && !w->options.redirect)
+        else if (n->view.leader == 0 && !w->args.forwarded && !w->args.redirect)
             request_retry(w, ERR_NO_LEADER, NULL); /* a new leader is expected soon */
         else
             request_forward(w);
@@ -219,7 +218,7 @@ static void load_result(struct request_pending *w, const struct db_entry *e)
 {
     const struct node_codec *codec = w->node->config.codec;
 
-    w->sink = codec->sink_new(w->options.encode, &w->out);
+    w->sink = codec->sink_new(w->args.f.encode_options, &w->out);
     if (!w->sink)
         return;
     if (e->refused)
@@ -231,18 +230,18 @@ static void load_result(struct request_pending *w, const struct db_entry *e)
 
 static void write_reply(struct request_pending *w, uint64_t now_ns)
 {
-    struct node_answer a = {.raft_index = w->index, .session = w->session};
+    struct node_answer a = {.raft_index = w->index, .session = w->args.f.session};
 
     ASSERT(w->state == REQUEST_PROPOSED);
     histogram_add(&w->node->replication.latency.times.write_apply, now_ns - w->committed_ns);
     request_pending_phases(w, now_ns, &a.phases);
-    if (w->key_lost) {
+    if (w->rc == ERR_NOT_FOUND) {
         a.rc = ERR_NOT_FOUND;
         a.text = "the outcome of the transaction cannot be known any more: its idempotency key may "
                  "have expired, or later keys may have displaced it";
-    } else if (w->aborted) {
+    } else if (w->rc == ERR_ABORTED) {
         a.rc = ERR_ABORTED;
-        a.text = wire_cmd_is_pages(slice_of(w->payload->payload, w->payload->len), NULL)
+        a.text = wire_cmd_is_pages(w->args.f.payload, NULL)
                      ? "conflict: another client has written; nothing was changed"
                      : w->cancel_text;
     } else if (!w->sink || w->out.failed) {
@@ -260,7 +259,7 @@ static void read_continue(struct request_pending *w)
 {
     struct node *n = w->node;
 
-    ASSERT(w->state == REQUEST_PROPOSED && !w->executed);
+    ASSERT(w->state == REQUEST_PROPOSED && !w->sink);
     n->request.strong_read_term = w->term;
     w->strong_index = w->index;
     n->events->dispatch(w);
@@ -277,11 +276,10 @@ void request_write_on_applied(struct node *n, const struct db_entry *entries, ui
         list_remove(&w->link);
         w->committed_ns = committed_ns > w->proposed_ns ? committed_ns : w->proposed_ns;
         histogram_add(&n->replication.latency.times.write_quorum, w->committed_ns - w->proposed_ns);
-        if (w->executed) {
-            write_reply(w, now_ns);
-        } else if (wire_cmd_kind_of(slice_of(w->payload->payload, w->payload->len)) ==
-                   WIRE_CMD_QUERY) {
+        if (is_strong_read(w)) {
             read_continue(w);
+        } else if (request_command(w) < WIRE_CMD_LOAD_CHUNK) {
+            write_reply(w, now_ns);
         } else if (count > 0 && w->index >= entries[0].index) {
             load_result(w, &entries[w->index - entries[0].index]);
             write_reply(w, now_ns);

@@ -8,7 +8,7 @@
 
 void wal_limit_hold(struct request_pending *w)
 {
-    w->read.holds_wal = true;
+    w->read.hold = HOLD_WAL;
     w->read.wal_bytes = w->node->request.apply.state.wal_used_bytes;
 }
 
@@ -43,8 +43,8 @@ void wal_limit_check(struct node *n)
         return; /* this function is called after every job */
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
         struct request_pending *w = n->request.table.slots[i];
-        if (w && w->state != REQUEST_FREE && w->read.holds_wal && !w->abandoned && !w->replying &&
-            is_too_slow(w))
+        if (w && w->state != REQUEST_FREE && w->read.hold != HOLD_NONE &&
+            w->client != CLIENT_GONE && !w->replying && is_too_slow(w))
             end(w);
     }
 }

@@ -70,11 +70,9 @@ void writer_on_appended(struct node *n)
     for (uint32_t i = 0; last && i < x->count; i++) {
         struct request_pending *w = x->requests[i];
         w->in_lane = false;
-        w->executed = true;
-        w->session = x->writes[i].session_after;
-        w->aborted = x->writes[i].aborted;
-        w->key_lost = x->writes[i].key_lost;
-        if (w->abandoned)
+        w->args.f.session = x->writes[i].session_after;
+        w->rc = x->writes[i].key_lost ? ERR_NOT_FOUND : x->writes[i].aborted ? ERR_ABORTED : 0;
+        if (w->client == CLIENT_GONE)
             request_pending_free(w);
         else
             request_write_proposed(w, x->proposed_index);
@@ -133,7 +131,7 @@ static void request_refuse(struct node *n, struct request_pending *w)
                  (unsigned long long)((env_now_ns(n->env) - x->started_ns) / ENV_MS_NS),
                  x->why.text);
     }
-    if (w->abandoned)
+    if (w->client == CLIENT_GONE)
         request_pending_free(w);
     else if (x->rc == ERR_CANCELED && w->cancel_rc)
         request_pending_fail(w, w->cancel_rc, w->cancel_text);
@@ -253,7 +251,7 @@ static void take(struct node *n, struct list *queue)
     ASSERT(w->state == REQUEST_WRITE_QUEUED && !w->in_lane);
     ASSERT(x->count < WRITER_BATCH_MAX);
     const char *refusal = n->request.space.low ? disk_reserve_refusal(n, w) : NULL;
-    w->sink = refusal ? NULL : codec->sink_new(w->options.encode, &w->out);
+    w->sink = refusal ? NULL : codec->sink_new(w->args.f.encode_options, &w->out);
     if (!w->sink) {
         request_pending_fail(w, refusal ? ERR_NOSPC : ERR_NOMEM, refusal);
         env_turn_schedule(&n->request.turn);
@@ -263,25 +261,24 @@ static void take(struct node *n, struct list *queue)
     w->in_lane = true;
     request_pending_clear_timeout(w);
     x->writes[x->count] = (struct db_write){
-        .payload = slice_of(w->payload->payload, w->payload->len),
-        .user = slice_of(w->forward.credentials, w->forward.user_len),
+        .payload = w->args.f.payload,
+        .user = w->args.f.user,
         .sink = w->sink,
-        .qualify_columns = (w->options.encode & codec->qualify_columns_option) != 0,
-        .describe = w->options.step && (w->options.encode & codec->describe_option) != 0,
+        .qualify_columns = (w->args.f.encode_options & codec->qualify_columns_option) != 0,
+        .describe = w->args.f.step && (w->args.f.encode_options & codec->describe_option) != 0,
         .limit = request_pending_db_limit(w),
-        .session = w->session,
-        .step = w->options.step,
-        .begin_index = w->options.wait_index,
-        .transaction = w->options.transaction};
+        .session = w->args.f.session,
+        .step = w->args.f.step,
+        .begin_index = w->args.f.wait_index,
+        .transaction = w->args.f.transaction};
     x->requests[x->count++] = w;
 }
 
 static bool next_installs(const struct list *queue)
 {
-    const struct log_entry *e = LIST_ENTRY(queue->next, struct request_pending, link)->payload;
-
     ASSERT(queue->next != queue);
-    return wire_cmd_kind_of(slice_of(e->payload, e->len)) == WIRE_CMD_LOAD_INSTALL;
+    return request_command(LIST_ENTRY(queue->next, struct request_pending, link)) ==
+           WIRE_CMD_LOAD_INSTALL;
 }
 
 /* The end of a load replaces the pages that further writes would be based on. */
@@ -407,16 +404,6 @@ static void job_interrupt(struct writer *x)
 {
     for (uint32_t i = 0; x->state == WRITER_RUNNING && i < x->count; i++)
         atomic_store_explicit(&x->requests[i]->canceled, true, memory_order_relaxed);
-}
-
-bool writer_interrupt(struct request_pending *w, int rc, const char *text)
-{
-    if (w->state != REQUEST_EXECUTE)
-        return false;
-    w->cancel_rc = rc;
-    w->cancel_text = text;
-    atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
-    return true;
 }
 
 void writer_on_step_down(struct node *n)

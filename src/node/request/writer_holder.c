@@ -41,15 +41,15 @@ static void roll_back(struct request_pending *w)
 {
     struct node *n = w->node;
     struct writer_holder *h = &n->request.holder;
-    const struct node_answer a = {.session = w->session};
+    const struct node_answer a = {.session = w->args.f.session};
 
-    if (h->transaction == w->options.transaction && !h->ending)
+    if (h->transaction == w->args.f.transaction && !h->ending)
         ending_set(n, unknown_text);
     for (struct list *l = h->waiting.next; l != &h->waiting; l = l->next) {
         struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
         /* A COMMIT that waits here asks for the outcome of an earlier one. */
-        if (first->options.transaction == w->options.transaction &&
-            first->options.step == WIRE_STEP_BEGIN) {
+        if (first->args.f.transaction == w->args.f.transaction &&
+            first->args.f.step == WIRE_STEP_BEGIN) {
             request_pending_fail(first, ERR_ABORTED, unknown_text);
             break;
         }
@@ -61,9 +61,9 @@ void writer_holder_dispatch(struct request_pending *w)
 {
     struct node *n = w->node;
     struct writer_holder *h = &n->request.holder;
-    const struct slice payload = slice_of(w->payload->payload, w->payload->len);
-    enum wire_step step = w->options.step;
-    bool holds = h->transaction == w->options.transaction;
+    const struct slice payload = w->args.f.payload;
+    enum wire_step step = w->args.f.step;
+    bool holds = h->transaction == w->args.f.transaction;
 
     ASSERT(n->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
     if (wire_cmd_kind_of(payload) != WIRE_CMD_REQUEST || (holds && step == WIRE_STEP_BEGIN)) {
@@ -76,10 +76,10 @@ void writer_holder_dispatch(struct request_pending *w)
         request_write_queue(w, &h->steps);
     } else if (step == WIRE_STEP_COMMIT && wire_cmd_must_log(payload)) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
-        w->cancel_text = end_reason(h, w->options.transaction);
+        w->cancel_text = end_reason(h, w->args.f.transaction);
         request_write_queue(w, &h->waiting);
     } else {
-        request_pending_fail(w, ERR_ABORTED, end_reason(h, w->options.transaction));
+        request_pending_fail(w, ERR_ABORTED, end_reason(h, w->args.f.transaction));
     }
 }
 
@@ -121,8 +121,8 @@ static void unreachable_waiters_fail(struct node *n)
     for (struct list *l = waiting->next, *next; l != waiting; l = next) {
         struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
-        if (w->options.step == WIRE_STEP_BEGIN && w->options.origin &&
-            !member_has_recent_contact(n, w->options.origin))
+        if (w->args.f.step == WIRE_STEP_BEGIN && w->args.origin &&
+            !member_has_recent_contact(n, w->args.origin))
             request_pending_fail(w, ERR_ABORTED, unreachable_text);
     }
 }

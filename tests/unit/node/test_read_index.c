@@ -56,7 +56,7 @@ static void boot(struct env *e, void *ctx)
         memset(&t.waits[i], 0, sizeof(t.waits[i]));
         t.waits[i].node = n;
         t.waits[i].state = REQUEST_SUBMITTED;
-        t.waits[i].options.linearizable_timeout_ms = 1000;
+        t.waits[i].args.f.linearizable_timeout_ms = 1000;
         list_init(&t.waits[i].link);
         env_timer_init(&t.waits[i].timer, e, timer_fired, NULL);
     }
@@ -270,8 +270,9 @@ static void test_a_higher_term_repeats_the_request(void **state)
     assert_int_equal(wire_cmd_finish(&b), 0);
     w->payload = entry_cache_new_entry(buf_len(&b));
     memcpy(w->payload->payload, buf_slice(&b).data, buf_len(&b));
-    w->kind = WIRE_QUERY;
-    w->level = WIRE_LEVEL_LINEARIZABLE;
+    w->args.f.payload = buf_slice(&b);
+    w->args.f.kind = WIRE_QUERY;
+    w->args.f.level = WIRE_LEVEL_LINEARIZABLE;
     w->read_index.index = 5;
     w->read_index.term = 3;
     t.node.applied_index = 5;
