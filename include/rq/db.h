@@ -260,14 +260,14 @@ struct db_write {
     struct wire_session session;
     enum wire_step step;  /* at most WIRE_STEP_ROLLBACK */
     uint64_t transaction; /* with a step: identifies its COMMIT for an idempotency key */
-    uint64_t begin_index; /* COMMIT: the transaction began after this entry was committed */
     /* Results. */
     struct wire_session session_after;
     bool failed; /* a statement has failed */
     /* COMMIT with an unknown key, and without an open transaction; with WIRE_CMD_PAGES: its version
      * is not the current one. */
     bool aborted;
-    bool key_lost; /* aborted, but its key may have expired or been displaced since begin_index */
+    uint64_t
+        keys_lost_index; /* aborted: its key may have been removed, if from an entry up to here */
 };
 struct db_batch {
     uint64_t term; /* of the leader; an entry of this term is applied */
@@ -299,7 +299,7 @@ enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not app
  *            ERR_TIMEOUT, ERR_CANCELED (limit), ERR_TOO_BIG (the limit of memory for one write),
  *            ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot be read), ERR_ABORTED
  *            (WIRE_CMD_RESULTS differ): the first write has changed nothing, and its transaction
- *            was rolled back. *why: text for the client.
+ *            was rolled back. *why: the reason, for the client.
  *            ERR_CORRUPT: a page is damaged. ERR_IO: the node must stop.
  *   lane     APPLY */
 int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;

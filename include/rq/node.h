@@ -209,11 +209,13 @@ struct node_answer {
      * in_parts. */
     bool more;
     /* 0, or the reason why the complete request failed: ERR_NOT_LEADER, ERR_NO_LEADER,
-     * ERR_LEADERSHIP_LOST (result unknown), ERR_TIMEOUT (unknown), ERR_FULL, ERR_STALE,
-     * ERR_NOT_READY, ERR_DENIED (by the leader), ERR_RESET / ERR_REFUSED (leader not reachable;
-     * result of a write unknown), ERR_SQL (text is the top-level error). */
+     * ERR_LEADERSHIP_LOST, ERR_TIMEOUT, ERR_FULL, ERR_STALE, ERR_NOT_READY, ERR_DENIED (by the
+     * leader), ERR_RESET / ERR_REFUSED (leader not reachable), ERR_SQL (a top-level error). */
     int rc;
-    const char *text; /* borrowed; error text if rc != 0 */
+    /* If rc != 0. Only `outcome` tells if the request may have written, never rc or a text. */
+    enum wire_outcome outcome;
+    const char *reason; /* borrowed: the cause of the error */
+    const char *text; /* borrowed, for the client: the reason, and a rollback or commit in words */
     /* Borrowed: output of the codec's sink since the last part; empty unless rc is 0. */
     struct slice body;
     uint64_t raft_index;   /* 0: did not go through the log */
@@ -253,10 +255,9 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
  *   COMMIT           When Raft has committed it; the body has no results. With a request error
  *                    and in_transaction: a deferred foreign key is violated, and the transaction
  *                    continues. ERR_ABORTED: nothing was changed. Other errors: as for a write.
- *                    With an idempotency key any node may repeat it: the body is then that of a
- *                    replayed request, or rc is ERR_ABORTED. f.wait_index: an entry that was
- *                    committed before the transaction began. ERR_NOT_FOUND: keys of later entries
- *                    were removed, so the outcome cannot be known any more.
+ *                    With an idempotency key any node may repeat it (f.repeated): the body is then
+ *                    that of a replayed request, or rc is ERR_ABORTED. ERR_NOT_FOUND: keys after
+ *                    f.begin_index were removed, so the outcome cannot be known any more.
  *   ROLLBACK         At once, also for an unknown transaction.
  *   SNAPSHOT, READ   Executed on this node; the level of SNAPSHOT is linearizable or none. All
  *                    statements count in `seen`, also those that fail. After any rc other than 0
@@ -338,9 +339,10 @@ struct node_upload_config {
     void (*taken)(void *ctx);    /* the next chunk can be passed */
     /* rc: 0; ERR_INVALID (the file cannot be loaded, or the entry was refused: nothing changed),
      * ERR_SQL (a statement of SQL text failed: nothing changed), ERR_NOSPC, ERR_NO_LEADER,
-     * ERR_DENIED, … as of node_submit. unknown: it may have been installed nevertheless. why: error
+     * ERR_DENIED, … as of node_submit. outcome: of its installation, if rc != 0. why: error
      * text. served_by: as in struct node_answer. */
-    void (*done)(void *ctx, int rc, bool unknown, const char *why, const char *served_by);
+    void (*done)(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                 const char *served_by);
     /* NULL: SQL text is executed on an empty database. Otherwise it is executed on a copy of the
      * current one, and the load fails if other writes change that meanwhile. But a text of at most
      * load.text_bytes is passed to this function instead of done(); sql: borrowed. */

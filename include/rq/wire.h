@@ -21,8 +21,7 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 4, WIRE_PROTOCOL_MAX = 5 };
-enum { WIRE_PROTOCOL_OF_PROBLEMS = 5 }; /* the first with wire_meta.problem */
+enum { WIRE_PROTOCOL_MIN = 6, WIRE_PROTOCOL_MAX = 6 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -308,6 +307,8 @@ struct wire_forward {
     struct wire_session session;
     enum wire_step step;  /* other than NONE: the kind is REQUEST, and session.own is set */
     uint64_t transaction; /* with a step: a random number, not 0, that the client's node chose */
+    bool repeated;        /* COMMIT with a key: an earlier attempt may have committed */
+    uint64_t begin_index; /* repeated: an entry that was committed before the transaction began */
 };
 int wire_forward_put(struct buf *out, const struct wire_forward *f);
 int wire_forward_get(struct slice body, struct wire_forward *f) MUST_USE;
@@ -321,15 +322,27 @@ struct wire_phases {
     uint64_t wait_ns;   /* submitted → execution began */
     uint64_t run_ns;
 };
+/* What a request that has failed has done to the database. It says nothing of earlier attempts. */
+enum wire_outcome {
+    WIRE_OUTCOME_UNKNOWN,      /* it may be committed, now or later */
+    WIRE_OUTCOME_NOT_EXECUTED, /* it has not reached the writer, or it only reads */
+    WIRE_OUTCOME_ROLLED_BACK,  /* it was ended, and whatever it had changed was taken back */
+    WIRE_OUTCOME_COMMITTED,    /* only its results are missing */
+};
+static inline bool wire_changed_nothing(enum wire_outcome outcome)
+{
+    return outcome == WIRE_OUTCOME_NOT_EXECUTED || outcome == WIRE_OUTCOME_ROLLED_BACK;
+}
 struct wire_forward_answer {
     int32_t rc;
+    enum wire_outcome outcome; /* if rc != 0 */
     /* Rc is 0 and body is a part; the next part follows after a wire_forward_pull. */
     bool more;
     uint64_t raft_index; /* 0: not a log entry */
     struct wire_phases phases;
     struct wire_session session; /* after the request */
     bool in_transaction;         /* the transaction of the request is still open */
-    struct slice text;           /* error text if rc != 0 */
+    struct slice text;           /* node_answer.reason */
     struct slice body;           /* results, as encoded by the api module of the leader */
 };
 int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a);
@@ -396,7 +409,7 @@ int wire_snapshot_res_get(struct slice body, struct wire_snapshot_res *r) MUST_U
  *   32
  *   | key … condition … statements … crc32c |
  *
- *   condition:  flag RESULTS: u32 count, u64 digest, i64 wall ns, u64 unused; flag SEED: 4 u64;
+ *   condition:  flag RESULTS: u32 count, u64 digest, i64 wall ns; flag SEED: 4 u64;
  *               flag IF_INDEX: u64 index;
  *               flag IF: u32 n, n statements: the query and, with flag IS, the expected
  *               rows, each as a statement without text. Its parameters are the values of the row.

@@ -30,7 +30,6 @@ static const struct refusal refusals[] = {
     {0, SIM_ROLLED_BACK, "the transaction was rolled back", ALWAYS},
     {409, SIM_ROLLED_BACK, "", ALWAYS},
     REFUSED("nothing was changed"),
-    REFUSED("has changed nothing"),
 
     UNKNOWN(200, "leadership lost while committing log"),
     UNKNOWN(200, "the outcome of a write is unknown"),

@@ -287,8 +287,6 @@ static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
     if (!out)
         return;
     peer_rpc_fill_member_info(n, &m);
-    if (peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_OF_PROBLEMS)
-        m.problem.len = 0;
     (void)wire_meta_put(out, &m);
     (void)peer_frame_send(n->peers, c);
     n->counters.served.meta_replies++;

@@ -30,22 +30,22 @@ static void upload_notify(struct node_upload *u)
     if (u->notified)
         return;
     u->notified = true;
-    if (u->outcome == 0 && u->pass_text)
+    if (u->final_rc == 0 && u->pass_text)
         u->config.text(u->config.ctx, buf_slice(&u->bytes));
     else
-        u->config.done(u->config.ctx, u->outcome, u->unknown, u->message, u->served_by);
+        u->config.done(u->config.ctx, u->final_rc, u->outcome, u->message, u->served_by);
 }
 
 /* Sets the outcome; only the first one counts. done() is called when the next load may start, or at
  * once if it would otherwise wait for other nodes. */
-static void upload_over(struct node_upload *u, int rc, bool unknown, const char *why)
+static void upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why)
 {
     if (u->over)
         return;
     u->over = true;
     atomic_store(&u->canceled, true);
-    u->outcome = rc;
-    u->unknown = unknown;
+    u->final_rc = rc;
+    u->outcome = outcome;
     (void)snprintf(u->message, sizeof(u->message), "%s",
                    why && why[0] != '\0' ? why : err_text_of(rc));
     if (u->in_flight > 0)
@@ -54,7 +54,7 @@ static void upload_over(struct node_upload *u, int rc, bool unknown, const char 
 
 static void upload_fail(struct node_upload *u, int rc, const char *why)
 {
-    upload_over(u, rc, false, why);
+    upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
 }
 
 static void dropped(void *ctx, const struct node_answer *a)
@@ -91,7 +91,7 @@ static void upload_free(struct node_upload *u)
     ASSERT(!u->job_out && u->in_flight == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
-    if (u->proposed && u->outcome && !u->unknown && n->phase == NODE_OPEN)
+    if (u->proposed && u->final_rc && wire_changed_nothing(u->outcome) && n->phase == NODE_OPEN)
         chunks_drop(u);
     n->upload = NULL;
     upload_notify(u);
@@ -132,13 +132,6 @@ static void job_submit(struct node_upload *u, enum env_lane lane, void (*run)(st
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-/* Returns true if the proposed entry may have been committed in spite of the error. */
-static bool outcome_unknown(int rc)
-{
-    return rc == ERR_LEADERSHIP_LOST || rc == ERR_TIMEOUT || rc == ERR_RESET ||
-           rc == ERR_CANCELED || rc == ERR_NOMEM;
-}
-
 static void served_note(struct node_upload *u, const struct node_answer *a)
 {
     if (!a->served_by)
@@ -177,8 +170,8 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
     served_note(u, a);
     if (error.len > 0)
         (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
-    if (a->rc && u->state == UPLOAD_INSTALLING && outcome_unknown(a->rc)) {
-        upload_over(u, a->rc, true, a->text);
+    if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
+        upload_over(u, a->rc, a->outcome, a->text);
     } else if (a->rc == ERR_NO_LEADER || a->rc == ERR_LEADERSHIP_LOST) {
         leader_lost(u);
     } else if (a->rc) {
@@ -329,7 +322,7 @@ static void copy_start(struct node_upload *u)
 static void text_received(struct node_upload *u)
 {
     if (u->pass_text) {
-        upload_over(u, 0, false, NULL);
+        upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
         return;
     }
     u->written = u->space_checked = 0;
@@ -369,7 +362,7 @@ static void upload_installed(struct node_upload *u)
             snapshot_done(u, rc == ERR_BUSY ? ERR_EXISTS : rc, NULL);
         return;
     }
-    upload_over(u, 0, false, NULL);
+    upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
     upload_progress(u);
 }
 
@@ -545,7 +538,7 @@ void node_upload_cancel(struct node_upload *u)
     u->notified = true;
     if (u->state == UPLOAD_INSTALLING || u->state == UPLOAD_SNAPSHOT)
         return;
-    upload_over(u, ERR_CANCELED, false, NULL);
+    upload_fail(u, ERR_CANCELED, NULL);
     env_turn_schedule(&u->turn);
 }
 
@@ -555,6 +548,8 @@ void node_upload_stop(struct node *n)
 
     if (!u || u->state == UPLOAD_CLOSING)
         return;
-    upload_over(u, ERR_CANCELED, u->state == UPLOAD_INSTALLING, "the node is stopping");
+    upload_over(u, ERR_CANCELED,
+                u->state == UPLOAD_INSTALLING ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+                "the node is stopping");
     upload_end(u);
 }

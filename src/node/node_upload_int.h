@@ -26,8 +26,8 @@ struct node_upload {
     uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
     bool notified; /* done() was called or is not wanted */
     bool over;     /* the outcome below is final: nothing more is proposed */
-    bool unknown;
-    int outcome;
+    int final_rc;
+    enum wire_outcome outcome;
     char message[WIRE_TEXT_MAX + 1];
     enum upload_state state;
     char body_path[DB_PATH_MAX + 32], pages_path[DB_PATH_MAX + 32];

@@ -93,7 +93,8 @@ static void text_loaded(struct api_request *r, const char *served_by)
     api_db_reply(r, &answer);
 }
 
-static void load_done(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
+static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                      const char *served_by)
 {
     struct load_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
@@ -108,10 +109,11 @@ static void load_done(void *ctx, int rc, bool unknown, const char *why, const ch
         text_loaded(r, served_by);
     else if (rc == 0)
         api_db_reply_nothing(r, served_by ? served_by : r->conn->api->adv_addr);
-    else if (unknown)
-        reply_message(
-            r, boot ? 503 : 500, "", why,
-            strstr(why, "is committed") ? "" : ": the database may have been loaded nevertheless");
+    else if (!wire_changed_nothing(outcome))
+        reply_message(r, boot ? 503 : 500, "", why,
+                      outcome == WIRE_OUTCOME_COMMITTED
+                          ? ""
+                          : ": the database may have been loaded nevertheless");
     else if (boot)
         boot_refused(r, rc, why);
     else
@@ -201,8 +203,8 @@ static void upload_begin(struct api_request *r, bool boot)
     op->text = is_text(r->message->body);
     int rc = node_upload_begin(r->conn->api->node, &ask, &op->upload);
     if (rc != 0) {
-        load_done(op, rc, false, rc == ERR_BUSY ? "another load is in progress" : err_text_of(rc),
-                  NULL);
+        load_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
+                  rc == ERR_BUSY ? "another load is in progress" : err_text_of(rc), NULL);
         return;
     }
     op->op.disconnected = load_disconnected;

@@ -293,7 +293,7 @@ static void request_over(struct hrana *h, const struct api_hrana_error *e)
 static void canceled(struct hrana *h, const struct node_answer *a)
 {
     struct api_hrana_error e = error_of_answer(h, a);
-    bool unchanged = a->text && strstr(a->text, "changed nothing");
+    bool unchanged = a->outcome == WIRE_OUTCOME_ROLLED_BACK;
     struct err_text text;
 
     if (h->executed) {

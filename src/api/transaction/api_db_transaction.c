@@ -68,15 +68,14 @@ static struct target target_of(const struct api_request *r)
     return t;
 }
 
-/* Responds to a COMMIT with a key that has failed with the error in *a. */
+/* Responds to a COMMIT with a key that has failed with the error in *a. Its outcome is that of this
+ * attempt only: an earlier one may have committed. */
 static void reply_ask_again(struct api_request *r, const struct node_answer *a)
 {
-    /* Such a text is about this attempt only. An earlier one may have committed. */
-    bool misleads = a->text && strstr(a->text, "nothing was changed");
     struct err_text why;
 
     (void)err_set(&why, 0, "the outcome of the transaction is not known, repeat this request: %s",
-                  a->text && !misleads ? a->text : err_text_of(a->rc));
+                  a->reason ? a->reason : err_text_of(a->rc));
     api_reply_text(r, 503, why.text);
 }
 

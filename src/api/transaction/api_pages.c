@@ -113,6 +113,8 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
               .timeout_ms = api_params_timeout_ms(&r->params),
               .linearizable_timeout_ms = 10000,
               .wait_index = wait_index,
+              .repeated = step == WIRE_STEP_COMMIT,
+              .begin_index = p->request.version.index,
               .payload = buf_slice(&c->payload),
               .user = api_auth_user(r),
               .password = api_auth_password(r),
@@ -163,9 +165,7 @@ static void handle(struct api_request *r, bool writes)
     p->owner = r;
     p->request = q;
     api_conn_cancelable(r->conn);
-    submit(r, p, steps[q.operation],
-           q.operation == WIRE_PAGES_READ || q.operation == WIRE_PAGES_COMMIT ? q.version.index
-                                                                              : 0);
+    submit(r, p, steps[q.operation], q.operation == WIRE_PAGES_READ ? q.version.index : 0);
 }
 
 void api_pages_read(struct api_request *r)

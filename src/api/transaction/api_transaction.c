@@ -68,7 +68,8 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
     int rc = payload_empty(&c->payload, key);
     struct node_request request = request_of(ask, number, step, buf_slice(&c->payload));
 
-    request.f.wait_index = begin_index;
+    request.f.repeated = step == WIRE_STEP_COMMIT;
+    request.f.begin_index = begin_index;
     return rc ? rc : submit(c->api, &request, ask->reply, c, &ask->request->ticket);
 }
 
@@ -204,20 +205,19 @@ void api_transaction_end(struct api_transaction *t)
 static void fail(struct api_transaction *t, const char *reason)
 {
     state_leave(t, API_TRANSACTION_FAILED);
-    (void)err_set(&t->why, 0, "the transaction was rolled back%s: %s",
-                  strstr(reason, "nothing was changed") ? "" : ", and nothing was changed", reason);
+    (void)err_set(&t->why, 0, "the transaction was rolled back, and nothing was changed: %s",
+                  reason);
 }
 
 /* The request has ended the transaction with the error in *a. Adapts *a for the client. */
 static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
-    const char *text = a->text && a->text[0] ? a->text : err_text_of(a->rc);
-
-    fail(t, text);
-    if (a->rc == ERR_ABORTED)
-        (void)err_set(&t->why, 0, "%s", text); /* it states the consequence already */
+    fail(t, a->reason ? a->reason : err_text_of(a->rc));
+    if (a->rc == ERR_ABORTED && a->text)
+        (void)err_set(&t->why, 0, "%s", a->text); /* it states the consequence already */
     else if (a->rc != ERR_SQL && a->rc != ERR_DENIED && a->rc != ERR_CANCELED)
         a->rc = ERR_ABORTED;
+    a->outcome = WIRE_OUTCOME_ROLLED_BACK;
     a->text = t->why.text;
 }
 
@@ -264,7 +264,6 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     if (step == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
     request.seen = t->seen;
-    request.f.wait_index = step == WIRE_STEP_COMMIT ? INT64_MAX : 0; /* it is the first COMMIT */
     *now = (struct node_answer){.rc = submit(t->api, &request, replied, t, &ask->request->ticket)};
     if (now->rc)
         return false;
@@ -294,8 +293,8 @@ static bool writer_acquire(struct api_transaction *t, const struct api_transacti
     buf_init(&payload, LIMIT_ENTRY_BYTES);
     *now = (struct node_answer){
         .rc = ERR_SQL,
-        .text = "its reads are too many or too slow to repeat them before its first "
-                "write; begin it in mode write (BEGIN IMMEDIATE)"};
+        .reason = "its reads are too many or too slow to repeat them before its first "
+                  "write; begin it in mode write (BEGIN IMMEDIATE)"};
     bool sent = reads_repeat(t, statements, &payload) == 0 &&
                 step_submit(t, ask, WIRE_STEP_BEGIN, buf_slice(&payload), now);
     buf_fini(&payload);
@@ -304,18 +303,11 @@ static bool writer_acquire(struct api_transaction *t, const struct api_transacti
     return sent;
 }
 
-/* Returns true if the error of a COMMIT shows that it was not proposed. */
-static bool changed_nothing(int rc)
-{
-    return rc == ERR_ABORTED || rc == ERR_SQL || rc == ERR_NOSPC || rc == ERR_NOMEM ||
-           rc == ERR_NO_LEADER || rc == ERR_NOT_LEADER || rc == ERR_DENIED;
-}
-
 static void commit_replied(struct api_transaction *t, struct node_answer *a)
 {
     if (a->rc == 0 && !a->in_transaction) {
         state_leave(t, API_TRANSACTION_COMMITTED);
-    } else if (changed_nothing(a->rc)) {
+    } else if (a->rc && wire_changed_nothing(a->outcome)) {
         fail_by(t, a);
     } else if (a->rc) {
         state_leave(t, API_TRANSACTION_UNKNOWN);

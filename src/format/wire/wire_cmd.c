@@ -109,7 +109,6 @@ void wire_cmd_results(struct buf *b, const struct wire_results *r)
     wire_give_u32(b, r->count);
     wire_give_u64(b, r->digest);
     wire_give_u64(b, (uint64_t)r->wall_ns);
-    wire_give_u64(b, 0);
     for (size_t i = 0; r->uses_seed && i < WIRE_SEED_WORDS; i++)
         wire_give_u64(b, r->seed.words[i]);
     if (b->failed)
@@ -358,7 +357,6 @@ static void condition_take(struct wire_reader *r, struct wire_cmd *c)
         c->results.count = wire_take_u32(r);
         c->results.digest = wire_take_u64(r);
         c->results.wall_ns = (int64_t)wire_take_u64(r);
-        wire_take_zeros(r, 8);
         c->results.uses_seed = (c->flags & WIRE_CMD_SEED) != 0;
         for (size_t i = 0; c->results.uses_seed && i < WIRE_SEED_WORDS; i++)
             c->results.seed.words[i] = wire_take_u64(r);

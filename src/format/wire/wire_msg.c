@@ -33,7 +33,7 @@
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
 enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_PROBLEM = 8 };
-enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2 };
+enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
@@ -339,7 +339,8 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u8(out, (uint8_t)f->kind);
     wire_give_u8(out, (uint8_t)f->level);
     wire_give_u8(out,
-                 (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0)));
+                 (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
+                           (f->repeated ? FLAG_REPEATED : 0)));
     wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
     wire_give_u64(out, f->timeout_ms);
@@ -347,6 +348,8 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u64(out, f->db_timeout_ns);
     wire_give_u64(out, f->wait_index);
     wire_give_u64(out, f->transaction);
+    if (f->repeated)
+        wire_give_u64(out, f->begin_index);
     give_session(out, &f->session);
     wire_give_text(out, f->user, WIRE_USER_MAX);
     wire_give_text(out, f->password, WIRE_PASSWORD_MAX);
@@ -360,7 +363,8 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t kind = wire_take_u8(&r);
     uint8_t level = wire_take_u8(&r);
 
-    uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS);
+    uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED);
+    f->repeated = (flags & FLAG_REPEATED) != 0;
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
     uint8_t step = wire_take_u8(&r);
@@ -370,6 +374,7 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     f->db_timeout_ns = wire_take_u64(&r);
     f->wait_index = wire_take_u64(&r);
     f->transaction = wire_take_u64(&r);
+    f->begin_index = f->repeated ? wire_take_u64(&r) : 0;
     take_session(&r, &f->session);
     f->user = wire_take_text(&r, WIRE_USER_MAX);
     f->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
@@ -392,6 +397,7 @@ int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a
     wire_give_u16(out, wire_rc_put(a->rc));
     wire_give_u8(
         out, (uint8_t)((a->more ? FLAG_MORE : 0) | (a->in_transaction ? FLAG_IN_TRANSACTION : 0)));
+    wire_give_u8(out, (uint8_t)a->outcome);
     give_session(out, &a->session);
     wire_give_u64(out, a->raft_index);
     wire_give_u64(out, a->phases.queue_ns);
@@ -413,6 +419,7 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     uint8_t flags = wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION);
     a->more = (flags & FLAG_MORE) != 0;
     a->in_transaction = (flags & FLAG_IN_TRANSACTION) != 0;
+    a->outcome = (enum wire_outcome)wire_take_u8(&r);
     take_session(&r, &a->session);
     a->raft_index = wire_take_u64(&r);
     a->phases.queue_ns = wire_take_u64(&r);
@@ -423,7 +430,7 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     a->phases.run_ns = wire_take_u64(&r);
     a->text = take_bytes(&r);
     a->body = take_bytes(&r);
-    if (a->rc != 0 && a->more)
+    if ((a->rc != 0 && a->more) || a->outcome > WIRE_OUTCOME_COMMITTED)
         r.bad = true;
     return wire_reader_end(&r);
 }

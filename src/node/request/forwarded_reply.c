@@ -81,7 +81,7 @@ static void answer_over(struct forwarded_reply *r, bool sent)
     if (!sent) {
         peer_conn_close(r->node->peers, r->conn);
         reply_drop(r);
-    } else if (!r->more) {
+    } else if (!r->answer.more) {
         reply_over(r);
     }
 }
@@ -92,7 +92,7 @@ static void unsent_send(struct forwarded_reply *r)
     struct slice left = buf_slice(&r->unsent);
     size_t max = frame_bytes(n);
 
-    if (r->rc == 0 && left.len > max) {
+    if (r->answer.rc == 0 && left.len > max) {
         struct slice chunk = slice_of(left.data, max);
         if (peer_send(n->peers, r->conn, WIRE_FORWARD_PART, r->stream, chunk)) {
             answer_over(r, false);
@@ -104,15 +104,9 @@ static void unsent_send(struct forwarded_reply *r)
                        &r->link); /* the replies on one connection take turns */
         return;
     }
-    struct wire_forward_answer a = {
-        .rc = r->rc,
-        .more = r->more,
-        .raft_index = r->raft_index,
-        .phases = r->phases,
-        .session = r->session,
-        .in_transaction = r->in_transaction,
-    };
-    *(r->rc ? &a.text : &a.body) = left;
+    struct wire_forward_answer a = r->answer;
+    a.text = a.body = slice_of(NULL, 0);
+    *(r->answer.rc ? &a.text : &a.body) = left;
     bool sent = answer_send(r, &a);
     buf_reset(&r->unsent, 0);
     answer_over(r, sent);
@@ -142,11 +136,6 @@ void forwarded_reply_on_drained(struct node *n, peer_conn c)
 
 static void unsent_begin(struct forwarded_reply *r, const struct wire_forward_answer *a)
 {
-    r->rc = a->rc;
-    r->raft_index = a->raft_index;
-    r->phases = a->phases;
-    r->session = a->session;
-    r->in_transaction = a->in_transaction;
     if (!peer_conns_find(r->node, r->conn)) {
         reply_drop(r); /* a lost connection never becomes idle */
         return;
@@ -173,11 +162,12 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
         .phases = a->phases,
         .session = a->session,
         .in_transaction = a->in_transaction,
-        .text = a->text ? slice_str(a->text) : slice_of(NULL, 0),
+        .outcome = a->outcome,
+        .text = a->rc ? slice_str(a->reason) : slice_of(NULL, 0),
         .body = a->body,
     };
 
-    r->more = a->more;
+    r->answer = answer;
     buf_reset(&r->unsent, 0); /* the request failed while a part was being sent */
     list_remove(&r->link);
     list_push_back(&r->node->request.forwarded_replies, &r->link);

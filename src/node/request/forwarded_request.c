@@ -44,7 +44,7 @@ static void member_reply_send(const struct incoming_request *s, const struct nod
     struct wire_answer answer = {
         .rc = a->rc,
         .cluster_id = s->node->cluster_id,
-        .text = slice_str(a->text ? a->text : ""),
+        .text = slice_str(a->reason ? a->reason : ""),
     };
     ASSERT(kinds[s->kind] != 0);
     struct buf *out = peer_frame_begin(s->node->peers, s->conn, kinds[s->kind], s->stream);
@@ -72,7 +72,8 @@ static void incoming_end(struct incoming_request *s, const struct node_answer *a
 
 static void incoming_fail(struct incoming_request *s, int rc)
 {
-    struct node_answer a = {.rc = rc, .text = err_text_of(rc)};
+    struct node_answer a = {
+        .rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED, .reason = err_text_of(rc)};
     incoming_end(s, &a);
 }
 
@@ -111,7 +112,7 @@ static void run_forward(struct incoming_request *s, struct slice body)
 
 static void member_request_done(void *ctx, int rc, const char *why)
 {
-    struct node_answer a = {.rc = rc, .text = why};
+    struct node_answer a = {.rc = rc, .reason = why};
     incoming_end(ctx, &a);
 }
 

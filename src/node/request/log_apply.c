@@ -133,8 +133,7 @@ void log_apply_finished(struct node *n)
     a->busy = true; /* not set if the caller has used log_apply_run */
     if (a->rc == ERR_CORRUPT && n->events->damaged(n, a->why.text)) {
         /* The repair copies a database that contains these entries, or they follow. */
-        log_apply_abandon(n, ERR_LEADERSHIP_LOST,
-                          "the database of this node is damaged; the write is committed");
+        log_apply_abandon(n, ERR_LEADERSHIP_LOST, "the database of this node is damaged");
         n->events->job_ended(n);
         return;
     }

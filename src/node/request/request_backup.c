@@ -193,13 +193,13 @@ static const char *cancel_reason(const struct node *n)
 static void over(struct request_pending *w)
 {
     struct node *n = w->node;
-    struct node_answer a = {.rc = w->rc};
+    struct node_answer a = {.rc = w->rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
 
     ASSERT(w->rc != DB_MORE && !w->in_lane);
     n->counters.backups += w->rc == 0;
     n->counters.backups_failed += w->rc != 0;
     if (w->rc)
-        a.text = w->why.text[0] ? w->why.text : err_text_of(w->rc);
+        a.reason = w->why.text;
     else
         a.body = buf_slice(&w->out);
     a.phases.run_ns = w->read.run_ns;

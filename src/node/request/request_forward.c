@@ -19,10 +19,8 @@ static uint32_t forward_stream(const struct request_pending *w)
  * connected leader is still working on it. */
 static uint64_t answer_limit_ms(const struct request_pending *w)
 {
-    bool reads = w->args.f.kind == WIRE_QUERY || w->args.f.kind == WIRE_BACKUP;
-
-    return w->args.waits_while_connected && !reads ? (uint64_t)LIMIT_WRITE_QUEUED_MS
-                                                   : w->args.f.timeout_ms;
+    return w->args.waits_while_connected && request_may_write(w) ? (uint64_t)LIMIT_WRITE_QUEUED_MS
+                                                                 : w->args.f.timeout_ms;
 }
 
 static int pull_send(struct node *n, peer_conn c, uint32_t stream, struct wire_forward_pull p)
@@ -54,7 +52,7 @@ static bool forward_send(struct request_pending *w, peer_conn c, struct buf *out
 
     /* The leader stops waiting slightly earlier than this node, so that its error text reaches the
      * client. */
-    if (f.wait_index && !f.step)
+    if (f.wait_index)
         f.timeout_ms -= f.timeout_ms / 8;
     (void)wire_forward_put(out, &f);
     if (peer_frame_send(n->peers, c))
@@ -145,7 +143,7 @@ void request_forward_next_part(struct request_pending *w)
 /* The leader has executed the request, but its reply cannot be used. */
 static void answer_unusable(struct request_pending *w, int rc, const char *text)
 {
-    if (w->args.f.kind == WIRE_QUERY || w->args.f.kind == WIRE_BACKUP)
+    if (!request_may_write(w))
         request_pending_fail(w, rc, text);
     else
         request_pending_fail(w, ERR_RESET, NODE_REPLY_LOST_TEXT);
@@ -213,7 +211,8 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
     struct node_answer a = {
         .more = got.more,
         .rc = got.rc,
-        .text = got.rc ? text : NULL,
+        .outcome = got.outcome,
+        .reason = text,
         .body = buf_len(&w->out) > 0 ? buf_slice(&w->out) : got.body,
         .raft_index = got.raft_index,
         .served_by = m ? m->addr : "",
@@ -244,7 +243,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
  * part of the result. A REQUEST may write. */
 static bool may_repeat(const struct request_pending *w)
 {
-    return (w->args.f.kind == WIRE_QUERY || w->args.f.kind == WIRE_BACKUP) && !w->parts_end_ns;
+    return !request_may_write(w) && !w->parts_end_ns;
 }
 
 void request_forward_on_disconnect(struct node *n, peer_conn c)

@@ -150,13 +150,22 @@ static inline enum wire_cmd_kind request_command(const struct request_pending *w
     return w->args.f.kind < WIRE_BACKUP ? wire_cmd_kind_of(w->args.f.payload) : 0;
 }
 
+static inline bool request_may_write(const struct request_pending *w)
+{
+    return w->args.f.kind != WIRE_QUERY && w->args.f.kind != WIRE_BACKUP;
+}
+
 /* Returns NULL if a limit is reached or memory is short; *rc has the reason. */
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc);
 struct request_pending *request_pending_find(struct node *n, uint64_t ticket); /* NULL: ended */
-/* These three end the request. It is freed now, or when its job has ended. */
+/* These four end the request. It is freed now, or when its job has ended. An answer with an error
+ * needs an outcome; its text is made here. A reason may be NULL. */
 void request_pending_reply(struct request_pending *w, const struct node_answer *a);
-void request_pending_fail(struct request_pending *w, int rc, const char *text);
+/* The outcome follows from the state of the request. */
+void request_pending_fail(struct request_pending *w, int rc, const char *reason);
+/* The outcome is ROLLED_BACK: the client is told that nothing was changed. */
+void request_pending_abort(struct request_pending *w, int rc, const char *reason);
 void request_pending_discard(struct request_pending *w);
 void request_pending_free(struct request_pending *w);
 /* Replies, but the request stays until it is failed or discarded, which the client may do in the
@@ -215,7 +224,7 @@ void request_write_on_step_down(struct node *n);
 void request_write_resume(struct node *n);
 /* Replies to the requests of applied entries. entries: the last ones; count 0 after a snapshot. */
 void request_write_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
-/* Fails the requests of the entries up to index. */
+/* Fails the requests of the committed entries up to index. */
 void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text);
 
 /* ---- request_read.c, read_long.c, wal_limit.c ------------------------------------------------ */
@@ -384,13 +393,8 @@ struct forwarded_reply {
     uint32_t stream;
     uint64_t ticket;
     enum forwarded_reply_state state;
-    int rc;
-    bool more;
-    uint64_t raft_index;
-    struct wire_phases phases;
-    struct wire_session session;
-    bool in_transaction;
-    struct buf unsent; /* SENDING: the body, or the text of rc */
+    struct wire_forward_answer answer; /* the last one; its text and body are not valid */
+    struct buf unsent;                 /* SENDING: the body, or the text of rc */
     void (*over)(struct forwarded_reply *r);
 };
 

@@ -70,7 +70,7 @@ static int writer_wait(struct request_pending *w, struct err_text *t)
     if (transactions && now_ns - w->submitted_ns >= limit_ns)
         return err_set(t, ERR_BUSY,
                        "database is locked: other transactions have used the writer for "
-                       "too long (-tx-busy-timeout); nothing was changed");
+                       "too long (-tx-busy-timeout)");
     if (n->view.role != RAFT_LEADER || n->view.transferring || !works ||
         now_ns - w->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
         return err_set(t, ERR_TIMEOUT, "timed out enqueuing operation");
@@ -145,7 +145,10 @@ static void timed_out(struct env_timer *timer)
         (void)err_set(&t, rc, "timed out; the outcome of a write is unknown");
         break;
     }
-    request_pending_fail(w, rc, t.text);
+    if (rc == ERR_BUSY)
+        request_pending_abort(w, rc, t.text);
+    else
+        request_pending_fail(w, rc, t.text);
 }
 
 void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns)
@@ -338,14 +341,59 @@ static void release(struct request_pending *w)
     }
 }
 
+/* The other outcomes add nothing, because clients of rqlite compare those texts. */
+NOINLINE static void error_reply(struct request_pending *w, struct node_answer a)
+{
+    const char *consequence = a.outcome == WIRE_OUTCOME_COMMITTED     ? "; the write is committed"
+                              : a.outcome != WIRE_OUTCOME_ROLLED_BACK ? ""
+                              : a.rc == ERR_ABORTED
+                                  ? "; nothing was changed: repeat the transaction"
+                                  : "; nothing was changed";
+    struct err_text text;
+
+    if (!a.reason || !a.reason[0])
+        a.reason = err_text_of(a.rc);
+    (void)err_set(&text, 0, "%.*s%s", (int)(sizeof(text.text) - 1 - strlen(consequence)), a.reason,
+                  consequence);
+    a.text = text.text;
+    w->reply(w->ctx, &a);
+}
+
 void request_pending_reply(struct request_pending *w, const struct node_answer *a)
 {
     ASSERT(!w->replying);
     if (w->client < CLIENT_ANSWERED) {
         w->client = CLIENT_ANSWERED;
-        w->reply(w->ctx, a);
+        if (a->rc)
+            error_reply(w, *a);
+        else
+            w->reply(w->ctx, a);
     }
     release(w);
+}
+
+/* Returns true if the request is with the writer, in the log, or at another node. */
+static bool may_take_effect(const struct request_pending *w)
+{
+    return request_may_write(w) &&
+           ((w->state == REQUEST_EXECUTE && w->in_lane) || w->state == REQUEST_PROPOSED ||
+            (w->state == REQUEST_FORWARD && w->forward.conn));
+}
+
+void request_pending_fail(struct request_pending *w, int rc, const char *reason)
+{
+    const enum wire_outcome outcome =
+        may_take_effect(w) ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED;
+
+    ASSERT(rc != 0);
+    request_pending_reply(w, &(struct node_answer){.rc = rc, .outcome = outcome, .reason = reason});
+}
+
+void request_pending_abort(struct request_pending *w, int rc, const char *reason)
+{
+    ASSERT(rc != 0 && !may_take_effect(w));
+    request_pending_reply(
+        w, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_ROLLED_BACK, .reason = reason});
 }
 
 void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a)
@@ -412,10 +460,4 @@ void request_pending_next_part(struct request_pending *w)
     ASSERT(w->client == CLIENT_READING_PART);
     w->client = CLIENT_WAITING;
     arm_within(w, w->args.f.timeout_ms);
-}
-
-void request_pending_fail(struct request_pending *w, int rc, const char *text)
-{
-    struct node_answer a = {.rc = rc, .text = text ? text : err_text_of(rc)};
-    request_pending_reply(w, &a);
 }

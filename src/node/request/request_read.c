@@ -198,14 +198,16 @@ static void read_run_end(struct env_job *job)
 
 void request_read_reply(struct request_pending *w)
 {
-    struct node_answer a = {
-        .rc = w->rc, .raft_index = w->strong_index, .session = w->args.f.session};
+    struct node_answer a = {.rc = w->rc,
+                            .outcome = WIRE_OUTCOME_NOT_EXECUTED,
+                            .raft_index = w->strong_index,
+                            .session = w->args.f.session};
 
     if (w->rc == 0 && w->out.failed) {
         a.rc = w->out.failed;
-        a.text = a.rc == ERR_TOO_BIG ? "the result is larger than the limit" : err_text_of(a.rc);
+        a.reason = a.rc == ERR_TOO_BIG ? "the result is larger than the limit" : NULL;
     } else if (w->rc) {
-        a.text = w->why.text[0] ? w->why.text : err_text_of(w->rc);
+        a.reason = w->why.text;
     } else {
         a.body = buf_slice(&w->out);
     }
@@ -466,10 +468,9 @@ void request_read_step(struct request_pending *w)
 
     ASSERT(w->args.f.step >= WIRE_STEP_SNAPSHOT && !w->reader);
     if (!first && !last) {
-        request_pending_fail(w, ERR_ABORTED,
-                             "the snapshot of the transaction has ended: it was open for too long "
-                             "while others wrote, or the database was replaced; nothing was "
-                             "changed: repeat the transaction");
+        request_pending_abort(w, ERR_ABORTED,
+                              "the snapshot of the transaction has ended: it was open for too long "
+                              "while others wrote, or the database was replaced");
         return;
     }
     if (last) {

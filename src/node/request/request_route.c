@@ -28,20 +28,18 @@ void node_abandon(struct node *n, uint64_t ticket)
 
 void node_cancel(struct node *n, uint64_t ticket)
 {
-    static const char text[] =
-        "the request was canceled, and has changed nothing: the client closed its "
-        "side of the connection before the answer came";
+    static const char text[] = "the request was canceled: the client closed its "
+                               "side of the connection before the answer came";
     struct request_pending *w = request_pending_find(n, ticket);
 
     if (!w || w->client >= CLIENT_ANSWERED || w->state == REQUEST_PROPOSED)
         return;
-    if (w->state == REQUEST_FORWARD && w->args.f.kind != WIRE_QUERY &&
-        w->args.f.kind != WIRE_BACKUP)
+    if (w->state == REQUEST_FORWARD && request_may_write(w))
         request_forward_cancel(w); /* the leader knows if the request is in the log */
     else if (w->state == REQUEST_EXECUTE)
         request_pending_interrupt(w, ERR_CANCELED, text);
     else
-        request_pending_fail(w, ERR_CANCELED, text);
+        request_pending_abort(w, ERR_CANCELED, text);
 }
 
 void node_request_next_part(struct node *n, uint64_t ticket)

@@ -3,7 +3,7 @@
  * called; requests store nothing for it. LOOP. */
 #include "node_int.h"
 
-static const char ended_text[] = "the request was ended by an operator, and has changed nothing";
+static const char ended_text[] = "the request was ended by an operator";
 
 /* Tickets repeat after a restart. With the time, an old id does not select a new request. */
 static uint64_t id_of(const struct request_pending *w)
@@ -120,6 +120,6 @@ int node_running_end(struct node *n, uint64_t id, struct err_text *why)
     if (w->state == REQUEST_EXECUTE)
         request_pending_interrupt(w, ERR_SQL, ended_text);
     else
-        request_pending_fail(w, ERR_SQL, ended_text);
+        request_pending_abort(w, ERR_SQL, ended_text);
     return 0;
 }

@@ -100,7 +100,7 @@ void request_write_again(struct request_pending *w)
     if (w->client == CLIENT_GONE) {
         request_pending_free(w);
     } else if (w->cancel_rc) {
-        request_pending_fail(w, w->cancel_rc, w->cancel_text);
+        request_pending_abort(w, w->cancel_rc, w->cancel_text);
     } else if (n->phase != NODE_OPEN) {
         request_pending_fail(w, ERR_CANCELED, "the node is stopping");
     } else {
@@ -237,16 +237,18 @@ static void write_reply(struct request_pending *w, uint64_t now_ns)
     request_pending_phases(w, now_ns, &a.phases);
     if (w->rc == ERR_NOT_FOUND) {
         a.rc = ERR_NOT_FOUND;
-        a.text = "the outcome of the transaction cannot be known any more: its idempotency key may "
-                 "have expired, or later keys may have displaced it";
+        a.reason =
+            "the outcome of the transaction cannot be known any more: its idempotency key may "
+            "have expired, or later keys may have displaced it";
     } else if (w->rc == ERR_ABORTED) {
         a.rc = ERR_ABORTED;
-        a.text = wire_cmd_is_pages(w->args.f.payload, NULL)
-                     ? "conflict: another client has written; nothing was changed"
-                     : w->cancel_text;
+        a.outcome = WIRE_OUTCOME_ROLLED_BACK;
+        a.reason = wire_cmd_is_pages(w->args.f.payload, NULL)
+                       ? "conflict: another client has written"
+                       : w->cancel_text;
     } else if (!w->sink || w->out.failed) {
         a.rc = ERR_RESET;
-        a.text = NODE_REPLY_LOST_TEXT;
+        a.reason = NODE_REPLY_LOST_TEXT;
     } else {
         a.body = buf_slice(&w->out);
     }
@@ -294,7 +296,12 @@ void request_write_fail_through(struct node *n, uint64_t index, int rc, const ch
 {
     for (struct request_pending *w; (w = first_of(&n->request.proposed)) && w->index <= index;) {
         list_remove(&w->link);
-        request_pending_fail(w, rc, text);
+        if (request_may_write(w) && w->rc == 0)
+            request_pending_reply(
+                w,
+                &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_COMMITTED, .reason = text});
+        else
+            request_pending_fail(w, rc, text);
     }
 }
 

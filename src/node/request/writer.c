@@ -71,7 +71,8 @@ void writer_on_appended(struct node *n)
         struct request_pending *w = x->requests[i];
         w->in_lane = false;
         w->args.f.session = x->writes[i].session_after;
-        w->rc = x->writes[i].key_lost ? ERR_NOT_FOUND : x->writes[i].aborted ? ERR_ABORTED : 0;
+        bool key_lost = w->args.f.repeated && x->writes[i].keys_lost_index > w->args.f.begin_index;
+        w->rc = key_lost ? ERR_NOT_FOUND : x->writes[i].aborted ? ERR_ABORTED : 0;
         if (w->client == CLIENT_GONE)
             request_pending_free(w);
         else
@@ -134,11 +135,11 @@ static void request_refuse(struct node *n, struct request_pending *w)
     if (w->client == CLIENT_GONE)
         request_pending_free(w);
     else if (x->rc == ERR_CANCELED && w->cancel_rc)
-        request_pending_fail(w, w->cancel_rc, w->cancel_text);
+        request_pending_abort(w, w->cancel_rc, w->cancel_text);
     else if (x->rc == ERR_CANCELED && ending)
-        request_pending_fail(w, ERR_ABORTED, ending);
-    else /* not ERR_TIMEOUT and the like: those mean that the outcome is unknown */
-        request_pending_fail(w, may_succeed_later(x->rc) ? x->rc : ERR_SQL, x->why.text);
+        request_pending_abort(w, ERR_ABORTED, ending);
+    else /* the write queue repeats a request after errors other than ERR_SQL */
+        request_pending_abort(w, may_succeed_later(x->rc) ? x->rc : ERR_SQL, x->why.text);
 }
 
 /* Nothing was changed. The first request has the blame, or all that were executed. */
@@ -170,7 +171,7 @@ static void step_reply(struct writer *x)
     struct request_pending *w = x->requests[--x->count];
     struct node_answer a = {
         .rc = w->out.failed,
-        .text = w->out.failed == ERR_TOO_BIG ? "the result is larger than the limit" : NULL,
+        .reason = w->out.failed == ERR_TOO_BIG ? "the result is larger than the limit" : NULL,
         .body = w->out.failed ? slice_of(NULL, 0) : buf_slice(&w->out),
         .session = x->writes[0].session_after,
         .in_transaction = x->batch.in_transaction};
@@ -269,7 +270,6 @@ static void take(struct node *n, struct list *queue)
         .limit = request_pending_db_limit(w),
         .session = w->args.f.session,
         .step = w->args.f.step,
-        .begin_index = w->args.f.wait_index,
         .transaction = w->args.f.transaction};
     x->requests[x->count++] = w;
 }

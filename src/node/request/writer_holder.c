@@ -5,13 +5,12 @@
  * config.transaction.idle_ms without a request, or after hold_ms in total. */
 #include "node_int.h"
 
-#define REPEAT "; nothing was changed: repeat the transaction"
-static const char unknown_text[] = "the transaction has ended, or the leader has changed" REPEAT;
+static const char unknown_text[] = "the transaction has ended, or the leader has changed";
 static const char idle_text[] =
-    "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle)" REPEAT;
+    "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle)";
 static const char long_text[] = "the transaction was rolled back: other writes waited too long for "
-                                "it (-tx-lock-timeout)" REPEAT;
-static const char unreachable_text[] = "the leader has lost contact with this node" REPEAT;
+                                "it (-tx-lock-timeout)";
+static const char unreachable_text[] = "the leader has lost contact with this node";
 
 static const char *end_reason(const struct writer_holder *h, uint64_t transaction)
 {
@@ -50,7 +49,7 @@ static void roll_back(struct request_pending *w)
         /* A COMMIT that waits here asks for the outcome of an earlier one. */
         if (first->args.f.transaction == w->args.f.transaction &&
             first->args.f.step == WIRE_STEP_BEGIN) {
-            request_pending_fail(first, ERR_ABORTED, unknown_text);
+            request_pending_abort(first, ERR_ABORTED, unknown_text);
             break;
         }
     }
@@ -79,7 +78,7 @@ void writer_holder_dispatch(struct request_pending *w)
         w->cancel_text = end_reason(h, w->args.f.transaction);
         request_write_queue(w, &h->waiting);
     } else {
-        request_pending_fail(w, ERR_ABORTED, end_reason(h, w->args.f.transaction));
+        request_pending_abort(w, ERR_ABORTED, end_reason(h, w->args.f.transaction));
     }
 }
 
@@ -123,7 +122,7 @@ static void unreachable_waiters_fail(struct node *n)
         next = l->next;
         if (w->args.f.step == WIRE_STEP_BEGIN && w->args.origin &&
             !member_has_recent_contact(n, w->args.origin))
-            request_pending_fail(w, ERR_ABORTED, unreachable_text);
+            request_pending_abort(w, ERR_ABORTED, unreachable_text);
     }
 }
 

@@ -79,7 +79,7 @@ static void replaced(struct snapshot_task *t)
     ASSERT(r->step == REPLACE_APPLY);
     space_probed(t);
     if (r->lacks_space) {
-        if (!given_back(n, "the write is committed; it was not applied here yet"))
+        if (!given_back(n, "the entry was not applied here yet"))
             stall(n);
         return;
     }
@@ -114,7 +114,7 @@ static void readers_closed(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
-    if (!given_back(n, "the write is committed; it was not applied here yet"))
+    if (!given_back(n, "the entry was not applied here yet"))
         snapshot_tasks_submit(n, t, ENV_LANE_APPLY, replace_run, replaced);
 }
 
@@ -142,8 +142,7 @@ static void stall(struct node *n)
     env_error(n->env, "store", "%s", r->stall.text);
     step_set(n, REPLACE_STALLED);
     env_timer_arm(&r->timer, 0);
-    (void)err_set(&why, ERR_TIMEOUT,
-                  "the write is committed; it is applied here after a snapshot: %s", obstacle);
+    (void)err_set(&why, ERR_TIMEOUT, "the entry is applied here after a snapshot: %s", obstacle);
     log_apply_abandon(n, ERR_TIMEOUT, why.text);
     request_write_refuse_all(n, ERR_NOT_READY, r->stall.text);
     request_read_start_next(n);
@@ -183,8 +182,7 @@ void main_file_replace_progress(struct node *n)
     struct main_file_replace *r = &n->snapshot.replace;
 
     if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || n->request.apply.busy ||
-        r->task.queued ||
-        given_back(n, "the write is committed; the database of this node is being replaced"))
+        r->task.queued || given_back(n, "the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
         stalled_progress(n);

@@ -295,10 +295,11 @@ static void load_taken(void *ctx)
     env_task_run(&r->task, ENV_LANE_READ, read_run, part_read);
 }
 
-static void load_over(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
+static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                      const char *served_by)
 {
     struct auto_restore *r = ctx;
-    (void)unknown;
+    (void)outcome;
     (void)served_by;
     r->upload = NULL;
     if (rc == 0) {

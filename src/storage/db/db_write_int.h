@@ -78,7 +78,7 @@ int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wi
                          struct db_key *found, struct db_sink **sink);
 /* Keep the outcome that *sink received until its entry is made. */
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
-/* A COMMIT with an unknown key cannot succeed: sets w->aborted and w->key_lost. */
+/* A COMMIT with an unknown key cannot succeed: sets w->aborted and w->keys_lost_index. */
 int db_idempotency_abort(struct db *d, struct db_write *w, const struct db_key *found);
 bool db_idempotency_is_pending(const struct db *d, struct slice key);
 int db_idempotency_store(struct db *d); /* all pending ones */

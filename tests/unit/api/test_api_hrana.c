@@ -286,7 +286,8 @@ static void step_succeeded(enum wire_step step)
 static void step_failed_with(enum wire_step step, int rc)
 {
     records_begin();
-    step_replied(step, (struct node_answer){.rc = rc, .text = "the reason"});
+    step_replied(step,
+                 (struct node_answer){.rc = rc, .reason = "the reason", .text = "the reason"});
 }
 
 static void test_a_stream_has_its_own_session(void **state)

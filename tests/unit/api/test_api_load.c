@@ -44,7 +44,8 @@ static void expect_uploaded(const char *bytes)
 static void done(int rc, bool unknown, const char *why, const char *served_by)
 {
     fake.uploading = false;
-    fake.upload.done(fake.upload.ctx, rc, unknown, why, served_by);
+    fake.upload.done(fake.upload.ctx, rc,
+                     unknown ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED, why, served_by);
 }
 
 static void test_file_is_passed_as_the_node_consumes_it(void **state)

@@ -40,6 +40,7 @@ static const char *answer(enum wire_step step, struct node_answer a)
     assert_true(fake.last.f.session.own);
     fake.reply = NULL;
     a.session.own = true;
+    a.reason = a.text;
     reply(fake.reply_ctx, &a);
     return fake_written(&conn);
 }
@@ -212,6 +213,19 @@ static void test_an_unknown_outcome_is_not_a_409(void **state)
                   "repeated without a leader");
 }
 
+static void test_the_outcome_decides_what_a_failed_commit_reports(void **state)
+{
+    (void)state;
+    for (enum wire_outcome outcome = 0; outcome <= WIRE_OUTCOME_COMMITTED; outcome++) {
+        begin_writing();
+        post("/commit", "", "");
+        expect_starts(
+            answer(WIRE_STEP_COMMIT, (struct node_answer){.rc = ERR_TIMEOUT, .outcome = outcome}),
+            outcome == WIRE_OUTCOME_UNKNOWN || outcome == WIRE_OUTCOME_COMMITTED ? 200 : 409,
+            "the same error");
+    }
+}
+
 static void test_every_end_frees_the_writer(void **state)
 {
     int stops = 0;
@@ -382,6 +396,7 @@ int main(void)
         TEST(test_a_statement_can_roll_back),
         TEST(test_a_commit_that_fails_on_a_deferred_key_keeps_it_open),
         TEST(test_an_unknown_outcome_is_not_a_409),
+        TEST(test_the_outcome_decides_what_a_failed_commit_reports),
         TEST(test_every_end_frees_the_writer),
         TEST(test_an_operator_ends_a_transaction_that_waits),
         TEST(test_limits),

@@ -228,7 +228,8 @@ static void load_taken(void *ctx)
     node_upload_give(((struct node *)ctx)->upload, slice_of(load_bytes, (size_t)load_size), true);
 }
 
-static void load_done(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
+static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                      const char *served_by)
 {
 }
 

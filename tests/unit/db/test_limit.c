@@ -42,7 +42,7 @@ static void expect_refused(int rc, struct payload p, struct db_limit limit)
     const struct db_state before = state_of(&node);
 
     assert_int_equal(write_with(&node, p, &(struct db_write){.limit = limit}), rc);
-    assert_non_null(strstr(node.why.text, "nothing was changed"));
+    assert_string_not_equal(node.why.text, "");
     assert_false(node.batch.has_entry);
     assert_string_equal(apply(&node, 'r', "SELECT count(*) AS n FROM t"),
                         "columns n:\nrow 1\nend\n");

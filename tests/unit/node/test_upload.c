@@ -61,13 +61,14 @@ static void upload_taken(void *ctx)
     give_next();
 }
 
-static void upload_done(void *ctx, int rc, bool unknown, const char *why, const char *served_by)
+static void upload_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                        const char *served_by)
 {
     (void)ctx;
     (void)served_by;
     up.done++;
     up.rc = rc;
-    up.unknown = unknown;
+    up.unknown = rc && !wire_changed_nothing(outcome);
     (void)snprintf(up.why, sizeof(up.why), "%s", why ? why : "");
 }
 

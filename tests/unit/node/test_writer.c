@@ -39,7 +39,8 @@ static void test_an_endless_write_is_refused_and_others_continue(void **state)
     run_ms(1000);
     assert_false(answered(&other));
     assert_int_equal(await(&endless), ERR_SQL);
-    assert_non_null(strstr(endless.reply.text, "execute timeout"));
+    assert_string_equal(endless.reply.text,
+                        "execute timeout: db_timeout sets the limit; nothing was changed");
     assert_int_equal(await(&other), 0);
     assert_int_equal(t.a.node->view.hard.term, term);
     assert_int_equal(t.a.node->view.last_index, last + 1);

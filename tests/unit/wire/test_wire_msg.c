@@ -482,6 +482,8 @@ static void test_forward_round_trip(void **state)
                              .payload = slice_str("payload"),
                              .user = slice_str("bob"),
                              .password = slice_str("secret"),
+                             .repeated = true,
+                             .begin_index = 77,
                              .further = true},
                         g;
     struct buf b;
@@ -491,14 +493,14 @@ static void test_forward_round_trip(void **state)
     assert_int_equal(wire_forward_get(buf_slice(&b), &g), 0);
     assert_true(g.kind == f.kind && g.level == f.level && g.encode_options == 0x8001);
     assert_true(g.timeout_ms == 10 && g.linearizable_timeout_ms == 20 && g.db_timeout_ns == 30);
-    assert_true(g.wait_index == INT64_MAX);
+    assert_true(g.wait_index == INT64_MAX && g.repeated && g.begin_index == 77);
     assert_true(slice_equal(g.payload, f.payload) && g.in_parts);
     assert_true(g.further && slice_equal(g.user, f.user) && slice_equal(g.password, f.password));
     check_form(&b, forward_get);
     assert_int_equal(get_changed(&b, 0, 0, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 0, WIRE_BACKUP + 1, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 1, WIRE_LEVEL_AUTO + 1, forward_get), ERR_PROTOCOL);
-    assert_int_equal(get_changed(&b, 2, 4, forward_get), ERR_PROTOCOL);
+    assert_int_equal(get_changed(&b, 2, 15, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 3, 1, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 39, 0x80, forward_get),
                      ERR_PROTOCOL); /* an index of 64 bits */
@@ -538,6 +540,7 @@ static void test_forward_answer_round_trip(void **state)
 {
     (void)state;
     struct wire_forward_answer a = {.rc = ERR_SQL,
+                                    .outcome = WIRE_OUTCOME_ROLLED_BACK,
                                     .raft_index = 41,
                                     .phases = {1, 2, 3, 4, 5, UINT64_MAX},
                                     .text = slice_str("near \"x\": syntax error"),
@@ -548,7 +551,9 @@ static void test_forward_answer_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_forward_answer_put(&b, &a), 0);
     assert_int_equal(wire_forward_answer_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == ERR_SQL && g.raft_index == 41);
+    assert_true(g.rc == ERR_SQL && g.outcome == a.outcome && g.raft_index == 41);
+    assert_int_equal(get_changed(&b, 3, WIRE_OUTCOME_COMMITTED + 1, forward_answer_get),
+                     ERR_PROTOCOL);
     assert_memory_equal(&g.phases, &a.phases, sizeof(g.phases));
     assert_true(slice_equal(g.text, a.text) && slice_equal(g.body, a.body) && !g.more);
     check_form(&b, forward_answer_get);

@@ -370,22 +370,20 @@ static int refusal_explain(int rc, struct err_text *why)
 {
     switch (rc) {
     case ERR_TIMEOUT:
-        return err_set(why, rc, "execute timeout: nothing was changed; db_timeout sets the limit");
+        return err_set(why, rc, "execute timeout: db_timeout sets the limit");
     case ERR_CANCELED:
-        return err_set(why, rc, "canceled: nothing was changed");
+        return err_set(why, rc, "canceled");
     case ERR_NOMEM:
     case ERR_TOO_BIG:
-        return err_set(why, rc, "not enough memory to execute this: nothing was changed");
+        return err_set(why, rc, "not enough memory to execute this");
     case ERR_NOSPC:
         return err_set(why, rc,
-                       "not enough disk space to execute this: nothing was changed; the changed "
-                       "pages need space in the WAL, the log and the snapshot, and captured rows "
-                       "in the log and in cdc/. Delete rows, in "
-                       "several steps if that is refused too");
+                       "not enough disk space to execute this: the changed pages need space in the "
+                       "WAL, the log and the snapshot, and captured rows in the log and in cdc/ "
+                       "(delete rows, in several steps if that is refused too)");
     case ERR_ABORTED:
         return err_set(why, rc,
-                       "conflict: another client has changed data that this transaction has "
-                       "used; nothing was changed: repeat the transaction");
+                       "conflict: another client has changed data that this transaction has used");
     case ERR_IO:
     case ERR_READ_ONLY:
     case ERR_PERMISSION:
@@ -395,7 +393,7 @@ static int refusal_explain(int rc, struct err_text *why)
     default:
         return rc == ERR_SQL && why->text[0]
                    ? rc
-                   : err_set(why, ERR_SQL, "%s: nothing was changed", db_context_error_text(rc));
+                   : err_set(why, ERR_SQL, "%s", db_context_error_text(rc));
     }
 }
 

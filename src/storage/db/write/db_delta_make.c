@@ -227,7 +227,7 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
         db_undo_restore(d, &w->base);
         db_writer_entry_reset(d);
         rc = err_set(why, rc == ERR_TOO_BIG ? ERR_NOMEM : rc,
-                     "the changes cannot be replicated (%s): nothing was changed", err_text_of(rc));
+                     "the changes cannot be replicated (%s)", err_text_of(rc));
     }
     db_context_idle();
     return rc == 0 && more ? DB_MORE : rc;

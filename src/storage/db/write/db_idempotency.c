@@ -71,7 +71,7 @@ int db_idempotency_abort(struct db *d, struct db_write *w, const struct db_key *
     int rc = db_idempotency_keys_dropped(&d->keys, &dropped);
 
     w->aborted = true;
-    w->key_lost = found->index > w->begin_index || dropped > w->begin_index;
+    w->keys_lost_index = found->index > dropped ? found->index : dropped;
     return rc;
 }
 

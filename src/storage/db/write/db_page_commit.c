@@ -12,7 +12,7 @@
 
 static int refuse(struct err_text *why, const char *reason)
 {
-    return err_set(why, ERR_SQL, "the pages were refused, and nothing was changed: %s", reason);
+    return err_set(why, ERR_SQL, "the pages were refused: %s", reason);
 }
 
 /* The bytes before the change counter have the page size, the reserved bytes and the WAL mode. */

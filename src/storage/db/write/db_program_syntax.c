@@ -102,8 +102,7 @@ int db_program_syntax_check(struct db *d, struct wire_cmd cmd, struct err_text *
                     why, ERR_SQL,
                     "a program with SQLite 3.%u uses this database through librqlite, and could "
                     "not read it any more: %s needs SQLite 3.%u (the leader has %s). "
-                    "Nothing was changed. Avoid that syntax, or run VACUUM once no such program is "
-                    "left",
+                    "Avoid that syntax, or run VACUUM once no such program is left",
                     version / 1000 % 1000, s.text, s.since / 1000 % 1000, sqlite3_libversion());
         }
     }
