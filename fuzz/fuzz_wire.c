@@ -4,7 +4,7 @@
  * A payload that wire_cmd_open accepts can be iterated to its end. */
 #include "fuzz_int.h"
 #include <rq/util/assert.h>
-#include <rq/wire/pages.h>
+#include <rq/wire.h>
 
 enum { OUT_MAX = 1 << 20 };
 
@@ -99,11 +99,6 @@ static void fuzz_cmd(struct slice in, struct buf *out)
         return;
     if (wire_cmd_loads(&c)) {
         ASSERT(wire_cmd_load(out, c.kind, &c.load) == 0);
-        same_cmd(out, in);
-        return;
-    }
-    if (c.flags == WIRE_CMD_PAGES) {
-        ASSERT(wire_cmd_pages(out, c.kind, c.idempotency_key, c.body) == 0);
         same_cmd(out, in);
         return;
     }

@@ -252,8 +252,9 @@ struct db_limit {
 /* One request. All pointers are borrowed during db_write. */
 struct db_write {
     struct slice payload; /* valid unsealed wire_cmd of kind EXECUTE or REQUEST */
+    bool of_program;      /* instead, it is a valid request of rq/wire/pages.h, with a step */
     struct slice user;    /* for the commands of the entry; at most WIRE_USER_MAX bytes */
-    struct db_sink *sink; /* may be NULL for WIRE_STEP_ROLLBACK */
+    struct db_sink *sink; /* may be NULL for WIRE_STEP_ROLLBACK, and with of_program */
     bool qualify_columns;
     bool describe; /* the statements are described, not executed */
     struct db_limit limit;
@@ -263,9 +264,10 @@ struct db_write {
     /* Results. */
     struct wire_session session_after;
     bool failed; /* a statement has failed */
-    /* COMMIT with an unknown key, and without an open transaction; with WIRE_CMD_PAGES: its version
+    /* COMMIT with an unknown key, and without an open transaction; of_program: its version
      * is not the current one. */
     bool aborted;
+    uint64_t replayed_index; /* COMMIT of_program: the entry of an earlier attempt; 0: none */
     uint64_t
         keys_lost_index; /* aborted: its key may have been removed, if from an entry up to here */
 };

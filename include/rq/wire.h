@@ -257,7 +257,9 @@ enum wire_request_kind {
     WIRE_REQUEST,
     /* As EXECUTE, with the permission to load: SQL text, or a chunk of a database file. */
     WIRE_LOAD,
-    WIRE_BACKUP,
+    /* The payload of the following kinds is no wire_cmd. */
+    WIRE_BACKUP, /* struct wire_backup */
+    WIRE_PAGES,  /* payload and result: rq/wire/pages.h. It writes if it has a step. */
 };
 enum wire_level {
     WIRE_LEVEL_NONE,
@@ -299,13 +301,13 @@ struct wire_forward {
     uint64_t db_timeout_ns; /* 0: none */
     /* Execute a read only after this entry is applied; 0: immediately. < 2^63. */
     uint64_t wait_index;
-    bool in_parts;        /* replies with `more` are allowed */
-    struct slice payload; /* wire_cmd; BACKUP: wire_backup */
+    bool in_parts; /* replies with `more` are allowed */
+    struct slice payload;
     /* Credentials of the client, which the leader checks; user.len 0: none. */
     struct slice user, password;
     bool further; /* LOAD: not the first chunk; used to count loads */
     struct wire_session session;
-    enum wire_step step;  /* other than NONE: the kind is REQUEST, and session.own is set */
+    enum wire_step step;  /* other than NONE: the kind is REQUEST or PAGES; session.own is set */
     uint64_t transaction; /* with a step: a random number, not 0, that the client's node chose */
     bool repeated;        /* COMMIT with a key: an earlier attempt may have committed */
     uint64_t begin_index; /* repeated: an entry that was committed before the transaction began */
@@ -453,7 +455,6 @@ enum { /* flags */
         * from those that the client has received, nothing is changed. Set by the builder. */
        WIRE_CMD_RESULTS = 128,
        WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
-       WIRE_CMD_PAGES = 512,   /* no statements: the body is a request of rq/wire/pages.h */
        WIRE_CMD_SEED = 1024,   /* the reads of RESULTS use random numbers. Set by the builder. */
 };
 enum { WIRE_SEED_WORDS = 4 };

@@ -72,12 +72,4 @@ void wire_pages_reply_put(struct buf *out, const struct wire_pages_reply *r); /*
 int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation,
                          struct wire_pages_reply *r) MUST_USE;
 
-/* Build a command (rq/wire.h) with flag WIRE_CMD_PAGES on an empty buffer. Its body is the encoded
- * request. kind: QUERY or REQUEST. Returns 0 or b->failed. */
-int wire_cmd_pages(struct buf *b, enum wire_cmd_kind kind, struct slice idempotency_key,
-                   struct slice request) MUST_USE;
-/* Returns true and its request if the valid payload has that flag. q may be NULL: then only the
- * head is read, and the payload need not be valid. */
-bool wire_cmd_is_pages(struct slice payload, struct wire_pages_request *q);
-
 #endif

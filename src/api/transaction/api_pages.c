@@ -66,7 +66,6 @@ static int status_of(int rc)
 static void respond(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
     const enum wire_pages_operation operation = p->request.operation;
-    const uint8_t kind = a->body.len > 0 ? a->body.data[0] : 0;
     struct buf *text = &r->conn->text;
 
     if (a->rc)
@@ -75,21 +74,13 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
     mem_free(p);
     if (a->rc) {
         api_reply_text(r, status_of(a->rc), a->text ? a->text : err_text_of(a->rc));
-    } else if (operation < WIRE_PAGES_UNLOCK) {
+    } else if (operation != WIRE_PAGES_UNLOCK) {
         api_reply(r, &(struct api_reply){.status = 200,
                                          .content_type = "application/octet-stream",
                                          .parts = {a->body}});
-    } else if (operation == WIRE_PAGES_COMMIT && kind != API_BODY_RESULTS &&
-               kind != API_BODY_REPLAYED) {
-        api_reply_text(r, kind == API_BODY_KEY_REUSED ? 400 : 503, "the commit has no result");
     } else {
-        struct wire_pages_reply reply = {.version.index = a->raft_index};
-        if (kind == API_BODY_REPLAYED && a->body.len > 8)
-            reply.version.index = get_u64(a->body.data + 1);
-        else if (operation == WIRE_PAGES_COMMIT && a->body.len > 8) /* appended by the writer */
-            reply.version.sum = get_u64(a->body.data + a->body.len - 8);
         buf_reset(text, 4096);
-        wire_pages_reply_put(text, &reply);
+        wire_pages_reply_put(text, &(struct wire_pages_reply){0});
         api_reply_buf(r, "application/octet-stream", text);
     }
 }
@@ -99,15 +90,8 @@ static void replied(void *ctx, const struct node_answer *a);
 static void submit(struct api_request *r, struct pages *p, enum wire_step step, uint64_t wait_index)
 {
     struct api_conn *c = r->conn;
-    uint8_t key[2 + 8] = {WIRE_KEY_OF_NODE, 'p'};
-
-    put_u64(key + 2, p->request.transaction);
-    buf_reset(&c->payload, 64 * 1024);
-    int rc =
-        wire_cmd_pages(&c->payload, step ? WIRE_CMD_REQUEST : WIRE_CMD_QUERY,
-                       slice_of(key, step == WIRE_STEP_COMMIT ? sizeof(key) : 0), r->message->body);
     const struct node_request request = {
-        .f = {.kind = step ? WIRE_REQUEST : WIRE_QUERY,
+        .f = {.kind = WIRE_PAGES,
               .level = p->request.operation == WIRE_PAGES_READ ? WIRE_LEVEL_NONE
                                                                : WIRE_LEVEL_LINEARIZABLE,
               .timeout_ms = api_params_timeout_ms(&r->params),
@@ -115,7 +99,7 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
               .wait_index = wait_index,
               .repeated = step == WIRE_STEP_COMMIT,
               .begin_index = p->request.version.index,
-              .payload = buf_slice(&c->payload),
+              .payload = r->message->body,
               .user = api_auth_user(r),
               .password = api_auth_password(r),
               .session = {.own = step != WIRE_STEP_NONE},
@@ -123,9 +107,8 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
               .transaction = step ? p->request.transaction : 0},
         .waits_while_connected = true,
     };
-    if (rc == 0)
-        rc = c->api->node ? node_submit(c->api->node, &request, replied, c, &r->ticket)
-                          : ERR_NOT_READY;
+    int rc =
+        c->api->node ? node_submit(c->api->node, &request, replied, c, &r->ticket) : ERR_NOT_READY;
     if (rc)
         respond(r, p, &(struct node_answer){.rc = rc});
 }
@@ -134,13 +117,16 @@ static void replied(void *ctx, const struct node_answer *a)
 {
     struct api_request *r = &((struct api_conn *)ctx)->request;
     struct pages *p = LIST_ENTRY(r->op, struct pages, op);
+    struct wire_pages_reply tip;
 
     r->ticket = 0;
-    if (a->rc == 0 && p->request.operation == WIRE_PAGES_LOCK && !p->locked) {
-        p->locked = true;
-        submit(r, p, WIRE_STEP_NONE, a->raft_index);
-    } else {
+    if (a->rc || p->request.operation != WIRE_PAGES_LOCK || p->locked) {
         respond(r, p, a);
+    } else if (wire_pages_reply_get(a->body, WIRE_PAGES_COMMIT, &tip)) {
+        respond(r, p, &(struct node_answer){.rc = ERR_PROTOCOL});
+    } else {
+        p->locked = true;
+        submit(r, p, WIRE_STEP_NONE, tip.version.index);
     }
 }
 

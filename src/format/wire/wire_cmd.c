@@ -8,7 +8,6 @@
 #include <rq/limits.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
-#include <rq/wire/pages.h>
 
 enum {
     CMD_VERSION = 2,
@@ -256,16 +255,6 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     return b->failed;
 }
 
-int wire_cmd_pages(struct buf *b, enum wire_cmd_kind kind, struct slice idempotency_key,
-                   struct slice request)
-{
-    ASSERT(kind == WIRE_CMD_QUERY || kind == WIRE_CMD_REQUEST);
-    wire_cmd_head(b, kind, WIRE_CMD_PAGES, idempotency_key.len);
-    (void)buf_append_slice(b, idempotency_key);
-    (void)buf_append_slice(b, request);
-    return wire_cmd_finish(b);
-}
-
 void wire_cmd_make_query(uint8_t *payload, size_t len)
 {
     ASSERT(len >= WIRE_CMD_HEAD + CMD_CRC);
@@ -389,9 +378,6 @@ static int head_check(const uint8_t *head, bool sealed)
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
-    if (flags == WIRE_CMD_PAGES && !sealed && head[AT_KIND] != WIRE_CMD_EXECUTE &&
-        get_u32(head + AT_COUNT) == 0)
-        flags = 0;
     if (flags & ~(CMD_FLAGS | (flags & WIRE_CMD_RESULTS ? WIRE_CMD_SEED : 0)))
         return ERR_PROTOCOL;
     if ((flags & (WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT)) && head[AT_KIND] != WIRE_CMD_EXECUTE)
@@ -460,14 +446,11 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
     c->params_left = 0;
     c->body = slice_of(head + WIRE_CMD_HEAD + key_len, body_len - WIRE_CMD_HEAD - key_len);
     c->load = (struct wire_load){0};
-    if (c->kind > WIRE_CMD_QUERY || c->flags == WIRE_CMD_PAGES) {
-        struct wire_pages_request pages;
+    if (c->kind > WIRE_CMD_QUERY) {
         c->results = (struct wire_results){0};
         c->if_index = 0;
         c->if_count = 0;
         c->rest = slice_of(NULL, 0);
-        if (c->flags == WIRE_CMD_PAGES)
-            return wire_pages_request_get(c->body, &pages);
         return c->kind == WIRE_CMD_DELTA ? wire_delta_check(c->body) : load_open(c);
     }
     struct wire_reader r = wire_reader_of(c->body);
@@ -487,16 +470,6 @@ void wire_cmd_if_open(const struct wire_cmd *c, struct wire_cmd *condition)
     condition->statement_count = c->if_count;
     condition->params_left = 0;
     condition->rest = c->if_body;
-}
-
-bool wire_cmd_is_pages(struct slice payload, struct wire_pages_request *q)
-{
-    if (payload.len < WIRE_CMD_HEAD || get_u16(payload.data + AT_FLAGS) != WIRE_CMD_PAGES)
-        return false;
-    const size_t start = WIRE_CMD_HEAD + (size_t)get_u16(payload.data + AT_KEY_LEN);
-    return !q || (start + CMD_CRC <= payload.len &&
-                  wire_pages_request_get(
-                      slice_of(payload.data + start, payload.len - CMD_CRC - start), q) == 0);
 }
 
 bool wire_cmd_must_log(struct slice payload)

@@ -230,7 +230,6 @@ static bool adds_nothing(struct slice sql)
 static bool is_allowed(const struct log_entry *e)
 {
     enum { SQL_BYTES_MAX = 1024 * 1024 }; /* it is read on the LOOP */
-    struct wire_pages_request pages;
     struct wire_cmd c;
     struct slice sql;
     uint32_t params;
@@ -238,8 +237,6 @@ static bool is_allowed(const struct log_entry *e)
     if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || wire_cmd_loads(&c) ||
         c.kind == WIRE_CMD_QUERY || (c.flags & WIRE_CMD_MAINTENANCE))
         return true;
-    if (wire_cmd_is_pages(slice_of(e->payload, e->len), &pages))
-        return pages.page_count <= pages.version.page_count;
     for (size_t bytes = 0; wire_cmd_next(&c, &sql, &params) == 0; bytes += sql.len)
         if (bytes + sql.len > SQL_BYTES_MAX || !adds_nothing(sql))
             return false;
@@ -274,7 +271,8 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *w
                "less";
     bool memory = memory_is_low(n);
     bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
-    if ((!disk && !memory) || is_allowed(e))
+    if ((!disk && !memory) ||
+        (w->args.f.kind == WIRE_PAGES ? !request_pages_grow(w) : is_allowed(e)))
         return NULL;
     if (!memory && n->capture.cdc && n->capture.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "

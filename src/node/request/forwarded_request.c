@@ -94,11 +94,14 @@ static void run_forward(struct incoming_request *s, struct slice body)
 {
     const struct peer_conns_entry *from = peer_conns_find(s->node, s->conn);
     struct node_request r = {.forwarded = true, .origin = from ? from->id : 0};
+    struct wire_pages_request pages;
     struct wire_cmd cmd;
 
     int rc = wire_forward_get(body, &r.f);
-    /* wire_cmd_open is called where the backup is created. */
-    if (rc == 0 && r.f.kind != WIRE_BACKUP)
+    /* A backup is validated where it is created. A node reads pages only from its own database. */
+    if (rc == 0 && r.f.kind == WIRE_PAGES)
+        rc = r.f.step ? wire_pages_request_get(r.f.payload, &pages) : ERR_PROTOCOL;
+    else if (rc == 0 && r.f.kind < WIRE_BACKUP)
         rc = wire_cmd_open(r.f.payload, false, &cmd);
     if (rc == 0)
         incoming_count(&s->node->counters, &r.f);
@@ -193,6 +196,8 @@ static uint32_t kind_perms(enum wire_request_kind kind)
         return AUTH_LOAD;
     case WIRE_BACKUP:
         return AUTH_BACKUP;
+    case WIRE_PAGES:
+        return AUTH_QUERY | AUTH_EXECUTE | AUTH_PAGES;
     }
     UNREACHABLE();
 }
@@ -208,13 +213,15 @@ static uint32_t forward_perms(const struct wire_forward *f)
         return wire_backup_get(f->payload, &backup) == 0 && backup.format == WIRE_BACKUP_SQL
                    ? perms
                    : perms | AUTH_DELETED_DATA;
+    if (f->kind > WIRE_BACKUP)
+        return perms;
     if (cmd > WIRE_CMD_QUERY)
         perms |= AUTH_LOAD;
     else if (cmd != WIRE_CMD_EXECUTE)
         perms |= kind_perms(cmd == WIRE_CMD_QUERY ? WIRE_QUERY : WIRE_REQUEST);
     else if (f->kind != WIRE_LOAD)
         perms |= AUTH_EXECUTE;
-    return perms | (wire_cmd_is_pages(f->payload, NULL) ? AUTH_PAGES : 0U);
+    return perms;
 }
 
 static uint32_t join_perms(const struct wire_join *j)

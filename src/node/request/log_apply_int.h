@@ -109,6 +109,7 @@ struct writer {
     struct db_batch batch;
     struct db_write writes[WRITER_BATCH_MAX];
     struct buf entry;
+    uint64_t sum; /* checksum of the database after the entry */
     uint64_t started_ns;
     int rc;
     struct err_text why;

@@ -162,36 +162,18 @@ void read_short_end_of_turn(struct node *n)
     }
 }
 
-/* A SYNC of librqlite usually needs only memory. */
-static void pages_start(struct request_pending *w, const struct wire_pages_request *q)
-{
-    struct node *n = w->node;
-    const struct db_state *s = &n->request.apply.state;
-
-    w->read.version = (struct wire_version){n->cluster_id, s->transaction_index, s->main_sum,
-                                            (uint32_t)s->page_count};
-    w->read.run_started_ns = env_now_ns(n->env);
-    if (q->operation != WIRE_PAGES_READ && n->phase == NODE_OPEN &&
-        database_access_allows(n, USE_READ_START) &&
-        db_pages_sync(n->db, &q->version, &w->read.version, false, &w->out) == 0)
-        request_read_reply(w);
-    else
-        request_read_start(w, false);
-}
-
 void read_short_start(struct request_pending *w)
 {
     struct node *n = w->node;
     const struct wire_forward *f = &w->args.f;
-    struct wire_pages_request pages;
 
     ASSERT(!w->in_lane && !w->reader);
-    if (wire_cmd_is_pages(w->args.f.payload, &pages)) {
-        pages_start(w, &pages);
+    if (f->kind == WIRE_PAGES && request_pages_start(w)) {
+        request_read_reply(w);
         return;
     }
     /* An extension can replace any function or collation, and no limit interrupts its code. */
-    if (db_extensions()->count > 0 || n->phase != NODE_OPEN ||
+    if (db_extensions()->count > 0 || f->kind == WIRE_PAGES || n->phase != NODE_OPEN ||
         w->payload->len > LIMIT_SHORT_REQUEST_BYTES || w->args.health ||
         (w->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
         (f->encode_options & n->config.codec->describe_option) ||

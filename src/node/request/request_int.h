@@ -69,7 +69,7 @@ enum read_hold {
 struct request_read {
     enum read_place place;
     enum read_hold hold;
-    struct wire_version version; /* WIRE_CMD_PAGES: of this node when the read was started */
+    struct wire_version version; /* WIRE_PAGES: of this node when the read was started */
     uint64_t wal_bytes;          /* size of the WAL at its start */
     uint64_t deadline_ns;        /* of the statements; 0: none */
     uint64_t queued_ns;          /* waits for a read connection since; 0: it does not */
@@ -276,6 +276,17 @@ void read_long_wait(struct request_pending *w);
 void wal_limit_hold(struct request_pending *w);
 /* Entries may have been applied: cancels reads and backups that are too slow. */
 void wal_limit_check(struct node *n);
+
+/* ---- request_pages.c ------------------------------------------------------------------------- */
+
+/* Starts a request of kind PAGES without a step, after its index is applied. Returns true if `out`
+ * has the result already; otherwise request_pages_read must run in a job with a read connection. */
+bool request_pages_start(struct request_pending *w);
+void request_pages_read(struct request_pending *w);
+/* Sets the result of a step. index: of its entry, or of the last one if it has none. */
+void request_pages_result(struct request_pending *w, const struct db_write *done, uint64_t index,
+                          uint64_t sum);
+bool request_pages_grow(const struct request_pending *w); /* the database would become larger */
 
 /* ---- read_short.c ---------------------------------------------------------------------------- */
 

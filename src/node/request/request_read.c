@@ -78,15 +78,8 @@ static bool has_own_settings(const struct request_pending *w)
 static void read_query(struct request_pending *w)
 {
     const struct node_codec *codec = w->node->config.codec;
-    struct wire_pages_request pages;
     struct wire_cmd cmd;
 
-    if (!w->args.f.step && wire_cmd_is_pages(w->args.f.payload, &pages)) {
-        w->rc = pages.operation == WIRE_PAGES_READ
-                    ? db_pages_read(w->reader->reader, &pages, &w->read.version, &w->out, &w->why)
-                    : db_pages_sync(w->node->db, &pages.version, &w->read.version, true, &w->out);
-        return;
-    }
     w->rc = wire_cmd_open(w->args.f.payload, false, &cmd);
     if (w->rc)
         return;
@@ -167,7 +160,9 @@ static void read_run(struct env_job *job)
                                 &read_only);
         w->class = read_only ? CLASS_READS : CLASS_WRITES;
     }
-    if (w->rc == 0 && !is_only_classified(w))
+    if (w->rc == 0 && w->args.f.kind == WIRE_PAGES)
+        request_pages_read(w);
+    else if (w->rc == 0 && !is_only_classified(w))
         read_query(w);
     read_job_ends(w, w->read.run_started_ns);
 }

@@ -191,7 +191,7 @@ void request_route_dispatch(struct request_pending *w)
     }
     bool log = w->args.f.kind == WIRE_EXECUTE || w->args.f.kind == WIRE_LOAD ||
                w->class == CLASS_WRITES || w->args.f.level == WIRE_LEVEL_STRONG ||
-               wire_cmd_must_log(w->args.f.payload);
+               (request_command(w) && wire_cmd_must_log(w->args.f.payload));
 
     if (!log)
         dispatch_reads(w, leader);

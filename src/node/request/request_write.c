@@ -219,6 +219,7 @@ static void load_result(struct request_pending *w, const struct db_entry *e)
     const struct node_codec *codec = w->node->config.codec;
 
     w->sink = codec->sink_new(w->args.f.encode_options, &w->out);
+    w->rc = w->sink ? 0 : ERR_NOMEM;
     if (!w->sink)
         return;
     if (e->refused)
@@ -243,10 +244,8 @@ static void write_reply(struct request_pending *w, uint64_t now_ns)
     } else if (w->rc == ERR_ABORTED) {
         a.rc = ERR_ABORTED;
         a.outcome = WIRE_OUTCOME_ROLLED_BACK;
-        a.reason = wire_cmd_is_pages(w->args.f.payload, NULL)
-                       ? "conflict: another client has written"
-                       : w->cancel_text;
-    } else if (!w->sink || w->out.failed) {
+        a.reason = w->cancel_text;
+    } else if (w->rc || w->out.failed) {
         a.rc = ERR_RESET;
         a.reason = NODE_REPLY_LOST_TEXT;
     } else {

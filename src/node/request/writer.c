@@ -14,8 +14,6 @@
 #include "node_int.h"
 #include <rq/db/space.h>
 
-#include <rq/util/endian.h>
-
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
 
 /* Queues the requests from number `first` on again. The last one is first, so they keep their
@@ -28,15 +26,6 @@ static void give_back(struct writer *x, uint32_t first)
 
 /* ---- in the APPLY lane ----------------------------------------------------------------------- */
 
-/* The results of a COMMIT of librqlite end with the new checksum of the database. */
-static void sum_append(struct writer *x)
-{
-    uint8_t bytes[8];
-
-    put_u64(bytes, db_write_sum(x->db));
-    (void)buf_append(&x->requests[0]->out, bytes, sizeof(bytes));
-}
-
 static void job_run(struct env_job *job)
 {
     struct writer *x = LIST_ENTRY(job, struct writer, job);
@@ -44,12 +33,12 @@ static void job_run(struct env_job *job)
     ASSERT(x->db);
     x->rc = x->executes ? db_write(x->db, &x->batch, &x->why) : 0;
     for (uint32_t i = 0; x->executes && x->rc == 0 && i < x->batch.done && i < x->count; i++)
-        x->requests[i]->node->config.codec->sink_finish(x->writes[i].sink);
+        if (x->writes[i].sink)
+            x->requests[i]->node->config.codec->sink_finish(x->writes[i].sink);
     if (x->rc != 0 || !x->batch.has_entry)
         return;
     x->rc = db_write_entry(x->db, &x->entry, &x->why);
-    if (x->rc == 0 && x->count > 0 && wire_cmd_is_pages(x->writes[0].payload, NULL))
-        sum_append(x);
+    x->sum = db_write_sum(x->db);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
@@ -73,6 +62,8 @@ void writer_on_appended(struct node *n)
         w->args.f.session = x->writes[i].session_after;
         bool key_lost = w->args.f.repeated && x->writes[i].keys_lost_index > w->args.f.begin_index;
         w->rc = key_lost ? ERR_NOT_FOUND : x->writes[i].aborted ? ERR_ABORTED : 0;
+        if (x->writes[i].of_program)
+            request_pages_result(w, &x->writes[i], x->proposed_index, x->sum);
         if (w->client == CLIENT_GONE)
             request_pending_free(w);
         else
@@ -169,6 +160,9 @@ static void job_failed(struct node *n)
 static void step_reply(struct writer *x)
 {
     struct request_pending *w = x->requests[--x->count];
+
+    if (x->writes[0].of_program) /* its client must read up to the last entry */
+        request_pages_result(w, x->writes, w->node->view.last_index, 0);
     struct node_answer a = {
         .rc = w->out.failed,
         .reason = w->out.failed == ERR_TOO_BIG ? "the result is larger than the limit" : NULL,
@@ -177,8 +171,6 @@ static void step_reply(struct writer *x)
         .in_transaction = x->batch.in_transaction};
 
     ASSERT(x->count == 0 && w->state == REQUEST_EXECUTE);
-    if (wire_cmd_is_pages(x->writes[0].payload, NULL)) /* its client must read up to here */
-        a.raft_index = w->node->view.last_index;
     a.phases.wait_ns = x->started_ns - w->submitted_ns;
     a.phases.run_ns = env_now_ns(w->node->env) - x->started_ns;
     w->in_lane = false;
@@ -252,8 +244,9 @@ static void take(struct node *n, struct list *queue)
     ASSERT(w->state == REQUEST_WRITE_QUEUED && !w->in_lane);
     ASSERT(x->count < WRITER_BATCH_MAX);
     const char *refusal = n->request.space.low ? disk_reserve_refusal(n, w) : NULL;
-    w->sink = refusal ? NULL : codec->sink_new(w->args.f.encode_options, &w->out);
-    if (!w->sink) {
+    const bool of_program = w->args.f.kind == WIRE_PAGES;
+    w->sink = refusal || of_program ? NULL : codec->sink_new(w->args.f.encode_options, &w->out);
+    if (refusal || (!w->sink && !of_program)) {
         request_pending_fail(w, refusal ? ERR_NOSPC : ERR_NOMEM, refusal);
         env_turn_schedule(&n->request.turn);
         return;
@@ -264,6 +257,7 @@ static void take(struct node *n, struct list *queue)
     x->writes[x->count] = (struct db_write){
         .payload = w->args.f.payload,
         .user = w->args.f.user,
+        .of_program = of_program,
         .sink = w->sink,
         .qualify_columns = (w->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = w->args.f.step && (w->args.f.encode_options & codec->describe_option) != 0,

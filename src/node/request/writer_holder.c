@@ -60,12 +60,13 @@ void writer_holder_dispatch(struct request_pending *w)
 {
     struct node *n = w->node;
     struct writer_holder *h = &n->request.holder;
-    const struct slice payload = w->args.f.payload;
+    const bool of_program = w->args.f.kind == WIRE_PAGES;
     enum wire_step step = w->args.f.step;
     bool holds = h->transaction == w->args.f.transaction;
 
     ASSERT(n->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
-    if (wire_cmd_kind_of(payload) != WIRE_CMD_REQUEST || (holds && step == WIRE_STEP_BEGIN)) {
+    if ((!of_program && request_command(w) != WIRE_CMD_REQUEST) ||
+        (holds && step == WIRE_STEP_BEGIN)) {
         request_pending_fail(w, ERR_PROTOCOL, NULL);
     } else if (step == WIRE_STEP_ROLLBACK) {
         roll_back(w);
@@ -73,7 +74,7 @@ void writer_holder_dispatch(struct request_pending *w)
         request_write_queue(w, &h->waiting);
     } else if (holds && !h->ending) {
         request_write_queue(w, &h->steps);
-    } else if (step == WIRE_STEP_COMMIT && wire_cmd_must_log(payload)) {
+    } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(w->args.f.payload))) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
         w->cancel_text = end_reason(h, w->args.f.transaction);
         request_write_queue(w, &h->waiting);

@@ -72,6 +72,11 @@ int db_idempotency_keys_resolve(struct db_idempotency_keys *k, uint64_t number, 
 int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
                             const struct db_key *seen, struct slice outcome);
 
+/* Look up a key on the tip. If it is known, d->writer.record has its outcome. */
+int db_idempotency_find(struct db *d, struct slice key, struct db_key *found);
+/* Keep a new key, with found->print, until its entry is made. */
+int db_idempotency_keep(struct db *d, struct slice key, const struct db_key *found,
+                        struct slice outcome);
 /* Look up the key of a write. If found->known, its sink has received the first outcome, or the
  * error that the key belongs to another request. Otherwise execute the write with *sink. */
 int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
@@ -235,10 +240,9 @@ int db_request_run(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
  * belongs to another request; the sink then has the error. */
 int db_request_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd, bool *open);
 
-/* db_page_commit.c: execute a COMMIT with WIRE_CMD_PAGES, with or without an open transaction.
+/* db_page_commit.c: execute the COMMIT of a program, with or without an open transaction.
  * Returns as db_request_run; ERR_SQL with why: the pages are refused. */
-int db_page_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
-                   bool *schema_changed, struct err_text *why);
+int db_page_commit(struct db *d, struct db_write *w, bool *schema_changed, struct err_text *why);
 
 /* Evaluate the condition with the connection of `run`. If it is not met, run->sink has the request
  * error. Returns 0 or a system error. */

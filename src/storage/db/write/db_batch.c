@@ -261,16 +261,40 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
 
 /* ---- transactions of clients ----------------------------------------------------------------- */
 
-static int pages_run(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
-                     struct err_text *why)
+/* Before its COMMIT, a program only holds the writer. */
+static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     bool schema_changed = false;
-    int rc = db_page_commit(d, w, cmd, &schema_changed, why);
 
+    b->has_entry = b->writes->step == WIRE_STEP_COMMIT;
+    int rc = b->has_entry ? db_page_commit(d, b->writes, &schema_changed, why) : 0;
     if (d->writer.of_program)
-        command_note(&d->writer, w->user,
+        command_note(&d->writer, b->writes->user,
                      slice_str(schema_changed ? "-- pages from librqlite that change the schema"
                                               : "-- pages from librqlite"));
+    return rc;
+}
+
+static int statements_run(struct db *d, struct db_batch *b, struct err_text *why)
+{
+    struct db_write *w = b->writes;
+    bool open = !sqlite3_get_autocommit(d->writer.conn), stopped = false;
+    struct wire_cmd cmd;
+
+    cmd_open(w, &cmd);
+    if (w->step == WIRE_STEP_COMMIT) {
+        int rc = db_request_commit(d, w, &cmd, &open);
+        b->has_entry = !open;
+        return rc;
+    }
+    ASSERT(open);
+    int rc = effect_of(d, &cmd) == EFFECT_ROWS ? 0 : db_program_syntax_check(d, cmd, why);
+    if (rc)
+        return rc;
+    db_limit_set(d, &w->limit);
+    rc = db_request_run(d, w, &cmd, DB_IN_HELD, &stopped);
+    db_limit_set(d, NULL);
+    commands_note(&d->writer, w, cmd);
     return rc;
 }
 
@@ -278,33 +302,15 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
     struct db_write *w = b->writes;
-    bool held = writer->step == DB_WRITER_HELD, stopped = false;
-    struct wire_cmd cmd;
-    int rc = 0;
+    bool held = writer->step == DB_WRITER_HELD;
 
     ASSERT(b->count == 1 && w->step <= WIRE_STEP_ROLLBACK);
     ASSERT(w->step == WIRE_STEP_COMMIT || held == (w->step != WIRE_STEP_BEGIN));
     if (!held)
         db_undo_save(d, &writer->held);
-    if (w->step != WIRE_STEP_ROLLBACK)
-        cmd_open(w, &cmd);
-    if (w->step == WIRE_STEP_BEGIN)
-        rc = db_control(d, DB_BEGIN, NULL);
-    if (rc == 0 && w->step < WIRE_STEP_COMMIT && cmd.flags != WIRE_CMD_PAGES &&
-        effect_of(d, &cmd) != EFFECT_ROWS)
-        rc = db_program_syntax_check(d, cmd, why);
-    if (w->step == WIRE_STEP_COMMIT && cmd.flags == WIRE_CMD_PAGES) {
-        rc = pages_run(d, w, &cmd, why);
-        b->has_entry = true;
-    } else if (w->step == WIRE_STEP_COMMIT) {
-        rc = db_request_commit(d, w, &cmd, &held);
-        b->has_entry = !held;
-    } else if (rc == 0 && w->step != WIRE_STEP_ROLLBACK) {
-        db_limit_set(d, &w->limit);
-        rc = db_request_run(d, w, &cmd, DB_IN_HELD, &stopped);
-        db_limit_set(d, NULL);
-        commands_note(writer, w, cmd);
-    }
+    int rc = w->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
+    if (rc == 0 && w->step != WIRE_STEP_ROLLBACK)
+        rc = w->of_program ? pages_run(d, b, why) : statements_run(d, b, why);
     if (rc == 0 && w->step != WIRE_STEP_ROLLBACK && d->capture)
         rc = db_capture_room_check(d, db_limit_wal_end(d));
     b->done = 1;

@@ -21,20 +21,27 @@ static uint64_t print_of(const struct db_write *w, const struct wire_cmd *c)
                      c->body.len);
 }
 
+int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
+{
+    struct db_writer *writer = &d->writer;
+    int rc = db_idempotency_keys_open(&d->keys, &d->config);
+
+    if (rc == 0)
+        rc = db_idempotency_keys_find(&d->keys, key, writer->wall_ns, found, &writer->record.bytes);
+    if (rc == 0 && found->index == writer->state.keys_number)
+        found->index = writer->state.keys_index;
+    return rc;
+}
+
 int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
                          struct db_key *found, struct db_sink **sink)
 {
     struct db_outcome_record *record = &d->writer.record;
     uint64_t print = print_of(w, cmd);
-    int rc = db_idempotency_keys_open(&d->keys, &d->config);
+    int rc = db_idempotency_find(d, cmd->idempotency_key, found);
 
-    if (rc == 0)
-        rc = db_idempotency_keys_find(&d->keys, cmd->idempotency_key, d->writer.wall_ns, found,
-                                      &record->bytes);
     if (rc)
         return rc;
-    if (found->index == d->writer.state.keys_number)
-        found->index = d->writer.state.keys_index;
     if (!found->known) {
         found->print = print;
         *sink = db_outcome_begin(record, w->sink, w->qualify_columns);
@@ -53,12 +60,18 @@ int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wi
 
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found)
 {
-    struct pending p = {.seen = *found, .key_len = key.len};
     struct slice outcome;
     int rc = db_outcome_end(&d->writer.record, &outcome);
 
-    if (rc)
-        return rc;
+    return rc ? rc : db_idempotency_keep(d, key, found, outcome);
+}
+
+int db_idempotency_keep(struct db *d, struct slice key, const struct db_key *found,
+                        struct slice outcome)
+{
+    struct pending p = {.seen = *found, .key_len = key.len};
+
+    ASSERT(!found->known && key.len > 0);
     p.seen.bytes = outcome.len;
     (void)buf_append(&d->writer.keys, &p, sizeof(p));
     (void)buf_append_slice(&d->writer.keys, key);

@@ -171,26 +171,32 @@ static bool is_tip(const struct db *d, const struct wire_version *v)
            tip->files[DB_SET_MAIN].page_count == v->page_count;
 }
 
-int db_page_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
-                   bool *schema_changed, struct err_text *why)
+/* The idempotency key is the number of the transaction. */
+int db_page_commit(struct db *d, struct db_write *w, bool *schema_changed, struct err_text *why)
 {
+    const uint64_t print = prng_hash(w->transaction, w->payload.data, w->payload.len);
+    uint8_t key[2 + 8] = {WIRE_KEY_OF_NODE, 'p'};
     struct wire_pages_request q;
-    struct db_sink *sink = w->sink;
-    struct db_key found = {.known = false};
+    struct db_key found;
 
-    if (wire_pages_request_get(cmd->body, &q) || q.operation != WIRE_PAGES_COMMIT ||
-        cmd->idempotency_key.len == 0)
+    ASSERT(w->of_program && w->step == WIRE_STEP_COMMIT);
+    if (wire_pages_request_get(w->payload, &q) || q.operation != WIRE_PAGES_COMMIT)
         return refuse(why, "the request is no COMMIT");
+    put_u64(key + 2, w->transaction);
     int rc = db_roll_back(d);
     if (rc == 0)
-        rc = db_idempotency_begin(d, w, cmd, &found, &sink);
-    w->session_after = w->session;
-    if (rc || found.known)
+        rc = db_idempotency_find(d, slice_of(key, sizeof(key)), &found);
+    if (rc)
         return rc;
+    if (found.known) {
+        w->replayed_index = found.index;
+        return found.print == print ? 0 : refuse(why, "this transaction has committed other pages");
+    }
     if (!is_tip(d, &q.version))
         return db_idempotency_abort(d, w, &found);
     rc = pages_commit(d, w, &q, schema_changed, why);
     d->writer.of_program = true;
     d->counters.requests.transactions += rc == 0;
-    return rc ? rc : db_idempotency_end(d, cmd->idempotency_key, &found);
+    found.print = print;
+    return rc ? rc : db_idempotency_keep(d, slice_of(key, sizeof(key)), &found, slice_str(""));
 }
