@@ -279,7 +279,8 @@ struct wire_session {
     uint32_t settings;
     int64_t last_insert_rowid, changes, total_changes;
 };
-/* The place of a request in a transaction over several requests. */
+/* What a request does in a transaction over several requests. The state of that transaction is only
+ * in src/api/transaction/api_transaction.h. */
 enum wire_step {
     WIRE_STEP_NONE,
     /* On the leader, in one SQLite transaction of its writer. */

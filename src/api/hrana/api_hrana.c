@@ -282,8 +282,8 @@ static void request_over(struct hrana *h, const struct api_hrana_error *e)
         span_end(h, !succeeded);
     api_stream_savepoints_follow(s, &h->control, succeeded);
     /* After other failures the stream does not return to autocommit until ROLLBACK. */
-    if (s->transaction &&
-        (s->transaction->state == API_TRANSACTION_COMMITTED || s->transaction->by_statement))
+    if (s->transaction && (s->transaction->state == API_TRANSACTION_COMMITTED ||
+                           s->transaction->state == API_TRANSACTION_ROLLED_BACK))
         api_stream_transaction_end(s);
     h->waits = h->over = h->commits = false;
     h->control.kind = SQL_CONTROL_NONE;
@@ -578,7 +578,7 @@ static void step_begin(struct hrana *h)
     const struct api_transaction *t = h->stream->transaction;
 
     h->plan.in_transaction = t != NULL;
-    h->plan.holds_writer = t && t->state == API_TRANSACTION_WRITER;
+    h->plan.holds_writer = t && t->state == API_TRANSACTION_WRITING;
     h->waits = h->input_bytes > h->api->limits.loop_decode_bytes &&
                api_job_start(&h->op.conn->request, step_bytes(h), plan_in_job, planned,
                              (const void *)&h, sizeof(struct hrana *));

@@ -99,7 +99,7 @@ static void step_replied(void *ctx, const struct node_answer *answer)
     struct err_text why;
     bool may_repeat = s->key.len > 0 && t->state == API_TRANSACTION_UNKNOWN;
 
-    if (t->state == API_TRANSACTION_FAILED && a.rc != 0 && a.rc != ERR_DENIED) {
+    if (api_transaction_has_failed(t) && a.rc != 0 && a.rc != ERR_DENIED) {
         why = t->why;
         a = (struct node_answer){.rc = ERR_ABORTED, .text = why.text};
     }

@@ -420,7 +420,6 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
 {
     const struct api_transaction *t = s->transaction;
     uint64_t now = env_now_ns(s->all->api->env);
-    bool waits = t->pending.request && t->pending_step == WIRE_STEP_BEGIN;
     cJSON *item = cJSON_CreateObject();
 
     api_json_tree_duration(item, "age", (int64_t)(now - t->began_ns));
@@ -429,11 +428,7 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
     if (with_sql)
         api_json_tree_text(item, "last_statement", t->last_statement);
     api_json_tree_text(item, "mode", sql_transaction_mode_name(t->mode));
-    api_json_tree_text(item, "state",
-                       t->state == API_TRANSACTION_NEW        ? "new"
-                       : t->state == API_TRANSACTION_SNAPSHOT ? "reading"
-                       : waits                                ? "waiting"
-                                                              : "writing");
+    api_json_tree_text(item, "state", api_transaction_state_name(t));
     api_json_tree_u64(item, "statements", t->statement_count);
     cJSON_AddItemToArray(list, item);
 }

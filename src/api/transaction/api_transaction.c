@@ -145,6 +145,58 @@ static int reads_repeat(struct api_transaction *t, struct slice statements, stru
     return wire_cmd_finish(out);
 }
 
+/* ---- states ---------------------------------------------------------------------------------- */
+
+static node_reply_fn read_replied, write_replied, commit_replied;
+
+#define TO(state) (1U << API_TRANSACTION_##state)
+/* The states of an open transaction. All others are final. */
+static const struct {
+    const char *name;     /* in /status */
+    node_reply_fn *reply; /* of its requests */
+    unsigned next;
+} states[] = {
+    [API_TRANSACTION_NEW] = {"new", NULL, TO(READING) | TO(WAITING) | TO(COMMITTED) | TO(ABORTED)},
+    [API_TRANSACTION_READING] = {"reading", read_replied,
+                                 TO(WAITING) | TO(COMMITTED) | TO(ABORTED)},
+    [API_TRANSACTION_WAITING] = {"waiting", write_replied,
+                                 TO(WRITING) | TO(ROLLED_BACK) | TO(ABORTED)},
+    [API_TRANSACTION_WRITING] = {"writing", write_replied,
+                                 TO(COMMITTING) | TO(ROLLED_BACK) | TO(ABORTED)},
+    /* It continues to write after SQLite has refused the COMMIT for a deferred foreign key. */
+    [API_TRANSACTION_COMMITTING] = {"writing", commit_replied,
+                                    TO(WRITING) | TO(COMMITTED) | TO(ABORTED) | TO(UNKNOWN)},
+};
+
+/* The state in which a transaction is while that step is pending. */
+static const enum api_transaction_state state_of_step[] = {
+    [WIRE_STEP_SNAPSHOT] = API_TRANSACTION_READING,  [WIRE_STEP_READ] = API_TRANSACTION_READING,
+    [WIRE_STEP_BEGIN] = API_TRANSACTION_WAITING,     [WIRE_STEP_CONTINUE] = API_TRANSACTION_WRITING,
+    [WIRE_STEP_COMMIT] = API_TRANSACTION_COMMITTING,
+};
+
+/* The only function that changes the state. It frees what the next state does not hold. */
+static void move(struct api_transaction *t, enum api_transaction_state next)
+{
+    if (next == t->state)
+        return;
+    ASSERT(api_transaction_is_open(t) && (states[t->state].next & 1U << next));
+    if (t->state == API_TRANSACTION_READING) {
+        if (t->api->node)
+            node_snapshot_release(t->api->node, t->number);
+        reads_drop(t);
+    } else if (t->state != API_TRANSACTION_NEW && next > API_TRANSACTION_COMMITTED) {
+        writer_release(t);
+    }
+    t->state = next;
+}
+
+const char *api_transaction_state_name(const struct api_transaction *t)
+{
+    ASSERT(api_transaction_is_open(t));
+    return states[t->state].name;
+}
+
 /* ---- begin and end --------------------------------------------------------------------------- */
 
 static struct slice copy_to(uint8_t *at, struct slice text)
@@ -180,31 +232,22 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
     return t;
 }
 
-/* Frees what t holds in its present state, and changes the state. */
-static void state_leave(struct api_transaction *t, enum api_transaction_state next)
-{
-    if (t->state == API_TRANSACTION_SNAPSHOT && t->api->node)
-        node_snapshot_release(t->api->node, t->number);
-    else if (t->state == API_TRANSACTION_WRITER && next != API_TRANSACTION_COMMITTED)
-        writer_release(t);
-    reads_drop(t);
-    t->state = next;
-}
-
 void api_transaction_end(struct api_transaction *t)
 {
     if (!t)
         return;
-    state_leave(t, API_TRANSACTION_FAILED);
-    ASSERT(t->api->transaction_count > 0);
+    if (api_transaction_is_open(t))
+        move(t, t->state == API_TRANSACTION_COMMITTING ? API_TRANSACTION_UNKNOWN
+                                                       : API_TRANSACTION_ABORTED);
+    ASSERT(buf_len(&t->reads) == 0 && t->api->transaction_count > 0);
     t->api->transaction_count--;
     mem_wipe(t->credentials, t->user.len + t->password.len);
     mem_free(t);
 }
 
-static void fail(struct api_transaction *t, const char *reason)
+static void fail(struct api_transaction *t, enum api_transaction_state state, const char *reason)
 {
-    state_leave(t, API_TRANSACTION_FAILED);
+    move(t, state);
     (void)err_set(&t->why, 0, "the transaction was rolled back, and nothing was changed: %s",
                   reason);
 }
@@ -212,7 +255,7 @@ static void fail(struct api_transaction *t, const char *reason)
 /* The request has ended the transaction with the error in *a. Adapts *a for the client. */
 static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
-    fail(t, a->reason ? a->reason : err_text_of(a->rc));
+    fail(t, API_TRANSACTION_ABORTED, a->reason ? a->reason : err_text_of(a->rc));
     if (a->rc == ERR_ABORTED && a->text)
         (void)err_set(&t->why, 0, "%s", a->text); /* it states the consequence already */
     else if (a->rc != ERR_SQL && a->rc != ERR_DENIED && a->rc != ERR_CANCELED)
@@ -223,12 +266,9 @@ static void fail_by(struct api_transaction *t, struct node_answer *a)
 
 bool api_transaction_abort(struct api_transaction *t, const char *reason)
 {
-    if (t->state == API_TRANSACTION_FAILED)
-        return true;
-    if (!api_transaction_is_open(t) || (t->pending.request && t->pending_step == WIRE_STEP_COMMIT))
-        return false;
-    fail(t, reason);
-    return true;
+    if (t->state < API_TRANSACTION_COMMITTING)
+        fail(t, API_TRANSACTION_ABORTED, reason);
+    return api_transaction_has_failed(t);
 }
 
 /* Returns true, and fills *now, if t accepts neither statements nor a COMMIT. */
@@ -239,21 +279,20 @@ static bool refuses(struct api_transaction *t, struct node_answer *now)
         (void)api_transaction_abort(t, "it was open for too long (-tx-timeout)");
     if (api_transaction_is_open(t))
         return false;
-    *now = (struct node_answer){.rc = t->state == API_TRANSACTION_FAILED ? ERR_ABORTED
-                                                                         : ERR_LEADERSHIP_LOST,
+    *now = (struct node_answer){.rc = api_transaction_has_failed(t) ? ERR_ABORTED
+                                                                    : ERR_LEADERSHIP_LOST,
                                 .text = t->why.text};
     return true;
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-static void replied(void *ctx, const struct node_answer *answer);
-
 /* Returns as api_transaction_execute. If it returns false, nothing was done. */
 static bool step_submit(struct api_transaction *t, const struct api_transaction_request *ask,
                         enum wire_step step, struct slice payload, struct node_answer *now)
 {
     struct node_request request = request_of(ask, t->number, step, payload);
+    const enum api_transaction_state next = state_of_step[step];
 
     request.f.session = step == WIRE_STEP_BEGIN ? t->first_session : *t->session;
     if (step == WIRE_STEP_SNAPSHOT) {
@@ -264,15 +303,12 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     if (step == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
     request.seen = t->seen;
-    *now = (struct node_answer){.rc = submit(t->api, &request, replied, t, &ask->request->ticket)};
+    *now = (struct node_answer){
+        .rc = submit(t->api, &request, states[next].reply, t, &ask->request->ticket)};
     if (now->rc)
         return false;
     t->pending = *ask;
-    t->pending_step = step;
-    if (step == WIRE_STEP_SNAPSHOT)
-        t->state = API_TRANSACTION_SNAPSHOT;
-    else if (step == WIRE_STEP_BEGIN)
-        state_leave(t, API_TRANSACTION_WRITER);
+    move(t, next);
     return true;
 }
 
@@ -303,52 +339,82 @@ static bool writer_acquire(struct api_transaction *t, const struct api_transacti
     return sent;
 }
 
-static void commit_replied(struct api_transaction *t, struct node_answer *a)
-{
-    if (a->rc == 0 && !a->in_transaction) {
-        state_leave(t, API_TRANSACTION_COMMITTED);
-    } else if (a->rc && wire_changed_nothing(a->outcome)) {
-        fail_by(t, a);
-    } else if (a->rc) {
-        state_leave(t, API_TRANSACTION_UNKNOWN);
-        (void)err_set(&t->why, 0, "COMMIT was sent for this transaction and may have been applied");
-    }
-}
+/* ---- replies --------------------------------------------------------------------------------- */
 
-static void replied(void *ctx, const struct node_answer *answer)
+/* Returns the request that *a answers. If api_transaction_abort has ended the transaction
+ * meanwhile, *a gets that reason. */
+static struct api_transaction_request pending_end(struct api_transaction *t, struct node_answer *a)
 {
-    struct api_transaction *t = ctx;
     const struct api_transaction_request ask = t->pending;
-    struct api_conn *c = ask.request->conn;
-    bool reads = t->pending_step >= WIRE_STEP_SNAPSHOT;
-    struct node_answer a = *answer;
 
     t->pending.request = NULL;
     ask.request->ticket = 0;
-    if (a.rc == 0 && !a.writes)
-        *t->session = a.session;
-    if (t->state == API_TRANSACTION_FAILED) { /* api_transaction_abort */
-        if (reads)
-            node_snapshot_release(t->api->node, t->number);
-        else if (t->pending_step == WIRE_STEP_BEGIN) /* it may have arrived after the ROLLBACK */
-            writer_release(t);
-        a = (struct node_answer){.rc = ERR_ABORTED, .text = t->why.text};
-    } else if (t->pending_step == WIRE_STEP_COMMIT) {
-        commit_replied(t, &a);
+    if (a->rc == 0 && !a->writes)
+        *t->session = a->session;
+    if (t->state == API_TRANSACTION_ABORTED)
+        *a = (struct node_answer){
+            .rc = ERR_ABORTED, .outcome = WIRE_OUTCOME_ROLLED_BACK, .text = t->why.text};
+    return ask;
+}
+
+static void read_replied(void *ctx, const struct node_answer *answer)
+{
+    struct api_transaction *t = ctx;
+    struct node_answer a = *answer;
+    const struct api_transaction_request ask = pending_end(t, &a);
+
+    if (t->state == API_TRANSACTION_ABORTED) {
+        node_snapshot_release(t->api->node, t->number); /* that had no effect during the read */
     } else if (a.rc) {
         fail_by(t, &a);
-    } else if (reads && a.writes) {
-        if (writer_acquire(t, &ask, &a))
-            return;
-    } else if (reads) {
+    } else if (!a.writes) {
         t->seen = a.seen;
-        reads_append(t, buf_slice(&c->payload));
-    } else if (!a.in_transaction) {
-        fail(t, "a statement failed with the conflict resolution ROLLBACK");
-        t->by_statement = true;
+        reads_append(t, buf_slice(&ask.request->conn->payload));
+    } else if (writer_acquire(t, &ask, &a)) {
+        return;
     }
-    ask.reply(c, &a);
+    ask.reply(ask.request->conn, &a);
 }
+
+static void write_replied(void *ctx, const struct node_answer *answer)
+{
+    struct api_transaction *t = ctx;
+    struct node_answer a = *answer;
+    const struct api_transaction_request ask = pending_end(t, &a);
+
+    if (t->state == API_TRANSACTION_ABORTED)
+        writer_release(t); /* a BEGIN may have reached the leader after the first ROLLBACK */
+    else if (a.rc)
+        fail_by(t, &a);
+    else if (a.in_transaction)
+        move(t, API_TRANSACTION_WRITING);
+    else
+        fail(t, API_TRANSACTION_ROLLED_BACK,
+             "a statement failed with the conflict resolution ROLLBACK");
+    ask.reply(ask.request->conn, &a);
+}
+
+/* If the leader loses its leadership before it has proposed the entry, nothing was changed.
+ * Afterwards the outcome is unknown (request_write_on_step_down). */
+static void commit_replied(void *ctx, const struct node_answer *answer)
+{
+    struct api_transaction *t = ctx;
+    struct node_answer a = *answer;
+    const struct api_transaction_request ask = pending_end(t, &a);
+
+    ASSERT(t->state == API_TRANSACTION_COMMITTING);
+    if (a.rc == 0) {
+        move(t, a.in_transaction ? API_TRANSACTION_WRITING : API_TRANSACTION_COMMITTED);
+    } else if (wire_changed_nothing(a.outcome)) {
+        fail_by(t, &a);
+    } else {
+        move(t, API_TRANSACTION_UNKNOWN);
+        (void)err_set(&t->why, 0, "COMMIT was sent for this transaction and may have been applied");
+    }
+    ask.reply(ask.request->conn, &a);
+}
+
+/* ---- requests of the client ------------------------------------------------------------------ */
 
 struct api_transaction_statements api_transaction_statements_of(struct slice payload)
 {
@@ -381,7 +447,7 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
     if (refuses(t, now))
         return false;
     statements_note(t, statements);
-    if (t->state == API_TRANSACTION_WRITER)
+    if (t->state == API_TRANSACTION_WRITING)
         return step_submit(t, ask, WIRE_STEP_CONTINUE, payload, now);
     if (statements->writes || t->mode == SQL_TRANSACTION_WRITE)
         return writer_acquire(t, ask, now);
@@ -398,8 +464,8 @@ bool api_transaction_commit(struct api_transaction *t, const struct api_transact
     if (refuses(t, now))
         return false;
     *now = (struct node_answer){0};
-    if (t->state != API_TRANSACTION_WRITER) {
-        state_leave(t, API_TRANSACTION_COMMITTED);
+    if (t->state != API_TRANSACTION_WRITING) {
+        move(t, API_TRANSACTION_COMMITTED);
         return false;
     }
     now->rc = payload_empty(payload, key);

@@ -1,14 +1,17 @@
-/* api_transaction.h — the client's side of a transaction over several requests
- * (docs/decisions/0027): chooses the step of each request to src/node, and frees the snapshot or
- * the writer when the transaction ends.
+/* api_transaction.h — a transaction over several requests (docs/decisions/0027). This module owns its
+ * state, on the node where it began, and chooses the step of each request to src/node. The lower
+ * layers only have what it holds: a read connection (request_read.c), or the lock of the leader's
+ * writer (writer_holder.c). They may take that away; the next step then fails with ERR_ABORTED.
  *
- *   NEW ──► SNAPSHOT ──► WRITER ──► COMMITTED
- *    │ mode write, or a write ▲ └─► UNKNOWN
- *    └────────────────────────┘
+ *   NEW ──► READING ──► WAITING ──► WRITING ⇄ COMMITTING ──► COMMITTED, or UNKNOWN
+ *    │                     ▲
+ *    └─────────────────────┘ mode write, or the first statement writes
  *
- * NEW and SNAPSHOT commit without a request. The first three states can change to FAILED.
+ * NEW and READING commit without a request. Each of the first five states can change to ABORTED.
+ * The table in api_transaction.c has all transitions.
  *
- * Used by api_hrana.c and api_db_transaction.c. LOOP. */
+ * It guarantees that ABORTED and ROLLED_BACK have changed nothing, and that every end of a
+ * transaction frees what it holds. Used by api_hrana.c and api_db_transaction.c. LOOP. */
 #ifndef RQ_API_TRANSACTION_H
 #define RQ_API_TRANSACTION_H
 
@@ -17,12 +20,15 @@
 #include <rq/sql.h>
 
 enum api_transaction_state {
-    API_TRANSACTION_NEW,      /* src/node has not seen it */
-    API_TRANSACTION_SNAPSHOT, /* it reads a snapshot of this node */
-    API_TRANSACTION_WRITER,   /* it holds the leader's writer, or waits for it */
+    API_TRANSACTION_NEW,        /* src/node has not seen it */
+    API_TRANSACTION_READING,    /* it has a snapshot of this node */
+    API_TRANSACTION_WAITING,    /* its first request for the leader's writer has no reply yet */
+    API_TRANSACTION_WRITING,    /* it holds the writer */
+    API_TRANSACTION_COMMITTING, /* its COMMIT waits for the writer's job, then for a quorum */
     API_TRANSACTION_COMMITTED,
-    API_TRANSACTION_FAILED,  /* it was rolled back and has changed nothing */
-    API_TRANSACTION_UNKNOWN, /* its COMMIT was sent and may have been applied */
+    API_TRANSACTION_ROLLED_BACK, /* by one of its statements, following the rules of SQLite */
+    API_TRANSACTION_ABORTED,     /* by an error, a limit, a change of leader or an operator */
+    API_TRANSACTION_UNKNOWN,     /* its COMMIT was sent and may have been applied */
 };
 
 /* A request of the client in a transaction. */
@@ -45,9 +51,7 @@ struct api_transaction {
     struct buf reads;
     struct wire_results seen;
     struct api_transaction_request pending; /* request NULL: none */
-    enum wire_step pending_step;
-    bool by_statement;   /* FAILED: a statement has rolled it back, by the rules of SQLite */
-    struct err_text why; /* FAILED, UNKNOWN: for the client */
+    struct err_text why;                    /* for the client, in the states after COMMITTED */
     uint64_t statement_count;
     char last_statement[200];    /* its start, for /status */
     struct slice user, password; /* in `credentials`, for a ROLLBACK without a request */
@@ -76,8 +80,8 @@ struct api_transaction_statements {
 struct api_transaction_statements api_transaction_statements_of(struct slice payload);
 
 /* The next two functions return true if ask->reply runs later, or false with the answer in *now.
- * The state of t shows if the transaction continues. If it is FAILED, rc is ERR_ABORTED; or, for
- * the request that caused it, 0 (by_statement), ERR_SQL, ERR_DENIED or ERR_CANCELED. */
+ * The state of t shows if the transaction continues. If it was rolled back, rc is ERR_ABORTED; or,
+ * for the request that caused it, 0 (ROLLED_BACK), ERR_SQL, ERR_DENIED or ERR_CANCELED. */
 
 /* Executes the finished payload of the request's connection, which has the kind REQUEST and must
  * not change until the reply. In mode read, a payload that may write gets ERR_READ_ONLY. */
@@ -97,9 +101,16 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
  * transaction when another write waits (-tx-lock-idle). */
 void api_writer_release(struct api *a, uint64_t number, struct slice user, struct slice password);
 
+const char *api_transaction_state_name(const struct api_transaction *t); /* if open; static */
+
+static inline bool api_transaction_has_failed(const struct api_transaction *t)
+{
+    return t->state == API_TRANSACTION_ROLLED_BACK || t->state == API_TRANSACTION_ABORTED;
+}
+
 static inline bool api_transaction_is_open(const struct api_transaction *t)
 {
-    return t->state <= API_TRANSACTION_WRITER;
+    return t->state <= API_TRANSACTION_COMMITTING;
 }
 
 #endif

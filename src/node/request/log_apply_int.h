@@ -138,7 +138,7 @@ struct writer_holder {
     struct {
         uint64_t transaction;
         const char *reason;
-    } ended[HOLDER_ENDED_MAX]; /* a ring */
+    } ended[HOLDER_ENDED_MAX]; /* a ring of the last ones that reached a limit */
     uint32_t ended_next;
 };
 
@@ -146,8 +146,7 @@ void writer_holder_init(struct node *n);
 /* On the leader: queues or answers a request with a step up to WIRE_STEP_ROLLBACK. */
 void writer_holder_dispatch(struct request_pending *w);
 void writer_holder_begin(struct node *n, uint64_t transaction);
-/* The transaction has ended. reason: static text for its further requests; NULL: a general one. */
-void writer_holder_end(struct node *n, const char *reason);
+void writer_holder_end(struct node *n); /* frees the lock */
 /* Sets `ending` if the transaction has made others wait for too long. */
 void writer_holder_check(struct node *n);
 

@@ -195,7 +195,7 @@ static void job_done(struct env_job *job)
     else
         give_back(x, x->lost ? 0 : x->batch.done);
     if (h->transaction && !x->batch.in_transaction)
-        writer_holder_end(n, made ? NULL : h->ending);
+        writer_holder_end(n);
     if (made)
         entry_propose(n);
     else
@@ -409,7 +409,7 @@ void writer_on_step_down(struct node *n)
     n->request.space.repeats = false;
     x->needs_entry = false;
     x->barrier_index = x->unpublished_bytes = x->unpublished_count = 0;
-    writer_holder_end(n, NULL);
+    writer_holder_end(n);
     if (x->state == WRITER_RUNNING)
         return;
     x->state = WRITER_IDLE;

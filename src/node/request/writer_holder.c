@@ -1,5 +1,6 @@
-/* writer_holder.c — the transaction that holds the leader's writer between its requests, and those
- * that wait for it (docs/decisions/0027). writer.c executes their steps.
+/* writer_holder.c — the lock of the leader's writer: which transaction holds it between its requests,
+ * and which ones wait for it (docs/decisions/0027). writer.c executes their steps. The state of a
+ * transaction is on its client's node (api_transaction.h).
  *
  * A holder may be idle or slow as long as no other write waits. Otherwise it is rolled back after
  * config.transaction.idle_ms without a request, or after hold_ms in total. */
@@ -14,8 +15,6 @@ static const char unreachable_text[] = "the leader has lost contact with this no
 
 static const char *end_reason(const struct writer_holder *h, uint64_t transaction)
 {
-    if (transaction == h->transaction && h->ending)
-        return h->ending;
     for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
         if (h->ended[i].transaction == transaction)
             return h->ended[i].reason;
@@ -94,15 +93,10 @@ void writer_holder_begin(struct node *n, uint64_t transaction)
     h->began_ns = h->idle_ns = env_now_ns(n->env);
 }
 
-void writer_holder_end(struct node *n, const char *reason)
+void writer_holder_end(struct node *n)
 {
     struct writer_holder *h = &n->request.holder;
 
-    if (reason && reason != unknown_text) {
-        h->ended[h->ended_next].transaction = h->transaction;
-        h->ended[h->ended_next].reason = reason;
-        h->ended_next = (h->ended_next + 1) % HOLDER_ENDED_MAX;
-    }
     h->transaction = 0;
     h->ending = NULL;
     env_timer_disarm(&h->timer);
@@ -148,6 +142,9 @@ void writer_holder_check(struct node *n)
              (unsigned long long)((now_ns - h->began_ns) / ENV_MS_NS),
              idle_ns < long_ns ? "it was idle" : "it stayed open");
     ending_set(n, idle_ns < long_ns ? idle_text : long_text);
+    h->ended[h->ended_next].transaction = h->transaction;
+    h->ended[h->ended_next].reason = h->ending;
+    h->ended_next = (h->ended_next + 1) % HOLDER_ENDED_MAX;
     unreachable_waiters_fail(n);
 }
 

@@ -107,12 +107,8 @@ struct db_undo {
     struct db_counters counters;
     size_t keys_len, events_len;
 };
-enum db_writer_step {
-    DB_WRITER_IDLE,
-    DB_WRITER_HELD,   /* a client's transaction is open between two calls */
-    DB_WRITER_ENTRY,  /* db_write_entry is next */
-    DB_WRITER_SERIES, /* … and has made entries of these writes before */
-};
+/* What db_write_entry must make next. */
+enum db_next_entry { DB_ENTRY_NONE, DB_ENTRY_FIRST, DB_ENTRY_FURTHER };
 /* The changed pages of one file, while entries are made. */
 struct db_changed {
     uint64_t *pages; /* number << 32 | last frame; ascending */
@@ -136,10 +132,10 @@ struct db_page_checks {
 
 struct db_writer {
     uint64_t term; /* of the writes on the tip; 0: none */
-    enum db_writer_step step;
+    enum db_next_entry next_entry;
     struct db_replicated state; /* of the tip */
     struct db_undo base;        /* the tip after the last complete entry */
-    struct db_undo held;        /* HELD: before the transaction */
+    struct db_undo held;        /* before the open transaction of a client */
     sqlite3 *conn;              /* NULL: closed; the next write opens it */
     struct db_authorizer authorizer;
     struct db_session session;
@@ -154,7 +150,7 @@ struct db_writer {
     } deferred_keys;   /* of the schema */
     uint64_t cache_ns; /* when the page cache was emptied */
     struct db_limit limit;
-    int64_t heap_bytes; /* HELD: what the earlier steps have allocated and not freed */
+    int64_t heap_bytes; /* what earlier steps of the transaction have not freed */
     int limit_rc;       /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */
     struct db_outcome_record record;
     /* For the next entry. */
@@ -166,6 +162,17 @@ struct db_writer {
     struct db_changed changed;
     struct db_page_checks checks;
 };
+
+/* Between two calls of db_write, only the transaction of a client can be open. */
+static inline bool db_writer_in_transaction(const struct db_writer *w)
+{
+    return w->conn && !sqlite3_get_autocommit(w->conn);
+}
+
+static inline bool db_writer_is_idle(const struct db_writer *w)
+{
+    return w->next_entry == DB_ENTRY_NONE && !db_writer_in_transaction(w);
+}
 
 void db_writer_init(struct db_writer *w);
 void db_writer_fini(struct db_writer *w);

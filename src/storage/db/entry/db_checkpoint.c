@@ -82,7 +82,7 @@ int db_checkpoint(struct db *d)
     uint64_t limit = d->config.wal_limit_bytes;
     int rc = 0;
 
-    ASSERT(!d->series.on && d->writer.step == DB_WRITER_IDLE);
+    ASSERT(!d->series.on && db_writer_is_idle(&d->writer));
     sqlite3_mutex_enter(d->view.mutex);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);
@@ -103,7 +103,7 @@ int db_wal_restart(struct db *d)
     ASSERT(d->config.live);
     db_context_query(0);
     sqlite3_mutex_enter(d->view.mutex);
-    if (d->writer.step == DB_WRITER_IDLE && !d->series.on &&
+    if (db_writer_is_idle(&d->writer) && !d->series.on &&
         db_wal_frames(&d->files, &copied) == copied)
         rc = wal_restart(d, &d->files, false, WAIT_MS);
     sqlite3_mutex_leave(d->view.mutex);

@@ -180,6 +180,7 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
             break;
         if (b->done > 0 && (limit.deadline_ns == 0 || limit.deadline_ns > until_ns + JOIN_NS))
             limit.deadline_ns = until_ns + JOIN_NS;
+        d->writer.heap_bytes = 0;
         db_limit_set(d, &limit);
         if (db_limit_reached(d))
             rc = d->writer.limit_rc;
@@ -215,7 +216,7 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     struct db_undo before;
     struct wire_cmd first;
 
-    ASSERT(d->writer.conn && d->writer.step == DB_WRITER_IDLE);
+    ASSERT(d->writer.conn && db_writer_is_idle(&d->writer));
     cmd_open(b->writes, &first);
     enum effect effect = effect_of(d, &first);
     int refused = effect == EFFECT_ROWS ? 0 : db_program_syntax_check(d, first, why);
@@ -278,7 +279,7 @@ static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
 static int statements_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_write *w = b->writes;
-    bool open = !sqlite3_get_autocommit(d->writer.conn), stopped = false;
+    bool open = db_writer_in_transaction(&d->writer), stopped = false;
     struct wire_cmd cmd;
 
     cmd_open(w, &cmd);
@@ -302,7 +303,7 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
     struct db_write *w = b->writes;
-    bool held = writer->step == DB_WRITER_HELD;
+    bool held = db_writer_in_transaction(writer);
 
     ASSERT(b->count == 1 && w->step <= WIRE_STEP_ROLLBACK);
     ASSERT(w->step == WIRE_STEP_COMMIT || held == (w->step != WIRE_STEP_BEGIN));
@@ -315,7 +316,7 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
         rc = db_capture_room_check(d, db_limit_wal_end(d));
     b->done = 1;
     b->in_transaction =
-        rc == 0 && w->step != WIRE_STEP_ROLLBACK && !sqlite3_get_autocommit(writer->conn);
+        rc == 0 && w->step != WIRE_STEP_ROLLBACK && db_writer_in_transaction(writer);
     if (rc || (!b->in_transaction && !b->has_entry))
         db_undo_restore(d, &writer->held);
     return rc;
@@ -368,6 +369,7 @@ static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *
     cache_renew(d);
     db_view_report(d);
     db_limit_room(d, b);
+    d->writer.heap_bytes = 0;
     d->writer.schema_touched = false;
     return indexes_renew(d, why);
 }
@@ -408,7 +410,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     struct db_writer *w = &d->writer;
     bool steps = b->count > 0 && b->writes->step != WIRE_STEP_NONE;
 
-    ASSERT(w->step == DB_WRITER_IDLE || (w->step == DB_WRITER_HELD && steps));
+    ASSERT(w->next_entry == DB_ENTRY_NONE && (steps || !db_writer_in_transaction(w)));
     why->text[0] = '\0';
     b->done = 0;
     b->in_transaction = false;
@@ -416,7 +418,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     w->wall_ns = env_wall_ns(d->env);
     db_context_write(w->wall_ns);
     db_exec_context()->temp = &d->temp;
-    int rc = w->step == DB_WRITER_IDLE ? batch_begin(d, b, why) : 0;
+    int rc = db_writer_in_transaction(w) ? 0 : batch_begin(d, b, why);
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
     if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)
@@ -425,12 +427,14 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         db_limit_wal_release(d);
     if (rc)
         b->has_entry = b->in_transaction = false;
-    if (b->in_transaction || b->has_entry)
-        w->step = b->in_transaction ? DB_WRITER_HELD : DB_WRITER_ENTRY;
-    else
+    if (b->has_entry)
+        w->next_entry = DB_ENTRY_FIRST;
+    else if (!b->in_transaction)
         db_writer_entry_reset(d);
     if (!b->in_transaction && w->authorizer.temporary)
         db_writer_close(d); /* temporary objects end here */
+    ASSERT(b->in_transaction == db_writer_in_transaction(w) &&
+           !(b->in_transaction && b->has_entry));
     rc = rc ? refusal_explain(rc, why) : 0;
     db_context_idle();
     return rc;

@@ -206,9 +206,9 @@ static void entry_note(struct db *d, bool last)
 int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
 {
     struct db_writer *w = &d->writer;
-    uint8_t flags = w->step == DB_WRITER_ENTRY ? WIRE_DELTA_FIRST : 0;
+    uint8_t flags = w->next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
 
-    ASSERT(w->step == DB_WRITER_ENTRY || w->step == DB_WRITER_SERIES);
+    ASSERT(w->next_entry != DB_ENTRY_NONE);
     db_context_query(w->wall_ns);
     db_exec_context()->writer = true;
     wire_delta_begin(out);
@@ -221,7 +221,7 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
                   : last_put(d, flags, out);
     if (rc == 0) {
         wire_cmd_seal(out->data + out->start, buf_len(out), w->wall_ns, d->build);
-        w->step = DB_WRITER_SERIES;
+        w->next_entry = DB_ENTRY_FURTHER;
         entry_note(d, !more);
     } else {
         db_undo_restore(d, &w->base);

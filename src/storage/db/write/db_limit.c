@@ -83,7 +83,5 @@ void db_limit_set(struct db *d, const struct db_limit *limit)
     w->limit_rc = 0;
     if (!limit)
         w->heap_bytes += db_heap_used();
-    else if (w->step != DB_WRITER_HELD)
-        w->heap_bytes = 0;
     db_heap_limit(max == 0 ? 0 : max > w->heap_bytes ? (uint64_t)(max - w->heap_bytes) : 1);
 }

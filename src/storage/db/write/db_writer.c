@@ -26,7 +26,7 @@ int db_control(struct db *d, enum db_control which, int *refused)
 
 int db_roll_back(struct db *d)
 {
-    if (!d->writer.conn || sqlite3_get_autocommit(d->writer.conn))
+    if (!db_writer_in_transaction(&d->writer))
         return 0;
     if (d->writer.schema_touched)
         db_stmts_clear(&d->writer.stmts);
@@ -172,7 +172,7 @@ void db_writer_entry_reset(struct db *d)
     w->shared = w->maintenance = w->of_program = false;
     if (d->capture)
         db_capture_truncate(d->capture, 0);
-    w->step = DB_WRITER_IDLE;
+    w->next_entry = DB_ENTRY_NONE;
 }
 
 /* ---- terms ----------------------------------------------------------------------------------- */
