@@ -1,5 +1,5 @@
 /* env_impl.h — interface between src/env and the drivers (env_uv, env_sim). Other modules
- * include it only to implement streams (src/env/tls, src/node/node_relay.c). */
+ * include it only to implement streams (src/env/tls, forwarded_http.c). */
 #ifndef RQ_ENV_IMPL_H
 #define RQ_ENV_IMPL_H
 

@@ -189,8 +189,9 @@ struct node_request {
     /* The request. f.payload: borrowed for the call, copied. f.in_parts: replies may have
      * `more`. */
     struct wire_forward f;
-    bool forwarded; /* from another node: do not forward it again (ERR_NOT_LEADER) */
-    raft_id origin; /* the member that has forwarded it; 0: none, or unknown */
+    bool forwarded;   /* from another node: do not forward it again (ERR_NOT_LEADER) */
+    raft_id origin;   /* the member that has forwarded it; 0: none, or unknown */
+    uint32_t address; /* f.kind HTTP: node_http_address of the member that executes it */
     /* Do not forward; ERR_NOT_LEADER if the leader is known: the caller redirects the client. */
     bool redirect;
     int64_t freshness_ns; /* level none; 0: off */
@@ -301,21 +302,17 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
  *         ERR_NOT_FOUND: it has ended. ERR_INVALID: it cannot be ended, and continues. */
 int node_running_end(struct node *n, uint64_t id, struct err_text *why) MUST_USE;
 
-/* ---- streams between members -----------------------------------------------------------------
+/* ---- HTTP requests for another member ---------------------------------------------------------
  *
- * The api module relays an HTTP request to the node that has its transaction. The streams use the
- * connections between nodes, and behave as in rq/env.h, except: there is no opened(); reading
- * cannot be stopped; ended() always has ERR_RESET, and nothing can be sent after it. */
+ * A request of kind WIRE_HTTP is forwarded like a write, but to the member with its address, and in
+ * one attempt. ERR_NOT_FOUND: there is no such member. ERR_UNREACHABLE: it is not connected. */
 
 /* Returns the number under which other members reach this node. It depends only on its name. */
-uint32_t node_relay_address(const struct node *n);
-/* Accept streams of other members, as env_listen does. accepted NULL: they are refused. */
-void node_relay_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s),
-                       void *ctx);
-/* Open a stream to another member. Returns 0 and *out, which accepts output at once; ERR_NOT_FOUND:
- * no member has this address; ERR_UNREACHABLE: it is not connected; ERR_NOT_READY, ERR_NOMEM. */
-int node_relay_open(struct node *n, uint32_t address, const struct env_stream_events *events,
-                    void *ctx, struct env_stream **out) MUST_USE;
+uint32_t node_http_address(const struct node *n);
+/* Pass each such request of another member to accepted(), as a stream (rq/env.h) that has all its
+ * bytes in one call of data(). What was written becomes the reply at env_stream_finish. If the other
+ * member gives up, ended() has ERR_RESET. accepted NULL: they are refused. LOOP. */
+void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx);
 
 /* ---- loading a database file ----------------------------------------------------------------- */
 

@@ -55,9 +55,8 @@ enum wire_kind {
     WIRE_REFUSED = 25, /* the same in all versions */
     /* Delivery of changes (rq/cdc.h): u8 kind, u64 watermark, u64 until. */
     WIRE_CDC,
-    WIRE_RELAY,     /* bytes of a stream between two api modules (src/node/node_relay.c) */
-    WIRE_CHALLENGE, /* before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c)
-                     */
+    /* Before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c). */
+    WIRE_CHALLENGE = 28, /* the same in all versions */
     WIRE_KIND_MAX_
 };
 
@@ -260,6 +259,9 @@ enum wire_request_kind {
     /* The payload of the following kinds is no wire_cmd. */
     WIRE_BACKUP, /* struct wire_backup */
     WIRE_PAGES,  /* payload and result: rq/wire/pages.h. It writes if it has a step. */
+    /* Payload and result: an HTTP request and its response. It is forwarded to the member that has
+     * the client's transaction, which need not be the leader. */
+    WIRE_HTTP,
 };
 enum wire_level {
     WIRE_LEVEL_NONE,

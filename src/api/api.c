@@ -172,10 +172,10 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
 void api_node_set(struct api *a, struct node *n)
 {
     if (a->node)
-        node_relay_listen(a->node, NULL, NULL);
+        node_http_listen(a->node, NULL, NULL);
     a->node = n;
     if (n)
-        node_relay_listen(n, api_accepted, a);
+        node_http_listen(n, api_accepted, a);
 }
 
 void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void *ctx)

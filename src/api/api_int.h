@@ -522,7 +522,7 @@ void api_member_meta_give_up(struct api_meta *m);
 /* Sends the response. rc ERR_RESET: the request may have been executed. Otherwise it was not sent;
  * ERR_NOT_FOUND: the node is not a member. */
 typedef void api_relay_failed_fn(struct api_request *r, int rc);
-/* Respond with the response of the member with this address (node_relay_address); or call failed,
+/* Respond with the response of the member with this address (node_http_address); or call failed,
  * possibly before this returns. The api must have a node. */
 void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed);
 const char *api_relay_text(int rc); /* for the client; static */

@@ -123,7 +123,7 @@ static void init_state(struct node *n)
     list_init(&n->request.entry_queue);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
-    list_init(&n->relay.streams);
+    list_init(&n->request.http.running);
     list_init(&n->request.authorizing);
     log_writer_init(n);
     log_apply_init(n);

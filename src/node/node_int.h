@@ -12,7 +12,6 @@
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
  *   node_capture.c      connects change capture to the database and to the other members
- *   node_relay.c        streams between the api modules of two members
  *   node_status.c       status and counters
  *   node_upload.c       loads a database file that a client sends; its jobs: node_upload_file.c
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
@@ -117,13 +116,6 @@ struct node_capture {
     struct db_capture_sink sink;
 };
 
-/* node_relay.c */
-struct node_relay {
-    struct list streams;
-    void (*accepted)(void *ctx, struct env_stream *s); /* NULL: streams are refused */
-    void *ctx;
-};
-
 struct node {
     struct env *env;
     const struct node_events *events;
@@ -155,7 +147,6 @@ struct node {
     struct node_start start;
     struct node_stop stop;
     struct node_capture capture;
-    struct node_relay relay;
     struct node_upload *upload; /* NULL: none */
     void (*on_applied)(void *ctx, uint64_t index, uint64_t checksum);
     void *on_applied_ctx;
@@ -210,11 +201,6 @@ void node_capture_update(struct node *n);
 void node_capture_on_message(struct node *n, raft_id from, struct slice body);
 bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
-void node_relay_on_frame(struct node *n, const struct peer_conns_entry *from,
-                         const struct wire_frame *f);
-void node_relay_on_drained(struct node *n, peer_conn c);
-void node_relay_on_disconnect(struct node *n, peer_conn c);
-void node_relay_stop(struct node *n); /* ends all streams */
 void node_stop_progress(struct node *n);
 void node_upload_stop(struct node *n);
 /* Removes files of a crashed process. LOG. */

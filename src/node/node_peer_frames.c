@@ -106,7 +106,6 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
     snapshot_receive_on_disconnect(n, c);
     snapshot_send_on_disconnect(n, c);
     peer_rpc_on_disconnect(n, c);
-    node_relay_on_disconnect(n, c);
 }
 
 static void on_refused(void *ctx, raft_id member)
@@ -134,7 +133,6 @@ static void on_drained(void *ctx, peer_conn c)
 {
     forwarded_reply_on_drained(ctx, c);
     snapshot_send_on_drained(ctx, c);
-    node_relay_on_drained(ctx, c);
 }
 
 /* ---- raft messages --------------------------------------------------------------------------- */
@@ -313,9 +311,6 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             node_capture_on_message(n, from->id, f->body);
-        return;
-    case WIRE_RELAY:
-        node_relay_on_frame(n, from, f);
         return;
     case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:

@@ -141,7 +141,7 @@ static void stop_now(struct node *n)
     address_check_cancel_all(n);
     member_change_on_step_down(n);
     bootstrap_cancel(n);
-    node_relay_stop(n);
+    fail_all(&n->request.http.running);
     peer_rpc_cancel_all(n);
     writer_on_step_down(n);
     fail_all(&n->request.submitted);

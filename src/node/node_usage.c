@@ -22,7 +22,8 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
         kept += w->read.hold == HOLD_CONNECTION;
         backups += w->backup != NULL;
         if (!w->in_lane)
-            visit(ctx, "bytes of a result", buf_len(&w->out), c->limits.result_bytes);
+            visit(ctx, "bytes of a result", buf_len(&w->out),
+                  w->args.f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : c->limits.result_bytes);
     }
     visit(ctx, "pending requests", count, c->limits.pending_count);
     visit(ctx, "counted requests", r->table.live_count, count);

@@ -172,7 +172,7 @@ static void conn_removed(struct api_conn *c)
 {
     struct api_request *r = &c->request;
 
-    /* Without a ticket the request is relayed or in a job, and only closing cancels it. */
+    /* Without a ticket the request is in a job, and only closing cancels it. */
     if (r->in_parts ? !r->part_due && r->parts_given == r->parts_seen : r->ticket == 0) {
         api_conn_close(c);
         return;

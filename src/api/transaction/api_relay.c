@@ -1,15 +1,10 @@
-/* api_relay.c — passes a request to the node that has its stream or transaction, and that node's
- * response to the client. The other node processes it like the request of a client, and checks the
- * credentials itself. Each request has a stream of its own (node_relay_open), which is closed if
- * the client disconnects. LOOP. */
+/* api_relay.c — forwards an HTTP request to the node that has its stream or transaction, and passes
+ * that node's response to the client. The other node processes it like the request of a client, and
+ * checks the credentials itself (WIRE_HTTP in rq/node.h). LOOP. */
 #include "api_int.h"
 
 struct relay {
     struct api_op op; /* must be the first field */
-    struct env_stream *stream;
-    struct http_conn_parser *parser;
-    const struct http_message *response; /* NULL: not complete yet */
-    struct env_timer timer;
     api_relay_failed_fn *failed;
 };
 
@@ -31,129 +26,71 @@ static void response_pass(struct api_request *r, const struct http_message *m)
                          .status = m->status, .headers = buf_slice(headers), .parts = {m->body}});
 }
 
-/* The stream is closed now, and frees the operation later. */
-static void relay_close(struct api_op *op)
+static void disconnected(struct api_op *op)
 {
-    struct relay *x = LIST_ENTRY(op, struct relay, op);
-
-    env_timer_disarm(&x->timer);
-    env_stream_close(x->stream);
+    mem_free(op);
 }
 
-static void relay_end(struct relay *x)
+static void replied(void *ctx, const struct node_answer *a)
 {
-    struct api_request *r = api_op_end(&x->op);
-
-    relay_close(&x->op);
-    if (x->response)
-        response_pass(r, x->response);
-    else
-        x->failed(r, ERR_RESET);
-}
-
-static void timed_out(struct env_timer *t)
-{
-    relay_end(t->ctx);
-}
-
-/* ---- events of the stream -------------------------------------------------------------------- */
-
-static void stream_data(void *ctx, struct slice bytes)
-{
-    struct relay *x = ctx;
-    const struct http_message *message = NULL;
+    const struct http_parser_limits limits = {.header_bytes_max = LIMIT_HTTP_HEADER_BYTES,
+                                              .body_bytes_max = a->body.len};
+    struct relay *relay = ctx;
+    struct api_request *r = api_op_end(&relay->op);
+    const struct http_message *m = NULL;
+    struct http_conn_parser *parser = NULL;
     struct http_refusal refusal;
     size_t used;
 
-    if (x->response)
-        return;
-    enum http_progress progress = http_parser_feed(x->parser, bytes, &used, &message, &refusal);
-    if (progress == HTTP_MESSAGE && message->status >= API_STATUS_FIRST &&
-        message->status < API_STATUS_END)
-        x->response = message; /* the end of the stream follows */
-    else if (progress != HTTP_NEED_MORE)
-        relay_end(x);
+    r->ticket = 0;
+    if (a->rc == 0 && a->body.len > 0 && http_parser_create(HTTP_CLIENT, &limits, &parser) == 0 &&
+        http_parser_feed(parser, a->body, &used, &m, &refusal) == HTTP_MESSAGE &&
+        m->status >= API_STATUS_FIRST && m->status < API_STATUS_END)
+        response_pass(r, m);
+    else
+        relay->failed(r, a->rc && wire_changed_nothing(a->outcome) ? a->rc : ERR_RESET);
+    http_parser_destroy(parser);
+    mem_free(relay);
 }
 
-static void stream_ended(void *ctx, int rc)
+static int request_encode(const struct http_message *m, struct buf *out)
 {
-    (void)rc;
-    relay_end(ctx);
-}
-
-static void stream_drained(void *ctx)
-{
-    (void)ctx;
-}
-
-static void stream_closed(void *ctx)
-{
-    struct relay *x = ctx;
-
-    http_parser_destroy(x->parser);
-    mem_free(x);
-}
-
-static const struct env_stream_events stream_events = {
-    .data = stream_data,
-    .ended = stream_ended,
-    .drained = stream_drained,
-    .closed = stream_closed,
-};
-
-/* ---- the request ----------------------------------------------------------------------------- */
-
-static int request_send(struct api_request *r, struct env_stream *stream)
-{
-    const struct http_message *m = r->message;
-    struct buf *head = &r->conn->text;
-
-    buf_reset(head, 64 * 1024);
-    http_put_request(head, m->method == HTTP_METHOD_DELETE ? "DELETE" : "POST", m->target, "node");
+    http_put_request(out, m->method == HTTP_METHOD_DELETE ? "DELETE" : "POST", m->target, "node");
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
         if (api_text_is(h->name, "authorization"))
-            http_put_header(head, "Authorization", h->value);
+            http_put_header(out, "Authorization", h->value);
         else if (api_text_is(h->name, "idempotency-key"))
-            http_put_header(head, "Idempotency-Key", h->value);
+            http_put_header(out, "Idempotency-Key", h->value);
     }
-    http_put_header(head, "Connection", slice_str("close"));
-    http_put_header_u64(head, "Content-Length", m->body.len);
-    http_put_end(head);
-    const struct slice parts[] = {buf_slice(head), m->body};
-    return head->failed ? head->failed : env_stream_write(stream, parts, 2, SIZE_MAX);
+    http_put_header(out, "Connection", slice_str("close"));
+    http_put_header_u64(out, "Content-Length", m->body.len);
+    http_put_end(out);
+    return buf_append_slice(out, m->body);
 }
 
 void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed)
 {
-    static const struct http_parser_limits limits = {
-        .header_bytes_max = LIMIT_HTTP_HEADER_BYTES,
-        .body_bytes_max = LIMIT_RESULT_BYTES + LIMIT_HTTP_OUTPUT_BYTES,
-    };
-    struct api *a = r->conn->api;
-    struct relay *x = api_op_begin(r, sizeof(*x));
+    struct relay *relay = api_op_begin(r, sizeof(*relay));
+    struct buf payload;
 
-    if (!x)
+    if (!relay)
         return;
-    x->op.disconnected = relay_close;
-    x->failed = failed;
-    env_timer_init(&x->timer, a->env, timed_out, x);
-    int rc = http_parser_create(HTTP_CLIENT, &limits, &x->parser);
+    relay->op.disconnected = disconnected;
+    relay->failed = failed;
+    buf_init(&payload, LIMIT_ENTRY_BYTES);
+    int rc = request_encode(r->message, &payload);
+    /* The other node has shorter limits for its work, and a lost connection ends the wait. */
+    const struct node_request request = {.f = {.kind = WIRE_HTTP,
+                                               .timeout_ms = LIMIT_WRITE_QUEUED_MS,
+                                               .payload = buf_slice(&payload)},
+                                         .address = address};
     if (rc == 0)
-        rc = node_relay_open(a->node, address, &stream_events, x, &x->stream);
-    if (rc == 0)
-        rc = request_send(r, x->stream);
-    if (rc == 0) {
-        /* The other node has shorter limits for its work, and a lost connection ends the wait. */
-        env_timer_arm(&x->timer, LIMIT_WRITE_QUEUED_MS * ENV_MS_NS);
-        api_conn_cancelable(r->conn);
-        return;
-    }
-    (void)api_op_end(&x->op);
-    if (x->stream)
-        relay_close(&x->op);
+        rc = node_submit(r->conn->api->node, &request, replied, relay, &r->ticket);
+    buf_fini(&payload);
+    if (rc)
+        replied(relay, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED});
     else
-        stream_closed(x);
-    failed(r, rc);
+        api_conn_cancelable(r->conn);
 }
 
 const char *api_relay_text(int rc)
@@ -161,6 +98,8 @@ const char *api_relay_text(int rc)
     if (rc == ERR_RESET)
         return "the connection to the node that began this transaction or stream was lost; the "
                "request may have been executed";
+    if (rc == ERR_FULL || rc == ERR_NOMEM || rc == ERR_TOO_BIG)
+        return err_text_of(rc);
     if (rc == ERR_NOT_FOUND)
         return "the node that began this transaction or stream is not a member of the cluster";
     return "the node that began this transaction or stream cannot be reached; the request was not "

@@ -8,7 +8,7 @@
  * A baton has 40 hexadecimal digits:
  *
  *   0                   8                      12     16
- *   | node_relay_address | start of the process | slot | secret |
+ *   | node_http_address  | start of the process | slot | secret |
  *
  * In the baton of a fixed stream, the last ten digits are the applied index at its start.
  *
@@ -160,7 +160,7 @@ static void baton_renew(struct api_stream *s)
     const struct api *a = s->all->api;
 
     (void)snprintf(s->baton, sizeof(s->baton), "%08x%04x%04x%016llx%08x",
-                   a->node ? node_relay_address(a->node) : 0, s->all->start, (uint16_t)s->slot,
+                   a->node ? node_http_address(a->node) : 0, s->all->start, (uint16_t)s->slot,
                    (unsigned long long)env_random_u64(a->env), (uint32_t)env_random_u64(a->env));
 }
 
@@ -249,7 +249,7 @@ enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, 
     if (!baton_valid(baton))
         return API_BATON_INVALID;
     *address = (uint32_t)baton_field(baton, 0, AT_START);
-    if (a->node && *address != node_relay_address(a->node))
+    if (a->node && *address != node_http_address(a->node))
         return API_BATON_OTHER_NODE;
     return baton_field(baton, AT_START, AT_SLOT) == a->streams->start ? API_BATON_THIS_START
                                                                       : API_BATON_EARLIER_START;

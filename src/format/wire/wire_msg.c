@@ -334,7 +334,7 @@ static void take_session(struct wire_reader *r, struct wire_session *s)
 
 int wire_forward_put(struct buf *out, const struct wire_forward *f)
 {
-    ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_PAGES);
+    ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_HTTP);
     ASSERT(f->level <= WIRE_LEVEL_AUTO && f->wait_index <= INT64_MAX);
     wire_give_u8(out, (uint8_t)f->kind);
     wire_give_u8(out, (uint8_t)f->level);
@@ -379,7 +379,7 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     f->user = wire_take_text(&r, WIRE_USER_MAX);
     f->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
     f->payload = take_bytes(&r);
-    if (kind < WIRE_EXECUTE || kind > WIRE_PAGES || level > WIRE_LEVEL_AUTO ||
+    if (kind < WIRE_EXECUTE || kind > WIRE_HTTP || level > WIRE_LEVEL_AUTO ||
         f->wait_index > INT64_MAX)
         return ERR_PROTOCOL;
     if (step > WIRE_STEP_ROLLBACK || (step != 0) != (f->transaction != 0) ||

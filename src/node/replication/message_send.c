@@ -17,16 +17,11 @@ static struct member_link *link_find(struct node *n, raft_id id)
 static peer_conn conn_for(struct node *n, const struct raft_msg *m)
 {
     enum { BACKLOG_BYTES = 256 * 1024 };
-    peer_conn usual = peer_conns_to(n, m->to), other = 0;
+    peer_conn usual = peer_conns_to(n, m->to);
 
     if (m->kind != RAFT_MSG_APPEND_RES || peer_pending(n->peers, usual) < BACKLOG_BYTES)
         return usual;
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
-        if (k->id == m->to && !k->dialled && k->conn > other)
-            other = k->conn;
-    }
-    return other ? other : usual;
+    return peer_conns_other(n, m->to);
 }
 
 /* Encodes a message into the buffer of the connection. Without a connection, or if the buffer is

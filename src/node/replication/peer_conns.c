@@ -21,6 +21,18 @@ peer_conn peer_conns_to(struct node *n, raft_id to)
     return c;
 }
 
+peer_conn peer_conns_other(struct node *n, raft_id to)
+{
+    peer_conn newest = 0;
+
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (k->id == to && !k->dialled && k->conn > newest)
+            newest = k->conn;
+    }
+    return newest ? newest : peer_conns_to(n, to);
+}
+
 /* Returns true if the configuration has the name of this node with another data directory. Either
  * the node lost its directory, and with it the entries and votes that it had acknowledged; or this
  * node does not have the entry yet that added it again. */

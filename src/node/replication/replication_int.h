@@ -196,6 +196,8 @@ struct peer_conns_entry {
 
 struct peer_conns_entry *peer_conns_find(struct node *n, peer_conn c); /* NULL: none */
 peer_conn peer_conns_to(struct node *n, raft_id to);                   /* 0: none */
+/* The same, but it prefers the newest connection that the member has opened. */
+peer_conn peer_conns_other(struct node *n, raft_id to);
 /* Returns true if the node has another data directory than the member with its name. */
 bool peer_conns_is_another(const struct node *n, const struct peer_conns_entry *from);
 /* Updates the identity that this node sends in handshakes. */

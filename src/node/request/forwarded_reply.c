@@ -24,7 +24,7 @@ void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c
 {
     memset(r, 0, sizeof(*r));
     list_init(&r->link);
-    buf_init(&r->unsent, n->config.limits.result_bytes);
+    buf_init(&r->unsent, HTTP_RESULT_BYTES); /* the largest of any kind */
     r->node = n;
     r->conn = c;
     r->stream = stream;

@@ -103,6 +103,10 @@ static void run_forward(struct incoming_request *s, struct slice body)
         rc = r.f.step ? wire_pages_request_get(r.f.payload, &pages) : ERR_PROTOCOL;
     else if (rc == 0 && r.f.kind < WIRE_BACKUP)
         rc = wire_cmd_open(r.f.payload, false, &cmd);
+    /* Only members may use the HTTP API this way, which does not check client certificates. */
+    if (rc == 0 && r.f.kind == WIRE_HTTP &&
+        (!from || !node_member(s->node, from->id) || peer_conns_is_another(s->node, from)))
+        rc = ERR_IDENTITY;
     if (rc == 0)
         incoming_count(&s->node->counters, &r.f);
     if (rc == 0)
@@ -198,6 +202,8 @@ static uint32_t kind_perms(enum wire_request_kind kind)
         return AUTH_BACKUP;
     case WIRE_PAGES:
         return AUTH_QUERY | AUTH_EXECUTE | AUTH_PAGES;
+    case WIRE_HTTP:
+        return 0; /* the HTTP API checks the credentials in its header */
     }
     UNREACHABLE();
 }

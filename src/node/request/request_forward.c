@@ -45,11 +45,14 @@ static void forward_release(struct request_pending *w)
 }
 
 /* Returns false if nothing was sent. */
-static bool forward_send(struct request_pending *w, peer_conn c, struct buf *out)
+static bool forward_send(struct request_pending *w, peer_conn c)
 {
     struct node *n = w->node;
+    struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(w));
     struct wire_forward f = w->args.f;
 
+    if (!out)
+        return false;
     /* The leader stops waiting slightly earlier than this node, so that its error text reaches the
      * client. */
     if (f.wait_index)
@@ -90,8 +93,7 @@ void request_forward(struct request_pending *w)
         return;
     }
     peer_conn c = peer_conn_of(n->peers, leader);
-    struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(w));
-    if (out && forward_send(w, c, out))
+    if (forward_send(w, c))
         return;
     struct err_text t;
     if (c)
@@ -100,6 +102,34 @@ void request_forward(struct request_pending *w)
         request_retry(
             w, ERR_REFUSED,
             request_pending_leader_text(n, "dial tcp", "connect: connection refused", &t));
+}
+
+static uint32_t address_of(raft_id id)
+{
+    return (uint32_t)(id >> 32);
+}
+
+uint32_t node_http_address(const struct node *n)
+{
+    return address_of(n->id);
+}
+
+void request_forward_http(struct request_pending *w)
+{
+    struct node *n = w->node;
+    const struct wire_conf *conf = node_conf(n);
+    raft_id to = 0;
+
+    ASSERT(w->args.f.kind == WIRE_HTTP);
+    for (uint32_t i = 0; conf && i < conf->count; i++)
+        if (address_of(conf->members[i].id) == w->args.address)
+            to = conf->members[i].id;
+    /* The heartbeats of a leader must not wait behind a large request. */
+    bool delays_raft = n->view.role == RAFT_LEADER && w->payload->len > n->config.part_bytes;
+    if (to == 0)
+        request_pending_fail(w, ERR_NOT_FOUND, NULL);
+    else if (!forward_send(w, delays_raft ? peer_conns_other(n, to) : peer_conn_of(n->peers, to)))
+        request_pending_fail(w, ERR_UNREACHABLE, NULL);
 }
 
 /* ---- the reply ------------------------------------------------------------------------------- */

@@ -20,6 +20,7 @@ enum request_state {
     REQUEST_READ,         /* waits for, or is in, a READ job that runs the query */
     REQUEST_PAUSED,       /* the client is reading a part, or it keeps a snapshot after its reply */
     REQUEST_FORWARD,      /* sent to the leader */
+    REQUEST_HTTP,         /* the HTTP API of this node executes it for another member */
     REQUEST_RETRY,        /* the leader was not reachable: another attempt follows */
 };
 
@@ -116,6 +117,7 @@ struct request_pending {
     struct request_read read;
     struct read_connection *reader; /* from the start of a query to its end */
     struct node_backup *backup;     /* from the start of a backup to its end */
+    struct env_stream *stream;      /* state HTTP */
 
     /* Jobs. */
     struct env_job job;
@@ -134,6 +136,8 @@ struct request_table {
     uint32_t free_count, live_count;
     uint64_t live_bytes;
 };
+
+enum { HTTP_RESULT_BYTES = LIMIT_RESULT_BYTES + LIMIT_HTTP_OUTPUT_BYTES }; /* of kind WIRE_HTTP */
 
 /* With ERR_RESET, because ERR_NOMEM and ERR_TOO_BIG promise that nothing was executed. */
 #define NODE_REPLY_LOST_TEXT                                                                       \
@@ -376,6 +380,7 @@ void request_backup_remove_leftovers(struct node *n);
 /* ---- request_forward.c, request_retry.c: on the node that the client uses -------------------- */
 
 void request_forward(struct request_pending *w);
+void request_forward_http(struct request_pending *w); /* to the member with args.address */
 void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f);
 void request_forward_on_disconnect(struct node *n, peer_conn c);
@@ -421,6 +426,17 @@ void forwarded_reply_next_part(struct node *n, peer_conn c, const struct wire_fr
 void forwarded_reply_on_drained(struct node *n, peer_conn c);
 void forwarded_reply_on_disconnect(struct node *n, peer_conn c);
 void forwarded_reply_fini(struct node *n);
+
+/* ---- forwarded_http.c ------------------------------------------------------------------------ */
+
+struct forwarded_http {
+    struct list running;                               /* requests in the state HTTP */
+    void (*accepted)(void *ctx, struct env_stream *s); /* of node_http_listen */
+    void *ctx;
+};
+
+/* Executes a request of kind WIRE_HTTP that another node has forwarded. */
+void forwarded_http_start(struct request_pending *w);
 
 /* ---- request_running.c ----------------------------------------------------------------------- */
 
@@ -468,6 +484,7 @@ struct request_module {
     struct list authorizing; /* incoming requests during the check of their credentials */
     size_t authorizing_bytes;
     struct list forwarded_replies; /* struct forwarded_reply */
+    struct forwarded_http http;
 };
 
 #endif

@@ -139,6 +139,7 @@ static void timed_out(struct env_timer *timer)
                           : "timed out waiting for a database connection");
         break;
     case REQUEST_EXECUTE:
+    case REQUEST_HTTP:
     case REQUEST_FREE:
     case REQUEST_SUBMITTED:
     case REQUEST_PROPOSED:
@@ -199,7 +200,7 @@ static struct request_pending *slot_alloc(struct node *n)
     uint32_t slot = t->free_slots[t->free_count - 1];
     struct request_pending *w = t->slots[slot];
     uint32_t generation = w ? w->generation + 1 : 1;
-    struct buf out = w ? w->out : (struct buf){.max_bytes = n->config.limits.result_bytes};
+    struct buf out = w ? w->out : (struct buf){0};
     if (!w)
         w = mem_alloc(sizeof(*w));
     if (!w)
@@ -251,6 +252,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     w->reply = reply;
     w->ctx = ctx;
     w->payload = payload;
+    w->out.max_bytes = r->f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : n->config.limits.result_bytes;
     w->args = *r;
     w->args.f.payload.data = payload->payload;
     w->args.f.in_parts &= r->f.step == WIRE_STEP_NONE;
@@ -377,7 +379,7 @@ static bool may_take_effect(const struct request_pending *w)
 {
     return request_may_write(w) &&
            ((w->state == REQUEST_EXECUTE && w->in_lane) || w->state == REQUEST_PROPOSED ||
-            (w->state == REQUEST_FORWARD && w->forward.conn));
+            w->state == REQUEST_HTTP || (w->state == REQUEST_FORWARD && w->forward.conn));
 }
 
 void request_pending_fail(struct request_pending *w, int rc, const char *reason)

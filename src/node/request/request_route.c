@@ -35,7 +35,9 @@ void node_cancel(struct node *n, uint64_t ticket)
     if (!w || w->client >= CLIENT_ANSWERED || w->state == REQUEST_PROPOSED)
         return;
     if (w->state == REQUEST_FORWARD && request_may_write(w))
-        request_forward_cancel(w); /* the leader knows if the request is in the log */
+        request_forward_cancel(w);     /* the leader knows if the request is in the log */
+    else if (w->state == REQUEST_HTTP) /* it may have begun a COMMIT */
+        request_pending_fail(w, ERR_CANCELED, NULL);
     else if (w->state == REQUEST_EXECUTE)
         request_pending_interrupt(w, ERR_CANCELED, text);
     else
@@ -165,6 +167,10 @@ void request_route_dispatch(struct request_pending *w)
     ASSERT(w->state != REQUEST_FREE && !w->in_lane);
     if (w->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
         request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+        return;
+    }
+    if (w->args.f.kind == WIRE_HTTP) {
+        (w->args.forwarded ? forwarded_http_start : request_forward_http)(w);
         return;
     }
     /* The restore would overwrite a write. */

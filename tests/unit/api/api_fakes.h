@@ -39,8 +39,6 @@ struct fake {
     /* Steps ROLLBACK without a ticket, which are not counted above, and released snapshots. */
     uint32_t rollbacks, releases;
     struct node_request last_rollback;
-    int relay_rc;                /* of node_relay_open */
-    struct fake_stream *relayed; /* becomes the stream of node_relay_open */
     bool part_out;
     node_reply_fn *reply;
     void *reply_ctx;

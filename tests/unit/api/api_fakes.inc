@@ -183,12 +183,12 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
     assert_int_not_equal(transaction, 0);
     fake.releases++;
 }
-uint32_t node_relay_address(const struct node *n)
+uint32_t node_http_address(const struct node *n)
 {
     (void)n;
     return FAKE_ADDRESS;
 }
-void node_relay_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx)
+void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx)
 {
     (void)n;
     (void)accepted;
@@ -200,19 +200,6 @@ static void stream_init(struct fake_stream *s)
     s->stream.env = &fake.env;
     buf_init(&s->written, 256 * 1024 * 1024);
     streams[stream_count++] = s;
-}
-int node_relay_open(struct node *n, uint32_t address, const struct env_stream_events *events,
-                    void *ctx, struct env_stream **out)
-{
-    (void)n;
-    assert_int_not_equal(address, FAKE_ADDRESS);
-    if (fake.relay_rc != 0)
-        return fake.relay_rc;
-    stream_init(fake.relayed);
-    fake.relayed->reading = true;
-    *out = &fake.relayed->stream;
-    env_stream_attach(*out, events, ctx);
-    return 0;
 }
 void node_abandon(struct node *n, uint64_t ticket)
 {

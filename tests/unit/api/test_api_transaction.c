@@ -37,7 +37,7 @@ static const char *answer(enum wire_step step, struct node_answer a)
 
     assert_non_null(reply);
     assert_int_equal(fake.last.f.step, step);
-    assert_true(fake.last.f.session.own);
+    assert_true(step ? fake.last.f.session.own : fake.last.f.kind == WIRE_HTTP);
     fake.reply = NULL;
     a.session.own = true;
     a.reason = a.text;
@@ -324,12 +324,9 @@ static void test_a_commit_with_a_key_can_be_repeated(void **state)
     expect_starts(outcome_is((struct node_answer){.rc = ERR_ABORTED}), 409, "it was not");
 }
 
-static struct fake_stream relayed;
-
 static void id_of_another_node(void)
 {
     strcpy(id, "1111111122223333444444444444444444444444");
-    fake.relayed = &relayed;
 }
 
 static void test_a_request_is_relayed_to_the_node_of_its_id(void **state)
@@ -337,20 +334,21 @@ static void test_a_request_is_relayed_to_the_node_of_its_id(void **state)
     (void)state;
     id_of_another_node();
     assert_string_equal(post("/commit?pretty", KEY "Authorization: Bearer t\r\n", "[]"), "");
-    const char *request = fake_written(&relayed);
+    char request[500];
+    snprintf(request, sizeof(request), "%.*s", (int)fake.last.f.payload.len,
+             fake.last.f.payload.data);
+    assert_int_equal(fake.last.address, 0x11111111);
     expect_has(request, "4444/commit?pretty HTTP/1.1\r\n");
     expect_has(request, "\r\n" KEY "Authorization: Bearer t\r\n");
     assert_string_equal(body_of(request), "[]");
-    fake_send(&relayed, "HTTP/1.1 409 Conflict\r\nConnection: close\r\nContent-Type: a/b\r\n"
-                        "Idempotency-Replayed: true\r\nContent-Length: 2\r\n\r\n{");
-    fake_send(&relayed, "}");
-    fake_stream_end(&relayed);
+    fake_reply(0, "HTTP/1.1 409 Conflict\r\nConnection: close\r\nContent-Type: a/b\r\n"
+                  "Idempotency-Replayed: true\r\nContent-Length: 2\r\n\r\n{}");
     const char *response = fake_written(&conn);
     expect_starts(response, 409, "the status of the other node");
     expect_has(response, "Content-Type: a/b\r\nIdempotency-Replayed: true\r\n");
     expect_lacks(response, "Connection:");
     assert_string_equal(body_of(response), "{}");
-    assert_int_equal(fake.submitted, 0);
+    assert_int_equal(fake.submitted, 1);
 }
 
 static void test_a_disconnect_reaches_the_other_node(void **state)
@@ -360,8 +358,7 @@ static void test_a_disconnect_reaches_the_other_node(void **state)
     post("", "", "[\"SELECT 1\"]");
     fake_hang_up(&conn, ERR_EOF);
     fake_pass(1000);
-    assert_true(relayed.closed);
-    fake_stream_end(&relayed);
+    assert_int_equal(fake.canceled, 1);
 }
 
 static void test_errors_name_the_other_node(void **state)
@@ -369,18 +366,20 @@ static void test_errors_name_the_other_node(void **state)
     (void)state;
     id_of_another_node();
     post("", "", "[\"SELECT 1\"]");
-    fake_send(&relayed, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{");
-    fake_stream_end(&relayed);
+    fake_reply(0, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{");
     expect_has(fake_written(&conn), "may have been executed");
     post("/commit", KEY, "");
-    fake_stream_end(&relayed);
+    fake_reply(ERR_RESET, NULL);
     expect_starts(outcome_is(done), 200, "a lost commit with a key");
-    fake.relay_rc = ERR_UNREACHABLE;
-    expect_starts(post("/commit", "", ""), 503, "it is not connected");
+    struct node_answer unsent = {.rc = ERR_UNREACHABLE, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+    post("/commit", "", "");
+    expect_starts(answer(WIRE_STEP_NONE, unsent), 503, "it is not connected");
     post("/commit", KEY, "");
+    (void)answer(WIRE_STEP_NONE, unsent);
     expect_starts(outcome_is(done), 200, "a commit with a key");
-    fake.relay_rc = ERR_NOT_FOUND;
-    expect_starts(post("", "", "[\"SELECT 1\"]"), 404, "it was removed");
+    unsent.rc = ERR_NOT_FOUND;
+    post("", "", "[\"SELECT 1\"]");
+    expect_starts(answer(WIRE_STEP_NONE, unsent), 404, "it was removed");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
