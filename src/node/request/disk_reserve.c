@@ -255,9 +255,9 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
            c.load.at + c.load.bytes.len > max;
 }
 
-const char *disk_reserve_refusal(struct node *n, const struct request_pending *w)
+const char *disk_reserve_refusal(struct node *n, const struct request_pending *req)
 {
-    const struct log_entry *e = w->payload;
+    const struct log_entry *e = req->payload;
     struct disk_reserve *s = &n->request.space;
 
     if (is_old(n, s->write_ns)) {
@@ -266,13 +266,13 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *w
         if (!s->in_lane)
             check_start(n);
     }
-    if (w->args.f.kind == WIRE_LOAD && load_exceeds_memory(n, e))
+    if (req->args.f.kind == WIRE_LOAD && load_exceeds_memory(n, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
     bool memory = memory_is_low(n);
     bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
     if ((!disk && !memory) ||
-        (w->args.f.kind == WIRE_PAGES ? !request_pages_grow(w) : is_allowed(e)))
+        (req->args.f.kind == WIRE_PAGES ? !request_pages_grow(req) : is_allowed(e)))
         return NULL;
     if (!memory && n->capture.cdc && n->capture.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "

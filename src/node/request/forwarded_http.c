@@ -24,13 +24,13 @@ static void stream_free(struct env_turn *t)
     mem_free(h);
 }
 
-static void request_release(struct request_pending *w)
+static void request_release(struct request_pending *req)
 {
-    struct env_stream *s = w->stream;
+    struct env_stream *s = req->stream;
 
-    ASSERT(LIST_ENTRY(s, struct http_stream, stream)->request == w);
+    ASSERT(LIST_ENTRY(s, struct http_stream, stream)->request == req);
     LIST_ENTRY(s, struct http_stream, stream)->request = NULL;
-    request_pending_free(w);
+    request_pending_free(req);
     s->events->ended(s->ctx, ERR_RESET);
 }
 
@@ -42,12 +42,12 @@ static void stream_read(struct env_stream *s)
 static int stream_write(struct env_stream *s, const struct slice *parts, size_t count,
                         size_t pending_max)
 {
-    struct request_pending *w = LIST_ENTRY(s, struct http_stream, stream)->request;
+    struct request_pending *req = LIST_ENTRY(s, struct http_stream, stream)->request;
 
     (void)pending_max;
-    for (size_t i = 0; w && i < count; i++)
-        (void)buf_append_slice(&w->out, parts[i]);
-    return w ? w->out.failed : ERR_RESET;
+    for (size_t i = 0; req && i < count; i++)
+        (void)buf_append_slice(&req->out, parts[i]);
+    return req ? req->out.failed : ERR_RESET;
 }
 
 static size_t stream_pending(const struct env_stream *s)
@@ -66,18 +66,18 @@ static const char *stream_peer(const struct env_stream *s)
 static void stream_close(struct env_stream *s)
 {
     struct http_stream *h = LIST_ENTRY(s, struct http_stream, stream);
-    struct request_pending *w = h->request;
+    struct request_pending *req = h->request;
 
     h->request = NULL;
     env_turn_schedule(&h->turn);
-    if (!w)
+    if (!req)
         return;
-    ASSERT(w->state == REQUEST_HTTP);
-    w->release = NULL;
-    request_pending_reply(w, &(struct node_answer){.body = buf_slice(&w->out)});
+    ASSERT(req->state == REQUEST_HTTP);
+    req->release = NULL;
+    request_pending_reply(req, &(struct node_answer){.body = buf_slice(&req->out)});
 }
 
-void forwarded_http_start(struct request_pending *w)
+void forwarded_http_start(struct request_pending *req)
 {
     static const struct env_ops ops = {
         .stream_read_start = stream_read,
@@ -88,24 +88,24 @@ void forwarded_http_start(struct request_pending *w)
         .stream_finish = stream_close,
         .stream_close = stream_close,
     };
-    struct forwarded_http *all = &w->node->request.http;
+    struct forwarded_http *all = &req->node->request.http;
     struct http_stream *h = all->accepted ? mem_zalloc(sizeof(*h)) : NULL;
 
-    ASSERT(w->args.forwarded && w->state == REQUEST_SUBMITTED);
+    ASSERT(req->args.forwarded && req->state == REQUEST_SUBMITTED);
     if (!h) {
-        request_pending_fail(w, all->accepted ? ERR_NOMEM : ERR_NOT_READY, NULL);
+        request_pending_fail(req, all->accepted ? ERR_NOMEM : ERR_NOT_READY, NULL);
         return;
     }
     h->env.ops = &ops;
     h->stream.env = &h->env;
-    h->request = w;
-    env_turn_init(&h->turn, w->node->env, stream_free, h);
-    w->state = REQUEST_HTTP;
-    w->stream = &h->stream;
-    w->release = request_release;
-    list_push_back(&all->running, &w->link);
+    h->request = req;
+    env_turn_init(&h->turn, req->node->env, stream_free, h);
+    req->state = REQUEST_HTTP;
+    req->stream = &h->stream;
+    req->release = request_release;
+    list_push_back(&all->running, &req->link);
     /* The request can end within either call. */
-    struct log_entry *payload = entry_cache_ref(w->payload);
+    struct log_entry *payload = entry_cache_ref(req->payload);
     all->accepted(all->ctx, &h->stream);
     if (h->request)
         h->stream.events->data(h->stream.ctx, slice_of(payload->payload, payload->len));

@@ -76,7 +76,7 @@ void log_apply_abandon(struct node *n, int rc, const char *why)
 static void batch_applied(struct node *n, uint32_t done)
 {
     struct log_apply *a = &n->request.apply;
-    struct writer *x = &n->request.writer;
+    struct writer *writer = &n->request.writer;
 
     ASSERT(a->busy && done > 0);
     auto_maintenance_on_applied(n);
@@ -86,10 +86,10 @@ static void batch_applied(struct node *n, uint32_t done)
     n->counters.apply_last_ns = a->run_ended_ns - a->started_ns;
     n->applied_index = a->entries[done - 1].index;
     for (uint32_t i = 0; i < done; i++) {
-        if (a->refs[i]->of_writer && a->refs[i]->term == x->batch.term &&
-            x->unpublished_count > 0) {
-            x->unpublished_count--;
-            x->unpublished_bytes -= a->refs[i]->len;
+        if (a->refs[i]->of_writer && a->refs[i]->term == writer->batch.term &&
+            writer->unpublished_count > 0) {
+            writer->unpublished_count--;
+            writer->unpublished_bytes -= a->refs[i]->len;
         }
     }
     if (n->on_applied)
@@ -224,11 +224,11 @@ static void batch_fill(struct node *n)
  * must not wait with them; the WAL is then restarted later. */
 static bool is_paused(const struct node *n)
 {
-    const struct writer *x = &n->request.writer;
+    const struct writer *writer = &n->request.writer;
 
     return n->request.apply.paused &&
-           (x->state != WRITER_RUNNING || !x->executes ||
-            env_now_ns(n->env) - x->started_ns < LONG_WRITE_MS * ENV_MS_NS);
+           (writer->state != WRITER_RUNNING || !writer->executes ||
+            env_now_ns(n->env) - writer->started_ns < LONG_WRITE_MS * ENV_MS_NS);
 }
 
 static bool may_start(const struct node *n)

@@ -144,7 +144,7 @@ struct writer_holder {
 
 void writer_holder_init(struct node *n);
 /* On the leader: queues or answers a request with a step up to WIRE_STEP_ROLLBACK. */
-void writer_holder_dispatch(struct request_pending *w);
+void writer_holder_dispatch(struct request_pending *req);
 void writer_holder_begin(struct node *n, uint64_t transaction);
 void writer_holder_end(struct node *n); /* frees the lock */
 /* Sets `ending` if the transaction has made others wait for too long. */
@@ -210,6 +210,6 @@ bool disk_reserve_awaits_member(struct node *n);
 /* Returns true if so little is free that log and WAL must be kept short. */
 bool disk_reserve_is_near(const struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */
-const char *disk_reserve_refusal(struct node *n, const struct request_pending *w);
+const char *disk_reserve_refusal(struct node *n, const struct request_pending *req);
 
 #endif

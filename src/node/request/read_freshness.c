@@ -22,7 +22,7 @@ bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_
     return (uint64_t)f->applied_wall_ns - (uint64_t)f->appended_wall_ns <= bound_ns;
 }
 
-bool read_freshness_check(const struct node *n, const struct request_pending *w)
+bool read_freshness_check(const struct node *n, const struct request_pending *req)
 {
     struct read_freshness_input f = {
         .now_ns = env_now_ns(n->env),
@@ -34,9 +34,9 @@ bool read_freshness_check(const struct node *n, const struct request_pending *w)
         .applied_wall_ns = n->request.apply.wall_ns,
     };
 
-    if (w->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)
+    if (req->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)
         return true;
-    return read_freshness_allows(&f, (uint64_t)w->args.freshness_ns, w->args.freshness_strict);
+    return read_freshness_allows(&f, (uint64_t)req->args.freshness_ns, req->args.freshness_strict);
 }
 
 /* Records the contact if Raft has accepted the message as one of the current leader. Raft's clock

@@ -27,11 +27,11 @@ void read_index_init(struct node *n)
     list_init(&n->request.read_index.indexed);
 }
 
-static void move(struct request_pending *w, struct list *to, enum request_state state)
+static void move(struct request_pending *req, struct list *to, enum request_state state)
 {
-    w->state = state;
-    list_remove(&w->link);
-    list_push_back(to, &w->link);
+    req->state = state;
+    list_remove(&req->link);
+    list_push_back(to, &req->link);
 }
 
 static void move_all(struct list *from, struct list *to)
@@ -53,22 +53,22 @@ static void dispatch_all(struct node *n, struct list *from)
 
 /* ---- waiting until the index is applied ------------------------------------------------------ */
 
-void read_index_wait(struct request_pending *w, uint64_t index)
+void read_index_wait(struct request_pending *req, uint64_t index)
 {
-    struct list *queue = &w->node->request.read_index.indexed;
+    struct list *queue = &req->node->request.read_index.indexed;
     struct list *after = queue->prev;
 
-    ASSERT(index > w->node->applied_index);
-    w->state = REQUEST_INDEX;
-    w->read_index.awaited = index;
-    list_remove(&w->link);
+    ASSERT(index > req->node->applied_index);
+    req->state = REQUEST_INDEX;
+    req->read_index.awaited = index;
+    list_remove(&req->link);
     while (after != queue &&
            LIST_ENTRY(after, struct request_pending, link)->read_index.awaited > index)
         after = after->prev; /* most reads need a recent index, so the loop is short */
-    list_push_back(after->next, &w->link);
-    if (index == w->args.f.wait_index && index > w->node->view.commit_index) {
-        w->node->request.read_index.wanted = true;
-        env_turn_schedule(&w->node->request.turn);
+    list_push_back(after->next, &req->link);
+    if (index == req->args.f.wait_index && index > req->node->view.commit_index) {
+        req->node->request.read_index.wanted = true;
+        env_turn_schedule(&req->node->request.turn);
     }
 }
 
@@ -87,69 +87,69 @@ void read_index_on_applied(struct node *n)
 
 /* ---- determining the index ------------------------------------------------------------------- */
 
-static void want_here(struct request_pending *w)
+static void want_here(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
     ASSERT(n->view.role == RAFT_LEADER);
-    move(w, &n->request.confirming, REQUEST_CONFIRM);
-    w->read_index.group = n->request.read_index.group;
-    w->read_index.awaited = n->view.commit_index;
-    request_pending_set_timeout(w, w->read_index.until_ns);
+    move(req, &n->request.confirming, REQUEST_CONFIRM);
+    req->read_index.group = n->request.read_index.group;
+    req->read_index.awaited = n->view.commit_index;
+    request_pending_set_timeout(req, req->read_index.until_ns);
     env_turn_schedule(&n->request.turn);
 }
 
 /* Returns the read of that link, if it is in the queue `confirming` and in this group. */
 static struct request_pending *of_group(struct node *n, struct list *l, uint32_t group)
 {
-    struct request_pending *w =
+    struct request_pending *req =
         l == &n->request.confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
 
-    return w && w->read_index.group == group ? w : NULL;
+    return req && req->read_index.group == group ? req : NULL;
 }
 
 /* On the leader: passes all reads that have arrived since the last call to Raft as one. */
 static void group_confirm(struct node *n)
 {
-    struct read_index_state *x = &n->request.read_index;
-    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)x->group << 32};
-    uint32_t group = x->group;
-    struct request_pending *w;
+    struct read_index_state *reads = &n->request.read_index;
+    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)reads->group << 32};
+    uint32_t group = reads->group;
+    struct request_pending *req;
     struct list refused;
 
     if (!of_group(n, n->request.confirming.prev, group))
         return;
-    x->group++;
+    reads->group++;
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */
     list_init(&refused);
-    while (rc && (w = of_group(n, n->request.confirming.prev, group)))
-        move(w, &refused, REQUEST_CONFIRM);
+    while (rc && (req = of_group(n, n->request.confirming.prev, group)))
+        move(req, &refused, REQUEST_CONFIRM);
     if (rc == ERR_NOT_LEADER)
         dispatch_all(n, &refused);
     for (struct list *l; (l = list_pop_front(&refused));)
         request_pending_fail(LIST_ENTRY(l, struct request_pending, link), rc, NULL);
 }
 
-void read_index_request(struct request_pending *w)
+void read_index_request(struct request_pending *req)
 {
-    struct node *n = w->node;
-    bool under_way = w->read_index.until_ns != 0;
+    struct node *n = req->node;
+    bool under_way = req->read_index.until_ns != 0;
 
-    w->read_index.index = w->read_index.term = 0;
-    w->read_index.confirm_ns = env_now_ns(n->env);
+    req->read_index.index = req->read_index.term = 0;
+    req->read_index.confirm_ns = env_now_ns(n->env);
     if (!under_way)
-        w->read_index.until_ns =
-            w->read_index.confirm_ns + w->args.f.linearizable_timeout_ms * ENV_MS_NS;
+        req->read_index.until_ns =
+            req->read_index.confirm_ns + req->args.f.linearizable_timeout_ms * ENV_MS_NS;
     if (n->view.role == RAFT_LEADER) {
-        want_here(w);
-    } else if (w->args.forwarded) {
-        request_pending_fail(w, ERR_NOT_LEADER, NULL); /* requests are forwarded only once */
+        want_here(req);
+    } else if (req->args.forwarded) {
+        request_pending_fail(req, ERR_NOT_LEADER, NULL); /* requests are forwarded only once */
     } else if (n->view.leader == 0 && !under_way) {
-        w->read_index.until_ns = 0;
-        request_retry_leaderless(w);
+        req->read_index.until_ns = 0;
+        request_retry_leaderless(req);
     } else {
-        move(w, &n->request.read_index.unsent, REQUEST_LEADER_INDEX);
-        request_pending_set_timeout(w, w->read_index.until_ns);
+        move(req, &n->request.read_index.unsent, REQUEST_LEADER_INDEX);
+        request_pending_set_timeout(req, req->read_index.until_ns);
         env_turn_schedule(&n->request.turn);
     }
 }
@@ -166,20 +166,20 @@ static void retry_all(struct list *from, int rc, const char *text)
 
 static bool rpc_send(struct node *n)
 {
-    struct read_index_state *x = &n->request.read_index;
+    struct read_index_state *reads = &n->request.read_index;
     peer_conn c = peer_conn_of(n->peers, n->view.leader);
 
-    ASSERT(!x->in_flight && n->view.leader != 0);
+    ASSERT(!reads->in_flight && n->view.leader != 0);
     if (!c)
         return false;
-    x->stream = peer_next_stream(n->peers);
-    if (!peer_frame_begin(n->peers, c, WIRE_INDEX_REQ, x->stream))
+    reads->stream = peer_next_stream(n->peers);
+    if (!peer_frame_begin(n->peers, c, WIRE_INDEX_REQ, reads->stream))
         return false;
     (void)peer_frame_send(n->peers, c);
-    x->conn = c;
-    x->leader = n->view.leader;
-    x->term = n->view.hard.term;
-    x->in_flight = true;
+    reads->conn = c;
+    reads->leader = n->view.leader;
+    reads->term = n->view.hard.term;
+    reads->in_flight = true;
     return true;
 }
 
@@ -187,68 +187,68 @@ static bool rpc_send(struct node *n)
  * others. */
 static void rpc_drop(struct node *n)
 {
-    struct read_index_state *x = &n->request.read_index;
+    struct read_index_state *reads = &n->request.read_index;
 
-    ASSERT(x->in_flight);
-    x->in_flight = false;
-    move_all(&x->unsent, &x->sent);
-    move_all(&x->sent, &x->unsent);
+    ASSERT(reads->in_flight);
+    reads->in_flight = false;
+    move_all(&reads->unsent, &reads->sent);
+    move_all(&reads->sent, &reads->unsent);
     env_turn_schedule(&n->request.turn);
 }
 
 /* Sends one request for all reads that have arrived. Without a leader they wait. */
 void read_index_end_of_turn(struct node *n)
 {
-    struct read_index_state *x = &n->request.read_index;
+    struct read_index_state *reads = &n->request.read_index;
     struct err_text t;
 
     group_confirm(n);
-    if (x->late && x->in_flight)
+    if (reads->late && reads->in_flight)
         rpc_drop(n);
-    x->late = false;
-    if (x->in_flight || (list_empty(&x->unsent) && !x->wanted) || n->view.leader == 0)
+    reads->late = false;
+    if (reads->in_flight || (list_empty(&reads->unsent) && !reads->wanted) || n->view.leader == 0)
         return;
-    x->wanted = false;
+    reads->wanted = false;
     if (n->view.role == RAFT_LEADER)
-        dispatch_all(n, &x->unsent);
+        dispatch_all(n, &reads->unsent);
     else if (rpc_send(n))
-        move_all(&x->unsent, &x->sent);
+        move_all(&reads->unsent, &reads->sent);
     else
-        retry_all(&x->unsent, ERR_REFUSED,
+        retry_all(&reads->unsent, ERR_REFUSED,
                   request_pending_leader_text(n, "dial tcp", "connect: connection refused", &t));
 }
 
 void read_index_on_leader_changed(struct node *n)
 {
-    struct read_index_state *x = &n->request.read_index;
+    struct read_index_state *reads = &n->request.read_index;
 
-    if (x->in_flight && (x->leader != n->view.leader || x->term != n->view.hard.term)) {
+    if (reads->in_flight && (reads->leader != n->view.leader || reads->term != n->view.hard.term)) {
         PROBE(INDEX_OVERTAKEN, true);
         rpc_drop(n);
     }
-    if (!list_empty(&x->unsent))
+    if (!list_empty(&reads->unsent))
         env_turn_schedule(&n->request.turn);
 }
 
 void read_index_on_disconnect(struct node *n, peer_conn c)
 {
-    struct read_index_state *x = &n->request.read_index;
+    struct read_index_state *reads = &n->request.read_index;
     struct err_text t;
 
-    if (!x->in_flight || x->conn != c)
+    if (!reads->in_flight || reads->conn != c)
         return;
-    x->in_flight = false;
-    retry_all(&x->sent, ERR_RESET,
+    reads->in_flight = false;
+    retry_all(&reads->sent, ERR_RESET,
               request_pending_leader_text(n, "read tcp", "connection reset by peer", &t));
     env_turn_schedule(&n->request.turn);
 }
 
 void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
 {
-    struct read_index_state *x = &n->request.read_index;
+    struct read_index_state *reads = &n->request.read_index;
     struct wire_index a;
 
-    if (!x->in_flight || x->conn != c || x->stream != f->stream)
+    if (!reads->in_flight || reads->conn != c || reads->stream != f->stream)
         return; /* the reply to a request that is ignored */
     if (wire_index_get(f->body, &a))
         a.rc = ERR_PROTOCOL;
@@ -256,19 +256,19 @@ void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f
         rpc_drop(n); /* required: the leader has counted this node for its quorum */
         return;
     }
-    x->in_flight = false;
+    reads->in_flight = false;
     env_turn_schedule(&n->request.turn);
     if (a.rc) {
-        retry_all(&x->sent, a.rc,
+        retry_all(&reads->sent, a.rc,
                   a.rc == ERR_IDENTITY ? "this node is not a member of the cluster" : NULL);
         return;
     }
-    for (struct list *l = x->sent.next; l != &x->sent; l = l->next) {
-        struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        w->read_index.index = a.index;
-        w->read_index.term = a.term;
+    for (struct list *l = reads->sent.next; l != &reads->sent; l = l->next) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        req->read_index.index = a.index;
+        req->read_index.term = a.term;
     }
-    dispatch_all(n, &x->sent);
+    dispatch_all(n, &reads->sent);
 }
 
 /* ---- confirmation by Raft; requests of other members ----------------------------------------- */
@@ -378,27 +378,27 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
     }
     /* Raft answers in order. The group can be empty, if its requests were canceled. */
     uint64_t now_ns = env_now_ns(n->env);
-    for (struct request_pending *w;
-         (w = of_group(n, n->request.confirming.next, (uint32_t)(r->token >> 32)));) {
-        list_remove(&w->link);
-        n->counters.confirm_last_ns = now_ns - w->read_index.confirm_ns;
+    for (struct request_pending *req;
+         (req = of_group(n, n->request.confirming.next, (uint32_t)(r->token >> 32)));) {
+        list_remove(&req->link);
+        n->counters.confirm_last_ns = now_ns - req->read_index.confirm_ns;
         n->counters.reads_confirmed += r->ok;
         n->counters.reads_unconfirmed += !r->ok;
-        w->read_index.index = r->ok ? r->index : 0; /* 0: the next leader is asked */
-        w->read_index.term = 0;
-        n->events->dispatch(w);
+        req->read_index.index = r->ok ? r->index : 0; /* 0: the next leader is asked */
+        req->read_index.term = 0;
+        n->events->dispatch(req);
     }
 }
 
 void read_index_check(const struct node *n)
 {
-    const struct read_index_state *x = &n->request.read_index;
+    const struct read_index_state *reads = &n->request.read_index;
     uint64_t index = n->applied_index;
 
-    ASSERT(x->in_flight || list_empty((struct list *)&x->sent));
-    for (const struct list *l = x->indexed.next; l != &x->indexed; l = l->next) {
-        const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        ASSERT(w->state == REQUEST_INDEX && w->read_index.awaited >= index);
-        index = w->read_index.awaited;
+    ASSERT(reads->in_flight || list_empty((struct list *)&reads->sent));
+    for (const struct list *l = reads->indexed.next; l != &reads->indexed; l = l->next) {
+        const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        ASSERT(req->state == REQUEST_INDEX && req->read_index.awaited >= index);
+        index = req->read_index.awaited;
     }
 }

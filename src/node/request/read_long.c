@@ -25,38 +25,38 @@ static uint32_t places(const struct node *n)
 }
 
 /* Returns true if the read cannot start again on another connection. */
-static bool is_bound(const struct request_pending *w)
+static bool is_bound(const struct request_pending *req)
 {
-    return w->parts_end_ns != 0 || w->args.f.step != WIRE_STEP_NONE;
+    return req->parts_end_ns != 0 || req->args.f.step != WIRE_STEP_NONE;
 }
 
 /* Returns true if the read may continue as a long one. */
-static bool has_place(const struct request_pending *w)
+static bool has_place(const struct request_pending *req)
 {
-    const struct node *n = w->node;
-    uint32_t borrowed = is_bound(w) ? n->config.reader_jobs - 1 : 0;
+    const struct node *n = req->node;
+    uint32_t borrowed = is_bound(req) ? n->config.reader_jobs - 1 : 0;
 
     return n->request.reading.long_count < n->config.reader_long_jobs + borrowed;
 }
 
-static void too_long(struct request_pending *w)
+static void too_long(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->in_lane && w->read.place == PLACE_SHORT);
-    if (w->client == CLIENT_GONE)
+    ASSERT(req->in_lane && req->read.place == PLACE_SHORT);
+    if (req->client == CLIENT_GONE)
         return; /* it is being interrupted */
     if (n->phase != NODE_OPEN) {
-        request_pending_fail(w, ERR_CANCELED, stopping_text);
-    } else if (has_place(w)) {
-        w->read.place = PLACE_LONG;
+        request_pending_fail(req, ERR_CANCELED, stopping_text);
+    } else if (has_place(req)) {
+        req->read.place = PLACE_LONG;
         n->request.reads_running--;
         n->request.reading.long_count++;
-    } else if (is_bound(w)) {
-        request_pending_fail(w, ERR_FULL, "too many long queries are running, try again later");
+    } else if (is_bound(req)) {
+        request_pending_fail(req, ERR_FULL, "too many long queries are running, try again later");
     } else {
-        w->read.place = PLACE_YIELDING;
-        atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
+        req->read.place = PLACE_YIELDING;
+        atomic_store_explicit(&req->canceled, true, memory_order_relaxed);
     }
 }
 
@@ -65,27 +65,27 @@ void read_long_check(struct node *n)
     uint64_t now_ns = env_now_ns(n->env);
 
     while (!list_empty(&n->request.reading.running)) {
-        struct request_pending *w =
+        struct request_pending *req =
             LIST_ENTRY(n->request.reading.running.next, struct request_pending, link);
-        uint64_t end_ns = w->read.job_submitted_ns + short_ns(n);
-        if (end_ns <= now_ns && !has_place(w) && list_empty(&n->request.read_queue))
+        uint64_t end_ns = req->read.job_submitted_ns + short_ns(n);
+        if (end_ns <= now_ns && !has_place(req) && list_empty(&n->request.read_queue))
             end_ns = now_ns + short_ns(n);
         if (end_ns > now_ns) {
             env_timer_arm(&n->request.reading.timer, end_ns - now_ns);
             break;
         }
-        list_remove(&w->link);
-        too_long(w);
+        list_remove(&req->link);
+        too_long(req);
     }
 }
 
 void read_long_stop(struct node *n)
 {
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *w = n->request.table.slots[i];
-        if (w && w->state != REQUEST_FREE && w->read.place == PLACE_LONG && w->in_lane &&
-            w->client != CLIENT_GONE)
-            request_pending_fail(w, ERR_CANCELED, stopping_text);
+        struct request_pending *req = n->request.table.slots[i];
+        if (req && req->state != REQUEST_FREE && req->read.place == PLACE_LONG && req->in_lane &&
+            req->client != CLIENT_GONE)
+            request_pending_fail(req, ERR_CANCELED, stopping_text);
     }
 }
 
@@ -99,68 +99,68 @@ struct request_pending *read_long_start_next(struct node *n)
         return LIST_ENTRY(list_pop_front(&r->waiting), struct request_pending, link);
     if (list_empty(&n->request.read_queue))
         return NULL;
-    struct request_pending *w =
+    struct request_pending *req =
         LIST_ENTRY(n->request.read_queue.next, struct request_pending, link);
-    uint32_t own = w->args.health; /* one additional place for a health check */
+    uint32_t own = req->args.health; /* one additional place for a health check */
     if (n->request.reads_running >= n->config.reader_jobs + own || at_work >= places(n) + own)
         return NULL;
-    list_remove(&w->link);
-    return w;
+    list_remove(&req->link);
+    return req;
 }
 
-void read_long_job_started(struct request_pending *w)
+void read_long_job_started(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->reader && !w->in_lane);
-    w->read.job_submitted_ns = env_now_ns(n->env);
-    if (w->read.place == PLACE_LONG) {
+    ASSERT(req->reader && !req->in_lane);
+    req->read.job_submitted_ns = env_now_ns(n->env);
+    if (req->read.place == PLACE_LONG) {
         n->request.reading.long_count++;
         return;
     }
     n->request.reads_running++;
-    list_push_back(&n->request.reading.running, &w->link);
+    list_push_back(&n->request.reading.running, &req->link);
     if (!env_timer_armed(&n->request.reading.timer)) /* otherwise it is armed for an older read */
         env_timer_arm(&n->request.reading.timer, short_ns(n));
 }
 
-void read_long_job_ended(struct request_pending *w)
+void read_long_job_ended(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->read.place == PLACE_LONG ? n->request.reading.long_count > 0
-                                       : n->request.reads_running > 0);
-    list_remove(&w->link);
-    if (w->read.place == PLACE_LONG)
+    ASSERT(req->read.place == PLACE_LONG ? n->request.reading.long_count > 0
+                                         : n->request.reads_running > 0);
+    list_remove(&req->link);
+    if (req->read.place == PLACE_LONG)
         n->request.reading.long_count--;
     else
         n->request.reads_running--;
-    if (w->read.place == PLACE_LONG)
-        w->read.place = PLACE_SHORT;
+    if (req->read.place == PLACE_LONG)
+        req->read.place = PLACE_SHORT;
 }
 
-bool read_long_yielded(struct request_pending *w)
+bool read_long_yielded(struct request_pending *req)
 {
-    bool again = w->read.place == PLACE_YIELDING && w->client != CLIENT_GONE && !w->cancel_rc;
+    bool again = req->read.place == PLACE_YIELDING && req->client != CLIENT_GONE && !req->cancel_rc;
 
-    w->read.place = PLACE_SHORT;
+    req->read.place = PLACE_SHORT;
     if (!again)
         return false;
-    atomic_store_explicit(&w->canceled, false, memory_order_relaxed);
-    return w->rc == ERR_CANCELED; /* otherwise the query ended before it was interrupted */
+    atomic_store_explicit(&req->canceled, false, memory_order_relaxed);
+    return req->rc == ERR_CANCELED; /* otherwise the query ended before it was interrupted */
 }
 
-void read_long_wait(struct request_pending *w)
+void read_long_wait(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(!w->reader && !w->in_lane);
+    ASSERT(!req->reader && !req->in_lane);
     if (n->phase != NODE_OPEN) {
-        request_pending_fail(w, ERR_CANCELED, stopping_text);
+        request_pending_fail(req, ERR_CANCELED, stopping_text);
         return;
     }
-    w->read.place = PLACE_LONG;
-    w->read.queued_ns = env_now_ns(n->env);
-    request_pending_set_timeout(w, w->read.queued_ns + w->args.f.timeout_ms * ENV_MS_NS);
-    list_push_back(&n->request.reading.waiting, &w->link);
+    req->read.place = PLACE_LONG;
+    req->read.queued_ns = env_now_ns(n->env);
+    request_pending_set_timeout(req, req->read.queued_ns + req->args.f.timeout_ms * ENV_MS_NS);
+    list_push_back(&n->request.reading.waiting, &req->link);
 }

@@ -16,51 +16,51 @@ enum {
 
 static bool output_is_large(void *ctx)
 {
-    const struct request_pending *w = ctx;
-    size_t len = buf_len(&w->out);
+    const struct request_pending *req = ctx;
+    size_t len = buf_len(&req->out);
 
-    return len >= LIMIT_SHORT_RESULT_BYTES || len >= w->node->config.part_bytes;
+    return len >= LIMIT_SHORT_RESULT_BYTES || len >= req->node->config.part_bytes;
 }
 
 /* LOOP or READ. Returns the time of its end. */
-static uint64_t try_query(struct request_pending *w, struct db_short *conn, uint64_t now_ns)
+static uint64_t try_query(struct request_pending *req, struct db_short *conn, uint64_t now_ns)
 {
-    const struct node_codec *codec = w->node->config.codec;
+    const struct node_codec *codec = req->node->config.codec;
     const struct db_query q = {
-        .payload = w->args.f.payload,
-        .user = w->args.f.user,
-        .qualify_columns = (w->args.f.encode_options & codec->qualify_columns_option) != 0,
-        .sink = conn ? codec->sink_new(w->args.f.encode_options, &w->out) : NULL,
+        .payload = req->args.f.payload,
+        .user = req->args.f.user,
+        .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
+        .sink = conn ? codec->sink_new(req->args.f.encode_options, &req->out) : NULL,
         .pause = output_is_large,
-        .pause_ctx = w,
+        .pause_ctx = req,
     };
 
-    w->read.short_statements = q.sink ? db_short_query(conn, &q) : 0;
-    if (w->read.short_statements)
+    req->read.short_statements = q.sink ? db_short_query(conn, &q) : 0;
+    if (req->read.short_statements)
         codec->sink_finish(q.sink);
     if (q.sink)
         codec->sink_free(q.sink);
-    w->read.run_started_ns = now_ns;
-    w->read.run_ns = env_now_ns(w->node->env) - now_ns;
-    return now_ns + w->read.run_ns;
+    req->read.run_started_ns = now_ns;
+    req->read.run_ns = env_now_ns(req->node->env) - now_ns;
+    return now_ns + req->read.run_ns;
 }
 
-static void tried(struct request_pending *w)
+static void tried(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(!w->in_lane);
-    if (w->client == CLIENT_GONE) {
-        request_pending_free(w);
-    } else if (w->read.short_statements && database_access_allows(n, USE_READ_QUEUE)) {
+    ASSERT(!req->in_lane);
+    if (req->client == CLIENT_GONE) {
+        request_pending_free(req);
+    } else if (req->read.short_statements && database_access_allows(n, USE_READ_QUEUE)) {
         n->counters.short_reads++;
-        n->counters.queries.statements += w->read.short_statements;
-        request_read_reply(w);
+        n->counters.queries.statements += req->read.short_statements;
+        request_read_reply(req);
     } else if (n->phase != NODE_OPEN) {
-        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+        request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else {
-        buf_reset(&w->out, 0);
-        request_read_start(w, false);
+        buf_reset(&req->out, 0);
+        request_read_start(req, false);
     }
 }
 
@@ -100,9 +100,9 @@ static void batch_done(struct env_job *job)
     struct read_short *s = &n->request.short_reads;
 
     ASSERT(n->request.readers_busy > 0);
-    for (struct request_pending *w; (w = take(&s->batch));) {
-        w->in_lane = false;
-        tried(w);
+    for (struct request_pending *req; (req = take(&s->batch));) {
+        req->in_lane = false;
+        tried(req);
     }
     n->request.readers_busy--;
     if (!list_empty(&s->queue))
@@ -113,12 +113,12 @@ static void batch_done(struct env_job *job)
 static void batch_submit(struct node *n)
 {
     struct read_short *s = &n->request.short_reads;
-    struct request_pending *w;
+    struct request_pending *req;
 
     ASSERT(list_empty(&s->batch));
-    for (uint32_t i = 0; i < BATCH_MAX && (w = take(&s->queue)); i++) {
-        w->in_lane = true;
-        list_push_back(&s->batch, &w->link);
+    for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
+        req->in_lane = true;
+        list_push_back(&s->batch, &req->link);
     }
     n->request.readers_busy++;
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
@@ -128,20 +128,20 @@ static void run_on_loop(struct node *n)
 {
     struct read_short *s = &n->request.short_reads;
     uint64_t now_ns = env_now_ns(n->env), end_ns = now_ns + LOOP_MS * ENV_MS_NS;
-    struct request_pending *w;
+    struct request_pending *req;
     struct list batch;
 
     ASSERT(s->conn && !n->config.db.on_disk);
     list_init(&batch);
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
-    for (uint32_t i = 0; i < BATCH_MAX && now_ns < end_ns && (w = take(&s->queue)); i++) {
-        now_ns = try_query(w, s->conn, now_ns);
-        list_push_back(&batch, &w->link);
+    for (uint32_t i = 0; i < BATCH_MAX && now_ns < end_ns && (req = take(&s->queue)); i++) {
+        now_ns = try_query(req, s->conn, now_ns);
+        list_push_back(&batch, &req->link);
     }
     db_short_batch_end(s->conn);
-    while ((w = take(&batch)))
-        tried(w);
+    while ((req = take(&batch)))
+        tried(req);
     if (!list_empty(&s->queue))
         env_turn_schedule(&n->request.turn);
 }
@@ -153,8 +153,8 @@ void read_short_end_of_turn(struct node *n)
     if (list_empty(&s->queue) || !list_empty(&s->batch))
         return;
     if (!database_access_allows(n, USE_READ_START)) {
-        for (struct request_pending *w; (w = take(&s->queue));)
-            request_read_start(w, false);
+        for (struct request_pending *req; (req = take(&s->queue));)
+            request_read_start(req, false);
     } else if (n->config.db.on_disk || !db_short_is_current(s->conn)) {
         batch_submit(n);
     } else {
@@ -162,30 +162,30 @@ void read_short_end_of_turn(struct node *n)
     }
 }
 
-void read_short_start(struct request_pending *w)
+void read_short_start(struct request_pending *req)
 {
-    struct node *n = w->node;
-    const struct wire_forward *f = &w->args.f;
+    struct node *n = req->node;
+    const struct wire_forward *f = &req->args.f;
 
-    ASSERT(!w->in_lane && !w->reader);
-    if (f->kind == WIRE_PAGES && request_pages_start(w)) {
-        request_read_reply(w);
+    ASSERT(!req->in_lane && !req->reader);
+    if (f->kind == WIRE_PAGES && request_pages_start(req)) {
+        request_read_reply(req);
         return;
     }
     /* An extension can replace any function or collation, and no limit interrupts its code. */
     if (db_extensions()->count > 0 || f->kind == WIRE_PAGES || n->phase != NODE_OPEN ||
-        w->payload->len > LIMIT_SHORT_REQUEST_BYTES || w->args.health ||
-        (w->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
+        req->payload->len > LIMIT_SHORT_REQUEST_BYTES || req->args.health ||
+        (req->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
         (f->encode_options & n->config.codec->describe_option) ||
         (f->db_timeout_ns && f->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS)) {
-        request_read_start(w, false);
+        request_read_start(req, false);
         return;
     }
-    if (w->state != REQUEST_SUBMITTED) /* else its timer is still that of the arrival */
-        request_pending_set_timeout(w, w->until_ns);
-    w->state = REQUEST_READ;
-    list_remove(&w->link);
-    list_push_back(&n->request.short_reads.queue, &w->link);
+    if (req->state != REQUEST_SUBMITTED) /* else its timer is still that of the arrival */
+        request_pending_set_timeout(req, req->until_ns);
+    req->state = REQUEST_READ;
+    list_remove(&req->link);
+    list_push_back(&n->request.short_reads.queue, &req->link);
     env_turn_schedule(&n->request.turn);
 }
 

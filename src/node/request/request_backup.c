@@ -43,45 +43,45 @@ static enum db_backup_format format_of(enum wire_backup_format f)
     UNREACHABLE();
 }
 
-static void backup_free(struct request_pending *w)
+static void backup_free(struct request_pending *req)
 {
-    struct node_backup *b = w->backup;
+    struct node_backup *b = req->backup;
 
     ASSERT(!b->db);
-    w->node->request.backup_count--;
-    w->node->request.vacuum_count -= b->format == DB_BACKUP_VACUUM;
+    req->node->request.backup_count--;
+    req->node->request.vacuum_count -= b->format == DB_BACKUP_VACUUM;
     gzip_free(b->gzip);
     buf_fini(&b->raw);
     mem_free(b->tables);
     mem_free(b);
-    w->backup = NULL;
-    w->release = NULL;
-    w->read.hold = HOLD_NONE;
+    req->backup = NULL;
+    req->release = NULL;
+    req->read.hold = HOLD_NONE;
 }
 
 /* The names of the tables are borrowed from the payload. */
-static int backup_new(struct request_pending *w, const struct wire_backup *want)
+static int backup_new(struct request_pending *req, const struct wire_backup *want)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
     struct node_backup *b = mem_zalloc(sizeof(*b));
     struct slice rest = want->tables;
 
-    ASSERT(!w->backup && !w->reader);
+    ASSERT(!req->backup && !req->reader);
     if (!b)
         return ERR_NOMEM;
-    w->backup = b;
+    req->backup = b;
     b->format = format_of(want->format);
     if (b->format != DB_BACKUP_VACUUM) /* its first part creates the whole copy */
-        wal_limit_hold(w);
+        wal_limit_hold(req);
     n->request.backup_count++;
     n->request.vacuum_count += b->format == DB_BACKUP_VACUUM;
     buf_init(&b->raw, LIMIT_RESULT_BYTES);
     (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", n->dir, copy_prefix,
-                   (unsigned long long)request_pending_ticket(w));
+                   (unsigned long long)request_pending_ticket(req));
     b->gzip = want->compress ? gzip_new() : NULL;
     b->tables = want->table_count ? mem_alloc(want->table_count * sizeof(*b->tables)) : NULL;
     if ((want->compress && !b->gzip) || (want->table_count && !b->tables)) {
-        backup_free(w);
+        backup_free(req);
         return ERR_NOMEM;
     }
     while (b->table_count < want->table_count &&
@@ -94,29 +94,30 @@ static int backup_new(struct request_pending *w, const struct wire_backup *want)
 
 static void begin_run(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct node_backup *b = w->backup;
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node_backup *b = req->backup;
     const struct db_backup_config config = {
         .format = b->format,
         .tables = b->tables,
         .table_count = b->table_count,
         .path = b->path,
-        .canceled = &w->canceled,
+        .canceled = &req->canceled,
     };
 
-    w->rc = db_backup_begin(w->node->db, &config, &b->db, &w->why);
+    req->rc = db_backup_begin(req->node->db, &config, &b->db, &req->why);
 }
 
-static int compress(struct request_pending *w, size_t bytes)
+static int compress(struct request_pending *req, size_t bytes)
 {
-    struct node_backup *b = w->backup;
+    struct node_backup *b = req->backup;
     int rc = DB_MORE;
 
-    while (rc == DB_MORE && buf_len(&w->out) < bytes) {
+    while (rc == DB_MORE && buf_len(&req->out) < bytes) {
         buf_reset(&b->raw, 2 * RAW_BYTES);
-        rc = db_backup_step(b->db, &b->raw, RAW_BYTES, &w->why);
-        int failed =
-            rc == 0 || rc == DB_MORE ? gzip_add(b->gzip, buf_slice(&b->raw), rc == 0, &w->out) : rc;
+        rc = db_backup_step(b->db, &b->raw, RAW_BYTES, &req->why);
+        int failed = rc == 0 || rc == DB_MORE
+                         ? gzip_add(b->gzip, buf_slice(&b->raw), rc == 0, &req->out)
+                         : rc;
         rc = failed ? failed : rc;
     }
     return rc;
@@ -124,60 +125,60 @@ static int compress(struct request_pending *w, size_t bytes)
 
 static void part_run(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct node_backup *b = w->backup;
-    size_t bytes = w->node->config.part_bytes;
-    uint64_t began_ns = env_now_ns(w->node->env);
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node_backup *b = req->backup;
+    size_t bytes = req->node->config.part_bytes;
+    uint64_t began_ns = env_now_ns(req->node->env);
 
     ASSERT(b->db);
-    if (!w->read.run_started_ns)
-        w->read.run_started_ns = began_ns;
-    w->rc = b->gzip ? compress(w, bytes) : db_backup_step(b->db, &w->out, bytes, &w->why);
-    if (w->rc != DB_MORE) {
+    if (!req->read.run_started_ns)
+        req->read.run_started_ns = began_ns;
+    req->rc = b->gzip ? compress(req, bytes) : db_backup_step(b->db, &req->out, bytes, &req->why);
+    if (req->rc != DB_MORE) {
         db_backup_end(b->db);
         b->db = NULL;
     }
-    w->read.run_ns += env_now_ns(w->node->env) - began_ns;
+    req->read.run_ns += env_now_ns(req->node->env) - began_ns;
 }
 
 static void end_run(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
-    db_backup_end(w->backup->db);
-    w->backup->db = NULL;
+    db_backup_end(req->backup->db);
+    req->backup->db = NULL;
 }
 
 /* ---- on the loop ----------------------------------------------------------------------------- */
 
-static void backup_submit(struct request_pending *w, enum env_lane lane,
+static void backup_submit(struct request_pending *req, enum env_lane lane,
                           void (*run)(struct env_job *), void (*done)(struct env_job *))
 {
-    ASSERT(w->backup && !w->in_lane);
-    w->in_lane = true;
-    w->job.run = run;
-    w->job.done = done;
-    env_job_submit(w->node->env, lane, &w->job);
+    ASSERT(req->backup && !req->in_lane);
+    req->in_lane = true;
+    req->job.run = run;
+    req->job.done = done;
+    env_job_submit(req->node->env, lane, &req->job);
 }
 
 static void ended(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = w->node;
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node *n = req->node;
 
-    w->in_lane = false;
-    backup_free(w);
-    request_pending_free(w);
+    req->in_lane = false;
+    backup_free(req);
+    request_pending_free(req);
     n->events->job_ended(n);
 }
 
 /* Ends a paused backup in a job, then frees the request. */
-static void request_backup_end(struct request_pending *w)
+static void request_backup_end(struct request_pending *req)
 {
-    ASSERT(w->backup && !w->in_lane);
-    list_remove(&w->link);
-    w->client = CLIENT_GONE;
-    backup_submit(w, ENV_LANE_READ, end_run, ended);
+    ASSERT(req->backup && !req->in_lane);
+    list_remove(&req->link);
+    req->client = CLIENT_GONE;
+    backup_submit(req, ENV_LANE_READ, end_run, ended);
 }
 
 /* Returns why the backup cannot continue, or NULL. */
@@ -190,124 +191,124 @@ static const char *cancel_reason(const struct node *n)
                : NULL;
 }
 
-static void over(struct request_pending *w)
+static void over(struct request_pending *req)
 {
-    struct node *n = w->node;
-    struct node_answer a = {.rc = w->rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+    struct node *n = req->node;
+    struct node_answer a = {.rc = req->rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
 
-    ASSERT(w->rc != DB_MORE && !w->in_lane);
-    n->counters.backups += w->rc == 0;
-    n->counters.backups_failed += w->rc != 0;
-    if (w->rc)
-        a.reason = w->why.text;
+    ASSERT(req->rc != DB_MORE && !req->in_lane);
+    n->counters.backups += req->rc == 0;
+    n->counters.backups_failed += req->rc != 0;
+    if (req->rc)
+        a.reason = req->why.text;
     else
-        a.body = buf_slice(&w->out);
-    a.phases.run_ns = w->read.run_ns;
-    backup_free(w);
-    if (w->client == CLIENT_GONE)
-        request_pending_free(w);
+        a.body = buf_slice(&req->out);
+    a.phases.run_ns = req->read.run_ns;
+    backup_free(req);
+    if (req->client == CLIENT_GONE)
+        request_pending_free(req);
     else
-        request_pending_reply(w, &a);
+        request_pending_reply(req, &a);
     n->events->job_ended(n);
 }
 
-static void paused(struct request_pending *w)
+static void paused(struct request_pending *req)
 {
-    struct node *n = w->node;
-    struct node_answer a = {.more = true, .body = buf_slice(&w->out)};
+    struct node *n = req->node;
+    struct node_answer a = {.more = true, .body = buf_slice(&req->out)};
 
-    if (w->client == CLIENT_GONE) {
-        request_backup_end(w);
+    if (req->client == CLIENT_GONE) {
+        request_backup_end(req);
         return;
     }
     if (cancel_reason(n)) {
-        request_pending_fail(w, ERR_CANCELED, cancel_reason(n));
+        request_pending_fail(req, ERR_CANCELED, cancel_reason(n));
         return;
     }
-    w->state = REQUEST_PAUSED;
-    list_push_back(&n->request.paused, &w->link);
-    if (!request_pending_part(w, &a))
+    req->state = REQUEST_PAUSED;
+    list_push_back(&n->request.paused, &req->link);
+    if (!request_pending_part(req, &a))
         return;
-    buf_reset(&w->out, 2 * n->config.part_bytes);
-    if (w->client == CLIENT_WAITING)
-        request_backup_next_part(w);
+    buf_reset(&req->out, 2 * n->config.part_bytes);
+    if (req->client == CLIENT_WAITING)
+        request_backup_next_part(req);
 }
 
 static void part_done(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = w->node;
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node *n = req->node;
 
-    ASSERT(w->in_lane);
-    w->in_lane = false;
-    if (w->rc == ERR_IO || (w->rc == ERR_CORRUPT && !n->events->damaged(n, w->why.text)))
+    ASSERT(req->in_lane);
+    req->in_lane = false;
+    if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !n->events->damaged(n, req->why.text)))
         env_halt(n->env, "the database cannot be read for a backup: the machine failed");
-    if (w->rc == DB_MORE)
-        paused(w);
+    if (req->rc == DB_MORE)
+        paused(req);
     else
-        over(w);
+        over(req);
 }
 
-static void part_submit(struct request_pending *w)
+static void part_submit(struct request_pending *req)
 {
-    w->state = REQUEST_READ;
-    request_pending_clear_timeout(w);
+    req->state = REQUEST_READ;
+    request_pending_clear_timeout(req);
     /* One allocation instead of repeated growth. */
-    (void)!buf_reserve(&w->out, w->node->config.part_bytes);
-    backup_submit(w, ENV_LANE_READ, part_run, part_done);
+    (void)!buf_reserve(&req->out, req->node->config.part_bytes);
+    backup_submit(req, ENV_LANE_READ, part_run, part_done);
 }
 
-void request_backup_next_part(struct request_pending *w)
+void request_backup_next_part(struct request_pending *req)
 {
-    ASSERT(w->state == REQUEST_PAUSED && w->backup && w->client == CLIENT_WAITING);
-    list_remove(&w->link);
-    part_submit(w);
+    ASSERT(req->state == REQUEST_PAUSED && req->backup && req->client == CLIENT_WAITING);
+    list_remove(&req->link);
+    part_submit(req);
 }
 
 static void begun(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
-    w->in_lane = false;
-    if (w->rc)
-        over(w);
-    else if (w->client == CLIENT_GONE)
-        request_backup_end(w);
-    else if (cancel_reason(w->node))
-        request_pending_fail(w, ERR_CANCELED, cancel_reason(w->node));
+    req->in_lane = false;
+    if (req->rc)
+        over(req);
+    else if (req->client == CLIENT_GONE)
+        request_backup_end(req);
+    else if (cancel_reason(req->node))
+        request_pending_fail(req, ERR_CANCELED, cancel_reason(req->node));
     else
-        part_submit(w);
+        part_submit(req);
 }
 
-void request_backup_start(struct request_pending *w)
+void request_backup_start(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
     struct wire_backup want;
 
-    list_remove(&w->link);
-    int rc = wire_backup_get(w->args.f.payload, &want);
-    if (rc || !w->args.f.in_parts) {
-        request_pending_fail(w, rc ? rc : ERR_PROTOCOL, NULL);
+    list_remove(&req->link);
+    int rc = wire_backup_get(req->args.f.payload, &want);
+    if (rc || !req->args.f.in_parts) {
+        request_pending_fail(req, rc ? rc : ERR_PROTOCOL, NULL);
         return;
     }
     if (n->request.backup_count >= n->config.limits.backups ||
         (want.format == WIRE_BACKUP_VACUUM && n->request.vacuum_count > 0)) {
-        request_pending_fail(w, ERR_FULL, "too many backups are being made, try again");
+        request_pending_fail(req, ERR_FULL, "too many backups are being made, try again");
         return;
     }
     if (!database_access_allows(n, USE_BACKUP)) {
-        request_pending_fail(w, ERR_FULL, "the database is being replaced, try again");
+        request_pending_fail(req, ERR_FULL, "the database is being replaced, try again");
         return;
     }
-    rc = backup_new(w, &want);
+    rc = backup_new(req, &want);
     if (rc) {
-        request_pending_fail(w, rc, NULL);
+        request_pending_fail(req, rc, NULL);
         return;
     }
-    w->state = REQUEST_READ;
-    request_pending_clear_timeout(w);
-    w->release = request_backup_end;
-    backup_submit(w, ENV_LANE_APPLY, begin_run, begun);
+    req->state = REQUEST_READ;
+    request_pending_clear_timeout(req);
+    req->release = request_backup_end;
+    backup_submit(req, ENV_LANE_APPLY, begin_run, begun);
 }
 
 /* ---- files of a crashed process -------------------------------------------------------------- */

@@ -10,17 +10,18 @@
 
 /* The stream number contains slot and generation of the request, so a late reply does not match
  * another request. */
-static uint32_t forward_stream(const struct request_pending *w)
+static uint32_t forward_stream(const struct request_pending *req)
 {
-    return ((w->generation << 14) ^ w->slot) | 0x80000000U;
+    return ((req->generation << 14) ^ req->slot) | 0x80000000U;
 }
 
 /* Time limit of each exchange (http-api.md §11.4). A lost connection ends the request at once, so a
  * connected leader is still working on it. */
-static uint64_t answer_limit_ms(const struct request_pending *w)
+static uint64_t answer_limit_ms(const struct request_pending *req)
 {
-    return w->args.waits_while_connected && request_may_write(w) ? (uint64_t)LIMIT_WRITE_QUEUED_MS
-                                                                 : w->args.f.timeout_ms;
+    return req->args.waits_while_connected && request_may_write(req)
+               ? (uint64_t)LIMIT_WRITE_QUEUED_MS
+               : req->args.f.timeout_ms;
 }
 
 static int pull_send(struct node *n, peer_conn c, uint32_t stream, struct wire_forward_pull p)
@@ -36,20 +37,20 @@ static int pull_send(struct node *n, peer_conn c, uint32_t stream, struct wire_f
 }
 
 /* The leader may still execute the request. If it has replied already, it ignores the message. */
-static void forward_release(struct request_pending *w)
+static void forward_release(struct request_pending *req)
 {
-    if (w->state == REQUEST_FORWARD && w->forward.conn)
-        (void)pull_send(w->node, w->forward.conn, w->forward.stream,
+    if (req->state == REQUEST_FORWARD && req->forward.conn)
+        (void)pull_send(req->node, req->forward.conn, req->forward.stream,
                         (struct wire_forward_pull){.stop = true});
-    request_pending_free(w);
+    request_pending_free(req);
 }
 
 /* Returns false if nothing was sent. */
-static bool forward_send(struct request_pending *w, peer_conn c)
+static bool forward_send(struct request_pending *req, peer_conn c)
 {
-    struct node *n = w->node;
-    struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(w));
-    struct wire_forward f = w->args.f;
+    struct node *n = req->node;
+    struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(req));
+    struct wire_forward f = req->args.f;
 
     if (!out)
         return false;
@@ -60,47 +61,47 @@ static bool forward_send(struct request_pending *w, peer_conn c)
     (void)wire_forward_put(out, &f);
     if (peer_frame_send(n->peers, c))
         return false;
-    buf_reset(&w->out, 0); /* remove output of an earlier attempt */
-    w->state = REQUEST_FORWARD;
-    w->forward.sent_ns = env_now_ns(n->env);
-    n->counters.forwarded.executions += w->args.f.kind == WIRE_EXECUTE;
-    n->counters.forwarded.queries += w->args.f.kind == WIRE_QUERY;
-    n->counters.forwarded.requests += w->args.f.kind == WIRE_REQUEST;
+    buf_reset(&req->out, 0); /* remove output of an earlier attempt */
+    req->state = REQUEST_FORWARD;
+    req->forward.sent_ns = env_now_ns(n->env);
+    n->counters.forwarded.executions += req->args.f.kind == WIRE_EXECUTE;
+    n->counters.forwarded.queries += req->args.f.kind == WIRE_QUERY;
+    n->counters.forwarded.requests += req->args.f.kind == WIRE_REQUEST;
     /* First chunk of a load. */
-    n->counters.forwarded.loads += w->args.f.kind == WIRE_LOAD && !w->args.f.further;
-    n->counters.forwarded.backups += w->args.f.kind == WIRE_BACKUP;
-    request_pending_set_timeout(w, env_now_ns(n->env) + answer_limit_ms(w) * ENV_MS_NS);
-    w->release = forward_release;
-    w->forward.conn = c;
-    w->forward.stream = forward_stream(w);
-    list_push_back(&n->request.forwarding, &w->link);
+    n->counters.forwarded.loads += req->args.f.kind == WIRE_LOAD && !req->args.f.further;
+    n->counters.forwarded.backups += req->args.f.kind == WIRE_BACKUP;
+    request_pending_set_timeout(req, env_now_ns(n->env) + answer_limit_ms(req) * ENV_MS_NS);
+    req->release = forward_release;
+    req->forward.conn = c;
+    req->forward.stream = forward_stream(req);
+    list_push_back(&n->request.forwarding, &req->link);
     return true;
 }
 
-void request_forward(struct request_pending *w)
+void request_forward(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
     raft_id leader = n->view.leader;
     const struct wire_member *m = node_member(n, leader);
 
-    list_remove(&w->link);
-    if (w->args.forwarded || (w->args.redirect && m && leader != n->id)) {
-        request_pending_fail(w, ERR_NOT_LEADER, NULL);
+    list_remove(&req->link);
+    if (req->args.forwarded || (req->args.redirect && m && leader != n->id)) {
+        request_pending_fail(req, ERR_NOT_LEADER, NULL);
         return;
     }
     if (!m || leader == n->id) {
-        request_retry_leaderless(w);
+        request_retry_leaderless(req);
         return;
     }
     peer_conn c = peer_conn_of(n->peers, leader);
-    if (forward_send(w, c))
+    if (forward_send(req, c))
         return;
     struct err_text t;
     if (c)
-        request_retry(w, ERR_FULL, NULL);
+        request_retry(req, ERR_FULL, NULL);
     else
         request_retry(
-            w, ERR_REFUSED,
+            req, ERR_REFUSED,
             request_pending_leader_text(n, "dial tcp", "connect: connection refused", &t));
 }
 
@@ -114,22 +115,22 @@ uint32_t node_http_address(const struct node *n)
     return address_of(n->id);
 }
 
-void request_forward_http(struct request_pending *w)
+void request_forward_http(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
     const struct wire_conf *conf = node_conf(n);
     raft_id to = 0;
 
-    ASSERT(w->args.f.kind == WIRE_HTTP);
+    ASSERT(req->args.f.kind == WIRE_HTTP);
     for (uint32_t i = 0; conf && i < conf->count; i++)
-        if (address_of(conf->members[i].id) == w->args.address)
+        if (address_of(conf->members[i].id) == req->args.address)
             to = conf->members[i].id;
     /* The heartbeats of a leader must not wait behind a large request. */
-    bool delays_raft = n->view.role == RAFT_LEADER && w->payload->len > n->config.part_bytes;
+    bool delays_raft = n->view.role == RAFT_LEADER && req->payload->len > n->config.part_bytes;
     if (to == 0)
-        request_pending_fail(w, ERR_NOT_FOUND, NULL);
-    else if (!forward_send(w, delays_raft ? peer_conns_other(n, to) : peer_conn_of(n->peers, to)))
-        request_pending_fail(w, ERR_UNREACHABLE, NULL);
+        request_pending_fail(req, ERR_NOT_FOUND, NULL);
+    else if (!forward_send(req, delays_raft ? peer_conns_other(n, to) : peer_conn_of(n->peers, to)))
+        request_pending_fail(req, ERR_UNREACHABLE, NULL);
 }
 
 /* ---- the reply ------------------------------------------------------------------------------- */
@@ -137,105 +138,107 @@ void request_forward_http(struct request_pending *w)
 static struct request_pending *forward_find(struct node *n, peer_conn c, uint32_t stream)
 {
     for (struct list *l = n->request.forwarding.next; l != &n->request.forwarding; l = l->next) {
-        struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         /* Replies arrive roughly in the order of the requests, so the search is short. */
-        if (w->forward.stream == stream && w->forward.conn == c)
-            return w;
+        if (req->forward.stream == stream && req->forward.conn == c)
+            return req;
     }
     return NULL;
 }
 
-static void forward_count_failed(const struct request_pending *w, int rc)
+static void forward_count_failed(const struct request_pending *req, int rc)
 {
-    struct node_counters *c = &w->node->counters;
+    struct node_counters *c = &req->node->counters;
 
     if (rc == 0)
         return;
-    c->forwarded.executions_failed += w->args.f.kind == WIRE_EXECUTE;
-    c->forwarded.queries_failed += w->args.f.kind == WIRE_QUERY;
-    c->forwarded.requests_failed += w->args.f.kind == WIRE_REQUEST;
+    c->forwarded.executions_failed += req->args.f.kind == WIRE_EXECUTE;
+    c->forwarded.queries_failed += req->args.f.kind == WIRE_QUERY;
+    c->forwarded.requests_failed += req->args.f.kind == WIRE_REQUEST;
 }
 
 /* The reply arrives as usual, even if this message is lost. */
-void request_forward_cancel(struct request_pending *w)
+void request_forward_cancel(struct request_pending *req)
 {
-    (void)pull_send(w->node, w->forward.conn, w->forward.stream,
+    (void)pull_send(req->node, req->forward.conn, req->forward.stream,
                     (struct wire_forward_pull){.cancel = true});
 }
 
-void request_forward_next_part(struct request_pending *w)
+void request_forward_next_part(struct request_pending *req)
 {
-    int rc = pull_send(w->node, w->forward.conn, w->forward.stream, (struct wire_forward_pull){0});
+    int rc =
+        pull_send(req->node, req->forward.conn, req->forward.stream, (struct wire_forward_pull){0});
     if (rc && rc != ERR_NOT_FOUND) /* lost: the error is reported in a later turn */
-        request_pending_fail(w, rc, NULL);
+        request_pending_fail(req, rc, NULL);
 }
 
 /* The leader has executed the request, but its reply cannot be used. */
-static void answer_unusable(struct request_pending *w, int rc, const char *text)
+static void answer_unusable(struct request_pending *req, int rc, const char *text)
 {
-    if (!request_may_write(w))
-        request_pending_fail(w, rc, text);
+    if (!request_may_write(req))
+        request_pending_fail(req, rc, text);
     else
-        request_pending_fail(w, ERR_RESET, NODE_REPLY_LOST_TEXT);
+        request_pending_fail(req, ERR_RESET, NODE_REPLY_LOST_TEXT);
 }
 
-static void answer_malformed(struct request_pending *w)
+static void answer_malformed(struct request_pending *req)
 {
-    answer_unusable(w, ERR_PROTOCOL, "the leader's answer is malformed");
+    answer_unusable(req, ERR_PROTOCOL, "the leader's answer is malformed");
 }
 
 void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f)
 {
-    struct request_pending *w = forward_find(n, c, f->stream);
+    struct request_pending *req = forward_find(n, c, f->stream);
 
-    if (!w)
+    if (!req)
         return; /* timed out or canceled */
-    if (f->body.len == 0 || w->client == CLIENT_READING_PART)
-        answer_malformed(w);
-    else if (buf_append_slice(&w->out, f->body))
-        answer_unusable(w, w->out.failed, "the leader's answer does not fit into memory");
+    if (f->body.len == 0 || req->client == CLIENT_READING_PART)
+        answer_malformed(req);
+    else if (buf_append_slice(&req->out, f->body))
+        answer_unusable(req, req->out.failed, "the leader's answer does not fit into memory");
 }
 
-static void forward_gave_part(struct request_pending *w, const struct node_answer *a)
+static void forward_gave_part(struct request_pending *req, const struct node_answer *a)
 {
-    if (!w->args.f.in_parts || w->client == CLIENT_READING_PART) {
-        answer_malformed(w);
+    if (!req->args.f.in_parts || req->client == CLIENT_READING_PART) {
+        answer_malformed(req);
         return;
     }
-    if (!request_pending_part(w, a))
+    if (!request_pending_part(req, a))
         return;
-    buf_reset(&w->out, 0);
-    if (w->client == CLIENT_WAITING)
-        request_forward_next_part(w);
+    buf_reset(&req->out, 0);
+    if (req->client == CLIENT_WAITING)
+        request_forward_next_part(req);
 }
 
 void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
 {
     struct wire_forward_answer got;
-    struct request_pending *w = forward_find(n, c, f->stream);
+    struct request_pending *req = forward_find(n, c, f->stream);
     const struct peer_conns_entry *from = peer_conns_find(n, c);
     int rc = wire_forward_answer_get(f->body, &got);
 
-    PROBE(FORWARD_REPLY_LATE, !w);
-    if (!w) { /* timed out or canceled */
+    PROBE(FORWARD_REPLY_LATE, !req);
+    if (!req) { /* timed out or canceled */
         if (rc == 0 && got.more)
             (void)pull_send(n, c, f->stream, (struct wire_forward_pull){.stop = true});
         return;
     }
-    if (from && rc == 0 && got.rc && w->client == CLIENT_READING_PART) {
-        answer_unusable(w, got.rc, "the leader has ended the request while the client read a part");
+    if (from && rc == 0 && got.rc && req->client == CLIENT_READING_PART) {
+        answer_unusable(req, got.rc,
+                        "the leader has ended the request while the client read a part");
         return;
     }
-    if (!from || rc || w->client == CLIENT_READING_PART) {
-        answer_malformed(w);
+    if (!from || rc || req->client == CLIENT_READING_PART) {
+        answer_malformed(req);
         return;
     }
     const struct wire_member *m = node_member(n, from->id);
     char text[WIRE_TEXT_MAX + 1] = "";
     if (got.text.len < sizeof(text) && got.text.len)
         memcpy(text, got.text.data, got.text.len);
-    if (buf_len(&w->out) > 0 && buf_append_slice(&w->out, got.body)) {
-        answer_unusable(w, w->out.failed, "the leader's answer does not fit into memory");
+    if (buf_len(&req->out) > 0 && buf_append_slice(&req->out, got.body)) {
+        answer_unusable(req, req->out.failed, "the leader's answer does not fit into memory");
         return;
     }
     struct node_answer a = {
@@ -243,37 +246,37 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         .rc = got.rc,
         .outcome = got.outcome,
         .reason = text,
-        .body = buf_len(&w->out) > 0 ? buf_slice(&w->out) : got.body,
+        .body = buf_len(&req->out) > 0 ? buf_slice(&req->out) : got.body,
         .raft_index = got.raft_index,
         .served_by = m ? m->addr : "",
         .phases = got.phases,
         .session = got.session,
         .in_transaction = got.in_transaction,
-        .forward_ns = env_now_ns(n->env) - w->forward.sent_ns,
+        .forward_ns = env_now_ns(n->env) - req->forward.sent_ns,
     };
     if (a.more) {
-        forward_gave_part(w, &a);
+        forward_gave_part(req, &a);
         return;
     }
     histogram_add(&n->replication.latency.times.forward, a.forward_ns);
-    forward_count_failed(w, got.rc);
-    w->forward.conn = 0; /* the request has ended on the leader */
+    forward_count_failed(req, got.rc);
+    req->forward.conn = 0; /* the request has ended on the leader */
     PROBE(FORWARD_TO_OLD_LEADER, got.rc == ERR_NOT_LEADER);
     /* The request was not executed. This node will learn about the new leader as soon as the other
      * one. */
     if (got.rc == ERR_NOT_LEADER) {
-        list_remove(&w->link);
-        request_retry_leaderless(w);
+        list_remove(&req->link);
+        request_retry_leaderless(req);
         return;
     }
-    request_pending_reply(w, &a);
+    request_pending_reply(req, &a);
 }
 
 /* Returns true if the request cannot change anything on any node, and the client has received no
  * part of the result. A REQUEST may write. */
-static bool may_repeat(const struct request_pending *w)
+static bool may_repeat(const struct request_pending *req)
 {
-    return !request_may_write(w) && !w->parts_end_ns;
+    return !request_may_write(req) && !req->parts_end_ns;
 }
 
 void request_forward_on_disconnect(struct node *n, peer_conn c)
@@ -296,13 +299,13 @@ void request_forward_on_disconnect(struct node *n, peer_conn c)
         l = next;
     }
     for (struct list *l; (l = list_pop_front(&lost));) {
-        struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        if (may_repeat(w)) {
-            PROBE(FORWARD_REPEATED, w->forward.attempts_left > 0);
-            request_retry(w, ERR_RESET, text);
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (may_repeat(req)) {
+            PROBE(FORWARD_REPEATED, req->forward.attempts_left > 0);
+            request_retry(req, ERR_RESET, text);
             continue;
         }
-        forward_count_failed(w, ERR_RESET);
-        request_pending_fail(w, ERR_RESET, text);
+        forward_count_failed(req, ERR_RESET);
+        request_pending_fail(req, ERR_RESET, text);
     }
 }

@@ -105,7 +105,7 @@ struct request_pending {
     bool replying;         /* within the call of reply by request_pending_part */
     uint64_t parts_end_ns; /* limit for all parts; 0: none was sent yet */
     /* Ends the use of a connection, then frees the request. NULL: it uses none. */
-    void (*release)(struct request_pending *w);
+    void (*release)(struct request_pending *req);
 
     /* Requests that go through the log. */
     uint64_t index, term;
@@ -143,20 +143,20 @@ enum { HTTP_RESULT_BYTES = LIMIT_RESULT_BYTES + LIMIT_HTTP_OUTPUT_BYTES }; /* of
 #define NODE_REPLY_LOST_TEXT                                                                       \
     "the response is too large for the memory or malformed; the request may have been executed"
 
-static inline uint64_t request_pending_ticket(const struct request_pending *w)
+static inline uint64_t request_pending_ticket(const struct request_pending *req)
 {
-    return ((uint64_t)w->generation << 32) | (w->slot + 1U);
+    return ((uint64_t)req->generation << 32) | (req->slot + 1U);
 }
 
 /* Returns the kind of the command in the payload; 0: the payload is no command. */
-static inline enum wire_cmd_kind request_command(const struct request_pending *w)
+static inline enum wire_cmd_kind request_command(const struct request_pending *req)
 {
-    return w->args.f.kind < WIRE_BACKUP ? wire_cmd_kind_of(w->args.f.payload) : 0;
+    return req->args.f.kind < WIRE_BACKUP ? wire_cmd_kind_of(req->args.f.payload) : 0;
 }
 
-static inline bool request_may_write(const struct request_pending *w)
+static inline bool request_may_write(const struct request_pending *req)
 {
-    return w->args.f.kind != WIRE_QUERY && w->args.f.kind != WIRE_BACKUP;
+    return req->args.f.kind != WIRE_QUERY && req->args.f.kind != WIRE_BACKUP;
 }
 
 /* Returns NULL if a limit is reached or memory is short; *rc has the reason. */
@@ -165,33 +165,33 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
 struct request_pending *request_pending_find(struct node *n, uint64_t ticket); /* NULL: ended */
 /* These four end the request. It is freed now, or when its job has ended. An answer with an error
  * needs an outcome; its text is made here. A reason may be NULL. */
-void request_pending_reply(struct request_pending *w, const struct node_answer *a);
+void request_pending_reply(struct request_pending *req, const struct node_answer *a);
 /* The outcome follows from the state of the request. */
-void request_pending_fail(struct request_pending *w, int rc, const char *reason);
+void request_pending_fail(struct request_pending *req, int rc, const char *reason);
 /* The outcome is ROLLED_BACK: the client is told that nothing was changed. */
-void request_pending_abort(struct request_pending *w, int rc, const char *reason);
-void request_pending_discard(struct request_pending *w);
-void request_pending_free(struct request_pending *w);
+void request_pending_abort(struct request_pending *req, int rc, const char *reason);
+void request_pending_discard(struct request_pending *req);
+void request_pending_free(struct request_pending *req);
 /* Replies, but the request stays until it is failed or discarded, which the client may do in the
  * reply. Its timer is stopped. */
-void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a);
+void request_pending_reply_and_keep(struct request_pending *req, const struct node_answer *a);
 void request_table_fini(struct request_table *t); /* when no request is pending */
 /* Replies with a part. Returns true: continue when the client waits, maybe already now.
  * Returns false: the request was abandoned, and has ended. */
-bool request_pending_part(struct request_pending *w, const struct node_answer *a);
+bool request_pending_part(struct request_pending *req, const struct node_answer *a);
 /* Makes the running job end soon. rc, text: for cancel_rc and cancel_text. */
-void request_pending_interrupt(struct request_pending *w, int rc, const char *text);
-void request_pending_next_part(struct request_pending *w);
-void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns);
+void request_pending_interrupt(struct request_pending *req, int rc, const char *text);
+void request_pending_next_part(struct request_pending *req);
+void request_pending_set_timeout(struct request_pending *req, uint64_t at_ns);
 /* Sets the state WRITE_QUEUED and its timeout. */
-void request_pending_wait_for_writer(struct request_pending *w);
+void request_pending_wait_for_writer(struct request_pending *req);
 /* The client's timeout does not limit the execution of SQL (http-api.md §2.3). A forwarded read
  * still ends when the other node has stopped waiting. */
-void request_pending_clear_timeout(struct request_pending *w);
+void request_pending_clear_timeout(struct request_pending *req);
 /* Returns the limit for statements that start now. */
-struct db_limit request_pending_db_limit(const struct request_pending *w);
+struct db_limit request_pending_db_limit(const struct request_pending *req);
 /* Computes the phases of a request that went through the log, until applied_ns. */
-void request_pending_phases(const struct request_pending *w, uint64_t applied_ns,
+void request_pending_phases(const struct request_pending *req, uint64_t applied_ns,
                             struct wire_phases *p);
 /* Returns "BEFORE LEADER-ADDRESS: AFTER", stored in t. */
 const char *request_pending_leader_text(const struct node *n, const char *before, const char *after,
@@ -201,21 +201,21 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 
 void request_route_end_of_turn(struct env_turn *t);
 /* Starts the next step of a request, from its kind, its level and the role of this node. */
-void request_route_dispatch(struct request_pending *w);
+void request_route_dispatch(struct request_pending *req);
 
 /* ---- request_write.c ------------------------------------------------------------------------- */
 
 /* Queues a request for the log: in `queue`, or with NULL in the one for its kind. It fails if the
  * leader accepts no writes. */
-void request_write_queue(struct request_pending *w, struct list *queue);
+void request_write_queue(struct request_pending *req, struct list *queue);
 /* Queues an executed request before all others, without its results. */
-void request_write_again(struct request_pending *w);
+void request_write_again(struct request_pending *req);
 /* Returns true if the next batch must run even without requests. */
 bool request_write_is_due(const struct node *n);
 /* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
 void request_write_propose(struct node *n, bool loads);
 /* The request, which is in no queue, waits until entry `index` is applied. */
-void request_write_proposed(struct request_pending *w, uint64_t index);
+void request_write_proposed(struct request_pending *req, uint64_t index);
 /* Passes a proposal that Raft has appended to the entry cache, which takes a reference. */
 void request_write_cache(struct node *n, struct log_entry *e);
 /* Raft has appended the entries of request_write_propose. */
@@ -250,13 +250,13 @@ struct read_long {
 
 void request_read_init(struct node *n);
 /* Queues the request for a read connection. */
-void request_read_start(struct request_pending *w, bool classify);
+void request_read_start(struct request_pending *req, bool classify);
 void request_read_start_next(struct node *n);
 /* Starts a request of step SNAPSHOT or READ. */
-void request_read_step(struct request_pending *w);
+void request_read_step(struct request_pending *req);
 /* Replies with rc, why and out of a read that has ended. */
-void request_read_reply(struct request_pending *w);
-void request_read_next_part(struct request_pending *w);
+void request_read_reply(struct request_pending *req);
+void request_read_next_part(struct request_pending *req);
 /* Fails the queries that started before than_ns. Returns their number. */
 uint32_t request_read_cancel_older(struct node *n, uint64_t than_ns, const char *why);
 /* The database is being replaced: fails paused queries, and optionally interrupts running ones. */
@@ -269,15 +269,15 @@ void read_long_check(struct node *n);
 void read_long_stop(struct node *n);
 /* Removes the next read from its queue; NULL: none may start now. */
 struct request_pending *read_long_start_next(struct node *n);
-void read_long_job_started(struct request_pending *w);
-void read_long_job_ended(struct request_pending *w);
+void read_long_job_started(struct request_pending *req);
+void read_long_job_ended(struct request_pending *req);
 /* After a job: returns true if the read was interrupted because no place was free. */
-bool read_long_yielded(struct request_pending *w);
+bool read_long_yielded(struct request_pending *req);
 /* Queues such a read for a place. */
-void read_long_wait(struct request_pending *w);
+void read_long_wait(struct request_pending *req);
 
 /* The request needs the current state of the database until read.hold is HOLD_NONE. */
-void wal_limit_hold(struct request_pending *w);
+void wal_limit_hold(struct request_pending *req);
 /* Entries may have been applied: cancels reads and backups that are too slow. */
 void wal_limit_check(struct node *n);
 
@@ -285,12 +285,12 @@ void wal_limit_check(struct node *n);
 
 /* Starts a request of kind PAGES without a step, after its index is applied. Returns true if `out`
  * has the result already; otherwise request_pages_read must run in a job with a read connection. */
-bool request_pages_start(struct request_pending *w);
-void request_pages_read(struct request_pending *w);
+bool request_pages_start(struct request_pending *req);
+void request_pages_read(struct request_pending *req);
 /* Sets the result of a step. index: of its entry, or of the last one if it has none. */
-void request_pages_result(struct request_pending *w, const struct db_write *done, uint64_t index,
+void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,
                           uint64_t sum);
-bool request_pages_grow(const struct request_pending *w); /* the database would become larger */
+bool request_pages_grow(const struct request_pending *req); /* the database would become larger */
 
 /* ---- read_short.c ---------------------------------------------------------------------------- */
 
@@ -303,7 +303,7 @@ struct read_short {
 
 void read_short_init(struct node *n);
 /* Starts a request that only reads. It is passed to request_read_start if it is not short. */
-void read_short_start(struct request_pending *w);
+void read_short_start(struct request_pending *req);
 void read_short_end_of_turn(struct node *n);
 
 /* ---- read_index.c ---------------------------------------------------------------------------- */
@@ -337,9 +337,9 @@ struct read_index_state {
 
 void read_index_init(struct node *n);
 /* Determines the index of a linearizable read, then dispatches it. */
-void read_index_request(struct request_pending *w);
+void read_index_request(struct request_pending *req);
 /* Dispatches the request when the index is applied. */
-void read_index_wait(struct request_pending *w, uint64_t index);
+void read_index_wait(struct request_pending *req, uint64_t index);
 /* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
 void read_index_confirm_idle(struct node *n);
 void read_index_end_of_turn(struct node *n);
@@ -366,33 +366,33 @@ struct read_freshness_input {
 };
 
 bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict);
-bool read_freshness_check(const struct node *n, const struct request_pending *w);
+bool read_freshness_check(const struct node *n, const struct request_pending *req);
 void read_freshness_on_contact(struct node *n, const struct raft_msg *m);
 void read_freshness_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
 
 /* ---- request_backup.c ------------------------------------------------------------------------ */
 
-void request_backup_start(struct request_pending *w);
-void request_backup_next_part(struct request_pending *w);
+void request_backup_start(struct request_pending *req);
+void request_backup_next_part(struct request_pending *req);
 /* Removes files of a crashed process. LOG. */
 void request_backup_remove_leftovers(struct node *n);
 
 /* ---- request_forward.c, request_retry.c: on the node that the client uses -------------------- */
 
-void request_forward(struct request_pending *w);
-void request_forward_http(struct request_pending *w); /* to the member with args.address */
+void request_forward(struct request_pending *req);
+void request_forward_http(struct request_pending *req); /* to the member with args.address */
 void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f);
 void request_forward_on_disconnect(struct node *n, peer_conn c);
-void request_forward_next_part(struct request_pending *w);
+void request_forward_next_part(struct request_pending *req);
 /* Makes the leader call node_cancel() for the request. */
-void request_forward_cancel(struct request_pending *w);
+void request_forward_cancel(struct request_pending *req);
 
 void request_retry_init(struct node *n);
 /* The leader was not reachable: dispatches the request again later, or fails it with rc and text,
  * which may be NULL. */
-void request_retry(struct request_pending *w, int rc, const char *text);
-void request_retry_leaderless(struct request_pending *w);
+void request_retry(struct request_pending *req, int rc, const char *text);
+void request_retry_leaderless(struct request_pending *req);
 /* There is a new connection, or another leader. */
 void request_retry_now(struct node *n);
 void request_retry_end_of_turn(struct node *n);
@@ -436,12 +436,12 @@ struct forwarded_http {
 };
 
 /* Executes a request of kind WIRE_HTTP that another node has forwarded. */
-void forwarded_http_start(struct request_pending *w);
+void forwarded_http_start(struct request_pending *req);
 
 /* ---- request_running.c ----------------------------------------------------------------------- */
 
 /* Logs a request that has computed for config.slow_ns or longer. kind: "read" or "write". */
-void request_running_log_slow(const struct request_pending *w, const char *kind, uint64_t run_ns);
+void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns);
 
 /* ---- state of the module --------------------------------------------------------------------- */
 

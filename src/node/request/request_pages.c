@@ -3,56 +3,56 @@
  * file makes their results. Their payloads were validated before node_submit. */
 #include "node_int.h"
 
-static struct wire_pages_request decode(const struct request_pending *w)
+static struct wire_pages_request decode(const struct request_pending *req)
 {
     struct wire_pages_request q;
-    int rc = wire_pages_request_get(w->args.f.payload, &q);
+    int rc = wire_pages_request_get(req->args.f.payload, &q);
 
-    ASSERT(w->args.f.kind == WIRE_PAGES && rc == 0);
+    ASSERT(req->args.f.kind == WIRE_PAGES && rc == 0);
     return q;
 }
 
 /* A SYNC usually needs only memory. */
-bool request_pages_start(struct request_pending *w)
+bool request_pages_start(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
     const struct db_state *s = &n->request.apply.state;
-    const struct wire_pages_request q = decode(w);
+    const struct wire_pages_request q = decode(req);
 
-    ASSERT(w->args.f.step == WIRE_STEP_NONE);
-    w->read.version = (struct wire_version){n->cluster_id, s->transaction_index, s->main_sum,
-                                            (uint32_t)s->page_count};
-    w->read.run_started_ns = env_now_ns(n->env);
+    ASSERT(req->args.f.step == WIRE_STEP_NONE);
+    req->read.version = (struct wire_version){n->cluster_id, s->transaction_index, s->main_sum,
+                                              (uint32_t)s->page_count};
+    req->read.run_started_ns = env_now_ns(n->env);
     return q.operation != WIRE_PAGES_READ && n->phase == NODE_OPEN &&
            database_access_allows(n, USE_READ_START) &&
-           db_pages_sync(n->db, &q.version, &w->read.version, false, &w->out) == 0;
+           db_pages_sync(n->db, &q.version, &req->read.version, false, &req->out) == 0;
 }
 
-void request_pages_read(struct request_pending *w)
+void request_pages_read(struct request_pending *req)
 {
-    const struct wire_pages_request q = decode(w);
+    const struct wire_pages_request q = decode(req);
 
-    w->rc = q.operation == WIRE_PAGES_READ
-                ? db_pages_read(w->reader->reader, &q, &w->read.version, &w->out, &w->why)
-                : db_pages_sync(w->node->db, &q.version, &w->read.version, true, &w->out);
+    req->rc = q.operation == WIRE_PAGES_READ
+                  ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
+                  : db_pages_sync(req->node->db, &q.version, &req->read.version, true, &req->out);
 }
 
-void request_pages_result(struct request_pending *w, const struct db_write *done, uint64_t index,
+void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,
                           uint64_t sum)
 {
     struct wire_pages_reply reply = {.version = {.index = index, .sum = sum}};
 
-    ASSERT(done->of_program && buf_len(&w->out) == 0);
+    ASSERT(done->of_program && buf_len(&req->out) == 0);
     if (done->replayed_index)
         reply.version = (struct wire_version){.index = done->replayed_index};
     if (done->aborted)
-        w->cancel_text = "conflict: another client has written";
-    wire_pages_reply_put(&w->out, &reply);
+        req->cancel_text = "conflict: another client has written";
+    wire_pages_reply_put(&req->out, &reply);
 }
 
-bool request_pages_grow(const struct request_pending *w)
+bool request_pages_grow(const struct request_pending *req)
 {
-    const struct wire_pages_request q = decode(w);
+    const struct wire_pages_request q = decode(req);
 
     return q.page_count > q.version.page_count;
 }

@@ -57,60 +57,61 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 
 /* A write waits as long as the writer works for others, because each of them has a limit. Returns 0
  * if it continues to wait, or the error. */
-static int writer_wait(struct request_pending *w, struct err_text *t)
+static int writer_wait(struct request_pending *req, struct err_text *t)
 {
-    const struct node *n = w->node;
-    const struct writer *x = &n->request.writer;
-    const struct writer_holder *h = &n->request.holder;
+    const struct node *n = req->node;
+    const struct writer *writer = &n->request.writer;
+    const struct writer_holder *holder = &n->request.holder;
     uint64_t now_ns = env_now_ns(n->env), limit_ns = n->config.transaction.wait_ms * ENV_MS_NS;
-    bool transactions = h->transaction != 0 || !list_empty((struct list *)&h->waiting);
-    bool works = transactions || x->state != WRITER_IDLE || x->unpublished_count > 0 ||
-                 n->applied_index < x->barrier_index || n->applied_index < n->view.term_start_index;
+    bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
+    bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
+                 n->applied_index < writer->barrier_index ||
+                 n->applied_index < n->view.term_start_index;
 
-    if (transactions && now_ns - w->submitted_ns >= limit_ns)
+    if (transactions && now_ns - req->submitted_ns >= limit_ns)
         return err_set(t, ERR_BUSY,
                        "database is locked: other transactions have used the writer for "
                        "too long (-tx-busy-timeout)");
     if (n->view.role != RAFT_LEADER || n->view.transferring || !works ||
-        now_ns - w->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
+        now_ns - req->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
         return err_set(t, ERR_TIMEOUT, "timed out enqueuing operation");
-    request_pending_wait_for_writer(w);
+    request_pending_wait_for_writer(req);
     return 0;
 }
 
-void request_pending_wait_for_writer(struct request_pending *w)
+void request_pending_wait_for_writer(struct request_pending *req)
 {
-    const struct node *n = w->node;
+    const struct node *n = req->node;
     uint64_t now_ns = env_now_ns(n->env), at_ns = now_ns + n->config.apply_timeout_ms * ENV_MS_NS;
-    uint64_t busy_ns = w->submitted_ns + n->config.transaction.wait_ms * ENV_MS_NS;
+    uint64_t busy_ns = req->submitted_ns + n->config.transaction.wait_ms * ENV_MS_NS;
 
-    if (w->args.forwarded && w->until_ns > now_ns && w->until_ns < at_ns)
-        at_ns = w->until_ns;
-    w->state = REQUEST_WRITE_QUEUED;
-    request_pending_set_timeout(w, busy_ns > now_ns && busy_ns < at_ns ? busy_ns : at_ns);
+    if (req->args.forwarded && req->until_ns > now_ns && req->until_ns < at_ns)
+        at_ns = req->until_ns;
+    req->state = REQUEST_WRITE_QUEUED;
+    request_pending_set_timeout(req, busy_ns > now_ns && busy_ns < at_ns ? busy_ns : at_ns);
 }
 
 static void timed_out(struct env_timer *timer)
 {
-    struct request_pending *w = timer->ctx;
-    struct node *n = w->node;
+    struct request_pending *req = timer->ctx;
+    struct node *n = req->node;
     struct err_text t;
     int rc = ERR_TIMEOUT;
 
-    ASSERT(w->state != REQUEST_FREE);
-    if (w->client == CLIENT_READING_PART) {
-        request_pending_fail(w, rc, "the client did not read the result");
+    ASSERT(req->state != REQUEST_FREE);
+    if (req->client == CLIENT_READING_PART) {
+        request_pending_fail(req, rc, "the client did not read the result");
         return;
     }
-    if (w->state == REQUEST_LEADER_INDEX) {
+    if (req->state == REQUEST_LEADER_INDEX) {
         n->request.read_index.late =
             true; /* the reply may never arrive: the other reads request again */
         env_turn_schedule(&n->request.turn);
     }
-    switch (w->state) {
+    switch (req->state) {
     case REQUEST_CONFIRM:
     case REQUEST_INDEX:
-        rc = apply_timeout_text(w->read_index.awaited, &t);
+        rc = apply_timeout_text(req->read_index.awaited, &t);
         break;
     case REQUEST_LEADER_INDEX:
     case REQUEST_RETRY:
@@ -118,14 +119,14 @@ static void timed_out(struct env_timer *timer)
             rc = err_set(&t, ERR_NO_LEADER, "%s", err_text_of(ERR_NO_LEADER));
         else
             (void)request_pending_leader_text(
-                n, w->state == REQUEST_LEADER_INDEX ? "read tcp" : "dial tcp", "i/o timeout", &t);
+                n, req->state == REQUEST_LEADER_INDEX ? "read tcp" : "dial tcp", "i/o timeout", &t);
         break;
     case REQUEST_FORWARD:
-        w->node->counters.asks_timed_out++;
+        req->node->counters.asks_timed_out++;
         (void)request_pending_leader_text(n, "read tcp", "i/o timeout", &t);
         break;
     case REQUEST_WRITE_QUEUED:
-        rc = writer_wait(w, &t);
+        rc = writer_wait(req, &t);
         if (rc == 0)
             return;
         break;
@@ -133,7 +134,7 @@ static void timed_out(struct env_timer *timer)
     case REQUEST_READ:
     case REQUEST_PAUSED:
         (void)err_set(&t, rc, "%s",
-                      w->read.place == PLACE_LONG && !w->reader
+                      req->read.place == PLACE_LONG && !req->reader
                           ? "timed out: other long queries are running; try again later, or wait "
                             "longer with the parameter timeout"
                           : "timed out waiting for a database connection");
@@ -147,49 +148,50 @@ static void timed_out(struct env_timer *timer)
         break;
     }
     if (rc == ERR_BUSY)
-        request_pending_abort(w, rc, t.text);
+        request_pending_abort(req, rc, t.text);
     else
-        request_pending_fail(w, rc, t.text);
+        request_pending_fail(req, rc, t.text);
 }
 
-void request_pending_set_timeout(struct request_pending *w, uint64_t at_ns)
+void request_pending_set_timeout(struct request_pending *req, uint64_t at_ns)
 {
-    ASSERT(w->state != REQUEST_FREE);
-    env_timer_arm_at(&w->timer, at_ns);
+    ASSERT(req->state != REQUEST_FREE);
+    env_timer_arm_at(&req->timer, at_ns);
 }
 
-void request_pending_clear_timeout(struct request_pending *w)
+void request_pending_clear_timeout(struct request_pending *req)
 {
-    if (w->parts_end_ns)
-        request_pending_set_timeout(w, w->parts_end_ns);
-    else if (w->args.forwarded && w->state != REQUEST_EXECUTE && w->state != REQUEST_PROPOSED)
+    if (req->parts_end_ns)
+        request_pending_set_timeout(req, req->parts_end_ns);
+    else if (req->args.forwarded && req->state != REQUEST_EXECUTE && req->state != REQUEST_PROPOSED)
         /* The timeout is later than that of the other node, so that the client gets the error text
          * of that node. Only that node limits a write. */
-        request_pending_set_timeout(w, w->until_ns + ENV_S_NS);
+        request_pending_set_timeout(req, req->until_ns + ENV_S_NS);
     else
-        env_timer_disarm(&w->timer);
+        env_timer_disarm(&req->timer);
 }
 
-struct db_limit request_pending_db_limit(const struct request_pending *w)
+struct db_limit request_pending_db_limit(const struct request_pending *req)
 {
-    const struct node *n = w->node;
-    uint64_t ns = w->args.f.db_timeout_ns ? w->args.f.db_timeout_ns : n->config.write_timeout_ns;
+    const struct node *n = req->node;
+    uint64_t ns =
+        req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : n->config.write_timeout_ns;
 
     return (struct db_limit){.deadline_ns = ns ? env_now_ns(n->env) + ns : 0,
-                             .canceled = &w->canceled};
+                             .canceled = &req->canceled};
 }
 
-void request_pending_phases(const struct request_pending *w, uint64_t applied_ns,
+void request_pending_phases(const struct request_pending *req, uint64_t applied_ns,
                             struct wire_phases *p)
 {
-    const struct node *n = w->node;
+    const struct node *n = req->node;
 
-    ASSERT(w->submitted_ns <= w->proposed_ns && w->proposed_ns <= w->committed_ns);
-    p->queue_ns = w->proposed_ns - w->submitted_ns;
-    p->quorum_ns = w->committed_ns - w->proposed_ns;
-    p->apply_ns = applied_ns - w->committed_ns;
-    if (w->args.f.encode_options & n->config.codec->phases_option)
-        p->sync_ns = latency_sync_ns(n, w->index);
+    ASSERT(req->submitted_ns <= req->proposed_ns && req->proposed_ns <= req->committed_ns);
+    p->queue_ns = req->proposed_ns - req->submitted_ns;
+    p->quorum_ns = req->committed_ns - req->proposed_ns;
+    p->apply_ns = applied_ns - req->committed_ns;
+    if (req->args.f.encode_options & n->config.codec->phases_option)
+        p->sync_ns = latency_sync_ns(n, req->index);
 }
 
 static struct request_pending *slot_alloc(struct node *n)
@@ -198,36 +200,36 @@ static struct request_pending *slot_alloc(struct node *n)
     if (t->free_count == 0 && table_grow(t))
         return NULL;
     uint32_t slot = t->free_slots[t->free_count - 1];
-    struct request_pending *w = t->slots[slot];
-    uint32_t generation = w ? w->generation + 1 : 1;
-    struct buf out = w ? w->out : (struct buf){0};
-    if (!w)
-        w = mem_alloc(sizeof(*w));
-    if (!w)
+    struct request_pending *req = t->slots[slot];
+    uint32_t generation = req ? req->generation + 1 : 1;
+    struct buf out = req ? req->out : (struct buf){0};
+    if (!req)
+        req = mem_alloc(sizeof(*req));
+    if (!req)
         return NULL;
-    t->slots[slot] = w;
+    t->slots[slot] = req;
     t->free_count--;
-    memset(w, 0, offsetof(struct request_pending, why) + 1);
-    w->out = out;
-    w->slot = slot;
-    w->generation = generation;
-    w->node = n;
-    return w;
+    memset(req, 0, offsetof(struct request_pending, why) + 1);
+    req->out = out;
+    req->slot = slot;
+    req->generation = generation;
+    req->node = n;
+    return req;
 }
 
-static int credentials_copy(struct request_pending *w, const struct wire_forward *f)
+static int credentials_copy(struct request_pending *req, const struct wire_forward *f)
 {
-    w->args.f.user = w->args.f.password = slice_of(NULL, 0);
+    req->args.f.user = req->args.f.password = slice_of(NULL, 0);
     if (f->user.len == 0 || f->user.len > WIRE_USER_MAX || f->password.len > WIRE_PASSWORD_MAX)
         return 0; /* no credentials */
-    w->credentials = mem_alloc(f->user.len + f->password.len);
-    if (!w->credentials)
+    req->credentials = mem_alloc(f->user.len + f->password.len);
+    if (!req->credentials)
         return ERR_NOMEM;
-    memcpy(w->credentials, f->user.data, f->user.len);
+    memcpy(req->credentials, f->user.data, f->user.len);
     if (f->password.len)
-        memcpy(w->credentials + f->user.len, f->password.data, f->password.len);
-    w->args.f.user = slice_of(w->credentials, f->user.len);
-    w->args.f.password = slice_of(w->credentials + f->user.len, f->password.len);
+        memcpy(req->credentials + f->user.len, f->password.data, f->password.len);
+    req->args.f.user = slice_of(req->credentials, f->user.len);
+    req->args.f.password = slice_of(req->credentials + f->user.len, f->password.len);
     return 0;
 }
 
@@ -242,34 +244,34 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
         return NULL;
     *rc = ERR_NOMEM;
     struct log_entry *payload = entry_cache_new_entry(r->f.payload.len);
-    struct request_pending *w = payload ? slot_alloc(n) : NULL;
-    if (!w) {
+    struct request_pending *req = payload ? slot_alloc(n) : NULL;
+    if (!req) {
         entry_cache_unref(payload);
         return NULL;
     }
     memcpy(payload->payload, r->f.payload.data, r->f.payload.len);
-    list_init(&w->link);
-    w->reply = reply;
-    w->ctx = ctx;
-    w->payload = payload;
-    w->out.max_bytes = r->f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : n->config.limits.result_bytes;
-    w->args = *r;
-    w->args.f.payload.data = payload->payload;
-    w->args.f.in_parts &= r->f.step == WIRE_STEP_NONE;
+    list_init(&req->link);
+    req->reply = reply;
+    req->ctx = ctx;
+    req->payload = payload;
+    req->out.max_bytes = r->f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : n->config.limits.result_bytes;
+    req->args = *r;
+    req->args.f.payload.data = payload->payload;
+    req->args.f.in_parts &= r->f.step == WIRE_STEP_NONE;
     /* One more attempt than the client requested: the first can fail on an old connection
      * (http-api.md §11.4). */
-    w->forward.attempts_left = r->retries + 1;
-    w->submitted_ns = env_now_ns(n->env);
-    w->until_ns = w->submitted_ns + w->args.f.timeout_ms * ENV_MS_NS;
-    env_timer_init(&w->timer, n->env, timed_out, w);
-    env_timer_arm_at(&w->timer, w->until_ns);
+    req->forward.attempts_left = r->retries + 1;
+    req->submitted_ns = env_now_ns(n->env);
+    req->until_ns = req->submitted_ns + req->args.f.timeout_ms * ENV_MS_NS;
+    env_timer_init(&req->timer, n->env, timed_out, req);
+    env_timer_arm_at(&req->timer, req->until_ns);
     t->live_count++;
     t->live_bytes += payload->len;
-    w->state = REQUEST_SUBMITTED;
-    *rc = credentials_copy(w, &r->f);
+    req->state = REQUEST_SUBMITTED;
+    *rc = credentials_copy(req, &r->f);
     if (*rc == 0)
-        return w;
-    request_pending_free(w);
+        return req;
+    request_pending_free(req);
     return NULL;
 }
 
@@ -283,15 +285,15 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
         return ERR_NOT_READY;
     if (r->f.payload.len > LIMIT_ENTRY_BYTES)
         return ERR_TOO_BIG;
-    struct request_pending *w = request_pending_new(n, r, reply, ctx, &rc);
-    if (!w)
+    struct request_pending *req = request_pending_new(n, r, reply, ctx, &rc);
+    if (!req)
         return rc;
-    if (w->args.f.level == WIRE_LEVEL_AUTO)
-        w->args.f.level = n->view.am_voter ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE;
-    list_push_back(&n->request.submitted, &w->link);
+    if (req->args.f.level == WIRE_LEVEL_AUTO)
+        req->args.f.level = n->view.am_voter ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE;
+    list_push_back(&n->request.submitted, &req->link);
     env_turn_schedule(&n->request.turn);
     if (ticket)
-        *ticket = request_pending_ticket(w);
+        *ticket = request_pending_ticket(req);
     return 0;
 }
 
@@ -300,51 +302,51 @@ struct request_pending *request_pending_find(struct node *n, uint64_t ticket)
     uint64_t slot = (ticket & UINT32_MAX) - 1;
     if (slot >= n->request.table.cap || !n->request.table.slots[slot])
         return NULL;
-    struct request_pending *w = n->request.table.slots[slot];
-    return w->state != REQUEST_FREE && w->generation == ticket >> 32 ? w : NULL;
+    struct request_pending *req = n->request.table.slots[slot];
+    return req->state != REQUEST_FREE && req->generation == ticket >> 32 ? req : NULL;
 }
 
-void request_pending_free(struct request_pending *w)
+void request_pending_free(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->state != REQUEST_FREE);
-    ASSERT(!w->in_lane);
-    env_timer_disarm(&w->timer);
-    list_remove(&w->link);
-    if (w->sink)
-        n->config.codec->sink_free(w->sink);
-    w->sink = NULL;
-    buf_reset(&w->out, OUT_KEEP_BYTES);
-    n->request.table.live_bytes -= w->payload->len;
+    ASSERT(req->state != REQUEST_FREE);
+    ASSERT(!req->in_lane);
+    env_timer_disarm(&req->timer);
+    list_remove(&req->link);
+    if (req->sink)
+        n->config.codec->sink_free(req->sink);
+    req->sink = NULL;
+    buf_reset(&req->out, OUT_KEEP_BYTES);
+    n->request.table.live_bytes -= req->payload->len;
     n->request.table.live_count--;
-    entry_cache_unref(w->marker);
-    entry_cache_unref(w->payload);
-    w->payload = NULL;
-    if (w->credentials)
-        mem_wipe(w->credentials, w->args.f.user.len + w->args.f.password.len);
-    mem_free(w->credentials);
-    w->state = REQUEST_FREE;
-    n->request.table.free_slots[n->request.table.free_count++] = w->slot;
+    entry_cache_unref(req->marker);
+    entry_cache_unref(req->payload);
+    req->payload = NULL;
+    if (req->credentials)
+        mem_wipe(req->credentials, req->args.f.user.len + req->args.f.password.len);
+    mem_free(req->credentials);
+    req->state = REQUEST_FREE;
+    n->request.table.free_slots[n->request.table.free_count++] = req->slot;
 }
 
 /* Frees the request, now or when its job has ended. */
-static void release(struct request_pending *w)
+static void release(struct request_pending *req)
 {
-    ASSERT(w->state != REQUEST_FREE);
-    env_timer_disarm(&w->timer);
-    if (w->in_lane) {
-        w->client = CLIENT_GONE; /* done() of the job frees it */
-        atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
-    } else if (w->release) {
-        w->release(w);
+    ASSERT(req->state != REQUEST_FREE);
+    env_timer_disarm(&req->timer);
+    if (req->in_lane) {
+        req->client = CLIENT_GONE; /* done() of the job frees it */
+        atomic_store_explicit(&req->canceled, true, memory_order_relaxed);
+    } else if (req->release) {
+        req->release(req);
     } else {
-        request_pending_free(w);
+        request_pending_free(req);
     }
 }
 
 /* The other outcomes add nothing, because clients of rqlite compare those texts. */
-NOINLINE static void error_reply(struct request_pending *w, struct node_answer a)
+NOINLINE static void error_reply(struct request_pending *req, struct node_answer a)
 {
     const char *consequence = a.outcome == WIRE_OUTCOME_COMMITTED     ? "; the write is committed"
                               : a.outcome != WIRE_OUTCOME_ROLLED_BACK ? ""
@@ -358,108 +360,110 @@ NOINLINE static void error_reply(struct request_pending *w, struct node_answer a
     (void)err_set(&text, 0, "%.*s%s", (int)(sizeof(text.text) - 1 - strlen(consequence)), a.reason,
                   consequence);
     a.text = text.text;
-    w->reply(w->ctx, &a);
+    req->reply(req->ctx, &a);
 }
 
-void request_pending_reply(struct request_pending *w, const struct node_answer *a)
+void request_pending_reply(struct request_pending *req, const struct node_answer *a)
 {
-    ASSERT(!w->replying);
-    if (w->client < CLIENT_ANSWERED) {
-        w->client = CLIENT_ANSWERED;
+    ASSERT(!req->replying);
+    if (req->client < CLIENT_ANSWERED) {
+        req->client = CLIENT_ANSWERED;
         if (a->rc)
-            error_reply(w, *a);
+            error_reply(req, *a);
         else
-            w->reply(w->ctx, a);
+            req->reply(req->ctx, a);
     }
-    release(w);
+    release(req);
 }
 
 /* Returns true if the request is with the writer, in the log, or at another node. */
-static bool may_take_effect(const struct request_pending *w)
+static bool may_take_effect(const struct request_pending *req)
 {
-    return request_may_write(w) &&
-           ((w->state == REQUEST_EXECUTE && w->in_lane) || w->state == REQUEST_PROPOSED ||
-            w->state == REQUEST_HTTP || (w->state == REQUEST_FORWARD && w->forward.conn));
+    return request_may_write(req) &&
+           ((req->state == REQUEST_EXECUTE && req->in_lane) || req->state == REQUEST_PROPOSED ||
+            req->state == REQUEST_HTTP || (req->state == REQUEST_FORWARD && req->forward.conn));
 }
 
-void request_pending_fail(struct request_pending *w, int rc, const char *reason)
+void request_pending_fail(struct request_pending *req, int rc, const char *reason)
 {
     const enum wire_outcome outcome =
-        may_take_effect(w) ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED;
+        may_take_effect(req) ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED;
 
     ASSERT(rc != 0);
-    request_pending_reply(w, &(struct node_answer){.rc = rc, .outcome = outcome, .reason = reason});
+    request_pending_reply(req,
+                          &(struct node_answer){.rc = rc, .outcome = outcome, .reason = reason});
 }
 
-void request_pending_abort(struct request_pending *w, int rc, const char *reason)
+void request_pending_abort(struct request_pending *req, int rc, const char *reason)
 {
-    ASSERT(rc != 0 && !may_take_effect(w));
+    ASSERT(rc != 0 && !may_take_effect(req));
     request_pending_reply(
-        w, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_ROLLED_BACK, .reason = reason});
+        req,
+        &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_ROLLED_BACK, .reason = reason});
 }
 
-void request_pending_reply_and_keep(struct request_pending *w, const struct node_answer *a)
+void request_pending_reply_and_keep(struct request_pending *req, const struct node_answer *a)
 {
-    ASSERT(w->client == CLIENT_WAITING);
-    env_timer_disarm(&w->timer);
-    w->client = CLIENT_ANSWERED;
-    w->replying = true;
-    w->reply(w->ctx, a);
-    w->replying = false;
-    buf_reset(&w->out, 0);
-    if (w->client == CLIENT_GONE)
-        release(w);
+    ASSERT(req->client == CLIENT_WAITING);
+    env_timer_disarm(&req->timer);
+    req->client = CLIENT_ANSWERED;
+    req->replying = true;
+    req->reply(req->ctx, a);
+    req->replying = false;
+    buf_reset(&req->out, 0);
+    if (req->client == CLIENT_GONE)
+        release(req);
 }
 
-void request_pending_interrupt(struct request_pending *w, int rc, const char *text)
+void request_pending_interrupt(struct request_pending *req, int rc, const char *text)
 {
-    ASSERT(w->in_lane);
-    w->cancel_rc = rc;
-    w->cancel_text = text;
-    atomic_store_explicit(&w->canceled, true, memory_order_relaxed);
+    ASSERT(req->in_lane);
+    req->cancel_rc = rc;
+    req->cancel_text = text;
+    atomic_store_explicit(&req->canceled, true, memory_order_relaxed);
 }
 
-void request_pending_discard(struct request_pending *w)
+void request_pending_discard(struct request_pending *req)
 {
-    w->client = CLIENT_GONE;
-    if (!w->replying) /* otherwise request_pending_part continues */
-        release(w);
+    req->client = CLIENT_GONE;
+    if (!req->replying) /* otherwise request_pending_part continues */
+        release(req);
 }
 
 /* ---- results in parts ------------------------------------------------------------------------ */
 
 /* Arms the timer, but not beyond the limit for all parts together. */
-static void arm_within(struct request_pending *w, uint64_t ms)
+static void arm_within(struct request_pending *req, uint64_t ms)
 {
-    uint64_t now = env_now_ns(w->node->env);
-    uint64_t left_ns = w->parts_end_ns > now ? w->parts_end_ns - now : 0;
-    env_timer_arm(&w->timer, ms * ENV_MS_NS < left_ns ? ms * ENV_MS_NS : left_ns);
+    uint64_t now = env_now_ns(req->node->env);
+    uint64_t left_ns = req->parts_end_ns > now ? req->parts_end_ns - now : 0;
+    env_timer_arm(&req->timer, ms * ENV_MS_NS < left_ns ? ms * ENV_MS_NS : left_ns);
 }
 
-static uint64_t parts_total_ms(const struct request_pending *w)
+static uint64_t parts_total_ms(const struct request_pending *req)
 {
-    return w->args.f.kind == WIRE_BACKUP ? LIMIT_BACKUP_TOTAL_MS : LIMIT_PARTS_TOTAL_MS;
+    return req->args.f.kind == WIRE_BACKUP ? LIMIT_BACKUP_TOTAL_MS : LIMIT_PARTS_TOTAL_MS;
 }
 
-bool request_pending_part(struct request_pending *w, const struct node_answer *a)
+bool request_pending_part(struct request_pending *req, const struct node_answer *a)
 {
     ASSERT(a->more && a->rc == 0);
-    ASSERT(w->args.f.in_parts && w->client == CLIENT_WAITING && !w->in_lane);
-    if (!w->parts_end_ns)
-        w->parts_end_ns = env_now_ns(w->node->env) + parts_total_ms(w) * ENV_MS_NS;
-    arm_within(w, LIMIT_PARTS_STALL_MS);
-    w->client = CLIENT_READING_PART;
-    w->replying = true;
-    w->reply(w->ctx, a);
-    w->replying = false;
-    if (w->client == CLIENT_GONE)
-        release(w);
-    return w->client != CLIENT_GONE;
+    ASSERT(req->args.f.in_parts && req->client == CLIENT_WAITING && !req->in_lane);
+    if (!req->parts_end_ns)
+        req->parts_end_ns = env_now_ns(req->node->env) + parts_total_ms(req) * ENV_MS_NS;
+    arm_within(req, LIMIT_PARTS_STALL_MS);
+    req->client = CLIENT_READING_PART;
+    req->replying = true;
+    req->reply(req->ctx, a);
+    req->replying = false;
+    if (req->client == CLIENT_GONE)
+        release(req);
+    return req->client != CLIENT_GONE;
 }
 
-void request_pending_next_part(struct request_pending *w)
+void request_pending_next_part(struct request_pending *req)
 {
-    ASSERT(w->client == CLIENT_READING_PART);
-    w->client = CLIENT_WAITING;
-    arm_within(w, w->args.f.timeout_ms);
+    ASSERT(req->client == CLIENT_READING_PART);
+    req->client = CLIENT_WAITING;
+    arm_within(req, req->args.f.timeout_ms);
 }

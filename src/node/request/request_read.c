@@ -31,110 +31,111 @@ static struct read_connection *reader_take(struct node *n)
     UNREACHABLE(); /* the limits of running and paused reads are lower than reader_count */
 }
 
-static void reader_give_back(struct request_pending *w)
+static void reader_give_back(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->reader && w->reader->busy && !w->in_lane);
+    ASSERT(req->reader && req->reader->busy && !req->in_lane);
     ASSERT(n->request.readers_busy > 0 &&
-           n->request.parts_count >= (w->read.hold == HOLD_CONNECTION));
-    w->reader->busy = false;
-    w->reader->open = w->reader->reader != NULL;
-    w->reader->counts = w->reader->run_counts;
-    w->reader = NULL;
-    w->release = NULL;
+           n->request.parts_count >= (req->read.hold == HOLD_CONNECTION));
+    req->reader->busy = false;
+    req->reader->open = req->reader->reader != NULL;
+    req->reader->counts = req->reader->run_counts;
+    req->reader = NULL;
+    req->release = NULL;
     n->request.readers_busy--;
-    n->request.parts_count -= w->read.hold == HOLD_CONNECTION;
-    w->read.hold = HOLD_NONE;
+    n->request.parts_count -= req->read.hold == HOLD_CONNECTION;
+    req->read.hold = HOLD_NONE;
 }
 
 /* ---- in the READ lane ------------------------------------------------------------------------ */
 
 static bool part_full(void *ctx)
 {
-    const struct request_pending *w = ctx;
-    return buf_len(&w->out) >= w->node->config.part_bytes;
+    const struct request_pending *req = ctx;
+    return buf_len(&req->out) >= req->node->config.part_bytes;
 }
 
 /* The query has ended, or pauses (rc is DB_MORE). */
-static void read_stepped(struct request_pending *w)
+static void read_stepped(struct request_pending *req)
 {
-    const struct node_codec *codec = w->node->config.codec;
+    const struct node_codec *codec = req->node->config.codec;
 
-    if (w->rc != DB_MORE) {
-        codec->sink_finish(w->sink);
-    } else if (!codec->sink_pause(w->sink)) {
-        db_query_end(w->reader->reader);
-        w->rc = 0;
+    if (req->rc != DB_MORE) {
+        codec->sink_finish(req->sink);
+    } else if (!codec->sink_pause(req->sink)) {
+        db_query_end(req->reader->reader);
+        req->rc = 0;
     }
 }
 
 /* Within a transaction only the writer changes settings. */
-static bool has_own_settings(const struct request_pending *w)
+static bool has_own_settings(const struct request_pending *req)
 {
-    return w->args.f.session.own && w->args.f.step == WIRE_STEP_NONE;
+    return req->args.f.session.own && req->args.f.step == WIRE_STEP_NONE;
 }
 
-static void read_query(struct request_pending *w)
+static void read_query(struct request_pending *req)
 {
-    const struct node_codec *codec = w->node->config.codec;
+    const struct node_codec *codec = req->node->config.codec;
     struct wire_cmd cmd;
 
-    w->rc = wire_cmd_open(w->args.f.payload, false, &cmd);
-    if (w->rc)
+    req->rc = wire_cmd_open(req->args.f.payload, false, &cmd);
+    if (req->rc)
         return;
-    w->sink = codec->sink_new(w->args.f.encode_options, &w->out);
-    if (!w->sink) {
-        w->rc = ERR_NOMEM;
+    req->sink = codec->sink_new(req->args.f.encode_options, &req->out);
+    if (!req->sink) {
+        req->rc = ERR_NOMEM;
         return;
     }
     struct db_query q = {
-        .payload = w->args.f.payload,
-        .user = w->args.f.user,
+        .payload = req->args.f.payload,
+        .user = req->args.f.user,
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
-        .qualify_columns = (w->args.f.encode_options & codec->qualify_columns_option) != 0,
-        .describe = (w->args.f.encode_options & codec->describe_option) != 0,
-        .session = w->args.f.session,
-        .session_after = has_own_settings(w) ? &w->args.f.session : NULL,
-        .seen = w->args.f.step ? &w->args.seen : NULL,
-        .deadline_ns = w->read.deadline_ns,
-        .timeout_text = w->args.f.db_timeout_ns ? NULL : w->node->request.read_timeout_text.text,
-        .sink = w->sink,
-        .pause = w->args.f.in_parts ? part_full : NULL,
-        .pause_ctx = w,
-        .canceled = &w->canceled,
+        .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
+        .describe = (req->args.f.encode_options & codec->describe_option) != 0,
+        .session = req->args.f.session,
+        .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
+        .seen = req->args.f.step ? &req->args.seen : NULL,
+        .deadline_ns = req->read.deadline_ns,
+        .timeout_text =
+            req->args.f.db_timeout_ns ? NULL : req->node->request.read_timeout_text.text,
+        .sink = req->sink,
+        .pause = req->args.f.in_parts ? part_full : NULL,
+        .pause_ctx = req,
+        .canceled = &req->canceled,
     };
-    w->rc = db_query_begin(w->reader->reader, &q, &w->why);
-    read_stepped(w);
+    req->rc = db_query_begin(req->reader->reader, &q, &req->why);
+    read_stepped(req);
 }
 
-static void read_job_ends(struct request_pending *w, uint64_t began_ns)
+static void read_job_ends(struct request_pending *req, uint64_t began_ns)
 {
-    if (w->reader->reader)
-        db_reader_counts(w->reader->reader, &w->reader->run_counts);
-    w->read.run_ns += env_now_ns(w->node->env) - began_ns;
+    if (req->reader->reader)
+        db_reader_counts(req->reader->reader, &req->reader->run_counts);
+    req->read.run_ns += env_now_ns(req->node->env) - began_ns;
 }
 
 /* Returns true if the job only classifies the request: it may write, or its level requires an index
  * first. */
-static bool is_only_classified(const struct request_pending *w)
+static bool is_only_classified(const struct request_pending *req)
 {
     bool needs_index =
-        w->args.f.step == WIRE_STEP_NONE &&
-        (w->args.f.level == WIRE_LEVEL_LINEARIZABLE || w->args.f.level == WIRE_LEVEL_STRONG);
+        req->args.f.step == WIRE_STEP_NONE &&
+        (req->args.f.level == WIRE_LEVEL_LINEARIZABLE || req->args.f.level == WIRE_LEVEL_STRONG);
 
-    return w->state == REQUEST_CLASSIFY && (w->class == CLASS_WRITES || needs_index);
+    return req->state == REQUEST_CLASSIFY && (req->class == CLASS_WRITES || needs_index);
 }
 
 /* In a transaction such statements are not classified. So one that cannot be prepared fails on the
  * snapshot, and does not count as a write. */
-static bool only_selects(const struct request_pending *w)
+static bool only_selects(const struct request_pending *req)
 {
     struct slice sql, statement;
     struct wire_cmd cmd;
     uint32_t params;
 
-    if (wire_cmd_open(w->args.f.payload, false, &cmd))
+    if (wire_cmd_open(req->args.f.payload, false, &cmd))
         return false;
     while (wire_cmd_next(&cmd, &sql, &params) == 0)
         while (sql_split_next(&sql, &statement))
@@ -145,112 +146,112 @@ static bool only_selects(const struct request_pending *w)
 
 static void read_run(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct read_connection *r = w->reader;
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct read_connection *r = req->reader;
 
-    ASSERT(r && w->node->db);
-    w->rc = 0;
-    w->read.run_started_ns = env_now_ns(w->node->env);
+    ASSERT(r && req->node->db);
+    req->rc = 0;
+    req->read.run_started_ns = env_now_ns(req->node->env);
     if (!r->reader)
-        w->rc = db_reader_open(w->node->db, &r->reader, &w->why);
-    if (w->rc == 0 && w->state == REQUEST_CLASSIFY) {
-        bool read_only = w->args.f.step && only_selects(w);
+        req->rc = db_reader_open(req->node->db, &r->reader, &req->why);
+    if (req->rc == 0 && req->state == REQUEST_CLASSIFY) {
+        bool read_only = req->args.f.step && only_selects(req);
         if (!read_only)
-            w->rc = db_classify(r->reader, w->args.f.payload, w->args.f.user, has_own_settings(w),
-                                &read_only);
-        w->class = read_only ? CLASS_READS : CLASS_WRITES;
+            req->rc = db_classify(r->reader, req->args.f.payload, req->args.f.user,
+                                  has_own_settings(req), &read_only);
+        req->class = read_only ? CLASS_READS : CLASS_WRITES;
     }
-    if (w->rc == 0 && w->args.f.kind == WIRE_PAGES)
-        request_pages_read(w);
-    else if (w->rc == 0 && !is_only_classified(w))
-        read_query(w);
-    read_job_ends(w, w->read.run_started_ns);
+    if (req->rc == 0 && req->args.f.kind == WIRE_PAGES)
+        request_pages_read(req);
+    else if (req->rc == 0 && !is_only_classified(req))
+        read_query(req);
+    read_job_ends(req, req->read.run_started_ns);
 }
 
 static void read_run_on(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
-    ASSERT(w->reader->reader && w->sink);
-    uint64_t began_ns = env_now_ns(w->node->env);
+    ASSERT(req->reader->reader && req->sink);
+    uint64_t began_ns = env_now_ns(req->node->env);
 
     /* One allocation instead of repeated growth. */
-    (void)!buf_reserve(&w->out, w->node->config.part_bytes + 1024);
-    w->node->config.codec->sink_resume(w->sink);
-    w->rc = db_query_resume(w->reader->reader, &w->why);
-    read_stepped(w);
-    read_job_ends(w, began_ns);
+    (void)!buf_reserve(&req->out, req->node->config.part_bytes + 1024);
+    req->node->config.codec->sink_resume(req->sink);
+    req->rc = db_query_resume(req->reader->reader, &req->why);
+    read_stepped(req);
+    read_job_ends(req, began_ns);
 }
 
 static void read_run_end(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    if (w->reader->reader)
-        db_query_end(w->reader->reader);
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    if (req->reader->reader)
+        db_query_end(req->reader->reader);
 }
 
 /* ---- on the LOOP thread ---------------------------------------------------------------------- */
 
-void request_read_reply(struct request_pending *w)
+void request_read_reply(struct request_pending *req)
 {
-    struct node_answer a = {.rc = w->rc,
+    struct node_answer a = {.rc = req->rc,
                             .outcome = WIRE_OUTCOME_NOT_EXECUTED,
-                            .raft_index = w->strong_index,
-                            .session = w->args.f.session};
+                            .raft_index = req->strong_index,
+                            .session = req->args.f.session};
 
-    if (w->rc == 0 && w->out.failed) {
-        a.rc = w->out.failed;
+    if (req->rc == 0 && req->out.failed) {
+        a.rc = req->out.failed;
         a.reason = a.rc == ERR_TOO_BIG ? "the result is larger than the limit" : NULL;
-    } else if (w->rc) {
-        a.reason = w->why.text;
+    } else if (req->rc) {
+        a.reason = req->why.text;
     } else {
-        a.body = buf_slice(&w->out);
+        a.body = buf_slice(&req->out);
     }
-    if (w->strong_index) { /* apply_ns then includes the read */
-        request_pending_phases(w, env_now_ns(w->node->env), &a.phases);
+    if (req->strong_index) { /* apply_ns then includes the read */
+        request_pending_phases(req, env_now_ns(req->node->env), &a.phases);
     } else {
-        a.phases.wait_ns = w->read.run_started_ns - w->submitted_ns;
-        a.phases.run_ns = w->read.run_ns;
-        histogram_add(&w->node->replication.latency.times.read_wait, a.phases.wait_ns);
-        histogram_add(&w->node->replication.latency.times.read_run, a.phases.run_ns);
+        a.phases.wait_ns = req->read.run_started_ns - req->submitted_ns;
+        a.phases.run_ns = req->read.run_ns;
+        histogram_add(&req->node->replication.latency.times.read_wait, a.phases.wait_ns);
+        histogram_add(&req->node->replication.latency.times.read_run, a.phases.run_ns);
     }
-    request_running_log_slow(w, "read", w->read.run_ns);
-    if (a.rc || w->args.f.step == WIRE_STEP_NONE) {
-        request_pending_reply(w, &a);
+    request_running_log_slow(req, "read", req->read.run_ns);
+    if (a.rc || req->args.f.step == WIRE_STEP_NONE) {
+        request_pending_reply(req, &a);
         return;
     }
     a.in_transaction = true;
-    a.writes = w->class == CLASS_WRITES;
-    a.seen = w->args.seen;
-    request_pending_reply_and_keep(w, &a);
+    a.writes = req->class == CLASS_WRITES;
+    a.seen = req->args.seen;
+    request_pending_reply_and_keep(req, &a);
 }
 
 static void read_ended(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = w->node;
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node *n = req->node;
 
-    ASSERT(w->in_lane && w->client == CLIENT_GONE);
-    read_long_job_ended(w);
-    w->in_lane = false;
-    reader_give_back(w);
-    request_pending_free(w);
+    ASSERT(req->in_lane && req->client == CLIENT_GONE);
+    read_long_job_ended(req);
+    req->in_lane = false;
+    reader_give_back(req);
+    request_pending_free(req);
     request_read_start_next(n);
     n->events->job_ended(n);
 }
 
 /* Ends a paused query in a job, then frees the request. */
-static void request_read_end(struct request_pending *w)
+static void request_read_end(struct request_pending *req)
 {
-    ASSERT(w->reader && !w->in_lane);
-    list_remove(&w->link);
+    ASSERT(req->reader && !req->in_lane);
+    list_remove(&req->link);
     /* May exceed the limit by one: this job is short, and the next reads start later. */
-    read_long_job_started(w);
-    w->client = CLIENT_GONE;
-    w->in_lane = true;
-    w->job.run = read_run_end;
-    w->job.done = read_ended;
-    env_job_submit(w->node->env, ENV_LANE_READ, &w->job);
+    read_long_job_started(req);
+    req->client = CLIENT_GONE;
+    req->in_lane = true;
+    req->job.run = read_run_end;
+    req->job.done = read_ended;
+    env_job_submit(req->node->env, ENV_LANE_READ, &req->job);
 }
 
 static const char replaced_text[] = "the database was replaced during the query";
@@ -262,92 +263,92 @@ static uint32_t parts_max(const struct node *n)
 }
 
 /* The request keeps its connection after the job. Returns false if it has ended instead. */
-static bool read_keep(struct request_pending *w)
+static bool read_keep(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->reader && !w->in_lane);
-    if (w->client == CLIENT_GONE) {
-        request_read_end(w);
+    ASSERT(req->reader && !req->in_lane);
+    if (req->client == CLIENT_GONE) {
+        request_read_end(req);
     } else if (n->phase != NODE_OPEN) {
-        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
-    } else if (w->cancel_rc || !database_access_allows(n, USE_READ_PAUSE)) {
-        request_pending_fail(w, ERR_CANCELED, replaced_text);
-    } else if (w->read.hold != HOLD_CONNECTION && n->request.parts_count >= parts_max(n)) {
-        request_pending_fail(w, ERR_FULL,
-                             w->args.f.step ? "too many transactions are reading, try again"
-                                            : "too many large results are being read, try again");
+        request_pending_fail(req, ERR_CANCELED, "the node is stopping");
+    } else if (req->cancel_rc || !database_access_allows(n, USE_READ_PAUSE)) {
+        request_pending_fail(req, ERR_CANCELED, replaced_text);
+    } else if (req->read.hold != HOLD_CONNECTION && n->request.parts_count >= parts_max(n)) {
+        request_pending_fail(req, ERR_FULL,
+                             req->args.f.step ? "too many transactions are reading, try again"
+                                              : "too many large results are being read, try again");
     } else {
-        n->request.parts_count += w->read.hold != HOLD_CONNECTION;
-        w->read.hold = HOLD_CONNECTION;
-        w->state = REQUEST_PAUSED;
-        list_push_back(&n->request.paused, &w->link);
+        n->request.parts_count += req->read.hold != HOLD_CONNECTION;
+        req->read.hold = HOLD_CONNECTION;
+        req->state = REQUEST_PAUSED;
+        list_push_back(&n->request.paused, &req->link);
         return true;
     }
     return false;
 }
 
 /* The query pauses: sends the output to the requester, which then requests the next part. */
-static void read_paused(struct request_pending *w)
+static void read_paused(struct request_pending *req)
 {
     struct node_answer a = {
-        .more = true, .body = buf_slice(&w->out), .raft_index = w->strong_index};
+        .more = true, .body = buf_slice(&req->out), .raft_index = req->strong_index};
 
-    if (!read_keep(w))
+    if (!read_keep(req))
         return;
-    if (!request_pending_part(w, &a))
+    if (!request_pending_part(req, &a))
         return;
-    buf_reset(&w->out, 0);
-    if (w->client == CLIENT_WAITING)
-        request_read_next_part(w);
+    buf_reset(&req->out, 0);
+    if (req->client == CLIENT_WAITING)
+        request_read_next_part(req);
 }
 
-static void read_over(struct request_pending *w)
+static void read_over(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    reader_give_back(w);
-    if (w->client == CLIENT_GONE)
-        request_pending_free(w);
-    else if (w->cancel_rc)
-        request_pending_fail(w, w->cancel_rc, w->cancel_text);
-    else if (w->rc == 0 && is_only_classified(w))
-        n->events->dispatch(w);
+    reader_give_back(req);
+    if (req->client == CLIENT_GONE)
+        request_pending_free(req);
+    else if (req->cancel_rc)
+        request_pending_fail(req, req->cancel_rc, req->cancel_text);
+    else if (req->rc == 0 && is_only_classified(req))
+        n->events->dispatch(req);
     else
-        request_read_reply(w);
+        request_read_reply(req);
 }
 
 /* Deletes the output and queues the read for a place. */
-static void read_again(struct request_pending *w)
+static void read_again(struct request_pending *req)
 {
-    ASSERT(w->parts_end_ns == 0);
-    reader_give_back(w);
-    if (w->sink)
-        w->node->config.codec->sink_free(w->sink);
-    w->sink = NULL;
-    buf_reset(&w->out, 0);
-    read_long_wait(w);
+    ASSERT(req->parts_end_ns == 0);
+    reader_give_back(req);
+    if (req->sink)
+        req->node->config.codec->sink_free(req->sink);
+    req->sink = NULL;
+    buf_reset(&req->out, 0);
+    read_long_wait(req);
 }
 
 static void read_done(struct env_job *job)
 {
-    struct request_pending *w = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = w->node;
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node *n = req->node;
 
-    ASSERT(w->in_lane && w->reader);
-    read_long_job_ended(w);
-    w->in_lane = false;
-    bool broken = w->rc == ERR_CORRUPT && n->events->damaged(n, w->why.text);
-    if (w->rc == ERR_IO || (w->rc == ERR_CORRUPT && !broken))
+    ASSERT(req->in_lane && req->reader);
+    read_long_job_ended(req);
+    req->in_lane = false;
+    bool broken = req->rc == ERR_CORRUPT && n->events->damaged(n, req->why.text);
+    if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !broken))
         env_halt(n->env, "the database cannot be read: the machine failed");
-    if (read_long_yielded(w))
-        read_again(w);
-    else if (w->rc == DB_MORE)
-        read_paused(w);
-    else if (w->args.f.step == WIRE_STEP_NONE)
-        read_over(w);
-    else if (read_keep(w))
-        request_read_reply(w);
+    if (read_long_yielded(req))
+        read_again(req);
+    else if (req->rc == DB_MORE)
+        read_paused(req);
+    else if (req->args.f.step == WIRE_STEP_NONE)
+        read_over(req);
+    else if (read_keep(req))
+        request_read_reply(req);
     request_read_start_next(n);
     n->events->job_ended(n);
 }
@@ -369,32 +370,32 @@ void request_read_init(struct node *n)
 
 void request_read_start_next(struct node *n)
 {
-    for (struct request_pending *w; n->phase == NODE_OPEN &&
-                                    database_access_allows(n, USE_READ_START) &&
-                                    (w = read_long_start_next(n)) != NULL;) {
-        bool begins = w->parts_end_ns == 0;
-        if (!w->reader) {
-            w->reader = reader_take(n);
-            w->release = request_read_end;
-            wal_limit_hold(w);
-            w->read.connected_ns = env_now_ns(n->env);
+    for (struct request_pending *req; n->phase == NODE_OPEN &&
+                                      database_access_allows(n, USE_READ_START) &&
+                                      (req = read_long_start_next(n)) != NULL;) {
+        bool begins = req->parts_end_ns == 0;
+        if (!req->reader) {
+            req->reader = reader_take(n);
+            req->release = request_read_end;
+            wal_limit_hold(req);
+            req->read.connected_ns = env_now_ns(n->env);
         }
         if (begins) {
             uint64_t limit_ns =
-                w->args.f.db_timeout_ns ? w->args.f.db_timeout_ns : n->config.read_timeout_ns;
-            w->read.deadline_ns = limit_ns ? env_now_ns(n->env) + limit_ns : 0;
+                req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : n->config.read_timeout_ns;
+            req->read.deadline_ns = limit_ns ? env_now_ns(n->env) + limit_ns : 0;
         }
-        if (w->read.queued_ns) {
+        if (req->read.queued_ns) {
             n->counters.reader_waits++;
-            n->counters.reader_wait_ns += env_now_ns(n->env) - w->read.queued_ns;
-            w->read.queued_ns = 0;
+            n->counters.reader_wait_ns += env_now_ns(n->env) - req->read.queued_ns;
+            req->read.queued_ns = 0;
         }
-        request_pending_clear_timeout(w);
-        read_long_job_started(w);
-        w->in_lane = true;
-        w->job.run = begins ? read_run : read_run_on;
-        w->job.done = read_done;
-        env_job_submit(n->env, ENV_LANE_READ, &w->job);
+        request_pending_clear_timeout(req);
+        read_long_job_started(req);
+        req->in_lane = true;
+        req->job.run = begins ? read_run : read_run_on;
+        req->job.done = read_done;
+        env_job_submit(n->env, ENV_LANE_READ, &req->job);
     }
 }
 
@@ -403,89 +404,90 @@ uint32_t request_read_cancel_older(struct node *n, uint64_t than_ns, const char 
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *w = n->request.table.slots[i];
-        if (!w || w->state == REQUEST_FREE || !w->reader || w->client == CLIENT_GONE ||
-            w->replying || w->read.connected_ns >= than_ns)
+        struct request_pending *req = n->request.table.slots[i];
+        if (!req || req->state == REQUEST_FREE || !req->reader || req->client == CLIENT_GONE ||
+            req->replying || req->read.connected_ns >= than_ns)
             continue;
-        request_pending_fail(w, ERR_CANCELED, why);
+        request_pending_fail(req, ERR_CANCELED, why);
         count++;
     }
     return count;
 }
 
-static void read_enqueue(struct request_pending *w)
+static void read_enqueue(struct request_pending *req)
 {
-    list_remove(&w->link);
-    if (w->args.health)
-        list_push_front(&w->node->request.read_queue, &w->link);
+    list_remove(&req->link);
+    if (req->args.health)
+        list_push_front(&req->node->request.read_queue, &req->link);
     else
-        list_push_back(&w->node->request.read_queue, &w->link);
-    request_read_start_next(w->node);
+        list_push_back(&req->node->request.read_queue, &req->link);
+    request_read_start_next(req->node);
 }
 
-void request_read_next_part(struct request_pending *w)
+void request_read_next_part(struct request_pending *req)
 {
-    ASSERT(w->state == REQUEST_PAUSED && w->reader && w->client == CLIENT_WAITING);
-    w->state = REQUEST_READ;
-    read_enqueue(w); /* after the other reads: one part per turn */
+    ASSERT(req->state == REQUEST_PAUSED && req->reader && req->client == CLIENT_WAITING);
+    req->state = REQUEST_READ;
+    read_enqueue(req); /* after the other reads: one part per turn */
 }
 
-void request_read_start(struct request_pending *w, bool classify)
+void request_read_start(struct request_pending *req, bool classify)
 {
-    ASSERT(!w->in_lane);
-    w->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
-    if (!database_access_allows(w->node, USE_READ_QUEUE)) {
-        request_pending_fail(w, ERR_NOT_READY, "the database of this node is being repaired");
+    ASSERT(!req->in_lane);
+    req->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
+    if (!database_access_allows(req->node, USE_READ_QUEUE)) {
+        request_pending_fail(req, ERR_NOT_READY, "the database of this node is being repaired");
         return;
     }
-    request_pending_set_timeout(w, w->until_ns);
-    read_enqueue(w);
-    if (!w->in_lane) /* all connections are busy */
-        w->read.queued_ns = env_now_ns(w->node->env);
+    request_pending_set_timeout(req, req->until_ns);
+    read_enqueue(req);
+    if (!req->in_lane) /* all connections are busy */
+        req->read.queued_ns = env_now_ns(req->node->env);
 }
 
 /* Returns the answered read that keeps the snapshot of a transaction; NULL: none. */
 static struct request_pending *snapshot_find(struct node *n, uint64_t transaction)
 {
     for (struct list *l = n->request.paused.next; l != &n->request.paused; l = l->next) {
-        struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        if (w->args.f.step && w->args.f.transaction == transaction && w->client != CLIENT_GONE)
-            return w;
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (req->args.f.step && req->args.f.transaction == transaction &&
+            req->client != CLIENT_GONE)
+            return req;
     }
     return NULL;
 }
 
-void request_read_step(struct request_pending *w)
+void request_read_step(struct request_pending *req)
 {
-    struct node *n = w->node;
-    bool first = w->args.f.step == WIRE_STEP_SNAPSHOT;
-    struct request_pending *last = first ? NULL : snapshot_find(n, w->args.f.transaction);
+    struct node *n = req->node;
+    bool first = req->args.f.step == WIRE_STEP_SNAPSHOT;
+    struct request_pending *last = first ? NULL : snapshot_find(n, req->args.f.transaction);
 
-    ASSERT(w->args.f.step >= WIRE_STEP_SNAPSHOT && !w->reader);
+    ASSERT(req->args.f.step >= WIRE_STEP_SNAPSHOT && !req->reader);
     if (!first && !last) {
-        request_pending_abort(w, ERR_ABORTED,
+        request_pending_abort(req, ERR_ABORTED,
                               "the snapshot of the transaction has ended: it was open for too long "
                               "while others wrote, or the database was replaced");
         return;
     }
     if (last) {
-        w->reader = last->reader;
-        w->release = request_read_end;
-        w->read.hold = HOLD_CONNECTION;
-        w->read.wal_bytes = last->read.wal_bytes;
-        w->read.connected_ns = last->read.connected_ns;
+        req->reader = last->reader;
+        req->release = request_read_end;
+        req->read.hold = HOLD_CONNECTION;
+        req->read.wal_bytes = last->read.wal_bytes;
+        req->read.connected_ns = last->read.connected_ns;
         last->reader = NULL;
         request_pending_free(last);
     }
-    request_read_start(w, !(w->args.f.encode_options & n->config.codec->describe_option));
+    request_read_start(req, !(req->args.f.encode_options & n->config.codec->describe_option));
 }
 
 void node_snapshot_release(struct node *n, uint64_t transaction)
 {
-    struct request_pending *w = snapshot_find(n, transaction);
+    struct request_pending *req = snapshot_find(n, transaction);
 
-    if (w)
-        request_pending_discard(w);
+    if (req)
+        request_pending_discard(req);
 }
 
 void request_read_close_connections(struct node *n)
@@ -514,13 +516,13 @@ static struct request_pending *paused_find(struct node *n)
 void request_read_cancel_all(struct node *n, bool running)
 {
     /* A reply may end other requests. */
-    for (struct request_pending *w; (w = paused_find(n));) {
-        list_remove(&w->link);
-        request_pending_fail(w, ERR_CANCELED, replaced_text);
+    for (struct request_pending *req; (req = paused_find(n));) {
+        list_remove(&req->link);
+        request_pending_fail(req, ERR_CANCELED, replaced_text);
     }
     for (uint32_t i = 0; running && i < n->request.table.cap; i++) {
-        struct request_pending *w = n->request.table.slots[i];
-        if (w && w->in_lane && w->reader && w->client != CLIENT_GONE)
-            request_pending_interrupt(w, ERR_CANCELED, replaced_text);
+        struct request_pending *req = n->request.table.slots[i];
+        if (req && req->in_lane && req->reader && req->client != CLIENT_GONE)
+            request_pending_interrupt(req, ERR_CANCELED, replaced_text);
     }
 }

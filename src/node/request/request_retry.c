@@ -21,35 +21,35 @@ void request_retry_init(struct node *n)
     env_timer_init(&n->request.retry_timer, n->env, retry_timer_fired, n);
 }
 
-void request_retry(struct request_pending *w, int rc, const char *text)
+void request_retry(struct request_pending *req, int rc, const char *text)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    if (w->forward.attempts_left == 0) {
-        request_pending_fail(w, rc, text);
+    if (req->forward.attempts_left == 0) {
+        request_pending_fail(req, rc, text);
         return;
     }
-    w->forward.attempts_left--;
-    n->counters.retried.last_attempts += w->forward.attempts_left == 0;
-    buf_reset(&w->out, 0); /* remove output of the failed attempt */
-    n->counters.retried.executions += w->args.f.kind == WIRE_EXECUTE;
-    n->counters.retried.queries += w->args.f.kind == WIRE_QUERY;
-    n->counters.retried.requests += w->args.f.kind == WIRE_REQUEST;
-    n->counters.retried.loads += w->args.f.kind == WIRE_LOAD && !w->args.f.further;
+    req->forward.attempts_left--;
+    n->counters.retried.last_attempts += req->forward.attempts_left == 0;
+    buf_reset(&req->out, 0); /* remove output of the failed attempt */
+    n->counters.retried.executions += req->args.f.kind == WIRE_EXECUTE;
+    n->counters.retried.queries += req->args.f.kind == WIRE_QUERY;
+    n->counters.retried.requests += req->args.f.kind == WIRE_REQUEST;
+    n->counters.retried.loads += req->args.f.kind == WIRE_LOAD && !req->args.f.further;
     if (list_empty(&n->request.retrying))
         env_timer_arm(&n->request.retry_timer, RETRY_PAUSE_MS * ENV_MS_NS);
-    w->state = REQUEST_RETRY;
-    w->forward.retry_at_ns = env_now_ns(n->env) + RETRY_PAUSE_MS * ENV_MS_NS;
-    list_remove(&w->link);
-    list_push_back(&n->request.retrying, &w->link);
+    req->state = REQUEST_RETRY;
+    req->forward.retry_at_ns = env_now_ns(n->env) + RETRY_PAUSE_MS * ENV_MS_NS;
+    list_remove(&req->link);
+    list_push_back(&n->request.retrying, &req->link);
 }
 
-void request_retry_leaderless(struct request_pending *w)
+void request_retry_leaderless(struct request_pending *req)
 {
-    if (w->forward.attempts_left > 1 && !w->args.redirect)
-        request_retry(w, ERR_NO_LEADER, NULL);
+    if (req->forward.attempts_left > 1 && !req->args.redirect)
+        request_retry(req, ERR_NO_LEADER, NULL);
     else
-        request_pending_fail(w, ERR_NO_LEADER, NULL);
+        request_pending_fail(req, ERR_NO_LEADER, NULL);
 }
 
 void request_retry_now(struct node *n)

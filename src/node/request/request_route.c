@@ -18,86 +18,86 @@
 
 void node_abandon(struct node *n, uint64_t ticket)
 {
-    struct request_pending *w = request_pending_find(n, ticket);
+    struct request_pending *req = request_pending_find(n, ticket);
 
-    if (!w || w->client >= CLIENT_ANSWERED)
+    if (!req || req->client >= CLIENT_ANSWERED)
         return;
     /* A proposed write may still be applied; all others are not executed. */
-    request_pending_discard(w);
+    request_pending_discard(req);
 }
 
 void node_cancel(struct node *n, uint64_t ticket)
 {
     static const char text[] = "the request was canceled: the client closed its "
                                "side of the connection before the answer came";
-    struct request_pending *w = request_pending_find(n, ticket);
+    struct request_pending *req = request_pending_find(n, ticket);
 
-    if (!w || w->client >= CLIENT_ANSWERED || w->state == REQUEST_PROPOSED)
+    if (!req || req->client >= CLIENT_ANSWERED || req->state == REQUEST_PROPOSED)
         return;
-    if (w->state == REQUEST_FORWARD && request_may_write(w))
-        request_forward_cancel(w);     /* the leader knows if the request is in the log */
-    else if (w->state == REQUEST_HTTP) /* it may have begun a COMMIT */
-        request_pending_fail(w, ERR_CANCELED, NULL);
-    else if (w->state == REQUEST_EXECUTE)
-        request_pending_interrupt(w, ERR_CANCELED, text);
+    if (req->state == REQUEST_FORWARD && request_may_write(req))
+        request_forward_cancel(req);     /* the leader knows if the request is in the log */
+    else if (req->state == REQUEST_HTTP) /* it may have begun a COMMIT */
+        request_pending_fail(req, ERR_CANCELED, NULL);
+    else if (req->state == REQUEST_EXECUTE)
+        request_pending_interrupt(req, ERR_CANCELED, text);
     else
-        request_pending_abort(w, ERR_CANCELED, text);
+        request_pending_abort(req, ERR_CANCELED, text);
 }
 
 void node_request_next_part(struct node *n, uint64_t ticket)
 {
-    struct request_pending *w = request_pending_find(n, ticket);
+    struct request_pending *req = request_pending_find(n, ticket);
 
-    ASSERT(w && w->client == CLIENT_READING_PART);
-    request_pending_next_part(w);
-    if (w->replying)
+    ASSERT(req && req->client == CLIENT_READING_PART);
+    request_pending_next_part(req);
+    if (req->replying)
         return; /* request_pending_part has called the client, and continues */
-    if (w->state == REQUEST_FORWARD)
-        request_forward_next_part(w);
-    else if (w->backup)
-        request_backup_next_part(w);
+    if (req->state == REQUEST_FORWARD)
+        request_forward_next_part(req);
+    else if (req->backup)
+        request_backup_next_part(req);
     else
-        request_read_next_part(w);
+        request_read_next_part(req);
 }
 
 /* Starts the read if its index is applied and no newer leader exists. Otherwise determines a new
  * index, or waits. */
-static void dispatch_linearizable(struct request_pending *w)
+static void dispatch_linearizable(struct request_pending *req)
 {
-    struct node *n = w->node;
-    bool outdated = w->read_index.term != 0 && w->read_index.term < n->view.hard.term;
+    struct node *n = req->node;
+    bool outdated = req->read_index.term != 0 && req->read_index.term < n->view.hard.term;
 
-    if (w->read_index.index == 0 || outdated)
-        read_index_request(w);
-    else if (w->read_index.index > n->applied_index)
-        read_index_wait(w, w->read_index.index);
-    else if (w->args.f.kind == WIRE_BACKUP)
-        request_backup_start(w);
-    else if (w->args.f.step)
-        request_read_step(w);
+    if (req->read_index.index == 0 || outdated)
+        read_index_request(req);
+    else if (req->read_index.index > n->applied_index)
+        read_index_wait(req, req->read_index.index);
+    else if (req->args.f.kind == WIRE_BACKUP)
+        request_backup_start(req);
+    else if (req->args.f.step)
+        request_read_step(req);
     else
-        read_short_start(w);
+        read_short_start(req);
 }
 
 /* A backup is created by the leader, after Raft has confirmed its leadership, so that it contains
  * all acknowledged writes. With level none every node creates it. */
-static void dispatch_backup(struct request_pending *w, bool leader)
+static void dispatch_backup(struct request_pending *req, bool leader)
 {
-    if (w->args.f.level == WIRE_LEVEL_NONE)
-        request_backup_start(w);
+    if (req->args.f.level == WIRE_LEVEL_NONE)
+        request_backup_start(req);
     else if (leader)
-        dispatch_linearizable(w);
+        dispatch_linearizable(req);
     else
-        request_forward(w);
+        request_forward(req);
 }
 
-static bool answered_here(const struct request_pending *w, bool leader)
+static bool answered_here(const struct request_pending *req, bool leader)
 {
-    switch (w->args.f.level) {
+    switch (req->args.f.level) {
     case WIRE_LEVEL_NONE:
         return true;
     case WIRE_LEVEL_LINEARIZABLE:
-        return leader || !w->args.forwarded;
+        return leader || !req->args.forwarded;
     case WIRE_LEVEL_WEAK:
     case WIRE_LEVEL_AUTO:
     case WIRE_LEVEL_STRONG:
@@ -106,105 +106,105 @@ static bool answered_here(const struct request_pending *w, bool leader)
     UNREACHABLE();
 }
 
-static void dispatch_reads(struct request_pending *w, bool leader)
+static void dispatch_reads(struct request_pending *req, bool leader)
 {
-    bool classify = w->args.f.kind == WIRE_REQUEST && w->class == CLASS_UNKNOWN;
+    bool classify = req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN;
 
-    if (!answered_here(w, leader))
-        request_forward(w);
-    else if (w->args.f.wait_index > w->node->applied_index)
-        read_index_wait(w, w->args.f.wait_index);
-    else if (w->args.f.level == WIRE_LEVEL_NONE && !read_freshness_check(w->node, w))
-        request_pending_fail(w, ERR_STALE, NULL);
+    if (!answered_here(req, leader))
+        request_forward(req);
+    else if (req->args.f.wait_index > req->node->applied_index)
+        read_index_wait(req, req->args.f.wait_index);
+    else if (req->args.f.level == WIRE_LEVEL_NONE && !read_freshness_check(req->node, req))
+        request_pending_fail(req, ERR_STALE, NULL);
     else if (classify)
-        request_read_start(w, true);
-    else if (w->args.f.level != WIRE_LEVEL_LINEARIZABLE)
-        read_short_start(w);
+        request_read_start(req, true);
+    else if (req->args.f.level != WIRE_LEVEL_LINEARIZABLE)
+        read_short_start(req);
     else
-        dispatch_linearizable(w);
+        dispatch_linearizable(req);
 }
 
 /* Level strong: the entry of a request that only reads marks a position in the log, like that of a
  * QUERY. Returns true if the request must be classified first. */
-static bool must_classify(struct request_pending *w)
+static bool must_classify(struct request_pending *req)
 {
-    struct log_entry *e = w->payload;
+    struct log_entry *e = req->payload;
 
-    if (w->args.f.kind != WIRE_REQUEST || w->args.f.level != WIRE_LEVEL_STRONG ||
+    if (req->args.f.kind != WIRE_REQUEST || req->args.f.level != WIRE_LEVEL_STRONG ||
         wire_cmd_must_log(slice_of(e->payload, e->len)))
         return false;
-    if (w->class == CLASS_READS) {
+    if (req->class == CLASS_READS) {
         wire_cmd_make_query(e->payload, e->len);
-        w->args.f.kind = WIRE_QUERY;
+        req->args.f.kind = WIRE_QUERY;
     }
-    return w->class == CLASS_UNKNOWN;
+    return req->class == CLASS_UNKNOWN;
 }
 
-static void dispatch_step(struct request_pending *w, bool leader)
+static void dispatch_step(struct request_pending *req, bool leader)
 {
-    if (w->args.f.step == WIRE_STEP_SNAPSHOT && w->args.f.level == WIRE_LEVEL_LINEARIZABLE)
-        dispatch_linearizable(w);
-    else if (w->args.f.step >= WIRE_STEP_SNAPSHOT)
-        request_read_step(w);
+    if (req->args.f.step == WIRE_STEP_SNAPSHOT && req->args.f.level == WIRE_LEVEL_LINEARIZABLE)
+        dispatch_linearizable(req);
+    else if (req->args.f.step >= WIRE_STEP_SNAPSHOT)
+        request_read_step(req);
     else if (leader)
-        writer_holder_dispatch(w);
+        writer_holder_dispatch(req);
     else
-        request_forward(w);
+        request_forward(req);
 }
 
-static bool is_part_of_file(const struct request_pending *w)
+static bool is_part_of_file(const struct request_pending *req)
 {
     struct wire_cmd cmd;
 
-    return w->args.f.kind == WIRE_LOAD && wire_cmd_open(w->args.f.payload, false, &cmd) == 0 &&
+    return req->args.f.kind == WIRE_LOAD && wire_cmd_open(req->args.f.payload, false, &cmd) == 0 &&
            wire_cmd_loads(&cmd);
 }
 
-void request_route_dispatch(struct request_pending *w)
+void request_route_dispatch(struct request_pending *req)
 {
-    bool leader = w->node->view.role == RAFT_LEADER;
+    bool leader = req->node->view.role == RAFT_LEADER;
 
-    ASSERT(w->state != REQUEST_FREE && !w->in_lane);
-    if (w->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
-        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+    ASSERT(req->state != REQUEST_FREE && !req->in_lane);
+    if (req->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
+        request_pending_fail(req, ERR_CANCELED, "the node is stopping");
         return;
     }
-    if (w->args.f.kind == WIRE_HTTP) {
-        (w->args.forwarded ? forwarded_http_start : request_forward_http)(w);
+    if (req->args.f.kind == WIRE_HTTP) {
+        (req->args.forwarded ? forwarded_http_start : request_forward_http)(req);
         return;
     }
     /* The restore would overwrite a write. */
-    if (node_awaits_restore(w->node) && !is_part_of_file(w)) {
-        request_pending_fail(w, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+    if (node_awaits_restore(req->node) && !is_part_of_file(req)) {
+        request_pending_fail(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
         return;
     }
-    if (w->args.f.kind == WIRE_BACKUP) {
-        dispatch_backup(w, leader);
+    if (req->args.f.kind == WIRE_BACKUP) {
+        dispatch_backup(req, leader);
         return;
     }
-    if (w->args.f.step) {
-        dispatch_step(w, leader);
+    if (req->args.f.step) {
+        dispatch_step(req, leader);
         return;
     }
     /* The entry is applied: the read runs on this node, whichever node is leader now. */
-    if (w->strong_index) {
-        read_short_start(w);
+    if (req->strong_index) {
+        read_short_start(req);
         return;
     }
-    if (must_classify(w) && leader) {
-        request_read_start(w, true);
+    if (must_classify(req) && leader) {
+        request_read_start(req, true);
         return;
     }
-    bool log = w->args.f.kind == WIRE_EXECUTE || w->args.f.kind == WIRE_LOAD ||
-               w->class == CLASS_WRITES || w->args.f.level == WIRE_LEVEL_STRONG ||
-               (request_command(w) && wire_cmd_must_log(w->args.f.payload));
+    bool log = req->args.f.kind == WIRE_EXECUTE || req->args.f.kind == WIRE_LOAD ||
+               req->class == CLASS_WRITES || req->args.f.level == WIRE_LEVEL_STRONG ||
+               (request_command(req) && wire_cmd_must_log(req->args.f.payload));
 
     if (!log)
-        dispatch_reads(w, leader);
+        dispatch_reads(req, leader);
     else if (leader)
-        request_write_queue(w, NULL);
+        request_write_queue(req, NULL);
     else
-        request_forward(w);
+        request_forward(req);
 }
 
 void request_route_end_of_turn(struct env_turn *t)

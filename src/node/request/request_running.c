@@ -6,25 +6,26 @@
 static const char ended_text[] = "the request was ended by an operator";
 
 /* Tickets repeat after a restart. With the time, an old id does not select a new request. */
-static uint64_t id_of(const struct request_pending *w)
+static uint64_t id_of(const struct request_pending *req)
 {
-    return request_pending_ticket(w) ^ (w->submitted_ns << 32);
+    return request_pending_ticket(req) ^ (req->submitted_ns << 32);
 }
 
-static bool awaits_reply(const struct request_pending *w)
+static bool awaits_reply(const struct request_pending *req)
 {
-    return w && w->state != REQUEST_FREE && w->client < CLIENT_ANSWERED;
+    return req && req->state != REQUEST_FREE && req->client < CLIENT_ANSWERED;
 }
 
 /* Finds the first statement that a client has sent with this request, and their number. Returns
  * false if there is none. */
-static bool statements_get(const struct request_pending *w, struct node_running *out)
+static bool statements_get(const struct request_pending *req, struct node_running *out)
 {
     struct wire_cmd c;
     uint32_t params;
 
-    if (!request_command(w) || w->args.health || wire_cmd_open(w->args.f.payload, false, &c) != 0 ||
-        wire_cmd_loads(&c) || (c.flags & WIRE_CMD_MAINTENANCE))
+    if (!request_command(req) || req->args.health ||
+        wire_cmd_open(req->args.f.payload, false, &c) != 0 || wire_cmd_loads(&c) ||
+        (c.flags & WIRE_CMD_MAINTENANCE))
         return false;
     /* The first write of a transaction begins with its earlier reads. */
     uint32_t earlier = c.results.count < c.statement_count ? c.results.count : 0;
@@ -35,48 +36,48 @@ static bool statements_get(const struct request_pending *w, struct node_running 
     return true;
 }
 
-void request_running_log_slow(const struct request_pending *w, const char *kind, uint64_t run_ns)
+void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns)
 {
     enum { SQL_BYTES_MAX = 500 };
-    struct node *n = w->node;
+    struct node *n = req->node;
     struct node_running r;
 
-    if (n->config.slow_ns == 0 || run_ns < n->config.slow_ns || !statements_get(w, &r))
+    if (n->config.slow_ns == 0 || run_ns < n->config.slow_ns || !statements_get(req, &r))
         return;
     env_log_limited(n->env, &n->request.slow_log, ENV_LOG_WARN, "slow",
                     "a %s with %u statement%s took %llu ms%s%.*s: %.*s", kind, r.statement_count,
                     r.statement_count == 1 ? "" : "s", (unsigned long long)(run_ns / ENV_MS_NS),
-                    w->credentials ? ", user " : "", (int)w->args.f.user.len,
-                    w->credentials ? (const char *)w->credentials : "",
+                    req->credentials ? ", user " : "", (int)req->args.f.user.len,
+                    req->credentials ? (const char *)req->credentials : "",
                     (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX),
                     (const char *)r.sql.data);
 }
 
 /* Only the first write of a group can take long, and only it can be interrupted. */
-static bool follows_in_group(const struct request_pending *w)
+static bool follows_in_group(const struct request_pending *req)
 {
-    return w->state == REQUEST_EXECUTE && w->node->request.writer.requests[0] != w;
+    return req->state == REQUEST_EXECUTE && req->node->request.writer.requests[0] != req;
 }
 
-static const char *state_text(const struct request_pending *w)
+static const char *state_text(const struct request_pending *req)
 {
-    if (w->state == REQUEST_PROPOSED)
+    if (req->state == REQUEST_PROPOSED)
         return "committing";
-    if (w->state == REQUEST_FORWARD)
+    if (req->state == REQUEST_FORWARD)
         return "forwarded";
-    if (w->state == REQUEST_PAUSED)
+    if (req->state == REQUEST_PAUSED)
         return "sending";
-    return w->in_lane && !follows_in_group(w) ? "running" : "waiting";
+    return req->in_lane && !follows_in_group(req) ? "running" : "waiting";
 }
 
 /* Returns the reason why the request cannot be ended now; NULL: it can. */
-static const char *refusal_of(const struct request_pending *w)
+static const char *refusal_of(const struct request_pending *req)
 {
-    if (w->state == REQUEST_PROPOSED)
+    if (req->state == REQUEST_PROPOSED)
         return "the request is in the log and cannot be ended";
-    if (w->state == REQUEST_FORWARD && w->args.f.kind != WIRE_QUERY)
+    if (req->state == REQUEST_FORWARD && req->args.f.kind != WIRE_QUERY)
         return "the request was forwarded and may write: end it at the leader";
-    if (follows_in_group(w))
+    if (follows_in_group(req))
         return "the request is executed together with another write: end that one";
     return NULL;
 }
@@ -88,14 +89,14 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
 
     ASSERT(max > 0);
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        const struct request_pending *w = n->request.table.slots[i];
-        if (!awaits_reply(w))
+        const struct request_pending *req = n->request.table.slots[i];
+        if (!awaits_reply(req))
             continue;
-        struct node_running r = {.id = id_of(w),
-                                 .age_ns = now_ns - w->submitted_ns,
-                                 .state = state_text(w),
-                                 .can_end = !refusal_of(w)};
-        if ((count == max && r.age_ns <= out[max - 1].age_ns) || !statements_get(w, &r))
+        struct node_running r = {.id = id_of(req),
+                                 .age_ns = now_ns - req->submitted_ns,
+                                 .state = state_text(req),
+                                 .can_end = !refusal_of(req)};
+        if ((count == max && r.age_ns <= out[max - 1].age_ns) || !statements_get(req, &r))
             continue;
         uint32_t at = count < max ? count++ : max - 1;
         for (; at > 0 && out[at - 1].age_ns < r.age_ns; at--)
@@ -108,18 +109,18 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
 int node_running_end(struct node *n, uint64_t id, struct err_text *why)
 {
     uint64_t slot = (id & UINT32_MAX) - 1;
-    struct request_pending *w = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
+    struct request_pending *req = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
     struct node_running listed;
 
-    if (!awaits_reply(w) || id_of(w) != id || !statements_get(w, &listed))
+    if (!awaits_reply(req) || id_of(req) != id || !statements_get(req, &listed))
         return err_set(why, ERR_NOT_FOUND, "no such request: it has ended, or is at another node");
-    const char *refusal = refusal_of(w);
+    const char *refusal = refusal_of(req);
     if (refusal)
         return err_set(why, ERR_INVALID, "%s", refusal);
     /* Not ERR_CANCELED: clients and the write queue repeat a request after that error. */
-    if (w->state == REQUEST_EXECUTE)
-        request_pending_interrupt(w, ERR_SQL, ended_text);
+    if (req->state == REQUEST_EXECUTE)
+        request_pending_interrupt(req, ERR_SQL, ended_text);
     else
-        request_pending_abort(w, ERR_SQL, ended_text);
+        request_pending_abort(req, ERR_SQL, ended_text);
     return 0;
 }

@@ -16,97 +16,98 @@ static struct request_pending *first_of(const struct list *queue)
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
-static bool is_entry_itself(const struct request_pending *w)
+static bool is_entry_itself(const struct request_pending *req)
 {
-    enum wire_cmd_kind kind = request_command(w);
+    enum wire_cmd_kind kind = request_command(req);
 
     return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST && kind != WIRE_CMD_LOAD_INSTALL;
 }
 
 /* No node reads the statements in the entry of a strong read, and heartbeats would wait behind a
  * large one. Returns false if memory is short. */
-static bool marker_make(struct request_pending *w)
+static bool marker_make(struct request_pending *req)
 {
     struct buf b;
 
-    if (w->marker || w->payload->len <= w->node->config.limits.loop_decode_bytes ||
-        request_command(w) != WIRE_CMD_QUERY)
+    if (req->marker || req->payload->len <= req->node->config.limits.loop_decode_bytes ||
+        request_command(req) != WIRE_CMD_QUERY)
         return true;
     buf_init(&b, 256);
     wire_cmd_begin(&b, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
-    w->marker = wire_cmd_finish(&b) == 0 ? entry_cache_new_entry(buf_len(&b)) : NULL;
-    if (w->marker)
-        memcpy(w->marker->payload, buf_slice(&b).data, buf_len(&b));
+    req->marker = wire_cmd_finish(&b) == 0 ? entry_cache_new_entry(buf_len(&b)) : NULL;
+    if (req->marker)
+        memcpy(req->marker->payload, buf_slice(&b).data, buf_len(&b));
     buf_fini(&b);
-    return w->marker != NULL;
+    return req->marker != NULL;
 }
 
-static struct log_entry *entry_of(const struct request_pending *w)
+static struct log_entry *entry_of(const struct request_pending *req)
 {
-    return w->marker ? w->marker : w->payload;
+    return req->marker ? req->marker : req->payload;
 }
 
-static bool is_strong_read(const struct request_pending *w)
+static bool is_strong_read(const struct request_pending *req)
 {
-    return request_command(w) == WIRE_CMD_QUERY;
+    return request_command(req) == WIRE_CMD_QUERY;
 }
 
 /* Strong reads pass the chunks of a load, which wait for the writer. */
-static void enqueue(struct request_pending *w, struct list *queue)
+static void enqueue(struct request_pending *req, struct list *queue)
 {
     struct list *before = queue;
 
-    list_remove(&w->link);
-    while (is_strong_read(w) && before->prev != queue &&
+    list_remove(&req->link);
+    while (is_strong_read(req) && before->prev != queue &&
            !is_strong_read(LIST_ENTRY(before->prev, struct request_pending, link)))
         before = before->prev;
-    list_push_back(before, &w->link);
+    list_push_back(before, &req->link);
 }
 
-void request_write_queue(struct request_pending *w, struct list *queue)
+void request_write_queue(struct request_pending *req, struct list *queue)
 {
-    struct node *n = w->node;
-    const char *refusal = disk_reserve_refusal(n, w);
+    struct node *n = req->node;
+    const char *refusal = disk_reserve_refusal(n, req);
 
-    ASSERT(n->view.role == RAFT_LEADER && !w->in_lane);
+    ASSERT(n->view.role == RAFT_LEADER && !req->in_lane);
     if (!database_access_allows(n, USE_PROPOSE)) {
-        request_pending_fail(w, ERR_NOT_READY, n->request.write_refusal);
+        request_pending_fail(req, ERR_NOT_READY, n->request.write_refusal);
     } else if (refusal) {
-        request_pending_fail(w, ERR_NOSPC, refusal);
+        request_pending_fail(req, ERR_NOSPC, refusal);
     } else if (n->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
-        request_pending_fail(w, ERR_NOT_READY, n->membership.conflict.text.text);
-    } else if (!marker_make(w)) {
-        request_pending_fail(w, ERR_NOMEM, NULL);
+        request_pending_fail(req, ERR_NOT_READY, n->membership.conflict.text.text);
+    } else if (!marker_make(req)) {
+        request_pending_fail(req, ERR_NOMEM, NULL);
     } else {
         if (!queue)
-            queue = is_entry_itself(w) ? &n->request.entry_queue : &n->request.write_queue;
-        enqueue(w, queue);
-        request_pending_wait_for_writer(w);
+            queue = is_entry_itself(req) ? &n->request.entry_queue : &n->request.write_queue;
+        enqueue(req, queue);
+        request_pending_wait_for_writer(req);
         env_turn_schedule(&n->request.turn);
     }
 }
 
-void request_write_again(struct request_pending *w)
+void request_write_again(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->state == REQUEST_EXECUTE);
-    if (w->sink)
-        n->config.codec->sink_free(w->sink);
-    w->sink = NULL;
-    w->in_lane = false;
-    buf_reset(&w->out, 0);
-    atomic_store_explicit(&w->canceled, false, memory_order_relaxed);
-    if (w->client == CLIENT_GONE) {
-        request_pending_free(w);
-    } else if (w->cancel_rc) {
-        request_pending_abort(w, w->cancel_rc, w->cancel_text);
+    ASSERT(req->state == REQUEST_EXECUTE);
+    if (req->sink)
+        n->config.codec->sink_free(req->sink);
+    req->sink = NULL;
+    req->in_lane = false;
+    buf_reset(&req->out, 0);
+    atomic_store_explicit(&req->canceled, false, memory_order_relaxed);
+    if (req->client == CLIENT_GONE) {
+        request_pending_free(req);
+    } else if (req->cancel_rc) {
+        request_pending_abort(req, req->cancel_rc, req->cancel_text);
     } else if (n->phase != NODE_OPEN) {
-        request_pending_fail(w, ERR_CANCELED, "the node is stopping");
+        request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else {
         /* The transaction of a step has ended, so it is dispatched again. */
-        list_push_front(w->args.f.step ? &n->request.submitted : &n->request.write_queue, &w->link);
-        request_pending_wait_for_writer(w);
+        list_push_front(req->args.f.step ? &n->request.submitted : &n->request.write_queue,
+                        &req->link);
+        request_pending_wait_for_writer(req);
         env_turn_schedule(&n->request.turn);
     }
 }
@@ -121,23 +122,24 @@ void request_write_refuse_all(struct node *n, int rc, const char *text)
     for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++)
         for (struct list *l; (l = list_pop_front(queues[i]));)
             list_push_back(&refused, l);
-    for (struct request_pending *w; (w = first_of(&refused));) {
-        list_remove(&w->link);
+    for (struct request_pending *req; (req = first_of(&refused));) {
+        list_remove(&req->link);
         if (rc != ERR_NOT_LEADER)
-            request_pending_fail(w, rc, text);
-        else if (n->view.leader == 0 && !w->args.forwarded && !w->args.redirect)
-            request_retry(w, ERR_NO_LEADER, NULL); /* a new leader is expected soon */
+            request_pending_fail(req, rc, text);
+        else if (n->view.leader == 0 && !req->args.forwarded && !req->args.redirect)
+            request_retry(req, ERR_NO_LEADER, NULL); /* a new leader is expected soon */
         else
-            request_forward(w);
+            request_forward(req);
     }
 }
 
 bool request_write_is_due(const struct node *n)
 {
-    const struct writer *x = &n->request.writer;
+    const struct writer *writer = &n->request.writer;
 
-    return x->needs_entry || (n->view.role == RAFT_LEADER && n->request.apply.state.needs_reindex &&
-                              x->batch.term != n->view.hard.term);
+    return writer->needs_entry ||
+           (n->view.role == RAFT_LEADER && n->request.apply.state.needs_reindex &&
+            writer->batch.term != n->view.hard.term);
 }
 
 void request_write_resume(struct node *n)
@@ -154,21 +156,21 @@ void request_write_resume(struct node *n)
 
 /* ---- proposals ------------------------------------------------------------------------------- */
 
-void request_write_proposed(struct request_pending *w, uint64_t index)
+void request_write_proposed(struct request_pending *req, uint64_t index)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
     uint64_t now_ns = env_now_ns(n->env);
 
-    ASSERT(!w->in_lane);
+    ASSERT(!req->in_lane);
     ASSERT(index > n->applied_index && index <= n->view.last_index);
-    w->index = index;
-    w->term = n->view.hard.term;
-    w->proposed_ns = now_ns;
-    w->state = REQUEST_PROPOSED;
-    request_pending_clear_timeout(w);
-    histogram_add(&n->replication.latency.times.write_queue, now_ns - w->submitted_ns);
+    req->index = index;
+    req->term = n->view.hard.term;
+    req->proposed_ns = now_ns;
+    req->state = REQUEST_PROPOSED;
+    request_pending_clear_timeout(req);
+    histogram_add(&n->replication.latency.times.write_queue, now_ns - req->submitted_ns);
     n->counters.commands_proposed++;
-    list_push_back(&n->request.proposed, &w->link);
+    list_push_back(&n->request.proposed, &req->link);
 }
 
 void request_write_cache(struct node *n, struct log_entry *e)
@@ -182,11 +184,11 @@ void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
 {
     ASSERT(first + count - 1 == n->view.last_index);
     for (uint32_t i = 0; i < count; i++) {
-        struct request_pending *w = first_of(&n->request.entry_queue);
-        struct log_entry *e = entry_of(w);
-        list_remove(&w->link);
+        struct request_pending *req = first_of(&n->request.entry_queue);
+        struct log_entry *e = entry_of(req);
+        list_remove(&req->link);
         wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
-        request_write_proposed(w, first + i);
+        request_write_proposed(req, first + i);
         request_write_cache(n, e);
     }
 }
@@ -214,56 +216,56 @@ void request_write_propose(struct node *n, bool loads)
 /* ---- replies --------------------------------------------------------------------------------- */
 
 /* The result of an entry of a load is known when it is applied. */
-static void load_result(struct request_pending *w, const struct db_entry *e)
+static void load_result(struct request_pending *req, const struct db_entry *e)
 {
-    const struct node_codec *codec = w->node->config.codec;
+    const struct node_codec *codec = req->node->config.codec;
 
-    w->sink = codec->sink_new(w->args.f.encode_options, &w->out);
-    w->rc = w->sink ? 0 : ERR_NOMEM;
-    if (!w->sink)
+    req->sink = codec->sink_new(req->args.f.encode_options, &req->out);
+    req->rc = req->sink ? 0 : ERR_NOMEM;
+    if (!req->sink)
         return;
     if (e->refused)
-        w->sink->ops->request_error(w->sink, slice_str(e->refused));
+        req->sink->ops->request_error(req->sink, slice_str(e->refused));
     else
-        w->sink->ops->write(w->sink, 0, 0, 0);
-    codec->sink_finish(w->sink);
+        req->sink->ops->write(req->sink, 0, 0, 0);
+    codec->sink_finish(req->sink);
 }
 
-static void write_reply(struct request_pending *w, uint64_t now_ns)
+static void write_reply(struct request_pending *req, uint64_t now_ns)
 {
-    struct node_answer a = {.raft_index = w->index, .session = w->args.f.session};
+    struct node_answer a = {.raft_index = req->index, .session = req->args.f.session};
 
-    ASSERT(w->state == REQUEST_PROPOSED);
-    histogram_add(&w->node->replication.latency.times.write_apply, now_ns - w->committed_ns);
-    request_pending_phases(w, now_ns, &a.phases);
-    if (w->rc == ERR_NOT_FOUND) {
+    ASSERT(req->state == REQUEST_PROPOSED);
+    histogram_add(&req->node->replication.latency.times.write_apply, now_ns - req->committed_ns);
+    request_pending_phases(req, now_ns, &a.phases);
+    if (req->rc == ERR_NOT_FOUND) {
         a.rc = ERR_NOT_FOUND;
         a.reason =
             "the outcome of the transaction cannot be known any more: its idempotency key may "
             "have expired, or later keys may have displaced it";
-    } else if (w->rc == ERR_ABORTED) {
+    } else if (req->rc == ERR_ABORTED) {
         a.rc = ERR_ABORTED;
         a.outcome = WIRE_OUTCOME_ROLLED_BACK;
-        a.reason = w->cancel_text;
-    } else if (w->rc || w->out.failed) {
+        a.reason = req->cancel_text;
+    } else if (req->rc || req->out.failed) {
         a.rc = ERR_RESET;
         a.reason = NODE_REPLY_LOST_TEXT;
     } else {
-        a.body = buf_slice(&w->out);
+        a.body = buf_slice(&req->out);
     }
-    request_pending_reply(w, &a);
+    request_pending_reply(req, &a);
 }
 
 /* The entry of a strong read only marks its place in the log. The read runs on a read connection,
  * so that no other entry waits for it. */
-static void read_continue(struct request_pending *w)
+static void read_continue(struct request_pending *req)
 {
-    struct node *n = w->node;
+    struct node *n = req->node;
 
-    ASSERT(w->state == REQUEST_PROPOSED && !w->sink);
-    n->request.strong_read_term = w->term;
-    w->strong_index = w->index;
-    n->events->dispatch(w);
+    ASSERT(req->state == REQUEST_PROPOSED && !req->sink);
+    n->request.strong_read_term = req->term;
+    req->strong_index = req->index;
+    n->events->dispatch(req);
 }
 
 void request_write_on_applied(struct node *n, const struct db_entry *entries, uint32_t count)
@@ -271,21 +273,22 @@ void request_write_on_applied(struct node *n, const struct db_entry *entries, ui
     uint64_t now_ns = env_now_ns(n->env);
 
     ASSERT(count == 0 || entries[count - 1].index == n->applied_index);
-    for (struct request_pending *w;
-         (w = first_of(&n->request.proposed)) && w->index <= n->applied_index;) {
-        uint64_t committed_ns = latency_commit_ns(n, w->index);
-        list_remove(&w->link);
-        w->committed_ns = committed_ns > w->proposed_ns ? committed_ns : w->proposed_ns;
-        histogram_add(&n->replication.latency.times.write_quorum, w->committed_ns - w->proposed_ns);
-        if (is_strong_read(w)) {
-            read_continue(w);
-        } else if (request_command(w) < WIRE_CMD_LOAD_CHUNK) {
-            write_reply(w, now_ns);
-        } else if (count > 0 && w->index >= entries[0].index) {
-            load_result(w, &entries[w->index - entries[0].index]);
-            write_reply(w, now_ns);
+    for (struct request_pending *req;
+         (req = first_of(&n->request.proposed)) && req->index <= n->applied_index;) {
+        uint64_t committed_ns = latency_commit_ns(n, req->index);
+        list_remove(&req->link);
+        req->committed_ns = committed_ns > req->proposed_ns ? committed_ns : req->proposed_ns;
+        histogram_add(&n->replication.latency.times.write_quorum,
+                      req->committed_ns - req->proposed_ns);
+        if (is_strong_read(req)) {
+            read_continue(req);
+        } else if (request_command(req) < WIRE_CMD_LOAD_CHUNK) {
+            write_reply(req, now_ns);
+        } else if (count > 0 && req->index >= entries[0].index) {
+            load_result(req, &entries[req->index - entries[0].index]);
+            write_reply(req, now_ns);
         } else {
-            request_pending_fail(w, ERR_LEADERSHIP_LOST, NULL);
+            request_pending_fail(req, ERR_LEADERSHIP_LOST, NULL);
         }
     }
     (void)latency_commit_ns(n, n->applied_index);
@@ -293,14 +296,15 @@ void request_write_on_applied(struct node *n, const struct db_entry *entries, ui
 
 void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text)
 {
-    for (struct request_pending *w; (w = first_of(&n->request.proposed)) && w->index <= index;) {
-        list_remove(&w->link);
-        if (request_may_write(w) && w->rc == 0)
+    for (struct request_pending *req;
+         (req = first_of(&n->request.proposed)) && req->index <= index;) {
+        list_remove(&req->link);
+        if (request_may_write(req) && req->rc == 0)
             request_pending_reply(
-                w,
+                req,
                 &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_COMMITTED, .reason = text});
         else
-            request_pending_fail(w, rc, text);
+            request_pending_fail(req, rc, text);
     }
 }
 
@@ -313,10 +317,10 @@ void request_write_on_step_down(struct node *n)
     ASSERT(n->view.role != RAFT_LEADER);
     list_init(&lost);
     for (struct list *l = n->request.proposed.next, *next; l != &n->request.proposed; l = next) {
-        const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
+        const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
-        if (w->index > n->request.apply.target ||
-            raft_term_at(n->replication.raft, w->index) != w->term) {
+        if (req->index > n->request.apply.target ||
+            raft_term_at(n->replication.raft, req->index) != req->term) {
             list_remove(l);
             list_push_back(&lost, l);
         }

@@ -6,34 +6,35 @@
  * canceled. */
 #include "node_int.h"
 
-void wal_limit_hold(struct request_pending *w)
+void wal_limit_hold(struct request_pending *req)
 {
-    w->read.hold = HOLD_WAL;
-    w->read.wal_bytes = w->node->request.apply.state.wal_used_bytes;
+    req->read.hold = HOLD_WAL;
+    req->read.wal_bytes = req->node->request.apply.state.wal_used_bytes;
 }
 
-static bool is_too_slow(const struct request_pending *w)
+static bool is_too_slow(const struct request_pending *req)
 {
-    const struct db_state *s = &w->node->request.apply.state;
+    const struct db_state *s = &req->node->request.apply.state;
     /* If the WAL was restarted, all its content is newer than the read. */
-    uint64_t grown = s->wal_used_bytes >= w->read.wal_bytes ? s->wal_used_bytes - w->read.wal_bytes
-                                                            : s->wal_used_bytes;
+    uint64_t grown = s->wal_used_bytes >= req->read.wal_bytes
+                         ? s->wal_used_bytes - req->read.wal_bytes
+                         : s->wal_used_bytes;
 
-    return grown > w->node->config.limits.held_wal_bytes && grown > s->main_bytes;
+    return grown > req->node->config.limits.held_wal_bytes && grown > s->main_bytes;
 }
 
-static void end(struct request_pending *w)
+static void end(struct request_pending *req)
 {
     static const char *const texts[] = {
         "the query was too slow: too much was written meanwhile; ask for less at a time",
         "the backup was too slow: too much was written meanwhile",
     };
 
-    env_log(w->node->env, w->backup ? "backup" : "db",
+    env_log(req->node->env, req->backup ? "backup" : "db",
             "ended one %s: more was written meanwhile than the database has, and SQLite's WAL "
             "cannot be restarted before it ends",
-            w->backup ? "backup" : "query");
-    request_pending_fail(w, ERR_CANCELED, texts[w->backup != NULL]);
+            req->backup ? "backup" : "query");
+    request_pending_fail(req, ERR_CANCELED, texts[req->backup != NULL]);
 }
 
 void wal_limit_check(struct node *n)
@@ -42,9 +43,9 @@ void wal_limit_check(struct node *n)
         n->request.apply.state.wal_used_bytes <= n->config.limits.held_wal_bytes)
         return; /* this function is called after every job */
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *w = n->request.table.slots[i];
-        if (w && w->state != REQUEST_FREE && w->read.hold != HOLD_NONE &&
-            w->client != CLIENT_GONE && !w->replying && is_too_slow(w))
-            end(w);
+        struct request_pending *req = n->request.table.slots[i];
+        if (req && req->state != REQUEST_FREE && req->read.hold != HOLD_NONE &&
+            req->client != CLIENT_GONE && !req->replying && is_too_slow(req))
+            end(req);
     }
 }

@@ -13,72 +13,72 @@ static const char long_text[] = "the transaction was rolled back: other writes w
                                 "it (-tx-lock-timeout)";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
-static const char *end_reason(const struct writer_holder *h, uint64_t transaction)
+static const char *end_reason(const struct writer_holder *holder, uint64_t transaction)
 {
     for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
-        if (h->ended[i].transaction == transaction)
-            return h->ended[i].reason;
+        if (holder->ended[i].transaction == transaction)
+            return holder->ended[i].reason;
     return unknown_text;
 }
 
 /* Makes the writer roll the transaction back. A COMMIT that is running completes. */
 static void ending_set(struct node *n, const char *reason)
 {
-    struct writer *x = &n->request.writer;
+    struct writer *writer = &n->request.writer;
 
     ASSERT(reason && !n->request.holder.ending);
     n->request.holder.ending = reason;
-    if (x->state == WRITER_RUNNING && x->count > 0)
-        atomic_store_explicit(&x->requests[0]->canceled, true, memory_order_relaxed);
+    if (writer->state == WRITER_RUNNING && writer->count > 0)
+        atomic_store_explicit(&writer->requests[0]->canceled, true, memory_order_relaxed);
     env_turn_schedule(&n->request.turn);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void roll_back(struct request_pending *w)
+static void roll_back(struct request_pending *req)
 {
-    struct node *n = w->node;
-    struct writer_holder *h = &n->request.holder;
-    const struct node_answer a = {.session = w->args.f.session};
+    struct node *n = req->node;
+    struct writer_holder *holder = &n->request.holder;
+    const struct node_answer a = {.session = req->args.f.session};
 
-    if (h->transaction == w->args.f.transaction && !h->ending)
+    if (holder->transaction == req->args.f.transaction && !holder->ending)
         ending_set(n, unknown_text);
-    for (struct list *l = h->waiting.next; l != &h->waiting; l = l->next) {
+    for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next) {
         struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
         /* A COMMIT that waits here asks for the outcome of an earlier one. */
-        if (first->args.f.transaction == w->args.f.transaction &&
+        if (first->args.f.transaction == req->args.f.transaction &&
             first->args.f.step == WIRE_STEP_BEGIN) {
             request_pending_abort(first, ERR_ABORTED, unknown_text);
             break;
         }
     }
-    request_pending_reply(w, &a);
+    request_pending_reply(req, &a);
 }
 
-void writer_holder_dispatch(struct request_pending *w)
+void writer_holder_dispatch(struct request_pending *req)
 {
-    struct node *n = w->node;
-    struct writer_holder *h = &n->request.holder;
-    const bool of_program = w->args.f.kind == WIRE_PAGES;
-    enum wire_step step = w->args.f.step;
-    bool holds = h->transaction == w->args.f.transaction;
+    struct node *n = req->node;
+    struct writer_holder *holder = &n->request.holder;
+    const bool of_program = req->args.f.kind == WIRE_PAGES;
+    enum wire_step step = req->args.f.step;
+    bool holds = holder->transaction == req->args.f.transaction;
 
     ASSERT(n->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
-    if ((!of_program && request_command(w) != WIRE_CMD_REQUEST) ||
+    if ((!of_program && request_command(req) != WIRE_CMD_REQUEST) ||
         (holds && step == WIRE_STEP_BEGIN)) {
-        request_pending_fail(w, ERR_PROTOCOL, NULL);
+        request_pending_fail(req, ERR_PROTOCOL, NULL);
     } else if (step == WIRE_STEP_ROLLBACK) {
-        roll_back(w);
+        roll_back(req);
     } else if (step == WIRE_STEP_BEGIN) {
-        request_write_queue(w, &h->waiting);
-    } else if (holds && !h->ending) {
-        request_write_queue(w, &h->steps);
-    } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(w->args.f.payload))) {
+        request_write_queue(req, &holder->waiting);
+    } else if (holds && !holder->ending) {
+        request_write_queue(req, &holder->steps);
+    } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(req->args.f.payload))) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
-        w->cancel_text = end_reason(h, w->args.f.transaction);
-        request_write_queue(w, &h->waiting);
+        req->cancel_text = end_reason(holder, req->args.f.transaction);
+        request_write_queue(req, &holder->waiting);
     } else {
-        request_pending_abort(w, ERR_ABORTED, end_reason(h, w->args.f.transaction));
+        request_pending_abort(req, ERR_ABORTED, end_reason(holder, req->args.f.transaction));
     }
 }
 
@@ -86,21 +86,21 @@ void writer_holder_dispatch(struct request_pending *w)
 
 void writer_holder_begin(struct node *n, uint64_t transaction)
 {
-    struct writer_holder *h = &n->request.holder;
+    struct writer_holder *holder = &n->request.holder;
 
-    ASSERT(h->transaction == 0 && !h->ending && list_empty(&h->steps));
-    h->transaction = transaction;
-    h->began_ns = h->idle_ns = env_now_ns(n->env);
+    ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
+    holder->transaction = transaction;
+    holder->began_ns = holder->idle_ns = env_now_ns(n->env);
 }
 
 void writer_holder_end(struct node *n)
 {
-    struct writer_holder *h = &n->request.holder;
+    struct writer_holder *holder = &n->request.holder;
 
-    h->transaction = 0;
-    h->ending = NULL;
-    env_timer_disarm(&h->timer);
-    for (struct list *l; (l = list_pop_front(&h->steps));) {
+    holder->transaction = 0;
+    holder->ending = NULL;
+    env_timer_disarm(&holder->timer);
+    for (struct list *l; (l = list_pop_front(&holder->steps));) {
         list_push_back(&n->request.submitted, l);
         env_turn_schedule(&n->request.turn);
     }
@@ -113,38 +113,39 @@ static void unreachable_waiters_fail(struct node *n)
     struct list *waiting = &n->request.holder.waiting;
 
     for (struct list *l = waiting->next, *next; l != waiting; l = next) {
-        struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
-        if (w->args.f.step == WIRE_STEP_BEGIN && w->args.origin &&
-            !member_has_recent_contact(n, w->args.origin))
-            request_pending_abort(w, ERR_ABORTED, unreachable_text);
+        if (req->args.f.step == WIRE_STEP_BEGIN && req->args.origin &&
+            !member_has_recent_contact(n, req->args.origin))
+            request_pending_abort(req, ERR_ABORTED, unreachable_text);
     }
 }
 
 void writer_holder_check(struct node *n)
 {
-    struct writer_holder *h = &n->request.holder;
+    struct writer_holder *holder = &n->request.holder;
 
-    if (h->transaction == 0 || h->ending ||
-        (list_empty(&h->waiting) && list_empty(&n->request.write_queue)))
+    if (holder->transaction == 0 || holder->ending ||
+        (list_empty(&holder->waiting) && list_empty(&n->request.write_queue)))
         return;
-    bool idle = n->request.writer.state == WRITER_IDLE && list_empty(&h->steps);
-    uint64_t long_ns = h->began_ns + n->config.transaction.hold_ms * ENV_MS_NS;
-    uint64_t idle_ns = idle ? h->idle_ns + n->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
+    bool idle = n->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
+    uint64_t long_ns = holder->began_ns + n->config.transaction.hold_ms * ENV_MS_NS;
+    uint64_t idle_ns =
+        idle ? holder->idle_ns + n->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
     uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(n->env);
     if (now_ns < end_ns) {
-        env_timer_arm_at(&h->timer, end_ns);
+        env_timer_arm_at(&holder->timer, end_ns);
         return;
     }
     n->counters.transactions_aborted++;
     env_warn(n->env, "store",
              "rolling back a transaction after %llu ms: %s while other writes waited",
-             (unsigned long long)((now_ns - h->began_ns) / ENV_MS_NS),
+             (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
              idle_ns < long_ns ? "it was idle" : "it stayed open");
     ending_set(n, idle_ns < long_ns ? idle_text : long_text);
-    h->ended[h->ended_next].transaction = h->transaction;
-    h->ended[h->ended_next].reason = h->ending;
-    h->ended_next = (h->ended_next + 1) % HOLDER_ENDED_MAX;
+    holder->ended[holder->ended_next].transaction = holder->transaction;
+    holder->ended[holder->ended_next].reason = holder->ending;
+    holder->ended_next = (holder->ended_next + 1) % HOLDER_ENDED_MAX;
     unreachable_waiters_fail(n);
 }
 

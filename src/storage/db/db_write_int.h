@@ -79,12 +79,12 @@ int db_idempotency_keep(struct db *d, struct slice key, const struct db_key *fou
                         struct slice outcome);
 /* Look up the key of a write. If found->known, its sink has received the first outcome, or the
  * error that the key belongs to another request. Otherwise execute the write with *sink. */
-int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
+int db_idempotency_begin(struct db *d, const struct db_write *req, const struct wire_cmd *cmd,
                          struct db_key *found, struct db_sink **sink);
 /* Keep the outcome that *sink received until its entry is made. */
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
-/* A COMMIT with an unknown key cannot succeed: sets w->aborted and w->keys_lost_index. */
-int db_idempotency_abort(struct db *d, struct db_write *w, const struct db_key *found);
+/* A COMMIT with an unknown key cannot succeed: sets req->aborted and req->keys_lost_index. */
+int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key *found);
 bool db_idempotency_is_pending(const struct db *d, struct slice key);
 int db_idempotency_store(struct db *d); /* all pending ones */
 
@@ -164,18 +164,18 @@ struct db_writer {
 };
 
 /* Between two calls of db_write, only the transaction of a client can be open. */
-static inline bool db_writer_in_transaction(const struct db_writer *w)
+static inline bool db_writer_in_transaction(const struct db_writer *writer)
 {
-    return w->conn && !sqlite3_get_autocommit(w->conn);
+    return writer->conn && !sqlite3_get_autocommit(writer->conn);
 }
 
-static inline bool db_writer_is_idle(const struct db_writer *w)
+static inline bool db_writer_is_idle(const struct db_writer *writer)
 {
-    return w->next_entry == DB_ENTRY_NONE && !db_writer_in_transaction(w);
+    return writer->next_entry == DB_ENTRY_NONE && !db_writer_in_transaction(writer);
 }
 
-void db_writer_init(struct db_writer *w);
-void db_writer_fini(struct db_writer *w);
+void db_writer_init(struct db_writer *writer);
+void db_writer_fini(struct db_writer *writer);
 /* Open the connection unless it is open. Returns 0; ERR_SQL with why; a system error. */
 int db_writer_open(struct db *d, struct err_text *why);
 void db_writer_close(struct db *d); /* rolls back; no effect if it is closed */
@@ -241,15 +241,15 @@ enum db_place {
 /* Execute a write. *stopped: it has ended the enclosing transaction, or in a group it may have
  * other results than alone. Returns 0, or an error of db_write; then the caller takes its changes
  * back. */
-int db_request_run(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
+int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cmd,
                    enum db_place place, bool *stopped);
 /* Commit the transaction of a client, if *open. It stays open if SQLite refuses that, or if the key
  * belongs to another request; the sink then has the error. */
-int db_request_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd, bool *open);
+int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd *cmd, bool *open);
 
 /* db_page_commit.c: execute the COMMIT of a program, with or without an open transaction.
  * Returns as db_request_run; ERR_SQL with why: the pages are refused. */
-int db_page_commit(struct db *d, struct db_write *w, bool *schema_changed, struct err_text *why);
+int db_page_commit(struct db *d, struct db_write *req, bool *schema_changed, struct err_text *why);
 
 /* Evaluate the condition with the connection of `run`. If it is not met, run->sink has the request
  * error. Returns 0 or a system error. */

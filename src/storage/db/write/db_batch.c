@@ -60,12 +60,12 @@ static enum effect effect_of(const struct db *d, const struct wire_cmd *cmd)
 }
 
 /* Returns true also if the schema cannot be read. */
-static bool has_deferred_keys(struct db *d, const struct db_write *w)
+static bool has_deferred_keys(struct db *d, const struct db_write *req)
 {
     struct db_writer *writer = &d->writer;
     int some = 0;
 
-    if (!(db_writer_settings(d, &w->session) & DB_SETTING_FOREIGN_KEYS))
+    if (!(db_writer_settings(d, &req->session) & DB_SETTING_FOREIGN_KEYS))
         return false;
     if (writer->deferred_keys == DB_DEFERRED_UNKNOWN &&
         db_query_integer(&writer->authorizer,
@@ -75,23 +75,23 @@ static bool has_deferred_keys(struct db *d, const struct db_write *w)
     return writer->deferred_keys != DB_DEFERRED_NONE;
 }
 
-static bool may_join(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
+static bool may_join(struct db *d, const struct db_write *req, const struct wire_cmd *cmd,
                      bool together)
 {
     bool failed = false;
 
-    return d->writer.conn && w->payload.len <= JOIN_BYTES_MAX &&
+    return d->writer.conn && req->payload.len <= JOIN_BYTES_MAX &&
            !(cmd->flags & WIRE_CMD_IF_INDEX) && buf_len(&d->writer.keys) < EXTRAS_BYTES_MAX &&
            (!d->capture || db_capture_events(d->capture, &failed).len < EXTRAS_BYTES_MAX) &&
            (cmd->idempotency_key.len == 0 || !db_idempotency_is_pending(d, cmd->idempotency_key)) &&
-           effect_of(d, cmd) == EFFECT_ROWS && !(together && has_deferred_keys(d, w));
+           effect_of(d, cmd) == EFFECT_ROWS && !(together && has_deferred_keys(d, req));
 }
 
 /* ---- the commands of the entry --------------------------------------------------------------- */
 
-static void command_note(struct db_writer *w, struct slice user, struct slice sql)
+static void command_note(struct db_writer *writer, struct slice user, struct slice sql)
 {
-    struct slice known = buf_slice(&w->commands), known_user, known_sql;
+    struct slice known = buf_slice(&writer->commands), known_user, known_sql;
 
     if (slice_equal_str(user, ":")) /* see auth_basic_parse */
         user = slice_str("(a token)");
@@ -99,8 +99,8 @@ static void command_note(struct db_writer *w, struct slice user, struct slice sq
     while (wire_delta_next_command(&known, &known_user, &known_sql))
         if (slice_equal(sql, known_sql) && slice_equal(user, known_user))
             return;
-    wire_delta_command(&w->commands, user, sql);
-    w->command_count++;
+    wire_delta_command(&writer->commands, user, sql);
+    writer->command_count++;
 }
 
 /* Returns false if there was no room for all of them. */
@@ -125,7 +125,7 @@ static bool is_one_schema_change(struct slice sql)
 }
 
 /* An operator must find a DROP TABLE, also if it follows many statements or ends a long text. */
-static void commands_note(struct db_writer *writer, const struct db_write *w, struct wire_cmd cmd)
+static void commands_note(struct db_writer *writer, const struct db_write *req, struct wire_cmd cmd)
 {
     const bool schema_changed = writer->state.plans_index == DB_THIS_ENTRY;
     bool complete = true;
@@ -136,13 +136,13 @@ static void commands_note(struct db_writer *writer, const struct db_write *w, st
          i++) {
         bool has_room = writer->command_count < COMMANDS_MAX;
         if (i < cmd.results.count ||
-            (w->failed && cmd.statement_count == 1 && is_one_schema_change(sql)))
+            (req->failed && cmd.statement_count == 1 && is_one_schema_change(sql)))
             continue;
         if (has_room)
-            command_note(writer, w->user, sql);
+            command_note(writer, req->user, sql);
         complete &= has_room;
         if (schema_changed && (!has_room || sql.len > WIRE_COMMAND_TEXT_MAX))
-            complete &= schema_changes_note(writer, w->user, sql);
+            complete &= schema_changes_note(writer, req->user, sql);
     }
     if (!complete)
         command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
@@ -156,9 +156,9 @@ struct group {
     bool together;
 };
 
-static void cmd_open(const struct db_write *w, struct wire_cmd *cmd)
+static void cmd_open(const struct db_write *req, struct wire_cmd *cmd)
 {
-    if (wire_cmd_open(w->payload, false, cmd))
+    if (wire_cmd_open(req->payload, false, cmd))
         UNREACHABLE();
 }
 
@@ -173,10 +173,10 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
 
     *stopped = false;
     for (b->done = 0; b->done < g->count; b->done++) {
-        struct db_write *w = &b->writes[b->done];
-        struct db_limit limit = w->limit;
-        cmd_open(w, &cmd);
-        if (b->done > 0 && (env_now_ns(d->env) >= until_ns || !may_join(d, w, &cmd, g->together)))
+        struct db_write *req = &b->writes[b->done];
+        struct db_limit limit = req->limit;
+        cmd_open(req, &cmd);
+        if (b->done > 0 && (env_now_ns(d->env) >= until_ns || !may_join(d, req, &cmd, g->together)))
             break;
         if (b->done > 0 && (limit.deadline_ns == 0 || limit.deadline_ns > until_ns + JOIN_NS))
             limit.deadline_ns = until_ns + JOIN_NS;
@@ -185,11 +185,11 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
         if (db_limit_reached(d))
             rc = d->writer.limit_rc;
         else
-            rc = db_request_run(d, w, &cmd, g->together ? DB_IN_GROUP : DB_ALONE, stopped);
+            rc = db_request_run(d, req, &cmd, g->together ? DB_IN_GROUP : DB_ALONE, stopped);
         db_limit_set(d, NULL);
         if (rc || *stopped)
             break;
-        commands_note(&d->writer, w, cmd);
+        commands_note(&d->writer, req, cmd);
     }
     return rc;
 }
@@ -278,13 +278,13 @@ static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
 
 static int statements_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
-    struct db_write *w = b->writes;
+    struct db_write *req = b->writes;
     bool open = db_writer_in_transaction(&d->writer), stopped = false;
     struct wire_cmd cmd;
 
-    cmd_open(w, &cmd);
-    if (w->step == WIRE_STEP_COMMIT) {
-        int rc = db_request_commit(d, w, &cmd, &open);
+    cmd_open(req, &cmd);
+    if (req->step == WIRE_STEP_COMMIT) {
+        int rc = db_request_commit(d, req, &cmd, &open);
         b->has_entry = !open;
         return rc;
     }
@@ -292,31 +292,31 @@ static int statements_run(struct db *d, struct db_batch *b, struct err_text *why
     int rc = effect_of(d, &cmd) == EFFECT_ROWS ? 0 : db_program_syntax_check(d, cmd, why);
     if (rc)
         return rc;
-    db_limit_set(d, &w->limit);
-    rc = db_request_run(d, w, &cmd, DB_IN_HELD, &stopped);
+    db_limit_set(d, &req->limit);
+    rc = db_request_run(d, req, &cmd, DB_IN_HELD, &stopped);
     db_limit_set(d, NULL);
-    commands_note(&d->writer, w, cmd);
+    commands_note(&d->writer, req, cmd);
     return rc;
 }
 
 static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
-    struct db_write *w = b->writes;
+    struct db_write *req = b->writes;
     bool held = db_writer_in_transaction(writer);
 
-    ASSERT(b->count == 1 && w->step <= WIRE_STEP_ROLLBACK);
-    ASSERT(w->step == WIRE_STEP_COMMIT || held == (w->step != WIRE_STEP_BEGIN));
+    ASSERT(b->count == 1 && req->step <= WIRE_STEP_ROLLBACK);
+    ASSERT(req->step == WIRE_STEP_COMMIT || held == (req->step != WIRE_STEP_BEGIN));
     if (!held)
         db_undo_save(d, &writer->held);
-    int rc = w->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
-    if (rc == 0 && w->step != WIRE_STEP_ROLLBACK)
-        rc = w->of_program ? pages_run(d, b, why) : statements_run(d, b, why);
-    if (rc == 0 && w->step != WIRE_STEP_ROLLBACK && d->capture)
+    int rc = req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
+    if (rc == 0 && req->step != WIRE_STEP_ROLLBACK)
+        rc = req->of_program ? pages_run(d, b, why) : statements_run(d, b, why);
+    if (rc == 0 && req->step != WIRE_STEP_ROLLBACK && d->capture)
         rc = db_capture_room_check(d, db_limit_wal_end(d));
     b->done = 1;
     b->in_transaction =
-        rc == 0 && w->step != WIRE_STEP_ROLLBACK && db_writer_in_transaction(writer);
+        rc == 0 && req->step != WIRE_STEP_ROLLBACK && db_writer_in_transaction(writer);
     if (rc || (!b->in_transaction && !b->has_entry))
         db_undo_restore(d, &writer->held);
     return rc;
@@ -407,18 +407,18 @@ static int refusal_explain(int rc, struct err_text *why)
 
 int db_write(struct db *d, struct db_batch *b, struct err_text *why)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
     bool steps = b->count > 0 && b->writes->step != WIRE_STEP_NONE;
 
-    ASSERT(w->next_entry == DB_ENTRY_NONE && (steps || !db_writer_in_transaction(w)));
+    ASSERT(writer->next_entry == DB_ENTRY_NONE && (steps || !db_writer_in_transaction(writer)));
     why->text[0] = '\0';
     b->done = 0;
     b->in_transaction = false;
     b->has_entry = !steps;
-    w->wall_ns = env_wall_ns(d->env);
-    db_context_write(w->wall_ns);
+    writer->wall_ns = env_wall_ns(d->env);
+    db_context_write(writer->wall_ns);
     db_exec_context()->temp = &d->temp;
-    int rc = db_writer_in_transaction(w) ? 0 : batch_begin(d, b, why);
+    int rc = db_writer_in_transaction(writer) ? 0 : batch_begin(d, b, why);
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
     if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)
@@ -428,12 +428,12 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     if (rc)
         b->has_entry = b->in_transaction = false;
     if (b->has_entry)
-        w->next_entry = DB_ENTRY_FIRST;
+        writer->next_entry = DB_ENTRY_FIRST;
     else if (!b->in_transaction)
         db_writer_entry_reset(d);
-    if (!b->in_transaction && w->authorizer.temporary)
+    if (!b->in_transaction && writer->authorizer.temporary)
         db_writer_close(d); /* temporary objects end here */
-    ASSERT(b->in_transaction == db_writer_in_transaction(w) &&
+    ASSERT(b->in_transaction == db_writer_in_transaction(writer) &&
            !(b->in_transaction && b->has_entry));
     rc = rc ? refusal_explain(rc, why) : 0;
     db_context_idle();

@@ -72,57 +72,57 @@ static int gaps_fill(struct db_files *f, struct db_position base, const struct d
 /* Lists the changed pages, and sets the size of the file in the state. */
 static int file_begin(struct db *d, unsigned set)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
     struct db_files *f = db_files_of(d, set);
-    const struct db_position base = w->base.at[set];
+    const struct db_position base = writer->base.at[set];
     bool appended = false;
     uint64_t lost = 0;
-    int rc = frames_list(f, base, &w->changed);
+    int rc = frames_list(f, base, &writer->changed);
 
     if (rc == 0)
-        rc = gaps_fill(f, base, &w->changed, &appended);
+        rc = gaps_fill(f, base, &writer->changed, &appended);
     if (rc == 0 && appended)
-        rc = frames_list(f, base, &w->changed);
+        rc = frames_list(f, base, &writer->changed);
     if (rc == 0 && set == DB_SET_MAIN)
-        rc = db_versions_note_size(d, &w->base.state, base, db_wal_tip(f).page_count);
+        rc = db_versions_note_size(d, &writer->base.state, base, db_wal_tip(f).page_count);
     if (rc == 0)
-        rc = db_wal_share_after(f, base, w->base.state.files[set].sum, db_wal_tip(f).page_count,
-                                &lost);
-    w->state.files[set].page_count = db_wal_tip(f).page_count;
-    w->state.files[set].sum -= lost;
+        rc = db_wal_share_after(f, base, writer->base.state.files[set].sum,
+                                db_wal_tip(f).page_count, &lost);
+    writer->state.files[set].page_count = db_wal_tip(f).page_count;
+    writer->state.files[set].sum -= lost;
     return rc;
 }
 
 static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
     struct db_files *f = db_files_of(d, set);
     uint8_t old[WIRE_BASE_BYTES], now[DB_PAGE_BYTES];
     struct wire_page p = {.file = (uint8_t)set, .number = (uint32_t)(listed >> 32)};
-    bool existed = p.number <= w->base.at[set].page_count;
+    bool existed = p.number <= writer->base.at[set].page_count;
     const struct db_position written = {.frames = f->wal.dropped + (uint32_t)listed};
     uint32_t old_crc = 0;
     int rc = db_wal_read(f, written, p.number, now, &p.crc);
 
     if (rc == 0 && existed)
-        rc = db_wal_read(f, w->base.at[set], p.number, old, &old_crc);
+        rc = db_wal_read(f, writer->base.at[set], p.number, old, &old_crc);
     else
         memset(old, 0, DB_PAGE_BYTES);
     if (rc == 0)
-        rc = db_neighbors_find(f, w->base.at[set], &w->changed, old, now, &p);
+        rc = db_neighbors_find(f, writer->base.at[set], &writer->changed, old, now, &p);
     if (rc == 0)
-        rc = db_wal_read_neighbors(f, w->base.at[set], &p, old);
+        rc = db_wal_read_neighbors(f, writer->base.at[set], &p, old);
     if (rc)
         return rc;
     const bool differs = wire_delta_page(out, &p, existed || p.neighbor_count ? old : NULL, now);
-    w->changed.differs |= differs;
+    writer->changed.differs |= differs;
     if (set == DB_SET_MAIN && (differs || !existed))
-        db_versions_note(d, &w->base.state, p.number, existed ? old : NULL);
-    w->state.files[set].sum += db_page_share(p.number, p.crc);
+        db_versions_note(d, &writer->base.state, p.number, existed ? old : NULL);
+    writer->state.files[set].sum += db_page_share(p.number, p.crc);
     if (existed)
-        w->state.files[set].sum -= db_page_share(p.number, old_crc);
+        writer->state.files[set].sum -= db_page_share(p.number, old_crc);
     if (set == DB_SET_MAIN && p.number == 1)
-        w->state.freelist_count = get_be32(now + FILE_FREELIST_COUNT_AT);
+        writer->state.freelist_count = get_be32(now + FILE_FREELIST_COUNT_AT);
     return out->failed;
 }
 
@@ -146,21 +146,21 @@ static int pages_put(struct db *d, unsigned set, size_t bytes_max, struct buf *o
 
 static int last_put(struct db *d, uint8_t flags, struct buf *out)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
     uint8_t state[DB_REPLICATED_BYTES] = {0};
     struct wire_delta delta = {.flags = flags | WIRE_DELTA_LAST,
                                .state = slice_of(state, sizeof(state)),
-                               .commands = buf_slice(&w->commands)};
+                               .commands = buf_slice(&writer->commands)};
     bool failed = false;
 
-    const bool has_no_rows = w->of_program && w->changed.differs;
-    w->state.last_index = DB_THIS_ENTRY;
-    if (w->changed.differs && !w->maintenance) {
-        w->state.changed_index = DB_THIS_ENTRY;
-        w->state.changed_by_many = w->shared;
+    const bool has_no_rows = writer->of_program && writer->changed.differs;
+    writer->state.last_index = DB_THIS_ENTRY;
+    if (writer->changed.differs && !writer->maintenance) {
+        writer->state.changed_index = DB_THIS_ENTRY;
+        writer->state.changed_by_many = writer->shared;
     }
-    if (w->state.maintenance.first_wall_ns == 0)
-        w->state.maintenance.first_wall_ns = w->wall_ns;
+    if (writer->state.maintenance.first_wall_ns == 0)
+        writer->state.maintenance.first_wall_ns = writer->wall_ns;
     int rc = db_idempotency_store(d);
     if (rc == 0)
         rc = file_begin(d, DB_SET_KEYS);
@@ -175,8 +175,8 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
         delta.events = db_capture_events(d->capture, &failed);
         delta.events.len -= delta.events.len > 0; /* the last comma */
     }
-    db_replicated_put(&w->state, state);
-    if (rc == 0 && (failed || w->commands.failed))
+    db_replicated_put(&writer->state, state);
+    if (rc == 0 && (failed || writer->commands.failed))
         rc = ERR_NOMEM;
     return rc ? rc : wire_delta_finish(out, &delta);
 }
@@ -205,11 +205,11 @@ static void entry_note(struct db *d, bool last)
 
 int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
 {
-    struct db_writer *w = &d->writer;
-    uint8_t flags = w->next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
+    struct db_writer *writer = &d->writer;
+    uint8_t flags = writer->next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
 
-    ASSERT(w->next_entry != DB_ENTRY_NONE);
-    db_context_query(w->wall_ns);
+    ASSERT(writer->next_entry != DB_ENTRY_NONE);
+    db_context_query(writer->wall_ns);
     db_exec_context()->writer = true;
     wire_delta_begin(out);
     int rc = flags ? file_begin(d, DB_SET_MAIN) : 0;
@@ -220,11 +220,11 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
         rc = more ? wire_delta_finish(out, &(struct wire_delta){.flags = flags})
                   : last_put(d, flags, out);
     if (rc == 0) {
-        wire_cmd_seal(out->data + out->start, buf_len(out), w->wall_ns, d->build);
-        w->next_entry = DB_ENTRY_FURTHER;
+        wire_cmd_seal(out->data + out->start, buf_len(out), writer->wall_ns, d->build);
+        writer->next_entry = DB_ENTRY_FURTHER;
         entry_note(d, !more);
     } else {
-        db_undo_restore(d, &w->base);
+        db_undo_restore(d, &writer->base);
         db_writer_entry_reset(d);
         rc = err_set(why, rc == ERR_TOO_BIG ? ERR_NOMEM : rc,
                      "the changes cannot be replicated (%s)", err_text_of(rc));

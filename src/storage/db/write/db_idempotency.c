@@ -15,9 +15,9 @@ struct pending {
     size_t key_len;
 };
 
-static uint64_t print_of(const struct db_write *w, const struct wire_cmd *c)
+static uint64_t print_of(const struct db_write *req, const struct wire_cmd *c)
 {
-    return prng_hash(prng_mix(prng_mix(c->kind, c->flags), w->transaction), c->body.data,
+    return prng_hash(prng_mix(prng_mix(c->kind, c->flags), req->transaction), c->body.data,
                      c->body.len);
 }
 
@@ -33,28 +33,28 @@ int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
     return rc;
 }
 
-int db_idempotency_begin(struct db *d, const struct db_write *w, const struct wire_cmd *cmd,
+int db_idempotency_begin(struct db *d, const struct db_write *req, const struct wire_cmd *cmd,
                          struct db_key *found, struct db_sink **sink)
 {
     struct db_outcome_record *record = &d->writer.record;
-    uint64_t print = print_of(w, cmd);
+    uint64_t print = print_of(req, cmd);
     int rc = db_idempotency_find(d, cmd->idempotency_key, found);
 
     if (rc)
         return rc;
     if (!found->known) {
         found->print = print;
-        *sink = db_outcome_begin(record, w->sink, w->qualify_columns);
+        *sink = db_outcome_begin(record, req->sink, req->qualify_columns);
         return 0;
     }
     PROBE(KEY_REPLAYED, found->print == print);
     if (found->print == print)
-        return db_outcome_replay(buf_slice(&record->bytes), found->index, w->sink,
-                                 w->qualify_columns);
-    if (w->sink->ops->note)
-        w->sink->ops->note(w->sink, DB_NOTE_KEY_REUSED, found->index);
-    w->sink->ops->request_error(w->sink,
-                                slice_str("idempotency key was used for a different request"));
+        return db_outcome_replay(buf_slice(&record->bytes), found->index, req->sink,
+                                 req->qualify_columns);
+    if (req->sink->ops->note)
+        req->sink->ops->note(req->sink, DB_NOTE_KEY_REUSED, found->index);
+    req->sink->ops->request_error(req->sink,
+                                  slice_str("idempotency key was used for a different request"));
     return 0;
 }
 
@@ -78,13 +78,13 @@ int db_idempotency_keep(struct db *d, struct slice key, const struct db_key *fou
     return buf_append_slice(&d->writer.keys, outcome) ? ERR_NOMEM : 0;
 }
 
-int db_idempotency_abort(struct db *d, struct db_write *w, const struct db_key *found)
+int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key *found)
 {
     uint64_t dropped = 0;
     int rc = db_idempotency_keys_dropped(&d->keys, &dropped);
 
-    w->aborted = true;
-    w->keys_lost_index = found->index > dropped ? found->index : dropped;
+    req->aborted = true;
+    req->keys_lost_index = found->index > dropped ? found->index : dropped;
     return rc;
 }
 

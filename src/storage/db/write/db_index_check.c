@@ -103,22 +103,23 @@ static void index_put(sqlite3_stmt *index, sqlite3_stmt *columns, struct buf *ou
 
 int db_index_check_prepare(struct db *d)
 {
-    struct db_writer *w = &d->writer;
-    const enum db_authorizer_mode mode = w->authorizer.mode;
+    struct db_writer *writer = &d->writer;
+    const enum db_authorizer_mode mode = writer->authorizer.mode;
     sqlite3_stmt *index = NULL, *columns = NULL;
 
-    buf_reset(&w->checks.indexes, 0);
+    buf_reset(&writer->checks.indexes, 0);
     db_context_statement();
-    w->authorizer.mode = DB_AUTHORIZER_OFF;
-    if (sqlite3_prepare_v2(w->conn, indexes_sql, -1, &index, NULL) == SQLITE_OK &&
-        sqlite3_prepare_v2(w->conn, "SELECT cid, name, coll FROM pragma_index_xinfo(?)", -1,
+    writer->authorizer.mode = DB_AUTHORIZER_OFF;
+    if (sqlite3_prepare_v2(writer->conn, indexes_sql, -1, &index, NULL) == SQLITE_OK &&
+        sqlite3_prepare_v2(writer->conn, "SELECT cid, name, coll FROM pragma_index_xinfo(?)", -1,
                            &columns, NULL) == SQLITE_OK)
         while (sqlite3_step(index) == SQLITE_ROW)
-            index_put(index, columns, &w->checks.indexes);
+            index_put(index, columns, &writer->checks.indexes);
     (void)sqlite3_finalize(index);
     (void)sqlite3_finalize(columns);
-    w->authorizer.mode = mode;
-    return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : w->checks.indexes.failed;
+    writer->authorizer.mode = mode;
+    return db_exec_context()->machine_rc ? db_exec_context()->machine_rc
+                                         : writer->checks.indexes.failed;
 }
 
 /* ---- the check ------------------------------------------------------------------------------- */

@@ -50,15 +50,16 @@ void db_limit_room(struct db *d, const struct db_batch *b)
 
 bool db_limit_reached(struct db *d)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
 
-    if (w->limit_rc)
+    if (writer->limit_rc)
         return true;
-    if (w->limit.canceled && atomic_load_explicit(w->limit.canceled, memory_order_relaxed))
-        w->limit_rc = ERR_CANCELED;
-    else if (w->limit.deadline_ns && env_now_ns(d->env) >= w->limit.deadline_ns)
-        w->limit_rc = ERR_TIMEOUT;
-    return w->limit_rc != 0;
+    if (writer->limit.canceled &&
+        atomic_load_explicit(writer->limit.canceled, memory_order_relaxed))
+        writer->limit_rc = ERR_CANCELED;
+    else if (writer->limit.deadline_ns && env_now_ns(d->env) >= writer->limit.deadline_ns)
+        writer->limit_rc = ERR_TIMEOUT;
+    return writer->limit_rc != 0;
 }
 
 static int on_progress(void *ctx)
@@ -76,12 +77,14 @@ void db_limit_install(struct db *d)
 
 void db_limit_set(struct db *d, const struct db_limit *limit)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
     int64_t max = limit ? (int64_t)memory_max(d) : 0;
 
-    w->limit = limit ? *limit : (struct db_limit){.deadline_ns = 0};
-    w->limit_rc = 0;
+    writer->limit = limit ? *limit : (struct db_limit){.deadline_ns = 0};
+    writer->limit_rc = 0;
     if (!limit)
-        w->heap_bytes += db_heap_used();
-    db_heap_limit(max == 0 ? 0 : max > w->heap_bytes ? (uint64_t)(max - w->heap_bytes) : 1);
+        writer->heap_bytes += db_heap_used();
+    db_heap_limit(max == 0                   ? 0
+                  : max > writer->heap_bytes ? (uint64_t)(max - writer->heap_bytes)
+                                             : 1);
 }

@@ -132,19 +132,20 @@ static int schema_check(struct db *d, struct err_text *why)
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
-static int indexes_check(struct db *d, const struct db_write *w, struct slice pages,
+static int indexes_check(struct db *d, const struct db_write *req, struct slice pages,
                          const struct changes *c, struct err_text *why)
 {
     struct err_text reason;
 
-    db_limit_set(d, &w->limit);
+    db_limit_set(d, &req->limit);
     int rc = db_index_check(d, pages, buf_slice(&c->rowids), c->schema, &reason);
     db_limit_set(d, NULL);
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
-static int pages_commit(struct db *d, const struct db_write *w, const struct wire_pages_request *q,
-                        bool *schema_changed, struct err_text *why)
+static int pages_commit(struct db *d, const struct db_write *req,
+                        const struct wire_pages_request *q, bool *schema_changed,
+                        struct err_text *why)
 {
     struct changes c = {.schema = false};
 
@@ -156,7 +157,7 @@ static int pages_commit(struct db *d, const struct db_write *w, const struct wir
     if (rc == 0 && c.schema)
         rc = checks_renew(d, &c);
     rc = rc ? rc : c.rowids.failed;
-    rc = rc ? rc : indexes_check(d, w, q->list, &c, why);
+    rc = rc ? rc : indexes_check(d, req, q->list, &c, why);
     buf_fini(&c.rowids);
     *schema_changed = c.schema;
     return rc;
@@ -172,29 +173,29 @@ static bool is_tip(const struct db *d, const struct wire_version *v)
 }
 
 /* The idempotency key is the number of the transaction. */
-int db_page_commit(struct db *d, struct db_write *w, bool *schema_changed, struct err_text *why)
+int db_page_commit(struct db *d, struct db_write *req, bool *schema_changed, struct err_text *why)
 {
-    const uint64_t print = prng_hash(w->transaction, w->payload.data, w->payload.len);
+    const uint64_t print = prng_hash(req->transaction, req->payload.data, req->payload.len);
     uint8_t key[2 + 8] = {WIRE_KEY_OF_NODE, 'p'};
     struct wire_pages_request q;
     struct db_key found;
 
-    ASSERT(w->of_program && w->step == WIRE_STEP_COMMIT);
-    if (wire_pages_request_get(w->payload, &q) || q.operation != WIRE_PAGES_COMMIT)
+    ASSERT(req->of_program && req->step == WIRE_STEP_COMMIT);
+    if (wire_pages_request_get(req->payload, &q) || q.operation != WIRE_PAGES_COMMIT)
         return refuse(why, "the request is no COMMIT");
-    put_u64(key + 2, w->transaction);
+    put_u64(key + 2, req->transaction);
     int rc = db_roll_back(d);
     if (rc == 0)
         rc = db_idempotency_find(d, slice_of(key, sizeof(key)), &found);
     if (rc)
         return rc;
     if (found.known) {
-        w->replayed_index = found.index;
+        req->replayed_index = found.index;
         return found.print == print ? 0 : refuse(why, "this transaction has committed other pages");
     }
     if (!is_tip(d, &q.version))
-        return db_idempotency_abort(d, w, &found);
-    rc = pages_commit(d, w, &q, schema_changed, why);
+        return db_idempotency_abort(d, req, &found);
+    rc = pages_commit(d, req, &q, schema_changed, why);
     d->writer.of_program = true;
     d->counters.requests.transactions += rc == 0;
     found.print = print;

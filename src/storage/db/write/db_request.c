@@ -5,7 +5,7 @@
 
 struct request {
     struct db *d;
-    struct db_write *w;
+    struct db_write *req;
     struct wire_cmd cmd; /* at its next statement */
     enum db_place place;
     struct db_run run;
@@ -22,10 +22,10 @@ static struct db_query_counts *counts_of(struct db *d, const struct wire_cmd *c)
 
 /* ---- the session ----------------------------------------------------------------------------- */
 
-static int session_enter(struct db *d, struct db_write *w)
+static int session_enter(struct db *d, struct db_write *req)
 {
     const struct db_replicated *shared = &d->writer.state;
-    struct wire_session s = w->session;
+    struct wire_session s = req->session;
 
     if (!s.own)
         s = (struct wire_session){.last_insert_rowid = shared->last_insert_rowid,
@@ -52,19 +52,19 @@ static void shared_settings_store(struct db *d, uint32_t settings)
 }
 
 /* A dump contains PRAGMA foreign_keys=OFF and does not reset it, so its settings are not kept. */
-static int session_leave(struct db *d, struct db_write *w, bool keeps_settings)
+static int session_leave(struct db *d, struct db_write *req, bool keeps_settings)
 {
     struct db_replicated *shared = &d->writer.state;
-    struct wire_session s = w->session;
+    struct wire_session s = req->session;
     int rc = db_session_leave(&d->writer.session, &s);
 
     if (!keeps_settings) {
-        s.has_settings = w->session.has_settings;
-        s.settings = w->session.settings;
+        s.has_settings = req->session.has_settings;
+        s.settings = req->session.settings;
     }
     shared->auto_vacuum = d->writer.authorizer.auto_vacuum;
     if (s.own) {
-        w->session_after = s;
+        req->session_after = s;
         return rc;
     }
     shared->last_insert_rowid = s.last_insert_rowid;
@@ -112,89 +112,89 @@ static bool has_savepoints(struct slice sql)
 }
 
 /* Returns NULL, or the reason why the text is not executed. */
-static const char *text_refusal(const struct request *x, struct slice sql)
+static const char *text_refusal(const struct request *exec, struct slice sql)
 {
-    if (x->place == DB_IN_GROUP)
+    if (exec->place == DB_IN_GROUP)
         return NULL; /* it contains no transaction control */
     if (names_reserved_savepoint(sql))
         return "savepoint names with rq_entry are reserved";
-    if (x->place == DB_IN_HELD && (x->cmd.flags & WIRE_CMD_TRANSACTION) &&
-        x->run.mode != DB_RUN_QUERY && has_savepoints(sql))
+    if (exec->place == DB_IN_HELD && (exec->cmd.flags & WIRE_CMD_TRANSACTION) &&
+        exec->run.mode != DB_RUN_QUERY && has_savepoints(sql))
         return "savepoints cannot be used with the parameter transaction in an open transaction";
-    if (x->place == DB_IN_HELD)
+    if (exec->place == DB_IN_HELD)
         return db_run_refusal_in_transaction(sql);
-    if ((x->cmd.flags & WIRE_CMD_TRANSACTION) && !x->run.dump && ends_transaction(sql))
+    if ((exec->cmd.flags & WIRE_CMD_TRANSACTION) && !exec->run.dump && ends_transaction(sql))
         return "COMMIT and ROLLBACK cannot be used with the parameter transaction; nothing was "
                "changed";
     return NULL;
 }
 
 /* Executes, describes or refuses one text. Returns 0, or an error of db_write. */
-static int text_run(struct request *x, struct slice sql, uint32_t param_count, bool *ok)
+static int text_run(struct request *exec, struct slice sql, uint32_t param_count, bool *ok)
 {
-    struct db_writer *writer = &x->d->writer;
-    const char *refusal = text_refusal(x, sql);
-    int rc = db_params_read(&writer->params, &x->cmd, param_count);
+    struct db_writer *writer = &exec->d->writer;
+    const char *refusal = text_refusal(exec, sql);
+    int rc = db_params_read(&writer->params, &exec->cmd, param_count);
 
     *ok = false;
-    x->run.params = writer->params; /* the array may have been reallocated */
+    exec->run.params = writer->params; /* the array may have been reallocated */
     if (rc == 0 && refusal)
-        db_run_refuse(&x->run, refusal);
-    else if (rc == 0 && x->w->describe && x->run.mode != DB_RUN_QUERY)
-        rc = db_run_describe(&x->run, sql, ok);
+        db_run_refuse(&exec->run, refusal);
+    else if (rc == 0 && exec->req->describe && exec->run.mode != DB_RUN_QUERY)
+        rc = db_run_describe(&exec->run, sql, ok);
     else if (rc == 0)
-        rc = db_run_text(&x->run, sql, ok);
-    return rc == 0 && db_limit_reached(x->d) ? writer->limit_rc : rc;
+        rc = db_run_text(&exec->run, sql, ok);
+    return rc == 0 && db_limit_reached(exec->d) ? writer->limit_rc : rc;
 }
 
 /* Executes the remaining statements in order. stop_at_failure: skip the rest after a failure. */
-static int statements_run(struct request *x, bool stop_at_failure)
+static int statements_run(struct request *exec, bool stop_at_failure)
 {
-    struct db_query_counts *counts = counts_of(x->d, &x->cmd);
+    struct db_query_counts *counts = counts_of(exec->d, &exec->cmd);
     struct slice sql;
     uint32_t params;
 
-    while (!(x->failed && stop_at_failure) && wire_cmd_next(&x->cmd, &sql, &params) == 0) {
+    while (!(exec->failed && stop_at_failure) && wire_cmd_next(&exec->cmd, &sql, &params) == 0) {
         bool ok;
-        int rc = text_run(x, sql, params, &ok);
-        if (rc || x->run.stopped)
+        int rc = text_run(exec, sql, params, &ok);
+        if (rc || exec->run.stopped)
             return rc;
         counts->statements++;
         counts->errors += !ok;
-        x->failed |= !ok;
-        x->uncommitted |= ok;
-        if (sqlite3_get_autocommit(x->run.conn)) {
-            x->uncommitted = false;
-            x->failure.text[0] = '\0';
+        exec->failed |= !ok;
+        exec->uncommitted |= ok;
+        if (sqlite3_get_autocommit(exec->run.conn)) {
+            exec->uncommitted = false;
+            exec->failure.text[0] = '\0';
         }
     }
     return 0;
 }
 
 /* Repeats the reads whose results the client has received from its snapshot. */
-static int reads_repeat(struct request *x)
+static int reads_repeat(struct request *exec)
 {
-    const struct wire_results *expected = &x->cmd.results;
+    const struct wire_results *expected = &exec->cmd.results;
     struct wire_results seen = {.wall_ns = expected->wall_ns, .seed = expected->seed};
     const struct db_exec_context context = *db_exec_context();
-    const struct db_run run = x->run;
+    const struct db_run run = exec->run;
     struct db_results results;
     struct slice sql;
     uint32_t params;
     int rc = 0;
 
-    x->run.mode = DB_RUN_QUERY;
-    x->run.sink = db_results_begin(&results, &seen, NULL);
-    x->run.authorizer->mode = DB_AUTHORIZER_READER;
-    while (rc == 0 && !x->run.stopped && seen.count < expected->count &&
-           wire_cmd_next(&x->cmd, &sql, &params) == 0) {
+    exec->run.mode = DB_RUN_QUERY;
+    exec->run.sink = db_results_begin(&results, &seen, NULL);
+    exec->run.authorizer->mode = DB_AUTHORIZER_READER;
+    while (rc == 0 && !exec->run.stopped && seen.count < expected->count &&
+           wire_cmd_next(&exec->cmd, &sql, &params) == 0) {
         bool ok;
         db_results_next(&results, sql);
-        rc = text_run(x, sql, params, &ok);
+        rc = text_run(exec, sql, params, &ok);
     }
-    x->run.authorizer->mode = DB_AUTHORIZER_WRITER;
-    bool same = !x->run.stopped && seen.digest == expected->digest;
-    x->run = run;
+    exec->run.authorizer->mode = DB_AUTHORIZER_WRITER;
+    bool same = !exec->run.stopped && seen.digest == expected->digest;
+    exec->run = run;
     if (rc == 0) /* otherwise it has the reason */
         *db_exec_context() = context;
     return rc || same ? rc : ERR_ABORTED;
@@ -210,182 +210,183 @@ static void commit_refused(struct db *d, struct db_sink *sink, int sqlite_rc)
 
 /* Replaces the results of a request whose transaction is rolled back because the request ends: they
  * report changes that are not kept. */
-static void report_unended(struct request *x, const char *text)
+static void report_unended(struct request *exec, const char *text)
 {
     struct err_text error;
 
-    x->failed = true;
+    exec->failed = true;
     (void)err_set(&error, 0, "%s%s%s", text,
-                  x->failure.text[0] ? "; a statement in it failed: " : "", x->failure.text);
-    x->run.sink->ops->request_error(x->run.sink, slice_str(error.text));
+                  exec->failure.text[0] ? "; a statement in it failed: " : "", exec->failure.text);
+    exec->run.sink->ops->request_error(exec->run.sink, slice_str(error.text));
 }
 
 /* The flag `transaction` within an enclosing transaction: a savepoint replaces it. A full-text
  * index writes its pending terms at a savepoint. If that fails, the enclosing transaction ends. */
-static int savepoint_run(struct request *x)
+static int savepoint_run(struct request *exec)
 {
-    struct db *d = x->d;
+    struct db *d = exec->d;
     int refused = SQLITE_OK;
     int rc = db_control(d, DB_SAVEPOINT, &refused);
 
     if (rc == 0 && !refused)
-        rc = statements_run(x, true);
-    if (rc || x->run.stopped)
+        rc = statements_run(exec, true);
+    if (rc || exec->run.stopped)
         return rc;
-    if (x->failed && d->writer.schema_touched)
+    if (exec->failed && d->writer.schema_touched)
         db_stmts_clear(&d->writer.stmts);
-    if (x->failed)
+    if (exec->failed)
         rc = db_control(d, DB_ROLLBACK_TO, &refused);
     if (rc == 0 && !refused)
         rc = db_control(d, DB_RELEASE, &refused);
     if (rc || !refused)
         return rc;
-    commit_refused(d, x->run.sink, refused);
-    x->run.stopped = true;
+    commit_refused(d, exec->run.sink, refused);
+    exec->run.stopped = true;
     return db_roll_back(d);
 }
 
-static int transaction_run(struct request *x)
+static int transaction_run(struct request *exec)
 {
     int refused = SQLITE_OK;
-    int rc = db_control(x->d, DB_BEGIN, NULL);
+    int rc = db_control(exec->d, DB_BEGIN, NULL);
 
     if (rc == 0)
-        rc = statements_run(x, true);
-    if (rc == 0 && !x->failed)
-        rc = db_control(x->d, DB_COMMIT, &refused);
+        rc = statements_run(exec, true);
+    if (rc == 0 && !exec->failed)
+        rc = db_control(exec->d, DB_COMMIT, &refused);
     if (rc == 0 && refused) {
-        commit_refused(x->d, x->run.sink, refused);
-        x->failed = true;
+        commit_refused(exec->d, exec->run.sink, refused);
+        exec->failed = true;
     }
     return rc;
 }
 
 /* A transaction ends with its request. A truncated dump has a BEGIN without COMMIT. With the flag
  * `transaction` a dump begins and ends its transaction itself, and ends at its first failure. */
-static int alone_run(struct request *x)
+static int alone_run(struct request *exec)
 {
-    bool transaction = (x->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
-    int rc = transaction && !x->run.dump ? transaction_run(x) : statements_run(x, transaction);
+    bool transaction = (exec->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
+    int rc =
+        transaction && !exec->run.dump ? transaction_run(exec) : statements_run(exec, transaction);
 
-    if (rc == 0 && x->uncommitted && (x->run.dump ? !x->failed : !transaction))
-        report_unended(x, x->run.dump ? DB_DUMP_UNENDED_TEXT : DB_UNENDED_TEXT);
+    if (rc == 0 && exec->uncommitted && (exec->run.dump ? !exec->failed : !transaction))
+        report_unended(exec, exec->run.dump ? DB_DUMP_UNENDED_TEXT : DB_UNENDED_TEXT);
     /* SQLite keeps PRAGMA defer_foreign_keys until the next transaction ends. */
-    if (rc == 0 && x->run.authorizer->settings && sqlite3_get_autocommit(x->run.conn))
-        rc = db_control(x->d, DB_BEGIN, NULL);
-    return rc ? rc : db_roll_back(x->d);
+    if (rc == 0 && exec->run.authorizer->settings && sqlite3_get_autocommit(exec->run.conn))
+        rc = db_control(exec->d, DB_BEGIN, NULL);
+    return rc ? rc : db_roll_back(exec->d);
 }
 
-static int body_run(struct request *x)
+static int body_run(struct request *exec)
 {
-    bool transaction = (x->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
-    bool maintenance = (x->cmd.flags & WIRE_CMD_MAINTENANCE) != 0;
-    const struct wire_cmd whole = x->cmd;
-    uint64_t began_ns = maintenance ? env_now_ns(x->d->env) : 0;
-    int rc = maintenance ? db_maintenance_begin(x->d) : 0;
+    bool transaction = (exec->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
+    bool maintenance = (exec->cmd.flags & WIRE_CMD_MAINTENANCE) != 0;
+    const struct wire_cmd whole = exec->cmd;
+    uint64_t began_ns = maintenance ? env_now_ns(exec->d->env) : 0;
+    int rc = maintenance ? db_maintenance_begin(exec->d) : 0;
 
-    counts_of(x->d, &x->cmd)->transactions += transaction;
-    x->run.as_autocommit = x->place == DB_IN_GROUP && !transaction;
+    counts_of(exec->d, &exec->cmd)->transactions += transaction;
+    exec->run.as_autocommit = exec->place == DB_IN_GROUP && !transaction;
     /* Only a dump may write the tables in which virtual tables store their data. */
-    if (x->run.dump)
-        (void)sqlite3_db_config(x->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    if (exec->run.dump)
+        (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
     if (rc == 0)
-        rc = x->place == DB_ALONE ? alone_run(x)
-             : transaction        ? savepoint_run(x)
-                                  : statements_run(x, false);
-    if (x->run.dump)
-        (void)sqlite3_db_config(x->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
-    int ended = maintenance ? db_maintenance_end(x->d, &whole, x->failed, began_ns) : 0;
+        rc = exec->place == DB_ALONE ? alone_run(exec)
+             : transaction           ? savepoint_run(exec)
+                                     : statements_run(exec, false);
+    if (exec->run.dump)
+        (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    int ended = maintenance ? db_maintenance_end(exec->d, &whole, exec->failed, began_ns) : 0;
     return rc ? rc : ended;
 }
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static int execute(struct request *x, struct db_sink *sink)
+static int execute(struct request *exec, struct db_sink *sink)
 {
-    struct db *d = x->d;
+    struct db *d = exec->d;
     struct db_writer *writer = &d->writer;
     bool met = true;
 
-    x->run = (struct db_run){
+    exec->run = (struct db_run){
         .conn = writer->conn,
         .stmts = &writer->stmts,
         .authorizer = &writer->authorizer,
         .env = d->env,
-        .mode = x->cmd.kind == WIRE_CMD_REQUEST ? DB_RUN_REQUEST : DB_RUN_EXECUTE,
-        .qualify = sink == x->w->sink && x->w->qualify_columns,
-        .tables = sink != x->w->sink,
+        .mode = exec->cmd.kind == WIRE_CMD_REQUEST ? DB_RUN_REQUEST : DB_RUN_EXECUTE,
+        .qualify = sink == exec->req->sink && exec->req->qualify_columns,
+        .tables = sink != exec->req->sink,
         .sink = sink,
         .timeout_text = "execute timeout",
         .rebuild_prefix = d->config.rebuild_prefix,
         .session = &writer->session,
         .capture = d->capture,
         .schema_touched = &writer->schema_touched,
-        .plans_changed = &x->plans_changed,
-        .in_transaction = x->place != DB_ALONE,
-        .dump = (x->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
-        .failure = &x->failure,
+        .plans_changed = &exec->plans_changed,
+        .in_transaction = exec->place != DB_ALONE,
+        .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
+        .failure = &exec->failure,
     };
-    db_exec_context()->running = (struct db_running){.user = x->w->user};
-    int rc = session_enter(d, x->w);
-    if (rc == 0 && (x->cmd.flags & WIRE_CMD_RESULTS))
-        rc = reads_repeat(x);
-    if (rc == 0 && (x->cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX)))
-        rc = db_cond_evaluate(d, &x->cmd, &x->run, &met);
-    if (rc == 0 && met && !x->run.stopped)
-        rc = body_run(x);
+    db_exec_context()->running = (struct db_running){.user = exec->req->user};
+    int rc = session_enter(d, exec->req);
+    if (rc == 0 && (exec->cmd.flags & WIRE_CMD_RESULTS))
+        rc = reads_repeat(exec);
+    if (rc == 0 && (exec->cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX)))
+        rc = db_cond_evaluate(d, &exec->cmd, &exec->run, &met);
+    if (rc == 0 && met && !exec->run.stopped)
+        rc = body_run(exec);
     if (writer->schema_touched)
         writer->deferred_keys = DB_DEFERRED_UNKNOWN;
-    if (x->plans_changed)
+    if (exec->plans_changed)
         writer->state.plans_index = DB_THIS_ENTRY;
     if (rc == 0)
-        rc = session_leave(d, x->w, !x->run.dump);
+        rc = session_leave(d, exec->req, !exec->run.dump);
     /* The limit also interrupts internal statements. */
     return writer->limit_rc && rc != ERR_IO && rc != ERR_CORRUPT ? writer->limit_rc : rc;
 }
 
-int db_request_run(struct db *d, struct db_write *w, const struct wire_cmd *cmd,
+int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cmd,
                    enum db_place place, bool *stopped)
 {
-    struct request x; /* its error text is not cleared */
-    struct db_sink *sink = w->sink;
+    struct request exec; /* its error text is not cleared */
+    struct db_sink *sink = req->sink;
     struct db_key found = {.known = false};
     bool keyed = cmd->idempotency_key.len > 0 && place != DB_IN_HELD;
-    int rc = keyed ? db_idempotency_begin(d, w, cmd, &found, &sink) : 0;
+    int rc = keyed ? db_idempotency_begin(d, req, cmd, &found, &sink) : 0;
 
     *stopped = false;
-    w->session_after = w->session;
+    req->session_after = req->session;
     if (rc || found.known)
         return rc;
-    memset(&x, 0, offsetof(struct request, failure) + 1);
-    x.d = d;
-    x.w = w;
-    x.cmd = *cmd;
-    x.place = place;
-    rc = execute(&x, sink);
-    *stopped = x.run.stopped;
-    w->failed = x.failed;
+    memset(&exec, 0, offsetof(struct request, failure) + 1);
+    exec.d = d;
+    exec.req = req;
+    exec.cmd = *cmd;
+    exec.place = place;
+    rc = execute(&exec, sink);
+    *stopped = exec.run.stopped;
+    req->failed = exec.failed;
     return rc == 0 && keyed && !*stopped ? db_idempotency_end(d, cmd->idempotency_key, &found) : rc;
 }
 
-int db_request_commit(struct db *d, struct db_write *w, const struct wire_cmd *cmd, bool *open)
+int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd *cmd, bool *open)
 {
-    struct db_sink *sink = w->sink;
+    struct db_sink *sink = req->sink;
     struct db_key found = {.known = false};
     bool keyed = cmd->idempotency_key.len > 0;
     int refused = SQLITE_OK;
-    int rc = keyed ? db_idempotency_begin(d, w, cmd, &found, &sink) : 0;
+    int rc = keyed ? db_idempotency_begin(d, req, cmd, &found, &sink) : 0;
 
-    w->session_after = w->session;
-    w->aborted = !*open && !found.known;
-    if (rc == 0 && keyed && w->aborted)
-        rc = db_idempotency_abort(d, w, &found);
-    if (rc || found.known || w->aborted)
+    req->session_after = req->session;
+    req->aborted = !*open && !found.known;
+    if (rc == 0 && keyed && req->aborted)
+        rc = db_idempotency_abort(d, req, &found);
+    if (rc || found.known || req->aborted)
         return rc;
     rc = db_control(d, DB_COMMIT, &refused);
     *open = !sqlite3_get_autocommit(d->writer.conn);
     if (rc == 0 && refused)
-        commit_refused(d, w->sink, refused);
+        commit_refused(d, req->sink, refused);
     if (rc == 0 && refused && !*open) /* SQLite has rolled back */
         db_undo_restore(d, &d->writer.held);
     if (rc || refused)

@@ -33,7 +33,7 @@ int db_roll_back(struct db *d)
     return db_control(d, DB_ROLLBACK, NULL);
 }
 
-static int controls_prepare(struct db_writer *w)
+static int controls_prepare(struct db_writer *writer)
 {
     static const char *const sql[DB_CONTROL_COUNT] = {
         [DB_BEGIN] = "BEGIN",
@@ -45,54 +45,54 @@ static int controls_prepare(struct db_writer *w)
     };
 
     for (size_t i = 0; i < DB_CONTROL_COUNT; i++)
-        if (sqlite3_prepare_v3(w->conn, sql[i], -1, SQLITE_PREPARE_PERSISTENT, &w->control[i],
-                               NULL))
+        if (sqlite3_prepare_v3(writer->conn, sql[i], -1, SQLITE_PREPARE_PERSISTENT,
+                               &writer->control[i], NULL))
             return ERR_NOMEM;
     return 0;
 }
 
 /* Sets the value that the next VACUUM applies to the file. The PRAGMA is executed on the schema
  * temp, because main may already have another value. */
-static int auto_vacuum_set(struct db_writer *w)
+static int auto_vacuum_set(struct db_writer *writer)
 {
     char sql[64];
 
-    if (w->state.auto_vacuum == 0)
+    if (writer->state.auto_vacuum == 0)
         return 0;
     (void)snprintf(sql, sizeof(sql), "PRAGMA temp.auto_vacuum=%u",
-                   (unsigned)w->state.auto_vacuum - 1);
-    return db_exec(w->conn, sql, NULL);
+                   (unsigned)writer->state.auto_vacuum - 1);
+    return db_exec(writer->conn, sql, NULL);
 }
 
 static int connect(struct db *d, struct err_text *why)
 {
-    struct db_writer *w = &d->writer;
-    uint64_t prepared = w->stmts.prepared, hits = w->stmts.hits;
+    struct db_writer *writer = &d->writer;
+    uint64_t prepared = writer->stmts.prepared, hits = writer->stmts.hits;
 
-    ASSERT(!w->conn);
+    ASSERT(!writer->conn);
     db_context_statement();
-    int rc = db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &w->conn, why);
+    int rc = db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &writer->conn, why);
     if (rc && db_exec_context()->machine_rc == 0)
         return ERR_SQL;
     if (rc == 0)
-        rc = controls_prepare(w);
+        rc = controls_prepare(writer);
     if (rc == 0)
-        rc = auto_vacuum_set(w);
+        rc = auto_vacuum_set(writer);
     if (rc == 0)
-        rc = db_stmts_init(&w->stmts, d->config.statement_cache);
+        rc = db_stmts_init(&writer->stmts, d->config.statement_cache);
     if (rc)
         return rc;
-    w->stmts.prepared = prepared;
-    w->stmts.hits = hits;
-    w->authorizer = (struct db_authorizer){.mode = DB_AUTHORIZER_WRITER,
-                                           .auto_vacuum = (uint8_t)w->state.auto_vacuum};
-    w->deferred_keys = DB_DEFERRED_UNKNOWN;
-    db_authorizer_install(w->conn, &w->authorizer);
-    (void)sqlite3_db_config(w->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    writer->stmts.prepared = prepared;
+    writer->stmts.hits = hits;
+    writer->authorizer = (struct db_authorizer){.mode = DB_AUTHORIZER_WRITER,
+                                                .auto_vacuum = (uint8_t)writer->state.auto_vacuum};
+    writer->deferred_keys = DB_DEFERRED_UNKNOWN;
+    db_authorizer_install(writer->conn, &writer->authorizer);
+    (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     db_limit_install(d);
     if (d->capture)
         db_capture_install(d->capture);
-    return db_session_open(&w->session, &w->authorizer);
+    return db_session_open(&writer->session, &writer->authorizer);
 }
 
 int db_writer_open(struct db *d, struct err_text *why)
@@ -106,16 +106,16 @@ int db_writer_open(struct db *d, struct err_text *why)
 
 void db_writer_close(struct db *d)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
 
-    db_stmts_fini(&w->stmts);
+    db_stmts_fini(&writer->stmts);
     for (size_t i = 0; i < DB_CONTROL_COUNT; i++) {
-        (void)sqlite3_finalize(w->control[i]);
-        w->control[i] = NULL;
+        (void)sqlite3_finalize(writer->control[i]);
+        writer->control[i] = NULL;
     }
-    db_conn_close(w->conn);
-    w->conn = NULL;
-    w->checks.known = false;
+    db_conn_close(writer->conn);
+    writer->conn = NULL;
+    writer->checks.known = false;
     db_idempotency_keys_close(&d->keys);
 }
 
@@ -141,53 +141,54 @@ void db_undo_save(struct db *d, struct db_undo *u)
 
 void db_undo_restore(struct db *d, const struct db_undo *u)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
     bool rewinds = db_roll_back(d) != 0 || (d->keys.conn && !sqlite3_get_autocommit(d->keys.conn));
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         rewinds |= db_wal_tip(db_files_of(d, i)).frames != u->at[i].frames;
-    if (rewinds || w->authorizer.temporary || w->authorizer.auto_vacuum != u->state.auto_vacuum)
+    if (rewinds || writer->authorizer.temporary ||
+        writer->authorizer.auto_vacuum != u->state.auto_vacuum)
         db_writer_close(d);
-    for (unsigned i = 0; !w->conn && !d->keys.conn && i < DB_SET_LOAD; i++)
+    for (unsigned i = 0; !writer->conn && !d->keys.conn && i < DB_SET_LOAD; i++)
         db_wal_rewind(db_files_of(d, i), u->at[i]);
-    w->state = u->state;
-    w->deferred_keys = w->schema_touched ? DB_DEFERRED_UNKNOWN : w->deferred_keys;
+    writer->state = u->state;
+    writer->deferred_keys = writer->schema_touched ? DB_DEFERRED_UNKNOWN : writer->deferred_keys;
     d->counters.executions = u->counters.executions;
     d->counters.requests = u->counters.requests;
     d->counters.vacuums = u->counters.vacuums;
     d->counters.optimizes = u->counters.optimizes;
-    buf_truncate(&w->keys, u->keys_len);
+    buf_truncate(&writer->keys, u->keys_len);
     if (d->capture)
         db_capture_truncate(d->capture, u->events_len);
 }
 
 void db_writer_entry_reset(struct db *d)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
 
-    db_changed_reset(&w->changed);
-    buf_reset(&w->keys, KEEP_BYTES);
-    buf_reset(&w->commands, KEEP_BYTES);
-    w->command_count = 0;
-    w->shared = w->maintenance = w->of_program = false;
+    db_changed_reset(&writer->changed);
+    buf_reset(&writer->keys, KEEP_BYTES);
+    buf_reset(&writer->commands, KEEP_BYTES);
+    writer->command_count = 0;
+    writer->shared = writer->maintenance = writer->of_program = false;
     if (d->capture)
         db_capture_truncate(d->capture, 0);
-    w->next_entry = DB_ENTRY_NONE;
+    writer->next_entry = DB_ENTRY_NONE;
 }
 
 /* ---- terms ----------------------------------------------------------------------------------- */
 
 void db_writer_begin(struct db *d, uint64_t term)
 {
-    struct db_writer *w = &d->writer;
+    struct db_writer *writer = &d->writer;
 
-    ASSERT(w->term == 0 && !d->series.on);
+    ASSERT(writer->term == 0 && !d->series.on);
     sqlite3_mutex_enter(d->view.mutex);
     ASSERT(d->view.term == term && d->view.mark_count == 0);
-    d->view.own_term = w->term = term;
-    w->state = d->view.state;
+    d->view.own_term = writer->term = term;
+    writer->state = d->view.state;
     sqlite3_mutex_leave(d->view.mutex);
-    db_undo_save(d, &w->base);
+    db_undo_save(d, &writer->base);
 }
 
 void db_writer_end(struct db *d)
@@ -204,23 +205,23 @@ void db_writer_end(struct db *d)
     d->view.mark_count = 0;
 }
 
-void db_writer_init(struct db_writer *w)
+void db_writer_init(struct db_writer *writer)
 {
-    list_init(&w->stmts.lru);
-    db_outcome_init(&w->record);
-    buf_init(&w->checks.schema_pages, LIMIT_ENTRY_BYTES);
-    buf_init(&w->checks.indexes, LIMIT_ENTRY_BYTES);
-    buf_init(&w->keys, LIMIT_ENTRY_BYTES);
-    buf_init(&w->commands, LIMIT_ENTRY_BYTES);
+    list_init(&writer->stmts.lru);
+    db_outcome_init(&writer->record);
+    buf_init(&writer->checks.schema_pages, LIMIT_ENTRY_BYTES);
+    buf_init(&writer->checks.indexes, LIMIT_ENTRY_BYTES);
+    buf_init(&writer->keys, LIMIT_ENTRY_BYTES);
+    buf_init(&writer->commands, LIMIT_ENTRY_BYTES);
 }
 
-void db_writer_fini(struct db_writer *w)
+void db_writer_fini(struct db_writer *writer)
 {
-    ASSERT(!w->conn);
-    db_outcome_fini(&w->record);
-    buf_fini(&w->checks.schema_pages);
-    buf_fini(&w->checks.indexes);
-    buf_fini(&w->keys);
-    buf_fini(&w->commands);
-    mem_free(w->params.at);
+    ASSERT(!writer->conn);
+    db_outcome_fini(&writer->record);
+    buf_fini(&writer->checks.schema_pages);
+    buf_fini(&writer->checks.indexes);
+    buf_fini(&writer->keys);
+    buf_fini(&writer->commands);
+    mem_free(writer->params.at);
 }
