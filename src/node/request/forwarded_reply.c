@@ -33,6 +33,7 @@ void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c
 
 void forwarded_reply_started(struct forwarded_reply *r)
 {
+    ASSERT(r->ticket != 0 && r->state == REPLY_RUNNING);
     list_push_back(&r->node->request.forwarded_replies, &r->link);
 }
 
@@ -92,6 +93,7 @@ static void unsent_send(struct forwarded_reply *r)
     struct slice left = buf_slice(&r->unsent);
     size_t max = frame_bytes(n);
 
+    ASSERT(r->state == REPLY_SENDING);
     if (r->answer.rc == 0 && left.len > max) {
         struct slice chunk = slice_of(left.data, max);
         if (peer_send(n->peers, r->conn, WIRE_FORWARD_PART, r->stream, chunk)) {
@@ -167,6 +169,7 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
         .body = a->body,
     };
 
+    ASSERT(r->state == REPLY_RUNNING || a->rc != 0);
     r->answer = answer;
     buf_reset(&r->unsent, 0); /* the request failed while a part was being sent */
     list_remove(&r->link);

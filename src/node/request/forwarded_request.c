@@ -26,6 +26,7 @@ struct incoming_request {
 
 static void incoming_free(struct incoming_request *s)
 {
+    ASSERT(s->node->request.authorizing_bytes >= s->kept_len);
     list_remove(&s->link);
     if (s->kept) {
         s->node->request.authorizing_bytes -= s->kept_len;
@@ -266,6 +267,7 @@ static void incoming_authorized(struct auth_queue_request *w, enum auth_queue_re
 {
     struct incoming_request *s = LIST_ENTRY(w, struct incoming_request, wait);
 
+    ASSERT(s->kept && answer != AUTH_QUEUE_LATER);
     list_remove(&s->link);
     if (answer == AUTH_QUEUE_YES)
         incoming_run(s, slice_of(s->kept, s->kept_len));

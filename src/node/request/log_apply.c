@@ -78,6 +78,7 @@ static void batch_applied(struct node *n, uint32_t done)
     struct log_apply *a = &n->request.apply;
     struct writer *writer = &n->request.writer;
 
+    ASSERT(done <= a->count && a->entries[0].index == n->applied_index + 1);
     ASSERT(a->busy && done > 0);
     auto_maintenance_on_applied(n);
     a->wall_ns = env_wall_ns(n->env);
@@ -306,6 +307,7 @@ void log_apply_start_next(struct node *n)
 
 void log_apply_on_committed(struct node *n, uint64_t first, uint64_t last)
 {
+    ASSERT(last <= n->view.commit_index);
     ASSERT(first == n->request.apply.target + 1);
     n->request.apply.target = last;
     latency_on_commit(n, last);

@@ -167,6 +167,8 @@ void read_short_start(struct request_pending *req)
     struct node *n = req->node;
     const struct wire_forward *f = &req->args.f;
 
+    ASSERT(req->args.f.step == WIRE_STEP_NONE && req->class != CLASS_WRITES);
+    ASSERT(req->strong_index <= n->applied_index && req->read_index.index <= n->applied_index);
     ASSERT(!req->in_lane && !req->reader);
     if (f->kind == WIRE_PAGES && request_pages_start(req)) {
         request_read_reply(req);

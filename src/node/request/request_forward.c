@@ -3,6 +3,8 @@
  * the connection is lost, its outcome is unknown, and the client gets this error. Reads are
  * repeated (request_retry.c).
  *
+ * An HTTP request takes the same way, but to the member that has its transaction.
+ *
  * The reply is one FORWARD_RES. A long reply consists of several FORWARD_PART frames and a
  * FORWARD_RES. A large result consists of several such replies. Each is requested with a
  * FORWARD_PULL when the client has read the one before. */
@@ -52,6 +54,8 @@ static bool forward_send(struct request_pending *req, peer_conn c)
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(req));
     struct wire_forward f = req->args.f;
 
+    ASSERT(!req->args.forwarded && !req->in_lane);
+    ASSERT(req->args.f.step <= WIRE_STEP_ROLLBACK);
     if (!out)
         return false;
     /* The leader stops waiting slightly earlier than this node, so that its error text reaches the
@@ -160,12 +164,14 @@ static void forward_count_failed(const struct request_pending *req, int rc)
 /* The reply arrives as usual, even if this message is lost. */
 void request_forward_cancel(struct request_pending *req)
 {
+    ASSERT(req->state == REQUEST_FORWARD && req->forward.conn);
     (void)pull_send(req->node, req->forward.conn, req->forward.stream,
                     (struct wire_forward_pull){.cancel = true});
 }
 
 void request_forward_next_part(struct request_pending *req)
 {
+    ASSERT(req->state == REQUEST_FORWARD && req->parts_end_ns != 0);
     int rc =
         pull_send(req->node, req->forward.conn, req->forward.stream, (struct wire_forward_pull){0});
     if (rc && rc != ERR_NOT_FOUND) /* lost: the error is reported in a later turn */
@@ -200,6 +206,7 @@ void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *
 
 static void forward_gave_part(struct request_pending *req, const struct node_answer *a)
 {
+    ASSERT(req->state == REQUEST_FORWARD);
     if (!req->args.f.in_parts || req->client == CLIENT_READING_PART) {
         answer_malformed(req);
         return;

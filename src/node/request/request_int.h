@@ -1,5 +1,22 @@
 /* request_int.h — requests of clients and of other nodes, from node_submit to the reply. Uses
- * membership/ and replication/. Included by node_int.h. */
+ * membership/ and replication/. Included by node_int.h. LOOP, except within jobs.
+ *
+ * Guarantees: a request gets exactly one last reply, unless its caller abandons it. A write is
+ * reported as successful only after its entry is applied. It is executed or forwarded again only if
+ * the earlier attempt can never be committed. An error has the outcome UNKNOWN whenever the request
+ * may still take effect.
+ *
+ * request_route.c chooses the path through the states:
+ *
+ *   SUBMITTED ─┬─► WRITE_QUEUED ─► EXECUTE ─► PROPOSED              request_write.c, writer.c
+ *              ├─► CONFIRM or LEADER_INDEX ─► INDEX ─┐              read_index.c
+ *              ├─────────────────────────────────────┴─► READ ⇄ PAUSED   request_read.c
+ *              ├─► CLASSIFY ─► one of the other paths
+ *              └─► FORWARD ⇄ RETRY                                  request_forward.c
+ *
+ * A COMMIT waits for the writer's job in WRITE_QUEUED, and for a quorum in PROPOSED. If leadership
+ * is lost before PROPOSED, it has changed nothing (writer_on_step_down); afterwards its outcome is
+ * unknown (request_write_on_step_down). Limits are in rq/limits.h. */
 #ifndef RQ_REQUEST_INT_H
 #define RQ_REQUEST_INT_H
 

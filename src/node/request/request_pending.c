@@ -31,6 +31,7 @@ static int table_grow(struct request_table *t)
 
 void request_table_fini(struct request_table *t)
 {
+    ASSERT(t->live_count + t->free_count == t->cap);
     for (uint32_t i = 0; i < t->cap; i++) {
         if (t->slots[i])
             buf_fini(&t->slots[i]->out);
@@ -85,6 +86,7 @@ void request_pending_wait_for_writer(struct request_pending *req)
     uint64_t now_ns = env_now_ns(n->env), at_ns = now_ns + n->config.apply_timeout_ms * ENV_MS_NS;
     uint64_t busy_ns = req->submitted_ns + n->config.transaction.wait_ms * ENV_MS_NS;
 
+    ASSERT(!req->in_lane);
     if (req->args.forwarded && req->until_ns > now_ns && req->until_ns < at_ns)
         at_ns = req->until_ns;
     req->state = REQUEST_WRITE_QUEUED;
@@ -98,6 +100,7 @@ static void timed_out(struct env_timer *timer)
     struct err_text t;
     int rc = ERR_TIMEOUT;
 
+    ASSERT(req->client < CLIENT_ANSWERED);
     ASSERT(req->state != REQUEST_FREE);
     if (req->client == CLIENT_READING_PART) {
         request_pending_fail(req, rc, "the client did not read the result");
@@ -310,6 +313,8 @@ void request_pending_free(struct request_pending *req)
 {
     struct node *n = req->node;
 
+    ASSERT(!req->reader && !req->backup && !req->replying);
+    ASSERT(n->request.table.live_count > 0 && n->request.table.live_bytes >= req->payload->len);
     ASSERT(req->state != REQUEST_FREE);
     ASSERT(!req->in_lane);
     env_timer_disarm(&req->timer);
@@ -365,6 +370,7 @@ NOINLINE static void error_reply(struct request_pending *req, struct node_answer
 
 void request_pending_reply(struct request_pending *req, const struct node_answer *a)
 {
+    ASSERT(!a->more);
     ASSERT(!req->replying);
     if (req->client < CLIENT_ANSWERED) {
         req->client = CLIENT_ANSWERED;
@@ -404,6 +410,7 @@ void request_pending_abort(struct request_pending *req, int rc, const char *reas
 
 void request_pending_reply_and_keep(struct request_pending *req, const struct node_answer *a)
 {
+    ASSERT(req->state == REQUEST_PAUSED && req->read.hold == HOLD_CONNECTION);
     ASSERT(req->client == CLIENT_WAITING);
     env_timer_disarm(&req->timer);
     req->client = CLIENT_ANSWERED;

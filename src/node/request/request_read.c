@@ -80,6 +80,7 @@ static void read_query(struct request_pending *req)
     const struct node_codec *codec = req->node->config.codec;
     struct wire_cmd cmd;
 
+    ASSERT(!req->sink && req->reader->reader);
     req->rc = wire_cmd_open(req->args.f.payload, false, &cmd);
     if (req->rc)
         return;
@@ -199,6 +200,7 @@ void request_read_reply(struct request_pending *req)
                             .raft_index = req->strong_index,
                             .session = req->args.f.session};
 
+    ASSERT(!req->in_lane && req->rc != DB_MORE);
     if (req->rc == 0 && req->out.failed) {
         a.rc = req->out.failed;
         a.reason = a.rc == ERR_TOO_BIG ? "the result is larger than the limit" : NULL;
@@ -294,6 +296,7 @@ static void read_paused(struct request_pending *req)
     struct node_answer a = {
         .more = true, .body = buf_slice(&req->out), .raft_index = req->strong_index};
 
+    ASSERT(req->args.f.in_parts);
     if (!read_keep(req))
         return;
     if (!request_pending_part(req, &a))
@@ -321,6 +324,7 @@ static void read_over(struct request_pending *req)
 /* Deletes the output and queues the read for a place. */
 static void read_again(struct request_pending *req)
 {
+    ASSERT(req->args.f.step == WIRE_STEP_NONE);
     ASSERT(req->parts_end_ns == 0);
     reader_give_back(req);
     if (req->sink)

@@ -25,6 +25,8 @@ void request_retry(struct request_pending *req, int rc, const char *text)
 {
     struct node *n = req->node;
 
+    ASSERT(!req->in_lane && req->parts_end_ns == 0);
+    ASSERT(req->state != REQUEST_FORWARD || !req->forward.conn || !request_may_write(req));
     if (req->forward.attempts_left == 0) {
         request_pending_fail(req, rc, text);
         return;

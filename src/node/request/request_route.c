@@ -8,6 +8,8 @@
  *   linearizable  index, read                         index (from the leader), read
  *   strong        log, read                           forward
  *   BACKUP        index, backup                       forward (level none: backup)
+ *   PAGES         as a read of its level, or as a step
+ *   HTTP          forward to the member with its address
  *
  * A REQUEST is first classified, on the node that would execute it as a read: if it only reads, its
  * level decides; otherwise it goes through the log. A forwarded request is never forwarded again. A
@@ -67,6 +69,7 @@ static void dispatch_linearizable(struct request_pending *req)
     struct node *n = req->node;
     bool outdated = req->read_index.term != 0 && req->read_index.term < n->view.hard.term;
 
+    ASSERT(!req->reader && !req->backup);
     if (req->read_index.index == 0 || outdated)
         read_index_request(req);
     else if (req->read_index.index > n->applied_index)
@@ -110,6 +113,7 @@ static void dispatch_reads(struct request_pending *req, bool leader)
 {
     bool classify = req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN;
 
+    ASSERT(req->class != CLASS_WRITES);
     if (!answered_here(req, leader))
         request_forward(req);
     else if (req->args.f.wait_index > req->node->applied_index)
@@ -142,6 +146,7 @@ static bool must_classify(struct request_pending *req)
 
 static void dispatch_step(struct request_pending *req, bool leader)
 {
+    ASSERT(req->args.f.transaction != 0 && req->args.f.session.own);
     if (req->args.f.step == WIRE_STEP_SNAPSHOT && req->args.f.level == WIRE_LEVEL_LINEARIZABLE)
         dispatch_linearizable(req);
     else if (req->args.f.step >= WIRE_STEP_SNAPSHOT)
@@ -164,6 +169,7 @@ void request_route_dispatch(struct request_pending *req)
 {
     bool leader = req->node->view.role == RAFT_LEADER;
 
+    ASSERT(req->client == CLIENT_WAITING);
     ASSERT(req->state != REQUEST_FREE && !req->in_lane);
     if (req->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");

@@ -68,6 +68,7 @@ void request_write_queue(struct request_pending *req, struct list *queue)
     struct node *n = req->node;
     const char *refusal = disk_reserve_refusal(n, req);
 
+    ASSERT(!req->sink && !req->reader);
     ASSERT(n->view.role == RAFT_LEADER && !req->in_lane);
     if (!database_access_allows(n, USE_PROPOSE)) {
         request_pending_fail(req, ERR_NOT_READY, n->request.write_refusal);
@@ -198,6 +199,7 @@ void request_write_propose(struct node *n, bool loads)
     struct list *queue = &n->request.entry_queue;
     uint32_t count = 0;
 
+    ASSERT(!n->request.writer.proposal);
     for (struct list *l = queue->next; l != queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
         const struct log_entry *e = entry_of(LIST_ENTRY(l, struct request_pending, link));
         if (!loads && wire_cmd_kind_of(slice_of(e->payload, e->len)) != WIRE_CMD_QUERY)
@@ -220,6 +222,8 @@ static void load_result(struct request_pending *req, const struct db_entry *e)
 {
     const struct node_codec *codec = req->node->config.codec;
 
+    ASSERT(e->index == req->index && e->term == req->term);
+    ASSERT(!req->sink);
     req->sink = codec->sink_new(req->args.f.encode_options, &req->out);
     req->rc = req->sink ? 0 : ERR_NOMEM;
     if (!req->sink)
@@ -235,6 +239,7 @@ static void write_reply(struct request_pending *req, uint64_t now_ns)
 {
     struct node_answer a = {.raft_index = req->index, .session = req->args.f.session};
 
+    ASSERT(req->index <= req->node->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED);
     histogram_add(&req->node->replication.latency.times.write_apply, now_ns - req->committed_ns);
     request_pending_phases(req, now_ns, &a.phases);
@@ -262,6 +267,7 @@ static void read_continue(struct request_pending *req)
 {
     struct node *n = req->node;
 
+    ASSERT(req->index <= n->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED && !req->sink);
     n->request.strong_read_term = req->term;
     req->strong_index = req->index;
@@ -296,6 +302,7 @@ void request_write_on_applied(struct node *n, const struct db_entry *entries, ui
 
 void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text)
 {
+    ASSERT(index <= n->request.apply.target);
     for (struct request_pending *req;
          (req = first_of(&n->request.proposed)) && req->index <= index;) {
         list_remove(&req->link);

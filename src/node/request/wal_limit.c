@@ -8,6 +8,7 @@
 
 void wal_limit_hold(struct request_pending *req)
 {
+    ASSERT(req->read.hold == HOLD_NONE);
     req->read.hold = HOLD_WAL;
     req->read.wal_bytes = req->node->request.apply.state.wal_used_bytes;
 }

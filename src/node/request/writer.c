@@ -20,6 +20,7 @@ enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
  * order. */
 static void give_back(struct writer *writer, uint32_t first)
 {
+    ASSERT(writer->state != WRITER_RUNNING);
     while (writer->count > first)
         request_write_again(writer->requests[--writer->count]);
 }
@@ -93,6 +94,8 @@ static void entry_propose(struct node *n)
     struct log_entry *e =
         n->view.transferring ? NULL : entry_cache_new_entry(buf_len(&writer->entry));
 
+    ASSERT(writer->state == WRITER_MADE && !writer->proposal);
+    ASSERT(n->view.role == RAFT_LEADER);
     if (!e)
         return;
     ASSERT(writer->batch.term == n->view.hard.term);
@@ -222,6 +225,7 @@ static void job_submit(struct node *n, bool executes)
 {
     struct writer *writer = &n->request.writer;
 
+    ASSERT(buf_len(&writer->entry) == 0);
     ASSERT(writer->state == (executes ? WRITER_IDLE : WRITER_SERIES));
     ASSERT(n->db);
     writer->executes = executes;
@@ -236,6 +240,7 @@ static void batch_submit(struct node *n, uint32_t count)
 {
     struct writer *writer = &n->request.writer;
 
+    ASSERT(n->view.role == RAFT_LEADER && n->applied_index >= n->view.term_start_index);
     ASSERT(count <= WRITER_BATCH_MAX);
     writer->batch =
         (struct db_batch){.term = n->view.hard.term, .writes = writer->writes, .count = count};
@@ -291,6 +296,7 @@ static bool next_installs(const struct list *queue)
 /* The end of a load replaces the pages that further writes would be based on. */
 static void install_propose(struct node *n)
 {
+    ASSERT(n->request.writer.state == WRITER_IDLE && !n->request.writer.needs_entry);
     list_push_front(&n->request.entry_queue, list_pop_front(&n->request.write_queue));
     request_write_propose(n, true);
     if (n->view.role == RAFT_LEADER)
@@ -369,6 +375,8 @@ static void start_next(struct node *n)
     bool requests = !list_empty(&n->request.write_queue);
     bool transactions = !list_empty(&n->request.holder.waiting);
 
+    ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
+    ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
     if (writer->state == WRITER_SERIES && may_make_entry(n))
         job_submit(n, false);
     else if (writer->state == WRITER_IDLE && n->request.holder.transaction)
@@ -417,6 +425,7 @@ void writer_on_step_down(struct node *n)
 {
     struct writer *writer = &n->request.writer;
 
+    ASSERT(n->view.role != RAFT_LEADER || n->phase != NODE_OPEN);
     job_interrupt(writer);
     writer->lost = true;
     n->request.space.repeats = false;

@@ -15,6 +15,7 @@ static const char unreachable_text[] = "the leader has lost contact with this no
 
 static const char *end_reason(const struct writer_holder *holder, uint64_t transaction)
 {
+    ASSERT(transaction != 0);
     for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
         if (holder->ended[i].transaction == transaction)
             return holder->ended[i].reason;
@@ -26,6 +27,7 @@ static void ending_set(struct node *n, const char *reason)
 {
     struct writer *writer = &n->request.writer;
 
+    ASSERT(n->request.holder.transaction != 0);
     ASSERT(reason && !n->request.holder.ending);
     n->request.holder.ending = reason;
     if (writer->state == WRITER_RUNNING && writer->count > 0)
@@ -88,6 +90,7 @@ void writer_holder_begin(struct node *n, uint64_t transaction)
 {
     struct writer_holder *holder = &n->request.holder;
 
+    ASSERT(transaction != 0 && n->view.role == RAFT_LEADER);
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
     holder->transaction = transaction;
     holder->began_ns = holder->idle_ns = env_now_ns(n->env);
@@ -125,6 +128,7 @@ void writer_holder_check(struct node *n)
 {
     struct writer_holder *holder = &n->request.holder;
 
+    ASSERT(holder->transaction != 0 || (!holder->ending && list_empty(&holder->steps)));
     if (holder->transaction == 0 || holder->ending ||
         (list_empty(&holder->waiting) && list_empty(&n->request.write_queue)))
         return;

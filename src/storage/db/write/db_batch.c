@@ -171,6 +171,7 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
     struct wire_cmd cmd;
     int rc = 0;
 
+    ASSERT(g->together == db_writer_in_transaction(&d->writer));
     *stopped = false;
     for (b->done = 0; b->done < g->count; b->done++) {
         struct db_write *req = &b->writes[b->done];
@@ -355,6 +356,7 @@ static int indexes_renew(struct db *d, struct err_text *why)
 /* Prepares the writer while it has no transaction. */
 static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *why)
 {
+    ASSERT(buf_len(&d->writer.keys) == 0 && d->writer.command_count == 0);
     if (d->writer.term == 0)
         db_writer_begin(d, b->term);
     ASSERT(d->writer.term == b->term);

@@ -34,6 +34,7 @@ static int frames_list(struct db_files *f, struct db_position base, struct db_ch
     uint32_t first = (uint32_t)(base.frames - f->wal.dropped) + 1;
     uint32_t count = (uint32_t)(tip.frames - base.frames);
 
+    ASSERT(f->wal.dropped <= base.frames && base.frames <= tip.frames);
     db_changed_reset(c);
     c->pages = count ? mem_alloc(count * sizeof(*c->pages)) : NULL;
     if (!c->pages)
@@ -153,6 +154,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
                                .commands = buf_slice(&writer->commands)};
     bool failed = false;
 
+    ASSERT(writer->changed.next == writer->changed.count);
     const bool has_no_rows = writer->of_program && writer->changed.differs;
     writer->state.last_index = DB_THIS_ENTRY;
     if (writer->changed.differs && !writer->maintenance) {
@@ -208,6 +210,7 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
     struct db_writer *writer = &d->writer;
     uint8_t flags = writer->next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
 
+    ASSERT(!db_writer_in_transaction(writer) && buf_len(out) == 0);
     ASSERT(writer->next_entry != DB_ENTRY_NONE);
     db_context_query(writer->wall_ns);
     db_exec_context()->writer = true;
@@ -235,5 +238,6 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
 
 uint64_t db_write_sum(const struct db *d)
 {
+    ASSERT(d->writer.term != 0);
     return d->writer.state.files[DB_SET_MAIN].sum;
 }

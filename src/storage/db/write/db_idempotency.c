@@ -26,6 +26,7 @@ int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
     struct db_writer *writer = &d->writer;
     int rc = db_idempotency_keys_open(&d->keys, &d->config);
 
+    ASSERT(writer->state.keys_index != DB_THIS_ENTRY);
     if (rc == 0)
         rc = db_idempotency_keys_find(&d->keys, key, writer->wall_ns, found, &writer->record.bytes);
     if (rc == 0 && found->index == writer->state.keys_number)
@@ -83,6 +84,7 @@ int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key
     uint64_t dropped = 0;
     int rc = db_idempotency_keys_dropped(&d->keys, &dropped);
 
+    ASSERT(!found->known && req->step == WIRE_STEP_COMMIT);
     req->aborted = true;
     req->keys_lost_index = found->index > dropped ? found->index : dropped;
     return rc;
@@ -94,6 +96,7 @@ static bool pending_next(struct slice *rest, struct db_key *seen, struct slice *
 {
     struct pending p;
 
+    ASSERT(rest->len == 0 || rest->len > sizeof(p));
     if (rest->len == 0)
         return false;
     memcpy(&p, rest->data, sizeof(p));

@@ -106,6 +106,7 @@ static int pages_append(struct db *d, const struct wire_pages_request *q, struct
     bool has_header = false;
     int rc = 0;
 
+    ASSERT(!db_writer_in_transaction(&d->writer));
     for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p);) {
         has_header |= p.number == 1;
         count += p.number <= base.page_count;
@@ -168,6 +169,7 @@ static bool is_tip(const struct db *d, const struct wire_version *v)
 {
     const struct db_replicated *tip = &d->writer.state;
 
+    ASSERT(tip->changed_index != DB_THIS_ENTRY);
     return tip->changed_index <= v->index && tip->files[DB_SET_MAIN].sum == v->sum &&
            tip->files[DB_SET_MAIN].page_count == v->page_count;
 }

@@ -38,6 +38,7 @@ int db_reindex(struct db *d, struct err_text *why)
     struct buf names;
     int rc = 0;
 
+    ASSERT(db_writer_is_idle(&d->writer));
     buf_init(&names, LIMIT_ENTRY_BYTES);
     d->writer.authorizer.mode = DB_AUTHORIZER_OFF;
     if (sqlite3_prepare_v2(d->writer.conn, DB_COMPUTED_INDEXES_SQL, -1, &find, NULL) == SQLITE_OK)

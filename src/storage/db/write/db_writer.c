@@ -131,6 +131,7 @@ void db_undo_save(struct db *d, struct db_undo *u)
 {
     bool failed;
 
+    ASSERT(!db_writer_in_transaction(&d->writer));
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         u->at[i] = db_wal_tip(db_files_of(d, i));
     u->state = d->writer.state;
@@ -144,6 +145,7 @@ void db_undo_restore(struct db *d, const struct db_undo *u)
     struct db_writer *writer = &d->writer;
     bool rewinds = db_roll_back(d) != 0 || (d->keys.conn && !sqlite3_get_autocommit(d->keys.conn));
 
+    ASSERT(db_wal_tip(&d->files).frames >= u->at[DB_SET_MAIN].frames);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         rewinds |= db_wal_tip(db_files_of(d, i)).frames != u->at[i].frames;
     if (rewinds || writer->authorizer.temporary ||
