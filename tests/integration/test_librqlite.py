@@ -166,6 +166,20 @@ def test_a_node_returns_to_a_copy_of_its_directory(cluster, other_program):
     assert value(db, "SELECT sum(n) FROM t") == 1
 
 
+def test_a_snapshot_that_begins_after_a_strong_read_survives_a_write(cluster):
+    """The entry of that read has the index that is the commit number of the write."""
+    nodes = cluster.three()
+    nodes[0].execute(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(50, 3000)}")
+    nodes[0].rows("SELECT 1", "strong")
+    readers = [connect(cluster, [node]) for node in nodes]
+    for db in readers:
+        db.executescript("BEGIN; SELECT * FROM sqlite_schema")
+    nodes[0].execute("UPDATE t SET n = 2")
+    wait_equal_bytes(nodes)
+    assert [value(db, "SELECT sum(n) FROM t") for db in readers] == [1275] * 3
+    assert [value(db.execute("COMMIT"), "SELECT sum(n) FROM t") for db in readers] == [100] * 3
+
+
 def test_a_snapshot_survives_a_smaller_file(cluster):
     nodes = cluster.three()
     connect(cluster, nodes).executescript(f"PRAGMA auto_vacuum=FULL; VACUUM; CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(50, 3000)}")

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from common import begin_transaction, check_everywhere, errors, failure_text, leader_first
-from harness import Writers, wait_leader
+from harness import Writers, eventually, wait_leader
 
 ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c) "
 SUMS = "SELECT (SELECT count(*) FROM other), count(*), sum(b), sum(a % 1000) FROM big INDEXED BY big_a"
@@ -65,6 +65,25 @@ def test_endless_write_is_canceled_when_its_client_or_node_leaves(cluster):
             # A stop waits 10 s for requests that are under way.
             assert round(node.terminate(60), 2) < 18, "seconds until the node has stopped"
             client.close()
+
+
+@pytest.mark.parametrize("busy", [False, True], ids=["idle", "beside_an_endless_write"])
+def test_a_dead_node_is_removed(cluster, busy):
+    members, leader = three_with_tables(cluster)
+    dead = next(m for m in members if m is not leader)
+    dead_id = dead.status("store.node_id")
+    dead.kill()
+    client = leader.client(60)
+    client.connect()
+    if busy:
+        client.connection.request("POST", "/db/execute", json.dumps([ENDLESS + "INSERT INTO big(a) SELECT max(i) FROM c"]))
+        eventually(lambda: "max(i)" in leader.request("GET", "/db/running").text, "the write runs")
+    start = time.monotonic()
+    assert leader.request("DELETE", "/remove", {"id": dead_id}).status == 200
+    print(f"removed in {time.monotonic() - start:.3f} s")
+    assert leader.rows("SELECT count(*) FROM big", "strong") == [[0]]
+    assert ("max(i)" in leader.request("GET", "/db/running").text) == busy
+    client.close()
 
 
 def fill(leader, first, rows, timeout_s):
