@@ -192,6 +192,10 @@ int node_create(struct env *e, const struct node_config *config,
 void node_destroy(struct node *n)
 {
     ASSERT(n->phase == NODE_STOPPED);
+    ASSERT(!n->upload);
+    ASSERT(n->membership.rpc_count == 0);
+    ASSERT(n->membership.address_check_count == 0);
+    ASSERT(!env_timer_armed(&n->replication.tick));
     message_send_fini(n);
     forwarded_reply_fini(n);
     writer_fini(n);
@@ -249,6 +253,10 @@ void node_check(const struct node *n)
     if (!n->replication.raft)
         return;
     raft_check(n->replication.raft);
+    ASSERT(!n->snapshot.receiver.active || n->snapshot.install.step == INSTALL_IDLE);
+    ASSERT(n->membership.joining == (n->cluster_id == 0));
+    ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
+    ASSERT(list_empty(&n->snapshot.senders) == (n->snapshot.sender_count == 0));
     ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
     ASSERT(n->applied_index <= n->request.apply.target);
     ASSERT(n->request.apply.target <= n->view.commit_index);

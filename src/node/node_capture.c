@@ -41,6 +41,7 @@ static int send_message(void *ctx, uint64_t to, const struct cdc_message *m)
     peer_conn c = peer_conns_to(n, to);
     uint8_t body[MESSAGE_BYTES] = {(uint8_t)m->kind};
 
+    ASSERT(to != n->id);
     put_u64(body + AT_WATERMARK, m->watermark);
     put_u64(body + AT_UNTIL, m->until);
     return peer_send(n->peers, c, WIRE_CDC, 0, slice_of(body, sizeof(body)));

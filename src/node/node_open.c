@@ -16,6 +16,7 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     struct node *n = ctx;
     struct wire_cmd cmd;
 
+    ASSERT(n->start.run_count == 0 || index > n->start.runs[n->start.run_count - 1].first_index);
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
@@ -84,6 +85,7 @@ static int bootstrap(struct node *n)
     struct buf b, await;
     uint32_t count = n->config.awaits_restore ? NODE_AWAIT_INDEX : 1;
 
+    ASSERT(n->cluster_id != 0);
     first_conf(n, &conf);
     ASSERT(conf_member_by_id(&conf, n->id) != NULL);
     buf_init(&b, LIMIT_ENTRY_BYTES);
@@ -119,6 +121,8 @@ static int open_snapshot(struct node *n)
     struct slice db_state;
     uint64_t conf_index;
 
+    ASSERT(n->lock);
+    ASSERT(n->replication.confs.count == 0);
     (void)snprintf(path, sizeof(path), "%s/snapshot", n->dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", n->dir);
     struct snapshot_place place = {
@@ -189,6 +193,7 @@ static int recover(struct node *n, const char *log_dir)
                                .last_index = n->start.recovered.last_index,
                                .hard = n->start.recovered.hard};
 
+    ASSERT(n->start.recovered.compacted_index == n->snapshot.stored.index);
     int rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
     if (rc)
         return rc;
@@ -223,6 +228,7 @@ static int open_log(struct node *n)
     char path[DB_PATH_MAX + 32];
     struct log_store_config config = {.dir = path, .spare_count = 2};
 
+    ASSERT(!n->lock);
     int rc = env_dir_create(n->env, n->dir);
     if (rc)
         return err_set(&n->start.why, rc, "cannot create %s: %s", n->dir, err_text_of(rc));
@@ -355,6 +361,7 @@ static int create_raft(struct node *n)
 static int start_running(struct node *n)
 {
     ASSERT(n->phase == NODE_OPENING && !n->replication.raft);
+    ASSERT(n->db || n->start.damage.text[0]);
     int rc = create_raft(n);
     if (rc)
         return rc;
@@ -384,6 +391,7 @@ static int start_running(struct node *n)
 static void open_ended(struct node *n, int rc)
 {
     ASSERT(n->start.busy);
+    ASSERT((rc == 0) == (n->phase == NODE_OPEN));
     mem_free(n->start.runs);
     n->start.runs = NULL;
     n->start.busy = false;
@@ -411,6 +419,7 @@ static void open_log_done(struct env_job *job)
         open_ended(n, n->start.rc ? n->start.rc : ERR_CANCELED);
         return;
     }
+    ASSERT(n->phase == NODE_OPENING);
     env_log(n->env, "store", "%d preexisting snapshots present", n->snapshot.stored.index ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
         env_warn(n->env, "store", "removed an incomplete write at the end of the log");

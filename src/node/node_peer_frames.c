@@ -15,6 +15,8 @@ static void adopt_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, membership.adopt_job);
 
+    ASSERT(n->cluster_id == 0);
+    ASSERT(n->membership.adopt_id != 0);
     if (n->membership.adopt_rc)
         env_halt(n->env, "the cluster's identity cannot be written to disk");
     n->cluster_id = n->membership.adopt_id;
@@ -52,6 +54,7 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
 {
     struct node *n = ctx;
 
+    ASSERT(!peer_conns_find(n, c));
     int rc = handshake_check(n, h);
     if (rc)
         return rc;
@@ -114,6 +117,7 @@ static void on_refused(void *ctx, raft_id member)
     struct raft_in in = {.kind = RAFT_IN_SUSPECT, .u.suspect = member};
     const struct wire_member *m = node_member(n, member);
 
+    ASSERT(member != n->id);
     n->counters.members_suspected++;
     raft_logging_line(
         n, NODE_RAFT_LOG_WARN,
@@ -182,6 +186,7 @@ static int incoming_visit(void *ctx, uint64_t index, const struct wire_entry *e)
     struct node *n = ctx;
     struct wire_cmd cmd;
 
+    ASSERT(n->replication.incoming.conf_count <= n->replication.incoming.count);
     (void)index;
     if (incoming_reserve(n))
         return ERR_NOMEM;
@@ -236,6 +241,7 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
 {
     struct raft_msg m;
 
+    ASSERT(n->cluster_id != 0);
     memset(&m, 0, sizeof(m));
     ASSERT(n->replication.incoming.count == 0);
     int rc = wire_raft_get(body, &m, incoming_visit, n);

@@ -28,6 +28,7 @@ static void close_log_run(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
     ASSERT(!n->db && !n->snapshot.stored.store);
+    ASSERT(!n->replication.log.busy);
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
     n->replication.log_store = NULL;
@@ -49,6 +50,8 @@ static void close_db_run(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
     ASSERT(!n->snapshot.stored.running);
+    ASSERT(n->request.readers_busy == 0);
+    ASSERT(n->request.backup_count == 0);
     if (n->snapshot.take.pinned)
         db_snapshot_end(n->snapshot.take.pinned, false);
     n->snapshot.take.pinned = NULL;
@@ -82,6 +85,7 @@ static void close_readers_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
+    ASSERT(n->stop.closing);
     n->stop.job.run = close_db_run;
     n->stop.job.done = close_db_done;
     env_job_submit(n->env, ENV_LANE_APPLY, &n->stop.job);
@@ -102,6 +106,8 @@ void node_stop_progress(struct node *n)
 static void peers_stopped(void *ctx)
 {
     struct node *n = ctx;
+    ASSERT(n->phase == NODE_STOPPING);
+    ASSERT(!n->stop.peers_done);
     n->stop.peers_done = true;
     node_stop_progress(n);
 }
@@ -115,6 +121,7 @@ static void fail_all(struct list *queue)
 
 static void stop_now(struct node *n)
 {
+    ASSERT(!n->stop.closing);
     n->phase = NODE_STOPPING;
     env_timer_disarm(&n->stop.timer);
     env_timer_disarm(&n->replication.tick);
@@ -173,6 +180,7 @@ static void stop_timer_fired(struct env_timer *t)
  * function may run inside a Raft step. */
 static void stop_next(struct node *n, void (*fired)(struct env_timer *t))
 {
+    ASSERT(n->phase == NODE_OPEN);
     env_timer_disarm(&n->stop.timer);
     env_timer_init(&n->stop.timer, n->env, fired, n);
     env_timer_arm(&n->stop.timer, 0);
@@ -211,6 +219,7 @@ static void stop_transferred(void *ctx, int rc, const char *why)
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)
 {
     ASSERT(n->phase == NODE_OPENING || n->phase == NODE_OPEN);
+    ASSERT(!n->stop.done);
     n->stop.done = stopped;
     n->stop.ctx = ctx;
     env_timer_init(&n->stop.timer, n->env, stop_snapshot, n);

@@ -27,6 +27,7 @@ static void upload_progress(struct node_upload *u);
 
 static void upload_notify(struct node_upload *u)
 {
+    ASSERT(u->over);
     if (u->notified)
         return;
     u->notified = true;
@@ -89,6 +90,7 @@ static void upload_free(struct node_upload *u)
 
     ASSERT(n->upload == u && !u->file);
     ASSERT(!u->job_out && u->in_flight == 0);
+    ASSERT(u->copy_ticket == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
     if (u->proposed && u->final_rc && wire_changed_nothing(u->outcome) && n->phase == NODE_OPEN)
@@ -122,6 +124,7 @@ static void job_done(struct env_job *job)
 static void job_submit(struct node_upload *u, enum env_lane lane, void (*run)(struct env_job *job))
 {
     ASSERT(!u->job_out);
+    ASSERT(u->state != UPLOAD_WAITING); /* the client may then append to `bytes` */
     u->job_out = true;
     u->rc = 0;
     u->why.text[0] = '\0';
@@ -166,6 +169,7 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
     struct slice error = a->rc ? slice_of(NULL, 0) : u->node->config.codec->error_of(a->body);
 
     ASSERT(u->in_flight > 0);
+    ASSERT(u->state == UPLOAD_SENDING || u->state == UPLOAD_INSTALLING);
     u->in_flight--;
     served_note(u, a);
     if (error.len > 0)
@@ -198,6 +202,9 @@ static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct
         .waits_while_connected = u->config.waits_while_connected,
     };
 
+    ASSERT(!u->over);
+    ASSERT(u->in_flight < LIMIT_LOAD_WINDOW);
+    ASSERT(u->checksum.bytes == u->sent);
     if (kind == WIRE_CMD_LOAD_INSTALL)
         r.f.timeout_ms += u->total / INSTALL_BYTES_PER_MS;
     buf_init(&payload, LIMIT_LOAD_CHUNK_BYTES + 1024);
@@ -246,6 +253,8 @@ static void upload_send(struct node_upload *u)
 {
     uint32_t window = u->sent <= u->node->config.load.chunk_bytes ? 1 : LIMIT_LOAD_WINDOW;
 
+    ASSERT(!u->job_out);
+    ASSERT(u->sent <= u->total);
     if (buf_len(&u->bytes) > 0 && u->in_flight < window && !is_ahead(u))
         chunk_send(u);
     if (u->over)
@@ -270,6 +279,8 @@ static void execute_start(struct node_upload *u)
 {
     const struct node *n = u->node;
 
+    ASSERT(u->is_text);
+    ASSERT(u->copy_ticket == 0);
     u->state = UPLOAD_EXECUTING;
     u->dump =
         (struct db_import_dump){.text_path = u->body_path,
@@ -286,6 +297,7 @@ static void copy_received(void *ctx, const struct node_answer *a)
 {
     struct node_upload *u = ctx;
 
+    ASSERT(u->state == UPLOAD_COPYING);
     if (!a->more)
         u->copy_ticket = 0;
     if (a->rc == 0 && !u->over) {
@@ -308,6 +320,7 @@ static void copy_start(struct node_upload *u)
                                    .timeout_ms = u->config.timeout_ms,
                                    .in_parts = true}};
 
+    ASSERT(u->state == UPLOAD_CHECKING);
     u->state = UPLOAD_COPYING;
     u->copy_index = u->node->applied_index ? u->node->applied_index : 1;
     buf_truncate(&u->bytes, 0);
@@ -338,6 +351,8 @@ static void snapshot_done(void *ctx, int rc, const char *why)
 {
     struct node_upload *u = ctx;
 
+    ASSERT(u->state == UPLOAD_SNAPSHOT);
+    ASSERT(u->in_flight == 1);
     u->in_flight--;
     if (rc != 0 && rc != ERR_EXISTS)
         env_warn(u->node->env, "snapshot", "after booting: %s",
@@ -349,6 +364,7 @@ static void snapshot_done(void *ctx, int rc, const char *why)
 static void upload_installed(struct node_upload *u)
 {
     ASSERT(u->in_flight == 0);
+    ASSERT(u->sent == u->total);
     if (u->state == UPLOAD_INSTALLING && u->file_facts.wal)
         env_log(u->node->env, "load",
                 "the loaded file was in WAL mode. If it had a -wal file, the rows in that file are "
@@ -369,6 +385,8 @@ static void upload_installed(struct node_upload *u)
 /* Waits for running jobs and pending proposals before the files are closed. */
 static void upload_end(struct node_upload *u)
 {
+    ASSERT(u->over);
+    ASSERT(u->state != UPLOAD_CLOSING);
     if (u->copy_ticket)
         node_abandon(u->node, u->copy_ticket);
     u->copy_ticket = 0;
@@ -380,6 +398,8 @@ static void upload_end(struct node_upload *u)
 
 static void upload_opened(struct node_upload *u)
 {
+    ASSERT(!u->last);
+    ASSERT(buf_len(&u->bytes) == 0);
     u->state = UPLOAD_WAITING;
     if (!u->notified)
         u->config.taken(u->config.ctx);
@@ -394,6 +414,8 @@ static bool may_have_data(const struct node *n)
 
 static void upload_checked(struct node_upload *u)
 {
+    ASSERT(!u->file);
+    ASSERT(!u->proposed); /* the file is checked before any of it enters the log */
     if (u->state == UPLOAD_CHECKING && u->is_text) {
         text_received(u);
         return;
@@ -463,6 +485,7 @@ static void upload_step(struct node_upload *u)
 
 static void upload_progress(struct node_upload *u)
 {
+    ASSERT(u->node->upload == u);
     if (u->state == UPLOAD_CLOSING)
         return;
     /* Otherwise done() of the job calls this function. */

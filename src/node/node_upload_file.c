@@ -72,6 +72,7 @@ void node_upload_open_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
+    ASSERT(!u->file);
     node_upload_remove_leftovers(u->node);
     u->rc =
         env_file_open(u->node->env, u->body_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &u->file);
@@ -88,6 +89,8 @@ static void file_append(struct node_upload *u, struct slice bytes)
 {
     bool announced = u->config.bytes && !u->gunzip && u->state == UPLOAD_WRITING;
 
+    ASSERT(u->written <= LIMIT_LOAD_BYTES);
+    ASSERT(u->space_checked <= u->written);
     if (bytes.len == 0)
         return;
     if (bytes.len > LIMIT_LOAD_BYTES - u->written)
@@ -157,6 +160,7 @@ void node_upload_check_run(struct env_job *job)
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
     const struct slice magic = slice_str("SQLite format");
 
+    ASSERT(u->last);
     file_read(u, 0, u->written < magic.len ? (size_t)u->written : magic.len);
     u->is_text = !slice_equal(buf_slice(&u->bytes), magic);
     u->pass_text = u->is_text && u->config.text && u->written <= u->node->config.load.text_bytes;
@@ -174,6 +178,7 @@ void node_upload_copy_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
+    ASSERT(u->copy_index > 0);
     if (!u->file)
         u->rc = env_file_open(u->node->env, u->pages_path, ENV_FILE_CREATE, &u->file);
     if (u->rc == 0)
@@ -184,6 +189,7 @@ void node_upload_execute_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
+    ASSERT(!u->pass_text);
     env_file_close(u->file);
     u->file = NULL;
     u->rc = space_check(u, 0);
@@ -200,6 +206,7 @@ void node_upload_rewrite_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
+    ASSERT(!u->is_text);
     u->rc = space_check(u, u->total);
     if (u->rc == 0)
         u->rc = db_import_rewrite(u->node->env, u->body_path, u->pages_path, &u->total, &u->why);
@@ -216,6 +223,7 @@ void node_upload_read_run(struct env_job *job)
     const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
 
     ASSERT(u->sent < u->total);
+    ASSERT(u->checksum.bytes == u->sent); /* each chunk is read once, in order */
     if (!u->file && (u->rc = env_file_open(u->node->env, path, 0, &u->file)) != 0)
         (void)err_set(&u->why, u->rc, "%s: %s", path, err_text_of(u->rc));
     if (u->rc == 0)

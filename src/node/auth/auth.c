@@ -74,6 +74,7 @@ static struct auth_digest pair_digest(const struct auth *a, const struct auth_re
 static void hash_fill(const struct auth *a, const struct auth_user *u, struct slice password,
                       const struct auth_digest *id, struct auth_hash *hash)
 {
+    ASSERT(password.len < sizeof(hash->password));
     memset(hash, 0, sizeof(*hash));
     memcpy(hash->id, id->bytes, sizeof(hash->id));
     hash->decoy = !u || !u->hashed;

@@ -23,6 +23,7 @@ static bool scheme_is(struct slice value, const char *scheme)
 static void pair_split(struct auth_basic *out, size_t len)
 {
     const char *colon = memchr(out->text, ':', len);
+    ASSERT(len <= sizeof(out->text));
     if (!colon || memchr(out->text, 0, len))
         return;
     size_t user_len = (size_t)(colon - out->text);

@@ -19,6 +19,7 @@ bool auth_cache_has(const struct auth_cache *c, const struct auth_digest *d)
 void auth_cache_put(struct auth_cache *c, const struct auth_digest *d)
 {
     size_t set = set_of(d);
+    ASSERT(c->next[set] == 0 || c->used[set] == AUTH_CACHE_WAYS);
     if (auth_cache_has(c, d))
         return;
     if (c->used[set] < AUTH_CACHE_WAYS) {

@@ -117,6 +117,8 @@ static bool is_signed(struct auth_jwt *j, struct slice token, size_t signed_len)
     const struct auth_digest digest = auth_digest_of(j->cache_key, token);
     uint8_t signature[AUTH_JWT_MAX];
 
+    ASSERT(signed_len < token.len);
+    ASSERT(j->key_count > 0);
     if (auth_cache_has(&j->signed_tokens, &digest))
         return true;
     if (decode(slice_of(token.data + signed_len + 1, token.len - signed_len - 1), signature) !=
@@ -138,6 +140,7 @@ static bool is_signed(struct auth_jwt *j, struct slice token, size_t signed_len)
 /* Returns a bit for the position of the name; 0: it is not in the list. name: may be NULL. */
 static uint32_t name_bit(const char *name, const char *const *names, size_t count)
 {
+    ASSERT(count <= 32);
     for (size_t i = 0; name && i < count; i++)
         if (strcmp(name, names[i]) == 0)
             return 1U << i;
@@ -273,6 +276,7 @@ uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s,
     for (const cJSON *claim = valid ? claims->child : NULL; claim; claim = claim->next)
         if (!cJSON_IsNull(claim))
             claim_apply(&v, claim, now_s);
+    ASSERT((v.perms & ~(uint32_t)PERMS_WRITE) == 0); /* claims only remove permissions */
     cJSON_Delete(header);
     cJSON_Delete(claims);
     *fault = v.expired                           ? AUTH_JWT_EXPIRED

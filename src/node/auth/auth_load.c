@@ -134,6 +134,7 @@ static int token_set(struct auth *a, struct auth_user *u, const cJSON *token, in
     const char *text = cJSON_IsString(token) ? token->valuestring : "";
     size_t len = strlen(text);
 
+    ASSERT(!u->has_token);
     if (len < AUTH_TOKEN_MIN || len > AUTH_PASSWORD_MAX || strspn(text, allowed) != len)
         REFUSE(why,
                "entry %d: token must be %d to %d letters, digits or characters of -._~+/=", number,
@@ -226,6 +227,7 @@ static bool only_blanks(struct slice json, const char *from)
 int auth_load(struct auth *a, struct slice json, struct err_text *why)
 {
     const char *end = NULL;
+    ASSERT(a->user_count == 0);
     if (json.len > AUTH_FILE_MAX)
         return err_set(why, ERR_TOO_BIG, "larger than %d bytes", AUTH_FILE_MAX);
     if (holds_nul(json))

@@ -55,6 +55,8 @@ struct auth_queue {
 static void stop_run(struct env_turn *t)
 {
     struct auth_queue *g = t->ctx;
+    ASSERT(!g->running);
+    ASSERT(g->check_count == 0);
     g->stopped(g->stopped_ctx);
 }
 
@@ -64,6 +66,9 @@ static void wait_delay(struct auth_queue *g, struct auth_queue_request *w,
                        enum auth_queue_result answer, uint64_t due_ns)
 {
     struct list *after = g->delayed.prev;
+    ASSERT(w->waiting);
+    ASSERT(answer != AUTH_QUEUE_YES);
+    ASSERT(due_ns > 0); /* 0 means undecided */
     w->answer = answer;
     w->due_ns = due_ns;
     while (after != &g->delayed &&
@@ -93,6 +98,7 @@ static void delay_over(struct env_timer *t)
         list_push_back(&due, list_pop_front(&g->delayed));
     for (struct list *l; (l = list_pop_front(&due));) {
         struct auth_queue_request *w = LIST_ENTRY(l, struct auth_queue_request, link);
+        ASSERT(w->waiting);
         w->waiting = false;
         w->done(w, w->answer);
     }
@@ -167,6 +173,7 @@ static void check_run(struct env_job *job)
 static void check_free(struct auth_queue_check *c)
 {
     ASSERT(list_empty(&c->waits));
+    ASSERT(c->auth_queue->check_count > 0);
     list_remove(&c->link);
     c->auth_queue->check_count--;
     mem_wipe(&c->hash, sizeof(c->hash));
@@ -193,6 +200,7 @@ static void check_done(struct env_job *job)
     uint64_t due_ns = !failed && !matched ? wrong_due(g, c->took_ns) : 0;
     bool later = due_ns > env_now_ns(g->env);
     struct list waits;
+    ASSERT(g->running);
     if (!failed)
         auth_hash_keep(g->auth, &c->hash);
     list_init(&waits);
@@ -209,6 +217,7 @@ static void check_done(struct env_job *job)
     auth_queue_next(g);
     for (struct list *l; (l = list_pop_front(&waits));) {
         struct auth_queue_request *w = LIST_ENTRY(l, struct auth_queue_request, link);
+        ASSERT(w->waiting);
         w->waiting = false;
         w->done(w, failed                  ? AUTH_QUEUE_FULL
                    : matched && w->granted ? AUTH_QUEUE_YES
@@ -267,6 +276,7 @@ static struct auth_queue_check *check_pick(const struct auth_queue *g, bool lowe
 static void auth_queue_next(struct auth_queue *g)
 {
     struct auth_queue_check *c;
+    ASSERT(list_empty(&g->checks) == (g->check_count == 0));
     while (!g->running) {
         bool oldest = g->begun_count % OLDEST_EVERY == OLDEST_EVERY - 1;
         c = check_pick(g, true, oldest);
@@ -327,6 +337,7 @@ static struct auth_queue_check *check_new(struct auth_queue *g, const struct aut
     list_init(&c->waits);
     list_push_back(&g->checks, &c->link);
     g->check_count++;
+    ASSERT(g->check_count <= LIMIT_AUTH_QUEUE_CHECKS);
     return c;
 }
 
@@ -388,6 +399,7 @@ void auth_queue_cancel(struct auth_queue_request *w)
 {
     if (!w->waiting)
         return;
+    ASSERT(!list_empty(&w->link));
     w->waiting = false;
     list_remove(&w->link);
 }

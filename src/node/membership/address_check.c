@@ -43,6 +43,7 @@ static void check_end(struct address_check *r, int rc)
 
     if (!done)
         return;
+    ASSERT(!list_empty(&r->link));
     r->done = NULL;
     list_remove(&r->link);
     env_timer_disarm(&r->timer);
@@ -80,6 +81,8 @@ static void check_closed(void *ctx)
     struct node *n = r->node;
 
     ASSERT(!r->done && n->membership.address_check_count > 0);
+    ASSERT(list_empty(&r->link));
+    ASSERT(!env_timer_armed(&r->timer));
     n->membership.address_check_count--;
     mem_free(r);
     n->events->job_ended(n);
@@ -128,6 +131,7 @@ int address_check(struct node *n, const char *addr, node_done_fn *done, void *ct
 
 void address_check_cancel_all(struct node *n)
 {
+    ASSERT(n->phase == NODE_STOPPING);
     while (!list_empty(&n->membership.address_checks))
         check_end(LIST_ENTRY(n->membership.address_checks.next, struct address_check, link),
                   ERR_CANCELED);

@@ -85,6 +85,8 @@ static void set_note(struct node *n, const struct wire_member *m)
     struct wire_conf *set = &n->membership.bootstrap.set;
     struct wire_member *known = set_find(set, m->id);
 
+    ASSERT(n->cluster_id == 0);
+    ASSERT(set->count <= n->config.bootstrap_expect);
     if (known) {
         *known = *m;
         return;
@@ -271,6 +273,7 @@ static void collect_end(struct node *n, int rc, const char *why)
 {
     node_done_fn *done = n->membership.bootstrap.done;
 
+    ASSERT(!env_timer_armed(&n->membership.bootstrap.timer));
     n->membership.bootstrap.done = NULL;
     done(n->membership.bootstrap.ctx, rc, why);
 }
@@ -312,6 +315,7 @@ static void collect_answered(void *ctx, int rc, const char *why)
     struct node *n = ctx;
     struct bootstrap_state *f = &n->membership.bootstrap;
 
+    ASSERT(f->done);
     if (rc == 0 && f->got_count < RAFT_NODES_MAX) {
         collect_got(f);
         return;
@@ -328,6 +332,7 @@ static void collect_next(struct node *n)
     const struct wire_member *m = collect_target(f);
     int rc = 0;
 
+    ASSERT(f->done);
     if (!set_complete(n) || !may_bootstrap(n)) {
         collect_end(n, ERR_BUSY, "another cluster was created");
         return;
@@ -361,6 +366,7 @@ int node_bootstrap_start(struct node *n, uint64_t timeout_ms, node_done_fn *done
         return ERR_NOT_READY;
     if (f->done || !set_complete(n))
         return ERR_BUSY;
+    ASSERT(!env_timer_armed(&f->timer));
     f->done = done;
     f->ctx = ctx;
     f->timeout_ms = timeout_ms;
@@ -391,6 +397,7 @@ static void push_fired(struct env_timer *t)
     struct node *n = t->ctx;
     struct raft_in in = {.kind = RAFT_IN_CAMPAIGN};
 
+    ASSERT(n->phase == NODE_OPEN);
     if (n->view.leader != 0 || n->membership.bootstrap.pushes++ == PUSH_COUNT)
         return;
     if (n->view.role != RAFT_CANDIDATE)
@@ -400,6 +407,8 @@ static void push_fired(struct env_timer *t)
 
 void bootstrap_start_election(struct node *n)
 {
+    ASSERT(n->cluster_id != 0);
+    ASSERT(n->membership.bootstrap.pushes == 0);
     env_timer_init(&n->membership.bootstrap.push, n->env, push_fired, n);
     env_timer_arm(&n->membership.bootstrap.push, 0);
 }

@@ -47,6 +47,7 @@ static void log_once(struct node *n, const char *text)
 
 static void conflict_end(struct node *n, const char *why)
 {
+    ASSERT(n->membership.conflict.kind != NODE_CONFLICT_NONE);
     n->membership.conflict.kind = NODE_CONFLICT_NONE;
     n->membership.conflict.text.text[0] = '\0';
     env_timer_disarm(&n->membership.conflict.timer);
@@ -76,6 +77,7 @@ static void conflict_begin(struct node *n)
 {
     struct cluster_conflict *c = &n->membership.conflict;
 
+    ASSERT(c->other_id != n->cluster_id);
     (void)err_set(&c->text, ERR_IDENTITY,
                   "this node (ID %.100s) belongs to cluster %016llx, but cluster %016llx has it as "
                   "a member; writes are refused here. To join that one: stop this node, delete its "
@@ -115,6 +117,7 @@ static void probe_answered(void *ctx, int rc, const char *why)
     struct node *n = ctx;
     struct cluster_conflict *c = &n->membership.conflict;
 
+    ASSERT(c->probing);
     (void)why;
     c->probing = false;
     if (rc == ERR_CANCELED)
@@ -139,6 +142,7 @@ static void probe(struct env_timer *t)
 
     if (n->phase != NODE_OPEN || n->membership.conflict.probing)
         return;
+    ASSERT(n->membership.conflict.other_id != 0);
     if (peer_rpc_dial(n, RPC_PROBE, n->membership.conflict.addr, PROBE_TIMEOUT_MS, probe_answered,
                       n))
         env_timer_arm(t, PROBE_MS * ENV_MS_NS);
@@ -302,6 +306,7 @@ static void removed(struct node *n, const char *addr)
 {
     struct cluster_conflict *c = &n->membership.conflict;
 
+    ASSERT(n->view.leader == 0);
     if (c->kind == NODE_CONFLICT_REMOVED || c->kind == NODE_CONFLICT_CLUSTER)
         return;
     c->kind = NODE_CONFLICT_REMOVED;
@@ -411,6 +416,7 @@ void cluster_conflict_stepped(struct node *n)
     struct cluster_conflict *c = &n->membership.conflict;
     uint64_t missing = n->view.hard.missing_index;
 
+    ASSERT((c->kind == NODE_CONFLICT_NONE) == (c->text.text[0] == '\0'));
     if (!missing && c->kind == NODE_CONFLICT_OLDER)
         conflict_end(n, "this node has all entries again that it had acknowledged");
     if (!missing || c->kind != NODE_CONFLICT_NONE)

@@ -6,6 +6,7 @@ static void transfer_end(struct node *n, int rc, const char *why)
     node_done_fn *done = n->membership.transfer.done;
     void *ctx = n->membership.transfer.ctx;
 
+    ASSERT(n->membership.transfer.active);
     n->membership.transfer.active = false;
     env_timer_disarm(&n->membership.transfer.timer);
     if (done)
@@ -59,6 +60,7 @@ int node_transfer(struct node *n, struct slice name, node_done_fn *done, void *c
     int rc = raft_driver_step(n, &in);
     if (rc)
         return rc;
+    ASSERT(!env_timer_armed(&n->membership.transfer.timer));
     n->membership.transfer.active = true;
     n->membership.transfer.done = done;
     n->membership.transfer.ctx = ctx;

@@ -15,6 +15,7 @@ enum { REPLY_WAIT_TIMEOUTS = 2 };
 static void change_answer(struct node *n, struct member_change *c, int rc, const char *text)
 {
     const struct wire_member *leader = node_member(n, n->view.leader);
+    ASSERT(!c->done || !c->conn);
     if (!text)
         text = rc ? err_text_of(rc) : "";
     list_remove(&c->link);
@@ -87,6 +88,9 @@ static const struct wire_member *find_addr(const struct wire_conf *conf, const c
 static void change_move(struct node *n, struct member_change *c, const struct wire_conf *conf,
                         enum member_change_step step)
 {
+    ASSERT(n->view.role == RAFT_LEADER);
+    ASSERT(n->membership.changes.next == &c->link); /* one change at a time */
+    ASSERT(step > c->step);
     int rc = change_propose(n, conf);
     /* Leadership ended in this step: all changes have been answered, and c is freed. */
     if (rc == 0 && n->view.role != RAFT_LEADER)
@@ -151,6 +155,8 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
 {
     struct wire_conf conf = *node_conf(n);
 
+    ASSERT(c->step == CHANGE_START);
+    ASSERT(!may_update || !c->is_remove);
     if (!m->voter || quorum_remains(n, c, m->id)) {
         conf_erase(&conf, m->id);
         memcpy(c->removed_name, m->name, sizeof(c->removed_name));
@@ -273,6 +279,7 @@ static void start_change(struct node *n, struct member_change *c)
 
 static void removed(struct node *n, struct member_change *c)
 {
+    ASSERT(c->step == CHANGE_REMOVING);
     env_log(n->env, "store", "node with ID %s, at %s, removed from the cluster", c->name, c->addr);
     change_answer(n, c, 0, NULL);
 }
@@ -290,6 +297,7 @@ static void stale_removed(struct node *n, struct member_change *c)
 
 static bool change_committed(const struct node *n, const struct member_change *c)
 {
+    ASSERT(c->conf_index > 0);
     return n->view.commit_index >= c->conf_index;
 }
 
@@ -319,6 +327,7 @@ static void promote(struct node *n, struct member_change *c)
 
 static void joined(struct node *n, struct member_change *c)
 {
+    ASSERT(c->step >= CHANGE_CATCHING_UP);
     n->counters.joins++;
     env_log(n->env, "store", "node with ID %s, at %s, joined successfully as %s", c->name, c->addr,
             c->voter ? "voter" : "non-voter");
@@ -375,6 +384,7 @@ static void catch_up_check(struct node *n, struct member_change *c)
 
 static void change_progress(struct node *n, struct member_change *c)
 {
+    ASSERT(!c->is_remove || c->step <= CHANGE_REMOVING);
     if (c->started_ms == 0) {
         c->started_ms = node_now_ms(n);
         c->catch_up_index = n->view.commit_index;
@@ -428,6 +438,7 @@ static void own_address_correct(struct node *n)
 void member_change_record_former(struct node *n, uint64_t last_index)
 {
     struct wire_conf conf = *node_conf(n);
+    ASSERT(node_former_is_pending(n));
     conf.former[0].last_index = last_index;
     (void)change_propose(n, &conf);
 }
@@ -485,6 +496,8 @@ static struct member_change *change_new(struct node *n, bool is_remove, struct s
 
 static void change_queue(struct node *n, struct member_change *c)
 {
+    ASSERT(list_empty(&c->link));
+    ASSERT(c->conf_index == 0);
     list_push_back(&n->membership.changes, &c->link);
     if (n->view.role != RAFT_LEADER) {
         change_answer(n, c, n->view.leader ? ERR_NOT_LEADER : ERR_NO_LEADER, NULL);

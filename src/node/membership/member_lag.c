@@ -17,6 +17,7 @@ void member_lag_check(struct node *n)
 
     if (n->view.role != RAFT_LEADER)
         return;
+    ASSERT(b->term <= now.term);
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
@@ -25,6 +26,8 @@ void member_lag_check(struct node *n)
         for (uint32_t k = 0; k < b->count && b->term == now.term; k++)
             if (b->followers[k].id == p->id)
                 *f = b->followers[k];
+        ASSERT(f->index <= n->view.commit_index);
+        ASSERT(f->had_all_ms <= f->at_ms);
         if (p->match < f->index)
             continue;
         f->had_all_ms = f->at_ms;

@@ -10,6 +10,7 @@ static void reaped(void *ctx, int rc, const char *why)
     struct member_reap *r = &n->membership.reap;
     const char *kind = r->replica ? "non-voting" : "voting";
 
+    ASSERT(r->active);
     r->active = false;
     if (rc == 0) {
         n->counters.members_reaped++;
@@ -29,6 +30,7 @@ static uint64_t no_contact_ms(const struct node *n, const struct raft_peer_view 
                          : n->membership.reap.leader_since_ms;
     uint64_t now = node_now_ms(n);
 
+    ASSERT(n->membership.reap.term == n->view.hard.term);
     return now > since ? now - since : 0;
 }
 
@@ -36,6 +38,8 @@ static bool reap(struct node *n, const struct raft_peer_view *p)
 {
     const struct wire_member *m = node_member(n, p->id);
 
+    ASSERT(!n->membership.reap.active);
+    ASSERT(p->id != n->id);
     if (!m || !member_change_allows_reaping(n, m->name))
         return false;
     uint64_t limit_ms = m->replica ? n->config.reap_replica_ms : n->config.reap_voter_ms;

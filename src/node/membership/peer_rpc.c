@@ -8,6 +8,8 @@ static void rpc_free(struct peer_rpc *a)
 {
     struct node *n = a->node;
 
+    ASSERT(n->membership.rpc_count > 0);
+    ASSERT(!list_empty(&a->link));
     env_timer_disarm(&a->timer);
     env_turn_cancel(&a->turn);
     list_remove(&a->link);
@@ -24,6 +26,7 @@ static void rpc_end(struct peer_rpc *a, int rc, const struct wire_meta *meta, co
     void *ctx = a->ctx;
     char text[WIRE_TEXT_MAX + 1];
 
+    ASSERT((a->kind == RPC_META) == (meta_done != NULL));
     (void)snprintf(text, sizeof(text), "%s", why ? why : rc ? err_text_of(rc) : "");
     rpc_free(a);
     if (meta_done)
@@ -84,6 +87,9 @@ static int rpc_send(struct peer_rpc *a, const struct node_member_request *reques
 {
     struct node *n = a->node;
 
+    ASSERT(a->stream == 0); /* a request is sent once on a connection */
+    ASSERT(a->conn != 0);
+    ASSERT((request != NULL) == (a->kind == RPC_REMOVE || a->kind == RPC_STEPDOWN));
     a->stream = peer_next_stream(n->peers);
     struct buf *out = peer_frame_begin(n->peers, a->conn, rpc_kinds[a->kind], a->stream);
     if (!out)
@@ -176,6 +182,7 @@ static void join_redirect(struct peer_rpc *a, const struct wire_answer *answer)
 {
     char addr[WIRE_ADDR_MAX + 1] = "";
 
+    ASSERT(a->own_conn);
     if (++a->hops > RPC_HOPS_MAX) {
         rpc_end(a, ERR_NOT_LEADER, NULL, "max redirects exceeded");
         return;
@@ -304,6 +311,7 @@ static void meta_self(struct env_turn *t)
     struct peer_rpc *a = t->ctx;
     struct wire_meta m;
 
+    ASSERT(a->member == a->node->id);
     a->node->counters.self_metas++;
     peer_rpc_fill_member_info(a->node, &m);
     rpc_end(a, 0, &m, NULL);
@@ -372,6 +380,7 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
  * removal succeeded. */
 static bool removes_its_leader(const struct node *n, const struct peer_rpc *a)
 {
+    ASSERT(!a->of_leader || a->kind == RPC_REMOVE);
     return a->of_leader && !conf_member_by_name(node_conf(n), slice_str(a->name));
 }
 
@@ -382,6 +391,7 @@ void peer_rpc_on_conf_committed(struct node *n)
         l = l->next;
         if (!a->sees_itself)
             continue;
+        ASSERT(a->conn == 0);
         bool gone = removes_its_leader(n, a);
         rpc_end(a, gone ? 0 : ERR_RESET, NULL, NULL);
         l = n->membership.rpcs.next; /* done() may have changed the list */
@@ -415,4 +425,5 @@ void peer_rpc_cancel_all(struct node *n)
     while (!list_empty(&n->membership.rpcs))
         rpc_end(LIST_ENTRY(n->membership.rpcs.next, struct peer_rpc, link), ERR_CANCELED, NULL,
                 "the node is stopping");
+    ASSERT(n->membership.rpc_count == 0);
 }

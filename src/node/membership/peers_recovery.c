@@ -70,6 +70,8 @@ static int forced_write(const struct peers_recovery *r)
     uint8_t head[FORCED_HEAD] = {0};
     struct buf b;
 
+    ASSERT(r->conf.cluster_id != 0);
+    ASSERT(conf_member_by_id(&r->conf, r->self));
     buf_init(&b, PEERS_BYTES_MAX);
     (void)buf_append(&b, head, sizeof(head));
     int rc = wire_conf_put(&b, &r->conf);
@@ -136,6 +138,7 @@ static void former_add(const struct peers_recovery *r, struct wire_conf *conf)
 {
     const struct wire_conf *old = conf_list_latest(r->confs);
 
+    ASSERT(r->cluster_id != 0);
     if (r->forced && r->conf.cluster_id == r->cluster_id && !cluster_has_conf(r, r->cluster_id))
         old = &r->conf;
     memset(conf->former, 0, sizeof(conf->former));
@@ -254,6 +257,7 @@ int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs
     struct conf_list kept = {.count = 0};
     bool held = false, foreign = false;
 
+    ASSERT(!r->forced || r->conf.cluster_id == r->cluster_id);
     for (uint32_t i = 0; i < confs->count; i++) {
         bool ours = confs->at[i].conf.cluster_id == r->cluster_id;
         bool in_snapshot = confs->at[i].index <= stored_index;

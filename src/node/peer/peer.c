@@ -14,6 +14,7 @@ static void turn_run(struct env_turn *t)
 
     for (size_t i = 0; i < s->line_count && s->lines[i]->number <= last; i++) {
         struct peer_conn_state *line = s->lines[i];
+        ASSERT(i == 0 || s->lines[i - 1]->number < line->number);
         int rc = peer_output_flush(line);
         if (rc)
             peer_conn_end(line, rc); /* line stays in the array until it is closed */
@@ -82,6 +83,7 @@ void peer_set_destroy(struct peer_set *s)
 {
     if (!s)
         return;
+    ASSERT(s->accepted_count == 0);
     ASSERT(s->line_count == 0 && s->turned_away == 0);
     env_turn_cancel(&s->turn);
     env_timer_disarm(&s->stop_timer);

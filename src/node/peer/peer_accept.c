@@ -52,6 +52,7 @@ static void turn_away(struct peer_set *s, struct env_stream *stream)
 static void accepted_closed(struct peer_conn_state *line)
 {
     ASSERT(line->set->accepted_count > 0);
+    ASSERT(!line->dialled);
     line->set->accepted_count--;
 }
 
@@ -79,6 +80,7 @@ static void accepted(void *ctx, struct env_stream *stream)
 {
     struct peer_set *s = ctx;
 
+    ASSERT(s->accepted_count <= s->line_count);
     silent_evict(s);
     if (s->accepted_count >= s->config.accepted_max ||
         peer_conn_accept(s, stream, accepted_closed)) {

@@ -57,6 +57,8 @@ static void line_closed(void *ctx)
     bool report = line->reported && !s->stopping, bye_received = line->bye_received;
 
     ASSERT(line->state == PEER_CLOSING);
+    ASSERT(!env_timer_armed(&line->timer));
+    ASSERT(!line->was_open || line->reported);
     line->stream = NULL;
     s->counters.lost += line->was_open;
     line->on_closed(line); /* may call refused(); the set still exists */
@@ -76,6 +78,8 @@ static void idle_check(struct peer_conn_state *line)
     uint64_t idle_ns = line->set->config.idle_timeout_ms * ENV_MS_NS;
     size_t pending = peer_output_pending(line);
 
+    ASSERT(line->was_open);
+    ASSERT(idle_ns > 0);
     if (pending < line->pending_seen) /* output makes progress */
         line->last_contact_ns = now;
     line->pending_seen = pending;
@@ -115,6 +119,7 @@ static void timer_fired(struct env_timer *t)
 
 static void handshake_begin(struct peer_conn_state *line)
 {
+    ASSERT(line->state == PEER_CONNECTING);
     line->state = PEER_HANDSHAKE;
     line->last_contact_ns = env_now_ns(line->set->env);
     env_timer_arm(&line->timer, line->set->config.hello_timeout_ms * ENV_MS_NS);
@@ -125,6 +130,8 @@ static void line_open(struct peer_conn_state *line)
 {
     struct peer_set *s = line->set;
 
+    ASSERT(line->state == PEER_HANDSHAKE);
+    ASSERT(line->protocol != 0);
     line->state = PEER_OPEN;
     line->opened_ns = env_now_ns(s->env);
     env_timer_disarm(&line->timer);
@@ -135,6 +142,8 @@ static void line_open(struct peer_conn_state *line)
 /* Wait until the other end has read the reason and closed the connection. */
 static void handshake_leave(struct peer_conn_state *line)
 {
+    ASSERT(!line->dialled);
+    ASSERT(!line->was_open);
     line->state = PEER_LEAVING;
     output_drop(line);
     env_timer_arm(&line->timer, PEER_LEAVING_MS * ENV_MS_NS);
@@ -255,7 +264,8 @@ static int frame_take(struct peer_conn_state *line, const struct wire_frame *f)
         return ERR_EOF;
     }
     if (line->state == PEER_LEAVING)
-        return 0; /* input is read only so that the BYE can arrive */
+        return 0;           /* input is read only so that the BYE can arrive */
+    ASSERT(line->was_open); /* no frame reaches the owner before the handshake */
     switch ((int)f->kind) {
     case WIRE_HELLO:
     case WIRE_CHALLENGE:
@@ -315,6 +325,7 @@ static int frames_take(struct peer_conn_state *line, struct slice bytes, size_t 
         rc = frame_get(line, rest, &frame, &len);
         if (rc)
             break;
+        ASSERT(len <= rest.len);
         *used += len;
         line->set->counters.frames_in++;
         line->set->counters.bytes_in += len;
@@ -331,6 +342,7 @@ static int frame_complete(struct peer_conn_state *line, struct slice bytes, size
 {
     size_t want = line->in_need - buf_len(&line->in), done;
 
+    ASSERT(line->in_need >= buf_len(&line->in));
     *used = want < bytes.len ? want : bytes.len;
     int rc = buf_append(&line->in, bytes.data, *used);
     if (!rc)
@@ -348,6 +360,7 @@ static void line_data(void *ctx, struct slice bytes)
     size_t used;
     int rc = 0;
 
+    ASSERT(line->state != PEER_CONNECTING);
     line->last_contact_ns = env_now_ns(line->set->env);
     line->data_received = true;
     while (rc == 0 && bytes.len > 0 && takes_input(line)) {
@@ -374,6 +387,7 @@ static void line_opened(void *ctx, int rc)
 
     if (line->state == PEER_CLOSING)
         return;
+    ASSERT(line->dialled);
     if (!rc)
         rc = line->set->config.secrets ? peer_secret_challenge(line) : peer_handshake_put(line);
     if (rc) {
@@ -422,8 +436,8 @@ static struct peer_conn_state *line_new(struct peer_set *s,
 int peer_conn_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms,
                    void (*on_closed)(struct peer_conn_state *), struct peer_conn_state **out)
 {
+    ASSERT(!s->stopping);
     struct peer_conn_state *line = line_new(s, on_closed);
-
     if (!line)
         return ERR_NOMEM;
     line->dialled = true;

@@ -69,6 +69,8 @@ static void target_conn_closed(struct peer_conn_state *line)
 
     if (!d)
         return; /* the member was removed */
+    ASSERT(d->line == line);
+    ASSERT(!env_timer_armed(&d->timer));
     bool refused = d->fresh_loss && !line->was_open && line->last_contact_ns == 0 &&
                    (line->end_rc == ERR_REFUSED || line->end_rc == ERR_RESET);
     uint64_t lived_ns = line->was_open ? env_now_ns(s->env) - line->opened_ns : 0;
@@ -105,6 +107,7 @@ static void target_timer_fired(struct env_timer *t)
     struct peer_target *d = t->ctx;
     struct peer_conn_state *line;
 
+    ASSERT(!d->line);
     if (peer_conn_dial(d->set, d->addr, d->set->config.dial_timeout_ms, target_conn_closed,
                        &line)) {
         target_failed(d);
@@ -121,6 +124,7 @@ static void target_timer_fired(struct env_timer *t)
 /* Remove a target. Its connection sends a BYE and closes without it. */
 static void target_release(struct peer_target *d)
 {
+    ASSERT(!d->line || d->line->target == d);
     env_timer_disarm(&d->timer);
     if (d->line) {
         d->line->target = NULL;
@@ -228,6 +232,7 @@ void peer_dial_stop(struct peer_set *s)
 static void non_member_closed(struct peer_conn_state *line)
 {
     ASSERT(line->dialled);
+    ASSERT(!line->target);
 }
 
 int peer_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms, peer_conn *out)

@@ -1,6 +1,7 @@
 /* peer_handshake.c — creates and validates WIRE_HELLO. An address may now belong to another node,
  * or a node may have lost its data directory. Then no Raft message may be exchanged. */
 #include "peer_int.h"
+#include <rq/util/assert.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 
@@ -37,6 +38,8 @@ int peer_handshake_put(struct peer_conn_state *line)
         .sqlite = slice_str(self->sqlite),
     };
 
+    ASSERT(!line->was_open);
+    ASSERT(line->challenged == (line->set->config.secrets != NULL));
     /* The frame begins with the low byte of its length. rqlite must not take that for a service:
      * it would interpret the rest of the frame, and can fail. */
     size_t low = wire_hello_bytes(&h) % 256;
@@ -119,6 +122,7 @@ int peer_handshake_check(const struct peer_conn_state *line, const struct wire_h
     const struct peer_self *self = &line->set->self;
     const struct peer_config *config = &line->set->config;
 
+    ASSERT(line->state == PEER_HANDSHAKE);
     *protocol = wire_protocol_common(config->protocol_min, config->protocol_max, h);
     if (*protocol == 0) {
         foreign_log(line->set, h);
@@ -139,6 +143,7 @@ int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wir
     struct err_text why = {""};
     struct wire_answer a = {.cluster_id = s->self.cluster_id, .leader_addr = slice_of(NULL, 0)};
 
+    ASSERT(line->out_ready == 0); /* this node's WIRE_HELLO is not sent */
     a.rc = s->events->refusing(s->ctx, rc, h, &why);
     a.text = slice_str(why.text);
     (void)wire_answer_put(peer_output_begin(line, WIRE_REFUSED, 0), &a);
@@ -155,6 +160,7 @@ int peer_handshake_deny(struct peer_conn_state *line)
                                           : "the connecting node lacks -node-secret-file";
     const struct wire_answer a = {.rc = ERR_DENIED, .text = slice_str(text)};
 
+    ASSERT(line->state == PEER_HANDSHAKE);
     env_log_limited(s->env, &s->denied_limit, ENV_LOG_WARN, "cluster",
                     "refusing a connection from %s: %s", env_stream_peer(line->stream), text);
     (void)wire_answer_put(peer_output_begin(line, WIRE_REFUSED, 0), &a);

@@ -13,6 +13,8 @@ size_t peer_output_pending(const struct peer_conn_state *line)
 
 struct buf *peer_output_begin(struct peer_conn_state *line, enum wire_kind kind, uint32_t stream)
 {
+    ASSERT(line->state != PEER_CLOSING);
+    ASSERT(line->out_ready <= buf_len(&line->out));
     buf_truncate(&line->out, line->out_ready);
     (void)wire_frame_begin(&line->out, kind, stream);
     return &line->out;
@@ -25,6 +27,7 @@ int peer_output_commit(struct peer_conn_state *line)
     if (rc)
         return rc;
     size_t len = buf_len(&line->out) - line->out_ready;
+    ASSERT(len >= WIRE_FRAME_HEADER);
     if (len > line->set->largest_frame)
         line->set->largest_frame = len;
     line->set->counters.bytes_out += len;

@@ -10,6 +10,7 @@
  * A proof is the HMAC-SHA256 (RFC 2104) of the sender's role, both challenges and the body before
  * the proof. So it cannot be replayed, reflected, or attached to another WIRE_HELLO. */
 #include "peer_int.h"
+#include <rq/util/assert.h>
 #include <rq/util/endian.h>
 
 #include <openssl/crypto.h>
@@ -43,6 +44,7 @@ int peer_secret_challenge(struct peer_conn_state *line)
 {
     uint8_t *own = line->challenges[line->dialled];
 
+    ASSERT(line->dialled != line->challenged); /* the dialling end begins */
     for (size_t at = 0; at < PEER_CHALLENGE_BYTES; at += sizeof(uint64_t))
         put_u64(own + at, env_random_u64(line->set->env));
     return peer_output_frame(line, WIRE_CHALLENGE, 0, slice_of(own, PEER_CHALLENGE_BYTES));
@@ -50,6 +52,7 @@ int peer_secret_challenge(struct peer_conn_state *line)
 
 int peer_secret_challenge_take(struct peer_conn_state *line, struct slice body)
 {
+    ASSERT(line->state == PEER_HANDSHAKE);
     if (line->challenged || body.len != PEER_CHALLENGE_BYTES)
         return ERR_PROTOCOL;
     memcpy(line->challenges[!line->dialled], body.data, body.len);
@@ -63,6 +66,7 @@ static bool proof_make(const struct peer_conn_state *line, const struct peer_sec
     uint8_t text[1 + sizeof(line->challenges) + PEER_HELLO_BYTES_MAX] = {of_dialling_end};
     const size_t head = 1 + sizeof(line->challenges);
 
+    ASSERT(line->challenged);
     if (body.len > PEER_HELLO_BYTES_MAX)
         return false;
     memcpy(text + 1, line->challenges, sizeof(line->challenges));

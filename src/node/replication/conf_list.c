@@ -45,6 +45,7 @@ const struct wire_member *conf_member_by_name(const struct wire_conf *c, struct 
 void conf_insert_member(struct wire_conf *conf, const struct wire_member *m)
 {
     ASSERT(conf->count < RAFT_NODES_MAX);
+    ASSERT(!conf_member_by_id(conf, m->id));
     uint32_t at = conf->count;
     while (at > 0 && conf->members[at - 1].id > m->id) {
         conf->members[at] = conf->members[at - 1];

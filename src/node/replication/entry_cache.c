@@ -61,6 +61,7 @@ static struct log_entry **cache_slot(const struct entry_cache *c, uint64_t index
 void entry_cache_reset(struct entry_cache *c, uint64_t next_index)
 {
     entry_cache_truncate(c, c->first);
+    ASSERT(c->bytes == 0);
     c->first = next_index;
     c->evicted_count = 0;
 }
@@ -72,6 +73,7 @@ void entry_cache_truncate(struct entry_cache *c, uint64_t index)
         entry_cache_reset(c, index);
     while (c->count && c->first + c->count > index) {
         struct log_entry *e = *cache_slot(c, c->first + c->count - 1);
+        ASSERT(c->bytes >= e->len);
         c->bytes -= e->len;
         c->count--;
         entry_cache_unref(e);
@@ -113,6 +115,7 @@ bool entry_cache_size(const struct entry_cache *c, uint64_t index, uint32_t *byt
 {
     const struct log_entry *e = entry_cache_get(c, index);
 
+    ASSERT(c->evicted_count <= ENTRIES_MAX);
     if (!e && (index >= c->first || c->first - index > c->evicted_count))
         return false;
     *bytes = e ? e->len : c->evicted_sizes[index % ENTRIES_MAX];
@@ -129,11 +132,13 @@ void entry_cache_evict(struct entry_cache *c, uint64_t keep_index, uint64_t repl
 {
     c->evictable_index = keep_index;
     while (c->first <= keep_index && cache_is_too_large(c, replicated_index)) {
+        ASSERT(c->count > 0);
         struct log_entry *e = *cache_slot(c, c->first);
         if (!c->evicted_sizes)
             c->evicted_sizes = mem_must_alloc(ENTRIES_MAX * sizeof(*c->evicted_sizes));
         c->evicted_sizes[c->first % ENTRIES_MAX] = e->len;
         c->evicted_count += c->evicted_count < ENTRIES_MAX;
+        ASSERT(c->bytes >= e->len);
         c->bytes -= e->len;
         c->first++;
         c->count--;

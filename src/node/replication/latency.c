@@ -9,6 +9,7 @@ void latency_on_commit(struct node *n, uint64_t index)
     struct latency_samples *c = &n->replication.latency;
     uint32_t at = (c->commit_head + c->commit_count) % NODE_COMMIT_SAMPLES;
 
+    ASSERT(c->commit_count == 0 || index >= c->commits[c->commit_head].index);
     if (c->commit_count == NODE_COMMIT_SAMPLES) {
         at = (at + NODE_COMMIT_SAMPLES - 1) % NODE_COMMIT_SAMPLES;
     } else {

@@ -41,6 +41,7 @@ static void load_done(struct env_job *job)
     struct log_reader *l = LIST_ENTRY(job, struct log_reader, job);
 
     ASSERT(l->busy);
+    ASSERT(l->count <= l->count_max);
     l->busy = false;
     if ((l->rc == ERR_IO || l->rc == ERR_CORRUPT) && !l->optional)
         env_halt(l->node->env, "the Raft log cannot be read back: stored data is damaged");
@@ -64,6 +65,7 @@ void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint
 
 void log_reader_free(struct log_reader *l)
 {
+    ASSERT(!l->busy);
     for (uint32_t i = 0; i < l->count; i++)
         entry_cache_unref(l->entries[i]);
     l->count = 0;

@@ -19,6 +19,7 @@ static void log_run(struct env_job *job)
     uint64_t began_ns = env_now_ns(n->env);
 
     ASSERT(n->replication.log_store);
+    ASSERT(l->run_range || l->run_count == 0);
     l->rc = 0;
     if (l->run_hard)
         l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
@@ -57,6 +58,7 @@ static void log_no_space(struct node *n)
 {
     struct log_writer *l = &n->replication.log;
 
+    ASSERT(!env_timer_armed(&l->retry));
     PROBE(LOG_FULL, true);
     if (!l->full)
         env_error(n->env, "store", "no space left for the log in %s: refusing writes", n->dir);
@@ -85,6 +87,7 @@ static void log_done(struct env_job *job)
     struct log_writer *l = &n->replication.log;
 
     ASSERT(l->busy);
+    ASSERT(l->run_seq <= l->seq_pending);
     l->busy = false;
     l->stat = l->run_stat;
     if (l->run_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS)
@@ -135,6 +138,7 @@ void log_writer_init(struct node *n)
 void log_writer_fini(struct node *n)
 {
     ASSERT(!n->replication.log.busy);
+    ASSERT(n->replication.log.run_count == 0);
     env_timer_disarm(&n->replication.log.retry);
     mem_free(n->replication.log.run_entries);
     mem_free(n->replication.log.run_refs);
@@ -143,6 +147,7 @@ void log_writer_fini(struct node *n)
 void log_writer_save_hard_state(struct node *n, const struct raft_hard *hard, uint64_t seq)
 {
     ASSERT(seq >= n->replication.log.seq_pending);
+    ASSERT(hard->term >= n->replication.log.hard.term);
     n->replication.log.hard = *hard;
     n->replication.log.hard_pending = true;
     n->replication.log.seq_pending = seq;
@@ -153,6 +158,7 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
     struct log_writer *l = &n->replication.log;
 
     ASSERT(first > 0 && seq >= l->seq_pending);
+    ASSERT(seq > l->seq_stored);
     if (!l->range_pending || first < l->range_first)
         l->range_first = first;
     l->range_pending = true;
@@ -161,6 +167,8 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
 
 void log_writer_reset(struct node *n, uint64_t index, uint64_t term)
 {
+    ASSERT(!n->replication.log.reset_pending);
+    ASSERT(term <= n->view.hard.term);
     n->replication.log.reset_pending = true;
     n->replication.log.reset_index = index;
     n->replication.log.reset_term = term;
@@ -198,6 +206,7 @@ static bool log_has_work(const struct log_writer *l)
 
 static void log_reserve(struct log_writer *l, uint32_t count)
 {
+    ASSERT(l->run_count == 0); /* the arrays hold no references */
     if (count <= l->run_cap)
         return;
     uint32_t cap = l->run_cap ? l->run_cap : 256;

@@ -29,9 +29,11 @@ static peer_conn conn_for(struct node *n, const struct raft_msg *m)
 static void send_encoded(struct node *n, const struct raft_msg *m, const struct wire_entry *entries)
 {
     peer_conn c = conn_for(n, m);
+
+    ASSERT(m->from == n->id);
+    ASSERT(m->to != n->id);
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_RAFT, 0);
     struct raft_msg sent = *m;
-
     if (!out)
         return;
     const struct peer_conns_entry *to = peer_conns_find(n, c);
@@ -46,6 +48,8 @@ static void send_append(struct node *n, const struct raft_msg *m, struct log_ent
 {
     struct wire_entry small[64], *wire = small;
 
+    ASSERT(m->kind == RAFT_MSG_APPEND_REQ);
+    ASSERT(append_current(n, m));
     if (m->span.count > 64)
         wire = mem_must_alloc(m->span.count * sizeof(*wire));
     for (uint32_t i = 0; i < m->span.count; i++)
@@ -60,6 +64,7 @@ static bool send_from_cache(struct node *n, const struct raft_msg *m)
 {
     struct log_entry *small[64], **entries = small;
 
+    ASSERT(m->span.count > 0);
     if (!entry_cache_get(&n->replication.cache, m->span.first) ||
         !entry_cache_get(&n->replication.cache, m->span.first + m->span.count - 1))
         return false;
@@ -85,6 +90,7 @@ static void link_progress(struct node *n, struct member_link *k)
 {
     while (k->count && !k->load.busy) {
         struct raft_msg *m = &k->queue[k->head];
+        ASSERT(m->to == k->id);
         if (append_current(n, m) && !send_from_cache(n, m)) {
             k->load.ctx = k;
             log_reader_start(&k->load, n, m->span.first, m->span.count, SIZE_MAX);
@@ -100,6 +106,7 @@ static void link_loaded(struct log_reader *l)
     struct node *n = l->node;
     struct member_link *k = l->ctx;
 
+    ASSERT(l == &k->load);
     if (k->count) {
         struct raft_msg *m = &k->queue[k->head];
         bool same = l->rc == 0 && append_current(n, m) && l->first == m->span.first &&
@@ -193,6 +200,7 @@ void message_send_fini(struct node *n)
 
 void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t seq)
 {
+    ASSERT(seq >= n->replication.log.seq_stored);
     if (n->replication.deferred_count == n->replication.deferred_cap) {
         uint32_t cap = n->replication.deferred_cap ? n->replication.deferred_cap * 2 : 64;
         struct deferred_message *grown = mem_must_alloc(cap * sizeof(*grown));
@@ -219,6 +227,7 @@ void message_send_release_deferred(struct node *n)
 {
     while (n->replication.deferred_count) {
         struct deferred_message *h = &n->replication.deferred[n->replication.deferred_head];
+        ASSERT(h->seq <= n->replication.log.seq_pending);
         if (h->seq > n->replication.log.seq_stored)
             return;
         struct raft_msg m = h->msg;

@@ -58,5 +58,6 @@ void peer_conns_publish_self(struct node *n)
         .version = n->version,
         .sqlite = sqlite_build(n),
     };
+    ASSERT(n->store_id != 0);
     peer_self_set(n->peers, &self);
 }

@@ -45,6 +45,7 @@ static void process_append(struct node *n, const struct raft_out *out)
         n->replication.start_index = first - 1;
     entry_cache_truncate(&n->replication.cache, first);
     conf_list_truncate(&n->replication.confs, first);
+    ASSERT(n->replication.cache.first + n->replication.cache.count == first);
     if (!out->append_from_msg && out->append_kind == RAFT_ENTRY_NORMAL) {
         n->events->appended(n, first, out->append.count);
     } else {
@@ -57,6 +58,7 @@ static void process_append(struct node *n, const struct raft_out *out)
             entry_cache_unref(e);
         }
     }
+    ASSERT(n->replication.cache.first + n->replication.cache.count == first + out->append.count);
     log_writer_append_from(n, first, out->seq);
 }
 
@@ -75,6 +77,8 @@ static void process_outputs(struct node *n, const struct raft_out *out)
                                              n->view.conf_index};
 
     raft_view_get(n->replication.raft, &n->view);
+    ASSERT(n->view.hard.term >= was.term);
+    ASSERT(n->view.role != RAFT_LEADER || n->view.leader == n->id);
     n->counters.leader_changes += n->view.leader != was.leader;
     if (out->hard) /* field 1 */
         log_writer_save_hard_state(n, out->hard, out->seq);
@@ -121,6 +125,7 @@ static void tick_fired(struct env_timer *t)
     struct node *n = t->ctx;
     struct raft_in in = {.kind = RAFT_IN_TICK};
 
+    ASSERT(n->phase == NODE_OPEN);
     int rc = raft_driver_step(n, &in);
     ASSERT(rc == 0);
     n->events->tick(n);
@@ -128,6 +133,7 @@ static void tick_fired(struct env_timer *t)
 
 void raft_driver_start(struct node *n)
 {
+    ASSERT(n->replication.log.seq_pending == 0);
     env_timer_init(&n->replication.tick, n->env, tick_fired, n);
     raft_view_get(n->replication.raft, &n->view);
     bool alone = n->view.am_voter && n->view.conf->count == 1;

@@ -6,6 +6,7 @@ enum database_access access_state(const struct node *n)
 {
     bool installing = n->snapshot.install.step != INSTALL_IDLE;
 
+    ASSERT(!n->snapshot.repair.exclusive || n->snapshot.repair.active);
     if (n->snapshot.repair.exclusive)
         return installing ? ACCESS_REPAIR_INSTALLING : ACCESS_REPAIRING;
     if (installing)

@@ -23,6 +23,7 @@ void io_throttle_measured(struct io_throttle *p, uint64_t took_ns)
 {
     uint64_t bytes = p->chunk_bytes;
 
+    ASSERT(p->task->queued); /* only the task's lane writes these fields */
     if (took_ns > CHUNK_TARGET_NS)
         bytes /= 2;
     else if (took_ns < CHUNK_TARGET_NS / 2)
@@ -45,6 +46,8 @@ void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct sn
 {
     uint64_t pause_ns = hurry ? 0 : p->pause_ns;
 
+    ASSERT(!p->task->queued);
+    ASSERT(!env_timer_armed(&p->timer));
     p->run = run;
     p->done = done;
     p->pause_ns = 0; /* after the task was submitted, its lane may write this field */

@@ -8,6 +8,7 @@ static uint64_t trailing_start(const struct node *n, uint64_t stored_index, uint
     const struct log_store_stat *s = &n->replication.log.stat;
     uint64_t keep = n->config.snapshot.trailing, bytes = 0;
     uint64_t index = stored_index > keep ? stored_index - keep : 0;
+    ASSERT(s->first_index <= s->last_index + 1);
     uint64_t average = s->disk_bytes / (s->last_index - s->first_index + 2);
 
     for (uint64_t i = stored_index; i > index; i--) {

@@ -21,6 +21,7 @@ enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000, TRANSFER_PAUSE_MS = 10000 };
 
 static void step_set(struct node *n, enum replace_step step)
 {
+    ASSERT((step == REPLACE_WAIT_READERS) == (n->snapshot.replace.step == REPLACE_IDLE));
     n->snapshot.replace.step = step;
     access_state_update(n);
 }
@@ -84,6 +85,7 @@ static void replaced(struct snapshot_task *t)
         return;
     }
     if (r->done) {
+        ASSERT(r->index > n->snapshot.stored.index);
         n->snapshot.stored.index = r->index;
         n->snapshot.stored.term = r->term;
         n->db_settings = r->settings;
@@ -114,6 +116,7 @@ static void readers_closed(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
+    ASSERT(n->snapshot.replace.step == REPLACE_APPLY);
     if (!given_back(n, "the entry was not applied here yet"))
         snapshot_tasks_submit(n, t, ENV_LANE_APPLY, replace_run, replaced);
 }
@@ -136,6 +139,9 @@ static void stall(struct node *n)
     const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : n->snapshot.take.obstacle.text;
     struct err_text why;
 
+    ASSERT(r->step != REPLACE_STALLED);
+    ASSERT(n->phase == NODE_OPEN);
+    ASSERT(!r->task.queued);
     (void)err_set(&r->stall, ERR_NOT_READY,
                   "writes are refused until a load has been applied, which needs a snapshot: %s",
                   obstacle);
@@ -205,6 +211,7 @@ void main_file_replace_progress(struct node *n)
         return;
     }
     step_set(n, REPLACE_APPLY);
+    ASSERT(n->request.apply.count > 0);
     r->index = n->request.apply.entries[0].index;
     r->term = n->request.apply.entries[0].term;
     snapshot_tasks_submit(n, &r->task, ENV_LANE_READ, readers_close, readers_closed);
@@ -239,6 +246,7 @@ void main_file_replace_stop(struct node *n)
     /* The task will not be started any more. */
     bool waits = r->task.queued && n->snapshot.stored.running != &r->task;
 
+    ASSERT(n->phase == NODE_STOPPING);
     env_timer_disarm(&r->timer);
     if (waits) {
         list_remove(&r->task.link);

@@ -48,6 +48,9 @@ static void part_end(struct node_export *x, int rc)
     struct node_export_part part = x->part;
     struct buf bytes = x->bytes;
 
+    ASSERT(!x->reader.busy);
+    ASSERT(!x->task.queued);
+    ASSERT(x->reader.count == 0);
     buf_init(&x->bytes, 0);
     x->done = NULL;
     part.rc = rc ? rc : bytes.failed;
@@ -64,6 +67,7 @@ static void entry_put(struct node_export *x, uint64_t index, const struct log_en
     const struct slice payload = slice_of(e->payload, e->len);
     uint8_t head[NODE_EXPORT_ENTRY_HEAD];
 
+    ASSERT(x->part.index == 0 || index == x->part.index + 1);
     put_u64(head, index);
     put_u64(head + 8, e->term);
     put_u32(head + 16, e->kind);
@@ -174,6 +178,7 @@ static void chunk_done(struct snapshot_task *t)
     struct node_export *x = &n->snapshot.exported;
     int64_t now_ns = env_wall_ns(n->env), entry_ns = n->request.apply.state.entry_wall_ns;
 
+    ASSERT(!x->part.last || !x->send);
     if (t->rc == ERR_CORRUPT && n->phase == NODE_OPEN)
         repair_on_damage(n, t->why.text);
     x->part.wall_ns = now_ns > entry_ns ? now_ns : entry_ns;

@@ -55,6 +55,7 @@ static void tried(struct env_timer *timer)
     uint32_t slower = n->snapshot.repair.tries < 6 ? n->snapshot.repair.tries : 6;
 
     ASSERT(n->snapshot.repair.active);
+    ASSERT(n->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     if (!n->snapshot.repair.exclusive) {
         n->snapshot.repair.tries++;
@@ -75,6 +76,8 @@ static void repair_begin(struct node *n, bool exclusive, const char *text)
     struct repair *r = &n->snapshot.repair;
 
     ASSERT(n->phase == NODE_OPEN);
+    ASSERT(exclusive || !n->config.db.on_disk);
+    ASSERT(!exclusive || repair_possible(n));
     if (r->active && (r->exclusive || !exclusive))
         return;
     r->active = true;

@@ -40,6 +40,7 @@ static void scrubbed(struct snapshot_task *t)
     uint64_t next_ns =
         (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) * ENV_MS_NS;
 
+    ASSERT(!env_timer_armed(&s->timer));
     if (n->phase != NODE_OPEN)
         return;
     if (t->rc == ERR_CORRUPT) {
@@ -65,6 +66,7 @@ static void scrub_due(struct env_timer *timer)
     struct scrub *s = timer->ctx;
     struct node *n = s->task.node;
 
+    ASSERT(!s->task.queued);
     if (n->phase != NODE_OPEN)
         return;
     if (n->snapshot.repair.active || !database_access_allows(n, USE_SCRUB))
@@ -77,6 +79,7 @@ void scrub_start(struct node *n)
 {
     struct scrub *s = &n->snapshot.scrub;
 
+    ASSERT(!s->task.node);
     s->task.node = n;
     s->set = SNAPSHOT_MAIN;
     s->number = 1;

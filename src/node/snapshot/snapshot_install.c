@@ -13,6 +13,7 @@ enum { READS_TIMEOUT_MS = 2000 };
 
 static void step_set(struct node *n, enum install_step step)
 {
+    ASSERT((step == INSTALL_WAIT) == (n->snapshot.install.step == INSTALL_IDLE));
     n->snapshot.install.step = step;
     access_state_update(n);
 }
@@ -20,6 +21,7 @@ static void step_set(struct node *n, enum install_step step)
 static void install_over(struct node *n)
 {
     ASSERT(n->snapshot.install.step != INSTALL_IDLE && !n->snapshot.install.receive);
+    ASSERT(!n->snapshot.install.task.queued);
     env_timer_disarm(&n->snapshot.install.timeout);
     step_set(n, INSTALL_IDLE);
     log_apply_start_next(n);
@@ -38,6 +40,7 @@ static void notify_raft(struct node *n)
 
     ASSERT(x->step == INSTALL_SWITCH || x->step == INSTALL_RESET_LOG);
     ASSERT(!n->request.apply.busy);
+    ASSERT(!x->receive);
     uint64_t before = n->applied_index;
     wire_conf_to_raft(&x->conf, n->id, n->store_id, &conf);
     in.u.snapshot.conf = &conf;
@@ -94,6 +97,7 @@ static void drop_run(struct snapshot_task *t)
 
 static void dropped(struct snapshot_task *t)
 {
+    ASSERT(t->node->snapshot.install.step == INSTALL_SWITCH);
     install_over(t->node);
 }
 
@@ -151,6 +155,7 @@ static void switch_run(struct snapshot_task *t)
 
 static void readers_closed(struct snapshot_task *t)
 {
+    ASSERT(t->node->snapshot.install.step == INSTALL_SWITCH);
     snapshot_tasks_submit(t->node, t, ENV_LANE_APPLY, switch_run, switched);
 }
 
@@ -179,6 +184,7 @@ void snapshot_install_progress(struct node *n)
         n->request.writer.state == WRITER_RUNNING || n->request.readers_busy ||
         n->request.backup_count || (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
+    ASSERT(x->receive);
     step_set(n, INSTALL_SWITCH);
     PROBE(INSTALL_TOO_LATE, late);
     if (early && !late)
@@ -213,6 +219,8 @@ void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
     struct slice db_state;
 
     ASSERT(x->step == INSTALL_IDLE && !x->task.queued);
+    ASSERT(!x->receive);
+    ASSERT(!n->snapshot.receiver.active);
     step_set(n, INSTALL_WAIT);
     x->receive = receive;
     x->index = m->index;

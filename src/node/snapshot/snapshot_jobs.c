@@ -6,8 +6,9 @@
 static int chunk_flush(struct snapshot_take *c, uint64_t started_ns)
 {
     struct node *n = c->task.node;
-    int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.store);
 
+    ASSERT(c->step == SNAPSHOT_WRITE || c->step == SNAPSHOT_COPY);
+    int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.store);
     io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
     return rc;
 }
@@ -72,6 +73,7 @@ static int write_journal(struct snapshot_take *c)
         .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.stored.state)};
 
     ASSERT(c->journal < JOURNAL_SEALED);
+    ASSERT(m->index == c->index);
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         known[i] = c->rewrite_all ? 0 : now->set[i].page_count;
         next.set[i].page_bytes = m->page_bytes[i];
@@ -98,6 +100,7 @@ static int copy_chunk(struct snapshot_take *c)
     bool complete = false;
 
     ASSERT(c->journal == JOURNAL_SEALED);
+    ASSERT((c->pinned != NULL) == n->live);
     int rc = snapshot_update_write(n->snapshot.stored.store, bytes, &complete);
     if (complete)
         c->journal = JOURNAL_COPIED;
@@ -123,8 +126,10 @@ static int finish(struct node *n)
 {
     bool complete = false;
 
+    ASSERT(n->snapshot.take.journal == JOURNAL_COPIED);
     int rc = snapshot_update_apply(n->snapshot.stored.store, UINT64_MAX, &complete);
     ASSERT(rc || complete);
+    ASSERT(rc || snapshot_store_now(n->snapshot.stored.store)->index == n->snapshot.take.index);
     return rc;
 }
 
@@ -135,6 +140,7 @@ static int pin(struct snapshot_take *c)
     const struct db_capture_sink *sink = n->config.db.capture;
 
     ASSERT(n->db && !c->pinned);
+    ASSERT(c->journal == JOURNAL_NONE);
     int rc = db_snapshot_begin(n->db, &c->pinned, &c->task.why);
     if (rc || !sink)
         return rc;

@@ -53,6 +53,7 @@ static bool waits_for_receiver(struct node *n)
 
     if (p->late_receiver == 0)
         return false;
+    ASSERT(p->late_receiver != n->id);
     raft_view_get(n->replication.raft, &n->view);
     if (!snapshot_send_is_active(n, p->late_receiver) &&
         !member_is_catching_up(n, p->late_receiver, n->snapshot.stored.index)) {
@@ -154,6 +155,7 @@ void snapshot_policy_reclaim(struct node *n)
 bool snapshot_policy_final(struct node *n, void (*done)(void *ctx, int rc, const char *why),
                            void *ctx)
 {
+    ASSERT(!n->snapshot.take.final);
     n->snapshot.take.final = true;
     return n->request.apply.state.bytes_since_snapshot > 0 &&
            n->snapshot.replace.step == REPLACE_IDLE &&

@@ -40,6 +40,8 @@ static void dropped(struct snapshot_task *t)
 
 static void receiver_drop(struct node *n)
 {
+    ASSERT(n->snapshot.receiver.over);
+    ASSERT(n->snapshot.receiver.conn == 0);
     snapshot_tasks_submit(n, &n->snapshot.receiver.task, ENV_LANE_READ, drop_run, dropped);
 }
 
@@ -63,13 +65,15 @@ static void receiver_end(struct node *n, const char *why)
 static void request_send(struct node *n)
 {
     struct snapshot_receiver *f = &n->snapshot.receiver;
+
+    ASSERT(f->connected);
+    ASSERT(!f->over);
     struct buf *out = peer_frame_begin(n->peers, f->conn, WIRE_SNAPSHOT_REQ, f->stream);
     struct wire_snapshot_req q = {.transfer = f->transfer,
                                   .index = f->index,
                                   .next = f->next,
                                   .window = NODE_SNAPSHOT_WINDOW,
                                   .zstd = true};
-
     if (!out)
         return; /* the lost connection, or the timer, is handled elsewhere */
     (void)wire_snapshot_req_put(out, &q);
@@ -83,6 +87,7 @@ static void chunk_run(struct snapshot_task *t)
     struct slice chunk = buf_slice(&c->bytes);
     uint64_t began_ns = env_now_ns(t->node->env);
 
+    ASSERT(!f->complete);
     if (!f->receive)
         t->rc = snapshot_sink_begin(t->node->snapshot.stored.store, &f->receive);
     if (t->rc == 0 && c->packed) {
@@ -107,6 +112,7 @@ static void chunk_take(struct node *n)
 {
     struct snapshot_receiver *f = &n->snapshot.receiver;
 
+    ASSERT(f->arrived - f->next <= NODE_SNAPSHOT_WINDOW);
     if (!f->task.queued && !env_timer_armed(&f->throttle.timer) && f->next < f->arrived)
         io_throttle_submit(&f->throttle, false, chunk_run, chunk_done);
 }
@@ -117,6 +123,7 @@ static void receiver_complete(struct node *n)
     struct snapshot_sink *receive = f->receive;
 
     ASSERT(f->complete && receive);
+    ASSERT(!env_timer_armed(&f->throttle.timer));
     env_timer_disarm(&f->timer);
     disconnect(n);
     f->receive = NULL;
@@ -129,6 +136,7 @@ static void chunk_done(struct snapshot_task *t)
     struct snapshot_receiver *f = receiver_of(t);
     struct node *n = t->node;
 
+    ASSERT(f->active);
     if (n->phase != NODE_OPEN)
         return;
     if (f->over) {
@@ -140,6 +148,7 @@ static void chunk_done(struct snapshot_task *t)
         return;
     }
     PROBE(CHUNK_STORED, !f->complete);
+    ASSERT(f->next < f->arrived);
     f->next++;
     f->contact_ns = env_now_ns(n->env);
     if (f->connected)
@@ -217,6 +226,7 @@ void snapshot_receive_on_connect(struct node *n, peer_conn c)
 
     if (!f->active || f->over || c != f->conn)
         return;
+    ASSERT(!f->connected);
     f->connected = true;
     if (peer_conns_find(n, c)->id != f->from) {
         receiver_end(n, "another node answers at the lender's address");
@@ -277,6 +287,9 @@ void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
         return;
     env_log(n->env, "snapshot", "requesting a snapshot of index %llu or later",
             (unsigned long long)index);
+    ASSERT(from != n->id);
+    ASSERT(!f->task.queued);
+    ASSERT(!f->receive);
     f->active = true;
     f->complete = f->over = false;
     f->from = from;
@@ -325,6 +338,8 @@ void snapshot_receive_close(struct node *n)
 
 void snapshot_receive_fini(struct node *n)
 {
+    ASSERT(!n->snapshot.receiver.receive);
+    ASSERT(!env_timer_armed(&n->snapshot.receiver.timer));
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&n->snapshot.receiver.ring[i].bytes);
     buf_fini(&n->snapshot.receiver.raw);

@@ -49,6 +49,8 @@ static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *l, uint32_t 
 
 static void sender_free(struct snapshot_sender *l)
 {
+    ASSERT(!l->send);
+    ASSERT(l->task.node->snapshot.sender_count > 0);
     env_timer_disarm(&l->timeout);
     env_timer_disarm(&l->pause);
     list_remove(&l->link);
@@ -67,6 +69,7 @@ static void sender_end_run(struct snapshot_task *t)
 
 static void sender_end_done(struct snapshot_task *t)
 {
+    ASSERT(sender_of(t)->over);
     sender_free(sender_of(t));
 }
 
@@ -100,6 +103,7 @@ static void refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const c
 
 static void sender_fail(struct snapshot_sender *l, int rc, const char *text)
 {
+    ASSERT(!l->over);
     env_warn(l->task.node->env, "snapshot", "sending a snapshot failed: %s", text);
     if (rc == ERR_CORRUPT)
         repair_on_damage(l->task.node, text);
@@ -125,6 +129,7 @@ static void sender_progress(struct snapshot_sender *l);
 
 static void chunk_pack(struct snapshot_sender *l, struct snapshot_sent_chunk *c)
 {
+    ASSERT(buf_len(&c->bytes) == 0);
     if (l->zstd && snapshot_pack(buf_slice(&l->raw), &c->bytes) == 0) {
         c->packed = true;
         return;
@@ -139,6 +144,7 @@ static void make_run(struct snapshot_task *t)
 {
     struct snapshot_sender *l = sender_of(t);
 
+    ASSERT(!l->last);
     if (!l->send)
         t->rc = snapshot_source_begin(t->node->snapshot.stored.store, &l->send);
     buf_reset(&l->raw, NODE_CHUNK_MAX);
@@ -167,6 +173,7 @@ static void made(struct snapshot_task *t)
     } else {
         if (l->repeats)
             n->snapshot.policy.late_receiver = l->to;
+        ASSERT(l->made - l->acked < l->window);
         l->made++;
         sender_progress(l);
     }
@@ -183,6 +190,10 @@ static void sender_progress(struct snapshot_sender *l)
 {
     struct node *n = l->task.node;
 
+    ASSERT(!l->over);
+    ASSERT(l->acked <= l->sent);
+    ASSERT(l->sent <= l->made);
+    ASSERT(l->window <= NODE_SNAPSHOT_WINDOW);
     if (l->conn && l->sent < l->made && peer_pending(n->peers, l->conn) == 0) {
         const struct snapshot_sent_chunk *c = chunk_of(l, l->sent);
         struct wire_snapshot_res res = {.transfer = l->transfer,
@@ -341,4 +352,5 @@ void snapshot_send_fini(struct node *n)
 {
     while (!list_empty(&n->snapshot.senders))
         sender_free(LIST_ENTRY(n->snapshot.senders.next, struct snapshot_sender, link));
+    ASSERT(n->snapshot.sender_count == 0);
 }

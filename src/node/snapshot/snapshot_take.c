@@ -56,6 +56,9 @@ static void move(struct snapshot_take *c, enum snapshot_step to)
     unsigned allowed = steps[c->step].next | (c->task.node->phase != NODE_OPEN ? TO(IDLE) : 0);
 
     ASSERT(allowed & (1U << to));
+    ASSERT(!c->task.queued);
+    ASSERT(!env_timer_armed(&c->retry));
+    ASSERT(!env_timer_armed(&c->throttle.timer));
     c->step = to;
 }
 
@@ -143,6 +146,8 @@ static void log_failure(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
 
+    ASSERT(c->journal == JOURNAL_NONE);
+    ASSERT(c->task.rc != 0);
     env_error(n->env, "snapshot", "%s", c->task.why.text);
     c->obstacle = c->task.why;
     if (c->task.rc == ERR_CORRUPT)
@@ -156,6 +161,8 @@ static void end(struct snapshot_take *c)
     struct node *n = c->task.node;
     enum snapshot_result result = c->result; /* the reply may start the next snapshot */
 
+    ASSERT(!c->pinned || n->phase != NODE_OPEN);
+    ASSERT(c->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || n->phase != NODE_OPEN);
     move(c, SNAPSHOT_IDLE);
     c->rewrite_all = false;
     n->request.space.snapshot_bytes = 0;
@@ -179,6 +186,7 @@ static void stall(struct snapshot_take *c, const struct err_text *obstacle)
 {
     struct node *n = c->task.node;
 
+    ASSERT(env_timer_armed(&c->retry));
     if (c->obstacle.text[0] == '\0')
         env_warn(n->env, "snapshot", "waiting: %s", obstacle->text);
     c->obstacle = *obstacle;
@@ -202,6 +210,8 @@ static void blocked_by_reader(struct snapshot_take *c)
     uint64_t now_ns = env_now_ns(n->env);
     struct err_text why;
 
+    ASSERT(n->live);
+    ASSERT(c->pinned);
     if (c->blocked_ns == 0)
         c->blocked_ns = now_ns;
     uint64_t blocked_ms = (now_ns - c->blocked_ns) / ENV_MS_NS;
@@ -258,6 +268,7 @@ static void timer_fired(struct env_timer *timer)
 {
     struct snapshot_take *c = timer->ctx;
 
+    ASSERT(c->step == SNAPSHOT_CAPTURE || c->journal >= JOURNAL_SEALED);
     if (c->task.node->phase != NODE_OPEN)
         return;
     if (c->step != SNAPSHOT_COPY)
@@ -290,6 +301,7 @@ static void captured(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
 
+    ASSERT((c->task.rc == 0) == (c->pinned != NULL));
     c->captured_ns = env_now_ns(n->env);
     if (c->task.rc)
         apply_resume(n);
@@ -391,6 +403,7 @@ static void step_done(struct snapshot_task *t)
 {
     struct snapshot_take *c = LIST_ENTRY(t, struct snapshot_take, task);
 
+    ASSERT(t->lane == steps[c->step].lane);
     switch (c->step) {
     case SNAPSHOT_CAPTURE:
         captured(c);
@@ -468,6 +481,7 @@ const char *snapshot_take_step_name(const struct node *n)
 
 void snapshot_take_cancel(struct node *n)
 {
+    ASSERT(n->phase == NODE_STOPPING);
     env_timer_disarm(&n->snapshot.take.retry);
     io_throttle_stop(&n->snapshot.take.throttle);
     manual_reply(&n->snapshot.take, ERR_CANCELED, "the node is stopping");

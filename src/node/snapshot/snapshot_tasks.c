@@ -42,6 +42,7 @@ void snapshot_tasks_start_next(struct node *n)
     if (i->running || n->phase != NODE_OPEN || list_empty(&i->tasks))
         return;
     struct snapshot_task *next = LIST_ENTRY(i->tasks.next, struct snapshot_task, link);
+    ASSERT(next->queued);
     list_remove(&next->link);
     i->running = next;
     i->job.run = task_run;
@@ -54,6 +55,7 @@ void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lan
                            void (*done)(struct snapshot_task *t))
 {
     ASSERT(!t->queued);
+    ASSERT(lane != ENV_LANE_LOG); /* syncs of the log never wait for a snapshot */
     t->node = n;
     t->lane = lane;
     t->run = run;
@@ -157,6 +159,7 @@ void snapshot_tasks_close_database(struct node *n)
 {
     if (!n->db)
         return;
+    ASSERT(!n->snapshot.take.pinned);
     snapshot_live_end(n->snapshot.stored.store);
     db_close(n->db);
     n->db = NULL;
@@ -170,6 +173,7 @@ static int source_fill(struct node *n, struct db_source *source, struct err_text
     struct wire_conf conf;
     uint64_t conf_index;
 
+    ASSERT(m->index > 0);
     *source = (struct db_source){.page = source_page, .ctx = n};
     source->metadata.index = m->index;
     source->metadata.term = m->term;

@@ -34,6 +34,7 @@ void wal_truncate_check(struct node *n)
     if (s->active || !n->request.apply.state.wal_has_free_tail || n->phase != NODE_OPEN ||
         !database_access_allows(n, USE_SNAPSHOT))
         return;
+    ASSERT(n->live);
     s->active = true;
     io_throttle_submit(&s->throttle, false, truncate_run, truncated);
 }

@@ -7,6 +7,8 @@ static void tick_fired(struct env_timer *t)
 {
     struct cdc *c = t->ctx;
 
+    ASSERT(c->phase == CDC_RUNNING);
+    ASSERT(c->applied >= c->tick_applied);
     c->feed.prune_due |= c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
                          atomic_load(&c->store.reserve_bytes) > 0;
     c->tick_applied = c->applied;
@@ -57,6 +59,7 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
     if (c->phase == CDC_STOPPED)
         return;
     if (c->phase == CDC_OPENING) {
+        ASSERT(!c->feed.busy);
         c->phase = CDC_RUNNING;
         c->watermark =
             c->store.watermark; /* only jobs of cdc_feed.c change it, and none has started */
@@ -93,6 +96,8 @@ bool cdc_idle(const struct cdc *c)
 
 void cdc_close(struct cdc *c)
 {
+    ASSERT(c->phase == CDC_STOPPED);
+    ASSERT(cdc_idle(c));
     if (c->store.file)
         cdc_store_prune(&c->store, c->watermark);
     cdc_store_close(&c->store);
@@ -101,6 +106,8 @@ void cdc_close(struct cdc *c)
 void cdc_destroy(struct cdc *c)
 {
     ASSERT(cdc_idle(c) && list_empty(&c->feed.readers));
+    ASSERT(!c->store.file);
+    ASSERT(!env_timer_armed(&c->sender.timer));
     buf_fini(&c->feed.text);
     buf_fini(&c->sender.lines);
     buf_fini(&c->sender.body);

@@ -12,6 +12,8 @@ static void job_run(struct env_job *job)
     struct cdc *c = LIST_ENTRY(job, struct cdc, feed.job);
     struct cdc_feed *f = &c->feed;
 
+    ASSERT(!f->reads || f->after < f->applied);
+    ASSERT(buf_len(&f->text) == 0);
     if (f->prunes)
         cdc_store_prune(&c->store, f->watermark);
     /* The store has not received the entries of an installed snapshot. */
@@ -36,6 +38,8 @@ static void job_start(struct cdc *c, uint64_t before)
     struct cdc_feed *f = &c->feed;
     const struct cdc_reader *r = reader_before(f, before);
 
+    ASSERT(c->phase == CDC_RUNNING);
+    ASSERT(before <= c->applied);
     if (f->busy || (!r && !f->prune_due))
         return;
     f->busy = true;
@@ -52,6 +56,7 @@ static void distribute(struct cdc_feed *f)
 {
     struct list served; /* a callback may add and remove readers */
 
+    ASSERT(f->chunk.through > f->after);
     list_init(&served);
     for (struct list *l = f->readers.next, *next; l != &f->readers; l = next) {
         uint64_t after = LIST_ENTRY(l, struct cdc_reader, link)->after;
@@ -74,6 +79,7 @@ static void job_done(struct env_job *job)
     struct cdc *c = LIST_ENTRY(job, struct cdc, feed.job);
     struct cdc_feed *f = &c->feed;
 
+    ASSERT(f->busy);
     c->counters.file_bytes = f->run_bytes;
     f->last_group = f->run_last_group;
     if (c->phase == CDC_RUNNING && f->reads && f->rc == 0)

@@ -76,6 +76,8 @@ static void post_run(struct env_job *job)
 
 static void post_start(struct cdc *c)
 {
+    ASSERT(c->sender.body_groups > 0);
+    ASSERT(!c->sender.body.failed);
     c->sender.state = CDC_SENDER_POSTING;
     env_job_submit(c->env, ENV_LANE_READ, &c->sender.job);
 }
@@ -84,6 +86,7 @@ static void read_start(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
 
+    ASSERT(!env_timer_armed(&s->timer));
     buf_reset(&s->lines, CDC_KEEP_BYTES);
     buf_reset(&s->body, CDC_KEEP_BYTES);
     s->through = s->reader.after = c->watermark;
@@ -97,6 +100,7 @@ static void proceed(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
 
+    ASSERT(list_empty(&s->reader.link));
     if (!may_send(c) || s->through <= c->watermark) {
         read_start(c);
         return;
@@ -140,6 +144,7 @@ static void post_done(struct env_job *job)
     struct cdc_sender *s = &c->sender;
     bool failed = s->rc != 0 && may_send(c); /* otherwise the next leader repeats it */
 
+    ASSERT(s->state == CDC_SENDER_POSTING);
     if (failed && ++s->attempts != c->config->attempts_max) {
         backoff_start(c);
         return;
@@ -167,6 +172,7 @@ static void timer_fired(struct env_timer *t)
 {
     struct cdc *c = t->ctx;
 
+    ASSERT(c->phase == CDC_RUNNING);
     if (c->sender.state == CDC_SENDER_BACKOFF) {
         post_start(c);
         return;
@@ -196,6 +202,9 @@ static void missing_ask(struct cdc *c)
     uint64_t ids[CDC_VOTERS_MAX];
     bool unreachable = false;
 
+    ASSERT(s->state == CDC_SENDER_MISSING);
+    ASSERT(c->leader);
+    ASSERT(s->missing_until > c->watermark);
     for (uint32_t i = c->owner.voters(c->owner.ctx, ids); i > 0; i--) {
         if (is_lacking(s, ids[i - 1]))
             continue;
@@ -231,6 +240,8 @@ static void read_done(struct cdc_reader *r, const struct cdc_chunk *chunk)
     struct cdc_sender *s = &c->sender;
 
     ASSERT(s->state == CDC_SENDER_READING && r->after == c->watermark);
+    ASSERT(buf_len(&s->lines) == 0);
+    ASSERT(chunk->through > r->after);
     if (!chunk->missing) {
         (void)buf_append_slice(&s->lines, chunk->lines);
         s->through = chunk->through;
@@ -286,6 +297,10 @@ void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m)
 
 void cdc_sender_tick(struct cdc *c)
 {
+    ASSERT(env_timer_armed(&c->sender.timer) ==
+           (c->sender.state == CDC_SENDER_DELAYING || c->sender.state == CDC_SENDER_BACKOFF));
+    ASSERT(list_empty(&c->sender.reader.link) != (c->sender.state == CDC_SENDER_READING));
+    ASSERT(c->sender.state != CDC_SENDER_IDLE || !may_send(c)); /* delivery never stalls */
     if (c->leader && c->config->post)
         watermark_broadcast(c);
     if (c->sender.state == CDC_SENDER_MISSING)

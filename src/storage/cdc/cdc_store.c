@@ -101,6 +101,10 @@ static int flush(struct cdc_store *s)
 {
     struct cdc_segment *g = &s->segments[s->count - 1];
 
+    ASSERT(s->synced <= s->written);
+    ASSERT(s->written <= s->last);
+    ASSERT(g->after <= s->written);
+    ASSERT(buf_len(&s->pending) == 0 || s->written < s->last);
     if (s->written == s->last)
         return 0;
     int rc = record_write(s, s->file, g->bytes, s->last, buf_slice(&s->pending));
@@ -123,6 +127,7 @@ int cdc_store_sync(struct cdc_store *s)
         must_be_synced(s, env_file_sync(s->file));
         s->synced = s->written;
     }
+    ASSERT(rc || s->synced == s->last);
     return rc;
 }
 
@@ -152,6 +157,7 @@ static int segment_begin(struct cdc_store *s, uint64_t after)
     if (rc)
         return rc;
     must_be_synced(s, env_dir_sync(s->env, s->dir));
+    ASSERT(buf_len(&s->pending) == 0);
     env_file_close(s->file);
     s->file = f;
     segment_insert(s, after);
@@ -163,6 +169,7 @@ static int segment_begin(struct cdc_store *s, uint64_t after)
 
 int cdc_store_append(struct cdc_store *s, uint64_t after, uint64_t through, struct slice lines)
 {
+    ASSERT(after <= through);
     if (through <= s->last)
         return 0; /* the log is applied again */
     int rc = after > s->last ? segment_begin(s, after) : 0;
@@ -195,6 +202,7 @@ static int segment_read(struct cdc_store *s, const struct cdc_segment *g, uint64
     struct cdc_position p = {.segment = g->after, .through = g->after};
     struct env_file *f = g == &s->segments[s->count - 1] ? s->file : NULL;
 
+    ASSERT(g->after <= after);
     for (const struct cdc_position *q = s->positions; q < s->positions + CDC_POSITIONS; q++)
         if (q->segment == g->after && q->through <= after && q->through > p.through)
             p = *q;
@@ -234,6 +242,7 @@ int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct
         rc = segment_begin(s, s->last);
     if (rc == 0)
         *out = (struct cdc_chunk){.through = s->segments[next].after, .missing = true};
+    ASSERT(rc || out->through > after);
     return rc;
 }
 
@@ -293,6 +302,7 @@ static void segment_end_for_space(struct cdc_store *s, uint64_t watermark)
 
 void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
 {
+    ASSERT(s->count > 0);
     /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
     watermark = watermark < s->last ? watermark : s->last;
     if (watermark > s->watermark && watermark_write(s, watermark) == 0)
@@ -374,6 +384,8 @@ static int tail_recover(struct cdc_store *s)
     const struct path path = segment_path(s, g->after);
     struct cdc_position p = {.through = g->after};
 
+    ASSERT(!s->file);
+    ASSERT(buf_len(&s->pending) == 0);
     s->last_group = g->after;
     int rc = env_file_open(s->env, path.text, ENV_FILE_CREATE, &s->file);
     while (rc == 0) {
@@ -408,6 +420,7 @@ static int watermark_read(struct cdc_store *s)
 
 int cdc_store_open(struct cdc_store *s, uint64_t id)
 {
+    ASSERT(s->count == 0);
     s->id = id;
     buf_init(&s->pending, CDC_BYTES_MAX + 1);
     int rc = env_dir_create(s->env, s->dir);

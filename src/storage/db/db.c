@@ -23,6 +23,8 @@ static int remove_file(const struct db_files *f, const char *suffix, struct err_
 /* keep: do not remove the main file. */
 static int remove_old(const struct db_files *f, bool keep, struct err_text *why)
 {
+    ASSERT(!f->stores[DB_SLOT_MAIN].exists);
+    ASSERT(!keep || f->live.on);
     if (!f->on_disk)
         return 0;
     int rc = keep ? 0 : remove_file(f, "", why);
@@ -117,6 +119,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     bool in_place = source && source->main_sums;
 
     ASSERT(!d->files.shm[0] && !d->writer.conn);
+    ASSERT(!d->config.live || d->config.on_disk);
+    ASSERT(!d->series.on);
     d->files.live.on = d->config.live;
     d->files.shared.on = d->config.shared;
     d->files.stores[DB_SLOT_MAIN].tag = d->config.tag;
@@ -159,6 +163,7 @@ int db_open(struct env *e, const struct db_config *config, const struct db_sourc
 
 void db_disconnect(struct db *d)
 {
+    ASSERT(!d->stage.in_snapshot);
     db_writer_end(d);
     db_versions_reset(d);
     db_load_staging_close(d);

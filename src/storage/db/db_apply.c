@@ -36,6 +36,8 @@ static int entry_apply(struct db *d, struct db_entry *e, struct err_text *why)
     struct wire_delta delta;
     struct wire_cmd cmd;
 
+    ASSERT(e->index == d->view.index + 1);
+    ASSERT(d->view.complete_index <= d->view.index);
     e->refused = NULL;
     if (d->view.damaged || (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_open(e->payload, true, &cmd)))
         return ERR_CORRUPT;
@@ -70,6 +72,7 @@ int db_apply(struct db *d, struct db_entry *entries, uint32_t count, struct err_
     if (rc && rc != DB_PREPARE && why->text[0] == '\0')
         (void)err_set(why, rc, "entry %llu: %s", (unsigned long long)d->view.index + 1,
                       err_text_of(rc));
+    ASSERT(rc || d->view.index == entries[count - 1].index);
     db_context_idle();
     return rc;
 }

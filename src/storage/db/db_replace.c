@@ -23,6 +23,7 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     loaded.build = cmd->build; /* its SQLite has checked the indexes of the file (db_import.c) */
     if (cmd->load.origin)
         d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
+    ASSERT(d->stage.now.id == 0);
     db_state_put(d, &loaded, state);
     d->counters.loads++;
     env_log(d->env, "load", "index %llu: a loaded file of %u pages replaces the database",

@@ -68,6 +68,7 @@ int log_store_open(struct env *e, const struct log_store_config *config, uint64_
         log_store_destroy(l);
         return rc;
     }
+    ASSERT(!l->poisoned);
     *out = l;
     return 0;
 }
@@ -90,6 +91,7 @@ static int entry_get(struct log_store *l, uint64_t index, struct wire_entry *e)
     const uint8_t *p;
     uint64_t offset;
     struct segment *s = log_store_index_find(l, index, &offset);
+    ASSERT(offset + LOG_STORE_HEAD_BYTES <= s->end);
     int rc = log_store_window_get(l, s, offset, LOG_STORE_HEAD_BYTES, &p);
 
     if (rc)
@@ -122,6 +124,7 @@ static int entries_read(struct log_store *l, uint64_t first, uint32_t count, siz
         int rc = entry_get(l, i, &e);
         if (rc)
             return poisons ? log_store_poison(l, rc) : rc;
+        ASSERT(bytes <= bytes_max);
         if (i > first && e.payload.len > bytes_max - bytes)
             return 0;
         bytes += e.payload.len < bytes_max - bytes ? e.payload.len : bytes_max - bytes;
@@ -207,6 +210,7 @@ int log_store_reset(struct log_store *l, uint64_t index, uint64_t term)
     if (l->poisoned)
         return ERR_IO;
     int rc = log_store_batch_write(l, &b);
+    ASSERT(rc || log_store_tail(l)->count == 0);
     return rc ? rc : log_store_compact(l, index, term);
 }
 
@@ -243,6 +247,7 @@ int log_store_hint(struct log_store *l, uint64_t commit_index)
         return 0;
     if (commit_index > l->hint.commit_index)
         l->hint.commit_index = commit_index;
+    ASSERT(l->hint.batch <= l->batch);
     l->hint.batch = l->batch;
     return log_store_hint_put(l);
 }
@@ -271,6 +276,7 @@ static void segment_check(const struct log_store *l, const struct segment *s, ui
     ASSERT(s->end >= LOG_STORE_SECTOR && s->end <= s->head.file_bytes);
     ASSERT(s->end % LOG_STORE_SECTOR == 0);
     ASSERT(s->head.store_id == l->hard.store_id);
+    ASSERT(s->count <= s->cap);
     if (s->count == 0)
         return;
     ASSERT(s->base_index == *next);
@@ -292,4 +298,5 @@ void log_store_check(const struct log_store *l)
     ASSERT(next == l->last_index);
     ASSERT(l->hint.batch <= l->batch);
     ASSERT(l->hard.store_id != 0 && l->hard.number != 0);
+    ASSERT(l->hint.store_id == l->hard.store_id);
 }

@@ -18,8 +18,8 @@ struct writer {
 
 static int writer_flush(struct writer *w)
 {
+    ASSERT(w->offset >= log_store_tail(w->l)->end); /* durable batches are never overwritten */
     int rc = w->len ? env_file_write(w->file, w->l->out, w->len, w->offset) : 0;
-
     w->offset += w->len;
     w->len = 0;
     return rc;
@@ -29,6 +29,7 @@ static int writer_put(struct writer *w, const void *src, size_t len)
 {
     const uint8_t *p = src;
 
+    ASSERT(w->len < LOG_STORE_CHUNK_BYTES);
     while (len > 0) {
         size_t room = LOG_STORE_CHUNK_BYTES - w->len, take = len < room ? len : room;
         memcpy(log_store_out(w->l) + w->len, p, take);
@@ -47,6 +48,7 @@ static int writer_pad(struct writer *w, uint64_t to)
     static const uint8_t zeros[LOG_STORE_SECTOR];
     uint64_t at = w->offset + w->len;
 
+    ASSERT(to <= sizeof(zeros));
     return writer_put(w, zeros, (size_t)(log_store_align(at, to) - at));
 }
 
@@ -91,6 +93,7 @@ static int entry_put(struct writer *w, const struct log_store_seg_head *h,
     };
 
     ASSERT(e->payload.len <= UINT32_MAX);
+    ASSERT((w->offset + w->len) % 8 == 0);
     log_store_rec_put(head, h, *chain, &r);
     *chain = r.chain;
     int rc = writer_put(w, head, sizeof(head));
@@ -112,6 +115,7 @@ static int batch_put(struct log_store *l, struct segment *s, const struct log_st
         .term = b->term,
     };
 
+    ASSERT(s->end % LOG_STORE_SECTOR == 0);
     log_store_rec_put(head, &s->head, *chain, &r);
     *chain = r.chain;
     int rc = writer_put(&w, head, sizeof(head));
@@ -119,6 +123,7 @@ static int batch_put(struct log_store *l, struct segment *s, const struct log_st
         rc = entry_put(&w, &s->head, b, i, chain);
     if (rc == 0)
         rc = writer_pad(&w, LOG_STORE_SECTOR);
+    ASSERT(w.offset + w.len <= s->head.file_bytes);
     return rc ? rc : writer_flush(&w);
 }
 
@@ -129,8 +134,9 @@ static int batch_put(struct log_store *l, struct segment *s, const struct log_st
 static void batch_invalidate(struct segment *s)
 {
     static const uint8_t zeros[LOG_STORE_SECTOR];
-    int rc = env_file_write(s->file, zeros, sizeof(zeros), s->end);
 
+    ASSERT(s->end + sizeof(zeros) <= s->head.file_bytes);
+    int rc = env_file_write(s->file, zeros, sizeof(zeros), s->end);
     (void)rc; /* nothing else can be done */
 }
 
@@ -138,6 +144,7 @@ void log_store_batch_adopt(struct log_store *l, const struct log_store_batch *b,
                            uint64_t end)
 {
     ASSERT(b->number > l->batch);
+    ASSERT(end > log_store_tail(l)->end);
     l->batch = b->number;
     l->chain = chain;
     log_store_tail(l)->end = log_store_align(end, LOG_STORE_SECTOR);
@@ -154,6 +161,8 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
     struct segment *s = log_store_tail(l);
 
     ASSERT(!l->poisoned);
+    ASSERT(b->count == 0 || b->kind == LOG_STORE_BATCH_APPEND);
+    ASSERT(b->index <= l->last_index || b->kind == LOG_STORE_BATCH_RESET);
     if (s->end + log_store_align(bytes, LOG_STORE_SECTOR) > s->head.file_bytes) {
         int rc = log_store_segment_make(l, bytes);
         if (rc)
@@ -177,5 +186,6 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
         at += log_store_entry_bytes(b->entries[i].payload.len);
     }
     l->batch_count++;
+    ASSERT(l->last_index == b->index + b->count);
     return 0;
 }

@@ -88,6 +88,8 @@ static int copy_write(struct log_store *l, unsigned i)
 {
     uint8_t sector[LOG_STORE_SECTOR];
 
+    ASSERT(!l->poisoned);
+    ASSERT(l->hard.store_id != 0);
     l->hard.copy = "ab"[i];
     log_store_hard_rec_put(sector, &l->hard);
     if (env_file_write(l->hard_file[i], sector, sizeof(sector), 0))
@@ -106,6 +108,7 @@ int log_store_hint_put(struct log_store *l)
 {
     uint8_t sector[LOG_STORE_SECTOR];
 
+    ASSERT(l->hint.store_id == l->hard.store_id);
     log_store_hint_rec_put(sector, &l->hint);
     l->hint_turn ^= 1U;
     if (env_file_write(l->hard_file[l->hint_turn], sector, sizeof(sector), LOG_STORE_HINT_OFFSET))
@@ -120,8 +123,9 @@ int log_store_hint_put(struct log_store *l)
 static int copy_create(struct log_store *l, unsigned i)
 {
     uint8_t file[LOG_STORE_HARD_BYTES] = {0};
-    int rc = log_store_file_remove(l, fresh_name[i]);
 
+    ASSERT(!l->hard_file[i]);
+    int rc = log_store_file_remove(l, fresh_name[i]);
     if (rc == 0)
         rc = copy_open(l, fresh_name[i], ENV_FILE_CREATE, &l->hard_file[i]);
     if (rc)
@@ -141,6 +145,7 @@ static int copy_create(struct log_store *l, unsigned i)
 
 int log_store_hard_create(struct log_store *l, uint64_t store_id)
 {
+    ASSERT(l->segment_count == 0);
     log_store_hard_close(l); /* files of an interrupted creation */
     l->hard = (struct log_store_hard_rec){.number = 1, .store_id = store_id};
     int rc = copy_create(l, 0);
@@ -156,6 +161,7 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
     int rc = 0;
 
     ASSERT(found->good[0] || found->good[1]);
+    ASSERT(l->hard.number > 0);
     PROBE(LOG_HARD_UNEQUAL, !equal);
     *repaired = !found->good[0] || !found->good[1];
     for (unsigned i = 0; rc == 0 && i < 2; i++)

@@ -96,6 +96,7 @@ static int spare_inspect(struct recovery *r, uint32_t slot)
     struct env_file *f = NULL;
     size_t got = 0;
 
+    ASSERT(l->segment_count == 0);
     log_store_spare_name(name, slot);
     char *path = log_store_path(l, name);
     int rc = env_file_open(l->env, path, ENV_FILE_READONLY, &f);
@@ -209,6 +210,7 @@ static int rec_read(struct recovery *r, struct segment *s, uint64_t offset, uint
 {
     const uint8_t *p;
 
+    ASSERT(offset % 8 == 0);
     if (offset + LOG_STORE_HEAD_BYTES > s->head.file_bytes)
         return verdict_bad(r, offset);
     *rc = log_store_window_get(r->l, s, offset, LOG_STORE_HEAD_BYTES, &p);
@@ -258,8 +260,9 @@ static int batch_read(struct recovery *r, struct segment *s, int *rc)
 {
     struct log_store *l = r->l;
     struct log_store_rec head, e;
-    int verdict = rec_read(r, s, s->end, l->chain, &head, rc);
 
+    ASSERT(s == log_store_tail(l));
+    int verdict = rec_read(r, s, s->end, l->chain, &head, rc);
     if (verdict != VERDICT_WHOLE)
         return verdict;
     if (!batch_fits(l, &head)) {
@@ -349,6 +352,7 @@ static int segment_enter(struct recovery *r, struct segment *s, bool first)
     struct log_store *l = r->l;
     const struct log_store_seg_head *h = &s->head;
 
+    ASSERT(s->end == LOG_STORE_SECTOR);
     if (first) {
         l->last_index = h->base_index;
         l->last_term = h->base_term;
@@ -386,6 +390,7 @@ static int segments_read(struct recovery *r)
     struct log_store *l = r->l;
     int rc = 0;
 
+    ASSERT(r->number_count > 0);
     for (size_t i = 0; i < r->number_count; i++) {
         if (i > 0 && r->numbers[i] != r->numbers[i - 1] + 1)
             return corrupt(r, r->numbers[i - 1] + 1, 0, "segment is missing");
@@ -428,6 +433,7 @@ static int remains_scan(struct recovery *r, struct segment *s, uint64_t offset, 
     uint64_t step = LOG_STORE_WINDOW_BYTES - LOG_STORE_SECTOR;
     const uint8_t *p;
 
+    ASSERT(offset % LOG_STORE_SECTOR == 0);
     *highest = 0;
     for (; offset < s->head.file_bytes; offset += step) {
         uint64_t left = s->head.file_bytes - offset;
@@ -445,8 +451,10 @@ static int tail_check(struct recovery *r)
     struct log_store *l = r->l;
     struct segment *s = log_store_tail(l);
     uint64_t highest;
-    int rc = remains_scan(r, s, s->end, &highest);
 
+    ASSERT(l->sync_count == 0); /* nothing is repaired before all is checked */
+    ASSERT(l->segment_count == r->number_count);
+    int rc = remains_scan(r, s, s->end, &highest);
     if (rc)
         return err_set(r->why, rc, "%s/%010llu.seg: cannot be read", l->dir,
                        (unsigned long long)s->head.number);
@@ -491,6 +499,7 @@ static void last_batch_rewrite(struct recovery *r)
     uint8_t sector[LOG_STORE_SECTOR];
     size_t got = 0;
 
+    ASSERT(r->l->poisoned);
     for (uint64_t at = r->last_offset; at > 0 && at < s->end; at += sizeof(sector))
         if (env_file_read(s->file, sector, sizeof(sector), at, &got) ||
             env_file_write(s->file, sector, got, at))

@@ -34,6 +34,7 @@ void log_store_segment_name(char out[LOG_STORE_NAME_MAX], uint64_t number)
 
 void log_store_spare_name(char out[LOG_STORE_NAME_MAX], uint32_t slot)
 {
+    ASSERT(slot < LOG_STORE_SPARES_MAX);
     snprintf(out, LOG_STORE_NAME_MAX, "spare.%u", (unsigned)slot);
 }
 
@@ -46,12 +47,14 @@ int log_store_poison(struct log_store *l, int rc)
 
 int log_store_file_sync(struct log_store *l, struct env_file *f)
 {
+    ASSERT(!l->poisoned); /* a failed sync is never repeated */
     l->sync_count++;
     return env_file_sync(f) ? log_store_poison(l, ERR_IO) : 0;
 }
 
 int log_store_dir_sync(struct log_store *l)
 {
+    ASSERT(!l->poisoned);
     l->sync_count++;
     return env_dir_sync(l->env, l->dir) ? log_store_poison(l, ERR_IO) : 0;
 }
@@ -110,9 +113,11 @@ static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_N
     uint32_t slot = 0;
     int rc = 0;
 
+    ASSERT(bytes >= l->segment_bytes);
     while (slot < LOG_STORE_SPARES_MAX && !l->spare[slot])
         slot++;
     bool recycled = slot < LOG_STORE_SPARES_MAX && bytes == l->segment_bytes;
+    ASSERT(!recycled || slot < l->spare_max);
     PROBE(LOG_SEGMENT_REUSED, recycled);
     if (recycled)
         log_store_spare_name(name, slot);
@@ -188,6 +193,7 @@ int log_store_segment_make(struct log_store *l, uint64_t batch_bytes)
     if (rc == 0)
         rc = segment_publish(l, s, name);
     if (rc == 0) {
+        ASSERT(s->end + batch_bytes <= s->head.file_bytes);
         log_store_segment_push(l, s);
         l->chain = s->head.seed;
         return 0;
@@ -202,6 +208,7 @@ int log_store_segment_make(struct log_store *l, uint64_t batch_bytes)
 
 void log_store_segment_push(struct log_store *l, struct segment *s)
 {
+    ASSERT(s->head.store_id == l->hard.store_id);
     if (l->segment_count == l->segment_cap) {
         uint32_t cap = l->segment_cap ? l->segment_cap * 2 : 8;
         struct segment **grown = mem_must_alloc(cap * sizeof(struct segment *));
@@ -232,6 +239,7 @@ int log_store_segment_drop(struct log_store *l)
     int rc = 0;
 
     ASSERT(l->segment_count >= 2);
+    ASSERT(!l->poisoned);
     log_store_segment_name(name, s->head.number);
     while (slot < l->spare_max && l->spare[slot])
         slot++;
@@ -293,6 +301,8 @@ void log_store_index_push(struct log_store *l, uint64_t offset, uint64_t term)
     struct segment *s = log_store_tail(l);
 
     ASSERT(offset % 8 == 0 && offset / 8 <= UINT32_MAX);
+    ASSERT(offset < s->end);
+    ASSERT(s->count == 0 || offset / 8 > s->at[s->count - 1]);
     if (s->count == 0) {
         s->base_index = l->last_index;
         s->base_term = l->last_term;
@@ -320,6 +330,7 @@ struct segment *log_store_index_find(const struct log_store *l, uint64_t index, 
         if (s->count == 0 || index <= s->base_index)
             continue;
         ASSERT(index <= s->base_index + s->count);
+        ASSERT(index <= l->last_index);
         *offset = (uint64_t)s->at[index - s->base_index - 1] * 8;
         return s;
     }

@@ -6,6 +6,27 @@
 static const char *const record_name[2] = {"record.a", "record.b"};
 static const char *const set_name[SNAPSHOT_SET_COUNT] = {"main", "keys", "load"};
 
+void snapshot_store_check(const struct snapshot_store *store)
+{
+    const struct snapshot_head *now = &store->now;
+
+    ASSERT((now->number == 0) == (now->generation == 0));
+    ASSERT(now->metadata.state.data == store->state);
+    ASSERT(list_empty(&store->sends) || (now->number != 0 && !store->damaged));
+    if (store->update.phase == SNAPSHOT_STORE_IDLE) {
+        ASSERT(!store->update.state);
+        ASSERT(!store->window.data);
+    } else {
+        ASSERT(store->update.head.number == now->number + 1);
+        ASSERT(!store->damaged);
+    }
+    for (unsigned i = 0; now->number != 0 && !store->damaged && i < SNAPSHOT_SET_COUNT; i++) {
+        ASSERT(store->set[i].table);
+        ASSERT(store->set[i].pages || (i == SNAPSHOT_MAIN && store->live));
+        ASSERT(store->set[i].sums || now->metadata.set[i].page_count == 0);
+    }
+}
+
 char *snapshot_path_of(const struct snapshot_store *store, const char *name)
 {
     size_t dir_len = strlen(store->dir), name_len = strlen(name);
@@ -41,6 +62,7 @@ static int generation_file(struct snapshot_store *store, uint64_t generation, en
 {
     char name[SNAPSHOT_NAME_MAX];
 
+    ASSERT(!*out); /* a file is open only once */
     snapshot_set_name(name, generation, set, table);
     int rc = snapshot_file_open(store, name, empty ? ENV_FILE_CREATE : 0, out);
     if (rc == 0 && empty)
@@ -94,8 +116,8 @@ int snapshot_generation_open(struct snapshot_store *store, uint64_t generation, 
 
 int snapshot_present_open(struct snapshot_store *store, uint64_t generation, bool empty)
 {
+    ASSERT(!empty || store->now.number == 0);
     int rc = generation_open(store, generation, empty, store->live, store->set);
-
     if (rc == 0 && store->live && !empty)
         rc = env_file_protect(store->env, store->main_path, false);
     if (rc == 0 && store->live && !empty)
@@ -128,6 +150,7 @@ void snapshot_generation_close(struct snapshot_pages set[SNAPSHOT_SET_COUNT])
 
 void snapshot_generation_remove(struct snapshot_store *store, uint64_t generation)
 {
+    ASSERT(store->now.number == 0 || generation != store->now.generation);
     for (unsigned i = 0; i < 2 * SNAPSHOT_SET_COUNT; i++) {
         char name[SNAPSHOT_NAME_MAX];
         snapshot_set_name(name, generation, (enum snapshot_set)(i / 2), i % 2 == 1);
@@ -159,6 +182,8 @@ int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, stru
     uint32_t sectors = snapshot_sums_sectors(count);
     char name[SNAPSHOT_NAME_MAX];
 
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(store->now.generation != 0);
     snapshot_set_name(name, store->now.generation, set, true);
     mem_free(p->sums);
     p->sums = mem_must_zalloc((size_t)sectors * SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t));
@@ -266,6 +291,7 @@ int snapshot_record_write(struct snapshot_store *store, unsigned copy)
     struct slice state = store->now.metadata.state;
 
     ASSERT(store->now.number != 0 && copy < 2);
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     snapshot_head_put(sector, SNAPSHOT_HEAD_RECORD, &store->now);
     int rc = env_file_write(store->record[copy], sector, sizeof(sector), 0);
     if (rc == 0 && state.len)
@@ -276,14 +302,16 @@ int snapshot_record_write(struct snapshot_store *store, unsigned copy)
 int snapshot_record_clear(struct snapshot_store *store, unsigned copy)
 {
     static const uint8_t zeros[SNAPSHOT_SECTOR];
-    int rc = env_file_write(store->record[copy], zeros, sizeof(zeros), 0);
 
+    ASSERT(store->now.number == 0);
+    int rc = env_file_write(store->record[copy], zeros, sizeof(zeros), 0);
     return rc ? rc : env_file_sync(store->record[copy]);
 }
 
 void snapshot_store_now_set(struct snapshot_store *store, const struct snapshot_head *h,
                             uint8_t *state)
 {
+    ASSERT(h->number > store->now.number);
     mem_free(store->state);
     store->now = *h;
     store->now.nonce = 0;
@@ -310,8 +338,9 @@ void snapshot_window_begin(struct snapshot_store *store, uint64_t offset)
 int snapshot_window_flush(struct snapshot_store *store)
 {
     struct snapshot_window *w = &store->window;
-    int rc = w->len ? env_file_write(store->journal, w->data, w->len, w->offset) : 0;
 
+    ASSERT(store->update.phase == SNAPSHOT_UPDATING); /* a sealed journal never changes */
+    int rc = w->len ? env_file_write(store->journal, w->data, w->len, w->offset) : 0;
     w->offset += w->len;
     w->len = 0;
     return rc;
@@ -322,6 +351,7 @@ int snapshot_window_put(struct snapshot_store *store, const void *src, size_t le
     struct snapshot_window *w = &store->window;
 
     ASSERT(len <= SNAPSHOT_FRAME_HEAD + SNAPSHOT_PAGE_MAX);
+    ASSERT(w->len < SNAPSHOT_BUF_BYTES);
     if (len)
         memcpy(window_data(store) + w->len, src, len);
     w->len += len;
@@ -334,6 +364,8 @@ int snapshot_window_get(struct snapshot_store *store, uint64_t offset, size_t le
     struct snapshot_window *w = &store->window;
 
     ASSERT(len <= SNAPSHOT_FRAME_HEAD + SNAPSHOT_PAGE_MAX);
+    /* the buffer would hold unwritten frames */
+    ASSERT(store->update.phase != SNAPSHOT_UPDATING);
     if (offset < w->offset || offset + len > w->offset + w->len) {
         w->offset = offset;
         w->len = 0;

@@ -67,6 +67,8 @@ const uint32_t *snapshot_sums(const struct snapshot_store *store, enum snapshot_
 int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes, size_t len)
 {
+    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(len == store->update.head.metadata.set[set].page_bytes);
     if (!is_borrowed(store, set))
         return env_file_write(store->set[set].pages, bytes, len, (uint64_t)(number - 1) * len);
     ASSERT(store->database.write);
@@ -75,6 +77,7 @@ int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, ui
 
 int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set)
 {
+    ASSERT(store->update.phase == SNAPSHOT_SEALED);
     return is_borrowed(store, set) ? store->database.finalize(store->database.ctx, 0)
                                    : env_file_sync(store->set[set].pages);
 }
@@ -83,6 +86,7 @@ int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_
 {
     int rc = 0;
 
+    ASSERT(store->update.frames_done);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         uint64_t bytes = (uint64_t)m->set[i].page_bytes * m->set[i].page_count;
         /* The file may also grow: SQLite's lock page can be the last one. */
@@ -159,6 +163,8 @@ int snapshot_place_move(struct snapshot_store *store, uint64_t generation)
     char name[SNAPSHOT_NAME_MAX];
     struct env_file_facts own_facts, placed;
 
+    ASSERT(!store->database.read);
+    ASSERT(!store->set[SNAPSHOT_MAIN].pages);
     if (!store->main_path)
         return 0;
     snapshot_set_name(name, generation, SNAPSHOT_MAIN, false);
@@ -272,6 +278,7 @@ bool snapshot_main_is_there(struct snapshot_store *store)
 
 int snapshot_main_inspect(struct snapshot_store *store, bool trusted)
 {
+    ASSERT(store->now.number != 0);
     store->now.main = (struct env_file_facts){.size = 0};
     return store->live && trusted ? env_file_stat(store->env, store->main_path, &store->now.main)
                                   : 0;
@@ -279,6 +286,8 @@ int snapshot_main_inspect(struct snapshot_store *store, bool trusted)
 
 int snapshot_records_switch(struct snapshot_store *store, uint64_t old_generation)
 {
+    ASSERT(list_empty(&store->sends));
+    ASSERT(!store->damaged);
     if (snapshot_main_inspect(store, true))
         store->now.main = (struct env_file_facts){.size = 0}; /* it is missing */
     int rc = snapshot_record_write(store, 0);
@@ -306,6 +315,7 @@ static uint32_t first_bad(const struct snapshot_store *store, enum snapshot_set 
 {
     uint32_t bytes = store->now.metadata.set[set].page_bytes;
 
+    ASSERT(number - 1 + pages.len / bytes <= store->now.metadata.set[set].page_count);
     for (; pages.len >= bytes; pages = slice_of(pages.data + bytes, pages.len - bytes))
         if (crc32c(0, pages.data, bytes) != store->set[set].sums[number++ - 1])
             return number - 1;
@@ -319,6 +329,7 @@ int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set, s
     uint8_t *pages = mem_must_alloc(SNAPSHOT_BUF_BYTES);
     int rc = 0;
 
+    ASSERT(!snapshot_is_applying(store));
     for (uint32_t n = 1, step = SNAPSHOT_BUF_BYTES / (bytes ? bytes : 1); rc == 0 && n <= count;) {
         size_t len = (size_t)(count - n + 1 < step ? count - n + 1 : step) * bytes, got = 0;
         uint32_t next = n;

@@ -69,6 +69,7 @@ static int set_name_give(struct replacing *r, enum snapshot_set to, enum snapsho
 {
     char old_name[SNAPSHOT_NAME_MAX], new_name[SNAPSHOT_NAME_MAX];
 
+    ASSERT(r->generation != r->store->now.generation);
     snapshot_set_name(old_name, r->store->now.generation, from, table);
     snapshot_set_name(new_name, r->generation, to, table);
     char *old_path = snapshot_path_of(r->store, old_name),
@@ -115,6 +116,7 @@ static int files_make(struct replacing *r)
 
 static void sums_move(struct snapshot_pages *to, struct snapshot_pages *from)
 {
+    ASSERT(!to->sums);
     to->sums = from->sums;
     from->sums = NULL;
 }
@@ -125,6 +127,8 @@ static int record_switch(struct replacing *r)
     struct snapshot_store *store = r->store;
     uint64_t old = store->now.generation;
 
+    ASSERT(r->head.number == store->now.number + 1);
+    ASSERT(r->head.metadata.set[SNAPSHOT_LOAD].page_count == 0);
     sums_move(&r->set[SNAPSHOT_KEYS], &store->set[SNAPSHOT_KEYS]);
     sums_move(&r->set[SNAPSHOT_MAIN], &store->set[SNAPSHOT_LOAD]);
     r->set[SNAPSHOT_LOAD].sums = mem_must_zalloc(sizeof(uint32_t));
@@ -158,6 +162,7 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
 
     if (store->poisoned)
         return ERR_IO;
+    snapshot_store_check(store);
     ASSERT(store->now.number != 0 && !store->damaged && store->update.phase == SNAPSHOT_STORE_IDLE);
     ASSERT(!store->database.read && m->index > store->now.metadata.index);
     ASSERT(store->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);

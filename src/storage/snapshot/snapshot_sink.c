@@ -23,6 +23,7 @@ int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out
 {
     if (store->poisoned)
         return ERR_IO;
+    snapshot_store_check(store);
     ASSERT(!store->receiving);
     struct snapshot_sink *r = mem_must_zalloc(sizeof(*r));
     store->receiving = true;
@@ -68,6 +69,7 @@ static int got_grow(struct snapshot_sink *r, unsigned i, uint32_t number)
     }
     if (number > r->got[i].high)
         r->got[i].high = number;
+    ASSERT(r->got[i].high <= r->got[i].cap);
     return 0;
 }
 
@@ -85,6 +87,7 @@ static int page_take(struct snapshot_sink *r, const struct snapshot_frame *f, co
     unsigned i = f->set;
     struct snapshot_metadata m = {.set[0] = {f->length, 1}};
 
+    ASSERT(!r->complete);
     if (!snapshot_metadata_is_sane(&m) || f->number < 1 || f->number > UINT32_MAX / 2)
         return ERR_PROTOCOL;
     if (f->length != r->got[i].page_bytes)
@@ -135,6 +138,7 @@ static int metadata_take(struct snapshot_sink *r, const struct snapshot_frame *f
     const uint32_t *const sums[] = {r->set[0].sums, r->set[1].sums, r->set[2].sums};
     const uint8_t *state = payload + SNAPSHOT_SECTOR;
 
+    ASSERT(!r->state);
     if (f->length < SNAPSHOT_SECTOR || snapshot_head_get(payload, SNAPSHOT_HEAD_RECORD, &r->head) ||
         r->head.metadata.state.len != f->length - SNAPSHOT_SECTOR ||
         crc32c(0, state, r->head.metadata.state.len) != r->head.state_crc)
@@ -172,6 +176,7 @@ int snapshot_sink_chunk(struct snapshot_sink *r, struct slice chunk, bool *compl
 {
     uint32_t chain = 0;
 
+    ASSERT(r->store->receiving);
     if (r->store->poisoned)
         return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
     for (size_t at = 0; at < chunk.len;) {
@@ -194,6 +199,7 @@ int snapshot_sink_flush(struct snapshot_sink *r)
 {
     int rc = r->store->poisoned ? ERR_IO : 0;
 
+    ASSERT(!r->settled);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         if (r->got[i].unsynced)
             rc = env_file_sync(r->set[i].pages);
@@ -215,6 +221,7 @@ static int tables_write(struct snapshot_sink *r)
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
         uint32_t bytes = r->head.metadata.set[i].page_bytes,
                  count = r->head.metadata.set[i].page_count;
+        ASSERT(count <= r->got[i].high);
         int rc = env_file_truncate(r->set[i].pages, (uint64_t)bytes * count);
         if (rc == 0)
             rc = snapshot_table_write(&r->set[i], count);
@@ -245,6 +252,7 @@ int snapshot_sink_install(struct snapshot_sink *r)
 
     ASSERT(r->settled && r->head.metadata.index >= store->now.metadata.index);
     ASSERT(store->update.phase != SNAPSHOT_UPDATING);
+    ASSERT(r->generation != old);
     if (store->poisoned) {
         snapshot_sink_end(r);
         return ERR_IO;
@@ -269,6 +277,7 @@ void snapshot_sink_end(struct snapshot_sink *r)
 {
     if (!r)
         return;
+    ASSERT(r->store->receiving);
     bool files = r->set[0].pages != NULL;
     r->store->receiving = false;
     snapshot_generation_close(r->set);

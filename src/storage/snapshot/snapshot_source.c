@@ -46,6 +46,7 @@ static bool is_lock_page(const struct snapshot_store *store, unsigned set, uint3
 
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
 {
+    ASSERT(number >= 1);
     if (number > s->count[set] || s->wanted[set][number - 1])
         return;
     s->wanted[set][number - 1] = 1;
@@ -73,12 +74,14 @@ static void resize(struct snapshot_source *s)
                 want(s, i, n + 1);
         s->total += count;
     }
+    ASSERT(s->left <= s->total);
 }
 
 int snapshot_source_begin(struct snapshot_store *store, struct snapshot_source **out)
 {
     if (store->poisoned)
         return ERR_IO;
+    snapshot_store_check(store);
     if (store->now.number == 0 || store->damaged)
         return store->damaged ? ERR_CORRUPT : ERR_NOT_FOUND;
     struct snapshot_source *s = mem_must_zalloc(sizeof(*s));
@@ -96,6 +99,7 @@ static int metadata_put(const struct snapshot_source *s, struct buf *out)
     struct snapshot_head h = store->now;
     uint8_t frame[SNAPSHOT_FRAME_HEAD], head[SNAPSHOT_SECTOR];
 
+    ASSERT(s->count[SNAPSHOT_MAIN] == h.metadata.set[SNAPSHOT_MAIN].page_count);
     snapshot_head_put(head, SNAPSHOT_HEAD_RECORD, &h);
     uint32_t crc = crc32c(0, head, sizeof(head));
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_METADATA,
@@ -130,6 +134,7 @@ static int page_put(struct snapshot_source *s, struct buf *out, uint32_t *chain,
     uint32_t bytes = s->store->now.metadata.set[s->set].page_bytes;
     uint8_t *at = buf_reserve(out, SNAPSHOT_FRAME_HEAD + (size_t)bytes);
 
+    ASSERT(s->wanted[s->set][s->number]);
     if (!at)
         return out->failed;
     int rc = snapshot_page_read(s->store, (enum snapshot_set)s->set, s->number + 1,
@@ -200,12 +205,14 @@ void snapshot_source_end(struct snapshot_source *s)
 
 void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set set, uint32_t number)
 {
+    ASSERT(store->update.phase == SNAPSHOT_SEALED);
     for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         want(LIST_ENTRY(l, struct snapshot_source, link), set, number);
 }
 
 void snapshot_sources_resized(struct snapshot_store *store)
 {
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         resize(LIST_ENTRY(l, struct snapshot_source, link));
 }

@@ -33,8 +33,10 @@ static void leftover_seen(void *ctx, const char *name)
 static int leftovers_remove(struct snapshot_store *store)
 {
     struct leftovers l = {.keep = store->now.number ? store->now.generation : 0};
-    int rc = env_dir_list(store->env, store->dir, leftover_seen, &l);
 
+    /* a first journal has files but no record */
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    int rc = env_dir_list(store->env, store->dir, leftover_seen, &l);
     for (uint32_t i = 0; rc == 0 && i < l.count; i++)
         snapshot_generation_remove(store, l.found[i]);
     return rc;
@@ -60,6 +62,7 @@ static int record_choose(struct snapshot_store *store, struct snapshot_records *
 {
     const struct snapshot_head *a = &found->head[0], *b = &found->head[1];
 
+    ASSERT(store->now.number == 0);
     if (!found->good[0] && !found->good[1]) {
         int rc = snapshot_update_find(store);
         if (rc || store->update.phase == SNAPSHOT_SEALED || found->empty[1])
@@ -117,6 +120,7 @@ static int main_verify(struct snapshot_store *store, struct err_text *why)
 {
     struct err_text page;
 
+    ASSERT(store->live);
     PROBE(SNAPSHOT_VERIFIED, true);
     int rc = snapshot_pages_verify(store, SNAPSHOT_MAIN, &page);
     return rc == 0 ? 0
@@ -146,6 +150,7 @@ static int redone_verify(struct snapshot_store *store, struct err_text *why)
 {
     const struct snapshot_metadata before = store->now.metadata;
 
+    ASSERT(store->update.frames_done);
     store->now.metadata = store->update.head.metadata; /* the checks below use the new metadata */
     store->update.phase = SNAPSHOT_STORE_IDLE;
     int rc = snapshot_sums_load(store, SNAPSHOT_MAIN, why);
@@ -172,6 +177,7 @@ static int redo(struct snapshot_store *store, bool *verified, struct err_text *w
     if (rc)
         return rc;
     rc = snapshot_update_apply(store, UINT64_MAX, &done);
+    ASSERT(rc || done);
     return rc ? err_set(why, rc, "%s: cannot be recovered: %s", store->dir, err_text_of(rc)) : 0;
 }
 
@@ -274,6 +280,7 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
         return rc;
     }
     main_lend(store);
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     *out = store;
     return rc;
 }
@@ -289,6 +296,7 @@ void snapshot_store_close(struct snapshot_store *store)
 {
     if (!store)
         return;
+    ASSERT(!store->receiving);
     ASSERT(list_empty(&store->sends));
     snapshot_update_fini(store);
     snapshot_generation_close(store->set);

@@ -83,6 +83,8 @@ static inline int snapshot_store_poison(struct snapshot_store *store, int rc)
     store->poisoned = store->poisoned || rc == ERR_IO || rc == ERR_CORRUPT;
     return rc;
 }
+/* Asserts the invariants that hold between the calls of an open store, unless it is poisoned. */
+void snapshot_store_check(const struct snapshot_store *store);
 int snapshot_file_open(struct snapshot_store *store, const char *name, unsigned flags,
                        struct env_file **out) MUST_USE;
 void snapshot_set_name(char out[SNAPSHOT_NAME_MAX], uint64_t generation, enum snapshot_set set,

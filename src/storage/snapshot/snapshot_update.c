@@ -32,6 +32,7 @@ void snapshot_update_fini(struct snapshot_store *store)
 
 static void sum_set(struct snapshot_store *store, unsigned i, uint32_t number, uint32_t crc)
 {
+    ASSERT(number - 1 < store->update.head.metadata.set[i].page_count);
     store->update.set[i].sums[number - 1] = crc;
     store->update.set[i].given[number - 1] = 1;
     store->update.set[i].sector_new[(number - 1) / SNAPSHOT_SUMS_PER_SECTOR] = 1;
@@ -47,6 +48,7 @@ static void table_begin(struct snapshot_store *store, unsigned i)
     uint32_t kept = old < count ? old : count;
     uint32_t sectors = snapshot_sums_sectors(count);
 
+    ASSERT(!store->update.set[i].sums);
     store->update.set[i].sums =
         mem_must_zalloc((size_t)sectors * SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t));
     store->update.set[i].given = mem_must_zalloc(count);
@@ -66,6 +68,7 @@ static int frame_put(struct snapshot_store *store, struct snapshot_frame *f, con
 {
     uint8_t head[SNAPSHOT_FRAME_HEAD];
 
+    ASSERT(store->update.at == store->window.offset + store->window.len);
     f->crc = crc32c(0, payload, f->length);
     snapshot_frame_put(head, store->update.chain, f);
     int rc = snapshot_window_put(store, head, sizeof(head));
@@ -82,6 +85,7 @@ static int journal_begin(struct snapshot_store *store)
     struct snapshot_update *c = &store->update;
     uint8_t sector[SNAPSHOT_SECTOR];
 
+    ASSERT(c->frames == 0);
     snapshot_head_put(sector, SNAPSHOT_HEAD_JOURNAL, &c->head);
     c->chain = c->head.crc;
     c->at = snapshot_frames_begin(&c->head);
@@ -116,6 +120,7 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
 
     if (store->poisoned)
         return ERR_IO;
+    snapshot_store_check(store);
     ASSERT(c->phase == SNAPSHOT_STORE_IDLE && !store->damaged && snapshot_metadata_is_sane(m));
     ASSERT(m->index >= store->now.metadata.index && m->state.len <= SNAPSHOT_STATE_MAX);
     c->phase = SNAPSHOT_UPDATING;
@@ -188,6 +193,7 @@ static void apply_begin(struct snapshot_store *store)
 {
     struct snapshot_update *c = &store->update;
 
+    ASSERT(c->head.number == store->now.number + 1);
     c->phase = SNAPSHOT_SEALED;
     c->at = snapshot_frames_begin(&c->head);
     c->chain = c->head.crc;
@@ -204,6 +210,7 @@ int snapshot_update_seal(struct snapshot_store *store)
 
     if (store->poisoned)
         return ERR_IO;
+    snapshot_store_check(store);
     ASSERT(c->phase == SNAPSHOT_UPDATING);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
         rc = table_put(store, i);
@@ -216,6 +223,7 @@ int snapshot_update_seal(struct snapshot_store *store)
         rc = env_file_sync(store->journal);
     if (rc)
         return update_failed(store, rc);
+    ASSERT(store->window.offset == c->at); /* all frames were written before the sync */
     PROBE(SNAPSHOT_SEALED, true);
     apply_begin(store);
     return 0;
@@ -258,8 +266,10 @@ static int frame_next(struct snapshot_store *store, struct snapshot_frame *f,
 {
     struct snapshot_update *c = &store->update;
     const uint8_t *p;
-    int rc = snapshot_window_get(store, c->at, SNAPSHOT_FRAME_HEAD, &p);
 
+    ASSERT(c->phase == SNAPSHOT_SEALED);
+    ASSERT(c->at >= snapshot_frames_begin(&c->head));
+    int rc = snapshot_window_get(store, c->at, SNAPSHOT_FRAME_HEAD, &p);
     *payload = NULL;
     if (rc || !p || !snapshot_frame_get(p, c->chain, f) || !frame_is_sane(&c->head, f))
         return rc;
@@ -271,6 +281,7 @@ static int frame_next(struct snapshot_store *store, struct snapshot_frame *f,
 
 static void frame_pass(struct snapshot_store *store, const struct snapshot_frame *f)
 {
+    ASSERT(f->type != SNAPSHOT_FRAME_END);
     store->update.at += SNAPSHOT_FRAME_HEAD + f->length;
     store->update.chain = f->chain;
     store->update.frames++;
@@ -279,6 +290,7 @@ static void frame_pass(struct snapshot_store *store, const struct snapshot_frame
 static int frame_apply(struct snapshot_store *store, const struct snapshot_frame *f,
                        const uint8_t *payload)
 {
+    ASSERT(f->type == SNAPSHOT_FRAME_SUMS || f->type == SNAPSHOT_FRAME_PAGE);
     if (f->type == SNAPSHOT_FRAME_SUMS)
         return env_file_write(store->set[f->set].table, payload, SNAPSHOT_SECTOR,
                               f->number * SNAPSHOT_SECTOR);
@@ -349,8 +361,9 @@ static int update_finish(struct snapshot_store *store)
     struct snapshot_update *c = &store->update;
     static const uint8_t no_head[SNAPSHOT_SECTOR];
     uint64_t journal_bytes = c->at;
-    int rc = snapshot_pages_finalize(store, &c->head.metadata);
 
+    ASSERT(store->now.number == 0 || c->head.generation == store->now.generation);
+    int rc = snapshot_pages_finalize(store, &c->head.metadata);
     if (rc)
         return rc;
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT && c->set[i].sums; i++) {
@@ -397,8 +410,9 @@ static int head_find(struct snapshot_store *store, bool *there)
 {
     struct snapshot_update *c = &store->update;
     const uint8_t *p;
-    int rc = snapshot_window_get(store, 0, SNAPSHOT_SECTOR, &p);
 
+    ASSERT(!c->state);
+    int rc = snapshot_window_get(store, 0, SNAPSHOT_SECTOR, &p);
     *there = false;
     if (rc || !p || snapshot_head_get(p, SNAPSHOT_HEAD_JOURNAL, &c->head))
         return rc;
@@ -422,8 +436,9 @@ int snapshot_update_find(struct snapshot_store *store)
     struct snapshot_update *c = &store->update;
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PAGE};
     bool there;
-    int rc = head_find(store, &there);
 
+    ASSERT(c->phase == SNAPSHOT_STORE_IDLE);
+    int rc = head_find(store, &there);
     if (rc || !there) {
         snapshot_update_fini(store);
         return rc;

@@ -18,6 +18,7 @@ static int frames_copy(struct db *d, struct db_files *f)
     int frames = 0, copied = 0;
     uint32_t before, last = db_wal_frames(f, &before);
 
+    ASSERT(!f->live.on); /* only a snapshot writes to a live file */
     if (db_wal_index_check(f, false, before + 1, last))
         return ERR_CORRUPT;
     db_context_statement();
@@ -45,6 +46,7 @@ static void wal_shrink(struct db *d, struct db_files *f)
     struct db_backing *wal = &f->stores[DB_SLOT_WAL];
     uint64_t keep = d->config.wal_limit_bytes + d->config.wal_limit_bytes / 2;
 
+    ASSERT(db_wal_frames(f, NULL) == 0);
     sqlite3_mutex_enter(f->mutex);
     keep = keep > f->wal_end ? keep : f->wal_end;
     bool shrinks =
@@ -61,6 +63,7 @@ static int wal_restart(struct db *d, struct db_files *f, bool copies, int wait_m
     bool done = false;
     int rc = 0;
 
+    ASSERT(!d->series.on);
     for (int waited = 0; rc == 0 && !done && waited <= wait_ms; waited++) {
         if (waited > 0)
             (void)env_job_sleep(d->env, ENV_MS_NS, NULL);

@@ -9,6 +9,7 @@
 
 void db_series_drop(struct db *d)
 {
+    ASSERT(!d->series.on || d->writer.term == 0);
     PROBE(SERIES_DROPPED, d->series.on);
     for (unsigned i = 0; d->series.on && i < DB_SET_LOAD; i++)
         db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));
@@ -81,6 +82,7 @@ static int file_check(struct db *d, unsigned set, const struct db_replicated *st
     uint32_t added = count > base.page_count ? count - base.page_count : 0;
     uint64_t lost;
 
+    ASSERT(s->added <= s->last);
     added -= base.page_count < DB_LOCK_PAGE && count >= DB_LOCK_PAGE;
     int rc = db_wal_share_after(f, base, d->view.state.files[set].sum, count, &lost);
     if (rc)

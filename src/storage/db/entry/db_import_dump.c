@@ -41,6 +41,7 @@ static void consume(struct dump_run *x, size_t len)
 {
     const uint8_t *at = buf_slice(&x->unexecuted).data, *end = at + len;
 
+    ASSERT(len <= buf_len(&x->unexecuted));
     for (; (at = memchr(at, '\n', (size_t)(end - at))) != NULL; at++)
         x->line++;
     buf_consume(&x->unexecuted, len);
@@ -51,6 +52,7 @@ static int statement_run(struct dump_run *x, struct slice statement, struct err_
 {
     bool ok = false;
 
+    ASSERT(x->failure.text[0] == '\0'); /* the first error ends the text */
     consume(x, (size_t)(statement.data - buf_slice(&x->unexecuted).data));
     if (x->config->timeout_ns)
         x->run.deadline_ns = env_now_ns(x->run.env) + x->config->timeout_ns;
@@ -86,6 +88,7 @@ static int piece_read(struct dump_run *x, struct err_text *why)
 {
     size_t held = buf_len(&x->unexecuted), len = held < PIECE_BYTES ? PIECE_BYTES : held, got = 0;
 
+    ASSERT(held <= x->offset);
     if (len > x->size - x->offset)
         len = (size_t)(x->size - x->offset);
     uint8_t *to = buf_reserve(&x->unexecuted, len);
@@ -120,6 +123,7 @@ static int text_run(struct dump_run *x, struct err_text *why)
     }
     if (rc)
         return rc;
+    ASSERT(x->offset == x->size);
     if (!x->ran)
         return err_set(why, ERR_INVALID, DB_DUMP_EMPTY_TEXT);
     if (!sqlite3_get_autocommit(x->run.conn))

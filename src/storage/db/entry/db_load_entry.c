@@ -72,8 +72,9 @@ static const char *install_refused(const struct db_load_staging_state *s, const 
 static int page_read(struct db *d, uint32_t number, uint8_t page[DB_PAGE_BYTES])
 {
     const struct db_replacer *r = d->config.replacer;
-    int rc = r->load_page(r->ctx, number, page, NULL);
 
+    ASSERT(number - 1 < db_load_staging_pages(d));
+    int rc = r->load_page(r->ctx, number, page, NULL);
     return rc ? db_context_failed(rc) : 0;
 }
 
@@ -114,6 +115,7 @@ static int staged_read(void *ctx, void *dst, size_t len, uint64_t offset)
     struct db *d = ctx;
     uint8_t page[DB_PAGE_BYTES], *to = dst;
 
+    ASSERT(offset + len <= d->stage.now.bytes);
     while (len > 0) {
         size_t from = (size_t)(offset % sizeof(page));
         size_t part = sizeof(page) - from < len ? sizeof(page) - from : len;
@@ -135,6 +137,7 @@ static int staged_open(struct db *d, const char **refused)
     struct db_backing *store = &d->staged.stores[DB_SLOT_MAIN];
     sqlite3 *source = NULL;
 
+    ASSERT(!store->exists);
     *store = (struct db_backing){
         .exists = true, .size = d->stage.now.bytes, .read = staged_read, .read_ctx = d};
     db_context_statement();
@@ -176,6 +179,8 @@ int db_load_entry_apply(struct db *d, struct db_entry *e, const struct wire_cmd 
 {
     struct db_origin *origin = &d->view.origin;
 
+    ASSERT(cmd->kind != WIRE_CMD_LOAD_INSTALL || e->prepared);
+    ASSERT(!d->series.on);
     db_context_query(cmd->wall_ns);
     if (cmd->kind == WIRE_CMD_LOAD_CHUNK)
         return db_load_staging_put(d, &cmd->load, e->index, &e->refused);

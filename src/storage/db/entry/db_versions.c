@@ -20,6 +20,7 @@
 
 static struct db_former_page *ring_at(const struct db_versions *v, uint32_t i)
 {
+    ASSERT(i < v->cap);
     return &v->ring[(v->first + i) % v->cap];
 }
 

@@ -36,6 +36,7 @@ uint64_t db_capture_flush(struct db *d)
     sqlite3_mutex_enter(v->mutex);
     struct buf lines = v->lines;
     uint64_t after = v->lines_after, through = v->index;
+    ASSERT(after <= through);
     buf_init(&v->lines, lines.max_bytes);
     v->lines_after = through;
     sqlite3_mutex_leave(v->mutex);

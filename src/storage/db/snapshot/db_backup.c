@@ -75,6 +75,7 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
 {
     int rc = ERR_INVALID;
 
+    ASSERT((b->format == DB_BACKUP_VACUUM) == (b->pin.conn == NULL));
     db_context_query(env_wall_ns(b->db->env));
     switch (b->format) {
     case DB_BACKUP_SQL:
@@ -96,6 +97,7 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
 
 void db_backup_end(struct db_backup *b)
 {
+    ASSERT(!b->pin.dirty.page); /* the changed pages belong to the next snapshot */
     db_backup_vacuum_free(b->vacuum);
     db_dump_free(b->dump);
     if (b->pin.files)

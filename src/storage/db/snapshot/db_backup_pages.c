@@ -20,6 +20,7 @@ static void header_write(const struct db_backup_pages *p, uint8_t *page)
 
 int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes)
 {
+    ASSERT(p->next - 1 <= p->pin->page_count);
     while (p->next <= p->pin->page_count && buf_len(out) < bytes) {
         uint8_t *dst = buf_reserve(out, DB_PAGE_BYTES);
         if (!dst)

@@ -113,8 +113,9 @@ static int vacuum_run(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
 static int vacuum_make(struct db_vacuum *v, struct err_text *why)
 {
     sqlite3 *conn = NULL;
-    int rc = db_conn_open(&v->db->files, &v->db->config, DB_CONN_READER, &conn, why);
 
+    ASSERT(v->given == 0);
+    int rc = db_conn_open(&v->db->files, &v->db->config, DB_CONN_READER, &conn, why);
     /* The connection must have opened the main file and its WAL before db_vfs_opening sets the
      * files of the copy. */
     if (rc == 0)

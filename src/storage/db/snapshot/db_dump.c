@@ -54,6 +54,7 @@ struct db_dump *db_dump_new(sqlite3 *conn, const struct db_config *config,
 {
     struct db_dump *d = mem_zalloc(sizeof(*d));
 
+    ASSERT(!sqlite3_get_autocommit(conn));
     if (!d)
         return NULL;
     *d = (struct db_dump){.conn = conn, .config = config, .selects = table_count > 0};
@@ -159,6 +160,7 @@ static const char *text_of(sqlite3_stmt *s, int column)
 
 static const char *name_at(const struct db_dump *d, size_t offset)
 {
+    ASSERT(offset < buf_len(&d->tables));
     return (const char *)buf_slice(&d->tables).data + offset;
 }
 
@@ -304,6 +306,8 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
     sqlite3_str *list = sqlite3_str_new(d->conn), *computed_list = sqlite3_str_new(d->conn);
     const char *rowid = NULL;
 
+    ASSERT(!d->insert_rowid);
+    ASSERT(d->section == OBJECTS);
     int rc = columns_read(d, table, list, computed_list, &rowid, why);
     char *columns = sqlite3_str_finish(list), *computed = sqlite3_str_finish(computed_list);
     if (rc == 0 && !by_table && rowid && rowid_is_hidden(d, table, rowid)) {
@@ -333,6 +337,7 @@ static void row_begin(struct db_dump *d, struct buf *out)
     int64_t rowid = d->insert_rowid ? sqlite3_column_int64(d->rows, 0) : 0;
     bool with_rowid = d->insert_rowid && rowid != d->last_rowid + 1;
 
+    ASSERT(d->column == -1);
     (void)buf_append_str(out, with_rowid ? d->insert_rowid : d->insert);
     d->last_rowid = rowid;
     d->column = d->insert_rowid && !with_rowid ? 1 : 0;
@@ -341,6 +346,7 @@ static void row_begin(struct db_dump *d, struct buf *out)
 
 static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
+    ASSERT(d->column <= d->column_count);
     if (d->value.rest.len > 0) {
         db_dump_value_continue(&d->value, out);
     } else if (d->column == d->column_count) {
@@ -481,14 +487,15 @@ static int dump_end(struct db_dump *d, struct buf *out, struct err_text *why)
 
 static int objects_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
+    ASSERT(!d->rows);
     int rc = next_row(d, d->objects, why);
-
     return rc == 0 ? object_put(d, out, why) : rc == ERR_EOF ? dump_end(d, out, why) : rc;
 }
 
 /* The sqlite3 program recognizes a dump by these two lines, and then allows its virtual tables. */
 static int head_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
+    ASSERT(!d->objects);
     d->section = OBJECTS;
     put(out, "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n");
     int rc = tables_resolve(d, why);

@@ -74,6 +74,7 @@ void db_dump_value_continue(struct db_dump_value *v, struct buf *out)
 {
     size_t len = v->rest.len < CHUNK_BYTES ? v->rest.len : CHUNK_BYTES;
 
+    ASSERT(v->hex || !v->cast);
     (v->hex ? put_hex : put_quoted)(slice_of(v->rest.data, len), out);
     if (len < v->rest.len) {
         v->rest = slice_of(v->rest.data + len, v->rest.len - len);
@@ -87,6 +88,7 @@ void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column,
 {
     int type = sqlite3_column_type(row, column);
 
+    ASSERT(v->rest.len == 0);
     if (type == SQLITE_NULL) {
         (void)buf_append_str(out, "NULL");
     } else if (type == SQLITE_INTEGER) {

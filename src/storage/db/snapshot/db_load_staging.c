@@ -41,6 +41,9 @@ static int part_write(struct db *d, struct db_load_staging_part *p, const void *
     char path[DB_PATH_MAX + 16];
     int rc = 0;
 
+    ASSERT(p->from <= p->to);
+    ASSERT(p->from % DB_PAGE_BYTES == 0);
+    ASSERT(p != &d->stage.older || !d->stage.in_snapshot);
     if (d->config.on_disk && !p->store.file) {
         path_of(d, p->slot, path);
         rc = env_file_open(d->env, path, ENV_FILE_CREATE, &p->store.file);
@@ -83,6 +86,8 @@ int db_load_staging_open(struct db *d, const struct db_source *source)
 {
     struct db_load_staging *s = &d->stage;
 
+    ASSERT(!s->older.store.exists);
+    ASSERT(!s->newest.store.exists);
     s->older = (struct db_load_staging_part){.slot = 0};
     s->newest = (struct db_load_staging_part){.slot = 1};
     for (unsigned slot = 0; d->config.on_disk && slot < 2; slot++) {
@@ -146,6 +151,7 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
         db_load_staging_drop(d);
         *s = (struct db_load_staging_state){.id = chunk->id, .chunk_bytes = chunk->bytes.len};
     }
+    ASSERT(s->bytes == chunk->at);
     int rc = part_write(d, &d->stage.newest, chunk->bytes.data, chunk->bytes.len);
     if (rc)
         return rc;
@@ -153,6 +159,7 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
     s->digest = crc32c(s->digest, chunk->bytes.data, chunk->bytes.len);
     s->bytes += chunk->bytes.len;
     s->touched = index;
+    ASSERT(d->stage.newest.to == s->bytes);
     return 0;
 }
 
@@ -175,6 +182,8 @@ static int bytes_copy(struct db *d, struct db_load_staging_part *to,
     uint8_t bytes[DB_PAGE_BYTES];
     int rc = 0;
 
+    ASSERT(offset >= from->from);
+    ASSERT(offset == to->to);
     while (rc == 0 && offset < from->to) {
         size_t want =
             from->to - offset < sizeof(bytes) ? (size_t)(from->to - offset) : sizeof(bytes);
@@ -192,6 +201,8 @@ static int bytes_copy(struct db *d, struct db_load_staging_part *to,
 static void parts_swap(struct db_load_staging *s)
 {
     struct db_load_staging_part p = s->older;
+    ASSERT(!s->in_snapshot);
+    ASSERT(s->older.slot != s->newest.slot);
     s->older = s->newest;
     s->newest = p;
 }
@@ -222,6 +233,7 @@ int db_load_staging_snapshot_begin(struct db *d)
     int rc = parts_join(d);
     if (rc)
         return rc;
+    ASSERT(s->older.to == s->now.bytes);
     s->newest.from = s->newest.to = page_floor(s->now.bytes);
     rc = bytes_copy(d, &s->newest, &s->older, s->newest.from);
     s->in_snapshot = rc == 0;
@@ -241,6 +253,7 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
     uint8_t bytes[DB_PAGE_BYTES];
     int rc = 0;
 
+    ASSERT(d->stage.in_snapshot || p->from == p->to);
     while (rc == 0 && p->from + (uint64_t)*given * DB_PAGE_BYTES < p->to) {
         uint64_t at = (uint64_t)*given * DB_PAGE_BYTES;
         uint32_t number = (uint32_t)((p->from + at) / DB_PAGE_BYTES) + 1;
@@ -262,6 +275,7 @@ void db_load_staging_snapshot_end(struct db *d, bool kept)
 {
     struct db_load_staging *s = &d->stage;
 
+    ASSERT(!s->dropped || s->in_snapshot);
     if (s->in_snapshot && (kept || s->dropped))
         part_drop(d, &s->older);
     s->in_snapshot = s->dropped = false;

@@ -50,6 +50,7 @@ static int position_set(struct db_pin *p)
 int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
                 enum db_conn_kind kind, struct err_text *why)
 {
+    ASSERT(kind != DB_CONN_WRITER); /* it would see the tip */
     *p = (struct db_pin){.files = files};
     int rc = db_conn_open(files, config, kind, &p->conn, why);
     if (rc == 0)
@@ -81,6 +82,7 @@ int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config
 
 void db_pin_release(struct db_pin *p, bool kept)
 {
+    ASSERT(!kept || !p->dirty.page || p->given == p->page_count); /* or a change would be lost */
     if (kept)
         mem_free(p->dirty.page);
     else if (p->files)
@@ -101,6 +103,7 @@ static void frames_map(struct db_pin *p, uint32_t *frame_of)
 {
     const uint32_t *region = NULL;
 
+    ASSERT(p->first > 0);
     for (uint32_t i = p->first; i <= p->frames; i++) {
         uint32_t word = WAL_INDEX_HEADER / 4 + i - 1;
         if (!region || word % WAL_INDEX_PAGES == 0) {
@@ -144,6 +147,7 @@ int db_pin_pages(struct db_pin *p, uint32_t known_count,
     uint8_t bytes[DB_PAGE_BYTES];
     int rc = 0;
 
+    ASSERT(p->given <= p->page_count);
     while (rc == 0 && p->given < p->page_count) {
         uint32_t number = ++p->given;
         if (!wanted(p, number, known_count))
@@ -164,6 +168,8 @@ static int checkpoint(struct db_pin *p, const struct db_config *config, enum db_
     sqlite3 *conn = NULL;
     int in_wal = 0, copied = 0;
 
+    ASSERT(p->frames >= p->first);
+    ASSERT(copy != DB_COPY_NONE);
     *refused = false;
     int rc = db_conn_open(p->files, config, DB_CONN_PAGES, &conn, NULL);
     if (rc == 0)

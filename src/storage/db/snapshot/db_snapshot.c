@@ -179,6 +179,7 @@ int db_snapshot_copy(struct db_snapshot *c)
 uint64_t db_snapshot_new_bytes(const struct db_snapshot *c)
 {
     const struct db_pin *p = &c->pin[DB_SET_MAIN];
+    ASSERT(p->frames == 0 || p->first <= p->frames);
     return p->frames ? (uint64_t)(p->frames - p->first + 1) * DB_PAGE_BYTES : 0;
 }
 
@@ -286,8 +287,9 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     uint32_t count = source->metadata.page_count[set];
     uint8_t page[DB_PAGE_BYTES];
     bool adopts = set == DB_SET_MAIN && source->main_sums;
-    int rc = adopts ? db_live_adopt(f, count) : db_backing_open(f, store, f->path);
 
+    ASSERT(f->wal.sums.page_cap == 0);
+    int rc = adopts ? db_live_adopt(f, count) : db_backing_open(f, store, f->path);
     *sum = 0;
     for (uint32_t number = 1; rc == 0 && number <= count; number++) {
         if (!adopts) {

@@ -331,6 +331,7 @@ int db_alter_column(struct db_authorizer *g, struct slice statement, struct err_
     struct sql_token table, column;
     struct sql_tokens t;
 
+    ASSERT(mode != DB_AUTHORIZER_READER);
     sql_tokens_init(&t, statement);
     if (!head_parse(&t, &table, &column))
         UNREACHABLE();

@@ -61,6 +61,7 @@ static sqlite3_value *value_of(struct db_capture *c, struct row r, uint32_t i)
 {
     sqlite3_value *v = NULL;
 
+    ASSERT(i < r.table->count);
     if (r.query)
         return sqlite3_column_value(r.query, (int)i);
 #if RQ_SQLITE_HAS_PREUPDATE
@@ -101,6 +102,7 @@ static uint64_t row_hash(struct db_capture *c, struct row r)
 
 static void row_put(struct db_capture *c, struct json_writer *w, struct row r)
 {
+    ASSERT(r.table->wanted);
     json_key_str(w, r.old ? "before" : "after");
     json_object_begin(w);
     for (uint32_t i = 0; i < r.table->count; i++) {
@@ -130,6 +132,7 @@ static void events_truncate(struct db_capture *c, size_t len)
         buf_truncate(&c->events, len);
     if (len < c->gap_len)
         c->gap_len = 0;
+    ASSERT(c->gap_len <= buf_len(&c->events));
 }
 
 /* No further event of the entry follows, unless this one is rolled back. */
@@ -158,6 +161,7 @@ static void event_put(struct db_capture *c, int op, struct row r, int64_t old_ro
     size_t len = buf_len(&c->events);
     struct json_writer w;
 
+    ASSERT(c->gap_len == 0);
     json_writer_init(&w, &c->events, false, 0);
     json_object_begin(&w);
     json_key_str(&w, "op");
@@ -206,6 +210,7 @@ static void probe_set(struct db_capture *c, int op, const struct db_capture_tabl
     struct probe *p = &c->probe;
     const struct row r = {.table = t, .old = op != SQLITE_INSERT};
 
+    ASSERT(buf_len(&p->key) == 0);
     p->hash = r.old ? row_hash(c, r) : 0;
     if (op == SQLITE_UPDATE && old_rowid == new_rowid &&
         p->hash == row_hash(c, (struct row){.table = t}))
@@ -274,6 +279,7 @@ static void savepoint_end(struct db_capture *c, uint64_t hash, bool rollback)
 {
     struct savepoint p;
 
+    ASSERT(buf_len(&c->savepoints) % sizeof(p) == 0);
     for (size_t end = buf_len(&c->savepoints); end > 0; end -= sizeof(p)) {
         memcpy(&p, buf_slice(&c->savepoints).data + end - sizeof(p), sizeof(p));
         if (p.name_hash != hash)
@@ -320,6 +326,7 @@ void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, boo
     bool autocommit = sqlite3_get_autocommit(conn);
     size_t len = buf_len(&c->events);
 
+    ASSERT(sqlite3_db_handle(s->stmt) == conn);
     if (!ok && len > c->statement_len) {
         /* In autocommit mode, on_rollback would have removed the events. */
         bool stays = autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || probe_changed(c);

@@ -96,6 +96,7 @@ static bool columns_read(struct db *d, struct db_capture_table *t)
     sqlite3_stmt *s = prepare(d, sqlite3_mprintf("PRAGMA main.table_xinfo(%Q)", t->name));
     bool ok = s != NULL;
 
+    ASSERT(t->count == 0);
     while (ok && sqlite3_step(s) == SQLITE_ROW) {
         const char *name = (const char *)sqlite3_column_text(s, NAME);
         for (size_t i = 0; i < 3; i++)

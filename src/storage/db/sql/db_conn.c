@@ -138,6 +138,7 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     bool writer = kind == DB_CONN_WRITER;
     int access = writer || kind == DB_CONN_CHECKING ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY;
 
+    ASSERT(!writer || files->wal.tip);
     db_vfs_opening(files);
     int rc = sqlite3_open_v2(files->path, out, SQLITE_OPEN_NOMUTEX | access,
                              writer ? db_vfs_writer_name : db_vfs_reader_name);

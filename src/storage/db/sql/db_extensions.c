@@ -31,6 +31,7 @@ int db_extensions_install(sqlite3 *conn, struct err_text *why)
 {
     int rc = 0;
 
+    ASSERT(loaded.set.count == 0 || loaded.conn);
     /* This enables only the C function, not load_extension() of SQL. */
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_ENABLE_LOAD_EXTENSION, 1, NULL);
     for (uint32_t i = 0; rc == 0 && i < loaded.set.count; i++)

@@ -162,6 +162,7 @@ static int note_auto_vacuum(struct db_authorizer *g, const char *value, const ch
 static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                        const char **refusal)
 {
+    ASSERT((rule->value >= VALUE_REFUSED) == (rule->refusal != NULL));
     if (!value) {
         if (rule->plain == PLAIN_CHANGE && rule->refusal) {
             *refusal = rule->refusal;
@@ -304,6 +305,7 @@ bool db_text_contains(struct slice text, const char *word)
 {
     size_t len = strlen(word);
 
+    ASSERT((word[0] | 0x20) == word[0]);
     for (size_t i = 0; i + len <= text.len; i++)
         if ((text.data[i] | 0x20) == word[0] &&
             sqlite3_strnicmp((const char *)text.data + i, word, (int)len) == 0)

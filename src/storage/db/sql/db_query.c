@@ -30,6 +30,7 @@ static int on_progress(void *ctx)
 static void reader_disconnect(struct db_reader *r)
 {
     ASSERT(!r->under_way);
+    ASSERT(!r->run.at.stmt);
     db_stmts_fini(&r->stmts);
     db_conn_close(r->conn);
     r->conn = NULL;
@@ -40,6 +41,7 @@ static int session_enter(struct db_reader *r, const struct wire_session *client)
 {
     struct wire_session s = *client;
 
+    ASSERT(!r->under_way);
     if (!s.has_settings)
         s.settings = atomic_load(&r->db->reader_settings);
     return db_session_enter(&r->session, &s);
@@ -48,6 +50,7 @@ static int session_enter(struct db_reader *r, const struct wire_session *client)
 static int reader_connect(struct db_reader *r, struct err_text *why)
 {
     ASSERT(!r->conn);
+    ASSERT(!r->holds);
     r->plans = atomic_load(&r->db->plans);
     int rc = db_conn_open(&r->db->files, &r->db->config, DB_CONN_READER, &r->conn, why);
     if (rc == 0) {
@@ -138,12 +141,14 @@ static int virtual_tables_renew(struct db_reader *r, struct slice sql)
 {
     if (!db_text_contains(sql, "integrity_check") && !db_text_contains(sql, "quick_check"))
         return 0;
+    ASSERT(!r->run.at.stmt);
     db_stmts_clear(&r->stmts);
     return db_exec_internal(&r->authorizer, "PRAGMA writable_schema=RESET", NULL);
 }
 
 static int text_run(struct db_reader *r, struct slice sql, bool *ok)
 {
+    ASSERT(r->holds == (r->query.seen != NULL));
     if (r->query.describe)
         return db_run_describe(&r->run, sql, ok);
     if (!r->query.seen)
@@ -205,6 +210,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
  * but a transaction may be open. */
 static void make_as_new(struct db_reader *r)
 {
+    ASSERT(!r->holds);
+    ASSERT(!r->under_way);
     if (!sqlite3_get_autocommit(r->conn))
         (void)sqlite3_exec(r->conn, "ROLLBACK", NULL, NULL, NULL);
     if (!sqlite3_get_autocommit(r->conn))
@@ -226,6 +233,7 @@ static void query_over(struct db_reader *r)
 static void query_paused(struct db_reader *r)
 {
     ASSERT(r->query.pause);
+    ASSERT(!r->holds);
     (void)sqlite3_db_release_memory(r->conn);
     r->now = *db_exec_context();
     r->paused_ns = env_now_ns(r->db->env);
@@ -234,6 +242,7 @@ static void query_paused(struct db_reader *r)
 
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
 {
+    ASSERT(r->under_way);
     query_unlimit();
     if (rc == DB_MORE) {
         query_paused(r);
@@ -252,6 +261,7 @@ static void query_set(struct db_reader *r, const struct db_query *q)
 {
     ASSERT(q->sink);
     ASSERT(!r->in_text);
+    ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
     r->query = *q;
     db_exec_context()->running.user = q->user;
     r->run = (struct db_run){
@@ -278,6 +288,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     struct env *e = r->db->env;
 
     ASSERT(!r->under_way);
+    ASSERT(!r->holds || r->conn);
     int rc = wire_cmd_open(q->payload, false, &r->cmd);
     if (rc)
         return err_set(why, rc, "the request is malformed");
@@ -308,6 +319,8 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
 int db_query_resume(struct db_reader *r, struct err_text *why)
 {
     ASSERT(r->under_way && r->conn);
+    ASSERT(r->in_text == r->run.at.paused);
+    ASSERT(r->run.conn == r->conn);
     uint64_t paused_ns = env_now_ns(r->db->env) - r->paused_ns;
     if (r->run.deadline_ns)
         r->run.deadline_ns += paused_ns;
@@ -365,6 +378,7 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     struct slice tail;
     struct db_stmt *s;
 
+    ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
     if (sql_pragma_parse(sql, &p))
         return db_pragma_reads(&p, r->authorizer.own_settings);
     if (sql_classify(sql) == SQL_CLASS_ALONE || db_alter_column_is(sql))

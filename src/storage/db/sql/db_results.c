@@ -95,6 +95,7 @@ struct db_sink *db_results_begin(struct db_results *r, struct wire_results *seen
         .error = on_error,
     };
 
+    ASSERT(client != &r->sink);
     *r = (struct db_results){.sink.ops = &ops, .client = client, .seen = seen};
     return &r->sink;
 }

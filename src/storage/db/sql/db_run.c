@@ -84,6 +84,7 @@ NOINLINE static int report_columns(const struct db_run *r, sqlite3_stmt *s, int 
     struct arena a;
 
     ASSERT(r->sink && count >= 0);
+    ASSERT(description || !r->at.reported);
     if (count > RUN_COLUMNS_SMALL)
         names = mem_alloc((size_t)count * 3 * sizeof(*names));
     if (!names)
@@ -190,6 +191,7 @@ FLATTEN static void step_rows(struct db_run *r)
     sqlite3_stmt *s = at->stmt->stmt;
 
     ASSERT(!at->paused);
+    ASSERT(!at->report || at->last);
     while ((at->rc = step_once(r)) == SQLITE_ROW) {
         int count = sqlite3_column_count(s);
         if (at->report && !at->reported)
@@ -222,6 +224,7 @@ static void step(struct db_run *r)
 {
     struct db_run_at *at = &r->at;
 
+    ASSERT(!r->pause || r->mode == DB_RUN_QUERY);
     if (at->rows) {
         step_rows(r);
         return;
@@ -267,6 +270,7 @@ void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, b
 /* Ends a statement that failed for another reason than a failure of the machine. */
 static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const char *text)
 {
+    ASSERT(sqlite_rc != SQLITE_OK);
     if (r->failure && r->failure->text[0] == '\0')
         (void)err_set(r->failure, 0, "%s", text);
     db_run_report_outcome(r->sink, r->conn, sqlite_rc, false);
@@ -277,6 +281,7 @@ static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const cha
 
 void db_run_refuse(const struct db_run *r, const char *text)
 {
+    ASSERT(!r->at.stmt);
     (void)fail(r, r->mode == DB_RUN_QUERY, SQLITE_ERROR, text);
 }
 
@@ -310,6 +315,8 @@ static bool statement_begin(struct db_run *r)
     struct db_run_at *at = &r->at;
     char text[400];
 
+    ASSERT(!sqlite3_stmt_busy(at->stmt->stmt));
+    ASSERT(sqlite3_db_handle(at->stmt->stmt) == r->conn);
     at->began_ns = clock_of(r);
     at->rows = gives_rows(r, at->stmt);
     at->report = at->rows && at->last && r->sink;
@@ -357,6 +364,7 @@ static bool statement_end(const struct db_run *r)
     int64_t changes = changes_update(r);
     if (at->rc != SQLITE_DONE && at->rc != SQLITE_ROW)
         return fail(r, as_query(r, at->stmt), at->rc, error_message(r, at->rc));
+    ASSERT(at->rc == SQLITE_DONE || at->sink_stopped);
     (void)sqlite3_reset(at->stmt->stmt);
     if (!at->last || !r->sink)
         return true;
@@ -391,6 +399,7 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
 {
     struct db_authorizer *g = r->authorizer;
 
+    ASSERT(g->conn == r->conn);
     g->statistics = g->triggers = g->changes = false;
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_CORRUPT && schema_read_again(g))
@@ -480,6 +489,7 @@ static bool alter_column(const struct db_run *r, struct slice *rest, struct db_s
     struct slice statement;
     struct err_text why;
 
+    ASSERT(!r->at.stmt); /* the cache may be cleared */
     (void)sql_split_next(rest, &statement);
     if (r->capture)
         db_capture_suspend(r->capture);
@@ -604,6 +614,7 @@ static bool failure_is_undone(const struct db_run *r)
 static bool run_on(struct db_run *r)
 {
     ASSERT(r->at.stmt);
+    ASSERT(!changes_in_query(r, r->at.stmt));
     if (r->capture)
         db_capture_statement_begin(r->capture);
     step(r);

@@ -100,6 +100,7 @@ static bool restrict_connection(struct db_short *s)
 {
     sqlite3 *conn = s->reader->conn;
 
+    ASSERT(s->reader->stmts.count == 0); /* all statements pass the new authorizer */
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     db_context_query(0);
     int rc = sqlite3_exec(conn,
@@ -178,6 +179,7 @@ static bool text_run(struct db_short *s, struct db_run *run, struct slice sql)
     struct skipped_text *skipped = &s->skipped[hash % SKIP_SLOTS];
     bool ok;
 
+    ASSERT(db_exec_context()->page_reads_max > 0);
     if (skipped->hash == hash && skipped->count > 0) {
         skipped->count--;
         return false;

@@ -37,6 +37,8 @@ static void cache_drop(struct db_stmts *c, struct db_stmt *s)
     struct db_stmt **at = bucket_of(c, s->hash);
 
     ASSERT(s->cached && c->count > 0);
+    ASSERT(c->bytes >= s->bytes);
+    ASSERT(!sqlite3_stmt_busy(s->stmt));
     while (*at != s)
         at = &(*at)->bucket_next;
     *at = s->bucket_next;
@@ -51,6 +53,7 @@ void db_stmts_clear(struct db_stmts *c)
     while (!list_empty(&c->lru))
         cache_drop(c, LIST_ENTRY(c->lru.next, struct db_stmt, link));
     ASSERT(c->count == 0);
+    ASSERT(c->bytes == 0);
 }
 
 void db_stmts_fini(struct db_stmts *c)
@@ -60,6 +63,7 @@ void db_stmts_fini(struct db_stmts *c)
     mem_free(c->buckets);
     c->buckets = NULL;
     c->max = 0;
+    ASSERT(c->count == 0);
 }
 
 uint64_t db_stmts_hash(struct slice sql)
@@ -71,6 +75,7 @@ struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql)
 {
     if (c->count == 0)
         return NULL;
+    ASSERT(!list_empty(&c->lru));
     struct db_stmt *newest = LIST_ENTRY(c->lru.prev, struct db_stmt, link);
     if (slice_equal(sql, slice_of(newest->sql, newest->sql_len)))
         return newest;
@@ -84,6 +89,7 @@ struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql)
 void db_stmts_used(struct db_stmts *c, struct db_stmt *s)
 {
     ASSERT(s->cached);
+    ASSERT(s->plain);
     c->hits++;
     if (c->lru.prev == &s->link)
         return;
@@ -94,6 +100,7 @@ void db_stmts_used(struct db_stmts *c, struct db_stmt *s)
 static void cache_add(struct db_stmts *c, struct db_stmt *s)
 {
     ASSERT(!s->cached && c->count <= c->max);
+    ASSERT(!s->is_pragma); /* it would not pass the authorizer again */
     s->bytes = s->sql_len + (unsigned)sqlite3_stmt_status(s->stmt, SQLITE_STMTSTATUS_MEMUSED, 0);
     if (s->bytes > LIMIT_STATEMENT_CACHE_BYTES)
         return;
@@ -192,6 +199,7 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
 void db_stmt_release(struct db_stmt *s)
 {
     ASSERT(s->stmt);
+    ASSERT(s->cached != list_empty(&s->link));
     (void)sqlite3_reset(s->stmt);
     if (!s->cached) {
         stmt_free(s);

@@ -13,6 +13,7 @@ enum { NUMBER_BYTES_MAX = 1024, LANES = 16 };
 
 static size_t element_bytes(enum db_vector_type type)
 {
+    ASSERT(type == DB_VECTOR_32 || type == DB_VECTOR_64);
     return type == DB_VECTOR_32 ? sizeof(float) : sizeof(double);
 }
 
@@ -26,6 +27,7 @@ static inline float float_at(const uint8_t *elements, size_t i)
 
 static double element_get(const struct db_vector *v, size_t i)
 {
+    ASSERT(i < v->count);
     double d;
 
     if (v->type == DB_VECTOR_32)
@@ -211,6 +213,8 @@ bool db_vector_is_beyond(enum db_vector_metric metric, const struct db_vector *a
     const float margin = 4 * FLT_EPSILON * (float)(a->count + 2);
     const uint8_t *x = a->elements, *y = b->elements;
 
+    ASSERT(a->type == b->type);
+    ASSERT(a->count == b->count);
     if (a->type != DB_VECTOR_32)
         return false;
     if (metric == DB_VECTOR_L2)
@@ -281,6 +285,7 @@ static void function_call(sqlite3_context *c, int argc, sqlite3_value **argv)
     struct err_text why;
     int count = 0;
 
+    ASSERT(argc == f->argument_count);
     while (count < argc && db_vector_read(argv[count], f->type, &arguments[count], &why))
         count++;
     if (count == argc)

@@ -149,6 +149,7 @@ static char *definition_text(const struct definition *d)
         (int)d->condition.len, d->condition.data, v, v, v, bytes, v, bytes + 1,
         wide ? "'02'" : "'', '01'", v, v, v, d->count, v, d->count, wide ? 64 : 32, v);
 
+    ASSERT(d->count - 1 < DB_VECTOR_COUNT_MAX);
     sqlite3_free(v);
     return text;
 }

@@ -36,6 +36,7 @@ static void top_replace(struct neighbor *heap, size_t count, struct neighbor n)
 {
     size_t at = 0;
 
+    ASSERT(count > 0);
     for (size_t child; (child = 2 * at + 1) < count; at = child) {
         child += child + 1 < count && is_farther(&heap[child + 1], &heap[child]);
         if (!is_farther(&heap[child], &n))
@@ -48,6 +49,8 @@ static void top_replace(struct neighbor *heap, size_t count, struct neighbor n)
 /* Keeps n if it is one of the k nearest. Returns false if memory is short. */
 static bool neighbor_offer(struct cursor *c, size_t k, struct neighbor n)
 {
+    ASSERT(c->count <= k);
+    ASSERT(c->count <= c->cap);
     if (c->count == k && !is_farther(c->found, &n))
         return true;
     if (c->count == c->cap) {
@@ -135,8 +138,9 @@ static int row_take(struct cursor *c, struct search *s, sqlite3_stmt *scan, int6
 static int table_scan(struct cursor *c, struct search *s, sqlite3 *conn)
 {
     sqlite3_stmt *scan = NULL;
-    int rc = sqlite3_prepare_v2(conn, s->index.query, -1, &scan, NULL);
 
+    ASSERT(c->count == 0);
+    int rc = sqlite3_prepare_v2(conn, s->index.query, -1, &scan, NULL);
     for (int64_t row = 0; rc == SQLITE_OK && s->k > 0 && sqlite3_step(scan) == SQLITE_ROW; row++)
         rc = row_take(c, s, scan, row);
     int ended = sqlite3_finalize(scan);
@@ -275,6 +279,7 @@ static int on_column(sqlite3_vtab_cursor *base, sqlite3_context *result, int col
 static int on_rowid(sqlite3_vtab_cursor *base, sqlite3_int64 *rowid)
 {
     const struct cursor *c = (struct cursor *)base;
+    ASSERT(c->at < c->count);
     sqlite3_value *key = c->found[c->at].key;
 
     *rowid = sqlite3_value_type(key) == SQLITE_INTEGER ? sqlite3_value_int64(key) : (int64_t)c->at;

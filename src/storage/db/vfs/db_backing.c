@@ -58,6 +58,8 @@ static int store_reserve(struct db_backing *s, uint64_t size)
 {
     size_t need = (size_t)((size + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES);
 
+    ASSERT(!s->file);
+    ASSERT(s->chunk_count <= s->chunk_cap);
     if (need > s->chunk_cap) {
         uint8_t **grown = mem_realloc(s->chunks, (need + need / 2) * sizeof(uint8_t *));
         if (!grown)
@@ -105,6 +107,7 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
             put_u64((uint8_t *)dst + TAG_AT, s->untagged);
         return rc;
     }
+    ASSERT(s->size <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
     if (offset >= s->size)
         return 0;
     *got = s->size - offset < len ? (size_t)(s->size - offset) : len;
@@ -134,6 +137,7 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
 
 int db_backing_truncate(struct db_backing *s, uint64_t size)
 {
+    ASSERT(!s->read);
     if (s->file) {
         int rc = env_file_truncate(s->file, size);
         if (rc == 0)
@@ -148,6 +152,7 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
         return 0;
     }
     size_t keep = (size_t)((size + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES);
+    ASSERT(keep <= s->chunk_count);
     while (s->chunk_count > keep)
         mem_free(s->chunks[--s->chunk_count]);
     /* Bytes after the end must be zeros when the file grows again. */
@@ -174,6 +179,7 @@ int db_backing_open(struct db_files *files, struct db_backing *s, const char *pa
 
 void db_backing_drop(struct db_backing *s)
 {
+    ASSERT(!s->file || s->chunk_count == 0);
     if (s->file)
         env_file_close(s->file);
     for (size_t i = 0; i < s->chunk_count; i++)

@@ -31,6 +31,7 @@ void db_dirty_note(struct db_dirty *d, uint32_t page)
 
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from)
 {
+    ASSERT(!from->page || from->page != into->page);
     into->all |= from->all;
     into->bytes += from->bytes;
     for (uint32_t i = 0; i < from->cap; i++)

@@ -53,6 +53,7 @@ void db_context_idle(void)
 
 void db_context_resume(const struct db_exec_context *saved)
 {
+    ASSERT(!saved->writer); /* only reads pause */
     now_of_thread = *saved;
     now_of_thread.stack_top = (uintptr_t)__builtin_frame_address(0);
 }

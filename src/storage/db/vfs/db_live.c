@@ -43,6 +43,7 @@ void db_live_copy_set(struct db_files *files, enum db_live_copy copy)
 
     ASSERT(l->on);
     sqlite3_mutex_enter(files->mutex);
+    ASSERT((l->copy == DB_COPY_NONE) != (copy == DB_COPY_NONE)); /* one checkpoint at a time */
     l->copy = copy;
     sqlite3_mutex_leave(files->mutex);
 }
@@ -63,6 +64,7 @@ int db_main_write(struct db *d, uint32_t number, const void *bytes, size_t len)
 
     ASSERT(f->live.on && number >= 1 && len == DB_PAGE_BYTES);
     sqlite3_mutex_enter(f->mutex);
+    ASSERT(f->live.copy == DB_COPY_NONE);
     int rc = db_main_page_write(f, number, bytes);
     sqlite3_mutex_leave(f->mutex);
     return rc;

@@ -20,6 +20,7 @@ uint64_t db_page_share(uint32_t number, uint32_t crc)
 
 void db_checksum_add(struct db_checksum *c, struct slice bytes)
 {
+    ASSERT(c->bytes % DB_PAGE_BYTES != 0 || c->crc == 0);
     for (size_t at = 0; at < bytes.len;) {
         size_t len = DB_PAGE_BYTES - (size_t)(c->bytes % DB_PAGE_BYTES);
         len = len < bytes.len - at ? len : bytes.len - at;
@@ -63,6 +64,8 @@ int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc)
 /* A damaged page number leads to element 0, which no page uses. */
 static struct db_page_sum *page_of(const struct db_page_sums *s, uint32_t frame)
 {
+    ASSERT(frame > 0);
+    ASSERT(frame < s->frame_cap);
     return &s->pages[s->frames[frame].page < s->page_cap ? s->frames[frame].page : 0];
 }
 
@@ -106,6 +109,7 @@ void db_page_sums_drop(struct db_page_sums *s, uint32_t frames)
     s->frame_count = 0;
     for (uint32_t frame = frames + 1; frame <= last; frame++)
         frame_link(s, s->frames[frame]);
+    ASSERT(s->frame_count == last - frames);
 }
 
 bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
@@ -134,6 +138,7 @@ int db_page_read(struct db_files *f, uint64_t view, uint32_t number, uint32_t fr
     const uint64_t offset = db_page_offset(number, frame);
     size_t got = 0;
 
+    ASSERT(f->wal.tip); /* only replicated files have checksums */
     sqlite3_mutex_enter(f->mutex);
     uint32_t version = 0, expected = f->wal.sums.first_page_crc;
     const bool known =

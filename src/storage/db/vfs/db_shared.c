@@ -65,6 +65,7 @@ static void release(struct db_files *f, unsigned i)
 
 int db_shared_lock(struct db_files *f, uint16_t mask, bool exclusive)
 {
+    ASSERT(f->shared.held[DB_SHM_LOCK_WRITE] == ENV_LOCKED_EXCLUSIVE);
     for (unsigned i = LOCK_PERMANENT_COUNT; i < DB_SHM_LOCKS; i++) {
         if (!(mask & 1U << i))
             continue;
@@ -104,8 +105,9 @@ int db_shared_map(struct db_files *f, uint32_t region)
 static int main_open(struct db_files *f, bool create)
 {
     struct db_backing *store = &f->stores[DB_SLOT_MAIN];
-    int rc = create ? 0 : env_file_protect(f->env, f->path, false);
 
+    ASSERT(!store->exists);
+    int rc = create ? 0 : env_file_protect(f->env, f->path, false);
     if (rc == 0)
         rc = env_file_open(f->env, f->path, create ? ENV_FILE_CREATE | ENV_FILE_PUBLIC : 0,
                            &store->file);
@@ -129,8 +131,9 @@ static int main_lock_exclusive(struct db_files *f)
 static int main_lock_downgrade(struct db_files *f)
 {
     struct env_file *file = f->stores[DB_SLOT_MAIN].file;
-    int rc = env_file_lock(file, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES);
 
+    ASSERT(f->shared.held[DB_SHM_LOCK_CHECKPOINT] == ENV_LOCKED_EXCLUSIVE);
+    int rc = env_file_lock(file, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES);
     return rc ? rc
               : env_file_lock(file, ENV_UNLOCKED, MAIN_PENDING_AT,
                               MAIN_SHARED_AT - MAIN_PENDING_AT);
@@ -149,8 +152,9 @@ static int sidecar_remove(struct db_files *f, const char *suffix)
 static int sidecar_create(struct db_files *f, const char *suffix, struct env_file **out)
 {
     char path[DB_PATH_MAX + 8];
-    int rc = sidecar_remove(f, suffix);
 
+    ASSERT(!*out);
+    int rc = sidecar_remove(f, suffix);
     (void)snprintf(path, sizeof(path), "%s%s", f->path, suffix);
     if (rc == 0)
         rc = env_file_open(f->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out);

@@ -49,6 +49,7 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
  * itself once. */
 static void shm_check(const struct db_files *s)
 {
+    ASSERT(!s->wal.tip || !s->shm_exclusive[DB_SHM_LOCK_WRITE]);
     for (int i = 0; i < DB_SHM_LOCKS; i++) {
         const struct db_file *alone = s->shm_exclusive[i];
         uint16_t bit = (uint16_t)(1U << i);
@@ -61,6 +62,7 @@ static int shm_unlock(struct db_file *f, uint16_t mask, int flags)
 {
     struct db_files *s = f->files;
 
+    ASSERT(!f->writes || (f->shm_shared_mask | f->shm_exclusive_mask) == 0);
     for (int i = 0; i < DB_SHM_LOCKS; i++) {
         uint16_t bit = (uint16_t)(1U << i);
         if (!(mask & bit))
@@ -161,6 +163,8 @@ bool db_shm_exclude_readers(struct db_file *f)
 {
     const int flags = SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE;
 
+    ASSERT(!f->writes);
+    ASSERT(f->shm_shared_mask == 0);
     return db_shm_lock(&f->base, DB_SHM_LOCK_CHECKPOINT, 1, flags) == SQLITE_OK &&
            db_shm_lock(&f->base, LOCK_READ_WAL, DB_SHM_LOCKS - LOCK_READ_WAL, flags) == SQLITE_OK;
 }
@@ -185,6 +189,7 @@ int db_shm_unmap(sqlite3_file *file, int delete_flag)
 
 void db_shm_free(struct db_files *s)
 {
+    ASSERT(!s->shared.on); /* its regions are mapped, not allocated */
     for (int i = 0; i < DB_SHM_REGIONS_MAX; i++) {
         mem_free(s->shm[i]);
         s->shm[i] = NULL;
@@ -198,6 +203,7 @@ static int lock_up(struct db_file *f, int level)
     struct db_files *s = f->files;
 
     ASSERT((level == SQLITE_LOCK_SHARED) == (f->lock == SQLITE_LOCK_NONE));
+    ASSERT(f->store == &s->stores[DB_SLOT_MAIN]);
     if (level == SQLITE_LOCK_SHARED) {
         if ((s->pending && s->pending != f) || (s->exclusive && s->exclusive != f))
             return SQLITE_BUSY;
@@ -232,6 +238,7 @@ int db_lock(sqlite3_file *file, int level)
     if (rc == SQLITE_OK)
         f->lock = level;
     ASSERT(!f->files->exclusive || f->files->shared_count == 1);
+    ASSERT(!f->files->exclusive || f->files->pending == f->files->exclusive);
     sqlite3_mutex_leave(f->files->mutex);
     return rc;
 }
@@ -243,6 +250,7 @@ int db_unlock(sqlite3_file *file, int level)
 
     if (!s || f->lock <= level)
         return SQLITE_OK;
+    ASSERT(level <= SQLITE_LOCK_SHARED);
     sqlite3_mutex_enter(s->mutex);
     if (s->exclusive == f)
         s->exclusive = NULL;

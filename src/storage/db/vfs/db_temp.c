@@ -58,9 +58,10 @@ static int block_read(struct db_temp_file *f, size_t number, uint8_t block[BLOCK
 {
     const uint64_t offset = (uint64_t)number * BLOCK_BYTES;
     size_t got = 0;
+
+    ASSERT(f->store.file);
     int rc =
         offset < f->store.size ? db_backing_read(&f->store, block, BLOCK_BYTES, offset, &got) : 0;
-
     memset(block + got, 0, BLOCK_BYTES - got);
     if (rc || block_sum(block) == (number < f->sum_count ? f->sums[number] : 0))
         return rc;
@@ -93,6 +94,7 @@ static int sums_update(struct db_temp_file *f, const uint8_t *src, size_t len, u
         if (rc)
             return rc;
         memcpy(block + at, src + done, part);
+        ASSERT(number < f->sum_count);
         f->sums[number] = block_sum(block);
     }
     return 0;
@@ -104,6 +106,7 @@ static void file_remove(struct db_temp *t, uint32_t number, struct env_file *fil
 {
     char path[DB_PATH_MAX + 64];
 
+    ASSERT(atomic_load(&t->file_count) > 0);
     env_file_close(file);
     path_of(t, number, path, sizeof(path));
     if (env_file_remove(t->env, path) != 0)
@@ -160,6 +163,7 @@ static int to_disk(struct db_temp_file *f)
         file_remove(t, f->number, disk.file);
         return rc;
     }
+    ASSERT(disk.size == f->store.size);
     db_backing_drop(&f->store);
     f->store = disk;
     return 0;
@@ -200,6 +204,7 @@ int db_temp_read(struct db_temp_file *f, void *dst, size_t len, uint64_t offset,
 
     if (!f->store.file)
         return db_backing_read(&f->store, dst, len, offset, got);
+    ASSERT(f->store.size <= (uint64_t)f->sum_count * BLOCK_BYTES);
     *got = left < len ? (size_t)left : len;
     for (size_t done = 0, part; rc == 0 && done < *got; done += part) {
         const size_t at = (offset + done) % BLOCK_BYTES;

@@ -62,6 +62,7 @@ static int file_close(sqlite3_file *file)
 {
     struct db_file *f = self(file);
 
+    ASSERT(!f->files == (f->store == &f->own.store));
     if (!f->files) {
         db_temp_close(&f->own);
         return SQLITE_OK;
@@ -137,6 +138,7 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
 static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t offset)
 {
     if (is_replicated(f, DB_SLOT_WAL)) {
+        ASSERT(f->main->writes); /* no other connection gets the write lock */
         const uint32_t page = len == DB_FRAME_HEADER_BYTES ? get_be32(src) : 0;
         int rc = db_vfs_room_check(f->files, offset + len, page);
         return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);

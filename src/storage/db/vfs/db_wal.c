@@ -136,6 +136,7 @@ static void tip_write(struct db_files *f, uint32_t frames, uint32_t page_count)
 
 static void published_write(struct db_files *f, uint32_t frames, uint32_t page_count)
 {
+    ASSERT(atomic_load(&f->wal.header_writes) % 2 == 0); /* one thread publishes at a time */
     atomic_store(&f->wal.published, (uint64_t)frames << 32 | page_count);
     header_write(f->shm[0], atomic_fetch_add(&f->wal.header_writes, 1), frames, page_count);
     atomic_fetch_add(&f->wal.header_writes, 1);
@@ -201,6 +202,8 @@ static void segment_add(struct segment s, uint32_t frame, uint32_t page)
 {
     uint32_t step = 0, count = frame - s.before;
 
+    ASSERT(frame > s.before);
+    ASSERT(count <= REGION_FRAMES);
     if (count == 1) /* frames of the time before a restart or a rewind */
         segment_clear(s);
     while (step < HASH_SLOTS && *slot_of(s, page, step))
@@ -213,6 +216,7 @@ static void segment_add(struct segment s, uint32_t frame, uint32_t page)
 static bool has_slot(const struct db_files *f, uint32_t frame)
 {
     const struct segment s = segment_of(f, f->wal.tip, frame);
+    ASSERT(frame <= f->wal.sums.frame_count);
     const uint32_t page = f->wal.sums.frames[frame].page;
 
     for (uint32_t step = 0; step < HASH_SLOTS && *slot_of(s, page, step); step++)
@@ -226,6 +230,7 @@ static void segment_truncate(struct segment s, uint32_t frame)
 {
     uint32_t count = frame - s.before;
 
+    ASSERT(frame > s.before);
     if (s.pages + count == (uint32_t *)(void *)s.slots || s.pages[count] == 0)
         return;
     for (uint32_t slot = 0; slot < HASH_SLOTS; slot++)
@@ -307,6 +312,7 @@ int db_wal_reader_page(const struct db_file *reader, uint32_t number, uint8_t *p
 {
     struct db_files *f = reader->files;
 
+    ASSERT(!reader->writes);
     if (number == 0 || number > reader->view.page_count || number == DB_LOCK_PAGE)
         return ERR_NOT_FOUND;
     const uint32_t frame = reader->shm_shared_mask & 1U << DB_SHM_LOCK_READ
@@ -358,6 +364,7 @@ int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, 
 /* The caller holds the mutex of the files, as for frame_write. */
 static int bytes_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
 {
+    ASSERT(offset >= DB_WAL_HEADER_BYTES); /* the header stays zero: db_shared.c */
     if (offset + len > f->wal_end)
         f->wal_end = offset + len;
     return db_backing_write(&f->stores[DB_SLOT_WAL], src, len, offset);
@@ -434,6 +441,7 @@ int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offse
     const uint32_t number =
         frame ? db_exec_context()->fetched_page : (uint32_t)(offset / DB_PAGE_BYTES) + 1;
 
+    ASSERT(conn->files == f);
     if (conn->writes)
         return writer_read(f, number, frame, page);
     if (frame && conn->shm_exclusive_mask & 1U << DB_SHM_LOCK_CHECKPOINT)
@@ -446,6 +454,7 @@ int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offse
 /* Forgets the frames from this one on, which SQLite has rolled back. */
 static void frames_forget(struct db_files *f, uint32_t frame)
 {
+    ASSERT(frame > 0);
     db_page_sums_truncate(&f->wal.sums, frame - 1);
     if (!f->shm[region_of(frame)])
         return;
@@ -487,12 +496,14 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
     if (rc)
         return rc;
     if (len == DB_FRAME_HEADER_BYTES) {
+        ASSERT(offset == db_frame_offset(frame));
         w->next_frame = frame;
         w->next_page = get_be32(src);
     } else if (appends) {
         frames_forget(f, frame);
         rc = db_page_sums_append(&w->sums, w->next_page, crc32c(0, src, len));
     } else {
+        ASSERT(frame <= w->sums.frame_count);
         w->sums.frames[frame].crc = crc32c(0, src, len);
     }
     return rc;
@@ -533,6 +544,7 @@ void db_wal_reader_lock(struct db_file *reader, int offset, int flags)
     struct db_files *f = reader->files;
     uint32_t *copied = &start_of(f->shm[0])->copied;
 
+    ASSERT(!reader->writes);
     if (offset >= DB_SHM_LOCK_READ && flags == (SQLITE_SHM_LOCK | SQLITE_SHM_SHARED)) {
         const struct index_header h = header_load(f->shm[0], 0);
         reader->view = (struct db_position){f->wal.dropped + h.frames, h.page_count};
@@ -575,6 +587,7 @@ void db_wal_rewind(struct db_files *f, struct db_position to)
         sqlite3_mutex_leave(f->mutex);
     }
     tip_write(f, frames, to.page_count);
+    ASSERT(f->wal.sums.frame_count <= f->wal.tip_frames);
 }
 
 /* A damaged page number reaches the published index, where db_wal_index_check finds it before a
@@ -599,6 +612,9 @@ void db_wal_publish(struct db_files *f, struct db_position to)
  * and another lane truncates the WAL after wal_end (db_wal_truncate). */
 static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
 {
+    ASSERT(dropped == db_wal_frames(f, NULL));
+    ASSERT(dropped + count == f->wal.tip_frames);
+    ASSERT(f->wal.sums.frame_count == f->wal.tip_frames); /* the writer has no transaction */
     published_write(f, 0, db_wal_published(f).page_count);
     read_marks_reset(start_of(f->shm[0]));
     atomic_store(&f->wal.copied, 0);
@@ -616,6 +632,7 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
     uint8_t bytes[DB_FRAME_BYTES];
 
     ASSERT(dropped > 0 && count <= dropped);
+    ASSERT(f->shm_exclusive[DB_SHM_LOCK_CHECKPOINT]);
     int rc = 0;
     for (uint32_t i = 1; rc == 0 && i <= count; i++) {
         const struct db_position at = {.frames = f->wal.dropped + dropped + i};
@@ -640,6 +657,7 @@ int db_wal_drop_copied(struct db_files *f, bool *done)
     uint32_t copied, published = db_wal_frames(f, &copied);
     uint32_t unpublished = frame_of(f, db_wal_tip(f)) - published;
 
+    ASSERT(copied <= published);
     *done = published == 0;
     if (*done || copied != published || unpublished > published)
         return 0;
@@ -654,6 +672,8 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
     char path[DB_PATH_MAX + 8];
 
     ASSERT(f->wal.tip && page_count > 0);
+    ASSERT(f->wal.sums.frame_count == 0);
+    ASSERT(page_count < f->wal.sums.page_cap);
     int rc = db_shm_region_create(f, 0);
     if (rc)
         return rc;
@@ -674,6 +694,7 @@ int db_wal_init(struct db_files *f)
 
 void db_wal_fini(struct db_files *f)
 {
+    ASSERT(!f->wal.checkpointer);
     mem_free(f->wal.tip);
     mem_free(f->wal.sums.pages);
     mem_free(f->wal.sums.frames);
