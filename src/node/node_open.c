@@ -67,15 +67,6 @@ static void first_conf(const struct node *n, struct wire_conf *conf)
     conf->cluster_id = n->cluster_id;
 }
 
-static int await_put(const struct node *n, struct buf *b)
-{
-    int rc = wire_cmd_load(b, WIRE_CMD_LOAD_AWAIT, &(struct wire_load){.id = 1});
-
-    if (rc == 0)
-        wire_cmd_seal(b->data + b->start, buf_len(b), env_wall_ns(n->env), 0);
-    return rc;
-}
-
 /* The configuration is the first entry of the log (thesis §4.4). A pending restore is the second,
  * so that it precedes all requests and all new members. */
 static int bootstrap(struct node *n)
@@ -91,8 +82,11 @@ static int bootstrap(struct node *n)
     buf_init(&b, LIMIT_ENTRY_BYTES);
     buf_init(&await, LIMIT_ENTRY_BYTES);
     int rc = wire_conf_put(&b, &conf);
-    if (rc == 0 && n->config.awaits_restore)
-        rc = await_put(n, &await);
+    if (rc == 0 && n->config.awaits_restore) {
+        rc = wire_cmd_load(&await, WIRE_CMD_LOAD_AWAIT, &(struct wire_load){.id = 1});
+        if (rc == 0)
+            wire_cmd_seal(await.data + await.start, buf_len(&await), env_wall_ns(n->env), 0);
+    }
     const struct wire_entry e[NODE_AWAIT_INDEX] = {
         {.term = 1, .kind = RAFT_ENTRY_CONF, .payload = buf_slice(&b)},
         {.term = 1, .kind = RAFT_ENTRY_NORMAL, .payload = buf_slice(&await)}};

@@ -26,10 +26,10 @@ static void adopt_done(struct env_job *job)
     n->events->job_ended(n);
 }
 
+/* Raft's messages are ignored until the id of their cluster is durable. */
 static void adopt_start(struct node *n, uint64_t cluster_id)
 {
-    if (n->membership.adopt_id || n->phase != NODE_OPEN)
-        return;
+    ASSERT(n->membership.joining);
     n->membership.adopt_id = cluster_id;
     n->membership.adopt_job.run = adopt_run;
     n->membership.adopt_job.done = adopt_done;
@@ -127,12 +127,6 @@ static void on_refused(void *ctx, raft_id member)
         (void)raft_driver_step(n, &in);
 }
 
-static void on_writable(void *ctx, raft_id member)
-{
-    (void)ctx; /* Raft's timers send dropped messages again */
-    (void)member;
-}
-
 static void on_drained(void *ctx, peer_conn c)
 {
     forwarded_reply_on_drained(ctx, c);
@@ -141,20 +135,20 @@ static void on_drained(void *ctx, peer_conn c)
 
 /* ---- raft messages --------------------------------------------------------------------------- */
 
-static int incoming_reserve(struct node *n)
+static int incoming_reserve(struct raft_driver_incoming *in)
 {
-    if (n->replication.incoming.count < n->replication.incoming.cap)
+    if (in->count < in->cap)
         return 0;
-    uint32_t cap = n->replication.incoming.cap ? n->replication.incoming.cap * 2 : 256;
-    void *entries = mem_realloc(n->replication.incoming.entries, cap * sizeof(struct log_entry *));
+    uint32_t cap = in->cap ? in->cap * 2 : 256;
+    void *entries = mem_realloc(in->entries, cap * sizeof(struct log_entry *));
     if (!entries)
         return ERR_NOMEM;
-    n->replication.incoming.entries = entries;
-    void *meta = mem_realloc(n->replication.incoming.meta, cap * sizeof(struct raft_entry));
+    in->entries = entries;
+    void *meta = mem_realloc(in->meta, cap * sizeof(struct raft_entry));
     if (!meta)
         return ERR_NOMEM;
-    n->replication.incoming.meta = meta;
-    n->replication.incoming.cap = cap;
+    in->meta = meta;
+    in->cap = cap;
     return 0;
 }
 
@@ -188,7 +182,7 @@ static int incoming_visit(void *ctx, uint64_t index, const struct wire_entry *e)
 
     ASSERT(n->replication.incoming.conf_count <= n->replication.incoming.count);
     (void)index;
-    if (incoming_reserve(n))
+    if (incoming_reserve(&n->replication.incoming))
         return ERR_NOMEM;
     struct raft_entry *meta = &n->replication.incoming.meta[n->replication.incoming.count];
     memset(meta, 0, sizeof(*meta));
@@ -213,16 +207,6 @@ static int incoming_visit(void *ctx, uint64_t index, const struct wire_entry *e)
     return 0;
 }
 
-static void incoming_drop(struct node *n)
-{
-    for (uint32_t i = 0; i < n->replication.incoming.count; i++)
-        entry_cache_unref(n->replication.incoming.entries[i]);
-    for (uint32_t i = 0; i < n->replication.incoming.conf_count; i++)
-        mem_free(n->replication.incoming.confs[i]);
-    n->replication.incoming.count = 0;
-    n->replication.incoming.conf_count = 0;
-}
-
 /* Messages of a leader count even if it has another data directory than the configuration states: a
  * quorum has elected it (thesis §4.1), and its log contains the entry that explains the difference.
  * Votes and acknowledgements do not count, nor do requests for votes: that node may have lost
@@ -230,11 +214,6 @@ static void incoming_drop(struct node *n)
 static bool is_leaders(enum raft_msg_kind kind)
 {
     return kind == RAFT_MSG_APPEND_REQ || kind == RAFT_MSG_SNAPSHOT_REQ;
-}
-
-static bool requests_votes(enum raft_msg_kind kind)
-{
-    return kind == RAFT_MSG_PREVOTE_REQ || kind == RAFT_MSG_VOTE_REQ;
 }
 
 static void raft_frame(struct node *n, const struct peer_conns_entry *from, struct slice body)
@@ -251,7 +230,8 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
                           raft_msg_name(m.kind), from->raft_addr, (unsigned long long)m.term,
                           (unsigned long long)m.log_index);
     bool counts = is_leaders(m.kind) || !peer_conns_is_another(n, from);
-    if (rc == 0 && requests_votes(m.kind) && !node_member(n, from->id))
+    if (rc == 0 && (m.kind == RAFT_MSG_PREVOTE_REQ || m.kind == RAFT_MSG_VOTE_REQ) &&
+        !node_member(n, from->id))
         cluster_conflict_notify_removed(n, from);
     if (rc == 0 && counts && m.missing)
         cluster_conflict_follower_older(n, from);
@@ -265,19 +245,13 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
     if (rc)
         raft_logging_line(n, NODE_RAFT_LOG_ERROR, "ignoring a malformed message: error=\"%s\"",
                           err_text_of(rc));
-    incoming_drop(n);
-}
 
-/* Returns true if this node and the other one belong to the same cluster. Raft messages are ignored
- * otherwise. */
-static bool accepts_raft(struct node *n, const struct peer_conns_entry *from)
-{
-    if (n->cluster_id == 0) {
-        if (n->membership.joining && from->cluster_id)
-            adopt_start(n, from->cluster_id);
-        return false;
-    }
-    return true;
+    for (uint32_t i = 0; i < n->replication.incoming.count; i++)
+        entry_cache_unref(n->replication.incoming.entries[i]);
+    for (uint32_t i = 0; i < n->replication.incoming.conf_count; i++)
+        mem_free(n->replication.incoming.confs[i]);
+    n->replication.incoming.count = 0;
+    n->replication.incoming.conf_count = 0;
 }
 
 /* ---- frames ---------------------------------------------------------------------------------- */
@@ -305,8 +279,10 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     switch (f->kind) {
     case WIRE_RAFT:
-        if (accepts_raft(n, from))
+        if (n->cluster_id)
             raft_frame(n, from, f->body);
+        else if (from->cluster_id && !n->membership.adopt_id)
+            adopt_start(n, from->cluster_id);
         return;
     case WIRE_SNAPSHOT_REQ:
         snapshot_send_on_request(n, c, f);
@@ -370,7 +346,6 @@ const struct peer_events node_peer_events = {
     .frame = on_frame,
     .lost = on_lost,
     .refused = on_refused,
-    .writable = on_writable,
     .drained = on_drained,
     .refusing = cluster_conflict_refusing,
     .rejected = cluster_conflict_rejected,

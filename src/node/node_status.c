@@ -82,16 +82,6 @@ bool node_is_ready(const struct node *n)
     return obstacle_of(n, &why) == 0 && !node_awaits_restore(n);
 }
 
-static void status_ready(const struct node *n, struct node_status *out)
-{
-    if (obstacle_of(n, &out->not_ready) != 0)
-        return;
-    out->awaits_restore = node_awaits_restore(n);
-    out->ready = !out->awaits_restore;
-    if (out->awaits_restore)
-        (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
-}
-
 static void status_leader(const struct node *n, struct node_status *out)
 {
     const struct wire_member *m = node_member(n, n->view.leader);
@@ -127,31 +117,6 @@ static uint32_t list_length(const struct list *list)
     for (const struct list *l = list->next; l != list; l = l->next)
         count++;
     return count;
-}
-
-static void status_readers(const struct node *n, struct node_status *out)
-{
-    out->readers.max = n->config.reader_count;
-    for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        out->readers.open += n->request.readers[i].open;
-        out->readers.busy += n->request.readers[i].busy;
-    }
-    out->pending_reads =
-        list_length(&n->request.read_queue) + list_length(&n->request.reading.waiting);
-}
-
-static void status_repair(const struct node *n, struct node_status *out)
-{
-    const struct repair *r = &n->snapshot.repair;
-
-    out->repair.state = r->text.text[0] ? NODE_DAMAGED : NODE_WHOLE;
-    out->repair.held = r->exclusive;
-    out->repair.text = r->text.text;
-    out->repair.since_ns = r->since_ns;
-    out->database_access = database_access_name(n);
-    out->snapshot_step = snapshot_take_step_name(n);
-    out->transfers.receiving = n->snapshot.receiver.active;
-    out->transfers.sending = n->snapshot.sender_count;
 }
 
 void node_counters_get(const struct node *n, struct node_counters *out)
@@ -200,7 +165,12 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->leader_contact_ns = status_contact_ns(n);
     out->conflict = n->membership.conflict.kind;
     out->conflict_text = n->membership.conflict.kind ? n->membership.conflict.text.text : NULL;
-    status_ready(n, out);
+    if (obstacle_of(n, &out->not_ready) == 0) {
+        out->awaits_restore = node_awaits_restore(n);
+        out->ready = !out->awaits_restore;
+        if (out->awaits_restore)
+            (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+    }
     out->db = n->request.apply.state;
     out->db_settings = n->db_settings;
     out->log.first_index = n->replication.log.stat.first_index;
@@ -219,8 +189,25 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->disk.free_bytes = n->request.space.free_bytes;
     out->disk.reserve_bytes = n->request.space.reserve_bytes;
     out->disk.low = n->request.space.low;
-    status_repair(n, out);
-    status_readers(n, out);
+
+    const struct repair *r = &n->snapshot.repair;
+    out->repair.state = r->text.text[0] ? NODE_DAMAGED : NODE_WHOLE;
+    out->repair.held = r->exclusive;
+    out->repair.text = r->text.text;
+    out->repair.since_ns = r->since_ns;
+    out->database_access = database_access_name(n);
+    out->snapshot_step = snapshot_take_step_name(n);
+    out->transfers.receiving = n->snapshot.receiver.active;
+    out->transfers.sending = n->snapshot.sender_count;
+
+    out->readers.max = n->config.reader_count;
+    for (uint32_t i = 0; i < n->config.reader_count; i++) {
+        out->readers.open += n->request.readers[i].open;
+        out->readers.busy += n->request.readers[i].busy;
+    }
+    out->pending_reads =
+        list_length(&n->request.read_queue) + list_length(&n->request.reading.waiting);
+
     status_leader(n, out);
     status_members(n, out);
     status_behind(n, out);

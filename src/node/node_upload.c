@@ -121,7 +121,7 @@ static void job_done(struct env_job *job)
     upload_progress(u);
 }
 
-static void job_submit(struct node_upload *u, enum env_lane lane, void (*run)(struct env_job *job))
+static void job_submit(struct node_upload *u, void (*run)(struct env_job *job))
 {
     ASSERT(!u->job_out);
     ASSERT(u->state != UPLOAD_WAITING); /* the client may then append to `bytes` */
@@ -130,18 +130,10 @@ static void job_submit(struct node_upload *u, enum env_lane lane, void (*run)(st
     u->why.text[0] = '\0';
     u->job.run = run;
     u->job.done = job_done;
-    env_job_submit(u->node->env, lane, &u->job);
+    env_job_submit(u->node->env, ENV_LANE_READ, &u->job);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
-
-static void served_note(struct node_upload *u, const struct node_answer *a)
-{
-    if (!a->served_by)
-        return;
-    (void)snprintf(u->served_text, sizeof(u->served_text), "%s", a->served_by);
-    u->served_by = u->served_text;
-}
 
 static void leader_lost(struct node_upload *u)
 {
@@ -171,7 +163,10 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
     ASSERT(u->in_flight > 0);
     ASSERT(u->state == UPLOAD_SENDING || u->state == UPLOAD_INSTALLING);
     u->in_flight--;
-    served_note(u, a);
+    if (a->served_by) {
+        (void)snprintf(u->served_text, sizeof(u->served_text), "%s", a->served_by);
+        u->served_by = u->served_text;
+    }
     if (error.len > 0)
         (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
     if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
@@ -260,7 +255,7 @@ static void upload_send(struct node_upload *u)
     if (u->over)
         return;
     if (buf_len(&u->bytes) == 0 && u->sent < u->total) {
-        job_submit(u, ENV_LANE_READ, node_upload_read_run);
+        job_submit(u, node_upload_read_run);
     } else if (u->sent == u->total && u->in_flight == 0) {
         const struct wire_load load = {.id = u->id,
                                        .origin = u->config.origin,
@@ -290,7 +285,7 @@ static void execute_start(struct node_upload *u)
                                 .memory_bytes = n->config.db.memory_bytes / 2,
                                 .timeout_ns = n->config.write_timeout_ns,
                                 .canceled = &u->canceled};
-    job_submit(u, ENV_LANE_READ, node_upload_execute_run);
+    job_submit(u, node_upload_execute_run);
 }
 
 static void copy_received(void *ctx, const struct node_answer *a)
@@ -303,7 +298,7 @@ static void copy_received(void *ctx, const struct node_answer *a)
     if (a->rc == 0 && !u->over) {
         buf_truncate(&u->bytes, 0);
         if (buf_append_slice(&u->bytes, a->body) == 0) {
-            job_submit(u, ENV_LANE_READ, node_upload_copy_run);
+            job_submit(u, node_upload_copy_run);
             return;
         }
     }
@@ -330,19 +325,6 @@ static void copy_start(struct node_upload *u)
         rc = node_submit(u->node, &r, copy_received, u, &u->copy_ticket);
     if (rc)
         upload_fail(u, rc, NULL);
-}
-
-static void text_received(struct node_upload *u)
-{
-    if (u->pass_text) {
-        upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
-        return;
-    }
-    u->written = u->space_checked = 0;
-    if (u->config.text)
-        copy_start(u);
-    else
-        execute_start(u);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */
@@ -393,7 +375,7 @@ static void upload_end(struct node_upload *u)
     if (u->job_out || u->in_flight > 0)
         return;
     u->state = UPLOAD_CLOSING;
-    job_submit(u, ENV_LANE_READ, node_upload_close_run);
+    job_submit(u, node_upload_close_run);
 }
 
 static void upload_opened(struct node_upload *u)
@@ -417,7 +399,15 @@ static void upload_checked(struct node_upload *u)
     ASSERT(!u->file);
     ASSERT(!u->proposed); /* the file is checked before any of it enters the log */
     if (u->state == UPLOAD_CHECKING && u->is_text) {
-        text_received(u);
+        if (u->pass_text) {
+            upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+            return;
+        }
+        u->written = u->space_checked = 0;
+        if (u->config.text)
+            copy_start(u);
+        else
+            execute_start(u);
         return;
     }
     /* Such a file is probably copied without its -wal file, and would remove all data. */
@@ -428,23 +418,12 @@ static void upload_checked(struct node_upload *u)
     }
     if (u->state == UPLOAD_CHECKING && u->file_facts.rewrite) {
         u->state = UPLOAD_REWRITING;
-        job_submit(u, ENV_LANE_READ, node_upload_rewrite_run);
+        job_submit(u, node_upload_rewrite_run);
         return;
     }
     u->state = UPLOAD_SENDING;
     buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
     upload_send(u);
-}
-
-static void upload_written(struct node_upload *u)
-{
-    buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
-    if (!u->last) {
-        upload_opened(u);
-        return;
-    }
-    u->state = UPLOAD_CHECKING;
-    job_submit(u, ENV_LANE_READ, node_upload_check_run);
 }
 
 /* Continues after an event that the current state waited for. */
@@ -455,7 +434,13 @@ static void upload_step(struct node_upload *u)
         upload_opened(u);
         return;
     case UPLOAD_WRITING:
-        upload_written(u);
+        buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
+        if (!u->last) {
+            upload_opened(u);
+            return;
+        }
+        u->state = UPLOAD_CHECKING;
+        job_submit(u, node_upload_check_run);
         return;
     case UPLOAD_CHECKING:
     case UPLOAD_REWRITING:
@@ -537,7 +522,7 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
     *out = u;
     if (node_awaits_restore(n) && config->origin == 0)
         upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
-    job_submit(u, ENV_LANE_READ, node_upload_open_run);
+    job_submit(u, node_upload_open_run);
     return 0;
 }
 
@@ -553,7 +538,7 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
         return;
     }
     u->state = UPLOAD_WRITING;
-    job_submit(u, ENV_LANE_READ, node_upload_write_run);
+    job_submit(u, node_upload_write_run);
 }
 
 void node_upload_cancel(struct node_upload *u)

@@ -7,12 +7,6 @@
 
 enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, HOLE_BYTES = 4096, GUNZIP_BYTES = 256 * 1024 };
 
-static int remove_path(struct env *e, const char *path)
-{
-    int rc = env_file_remove(e, path);
-    return rc == ERR_NOT_FOUND ? 0 : rc;
-}
-
 void node_upload_paths(const struct node *n, char *body, char *pages, size_t cap)
 {
     (void)snprintf(body, cap, "%s/rqlite-load-body", n->dir);
@@ -24,8 +18,9 @@ void node_upload_remove_leftovers(struct node *n)
     char body[DB_PATH_MAX + 32], pages[DB_PATH_MAX + 32];
 
     node_upload_paths(n, body, pages, sizeof(body));
-    (void)remove_path(n->env, body); /* if this fails, the file is removed before the next load */
-    (void)remove_path(n->env, pages);
+    (void)!env_file_remove(n->env,
+                           body); /* if this fails, the file is removed before the next load */
+    (void)!env_file_remove(n->env, pages);
 }
 
 void node_upload_close_run(struct env_job *job)
@@ -199,7 +194,7 @@ void node_upload_execute_run(struct env_job *job)
     u->dump.bytes_max = bytes < LIMIT_LOAD_BYTES ? bytes : LIMIT_LOAD_BYTES;
     u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
     /* If this fails, the file is removed at the end. */
-    (void)remove_path(u->node->env, u->body_path);
+    (void)!env_file_remove(u->node->env, u->body_path);
 }
 
 void node_upload_rewrite_run(struct env_job *job)
@@ -212,7 +207,7 @@ void node_upload_rewrite_run(struct env_job *job)
         u->rc = db_import_rewrite(u->node->env, u->body_path, u->pages_path, &u->total, &u->why);
     /* If this fails, the file is removed at the end. */
     if (u->rc == 0)
-        (void)remove_path(u->node->env, u->body_path);
+        (void)!env_file_remove(u->node->env, u->body_path);
 }
 
 void node_upload_read_run(struct env_job *job)

@@ -71,18 +71,6 @@ static struct auth_digest pair_digest(const struct auth *a, const struct auth_re
     return auth_digest_of(a->key, slice_of(bytes, sizeof(bytes)));
 }
 
-static void hash_fill(const struct auth *a, const struct auth_user *u, struct slice password,
-                      const struct auth_digest *id, struct auth_hash *hash)
-{
-    ASSERT(password.len < sizeof(hash->password));
-    memset(hash, 0, sizeof(*hash));
-    memcpy(hash->id, id->bytes, sizeof(hash->id));
-    hash->decoy = !u || !u->hashed;
-    memcpy(hash->hash, hash->decoy ? a->decoy : u->hash, sizeof(hash->hash));
-    if (password.len > 0)
-        memcpy(hash->password, password.data, password.len);
-}
-
 enum auth_decision auth_decide(struct auth *a, const struct auth_request *q, struct auth_hash *hash)
 {
     ASSERT(q->perms != 0);
@@ -108,7 +96,14 @@ enum auth_decision auth_decide(struct auth *a, const struct auth_request *q, str
         return if_right;
     if (auth_cache_has(&a->wrong, &id))
         return AUTH_DECISION_NO;
-    hash_fill(a, u, q->password, &id, hash);
+
+    ASSERT(q->password.len < sizeof(hash->password));
+    memset(hash, 0, sizeof(*hash));
+    memcpy(hash->id, id.bytes, sizeof(hash->id));
+    hash->decoy = !u || !u->hashed;
+    memcpy(hash->hash, hash->decoy ? a->decoy : u->hash, sizeof(hash->hash));
+    if (q->password.len > 0)
+        memcpy(hash->password, q->password.data, q->password.len);
     return AUTH_DECISION_HASH;
 }
 

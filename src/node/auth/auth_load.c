@@ -103,26 +103,21 @@ static int entry_parse(const cJSON *item, struct entry *out, int number, struct 
     return 0;
 }
 
-static int user_reserve(struct auth *a)
-{
-    if (a->user_count < a->user_cap)
-        return 0;
-    uint32_t cap = a->user_cap ? a->user_cap * 2 : 16;
-    struct auth_user *users = mem_realloc(a->users, cap * sizeof(*users));
-    if (!users)
-        return ERR_NOMEM;
-    a->users = users;
-    a->user_cap = cap;
-    return 0;
-}
-
 /* Returns the entry with that name, which is overwritten (the last one is used), or a new one. */
 static struct auth_user *user_place(struct auth *a, const struct auth_digest *name)
 {
     for (uint32_t i = 0; i < a->user_count; i++)
         if (auth_digest_equal(&a->users[i].name, name))
             return &a->users[i];
-    return user_reserve(a) == 0 ? &a->users[a->user_count++] : NULL;
+    if (a->user_count == a->user_cap) {
+        uint32_t cap = a->user_cap ? a->user_cap * 2 : 16;
+        struct auth_user *users = mem_realloc(a->users, cap * sizeof(*users));
+        if (!users)
+            return NULL;
+        a->users = users;
+        a->user_cap = cap;
+    }
+    return &a->users[a->user_count++];
 }
 
 static int token_set(struct auth *a, struct auth_user *u, const cJSON *token, int number,

@@ -49,24 +49,6 @@ static void set_remove(struct wire_conf *set, uint32_t at)
     set->count--;
 }
 
-/* A node that was started with a new id at the same address replaces its old element. */
-static void set_forget_addr(struct wire_conf *set, const struct wire_member *m)
-{
-    for (uint32_t i = set->count; i-- > 0;)
-        if (set->members[i].id != m->id && strcmp(set->members[i].addr, m->addr) == 0)
-            set_remove(set, i);
-}
-
-static void set_insert(struct wire_conf *set, const struct wire_member *m)
-{
-    uint32_t at = set->count++;
-
-    ASSERT(at < RAFT_NODES_MAX);
-    for (; at > 0 && set->members[at - 1].id > m->id; at--)
-        set->members[at] = set->members[at - 1];
-    set->members[at] = *m;
-}
-
 static bool set_full(const struct node *n)
 {
     return n->config.bootstrap_expect > 0 &&
@@ -91,13 +73,16 @@ static void set_note(struct node *n, const struct wire_member *m)
         *known = *m;
         return;
     }
-    set_forget_addr(set, m);
+    /* A node that was started with a new id at the same address replaces its old element. */
+    for (uint32_t i = set->count; i-- > 0;)
+        if (set->members[i].id != m->id && strcmp(set->members[i].addr, m->addr) == 0)
+            set_remove(set, i);
     /* The node that creates the cluster must be a member of it: replace another node. */
     if (set_full(n) && m->id == n->id)
         set_remove(set, set->count - 1);
     if (set_full(n) || set->count == RAFT_NODES_MAX)
         return;
-    set_insert(set, m);
+    conf_insert_member(set, m);
     if (set_complete(n))
         env_log(n->env, "store",
                 "reached expected bootstrap count of %u, starting cluster bootstrap",

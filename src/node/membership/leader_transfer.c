@@ -38,13 +38,6 @@ void leader_transfer_cancel(struct node *n)
         transfer_end(n, ERR_CANCELED, "the node is stopping");
 }
 
-/* Raft gives up after the election timeout. This limit is a little longer. */
-static uint64_t transfer_limit_ms(const struct node *n)
-{
-    uint64_t heartbeat = n->config.heartbeat_timeout_ms, election = n->config.election_timeout_ms;
-    return (election > heartbeat ? election : heartbeat) + heartbeat;
-}
-
 int node_transfer(struct node *n, struct slice name, node_done_fn *done, void *ctx)
 {
     const struct wire_conf *conf = node_conf(n);
@@ -65,6 +58,9 @@ int node_transfer(struct node *n, struct slice name, node_done_fn *done, void *c
     n->membership.transfer.done = done;
     n->membership.transfer.ctx = ctx;
     env_timer_init(&n->membership.transfer.timer, n->env, transfer_timer_fired, n);
-    env_timer_arm(&n->membership.transfer.timer, transfer_limit_ms(n) * ENV_MS_NS);
+    /* Raft gives up after the election timeout. This limit is a little longer. */
+    uint64_t heartbeat = n->config.heartbeat_timeout_ms, election = n->config.election_timeout_ms;
+    uint64_t limit_ms = (election > heartbeat ? election : heartbeat) + heartbeat;
+    env_timer_arm(&n->membership.transfer.timer, limit_ms * ENV_MS_NS);
     return 0;
 }

@@ -39,18 +39,6 @@ static void change_answer(struct node *n, struct member_change *c, int rc, const
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-static void conf_erase(struct wire_conf *conf, raft_id id)
-{
-    for (uint32_t i = 0; i < conf->count; i++) {
-        if (conf->members[i].id != id)
-            continue;
-        memmove(&conf->members[i], &conf->members[i + 1],
-                (conf->count - i - 1) * sizeof(conf->members[0]));
-        conf->count--;
-        return;
-    }
-}
-
 /* Returns ERR_BUSY if the change must be tried again later. */
 static int change_propose(struct node *n, const struct wire_conf *conf)
 {
@@ -158,7 +146,10 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
     ASSERT(c->step == CHANGE_START);
     ASSERT(!may_update || !c->is_remove);
     if (!m->voter || quorum_remains(n, c, m->id)) {
-        conf_erase(&conf, m->id);
+        size_t at = (size_t)(m - node_conf(n)->members);
+        ASSERT(at < conf.count);
+        conf.count--;
+        memmove(&conf.members[at], &conf.members[at + 1], (conf.count - at) * sizeof(*m));
         memcpy(c->removed_name, m->name, sizeof(c->removed_name));
         change_move(n, c, &conf, CHANGE_REMOVING);
     } else if (has_waited(n, c->started_ms) && may_update) {
@@ -284,15 +275,6 @@ static void removed(struct node *n, struct member_change *c)
     change_answer(n, c, 0, NULL);
 }
 
-static void stale_removed(struct node *n, struct member_change *c)
-{
-    n->counters.removed_before_joins++;
-    env_log(n->env, "store", "removed node %s prior to rejoin with changed ID or address",
-            c->removed_name);
-    c->step = CHANGE_START;
-    c->started_ms = 0;
-}
-
 /* ---- waiting for commit and catch-up --------------------------------------------------------- */
 
 static bool change_committed(const struct node *n, const struct member_change *c)
@@ -314,15 +296,6 @@ bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_ind
 
     return n->view.role == RAFT_LEADER && member_has_recent_contact(n, id) &&
            (p->match <= stored_index || p->next <= n->applied_index);
-}
-
-static void promote(struct node *n, struct member_change *c)
-{
-    struct wire_conf conf = *node_conf(n);
-    for (uint32_t i = 0; i < conf.count; i++)
-        if (strcmp(conf.members[i].name, c->name) == 0)
-            conf.members[i].voter = true;
-    change_move(n, c, &conf, CHANGE_PROMOTING);
 }
 
 static void joined(struct node *n, struct member_change *c)
@@ -376,10 +349,15 @@ static void catch_up_check(struct node *n, struct member_change *c)
     }
     if (!replies || !caught_up(n, id, c->catch_up_index))
         return;
-    if (c->voter && !m->voter)
-        promote(n, c);
-    else
+    if (c->voter && !m->voter) {
+        struct wire_conf conf = *node_conf(n);
+        for (uint32_t i = 0; i < conf.count; i++)
+            if (strcmp(conf.members[i].name, c->name) == 0)
+                conf.members[i].voter = true;
+        change_move(n, c, &conf, CHANGE_PROMOTING);
+    } else {
         joined(n, c);
+    }
 }
 
 static void change_progress(struct node *n, struct member_change *c)
@@ -396,10 +374,15 @@ static void change_progress(struct node *n, struct member_change *c)
     case CHANGE_REMOVING:
         if (!change_committed(n, c))
             return;
-        if (c->is_remove)
+        if (c->is_remove) {
             removed(n, c);
-        else
-            stale_removed(n, c);
+        } else {
+            n->counters.removed_before_joins++;
+            env_log(n->env, "store", "removed node %s prior to rejoin with changed ID or address",
+                    c->removed_name);
+            c->step = CHANGE_START;
+            c->started_ms = 0;
+        }
         return;
     case CHANGE_ADDING:
         if (!change_committed(n, c))

@@ -3,7 +3,7 @@
  *
  * A follower never has the entries that are on their way to it. So the leader records its commit
  * index together with the time at intervals. A follower that has the entries up to this index was
- * not behind at that time. Called by raft_driver.c at intervals; node.c and peer_rpc.c report the
+ * not behind at that time. Called by node_events.c at intervals; node.c and peer_rpc.c report the
  * result. */
 #include "node_int.h"
 

@@ -82,7 +82,7 @@ static uint64_t serial_next(struct node *n)
     return n->membership.serial;
 }
 
-/* order: content of REMOVE and STEPDOWN, otherwise NULL. */
+/* request: content of REMOVE and STEPDOWN, otherwise NULL. */
 static int rpc_send(struct peer_rpc *a, const struct node_member_request *request)
 {
     struct node *n = a->node;
@@ -276,20 +276,6 @@ int node_stepdown(struct node *n, const struct node_member_request *o, node_done
     return rpc_to_leader(n, RPC_STEPDOWN, o, done, ctx);
 }
 
-static struct wire_usage usage_of(const struct node *n)
-{
-    struct wire_usage u = {.known = true, .disk_bytes = n->replication.log.stat.disk_bytes};
-    uint64_t mapped;
-
-    u.disk_bytes += n->events->database_disk_bytes(n);
-    if (n->config.report.memory)
-        n->config.report.memory(&u.memory_bytes, &mapped);
-    if (n->view.role != RAFT_LEADER)
-        u.contact_ms =
-            n->view.leader_contact_ms ? node_now_ms(n) - n->view.leader_contact_ms : UINT64_MAX;
-    return u;
-}
-
 void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
 {
     memset(m, 0, sizeof(*m));
@@ -300,7 +286,17 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
     m->ready = n->events->is_ready(n);
     m->api_url = slice_str(n->api_url);
     m->version = slice_str(n->version);
-    m->usage = usage_of(n);
+
+    struct wire_usage u = {.known = true, .disk_bytes = n->replication.log.stat.disk_bytes};
+    uint64_t mapped;
+    u.disk_bytes += n->events->database_disk_bytes(n);
+    if (n->config.report.memory)
+        n->config.report.memory(&u.memory_bytes, &mapped);
+    if (n->view.role != RAFT_LEADER)
+        u.contact_ms =
+            n->view.leader_contact_ms ? node_now_ms(n) - n->view.leader_contact_ms : UINT64_MAX;
+    m->usage = u;
+
     if (n->config.report.problem)
         m->problem = slice_str(n->config.report.problem(n->config.report.problem_ctx));
     m->behind_count = member_lag_get(n, m->behind);
@@ -410,12 +406,10 @@ void peer_rpc_on_disconnect(struct node *n, peer_conn c)
             a->sees_itself = true;
             continue;
         }
-        if (removes_its_leader(n, a)) {
+        if (removes_its_leader(n, a))
             rpc_end(a, 0, NULL, NULL);
-            l = n->membership.rpcs.next;
-            continue;
-        }
-        rpc_end(a, ERR_RESET, NULL, a->own_conn ? "connection refused or lost" : NULL);
+        else
+            rpc_end(a, ERR_RESET, NULL, a->own_conn ? "connection refused or lost" : NULL);
         l = n->membership.rpcs.next; /* done() may have changed the list */
     }
 }

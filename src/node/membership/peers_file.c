@@ -39,14 +39,6 @@ static int take_text(struct parse *p, enum json_event event, struct slice *out)
     return 0;
 }
 
-static int take_bool(struct parse *p, enum json_event event, bool *out)
-{
-    if (event != JSON_TRUE && event != JSON_FALSE && event != JSON_NULL)
-        return not_json(p, "true or false is expected");
-    *out = event == JSON_TRUE;
-    return 0;
-}
-
 static int take_field(struct parse *p, struct server *s)
 {
     struct slice key = p->json.text;
@@ -56,8 +48,12 @@ static int take_field(struct parse *p, struct server *s)
         return take_text(p, event, &s->id);
     if (slice_equal_str(key, "address"))
         return take_text(p, event, &s->address);
-    if (slice_equal_str(key, "non_voter"))
-        return take_bool(p, event, &s->non_voter);
+    if (slice_equal_str(key, "non_voter")) {
+        if (event != JSON_TRUE && event != JSON_FALSE && event != JSON_NULL)
+            return not_json(p, "true or false is expected");
+        s->non_voter = event == JSON_TRUE;
+        return 0;
+    }
     return json_skip(&p->json) == JSON_ERROR ? not_json(p, "not JSON") : 0;
 }
 
@@ -106,27 +102,23 @@ static void put_server(struct buf *b, const struct server *s)
     (void)buf_append_str(b, "}");
 }
 
-static void put_servers(struct buf *b, const struct parse *p)
-{
-    (void)buf_append_str(b, "{[");
-    for (uint32_t i = 0; i < p->count; i++) {
-        if (i > 0)
-            (void)buf_append_str(b, " ");
-        put_server(b, &p->servers[i]);
-    }
-    (void)buf_append_str(b, "]}");
-}
-
 /* of: the faulty server; NULL: all of them. */
 static int bad(struct parse *p, const char *step, const char *what, const struct server *of)
 {
     struct buf b;
 
     buf_init(&b, LIMIT_ENTRY_BYTES);
-    if (of)
+    if (of) {
         put_server(&b, of);
-    else
-        put_servers(&b, p);
+    } else {
+        (void)buf_append_str(&b, "{[");
+        for (uint32_t i = 0; i < p->count; i++) {
+            if (i > 0)
+                (void)buf_append_str(&b, " ");
+            put_server(&b, &p->servers[i]);
+        }
+        (void)buf_append_str(&b, "]}");
+    }
     (void)err_set(p->why, ERR_INVALID, "failed to %s: %s in configuration: %.*s", step, what,
                   (int)buf_len(&b), (const char *)buf_slice(&b).data);
     buf_fini(&b);
@@ -214,20 +206,6 @@ static int check_texts(struct parse *p)
 
 /* ---- the result ------------------------------------------------------------------------------ */
 
-static void conf_of(const struct parse *p, struct wire_conf *out)
-{
-    memset(out, 0, sizeof(*out));
-    for (uint32_t i = 0; i < p->count; i++) {
-        const struct server *s = &p->servers[i];
-        struct wire_member m = {.id = wire_member_id(s->id)};
-        m.voter = !s->non_voter;
-        m.replica = s->non_voter;
-        memcpy(m.name, s->id.data, s->id.len);
-        memcpy(m.addr, s->address.data, s->address.len);
-        conf_insert_member(out, &m);
-    }
-}
-
 int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *why)
 {
     struct parse *p = mem_zalloc(sizeof(*p));
@@ -243,8 +221,18 @@ int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *
         rc = check_form(p);
     if (rc == 0)
         rc = check_texts(p);
-    if (rc == 0)
-        conf_of(p, out);
+    if (rc == 0) {
+        memset(out, 0, sizeof(*out));
+        for (uint32_t i = 0; i < p->count; i++) {
+            const struct server *s = &p->servers[i];
+            struct wire_member m = {.id = wire_member_id(s->id)};
+            m.voter = !s->non_voter;
+            m.replica = s->non_voter;
+            memcpy(m.name, s->id.data, s->id.len);
+            memcpy(m.addr, s->address.data, s->address.len);
+            conf_insert_member(out, &m);
+        }
+    }
     arena_fini(&arena);
     mem_free(p);
     return rc;

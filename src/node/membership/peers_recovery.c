@@ -149,20 +149,6 @@ static void former_add(const struct peers_recovery *r, struct wire_conf *conf)
         conf->former[1].last_index = r->last_index;
 }
 
-static int peers_check(const struct peers_recovery *r, const struct wire_conf *conf,
-                       struct err_text *why)
-{
-    const struct wire_member *self = conf_member_by_id(conf, r->self);
-
-    if (r->cluster_id == 0)
-        return err_set(why, ERR_INVALID,
-                       "failed to recover node: there is no state to recover in %s", r->dir);
-    if (!self)
-        return err_set(why, ERR_INVALID,
-                       "failed to recover node: this node's ID is not in %s/peers.json", r->dir);
-    return 0;
-}
-
 static int peers_read(const struct peers_recovery *r, struct wire_conf *conf, bool *requested,
                       struct err_text *why)
 {
@@ -194,29 +180,28 @@ static bool done_before(const struct peers_recovery *r, const struct wire_conf *
            !cluster_has_conf(r, r->conf.cluster_id);
 }
 
-/* The operator has decided that this node continues with the entries that it has. */
-static int missing_give_up(struct peers_recovery *r, struct log_store *log)
-{
-    if (r->hard.missing_index == 0)
-        return 0;
-    r->hard.missing_index = r->hard.missing_term = 0;
-    return log_store_hard_save(log, &r->hard);
-}
-
 static int force(struct peers_recovery *r, struct log_store *log, struct wire_conf *requested,
                  struct err_text *why)
 {
-    int rc = peers_check(r, requested, why);
-    if (rc)
-        return rc;
+    int rc = 0;
+
+    if (r->cluster_id == 0)
+        return err_set(why, ERR_INVALID,
+                       "failed to recover node: there is no state to recover in %s", r->dir);
+    if (!conf_member_by_id(requested, r->self))
+        return err_set(why, ERR_INVALID,
+                       "failed to recover node: this node's ID is not in %s/peers.json", r->dir);
     if (!done_before(r, requested)) {
         conf_complete(r, requested);
         former_add(r, requested);
         r->conf = *requested;
         rc = forced_write(r);
     }
-    if (rc == 0)
-        rc = missing_give_up(r, log);
+    /* The operator has decided that this node continues with the entries that it has. */
+    if (rc == 0 && r->hard.missing_index != 0) {
+        r->hard.missing_index = r->hard.missing_term = 0;
+        rc = log_store_hard_save(log, &r->hard);
+    }
     if (rc == 0)
         rc = log_store_identity_save(log, r->conf.cluster_id);
     if (rc == 0)

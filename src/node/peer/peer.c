@@ -198,10 +198,8 @@ size_t peer_pending(const struct peer_set *s, peer_conn c)
 
 void peer_conn_close(struct peer_set *s, peer_conn c)
 {
-    struct peer_conn_state *line = open_line(s, c);
+    struct peer_conn_state *line = peer_conn_table_find(s, c);
 
-    if (!line && c)
-        line = peer_conn_table_find(s, c);
     if (line)
         peer_conn_send_bye(line);
 }

@@ -40,13 +40,6 @@ static const struct env_stream_events away_events = {
     .closed = away_closed,
 };
 
-static void turn_away(struct peer_set *s, struct env_stream *stream)
-{
-    s->turned_away++;
-    env_stream_attach(stream, &away_events, s);
-    env_stream_close(stream);
-}
-
 /* ---- accepted streams ------------------------------------------------------------------------ */
 
 static void accepted_closed(struct peer_conn_state *line)
@@ -85,7 +78,9 @@ static void accepted(void *ctx, struct env_stream *stream)
     if (s->accepted_count >= s->config.accepted_max ||
         peer_conn_accept(s, stream, accepted_closed)) {
         s->counters.turned_away++;
-        turn_away(s, stream);
+        s->turned_away++;
+        env_stream_attach(stream, &away_events, s);
+        env_stream_close(stream);
     } else {
         s->counters.accepted++;
         s->accepted_count++;

@@ -35,6 +35,16 @@ void peer_conn_end(struct peer_conn_state *line, int rc)
         env_stream_close(line->stream);
 }
 
+/* Waits until the other end has read the last frame and closed the connection. */
+static void leave(struct peer_conn_state *line)
+{
+    ASSERT(line->state != PEER_CLOSING);
+    ASSERT(line->out_ready == 0); /* that frame was flushed */
+    line->state = PEER_LEAVING;
+    output_drop(line);
+    env_timer_arm(&line->timer, PEER_LEAVING_MS * ENV_MS_NS);
+}
+
 void peer_conn_send_bye(struct peer_conn_state *line)
 {
     if (line->state == PEER_LEAVING)
@@ -44,9 +54,7 @@ void peer_conn_send_bye(struct peer_conn_state *line)
         peer_conn_end(line, 0);
         return;
     }
-    line->state = PEER_LEAVING;
-    output_drop(line);
-    env_timer_arm(&line->timer, PEER_LEAVING_MS * ENV_MS_NS);
+    leave(line);
 }
 
 static void line_closed(void *ctx)
@@ -126,41 +134,6 @@ static void handshake_begin(struct peer_conn_state *line)
     env_stream_read_start(line->stream);
 }
 
-static void line_open(struct peer_conn_state *line)
-{
-    struct peer_set *s = line->set;
-
-    ASSERT(line->state == PEER_HANDSHAKE);
-    ASSERT(line->protocol != 0);
-    line->state = PEER_OPEN;
-    line->opened_ns = env_now_ns(s->env);
-    env_timer_disarm(&line->timer);
-    if (s->config.idle_timeout_ms > 0)
-        env_timer_arm(&line->timer, s->config.idle_timeout_ms * ENV_MS_NS / 2);
-}
-
-/* Wait until the other end has read the reason and closed the connection. */
-static void handshake_leave(struct peer_conn_state *line)
-{
-    ASSERT(!line->dialled);
-    ASSERT(!line->was_open);
-    line->state = PEER_LEAVING;
-    output_drop(line);
-    env_timer_arm(&line->timer, PEER_LEAVING_MS * ENV_MS_NS);
-}
-
-/* No common protocol version: send this node's WIRE_HELLO, so that the other end reads the
- * supported versions. */
-static int handshake_refuse_version(struct peer_conn_state *line)
-{
-    int rc = peer_handshake_put(line);
-    if (!rc)
-        rc = peer_output_flush(line);
-    if (!rc)
-        handshake_leave(line);
-    return rc;
-}
-
 /* Returns 0: the reason is being sent; otherwise rc: close the connection. */
 static int handshake_refuse(struct peer_conn_state *line, int rc, const struct wire_hello *h)
 {
@@ -169,7 +142,7 @@ static int handshake_refuse(struct peer_conn_state *line, int rc, const struct w
     output_drop(line); /* removes this node's WIRE_HELLO */
     if (peer_handshake_refuse(line, rc, h))
         return rc;
-    handshake_leave(line);
+    leave(line);
     return 0;
 }
 
@@ -177,16 +150,8 @@ static int handshake_deny(struct peer_conn_state *line)
 {
     if (line->dialled || peer_handshake_deny(line))
         return ERR_DENIED;
-    handshake_leave(line);
+    leave(line);
     return 0;
-}
-
-static int handshake_challenged(struct peer_conn_state *line, struct slice body)
-{
-    if (!line->set->config.secrets)
-        return handshake_deny(line);
-    int rc = peer_secret_challenge_take(line, body);
-    return rc ? rc : line->dialled ? peer_handshake_put(line) : peer_secret_challenge(line);
 }
 
 /* A member that has connected is running again. Requests may already need the other direction. */
@@ -213,14 +178,30 @@ static int handshake_take(struct peer_conn_state *line, struct slice body)
     if (rc)
         return rc;
     rc = peer_handshake_check(line, &h, &line->protocol);
-    if (rc == ERR_VERSION && !line->dialled)
-        return handshake_refuse_version(line);
+    if (rc == ERR_VERSION && !line->dialled) {
+        /* No common protocol version: send this node's WIRE_HELLO, so that the other end reads the
+         * supported versions. */
+        rc = peer_handshake_put(line);
+        if (!rc)
+            rc = peer_output_flush(line);
+        if (!rc)
+            leave(line);
+        return rc;
+    }
     if (!rc && !line->dialled)
         rc = peer_handshake_put(line);
     if (rc)
         return handshake_refuse(line, rc, &h);
     line->id = h.id;
-    line_open(line);
+
+    ASSERT(line->state == PEER_HANDSHAKE);
+    ASSERT(line->protocol != 0);
+    line->state = PEER_OPEN;
+    line->opened_ns = env_now_ns(s->env);
+    env_timer_disarm(&line->timer);
+    if (s->config.idle_timeout_ms > 0)
+        env_timer_arm(&line->timer, s->config.idle_timeout_ms * ENV_MS_NS / 2);
+
     rc = s->events->handshake_done(s->ctx, line->number, line->dialled, &h);
     if (rc)
         return handshake_refuse(line, rc, &h);
@@ -253,8 +234,12 @@ static int frame_take(struct peer_conn_state *line, const struct wire_frame *f)
 {
     struct peer_set *s = line->set;
 
-    if (line->state == PEER_HANDSHAKE && f->kind == WIRE_CHALLENGE)
-        return handshake_challenged(line, f->body);
+    if (line->state == PEER_HANDSHAKE && f->kind == WIRE_CHALLENGE) {
+        if (!line->set->config.secrets)
+            return handshake_deny(line);
+        int rc = peer_secret_challenge_take(line, f->body);
+        return rc ? rc : line->dialled ? peer_handshake_put(line) : peer_secret_challenge(line);
+    }
     if (line->state == PEER_HANDSHAKE && f->kind == WIRE_REFUSED)
         return handshake_rejected(line, f->body);
     if (line->state == PEER_HANDSHAKE)

@@ -3,23 +3,17 @@
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
-static int make_room(struct peer_set *s)
-{
-    if (s->line_count < s->line_cap)
-        return 0;
-    size_t cap = s->line_cap ? s->line_cap * 2 : 16;
-    struct peer_conn_state **grown = mem_realloc(s->lines, cap * sizeof(struct peer_conn_state *));
-    if (!grown)
-        return ERR_NOMEM;
-    s->lines = grown;
-    s->line_cap = cap;
-    return 0;
-}
-
 struct peer_conn_state *peer_conn_table_add(struct peer_set *s)
 {
-    if (make_room(s))
-        return NULL;
+    if (s->line_count == s->line_cap) {
+        size_t cap = s->line_cap ? s->line_cap * 2 : 16;
+        struct peer_conn_state **grown =
+            mem_realloc(s->lines, cap * sizeof(struct peer_conn_state *));
+        if (!grown)
+            return NULL;
+        s->lines = grown;
+        s->line_cap = cap;
+    }
     struct peer_conn_state *line = mem_zalloc(sizeof(*line));
     if (!line)
         return NULL;

@@ -34,21 +34,6 @@ static uint64_t backoff_ns(struct peer_target *d)
     return half + env_random_u64(d->set->env) % (half + 1);
 }
 
-static void target_failed(struct peer_target *d)
-{
-    d->failures++;
-    target_dial_later(d, backoff_ns(d));
-}
-
-static void log_identity_error(struct peer_target *d, int rc)
-{
-    if (d->identity_error_logged || (rc != ERR_IDENTITY && rc != ERR_VERSION))
-        return;
-    d->identity_error_logged = true;
-    env_warn(d->set->env, "cluster", "the node at %s is not the member expected there: %s", d->addr,
-             err_text_of(rc));
-}
-
 /* After a process was killed, its sockets are not all closed at once. Its listener may still accept
  * a connection, which is then closed without any data. A running member that closes the connection
  * looks the same, so only a refused dial is reported. */
@@ -85,8 +70,12 @@ static void target_conn_closed(struct peer_conn_state *line)
     d->no_reply_count = 0;
     d->unreachable = !line->was_open;
     d->fresh_loss = line->was_open && !line->bye_received && line->end_rc != 0;
-    if (!line->explained)
-        log_identity_error(d, line->end_rc);
+    if (!line->explained && !d->identity_error_logged &&
+        (line->end_rc == ERR_IDENTITY || line->end_rc == ERR_VERSION)) {
+        d->identity_error_logged = true;
+        env_warn(s->env, "cluster", "the node at %s is not the member expected there: %s", d->addr,
+                 err_text_of(line->end_rc));
+    }
     if (line->was_open)
         d->identity_error_logged = false;
     if (lived_ns >= s->config.backoff_max_ms * ENV_MS_NS)
@@ -110,7 +99,8 @@ static void target_timer_fired(struct env_timer *t)
     ASSERT(!d->line);
     if (peer_conn_dial(d->set, d->addr, d->set->config.dial_timeout_ms, target_conn_closed,
                        &line)) {
-        target_failed(d);
+        d->failures++;
+        target_dial_later(d, backoff_ns(d));
         return;
     }
     line->target = d;

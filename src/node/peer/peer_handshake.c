@@ -88,8 +88,7 @@ int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice byte
         return 0;
     if (bytes.len <= RQLITE_COMMAND_AT)
         return ERR_EOF;
-    /* A frame of an earlier release can begin with these bytes too. Its byte 2 is 0, and byte 8 is
-     * not. */
+    /* Other programs can begin with the same byte, so the next bytes must fit too. */
     if (b[0] == RQLITE_RAFT ? b[1] > RQLITE_RAFT_TYPE_MAX || b[2] < 0x80 : get_u32(b + 5) != 0)
         return 0;
     bool joins = b[0] == RQLITE_CLUSTER &&

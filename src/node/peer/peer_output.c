@@ -58,32 +58,19 @@ int peer_output_flush(struct peer_conn_state *line)
     return rc;
 }
 
-static void relieve_refused(struct peer_conn_state *line)
-{
-    struct peer_set *s = line->set;
-
-    if (!line->refused || peer_output_pending(line) >= s->config.output_bytes_max / 2)
-        return;
-    line->refused = false;
-    if (!s->stopping && s->events->writable)
-        s->events->writable(s->ctx, line->id);
-}
-
-static void relieve_drained(struct peer_conn_state *line)
-{
-    struct peer_set *s = line->set;
-
-    if (!line->want_drained || peer_output_pending(line) > 0)
-        return;
-    line->want_drained = false;
-    if (!s->stopping)
-        s->events->drained(s->ctx, line->number);
-}
-
 void peer_output_relieve(struct peer_conn_state *line)
 {
-    if (line->state == PEER_OPEN)
-        relieve_refused(line);
-    if (line->state == PEER_OPEN) /* writable() may have closed it */
-        relieve_drained(line);
+    struct peer_set *s = line->set;
+
+    ASSERT(line->state != PEER_OPEN || !s->stopping);
+    if (line->state == PEER_OPEN && line->refused &&
+        peer_output_pending(line) < s->config.output_bytes_max / 2) {
+        line->refused = false;
+        if (s->events->writable)
+            s->events->writable(s->ctx, line->id); /* may close the connection */
+    }
+    if (line->state == PEER_OPEN && line->want_drained && peer_output_pending(line) == 0) {
+        line->want_drained = false;
+        s->events->drained(s->ctx, line->number);
+    }
 }

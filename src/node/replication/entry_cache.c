@@ -80,25 +80,19 @@ void entry_cache_truncate(struct entry_cache *c, uint64_t index)
     }
 }
 
-static void cache_grow(struct entry_cache *c)
-{
-    uint32_t cap = c->cap ? c->cap * 2 : 1024;
-    struct log_entry **ring = mem_must_alloc(cap * sizeof(*ring));
-
-    ASSERT(c->count == c->cap);
-    for (uint32_t i = 0; i < c->count; i++) {
-        uint64_t index = c->first + i;
-        ring[index & (cap - 1)] = *cache_slot(c, index);
-    }
-    mem_free(c->ring);
-    c->ring = ring;
-    c->cap = cap;
-}
-
 void entry_cache_push(struct entry_cache *c, struct log_entry *e)
 {
-    if (c->count == c->cap)
-        cache_grow(c);
+    if (c->count == c->cap) {
+        uint32_t cap = c->cap ? c->cap * 2 : 1024;
+        struct log_entry **ring = mem_must_alloc(cap * sizeof(*ring));
+        for (uint32_t i = 0; i < c->count; i++) {
+            uint64_t index = c->first + i;
+            ring[index & (cap - 1)] = *cache_slot(c, index);
+        }
+        mem_free(c->ring);
+        c->ring = ring;
+        c->cap = cap;
+    }
     *cache_slot(c, c->first + c->count) = entry_cache_ref(e);
     c->count++;
     c->bytes += e->len;

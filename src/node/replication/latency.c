@@ -1,7 +1,7 @@
 /* latency.c — records when entries were committed and how long the jobs of the log took, until the
- * values are read. The memory is bounded: if more commits wait to be applied than there are samples,
- * the newest sample also counts for all later commits, and their apply time looks longer than it
- * was. */
+ * values are read. The memory is bounded: if more commits wait to be applied than there are
+ * samples, the newest sample also counts for all later commits, and their apply time looks longer
+ * than it was. */
 #include "node_int.h"
 
 void latency_on_commit(struct node *n, uint64_t index)

@@ -1,5 +1,5 @@
-/* log_dir_files.c — reads and writes small files in the directory of the log: raft/peers.json,
- * raft/forced, raft/sqlite. Called by peers_recovery.c and sqlite_build.c. */
+/* log_dir_files.c — reads and writes small files in the directory of the log: raft/peers.json and
+ * raft/forced. Called by peers_recovery.c. */
 #include "node_int.h"
 
 static void path_of(char out[DB_PATH_MAX + 64], const char *dir, const char *name)

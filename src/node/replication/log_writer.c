@@ -45,13 +45,6 @@ static void log_run(struct env_job *job)
     l->run_ns = env_now_ns(n->env) - began_ns;
 }
 
-static void log_release(struct log_writer *l)
-{
-    for (uint32_t i = 0; i < l->run_count; i++)
-        entry_cache_unref(l->run_refs[i]);
-    l->run_count = 0;
-}
-
 /* The disk is full. No acknowledgement depends on this work yet: keep it, refuse new writes, and
  * try again later. */
 static void log_no_space(struct node *n)
@@ -94,7 +87,9 @@ static void log_done(struct env_job *job)
         l->slow_ns = env_now_ns(n->env);
     if (l->rc == 0 && l->run_range)
         latency_on_sync(n, l->run_first, l->run_count, l->run_ns);
-    log_release(l);
+    for (uint32_t i = 0; i < l->run_count; i++)
+        entry_cache_unref(l->run_refs[i]);
+    l->run_count = 0;
     if (l->rc == ERR_NOSPC) {
         log_no_space(n);
         n->events->job_ended(n);
@@ -183,27 +178,6 @@ void log_writer_compact(struct node *n, uint64_t index, uint64_t term)
     log_writer_start_next(n);
 }
 
-/* Copies the pending work, except entries, into the job. */
-static void log_take_rest(struct log_writer *l)
-{
-    ASSERT(!l->busy);
-    l->run_hard = l->hard_pending;
-    l->run_hard_value = l->hard;
-    l->run_reset = l->reset_pending;
-    l->run_reset_index = l->reset_index;
-    l->run_reset_term = l->reset_term;
-    l->run_keep_free_bytes = l->keep_free_bytes;
-    l->run_compact = l->compact_pending;
-    l->run_compact_index = l->compact_index;
-    l->run_compact_term = l->compact_term;
-    l->hard_pending = l->reset_pending = l->compact_pending = false;
-}
-
-static bool log_has_work(const struct log_writer *l)
-{
-    return l->hard_pending || l->range_pending || l->reset_pending || l->compact_pending;
-}
-
 static void log_reserve(struct log_writer *l, uint32_t count)
 {
     ASSERT(l->run_count == 0); /* the arrays hold no references */
@@ -241,10 +215,23 @@ void log_writer_start_next(struct node *n)
 {
     struct log_writer *l = &n->replication.log;
 
-    if (n->phase != NODE_OPEN || l->busy || !log_has_work(l) || env_timer_armed(&l->retry) ||
+    bool has_work = l->hard_pending || l->range_pending || l->reset_pending || l->compact_pending;
+    if (n->phase != NODE_OPEN || l->busy || !has_work || env_timer_armed(&l->retry) ||
         n->view.defers)
         return;
-    log_take_rest(l);
+
+    /* Copies the pending work, except entries, into the job. */
+    l->run_hard = l->hard_pending;
+    l->run_hard_value = l->hard;
+    l->run_reset = l->reset_pending;
+    l->run_reset_index = l->reset_index;
+    l->run_reset_term = l->reset_term;
+    l->run_keep_free_bytes = l->keep_free_bytes;
+    l->run_compact = l->compact_pending;
+    l->run_compact_index = l->compact_index;
+    l->run_compact_term = l->compact_term;
+    l->hard_pending = l->reset_pending = l->compact_pending = false;
+
     l->run_range = l->range_pending;
     l->run_count = 0;
     if (l->run_range)

@@ -44,16 +44,19 @@ static void send_encoded(struct node *n, const struct raft_msg *m, const struct 
     (void)peer_frame_send(n->peers, c);
 }
 
+/* entries: those of the message; NULL: they are in the cache. */
 static void send_append(struct node *n, const struct raft_msg *m, struct log_entry **entries)
 {
     struct wire_entry small[64], *wire = small;
 
     ASSERT(m->kind == RAFT_MSG_APPEND_REQ);
-    ASSERT(append_current(n, m));
+    ASSERT(n->view.role == RAFT_LEADER);
+    ASSERT(m->term == n->view.hard.term);
     if (m->span.count > 64)
         wire = mem_must_alloc(m->span.count * sizeof(*wire));
     for (uint32_t i = 0; i < m->span.count; i++)
-        wire[i] = entry_cache_wire(entries[i]);
+        wire[i] = entry_cache_wire(
+            entries ? entries[i] : entry_cache_get(&n->replication.cache, m->span.first + i));
     send_encoded(n, m, wire);
     if (wire != small)
         mem_free(wire);
@@ -62,19 +65,11 @@ static void send_append(struct node *n, const struct raft_msg *m, struct log_ent
 /* Sends the entries if all are in memory. Returns false otherwise. */
 static bool send_from_cache(struct node *n, const struct raft_msg *m)
 {
-    struct log_entry *small[64], **entries = small;
-
     ASSERT(m->span.count > 0);
     if (!entry_cache_get(&n->replication.cache, m->span.first) ||
         !entry_cache_get(&n->replication.cache, m->span.first + m->span.count - 1))
         return false;
-    if (m->span.count > 64)
-        entries = mem_must_alloc(m->span.count * sizeof(struct log_entry *));
-    for (uint32_t i = 0; i < m->span.count; i++)
-        entries[i] = entry_cache_get(&n->replication.cache, m->span.first + i);
-    send_append(n, m, entries);
-    if (entries != small)
-        mem_free(entries);
+    send_append(n, m, NULL);
     return true;
 }
 
@@ -200,40 +195,40 @@ void message_send_fini(struct node *n)
 
 void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t seq)
 {
-    ASSERT(seq >= n->replication.log.seq_stored);
-    if (n->replication.deferred_count == n->replication.deferred_cap) {
-        uint32_t cap = n->replication.deferred_cap ? n->replication.deferred_cap * 2 : 64;
+    struct replication_module *r = &n->replication;
+
+    ASSERT(seq >= r->log.seq_stored);
+    if (r->deferred_count == r->deferred_cap) {
+        uint32_t cap = r->deferred_cap ? r->deferred_cap * 2 : 64;
         struct deferred_message *grown = mem_must_alloc(cap * sizeof(*grown));
-        for (uint32_t i = 0; i < n->replication.deferred_count; i++)
-            grown[i] =
-                n->replication
-                    .deferred[(n->replication.deferred_head + i) % n->replication.deferred_cap];
-        mem_free(n->replication.deferred);
-        n->replication.deferred = grown;
-        n->replication.deferred_cap = cap;
-        n->replication.deferred_head = 0;
+        for (uint32_t i = 0; i < r->deferred_count; i++)
+            grown[i] = r->deferred[(r->deferred_head + i) % r->deferred_cap];
+        mem_free(r->deferred);
+        r->deferred = grown;
+        r->deferred_cap = cap;
+        r->deferred_head = 0;
     }
     struct deferred_message *h =
-        &n->replication.deferred[(n->replication.deferred_head + n->replication.deferred_count) %
-                                 n->replication.deferred_cap];
+        &r->deferred[(r->deferred_head + r->deferred_count) % r->deferred_cap];
     h->seq = seq;
     h->msg = *m;
-    n->replication.deferred_count++;
+    r->deferred_count++;
 }
 
 /* The queue is ordered by sequence number, so the first message decides. A deferred message of an
  * older term is dropped. */
 void message_send_release_deferred(struct node *n)
 {
-    while (n->replication.deferred_count) {
-        struct deferred_message *h = &n->replication.deferred[n->replication.deferred_head];
-        ASSERT(h->seq <= n->replication.log.seq_pending);
-        if (h->seq > n->replication.log.seq_stored)
+    struct replication_module *r = &n->replication;
+
+    while (r->deferred_count) {
+        struct deferred_message *h = &r->deferred[r->deferred_head];
+        ASSERT(h->seq <= r->log.seq_pending);
+        if (h->seq > r->log.seq_stored)
             return;
         struct raft_msg m = h->msg;
-        n->replication.deferred_head =
-            (n->replication.deferred_head + 1) % n->replication.deferred_cap;
-        n->replication.deferred_count--;
+        r->deferred_head = (r->deferred_head + 1) % r->deferred_cap;
+        r->deferred_count--;
         if (m.term >= n->view.hard.term)
             message_send(n, &m);
     }

@@ -62,15 +62,6 @@ static void process_append(struct node *n, const struct raft_out *out)
     log_writer_append_from(n, first, out->seq);
 }
 
-static void process_messages(struct node *n, const struct raft_out *out)
-{
-    for (uint32_t i = 0; i < out->send_now.count; i++)
-        message_send(n, &out->send_now.msgs[i]);
-    for (uint32_t i = 0; i < out->send_stored.count; i++)
-        message_send_after_sync(n, &out->send_stored.msgs[i], n->replication.log.seq_pending);
-    message_send_release_deferred(n);
-}
-
 static void process_outputs(struct node *n, const struct raft_out *out)
 {
     const struct raft_driver_previous was = {n->view.role, n->view.leader, n->view.hard.term,
@@ -84,8 +75,13 @@ static void process_outputs(struct node *n, const struct raft_out *out)
         log_writer_save_hard_state(n, out->hard, out->seq);
     if (out->append.count) /* field 2 */
         process_append(n, out);
-    process_messages(n, out); /* fields 3, 4 */
-    if (out->apply.count)     /* field 5 */
+    /* fields 3, 4 */
+    for (uint32_t i = 0; i < out->send_now.count; i++)
+        message_send(n, &out->send_now.msgs[i]);
+    for (uint32_t i = 0; i < out->send_stored.count; i++)
+        message_send_after_sync(n, &out->send_stored.msgs[i], n->replication.log.seq_pending);
+    message_send_release_deferred(n);
+    if (out->apply.count) /* field 5 */
         n->events->committed(n, out->apply.first, out->apply.first + out->apply.count - 1);
     raft_logging_step(n, &was);
     if (out->conf_changed) {

@@ -27,14 +27,9 @@ void raft_logging_line(const struct node *n, enum node_raft_log level, const cha
                "raft", "%s %s", names[level], text);
 }
 
-static const struct wire_member *member(const struct node *n, raft_id id)
-{
-    return node_member(n, id);
-}
-
 static void log_follower(const struct node *n, const struct raft_driver_previous *was)
 {
-    const struct wire_member *m = member(n, n->view.leader);
+    const struct wire_member *m = node_member(n, n->view.leader);
 
     if (was->role == RAFT_LEADER && n->view.leader == 0 && was->term == n->view.hard.term)
         raft_logging_line(n, NODE_RAFT_LOG_WARN,
@@ -49,7 +44,7 @@ static void log_follower(const struct node *n, const struct raft_driver_previous
 
 static void log_precandidate(const struct node *n, const struct raft_driver_previous *was)
 {
-    const struct wire_member *m = member(n, was->leader);
+    const struct wire_member *m = node_member(n, was->leader);
 
     raft_logging_line(n, NODE_RAFT_LOG_WARN,
                       "heartbeat timeout reached, starting election: last-leader-addr=%s "

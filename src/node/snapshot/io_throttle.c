@@ -14,11 +14,6 @@ enum {
 /* Limits the pause after a slow chunk, so that the work ends. */
 #define PAUSE_MAX_NS (50 * ENV_MS_NS)
 
-uint64_t io_throttle_chunk_bytes(const struct io_throttle *p)
-{
-    return p->chunk_bytes;
-}
-
 void io_throttle_measured(struct io_throttle *p, uint64_t took_ns)
 {
     uint64_t bytes = p->chunk_bytes;

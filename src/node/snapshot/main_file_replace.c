@@ -26,11 +26,6 @@ static void step_set(struct node *n, enum replace_step step)
     access_state_update(n);
 }
 
-static bool in_use(const struct node *n)
-{
-    return n->request.readers_busy > 0 || n->request.backup_count > 0;
-}
-
 static bool given_back(struct node *n, const char *why)
 {
     struct main_file_replace *r = &n->snapshot.replace;
@@ -173,16 +168,6 @@ static void stalled_retry(struct node *n)
     }
 }
 
-static void stalled_progress(struct node *n)
-{
-    if (!snapshot_is_current(n) || n->snapshot.replace.lacks_space)
-        return;
-    env_log(n->env, "store", "the snapshot has succeeded: writes are accepted");
-    env_timer_disarm(&n->snapshot.replace.timer);
-    step_set(n, REPLACE_IDLE);
-    log_apply_start_next(n);
-}
-
 void main_file_replace_progress(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
@@ -191,14 +176,20 @@ void main_file_replace_progress(struct node *n)
         r->task.queued || given_back(n, "the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
-        stalled_progress(n);
+        if (!snapshot_is_current(n) || r->lacks_space)
+            return;
+        env_log(n->env, "store", "the snapshot has succeeded: writes are accepted");
+        env_timer_disarm(&r->timer);
+        step_set(n, REPLACE_IDLE);
+        log_apply_start_next(n);
         return;
     }
     if (snapshot_take_stalled(n)) {
         stall(n);
         return;
     }
-    if (in_use(n) || n->snapshot.take.step != SNAPSHOT_IDLE)
+    if (n->request.readers_busy > 0 || n->request.backup_count > 0 ||
+        n->snapshot.take.step != SNAPSHOT_IDLE)
         return;
     env_timer_disarm(&r->timer);
     if (!snapshot_is_current(n)) {

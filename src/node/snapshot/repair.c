@@ -34,20 +34,6 @@ static raft_id source_choose(struct node *n)
     return 0;
 }
 
-static void receiver_try(struct node *n)
-{
-    struct repair *r = &n->snapshot.repair;
-    raft_id from = n->snapshot.receiver.active || n->snapshot.install.step != INSTALL_IDLE
-                       ? 0
-                       : source_choose(n);
-
-    ASSERT(r->exclusive);
-    if (from == 0)
-        return;
-    r->tries++;
-    snapshot_receive_start(n, from, n->applied_index);
-}
-
 static void tried(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
@@ -64,8 +50,12 @@ static void tried(struct env_timer *timer)
         if (!n->view.transferring && raft_driver_step(n, &in) == 0)
             env_warn(n->env, "repair",
                      "transferring leadership: the database of this node is unusable");
-    } else {
-        receiver_try(n);
+    } else if (!n->snapshot.receiver.active && n->snapshot.install.step == INSTALL_IDLE) {
+        raft_id from = source_choose(n);
+        if (from == 0)
+            return;
+        n->snapshot.repair.tries++;
+        snapshot_receive_start(n, from, n->applied_index);
     }
 }
 

@@ -101,11 +101,6 @@ static void dropped(struct snapshot_task *t)
     install_over(t->node);
 }
 
-static void install_drop(struct node *n)
-{
-    snapshot_tasks_submit(n, &n->snapshot.install.task, ENV_LANE_READ, drop_run, dropped);
-}
-
 static void switched(struct snapshot_task *t)
 {
     struct node *n = t->node;
@@ -193,7 +188,7 @@ void snapshot_install_progress(struct node *n)
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
             (unsigned long long)x->index);
     if (late || early || n->view.role == RAFT_LEADER || stalled)
-        install_drop(n);
+        snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, drop_run, dropped);
     else
         snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, readers_close, readers_closed);
 }

@@ -66,8 +66,7 @@ void io_throttle_init(struct io_throttle *p, struct node *n, struct snapshot_tas
 /* Submits the next chunk to the READ lane; after a pause, unless `hurry`. */
 void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct snapshot_task *t),
                         void (*done)(struct snapshot_task *t));
-/* For the task, in its lane: how much to write, and how long that took. */
-uint64_t io_throttle_chunk_bytes(const struct io_throttle *p);
+/* For the task, in its lane: how long it took to write chunk_bytes. */
 void io_throttle_measured(struct io_throttle *p, uint64_t took_ns);
 void io_throttle_stop(struct io_throttle *p);
 

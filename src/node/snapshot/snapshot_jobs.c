@@ -20,7 +20,7 @@ static int write_page(void *ctx, unsigned set, uint32_t number, const void *byte
                                   number, bytes);
 
     c->chunk_bytes += db_snapshot_metadata(c->pinned)->page_bytes[set];
-    return rc == 0 && c->chunk_bytes >= io_throttle_chunk_bytes(&c->throttle) ? DB_MORE : rc;
+    return rc == 0 && c->chunk_bytes >= c->throttle.chunk_bytes ? DB_MORE : rc;
 }
 
 /* A sealed journal cannot be given up. If the page files could not grow, the node would neither
@@ -96,7 +96,7 @@ static int copy_chunk(struct snapshot_take *c)
 {
     struct node *n = c->task.node;
     uint64_t started_ns = env_now_ns(n->env);
-    uint64_t bytes = n->request.apply.paused ? UINT64_MAX : io_throttle_chunk_bytes(&c->throttle);
+    uint64_t bytes = n->request.apply.paused ? UINT64_MAX : c->throttle.chunk_bytes;
     bool complete = false;
 
     ASSERT(c->journal == JOURNAL_SEALED);

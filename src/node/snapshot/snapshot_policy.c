@@ -70,15 +70,13 @@ static bool waits_for_receiver(struct node *n)
     return log_bytes < p->log_bytes_max && n->request.apply.state.bytes_since_snapshot < bytes_max;
 }
 
-static bool is_due(struct node *n)
-{
-    return n->snapshot.policy.wanted || due_by_load(n) ||
-           ((due_by_bytes(n) || due_by_entries(n)) && !waits_for_receiver(n));
-}
-
 static void check_now(struct node *n)
 {
-    if (!may_begin(n) || !is_due(n))
+    if (!may_begin(n))
+        return;
+    bool due = n->snapshot.policy.wanted || due_by_load(n) ||
+               ((due_by_bytes(n) || due_by_entries(n)) && !waits_for_receiver(n));
+    if (!due)
         return;
     n->snapshot.policy.log_bytes_max = 0;
     n->counters.snapshots_wal += due_by_bytes(n);

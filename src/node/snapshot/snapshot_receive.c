@@ -97,7 +97,7 @@ static void chunk_run(struct snapshot_task *t)
     if (t->rc == 0)
         t->rc = snapshot_sink_chunk(f->receive, chunk, &f->complete, &t->why);
     f->chunk_bytes += chunk.len;
-    if (t->rc == 0 && f->chunk_bytes >= io_throttle_chunk_bytes(&f->throttle)) {
+    if (t->rc == 0 && f->chunk_bytes >= f->throttle.chunk_bytes) {
         f->chunk_bytes = 0;
         t->rc = snapshot_sink_flush(f->receive);
         io_throttle_measured(&f->throttle, env_now_ns(t->node->env) - began_ns);
@@ -229,7 +229,7 @@ void snapshot_receive_on_connect(struct node *n, peer_conn c)
     ASSERT(!f->connected);
     f->connected = true;
     if (peer_conns_find(n, c)->id != f->from) {
-        receiver_end(n, "another node answers at the lender's address");
+        receiver_end(n, "another node answers at the sender's address");
         return;
     }
     if (f->transfer) {

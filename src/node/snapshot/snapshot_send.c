@@ -127,19 +127,6 @@ static void timed_out(struct env_timer *timer)
 
 static void sender_progress(struct snapshot_sender *l);
 
-static void chunk_pack(struct snapshot_sender *l, struct snapshot_sent_chunk *c)
-{
-    ASSERT(buf_len(&c->bytes) == 0);
-    if (l->zstd && snapshot_pack(buf_slice(&l->raw), &c->bytes) == 0) {
-        c->packed = true;
-        return;
-    }
-    struct buf swap = c->bytes;
-    c->bytes = l->raw;
-    l->raw = swap;
-    c->packed = false;
-}
-
 static void make_run(struct snapshot_task *t)
 {
     struct snapshot_sender *l = sender_of(t);
@@ -153,8 +140,16 @@ static void make_run(struct snapshot_task *t)
                                      &l->last, &t->why);
     l->nothing = buf_len(&l->raw) == 0;
     l->repeats = t->rc == 0 && snapshot_source_repeats(l->send);
-    if (t->rc == 0 && !l->nothing)
-        chunk_pack(l, chunk_of(l, l->made));
+    if (t->rc || l->nothing)
+        return;
+    struct snapshot_sent_chunk *c = chunk_of(l, l->made);
+    ASSERT(buf_len(&c->bytes) == 0);
+    c->packed = l->zstd && snapshot_pack(buf_slice(&l->raw), &c->bytes) == 0;
+    if (!c->packed) {
+        struct buf swap = c->bytes;
+        c->bytes = l->raw;
+        l->raw = swap;
+    }
 }
 
 static void made(struct snapshot_task *t)

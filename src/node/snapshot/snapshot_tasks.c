@@ -242,17 +242,6 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     return rc;
 }
 
-static const struct db_replacer *replacer_fill(struct node *n)
-{
-    struct main_file_replace *r = &n->snapshot.replace;
-
-    r->replacer = (struct db_replacer){.ctx = n,
-                                       .load_page = load_page,
-                                       .replace = replace,
-                                       .repeats = snapshot_tasks_await_space};
-    return &r->replacer;
-}
-
 /* ---- open, close ----------------------------------------------------------------------------- */
 
 static int open_from(struct node *n, struct err_text *why)
@@ -264,7 +253,14 @@ static int open_from(struct node *n, struct err_text *why)
     config.temp_dir = n->dir;
     config.live = n->live;
     config.shared = n->live && n->config.db.shared;
-    config.replacer = replacer_fill(n);
+
+    struct main_file_replace *r = &n->snapshot.replace;
+    r->replacer = (struct db_replacer){.ctx = n,
+                                       .load_page = load_page,
+                                       .replace = replace,
+                                       .repeats = snapshot_tasks_await_space};
+    config.replacer = &r->replacer;
+
     config.file_operations = &n->request.apply.file_operations;
     if (snapshot_store_now(n->snapshot.stored.store)->index == 0)
         return db_open(n->env, &config, NULL, &n->db, why);

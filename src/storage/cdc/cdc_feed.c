@@ -105,23 +105,17 @@ static void timer_fired(struct env_timer *t)
     job_start(c, c->feed.due);
 }
 
-static uint64_t gather_ms(const struct cdc_feed *f)
-{
-    uint64_t ms = GATHER_MS;
-
-    for (const struct list *l = f->readers.next; l != &f->readers && ms < GATHER_MS_MAX;
-         l = l->next)
-        ms++;
-    return ms;
-}
-
 void cdc_feed_schedule(struct cdc *c)
 {
     struct cdc_feed *f = &c->feed;
 
-    if (c->phase == CDC_RUNNING && !env_timer_armed(&f->timer) &&
-        (f->prune_due || reader_before(f, c->applied)))
-        env_timer_arm(&f->timer, gather_ms(f) * ENV_MS_NS);
+    if (c->phase != CDC_RUNNING || env_timer_armed(&f->timer) ||
+        (!f->prune_due && !reader_before(f, c->applied)))
+        return;
+    uint64_t ms = GATHER_MS;
+    for (struct list *l = f->readers.next; l != &f->readers && ms < GATHER_MS_MAX; l = l->next)
+        ms++;
+    env_timer_arm(&f->timer, ms * ENV_MS_NS);
 }
 
 void cdc_read(struct cdc *c, struct cdc_reader *r)

@@ -92,7 +92,8 @@ struct cdc_sender {
     uint64_t through;               /* … up to this index */
     bool delayed;                   /* the first of them has waited for batch_delay_ns */
     uint64_t asked_by, asked_until; /* of the last CDC_MESSAGE_DELIVER */
-    /* MISSING: this node and these voters lack the groups from the watermark up to missing_until. */
+    /* MISSING: this node and these voters lack the groups from the watermark up to
+     * missing_until. */
     uint64_t missing_until, lacking[CDC_VOTERS_MAX];
     uint32_t lacking_count;
     uint64_t logged_until;

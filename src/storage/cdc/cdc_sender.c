@@ -123,21 +123,6 @@ static void proceed(struct cdc *c)
     }
 }
 
-static void backoff_start(struct cdc *c)
-{
-    struct cdc_sender *s = &c->sender;
-    uint64_t max_ns = c->config->backoff_max_ns;
-
-    if ((s->attempts & (s->attempts - 1)) == 0) /* attempts 1, 2, 4, 8, … */
-        env_warn(c->env, CDC_LOG, "attempt %llu to send the changes after index %llu failed: %s",
-                 (unsigned long long)s->attempts, (unsigned long long)c->watermark, s->why.text);
-    if (c->config->exponential)
-        s->backoff_ns = s->backoff_ns > max_ns / 2 ? max_ns : 2 * s->backoff_ns;
-    c->counters.retries++;
-    s->state = CDC_SENDER_BACKOFF;
-    env_timer_arm(&s->timer, s->backoff_ns);
-}
-
 static void post_done(struct env_job *job)
 {
     struct cdc *c = LIST_ENTRY(job, struct cdc, sender.job);
@@ -146,7 +131,16 @@ static void post_done(struct env_job *job)
 
     ASSERT(s->state == CDC_SENDER_POSTING);
     if (failed && ++s->attempts != c->config->attempts_max) {
-        backoff_start(c);
+        uint64_t max_ns = c->config->backoff_max_ns;
+        if ((s->attempts & (s->attempts - 1)) == 0) /* attempts 1, 2, 4, 8, … */
+            env_warn(
+                c->env, CDC_LOG, "attempt %llu to send the changes after index %llu failed: %s",
+                (unsigned long long)s->attempts, (unsigned long long)c->watermark, s->why.text);
+        if (c->config->exponential)
+            s->backoff_ns = s->backoff_ns > max_ns / 2 ? max_ns : 2 * s->backoff_ns;
+        c->counters.retries++;
+        s->state = CDC_SENDER_BACKOFF;
+        env_timer_arm(&s->timer, s->backoff_ns);
         return;
     }
     if (failed) {

@@ -246,7 +246,7 @@ int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct
     return rc;
 }
 
-/* ---- the watermark and old segments --------------------------------------------------------------- */
+/* ---- the watermark and old segments ---------------------------------------------------------- */
 
 static int watermark_write(struct cdc_store *s, uint64_t watermark)
 {

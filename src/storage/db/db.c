@@ -70,12 +70,6 @@ static void files_close(struct db_files *f)
     f->dirty = (struct db_dirty){.all = true};
 }
 
-static void files_fini(struct db_files *f)
-{
-    files_close(f);
-    sqlite3_mutex_free(f->mutex);
-}
-
 static int db_init(struct db *d, struct env *e, const struct db_config *config,
                    struct err_text *why)
 {
@@ -177,9 +171,9 @@ void db_close(struct db *d)
     if (d->config.tag && d->files.shm[0])
         db_checkpoint_all(d);
     db_disconnect(d);
-    files_fini(&d->files);
-    files_fini(&d->keys.files);
-    files_fini(&d->staged);
+    sqlite3_mutex_free(d->files.mutex);
+    sqlite3_mutex_free(d->keys.files.mutex);
+    sqlite3_mutex_free(d->staged.mutex);
     db_writer_fini(&d->writer);
     if (d->capture)
         db_capture_destroy(d->capture);

@@ -297,8 +297,9 @@ int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config
                 struct err_text *why);
 /* Read one page, up to p->page_count. Returns 0; ERR_CORRUPT; ERR_*. */
 int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page);
-int db_pin_pages(struct db_pin *p, uint32_t known_count,
-                 int (*page)(void *ctx, uint32_t number, const void *bytes), void *ctx);
+int db_pin_pages(struct db_pin *p, unsigned set, uint32_t known_count,
+                 int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
+                 void *ctx);
 /* Returns 0 if no reader needs the main file for a page that is in a frame up to p->frames;
  * ERR_BUSY if a reader does. */
 int db_pin_clear(struct db_pin *p, const struct db_config *config);

@@ -39,11 +39,15 @@ static void pragmas_get(sqlite3 *conn, struct db_pragmas *p)
     pragma_text(conn, "wal_autocheckpoint", p->wal_autocheckpoint, sizeof(p->wal_autocheckpoint));
 }
 
-static void writer_get(struct db *d, struct db_settings *out)
+void db_settings(struct db *d, struct db_settings *out)
 {
+    struct db_reader *r = NULL;
+
+    memset(out, 0, sizeof(*out));
+    out->page_size = DB_PAGE_BYTES;
+
     uint32_t settings = atomic_load(&d->reader_settings);
     sqlite3 *conn = NULL;
-
     db_context_query(0);
     if (db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &conn, NULL) == 0 &&
         db_settings_apply(conn, 0, settings) == 0) {
@@ -55,15 +59,7 @@ static void writer_get(struct db *d, struct db_settings *out)
     }
     db_conn_close(conn);
     db_context_idle();
-}
 
-void db_settings(struct db *d, struct db_settings *out)
-{
-    struct db_reader *r = NULL;
-
-    memset(out, 0, sizeof(*out));
-    out->page_size = DB_PAGE_BYTES;
-    writer_get(d, out);
     if (db_reader_open(d, &r, NULL))
         return;
     r->authorizer.mode = DB_AUTHORIZER_OFF;

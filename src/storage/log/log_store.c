@@ -8,21 +8,6 @@
 
 /* ---- open and close -------------------------------------------------------------------------- */
 
-static struct log_store *log_store_create(struct env *e, const struct log_store_config *config)
-{
-    struct log_store *l = mem_must_zalloc(sizeof(*l));
-    size_t len = strlen(config->dir) + 1;
-
-    ASSERT(config->segment_bytes >= 4096 && config->segment_bytes <= UINT32_MAX - 4095);
-    ASSERT(config->spare_count <= LOG_STORE_SPARES_MAX);
-    l->env = e;
-    l->dir = mem_must_alloc(len);
-    memcpy(l->dir, config->dir, len);
-    l->segment_bytes = (uint32_t)log_store_align(config->segment_bytes, 4096);
-    l->spare_max = config->spare_count;
-    return l;
-}
-
 static void log_store_destroy(struct log_store *l)
 {
     for (uint32_t i = 0; i < l->segment_count; i++)
@@ -35,23 +20,19 @@ static void log_store_destroy(struct log_store *l)
     mem_free(l);
 }
 
-static void found_fill(const struct log_store *l, struct log_store_recovered *found)
-{
-    found->identity.store_id = l->hard.store_id;
-    found->identity.cluster_id = l->hard.cluster_id;
-    found->hard = l->hard.hard;
-    found->compacted_index = log_store_base(l, &found->compacted_term);
-    found->first_index = found->compacted_index + 1;
-    found->last_index = l->last_index;
-    found->hinted_index = l->hint.commit_index;
-}
-
 int log_store_open(struct env *e, const struct log_store_config *config, uint64_t store_id_if_fresh,
                    int (*visit)(void *ctx, uint64_t index, const struct wire_entry *entry),
                    void *ctx, struct log_store_recovered *found, struct log_store **out,
                    struct err_text *why)
 {
-    struct log_store *l = log_store_create(e, config);
+    struct log_store *l = mem_must_zalloc(sizeof(*l));
+
+    ASSERT(config->segment_bytes >= 4096 && config->segment_bytes <= UINT32_MAX - 4095);
+    ASSERT(config->spare_count <= LOG_STORE_SPARES_MAX);
+    l->env = e;
+    l->dir = mem_must_strdup(config->dir);
+    l->segment_bytes = (uint32_t)log_store_align(config->segment_bytes, 4096);
+    l->spare_max = config->spare_count;
 
     *found = (struct log_store_recovered){0};
     int rc = log_store_recover(l, store_id_if_fresh, found, why);
@@ -59,7 +40,15 @@ int log_store_open(struct env *e, const struct log_store_config *config, uint64_
         log_store_destroy(l);
         return rc;
     }
-    found_fill(l, found);
+
+    found->identity.store_id = l->hard.store_id;
+    found->identity.cluster_id = l->hard.cluster_id;
+    found->hard = l->hard.hard;
+    found->compacted_index = log_store_base(l, &found->compacted_term);
+    found->first_index = found->compacted_index + 1;
+    found->last_index = l->last_index;
+    found->hinted_index = l->hint.commit_index;
+
     log_store_check(l);
     if (visit && found->last_index >= found->first_index)
         rc = log_store_read(l, found->first_index, UINT32_MAX, SIZE_MAX, visit, ctx);

@@ -52,21 +52,6 @@ static int writer_pad(struct writer *w, uint64_t to)
     return writer_put(w, zeros, (size_t)(log_store_align(at, to) - at));
 }
 
-static int writer_payload(struct writer *w, struct slice payload)
-{
-    int rc;
-
-    if (payload.len < LOG_STORE_DIRECT_BYTES) {
-        rc = writer_put(w, payload.data, payload.len);
-    } else {
-        rc = writer_flush(w);
-        if (rc == 0)
-            rc = env_file_write(w->file, payload.data, payload.len, w->offset);
-        w->offset += payload.len;
-    }
-    return rc ? rc : writer_pad(w, 8);
-}
-
 static uint64_t batch_bytes(const struct log_store_batch *b)
 {
     uint64_t bytes = LOG_STORE_HEAD_BYTES;
@@ -97,7 +82,17 @@ static int entry_put(struct writer *w, const struct log_store_seg_head *h,
     log_store_rec_put(head, h, *chain, &r);
     *chain = r.chain;
     int rc = writer_put(w, head, sizeof(head));
-    return rc ? rc : writer_payload(w, e->payload);
+    if (rc)
+        return rc;
+    if (e->payload.len < LOG_STORE_DIRECT_BYTES) {
+        rc = writer_put(w, e->payload.data, e->payload.len);
+    } else {
+        rc = writer_flush(w);
+        if (rc == 0)
+            rc = env_file_write(w->file, e->payload.data, e->payload.len, w->offset);
+        w->offset += e->payload.len;
+    }
+    return rc ? rc : writer_pad(w, 8);
 }
 
 static int batch_put(struct log_store *l, struct segment *s, const struct log_store_batch *b,
@@ -136,8 +131,7 @@ static void batch_invalidate(struct segment *s)
     static const uint8_t zeros[LOG_STORE_SECTOR];
 
     ASSERT(s->end + sizeof(zeros) <= s->head.file_bytes);
-    int rc = env_file_write(s->file, zeros, sizeof(zeros), s->end);
-    (void)rc; /* nothing else can be done */
+    (void)!env_file_write(s->file, zeros, sizeof(zeros), s->end);
 }
 
 void log_store_batch_adopt(struct log_store *l, const struct log_store_batch *b, uint32_t chain,

@@ -16,15 +16,6 @@
 static const char *const copy_name[2] = {"hard.a", "hard.b"};
 static const char *const fresh_name[2] = {"hard.a.new", "hard.b.new"};
 
-static int copy_open(struct log_store *l, const char *name, unsigned flags, struct env_file **out)
-{
-    char *path = log_store_path(l, name);
-    int rc = env_file_open(l->env, path, flags, out);
-
-    mem_free(path);
-    return rc;
-}
-
 /* ---- reading --------------------------------------------------------------------------------- */
 
 static int sector_read(struct env_file *f, uint64_t offset, uint8_t sector[LOG_STORE_SECTOR])
@@ -60,7 +51,7 @@ int log_store_hard_inspect(struct log_store *l, struct log_store_hard_found *fou
 {
     *found = (struct log_store_hard_found){0};
     for (unsigned i = 0; i < 2; i++) {
-        int rc = copy_open(l, copy_name[i], 0, &l->hard_file[i]);
+        int rc = log_store_file_open(l, copy_name[i], 0, &l->hard_file[i]);
         if (rc == ERR_NOT_FOUND)
             continue;
         if (rc)
@@ -124,10 +115,9 @@ static int copy_create(struct log_store *l, unsigned i)
 {
     uint8_t file[LOG_STORE_HARD_BYTES] = {0};
 
-    ASSERT(!l->hard_file[i]);
     int rc = log_store_file_remove(l, fresh_name[i]);
     if (rc == 0)
-        rc = copy_open(l, fresh_name[i], ENV_FILE_CREATE, &l->hard_file[i]);
+        rc = log_store_file_open(l, fresh_name[i], ENV_FILE_CREATE, &l->hard_file[i]);
     if (rc)
         return rc;
     l->hard.copy = "ab"[i];
@@ -135,12 +125,7 @@ static int copy_create(struct log_store *l, unsigned i)
     rc = env_file_write(l->hard_file[i], file, sizeof(file), 0);
     if (rc == 0)
         rc = log_store_file_sync(l, l->hard_file[i]);
-    char *from = log_store_path(l, fresh_name[i]), *to = log_store_path(l, copy_name[i]);
-    if (rc == 0)
-        rc = env_file_rename(l->env, from, to);
-    mem_free(from);
-    mem_free(to);
-    return rc;
+    return rc ? rc : log_store_file_rename(l, fresh_name[i], copy_name[i]);
 }
 
 int log_store_hard_create(struct log_store *l, uint64_t store_id)

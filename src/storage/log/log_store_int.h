@@ -87,6 +87,12 @@ int log_store_poison(struct log_store *l, int rc);
 /* These count the syncs. A failure poisons the log. */
 int log_store_file_sync(struct log_store *l, struct env_file *f) MUST_USE;
 int log_store_dir_sync(struct log_store *l) MUST_USE;
+/* Moves count elements to a new array with space for cap, and frees the old array. */
+void *log_store_grow(void *array, size_t element_bytes, size_t count, size_t cap) MUST_USE;
+/* As env_file_open and env_file_rename, for names in the log's directory. */
+int log_store_file_open(struct log_store *l, const char *name, unsigned flags,
+                        struct env_file **out) MUST_USE;
+int log_store_file_rename(struct log_store *l, const char *from, const char *to) MUST_USE;
 /* 0 also if the file does not exist. */
 int log_store_file_remove(struct log_store *l, const char *name) MUST_USE;
 /* Add a segment with space for batch_bytes. Returns 0; ERR_NOSPC: nothing changed; other errors:

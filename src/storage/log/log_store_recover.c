@@ -71,13 +71,9 @@ static void name_seen(void *ctx, const char *name)
     if (!segment_number_of(name, &number))
         return;
     if (r->number_count == r->number_cap) {
-        size_t cap = r->number_cap ? r->number_cap * 2 : 16;
-        uint64_t *grown = mem_must_alloc(cap * sizeof(uint64_t));
-        if (r->number_count)
-            memcpy(grown, r->numbers, r->number_count * sizeof(uint64_t));
-        mem_free(r->numbers);
-        r->numbers = grown;
-        r->number_cap = cap;
+        r->number_cap = r->number_cap ? r->number_cap * 2 : 16;
+        r->numbers =
+            log_store_grow(r->numbers, sizeof(*r->numbers), r->number_count, r->number_cap);
     }
     size_t at = r->number_count++;
     for (; at > 0 && r->numbers[at - 1] > number; at--)
@@ -98,9 +94,7 @@ static int spare_inspect(struct recovery *r, uint32_t slot)
 
     ASSERT(l->segment_count == 0);
     log_store_spare_name(name, slot);
-    char *path = log_store_path(l, name);
-    int rc = env_file_open(l->env, path, ENV_FILE_READONLY, &f);
-    mem_free(path);
+    int rc = log_store_file_open(l, name, ENV_FILE_READONLY, &f);
     if (rc == 0)
         rc = env_file_size(f, &r->spare_bytes[slot]);
     if (rc == 0)
@@ -109,16 +103,6 @@ static int spare_inspect(struct recovery *r, uint32_t slot)
     if (rc == 0 && got == sizeof(sector) && log_store_seg_head_get(sector, &h) == 0)
         r->spare_number[slot] = h.number;
     return rc ? err_set(r->why, rc, "%s/%s: cannot be read: %s", l->dir, name, err_text_of(rc)) : 0;
-}
-
-static int spares_inspect(struct recovery *r)
-{
-    int rc = 0;
-
-    for (uint32_t i = 0; rc == 0 && i < LOG_STORE_SPARES_MAX; i++)
-        if (r->leftover[i])
-            rc = spare_inspect(r, i);
-    return rc;
 }
 
 /* ---- hard state ------------------------------------------------------------------------------ */
@@ -181,18 +165,9 @@ static int hard_choose(struct recovery *r)
 static void entry_note(struct recovery *r, uint64_t offset, uint64_t term)
 {
     if (r->entry_count == r->entry_cap) {
-        uint32_t cap = r->entry_cap ? r->entry_cap * 2 : 256;
-        uint32_t *offsets = mem_must_alloc(cap * sizeof(uint32_t));
-        uint64_t *terms = mem_must_alloc(cap * sizeof(uint64_t));
-        if (r->entry_count) {
-            memcpy(offsets, r->offsets, r->entry_count * sizeof(uint32_t));
-            memcpy(terms, r->terms, r->entry_count * sizeof(uint64_t));
-        }
-        mem_free(r->offsets);
-        mem_free(r->terms);
-        r->offsets = offsets;
-        r->terms = terms;
-        r->entry_cap = cap;
+        r->entry_cap = r->entry_cap ? r->entry_cap * 2 : 256;
+        r->offsets = log_store_grow(r->offsets, sizeof(*r->offsets), r->entry_count, r->entry_cap);
+        r->terms = log_store_grow(r->terms, sizeof(*r->terms), r->entry_count, r->entry_cap);
     }
     r->offsets[r->entry_count] = (uint32_t)(offset / 8);
     r->terms[r->entry_count++] = term;
@@ -310,9 +285,7 @@ static int segment_open(struct recovery *r, uint64_t number)
 
     r->last_offset = 0;
     log_store_segment_name(name, number);
-    char *path = log_store_path(l, name);
-    int rc = env_file_open(l->env, path, 0, &s->file);
-    mem_free(path);
+    int rc = log_store_file_open(l, name, 0, &s->file);
     if (rc)
         rc = err_set(r->why, rc, "%s/%s: cannot be opened: %s", l->dir, name, err_text_of(rc));
     if (rc == 0 && env_file_size(s->file, &size))
@@ -511,13 +484,13 @@ static void last_batch_rewrite(struct recovery *r)
 static int tail_repair(struct recovery *r)
 {
     struct log_store *l = r->l;
-    struct log_store_batch cut = {.kind = LOG_STORE_BATCH_VOID,
-                                  .number = l->batch + 2,
-                                  .index = l->last_index,
-                                  .term = l->last_term};
+    struct log_store_batch void_batch = {.kind = LOG_STORE_BATCH_VOID,
+                                         .number = l->batch + 2,
+                                         .index = l->last_index,
+                                         .term = l->last_term};
 
-    int rc =
-        r->torn ? log_store_batch_write(l, &cut) : log_store_file_sync(l, log_store_tail(l)->file);
+    int rc = r->torn ? log_store_batch_write(l, &void_batch)
+                     : log_store_file_sync(l, log_store_tail(l)->file);
     if (rc == ERR_IO)
         last_batch_rewrite(r);
     return rc;
@@ -553,17 +526,6 @@ static int directory_repair(struct recovery *r, struct log_store_recovered *foun
     return rc ? err_set(r->why, rc, "%s: cannot be recovered: %s", l->dir, err_text_of(rc)) : 0;
 }
 
-static int directory_read(struct recovery *r)
-{
-    int rc = hard_choose(r);
-
-    if (rc == 0)
-        rc = spares_inspect(r);
-    if (rc == 0)
-        rc = segments_read(r);
-    return rc ? rc : tail_check(r);
-}
-
 int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
                       struct log_store_recovered *found, struct err_text *why)
 {
@@ -581,7 +543,13 @@ int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
         rc = directory_create(&r, store_id_if_fresh);
     } else if (rc == 0) {
         PROBE(LOG_RECOVERY, true);
-        rc = directory_read(&r);
+        rc = hard_choose(&r);
+        for (uint32_t i = 0; rc == 0 && i < LOG_STORE_SPARES_MAX; i++)
+            if (r.leftover[i])
+                rc = spare_inspect(&r, i);
+        if (rc == 0)
+            rc = segments_read(&r);
+        rc = rc ? rc : tail_check(&r);
         if (rc == 0)
             rc = directory_repair(&r, found);
     }

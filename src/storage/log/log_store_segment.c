@@ -18,6 +18,28 @@
 
 /* ---- names and syncs ------------------------------------------------------------------------- */
 
+void *log_store_grow(void *array, size_t element_bytes, size_t count, size_t cap)
+{
+    void *grown = mem_must_alloc(cap * element_bytes);
+
+    ASSERT(count < cap);
+    if (count)
+        memcpy(grown, array, count * element_bytes);
+    mem_free(array);
+    return grown;
+}
+
+int log_store_file_open(struct log_store *l, const char *name, unsigned flags,
+                        struct env_file **out)
+{
+    char *path = log_store_path(l, name);
+
+    ASSERT(!*out);
+    int rc = env_file_open(l->env, path, flags, out);
+    mem_free(path);
+    return rc;
+}
+
 char *log_store_path(const struct log_store *l, const char *name)
 {
     size_t len = strlen(l->dir) + strlen(name) + 2;
@@ -68,7 +90,7 @@ int log_store_file_remove(struct log_store *l, const char *name)
     return rc == 0 || rc == ERR_NOT_FOUND ? 0 : log_store_poison(l, ERR_IO);
 }
 
-static int name_change(struct log_store *l, const char *from, const char *to)
+int log_store_file_rename(struct log_store *l, const char *from, const char *to)
 {
     char *from_path = log_store_path(l, from), *to_path = log_store_path(l, to);
     int rc = env_file_rename(l->env, from_path, to_path);
@@ -127,36 +149,15 @@ static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_N
     if (!recycled && l->keep_free_bytes && env_disk_free(l->env, l->dir, &free_bytes) == 0 &&
         free_bytes < bytes + l->keep_free_bytes)
         return ERR_NOSPC;
-    char *path = log_store_path(l, name);
     if (!recycled)
         rc = log_store_file_remove(l, name);
     if (rc == 0)
-        rc = env_file_open(l->env, path, recycled ? 0 : ENV_FILE_CREATE, out);
+        rc = log_store_file_open(l, name, recycled ? 0 : ENV_FILE_CREATE, out);
     if (rc == 0 && !recycled)
         rc = zeros_fill(l, *out, bytes);
     if (rc == 0 && recycled)
         l->spare[slot] = false; /* from here on, the file is not a spare, even after an error */
-    mem_free(path);
     return rc;
-}
-
-static void head_fill(struct log_store *l, struct log_store_seg_head *h, uint64_t bytes)
-{
-    bool first = l->segment_count == 0;
-    uint32_t low = (uint32_t)env_random_u64(l->env), high = (uint32_t)env_random_u64(l->env);
-
-    *h = (struct log_store_seg_head){
-        .store_id = l->hard.store_id,
-        .number = first ? 1 : log_store_tail(l)->head.number + 1,
-        /* The tag is never 0, unlike the zeros after the last batch. */
-        .nonce = (uint64_t)(high | 1U) << 32 | low,
-        .file_bytes = bytes,
-        .next_batch = l->batch + 1,
-        .base_index = l->last_index,
-        .base_term = l->last_term,
-        .prev_end = first ? 0 : log_store_tail(l)->end,
-        .prev_chain = first ? 0 : l->chain,
-    };
 }
 
 /* Write the head, sync, rename, sync the directory. Then the file is durably the last segment. */
@@ -174,7 +175,7 @@ static int segment_publish(struct log_store *l, struct segment *s, const char *f
     if (rc)
         return rc;
     log_store_segment_name(name, s->head.number);
-    rc = name_change(l, from, name);
+    rc = log_store_file_rename(l, from, name);
     return rc ? rc : log_store_dir_sync(l);
 }
 
@@ -185,7 +186,21 @@ int log_store_segment_make(struct log_store *l, uint64_t batch_bytes)
     struct segment *s = mem_must_zalloc(sizeof(*s));
     char name[LOG_STORE_NAME_MAX];
 
-    head_fill(l, &s->head, bytes);
+    bool first = l->segment_count == 0;
+    uint32_t low = (uint32_t)env_random_u64(l->env), high = (uint32_t)env_random_u64(l->env);
+    s->head = (struct log_store_seg_head){
+        .store_id = l->hard.store_id,
+        .number = first ? 1 : log_store_tail(l)->head.number + 1,
+        /* The tag is never 0, unlike the zeros after the last batch. */
+        .nonce = (uint64_t)(high | 1U) << 32 | low,
+        .file_bytes = bytes,
+        .next_batch = l->batch + 1,
+        .base_index = l->last_index,
+        .base_term = l->last_term,
+        .prev_end = first ? 0 : log_store_tail(l)->end,
+        .prev_chain = first ? 0 : l->chain,
+    };
+
     s->end = LOG_STORE_SECTOR;
     s->base_index = l->last_index;
     s->base_term = l->last_term;
@@ -210,13 +225,9 @@ void log_store_segment_push(struct log_store *l, struct segment *s)
 {
     ASSERT(s->head.store_id == l->hard.store_id);
     if (l->segment_count == l->segment_cap) {
-        uint32_t cap = l->segment_cap ? l->segment_cap * 2 : 8;
-        struct segment **grown = mem_must_alloc(cap * sizeof(struct segment *));
-        if (l->segment_count)
-            memcpy(grown, l->segments, l->segment_count * sizeof(struct segment *));
-        mem_free(l->segments);
-        l->segments = grown;
-        l->segment_cap = cap;
+        l->segment_cap = l->segment_cap ? l->segment_cap * 2 : 8;
+        l->segments =
+            log_store_grow(l->segments, sizeof(struct segment *), l->segment_count, l->segment_cap);
     }
     ASSERT(l->segment_count == 0 || s->head.number == log_store_tail(l)->head.number + 1);
     l->segments[l->segment_count++] = s;
@@ -252,7 +263,7 @@ int log_store_segment_drop(struct log_store *l)
     log_store_segment_free(s);
     if (keep) {
         log_store_spare_name(spare, slot);
-        rc = name_change(l, name, spare);
+        rc = log_store_file_rename(l, name, spare);
         keep = rc != ERR_NOSPC; /* for the new name */
     }
     rc = !keep ? log_store_file_remove(l, name) : rc ? log_store_poison(l, ERR_IO) : 0;
@@ -309,13 +320,8 @@ void log_store_index_push(struct log_store *l, uint64_t offset, uint64_t term)
     }
     ASSERT(s->base_index + s->count == l->last_index);
     if (s->count == s->cap) {
-        uint32_t cap = s->cap ? s->cap * 2 : 64;
-        uint32_t *grown = mem_must_alloc(cap * sizeof(uint32_t));
-        if (s->count)
-            memcpy(grown, s->at, s->count * sizeof(uint32_t));
-        mem_free(s->at);
-        s->at = grown;
-        s->cap = cap;
+        s->cap = s->cap ? s->cap * 2 : 64;
+        s->at = log_store_grow(s->at, sizeof(*s->at), s->count, s->cap);
     }
     s->at[s->count++] = (uint32_t)(offset / 8);
     l->last_index++;

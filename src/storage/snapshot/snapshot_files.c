@@ -70,18 +70,6 @@ static int generation_file(struct snapshot_store *store, uint64_t generation, en
     return rc;
 }
 
-/* A snapshot from a program version without loads does not have these files. */
-static int load_files_make(struct snapshot_store *store, uint64_t generation,
-                           struct snapshot_pages *load)
-{
-    env_file_close(load->pages);
-    load->pages = NULL;
-    int rc = generation_file(store, generation, SNAPSHOT_LOAD, false, true, &load->pages);
-    if (rc == 0)
-        rc = generation_file(store, generation, SNAPSHOT_LOAD, true, true, &load->table);
-    return rc ? rc : env_dir_sync(store->env, store->dir);
-}
-
 int snapshot_set_open(struct snapshot_store *store, uint64_t generation, enum snapshot_set set,
                       bool empty, struct snapshot_pages *out)
 {
@@ -102,8 +90,6 @@ static int generation_open(struct snapshot_store *store, uint64_t generation, bo
             rc = generation_file(store, generation, SNAPSHOT_MAIN, true, empty, &set[i].table);
         else
             rc = snapshot_set_open(store, generation, (enum snapshot_set)i, empty, &set[i]);
-        if (rc == ERR_NOT_FOUND && i == SNAPSHOT_LOAD && store->now.metadata.set[i].page_count == 0)
-            rc = load_files_make(store, generation, &set[i]);
     }
     return rc;
 }
@@ -164,15 +150,6 @@ int snapshot_set_sync(struct snapshot_pages *set)
 {
     int rc = set->pages ? env_file_sync(set->pages) : 0;
     return rc ? rc : env_file_sync(set->table);
-}
-
-int snapshot_generation_sync(struct snapshot_pages set[SNAPSHOT_SET_COUNT])
-{
-    int rc = 0;
-
-    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
-        rc = snapshot_set_sync(&set[i]);
-    return rc;
 }
 
 int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, struct err_text *why)
@@ -242,14 +219,6 @@ int snapshot_record_prepare(struct snapshot_store *store, unsigned copy)
     return rc ? rc : env_file_sync(store->record[copy]);
 }
 
-static bool is_zero(const uint8_t *bytes, size_t len)
-{
-    for (size_t i = 0; i < len; i++)
-        if (bytes[i])
-            return false;
-    return true;
-}
-
 static int record_inspect(struct snapshot_store *store, unsigned copy,
                           struct snapshot_records *found, struct err_text *why)
 {
@@ -260,7 +229,8 @@ static int record_inspect(struct snapshot_store *store, unsigned copy,
 
     if (rc)
         return err_set(why, ERR_IO, "%s/%s: cannot be read", store->dir, record_name[copy]);
-    found->empty[copy] = is_zero(sector, got);
+    static const uint8_t zeros[SNAPSHOT_SECTOR];
+    found->empty[copy] = memcmp(sector, zeros, got) == 0;
     rc = got == sizeof(sector) ? snapshot_head_get(sector, SNAPSHOT_HEAD_RECORD, h) : ERR_CORRUPT;
     if (rc == ERR_VERSION)
         return err_set(why, rc, "%s/%s: written by a newer program", store->dir, record_name[copy]);
@@ -364,7 +334,7 @@ int snapshot_window_get(struct snapshot_store *store, uint64_t offset, size_t le
     struct snapshot_window *w = &store->window;
 
     ASSERT(len <= SNAPSHOT_FRAME_HEAD + SNAPSHOT_PAGE_MAX);
-    /* the buffer would hold unwritten frames */
+    /* The buffer would hold unwritten frames. */
     ASSERT(store->update.phase != SNAPSHOT_UPDATING);
     if (offset < w->offset || offset + len > w->offset + w->len) {
         w->offset = offset;

@@ -117,12 +117,6 @@ void snapshot_live_end(struct snapshot_store *store)
     store->database = (struct snapshot_live){.read = NULL};
 }
 
-static bool is_there(struct snapshot_store *store, const char *path)
-{
-    struct env_file_facts facts;
-    return env_file_stat(store->env, path, &facts) == 0;
-}
-
 /* Adds a name to a file. If the file system does not support that, renames it. */
 static int second_name(struct snapshot_store *store, const char *from, const char *to)
 {
@@ -273,7 +267,8 @@ int snapshot_file_keep(struct env *e, const char *path, struct err_text *why)
 
 bool snapshot_main_is_there(struct snapshot_store *store)
 {
-    return is_there(store, store->main_path);
+    struct env_file_facts facts;
+    return env_file_stat(store->env, store->main_path, &facts) == 0;
 }
 
 int snapshot_main_inspect(struct snapshot_store *store, bool trusted)

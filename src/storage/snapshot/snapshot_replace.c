@@ -22,21 +22,6 @@ struct replacing {
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-static int bytes_copy(struct env_file *to, struct env_file *from)
-{
-    uint8_t *bytes = mem_must_alloc(COPY_BYTES);
-    size_t got = COPY_BYTES;
-    int rc = env_file_truncate(to, 0);
-
-    for (uint64_t at = 0; rc == 0 && got == COPY_BYTES; at += got) {
-        rc = env_file_read(from, bytes, COPY_BYTES, at, &got);
-        if (rc == 0 && got)
-            rc = env_file_write(to, bytes, got, at);
-    }
-    mem_free(bytes);
-    return rc ? rc : env_file_sync(to);
-}
-
 /* Used if the file system does not support a second name for a file. */
 static int copy(struct env *e, const char *from, const char *to)
 {
@@ -45,21 +30,21 @@ static int copy(struct env *e, const char *from, const char *to)
 
     if (rc == 0)
         rc = env_file_open(e, to, ENV_FILE_CREATE, &target);
-    if (rc == 0)
-        rc = bytes_copy(target, source);
+    if (rc == 0) {
+        uint8_t *bytes = mem_must_alloc(COPY_BYTES);
+        size_t got = COPY_BYTES;
+        rc = env_file_truncate(target, 0);
+        for (uint64_t at = 0; rc == 0 && got == COPY_BYTES; at += got) {
+            rc = env_file_read(source, bytes, COPY_BYTES, at, &got);
+            if (rc == 0 && got)
+                rc = env_file_write(target, bytes, got, at);
+        }
+        mem_free(bytes);
+        rc = rc ? rc : env_file_sync(target);
+    }
     env_file_close(source);
     env_file_close(target);
     return rc;
-}
-
-static int name_give(struct snapshot_store *store, const char *from, const char *to)
-{
-    int rc = env_file_remove(store->env, to);
-
-    if (rc && rc != ERR_NOT_FOUND)
-        return rc;
-    rc = env_file_link(store->env, from, to);
-    return rc == ERR_NOT_SUPPORTED ? copy(store->env, from, to) : rc;
 }
 
 /* Give the current file of set `from` the name of set `to` in the next generation; table: its
@@ -74,17 +59,15 @@ static int set_name_give(struct replacing *r, enum snapshot_set to, enum snapsho
     snapshot_set_name(new_name, r->generation, to, table);
     char *old_path = snapshot_path_of(r->store, old_name),
          *new_path = snapshot_path_of(r->store, new_name);
-    int rc = name_give(r->store, old_path, new_path);
+    int rc = env_file_remove(r->store->env, new_path);
+    if (rc == 0 || rc == ERR_NOT_FOUND) {
+        rc = env_file_link(r->store->env, old_path, new_path);
+        if (rc == ERR_NOT_SUPPORTED)
+            rc = copy(r->store->env, old_path, new_path);
+    }
     mem_free(old_path);
     mem_free(new_path);
     return rc;
-}
-
-static void set_close(struct snapshot_pages *set)
-{
-    env_file_close(set->pages);
-    env_file_close(set->table);
-    set->pages = set->table = NULL;
 }
 
 static int set_give(struct replacing *r, enum snapshot_set to, enum snapshot_set from)
@@ -93,7 +76,9 @@ static int set_give(struct replacing *r, enum snapshot_set to, enum snapshot_set
     if (rc == 0)
         rc = set_name_give(r, to, from, true);
     /* A file may be open only once: open it again under the new name. */
-    set_close(&r->store->set[from]);
+    env_file_close(r->store->set[from].pages);
+    env_file_close(r->store->set[from].table);
+    r->store->set[from].pages = r->store->set[from].table = NULL;
     return rc ? rc : snapshot_set_open(r->store, r->generation, to, false, &r->set[to]);
 }
 

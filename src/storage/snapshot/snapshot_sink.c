@@ -73,15 +73,6 @@ static int got_grow(struct snapshot_sink *r, unsigned i, uint32_t number)
     return 0;
 }
 
-/* The page size of the sender has changed: it sends all pages again. */
-static void got_restart(struct snapshot_sink *r, unsigned i, uint32_t page_bytes)
-{
-    r->got[i].page_bytes = page_bytes;
-    r->got[i].high = 0;
-    if (r->got[i].cap)
-        memset(r->got[i].have, 0, r->got[i].cap);
-}
-
 static int page_take(struct snapshot_sink *r, const struct snapshot_frame *f, const uint8_t *page)
 {
     unsigned i = f->set;
@@ -90,8 +81,13 @@ static int page_take(struct snapshot_sink *r, const struct snapshot_frame *f, co
     ASSERT(!r->complete);
     if (!snapshot_metadata_is_sane(&m) || f->number < 1 || f->number > UINT32_MAX / 2)
         return ERR_PROTOCOL;
-    if (f->length != r->got[i].page_bytes)
-        got_restart(r, i, f->length);
+    if (f->length != r->got[i].page_bytes) {
+        /* The page size of the sender has changed: it sends all pages again. */
+        r->got[i].page_bytes = f->length;
+        r->got[i].high = 0;
+        if (r->got[i].cap)
+            memset(r->got[i].have, 0, r->got[i].cap);
+    }
     int rc = got_grow(r, i, (uint32_t)f->number);
     if (rc)
         return rc;
@@ -216,21 +212,6 @@ const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sin
 
 /* ---- installation ---------------------------------------------------------------------------- */
 
-static int tables_write(struct snapshot_sink *r)
-{
-    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
-        uint32_t bytes = r->head.metadata.set[i].page_bytes,
-                 count = r->head.metadata.set[i].page_count;
-        ASSERT(count <= r->got[i].high);
-        int rc = env_file_truncate(r->set[i].pages, (uint64_t)bytes * count);
-        if (rc == 0)
-            rc = snapshot_table_write(&r->set[i], count);
-        if (rc)
-            return rc;
-    }
-    return snapshot_generation_sync(r->set);
-}
-
 int snapshot_sink_finalize(struct snapshot_sink *r)
 {
     struct snapshot_store *store = r->store;
@@ -238,7 +219,17 @@ int snapshot_sink_finalize(struct snapshot_sink *r)
     if (store->poisoned)
         return ERR_IO;
     ASSERT(r->complete && !r->settled);
-    int rc = tables_write(r);
+    int rc = 0;
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
+        uint64_t page_bytes = r->head.metadata.set[i].page_bytes;
+        uint32_t count = r->head.metadata.set[i].page_count;
+        ASSERT(count <= r->got[i].high);
+        rc = env_file_truncate(r->set[i].pages, page_bytes * count);
+        if (rc == 0)
+            rc = snapshot_table_write(&r->set[i], count);
+    }
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
+        rc = snapshot_set_sync(&r->set[i]);
     if (rc == 0)
         rc = env_dir_sync(store->env, store->dir);
     r->settled = rc == 0;

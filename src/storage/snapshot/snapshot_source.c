@@ -39,11 +39,6 @@ uint64_t snapshot_digest(const struct snapshot_metadata *m,
     return (uint64_t)crc[SNAPSHOT_MAIN] << 32 | (crc[SNAPSHOT_KEYS] ^ crc[SNAPSHOT_LOAD]);
 }
 
-static bool is_lock_page(const struct snapshot_store *store, unsigned set, uint32_t number)
-{
-    return number == snapshot_lock_page(store->now.metadata.set[set].page_bytes);
-}
-
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
 {
     ASSERT(number >= 1);
@@ -70,7 +65,7 @@ static void resize(struct snapshot_source *s)
         s->wanted[i] = wanted;
         s->count[i] = count;
         for (uint32_t n = old; n < count; n++)
-            if (!is_lock_page(s->store, i, n + 1))
+            if (n + 1 != snapshot_lock_page(s->store->now.metadata.set[i].page_bytes))
                 want(s, i, n + 1);
         s->total += count;
     }

@@ -34,7 +34,7 @@ static int leftovers_remove(struct snapshot_store *store)
 {
     struct leftovers l = {.keep = store->now.number ? store->now.generation : 0};
 
-    /* a first journal has files but no record */
+    /* A first journal has files but no record. */
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     int rc = env_dir_list(store->env, store->dir, leftover_seen, &l);
     for (uint32_t i = 0; rc == 0 && i < l.count; i++)
@@ -105,8 +105,8 @@ static int records_finalize(struct snapshot_store *store, const struct snapshot_
     bool equal = found->good[0] && found->good[1] && found->head[0].number == found->head[1].number;
     int rc = 0;
 
-    if (store->now.number ==
-        0) /* the remains of a first record must not be read together with the next one */
+    /* The remains of a first record must not be read together with the next one. */
+    if (store->now.number == 0)
         return found->empty[0] ? 0 : snapshot_record_clear(store, 0);
     if (!equal) /* equal numbers: the write of b began after a was durable */
         rc = snapshot_record_write(store, 0);
@@ -241,15 +241,6 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
     return rc ? rc : main_trust(store, verified, why);
 }
 
-/* From now on the database opens the live file. */
-static void main_lend(struct snapshot_store *store)
-{
-    if (!store->live)
-        return;
-    env_file_close(store->set[SNAPSHOT_MAIN].pages);
-    store->set[SNAPSHOT_MAIN].pages = NULL;
-}
-
 int snapshot_store_open_placed(struct env *e, const char *dir, const struct snapshot_place *place,
                                struct snapshot_store **out, struct err_text *why)
 {
@@ -279,7 +270,10 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
         snapshot_store_close(store);
         return rc;
     }
-    main_lend(store);
+    if (store->live) { /* from now on the database opens the file */
+        env_file_close(store->set[SNAPSHOT_MAIN].pages);
+        store->set[SNAPSHOT_MAIN].pages = NULL;
+    }
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     *out = store;
     return rc;

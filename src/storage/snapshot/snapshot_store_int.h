@@ -68,7 +68,7 @@ struct snapshot_store {
     bool damaged; /* found by snapshot_store_open: only a received snapshot can replace it */
     struct env_file *record[2], *journal;
     struct snapshot_head now; /* number 0: no snapshot yet */
-    uint8_t *state;           /* memory of now.moment.state */
+    uint8_t *state;           /* memory of now.metadata.state */
     struct snapshot_pages set[SNAPSHOT_SET_COUNT];
     struct snapshot_update update;
     struct snapshot_window window;
@@ -101,7 +101,6 @@ int snapshot_present_open(struct snapshot_store *store, uint64_t generation, boo
 void snapshot_generation_close(struct snapshot_pages set[SNAPSHOT_SET_COUNT]);
 void snapshot_generation_remove(struct snapshot_store *store, uint64_t generation);
 int snapshot_set_sync(struct snapshot_pages *set) MUST_USE;
-int snapshot_generation_sync(struct snapshot_pages set[SNAPSHOT_SET_COUNT]) MUST_USE;
 /* Syncs the directory that contains path. */
 int snapshot_parent_sync(struct env *e, const char *path) MUST_USE;
 /* The caller frees it with mem_free. */
@@ -156,7 +155,8 @@ int snapshot_pages_finalize(struct snapshot_store *store,
                             const struct snapshot_metadata *m) MUST_USE;
 /* Move the main file of this generation to the directory where it belongs. Returns 0 or ERR_IO. */
 int snapshot_place_move(struct snapshot_store *store, uint64_t generation) MUST_USE;
-/* Store the attributes of the live main file in store->now; zeros if it is not live or not trusted. */
+/* Store the attributes of the live main file in store->now; zeros if it is not live or not
+ * trusted. */
 int snapshot_main_inspect(struct snapshot_store *store, bool trusted) MUST_USE;
 /* Write both records of a new generation, and remove the old one. Until snapshot_place_finalize,
  * the records describe the live file that is to be replaced, so that a start recognizes it. */
@@ -176,8 +176,8 @@ int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set,
 /* ---- snapshot_update.c --------------------------------------------------------------------------
  */
 
-/* Read the journal. If it is sealed, store->update is ready for snapshot_update_apply; otherwise it is
- * idle. Only reads. */
+/* Read the journal. If it is sealed, store->update is ready for snapshot_update_apply; otherwise it
+ * is idle. Only reads. */
 int snapshot_update_find(struct snapshot_store *store) MUST_USE;
 void snapshot_update_fini(struct snapshot_store *store);
 static inline uint64_t snapshot_frames_begin(const struct snapshot_head *h)

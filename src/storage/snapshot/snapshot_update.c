@@ -9,11 +9,6 @@
  * journal was applied if a record has its number. */
 #include "snapshot_store_int.h"
 
-static bool set_is_kept(const struct snapshot_store *store, unsigned i)
-{
-    return store->update.head.metadata.set[i].page_bytes == store->now.metadata.set[i].page_bytes;
-}
-
 void snapshot_update_fini(struct snapshot_store *store)
 {
     struct snapshot_update *c = &store->update;
@@ -44,7 +39,8 @@ static void table_begin(struct snapshot_store *store, unsigned i)
 {
     uint32_t bytes = store->update.head.metadata.set[i].page_bytes;
     uint32_t count = store->update.head.metadata.set[i].page_count;
-    uint32_t old = set_is_kept(store, i) ? store->now.metadata.set[i].page_count : 0;
+    const struct snapshot_metadata *now = &store->now.metadata;
+    uint32_t old = bytes == now->set[i].page_bytes ? now->set[i].page_count : 0;
     uint32_t kept = old < count ? old : count;
     uint32_t sectors = snapshot_sums_sectors(count);
 
@@ -107,13 +103,6 @@ static int generation_begin(struct snapshot_store *store)
     return rc || !store->live ? rc : snapshot_parent_sync(store->env, store->main_path);
 }
 
-static int update_failed(struct snapshot_store *store, int rc)
-{
-    if (rc == ERR_NOSPC)
-        return rc;
-    return snapshot_store_poison(store, rc);
-}
-
 int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m)
 {
     struct snapshot_update *c = &store->update;
@@ -142,7 +131,7 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
         rc = journal_begin(store);
     if (rc)
         snapshot_update_fini(store);
-    return update_failed(store, rc);
+    return snapshot_store_poison(store, rc);
 }
 
 int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
@@ -160,7 +149,7 @@ int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, ui
                                .number = number};
     int rc = frame_put(store, &f, bytes);
     sum_set(store, set, number, f.crc);
-    return update_failed(store, rc);
+    return snapshot_store_poison(store, rc);
 }
 
 static int table_put(struct snapshot_store *store, unsigned i)
@@ -222,7 +211,7 @@ int snapshot_update_seal(struct snapshot_store *store)
     if (rc == 0)
         rc = env_file_sync(store->journal);
     if (rc)
-        return update_failed(store, rc);
+        return snapshot_store_poison(store, rc);
     ASSERT(store->window.offset == c->at); /* all frames were written before the sync */
     PROBE(SNAPSHOT_SEALED, true);
     apply_begin(store);
@@ -332,7 +321,7 @@ int snapshot_update_write(struct snapshot_store *store, uint64_t bytes_max, bool
     ASSERT(store->update.phase == SNAPSHOT_SEALED && bytes_max > 0);
     int rc = frames_apply(store, bytes_max);
     *all = store->update.frames_done;
-    return update_failed(store, rc);
+    return snapshot_store_poison(store, rc);
 }
 
 int snapshot_update_flush(struct snapshot_store *store)
@@ -345,14 +334,14 @@ int snapshot_update_flush(struct snapshot_store *store)
     ASSERT(c->phase != SNAPSHOT_STORE_IDLE);
     if (c->phase == SNAPSHOT_UPDATING) {
         rc = snapshot_window_flush(store);
-        return update_failed(store, rc ? rc : env_file_sync(store->journal));
+        return snapshot_store_poison(store, rc ? rc : env_file_sync(store->journal));
     }
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         if (c->set[i].unsynced)
             rc = snapshot_pages_sync(store, (enum snapshot_set)i);
         c->set[i].unsynced = false;
     }
-    return update_failed(store, rc);
+    return snapshot_store_poison(store, rc);
 }
 
 /* All pages are written: sync them and write the record. */
@@ -401,7 +390,7 @@ int snapshot_update_apply(struct snapshot_store *store, uint64_t bytes_max, bool
         return rc;
     rc = update_finish(store);
     *done = rc == 0;
-    return update_failed(store, rc);
+    return snapshot_store_poison(store, rc);
 }
 
 /* ---- recovery -------------------------------------------------------------------------------- */

@@ -72,17 +72,6 @@ static int statement_run(struct dump_run *x, struct slice statement, struct err_
     return 0;
 }
 
-/* Executes the statements that were read completely. */
-static int statements_run(struct dump_run *x, struct err_text *why)
-{
-    struct slice rest = buf_slice(&x->unexecuted), statement;
-    int rc = 0;
-
-    while (rc == 0 && sql_split_next(&rest, &statement) && (rest.len > 0 || x->offset == x->size))
-        rc = statement_run(x, statement, why);
-    return rc;
-}
-
 /* An incomplete statement is examined again after each read, so the reads grow with it. */
 static int piece_read(struct dump_run *x, struct err_text *why)
 {
@@ -113,8 +102,13 @@ static int text_run(struct dump_run *x, struct err_text *why)
     x->reported_ns = env_now_ns(x->run.env);
     while (rc == 0 && x->offset < x->size) {
         rc = piece_read(x, why);
-        if (rc == 0)
-            rc = statements_run(x, why);
+        if (rc == 0) {
+            /* Executes the statements that were read completely. */
+            struct slice rest = buf_slice(&x->unexecuted), statement;
+            while (rc == 0 && sql_split_next(&rest, &statement) &&
+                   (rest.len > 0 || x->offset == x->size))
+                rc = statement_run(x, statement, why);
+        }
         if (env_now_ns(x->run.env) - x->reported_ns < REPORT_MS * ENV_MS_NS)
             continue;
         x->reported_ns = env_now_ns(x->run.env);
@@ -150,32 +144,26 @@ static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
     return rc;
 }
 
-static void dump_run_init(struct dump_run *x, struct env *e, const struct db_import_dump *config)
-{
-    x->config = config;
-    x->line = 1;
-    buf_init(&x->unexecuted, (size_t)2 * LIMIT_DUMP_STATEMENT_BYTES);
-    x->temp.env = e;
-    (void)snprintf(x->temp.dir, sizeof(x->temp.dir), "%s", config->temp_dir);
-    atomic_init(&x->temp.serial, 1U << 31); /* other names than those of the open database */
-    x->authorizer.mode = DB_AUTHORIZER_WRITER;
-    (void)db_stmts_init(&x->stmts, 0);
-    x->run = (struct db_run){.stmts = &x->stmts,
-                             .authorizer = &x->authorizer,
-                             .env = e,
-                             .mode = DB_RUN_EXECUTE,
-                             .timeout_text = "execute timeout",
-                             .dump = true,
-                             .failure = &x->failure};
-}
-
 int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t *bytes,
                    struct err_text *why)
 {
-    struct dump_run x = {.config = config};
+    struct dump_run x = {.config = config, .line = 1};
     struct db_import_file *file = NULL;
 
-    dump_run_init(&x, e, config);
+    buf_init(&x.unexecuted, (size_t)2 * LIMIT_DUMP_STATEMENT_BYTES);
+    x.temp.env = e;
+    (void)snprintf(x.temp.dir, sizeof(x.temp.dir), "%s", config->temp_dir);
+    atomic_init(&x.temp.serial, 1U << 31); /* other names than those of the open database */
+    x.authorizer.mode = DB_AUTHORIZER_WRITER;
+    (void)db_stmts_init(&x.stmts, 0);
+    x.run = (struct db_run){.stmts = &x.stmts,
+                            .authorizer = &x.authorizer,
+                            .env = e,
+                            .mode = DB_RUN_EXECUTE,
+                            .timeout_text = "execute timeout",
+                            .dump = true,
+                            .failure = &x.failure};
+
     db_random_seed(e);
     db_context_query(env_wall_ns(e));
     db_exec_context()->temp = &x.temp;

@@ -92,22 +92,6 @@ static int staged_refused(struct db *d, struct db_head *h, const char **refused)
     return 0;
 }
 
-/* Refuses a schema that SQLite cannot read: the database would be unusable. */
-static int schema_refused(sqlite3 *source, const char **refused)
-{
-    sqlite3_stmt *s = NULL;
-
-    int rc = sqlite3_prepare_v2(source, "SELECT count(*) FROM sqlite_schema", -1, &s, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_step(s);
-    (void)sqlite3_finalize(s);
-    if (db_exec_context()->machine_rc)
-        return db_exec_context()->machine_rc;
-    if (rc != SQLITE_ROW)
-        *refused = "invalid SQLite data: the schema cannot be read";
-    return 0;
-}
-
 /* Reads the file with rollback journal mode in its header, because SQLite would create a WAL for it
  * otherwise. */
 static int staged_read(void *ctx, void *dst, size_t len, uint64_t offset)
@@ -146,7 +130,11 @@ static int staged_open(struct db *d, const char **refused)
         *refused = "invalid SQLite data";
         rc = 0;
     } else if (rc == 0) {
-        rc = schema_refused(source, refused);
+        /* With a schema that SQLite cannot read, the database would be unusable. */
+        int read = sqlite3_exec(source, "SELECT count(*) FROM sqlite_schema", NULL, NULL, NULL);
+        rc = db_exec_context()->machine_rc;
+        if (rc == 0 && read != SQLITE_OK)
+            *refused = "invalid SQLite data: the schema cannot be read";
     }
     db_conn_close(source);
     *store = (struct db_backing){0};

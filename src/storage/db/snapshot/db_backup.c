@@ -22,7 +22,6 @@ struct db_backup {
 static int backup_set(struct db_backup *b, const struct db_backup_config *c, struct err_text *why)
 {
     struct db *d = b->db;
-    bool made = true;
 
     if (c->format == DB_BACKUP_VACUUM) {
         b->vacuum = db_backup_vacuum_new(d, c->path, c->canceled);
@@ -35,11 +34,10 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
         return rc;
     b->pages = (struct db_backup_pages){
         .pin = &b->pin, .delete_mode = c->format == DB_BACKUP_DELETE, .next = 1};
-    if (c->format == DB_BACKUP_SQL) {
-        b->dump = db_dump_new(b->pin.conn, &d->config, c->tables, c->table_count);
-        made = b->dump != NULL;
-    }
-    return made ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
+    if (c->format != DB_BACKUP_SQL)
+        return 0;
+    b->dump = db_dump_new(b->pin.conn, &d->config, c->tables, c->table_count);
+    return b->dump ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
 }
 
 int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_backup **out,

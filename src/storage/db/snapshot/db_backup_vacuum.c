@@ -96,20 +96,6 @@ static int vacuum_failed(const struct db_vacuum *v, sqlite3 *conn, int rc, struc
     return err_set(why, ERR_SQL, "vacuum: %s", sqlite3_errmsg(conn));
 }
 
-static int vacuum_run(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
-{
-    char *sql = sqlite3_mprintf("VACUUM INTO %Q", v->files.path);
-
-    if (!sql)
-        return err_set(why, ERR_NOMEM, "no memory for a vacuumed copy");
-    sqlite3_progress_handler(conn, PROGRESS_STEPS, on_progress, v);
-    db_vfs_opening(&v->files);
-    int rc = sqlite3_exec(conn, sql, NULL, NULL, NULL);
-    db_vfs_opening(NULL);
-    sqlite3_free(sql);
-    return rc == SQLITE_OK ? 0 : vacuum_failed(v, conn, rc, why);
-}
-
 static int vacuum_make(struct db_vacuum *v, struct err_text *why)
 {
     sqlite3 *conn = NULL;
@@ -122,8 +108,15 @@ static int vacuum_make(struct db_vacuum *v, struct err_text *why)
         rc = db_exec(conn, "PRAGMA query_only=OFF;SELECT 1 FROM sqlite_schema", why);
     if (rc == 0)
         rc = space_check(v, conn, why);
-    if (rc == 0)
-        rc = vacuum_run(v, conn, why);
+    if (rc == 0) {
+        char *sql = sqlite3_mprintf("VACUUM INTO %Q", v->files.path);
+        sqlite3_progress_handler(conn, PROGRESS_STEPS, on_progress, v);
+        db_vfs_opening(&v->files);
+        int sqlite_rc = sql ? sqlite3_exec(conn, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+        db_vfs_opening(NULL);
+        sqlite3_free(sql);
+        rc = sqlite_rc == SQLITE_OK ? 0 : vacuum_failed(v, conn, sqlite_rc, why);
+    }
     db_conn_close(conn);
     v->made = rc == 0;
     return rc;

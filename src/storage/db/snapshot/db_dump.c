@@ -471,25 +471,22 @@ static int header_value_put(const struct db_dump *d, const char *name, struct bu
     return finish(s, rc);
 }
 
-static int dump_end(struct db_dump *d, struct buf *out, struct err_text *why)
+static int objects_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
+    ASSERT(!d->rows);
+    int rc = next_row(d, d->objects, why);
+    if (rc != ERR_EOF)
+        return rc ? rc : object_put(d, out, why);
     d->section = OVER;
     if (d->analyzed)
         put(out, analyze);
-    int rc = d->selects ? 0 : header_value_put(d, "user_version", out, why);
+    rc = d->selects ? 0 : header_value_put(d, "user_version", out, why);
     if (rc == 0 && !d->selects)
         rc = header_value_put(d, "application_id", out, why);
     if (d->unchecked)
         put(out, "PRAGMA ignore_check_constraints=OFF;\n");
     put(out, "COMMIT;\n");
     return rc;
-}
-
-static int objects_step(struct db_dump *d, struct buf *out, struct err_text *why)
-{
-    ASSERT(!d->rows);
-    int rc = next_row(d, d->objects, why);
-    return rc == 0 ? object_put(d, out, why) : rc == ERR_EOF ? dump_end(d, out, why) : rc;
 }
 
 /* The sqlite3 program recognizes a dump by these two lines, and then allows its virtual tables. */

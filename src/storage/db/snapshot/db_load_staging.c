@@ -66,22 +66,6 @@ static uint64_t page_floor(uint64_t bytes)
     return bytes / DB_PAGE_BYTES * DB_PAGE_BYTES;
 }
 
-/* Reads the start of the last page from the stored snapshot if the page is incomplete: the next
- * chunk continues within it. */
-static int front_read(struct db *d, const struct db_source *source)
-{
-    struct db_load_staging *s = &d->stage;
-    uint8_t page[DB_PAGE_BYTES];
-    size_t len = (size_t)(s->now.bytes % DB_PAGE_BYTES);
-
-    s->newest.from = s->newest.to = page_floor(s->now.bytes);
-    if (len == 0)
-        return 0;
-    int rc = source->page(source->ctx, DB_SET_LOAD, (uint32_t)(s->newest.from / DB_PAGE_BYTES) + 1,
-                          page);
-    return rc ? rc : part_write(d, &s->newest, page, len);
-}
-
 int db_load_staging_open(struct db *d, const struct db_source *source)
 {
     struct db_load_staging *s = &d->stage;
@@ -97,7 +81,16 @@ int db_load_staging_open(struct db *d, const struct db_source *source)
         if (rc && rc != ERR_NOT_FOUND)
             return rc;
     }
-    return source ? front_read(d, source) : 0;
+
+    /* If the last page is incomplete, the next chunk continues within it, so its start is read from
+     * the stored snapshot. */
+    uint8_t page[DB_PAGE_BYTES];
+    size_t len = (size_t)(s->now.bytes % DB_PAGE_BYTES);
+    s->newest.from = s->newest.to = page_floor(s->now.bytes);
+    if (!source || len == 0)
+        return 0;
+    int rc = source->page(source->ctx, DB_SET_LOAD, db_load_staging_pages(d), page);
+    return rc ? rc : part_write(d, &s->newest, page, len);
 }
 
 void db_load_staging_close(struct db *d)

@@ -141,8 +141,9 @@ int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page)
     return 0;
 }
 
-int db_pin_pages(struct db_pin *p, uint32_t known_count,
-                 int (*page)(void *ctx, uint32_t number, const void *bytes), void *ctx)
+int db_pin_pages(struct db_pin *p, unsigned set, uint32_t known_count,
+                 int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
+                 void *ctx)
 {
     uint8_t bytes[DB_PAGE_BYTES];
     int rc = 0;
@@ -154,7 +155,7 @@ int db_pin_pages(struct db_pin *p, uint32_t known_count,
             continue;
         rc = db_pin_page(p, number, bytes);
         if (rc == 0)
-            rc = page(ctx, number, bytes);
+            rc = page(ctx, set, number, bytes);
     }
     return rc;
 }

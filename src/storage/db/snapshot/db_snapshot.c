@@ -73,23 +73,17 @@ static int replicated_of(const struct db_snapshot_metadata *m, struct db_replica
     return 0;
 }
 
-static uint64_t sum_of(const uint32_t *sums, uint32_t page_count)
-{
-    uint64_t sum = 0;
-
-    for (uint32_t i = 0; i < page_count; i++)
-        sum += db_page_share(i + 1, sums[i]);
-    return sum;
-}
-
 int db_snapshot_check(const struct db_snapshot_metadata *m, const uint32_t *const sums[DB_SET_LOAD])
 {
     struct db_replicated r;
     int rc = replicated_of(m, &r);
 
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
-        if (sum_of(sums[i], m->page_count[i]) != r.files[i].sum)
-            rc = ERR_CORRUPT;
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
+        uint64_t sum = 0;
+        for (uint32_t page = 0; page < m->page_count[i]; page++)
+            sum += db_page_share(page + 1, sums[i][page]);
+        rc = sum == r.files[i].sum ? 0 : ERR_CORRUPT;
+    }
     return rc;
 }
 
@@ -133,28 +127,14 @@ const struct db_snapshot_metadata *db_snapshot_metadata(const struct db_snapshot
     return &c->metadata;
 }
 
-struct giving {
-    unsigned set;
-    int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes);
-    void *ctx;
-};
-
-static int give_page(void *ctx, uint32_t number, const void *bytes)
-{
-    struct giving *g = ctx;
-    return g->page(g->ctx, g->set, number, bytes);
-}
-
 int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_COUNT],
                       int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
                       void *ctx)
 {
     int rc = 0;
 
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
-        struct giving g = {i, page, ctx};
-        rc = db_pin_pages(&c->pin[i], known_count[i], give_page, &g);
-    }
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
+        rc = db_pin_pages(&c->pin[i], i, known_count[i], page, ctx);
     return rc ? rc : db_load_staging_snapshot_pages(c->db, &c->load_given, page, ctx);
 }
 
@@ -241,41 +221,26 @@ int db_wal_truncate(struct db *d)
  * empty table (sqlite.org/fileformat2.html §1.3, §1.6). */
 static int empty_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
-    static const uint8_t start[108] = {'S',
-                                       'Q',
-                                       'L',
-                                       'i',
-                                       't',
-                                       'e',
-                                       ' ',
-                                       'f',
-                                       'o',
-                                       'r',
-                                       'm',
-                                       'a',
-                                       't',
-                                       ' ',
-                                       '3',
-                                       0,
-                                       DB_PAGE_BYTES >> 8,
-                                       0,
-                                       2,
-                                       2,
-                                       0,
-                                       64,
-                                       32,
-                                       32,
-                                       [27] = 1,
-                                       [31] = 1,
-                                       [95] = 1,
-                                       [100] = 13,
-                                       [105] = DB_PAGE_BYTES >> 8};
+    static const uint8_t start[108] = {
+        [16] = DB_PAGE_BYTES >> 8, /* page size */
+        [18] = 2,
+        [19] = 2, /* WAL mode */
+        [21] = 64,
+        [22] = 32,
+        [23] = 32, /* payload fractions */
+        [27] = 1,
+        [31] = 1,
+        [95] = 1, /* change counter; page count, valid for that counter */
+        [100] = 13,
+        [105] = DB_PAGE_BYTES >> 8, /* a leaf of a table, without cells */
+    };
 
     (void)ctx;
     (void)set;
     (void)number;
     memset(dst, 0, DB_PAGE_BYTES);
     memcpy(dst, start, sizeof(start));
+    memcpy(dst, "SQLite format 3", 16);
     return 0;
 }
 

@@ -63,26 +63,6 @@ static char *create_make(struct db_steps *s, struct slice definition)
 
 /* ---- checks before the change ---------------------------------------------------------------- */
 
-/* A vector index contains the size of its vectors (db_vector_index.c). Temporary triggers cannot be
- * switched off. */
-static void dependents_check(struct db_steps *s)
-{
-    db_steps_check(s, "SELECT 'ALTER COLUMN: first drop the vector index ' || s.name"
-                      " FROM sqlite_schema s, pragma_index_info(s.name) i"
-                      " WHERE s.type = 'index' AND s.tbl_name = ?1 COLLATE NOCASE"
-                      " AND i.name = ?2 COLLATE NOCASE AND instr(s.sql, '/* libsql_vector_idx');"
-                      "SELECT 'ALTER COLUMN: first drop the temporary trigger ' || name"
-                      " FROM sqlite_temp_schema WHERE tbl_name = ?1 COLLATE NOCASE");
-}
-
-/* A file from libSQL can have texts in a numeric column, which writing their row would convert. */
-static void stored_types_check(struct db_steps *s)
-{
-    db_steps_check(s, "SELECT 'ALTER COLUMN: a ' || quick_check || ' would become a number: copy"
-                      " the rows to a new table in which that column is TEXT'"
-                      " FROM pragma_quick_check(?1) WHERE quick_check GLOB 'TEXT value in *'");
-}
-
 /* The text has what decides how the table is stored. In a table without rowid, that includes the
  * types and collations of the primary key. Its value is NULL if the column is generated. */
 static char *layout_of(struct db_steps *s, const char *schema)
@@ -257,8 +237,21 @@ static void steps_run(struct db_steps *s, struct slice definition)
 
     if (!create)
         return;
-    dependents_check(s);
-    stored_types_check(s);
+
+    /* A vector index contains the size of its vectors (db_vector_index.c). Temporary triggers
+     * cannot be switched off. */
+    db_steps_check(s, "SELECT 'ALTER COLUMN: first drop the vector index ' || s.name"
+                      " FROM sqlite_schema s, pragma_index_info(s.name) i"
+                      " WHERE s.type = 'index' AND s.tbl_name = ?1 COLLATE NOCASE"
+                      " AND i.name = ?2 COLLATE NOCASE AND instr(s.sql, '/* libsql_vector_idx');"
+                      "SELECT 'ALTER COLUMN: first drop the temporary trigger ' || name"
+                      " FROM sqlite_temp_schema WHERE tbl_name = ?1 COLLATE NOCASE");
+
+    /* A file from libSQL can have texts in a numeric column, which writing their row would
+     * convert. */
+    db_steps_check(s, "SELECT 'ALTER COLUMN: a ' || quick_check || ' would become a number: copy"
+                      " the rows to a new table in which that column is TEXT'"
+                      " FROM pragma_quick_check(?1) WHERE quick_check GLOB 'TEXT value in *'");
     const struct conversion conversion = trial_run(s, create);
     char *probes = probes_find(s, conversion.any);
     if (sql_has_word(definition, "AUTOINCREMENT")) /* the table may not have had it */

@@ -24,12 +24,6 @@ static int check_pragma(struct db_authorizer *g, const char *name, const char *v
     return refusal ? refuse(refusal) : verdict;
 }
 
-/* sqlite_stat1 and similar tables: SQLite reads them only together with the schema. */
-static bool is_statistics(const char *table)
-{
-    return table && sqlite3_strnicmp(table, "sqlite_stat", 11) == 0;
-}
-
 static int authorize(void *ctx, int action, const char *a, const char *b, const char *schema,
                      const char *trigger)
 {
@@ -52,7 +46,8 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     case SQLITE_INSERT:
     case SQLITE_UPDATE:
     case SQLITE_DELETE:
-        g->statistics |= is_statistics(a);
+        /* sqlite_stat1 and similar tables: SQLite reads them only together with the schema. */
+        g->statistics |= a && sqlite3_strnicmp(a, "sqlite_stat", 11) == 0;
         return SQLITE_OK;
     case SQLITE_READ: /* clients share connections */
         return a && same_word(a, "sqlite_stmt")

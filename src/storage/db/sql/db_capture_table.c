@@ -63,16 +63,6 @@ static sqlite3_stmt *prepare(struct db *d, char *sql)
     return s;
 }
 
-/* Returns SQLITE_ROW, SQLITE_DONE or an error. */
-static int first_step(struct db *d, char *sql)
-{
-    sqlite3_stmt *s = prepare(d, sql);
-    int rc = s ? sqlite3_step(s) : SQLITE_ERROR;
-
-    (void)sqlite3_finalize(s);
-    return rc;
-}
-
 static bool column_add(struct db_capture_table *t, struct db_capture_column column)
 {
     struct db_capture_column *all = sqlite3_realloc64(t->columns, (t->count + 1) * sizeof(*all));
@@ -109,7 +99,9 @@ static bool columns_read(struct db *d, struct db_capture_table *t)
     if (sqlite3_finalize(s) != SQLITE_OK || !ok)
         return false;
     /* This PRAGMA has rows for a table only if it is WITHOUT ROWID. */
-    int rc = first_step(d, sqlite3_mprintf("PRAGMA main.index_info(%Q)", t->name));
+    s = prepare(d, sqlite3_mprintf("PRAGMA main.index_info(%Q)", t->name));
+    int rc = s ? sqlite3_step(s) : SQLITE_ERROR;
+    (void)sqlite3_finalize(s);
     if (rc == SQLITE_DONE)
         t->rowid = rowids[0] ? rowids[0] : rowids[1] ? rowids[1] : rowids[2];
     return rc == SQLITE_DONE || rc == SQLITE_ROW;

@@ -125,13 +125,6 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
     return rc ? err_set(why, rc, "%s", error_of(conn)) : 0;
 }
 
-static void set_up_for_pages(sqlite3 *conn)
-{
-    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
-    (void)sqlite3_extended_result_codes(conn, 1);
-    (void)sqlite3_busy_timeout(conn, 5000);
-}
-
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
                  sqlite3 **out, struct err_text *why)
 {
@@ -142,12 +135,15 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     db_vfs_opening(files);
     int rc = sqlite3_open_v2(files->path, out, SQLITE_OPEN_NOMUTEX | access,
                              writer ? db_vfs_writer_name : db_vfs_reader_name);
-    if (rc != SQLITE_OK)
+    if (rc != SQLITE_OK) {
         rc = err_set(why, db_machine_code(rc), "cannot open the database: %s", sqlite3_errstr(rc));
-    else if (kind == DB_CONN_PAGES)
-        set_up_for_pages(*out);
-    else
+    } else if (kind == DB_CONN_PAGES) {
+        (void)sqlite3_db_config(*out, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+        (void)sqlite3_extended_result_codes(*out, 1);
+        (void)sqlite3_busy_timeout(*out, 5000);
+    } else {
         rc = set_up(*out, config, writer, why);
+    }
     db_vfs_opening(NULL);
     return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
 }

@@ -65,13 +65,18 @@ static bool virtual_table_parse(struct sql_tokens *t, struct slice *name, struct
            memcmp(sql->data, create, strlen(create)) == 0;
 }
 
-/* Other connections read the schema again because its version changes. This connection reads it at
- * once, so that a row that SQLite cannot parse is never committed. */
-static bool virtual_table_insert(struct db_authorizer *g, struct slice name, struct slice sql,
-                                 struct err_text *why)
+static bool virtual_table_add(struct db_authorizer *g, struct sql_tokens *t, struct err_text *why)
 {
-    int version = 0;
+    struct slice name, sql;
 
+    if (!virtual_table_parse(t, &name, &sql))
+        return err_set(why, 0, "a dump may insert only virtual tables into sqlite_schema");
+    if (exists(g, name))
+        return err_set(why, 0, "table %.*s already exists", (int)name.len, (const char *)name.data);
+
+    /* Other connections read the schema again because its version changes. This connection reads it
+     * at once, so that a row that SQLite cannot parse is never committed. */
+    int version = 0;
     if (db_query_integer(g, "PRAGMA schema_version", &version))
         return err_set(why, 0, "%s", sqlite3_errmsg(g->conn));
     bool ok = run(g,
@@ -87,17 +92,6 @@ static bool virtual_table_insert(struct db_authorizer *g, struct slice name, str
         (void)db_exec_internal(g, "PRAGMA writable_schema=RESET", NULL);
     }
     return ok;
-}
-
-static bool virtual_table_add(struct db_authorizer *g, struct sql_tokens *t, struct err_text *why)
-{
-    struct slice name, sql;
-
-    if (!virtual_table_parse(t, &name, &sql))
-        return err_set(why, 0, "a dump may insert only virtual tables into sqlite_schema");
-    if (exists(g, name))
-        return err_set(why, 0, "table %.*s already exists", (int)name.len, (const char *)name.data);
-    return virtual_table_insert(g, name, sql, why);
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */

@@ -4,34 +4,23 @@
 #include "db_int.h"
 #include <rq/util/endian.h>
 
-static void fold_bytes(uint64_t *h, const void *bytes, int len)
-{
-    *h = prng_hash(*h, bytes, len > 0 ? (size_t)len : 0);
-}
-
-static void fold_row(uint64_t *h, sqlite3_stmt *s)
-{
-    for (int i = 0; i < sqlite3_column_count(s); i++) {
-        uint8_t bits[8];
-        double real = sqlite3_column_double(s, i);
-        int type = sqlite3_column_type(s, i);
-        *h = prng_mix(*h, (uint64_t)type);
-        if (type == SQLITE_INTEGER)
-            *h = prng_mix(*h, (uint64_t)sqlite3_column_int64(s, i));
-        else if (type == SQLITE_FLOAT)
-            memcpy(bits, &real, sizeof(bits)), fold_bytes(h, bits, sizeof(bits));
-        else if (type != SQLITE_NULL)
-            fold_bytes(h, sqlite3_column_blob(s, i), sqlite3_column_bytes(s, i));
-    }
-}
-
 static int fold_select(sqlite3 *conn, const char *sql, uint64_t *h)
 {
     sqlite3_stmt *s = NULL;
 
     int rc = sqlite3_prepare_v2(conn, sql, -1, &s, NULL);
     while (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
-        fold_row(h, s);
+        for (int i = 0; i < sqlite3_column_count(s); i++) {
+            double real = sqlite3_column_double(s, i);
+            int type = sqlite3_column_type(s, i);
+            *h = prng_mix(*h, (uint64_t)type);
+            if (type == SQLITE_INTEGER)
+                *h = prng_mix(*h, (uint64_t)sqlite3_column_int64(s, i));
+            else if (type == SQLITE_FLOAT)
+                *h = prng_hash(*h, &real, sizeof(real));
+            else if (type != SQLITE_NULL)
+                *h = prng_hash(*h, sqlite3_column_blob(s, i), (size_t)sqlite3_column_bytes(s, i));
+        }
         rc = SQLITE_OK;
     }
     (void)sqlite3_finalize(s);

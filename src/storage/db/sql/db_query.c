@@ -108,16 +108,11 @@ static uint64_t memory_max(const struct db_reader *r)
     return share == 0 ? 0 : share < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : share;
 }
 
-/* Until query_unlimit, this thread works for a query: large sorts go to temporary files. */
+/* Until db_heap_limit(0), this thread works for a query: large sorts go to temporary files. */
 static void query_limit(struct db_reader *r)
 {
     db_exec_context()->temp = &r->db->temp;
     db_heap_limit(memory_max(r));
-}
-
-static void query_unlimit(void)
-{
-    db_heap_limit(0);
 }
 
 /* ---- current query --------------------------------------------------------------------------- */
@@ -229,23 +224,18 @@ static void query_over(struct db_reader *r)
     db_context_idle();
 }
 
-/* Free the page cache: many queries may be paused, and each has a cache. */
-static void query_paused(struct db_reader *r)
-{
-    ASSERT(r->query.pause);
-    ASSERT(!r->holds);
-    (void)sqlite3_db_release_memory(r->conn);
-    r->now = *db_exec_context();
-    r->paused_ns = env_now_ns(r->db->env);
-    db_context_idle();
-}
-
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
 {
     ASSERT(r->under_way);
-    query_unlimit();
+    db_heap_limit(0);
     if (rc == DB_MORE) {
-        query_paused(r);
+        /* Free the page cache: many queries may be paused, and each has a cache. */
+        ASSERT(r->query.pause);
+        ASSERT(!r->holds);
+        (void)sqlite3_db_release_memory(r->conn);
+        r->now = *db_exec_context();
+        r->paused_ns = env_now_ns(r->db->env);
+        db_context_idle();
         return DB_MORE;
     }
     const char *reason = rc ? db_context_error_text(rc) : NULL;
@@ -255,32 +245,6 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         return err_set(why, rc, "the query needs more memory than the %llu MB that one may use",
                        (unsigned long long)memory_max(r) >> 20);
     return rc ? err_set(why, rc, "the query could not be run: %s", reason) : 0;
-}
-
-static void query_set(struct db_reader *r, const struct db_query *q)
-{
-    ASSERT(q->sink);
-    ASSERT(!r->in_text);
-    ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
-    r->query = *q;
-    db_exec_context()->running.user = q->user;
-    r->run = (struct db_run){
-        .conn = r->conn,
-        .stmts = &r->stmts,
-        .authorizer = &r->authorizer,
-        .env = r->db->env,
-        .mode = DB_RUN_QUERY,
-        .qualify = q->qualify_columns,
-        .sink = q->seen && !q->describe ? db_results_begin(&r->results, q->seen, q->sink) : q->sink,
-        .session = &r->session,
-        .deadline_ns = q->deadline_ns,
-        .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",
-        .pause = q->pause,
-        .pause_ctx = q->pause_ctx,
-    };
-    r->authorizer.own_settings = q->session_after != NULL;
-    r->interrupted = false;
-    r->under_way = true;
 }
 
 int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_text *why)
@@ -309,7 +273,29 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     if (rc == 0 && !r->holds && (q->transaction || q->seen))
         rc = db_exec(r->conn, q->seen ? "BEGIN;SELECT 1 FROM sqlite_schema LIMIT 1" : "BEGIN", why);
     r->holds = q->seen != NULL;
-    query_set(r, q);
+
+    ASSERT(!r->in_text);
+    ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
+    r->query = *q;
+    db_exec_context()->running.user = q->user;
+    r->run = (struct db_run){
+        .conn = r->conn,
+        .stmts = &r->stmts,
+        .authorizer = &r->authorizer,
+        .env = r->db->env,
+        .mode = DB_RUN_QUERY,
+        .qualify = q->qualify_columns,
+        .sink = q->seen && !q->describe ? db_results_begin(&r->results, q->seen, q->sink) : q->sink,
+        .session = &r->session,
+        .deadline_ns = q->deadline_ns,
+        .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",
+        .pause = q->pause,
+        .pause_ctx = q->pause_ctx,
+    };
+    r->authorizer.own_settings = q->session_after != NULL;
+    r->interrupted = false;
+    r->under_way = true;
+
     query_limit(r);
     if (rc == 0)
         rc = run_on(r, 0);
@@ -428,7 +414,7 @@ int db_classify(struct db_reader *r, struct slice payload, struct slice user, bo
         *read_only = sql.len == 0 || text_reads(r, sql);
         rc = db_exec_context()->machine_rc;
     }
-    query_unlimit();
+    db_heap_limit(0);
     /* The writer has higher limits, and it reports the error to the client. */
     if (rc == ERR_SQL || (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)) {
         *read_only = false;

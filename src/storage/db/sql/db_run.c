@@ -568,18 +568,6 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     return fail(r, r->mode == DB_RUN_QUERY, rc, why.text[0] ? why.text : error_message(r, rc));
 }
 
-/* Records that cached statements may be invalid, after a rollback or a statement that did more than
- * read or change rows. */
-static void note_schema(const struct db_run *r, bool plain, bool was_in_transaction, bool ok)
-{
-    bool rolled_back = was_in_transaction && !ok && sqlite3_get_autocommit(r->conn);
-
-    if (r->schema_touched && (!plain || (rolled_back && *r->schema_touched))) {
-        *r->schema_touched = true;
-        db_stmts_clear(r->stmts);
-    }
-}
-
 static bool statement_over(struct db_run *r, bool ok)
 {
     struct db_run_at *at = &r->at;
@@ -591,7 +579,13 @@ static bool statement_over(struct db_run *r, bool ok)
     at->from += (uint32_t)at->stmt->param_count;
     db_stmt_release(at->stmt);
     at->stmt = NULL;
-    note_schema(r, plain, at->was_in_transaction, ok);
+    /* Records that cached statements may be invalid, after a rollback or a statement that did more
+     * than read or change rows. */
+    bool rolled_back = at->was_in_transaction && !ok && sqlite3_get_autocommit(r->conn);
+    if (r->schema_touched && (!plain || (rolled_back && *r->schema_touched))) {
+        *r->schema_touched = true;
+        db_stmts_clear(r->stmts);
+    }
     return ok;
 }
 

@@ -141,12 +141,6 @@ static void stmt_describe(struct db_stmt *s, struct slice sql)
                !sql_token_is(first, "ROLLBACK");
 }
 
-static struct slice behind(struct slice sql, const char *rest)
-{
-    ASSERT((const uint8_t *)rest >= sql.data && (const uint8_t *)rest <= sql.data + sql.len);
-    return slice_of(rest, (size_t)((const char *)(sql.data + sql.len) - rest));
-}
-
 /* SQLite copies a text that does not end with a NUL before it prepares the first statement. So it
  * gets only that statement of a long text; otherwise a script would take quadratic time. */
 static struct slice text_to_prepare(struct slice sql)
@@ -179,8 +173,10 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
     int rc = sqlite3_prepare_v3(conn, (const char *)text.data, (int)text.len,
                                 keep ? SQLITE_PREPARE_PERSISTENT : 0, &s->stmt, &rest);
     c->prepared++;
-    if (rest)
-        *tail = behind(sql, rest);
+    if (rest) {
+        ASSERT((const uint8_t *)rest >= sql.data && (const uint8_t *)rest <= sql.data + sql.len);
+        *tail = slice_of(rest, (size_t)((const char *)(sql.data + sql.len) - rest));
+    }
     if (rc != SQLITE_OK || !s->stmt) {
         mem_free(s);
         return rc;

@@ -121,7 +121,7 @@ static int row_take(struct cursor *c, struct search *s, sqlite3_stmt *scan, int6
     struct db_vector v;
     bool ok = true;
 
-    /* An index of an earlier build accepts any JSON array of the right length. */
+    /* The index of a loaded file may not have checked its rows. */
     if (sqlite3_value_type(value) == SQLITE_NULL || !vector_get(s, value, &v))
         return db_exec_context()->machine_rc ? SQLITE_NOMEM : SQLITE_OK;
     if (c->count < s->k ||

@@ -16,7 +16,7 @@ static uint64_t tag_of(const uint8_t *header, uint64_t tag)
 }
 
 /* One write, so that a crash leaves no header without the tag. */
-static int marked_write(struct db_backing *s, const void *src, size_t len)
+static int tagged_write(struct db_backing *s, const void *src, size_t len)
 {
     uint8_t *copy = mem_alloc(len);
 
@@ -121,7 +121,7 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
 
     ASSERT(!s->read);
     if (s->file && s->tag && offset == 0 && len >= TAG_END)
-        rc = marked_write(s, src, len);
+        rc = tagged_write(s, src, len);
     else if (s->file)
         rc = env_file_write(s->file, src, len, offset);
     else

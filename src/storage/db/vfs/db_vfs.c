@@ -241,17 +241,6 @@ static const sqlite3_io_methods file_methods = {
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-static struct db_backing *store_by_flags(struct db_files *s, int flags)
-{
-    if (flags & SQLITE_OPEN_MAIN_DB)
-        return &s->stores[DB_SLOT_MAIN];
-    if (flags & SQLITE_OPEN_WAL)
-        return &s->stores[DB_SLOT_WAL];
-    if (flags & SQLITE_OPEN_MAIN_JOURNAL)
-        return &s->stores[DB_SLOT_JOURNAL];
-    return NULL;
-}
-
 /* Returns the database of a WAL or journal, from SQLite's own records. */
 static struct db_files *files_by_name(const char *name)
 {
@@ -288,7 +277,9 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int 
         f->files = (flags & SQLITE_OPEN_MAIN_DB) ? opening : files_by_name(name);
         if (!f->files)
             return SQLITE_CANTOPEN; /* a path that a client chose */
-        f->store = store_by_flags(f->files, flags);
+        f->store = &f->files->stores[flags & SQLITE_OPEN_MAIN_DB ? DB_SLOT_MAIN
+                                     : flags & SQLITE_OPEN_WAL   ? DB_SLOT_WAL
+                                                                 : DB_SLOT_JOURNAL];
         f->main = (flags & SQLITE_OPEN_MAIN_DB) ? f : self(sqlite3_database_file_object(name));
         f->writes = (flags & SQLITE_OPEN_MAIN_DB) && vfs->zName == db_vfs_writer_name;
         int rc = db_backing_open(f->files, f->store, name);
