@@ -28,14 +28,15 @@ int auth_queue_create(struct env *e, struct slice json, struct auth_queue **out,
                       struct err_text *why) MUST_USE;
 /* Replace the credentials by those of another file. Pending requests are decided by the old ones.
  * Returns like auth_queue_create; after an error the old credentials stay. */
-int auth_queue_replace(struct auth_queue *g, struct slice json, struct err_text *why) MUST_USE;
+int auth_queue_replace(struct auth_queue *queue, struct slice json, struct err_text *why) MUST_USE;
 /* Accept the tokens that one of these keys has signed, instead of the previous keys. text: as for
  * auth_jwt_create, whose results it returns; after an error the old keys stay. */
-int auth_queue_jwt_keys_set(struct auth_queue *g, struct slice text, struct err_text *why) MUST_USE;
+int auth_queue_jwt_keys_set(struct auth_queue *queue, struct slice text,
+                            struct err_text *why) MUST_USE;
 /* Call it when no request is pending. stopped() is called exactly once, in a later turn, after the
  * running job; then call auth_queue_destroy. */
-void auth_queue_stop(struct auth_queue *g, void (*stopped)(void *ctx), void *ctx);
-void auth_queue_destroy(struct auth_queue *g); /* may be NULL */
+void auth_queue_stop(struct auth_queue *queue, void (*stopped)(void *ctx), void *ctx);
+void auth_queue_destroy(struct auth_queue *queue); /* may be NULL */
 
 enum auth_queue_result {
     AUTH_QUEUE_YES,
@@ -64,12 +65,12 @@ struct auth_queue_request {
 uint32_t auth_queue_source(const char *peer);
 /* Check a request. g: NULL means no credentials file: everything is allowed. q: borrowed for the
  * call. */
-enum auth_queue_result auth_queue_ask(struct auth_queue *g, const struct auth_request *q,
+enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct auth_request *q,
                                       struct auth_queue_request *w);
 /* The client of w has closed its side of the connection. It may have disconnected, or still read
  * its response: other clients are served first, and the reply is not delayed. No effect if w is not
  * pending. */
-void auth_queue_half_closed(struct auth_queue *g, struct auth_queue_request *w);
+void auth_queue_half_closed(struct auth_queue *queue, struct auth_queue_request *w);
 /* Cancel: done() will not be called. No effect if w is not pending. */
 void auth_queue_cancel(struct auth_queue_request *w);
 

@@ -169,25 +169,25 @@ int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out
 /* Process one chunk. *complete: it was the last one, and all pages were received and verified.
  * Returns 0; ERR_PROTOCOL: invalid or incomplete, see why; ERR_NOSPC, ERR_IO. After an error call
  * snapshot_sink_end. */
-int snapshot_sink_chunk(struct snapshot_sink *r, struct slice chunk, bool *complete,
+int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *complete,
                         struct err_text *why) MUST_USE;
 /* Sync the received pages; see snapshot_update_flush. Returns 0 or ERR_IO. */
-int snapshot_sink_flush(struct snapshot_sink *r) MUST_USE;
+int snapshot_sink_flush(struct snapshot_sink *sink) MUST_USE;
 /* Returns the metadata of the received snapshot; only when complete. Borrowed until
  * snapshot_sink_end. */
-const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *r);
+const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *sink);
 /* Like snapshot_sums, for the received snapshot; only when complete. */
-const uint32_t *snapshot_sink_sums(const struct snapshot_sink *r, enum snapshot_set set);
+const uint32_t *snapshot_sink_sums(const struct snapshot_sink *sink, enum snapshot_set set);
 /* Make the complete snapshot durable in separate files. This is the slow part. Returns 0;
  * ERR_NOSPC, ERR_IO: call snapshot_sink_end. */
-int snapshot_sink_finalize(struct snapshot_sink *r) MUST_USE;
+int snapshot_sink_finalize(struct snapshot_sink *sink) MUST_USE;
 /* Replace the old snapshot atomically and durably. Transfers of the old snapshot end. The index
- * must not decrease. Frees r. Returns 0 or ERR_IO. */
-int snapshot_sink_install(struct snapshot_sink *r) MUST_USE;
+ * must not decrease. Frees sink. Returns 0 or ERR_IO. */
+int snapshot_sink_install(struct snapshot_sink *sink) MUST_USE;
 /* Live: call it after snapshot_sink_install, when the old database is closed. It moves the received
  * file to main_path. After a crash the next open does that. Returns 0 or ERR_IO. */
 int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why) MUST_USE;
-void snapshot_sink_end(struct snapshot_sink *r); /* discards the received files; may be NULL */
+void snapshot_sink_end(struct snapshot_sink *sink); /* discards the received files; may be NULL */
 
 /* Verify up to count pages, starting at *set, *number. Both are advanced; after the last page they
  * continue at SNAPSHOT_MAIN, 1. Returns 0; ERR_CORRUPT: why names the page; ERR_IO; ERR_BUSY. */

@@ -54,55 +54,55 @@ struct auth_queue {
 
 static void stop_run(struct env_turn *t)
 {
-    struct auth_queue *g = t->ctx;
-    ASSERT(!g->running);
-    ASSERT(g->check_count == 0);
-    g->stopped(g->stopped_ctx);
+    struct auth_queue *queue = t->ctx;
+    ASSERT(!queue->running);
+    ASSERT(queue->check_count == 0);
+    queue->stopped(queue->stopped_ctx);
 }
 
 /* ---- delayed replies ------------------------------------------------------------------------- */
 
-static void wait_delay(struct auth_queue *g, struct auth_queue_request *w,
+static void wait_delay(struct auth_queue *queue, struct auth_queue_request *w,
                        enum auth_queue_result answer, uint64_t due_ns)
 {
-    struct list *after = g->delayed.prev;
+    struct list *after = queue->delayed.prev;
     ASSERT(w->waiting);
     ASSERT(answer != AUTH_QUEUE_YES);
     ASSERT(due_ns > 0); /* 0 means undecided */
     w->answer = answer;
     w->due_ns = due_ns;
-    while (after != &g->delayed &&
+    while (after != &queue->delayed &&
            LIST_ENTRY(after, struct auth_queue_request, link)->due_ns > due_ns)
         after = after->prev;
     list_push_back(after->next, &w->link); /* after `after` */
 }
 
-static void delay_timer_set(struct auth_queue *g)
+static void delay_timer_set(struct auth_queue *queue)
 {
-    uint64_t now = env_now_ns(g->env);
-    if (list_empty(&g->delayed))
+    uint64_t now = env_now_ns(queue->env);
+    if (list_empty(&queue->delayed))
         return;
-    uint64_t due_ns = LIST_ENTRY(g->delayed.next, struct auth_queue_request, link)->due_ns;
-    env_timer_arm(&g->delay_timer, due_ns > now ? due_ns - now : 0);
+    uint64_t due_ns = LIST_ENTRY(queue->delayed.next, struct auth_queue_request, link)->due_ns;
+    env_timer_arm(&queue->delay_timer, due_ns > now ? due_ns - now : 0);
 }
 
 /* done() may add requests to `delayed` and remove them from `due`. */
 static void delay_over(struct env_timer *t)
 {
-    struct auth_queue *g = t->ctx;
-    uint64_t now = env_now_ns(g->env);
+    struct auth_queue *queue = t->ctx;
+    uint64_t now = env_now_ns(queue->env);
     struct list due;
     list_init(&due);
-    while (!list_empty(&g->delayed) &&
-           LIST_ENTRY(g->delayed.next, struct auth_queue_request, link)->due_ns <= now)
-        list_push_back(&due, list_pop_front(&g->delayed));
+    while (!list_empty(&queue->delayed) &&
+           LIST_ENTRY(queue->delayed.next, struct auth_queue_request, link)->due_ns <= now)
+        list_push_back(&due, list_pop_front(&queue->delayed));
     for (struct list *l; (l = list_pop_front(&due));) {
         struct auth_queue_request *w = LIST_ENTRY(l, struct auth_queue_request, link);
         ASSERT(w->waiting);
         w->waiting = false;
         w->done(w, w->answer);
     }
-    delay_timer_set(g);
+    delay_timer_set(queue);
 }
 
 static void key_draw(struct env *e, uint8_t key[AUTH_KEY_BYTES])
@@ -113,50 +113,50 @@ static void key_draw(struct env *e, uint8_t key[AUTH_KEY_BYTES])
     }
 }
 
-int auth_queue_jwt_keys_set(struct auth_queue *g, struct slice text, struct err_text *why)
+int auth_queue_jwt_keys_set(struct auth_queue *queue, struct slice text, struct err_text *why)
 {
     uint8_t key[AUTH_KEY_BYTES];
     struct auth_jwt *jwt;
-    key_draw(g->env, key);
+    key_draw(queue->env, key);
     int rc = auth_jwt_create(text, key, &jwt, why);
     if (rc != 0)
         return rc;
-    auth_jwt_destroy(g->jwt);
-    g->jwt = jwt;
+    auth_jwt_destroy(queue->jwt);
+    queue->jwt = jwt;
     return 0;
 }
 
 /* Each file gets another key. So no result of a check for the previous file is ever used for it. */
-int auth_queue_replace(struct auth_queue *g, struct slice json, struct err_text *why)
+int auth_queue_replace(struct auth_queue *queue, struct slice json, struct err_text *why)
 {
     uint8_t key[AUTH_KEY_BYTES];
     struct auth *auth;
-    key_draw(g->env, key);
+    key_draw(queue->env, key);
     int rc = auth_create(json, key, &auth, why);
     if (rc != 0)
         return rc;
-    auth_destroy(g->auth);
-    g->auth = auth;
+    auth_destroy(queue->auth);
+    queue->auth = auth;
     return 0;
 }
 
 int auth_queue_create(struct env *e, struct slice json, struct auth_queue **out,
                       struct err_text *why)
 {
-    struct auth_queue *g = mem_zalloc(sizeof(*g));
-    if (!g)
+    struct auth_queue *queue = mem_zalloc(sizeof(*queue));
+    if (!queue)
         return err_set(why, ERR_NOMEM, "out of memory");
-    g->env = e;
-    int rc = auth_queue_replace(g, json, why);
+    queue->env = e;
+    int rc = auth_queue_replace(queue, json, why);
     if (rc != 0) {
-        mem_free(g);
+        mem_free(queue);
         return rc;
     }
-    list_init(&g->checks);
-    list_init(&g->delayed);
-    env_timer_init(&g->delay_timer, e, delay_over, g);
-    env_turn_init(&g->stop_turn, e, stop_run, g);
-    *out = g;
+    list_init(&queue->checks);
+    list_init(&queue->delayed);
+    env_timer_init(&queue->delay_timer, e, delay_over, queue);
+    env_turn_init(&queue->stop_turn, e, stop_run, queue);
+    *out = queue;
     return 0;
 }
 
@@ -180,14 +180,14 @@ static void check_free(struct auth_queue_check *c)
     mem_free(c);
 }
 
-static void auth_queue_next(struct auth_queue *g);
+static void auth_queue_next(struct auth_queue *queue);
 
 /* Returns the time for the reply to this wrong password. */
-static uint64_t wrong_due(struct auth_queue *g, uint64_t took_ns)
+static uint64_t wrong_due(struct auth_queue *queue, uint64_t took_ns)
 {
-    uint64_t now = env_now_ns(g->env), latest = now + LIMIT_AUTH_QUEUE_DELAY_MS * ENV_MS_NS;
-    uint64_t due = g->wrong_until_ns > now ? g->wrong_until_ns : now;
-    g->wrong_until_ns =
+    uint64_t now = env_now_ns(queue->env), latest = now + LIMIT_AUTH_QUEUE_DELAY_MS * ENV_MS_NS;
+    uint64_t due = queue->wrong_until_ns > now ? queue->wrong_until_ns : now;
+    queue->wrong_until_ns =
         due + DELAY_FACTOR * took_ns < latest ? due + DELAY_FACTOR * took_ns : latest;
     return due;
 }
@@ -195,26 +195,26 @@ static uint64_t wrong_due(struct auth_queue *g, uint64_t took_ns)
 static void check_done(struct env_job *job)
 {
     struct auth_queue_check *c = LIST_ENTRY(job, struct auth_queue_check, job);
-    struct auth_queue *g = c->auth_queue;
+    struct auth_queue *queue = c->auth_queue;
     bool failed = c->rc != 0, matched = c->rc == 0 && c->hash.matched;
-    uint64_t due_ns = !failed && !matched ? wrong_due(g, c->took_ns) : 0;
-    bool later = due_ns > env_now_ns(g->env);
+    uint64_t due_ns = !failed && !matched ? wrong_due(queue, c->took_ns) : 0;
+    bool later = due_ns > env_now_ns(queue->env);
     struct list waits;
-    ASSERT(g->running);
+    ASSERT(queue->running);
     if (!failed)
-        auth_hash_keep(g->auth, &c->hash);
+        auth_hash_keep(queue->auth, &c->hash);
     list_init(&waits);
     for (struct list *l; (l = list_pop_front(&c->waits));) {
         struct auth_queue_request *w = LIST_ENTRY(l, struct auth_queue_request, link);
         if (later && !w->half_closed)
-            wait_delay(g, w, AUTH_QUEUE_NO, due_ns);
+            wait_delay(queue, w, AUTH_QUEUE_NO, due_ns);
         else
             list_push_back(&waits, l);
     }
-    g->running = false;
+    queue->running = false;
     check_free(c);
-    delay_timer_set(g);
-    auth_queue_next(g);
+    delay_timer_set(queue);
+    auth_queue_next(queue);
     for (struct list *l; (l = list_pop_front(&waits));) {
         struct auth_queue_request *w = LIST_ENTRY(l, struct auth_queue_request, link);
         ASSERT(w->waiting);
@@ -235,10 +235,10 @@ static bool check_is_urgent(const struct auth_queue_check *c)
 }
 
 /* Returns the number of urgent checks with the same source. */
-static uint32_t source_count(const struct auth_queue *g, uint32_t source)
+static uint32_t source_count(const struct auth_queue *queue, uint32_t source)
 {
     uint32_t count = 0;
-    for (const struct list *l = g->checks.next; l != &g->checks; l = l->next) {
+    for (const struct list *l = queue->checks.next; l != &queue->checks; l = l->next) {
         const struct auth_queue_check *c = LIST_ENTRY(l, struct auth_queue_check, link);
         count += c->source == source && check_is_urgent(c);
     }
@@ -247,22 +247,22 @@ static uint32_t source_count(const struct auth_queue *g, uint32_t source)
 
 /* Returns the priority of a check; lower ones run first: urgent checks, then those of the source
  * with the fewest. */
-static uint32_t check_rank(const struct auth_queue *g, const struct auth_queue_check *c)
+static uint32_t check_rank(const struct auth_queue *queue, const struct auth_queue_check *c)
 {
-    return check_is_urgent(c) ? source_count(g, c->source) : UINT32_MAX;
+    return check_is_urgent(c) ? source_count(queue, c->source) : UINT32_MAX;
 }
 
 /* Returns the oldest or newest check with the lowest or highest rank, except the running one. NULL:
  * none. */
-static struct auth_queue_check *check_pick(const struct auth_queue *g, bool lowest, bool oldest)
+static struct auth_queue_check *check_pick(const struct auth_queue *queue, bool lowest, bool oldest)
 {
     struct auth_queue_check *best = NULL;
     uint32_t best_rank = 0;
-    for (struct list *l = g->checks.next; l != &g->checks; l = l->next) {
+    for (struct list *l = queue->checks.next; l != &queue->checks; l = l->next) {
         struct auth_queue_check *c = LIST_ENTRY(l, struct auth_queue_check, link);
         if (c->job.submitted)
             continue;
-        uint32_t rank = check_rank(g, c);
+        uint32_t rank = check_rank(queue, c);
         bool better = lowest ? rank < best_rank : rank > best_rank;
         if (best && !better && (rank != best_rank || oldest))
             continue;
@@ -273,34 +273,34 @@ static struct auth_queue_check *check_pick(const struct auth_queue *g, bool lowe
 }
 
 /* Starts the next check. Checks without requests are removed. */
-static void auth_queue_next(struct auth_queue *g)
+static void auth_queue_next(struct auth_queue *queue)
 {
     struct auth_queue_check *c;
-    ASSERT(list_empty(&g->checks) == (g->check_count == 0));
-    while (!g->running) {
-        bool oldest = g->begun_count % OLDEST_EVERY == OLDEST_EVERY - 1;
-        c = check_pick(g, true, oldest);
+    ASSERT(list_empty(&queue->checks) == (queue->check_count == 0));
+    while (!queue->running) {
+        bool oldest = queue->begun_count % OLDEST_EVERY == OLDEST_EVERY - 1;
+        c = check_pick(queue, true, oldest);
         if (!c)
             break;
         if (list_empty(&c->waits)) {
             check_free(c);
             continue;
         }
-        g->begun_count++;
-        g->running = true;
+        queue->begun_count++;
+        queue->running = true;
         c->job.run = check_run;
         c->job.done = check_done;
-        env_job_submit(g->env, ENV_LANE_READ, &c->job);
+        env_job_submit(queue->env, ENV_LANE_READ, &c->job);
     }
-    if (g->stopped && !g->running)
-        env_turn_schedule(&g->stop_turn);
+    if (queue->stopped && !queue->running)
+        env_turn_schedule(&queue->stop_turn);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static struct auth_queue_check *check_find(struct auth_queue *g, const struct auth_hash *hash)
+static struct auth_queue_check *check_find(struct auth_queue *queue, const struct auth_hash *hash)
 {
-    for (struct list *l = g->checks.next; l != &g->checks; l = l->next) {
+    for (struct list *l = queue->checks.next; l != &queue->checks; l = l->next) {
         struct auth_queue_check *c = LIST_ENTRY(l, struct auth_queue_check, link);
         if (memcmp(c->id, hash->id, sizeof(c->id)) == 0)
             return c;
@@ -309,35 +309,35 @@ static struct auth_queue_check *check_find(struct auth_queue *g, const struct au
 }
 
 /* Reply to one pending check with AUTH_QUEUE_FULL, in a later turn. */
-static void check_evict(struct auth_queue *g)
+static void check_evict(struct auth_queue *queue)
 {
-    struct auth_queue_check *c = check_pick(g, false, true);
+    struct auth_queue_check *c = check_pick(queue, false, true);
     if (!c)
         return;
     for (struct list *l; (l = list_pop_front(&c->waits));)
-        wait_delay(g, LIST_ENTRY(l, struct auth_queue_request, link), AUTH_QUEUE_FULL, 1);
+        wait_delay(queue, LIST_ENTRY(l, struct auth_queue_request, link), AUTH_QUEUE_FULL, 1);
     check_free(c);
-    delay_timer_set(g);
+    delay_timer_set(queue);
 }
 
-static struct auth_queue_check *check_new(struct auth_queue *g, const struct auth_hash *hash,
+static struct auth_queue_check *check_new(struct auth_queue *queue, const struct auth_hash *hash,
                                           uint32_t source)
 {
-    if (g->stopped)
+    if (queue->stopped)
         return NULL;
     struct auth_queue_check *c = mem_zalloc(sizeof(*c));
     if (!c)
         return NULL;
-    if (g->check_count >= LIMIT_AUTH_QUEUE_CHECKS)
-        check_evict(g);
-    c->auth_queue = g;
+    if (queue->check_count >= LIMIT_AUTH_QUEUE_CHECKS)
+        check_evict(queue);
+    c->auth_queue = queue;
     c->source = source;
     c->hash = *hash;
     memcpy(c->id, hash->id, sizeof(c->id));
     list_init(&c->waits);
-    list_push_back(&g->checks, &c->link);
-    g->check_count++;
-    ASSERT(g->check_count <= LIMIT_AUTH_QUEUE_CHECKS);
+    list_push_back(&queue->checks, &c->link);
+    queue->check_count++;
+    ASSERT(queue->check_count <= LIMIT_AUTH_QUEUE_CHECKS);
     return c;
 }
 
@@ -352,38 +352,38 @@ uint32_t auth_queue_source(const char *peer)
     return crc32c(0, peer, end ? (size_t)(end - peer) : strlen(peer));
 }
 
-enum auth_queue_result auth_queue_ask(struct auth_queue *g, const struct auth_request *q,
+enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct auth_request *q,
                                       struct auth_queue_request *w)
 {
     struct auth_hash hash;
     ASSERT(!w->waiting && w->done != NULL);
-    if (!g)
+    if (!queue)
         return AUTH_QUEUE_YES;
-    enum auth_decision verdict = auth_decide(g->auth, q, &hash);
+    enum auth_decision verdict = auth_decide(queue->auth, q, &hash);
     w->fault = AUTH_JWT_OTHER;
-    if (verdict == AUTH_DECISION_NO && g->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER)) {
-        const int64_t now_s = env_wall_ns(g->env) / (int64_t)ENV_S_NS;
-        if ((q->perms & ~auth_jwt_perms(g->jwt, q->password, now_s, &w->fault)) == 0)
+    if (verdict == AUTH_DECISION_NO && queue->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER)) {
+        const int64_t now_s = env_wall_ns(queue->env) / (int64_t)ENV_S_NS;
+        if ((q->perms & ~auth_jwt_perms(queue->jwt, q->password, now_s, &w->fault)) == 0)
             return AUTH_QUEUE_YES;
     }
     if (verdict != AUTH_DECISION_HASH)
         return verdict == AUTH_DECISION_YES ? AUTH_QUEUE_YES : AUTH_QUEUE_NO;
-    struct auth_queue_check *c = check_find(g, &hash);
+    struct auth_queue_check *c = check_find(queue, &hash);
     if (!c)
-        c = check_new(g, &hash, w->source);
+        c = check_new(queue, &hash, w->source);
     mem_wipe(&hash, sizeof(hash));
     if (!c)
         return AUTH_QUEUE_FULL;
-    w->granted = auth_grants(g->auth, q->user, q->perms);
+    w->granted = auth_grants(queue->auth, q->user, q->perms);
     w->waiting = true;
     w->half_closed = false;
     w->due_ns = 0;
     list_push_back(&c->waits, &w->link);
-    auth_queue_next(g);
+    auth_queue_next(queue);
     return AUTH_QUEUE_LATER;
 }
 
-void auth_queue_half_closed(struct auth_queue *g, struct auth_queue_request *w)
+void auth_queue_half_closed(struct auth_queue *queue, struct auth_queue_request *w)
 {
     if (!w->waiting || w->half_closed)
         return;
@@ -391,8 +391,8 @@ void auth_queue_half_closed(struct auth_queue *g, struct auth_queue_request *w)
     if (w->due_ns == 0)
         return; /* not decided yet */
     list_remove(&w->link);
-    wait_delay(g, w, w->answer, 1);
-    delay_timer_set(g);
+    wait_delay(queue, w, w->answer, 1);
+    delay_timer_set(queue);
 }
 
 void auth_queue_cancel(struct auth_queue_request *w)
@@ -406,22 +406,22 @@ void auth_queue_cancel(struct auth_queue_request *w)
 
 /* ---- shutdown -------------------------------------------------------------------------------- */
 
-void auth_queue_stop(struct auth_queue *g, void (*stopped)(void *ctx), void *ctx)
+void auth_queue_stop(struct auth_queue *queue, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!g->stopped && stopped != NULL);
-    g->stopped = stopped;
-    g->stopped_ctx = ctx;
-    auth_queue_next(g);
+    ASSERT(!queue->stopped && stopped != NULL);
+    queue->stopped = stopped;
+    queue->stopped_ctx = ctx;
+    auth_queue_next(queue);
 }
 
-void auth_queue_destroy(struct auth_queue *g)
+void auth_queue_destroy(struct auth_queue *queue)
 {
-    if (!g)
+    if (!queue)
         return;
-    ASSERT(!g->running && list_empty(&g->checks) && list_empty(&g->delayed));
-    env_timer_disarm(&g->delay_timer);
-    env_turn_cancel(&g->stop_turn);
-    auth_destroy(g->auth);
-    auth_jwt_destroy(g->jwt);
-    mem_free(g);
+    ASSERT(!queue->running && list_empty(&queue->checks) && list_empty(&queue->delayed));
+    env_timer_disarm(&queue->delay_timer);
+    env_turn_cancel(&queue->stop_turn);
+    auth_destroy(queue->auth);
+    auth_jwt_destroy(queue->jwt);
+    mem_free(queue);
 }

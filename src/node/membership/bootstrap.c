@@ -98,17 +98,17 @@ static bool may_bootstrap(const struct node *n)
 
 static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
 {
-    struct bootstrap_state *f = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership.bootstrap;
     uint64_t now_ns = env_now_ns(n->env);
 
-    if (f->reserved_for != 0 && now_ns >= f->reserved_until_ns)
-        f->reserved_for = 0;
-    if (!may_bootstrap(n) || (f->reserved_for != 0 && f->reserved_for != store_id) ||
-        (f->reserved_for == store_id && serial < f->reserved_serial))
+    if (state->reserved_for != 0 && now_ns >= state->reserved_until_ns)
+        state->reserved_for = 0;
+    if (!may_bootstrap(n) || (state->reserved_for != 0 && state->reserved_for != store_id) ||
+        (state->reserved_for == store_id && serial < state->reserved_serial))
         return ERR_BUSY;
-    f->reserved_for = store_id;
-    f->reserved_serial = serial;
-    f->reserved_until_ns = now_ns + RESERVATION_MS * ENV_MS_NS;
+    state->reserved_for = store_id;
+    state->reserved_serial = serial;
+    state->reserved_until_ns = now_ns + RESERVATION_MS * ENV_MS_NS;
     return 0;
 }
 
@@ -270,60 +270,60 @@ static void collect_timer_fired(struct env_timer *t)
     collect_next(t->ctx);
 }
 
-static bool has_reservation_of(const struct bootstrap_state *f, const struct wire_member *m)
+static bool has_reservation_of(const struct bootstrap_state *state, const struct wire_member *m)
 {
-    for (uint32_t i = 0; i < f->got_count; i++)
-        if (f->got[i] == m->store_id)
+    for (uint32_t i = 0; i < state->got_count; i++)
+        if (state->got[i] == m->store_id)
             return true;
     return false;
 }
 
 /* Returns the first member, by id, whose reservation is missing; NULL if there is none. The set may
  * have changed since the last request. */
-static const struct wire_member *collect_target(const struct bootstrap_state *f)
+static const struct wire_member *collect_target(const struct bootstrap_state *state)
 {
-    for (uint32_t i = 0; i < f->set.count; i++)
-        if (!has_reservation_of(f, &f->set.members[i]))
-            return &f->set.members[i];
+    for (uint32_t i = 0; i < state->set.count; i++)
+        if (!has_reservation_of(state, &state->set.members[i]))
+            return &state->set.members[i];
     return NULL;
 }
 
-static void collect_got(struct bootstrap_state *f)
+static void collect_got(struct bootstrap_state *state)
 {
-    ASSERT(f->got_count < RAFT_NODES_MAX);
-    f->got[f->got_count++] = f->target;
-    env_timer_arm(&f->timer, 0);
+    ASSERT(state->got_count < RAFT_NODES_MAX);
+    state->got[state->got_count++] = state->target;
+    env_timer_arm(&state->timer, 0);
 }
 
 static void collect_answered(void *ctx, int rc, const char *why)
 {
     struct node *n = ctx;
-    struct bootstrap_state *f = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership.bootstrap;
 
-    ASSERT(f->done);
-    if (rc == 0 && f->got_count < RAFT_NODES_MAX) {
-        collect_got(f);
+    ASSERT(state->done);
+    if (rc == 0 && state->got_count < RAFT_NODES_MAX) {
+        collect_got(state);
         return;
     }
-    for (uint32_t i = f->set.count; i-- > 0 && rc != ERR_BUSY && rc != ERR_CANCELED;)
-        if (f->set.members[i].store_id == f->target)
-            set_remove(&f->set, i);
+    for (uint32_t i = state->set.count; i-- > 0 && rc != ERR_BUSY && rc != ERR_CANCELED;)
+        if (state->set.members[i].store_id == state->target)
+            set_remove(&state->set, i);
     collect_end(n, rc ? rc : ERR_FULL, why);
 }
 
 static void collect_next(struct node *n)
 {
-    struct bootstrap_state *f = &n->membership.bootstrap;
-    const struct wire_member *m = collect_target(f);
+    struct bootstrap_state *state = &n->membership.bootstrap;
+    const struct wire_member *m = collect_target(state);
     int rc = 0;
 
-    ASSERT(f->done);
+    ASSERT(state->done);
     if (!set_complete(n) || !may_bootstrap(n)) {
         collect_end(n, ERR_BUSY, "another cluster was created");
         return;
     }
     /* The first reservation could expire too soon. */
-    if (env_now_ns(n->env) - f->began_ns > COLLECT_MS * ENV_MS_NS) {
+    if (env_now_ns(n->env) - state->began_ns > COLLECT_MS * ENV_MS_NS) {
         collect_end(n, ERR_TIMEOUT, "the reservations took too long");
         return;
     }
@@ -331,13 +331,13 @@ static void collect_next(struct node *n)
         collect_end(n, 0, "");
         return;
     }
-    f->target = m->store_id;
+    state->target = m->store_id;
     if (m->id != n->id) {
-        rc = peer_rpc_dial(n, RPC_RESERVE, m->addr, f->timeout_ms, collect_answered, n);
+        rc = peer_rpc_dial(n, RPC_RESERVE, m->addr, state->timeout_ms, collect_answered, n);
     } else {
         rc = reserve(n, n->store_id, 1);
         if (rc == 0)
-            collect_got(f);
+            collect_got(state);
     }
     if (rc)
         collect_end(n, rc, "reserved for another node");
@@ -345,20 +345,20 @@ static void collect_next(struct node *n)
 
 int node_bootstrap_start(struct node *n, uint64_t timeout_ms, node_done_fn *done, void *ctx)
 {
-    struct bootstrap_state *f = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership.bootstrap;
 
     if (n->phase != NODE_OPEN)
         return ERR_NOT_READY;
-    if (f->done || !set_complete(n))
+    if (state->done || !set_complete(n))
         return ERR_BUSY;
-    ASSERT(!env_timer_armed(&f->timer));
-    f->done = done;
-    f->ctx = ctx;
-    f->timeout_ms = timeout_ms;
-    f->got_count = 0;
-    f->began_ns = env_now_ns(n->env);
-    env_timer_init(&f->timer, n->env, collect_timer_fired, n);
-    env_timer_arm(&f->timer, 0);
+    ASSERT(!env_timer_armed(&state->timer));
+    state->done = done;
+    state->ctx = ctx;
+    state->timeout_ms = timeout_ms;
+    state->got_count = 0;
+    state->began_ns = env_now_ns(n->env);
+    env_timer_init(&state->timer, n->env, collect_timer_fired, n);
+    env_timer_arm(&state->timer, 0);
     return 0;
 }
 

@@ -11,21 +11,21 @@ enum { BEHIND_MS = 1000 };
 
 void member_lag_check(struct node *n)
 {
-    struct member_lag *b = &n->membership.lag;
+    struct member_lag *lag = &n->membership.lag;
     struct member_lag now = {.term = n->view.hard.term};
     uint64_t now_ms = node_now_ms(n);
 
     if (n->view.role != RAFT_LEADER)
         return;
-    ASSERT(b->term <= now.term);
+    ASSERT(lag->term <= now.term);
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
         struct node_follower *f = &now.followers[now.count++];
         *f = (struct node_follower){p->id, n->view.commit_index, now_ms, now_ms};
-        for (uint32_t k = 0; k < b->count && b->term == now.term; k++)
-            if (b->followers[k].id == p->id)
-                *f = b->followers[k];
+        for (uint32_t k = 0; k < lag->count && lag->term == now.term; k++)
+            if (lag->followers[k].id == p->id)
+                *f = lag->followers[k];
         ASSERT(f->index <= n->view.commit_index);
         ASSERT(f->had_all_ms <= f->at_ms);
         if (p->match < f->index)
@@ -34,7 +34,7 @@ void member_lag_check(struct node *n)
         f->index = n->view.commit_index;
         f->at_ms = now_ms;
     }
-    *b = now;
+    *lag = now;
 }
 
 static enum wire_behind_why why(const struct node *n, const struct raft_peer_view *p)
@@ -50,20 +50,20 @@ static enum wire_behind_why why(const struct node *n, const struct raft_peer_vie
 
 uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_MAX])
 {
-    const struct member_lag *b = &n->membership.lag;
+    const struct member_lag *lag = &n->membership.lag;
     uint64_t now_ms = node_now_ms(n), heartbeat_ms = n->config.heartbeat_timeout_ms;
     uint64_t limit_ms = heartbeat_ms > BEHIND_MS ? heartbeat_ms : BEHIND_MS;
     struct raft_view view;
     uint32_t count = 0;
 
-    if (!n->replication.raft || n->view.role != RAFT_LEADER || b->term != n->view.hard.term)
+    if (!n->replication.raft || n->view.role != RAFT_LEADER || lag->term != n->view.hard.term)
         return 0;
     raft_view_get(n->replication.raft, &view);
     for (uint32_t i = 0; i < view.peer_count; i++) {
         const struct raft_peer_view *p = &view.peers[i];
-        for (uint32_t k = 0; k < b->count; k++)
-            if (b->followers[k].id == p->id && p->match < view.commit_index &&
-                now_ms - b->followers[k].had_all_ms > limit_ms)
+        for (uint32_t k = 0; k < lag->count; k++)
+            if (lag->followers[k].id == p->id && p->match < view.commit_index &&
+                now_ms - lag->followers[k].had_all_ms > limit_ms)
                 out[count++] = (struct wire_behind){p->id, view.commit_index - p->match, why(n, p)};
     }
     return count;
@@ -71,7 +71,7 @@ uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_
 
 void member_lag_progress(const struct node *n, raft_id id, struct node_member_view *out)
 {
-    const struct member_lag *b = &n->membership.lag;
+    const struct member_lag *lag = &n->membership.lag;
     struct raft_view view;
 
     out->match_index = out->lag_ms = 0;
@@ -81,9 +81,9 @@ void member_lag_progress(const struct node *n, raft_id id, struct node_member_vi
     for (uint32_t i = 0; i < view.peer_count; i++)
         if (view.peers[i].id == id)
             out->match_index = view.peers[i].match;
-    if (out->match_index >= view.commit_index || b->term != view.hard.term)
+    if (out->match_index >= view.commit_index || lag->term != view.hard.term)
         return;
-    for (uint32_t i = 0; i < b->count; i++)
-        if (b->followers[i].id == id)
-            out->lag_ms = node_now_ms(n) - b->followers[i].had_all_ms;
+    for (uint32_t i = 0; i < lag->count; i++)
+        if (lag->followers[i].id == id)
+            out->lag_ms = node_now_ms(n) - lag->followers[i].had_all_ms;
 }

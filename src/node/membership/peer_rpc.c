@@ -4,31 +4,31 @@
 
 enum { RPC_HOPS_MAX = 10 };
 
-static void rpc_free(struct peer_rpc *a)
+static void rpc_free(struct peer_rpc *rpc)
 {
-    struct node *n = a->node;
+    struct node *n = rpc->node;
 
     ASSERT(n->membership.rpc_count > 0);
-    ASSERT(!list_empty(&a->link));
-    env_timer_disarm(&a->timer);
-    env_turn_cancel(&a->turn);
-    list_remove(&a->link);
+    ASSERT(!list_empty(&rpc->link));
+    env_timer_disarm(&rpc->timer);
+    env_turn_cancel(&rpc->turn);
+    list_remove(&rpc->link);
     n->membership.rpc_count--;
-    if (a->own_conn && a->conn)
-        peer_conn_close(n->peers, a->conn);
-    mem_free(a);
+    if (rpc->own_conn && rpc->conn)
+        peer_conn_close(n->peers, rpc->conn);
+    mem_free(rpc);
 }
 
-static void rpc_end(struct peer_rpc *a, int rc, const struct wire_meta *meta, const char *why)
+static void rpc_end(struct peer_rpc *rpc, int rc, const struct wire_meta *meta, const char *why)
 {
-    node_done_fn *done = a->done;
-    void (*meta_done)(void *, int, const struct wire_meta *, const char *) = a->meta_done;
-    void *ctx = a->ctx;
+    node_done_fn *done = rpc->done;
+    void (*meta_done)(void *, int, const struct wire_meta *, const char *) = rpc->meta_done;
+    void *ctx = rpc->ctx;
     char text[WIRE_TEXT_MAX + 1];
 
-    ASSERT((a->kind == RPC_META) == (meta_done != NULL));
+    ASSERT((rpc->kind == RPC_META) == (meta_done != NULL));
     (void)snprintf(text, sizeof(text), "%s", why ? why : rc ? err_text_of(rc) : "");
-    rpc_free(a);
+    rpc_free(rpc);
     if (meta_done)
         meta_done(ctx, rc, rc == 0 ? meta : NULL, text);
     else
@@ -37,10 +37,10 @@ static void rpc_end(struct peer_rpc *a, int rc, const struct wire_meta *meta, co
 
 static void rpc_timed_out(struct env_timer *t)
 {
-    struct peer_rpc *a = t->ctx;
+    struct peer_rpc *rpc = t->ctx;
 
-    a->node->counters.asks_timed_out++;
-    rpc_end(a, ERR_TIMEOUT, NULL, "timeout waiting for node to respond");
+    rpc->node->counters.asks_timed_out++;
+    rpc_end(rpc, ERR_TIMEOUT, NULL, "timeout waiting for node to respond");
 }
 
 static struct peer_rpc *rpc_new(struct node *n, enum peer_rpc_kind kind, uint64_t timeout_ms,
@@ -48,18 +48,18 @@ static struct peer_rpc *rpc_new(struct node *n, enum peer_rpc_kind kind, uint64_
 {
     if (n->membership.rpc_count >= PEER_RPCS_MAX || n->phase != NODE_OPEN)
         return NULL;
-    struct peer_rpc *a = mem_zalloc(sizeof(*a));
-    if (!a)
+    struct peer_rpc *rpc = mem_zalloc(sizeof(*rpc));
+    if (!rpc)
         return NULL;
-    list_init(&a->link);
-    a->node = n;
-    a->kind = kind;
-    a->ctx = ctx;
-    env_timer_init(&a->timer, n->env, rpc_timed_out, a);
-    env_timer_arm(&a->timer, timeout_ms * ENV_MS_NS);
-    list_push_back(&n->membership.rpcs, &a->link);
+    list_init(&rpc->link);
+    rpc->node = n;
+    rpc->kind = kind;
+    rpc->ctx = ctx;
+    env_timer_init(&rpc->timer, n->env, rpc_timed_out, rpc);
+    env_timer_arm(&rpc->timer, timeout_ms * ENV_MS_NS);
+    list_push_back(&n->membership.rpcs, &rpc->link);
     n->membership.rpc_count++;
-    return a;
+    return rpc;
 }
 
 static const enum wire_kind rpc_kinds[] = {
@@ -83,24 +83,24 @@ static uint64_t serial_next(struct node *n)
 }
 
 /* request: content of REMOVE and STEPDOWN, otherwise NULL. */
-static int rpc_send(struct peer_rpc *a, const struct node_member_request *request)
+static int rpc_send(struct peer_rpc *rpc, const struct node_member_request *request)
 {
-    struct node *n = a->node;
+    struct node *n = rpc->node;
 
-    ASSERT(a->stream == 0); /* a request is sent once on a connection */
-    ASSERT(a->conn != 0);
-    ASSERT((request != NULL) == (a->kind == RPC_REMOVE || a->kind == RPC_STEPDOWN));
-    a->stream = peer_next_stream(n->peers);
-    struct buf *out = peer_frame_begin(n->peers, a->conn, rpc_kinds[a->kind], a->stream);
+    ASSERT(rpc->stream == 0); /* a request is sent once on a connection */
+    ASSERT(rpc->conn != 0);
+    ASSERT((request != NULL) == (rpc->kind == RPC_REMOVE || rpc->kind == RPC_STEPDOWN));
+    rpc->stream = peer_next_stream(n->peers);
+    struct buf *out = peer_frame_begin(n->peers, rpc->conn, rpc_kinds[rpc->kind], rpc->stream);
     if (!out)
         return ERR_RESET;
-    if (a->own_conn && a->kind != RPC_PROBE) {
-        struct wire_join j = {.serial = a->kind == RPC_JOIN ? 0 : serial_next(n),
+    if (rpc->own_conn && rpc->kind != RPC_PROBE) {
+        struct wire_join j = {.serial = rpc->kind == RPC_JOIN ? 0 : serial_next(n),
                               .name = slice_str(n->name),
                               .addr = slice_str(n->raft_addr),
                               .store_id = n->store_id,
                               .voter = !n->config.non_voter,
-                              .reserve = a->kind == RPC_RESERVE};
+                              .reserve = rpc->kind == RPC_RESERVE};
         if (n->config.peers.join_user) {
             j.user = slice_str(n->config.peers.join_user);
             j.password = slice_str(n->config.peers.join_password);
@@ -110,7 +110,7 @@ static int rpc_send(struct peer_rpc *a, const struct node_member_request *reques
         struct wire_member_request o = {request->name, request->user, request->password};
         (void)wire_member_request_put(out, &o);
     }
-    return peer_frame_send(n->peers, a->conn);
+    return peer_frame_send(n->peers, rpc->conn);
 }
 
 /* ---- join, notify ---------------------------------------------------------------------------- */
@@ -118,14 +118,14 @@ static int rpc_send(struct peer_rpc *a, const struct node_member_request *reques
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx)
 {
-    struct peer_rpc *a = rpc_new(n, kind, timeout_ms, ctx);
-    if (!a)
+    struct peer_rpc *rpc = rpc_new(n, kind, timeout_ms, ctx);
+    if (!rpc)
         return n->phase == NODE_OPEN ? ERR_FULL : ERR_NOT_READY;
-    a->done = done;
-    a->own_conn = true;
-    int rc = peer_dial(n->peers, raft_addr, n->config.peers.connect_timeout_ms, &a->conn);
+    rpc->done = done;
+    rpc->own_conn = true;
+    int rc = peer_dial(n->peers, raft_addr, n->config.peers.connect_timeout_ms, &rpc->conn);
     if (rc)
-        rpc_free(a);
+        rpc_free(rpc);
     return rc;
 }
 
@@ -139,10 +139,10 @@ int node_join(struct node *n, const char *raft_addr, uint64_t timeout_ms, node_d
 void peer_rpc_on_own_address(struct node *n, peer_conn c)
 {
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
-        struct peer_rpc *a = LIST_ENTRY(l, struct peer_rpc, link);
-        if (a->conn == c && a->own_conn) {
-            a->conn = 0;
-            rpc_end(a, ERR_EXISTS, NULL, "the address is the address of this node");
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
+        if (rpc->conn == c && rpc->own_conn) {
+            rpc->conn = 0;
+            rpc_end(rpc, ERR_EXISTS, NULL, "the address is the address of this node");
             return;
         }
     }
@@ -151,9 +151,9 @@ void peer_rpc_on_own_address(struct node *n, peer_conn c)
 void peer_rpc_on_connect(struct node *n, peer_conn c)
 {
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
-        struct peer_rpc *a = LIST_ENTRY(l, struct peer_rpc, link);
-        if (a->conn == c && a->stream == 0) {
-            (void)rpc_send(a, NULL);
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
+        if (rpc->conn == c && rpc->stream == 0) {
+            (void)rpc_send(rpc, NULL);
             return;
         }
     }
@@ -168,61 +168,62 @@ void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *an
     if (answer->text.len && answer->text.len <= WIRE_TEXT_MAX)
         memcpy(text, answer->text.data, answer->text.len);
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
-        struct peer_rpc *a = LIST_ENTRY(l, struct peer_rpc, link);
-        if (a->conn != c || !a->own_conn)
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
+        if (rpc->conn != c || !rpc->own_conn)
             continue;
-        a->conn = 0;
-        rpc_end(a, answer->rc, NULL, text[0] ? text : NULL);
+        rpc->conn = 0;
+        rpc_end(rpc, answer->rc, NULL, text[0] ? text : NULL);
         return;
     }
 }
 
 /* The node is not the leader: connect to the leader that it reports. */
-static void join_redirect(struct peer_rpc *a, const struct wire_answer *answer)
+static void join_redirect(struct peer_rpc *rpc, const struct wire_answer *answer)
 {
     char addr[WIRE_ADDR_MAX + 1] = "";
 
-    ASSERT(a->own_conn);
-    if (++a->hops > RPC_HOPS_MAX) {
-        rpc_end(a, ERR_NOT_LEADER, NULL, "max redirects exceeded");
+    ASSERT(rpc->own_conn);
+    if (++rpc->hops > RPC_HOPS_MAX) {
+        rpc_end(rpc, ERR_NOT_LEADER, NULL, "max redirects exceeded");
         return;
     }
     if (answer->leader_addr.len == 0 || answer->leader_addr.len > WIRE_ADDR_MAX) {
-        rpc_end(a, ERR_NO_LEADER, NULL, "no leader");
+        rpc_end(rpc, ERR_NO_LEADER, NULL, "no leader");
         return;
     }
     memcpy(addr, answer->leader_addr.data, answer->leader_addr.len);
     /* This node restarted and has been elected since. */
-    if (strcmp(addr, a->node->raft_addr) == 0) {
-        bool leads = a->node->view.role == RAFT_LEADER;
-        rpc_end(a, leads ? 0 : ERR_NO_LEADER, NULL, leads ? "" : "no leader");
+    if (strcmp(addr, rpc->node->raft_addr) == 0) {
+        bool leads = rpc->node->view.role == RAFT_LEADER;
+        rpc_end(rpc, leads ? 0 : ERR_NO_LEADER, NULL, leads ? "" : "no leader");
         return;
     }
-    peer_conn old = a->conn;
-    a->conn = 0;
-    a->stream = 0;
-    peer_conn_close(a->node->peers, old);
-    int rc = peer_dial(a->node->peers, addr, a->node->config.peers.connect_timeout_ms, &a->conn);
+    peer_conn old = rpc->conn;
+    rpc->conn = 0;
+    rpc->stream = 0;
+    peer_conn_close(rpc->node->peers, old);
+    int rc =
+        peer_dial(rpc->node->peers, addr, rpc->node->config.peers.connect_timeout_ms, &rpc->conn);
     if (rc)
-        rpc_end(a, rc, NULL, NULL);
+        rpc_end(rpc, rc, NULL, NULL);
 }
 
-static void leader_answered(struct peer_rpc *a, struct slice body)
+static void leader_answered(struct peer_rpc *rpc, struct slice body)
 {
     struct wire_answer answer;
     char text[WIRE_TEXT_MAX + 1] = "";
 
     if (wire_answer_get(body, &answer)) {
-        rpc_end(a, ERR_PROTOCOL, NULL, NULL);
+        rpc_end(rpc, ERR_PROTOCOL, NULL, NULL);
         return;
     }
-    if (a->kind == RPC_JOIN && answer.rc == ERR_NOT_LEADER) {
-        join_redirect(a, &answer);
+    if (rpc->kind == RPC_JOIN && answer.rc == ERR_NOT_LEADER) {
+        join_redirect(rpc, &answer);
         return;
     }
     if (answer.text.len <= WIRE_TEXT_MAX && answer.text.len)
         memcpy(text, answer.text.data, answer.text.len);
-    rpc_end(a, answer.rc, NULL, text);
+    rpc_end(rpc, answer.rc, NULL, text);
 }
 
 /* ---- remove, step down, meta ----------------------------------------------------------------- */
@@ -236,20 +237,20 @@ static int rpc_to_leader(struct node *n, enum peer_rpc_kind kind,
     peer_conn c = peer_conn_of(n->peers, n->view.leader);
     if (!c)
         return ERR_REFUSED;
-    struct peer_rpc *a = rpc_new(n, kind, o->timeout_ms, ctx);
-    if (!a)
+    struct peer_rpc *rpc = rpc_new(n, kind, o->timeout_ms, ctx);
+    if (!rpc)
         return ERR_FULL;
-    a->done = done;
-    a->conn = c;
+    rpc->done = done;
+    rpc->conn = c;
     if (o->name.len)
-        memcpy(a->name, o->name.data, o->name.len);
+        memcpy(rpc->name, o->name.data, o->name.len);
     const struct wire_member *target = conf_member_by_name(node_conf(n), o->name);
-    a->of_leader = kind == RPC_REMOVE && target && target->id == n->view.leader;
+    rpc->of_leader = kind == RPC_REMOVE && target && target->id == n->view.leader;
     n->counters.forwarded.removals += kind == RPC_REMOVE;
     n->counters.forwarded.stepdowns += kind == RPC_STEPDOWN;
-    int rc = rpc_send(a, o);
+    int rc = rpc_send(rpc, o);
     if (rc)
-        rpc_free(a);
+        rpc_free(rpc);
     return rc;
 }
 
@@ -304,26 +305,26 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
 
 static void meta_self(struct env_turn *t)
 {
-    struct peer_rpc *a = t->ctx;
+    struct peer_rpc *rpc = t->ctx;
     struct wire_meta m;
 
-    ASSERT(a->member == a->node->id);
-    a->node->counters.self_metas++;
-    peer_rpc_fill_member_info(a->node, &m);
-    rpc_end(a, 0, &m, NULL);
+    ASSERT(rpc->member == rpc->node->id);
+    rpc->node->counters.self_metas++;
+    peer_rpc_fill_member_info(rpc->node, &m);
+    rpc_end(rpc, 0, &m, NULL);
 }
 
 static void meta_unreachable(struct env_turn *t)
 {
-    struct peer_rpc *a = t->ctx;
+    struct peer_rpc *rpc = t->ctx;
     char text[WIRE_TEXT_MAX];
 
-    const char *refusal = cluster_conflict_of(a->node, a->member);
+    const char *refusal = cluster_conflict_of(rpc->node, rpc->member);
     if (refusal)
         (void)snprintf(text, sizeof(text), "%s", refusal);
     else
-        (void)snprintf(text, sizeof(text), "dial tcp %s: connect: connection refused", a->name);
-    rpc_end(a, ERR_REFUSED, NULL, text);
+        (void)snprintf(text, sizeof(text), "dial tcp %s: connect: connection refused", rpc->name);
+    rpc_end(rpc, ERR_REFUSED, NULL, text);
 }
 
 int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
@@ -335,17 +336,17 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
     const struct wire_member *m = conf_member_by_name(node_conf(n), name);
     if (!m)
         return ERR_NOT_FOUND;
-    struct peer_rpc *a = rpc_new(n, RPC_META, timeout_ms, ctx);
-    if (!a)
+    struct peer_rpc *rpc = rpc_new(n, RPC_META, timeout_ms, ctx);
+    if (!rpc)
         return ERR_FULL;
-    a->meta_done = done;
-    a->member = m->id;
-    (void)snprintf(a->name, sizeof(a->name), "%s", m->addr);
-    a->conn = m->id == n->id ? 0 : peer_conn_of(n->peers, m->id);
-    if (a->conn && rpc_send(a, NULL) == 0)
+    rpc->meta_done = done;
+    rpc->member = m->id;
+    (void)snprintf(rpc->name, sizeof(rpc->name), "%s", m->addr);
+    rpc->conn = m->id == n->id ? 0 : peer_conn_of(n->peers, m->id);
+    if (rpc->conn && rpc_send(rpc, NULL) == 0)
         return 0;
-    env_turn_init(&a->turn, n->env, m->id == n->id ? meta_self : meta_unreachable, a);
-    env_turn_schedule(&a->turn);
+    env_turn_init(&rpc->turn, n->env, m->id == n->id ? meta_self : meta_unreachable, rpc);
+    env_turn_schedule(&rpc->turn);
     return 0;
 }
 
@@ -356,17 +357,17 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
     struct wire_meta m;
 
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
-        struct peer_rpc *a = LIST_ENTRY(l, struct peer_rpc, link);
-        if (a->conn != c || a->stream != f->stream)
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
+        if (rpc->conn != c || rpc->stream != f->stream)
             continue;
-        if (a->kind == RPC_PROBE)
-            rpc_end(a, 0, NULL, NULL);
-        else if (a->kind != RPC_META)
-            leader_answered(a, f->body);
+        if (rpc->kind == RPC_PROBE)
+            rpc_end(rpc, 0, NULL, NULL);
+        else if (rpc->kind != RPC_META)
+            leader_answered(rpc, f->body);
         else if (wire_meta_get(f->body, &m))
-            rpc_end(a, ERR_PROTOCOL, NULL, NULL);
+            rpc_end(rpc, ERR_PROTOCOL, NULL, NULL);
         else
-            rpc_end(a, 0, &m, NULL);
+            rpc_end(rpc, 0, &m, NULL);
         return;
     }
 }
@@ -374,22 +375,22 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
 /* Returns true if the leader removes itself at the request of this node. When this node has the
  * entry, it closes its connection to the leader. The committed configuration then shows if the
  * removal succeeded. */
-static bool removes_its_leader(const struct node *n, const struct peer_rpc *a)
+static bool removes_its_leader(const struct node *n, const struct peer_rpc *rpc)
 {
-    ASSERT(!a->of_leader || a->kind == RPC_REMOVE);
-    return a->of_leader && !conf_member_by_name(node_conf(n), slice_str(a->name));
+    ASSERT(!rpc->of_leader || rpc->kind == RPC_REMOVE);
+    return rpc->of_leader && !conf_member_by_name(node_conf(n), slice_str(rpc->name));
 }
 
 void peer_rpc_on_conf_committed(struct node *n)
 {
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs;) {
-        struct peer_rpc *a = LIST_ENTRY(l, struct peer_rpc, link);
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         l = l->next;
-        if (!a->sees_itself)
+        if (!rpc->sees_itself)
             continue;
-        ASSERT(a->conn == 0);
-        bool gone = removes_its_leader(n, a);
-        rpc_end(a, gone ? 0 : ERR_RESET, NULL, NULL);
+        ASSERT(rpc->conn == 0);
+        bool gone = removes_its_leader(n, rpc);
+        rpc_end(rpc, gone ? 0 : ERR_RESET, NULL, NULL);
         l = n->membership.rpcs.next; /* done() may have changed the list */
     }
 }
@@ -397,19 +398,19 @@ void peer_rpc_on_conf_committed(struct node *n)
 void peer_rpc_on_disconnect(struct node *n, peer_conn c)
 {
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs;) {
-        struct peer_rpc *a = LIST_ENTRY(l, struct peer_rpc, link);
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         l = l->next;
-        if (a->conn != c)
+        if (rpc->conn != c)
             continue;
-        a->conn = 0; /* already closed */
-        if (removes_its_leader(n, a) && !n->view.conf_committed) {
-            a->sees_itself = true;
+        rpc->conn = 0; /* already closed */
+        if (removes_its_leader(n, rpc) && !n->view.conf_committed) {
+            rpc->sees_itself = true;
             continue;
         }
-        if (removes_its_leader(n, a))
-            rpc_end(a, 0, NULL, NULL);
+        if (removes_its_leader(n, rpc))
+            rpc_end(rpc, 0, NULL, NULL);
         else
-            rpc_end(a, ERR_RESET, NULL, a->own_conn ? "connection refused or lost" : NULL);
+            rpc_end(rpc, ERR_RESET, NULL, rpc->own_conn ? "connection refused or lost" : NULL);
         l = n->membership.rpcs.next; /* done() may have changed the list */
     }
 }

@@ -12,14 +12,14 @@ static void turn_run(struct env_turn *t)
     struct peer_set *s = t->ctx;
     peer_conn last = s->last_number;
 
-    for (size_t i = 0; i < s->line_count && s->lines[i]->number <= last; i++) {
-        struct peer_conn_state *line = s->lines[i];
-        ASSERT(i == 0 || s->lines[i - 1]->number < line->number);
-        int rc = peer_output_flush(line);
+    for (size_t i = 0; i < s->conn_count && s->conns[i]->number <= last; i++) {
+        struct peer_conn_state *conn = s->conns[i];
+        ASSERT(i == 0 || s->conns[i - 1]->number < conn->number);
+        int rc = peer_output_flush(conn);
         if (rc)
-            peer_conn_end(line, rc); /* line stays in the array until it is closed */
+            peer_conn_end(conn, rc); /* it stays in the array until it is closed */
         else
-            peer_output_relieve(line);
+            peer_output_relieve(conn);
     }
 }
 
@@ -73,8 +73,8 @@ void peer_set_stop(struct peer_set *s, void (*stopped)(void *ctx), void *ctx)
     s->stopped_ctx = ctx;
     peer_accept_stop(s);
     peer_dial_stop(s);
-    for (size_t i = 0; i < s->line_count; i++)
-        peer_conn_send_bye(s->lines[i]);
+    for (size_t i = 0; i < s->conn_count; i++)
+        peer_conn_send_bye(s->conns[i]);
     env_turn_cancel(&s->turn);        /* the BYE frames are already sent */
     env_timer_arm(&s->stop_timer, 0); /* reports stopped() if no connection exists */
 }
@@ -84,64 +84,64 @@ void peer_set_destroy(struct peer_set *s)
     if (!s)
         return;
     ASSERT(s->accepted_count == 0);
-    ASSERT(s->line_count == 0 && s->turned_away == 0);
+    ASSERT(s->conn_count == 0 && s->turned_away == 0);
     env_turn_cancel(&s->turn);
     env_timer_disarm(&s->stop_timer);
     peer_accept_stop(s);
     peer_dial_stop(s);
     peer_self_free(&s->self);
-    mem_free(s->lines);
+    mem_free(s->conns);
     mem_free(s);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static struct peer_conn_state *open_line(const struct peer_set *s, peer_conn c)
+static struct peer_conn_state *open_conn(const struct peer_set *s, peer_conn c)
 {
-    struct peer_conn_state *line = c ? peer_conn_table_find(s, c) : NULL;
-    return line && line->state == PEER_OPEN ? line : NULL;
+    struct peer_conn_state *conn = c ? peer_conn_table_find(s, c) : NULL;
+    return conn && conn->state == PEER_OPEN ? conn : NULL;
 }
 
 /* Returns true if len more bytes are allowed. With an empty queue a frame of any size is. */
-static bool room_for(struct peer_conn_state *line, size_t len)
+static bool room_for(struct peer_conn_state *conn, size_t len)
 {
-    size_t pending = peer_output_pending(line);
-    size_t max = line->set->config.output_bytes_max;
+    size_t pending = peer_output_pending(conn);
+    size_t max = conn->set->config.output_bytes_max;
 
     if (pending == 0 || (pending < max && len <= max - pending))
         return true;
-    line->refused = true;
+    conn->refused = true;
     return false;
 }
 
 int peer_send(struct peer_set *s, peer_conn c, enum wire_kind kind, uint32_t stream,
               struct slice body)
 {
-    struct peer_conn_state *line = open_line(s, c);
+    struct peer_conn_state *conn = open_conn(s, c);
 
-    if (!line)
+    if (!conn)
         return ERR_NOT_FOUND;
     if (body.len > LIMIT_PEER_FRAME_BYTES)
         return ERR_TOO_BIG;
-    if (!room_for(line, WIRE_FRAME_HEADER + body.len))
+    if (!room_for(conn, WIRE_FRAME_HEADER + body.len))
         return ERR_FULL;
-    return peer_output_frame(line, kind, stream, body);
+    return peer_output_frame(conn, kind, stream, body);
 }
 
 struct buf *peer_frame_begin(struct peer_set *s, peer_conn c, enum wire_kind kind, uint32_t stream)
 {
-    struct peer_conn_state *line = open_line(s, c);
+    struct peer_conn_state *conn = open_conn(s, c);
 
-    if (!line || !room_for(line, WIRE_FRAME_HEADER))
+    if (!conn || !room_for(conn, WIRE_FRAME_HEADER))
         return NULL;
-    return peer_output_begin(line, kind, stream);
+    return peer_output_begin(conn, kind, stream);
 }
 
 int peer_frame_send(struct peer_set *s, peer_conn c)
 {
-    struct peer_conn_state *line = open_line(s, c);
+    struct peer_conn_state *conn = open_conn(s, c);
 
-    return line ? peer_output_commit(line) : ERR_NOT_FOUND;
+    return conn ? peer_output_commit(conn) : ERR_NOT_FOUND;
 }
 
 uint32_t peer_next_stream(struct peer_set *s)
@@ -161,11 +161,11 @@ void peer_set_usage(const struct peer_set *s, limit_usage_fn *visit, void *ctx)
 {
     uint64_t accepted = 0;
 
-    for (size_t i = 0; i < s->line_count; i++) {
-        const struct peer_conn_state *line = s->lines[i];
-        accepted += !line->dialled;
-        if (line->state == PEER_OPEN)
-            visit(ctx, "unsent bytes for another node", peer_output_pending(line),
+    for (size_t i = 0; i < s->conn_count; i++) {
+        const struct peer_conn_state *conn = s->conns[i];
+        accepted += !conn->dialled;
+        if (conn->state == PEER_OPEN)
+            visit(ctx, "unsent bytes for another node", peer_output_pending(conn),
                   s->config.output_bytes_max + s->largest_frame + PEER_HELLO_BYTES_MAX);
     }
     visit(ctx, "connections of other nodes", accepted, s->config.accepted_max);
@@ -174,32 +174,32 @@ void peer_set_usage(const struct peer_set *s, limit_usage_fn *visit, void *ctx)
 
 void peer_drained_want(struct peer_set *s, peer_conn c)
 {
-    struct peer_conn_state *line = open_line(s, c);
+    struct peer_conn_state *conn = open_conn(s, c);
 
     ASSERT(s->events->drained);
-    if (!line)
+    if (!conn)
         return;
-    line->want_drained = true;
+    conn->want_drained = true;
     env_turn_schedule(&s->turn);
 }
 
 uint16_t peer_protocol_of(const struct peer_set *s, peer_conn c)
 {
-    const struct peer_conn_state *line = peer_conn_table_find(s, c);
+    const struct peer_conn_state *conn = peer_conn_table_find(s, c);
 
-    return line ? line->protocol : 0;
+    return conn ? conn->protocol : 0;
 }
 
 size_t peer_pending(const struct peer_set *s, peer_conn c)
 {
-    const struct peer_conn_state *line = open_line(s, c);
-    return line ? peer_output_pending(line) : 0;
+    const struct peer_conn_state *conn = open_conn(s, c);
+    return conn ? peer_output_pending(conn) : 0;
 }
 
 void peer_conn_close(struct peer_set *s, peer_conn c)
 {
-    struct peer_conn_state *line = peer_conn_table_find(s, c);
+    struct peer_conn_state *conn = peer_conn_table_find(s, c);
 
-    if (line)
-        peer_conn_send_bye(line);
+    if (conn)
+        peer_conn_send_bye(conn);
 }

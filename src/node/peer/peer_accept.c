@@ -42,11 +42,11 @@ static const struct env_stream_events away_events = {
 
 /* ---- accepted streams ------------------------------------------------------------------------ */
 
-static void accepted_closed(struct peer_conn_state *line)
+static void accepted_closed(struct peer_conn_state *conn)
 {
-    ASSERT(line->set->accepted_count > 0);
-    ASSERT(!line->dialled);
-    line->set->accepted_count--;
+    ASSERT(conn->set->accepted_count > 0);
+    ASSERT(!conn->dialled);
+    conn->set->accepted_count--;
 }
 
 /* A normal handshake takes little time, so the oldest unfinished one is closed. */
@@ -55,13 +55,13 @@ static void silent_evict(struct peer_set *s)
     struct peer_conn_state *oldest = NULL;
     uint32_t count = 0;
 
-    for (size_t i = 0; i < s->line_count; i++) {
-        struct peer_conn_state *line = s->lines[i];
-        if (line->dialled || line->was_open || line->state == PEER_CLOSING)
+    for (size_t i = 0; i < s->conn_count; i++) {
+        struct peer_conn_state *conn = s->conns[i];
+        if (conn->dialled || conn->was_open || conn->state == PEER_CLOSING)
             continue;
         count++;
         if (!oldest)
-            oldest = line;
+            oldest = conn;
     }
     if (!oldest || count < (s->config.accepted_max + 1) / 2)
         return;
@@ -73,7 +73,7 @@ static void accepted(void *ctx, struct env_stream *stream)
 {
     struct peer_set *s = ctx;
 
-    ASSERT(s->accepted_count <= s->line_count);
+    ASSERT(s->accepted_count <= s->conn_count);
     silent_evict(s);
     if (s->accepted_count >= s->config.accepted_max ||
         peer_conn_accept(s, stream, accepted_closed)) {

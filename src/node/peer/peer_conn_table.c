@@ -5,32 +5,32 @@
 
 struct peer_conn_state *peer_conn_table_add(struct peer_set *s)
 {
-    if (s->line_count == s->line_cap) {
-        size_t cap = s->line_cap ? s->line_cap * 2 : 16;
+    if (s->conn_count == s->conn_cap) {
+        size_t cap = s->conn_cap ? s->conn_cap * 2 : 16;
         struct peer_conn_state **grown =
-            mem_realloc(s->lines, cap * sizeof(struct peer_conn_state *));
+            mem_realloc(s->conns, cap * sizeof(struct peer_conn_state *));
         if (!grown)
             return NULL;
-        s->lines = grown;
-        s->line_cap = cap;
+        s->conns = grown;
+        s->conn_cap = cap;
     }
-    struct peer_conn_state *line = mem_zalloc(sizeof(*line));
-    if (!line)
+    struct peer_conn_state *conn = mem_zalloc(sizeof(*conn));
+    if (!conn)
         return NULL;
-    line->set = s;
-    line->number = ++s->last_number;
-    s->lines[s->line_count++] = line;
-    return line;
+    conn->set = s;
+    conn->number = ++s->last_number;
+    s->conns[s->conn_count++] = conn;
+    return conn;
 }
 
 /* Returns the position of the first connection whose number is >= number. */
 static size_t place_of(const struct peer_set *s, peer_conn number)
 {
-    size_t low = 0, high = s->line_count;
+    size_t low = 0, high = s->conn_count;
 
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (s->lines[middle]->number < number)
+        if (s->conns[middle]->number < number)
             low = middle + 1;
         else
             high = middle;
@@ -41,27 +41,27 @@ static size_t place_of(const struct peer_set *s, peer_conn number)
 struct peer_conn_state *peer_conn_table_find(const struct peer_set *s, peer_conn number)
 {
     size_t at = place_of(s, number);
-    return at < s->line_count && s->lines[at]->number == number ? s->lines[at] : NULL;
+    return at < s->conn_count && s->conns[at]->number == number ? s->conns[at] : NULL;
 }
 
-void peer_conn_table_remove(struct peer_conn_state *line)
+void peer_conn_table_remove(struct peer_conn_state *conn)
 {
-    struct peer_set *s = line->set;
-    size_t at = place_of(s, line->number);
+    struct peer_set *s = conn->set;
+    size_t at = place_of(s, conn->number);
 
-    ASSERT(at < s->line_count && s->lines[at] == line);
-    s->line_count--;
-    memmove(&s->lines[at], &s->lines[at + 1],
-            (s->line_count - at) * sizeof(struct peer_conn_state *));
-    env_timer_disarm(&line->timer);
-    buf_fini(&line->in);
-    buf_fini(&line->out);
-    mem_free(line);
+    ASSERT(at < s->conn_count && s->conns[at] == conn);
+    s->conn_count--;
+    memmove(&s->conns[at], &s->conns[at + 1],
+            (s->conn_count - at) * sizeof(struct peer_conn_state *));
+    env_timer_disarm(&conn->timer);
+    buf_fini(&conn->in);
+    buf_fini(&conn->out);
+    mem_free(conn);
 }
 
 void peer_conn_table_finish(struct peer_set *s)
 {
-    if (!s->stopping || !s->stopped || s->line_count > 0 || s->turned_away > 0)
+    if (!s->stopping || !s->stopped || s->conn_count > 0 || s->turned_away > 0)
         return;
     ASSERT(s->target_count == 0);
     ASSERT(!s->listener);

@@ -11,143 +11,144 @@
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
-static void target_dial_later(struct peer_target *d, uint64_t after_ns)
+static void target_dial_later(struct peer_target *target, uint64_t after_ns)
 {
-    ASSERT(d->line == NULL);
-    env_timer_arm(&d->timer, after_ns);
+    ASSERT(target->conn == NULL);
+    env_timer_arm(&target->timer, after_ns);
 }
 
 /* Maximum delay before the next dial. */
-static uint64_t backoff_most_ns(const struct peer_target *d)
+static uint64_t backoff_most_ns(const struct peer_target *target)
 {
-    const struct peer_config *c = &d->set->config;
+    const struct peer_config *c = &target->set->config;
     uint64_t ms = c->backoff_min_ms;
 
-    for (uint32_t i = 1; i < d->failures && ms < c->backoff_max_ms; i++)
+    for (uint32_t i = 1; i < target->failures && ms < c->backoff_max_ms; i++)
         ms *= 2;
     return (ms > c->backoff_max_ms ? c->backoff_max_ms : ms) * ENV_MS_NS;
 }
 
-static uint64_t backoff_ns(struct peer_target *d)
+static uint64_t backoff_ns(struct peer_target *target)
 {
-    uint64_t half = backoff_most_ns(d) / 2;
-    return half + env_random_u64(d->set->env) % (half + 1);
+    uint64_t half = backoff_most_ns(target) / 2;
+    return half + env_random_u64(target->set->env) % (half + 1);
 }
 
 /* After a process was killed, its sockets are not all closed at once. Its listener may still accept
  * a connection, which is then closed without any data. A running member that closes the connection
  * looks the same, so only a refused dial is reported. */
-static bool conn_closed_without_reply(const struct peer_conn_state *line)
+static bool conn_closed_without_reply(const struct peer_conn_state *conn)
 {
-    const struct peer_target *d = line->target;
+    const struct peer_target *target = conn->target;
 
-    return d->fresh_loss && !line->was_open && line->last_contact_ns != 0 &&
-           (line->end_rc == ERR_RESET || line->end_rc == ERR_EOF) &&
-           d->no_reply_count < PEER_NO_REPLY_MAX;
+    return target->fresh_loss && !conn->was_open && conn->last_contact_ns != 0 &&
+           (conn->end_rc == ERR_RESET || conn->end_rc == ERR_EOF) &&
+           target->no_reply_count < PEER_NO_REPLY_MAX;
 }
 
-/* A connection to d was closed. The reason determines the next dial. */
-static void target_conn_closed(struct peer_conn_state *line)
+/* A connection to a target was closed. The reason determines the next dial. */
+static void target_conn_closed(struct peer_conn_state *conn)
 {
-    struct peer_set *s = line->set;
-    struct peer_target *d = line->target;
+    struct peer_set *s = conn->set;
+    struct peer_target *target = conn->target;
 
-    if (!d)
+    if (!target)
         return; /* the member was removed */
-    ASSERT(d->line == line);
-    ASSERT(!env_timer_armed(&d->timer));
-    bool refused = d->fresh_loss && !line->was_open && line->last_contact_ns == 0 &&
-                   (line->end_rc == ERR_REFUSED || line->end_rc == ERR_RESET);
-    uint64_t lived_ns = line->was_open ? env_now_ns(s->env) - line->opened_ns : 0;
-    raft_id id = d->id;
+    ASSERT(target->conn == conn);
+    ASSERT(!env_timer_armed(&target->timer));
+    bool refused = target->fresh_loss && !conn->was_open && conn->last_contact_ns == 0 &&
+                   (conn->end_rc == ERR_REFUSED || conn->end_rc == ERR_RESET);
+    uint64_t lived_ns = conn->was_open ? env_now_ns(s->env) - conn->opened_ns : 0;
+    raft_id id = target->id;
 
-    d->line = NULL;
-    if (conn_closed_without_reply(line)) {
-        d->no_reply_count++;
-        target_dial_later(d, PEER_NO_REPLY_MS * ENV_MS_NS);
+    target->conn = NULL;
+    if (conn_closed_without_reply(conn)) {
+        target->no_reply_count++;
+        target_dial_later(target, PEER_NO_REPLY_MS * ENV_MS_NS);
         return;
     }
-    d->no_reply_count = 0;
-    d->unreachable = !line->was_open;
-    d->fresh_loss = line->was_open && !line->bye_received && line->end_rc != 0;
-    if (!line->explained && !d->identity_error_logged &&
-        (line->end_rc == ERR_IDENTITY || line->end_rc == ERR_VERSION)) {
-        d->identity_error_logged = true;
-        env_warn(s->env, "cluster", "the node at %s is not the member expected there: %s", d->addr,
-                 err_text_of(line->end_rc));
+    target->no_reply_count = 0;
+    target->unreachable = !conn->was_open;
+    target->fresh_loss = conn->was_open && !conn->bye_received && conn->end_rc != 0;
+    if (!conn->explained && !target->identity_error_logged &&
+        (conn->end_rc == ERR_IDENTITY || conn->end_rc == ERR_VERSION)) {
+        target->identity_error_logged = true;
+        env_warn(s->env, "cluster", "the node at %s is not the member expected there: %s",
+                 target->addr, err_text_of(conn->end_rc));
     }
-    if (line->was_open)
-        d->identity_error_logged = false;
+    if (conn->was_open)
+        target->identity_error_logged = false;
     if (lived_ns >= s->config.backoff_max_ms * ENV_MS_NS)
-        d->failures = 0;
+        target->failures = 0;
     /* After repeated resets, the delay must not be longer than the connection was open. */
-    else if (lived_ns >= backoff_most_ns(d))
-        d->failures = 1;
+    else if (lived_ns >= backoff_most_ns(target))
+        target->failures = 1;
     /* Also if it was closed soon after the handshake, to avoid dialling without a pause. */
     else
-        d->failures++;
-    target_dial_later(d, d->fresh_loss && d->failures == 0 ? 0 : backoff_ns(d));
+        target->failures++;
+    target_dial_later(target, target->fresh_loss && target->failures == 0 ? 0 : backoff_ns(target));
     if (refused && !s->stopping)
         s->events->refused(s->ctx, id);
 }
 
 static void target_timer_fired(struct env_timer *t)
 {
-    struct peer_target *d = t->ctx;
-    struct peer_conn_state *line;
+    struct peer_target *target = t->ctx;
+    struct peer_conn_state *conn;
 
-    ASSERT(!d->line);
-    if (peer_conn_dial(d->set, d->addr, d->set->config.dial_timeout_ms, target_conn_closed,
-                       &line)) {
-        d->failures++;
-        target_dial_later(d, backoff_ns(d));
+    ASSERT(!target->conn);
+    if (peer_conn_dial(target->set, target->addr, target->set->config.dial_timeout_ms,
+                       target_conn_closed, &conn)) {
+        target->failures++;
+        target_dial_later(target, backoff_ns(target));
         return;
     }
-    line->target = d;
-    line->expect_id = d->id;
-    line->expect_store_id = d->store_id;
-    d->line = line;
+    conn->target = target;
+    conn->expect_id = target->id;
+    conn->expect_store_id = target->store_id;
+    target->conn = conn;
 }
 
 /* ---- list of members ------------------------------------------------------------------------- */
 
 /* Remove a target. Its connection sends a BYE and closes without it. */
-static void target_release(struct peer_target *d)
+static void target_release(struct peer_target *target)
 {
-    ASSERT(!d->line || d->line->target == d);
-    env_timer_disarm(&d->timer);
-    if (d->line) {
-        d->line->target = NULL;
-        peer_conn_send_bye(d->line);
+    ASSERT(!target->conn || target->conn->target == target);
+    env_timer_disarm(&target->timer);
+    if (target->conn) {
+        target->conn->target = NULL;
+        peer_conn_send_bye(target->conn);
     }
-    mem_free(d->addr);
-    mem_free(d);
+    mem_free(target->addr);
+    mem_free(target);
 }
 
 static struct peer_target *target_new(struct peer_set *s, const struct peer_member *m)
 {
-    struct peer_target *d = mem_zalloc(sizeof(*d));
+    struct peer_target *target = mem_zalloc(sizeof(*target));
 
-    if (!d)
+    if (!target)
         return NULL;
-    d->addr = mem_strdup(m->addr);
-    if (!d->addr) {
-        mem_free(d);
+    target->addr = mem_strdup(m->addr);
+    if (!target->addr) {
+        mem_free(target);
         return NULL;
     }
-    d->set = s;
-    d->id = m->id;
-    d->store_id = m->store_id;
-    env_timer_init(&d->timer, s->env, target_timer_fired, d);
-    return d;
+    target->set = s;
+    target->id = m->id;
+    target->store_id = m->store_id;
+    env_timer_init(&target->timer, s->env, target_timer_fired, target);
+    return target;
 }
 
 /* Returns the list entry with the same id, store and address; NULL: none. */
 static struct peer_target **target_find(struct peer_set *s, const struct peer_member *m)
 {
     for (uint32_t i = 0; i < s->target_count; i++) {
-        struct peer_target *d = s->targets[i];
-        if (d && d->id == m->id && d->store_id == m->store_id && strcmp(d->addr, m->addr) == 0)
+        struct peer_target *target = s->targets[i];
+        if (target && target->id == m->id && target->store_id == m->store_id &&
+            strcmp(target->addr, m->addr) == 0)
             return &s->targets[i];
     }
     return NULL;
@@ -203,9 +204,9 @@ int peer_members_set(struct peer_set *s, const struct peer_member *members, uint
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member)
 {
     for (uint32_t i = 0; i < s->target_count; i++) {
-        const struct peer_conn_state *line = s->targets[i]->line;
+        const struct peer_conn_state *conn = s->targets[i]->conn;
         if (s->targets[i]->id == member)
-            return line && line->state == PEER_OPEN ? line->number : 0;
+            return conn && conn->state == PEER_OPEN ? conn->number : 0;
     }
     return 0;
 }
@@ -219,21 +220,21 @@ void peer_dial_stop(struct peer_set *s)
 
 /* ---- connections to other addresses ---------------------------------------------------------- */
 
-static void non_member_closed(struct peer_conn_state *line)
+static void non_member_closed(struct peer_conn_state *conn)
 {
-    ASSERT(line->dialled);
-    ASSERT(!line->target);
+    ASSERT(conn->dialled);
+    ASSERT(!conn->target);
 }
 
 int peer_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms, peer_conn *out)
 {
-    struct peer_conn_state *line;
+    struct peer_conn_state *conn;
 
     ASSERT(!s->stopping && timeout_ms > 0);
-    int rc = peer_conn_dial(s, addr, timeout_ms, non_member_closed, &line);
+    int rc = peer_conn_dial(s, addr, timeout_ms, non_member_closed, &conn);
     if (rc)
         return rc;
-    line->reported = true; /* lost() is called from here on */
-    *out = line->number;
+    conn->reported = true; /* lost() is called from here on */
+    *out = conn->number;
     return 0;
 }

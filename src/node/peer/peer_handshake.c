@@ -19,18 +19,18 @@ enum {
     RQLITE_JOIN = 8,
 };
 
-int peer_handshake_put(struct peer_conn_state *line)
+int peer_handshake_put(struct peer_conn_state *conn)
 {
-    const struct peer_self *self = &line->set->self;
+    const struct peer_self *self = &conn->set->self;
     char padded[WIRE_TEXT_MAX + 1];
     struct wire_hello h = {
-        .protocol_min = line->set->config.protocol_min,
-        .protocol_max = line->set->config.protocol_max,
+        .protocol_min = conn->set->config.protocol_min,
+        .protocol_max = conn->set->config.protocol_max,
         .cluster_id = self->cluster_id,
         .store_id = self->store_id,
         .id = self->id,
-        .expect_id = line->expect_id,
-        .expect_store_id = line->expect_store_id,
+        .expect_id = conn->expect_id,
+        .expect_store_id = conn->expect_store_id,
         .name = slice_str(self->name),
         .raft_addr = slice_str(self->raft_addr),
         .api_url = slice_str(self->api_url),
@@ -38,8 +38,8 @@ int peer_handshake_put(struct peer_conn_state *line)
         .sqlite = slice_str(self->sqlite),
     };
 
-    ASSERT(!line->was_open);
-    ASSERT(line->challenged == (line->set->config.secrets != NULL));
+    ASSERT(!conn->was_open);
+    ASSERT(conn->challenged == (conn->set->config.secrets != NULL));
     /* The frame begins with the low byte of its length. rqlite must not take that for a service:
      * it would interpret the rest of the frame, and can fail. */
     size_t low = wire_hello_bytes(&h) % 256;
@@ -47,8 +47,8 @@ int peer_handshake_put(struct peer_conn_state *line)
         (void)snprintf(padded, sizeof(padded), "%s  ", self->version);
         h.version = slice_str(padded);
     }
-    (void)wire_hello_put(peer_output_begin(line, WIRE_HELLO, 0), &h);
-    return peer_secret_commit(line);
+    (void)wire_hello_put(peer_output_begin(conn, WIRE_HELLO, 0), &h);
+    return peer_secret_commit(conn);
 }
 
 static bool unlike(uint64_t expected, uint64_t actual)
@@ -68,7 +68,7 @@ static bool foreign_log_is_due(struct peer_set *s)
 }
 
 /* Field 1 of the replies to JOIN and NOTIFY is an error text, which rqlite logs. */
-static void rqlite_reply(struct peer_conn_state *line)
+static void rqlite_reply(struct peer_conn_state *conn)
 {
     static const char text[] = "that node is another implementation with its own protocol between "
                                "nodes: rqlite cannot be in one cluster with it";
@@ -77,10 +77,10 @@ static void rqlite_reply(struct peer_conn_state *line)
 
     _Static_assert(sizeof(text) <= 128, "the length is one byte");
     put_u64(head, 2 + parts[1].len);
-    line->explained = env_stream_write(line->stream, parts, 2, PEER_HELLO_BYTES_MAX) == 0;
+    conn->explained = env_stream_write(conn->stream, parts, 2, PEER_HELLO_BYTES_MAX) == 0;
 }
 
-int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice bytes)
+int peer_handshake_detect_rqlite(struct peer_conn_state *conn, struct slice bytes)
 {
     const uint8_t *b = bytes.data;
 
@@ -94,9 +94,9 @@ int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice byte
     bool joins = b[0] == RQLITE_CLUSTER &&
                  (b[RQLITE_COMMAND_AT] == RQLITE_JOIN || b[RQLITE_COMMAND_AT] == RQLITE_NOTIFY);
     if (joins)
-        rqlite_reply(line);
-    if ((joins || b[0] == RQLITE_RAFT) && foreign_log_is_due(line->set))
-        env_warn(line->set->env, "cluster",
+        rqlite_reply(conn);
+    if ((joins || b[0] == RQLITE_RAFT) && foreign_log_is_due(conn->set))
+        env_warn(conn->set->env, "cluster",
                  "refusing a node of rqlite: it has another protocol between nodes, so the two "
                  "programs cannot be in one cluster; copy its data with .migrate in the shell");
     return ERR_VERSION;
@@ -115,56 +115,56 @@ static void foreign_log(struct peer_set *s, const struct wire_hello *h)
         h->protocol_min, h->protocol_max, s->config.protocol_min, s->config.protocol_max);
 }
 
-int peer_handshake_check(const struct peer_conn_state *line, const struct wire_hello *h,
+int peer_handshake_check(const struct peer_conn_state *conn, const struct wire_hello *h,
                          uint16_t *protocol)
 {
-    const struct peer_self *self = &line->set->self;
-    const struct peer_config *config = &line->set->config;
+    const struct peer_self *self = &conn->set->self;
+    const struct peer_config *config = &conn->set->config;
 
-    ASSERT(line->state == PEER_HANDSHAKE);
+    ASSERT(conn->state == PEER_HANDSHAKE);
     *protocol = wire_protocol_common(config->protocol_min, config->protocol_max, h);
     if (*protocol == 0) {
-        foreign_log(line->set, h);
+        foreign_log(conn->set, h);
         return ERR_VERSION;
     }
     if (h->cluster_id != 0 && unlike(self->cluster_id, h->cluster_id))
         return ERR_IDENTITY;
     if (unlike(h->expect_id, self->id) || unlike(h->expect_store_id, self->store_id))
         return ERR_IDENTITY;
-    if (unlike(line->expect_id, h->id) || unlike(line->expect_store_id, h->store_id))
+    if (unlike(conn->expect_id, h->id) || unlike(conn->expect_store_id, h->store_id))
         return ERR_IDENTITY;
     return 0;
 }
 
-int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wire_hello *h)
+int peer_handshake_refuse(struct peer_conn_state *conn, int rc, const struct wire_hello *h)
 {
-    struct peer_set *s = line->set;
+    struct peer_set *s = conn->set;
     struct err_text why = {""};
     struct wire_answer a = {.cluster_id = s->self.cluster_id, .leader_addr = slice_of(NULL, 0)};
 
-    ASSERT(line->out_ready == 0); /* this node's WIRE_HELLO is not sent */
+    ASSERT(conn->out_ready == 0); /* this node's WIRE_HELLO is not sent */
     a.rc = s->events->refusing(s->ctx, rc, h, &why);
     a.text = slice_str(why.text);
-    (void)wire_answer_put(peer_output_begin(line, WIRE_REFUSED, 0), &a);
-    int failed = peer_secret_commit(line);
-    return failed ? failed : peer_output_flush(line);
+    (void)wire_answer_put(peer_output_begin(conn, WIRE_REFUSED, 0), &a);
+    int failed = peer_secret_commit(conn);
+    return failed ? failed : peer_output_flush(conn);
 }
 
 /* The reply has no proof and no facts about the cluster: anyone can cause it. */
-int peer_handshake_deny(struct peer_conn_state *line)
+int peer_handshake_deny(struct peer_conn_state *conn)
 {
-    struct peer_set *s = line->set;
+    struct peer_set *s = conn->set;
     const char *text = !s->config.secrets ? "only the connecting node has -node-secret-file"
-                       : line->challenged ? "the nodes have different secrets in -node-secret-file"
+                       : conn->challenged ? "the nodes have different secrets in -node-secret-file"
                                           : "the connecting node lacks -node-secret-file";
     const struct wire_answer a = {.rc = ERR_DENIED, .text = slice_str(text)};
 
-    ASSERT(line->state == PEER_HANDSHAKE);
+    ASSERT(conn->state == PEER_HANDSHAKE);
     env_log_limited(s->env, &s->denied_limit, ENV_LOG_WARN, "cluster",
-                    "refusing a connection from %s: %s", env_stream_peer(line->stream), text);
-    (void)wire_answer_put(peer_output_begin(line, WIRE_REFUSED, 0), &a);
-    int failed = peer_output_commit(line);
-    return failed ? failed : peer_output_flush(line);
+                    "refusing a connection from %s: %s", env_stream_peer(conn->stream), text);
+    (void)wire_answer_put(peer_output_begin(conn, WIRE_REFUSED, 0), &a);
+    int failed = peer_output_commit(conn);
+    return failed ? failed : peer_output_flush(conn);
 }
 
 void peer_self_copy(struct peer_self *dst, const struct peer_self *src)

@@ -8,9 +8,9 @@
  *   peer_output.c                     output
  *   peer_conn_table.c                 all connections of a set
  *
- * A *target* is a member to which this node keeps a connection. The variable `line` stands
- * for a connection. The connections of a set are in one array, ordered by their numbers,
- * which are never reused. No result depends on memory addresses. */
+ * A *target* is a member to which this node keeps a connection. The connections of a set are in one
+ * array, ordered by their numbers, which are never reused. No result depends on memory
+ * addresses. */
 #ifndef RQ_PEER_INT_H
 #define RQ_PEER_INT_H
 
@@ -61,7 +61,7 @@ struct peer_conn_state {
     /* The member for which it was dialled; NULL: accepted, or peer_dial. */
     struct peer_target *target;
     /* Called after the connection is closed, before lost(). It updates the creator's state. */
-    void (*on_closed)(struct peer_conn_state *line);
+    void (*on_closed)(struct peer_conn_state *conn);
     struct env_stream *stream;
     struct env_timer timer; /* limits the duration of the current state */
     struct buf in;          /* an incomplete frame */
@@ -82,7 +82,7 @@ struct peer_target {
     bool unreachable;             /* the last dial did not lead to an open connection */
     uint32_t no_reply_count;      /* dials since then that were accepted and closed without data */
     bool identity_error_logged;   /* an identity error was logged since the last open connection */
-    struct peer_conn_state *line; /* NULL: the timer starts the next dial */
+    struct peer_conn_state *conn; /* NULL: the timer starts the next dial */
     struct env_timer timer;       /* next dial */
 };
 
@@ -94,8 +94,8 @@ struct peer_set {
     void *ctx;
     struct env_listener *listener;
     struct env_turn turn;           /* writes the output of all connections */
-    struct peer_conn_state **lines; /* ascending by number */
-    size_t line_count, line_cap;
+    struct peer_conn_state **conns; /* ascending by number */
+    size_t conn_count, conn_cap;
     uint32_t accepted_count;
     uint32_t turned_away; /* closing streams that exceeded the limit */
     peer_conn last_number;
@@ -118,50 +118,50 @@ struct peer_set {
 struct peer_conn_state *peer_conn_table_add(struct peer_set *s);
 /* NULL: closed. */
 struct peer_conn_state *peer_conn_table_find(const struct peer_set *s, peer_conn number);
-void peer_conn_table_remove(struct peer_conn_state *line); /* also frees it */
+void peer_conn_table_remove(struct peer_conn_state *conn); /* also frees it */
 /* Call stopped() if the set is stopping and all connections are closed. The set may be freed
  * afterwards. */
 void peer_conn_table_finish(struct peer_set *s);
 
 /* ---- peer_output.c: output ------------------------------------------------------------------- */
 
-size_t peer_output_pending(const struct peer_conn_state *line);
+size_t peer_output_pending(const struct peer_conn_state *conn);
 /* Returns the buffer. Unfinished frames are removed from it. */
-struct buf *peer_output_begin(struct peer_conn_state *line, enum wire_kind kind, uint32_t stream);
+struct buf *peer_output_begin(struct peer_conn_state *conn, enum wire_kind kind, uint32_t stream);
 /* Frames that were added since peer_output_begin are complete. They are sent at the end of the
  * turn. */
-int peer_output_commit(struct peer_conn_state *line);
-int peer_output_frame(struct peer_conn_state *line, enum wire_kind kind, uint32_t stream,
+int peer_output_commit(struct peer_conn_state *conn);
+int peer_output_frame(struct peer_conn_state *conn, enum wire_kind kind, uint32_t stream,
                       struct slice body);
-int peer_output_flush(struct peer_conn_state *line); /* 0, or the error of the stream */
+int peer_output_flush(struct peer_conn_state *conn); /* 0, or the error of the stream */
 /* Call writable() and drained() if they are due. */
-void peer_output_relieve(struct peer_conn_state *line);
+void peer_output_relieve(struct peer_conn_state *conn);
 
 /* ---- peer_secret.c: the shared secret -------------------------------------------------------- */
 
-int peer_secret_challenge(struct peer_conn_state *line); /* sends it */
-int peer_secret_challenge_take(struct peer_conn_state *line,
+int peer_secret_challenge(struct peer_conn_state *conn); /* sends it */
+int peer_secret_challenge_take(struct peer_conn_state *conn,
                                struct slice body); /* 0, ERR_PROTOCOL */
 /* peer_output_commit for a frame of the handshake. After the challenges it appends the proof. */
-int peer_secret_commit(struct peer_conn_state *line);
+int peer_secret_commit(struct peer_conn_state *conn);
 /* Returns true if there is no secret, or if the body ends with a valid proof, which it removes. */
-bool peer_secret_verify(const struct peer_conn_state *line, struct slice *body);
+bool peer_secret_verify(const struct peer_conn_state *conn, struct slice *body);
 
 /* ---- peer_handshake.c: WIRE_HELLO ------------------------------------------------------------ */
 
-int peer_handshake_put(struct peer_conn_state *line);
+int peer_handshake_put(struct peer_conn_state *conn);
 /* bytes: the start of an accepted connection. Returns 0: the sender is not rqlite; ERR_EOF: more
  * bytes are necessary; ERR_VERSION: it is rqlite. Then the cause is logged, and sent if possible.
  */
-int peer_handshake_detect_rqlite(struct peer_conn_state *line, struct slice bytes);
+int peer_handshake_detect_rqlite(struct peer_conn_state *conn, struct slice bytes);
 /* Returns 0 and the protocol version; ERR_IDENTITY; ERR_VERSION, which is logged. */
-int peer_handshake_check(const struct peer_conn_state *line, const struct wire_hello *h,
+int peer_handshake_check(const struct peer_conn_state *conn, const struct wire_hello *h,
                          uint16_t *protocol);
 /* Send the reason why the other end's WIRE_HELLO is refused. Returns 0, or an error if that is not
  * possible. */
-int peer_handshake_refuse(struct peer_conn_state *line, int rc, const struct wire_hello *h);
+int peer_handshake_refuse(struct peer_conn_state *conn, int rc, const struct wire_hello *h);
 /* The same for an accepted connection whose other end has not proven the same secret. */
-int peer_handshake_deny(struct peer_conn_state *line);
+int peer_handshake_deny(struct peer_conn_state *conn);
 void peer_self_copy(struct peer_self *dst, const struct peer_self *src);
 void peer_self_free(struct peer_self *self);
 
@@ -174,8 +174,8 @@ int peer_conn_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms,
 int peer_conn_accept(struct peer_set *s, struct env_stream *stream,
                      void (*on_closed)(struct peer_conn_state *));
 /* Close immediately; no effect if already closing. */
-void peer_conn_end(struct peer_conn_state *line, int rc);
-void peer_conn_send_bye(struct peer_conn_state *line); /* send BYE, then close */
+void peer_conn_end(struct peer_conn_state *conn, int rc);
+void peer_conn_send_bye(struct peer_conn_state *conn); /* send BYE, then close */
 
 /* ---- peer_dial.c, peer_accept.c -------------------------------------------------------------- */
 

@@ -6,71 +6,71 @@
 #include "peer_int.h"
 #include <rq/util/assert.h>
 
-size_t peer_output_pending(const struct peer_conn_state *line)
+size_t peer_output_pending(const struct peer_conn_state *conn)
 {
-    return line->out_ready + (line->stream ? env_stream_pending(line->stream) : 0);
+    return conn->out_ready + (conn->stream ? env_stream_pending(conn->stream) : 0);
 }
 
-struct buf *peer_output_begin(struct peer_conn_state *line, enum wire_kind kind, uint32_t stream)
+struct buf *peer_output_begin(struct peer_conn_state *conn, enum wire_kind kind, uint32_t stream)
 {
-    ASSERT(line->state != PEER_CLOSING);
-    ASSERT(line->out_ready <= buf_len(&line->out));
-    buf_truncate(&line->out, line->out_ready);
-    (void)wire_frame_begin(&line->out, kind, stream);
-    return &line->out;
+    ASSERT(conn->state != PEER_CLOSING);
+    ASSERT(conn->out_ready <= buf_len(&conn->out));
+    buf_truncate(&conn->out, conn->out_ready);
+    (void)wire_frame_begin(&conn->out, kind, stream);
+    return &conn->out;
 }
 
-int peer_output_commit(struct peer_conn_state *line)
+int peer_output_commit(struct peer_conn_state *conn)
 {
-    int rc = wire_frame_end(&line->out, line->out_ready);
+    int rc = wire_frame_end(&conn->out, conn->out_ready);
 
     if (rc)
         return rc;
-    size_t len = buf_len(&line->out) - line->out_ready;
+    size_t len = buf_len(&conn->out) - conn->out_ready;
     ASSERT(len >= WIRE_FRAME_HEADER);
-    if (len > line->set->largest_frame)
-        line->set->largest_frame = len;
-    line->set->counters.bytes_out += len;
-    line->set->counters.frames_out++;
-    line->out_ready = buf_len(&line->out);
-    env_turn_schedule(&line->set->turn);
+    if (len > conn->set->largest_frame)
+        conn->set->largest_frame = len;
+    conn->set->counters.bytes_out += len;
+    conn->set->counters.frames_out++;
+    conn->out_ready = buf_len(&conn->out);
+    env_turn_schedule(&conn->set->turn);
     return 0;
 }
 
-int peer_output_frame(struct peer_conn_state *line, enum wire_kind kind, uint32_t stream,
+int peer_output_frame(struct peer_conn_state *conn, enum wire_kind kind, uint32_t stream,
                       struct slice body)
 {
-    (void)buf_append_slice(peer_output_begin(line, kind, stream), body);
-    return peer_output_commit(line);
+    (void)buf_append_slice(peer_output_begin(conn, kind, stream), body);
+    return peer_output_commit(conn);
 }
 
-int peer_output_flush(struct peer_conn_state *line)
+int peer_output_flush(struct peer_conn_state *conn)
 {
-    struct slice ready = slice_of(buf_slice(&line->out).data, line->out_ready);
+    struct slice ready = slice_of(buf_slice(&conn->out).data, conn->out_ready);
 
     if (ready.len == 0)
         return 0;
-    ASSERT(line->stream != NULL && line->state != PEER_CONNECTING);
+    ASSERT(conn->stream != NULL && conn->state != PEER_CONNECTING);
     /* The size was checked by peer_send. */
-    int rc = env_stream_write(line->stream, &ready, 1, SIZE_MAX);
-    buf_reset(&line->out, PEER_BUF_KEEP_BYTES);
-    line->out_ready = 0;
+    int rc = env_stream_write(conn->stream, &ready, 1, SIZE_MAX);
+    buf_reset(&conn->out, PEER_BUF_KEEP_BYTES);
+    conn->out_ready = 0;
     return rc;
 }
 
-void peer_output_relieve(struct peer_conn_state *line)
+void peer_output_relieve(struct peer_conn_state *conn)
 {
-    struct peer_set *s = line->set;
+    struct peer_set *s = conn->set;
 
-    ASSERT(line->state != PEER_OPEN || !s->stopping);
-    if (line->state == PEER_OPEN && line->refused &&
-        peer_output_pending(line) < s->config.output_bytes_max / 2) {
-        line->refused = false;
+    ASSERT(conn->state != PEER_OPEN || !s->stopping);
+    if (conn->state == PEER_OPEN && conn->refused &&
+        peer_output_pending(conn) < s->config.output_bytes_max / 2) {
+        conn->refused = false;
         if (s->events->writable)
-            s->events->writable(s->ctx, line->id); /* may close the connection */
+            s->events->writable(s->ctx, conn->id); /* may close the connection */
     }
-    if (line->state == PEER_OPEN && line->want_drained && peer_output_pending(line) == 0) {
-        line->want_drained = false;
-        s->events->drained(s->ctx, line->number);
+    if (conn->state == PEER_OPEN && conn->want_drained && peer_output_pending(conn) == 0) {
+        conn->want_drained = false;
+        s->events->drained(s->ctx, conn->number);
     }
 }

@@ -40,67 +40,67 @@ int peer_secrets_parse(struct slice text, struct peer_secrets *out, struct err_t
     return out->count > 0 ? 0 : err_set(why, ERR_INVALID, "the file contains no secret");
 }
 
-int peer_secret_challenge(struct peer_conn_state *line)
+int peer_secret_challenge(struct peer_conn_state *conn)
 {
-    uint8_t *own = line->challenges[line->dialled];
+    uint8_t *own = conn->challenges[conn->dialled];
 
-    ASSERT(line->dialled != line->challenged); /* the dialling end begins */
+    ASSERT(conn->dialled != conn->challenged); /* the dialling end begins */
     for (size_t at = 0; at < PEER_CHALLENGE_BYTES; at += sizeof(uint64_t))
-        put_u64(own + at, env_random_u64(line->set->env));
-    return peer_output_frame(line, WIRE_CHALLENGE, 0, slice_of(own, PEER_CHALLENGE_BYTES));
+        put_u64(own + at, env_random_u64(conn->set->env));
+    return peer_output_frame(conn, WIRE_CHALLENGE, 0, slice_of(own, PEER_CHALLENGE_BYTES));
 }
 
-int peer_secret_challenge_take(struct peer_conn_state *line, struct slice body)
+int peer_secret_challenge_take(struct peer_conn_state *conn, struct slice body)
 {
-    ASSERT(line->state == PEER_HANDSHAKE);
-    if (line->challenged || body.len != PEER_CHALLENGE_BYTES)
+    ASSERT(conn->state == PEER_HANDSHAKE);
+    if (conn->challenged || body.len != PEER_CHALLENGE_BYTES)
         return ERR_PROTOCOL;
-    memcpy(line->challenges[!line->dialled], body.data, body.len);
-    line->challenged = true;
+    memcpy(conn->challenges[!conn->dialled], body.data, body.len);
+    conn->challenged = true;
     return 0;
 }
 
-static bool proof_make(const struct peer_conn_state *line, const struct peer_secret *secret,
+static bool proof_make(const struct peer_conn_state *conn, const struct peer_secret *secret,
                        bool of_dialling_end, struct slice body, uint8_t out[PROOF_BYTES])
 {
-    uint8_t text[1 + sizeof(line->challenges) + PEER_HELLO_BYTES_MAX] = {of_dialling_end};
-    const size_t head = 1 + sizeof(line->challenges);
+    uint8_t text[1 + sizeof(conn->challenges) + PEER_HELLO_BYTES_MAX] = {of_dialling_end};
+    const size_t head = 1 + sizeof(conn->challenges);
 
-    ASSERT(line->challenged);
+    ASSERT(conn->challenged);
     if (body.len > PEER_HELLO_BYTES_MAX)
         return false;
-    memcpy(text + 1, line->challenges, sizeof(line->challenges));
+    memcpy(text + 1, conn->challenges, sizeof(conn->challenges));
     memcpy(text + head, body.data, body.len);
     return HMAC(EVP_sha256(), secret->bytes, (int)secret->len, text, head + body.len, out, NULL);
 }
 
-int peer_secret_commit(struct peer_conn_state *line)
+int peer_secret_commit(struct peer_conn_state *conn)
 {
-    const size_t body_at = line->out_ready + WIRE_FRAME_HEADER;
-    const struct slice frames = buf_slice(&line->out);
+    const size_t body_at = conn->out_ready + WIRE_FRAME_HEADER;
+    const struct slice frames = buf_slice(&conn->out);
     uint8_t proof[PROOF_BYTES];
 
-    if (line->challenged && !line->out.failed) {
-        if (!proof_make(line, &line->set->config.secrets->at[0], line->dialled,
+    if (conn->challenged && !conn->out.failed) {
+        if (!proof_make(conn, &conn->set->config.secrets->at[0], conn->dialled,
                         slice_of(frames.data + body_at, frames.len - body_at), proof))
             return ERR_NOMEM;
-        (void)buf_append(&line->out, proof, sizeof(proof));
+        (void)buf_append(&conn->out, proof, sizeof(proof));
     }
-    return peer_output_commit(line);
+    return peer_output_commit(conn);
 }
 
-bool peer_secret_verify(const struct peer_conn_state *line, struct slice *body)
+bool peer_secret_verify(const struct peer_conn_state *conn, struct slice *body)
 {
-    const struct peer_secrets *secrets = line->set->config.secrets;
+    const struct peer_secrets *secrets = conn->set->config.secrets;
     uint8_t proof[PROOF_BYTES];
 
     if (!secrets)
         return true;
-    if (!line->challenged || body->len < PROOF_BYTES)
+    if (!conn->challenged || body->len < PROOF_BYTES)
         return false;
     const struct slice proven = slice_of(body->data, body->len - PROOF_BYTES);
     for (uint32_t i = 0; i < secrets->count; i++) {
-        if (proof_make(line, &secrets->at[i], !line->dialled, proven, proof) &&
+        if (proof_make(conn, &secrets->at[i], !conn->dialled, proven, proof) &&
             CRYPTO_memcmp(proof, proven.data + proven.len, PROOF_BYTES) == 0) {
             *body = proven;
             return true;

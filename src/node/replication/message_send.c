@@ -81,66 +81,66 @@ static bool append_current(const struct node *n, const struct raft_msg *m)
            m->span.first + m->span.count - 1 <= n->view.last_index;
 }
 
-static void link_progress(struct node *n, struct member_link *k)
+static void link_progress(struct node *n, struct member_link *link)
 {
-    while (k->count && !k->load.busy) {
-        struct raft_msg *m = &k->queue[k->head];
-        ASSERT(m->to == k->id);
+    while (link->count && !link->load.busy) {
+        struct raft_msg *m = &link->queue[link->head];
+        ASSERT(m->to == link->id);
         if (append_current(n, m) && !send_from_cache(n, m)) {
-            k->load.ctx = k;
-            log_reader_start(&k->load, n, m->span.first, m->span.count, SIZE_MAX);
+            link->load.ctx = link;
+            log_reader_start(&link->load, n, m->span.first, m->span.count, SIZE_MAX);
             return;
         }
-        k->head = (k->head + 1) % NODE_SEND_QUEUE_MAX;
-        k->count--;
+        link->head = (link->head + 1) % NODE_SEND_QUEUE_MAX;
+        link->count--;
     }
 }
 
 static void link_loaded(struct log_reader *l)
 {
     struct node *n = l->node;
-    struct member_link *k = l->ctx;
+    struct member_link *link = l->ctx;
 
-    ASSERT(l == &k->load);
-    if (k->count) {
-        struct raft_msg *m = &k->queue[k->head];
+    ASSERT(l == &link->load);
+    if (link->count) {
+        struct raft_msg *m = &link->queue[link->head];
         bool same = l->rc == 0 && append_current(n, m) && l->first == m->span.first &&
                     l->count == m->span.count;
         for (uint32_t i = 0; same && i < l->count; i++)
             same = l->entries[i]->term == raft_term_at(n->replication.raft, l->first + i);
         if (same)
             send_append(n, m, l->entries);
-        k->head = (k->head + 1) % NODE_SEND_QUEUE_MAX;
-        k->count--;
+        link->head = (link->head + 1) % NODE_SEND_QUEUE_MAX;
+        link->count--;
     }
     log_reader_free(l);
     if (n->phase == NODE_OPEN)
-        link_progress(n, k);
+        link_progress(n, link);
 }
 
 void message_send(struct node *n, const struct raft_msg *m)
 {
-    struct member_link *k = link_find(n, m->to);
+    struct member_link *link = link_find(n, m->to);
 
     /* Messages without entries do not wait for a large transfer. */
     if (m->kind != RAFT_MSG_APPEND_REQ || m->span.count == 0) {
         send_encoded(n, m, NULL);
         return;
     }
-    if (!k || k->count == NODE_SEND_QUEUE_MAX)
+    if (!link || link->count == NODE_SEND_QUEUE_MAX)
         return;
-    k->queue[(k->head + k->count) % NODE_SEND_QUEUE_MAX] = *m;
-    k->count++;
-    link_progress(n, k);
+    link->queue[(link->head + link->count) % NODE_SEND_QUEUE_MAX] = *m;
+    link->count++;
+    link_progress(n, link);
 }
 
 /* ---- one queue per member of the configuration ----------------------------------------------- */
 
-static void link_drop(struct member_link *k)
+static void link_drop(struct member_link *link)
 {
-    ASSERT(!k->load.busy);
-    log_reader_free(&k->load);
-    memset(k, 0, sizeof(*k));
+    ASSERT(!link->load.busy);
+    log_reader_free(&link->load);
+    memset(link, 0, sizeof(*link));
 }
 
 void message_send_set_members(struct node *n)
@@ -166,19 +166,19 @@ void message_send_set_members(struct node *n)
     for (uint32_t i = 0; i < count; i++) {
         if (link_find(n, members[i].id))
             continue;
-        struct member_link *k = NULL;
-        for (uint32_t j = 0; j < n->replication.link_count && !k; j++)
+        struct member_link *link = NULL;
+        for (uint32_t j = 0; j < n->replication.link_count && !link; j++)
             if (!conf_member_by_id(conf, n->replication.links[j].id) &&
                 !n->replication.links[j].load.busy)
-                k = &n->replication.links[j];
-        if (!k && n->replication.link_count < RAFT_NODES_MAX)
-            k = &n->replication.links[n->replication.link_count++];
+                link = &n->replication.links[j];
+        if (!link && n->replication.link_count < RAFT_NODES_MAX)
+            link = &n->replication.links[n->replication.link_count++];
         /* All slots wait for disk reads of removed members: the next change tries again. */
-        if (!k)
+        if (!link)
             continue;
-        link_drop(k);
-        k->id = members[i].id;
-        k->load.done = link_loaded;
+        link_drop(link);
+        link->id = members[i].id;
+        link->load.done = link_loaded;
     }
 }
 

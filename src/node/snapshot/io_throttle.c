@@ -14,54 +14,55 @@ enum {
 /* Limits the pause after a slow chunk, so that the work ends. */
 #define PAUSE_MAX_NS (50 * ENV_MS_NS)
 
-void io_throttle_measured(struct io_throttle *p, uint64_t took_ns)
+void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
 {
-    uint64_t bytes = p->chunk_bytes;
+    uint64_t bytes = throttle->chunk_bytes;
 
-    ASSERT(p->task->queued); /* only the task's lane writes these fields */
+    ASSERT(throttle->task->queued); /* only the task's lane writes these fields */
     if (took_ns > CHUNK_TARGET_NS)
         bytes /= 2;
     else if (took_ns < CHUNK_TARGET_NS / 2)
         bytes *= 2;
-    p->chunk_bytes = bytes < CHUNK_MIN ? CHUNK_MIN : bytes > CHUNK_MAX ? CHUNK_MAX : bytes;
-    p->pause_ns = took_ns < PAUSE_MAX_NS / PAUSE_FACTOR ? took_ns * PAUSE_FACTOR : PAUSE_MAX_NS;
+    throttle->chunk_bytes = bytes < CHUNK_MIN ? CHUNK_MIN : bytes > CHUNK_MAX ? CHUNK_MAX : bytes;
+    throttle->pause_ns =
+        took_ns < PAUSE_MAX_NS / PAUSE_FACTOR ? took_ns * PAUSE_FACTOR : PAUSE_MAX_NS;
 }
 
 static void timer_fired(struct env_timer *timer)
 {
-    struct io_throttle *p = timer->ctx;
-    struct node *n = p->task->node;
+    struct io_throttle *throttle = timer->ctx;
+    struct node *n = throttle->task->node;
 
     if (n->phase == NODE_OPEN)
-        snapshot_tasks_submit(n, p->task, ENV_LANE_READ, p->run, p->done);
+        snapshot_tasks_submit(n, throttle->task, ENV_LANE_READ, throttle->run, throttle->done);
 }
 
-void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct snapshot_task *t),
-                        void (*done)(struct snapshot_task *t))
+void io_throttle_submit(struct io_throttle *throttle, bool hurry,
+                        void (*run)(struct snapshot_task *t), void (*done)(struct snapshot_task *t))
 {
-    uint64_t pause_ns = hurry ? 0 : p->pause_ns;
+    uint64_t pause_ns = hurry ? 0 : throttle->pause_ns;
 
-    ASSERT(!p->task->queued);
-    ASSERT(!env_timer_armed(&p->timer));
-    p->run = run;
-    p->done = done;
-    p->pause_ns = 0; /* after the task was submitted, its lane may write this field */
+    ASSERT(!throttle->task->queued);
+    ASSERT(!env_timer_armed(&throttle->timer));
+    throttle->run = run;
+    throttle->done = done;
+    throttle->pause_ns = 0; /* after the task was submitted, its lane may write this field */
     if (pause_ns == 0)
-        snapshot_tasks_submit(p->task->node, p->task, ENV_LANE_READ, run, done);
+        snapshot_tasks_submit(throttle->task->node, throttle->task, ENV_LANE_READ, run, done);
     else
-        env_timer_arm(&p->timer, pause_ns);
+        env_timer_arm(&throttle->timer, pause_ns);
 }
 
-void io_throttle_stop(struct io_throttle *p)
+void io_throttle_stop(struct io_throttle *throttle)
 {
-    env_timer_disarm(&p->timer);
+    env_timer_disarm(&throttle->timer);
 }
 
-void io_throttle_init(struct io_throttle *p, struct node *n, struct snapshot_task *task)
+void io_throttle_init(struct io_throttle *throttle, struct node *n, struct snapshot_task *task)
 {
     task->node = n;
-    p->task = task;
-    p->chunk_bytes = CHUNK_FIRST;
-    p->pause_ns = 0;
-    env_timer_init(&p->timer, n->env, timer_fired, p);
+    throttle->task = task;
+    throttle->chunk_bytes = CHUNK_FIRST;
+    throttle->pause_ns = 0;
+    env_timer_init(&throttle->timer, n->env, timer_fired, throttle);
 }

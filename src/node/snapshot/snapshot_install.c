@@ -33,60 +33,61 @@ static void install_over(struct node *n)
 
 static void notify_raft(struct node *n)
 {
-    struct snapshot_install *x = &n->snapshot.install;
+    struct snapshot_install *install = &n->snapshot.install;
     struct raft_conf conf;
-    struct raft_in in = {.kind = RAFT_IN_SNAPSHOT,
-                         .u.snapshot = {.index = x->index, .term = x->term, .installed = true}};
+    struct raft_in in = {
+        .kind = RAFT_IN_SNAPSHOT,
+        .u.snapshot = {.index = install->index, .term = install->term, .installed = true}};
 
-    ASSERT(x->step == INSTALL_SWITCH || x->step == INSTALL_RESET_LOG);
+    ASSERT(install->step == INSTALL_SWITCH || install->step == INSTALL_RESET_LOG);
     ASSERT(!n->request.apply.busy);
-    ASSERT(!x->receive);
+    ASSERT(!install->receive);
     uint64_t before = n->applied_index;
-    wire_conf_to_raft(&x->conf, n->id, n->store_id, &conf);
+    wire_conf_to_raft(&install->conf, n->id, n->store_id, &conf);
     in.u.snapshot.conf = &conf;
-    n->applied_index = x->index;
+    n->applied_index = install->index;
     n->request.apply.target =
-        n->request.apply.target > x->index ? n->request.apply.target : x->index;
-    n->request.apply.state = x->state;
-    n->db_settings = x->settings;
-    n->snapshot.stored.index = x->index;
-    n->snapshot.stored.term = x->term;
+        n->request.apply.target > install->index ? n->request.apply.target : install->index;
+    n->request.apply.state = install->state;
+    n->db_settings = install->settings;
+    n->snapshot.stored.index = install->index;
+    n->snapshot.stored.term = install->term;
     n->snapshot.policy.wanted = false;
     n->counters.installs++;
     int rc = raft_driver_step(n, &in);
     if (rc)
         env_halt(n->env, "the snapshot that was received contradicts the log");
-    if (n->on_applied && x->index > before)
-        n->on_applied(n->on_applied_ctx, x->index, x->state.checksum);
-    n->request.apply.captured_index = x->index;
+    if (n->on_applied && install->index > before)
+        n->on_applied(n->on_applied_ctx, install->index, install->state.checksum);
+    n->request.apply.captured_index = install->index;
     n->request.apply.obstacle.text[0] = '\0';
     n->events->captured(n);
     request_write_on_applied(n, NULL, 0);
     read_index_on_applied(n);
     env_log(n->env, "snapshot", "installed the snapshot of index %llu",
-            (unsigned long long)x->index);
+            (unsigned long long)install->index);
     n->events->repaired(n);
     install_over(n);
 }
 
 void snapshot_install_on_log_reset(struct node *n)
 {
-    struct snapshot_install *x = &n->snapshot.install;
+    struct snapshot_install *install = &n->snapshot.install;
 
-    ASSERT(x->step == INSTALL_RESET_LOG);
-    entry_cache_reset(&n->replication.cache, x->index + 1);
+    ASSERT(install->step == INSTALL_RESET_LOG);
+    entry_cache_reset(&n->replication.cache, install->index + 1);
     n->replication.confs.count = 0;
-    conf_list_push(&n->replication.confs, x->conf_index, &x->conf);
+    conf_list_push(&n->replication.confs, install->conf_index, &install->conf);
     notify_raft(n);
 }
 
 /* Raft paper, figure 13: entries after an entry that log and snapshot have in common are kept. */
 static bool log_agrees(const struct node *n)
 {
-    const struct snapshot_install *x = &n->snapshot.install;
+    const struct snapshot_install *install = &n->snapshot.install;
 
-    return x->index >= n->view.snapshot_index && x->index <= n->view.last_index &&
-           raft_term_at(n->replication.raft, x->index) == x->term;
+    return install->index >= n->view.snapshot_index && install->index <= n->view.last_index &&
+           raft_term_at(n->replication.raft, install->index) == install->term;
 }
 
 static void drop_run(struct snapshot_task *t)
@@ -165,32 +166,32 @@ static void readers_close(struct snapshot_task *t)
  * one is dropped, so that reads continue. */
 void snapshot_install_progress(struct node *n)
 {
-    struct snapshot_install *x = &n->snapshot.install;
+    struct snapshot_install *install = &n->snapshot.install;
     bool stalled = snapshot_take_stalled(n);
-    bool late =
-        n->snapshot.repair.exclusive ? x->index < n->applied_index : x->index <= n->applied_index;
+    bool late = n->snapshot.repair.exclusive ? install->index < n->applied_index
+                                             : install->index <= n->applied_index;
     /* The sender follows a leader that this node has not had contact with. It will send again
      * afterwards. A log must not start with a term that is newer than the hard state on disk. */
-    bool early = x->term > n->view.hard.term;
+    bool early = install->term > n->view.hard.term;
 
-    if (x->step != INSTALL_WAIT || n->phase != NODE_OPEN ||
+    if (install->step != INSTALL_WAIT || n->phase != NODE_OPEN ||
         n->snapshot.replace.step != REPLACE_IDLE || n->request.apply.busy ||
         n->request.apply.load.busy || n->request.apply.capture_busy ||
         n->request.writer.state == WRITER_RUNNING || n->request.readers_busy ||
         n->request.backup_count || (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
-    ASSERT(x->receive);
+    ASSERT(install->receive);
     step_set(n, INSTALL_SWITCH);
     PROBE(INSTALL_TOO_LATE, late);
     if (early && !late)
         env_warn(
             n->env, "snapshot",
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
-            (unsigned long long)x->index);
+            (unsigned long long)install->index);
     if (late || early || n->view.role == RAFT_LEADER || stalled)
-        snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, drop_run, dropped);
+        snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, drop_run, dropped);
     else
-        snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, readers_close, readers_closed);
+        snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
 static bool has_checksums_of_log(const struct snapshot_sink *receive, struct slice db_state)
@@ -209,31 +210,31 @@ static bool has_checksums_of_log(const struct snapshot_sink *receive, struct sli
 
 void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
 {
-    struct snapshot_install *x = &n->snapshot.install;
+    struct snapshot_install *install = &n->snapshot.install;
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct slice db_state;
 
-    ASSERT(x->step == INSTALL_IDLE && !x->task.queued);
-    ASSERT(!x->receive);
+    ASSERT(install->step == INSTALL_IDLE && !install->task.queued);
+    ASSERT(!install->receive);
     ASSERT(!n->snapshot.receiver.active);
     step_set(n, INSTALL_WAIT);
-    x->receive = receive;
-    x->index = m->index;
-    x->term = m->term;
+    install->receive = receive;
+    install->index = m->index;
+    install->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
-    if (snapshot_tasks_decode_state(m->state, &x->conf_index, &x->conf, &db_state) ||
-        x->conf.cluster_id != n->cluster_id) {
+    if (snapshot_tasks_decode_state(m->state, &install->conf_index, &install->conf, &db_state) ||
+        install->conf.cluster_id != n->cluster_id) {
         env_warn(n->env, "snapshot", "the state beside a received snapshot is malformed");
-        x->index = 0;
+        install->index = 0;
     } else if (!has_checksums_of_log(receive, db_state)) {
         env_error(
             n->env, "snapshot",
             "refusing the snapshot of index %llu: its pages do not have the checksums of the log",
-            (unsigned long long)x->index);
-        x->index = 0;
+            (unsigned long long)install->index);
+        install->index = 0;
     }
     request_read_cancel_all(n, false);
-    env_timer_arm(&x->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
+    env_timer_arm(&install->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
     snapshot_install_progress(n);
 }
 

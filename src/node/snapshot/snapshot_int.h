@@ -62,13 +62,14 @@ struct io_throttle {
     void (*done)(struct snapshot_task *t);
 };
 
-void io_throttle_init(struct io_throttle *p, struct node *n, struct snapshot_task *task);
+void io_throttle_init(struct io_throttle *throttle, struct node *n, struct snapshot_task *task);
 /* Submits the next chunk to the READ lane; after a pause, unless `hurry`. */
-void io_throttle_submit(struct io_throttle *p, bool hurry, void (*run)(struct snapshot_task *t),
+void io_throttle_submit(struct io_throttle *throttle, bool hurry,
+                        void (*run)(struct snapshot_task *t),
                         void (*done)(struct snapshot_task *t));
 /* For the task, in its lane: how long it took to write chunk_bytes. */
-void io_throttle_measured(struct io_throttle *p, uint64_t took_ns);
-void io_throttle_stop(struct io_throttle *p);
+void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns);
+void io_throttle_stop(struct io_throttle *throttle);
 
 /* ---- access_state.c -------------------------------------------------------------------------- */
 

@@ -3,32 +3,32 @@
 #include "node_int.h"
 
 /* Syncs a chunk that was written, unless applying waits for this snapshot. */
-static int chunk_flush(struct snapshot_take *c, uint64_t started_ns)
+static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
 
-    ASSERT(c->step == SNAPSHOT_WRITE || c->step == SNAPSHOT_COPY);
+    ASSERT(take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY);
     int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.store);
-    io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
+    io_throttle_measured(&take->throttle, env_now_ns(n->env) - started_ns);
     return rc;
 }
 
 static int write_page(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
-    struct snapshot_take *c = ctx;
-    int rc = snapshot_update_page(c->task.node->snapshot.stored.store, (enum snapshot_set)set,
+    struct snapshot_take *take = ctx;
+    int rc = snapshot_update_page(take->task.node->snapshot.stored.store, (enum snapshot_set)set,
                                   number, bytes);
 
-    c->chunk_bytes += db_snapshot_metadata(c->pinned)->page_bytes[set];
-    return rc == 0 && c->chunk_bytes >= c->throttle.chunk_bytes ? DB_MORE : rc;
+    take->chunk_bytes += db_snapshot_metadata(take->pinned)->page_bytes[set];
+    return rc == 0 && take->chunk_bytes >= take->throttle.chunk_bytes ? DB_MORE : rc;
 }
 
 /* A sealed journal cannot be given up. If the page files could not grow, the node would neither
  * receive a snapshot nor start again. */
-static int growth_check(struct snapshot_take *c)
+static int growth_check(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
-    const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
+    struct node *n = take->task.node;
+    const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     const struct snapshot_metadata *now = snapshot_store_now(n->snapshot.stored.store);
     uint64_t bytes = 0, free_bytes = 0;
 
@@ -37,88 +37,88 @@ static int growth_check(struct snapshot_take *c)
             bytes += (uint64_t)(m->page_count[i] - now->set[i].page_count) * m->page_bytes[i];
     /* The end of the journal is not written yet. */
     return bytes && env_disk_free(n->env, n->dir, &free_bytes) == 0 &&
-                   free_bytes < bytes + bytes / 256 + c->chunk_bytes
+                   free_bytes < bytes + bytes / 256 + take->chunk_bytes
                ? ERR_NOSPC
                : 0;
 }
 
 /* Writes one chunk of changed pages to the journal, and seals it after the last one. */
-static int write_chunk(struct snapshot_take *c, const uint32_t known[DB_SET_COUNT])
+static int write_chunk(struct snapshot_take *take, const uint32_t known[DB_SET_COUNT])
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
     uint64_t started_ns = env_now_ns(n->env);
 
-    c->chunk_bytes = 0;
-    int rc = db_snapshot_pages(c->pinned, known, write_page, c);
+    take->chunk_bytes = 0;
+    int rc = db_snapshot_pages(take->pinned, known, write_page, take);
     if (rc == DB_MORE) {
-        rc = chunk_flush(c, started_ns);
+        rc = chunk_flush(take, started_ns);
         return rc ? rc : DB_MORE;
     }
     if (rc == 0)
-        rc = growth_check(c);
+        rc = growth_check(take);
     if (rc == 0)
         rc = snapshot_update_seal(n->snapshot.stored.store);
-    io_throttle_measured(&c->throttle, env_now_ns(n->env) - started_ns);
+    io_throttle_measured(&take->throttle, env_now_ns(n->env) - started_ns);
     return rc;
 }
 
-static int write_journal(struct snapshot_take *c)
+static int write_journal(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
     struct snapshot_store *store = n->snapshot.stored.store;
-    const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
+    const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     const struct snapshot_metadata *now = snapshot_store_now(store);
     uint32_t known[DB_SET_COUNT] = {0};
     struct snapshot_metadata next = {
         .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.stored.state)};
 
-    ASSERT(c->journal < JOURNAL_SEALED);
-    ASSERT(m->index == c->index);
+    ASSERT(take->journal < JOURNAL_SEALED);
+    ASSERT(m->index == take->index);
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
-        known[i] = c->rewrite_all ? 0 : now->set[i].page_count;
+        known[i] = take->rewrite_all ? 0 : now->set[i].page_count;
         next.set[i].page_bytes = m->page_bytes[i];
         next.set[i].page_count = m->page_count[i];
     }
-    int rc = c->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(store, &next);
+    int rc = take->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(store, &next);
     if (rc == 0) {
-        rc = write_chunk(c, known);
+        rc = write_chunk(take, known);
         if (rc && rc != ERR_IO && rc != DB_MORE)
             snapshot_update_drop(store);
     }
-    c->journal = rc == 0 ? JOURNAL_SEALED : rc == DB_MORE ? JOURNAL_OPEN : JOURNAL_NONE;
-    if (c->journal == JOURNAL_NONE)
-        return err_set(&c->task.why, rc, "a snapshot at index %llu failed: %s",
+    take->journal = rc == 0 ? JOURNAL_SEALED : rc == DB_MORE ? JOURNAL_OPEN : JOURNAL_NONE;
+    if (take->journal == JOURNAL_NONE)
+        return err_set(&take->task.why, rc, "a snapshot at index %llu failed: %s",
                        (unsigned long long)m->index, err_text_of(rc));
     return rc;
 }
 
-static int copy_chunk(struct snapshot_take *c)
+static int copy_chunk(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
     uint64_t started_ns = env_now_ns(n->env);
-    uint64_t bytes = n->request.apply.paused ? UINT64_MAX : c->throttle.chunk_bytes;
+    uint64_t bytes = n->request.apply.paused ? UINT64_MAX : take->throttle.chunk_bytes;
     bool complete = false;
 
-    ASSERT(c->journal == JOURNAL_SEALED);
-    ASSERT((c->pinned != NULL) == n->live);
+    ASSERT(take->journal == JOURNAL_SEALED);
+    ASSERT((take->pinned != NULL) == n->live);
     int rc = snapshot_update_write(n->snapshot.stored.store, bytes, &complete);
     if (complete)
-        c->journal = JOURNAL_COPIED;
-    return rc ? rc : chunk_flush(c, started_ns);
+        take->journal = JOURNAL_COPIED;
+    return rc ? rc : chunk_flush(take, started_ns);
 }
 
-static int release(struct snapshot_take *c)
+static int release(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
-    bool sealed = c->journal >= JOURNAL_SEALED;
+    struct node *n = take->task.node;
+    bool sealed = take->journal >= JOURNAL_SEALED;
     int rc = 0;
 
-    ASSERT(c->pinned);
-    db_snapshot_end(c->pinned, sealed);
-    c->pinned = NULL;
-    if (n->request.apply.paused && (sealed || c->result == SNAPSHOT_NOTHING_NEW))
+    ASSERT(take->pinned);
+    db_snapshot_end(take->pinned, sealed);
+    take->pinned = NULL;
+    if (n->request.apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
         rc = db_wal_restart(n->db);
-    db_state(n->db, &c->released_state);
+    db_state(n->db, &take->released_state);
     return rc;
 }
 
@@ -134,41 +134,41 @@ static int finish(struct node *n)
 }
 
 /* The entries of a snapshot are not applied again, so their captured changes must be durable. */
-static int pin(struct snapshot_take *c)
+static int pin(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
     const struct db_capture_sink *sink = n->config.db.capture;
 
-    ASSERT(n->db && !c->pinned);
-    ASSERT(c->journal == JOURNAL_NONE);
-    int rc = db_snapshot_begin(n->db, &c->pinned, &c->task.why);
+    ASSERT(n->db && !take->pinned);
+    ASSERT(take->journal == JOURNAL_NONE);
+    int rc = db_snapshot_begin(n->db, &take->pinned, &take->task.why);
     if (rc || !sink)
         return rc;
     rc = sink->sync(sink->ctx, db_capture_flush(n->db));
     if (rc) {
-        db_snapshot_end(c->pinned, false);
-        c->pinned = NULL;
+        db_snapshot_end(take->pinned, false);
+        take->pinned = NULL;
     }
     return rc;
 }
 
-static int run_step(struct snapshot_take *c)
+static int run_step(struct snapshot_take *take)
 {
-    switch (c->step) {
+    switch (take->step) {
     case SNAPSHOT_CAPTURE:
-        return pin(c);
+        return pin(take);
     case SNAPSHOT_WRITE:
-        return write_journal(c);
+        return write_journal(take);
     case SNAPSHOT_WAIT_READERS:
-        return db_snapshot_wait_readers(c->pinned);
+        return db_snapshot_wait_readers(take->pinned);
     case SNAPSHOT_COPY:
-        return copy_chunk(c);
+        return copy_chunk(take);
     case SNAPSHOT_CHECKPOINT:
-        return db_snapshot_copy(c->pinned);
+        return db_snapshot_copy(take->pinned);
     case SNAPSHOT_RELEASE:
-        return release(c);
+        return release(take);
     case SNAPSHOT_FINISH:
-        return finish(c->task.node);
+        return finish(take->task.node);
     case SNAPSHOT_IDLE:
         break;
     }

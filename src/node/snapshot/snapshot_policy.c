@@ -118,13 +118,13 @@ static bool due_by_space(const struct node *n)
 /* Returns true if writes would wait too long for a snapshot, or in vain. */
 static bool is_hindered(const struct node *n, uint64_t now_ns)
 {
-    const struct snapshot_take *c = &n->snapshot.take;
+    const struct snapshot_take *take = &n->snapshot.take;
 
-    if (c->step == SNAPSHOT_IDLE)
-        return c->result == SNAPSHOT_FAILED && n->snapshot.policy.running_ns &&
+    if (take->step == SNAPSHOT_IDLE)
+        return take->result == SNAPSHOT_FAILED && n->snapshot.policy.running_ns &&
                now_ns - n->snapshot.policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
-    return snapshot_take_stalled(n) || (c->step == SNAPSHOT_WAIT_READERS && c->blocked_ns &&
-                                        now_ns - c->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
+    return snapshot_take_stalled(n) || (take->step == SNAPSHOT_WAIT_READERS && take->blocked_ns &&
+                                        now_ns - take->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
 }
 
 void snapshot_policy_reclaim(struct node *n)

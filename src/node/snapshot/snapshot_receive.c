@@ -47,16 +47,16 @@ static void receiver_drop(struct node *n)
 
 static void receiver_end(struct node *n, const char *why)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    ASSERT(f->active && !f->over);
+    ASSERT(receiver->active && !receiver->over);
     env_warn(n->env, "snapshot", "receiving a snapshot failed: %s", why);
     n->counters.snapshot_receive.failed++;
-    env_timer_disarm(&f->timer);
+    env_timer_disarm(&receiver->timer);
     disconnect(n);
-    f->over = true;
-    io_throttle_stop(&f->throttle);
-    if (!f->task.queued) /* otherwise done() of the task does it */
+    receiver->over = true;
+    io_throttle_stop(&receiver->throttle);
+    if (!receiver->task.queued) /* otherwise done() of the task does it */
         receiver_drop(n);
 }
 
@@ -64,82 +64,84 @@ static void receiver_end(struct node *n, const char *why)
 
 static void request_send(struct node *n)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    ASSERT(f->connected);
-    ASSERT(!f->over);
-    struct buf *out = peer_frame_begin(n->peers, f->conn, WIRE_SNAPSHOT_REQ, f->stream);
-    struct wire_snapshot_req q = {.transfer = f->transfer,
-                                  .index = f->index,
-                                  .next = f->next,
+    ASSERT(receiver->connected);
+    ASSERT(!receiver->over);
+    struct buf *out =
+        peer_frame_begin(n->peers, receiver->conn, WIRE_SNAPSHOT_REQ, receiver->stream);
+    struct wire_snapshot_req q = {.transfer = receiver->transfer,
+                                  .index = receiver->index,
+                                  .next = receiver->next,
                                   .window = NODE_SNAPSHOT_WINDOW,
                                   .zstd = true};
     if (!out)
         return; /* the lost connection, or the timer, is handled elsewhere */
     (void)wire_snapshot_req_put(out, &q);
-    (void)peer_frame_send(n->peers, f->conn);
+    (void)peer_frame_send(n->peers, receiver->conn);
 }
 
 static void chunk_run(struct snapshot_task *t)
 {
-    struct snapshot_receiver *f = receiver_of(t);
-    struct snapshot_chunk *c = &f->ring[f->next % NODE_SNAPSHOT_WINDOW];
+    struct snapshot_receiver *receiver = receiver_of(t);
+    struct snapshot_chunk *c = &receiver->ring[receiver->next % NODE_SNAPSHOT_WINDOW];
     struct slice chunk = buf_slice(&c->bytes);
     uint64_t began_ns = env_now_ns(t->node->env);
 
-    ASSERT(!f->complete);
-    if (!f->receive)
-        t->rc = snapshot_sink_begin(t->node->snapshot.stored.store, &f->receive);
+    ASSERT(!receiver->complete);
+    if (!receiver->receive)
+        t->rc = snapshot_sink_begin(t->node->snapshot.stored.store, &receiver->receive);
     if (t->rc == 0 && c->packed) {
-        t->rc = snapshot_unpack(chunk, &f->raw);
-        chunk = buf_slice(&f->raw);
+        t->rc = snapshot_unpack(chunk, &receiver->raw);
+        chunk = buf_slice(&receiver->raw);
     }
     if (t->rc == 0)
-        t->rc = snapshot_sink_chunk(f->receive, chunk, &f->complete, &t->why);
-    f->chunk_bytes += chunk.len;
-    if (t->rc == 0 && f->chunk_bytes >= f->throttle.chunk_bytes) {
-        f->chunk_bytes = 0;
-        t->rc = snapshot_sink_flush(f->receive);
-        io_throttle_measured(&f->throttle, env_now_ns(t->node->env) - began_ns);
+        t->rc = snapshot_sink_chunk(receiver->receive, chunk, &receiver->complete, &t->why);
+    receiver->chunk_bytes += chunk.len;
+    if (t->rc == 0 && receiver->chunk_bytes >= receiver->throttle.chunk_bytes) {
+        receiver->chunk_bytes = 0;
+        t->rc = snapshot_sink_flush(receiver->receive);
+        io_throttle_measured(&receiver->throttle, env_now_ns(t->node->env) - began_ns);
     }
-    if (t->rc == 0 && f->complete)
-        t->rc = snapshot_sink_finalize(f->receive);
+    if (t->rc == 0 && receiver->complete)
+        t->rc = snapshot_sink_finalize(receiver->receive);
 }
 
 static void chunk_done(struct snapshot_task *t);
 
 static void chunk_take(struct node *n)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    ASSERT(f->arrived - f->next <= NODE_SNAPSHOT_WINDOW);
-    if (!f->task.queued && !env_timer_armed(&f->throttle.timer) && f->next < f->arrived)
-        io_throttle_submit(&f->throttle, false, chunk_run, chunk_done);
+    ASSERT(receiver->arrived - receiver->next <= NODE_SNAPSHOT_WINDOW);
+    if (!receiver->task.queued && !env_timer_armed(&receiver->throttle.timer) &&
+        receiver->next < receiver->arrived)
+        io_throttle_submit(&receiver->throttle, false, chunk_run, chunk_done);
 }
 
 static void receiver_complete(struct node *n)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
-    struct snapshot_sink *receive = f->receive;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_sink *receive = receiver->receive;
 
-    ASSERT(f->complete && receive);
-    ASSERT(!env_timer_armed(&f->throttle.timer));
-    env_timer_disarm(&f->timer);
+    ASSERT(receiver->complete && receive);
+    ASSERT(!env_timer_armed(&receiver->throttle.timer));
+    env_timer_disarm(&receiver->timer);
     disconnect(n);
-    f->receive = NULL;
-    f->active = false;
+    receiver->receive = NULL;
+    receiver->active = false;
     snapshot_install_start(n, receive);
 }
 
 static void chunk_done(struct snapshot_task *t)
 {
-    struct snapshot_receiver *f = receiver_of(t);
+    struct snapshot_receiver *receiver = receiver_of(t);
     struct node *n = t->node;
 
-    ASSERT(f->active);
+    ASSERT(receiver->active);
     if (n->phase != NODE_OPEN)
         return;
-    if (f->over) {
+    if (receiver->over) {
         receiver_drop(n);
         return;
     }
@@ -147,13 +149,13 @@ static void chunk_done(struct snapshot_task *t)
         receiver_end(n, t->why.text[0] ? t->why.text : err_text_of(t->rc));
         return;
     }
-    PROBE(CHUNK_STORED, !f->complete);
-    ASSERT(f->next < f->arrived);
-    f->next++;
-    f->contact_ns = env_now_ns(n->env);
-    if (f->connected)
+    PROBE(CHUNK_STORED, !receiver->complete);
+    ASSERT(receiver->next < receiver->arrived);
+    receiver->next++;
+    receiver->contact_ns = env_now_ns(n->env);
+    if (receiver->connected)
         request_send(n);
-    if (f->complete)
+    if (receiver->complete)
         receiver_complete(n);
     else
         chunk_take(n);
@@ -161,12 +163,13 @@ static void chunk_done(struct snapshot_task *t)
 
 void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_frame *frame)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
     struct wire_snapshot_res res;
 
-    if (!f->active || f->over || c != f->conn || frame->stream != f->stream)
+    if (!receiver->active || receiver->over || c != receiver->conn ||
+        frame->stream != receiver->stream)
         return;
-    f->contact_ns = env_now_ns(n->env);
+    receiver->contact_ns = env_now_ns(n->env);
     int rc = wire_snapshot_res_get(frame->body, &res);
     if (rc == 0 && res.rc) {
         char text[WIRE_TEXT_MAX + 1];
@@ -174,13 +177,14 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
         receiver_end(n, text);
         return;
     }
-    if (rc || res.seq != f->arrived || f->arrived - f->next >= NODE_SNAPSHOT_WINDOW ||
-        (f->transfer && res.transfer != f->transfer)) {
+    if (rc || res.seq != receiver->arrived ||
+        receiver->arrived - receiver->next >= NODE_SNAPSHOT_WINDOW ||
+        (receiver->transfer && res.transfer != receiver->transfer)) {
         receiver_end(n, "the reply does not match the request");
         return;
     }
-    struct snapshot_chunk *chunk = &f->ring[f->arrived % NODE_SNAPSHOT_WINDOW];
-    f->transfer = res.transfer;
+    struct snapshot_chunk *chunk = &receiver->ring[receiver->arrived % NODE_SNAPSHOT_WINDOW];
+    receiver->transfer = res.transfer;
     chunk->packed = res.packed;
     buf_reset(&chunk->bytes, NODE_CHUNK_MAX);
     if (buf_append_slice(&chunk->bytes, res.chunk)) {
@@ -189,7 +193,7 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
     }
     n->counters.snapshot_receive.chunks++;
     n->counters.snapshot_receive.bytes += res.chunk.len;
-    f->arrived++;
+    receiver->arrived++;
     chunk_take(n);
 }
 
@@ -210,65 +214,65 @@ static const char *addr_of(struct node *n, raft_id id)
 
 static void receiver_dial(struct node *n)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
-    const char *addr = addr_of(n, f->from);
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    const char *addr = addr_of(n, receiver->from);
 
-    ASSERT(f->active && f->conn == 0);
-    f->connected = false;
-    f->stream = peer_next_stream(n->peers);
-    if (!addr || peer_dial(n->peers, addr, node_member_dial_ms(n), &f->conn))
-        f->conn = 0;
+    ASSERT(receiver->active && receiver->conn == 0);
+    receiver->connected = false;
+    receiver->stream = peer_next_stream(n->peers);
+    if (!addr || peer_dial(n->peers, addr, node_member_dial_ms(n), &receiver->conn))
+        receiver->conn = 0;
 }
 
 void snapshot_receive_on_connect(struct node *n, peer_conn c)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    if (!f->active || f->over || c != f->conn)
+    if (!receiver->active || receiver->over || c != receiver->conn)
         return;
-    ASSERT(!f->connected);
-    f->connected = true;
-    if (peer_conns_find(n, c)->id != f->from) {
+    ASSERT(!receiver->connected);
+    receiver->connected = true;
+    if (peer_conns_find(n, c)->id != receiver->from) {
         receiver_end(n, "another node answers at the sender's address");
         return;
     }
-    if (f->transfer) {
-        env_log(n->env, "snapshot", "resuming the snapshot transfer at chunk %u", f->next);
+    if (receiver->transfer) {
+        env_log(n->env, "snapshot", "resuming the snapshot transfer at chunk %u", receiver->next);
         PROBE(TRANSFER_RESUMED, true);
         n->counters.snapshot_receive.resumed++;
     }
-    if (!f->task.queued) /* otherwise the request is sent when the chunk is stored */
+    if (!receiver->task.queued) /* otherwise the request is sent when the chunk is stored */
         request_send(n);
 }
 
 /* Stored chunks are kept. Chunks that were received but not stored are sent again. */
 void snapshot_receive_on_disconnect(struct node *n, peer_conn c)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    if (n->phase != NODE_OPEN || !f->active || f->over || f->conn != c)
+    if (n->phase != NODE_OPEN || !receiver->active || receiver->over || receiver->conn != c)
         return;
-    f->conn = 0;
-    f->connected = false;
-    io_throttle_stop(&f->throttle);
-    f->arrived = f->next + (f->task.queued ? 1 : 0);
+    receiver->conn = 0;
+    receiver->connected = false;
+    io_throttle_stop(&receiver->throttle);
+    receiver->arrived = receiver->next + (receiver->task.queued ? 1 : 0);
 }
 
 static void polled(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
-    struct snapshot_receiver *f = &n->snapshot.receiver;
-    uint64_t silent_ns = env_now_ns(n->env) - f->contact_ns;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    uint64_t silent_ns = env_now_ns(n->env) - receiver->contact_ns;
 
-    ASSERT(f->active && !f->over);
-    if (f->task.queued)
+    ASSERT(receiver->active && !receiver->over);
+    if (receiver->task.queued)
         silent_ns = 0; /* the delay is caused by this node */
     if (silent_ns > TIMEOUT_MS * ENV_MS_NS) {
         receiver_end(n, "no answer came in time");
         return;
     }
     env_timer_arm(timer, POLL_MS * ENV_MS_NS);
-    if (f->conn == 0)
+    if (receiver->conn == 0)
         receiver_dial(n);
 }
 
@@ -276,28 +280,28 @@ static void polled(struct env_timer *timer)
 
 void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
     PROBE(OFFER_DURING_INSTALL, n->snapshot.install.step != INSTALL_IDLE);
-    if (f->active && f->conn == 0 && f->from != from && !f->over)
+    if (receiver->active && receiver->conn == 0 && receiver->from != from && !receiver->over)
         receiver_end(n, "another node is to send one");
     /* Beside a stalled snapshot, the received one could not be installed. */
-    if (f->active || n->snapshot.install.step != INSTALL_IDLE || n->phase != NODE_OPEN ||
+    if (receiver->active || n->snapshot.install.step != INSTALL_IDLE || n->phase != NODE_OPEN ||
         snapshot_take_stalled(n))
         return;
     env_log(n->env, "snapshot", "requesting a snapshot of index %llu or later",
             (unsigned long long)index);
     ASSERT(from != n->id);
-    ASSERT(!f->task.queued);
-    ASSERT(!f->receive);
-    f->active = true;
-    f->complete = f->over = false;
-    f->from = from;
-    f->index = index;
-    f->transfer = 0;
-    f->next = f->arrived = 0;
-    f->contact_ns = env_now_ns(n->env);
-    env_timer_arm(&f->timer, POLL_MS * ENV_MS_NS);
+    ASSERT(!receiver->task.queued);
+    ASSERT(!receiver->receive);
+    receiver->active = true;
+    receiver->complete = receiver->over = false;
+    receiver->from = from;
+    receiver->index = index;
+    receiver->transfer = 0;
+    receiver->next = receiver->arrived = 0;
+    receiver->contact_ns = env_now_ns(n->env);
+    env_timer_arm(&receiver->timer, POLL_MS * ENV_MS_NS);
     receiver_dial(n);
 }
 
@@ -312,13 +316,13 @@ void snapshot_receive_request(struct node *n, raft_id from, uint64_t index)
 
 void snapshot_receive_init(struct node *n)
 {
-    struct snapshot_receiver *f = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    io_throttle_init(&f->throttle, n, &f->task);
+    io_throttle_init(&receiver->throttle, n, &receiver->task);
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
-        buf_init(&f->ring[i].bytes, NODE_CHUNK_MAX);
-    buf_init(&f->raw, NODE_CHUNK_MAX);
-    env_timer_init(&f->timer, n->env, polled, n);
+        buf_init(&receiver->ring[i].bytes, NODE_CHUNK_MAX);
+    buf_init(&receiver->raw, NODE_CHUNK_MAX);
+    env_timer_init(&receiver->timer, n->env, polled, n);
 }
 
 /* Stops the timers. */

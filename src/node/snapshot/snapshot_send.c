@@ -40,25 +40,25 @@ static struct snapshot_sender *sender_of(struct snapshot_task *t)
     return LIST_ENTRY(t, struct snapshot_sender, task);
 }
 
-static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *l, uint32_t number)
+static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *sender, uint32_t number)
 {
-    return &l->ring[number % NODE_SNAPSHOT_WINDOW];
+    return &sender->ring[number % NODE_SNAPSHOT_WINDOW];
 }
 
 /* ---- end of a transfer ----------------------------------------------------------------------- */
 
-static void sender_free(struct snapshot_sender *l)
+static void sender_free(struct snapshot_sender *sender)
 {
-    ASSERT(!l->send);
-    ASSERT(l->task.node->snapshot.sender_count > 0);
-    env_timer_disarm(&l->timeout);
-    env_timer_disarm(&l->pause);
-    list_remove(&l->link);
-    l->task.node->snapshot.sender_count--;
+    ASSERT(!sender->send);
+    ASSERT(sender->task.node->snapshot.sender_count > 0);
+    env_timer_disarm(&sender->timeout);
+    env_timer_disarm(&sender->pause);
+    list_remove(&sender->link);
+    sender->task.node->snapshot.sender_count--;
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
-        buf_fini(&l->ring[i].bytes);
-    buf_fini(&l->raw);
-    mem_free(l);
+        buf_fini(&sender->ring[i].bytes);
+    buf_fini(&sender->raw);
+    mem_free(sender);
 }
 
 static void sender_end_run(struct snapshot_task *t)
@@ -73,14 +73,14 @@ static void sender_end_done(struct snapshot_task *t)
     sender_free(sender_of(t));
 }
 
-static void sender_end(struct snapshot_sender *l)
+static void sender_end(struct snapshot_sender *sender)
 {
-    l->over = true;
-    l->conn = 0;
-    env_timer_disarm(&l->timeout);
-    env_timer_disarm(&l->pause);
-    if (!l->task.queued) /* otherwise done() of the task calls this function again */
-        snapshot_tasks_submit(l->task.node, &l->task, ENV_LANE_READ, sender_end_run,
+    sender->over = true;
+    sender->conn = 0;
+    env_timer_disarm(&sender->timeout);
+    env_timer_disarm(&sender->pause);
+    if (!sender->task.queued) /* otherwise done() of the task calls this function again */
+        snapshot_tasks_submit(sender->task.node, &sender->task, ENV_LANE_READ, sender_end_run,
                               sender_end_done);
 }
 
@@ -101,76 +101,76 @@ static void refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const c
     res_send(n, c, stream, &res);
 }
 
-static void sender_fail(struct snapshot_sender *l, int rc, const char *text)
+static void sender_fail(struct snapshot_sender *sender, int rc, const char *text)
 {
-    ASSERT(!l->over);
-    env_warn(l->task.node->env, "snapshot", "sending a snapshot failed: %s", text);
+    ASSERT(!sender->over);
+    env_warn(sender->task.node->env, "snapshot", "sending a snapshot failed: %s", text);
     if (rc == ERR_CORRUPT)
-        repair_on_damage(l->task.node, text);
-    l->task.node->counters.snapshot_send.failed++;
-    if (l->conn)
-        refuse(l->task.node, l->conn, l->stream, rc, text);
-    sender_end(l);
+        repair_on_damage(sender->task.node, text);
+    sender->task.node->counters.snapshot_send.failed++;
+    if (sender->conn)
+        refuse(sender->task.node, sender->conn, sender->stream, rc, text);
+    sender_end(sender);
 }
 
 static void timed_out(struct env_timer *timer)
 {
-    struct snapshot_sender *l = timer->ctx;
+    struct snapshot_sender *sender = timer->ctx;
 
-    if (l->conn && l->sent == l->acked) /* the delay is caused by this node */
+    if (sender->conn && sender->sent == sender->acked) /* the delay is caused by this node */
         env_timer_arm(timer, ACK_TIMEOUT_MS * ENV_MS_NS);
     else
-        sender_fail(l, ERR_TIMEOUT, "the receiver acknowledged no chunk for 20 seconds");
+        sender_fail(sender, ERR_TIMEOUT, "the receiver acknowledged no chunk for 20 seconds");
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-static void sender_progress(struct snapshot_sender *l);
+static void sender_progress(struct snapshot_sender *sender);
 
 static void make_run(struct snapshot_task *t)
 {
-    struct snapshot_sender *l = sender_of(t);
+    struct snapshot_sender *sender = sender_of(t);
 
-    ASSERT(!l->last);
-    if (!l->send)
-        t->rc = snapshot_source_begin(t->node->snapshot.stored.store, &l->send);
-    buf_reset(&l->raw, NODE_CHUNK_MAX);
+    ASSERT(!sender->last);
+    if (!sender->send)
+        t->rc = snapshot_source_begin(t->node->snapshot.stored.store, &sender->send);
+    buf_reset(&sender->raw, NODE_CHUNK_MAX);
     if (t->rc == 0)
-        t->rc = snapshot_source_next(l->send, t->node->config.snapshot_chunk_bytes, &l->raw,
-                                     &l->last, &t->why);
-    l->nothing = buf_len(&l->raw) == 0;
-    l->repeats = t->rc == 0 && snapshot_source_repeats(l->send);
-    if (t->rc || l->nothing)
+        t->rc = snapshot_source_next(sender->send, t->node->config.snapshot_chunk_bytes,
+                                     &sender->raw, &sender->last, &t->why);
+    sender->nothing = buf_len(&sender->raw) == 0;
+    sender->repeats = t->rc == 0 && snapshot_source_repeats(sender->send);
+    if (t->rc || sender->nothing)
         return;
-    struct snapshot_sent_chunk *c = chunk_of(l, l->made);
+    struct snapshot_sent_chunk *c = chunk_of(sender, sender->made);
     ASSERT(buf_len(&c->bytes) == 0);
-    c->packed = l->zstd && snapshot_pack(buf_slice(&l->raw), &c->bytes) == 0;
+    c->packed = sender->zstd && snapshot_pack(buf_slice(&sender->raw), &c->bytes) == 0;
     if (!c->packed) {
         struct buf swap = c->bytes;
-        c->bytes = l->raw;
-        l->raw = swap;
+        c->bytes = sender->raw;
+        sender->raw = swap;
     }
 }
 
 static void made(struct snapshot_task *t)
 {
-    struct snapshot_sender *l = sender_of(t);
+    struct snapshot_sender *sender = sender_of(t);
     struct node *n = t->node;
 
     if (n->phase != NODE_OPEN)
         return;
-    if (l->over) {
-        sender_end(l);
+    if (sender->over) {
+        sender_end(sender);
     } else if (t->rc) {
-        sender_fail(l, t->rc, t->why.text[0] ? t->why.text : err_text_of(t->rc));
-    } else if (l->nothing) { /* the stored snapshot is being updated */
-        env_timer_arm(&l->pause, PAUSE_MS * ENV_MS_NS);
+        sender_fail(sender, t->rc, t->why.text[0] ? t->why.text : err_text_of(t->rc));
+    } else if (sender->nothing) { /* the stored snapshot is being updated */
+        env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
-        if (l->repeats)
-            n->snapshot.policy.late_receiver = l->to;
-        ASSERT(l->made - l->acked < l->window);
-        l->made++;
-        sender_progress(l);
+        if (sender->repeats)
+            n->snapshot.policy.late_receiver = sender->to;
+        ASSERT(sender->made - sender->acked < sender->window);
+        sender->made++;
+        sender_progress(sender);
     }
 }
 
@@ -181,64 +181,65 @@ static void pause_ended(struct env_timer *timer)
 
 /* Sends the next chunk if the connection is idle, and creates another one if the window has
  * space. */
-static void sender_progress(struct snapshot_sender *l)
+static void sender_progress(struct snapshot_sender *sender)
 {
-    struct node *n = l->task.node;
+    struct node *n = sender->task.node;
 
-    ASSERT(!l->over);
-    ASSERT(l->acked <= l->sent);
-    ASSERT(l->sent <= l->made);
-    ASSERT(l->window <= NODE_SNAPSHOT_WINDOW);
-    if (l->conn && l->sent < l->made && peer_pending(n->peers, l->conn) == 0) {
-        const struct snapshot_sent_chunk *c = chunk_of(l, l->sent);
-        struct wire_snapshot_res res = {.transfer = l->transfer,
-                                        .seq = l->sent,
+    ASSERT(!sender->over);
+    ASSERT(sender->acked <= sender->sent);
+    ASSERT(sender->sent <= sender->made);
+    ASSERT(sender->window <= NODE_SNAPSHOT_WINDOW);
+    if (sender->conn && sender->sent < sender->made && peer_pending(n->peers, sender->conn) == 0) {
+        const struct snapshot_sent_chunk *c = chunk_of(sender, sender->sent);
+        struct wire_snapshot_res res = {.transfer = sender->transfer,
+                                        .seq = sender->sent,
                                         .packed = c->packed,
                                         .chunk = buf_slice(&c->bytes)};
-        res_send(n, l->conn, l->stream, &res);
+        res_send(n, sender->conn, sender->stream, &res);
         n->counters.snapshot_send.chunks++;
         n->counters.snapshot_send.bytes += res.chunk.len;
-        l->sent++;
+        sender->sent++;
     }
-    if (l->conn && l->sent < l->made)
-        peer_drained_want(n->peers, l->conn);
-    if (l->task.queued || l->last || l->made - l->acked >= l->window || env_timer_armed(&l->pause))
+    if (sender->conn && sender->sent < sender->made)
+        peer_drained_want(n->peers, sender->conn);
+    if (sender->task.queued || sender->last || sender->made - sender->acked >= sender->window ||
+        env_timer_armed(&sender->pause))
         return;
-    buf_reset(&chunk_of(l, l->made)->bytes, NODE_CHUNK_MAX);
-    chunk_of(l, l->made)->packed = false;
-    snapshot_tasks_submit(n, &l->task, ENV_LANE_READ, make_run, made);
+    buf_reset(&chunk_of(sender, sender->made)->bytes, NODE_CHUNK_MAX);
+    chunk_of(sender, sender->made)->packed = false;
+    snapshot_tasks_submit(n, &sender->task, ENV_LANE_READ, make_run, made);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
 static struct snapshot_sender *sender_new(struct node *n, raft_id to)
 {
-    struct snapshot_sender *l =
-        n->snapshot.sender_count < SENDERS_MAX ? mem_zalloc(sizeof(*l)) : NULL;
+    struct snapshot_sender *sender =
+        n->snapshot.sender_count < SENDERS_MAX ? mem_zalloc(sizeof(*sender)) : NULL;
 
-    if (!l)
+    if (!sender)
         return NULL;
-    l->task.node = n;
-    l->to = to;
+    sender->task.node = n;
+    sender->to = to;
     do
-        l->transfer = env_random_u64(n->env);
-    while (l->transfer == 0);
+        sender->transfer = env_random_u64(n->env);
+    while (sender->transfer == 0);
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
-        buf_init(&l->ring[i].bytes, NODE_CHUNK_MAX);
-    buf_init(&l->raw, NODE_CHUNK_MAX);
-    env_timer_init(&l->timeout, n->env, timed_out, l);
-    env_timer_init(&l->pause, n->env, pause_ended, l);
-    list_push_back(&n->snapshot.senders, &l->link);
+        buf_init(&sender->ring[i].bytes, NODE_CHUNK_MAX);
+    buf_init(&sender->raw, NODE_CHUNK_MAX);
+    env_timer_init(&sender->timeout, n->env, timed_out, sender);
+    env_timer_init(&sender->pause, n->env, pause_ended, sender);
+    list_push_back(&n->snapshot.senders, &sender->link);
     n->snapshot.sender_count++;
-    return l;
+    return sender;
 }
 
 static struct snapshot_sender *sender_find(struct node *n, raft_id to, uint64_t transfer)
 {
     for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next) {
-        struct snapshot_sender *l = LIST_ENTRY(at, struct snapshot_sender, link);
-        if (!l->over && l->to == to && (transfer == 0 || l->transfer == transfer))
-            return l;
+        struct snapshot_sender *sender = LIST_ENTRY(at, struct snapshot_sender, link);
+        if (!sender->over && sender->to == to && (transfer == 0 || sender->transfer == transfer))
+            return sender;
     }
     return NULL;
 }
@@ -252,7 +253,7 @@ bool snapshot_send_is_active(struct node *n, raft_id to)
 static struct snapshot_sender *sender_begin(struct node *n, const struct peer_conns_entry *from,
                                             uint32_t stream, const struct wire_snapshot_req *q)
 {
-    struct snapshot_sender *l;
+    struct snapshot_sender *sender;
 
     /* … or it contains the configuration of a former cluster. */
     if (n->snapshot.stored.index < q->index || n->snapshot.policy.wanted) {
@@ -261,19 +262,19 @@ static struct snapshot_sender *sender_begin(struct node *n, const struct peer_co
                "the stored snapshot is older than what is asked for");
         return NULL;
     }
-    if ((l = sender_find(n, from->id, 0))) /* the receiver starts again */
-        sender_end(l);
-    l = sender_new(n, from->id);
-    if (!l) {
+    if ((sender = sender_find(n, from->id, 0))) /* the receiver starts again */
+        sender_end(sender);
+    sender = sender_new(n, from->id);
+    if (!sender) {
         refuse(n, from->conn, stream, ERR_FULL, "too many snapshots are being sent");
         return NULL;
     }
     if (n->snapshot.policy.last_receiver == from->id) /* the last one may not have been enough */
         n->snapshot.policy.late_receiver = from->id;
     n->snapshot.policy.last_receiver = from->id;
-    l->zstd = q->zstd && n->config.compress_snapshots;
-    l->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
-    return l;
+    sender->zstd = q->zstd && n->config.compress_snapshots;
+    sender->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
+    return sender;
 }
 
 void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_frame *frame)
@@ -283,30 +284,30 @@ void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_fra
 
     if (!from || wire_snapshot_req_get(frame->body, &q))
         return;
-    struct snapshot_sender *l = q.transfer ? sender_find(n, from->id, q.transfer)
-                                           : sender_begin(n, from, frame->stream, &q);
-    if (!l) {
+    struct snapshot_sender *sender = q.transfer ? sender_find(n, from->id, q.transfer)
+                                                : sender_begin(n, from, frame->stream, &q);
+    if (!sender) {
         if (q.transfer)
             refuse(n, c, frame->stream, ERR_NOT_FOUND, "unknown snapshot transfer");
         return;
     }
-    if (q.next < l->acked || q.next > l->sent) {
-        sender_fail(l, ERR_PROTOCOL, "the requested chunk is out of order");
+    if (q.next < sender->acked || q.next > sender->sent) {
+        sender_fail(sender, ERR_PROTOCOL, "the requested chunk is out of order");
         return;
     }
-    l->acked = q.next;
-    if (c != l->conn) {
+    sender->acked = q.next;
+    if (c != sender->conn) {
         n->counters.snapshot_send.resumed += q.transfer != 0;
-        l->conn = c;
-        l->stream = frame->stream;
-        l->sent = q.next;
+        sender->conn = c;
+        sender->stream = frame->stream;
+        sender->sent = q.next;
     }
-    env_timer_arm(&l->timeout, ACK_TIMEOUT_MS * ENV_MS_NS);
+    env_timer_arm(&sender->timeout, ACK_TIMEOUT_MS * ENV_MS_NS);
     /* While the task is queued, `last` belongs to its lane. */
-    if (!l->task.queued && l->last && l->acked == l->made)
-        sender_end(l);
+    if (!sender->task.queued && sender->last && sender->acked == sender->made)
+        sender_end(sender);
     else
-        sender_progress(l);
+        sender_progress(sender);
 }
 
 void snapshot_send_on_drained(struct node *n, peer_conn c)

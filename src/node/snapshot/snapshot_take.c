@@ -51,30 +51,32 @@ static const struct {
 
 static void step_done(struct snapshot_task *t);
 
-static void move(struct snapshot_take *c, enum snapshot_step to)
+static void move(struct snapshot_take *take, enum snapshot_step to)
 {
-    unsigned allowed = steps[c->step].next | (c->task.node->phase != NODE_OPEN ? TO(IDLE) : 0);
+    unsigned allowed =
+        steps[take->step].next | (take->task.node->phase != NODE_OPEN ? TO(IDLE) : 0);
 
     ASSERT(allowed & (1U << to));
-    ASSERT(!c->task.queued);
-    ASSERT(!env_timer_armed(&c->retry));
-    ASSERT(!env_timer_armed(&c->throttle.timer));
-    c->step = to;
+    ASSERT(!take->task.queued);
+    ASSERT(!env_timer_armed(&take->retry));
+    ASSERT(!env_timer_armed(&take->throttle.timer));
+    take->step = to;
 }
 
-static void step_start(struct snapshot_take *c, enum snapshot_step step)
+static void step_start(struct snapshot_take *take, enum snapshot_step step)
 {
-    move(c, step);
-    snapshot_tasks_submit(c->task.node, &c->task, steps[step].lane, snapshot_jobs_run, step_done);
+    move(take, step);
+    snapshot_tasks_submit(take->task.node, &take->task, steps[step].lane, snapshot_jobs_run,
+                          step_done);
 }
 
 /* Returns true if the snapshot must end soon. One that follows directly after another copies what
  * was written during that one. It must be faster than the writers, or the WAL is never empty. */
-static bool is_urgent(const struct snapshot_take *c)
+static bool is_urgent(const struct snapshot_take *take)
 {
-    const struct node *n = c->task.node;
+    const struct node *n = take->task.node;
 
-    if (n->request.apply.paused || c->final || n->snapshot.replace.step != REPLACE_IDLE ||
+    if (n->request.apply.paused || take->final || n->snapshot.replace.step != REPLACE_IDLE ||
         n->snapshot.install.step != INSTALL_IDLE || n->request.space.reclaim != RECLAIM_IDLE ||
         n->request.apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
         return true;
@@ -83,15 +85,15 @@ static bool is_urgent(const struct snapshot_take *c)
     if (n->request.apply.state.load_bytes_since_snapshot >=
         n->config.limits.load_bytes_since_snapshot)
         return true;
-    return c->repeats > THROTTLED_REPEATS ||
-           (c->repeats > 0 && c->new_bytes <= URGENT_REPEAT_BYTES);
+    return take->repeats > THROTTLED_REPEATS ||
+           (take->repeats > 0 && take->new_bytes <= URGENT_REPEAT_BYTES);
 }
 
-static void step_start_throttled(struct snapshot_take *c, enum snapshot_step step)
+static void step_start_throttled(struct snapshot_take *take, enum snapshot_step step)
 {
     ASSERT(steps[step].lane == ENV_LANE_READ);
-    move(c, step);
-    io_throttle_submit(&c->throttle, is_urgent(c), snapshot_jobs_run, step_done);
+    move(take, step);
+    io_throttle_submit(&take->throttle, is_urgent(take), snapshot_jobs_run, step_done);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
@@ -118,62 +120,63 @@ bool snapshot_take_possible(const struct node *n)
 
 void snapshot_take_begin(struct node *n)
 {
-    struct snapshot_take *c = &n->snapshot.take;
+    struct snapshot_take *take = &n->snapshot.take;
 
-    ASSERT(n->db && !c->pinned);
-    ASSERT(c->step == SNAPSHOT_IDLE);
-    c->journal = JOURNAL_NONE;
-    c->result = SNAPSHOT_FAILED;
-    c->blocked_ns = 0;
+    ASSERT(n->db && !take->pinned);
+    ASSERT(take->step == SNAPSHOT_IDLE);
+    take->journal = JOURNAL_NONE;
+    take->result = SNAPSHOT_FAILED;
+    take->blocked_ns = 0;
     n->request.space.snapshot_bytes = n->request.apply.state.bytes_since_snapshot;
-    c->local_readers_ended = false;
-    c->obstacle.text[0] = '\0';
-    c->manual.started = c->manual.done != NULL;
-    n->request.apply.paused = c->restart_wal = wal_is_long(n);
-    step_start(c, SNAPSHOT_CAPTURE);
+    take->local_readers_ended = false;
+    take->obstacle.text[0] = '\0';
+    take->manual.started = take->manual.done != NULL;
+    n->request.apply.paused = take->restart_wal = wal_is_long(n);
+    step_start(take, SNAPSHOT_CAPTURE);
 }
 
-static void manual_reply(struct snapshot_take *c, int rc, const char *why)
+static void manual_reply(struct snapshot_take *take, int rc, const char *why)
 {
-    node_done_fn *done = c->manual.done;
+    node_done_fn *done = take->manual.done;
 
-    c->manual.done = NULL;
+    take->manual.done = NULL;
     if (done)
-        done(c->manual.ctx, rc, why);
+        done(take->manual.ctx, rc, why);
 }
 
-static void log_failure(struct snapshot_take *c)
+static void log_failure(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
 
-    ASSERT(c->journal == JOURNAL_NONE);
-    ASSERT(c->task.rc != 0);
-    env_error(n->env, "snapshot", "%s", c->task.why.text);
-    c->obstacle = c->task.why;
-    if (c->task.rc == ERR_CORRUPT)
-        (void)n->events->damaged(n, c->task.why.text);
+    ASSERT(take->journal == JOURNAL_NONE);
+    ASSERT(take->task.rc != 0);
+    env_error(n->env, "snapshot", "%s", take->task.why.text);
+    take->obstacle = take->task.why;
+    if (take->task.rc == ERR_CORRUPT)
+        (void)n->events->damaged(n, take->task.why.text);
     n->counters.snapshots_failed++;
-    n->counters.snapshots_asked_failed += c->manual.started;
+    n->counters.snapshots_asked_failed += take->manual.started;
 }
 
-static void end(struct snapshot_take *c)
+static void end(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
-    enum snapshot_result result = c->result; /* the reply may start the next snapshot */
+    struct node *n = take->task.node;
+    enum snapshot_result result = take->result; /* the reply may start the next snapshot */
 
-    ASSERT(!c->pinned || n->phase != NODE_OPEN);
-    ASSERT(c->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || n->phase != NODE_OPEN);
-    move(c, SNAPSHOT_IDLE);
-    c->rewrite_all = false;
+    ASSERT(!take->pinned || n->phase != NODE_OPEN);
+    ASSERT(take->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || n->phase != NODE_OPEN);
+    move(take, SNAPSHOT_IDLE);
+    take->rewrite_all = false;
     n->request.space.snapshot_bytes = 0;
     apply_resume(n);
-    if (c->manual.started && result == SNAPSHOT_FAILED)
-        manual_reply(c, ERR_IO, c->obstacle.text[0] ? c->obstacle.text : "the snapshot failed");
-    else if (c->manual.started)
-        manual_reply(c, result == SNAPSHOT_DONE ? 0 : ERR_EXISTS, "");
-    bool repeat = result == SNAPSHOT_DONE && !c->restart_wal && wal_is_long(n);
-    c->repeats = repeat ? c->repeats + 1 : 0;
-    if ((c->manual.done || repeat) && snapshot_take_possible(n))
+    if (take->manual.started && result == SNAPSHOT_FAILED)
+        manual_reply(take, ERR_IO,
+                     take->obstacle.text[0] ? take->obstacle.text : "the snapshot failed");
+    else if (take->manual.started)
+        manual_reply(take, result == SNAPSHOT_DONE ? 0 : ERR_EXISTS, "");
+    bool repeat = result == SNAPSHOT_DONE && !take->restart_wal && wal_is_long(n);
+    take->repeats = repeat ? take->repeats + 1 : 0;
+    if ((take->manual.done || repeat) && snapshot_take_possible(n))
         snapshot_take_begin(n);
     n->events->job_ended(n); /* the next snapshot may be due */
 }
@@ -182,101 +185,102 @@ static void end(struct snapshot_take *c)
 
 /* The wait has no limit, so a caller of node_snapshot gets an error. The snapshot continues when
  * the obstacle is gone. */
-static void stall(struct snapshot_take *c, const struct err_text *obstacle)
+static void stall(struct snapshot_take *take, const struct err_text *obstacle)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
 
-    ASSERT(env_timer_armed(&c->retry));
-    if (c->obstacle.text[0] == '\0')
+    ASSERT(env_timer_armed(&take->retry));
+    if (take->obstacle.text[0] == '\0')
         env_warn(n->env, "snapshot", "waiting: %s", obstacle->text);
-    c->obstacle = *obstacle;
-    n->counters.snapshots_asked_failed += c->manual.done != NULL;
-    c->manual.started = false;
-    manual_reply(c, ERR_BUSY, obstacle->text);
+    take->obstacle = *obstacle;
+    n->counters.snapshots_asked_failed += take->manual.done != NULL;
+    take->manual.started = false;
+    manual_reply(take, ERR_BUSY, obstacle->text);
 }
 
 bool snapshot_take_stalled(const struct node *n)
 {
-    const struct snapshot_take *c = &n->snapshot.take;
+    const struct snapshot_take *take = &n->snapshot.take;
 
-    return c->step != SNAPSHOT_IDLE && c->step != SNAPSHOT_RELEASE && c->obstacle.text[0] != '\0';
+    return take->step != SNAPSHOT_IDLE && take->step != SNAPSHOT_RELEASE &&
+           take->obstacle.text[0] != '\0';
 }
 
 /* A reader uses an older state. Queries of this process are canceled after a timeout. The snapshot
  * waits for backups and for readers in other processes. */
-static void blocked_by_reader(struct snapshot_take *c)
+static void blocked_by_reader(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
     uint64_t now_ns = env_now_ns(n->env);
     struct err_text why;
 
     ASSERT(n->live);
-    ASSERT(c->pinned);
-    if (c->blocked_ns == 0)
-        c->blocked_ns = now_ns;
-    uint64_t blocked_ms = (now_ns - c->blocked_ns) / ENV_MS_NS;
+    ASSERT(take->pinned);
+    if (take->blocked_ns == 0)
+        take->blocked_ns = now_ns;
+    uint64_t blocked_ms = (now_ns - take->blocked_ns) / ENV_MS_NS;
     if (blocked_ms >= LIMIT_READ_BLOCKS_SNAPSHOT_MS) {
         uint32_t ended = request_read_cancel_older(
-            n, c->captured_ns, "the query was ended: it blocked a snapshot for too long");
+            n, take->captured_ns, "the query was ended: it blocked a snapshot for too long");
         if (ended)
             env_warn(n->env, "snapshot", "canceled %u queries that blocked a snapshot for %u s",
                      ended, LIMIT_READ_BLOCKS_SNAPSHOT_MS / 1000);
     }
-    env_timer_arm(&c->retry, BLOCKED_POLL_MS * ENV_MS_NS);
+    env_timer_arm(&take->retry, BLOCKED_POLL_MS * ENV_MS_NS);
     /* The attempt that failed began after local_readers_ended was set. */
-    bool external = c->local_readers_ended;
-    c->local_readers_ended |= n->request.readers_busy + n->request.backup_count == 0;
+    bool external = take->local_readers_ended;
+    take->local_readers_ended |= n->request.readers_busy + n->request.backup_count == 0;
     if (blocked_ms >= LIMIT_SNAPSHOT_STALL_MS + (external ? 0 : LIMIT_READ_BLOCKS_SNAPSHOT_MS)) {
         (void)err_set(
             &why, ERR_BUSY,
             "%s has a read transaction open on %s; no snapshot can be taken until it ends",
             external ? "another process" : "a backup or another process", n->db_path);
-        stall(c, &why);
+        stall(take, &why);
     }
 }
 
 /* Returns true if a step after the sealing of the journal has succeeded and the next one may start.
  * Otherwise a timer repeats it, because a sealed journal cannot be given up; or the node stops. */
-static bool step_succeeded(struct snapshot_take *c)
+static bool step_succeeded(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
-    int rc = c->task.rc;
-    bool writes_files = c->step == SNAPSHOT_COPY || c->step == SNAPSHOT_FINISH;
+    struct node *n = take->task.node;
+    int rc = take->task.rc;
+    bool writes_files = take->step == SNAPSHOT_COPY || take->step == SNAPSHOT_FINISH;
 
-    ASSERT(c->journal >= JOURNAL_SEALED);
+    ASSERT(take->journal >= JOURNAL_SEALED);
     if (rc)
         apply_resume(n);
     if (n->phase != NODE_OPEN) {
-        end(c);
+        end(take);
         return false;
     }
     if (rc == ERR_CORRUPT) /* the next start does not use the WAL */
         env_halt(n->env, writes_files ? "the journal of the stored snapshot is damaged"
                                       : "the WAL is damaged");
     if (rc == 0) {
-        c->obstacle.text[0] = '\0';
+        take->obstacle.text[0] = '\0';
     } else if (rc == ERR_BUSY && !writes_files) {
-        blocked_by_reader(c);
+        blocked_by_reader(take);
     } else { /* a lack of space or memory can be temporary */
-        env_timer_arm(&c->retry, ENV_S_NS);
-        stall(c, &c->task.why);
+        env_timer_arm(&take->retry, ENV_S_NS);
+        stall(take, &take->task.why);
     }
     return rc == 0;
 }
 
 static void timer_fired(struct env_timer *timer)
 {
-    struct snapshot_take *c = timer->ctx;
+    struct snapshot_take *take = timer->ctx;
 
-    ASSERT(c->step == SNAPSHOT_CAPTURE || c->journal >= JOURNAL_SEALED);
-    if (c->task.node->phase != NODE_OPEN)
+    ASSERT(take->step == SNAPSHOT_CAPTURE || take->journal >= JOURNAL_SEALED);
+    if (take->task.node->phase != NODE_OPEN)
         return;
-    if (c->step != SNAPSHOT_COPY)
-        step_start(c, c->step);
-    else if (c->journal != JOURNAL_COPIED)
-        step_start_throttled(c, SNAPSHOT_COPY);
+    if (take->step != SNAPSHOT_COPY)
+        step_start(take, take->step);
+    else if (take->journal != JOURNAL_COPIED)
+        step_start_throttled(take, SNAPSHOT_COPY);
     else
-        step_start(c, c->pinned ? SNAPSHOT_CHECKPOINT : SNAPSHOT_FINISH);
+        step_start(take, take->pinned ? SNAPSHOT_CHECKPOINT : SNAPSHOT_FINISH);
 }
 
 /* ---- after each step ------------------------------------------------------------------------- */
@@ -297,135 +301,136 @@ static bool state_make(struct node *n, uint64_t index, struct slice db_state)
                                        i ? &confs->at[i - 1].conf : &empty, db_state) == 0;
 }
 
-static void captured(struct snapshot_take *c)
+static void captured(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
 
-    ASSERT((c->task.rc == 0) == (c->pinned != NULL));
-    c->captured_ns = env_now_ns(n->env);
-    if (c->task.rc)
+    ASSERT((take->task.rc == 0) == (take->pinned != NULL));
+    take->captured_ns = env_now_ns(n->env);
+    if (take->task.rc)
         apply_resume(n);
     /* All read locks of SQLite's WAL are in use. */
-    if (c->task.rc == ERR_BUSY && n->phase == NODE_OPEN) {
-        env_timer_arm(&c->retry, BLOCKED_POLL_MS * ENV_MS_NS);
+    if (take->task.rc == ERR_BUSY && n->phase == NODE_OPEN) {
+        env_timer_arm(&take->retry, BLOCKED_POLL_MS * ENV_MS_NS);
         return;
     }
-    if (c->task.rc) {
-        log_failure(c);
-        end(c);
+    if (take->task.rc) {
+        log_failure(take);
+        end(take);
         return;
     }
-    const struct db_snapshot_metadata *m = db_snapshot_metadata(c->pinned);
-    c->index = m->index;
-    c->term = m->term;
-    if (c->index == n->snapshot.stored.index && !c->rewrite_all && !n->snapshot.policy.wanted)
-        c->result = SNAPSHOT_NOTHING_NEW;
-    c->new_bytes = db_snapshot_new_bytes(c->pinned);
-    if (c->new_bytes > PAUSED_BYTES_MAX) {
+    const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
+    take->index = m->index;
+    take->term = m->term;
+    if (take->index == n->snapshot.stored.index && !take->rewrite_all && !n->snapshot.policy.wanted)
+        take->result = SNAPSHOT_NOTHING_NEW;
+    take->new_bytes = db_snapshot_new_bytes(take->pinned);
+    if (take->new_bytes > PAUSED_BYTES_MAX) {
         /* Restarting the WAL would take too long; the next snapshot has less to copy. */
         apply_resume(n);
-        c->restart_wal = false;
+        take->restart_wal = false;
     }
-    bool useful = n->phase == NODE_OPEN && c->result != SNAPSHOT_NOTHING_NEW &&
+    bool useful = n->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
                   m->index >= n->snapshot.stored.index && state_make(n, m->index, m->state);
-    step_start(c, useful ? SNAPSHOT_WRITE : SNAPSHOT_RELEASE);
+    step_start(take, useful ? SNAPSHOT_WRITE : SNAPSHOT_RELEASE);
 }
 
-static void written(struct snapshot_take *c)
+static void written(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
 
-    ASSERT(c->pinned && c->journal != JOURNAL_COPIED);
-    if (c->journal == JOURNAL_NONE)
-        log_failure(c);
-    if (c->journal == JOURNAL_OPEN && n->phase == NODE_OPEN)
-        step_start_throttled(c, SNAPSHOT_WRITE);
-    else if (c->journal == JOURNAL_SEALED && n->live && n->phase == NODE_OPEN)
-        step_start(c, SNAPSHOT_WAIT_READERS);
+    ASSERT(take->pinned && take->journal != JOURNAL_COPIED);
+    if (take->journal == JOURNAL_NONE)
+        log_failure(take);
+    if (take->journal == JOURNAL_OPEN && n->phase == NODE_OPEN)
+        step_start_throttled(take, SNAPSHOT_WRITE);
+    else if (take->journal == JOURNAL_SEALED && n->live && n->phase == NODE_OPEN)
+        step_start(take, SNAPSHOT_WAIT_READERS);
     else
-        step_start(c, SNAPSHOT_RELEASE);
+        step_start(take, SNAPSHOT_RELEASE);
 }
 
 /* Starts the next of the steps that move a sealed journal into the files. */
-static void copy_next(struct snapshot_take *c)
+static void copy_next(struct snapshot_take *take)
 {
-    ASSERT(c->journal >= JOURNAL_SEALED);
-    if (c->journal != JOURNAL_COPIED)
-        step_start_throttled(c, SNAPSHOT_COPY);
-    else if (c->pinned)
-        step_start(c, SNAPSHOT_CHECKPOINT);
+    ASSERT(take->journal >= JOURNAL_SEALED);
+    if (take->journal != JOURNAL_COPIED)
+        step_start_throttled(take, SNAPSHOT_COPY);
+    else if (take->pinned)
+        step_start(take, SNAPSHOT_CHECKPOINT);
     else
-        step_start_throttled(c, SNAPSHOT_FINISH);
+        step_start_throttled(take, SNAPSHOT_FINISH);
 }
 
-static void released(struct snapshot_take *c)
+static void released(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
     struct db_state *s = &n->request.apply.state;
 
-    ASSERT(!c->pinned);
+    ASSERT(!take->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
-    s->load_bytes_since_snapshot = c->released_state.load_bytes_since_snapshot;
-    if (s->applied_index == c->released_state.applied_index)
-        s->bytes_since_snapshot = c->released_state.bytes_since_snapshot;
-    s->wal_used_bytes = c->released_state.wal_used_bytes;
-    s->wal_has_free_tail = c->released_state.wal_has_free_tail;
+    s->load_bytes_since_snapshot = take->released_state.load_bytes_since_snapshot;
+    if (s->applied_index == take->released_state.applied_index)
+        s->bytes_since_snapshot = take->released_state.bytes_since_snapshot;
+    s->wal_used_bytes = take->released_state.wal_used_bytes;
+    s->wal_has_free_tail = take->released_state.wal_has_free_tail;
     apply_resume(n);
-    if (c->journal < JOURNAL_SEALED || n->phase != NODE_OPEN)
-        end(c);
+    if (take->journal < JOURNAL_SEALED || n->phase != NODE_OPEN)
+        end(take);
     else
-        copy_next(c);
+        copy_next(take);
 }
 
-static void finished(struct snapshot_take *c)
+static void finished(struct snapshot_take *take)
 {
-    struct node *n = c->task.node;
+    struct node *n = take->task.node;
 
-    ASSERT(c->journal == JOURNAL_COPIED && !c->pinned);
-    ASSERT(c->index >= n->snapshot.stored.index);
-    c->result = SNAPSHOT_DONE;
-    n->snapshot.stored.index = c->index;
-    n->snapshot.stored.term = c->term;
+    ASSERT(take->journal == JOURNAL_COPIED && !take->pinned);
+    ASSERT(take->index >= n->snapshot.stored.index);
+    take->result = SNAPSHOT_DONE;
+    n->snapshot.stored.index = take->index;
+    n->snapshot.stored.term = take->term;
     n->snapshot.policy.wanted = false;
     n->counters.snapshots++;
-    n->counters.snapshots_asked += c->manual.started;
-    if (c->manual.done && c->manual.started)
-        log_compact(n, c->index > c->manual.trailing ? c->index - c->manual.trailing : 0);
+    n->counters.snapshots_asked += take->manual.started;
+    if (take->manual.done && take->manual.started)
+        log_compact(n,
+                    take->index > take->manual.trailing ? take->index - take->manual.trailing : 0);
     else
-        log_compact(n, log_compact_default_index(n, c->index));
+        log_compact(n, log_compact_default_index(n, take->index));
     log_compact_for_space(n);
-    if (c->rewrite_all)
+    if (take->rewrite_all)
         n->events->repaired(n);
-    end(c);
+    end(take);
 }
 
 static void step_done(struct snapshot_task *t)
 {
-    struct snapshot_take *c = LIST_ENTRY(t, struct snapshot_take, task);
+    struct snapshot_take *take = LIST_ENTRY(t, struct snapshot_take, task);
 
-    ASSERT(t->lane == steps[c->step].lane);
-    switch (c->step) {
+    ASSERT(t->lane == steps[take->step].lane);
+    switch (take->step) {
     case SNAPSHOT_CAPTURE:
-        captured(c);
+        captured(take);
         break;
     case SNAPSHOT_WRITE:
-        written(c);
+        written(take);
         break;
     case SNAPSHOT_WAIT_READERS:
     case SNAPSHOT_COPY:
-        if (step_succeeded(c))
-            copy_next(c);
+        if (step_succeeded(take))
+            copy_next(take);
         break;
     case SNAPSHOT_CHECKPOINT:
-        if (step_succeeded(c))
-            step_start(c, SNAPSHOT_RELEASE);
+        if (step_succeeded(take))
+            step_start(take, SNAPSHOT_RELEASE);
         break;
     case SNAPSHOT_RELEASE:
-        released(c);
+        released(take);
         break;
     case SNAPSHOT_FINISH:
-        if (step_succeeded(c))
-            finished(c);
+        if (step_succeeded(take))
+            finished(take);
         break;
     case SNAPSHOT_IDLE:
         UNREACHABLE();
@@ -436,16 +441,16 @@ static void step_done(struct snapshot_task *t)
 
 int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
 {
-    struct snapshot_take *c = &n->snapshot.take;
+    struct snapshot_take *take = &n->snapshot.take;
 
     if (n->phase != NODE_OPEN || !database_access_allows(n, USE_SNAPSHOT_QUEUE))
         return ERR_NOT_READY;
-    if (c->manual.done)
+    if (take->manual.done)
         return ERR_BUSY;
     if (n->request.apply.state.complete_index == n->snapshot.stored.index &&
         snapshot_take_possible(n))
         return ERR_EXISTS;
-    c->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
+    take->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
     snapshot_take_resume(n);
     return 0;
 }

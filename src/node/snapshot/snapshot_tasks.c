@@ -11,18 +11,18 @@ enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16 };
 
 static void task_run(struct env_job *job)
 {
-    struct snapshot_tasks *i = LIST_ENTRY(job, struct snapshot_tasks, job);
-    i->running->run(i->running);
+    struct snapshot_tasks *tasks = LIST_ENTRY(job, struct snapshot_tasks, job);
+    tasks->running->run(tasks->running);
 }
 
 static void task_done(struct env_job *job)
 {
-    struct snapshot_tasks *i = LIST_ENTRY(job, struct snapshot_tasks, job);
-    struct snapshot_task *t = i->running;
+    struct snapshot_tasks *tasks = LIST_ENTRY(job, struct snapshot_tasks, job);
+    struct snapshot_task *t = tasks->running;
     struct node *n = t->node;
 
     ASSERT(t->queued);
-    i->running = NULL;
+    tasks->running = NULL;
     t->queued = false;
     if (t->rc == ERR_IO) {
         env_error(n->env, "snapshot", "%s", t->why.text);
@@ -37,17 +37,17 @@ static void task_done(struct env_job *job)
 
 void snapshot_tasks_start_next(struct node *n)
 {
-    struct snapshot_tasks *i = &n->snapshot.stored;
+    struct snapshot_tasks *tasks = &n->snapshot.stored;
 
-    if (i->running || n->phase != NODE_OPEN || list_empty(&i->tasks))
+    if (tasks->running || n->phase != NODE_OPEN || list_empty(&tasks->tasks))
         return;
-    struct snapshot_task *next = LIST_ENTRY(i->tasks.next, struct snapshot_task, link);
+    struct snapshot_task *next = LIST_ENTRY(tasks->tasks.next, struct snapshot_task, link);
     ASSERT(next->queued);
     list_remove(&next->link);
-    i->running = next;
-    i->job.run = task_run;
-    i->job.done = task_done;
-    env_job_submit(n->env, i->running->lane, &i->job);
+    tasks->running = next;
+    tasks->job.run = task_run;
+    tasks->job.done = task_done;
+    env_job_submit(n->env, tasks->running->lane, &tasks->job);
 }
 
 void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lane lane,

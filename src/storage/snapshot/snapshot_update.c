@@ -11,15 +11,15 @@
 
 void snapshot_update_fini(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
 
-    mem_free(c->state);
+    mem_free(update->state);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
-        mem_free(c->set[i].sums);
-        mem_free(c->set[i].given);
-        mem_free(c->set[i].sector_new);
+        mem_free(update->set[i].sums);
+        mem_free(update->set[i].given);
+        mem_free(update->set[i].sector_new);
     }
-    *c = (struct snapshot_update){.phase = SNAPSHOT_STORE_IDLE};
+    *update = (struct snapshot_update){.phase = SNAPSHOT_STORE_IDLE};
     snapshot_window_free(store);
 }
 
@@ -78,16 +78,16 @@ static int frame_put(struct snapshot_store *store, struct snapshot_frame *f, con
 
 static int journal_begin(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
     uint8_t sector[SNAPSHOT_SECTOR];
 
-    ASSERT(c->frames == 0);
-    snapshot_head_put(sector, SNAPSHOT_HEAD_JOURNAL, &c->head);
-    c->chain = c->head.crc;
-    c->at = snapshot_frames_begin(&c->head);
+    ASSERT(update->frames == 0);
+    snapshot_head_put(sector, SNAPSHOT_HEAD_JOURNAL, &update->head);
+    update->chain = update->head.crc;
+    update->at = snapshot_frames_begin(&update->head);
     snapshot_window_begin(store, 0);
     int rc = snapshot_window_put(store, sector, sizeof(sector));
-    return rc ? rc : snapshot_window_put(store, c->state, c->head.metadata.state.len);
+    return rc ? rc : snapshot_window_put(store, update->state, update->head.metadata.state.len);
 }
 
 /* The first update creates the files of the first generation. */
@@ -105,25 +105,25 @@ static int generation_begin(struct snapshot_store *store)
 
 int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
 
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
-    ASSERT(c->phase == SNAPSHOT_STORE_IDLE && !store->damaged && snapshot_metadata_is_sane(m));
+    ASSERT(update->phase == SNAPSHOT_STORE_IDLE && !store->damaged && snapshot_metadata_is_sane(m));
     ASSERT(m->index >= store->now.metadata.index && m->state.len <= SNAPSHOT_STATE_MAX);
-    c->phase = SNAPSHOT_UPDATING;
-    c->head = (struct snapshot_head){
+    update->phase = SNAPSHOT_UPDATING;
+    update->head = (struct snapshot_head){
         .number = store->now.number + 1,
         .generation = store->now.number ? store->now.generation : 1,
         .nonce = env_random_u64(store->env),
         .metadata = *m,
         .state_crc = crc32c(0, m->state.data, m->state.len),
     };
-    c->state = mem_must_alloc(m->state.len);
+    update->state = mem_must_alloc(m->state.len);
     if (m->state.len)
-        memcpy(c->state, m->state.data, m->state.len);
-    c->head.metadata.state.data = c->state;
+        memcpy(update->state, m->state.data, m->state.len);
+    update->head.metadata.state.data = update->state;
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         table_begin(store, i);
     int rc = generation_begin(store);
@@ -137,15 +137,15 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
 int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
 
     if (store->poisoned)
         return ERR_IO;
-    ASSERT(c->phase == SNAPSHOT_UPDATING);
-    ASSERT(number >= 1 && number <= c->head.metadata.set[set].page_count);
+    ASSERT(update->phase == SNAPSHOT_UPDATING);
+    ASSERT(number >= 1 && number <= update->head.metadata.set[set].page_count);
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PAGE,
                                .set = set,
-                               .length = c->head.metadata.set[set].page_bytes,
+                               .length = update->head.metadata.set[set].page_bytes,
                                .number = number};
     int rc = frame_put(store, &f, bytes);
     sum_set(store, set, number, f.crc);
@@ -180,30 +180,30 @@ static int table_put(struct snapshot_store *store, unsigned i)
 /* Continue at the start of the journal. */
 static void apply_begin(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
 
-    ASSERT(c->head.number == store->now.number + 1);
-    c->phase = SNAPSHOT_SEALED;
-    c->at = snapshot_frames_begin(&c->head);
-    c->chain = c->head.crc;
-    c->frames = 0;
-    c->frames_done = false;
+    ASSERT(update->head.number == store->now.number + 1);
+    update->phase = SNAPSHOT_SEALED;
+    update->at = snapshot_frames_begin(&update->head);
+    update->chain = update->head.crc;
+    update->frames = 0;
+    update->frames_done = false;
     snapshot_window_begin(store, 0);
 }
 
 int snapshot_update_seal(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
-    struct snapshot_frame end = {.type = SNAPSHOT_FRAME_END, .number = c->frames};
+    struct snapshot_update *update = &store->update;
+    struct snapshot_frame end = {.type = SNAPSHOT_FRAME_END, .number = update->frames};
     int rc = 0;
 
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
-    ASSERT(c->phase == SNAPSHOT_UPDATING);
+    ASSERT(update->phase == SNAPSHOT_UPDATING);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
         rc = table_put(store, i);
-    end.number = c->frames;
+    end.number = update->frames;
     if (rc == 0)
         rc = frame_put(store, &end, NULL);
     if (rc == 0)
@@ -212,7 +212,7 @@ int snapshot_update_seal(struct snapshot_store *store)
         rc = env_file_sync(store->journal);
     if (rc)
         return snapshot_store_poison(store, rc);
-    ASSERT(store->window.offset == c->at); /* all frames were written before the sync */
+    ASSERT(store->window.offset == update->at); /* all frames were written before the sync */
     PROBE(SNAPSHOT_SEALED, true);
     apply_begin(store);
     return 0;
@@ -249,20 +249,20 @@ static bool frame_is_sane(const struct snapshot_head *h, const struct snapshot_f
     return false;
 }
 
-/* Read the frame at c->at without advancing; *payload NULL: there is no valid frame. */
+/* Read the frame at update->at without advancing; *payload NULL: there is no valid frame. */
 static int frame_next(struct snapshot_store *store, struct snapshot_frame *f,
                       const uint8_t **payload)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
     const uint8_t *p;
 
-    ASSERT(c->phase == SNAPSHOT_SEALED);
-    ASSERT(c->at >= snapshot_frames_begin(&c->head));
-    int rc = snapshot_window_get(store, c->at, SNAPSHOT_FRAME_HEAD, &p);
+    ASSERT(update->phase == SNAPSHOT_SEALED);
+    ASSERT(update->at >= snapshot_frames_begin(&update->head));
+    int rc = snapshot_window_get(store, update->at, SNAPSHOT_FRAME_HEAD, &p);
     *payload = NULL;
-    if (rc || !p || !snapshot_frame_get(p, c->chain, f) || !frame_is_sane(&c->head, f))
+    if (rc || !p || !snapshot_frame_get(p, update->chain, f) || !frame_is_sane(&update->head, f))
         return rc;
-    rc = snapshot_window_get(store, c->at, SNAPSHOT_FRAME_HEAD + (size_t)f->length, &p);
+    rc = snapshot_window_get(store, update->at, SNAPSHOT_FRAME_HEAD + (size_t)f->length, &p);
     if (rc == 0 && p && crc32c(0, p + SNAPSHOT_FRAME_HEAD, f->length) == f->crc)
         *payload = p + SNAPSHOT_FRAME_HEAD;
     return rc;
@@ -293,16 +293,16 @@ static int frame_apply(struct snapshot_store *store, const struct snapshot_frame
 
 static int frames_apply(struct snapshot_store *store, uint64_t bytes_max)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
 
-    for (uint64_t bytes = 0; bytes < bytes_max && !c->frames_done;) {
+    for (uint64_t bytes = 0; bytes < bytes_max && !update->frames_done;) {
         struct snapshot_frame f;
         const uint8_t *payload;
         int rc = frame_next(store, &f, &payload);
         if (rc || !payload)
             return rc ? rc : ERR_CORRUPT; /* it was complete when it was sealed */
         if (f.type == SNAPSHOT_FRAME_END) {
-            c->frames_done = true;
+            update->frames_done = true;
             break;
         }
         rc = frame_apply(store, &f, payload);
@@ -326,20 +326,20 @@ int snapshot_update_write(struct snapshot_store *store, uint64_t bytes_max, bool
 
 int snapshot_update_flush(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
     int rc = 0;
 
     if (store->poisoned)
         return ERR_IO;
-    ASSERT(c->phase != SNAPSHOT_STORE_IDLE);
-    if (c->phase == SNAPSHOT_UPDATING) {
+    ASSERT(update->phase != SNAPSHOT_STORE_IDLE);
+    if (update->phase == SNAPSHOT_UPDATING) {
         rc = snapshot_window_flush(store);
         return snapshot_store_poison(store, rc ? rc : env_file_sync(store->journal));
     }
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
-        if (c->set[i].unsynced)
+        if (update->set[i].unsynced)
             rc = snapshot_pages_sync(store, (enum snapshot_set)i);
-        c->set[i].unsynced = false;
+        update->set[i].unsynced = false;
     }
     return snapshot_store_poison(store, rc);
 }
@@ -347,21 +347,21 @@ int snapshot_update_flush(struct snapshot_store *store)
 /* All pages are written: sync them and write the record. */
 static int update_finish(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
     static const uint8_t no_head[SNAPSHOT_SECTOR];
-    uint64_t journal_bytes = c->at;
+    uint64_t journal_bytes = update->at;
 
-    ASSERT(store->now.number == 0 || c->head.generation == store->now.generation);
-    int rc = snapshot_pages_finalize(store, &c->head.metadata);
+    ASSERT(store->now.number == 0 || update->head.generation == store->now.generation);
+    int rc = snapshot_pages_finalize(store, &update->head.metadata);
     if (rc)
         return rc;
-    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT && c->set[i].sums; i++) {
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT && update->set[i].sums; i++) {
         mem_free(store->set[i].sums);
-        store->set[i].sums = c->set[i].sums;
-        c->set[i].sums = NULL;
+        store->set[i].sums = update->set[i].sums;
+        update->set[i].sums = NULL;
     }
-    snapshot_store_now_set(store, &c->head, c->state);
-    c->state = NULL;
+    snapshot_store_now_set(store, &update->head, update->state);
+    update->state = NULL;
     snapshot_update_fini(store);
     snapshot_sources_resized(store);
     /* During recovery the file is not trusted yet. */
@@ -397,36 +397,36 @@ int snapshot_update_apply(struct snapshot_store *store, uint64_t bytes_max, bool
 
 static int head_find(struct snapshot_store *store, bool *there)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
     const uint8_t *p;
 
-    ASSERT(!c->state);
+    ASSERT(!update->state);
     int rc = snapshot_window_get(store, 0, SNAPSHOT_SECTOR, &p);
     *there = false;
-    if (rc || !p || snapshot_head_get(p, SNAPSHOT_HEAD_JOURNAL, &c->head))
+    if (rc || !p || snapshot_head_get(p, SNAPSHOT_HEAD_JOURNAL, &update->head))
         return rc;
-    if (c->head.number != store->now.number + 1)
+    if (update->head.number != store->now.number + 1)
         return 0; /* already applied, or replaced by a received snapshot */
-    if (c->head.generation != (store->now.number ? store->now.generation : 1))
+    if (update->head.generation != (store->now.number ? store->now.generation : 1))
         return 0;
-    size_t len = c->head.metadata.state.len;
+    size_t len = update->head.metadata.state.len;
     rc = snapshot_window_get(store, SNAPSHOT_SECTOR, len, &p);
-    if (rc || !p || crc32c(0, p, len) != c->head.state_crc)
+    if (rc || !p || crc32c(0, p, len) != update->head.state_crc)
         return rc;
-    c->state = mem_must_alloc(len);
-    memcpy(c->state, p, len);
-    c->head.metadata.state.data = c->state;
+    update->state = mem_must_alloc(len);
+    memcpy(update->state, p, len);
+    update->head.metadata.state.data = update->state;
     *there = true;
     return 0;
 }
 
 int snapshot_update_find(struct snapshot_store *store)
 {
-    struct snapshot_update *c = &store->update;
+    struct snapshot_update *update = &store->update;
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PAGE};
     bool there;
 
-    ASSERT(c->phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(update->phase == SNAPSHOT_STORE_IDLE);
     int rc = head_find(store, &there);
     if (rc || !there) {
         snapshot_update_fini(store);
@@ -440,7 +440,7 @@ int snapshot_update_find(struct snapshot_store *store)
             break;
         frame_pass(store, &f);
     }
-    if (rc || f.type != SNAPSHOT_FRAME_END || f.number != c->frames) {
+    if (rc || f.type != SNAPSHOT_FRAME_END || f.number != update->frames) {
         snapshot_update_fini(store);
         return rc;
     }
