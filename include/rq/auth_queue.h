@@ -63,7 +63,7 @@ struct auth_queue_request {
  * equal for all ports of an IPv4 address, and for all addresses of an IPv6 network of 64 bits,
  * because one client can use all of them. */
 uint32_t auth_queue_source(const char *peer);
-/* Check a request. g: NULL means no credentials file: everything is allowed. q: borrowed for the
+/* Check a request. queue NULL: no credentials file, everything is allowed. q: borrowed for the
  * call. */
 enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct auth_request *q,
                                       struct auth_queue_request *w);

@@ -286,7 +286,9 @@ static void open_db_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, start.job);
 
-    ASSERT(n->lock && n->replication.log_store && !n->db);
+    ASSERT(n->lock);
+    ASSERT(n->replication.log_store);
+    ASSERT(!n->db);
     if (n->capture.cdc) {
         n->start.rc = cdc_open(n->capture.cdc, n->store_id, &n->start.why);
         if (n->start.rc)
@@ -354,7 +356,8 @@ static int create_raft(struct node *n)
 
 static int start_running(struct node *n)
 {
-    ASSERT(n->phase == NODE_OPENING && !n->replication.raft);
+    ASSERT(n->phase == NODE_OPENING);
+    ASSERT(!n->replication.raft);
     ASSERT(n->db || n->start.damage.text[0]);
     int rc = create_raft(n);
     if (rc)

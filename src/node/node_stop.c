@@ -27,7 +27,8 @@ static void close_log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    ASSERT(!n->db && !n->snapshot.stored.store);
+    ASSERT(!n->db);
+    ASSERT(!n->snapshot.stored.store);
     ASSERT(!n->replication.log.busy);
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
@@ -40,7 +41,8 @@ static void close_log_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    ASSERT(n->phase == NODE_STOPPING && !n->lock);
+    ASSERT(n->phase == NODE_STOPPING);
+    ASSERT(!n->lock);
     n->phase = NODE_STOPPED;
     n->stop.done(n->stop.ctx);
 }

@@ -88,8 +88,10 @@ static void upload_free(struct node_upload *u)
 {
     struct node *n = u->node;
 
-    ASSERT(n->upload == u && !u->file);
-    ASSERT(!u->job_out && u->in_flight == 0);
+    ASSERT(n->upload == u);
+    ASSERT(!u->file);
+    ASSERT(!u->job_out);
+    ASSERT(u->in_flight == 0);
     ASSERT(u->copy_ticket == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
@@ -219,7 +221,8 @@ static void chunk_send(struct node_upload *u)
 {
     const struct wire_load load = {.id = u->id, .at = u->sent, .bytes = buf_slice(&u->bytes)};
 
-    ASSERT(u->state == UPLOAD_SENDING && load.bytes.len <= u->total - u->sent);
+    ASSERT(u->state == UPLOAD_SENDING);
+    ASSERT(load.bytes.len <= u->total - u->sent);
     u->sent += load.bytes.len;
     propose(u, WIRE_CMD_LOAD_CHUNK, &load);
     u->proposed = true;
@@ -504,7 +507,8 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
     struct node_upload *u = mem_zalloc(sizeof(*u));
     if (!u)
         return ERR_NOMEM;
-    ASSERT(config->user.len <= WIRE_USER_MAX && config->password.len <= WIRE_PASSWORD_MAX);
+    ASSERT(config->user.len <= WIRE_USER_MAX);
+    ASSERT(config->password.len <= WIRE_PASSWORD_MAX);
     u->node = n;
     u->config = *config;
     if (config->user.len)
@@ -530,7 +534,8 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
 {
     if (u->over)
         return; /* done() will be called */
-    ASSERT(u->state == UPLOAD_WAITING && !u->notified);
+    ASSERT(u->state == UPLOAD_WAITING);
+    ASSERT(!u->notified);
     u->last = last;
     if (buf_append_slice(&u->bytes, bytes)) {
         upload_fail(u, u->bytes.failed, NULL);

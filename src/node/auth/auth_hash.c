@@ -33,7 +33,8 @@ struct auth_digest auth_digest_of(const uint8_t key[AUTH_KEY_BYTES], struct slic
     bool done = EVP_MAC_init(siphash, key, AUTH_KEY_BYTES, NULL) == 1 &&
                 EVP_MAC_update(siphash, text.data, text.len) == 1 &&
                 EVP_MAC_final(siphash, out.bytes, &len, sizeof(out.bytes)) == 1;
-    ASSERT(done && len == sizeof(out.bytes));
+    ASSERT(done);
+    ASSERT(len == sizeof(out.bytes));
     return out;
 }
 

@@ -356,7 +356,8 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
                                       struct auth_queue_request *w)
 {
     struct auth_hash hash;
-    ASSERT(!w->waiting && w->done != NULL);
+    ASSERT(!w->waiting);
+    ASSERT(w->done != NULL);
     if (!queue)
         return AUTH_QUEUE_YES;
     enum auth_decision verdict = auth_decide(queue->auth, q, &hash);
@@ -408,7 +409,8 @@ void auth_queue_cancel(struct auth_queue_request *w)
 
 void auth_queue_stop(struct auth_queue *queue, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!queue->stopped && stopped != NULL);
+    ASSERT(!queue->stopped);
+    ASSERT(stopped != NULL);
     queue->stopped = stopped;
     queue->stopped_ctx = ctx;
     auth_queue_next(queue);
@@ -418,7 +420,9 @@ void auth_queue_destroy(struct auth_queue *queue)
 {
     if (!queue)
         return;
-    ASSERT(!queue->running && list_empty(&queue->checks) && list_empty(&queue->delayed));
+    ASSERT(!queue->running);
+    ASSERT(list_empty(&queue->checks));
+    ASSERT(list_empty(&queue->delayed));
     env_timer_disarm(&queue->delay_timer);
     env_turn_cancel(&queue->stop_turn);
     auth_destroy(queue->auth);

@@ -80,7 +80,8 @@ static void check_closed(void *ctx)
     struct address_check *r = ctx;
     struct node *n = r->node;
 
-    ASSERT(!r->done && n->membership.address_check_count > 0);
+    ASSERT(!r->done);
+    ASSERT(n->membership.address_check_count > 0);
     ASSERT(list_empty(&r->link));
     ASSERT(!env_timer_armed(&r->timer));
     n->membership.address_check_count--;

@@ -124,7 +124,8 @@ static struct wire_member member_of(const struct wire_join *j)
     struct wire_member m = {.id = wire_member_id(j->name), .store_id = j->store_id, .voter = true};
 
     /* src/format/wire has checked the lengths. */
-    ASSERT(j->name.len <= WIRE_NAME_MAX && j->addr.len <= WIRE_ADDR_MAX);
+    ASSERT(j->name.len <= WIRE_NAME_MAX);
+    ASSERT(j->addr.len <= WIRE_ADDR_MAX);
     memcpy(m.name, j->name.data, j->name.len);
     memcpy(m.addr, j->addr.data, j->addr.len);
     return m;

@@ -35,9 +35,13 @@ int peer_set_create(struct env *e, const struct peer_config *config, const struc
 
     if (!s)
         return ERR_NOMEM;
-    ASSERT(config->dial_timeout_ms > 0 && config->hello_timeout_ms > 0);
+    ASSERT(config->dial_timeout_ms > 0);
+    ASSERT(config->hello_timeout_ms > 0);
     ASSERT(config->backoff_min_ms > 0 && config->backoff_min_ms <= config->backoff_max_ms);
-    ASSERT(events->handshake_done && events->frame && events->lost && events->refused);
+    ASSERT(events->handshake_done);
+    ASSERT(events->frame);
+    ASSERT(events->lost);
+    ASSERT(events->refused);
     peer_self_copy(&s->self, self);
     s->env = e;
     s->config = *config;
@@ -84,7 +88,8 @@ void peer_set_destroy(struct peer_set *s)
     if (!s)
         return;
     ASSERT(s->accepted_count == 0);
-    ASSERT(s->conn_count == 0 && s->turned_away == 0);
+    ASSERT(s->conn_count == 0);
+    ASSERT(s->turned_away == 0);
     env_turn_cancel(&s->turn);
     env_timer_disarm(&s->stop_timer);
     peer_accept_stop(s);

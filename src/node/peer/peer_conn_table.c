@@ -49,7 +49,8 @@ void peer_conn_table_remove(struct peer_conn_state *conn)
     struct peer_set *s = conn->set;
     size_t at = place_of(s, conn->number);
 
-    ASSERT(at < s->conn_count && s->conns[at] == conn);
+    ASSERT(at < s->conn_count);
+    ASSERT(s->conns[at] == conn);
     s->conn_count--;
     memmove(&s->conns[at], &s->conns[at + 1],
             (s->conn_count - at) * sizeof(struct peer_conn_state *));

@@ -230,7 +230,8 @@ int peer_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms, peer_co
 {
     struct peer_conn_state *conn;
 
-    ASSERT(!s->stopping && timeout_ms > 0);
+    ASSERT(!s->stopping);
+    ASSERT(timeout_ms > 0);
     int rc = peer_conn_dial(s, addr, timeout_ms, non_member_closed, &conn);
     if (rc)
         return rc;

@@ -50,7 +50,8 @@ int peer_output_flush(struct peer_conn_state *conn)
 
     if (ready.len == 0)
         return 0;
-    ASSERT(conn->stream != NULL && conn->state != PEER_CONNECTING);
+    ASSERT(conn->stream != NULL);
+    ASSERT(conn->state != PEER_CONNECTING);
     /* The size was checked by peer_send. */
     int rc = env_stream_write(conn->stream, &ready, 1, SIZE_MAX);
     buf_reset(&conn->out, PEER_BUF_KEEP_BYTES);

@@ -54,7 +54,8 @@ void entry_cache_fini(struct entry_cache *c)
 
 static struct log_entry **cache_slot(const struct entry_cache *c, uint64_t index)
 {
-    ASSERT(c->cap > 0 && (c->cap & (c->cap - 1)) == 0);
+    ASSERT(c->cap > 0);
+    ASSERT((c->cap & (c->cap - 1)) == 0);
     return &c->ring[index & (c->cap - 1)];
 }
 

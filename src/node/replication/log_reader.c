@@ -52,7 +52,8 @@ static void load_done(struct env_job *job)
 void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint32_t count_max,
                       size_t bytes_max)
 {
-    ASSERT(!l->busy && l->count == 0);
+    ASSERT(!l->busy);
+    ASSERT(l->count == 0);
     l->node = n;
     l->first = first;
     l->count_max = count_max;

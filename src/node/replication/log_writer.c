@@ -152,7 +152,8 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
 {
     struct log_writer *l = &n->replication.log;
 
-    ASSERT(first > 0 && seq >= l->seq_pending);
+    ASSERT(first > 0);
+    ASSERT(seq >= l->seq_pending);
     ASSERT(seq > l->seq_stored);
     if (!l->range_pending || first < l->range_first)
         l->range_first = first;

@@ -95,7 +95,8 @@ static void replace_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
 
-    ASSERT(n->request.readers_busy == 0 && n->request.backup_count == 0);
+    ASSERT(n->request.readers_busy == 0);
+    ASSERT(n->request.backup_count == 0);
     space_probe(t);
     if (t->rc)
         return;
@@ -223,7 +224,9 @@ void main_file_replace_begin(struct node *n)
 {
     struct main_file_replace *r = &n->snapshot.replace;
 
-    ASSERT(r->step == REPLACE_IDLE && !n->request.apply.busy && n->request.apply.count > 0);
+    ASSERT(r->step == REPLACE_IDLE);
+    ASSERT(!n->request.apply.busy);
+    ASSERT(n->request.apply.count > 0);
     r->lacks_space = false;
     step_set(n, REPLACE_WAIT_READERS);
     request_read_cancel_all(n, false);

@@ -33,7 +33,9 @@ void node_export_confirm_idle(struct node *n)
 
 static struct node_export *part_begin(struct node_export *x, node_export_fn *done, void *ctx)
 {
-    ASSERT(!x->done && !x->reader.busy && !x->task.queued);
+    ASSERT(!x->done);
+    ASSERT(!x->reader.busy);
+    ASSERT(!x->task.queued);
     x->done = done;
     x->ctx = ctx;
     buf_init(&x->bytes, NODE_EXPORT_PART_MAX);

@@ -20,7 +20,8 @@ static void step_set(struct node *n, enum install_step step)
 
 static void install_over(struct node *n)
 {
-    ASSERT(n->snapshot.install.step != INSTALL_IDLE && !n->snapshot.install.receive);
+    ASSERT(n->snapshot.install.step != INSTALL_IDLE);
+    ASSERT(!n->snapshot.install.receive);
     ASSERT(!n->snapshot.install.task.queued);
     env_timer_disarm(&n->snapshot.install.timeout);
     step_set(n, INSTALL_IDLE);
@@ -128,7 +129,8 @@ static void switch_run(struct snapshot_task *t)
     struct node *n = t->node;
 
     ASSERT(n->snapshot.install.receive);
-    ASSERT(n->request.readers_busy == 0 && n->request.backup_count == 0);
+    ASSERT(n->request.readers_busy == 0);
+    ASSERT(n->request.backup_count == 0);
     PROBE(INSTALL_BEGUN, true);
     t->rc = snapshot_sink_install(n->snapshot.install.receive);
     n->snapshot.install.receive = NULL;
@@ -214,7 +216,8 @@ void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct slice db_state;
 
-    ASSERT(install->step == INSTALL_IDLE && !install->task.queued);
+    ASSERT(install->step == INSTALL_IDLE);
+    ASSERT(!install->task.queued);
     ASSERT(!install->receive);
     ASSERT(!n->snapshot.receiver.active);
     step_set(n, INSTALL_WAIT);

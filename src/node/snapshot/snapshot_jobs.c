@@ -139,7 +139,8 @@ static int pin(struct snapshot_take *take)
     struct node *n = take->task.node;
     const struct db_capture_sink *sink = n->config.db.capture;
 
-    ASSERT(n->db && !take->pinned);
+    ASSERT(n->db);
+    ASSERT(!take->pinned);
     ASSERT(take->journal == JOURNAL_NONE);
     int rc = db_snapshot_begin(n->db, &take->pinned, &take->task.why);
     if (rc || !sink)

@@ -34,7 +34,8 @@ static void drop_run(struct snapshot_task *t)
 
 static void dropped(struct snapshot_task *t)
 {
-    ASSERT(receiver_of(t)->over && !receiver_of(t)->receive);
+    ASSERT(receiver_of(t)->over);
+    ASSERT(!receiver_of(t)->receive);
     receiver_of(t)->active = false;
 }
 
@@ -49,7 +50,8 @@ static void receiver_end(struct node *n, const char *why)
 {
     struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
-    ASSERT(receiver->active && !receiver->over);
+    ASSERT(receiver->active);
+    ASSERT(!receiver->over);
     env_warn(n->env, "snapshot", "receiving a snapshot failed: %s", why);
     n->counters.snapshot_receive.failed++;
     env_timer_disarm(&receiver->timer);
@@ -124,7 +126,8 @@ static void receiver_complete(struct node *n)
     struct snapshot_receiver *receiver = &n->snapshot.receiver;
     struct snapshot_sink *receive = receiver->receive;
 
-    ASSERT(receiver->complete && receive);
+    ASSERT(receiver->complete);
+    ASSERT(receive);
     ASSERT(!env_timer_armed(&receiver->throttle.timer));
     env_timer_disarm(&receiver->timer);
     disconnect(n);
@@ -217,7 +220,8 @@ static void receiver_dial(struct node *n)
     struct snapshot_receiver *receiver = &n->snapshot.receiver;
     const char *addr = addr_of(n, receiver->from);
 
-    ASSERT(receiver->active && receiver->conn == 0);
+    ASSERT(receiver->active);
+    ASSERT(receiver->conn == 0);
     receiver->connected = false;
     receiver->stream = peer_next_stream(n->peers);
     if (!addr || peer_dial(n->peers, addr, node_member_dial_ms(n), &receiver->conn))
@@ -264,7 +268,8 @@ static void polled(struct env_timer *timer)
     struct snapshot_receiver *receiver = &n->snapshot.receiver;
     uint64_t silent_ns = env_now_ns(n->env) - receiver->contact_ns;
 
-    ASSERT(receiver->active && !receiver->over);
+    ASSERT(receiver->active);
+    ASSERT(!receiver->over);
     if (receiver->task.queued)
         silent_ns = 0; /* the delay is caused by this node */
     if (silent_ns > TIMEOUT_MS * ENV_MS_NS) {

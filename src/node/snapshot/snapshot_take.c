@@ -122,7 +122,8 @@ void snapshot_take_begin(struct node *n)
 {
     struct snapshot_take *take = &n->snapshot.take;
 
-    ASSERT(n->db && !take->pinned);
+    ASSERT(n->db);
+    ASSERT(!take->pinned);
     ASSERT(take->step == SNAPSHOT_IDLE);
     take->journal = JOURNAL_NONE;
     take->result = SNAPSHOT_FAILED;
@@ -339,7 +340,8 @@ static void written(struct snapshot_take *take)
 {
     struct node *n = take->task.node;
 
-    ASSERT(take->pinned && take->journal != JOURNAL_COPIED);
+    ASSERT(take->pinned);
+    ASSERT(take->journal != JOURNAL_COPIED);
     if (take->journal == JOURNAL_NONE)
         log_failure(take);
     if (take->journal == JOURNAL_OPEN && n->phase == NODE_OPEN)
@@ -385,7 +387,8 @@ static void finished(struct snapshot_take *take)
 {
     struct node *n = take->task.node;
 
-    ASSERT(take->journal == JOURNAL_COPIED && !take->pinned);
+    ASSERT(take->journal == JOURNAL_COPIED);
+    ASSERT(!take->pinned);
     ASSERT(take->index >= n->snapshot.stored.index);
     take->result = SNAPSHOT_DONE;
     n->snapshot.stored.index = take->index;

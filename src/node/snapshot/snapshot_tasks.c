@@ -284,7 +284,8 @@ static int directory_create(struct node *n)
 
 int snapshot_tasks_open_database(struct node *n, struct err_text *why)
 {
-    ASSERT(!n->db && n->snapshot.stored.store);
+    ASSERT(!n->db);
+    ASSERT(n->snapshot.stored.store);
     int rc = n->config.db.path ? directory_create(n) : 0;
     if (rc)
         return err_set(why, rc, "cannot create the folder of %s: %s", n->db_path, err_text_of(rc));

@@ -23,7 +23,8 @@ struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
 {
     struct cdc *c = mem_must_zalloc(sizeof(*c));
 
-    ASSERT(config->batch_size > 0 && config->watermark_interval_ns > 0);
+    ASSERT(config->batch_size > 0);
+    ASSERT(config->watermark_interval_ns > 0);
     c->env = c->store.env = e;
     c->config = c->store.config = config;
     c->owner = *owner;
@@ -105,7 +106,8 @@ void cdc_close(struct cdc *c)
 
 void cdc_destroy(struct cdc *c)
 {
-    ASSERT(cdc_idle(c) && list_empty(&c->feed.readers));
+    ASSERT(cdc_idle(c));
+    ASSERT(list_empty(&c->feed.readers));
     ASSERT(!c->store.file);
     ASSERT(!env_timer_armed(&c->sender.timer));
     buf_fini(&c->feed.text);

@@ -233,7 +233,8 @@ static void read_done(struct cdc_reader *r, const struct cdc_chunk *chunk)
     struct cdc *c = LIST_ENTRY(r, struct cdc, sender.reader);
     struct cdc_sender *s = &c->sender;
 
-    ASSERT(s->state == CDC_SENDER_READING && r->after == c->watermark);
+    ASSERT(s->state == CDC_SENDER_READING);
+    ASSERT(r->after == c->watermark);
     ASSERT(buf_len(&s->lines) == 0);
     ASSERT(chunk->through > r->after);
     if (!chunk->missing) {

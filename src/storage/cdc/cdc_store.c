@@ -224,7 +224,8 @@ int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct
     uint32_t next = s->count;
     int rc = 0;
 
-    ASSERT(after < s->last && buf_len(text) == 0);
+    ASSERT(after < s->last);
+    ASSERT(buf_len(text) == 0);
     *out = (struct cdc_chunk){0};
     while (next > 0 && s->segments[next - 1].after > after)
         next--;

@@ -112,7 +112,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
 {
     bool in_place = source && source->main_sums;
 
-    ASSERT(!d->files.shm[0] && !d->writer.conn);
+    ASSERT(!d->files.shm[0]);
+    ASSERT(!d->writer.conn);
     ASSERT(!d->config.live || d->config.on_disk);
     ASSERT(!d->series.on);
     d->files.live.on = d->config.live;

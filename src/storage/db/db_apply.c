@@ -60,7 +60,8 @@ int db_apply(struct db *d, struct db_entry *entries, uint32_t count, struct err_
 {
     int rc = 0;
 
-    ASSERT(count > 0 && entries[0].index == d->view.index + 1);
+    ASSERT(count > 0);
+    ASSERT(entries[0].index == d->view.index + 1);
     why->text[0] = '\0';
     db_context_query(0);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {

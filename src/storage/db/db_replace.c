@@ -14,7 +14,9 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     const struct db_snapshot_metadata m = {
         .index = e->index, .term = e->term, .state = slice_of(state, sizeof(state))};
 
-    ASSERT(e->prepared && r && !d->stage.in_snapshot);
+    ASSERT(e->prepared);
+    ASSERT(r);
+    ASSERT(!d->stage.in_snapshot);
     loaded.files[DB_SET_MAIN].page_count = head->page_count;
     loaded.files[DB_SET_MAIN].sum = cmd->load.sum;
     loaded.freelist_count = head->freelist_count;

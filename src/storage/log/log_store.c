@@ -286,6 +286,7 @@ void log_store_check(const struct log_store *l)
     }
     ASSERT(next == l->last_index);
     ASSERT(l->hint.batch <= l->batch);
-    ASSERT(l->hard.store_id != 0 && l->hard.number != 0);
+    ASSERT(l->hard.store_id != 0);
+    ASSERT(l->hard.number != 0);
     ASSERT(l->hint.store_id == l->hard.store_id);
 }

@@ -260,7 +260,8 @@ int snapshot_record_write(struct snapshot_store *store, unsigned copy)
     uint8_t sector[SNAPSHOT_SECTOR];
     struct slice state = store->now.metadata.state;
 
-    ASSERT(store->now.number != 0 && copy < 2);
+    ASSERT(store->now.number != 0);
+    ASSERT(copy < 2);
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     snapshot_head_put(sector, SNAPSHOT_HEAD_RECORD, &store->now);
     int rc = env_file_write(store->record[copy], sector, sizeof(sector), 0);

@@ -24,7 +24,8 @@ void snapshot_head_put(uint8_t out[SNAPSHOT_SECTOR], enum snapshot_head_kind kin
 {
     const struct snapshot_metadata *m = &h->metadata;
 
-    ASSERT(m->state.len <= SNAPSHOT_STATE_MAX && snapshot_metadata_is_sane(m));
+    ASSERT(m->state.len <= SNAPSHOT_STATE_MAX);
+    ASSERT(snapshot_metadata_is_sane(m));
     memset(out, 0, SNAPSHOT_SECTOR);
     memcpy(out, head_magic[kind], 8);
     put_u32(out + 8, SNAPSHOT_VERSION);
@@ -83,8 +84,9 @@ static uint32_t frame_chain(const uint8_t in[SNAPSHOT_FRAME_HEAD], uint32_t prev
 void snapshot_frame_put(uint8_t out[SNAPSHOT_FRAME_HEAD], uint32_t prev_chain,
                         struct snapshot_frame *f)
 {
-    ASSERT(f->type >= SNAPSHOT_FRAME_PAGE && f->type <= SNAPSHOT_FRAME_METADATA &&
-           f->set < SNAPSHOT_SET_COUNT);
+    ASSERT(f->type >= SNAPSHOT_FRAME_PAGE);
+    ASSERT(f->type <= SNAPSHOT_FRAME_METADATA);
+    ASSERT(f->set < SNAPSHOT_SET_COUNT);
     out[0] = (uint8_t)f->type;
     out[1] = (uint8_t)f->set;
     put_u16(out + 2, 0);

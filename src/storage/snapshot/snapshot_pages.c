@@ -108,7 +108,9 @@ int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_
 
 void snapshot_live_begin(struct snapshot_store *store, const struct snapshot_live *live)
 {
-    ASSERT(store->live && !store->set[SNAPSHOT_MAIN].pages && !store->database.read);
+    ASSERT(store->live);
+    ASSERT(!store->set[SNAPSHOT_MAIN].pages);
+    ASSERT(!store->database.read);
     store->database = *live;
 }
 
@@ -340,7 +342,8 @@ int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set, s
 
 int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why)
 {
-    ASSERT(store->live && !store->database.read);
+    ASSERT(store->live);
+    ASSERT(!store->database.read);
     env_file_close(store->set[SNAPSHOT_MAIN].pages);
     store->set[SNAPSHOT_MAIN].pages = NULL;
     int rc = snapshot_place_move(store, store->now.generation);

@@ -148,8 +148,11 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
-    ASSERT(store->now.number != 0 && !store->damaged && store->update.phase == SNAPSHOT_STORE_IDLE);
-    ASSERT(!store->database.read && m->index > store->now.metadata.index);
+    ASSERT(store->now.number != 0);
+    ASSERT(!store->damaged);
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(!store->database.read);
+    ASSERT(m->index > store->now.metadata.index);
     ASSERT(store->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);
     /* The next number belongs to the running receive. */
     r.generation = store->now.generation + 1 + store->receiving;

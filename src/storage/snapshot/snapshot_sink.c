@@ -221,7 +221,8 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
 
     if (store->poisoned)
         return ERR_IO;
-    ASSERT(sink->complete && !sink->settled);
+    ASSERT(sink->complete);
+    ASSERT(!sink->settled);
     int rc = 0;
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         uint64_t page_bytes = sink->head.metadata.set[i].page_bytes;
@@ -244,7 +245,8 @@ int snapshot_sink_install(struct snapshot_sink *sink)
     struct snapshot_store *store = sink->store;
     uint64_t old = store->now.number ? store->now.generation : 1;
 
-    ASSERT(sink->settled && sink->head.metadata.index >= store->now.metadata.index);
+    ASSERT(sink->settled);
+    ASSERT(sink->head.metadata.index >= store->now.metadata.index);
     ASSERT(store->update.phase != SNAPSHOT_UPDATING);
     ASSERT(sink->generation != old);
     if (store->poisoned) {

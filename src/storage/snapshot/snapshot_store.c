@@ -316,7 +316,8 @@ int snapshot_store_scrub(struct snapshot_store *store, enum snapshot_set *set, u
     uint8_t *page = mem_must_alloc(SNAPSHOT_PAGE_MAX);
     int rc = 0;
 
-    ASSERT(*number >= 1 && *set < SNAPSHOT_SET_COUNT);
+    ASSERT(*number >= 1);
+    ASSERT(*set < SNAPSHOT_SET_COUNT);
     for (; rc == 0 && count > 0; count--) {
         if (*number > store->now.metadata.set[*set].page_count) {
             *set = (enum snapshot_set)((*set + 1) % SNAPSHOT_SET_COUNT);

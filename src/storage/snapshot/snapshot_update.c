@@ -110,8 +110,11 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
-    ASSERT(update->phase == SNAPSHOT_STORE_IDLE && !store->damaged && snapshot_metadata_is_sane(m));
-    ASSERT(m->index >= store->now.metadata.index && m->state.len <= SNAPSHOT_STATE_MAX);
+    ASSERT(update->phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(!store->damaged);
+    ASSERT(snapshot_metadata_is_sane(m));
+    ASSERT(m->index >= store->now.metadata.index);
+    ASSERT(m->state.len <= SNAPSHOT_STATE_MAX);
     update->phase = SNAPSHOT_UPDATING;
     update->head = (struct snapshot_head){
         .number = store->now.number + 1,
@@ -318,7 +321,8 @@ int snapshot_update_write(struct snapshot_store *store, uint64_t bytes_max, bool
 {
     if (store->poisoned)
         return ERR_IO;
-    ASSERT(store->update.phase == SNAPSHOT_SEALED && bytes_max > 0);
+    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(bytes_max > 0);
     int rc = frames_apply(store, bytes_max);
     *all = store->update.frames_done;
     return snapshot_store_poison(store, rc);

@@ -85,7 +85,8 @@ int db_checkpoint(struct db *d)
     uint64_t limit = d->config.wal_limit_bytes;
     int rc = 0;
 
-    ASSERT(!d->series.on && db_writer_is_idle(&d->writer));
+    ASSERT(!d->series.on);
+    ASSERT(db_writer_is_idle(&d->writer));
     sqlite3_mutex_enter(d->view.mutex);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);

@@ -127,7 +127,9 @@ static bool wanted(const struct db_pin *p, uint32_t number, uint32_t known_count
 
 int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page)
 {
-    ASSERT(p->conn && number >= 1 && number <= p->page_count);
+    ASSERT(p->conn);
+    ASSERT(number >= 1);
+    ASSERT(number <= p->page_count);
     if (!p->frame_of) {
         p->frame_of = mem_zalloc(((size_t)p->page_count + 1) * sizeof(*p->frame_of));
         if (!p->frame_of)
@@ -211,7 +213,8 @@ int db_pin_clear(struct db_pin *p, const struct db_config *config)
 {
     bool refused;
 
-    ASSERT(p->files->live.on && p->exact);
+    ASSERT(p->files->live.on);
+    ASSERT(p->exact);
     if (p->frames == 0)
         return 0;
     int rc = checkpoint(p, config, DB_COPY_DRY_RUN, &refused);
@@ -223,6 +226,7 @@ int db_pin_copy(struct db_pin *p, const struct db_config *config)
 {
     bool refused;
 
-    ASSERT(p->files->live.on && p->exact);
+    ASSERT(p->files->live.on);
+    ASSERT(p->exact);
     return p->frames == 0 ? 0 : checkpoint(p, config, DB_COPY_LAST, &refused);
 }

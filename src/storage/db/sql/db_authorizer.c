@@ -10,7 +10,8 @@ static bool same_word(const char *a, const char *b)
 
 static int refuse(const char *why)
 {
-    ASSERT(why && why[0]);
+    ASSERT(why);
+    ASSERT(why[0]);
     db_exec_context()->refused = why;
     return SQLITE_DENY;
 }

@@ -74,7 +74,8 @@ static int bind_named(sqlite3_stmt *s, const struct wire_param *p)
 bool db_bind(struct db_stmt *s, const struct db_params *p, uint32_t from, char *text,
              size_t text_cap)
 {
-    ASSERT(s->stmt && s->param_count >= 0);
+    ASSERT(s->stmt);
+    ASSERT(s->param_count >= 0);
     uint32_t given = p->count > from ? p->count - from : 0;
     int rc = SQLITE_OK;
 

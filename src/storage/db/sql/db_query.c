@@ -304,7 +304,8 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
 
 int db_query_resume(struct db_reader *r, struct err_text *why)
 {
-    ASSERT(r->under_way && r->conn);
+    ASSERT(r->under_way);
+    ASSERT(r->conn);
     ASSERT(r->in_text == r->run.at.paused);
     ASSERT(r->run.conn == r->conn);
     uint64_t paused_ns = env_now_ns(r->db->env) - r->paused_ns;

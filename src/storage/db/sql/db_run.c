@@ -83,7 +83,8 @@ NOINLINE static int report_columns(const struct db_run *r, sqlite3_stmt *s, int 
     struct slice *names = small;
     struct arena a;
 
-    ASSERT(r->sink && count >= 0);
+    ASSERT(r->sink);
+    ASSERT(count >= 0);
     ASSERT(description || !r->at.reported);
     if (count > RUN_COLUMNS_SMALL)
         names = mem_alloc((size_t)count * 3 * sizeof(*names));
@@ -679,7 +680,9 @@ int db_run_describe(struct db_run *r, struct slice sql, bool *ok)
     struct db_run_at *at = &r->at;
     struct db_stmt *s;
 
-    ASSERT(!at->stmt && r->sink && r->sink->ops->describe);
+    ASSERT(!at->stmt);
+    ASSERT(r->sink);
+    ASSERT(r->sink->ops->describe);
     memset(at, 0, sizeof(*at));
     at->rest = sql;
     db_context_statement();
@@ -704,7 +707,8 @@ int db_run_describe(struct db_run *r, struct slice sql, bool *ok)
 
 int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok)
 {
-    ASSERT(r->at.paused && r->at.stmt);
+    ASSERT(r->at.paused);
+    ASSERT(r->at.stmt);
     r->at.paused = false;
     r->at.began_ns += paused_ns;
     *ok = run_on(r);

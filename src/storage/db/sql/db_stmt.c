@@ -36,7 +36,8 @@ static void cache_drop(struct db_stmts *c, struct db_stmt *s)
 {
     struct db_stmt **at = bucket_of(c, s->hash);
 
-    ASSERT(s->cached && c->count > 0);
+    ASSERT(s->cached);
+    ASSERT(c->count > 0);
     ASSERT(c->bytes >= s->bytes);
     ASSERT(!sqlite3_stmt_busy(s->stmt));
     while (*at != s)
@@ -99,7 +100,8 @@ void db_stmts_used(struct db_stmts *c, struct db_stmt *s)
 
 static void cache_add(struct db_stmts *c, struct db_stmt *s)
 {
-    ASSERT(!s->cached && c->count <= c->max);
+    ASSERT(!s->cached);
+    ASSERT(c->count <= c->max);
     ASSERT(!s->is_pragma); /* it would not pass the authorizer again */
     s->bytes = s->sql_len + (unsigned)sqlite3_stmt_status(s->stmt, SQLITE_STMTSTATUS_MEMUSED, 0);
     if (s->bytes > LIMIT_STATEMENT_CACHE_BYTES)

@@ -178,7 +178,8 @@ DISTANCE_FUNCTION(distance_64, double)
 float db_vector_distance(enum db_vector_metric metric, const struct db_vector *a,
                          const struct db_vector *b)
 {
-    ASSERT(a->type == b->type && a->count == b->count);
+    ASSERT(a->type == b->type);
+    ASSERT(a->count == b->count);
     return a->type == DB_VECTOR_32 ? distance_32(metric, a, b) : distance_64(metric, a, b);
 }
 

@@ -19,7 +19,9 @@ int db_live_adopt(struct db_files *files, uint32_t page_count)
 {
     struct db_backing *store = &files->stores[DB_SLOT_MAIN];
 
-    ASSERT(files->live.on && store->exists == files->shared.on && page_count > 0);
+    ASSERT(files->live.on);
+    ASSERT(store->exists == files->shared.on);
+    ASSERT(page_count > 0);
     int rc = store->file ? 0 : env_file_open(files->env, files->path, 0, &store->file);
     if (rc)
         return rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc;
@@ -62,7 +64,9 @@ int db_main_write(struct db *d, uint32_t number, const void *bytes, size_t len)
 {
     struct db_files *f = &d->files;
 
-    ASSERT(f->live.on && number >= 1 && len == DB_PAGE_BYTES);
+    ASSERT(f->live.on);
+    ASSERT(number >= 1);
+    ASSERT(len == DB_PAGE_BYTES);
     sqlite3_mutex_enter(f->mutex);
     ASSERT(f->live.copy == DB_COPY_NONE);
     int rc = db_main_page_write(f, number, bytes);
@@ -74,7 +78,8 @@ int db_main_finalize(struct db *d, uint64_t size)
 {
     struct db_backing *store = &d->files.stores[DB_SLOT_MAIN];
 
-    ASSERT(d->files.live.on && store->file);
+    ASSERT(d->files.live.on);
+    ASSERT(store->file);
     sqlite3_mutex_enter(d->files.mutex);
     int rc = store->size < size ? db_backing_truncate(store, size) : 0;
     sqlite3_mutex_leave(d->files.mutex);

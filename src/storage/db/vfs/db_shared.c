@@ -49,7 +49,8 @@ enum {
 
 static int hold(struct db_files *f, unsigned i, enum env_file_lock lock)
 {
-    ASSERT(f->shared.index && i < DB_SHM_LOCKS);
+    ASSERT(f->shared.index);
+    ASSERT(i < DB_SHM_LOCKS);
     int rc = f->shared.held[i] == lock ? 0 : env_file_lock(f->shared.index, lock, LOCKS_AT + i, 1);
     if (rc == 0)
         f->shared.held[i] = lock;
@@ -92,7 +93,8 @@ int db_shared_map(struct db_files *f, uint32_t region)
     uint64_t offset = (uint64_t)region * DB_SHM_REGION_BYTES;
     void *mapped = NULL;
 
-    ASSERT(f->shared.index && !f->shm[region]);
+    ASSERT(f->shared.index);
+    ASSERT(!f->shm[region]);
     int rc = env_file_write(f->shared.index, zeros, sizeof(zeros), offset);
     if (rc == 0)
         rc = env_file_map(f->shared.index, offset, sizeof(zeros), &mapped);
@@ -179,7 +181,10 @@ static int sidecars_create(struct db_files *f)
 
 int db_shared_open(struct db_files *f, bool create, struct err_text *why)
 {
-    ASSERT(f->shared.on && f->live.on && f->on_disk && !f->shared.index);
+    ASSERT(f->shared.on);
+    ASSERT(f->live.on);
+    ASSERT(f->on_disk);
+    ASSERT(!f->shared.index);
     int rc = main_open(f, create);
     if (rc)
         return err_set(why, rc, "%s: cannot be opened: %s", f->path, err_text_of(rc));

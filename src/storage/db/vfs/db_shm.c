@@ -35,7 +35,9 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     struct db_files *s = self(f)->files;
 
     (void)extend;
-    ASSERT(s && region >= 0 && bytes == DB_SHM_REGION_BYTES);
+    ASSERT(s);
+    ASSERT(region >= 0);
+    ASSERT(bytes == DB_SHM_REGION_BYTES);
     bool tip = region == 0 && self(f)->writes;
     int rc = tip ? 0 : db_shm_region_create(s, (uint32_t)region);
     *out = rc ? NULL : tip ? s->wal.tip : s->shm[region];
@@ -137,7 +139,9 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     uint16_t mask = (uint16_t)(((1U << (offset + n)) - 1U) & ~((1U << offset) - 1U));
     int rc;
 
-    ASSERT(offset >= 0 && n >= 1 && offset + n <= DB_SHM_LOCKS);
+    ASSERT(offset >= 0);
+    ASSERT(n >= 1);
+    ASSERT(offset + n <= DB_SHM_LOCKS);
     /* So a request that fails releases no lock that another connection has. */
     ASSERT(n == 1 || !(flags & SQLITE_SHM_SHARED));
     if (f->writes)
@@ -182,7 +186,8 @@ int db_shm_unmap(sqlite3_file *file, int delete_flag)
     (void)delete_flag; /* the WAL index exists until the database is closed */
     sqlite3_mutex_enter(f->files->mutex);
     (void)shm_unlock(f, 0xFF, SQLITE_SHM_SHARED | SQLITE_SHM_EXCLUSIVE);
-    ASSERT(f->shm_shared_mask == 0 && f->shm_exclusive_mask == 0);
+    ASSERT(f->shm_shared_mask == 0);
+    ASSERT(f->shm_exclusive_mask == 0);
     sqlite3_mutex_leave(f->files->mutex);
     return SQLITE_OK;
 }

@@ -180,7 +180,8 @@ static struct segment segment_of(const struct db_files *f, uint8_t *first, uint3
     uint32_t region = region_of(frame);
     uint32_t *words = (uint32_t *)(void *)(region ? f->shm[region] : first);
 
-    ASSERT(frame > 0 && words);
+    ASSERT(frame > 0);
+    ASSERT(words);
     return (struct segment){.pages = words + (region ? 0 : START_WORDS),
                             .slots = (uint16_t *)(void *)(words + REGION_FRAMES),
                             .before = region ? region * REGION_FRAMES - START_WORDS : 0};
@@ -631,7 +632,8 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
 {
     uint8_t bytes[DB_FRAME_BYTES];
 
-    ASSERT(dropped > 0 && count <= dropped);
+    ASSERT(dropped > 0);
+    ASSERT(count <= dropped);
     ASSERT(f->shm_exclusive[DB_SHM_LOCK_CHECKPOINT]);
     int rc = 0;
     for (uint32_t i = 1; rc == 0 && i <= count; i++) {
@@ -671,7 +673,8 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
 {
     char path[DB_PATH_MAX + 8];
 
-    ASSERT(f->wal.tip && page_count > 0);
+    ASSERT(f->wal.tip);
+    ASSERT(page_count > 0);
     ASSERT(f->wal.sums.frame_count == 0);
     ASSERT(page_count < f->wal.sums.page_cap);
     int rc = db_shm_region_create(f, 0);
