@@ -12,7 +12,11 @@
  *     not for clients that disconnect and return.
  *   - A client that has closed its side of the connection comes last: it may have disconnected.
  *   - If too many passwords are pending, the oldest of the source with the most pending ones
- *     gets AUTH_QUEUE_FULL. */
+ *     gets AUTH_QUEUE_FULL.
+ *
+ * The callers are api, for clients, and node, for forwarded requests. A request is decided at
+ * once, or it waits: first for its check, and after a wrong password for its delay. A waiting
+ * request gets exactly one callback, in a later turn, unless it is canceled. */
 #ifndef RQ_AUTH_QUEUE_H
 #define RQ_AUTH_QUEUE_H
 

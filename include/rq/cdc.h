@@ -3,7 +3,16 @@
  *
  * A group is the changes of one log entry as one line of JSON (rq/db.h, struct db_capture_sink).
  * "lines" are complete groups in ascending order of their indexes. The watermark is the index up to
- * which all groups were delivered. Functions run on the LOOP unless they name a lane. */
+ * which all groups were delivered. Functions run on the LOOP unless they name a lane.
+ *
+ * Groups are delivered at least once, and their first copies arrive in the order of the log,
+ * unless a configured limit of attempts or bytes drops them. A reader is told when entries are
+ * missing. The groups of an entry are durable before a snapshot replaces that entry.
+ *
+ *   OPENING ─(first cdc_update)─► RUNNING ─(cdc_stop)─► STOPPED
+ *
+ * node_capture.c supplies the groups, the role and the messages of other voters. The readers are
+ * the endpoint's sender (cdc_sender.c) and the clients of api_changes.c. */
 #ifndef RQ_CDC_H
 #define RQ_CDC_H
 
@@ -36,7 +45,7 @@ struct cdc_config {
 enum { CDC_VOTERS_MAX = 64 };
 enum cdc_message_kind {
     CDC_MESSAGE_WATERMARK = 1,
-    CDC_MESSAGE_DELIVER, /* the leader lacks the groups watermark+1 .. until: the receiver sends them */
+    CDC_MESSAGE_DELIVER, /* the leader lacks watermark+1 .. until: the receiver sends them */
     CDC_MESSAGE_MISSING, /* reply: the sender lacks the groups watermark+1 .. until */
 };
 struct cdc_message {

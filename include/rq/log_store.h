@@ -1,8 +1,19 @@
-/* log_store.h — Raft's log and hard state on disk. docs/internals/storage.md describes the formats.
+/* log_store.h — Raft's log and hard state on disk. docs/internals/storage.md describes the
+ * formats. The node opens it in node_open.c; after that, log_writer.c writes and log_reader.c
+ * reads.
  *
- * Thread: all calls in lane LOG, in run(), one at a time. After a call has returned ERR_IO or
- * ERR_CORRUPT, the log is poisoned: each later call returns ERR_IO, and the caller must stop the
- * node. */
+ * What a successful call has stored survives a power failure; only the commit hint is not
+ * synced. A batch of entries is stored completely or not at all, and an entry is verified each
+ * time it is read. The open removes a last batch that was torn, but refuses a log in which a
+ * batch that is known to have been synced is damaged.
+ *
+ *   closed ─► open ─(ERR_IO, ERR_CORRUPT)─► poisoned
+ *
+ * ERR_NOSPC leaves the log open and unchanged. Once it is poisoned, each call returns ERR_IO,
+ * and the caller must stop the node: a repeated sync could succeed without having stored
+ * anything.
+ *
+ * Thread: all calls in lane LOG, in run(), one at a time. */
 #ifndef RQ_LOG_STORE_H
 #define RQ_LOG_STORE_H
 

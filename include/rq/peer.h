@@ -3,7 +3,13 @@
  *
  * Each node dials every member that it sends requests to. A connection carries frames in both
  * directions. A reply is sent on the connection of its request, and is lost if that one closes. I/O
- * module: uses env, wire, util. LOOP only. */
+ * module: uses env, wire, util. LOOP only.
+ *
+ * The owner is the node (node_peer_frames.c). It gets no frame before the handshake has checked
+ * the identity of the other end, and after that only complete frames with a valid checksum, in
+ * order. Nothing is sent again after a connection is lost, and a frame is refused while too much
+ * output is pending, so the sender must repeat what matters. The number of a connection is never
+ * reused. peer_int.h has the states of a connection. */
 #ifndef RQ_PEER_H
 #define RQ_PEER_H
 

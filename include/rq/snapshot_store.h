@@ -2,6 +2,10 @@
  * start uses it, and it is sent to members that need log entries which were removed.
  * docs/internals/storage.md describes the files.
  *
+ * After a crash at any moment, the open finds either the old snapshot or the new one, never a
+ * mixture. Each page is verified when it is read. The callers are the tasks of src/node/snapshot,
+ * and the restore from a log archive.
+ *
  * A snapshot consists of page sets (SQLite files), a checksum for each page in separate files, and
  * a record with the metadata. An update changes it:
  *

@@ -1,4 +1,11 @@
-/* node.c — creates and destroys a node. */
+/* node.c — creates and destroys a node. The daemon owns it; the API and the services call it.
+ *
+ *   OPENING ─► OPEN ─► STOPPING ─► STOPPED
+ *      └──────────────────▲
+ *
+ * Only an open node steps Raft and accepts requests. A failed start stays in OPENING until its
+ * owner stops it. When STOPPED is reported, every accepted request has ended, no job is running,
+ * and the lock of the data directory is released. */
 #include "node_int.h"
 
 enum {

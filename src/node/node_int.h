@@ -65,8 +65,8 @@ struct node_events {
     void (*dispatch)(struct request_pending *w);
     /* The store of captured rows has received further entries. */
     void (*captured)(struct node *n);
-    /* The next committed entry replaces the main file of the database. */
     void (*space_checked)(struct node *n); /* the free disk space was read */
+    /* The next committed entry replaces the main file of the database. */
     void (*needs_main_file)(struct node *n);
     /* The database is damaged. Returns false if no member can replace it: the node must stop. */
     bool (*damaged)(struct node *n, const char *text);

@@ -55,7 +55,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The database of {{ $labels.instance }} is damaged. See store.image in /status."
+          summary: "The database of {{ $labels.instance }} is damaged. See store.snapshot in /status."
       - alert: RqlitedDiskLow
         expr: rqlited_disk_free_bytes < rqlited_disk_reserve_bytes + 2 * rqlited_db_bytes or rqlited_disk_free_bytes < 0.1 * rqlited_disk_size_bytes
         for: 10m

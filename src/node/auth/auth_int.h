@@ -3,7 +3,10 @@
  *      auth.c                    creation, decisions
  *      auth_load.c auth_jwt.c    credentials file; signed tokens
  *      auth_cache.c              recent results of bcrypt
- *      auth_hash.c auth_basic.c  keyed hash, bcrypt; Authorization header */
+ *      auth_hash.c auth_basic.c  keyed hash, bcrypt; Authorization header
+ *
+ * A credentials file is accepted as a whole or not at all, and afterwards only the caches
+ * change. Requests reach this module through auth_queue.c, which runs bcrypt outside the loop. */
 #ifndef RQ_AUTH_INT_H
 #define RQ_AUTH_INT_H
 

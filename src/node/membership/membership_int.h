@@ -1,7 +1,17 @@
 /* membership_int.h — the members of the cluster: joins, removals, bootstrap, recovery, and requests
  * to other nodes. Uses replication/. Included by node_int.h.
  *
- * The functions named *_check(n) are called on each tick of Raft. */
+ * The functions named *_check(n) are called on each tick of Raft.
+ *
+ * The callers are the cluster service and the API (rq/node.h), and other nodes through their
+ * frames. The leader makes one change at a time, and proposes each step only after the previous
+ * one is committed. A new member gets its vote only when it has caught up, and a voter is
+ * removed only if the remaining ones have shown that they can commit.
+ *
+ *   a node:  without a cluster ─► has its id ─► learner ─► voter ─► removed
+ *
+ * A read replica stays a learner. The members of a bootstrap or a recovery begin as voters. Each
+ * accepted request calls back exactly once, also when the node stops. */
 #ifndef RQ_MEMBERSHIP_INT_H
 #define RQ_MEMBERSHIP_INT_H
 

@@ -1,5 +1,17 @@
 /* replication_int.h — the lowest module of src/node: Raft, its log entries in memory and on disk,
- * and its messages. Included by node_int.h. */
+ * and its messages. Included by node_int.h.
+ *
+ * All higher modules give their inputs to Raft through raft_driver_step, and learn of its
+ * outputs through struct node_events. This module guarantees that a vote or an acknowledgement
+ * is sent only after the state that it reports is synced, and that Raft counts this node's copy
+ * of an entry only after its sync.
+ *
+ *   an entry:  in the cache ─► in a job of log_writer.c ─► durable ─► applied ─► evicted
+ *
+ * The cache always ends at Raft's last index. An entry that was committed through other members
+ * can be applied before it is durable here, but it is evicted only when it is both. After that,
+ * log_reader.c reads it from disk. If the disk is full, the writer keeps its work and tries
+ * again; after any other error the node stops. */
 #ifndef RQ_REPLICATION_INT_H
 #define RQ_REPLICATION_INT_H
 

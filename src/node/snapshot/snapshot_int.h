@@ -1,5 +1,18 @@
 /* snapshot_int.h — the stored snapshot: take, send, receive and install it; detect and
- * repair damage. Uses request/ and replication/. Included by node_int.h. */
+ * repair damage. Uses request/ and replication/. Included by node_int.h.
+ *
+ * node_events.c starts the work when a job has ended or Raft offers a snapshot, and
+ * node_peer_frames.c passes on the frames of transfers. This module guarantees:
+ *
+ *   - Log entries are deleted only after a snapshot that contains them is durable.
+ *   - One task at a time uses the stored snapshot (snapshot_tasks.c), so it needs no lock.
+ *   - A received snapshot is verified before it replaces anything, and is not installed over
+ *     newer data.
+ *   - The database is closed only when no read, backup or write uses it.
+ *
+ * Taking a snapshot, installing one and loading a file each have their own states: enum
+ * snapshot_step, install_step and replace_step. access_state.c derives from the last two, and
+ * from a repair, what requests may do with the database. */
 #ifndef RQ_SNAPSHOT_INT_H
 #define RQ_SNAPSHOT_INT_H
 

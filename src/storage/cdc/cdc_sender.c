@@ -1,11 +1,13 @@
-/* cdc_sender.c — delivers the groups after the watermark, one envelope at a time (operations.md §3.3).
+/* cdc_sender.c — delivers the groups after the watermark, one envelope at a time
+ * (operations.md §3.3).
  *
  *   IDLE ─► READING ─► (DELAYING ─► READING) ─► POSTING ⇄ BACKOFF ─► the watermark advances ─► IDLE
  *              └─► MISSING ─► another voter advances the watermark ─► IDLE
  *                     └─► no voter has the groups ─► POSTING a GAP event
  *
- * Every envelope starts directly after a watermark, and a watermark only advances over delivered groups. So
- * the first copies of the groups arrive in order, also if two nodes send at the same time. */
+ * Every envelope starts directly after a watermark, and a watermark only advances over delivered
+ * groups. So the first copies of the groups arrive in order, also if two nodes send at the same
+ * time. */
 #include "cdc_int.h"
 #include <rq/json.h>
 

@@ -2,7 +2,7 @@
  *
  *   <store id>-<after>.changes   a segment: records for the entries after index `after`
  *       record: u32 checksum of the rest, u32 length of the lines, u64 through, lines
- *   watermark                         one record without lines
+ *   mark                         the watermark: one record without lines
  *
  * A segment has all groups from `after` to `through` of its last valid record. The entries from
  * there to the next segment, and those before the first one, are missing. So an installed snapshot,
@@ -276,7 +276,7 @@ uint64_t cdc_store_bytes(const struct cdc_store *s)
     return bytes;
 }
 
-/* A little history always stays, for the readers that follow the end. */
+/* The newest groups always stay, for the readers that follow the end. */
 static bool lacks_space(const struct cdc_store *s)
 {
     uint64_t reserve = atomic_load(&s->reserve_bytes), free_bytes = 0;

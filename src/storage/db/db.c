@@ -4,7 +4,12 @@
  * A second SQLite file contains replicated data that clients cannot access (db_idempotency_keys.c).
  *
  * The database starts empty, whatever the file contains, unless a snapshot is the source: the log
- * is authoritative. SQLite runs in WAL mode without syncs. */
+ * is authoritative. SQLite runs in WAL mode without syncs.
+ *
+ * The callers are the node, in lane APPLY, and the restore from a log archive. An open database
+ * applies the entries of others, or has a writer for one term. In both cases readers, backups
+ * and snapshots see only complete transactions of committed entries, and all nodes have the same
+ * pages at the same index. */
 #include "db_int.h"
 
 /* ---- open ------------------------------------------------------------------------------------ */

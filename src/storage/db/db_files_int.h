@@ -1,5 +1,16 @@
 /* db_files_int.h — private declarations of src/storage/db for the files of one database, below
- * SQLite's VFS. Included by db_int.h. */
+ * SQLite's VFS. Included by db_int.h.
+ *
+ * SQLite calls this layer through the VFS, and the higher folders call it to read and append
+ * pages without SQLite. A page of a replicated file is returned only if it has the checksum of
+ * the version that the caller's view contains. Only the writer sees frames that are not
+ * published.
+ *
+ *   a frame:  on the tip ─► published ─► copied to the main file ─► dropped by a restart of the WAL
+ *                 └─► rewound
+ *
+ * The WAL is never synced or recovered: after a crash, the stored snapshot and the log restore
+ * it. */
 #ifndef RQ_DB_FILES_INT_H
 #define RQ_DB_FILES_INT_H
 

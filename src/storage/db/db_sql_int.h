@@ -1,5 +1,11 @@
 /* db_sql_int.h — private declarations of src/storage/db/sql: connections, and the execution of SQL
- * on them. Included by db_int.h. */
+ * on them. Included by db_int.h.
+ *
+ * The writer (write/), the read connections (db_query.c, db_short.c) and the import of a dump
+ * all execute the SQL of clients through db_run.c. That SQL reaches no other file, and a query
+ * changes nothing. Clients share connections, so a connection gets the settings of its client
+ * before each request. An error of SQL goes to the sink as a result; a failure of disk or memory
+ * is returned to the caller instead. db_query.c has the states of a read. */
 #ifndef RQ_DB_SQL_INT_H
 #define RQ_DB_SQL_INT_H
 

@@ -22,7 +22,7 @@
  *   number - 1, and the chain value there (0: this is the first segment).
  *
  * Batch: one batch head, then its entries. Batch heads and entry heads have the same 48-byte
- * format, called a head. Its payload follows an entry head, with zeros up to a multiple of 8:
+ * format. An entry head is followed by its payload, with zeros up to a multiple of 8:
  *
  *   0     4       8       12     13     14    16       20      24      32      40     48
  *   | tag | check | chain | type | kind | 0   | length | aux   | batch | index | term | payload …
@@ -57,7 +57,7 @@
 #include <stdint.h>
 
 enum {
-    LOG_STORE_VERSION = 2, /* 1 had the same layout, but its entries contained SQL text */
+    LOG_STORE_VERSION = 2,
     LOG_STORE_SECTOR = 512,
     LOG_STORE_HEAD_BYTES = 48,
     LOG_STORE_HINT_OFFSET = 4096, /* offset of the commit hint in hard.a and hard.b */
