@@ -2,6 +2,7 @@
 """layers — draw the include map and check that it only points down.
 
 usage: tools/layers.py [--dot] [--write] [--build DIR]
+       tools/layers.py --asserts FOLDER...    only count the assertions per function
 
 A module may include what it may link: the DEPS of its rq_module() line in CMakeLists.txt, and what those reach. This is checked
 here as well, because an include alone links nothing:
@@ -295,6 +296,15 @@ def check_struct_sizes(m):
     return max(sizes)
 
 
+def print_asserts(modules, folders):
+    """Only the body of a function begins with a brace in the first column (.clang-format)."""
+    paths = {path for module in modules.values() for path in module.sources()}
+    for folder in folders:
+        code = "".join(code_of(path) for path in paths if path.startswith(folder.rstrip("/") + "/"))
+        asserts, functions = len(re.findall(r"\bASSERT\(", code)), len(re.findall(r"^\{", code, re.M))
+        print(f"{folder}: {asserts} assertions in {functions} functions, {asserts / max(functions, 1):.2f} per function")
+
+
 def diagram(m):
     """Mermaid text: an arrow from each module to those it includes, without arrows that longer ways imply, and without util."""
     edges = {}
@@ -346,7 +356,11 @@ def main():
     parser.add_argument("--dot", action="store_true", help="print the map for graphviz")
     parser.add_argument("--write", action="store_true", help=f"update the diagram in {DOCUMENT}")
     parser.add_argument("--build", help="build directory with librq_*.a: search for call cycles too")
+    parser.add_argument("--asserts", nargs="+", metavar="FOLDER", help="count the assertions per function")
     args = parser.parse_args()
+    if args.asserts:
+        print_asserts(modules_from_cmake(), args.asserts)
+        return 0
 
     m = Map(modules_from_cmake())
     for name, module in m.modules.items():
