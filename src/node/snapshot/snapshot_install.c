@@ -190,7 +190,7 @@ void snapshot_install_progress(struct node *n)
             n->env, "snapshot",
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
             (unsigned long long)install->index);
-    if (late || early || n->view.role == RAFT_LEADER || stalled)
+    if (install->index == 0 || late || early || n->view.role == RAFT_LEADER || stalled)
         snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, drop_run, dropped);
     else
         snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, readers_close, readers_closed);

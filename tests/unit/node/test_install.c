@@ -183,6 +183,18 @@ static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(vo
     assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
 }
 
+/* A repair accepts a snapshot of the applied index, which is 0 before the first entry. */
+static void test_a_repair_does_not_install_a_malformed_snapshot(void **state)
+{
+    (void)state;
+    t.node.snapshot.repair.active = t.node.snapshot.repair.exclusive = true;
+    call_run(receive_run);
+    assert_true(host_call(t.host, install_now, NULL));
+    run_ms(1000);
+    assert_int_equal(t.node.snapshot.install.step, INSTALL_IDLE);
+    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
+}
+
 static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 {
     (void)state;
@@ -238,6 +250,8 @@ int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_a_repair_does_not_install_a_malformed_snapshot, set_up,
+                                        tear_down),
         CASE(test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space),
         CASE(test_a_snapshot_that_came_too_late_is_dropped),
         CASE(test_a_snapshot_of_a_later_term_is_dropped),
