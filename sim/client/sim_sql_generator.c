@@ -152,9 +152,10 @@ static const struct value values[] = {
     WORD("2021-03-04T05:06:07+02:00"),
     WORD("2021-02-30"),
     TEXT("'it''s <a>&\"b\";\\'", "it's <a>&\\\"b\\\";\\\\"),
-    TEXT("char(10,9,13,1,8232)", "\\n\\t\\r\\u0001\\u2028"),
+    /* No char(): unlike a parameter, a function makes SQLite undo a statement that fails halfway. */
+    TEXT("x'0a090d01e280a8'||''", "\\n\\t\\r\\u0001\\u2028"),
     TEXT("'ä€😀'", "ä\\u20ac\\ud83d\\ude00"),
-    TEXT("char(97,0,98)", "a\\u0000b"),
+    TEXT("x'610062'||''", "a\\u0000b"),
     BLOB("", "[]", ""),
     BLOB("00ff10", "[0,255,16]", "AP8Q"),
     BLOB("DEADBEEF", "\"x'deadBEEF'\"", "3q2+7w"),
