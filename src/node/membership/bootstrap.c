@@ -336,7 +336,7 @@ static void collect_next(struct node *n)
     if (m->id != n->id) {
         rc = peer_rpc_dial(n, RPC_RESERVE, m->addr, state->timeout_ms, collect_answered, n);
     } else {
-        rc = reserve(n, n->store_id, 1);
+        rc = state->got_count < RAFT_NODES_MAX ? reserve(n, n->store_id, 1) : ERR_FULL;
         if (rc == 0)
             collect_got(state);
     }
