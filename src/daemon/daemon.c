@@ -9,6 +9,7 @@
  *
  * A failure leads to the same shutdown, with exit status 1. */
 #include <rq/daemon.h>
+#include <rq/util/text.h>
 
 #include "data_dir.h"
 #include "facts.h"
@@ -406,7 +407,7 @@ static void node_opened(void *ctx, int rc, const char *why)
         err_set(&message, rc, "failed to listen on %s: %s", d->flags->raft_addr, why);
         daemon_fail(d, message.text, "");
     } else if (rc != 0) {
-        daemon_fail(d, "failed to open store: ", why && why[0] != '\0' ? why : err_text_of(rc));
+        daemon_fail(d, "failed to open store: ", text_or(why, err_text_of(rc)));
     } else {
         env_log(d->env, "cluster", "service listening on %s", d->flags->raft_adv_addr);
         env_log(d->env, "mux", "%smux serving on %s, advertising %s",
@@ -480,7 +481,7 @@ static void daemon_open_node(struct daemon *d)
         d->config.observer->node_config(d->config.observer->ctx, &config);
     int rc = node_create(d->env, &config, node_opened, d, &d->node, &why);
     if (rc != 0) {
-        daemon_fail(d, "failed to open store: ", why.text[0] != '\0' ? why.text : err_text_of(rc));
+        daemon_fail(d, "failed to open store: ", text_or(why.text, err_text_of(rc)));
         return;
     }
     api_node_set(d->api, d->node);
@@ -666,8 +667,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         d->config.observer->api_config(d->config.observer->ctx, &api);
     int rc = api_create(d->env, &api, &d->api, &reason);
     if (rc != 0)
-        err_set(why, rc, "failed to start HTTP server: %s",
-                reason.text[0] != '\0' ? reason.text : err_text_of(rc));
+        err_set(why, rc, "failed to start HTTP server: %s", text_or(reason.text, err_text_of(rc)));
     return rc;
 }
 

@@ -3,6 +3,7 @@
 #include "flags_int.h"
 
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 #include <string.h>
@@ -59,20 +60,6 @@ static enum flags_outcome refuse_rest(int argc, const char *const *argv, int at,
     return FLAGS_PLAIN;
 }
 
-static bool dir_store(const char *arg, struct flags *out)
-{
-    while (*arg != '\0' && strchr(" \t\n\v\f\r", *arg))
-        arg++;
-    size_t len = strlen(arg);
-    while (len > 0 && strchr(" \t\n\v\f\r", arg[len - 1]))
-        len--;
-    if (len >= sizeof(out->dir))
-        return false;
-    memcpy(out->dir, arg, len);
-    out->dir[len] = '\0';
-    return true;
-}
-
 enum flags_outcome flags_parse(int argc, const char *const *argv,
                                bool (*path_exists)(const char *path), struct flags *out,
                                struct err_text *why)
@@ -98,7 +85,7 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
         return FLAGS_REFUSED;
     if (argc - at > 1)
         return refuse_rest(argc, argv, at, why);
-    if (at < argc && !dir_store(argv[at], out)) {
+    if (at < argc && !text_copy(out->dir, sizeof(out->dir), slice_trim(slice_str(argv[at])))) {
         err_set(why, ERR_INVALID, "data directory path is too long");
         return FLAGS_REFUSED;
     }

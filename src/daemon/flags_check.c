@@ -5,6 +5,8 @@
 #include <rq/archive.h>
 #include <rq/cluster.h>
 #include <rq/http.h>
+#include <rq/util/text.h>
+#include <strings.h>
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -19,27 +21,11 @@ static bool given(const char *text)
     return text[0] != '\0';
 }
 
-static bool begins_any_case(const char *text, const char *lower)
-{
-    for (; *lower != '\0'; text++, lower++)
-        if ((*text >= 'A' && *text <= 'Z' ? *text + ('a' - 'A') : *text) != *lower)
-            return false;
-    return true;
-}
-
 static bool is_host_port(const char *addr, char *host, size_t host_cap, char *port, size_t port_cap)
 {
     struct slice h, p;
-    if (http_host_port_split(slice_str(addr), &h, &p) != 0 || h.len >= host_cap ||
-        p.len >= port_cap)
-        return false;
-    if (h.len > 0)
-        memcpy(host, h.data, h.len);
-    host[h.len] = '\0';
-    if (p.len > 0)
-        memcpy(port, p.data, p.len);
-    port[p.len] = '\0';
-    return true;
+    return http_host_port_split(slice_str(addr), &h, &p) == 0 && text_copy(host, host_cap, h) &&
+           text_copy(port, port_cap, p);
 }
 
 /* Returns true for 0.0.0.0 and ::, in any notation. */
@@ -75,15 +61,10 @@ static int check_extensions(const struct flags *f, bool (*path_exists)(const cha
                             struct err_text *why)
 {
     char path[1024];
-    for (const char *at = f->extensions_path; path_exists && *at != '\0';) {
-        size_t len = strcspn(at, ",");
-        size_t kept = len < sizeof(path) ? len : sizeof(path) - 1;
-        memcpy(path, at, kept);
-        path[kept] = '\0';
+    for (struct slice rest = slice_str(f->extensions_path); path_exists && rest.len > 0;) {
+        (void)text_copy(path, sizeof(path), text_cut(&rest, ','));
         if (!path_exists(path))
             REFUSE(why, "extension path does not exist: %s", path);
-        at += len;
-        at += *at == ',';
     }
     return 0;
 }
@@ -120,7 +101,8 @@ static void set_defaults(struct flags *f)
 static int check_http(struct flags *f, struct err_text *why)
 {
     char host[256], port[64];
-    if (begins_any_case(f->http_addr, "http") || begins_any_case(f->http_adv_addr, "http")) /* 9 */
+    if (strncasecmp(f->http_addr, "http", 4) == 0 ||
+        strncasecmp(f->http_adv_addr, "http", 4) == 0) /* 9 */
         REFUSE(why, "HTTP options should not include protocol (http:// or https://)");
     if (!is_host_port(f->http_addr, host, sizeof(host), port, sizeof(port))) /* 10 */
         REFUSE(why, "HTTP bind address not valid");
@@ -189,12 +171,8 @@ static bool is_own_url(const struct flags *f, const char *url)
     if (!rest)
         return false;
     rest += 3;
-    size_t len = strcspn(rest, "/?#");
-    const char *const own[] = {f->http_addr, f->http_adv_addr};
-    for (size_t i = 0; i < 2; i++)
-        if (strlen(own[i]) == len && memcmp(own[i], rest, len) == 0)
-            return true;
-    return false;
+    const struct slice addr = slice_of(rest, strcspn(rest, "/?#"));
+    return slice_equal_str(addr, f->http_addr) || slice_equal_str(addr, f->http_adv_addr);
 }
 
 static int check_join(const struct flags *f, struct err_text *why)

@@ -3,6 +3,7 @@
  * exactly once. */
 #include "flags_int.h"
 
+#include <rq/http.h>
 #include <rq/util/assert.h>
 
 #include <stdio.h>
@@ -167,21 +168,6 @@ static const char *const help_head[] = {
     "counts.",
 };
 
-/* Formats a duration like Go, for the values in the table: 1500000000 as "1.5s". */
-static void time_text(int64_t ns, char *dst, size_t cap)
-{
-    int64_t s = ns / FLAGS_S;
-    if (ns % FLAGS_S != 0)
-        (void)snprintf(dst, cap, "%lldms", (long long)(ns / FLAGS_MS));
-    else if (s >= 3600)
-        (void)snprintf(dst, cap, "%lldh%lldm%llds", (long long)(s / 3600), (long long)(s / 60 % 60),
-                       (long long)(s % 60));
-    else if (s >= 60)
-        (void)snprintf(dst, cap, "%lldm%llds", (long long)(s / 60), (long long)(s % 60));
-    else
-        (void)snprintf(dst, cap, "%llds", (long long)s);
-}
-
 /* Formats the default. An empty text, false and 0 are not printed. */
 static void default_text(const struct cli_flag *row, char *dst, size_t cap)
 {
@@ -201,7 +187,7 @@ static void default_text(const struct cli_flag *row, char *dst, size_t cap)
         (void)snprintf(value, sizeof(value), "%llu", (unsigned long long)*(const uint64_t *)field);
         break;
     case CLI_TIME:
-        time_text(*(const int64_t *)field, value, sizeof(value));
+        value[http_duration_text(*(const int64_t *)field, value)] = '\0';
         break;
     }
     bool silent = value[0] == '\0' || strcmp(value, "0") == 0 || strcmp(value, "0s") == 0;

@@ -1,6 +1,7 @@
 /* env_expand.c — replaces environment variables in the text of a configuration. The rules are those
  * of Go's os.ExpandEnv, which rqlite applies to the same files (docs/spec/operations.md §1.1). */
 #include <rq/env.h>
+#include <rq/util/text.h>
 
 enum { NAME_BYTES_MAX = 255 };
 
@@ -35,11 +36,8 @@ static struct slice variable_name(struct slice text, size_t *skip)
 static void variable_put(struct env *e, struct slice name, struct buf *out)
 {
     char text[NAME_BYTES_MAX + 1];
-    if (name.len == 0 || name.len > NAME_BYTES_MAX)
-        return;
-    memcpy(text, name.data, name.len);
-    text[name.len] = '\0';
-    (void)buf_append_str(out, env_variable_text(e, text));
+    if (name.len > 0 && text_copy(text, sizeof(text), name))
+        (void)buf_append_str(out, env_variable_text(e, text));
 }
 
 int env_expand(struct env *e, struct slice text, struct buf *out)

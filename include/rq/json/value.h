@@ -44,6 +44,9 @@ bool json_value_i64(const struct json_value *v, int64_t *out);
 
 /* First such member of an object; NULL if there is none, or v is NULL or no object. */
 const struct json_value *json_member(const struct json_value *v, const char *key);
+/* Returns the first item of an array or object; NULL if there is none, or v is NULL. */
+const struct json_value *json_first(const struct json_value *v);
+bool json_member_is_true(const struct json_value *v, const char *key);
 /* Text of a string or number member; empty if there is none. */
 struct slice json_member_text(const struct json_value *v, const char *key);
 /* Non-negative integer member, also in a string; 0 if it is absent or no integer. */

@@ -1,6 +1,7 @@
 /* api_history.c — GET /db/history: committed commands, newest first (http-api.md §22.10). */
 #include "api_int.h"
 
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { PARAMS_MAX = 256, ROWS_DEFAULT = 50 };
@@ -20,18 +21,6 @@ static void found(void *ctx, int rc, struct slice text)
     mem_free(ctx);
 }
 
-static bool number_parse(struct slice text, uint64_t max, uint64_t *out)
-{
-    *out = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        unsigned digit = (unsigned)text.data[i] - '0';
-        if (digit > 9 || *out > (max - digit) / 10)
-            return false;
-        *out = *out * 10 + digit;
-    }
-    return *out > 0;
-}
-
 /* Returns NULL, or the text of an error. */
 static const char *param_take(const struct http_param *p, struct api_history_query *q)
 {
@@ -40,15 +29,14 @@ static const char *param_take(const struct http_param *p, struct api_history_que
     if (p->value.len > API_HISTORY_TEXT_MAX)
         return "a parameter is too long";
     if (slice_equal_str(p->key, "limit")) {
-        if (!number_parse(p->value, API_HISTORY_ROWS_MAX, &limit))
+        if (!text_number(p->value, API_HISTORY_ROWS_MAX, &limit) || limit == 0)
             return "limit must be a number from 1 to 1000";
         q->limit = (uint32_t)limit;
     } else if (slice_equal_str(p->key, "before")) {
-        if (!number_parse(p->value, INT64_MAX, &q->before))
+        if (!text_number(p->value, INT64_MAX, &q->before) || q->before == 0)
             return "before must be an index of the log";
     } else if (slice_equal_str(p->key, "until") && p->value.len > 0) {
-        (void)snprintf(q->until, sizeof(q->until), "%.*s", (int)p->value.len,
-                       (const char *)p->value.data);
+        (void)text_copy(q->until, sizeof(q->until), p->value);
     } else if (slice_equal_str(p->key, "user")) {
         q->user = p->value;
     } else if (slice_equal_str(p->key, "match")) {

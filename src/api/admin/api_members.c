@@ -2,6 +2,9 @@
  * §14.5). */
 #include "api_int.h"
 
+#include <rq/json/value.h>
+#include <rq/util/text.h>
+
 struct member_op {
     struct api_op op; /* must be the first field */
     bool stepdown;
@@ -12,50 +15,30 @@ struct member_op {
  * ERR_INVALID with the reason if the body is not JSON; ERR_PROTOCOL if it has another structure. */
 static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32_t *members)
 {
-    struct json_reader reader;
-    enum json_event event;
-    int rc = 0;
+    struct json_value *root;
     *id = slice_of(NULL, 0);
     *members = 0;
     if (body.len > LIMIT_LOOP_DECODE_BYTES) /* far more than any name */
         return ERR_PROTOCOL;
-    json_reader_init(&reader, body, LIMIT_JSON_DEPTH, a);
-    event = json_next(&reader);
-    if (event != JSON_OBJECT_BEGIN)
-        return event == JSON_ERROR ? ERR_INVALID : ERR_PROTOCOL;
-    while ((event = json_next(&reader)) == JSON_KEY) {
-        bool is_id = slice_equal_str(reader.text, "id");
-        event = json_next(&reader);
-        ++*members;
-        if (is_id && event == JSON_STRING)
-            *id = reader.text;
-        else if (!is_id || event != JSON_NULL)
-            rc = ERR_PROTOCOL;
-        if (json_skip(&reader) == JSON_ERROR)
-            return ERR_INVALID;
+    if (json_value_read(body, 0, a, &root) != 0)
+        return ERR_INVALID;
+    *members = root->count;
+    for (const struct json_value *m = root->child; m; m = m->next) {
+        if (!slice_equal_str(m->key, "id") ||
+            (m->kind != JSON_VALUE_STRING && m->kind != JSON_VALUE_NULL))
+            return ERR_PROTOCOL;
+        *id = m->kind == JSON_VALUE_STRING ? m->text : *id;
     }
-    return event == JSON_OBJECT_END ? rc : ERR_INVALID;
-}
-
-static const char *done_text(int rc, const char *why)
-{
-    return why && why[0] != '\0' ? why : err_text_of(rc);
+    return root->kind == JSON_VALUE_OBJECT ? 0 : ERR_PROTOCOL;
 }
 
 static void reply_failed(struct api_request *r, bool stepdown, int rc, const char *why)
 {
-    char text[ERR_TEXT_MAX];
+    struct err_text text;
     if (api_leader_refused(r, rc))
         return;
-    int status = rc == ERR_NOT_READY || rc == ERR_FULL ? 503 : 500;
-    if (stepdown) {
-        struct err_text prefixed;
-        err_set(&prefixed, rc, "stepdown: %s", done_text(rc, why));
-        memcpy(text, prefixed.text, sizeof(text));
-        api_reply_text(r, status, text);
-    } else {
-        api_reply_text(r, status, done_text(rc, why));
-    }
+    (void)err_set(&text, rc, "%s%s", stepdown ? "stepdown: " : "", text_or(why, err_text_of(rc)));
+    api_reply_text(r, rc == ERR_NOT_READY || rc == ERR_FULL ? 503 : 500, text.text);
 }
 
 static void member_done(void *ctx, int rc, const char *why)

@@ -3,6 +3,8 @@
  * last one has replied or timed out. */
 #include "api_int.h"
 
+#include <rq/json/fields.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 struct nodes_op;
@@ -44,10 +46,8 @@ static void entry_write_behind(struct json_writer *w, const struct nodes_entry *
         const struct wire_behind *b = &e->op->behind[i];
         if (b->id != id)
             continue;
-        json_key_str(w, "behind");
-        json_u64(w, b->entries);
-        json_key_str(w, "behind_reason");
-        json_string_str(w, wire_behind_text(b->why));
+        json_put_u64(w, "behind", b->entries);
+        json_put_text(w, "behind_reason", wire_behind_text(b->why));
     }
 }
 
@@ -55,14 +55,11 @@ static void usage_write(struct json_writer *w, const struct wire_usage *u)
 {
     if (!u->known)
         return;
-    json_key_str(w, "dir_size");
-    json_u64(w, u->disk_bytes);
-    json_key_str(w, "memory");
-    json_u64(w, u->memory_bytes);
+    json_put_u64(w, "dir_size", u->disk_bytes);
+    json_put_u64(w, "memory", u->memory_bytes);
     if (u->contact_ms == UINT64_MAX)
         return;
-    json_key_str(w, "last_contact_ms");
-    json_u64(w, u->contact_ms);
+    json_put_u64(w, "last_contact_ms", u->contact_ms);
 }
 
 /* progress: also write the indexes and the usage of the member (http-api.md §14.1). */
@@ -70,43 +67,31 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
 {
     char duration[64];
     json_object_begin(w);
-    json_key_str(w, "id");
-    json_string_str(w, e->member.name);
+    json_put_text(w, "id", e->member.name);
     if (e->reachable) {
-        json_key_str(w, "api_addr");
-        json_string_str(w, e->api_url);
+        json_put_text(w, "api_addr", e->api_url);
     }
-    json_key_str(w, "addr");
-    json_string_str(w, e->member.addr);
-    json_key_str(w, "version");
-    json_string_str(w, e->version);
-    json_key_str(w, "voter");
-    json_bool(w, e->member.voter);
-    json_key_str(w, "reachable");
-    json_bool(w, e->reachable);
-    json_key_str(w, "leader");
-    json_bool(w, e->leader);
+    json_put_text(w, "addr", e->member.addr);
+    json_put_text(w, "version", e->version);
+    json_put_bool(w, "voter", e->member.voter);
+    json_put_bool(w, "reachable", e->reachable);
+    json_put_bool(w, "leader", e->leader);
     if (e->reachable) {
         json_key_str(w, "time");
         json_real(w, (double)e->elapsed_ns / 1e9);
         json_key_str(w, "time_s");
         json_string(w, slice_of(duration, http_duration_text((int64_t)e->elapsed_ns, duration)));
         if (progress) {
-            json_key_str(w, "ready");
-            json_bool(w, e->ready);
-            json_key_str(w, "commit_index");
-            json_u64(w, e->commit_index);
-            json_key_str(w, "applied_index");
-            json_u64(w, e->applied_index);
+            json_put_bool(w, "ready", e->ready);
+            json_put_u64(w, "commit_index", e->commit_index);
+            json_put_u64(w, "applied_index", e->applied_index);
             usage_write(w, &e->usage);
         }
         if (progress && e->problem[0] != '\0') {
-            json_key_str(w, "problem");
-            json_string_str(w, e->problem);
+            json_put_text(w, "problem", e->problem);
         }
     } else {
-        json_key_str(w, "error");
-        json_string_str(w, e->error);
+        json_put_text(w, "error", e->error);
     }
     entry_write_behind(w, e);
     json_object_end(w);
@@ -153,23 +138,6 @@ static void nodes_answered(struct nodes_op *op)
 
 /* ---- requests to members --------------------------------------------------------------------- */
 
-static void text_copy(char *dst, size_t cap, struct slice src)
-{
-    size_t len = src.len < cap ? src.len : cap - 1;
-    if (len > 0)
-        memcpy(dst, src.data, len);
-    dst[len] = '\0';
-}
-
-static void entry_failed(struct nodes_entry *e, int rc, const char *why)
-{
-    if (rc == ERR_TIMEOUT)
-        why = "timeout waiting for node to respond";
-    else if (!why || why[0] == '\0')
-        why = err_text_of(rc);
-    text_copy(e->error, sizeof(e->error), slice_str(why));
-}
-
 static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const char *why)
 {
     struct nodes_entry *e = ctx;
@@ -182,8 +150,7 @@ static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const ch
         e->commit_index = meta->commit_index;
         e->applied_index = meta->applied_index;
         e->usage = meta->usage;
-        (void)snprintf(e->problem, sizeof(e->problem), "%.*s", (int)meta->problem.len,
-                       meta->problem.len ? (const char *)meta->problem.data : "");
+        text_copy(e->problem, sizeof(e->problem), meta->problem);
         /* A former leader may not know yet that it has a successor. */
         if (meta->leader && meta->term > e->op->leader_term) {
             for (uint32_t i = 0; i < e->op->count; i++)
@@ -195,7 +162,8 @@ static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const ch
         text_copy(e->api_url, sizeof(e->api_url), meta->api_url);
         text_copy(e->version, sizeof(e->version), meta->version);
     } else {
-        entry_failed(e, rc, why);
+        why = rc == ERR_TIMEOUT ? "timeout waiting for node to respond" : why;
+        text_copy(e->error, sizeof(e->error), slice_str(text_or(why, err_text_of(rc))));
     }
     nodes_answered(e->op);
 }

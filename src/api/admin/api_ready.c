@@ -6,6 +6,8 @@
  * rqlite. */
 #include "api_int.h"
 
+#include <rq/util/text.h>
+
 enum {
     /* Under writes a follower always lacks the newest entries, so it gets this time for them. */
     CATCH_UP_MS = 1000,
@@ -148,8 +150,7 @@ static void ready_leader_done(void *ctx, int rc, const struct wire_meta *meta, c
     if (!a)
         return;
     if (rc != 0) {
-        err_set(&line, rc, "leader not contactable: %s",
-                why && why[0] != '\0' ? why : err_text_of(rc));
+        err_set(&line, rc, "leader not contactable: %s", text_or(why, err_text_of(rc)));
         ready_end(op, 503, line.text);
         return;
     }

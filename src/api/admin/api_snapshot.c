@@ -1,19 +1,16 @@
 /* api_snapshot.c — /snapshot and /reap (http-api.md §13.5). */
 #include "api_int.h"
 
-struct snapshot_op {
-    struct api_op op; /* must be the first field */
-};
+#include <rq/util/text.h>
 
 static void snapshot_done(void *ctx, int rc, const char *why)
 {
-    struct snapshot_op *op = ctx;
-    struct api_request *r = api_op_end(&op->op);
+    struct api_op *op = ctx;
+    struct api_request *r = api_op_end(op);
     if (r && rc == ERR_EXISTS)
         api_reply_empty(r, 204);
     else if (r && rc != 0)
-        api_reply_text(r, rc == ERR_NOT_READY ? 503 : 500,
-                       why && why[0] != '\0' ? why : err_text_of(rc));
+        api_reply_text(r, rc == ERR_NOT_READY ? 503 : 500, text_or(why, err_text_of(rc)));
     else if (r)
         api_reply_empty(r, 200);
     mem_free(op);
@@ -24,7 +21,7 @@ void api_snapshot(struct api_request *r)
 {
     struct api *a = r->conn->api;
     int64_t given = r->params.trailing_logs;
-    struct snapshot_op *op = api_op_begin(r, sizeof(*op));
+    struct api_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
         return;
     uint64_t trailing =

@@ -2,6 +2,9 @@
  * the list of maps and keys, and this file the values. */
 #include "api_imitation.h"
 
+#include <rq/util/text.h>
+#include <stdio.h>
+
 static const struct {
     const char *name;
     enum api_counter counter;
@@ -160,86 +163,49 @@ static void vars_get(const struct api *a, struct vars *v)
     v->execution_errors = v->d.executions.errors + v->d.requests.errors;
 }
 
-/* One counter of a map. */
-struct vars_row {
-    const char *key;
-    size_t len;
-    uint64_t value;
-};
-enum { VARS_ROWS_MAX = sizeof(value_table) / sizeof(value_table[0]) + API_COUNT_MAX_ };
-
-/* Returns the text after the map's name and a dot; NULL: the counter belongs to another map. */
-static const char *key_in_map(const char *name, const char *map, size_t map_len)
+/* Returns 0 for a key that exists only because rqlite has it. */
+static uint64_t value_of(const struct api *a, const struct vars *v, const char *map,
+                         struct slice key)
 {
-    if (name[0] != map[0] || strncmp(name, map, map_len) != 0 || name[map_len] != '.')
-        return NULL;
-    return name + map_len + 1;
-}
+    char name[128];
 
-static uint32_t rows_collect(const struct api *a, const struct vars *v, const char *map,
-                             struct vars_row *rows)
-{
-    size_t map_len = strlen(map);
-    uint32_t count = 0;
-    const char *key;
+    (void)snprintf(name, sizeof(name), "%s.%.*s", map, (int)key.len, (const char *)key.data);
     for (size_t i = 0; i < sizeof(counter_table) / sizeof(counter_table[0]); i++)
-        if ((key = key_in_map(counter_table[i].name, map, map_len)) != NULL)
-            rows[count++] =
-                (struct vars_row){key, strlen(key), a->counters[counter_table[i].counter]};
+        if (strcmp(counter_table[i].name, name) == 0)
+            return a->counters[counter_table[i].counter];
     for (size_t i = 0; i < sizeof(value_table) / sizeof(value_table[0]); i++) {
-        uint64_t value;
-        if ((key = key_in_map(value_table[i].name, map, map_len)) == NULL)
-            continue;
-        memcpy(&value, (const uint8_t *)v + value_table[i].offset, sizeof(value));
-        rows[count++] = (struct vars_row){key, strlen(key), value / value_table[i].unit};
+        const void *field = (const char *)v + value_table[i].offset;
+        if (strcmp(value_table[i].name, name) == 0)
+            return *(const uint64_t *)field / value_table[i].unit;
     }
-    return count;
-}
-
-static uint64_t row_value(const struct vars_row *rows, uint32_t count, struct slice key)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (rows[i].len == key.len && memcmp(rows[i].key, key.data, key.len) == 0)
-            return rows[i].value;
     return 0;
 }
 
-static void vars_map(struct buf *text, const struct api *a, const struct vars *v, const char *map,
-                     const char *keys)
+static void vars_map(struct buf *text, const struct api *a, const struct vars *v,
+                     const struct api_imitation_map *map)
 {
-    struct vars_row rows[VARS_ROWS_MAX];
-    uint32_t count = rows_collect(a, v, map, rows);
-    bool first = true;
     buf_append_byte(text, '{');
-    while (*keys != '\0') {
-        const struct slice key = slice_of(keys, strcspn(keys, " "));
-        buf_append_str(text, first ? "\"" : ", \"");
-        buf_append_slice(text, key);
-        buf_append_str(text, "\": ");
-        buf_append_u64(text, row_value(rows, count, key));
-        first = false;
-        keys += key.len;
-        keys += *keys == ' ';
+    for (struct slice keys = slice_str(map->keys); keys.len > 0;) {
+        const struct slice key = text_cut(&keys, ' ');
+        text_quote(text, key, '"');
+        buf_append_str(text, ": ");
+        buf_append_u64(text, value_of(a, v, map->name, key));
+        buf_append_str(text, keys.len > 0 ? ", " : "}");
     }
-    buf_append_byte(text, '}');
 }
 
 void api_vars_each(const struct api *a,
                    void (*visit)(void *ctx, const char *map, struct slice key, uint64_t value),
                    void *ctx)
 {
-    struct vars_row rows[VARS_ROWS_MAX];
     struct vars v;
     vars_get(a, &v);
-    for (size_t i = 0; api_imitation_vars[i].name; i++) {
-        const char *map = api_imitation_vars[i].name, *keys = api_imitation_vars[i].keys;
-        if (!keys || strcmp(map, "memstats") == 0)
+    for (const struct api_imitation_map *map = api_imitation_vars; map->name; map++) {
+        if (!map->keys || strcmp(map->name, "memstats") == 0)
             continue;
-        uint32_t count = rows_collect(a, &v, map, rows);
-        while (*keys != '\0') {
-            const struct slice key = slice_of(keys, strcspn(keys, " "));
-            visit(ctx, map, key, row_value(rows, count, key));
-            keys += key.len + (keys[key.len] == ' ');
+        for (struct slice keys = slice_str(map->keys); keys.len > 0;) {
+            const struct slice key = text_cut(&keys, ' ');
+            visit(ctx, map->name, key, value_of(a, &v, map->name, key));
         }
     }
 }
@@ -254,20 +220,6 @@ static void vars_cmdline(struct buf *text, const struct api *a)
     json_array_end(&w);
 }
 
-/* Writes the name of an element, and a comma if it is not the first one. */
-static bool vars_entry(struct buf *text, const struct api_request *r, const char *name, bool *first)
-{
-    if (r->params.has_key && !slice_equal_str(r->params.key, name))
-        return false;
-    if (!*first)
-        buf_append_str(text, ",\n");
-    *first = false;
-    buf_append_byte(text, '"');
-    buf_append_str(text, name);
-    buf_append_str(text, "\": ");
-    return true;
-}
-
 void api_vars(struct api_request *r)
 {
     const struct api *a = r->conn->api;
@@ -277,13 +229,15 @@ void api_vars(struct api_request *r)
     vars_get(a, &v);
     buf_init(&text, 4 * 1024 * 1024);
     buf_append_str(&text, "{\n");
-    for (size_t i = 0; api_imitation_vars[i].name; i++) {
-        if (!vars_entry(&text, r, api_imitation_vars[i].name, &first))
+    for (const struct api_imitation_map *map = api_imitation_vars; map->name; map++) {
+        if (r->params.has_key && !slice_equal_str(r->params.key, map->name))
             continue;
-        if (strcmp(api_imitation_vars[i].name, "cmdline") == 0)
+        buf_printf(&text, "%s\"%s\": ", first ? "" : ",\n", map->name);
+        first = false;
+        if (map->keys)
+            vars_map(&text, a, &v, map);
+        else
             vars_cmdline(&text, a);
-        else if (api_imitation_vars[i].keys)
-            vars_map(&text, a, &v, api_imitation_vars[i].name, api_imitation_vars[i].keys);
     }
     buf_append_str(&text, "\n}\n");
     api_reply_buf(r, API_TYPE_JSON, &text);

@@ -2,6 +2,7 @@
 #include "report.h"
 
 #include <rq/json.h>
+#include <rq/json/fields.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -119,33 +120,25 @@ static void json_latencies(struct json_writer *w, const struct latency *l)
 {
     json_key_str(w, "latency_ns");
     json_object_begin(w);
-    json_key_str(w, "min");
-    json_u64(w, l->min_ns);
-    json_key_str(w, "mean");
-    json_u64(w, mean_ns(l));
+    json_put_u64(w, "min", l->min_ns);
+    json_put_u64(w, "mean", mean_ns(l));
     for (size_t i = 0; i < QUANTILES; i++) {
-        json_key_str(w, quantiles[i].name);
-        json_u64(w, latency_quantile(l, quantiles[i].share));
+        json_put_u64(w, quantiles[i].name, latency_quantile(l, quantiles[i].share));
     }
-    json_key_str(w, "max");
-    json_u64(w, l->max_ns);
+    json_put_u64(w, "max", l->max_ns);
     json_object_end(w);
 }
 
 static void json_server(struct json_writer *w, const struct report *r)
 {
     json_object_begin(w);
-    json_key_str(w, "url");
-    json_string_str(w, r->url);
-    json_key_str(w, "requests");
-    json_u64(w, r->result->latency.count);
-    json_key_str(w, "failed");
-    json_u64(w, r->result->failed);
+    json_put_text(w, "url", r->url);
+    json_put_u64(w, "requests", r->result->latency.count);
+    json_put_u64(w, "failed", r->result->failed);
     json_key_str(w, "failures");
     json_object_begin(w);
     for (uint32_t i = 0; i < r->result->reason_count; i++) {
-        json_key_str(w, r->result->reasons[i].text);
-        json_u64(w, r->result->reasons[i].count);
+        json_put_u64(w, r->result->reasons[i].text, r->result->reasons[i].count);
     }
     json_object_end(w);
     json_number(w, "seconds", (double)r->total_ns / 1e9);
@@ -161,8 +154,7 @@ static void json_rounds(struct json_writer *w, struct report_pair *rounds, uint3
     json_number(w, "ratio", ratio(&rounds[count / 2]));
     json_number(w, "ratio_lowest", ratio(&rounds[0]));
     json_number(w, "ratio_highest", ratio(&rounds[count - 1]));
-    json_key_str(w, "rounds");
-    json_u64(w, count);
+    json_put_u64(w, "rounds", count);
 }
 
 void report_json(const struct report *first, const struct report *second,

@@ -5,6 +5,7 @@
 
 #include <rq/env_uv.h>
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 
@@ -117,17 +118,12 @@ static void transaction_continue(struct sender *s, bool good)
 {
     const enum step step = !good ? STEP_ROLLBACK : s->unsent.len > 0 ? STEP_STATEMENT : STEP_COMMIT;
     char path[CHECK_ID_MAX + 32];
-    struct slice body = slice_str("");
     (void)snprintf(path, sizeof(path), "/db/transaction/%s%s", s->id,
                    step == STEP_ROLLBACK ? "/rollback"
                    : step == STEP_COMMIT ? "/commit"
                                          : "");
-    if (step == STEP_STATEMENT) {
-        const uint8_t *end = memchr(s->unsent.data, '\n', s->unsent.len);
-        body = slice_of(s->unsent.data, (size_t)(end - s->unsent.data));
-        s->unsent = slice_of(end + 1, s->unsent.len - body.len - 1);
-    }
-    request_send(s, step, slice_str(path), body);
+    request_send(s, step, slice_str(path),
+                 step == STEP_STATEMENT ? text_cut(&s->unsent, '\n') : slice_str(""));
 }
 
 static bool step_succeeded(struct sender *s, const struct conn_reply *reply)

@@ -3,6 +3,7 @@
 
 #include <rq/json.h>
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 
 enum {
     TEXT_MAX = 16 * 1024 * 1024,
@@ -28,16 +29,13 @@ void workload_fini(struct workload *w)
 
 static void put_text(struct json_writer *json, struct prng *prng, int64_t len, const char *alphabet)
 {
-    char letters[256];
     const size_t choices = strlen(alphabet);
     struct buf text;
     buf_init(&text, STR_MAX);
-    for (int64_t at = 0; at < len; at += (int64_t)sizeof(letters)) {
-        size_t part = len - at < (int64_t)sizeof(letters) ? (size_t)(len - at) : sizeof(letters);
-        for (size_t i = 0; i < part; i++)
-            letters[i] = alphabet[prng_below(prng, choices)];
-        (void)buf_append(&text, letters, part);
-    }
+    uint8_t *letters = buf_reserve(&text, (size_t)len);
+    for (int64_t i = 0; letters && i < len; i++)
+        letters[i] = (uint8_t)alphabet[prng_below(prng, choices)];
+    buf_commit(&text, letters ? (size_t)len : 0);
     json_string(json, buf_slice(&text));
     buf_fini(&text);
 }
@@ -113,19 +111,10 @@ const struct workload_entry *workload_next(struct workload *w, struct buf *body)
 
 /* ---- text form ------------------------------------------------------------------------------- */
 
-static bool take(struct slice *from, const char *text)
-{
-    size_t len = strlen(text);
-    if (from->len < len || memcmp(from->data, text, len) != 0)
-        return false;
-    *from = slice_of(from->data + len, from->len - len);
-    return true;
-}
-
 static bool take_number(struct slice *from, int64_t max, int64_t *out)
 {
     struct slice s = *from;
-    bool negative = take(&s, "-");
+    bool negative = text_take(&s, "-");
     size_t digits = s.len;
     *out = 0;
     for (; s.len > 0 && s.data[0] >= '0' && s.data[0] <= '9'; s = slice_of(s.data + 1, s.len - 1)) {
@@ -143,7 +132,7 @@ static bool take_number(struct slice *from, int64_t max, int64_t *out)
 /* Parses "N)". */
 static bool take_count(struct slice *from, int64_t *out)
 {
-    return take_number(from, STR_MAX, out) && take(from, ")") && *out >= 0;
+    return take_number(from, STR_MAX, out) && text_take(from, ")") && *out >= 0;
 }
 
 /* Parses a value, such as :rand(A,B), at the start of text. */
@@ -153,20 +142,20 @@ static bool take_value(struct slice *text, struct workload_value *v)
     struct slice s = *text;
     bool ok = false;
     v->low = v->high = 0;
-    if (take(&s, ":seq")) {
+    if (text_take(&s, ":seq")) {
         v->kind = WORKLOAD_SEQ;
         ok = true;
-    } else if (take(&s, ":rand(")) {
+    } else if (text_take(&s, ":rand(")) {
         v->kind = WORKLOAD_RAND;
-        ok = take_number(&s, limit, &v->low) && take(&s, ",") && take_number(&s, limit, &v->high) &&
-             take(&s, ")") && v->low <= v->high;
-    } else if (take(&s, ":str(")) {
+        ok = take_number(&s, limit, &v->low) && text_take(&s, ",") &&
+             take_number(&s, limit, &v->high) && text_take(&s, ")") && v->low <= v->high;
+    } else if (text_take(&s, ":str(")) {
         v->kind = WORKLOAD_STR;
         ok = take_count(&s, &v->high);
-    } else if (take(&s, ":hex(")) {
+    } else if (text_take(&s, ":hex(")) {
         v->kind = WORKLOAD_HEX;
         ok = take_count(&s, &v->high);
-    } else if (take(&s, ":same(")) {
+    } else if (text_take(&s, ":same(")) {
         v->kind = WORKLOAD_SAME;
         ok = take_count(&s, &v->high);
     }
@@ -225,7 +214,7 @@ static int entry_add(struct workload *w, struct slice path, uint32_t weight, uin
     *out = &w->entries[w->entry_count++];
     memset(*out, 0, sizeof(**out));
     (*out)->path = slice_of(copy, path.len);
-    (*out)->interactive = take(&path, "/db/transaction");
+    (*out)->interactive = text_take(&path, "/db/transaction");
     (*out)->weight = weight;
     (*out)->batch = batch;
     w->weight_sum += weight;
@@ -242,30 +231,24 @@ int workload_add(struct workload *w, struct slice path, struct slice sql, uint32
     return rc;
 }
 
-static void spaces_skip(struct slice *s)
-{
-    while (take(s, " ") || take(s, "\t"))
-        ;
-}
-
 static int line_parse(struct workload *w, struct slice line, struct err_text *why)
 {
     int64_t weight = 0, batch = 1;
     struct workload_entry *e = NULL;
-    if (w->entry_count > 0 && take(&line, "+ ")) {
-        spaces_skip(&line);
+    if (w->entry_count > 0 && text_take(&line, "+ ")) {
+        line = slice_trim(line);
         return sql_store(w, &w->entries[w->entry_count - 1], line, why);
     }
     if (!take_number(&line, WEIGHT_MAX, &weight) || weight < 1 ||
-        (take(&line, "*") && (!take_number(&line, BATCH_MAX, &batch) || batch < 1)))
+        (text_take(&line, "*") && (!take_number(&line, BATCH_MAX, &batch) || batch < 1)))
         return err_set(why, ERR_INVALID, "expected \"setup SQL\" or \"WEIGHT[*BATCH] PATH SQL\"");
-    spaces_skip(&line);
+    line = slice_trim(line);
     size_t len = 0;
     while (len < line.len && line.data[len] != ' ' && line.data[len] != '\t')
         len++;
     const struct slice path = slice_of(line.data, len);
     line = slice_of(line.data + len, line.len - len);
-    spaces_skip(&line);
+    line = slice_trim(line);
     if (path.len == 0 || path.data[0] != '/' || line.len == 0)
         return err_set(why, ERR_INVALID, "expected a path such as /db/query and a statement");
     if (entry_add(w, path, (uint32_t)weight, (uint32_t)batch, &e) != 0)
@@ -282,27 +265,15 @@ static int setup_add(struct workload *w, struct slice sql, struct err_text *why)
     return 0;
 }
 
-/* Removes the next line from text, and returns it without its end and surrounding spaces. */
-static struct slice take_line(struct slice *text)
-{
-    const uint8_t *end = memchr(text->data, '\n', text->len);
-    struct slice line = slice_of(text->data, end ? (size_t)(end - text->data) : text->len);
-    size_t used = line.len + (end != NULL);
-    *text = slice_of(text->data + used, text->len - used);
-    spaces_skip(&line);
-    while (line.len > 0 && strchr("\r \t", line.data[line.len - 1]))
-        line.len--;
-    return line;
-}
-
 int workload_parse(struct workload *w, struct slice text, struct err_text *why)
 {
     struct err_text reason;
     for (uint32_t number = 1; text.len > 0; number++) {
-        struct slice line = take_line(&text);
+        struct slice line = slice_trim(text_cut(&text, '\n'));
         if (line.len == 0 || line.data[0] == '#')
             continue;
-        int rc = take(&line, "setup ") ? setup_add(w, line, &reason) : line_parse(w, line, &reason);
+        int rc =
+            text_take(&line, "setup ") ? setup_add(w, line, &reason) : line_parse(w, line, &reason);
         if (rc != 0)
             return err_set(why, rc, "line %u: %s", number, reason.text);
     }

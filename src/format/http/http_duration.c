@@ -2,6 +2,9 @@
  * ParseDuration and Duration.String). Nanoseconds, signed 64 bits. */
 #include "http_int.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 static const uint64_t limit = UINT64_C(1) << 63; /* magnitude of the smallest int64 */
 
 static bool is_digit(uint8_t c)
@@ -121,79 +124,26 @@ int http_duration_parse(struct slice text, int64_t *out_ns)
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
-/* Written from the end, because the last digit is computed first. */
-static char *put_uint(char *end, uint64_t v)
-{
-    do {
-        *--end = (char)('0' + v % 10);
-        v /= 10;
-    } while (v != 0);
-    return end;
-}
-
-/* Write the fraction of v / 10^digits without trailing zeros; *v becomes the integer part. */
-static char *put_fraction(char *end, uint64_t *v, unsigned digits)
-{
-    bool wanted = false;
-    for (; digits > 0; digits--, *v /= 10) {
-        wanted = wanted || *v % 10 != 0;
-        if (wanted)
-            *--end = (char)('0' + *v % 10);
-    }
-    if (wanted)
-        *--end = '.';
-    return end;
-}
-
-static char *put_below_a_second(char *end, uint64_t ns)
-{
-    unsigned digits = ns < 1000 ? 0 : ns < 1000000 ? 3 : 6;
-
-    *--end = 's';
-    if (digits == 0) {
-        *--end = 'n';
-    } else if (digits == 3) {
-        *--end = (char)0xb5;
-        *--end = (char)0xc2;
-    } else {
-        *--end = 'm';
-    }
-    end = put_fraction(end, &ns, digits);
-    return put_uint(end, ns);
-}
-
-static char *put_seconds_and_more(char *end, uint64_t ns)
-{
-    *--end = 's';
-    end = put_fraction(end, &ns, 9);
-    end = put_uint(end, ns % 60);
-    ns /= 60;
-    if (ns == 0)
-        return end;
-    *--end = 'm';
-    end = put_uint(end, ns % 60);
-    ns /= 60;
-    if (ns == 0)
-        return end;
-    *--end = 'h';
-    return put_uint(end, ns);
-}
-
 size_t http_duration_text(int64_t ns, char *dst)
 {
-    char text[32];
-    char *end = text + sizeof(text);
-    uint64_t magnitude = ns < 0 ? 0 - (uint64_t)ns : (uint64_t)ns;
-    char *at;
+    enum { CAP = 32, SECONDS = 3 };
+    static const char *const units[] = {"ns", "\xc2\xb5s", "ms", [SECONDS] = "s"};
+    const uint64_t magnitude = ns < 0 ? 0 - (uint64_t)ns : (uint64_t)ns;
+    uint64_t scale = 1;
+    int unit = 0;
 
-    if (magnitude == 0) {
-        memcpy(dst, "0s", 2);
-        return 2;
-    }
-    at = magnitude < 1000000000 ? put_below_a_second(end, magnitude)
-                                : put_seconds_and_more(end, magnitude);
-    if (ns < 0)
-        *--at = '-';
-    memcpy(dst, at, (size_t)(end - at));
-    return (size_t)(end - at);
+    for (; unit < SECONDS && (magnitude == 0 || magnitude / scale >= 1000); unit++)
+        scale *= 1000;
+    const uint64_t minutes = unit == SECONDS ? magnitude / scale / 60 : 0;
+    size_t len = (size_t)snprintf(dst, CAP, "%s", ns < 0 ? "-" : "");
+    if (minutes >= 60)
+        len += (size_t)snprintf(dst + len, CAP - len, "%" PRIu64 "h", minutes / 60);
+    if (minutes > 0)
+        len += (size_t)snprintf(dst + len, CAP - len, "%" PRIu64 "m", minutes % 60);
+    len += (size_t)snprintf(dst + len, CAP - len, "%" PRIu64 ".%0*" PRIu64,
+                            magnitude / scale - minutes * 60, 3 * unit, magnitude % scale);
+    while (dst[len - 1] == '0')
+        len--;
+    len -= dst[len - 1] == '.';
+    return len + (size_t)snprintf(dst + len, CAP - len, "%s", units[unit]);
 }

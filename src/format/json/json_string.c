@@ -53,34 +53,13 @@ static size_t unicode_escape(const uint8_t *s, size_t len, uint32_t *rune)
  * escape. */
 static size_t escape(const uint8_t *s, size_t len, uint32_t *rune)
 {
-    if (len < 2)
-        return 0;
-    switch (s[1]) {
-    case '"':
-    case '\\':
-    case '/':
-        *rune = s[1];
+    static const uint8_t meaning[128] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
+                                         ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
+
+    *rune = len >= 2 && s[1] < sizeof(meaning) ? meaning[s[1]] : 0;
+    if (*rune != 0)
         return 2;
-    case 'b':
-        *rune = '\b';
-        return 2;
-    case 'f':
-        *rune = '\f';
-        return 2;
-    case 'n':
-        *rune = '\n';
-        return 2;
-    case 'r':
-        *rune = '\r';
-        return 2;
-    case 't':
-        *rune = '\t';
-        return 2;
-    case 'u':
-        return unicode_escape(s, len, rune);
-    default:
-        return 0;
-    }
+    return len >= 2 && s[1] == 'u' ? unicode_escape(s, len, rune) : 0;
 }
 
 static size_t rune_len(uint32_t rune)

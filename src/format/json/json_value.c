@@ -1,35 +1,16 @@
 /* json_value.c — builds a tree of values from the events of the JSON parser. */
 #include <rq/json/value.h>
+#include <rq/util/text.h>
 
 #include <rq/limits.h>
 
-enum { NUMBER_MAX = 20 };
-
-static enum json_value_kind kind_of(enum json_event event)
-{
-    switch (event) {
-    case JSON_OBJECT_BEGIN:
-        return JSON_VALUE_OBJECT;
-    case JSON_ARRAY_BEGIN:
-        return JSON_VALUE_ARRAY;
-    case JSON_STRING:
-        return JSON_VALUE_STRING;
-    case JSON_NUMBER:
-        return JSON_VALUE_NUMBER;
-    case JSON_TRUE:
-        return JSON_VALUE_TRUE;
-    case JSON_FALSE:
-        return JSON_VALUE_FALSE;
-    case JSON_OBJECT_END:
-    case JSON_ARRAY_END:
-    case JSON_KEY:
-    case JSON_NULL:
-    case JSON_END:
-    case JSON_ERROR:
-    default:
-        return JSON_VALUE_NULL;
-    }
-}
+static const enum json_value_kind kind_of_event[] = {[JSON_OBJECT_BEGIN] = JSON_VALUE_OBJECT,
+                                                     [JSON_ARRAY_BEGIN] = JSON_VALUE_ARRAY,
+                                                     [JSON_STRING] = JSON_VALUE_STRING,
+                                                     [JSON_NUMBER] = JSON_VALUE_NUMBER,
+                                                     [JSON_TRUE] = JSON_VALUE_TRUE,
+                                                     [JSON_FALSE] = JSON_VALUE_FALSE,
+                                                     [JSON_NULL] = JSON_VALUE_NULL};
 
 struct builder {
     struct json_value *open[LIMIT_JSON_DEPTH + 1]; /* containers that are not closed yet */
@@ -45,7 +26,7 @@ static struct json_value *add(struct builder *b, struct arena *arena, const stru
     struct json_value *v = arena_alloc(arena, sizeof(*v));
     if (!v)
         return NULL;
-    *v = (struct json_value){.kind = kind_of(event), .key = b->key};
+    *v = (struct json_value){.kind = kind_of_event[event], .key = b->key};
     if (event == JSON_STRING || event == JSON_NUMBER)
         v->text = r->text;
     b->key = slice_of(NULL, 0);
@@ -132,17 +113,19 @@ struct slice json_member_text(const struct json_value *v, const char *key)
     return m ? m->text : slice_of(NULL, 0);
 }
 
+const struct json_value *json_first(const struct json_value *v)
+{
+    return v ? v->child : NULL;
+}
+
+bool json_member_is_true(const struct json_value *v, const char *key)
+{
+    const struct json_value *m = json_member(v, key);
+    return m && m->kind == JSON_VALUE_TRUE;
+}
+
 uint64_t json_member_u64(const struct json_value *v, const char *key)
 {
-    const struct slice text = json_member_text(v, key);
-    uint64_t n = 0;
-
-    if (text.len == 0 || text.len >= NUMBER_MAX)
-        return 0;
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] < '0' || text.data[i] > '9')
-            return 0;
-        n = n * 10 + (uint64_t)(text.data[i] - '0');
-    }
-    return n;
+    uint64_t number;
+    return text_number(json_member_text(v, key), UINT64_MAX, &number) ? number : 0;
 }

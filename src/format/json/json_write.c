@@ -154,36 +154,16 @@ static size_t plain_len(const uint8_t *s, size_t len)
     return i;
 }
 
-static char short_escape(uint8_t c)
-{
-    switch (c) {
-    case '"':
-    case '\\':
-        return (char)c;
-    case '\n':
-        return 'n';
-    case '\r':
-        return 'r';
-    case '\t':
-        return 't';
-    case '\b':
-        return 'b';
-    case '\f':
-        return 'f';
-    default:
-        return 0;
-    }
-}
-
 /* Write an escape for the start of s; returns the consumed bytes of s. */
 static size_t put_escape(struct buf *out, const uint8_t *s, size_t len)
 {
+    static const char letters[] = {['"'] = '"',  ['\\'] = '\\', ['\b'] = 'b', ['\f'] = 'f',
+                                   ['\n'] = 'n', ['\r'] = 'r',  ['\t'] = 't'};
     uint8_t c = s[0];
     char text[6] = {'\\', 'u', '0', '0'};
-    char letter = short_escape(c);
 
-    if (letter) {
-        text[1] = letter;
+    if (c < sizeof(letters) && letters[c]) {
+        text[1] = letters[c];
         (void)buf_append(out, text, 2);
         return 1;
     }

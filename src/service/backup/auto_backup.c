@@ -14,6 +14,8 @@
  * Requests of clients have priority: after each step of a copy, the service pauses for as long as
  * the step took. */
 #include <rq/backup/auto_backup.h>
+#include <rq/json/fields.h>
+#include <rq/util/text.h>
 
 #include <rq/archive.h>
 #include <rq/env_task.h>
@@ -285,11 +287,14 @@ static void copy_close(struct auto_backup *b)
     b->gzip = NULL;
 }
 
-static void copy_drop(struct auto_backup *b)
+static int drop_run(void *ctx)
 {
+    struct auto_backup *b = ctx;
+
     copy_close(b);
     (void)!env_file_remove(b->env, b->copy_path); /* usually the files do not exist */
     (void)!env_file_remove(b->env, b->packed_path);
+    return 0;
 }
 
 static int upload_run(void *ctx)
@@ -306,14 +311,8 @@ static int upload_run(void *ctx)
                                            .expected = &b->stored};
     (void)conditions_run(b);
     int rc = objstore_put(b->store, &upload, &b->task.cancel, &b->task.why);
-    copy_drop(b);
+    (void)drop_run(b);
     return rc;
-}
-
-static int drop_run(void *ctx)
-{
-    copy_drop(ctx);
-    return 0;
 }
 
 /* ---- the copy -------------------------------------------------------------------------------- */
@@ -338,7 +337,7 @@ static void closed(void *ctx)
 
 static const char *error_text_of(const struct auto_backup *b)
 {
-    return b->task.why.text[0] != '\0' ? b->task.why.text : err_text_of(b->task.rc);
+    return text_or(b->task.why.text, err_text_of(b->task.rc));
 }
 
 /* The stored backup has all changes up to the last check. */
@@ -368,7 +367,7 @@ static void copy_failed(struct auto_backup *b, int rc, const char *why)
     env_timer_disarm(&b->task.timer);
     b->task.rc = rc;
     if (why != b->task.why.text)
-        (void)err_set(&b->task.why, rc, "%s", why && why[0] != '\0' ? why : err_text_of(rc));
+        (void)err_set(&b->task.why, rc, "%s", text_or(why, err_text_of(rc)));
     /* too many backups, or the database is being replaced: try again soon */
     if (rc != ERR_NOSPC && rc != ERR_IO && ++b->attempt < COPY_ATTEMPTS) {
         submit(b, drop_run, closed);
@@ -631,16 +630,10 @@ void auto_backup_destroy(struct auto_backup *b)
 
 /* ---- reports --------------------------------------------------------------------------------- */
 
-static void time_put(struct json_writer *w, int64_t wall_ns)
-{
-    char text[DATE_WALL_TEXT_MAX];
-    json_string_str(w, date_wall_text(wall_ns, false, text));
-}
-
 void auto_backup_status(const struct auto_backup *b, struct buf *out)
 {
     struct json_writer w;
-    char text[32];
+    char text[32], time[DATE_WALL_TEXT_MAX];
     if (!b->opened) /* until then, a job may use the store */
         return;
     json_writer_init(&w, out, false, 0);
@@ -649,21 +642,17 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
         json_key_str(&w, "archive");
         archive_status(b->archive, &w);
     }
-    json_key_str(&w, "last_current_time");
-    time_put(&w, b->health.current_wall_ns);
+    json_put_text(&w, "last_current_time", date_wall_text(b->health.current_wall_ns, false, time));
     if (b->health.error.text[0] != '\0') {
-        json_key_str(&w, "last_error");
-        json_string_str(&w, b->health.error.text);
+        json_put_text(&w, "last_error", b->health.error.text);
     }
     json_key_str(&w, "last_index");
     (void)snprintf(text, sizeof(text), "%llu", (unsigned long long)b->last_index);
     json_string_str(&w, text);
     json_key_str(&w, "last_upload_duration");
     json_string(&w, slice_of(text, http_duration_text((int64_t)b->last_ns, text)));
-    json_key_str(&w, "last_upload_time");
-    time_put(&w, b->counters.upload_wall_ns);
-    json_key_str(&w, "upload_destination");
-    json_string_str(&w, objstore_destination(b->store));
+    json_put_text(&w, "last_upload_time", date_wall_text(b->counters.upload_wall_ns, false, time));
+    json_put_text(&w, "upload_destination", objstore_destination(b->store));
     json_key_str(&w, "upload_interval");
     json_string(&w, slice_of(text, http_duration_text(b->settings.interval_ns, text)));
     json_object_end(&w);

@@ -8,6 +8,7 @@
  * its leadership instead. The last entry of a restore is refused if there is data, so a late one
  * cannot replace later writes. */
 #include <rq/backup/auto_restore.h>
+#include <rq/util/text.h>
 
 #include <rq/env_task.h>
 #include <rq/http.h>
@@ -237,7 +238,7 @@ static int fetch_run(void *ctx)
     if (rc != 0) {
         (void)err_set(&r->task.why, rc, "failed to %s: %.400s",
                       uses_archive(r) ? "restore from the archive" : "download auto-restore file",
-                      reason.text[0] != '\0' ? reason.text : err_text_of(rc));
+                      text_or(reason.text, err_text_of(rc)));
         return rc;
     }
     rc = examine(r);
@@ -306,7 +307,7 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
         r->counters.restores++;
         env_log(r->env, "store", "node auto-restored successfully from %s", r->path);
     } else {
-        load_failed(r, why && why[0] != '\0' ? why : err_text_of(rc));
+        load_failed(r, text_or(why, err_text_of(rc)));
     }
     if (!env_task_is_running(&r->task)) /* otherwise part_read continues */
         check_after(r, rc == 0 ? 0 : RETRY_MS);

@@ -3,6 +3,7 @@
 
 #include <rq/http.h>
 #include <rq/limits.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 #include <string.h>
@@ -16,10 +17,9 @@ static int config_open(struct env *e, const struct cluster_options *o, struct di
     struct buf json;
     struct err_text unread;
     struct slice host, port = slice_of(NULL, 0);
-    unsigned number = 0;
+    uint64_t number = 0;
     if (http_host_port_split(slice_str(o->raft_addr), &host, &port) == 0)
-        for (size_t i = 0; i < port.len && number <= UINT16_MAX; i++)
-            number = number * 10 + (unsigned)(port.data[i] - '0');
+        (void)text_number(port, UINT16_MAX, &number);
     buf_init(&json, LIMIT_PEM_BYTES);
     if (o->disco_config[0] != '\0' && env_file_load(e, o->disco_config, &json, &unread) != 0) {
         if (!strchr("{[$", o->disco_config[strspn(o->disco_config, " \t\r\n")])) {

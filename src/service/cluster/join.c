@@ -10,6 +10,7 @@
 
 #include "probe.h"
 #include <rq/cluster.h>
+#include <rq/util/text.h>
 
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -87,7 +88,7 @@ static void join_failed(struct join *j, int rc, const char *why)
         join_end(j, rc, addr);
         return;
     }
-    why = why && why[0] != '\0' ? why : err_text_of(rc);
+    why = text_or(why, err_text_of(rc));
     if (j->config.creating && !is_refusal(rc))
         join_log_waiting(j, rc, addr, why);
     else if (j->config.purpose == JOIN_MEMBER)

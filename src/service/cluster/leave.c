@@ -30,22 +30,9 @@ struct leave {
 
 static void leave_end(struct leave *l, int rc, const char *why)
 {
-    void (*done)(void *, int, const char *) = l->done;
-    void *ctx = l->ctx;
-    char message[ERR_TEXT_MAX];
-    strncpy(message, why, sizeof(message) - 1);
-    message[sizeof(message) - 1] = '\0';
     env_timer_disarm(&l->timer);
+    l->done(l->ctx, rc, why);
     mem_free(l);
-    done(ctx, rc, message);
-}
-
-static bool is_member(const struct node_status *status)
-{
-    for (uint32_t i = 0; i < status->member_count; i++)
-        if (status->members[i].self)
-            return true;
-    return false;
 }
 
 static void leave_answered(void *ctx, int rc, const char *why)
@@ -81,7 +68,7 @@ static void leave_step(struct env_timer *t)
     struct node_status status;
     node_status_get(l->node, &status);
     bool late = env_now_ns(l->env) >= l->end_ns;
-    if (!is_member(&status) || status.member_count == 1 || (l->removed && late)) {
+    if (!node_status_self(&status) || status.member_count == 1 || (l->removed && late)) {
         leave_end(l, 0, "");
     } else if (late) {
         leave_end(l, ERR_TIMEOUT, "timed out");

@@ -3,6 +3,7 @@
  * directory.
  */
 #include <rq/extensions.h>
+#include <rq/util/text.h>
 
 #include <rq/db.h>
 #include <rq/unpack.h>
@@ -170,11 +171,9 @@ static int each_source(struct extensions *x, const char *paths,
     char path[PATH_MAX];
     int rc = 0;
 
-    while (rc == 0 && *paths != '\0') {
-        size_t len = strcspn(paths, ",");
-        (void)snprintf(path, sizeof(path), "%.*s", (int)len, paths);
-        rc = len > 0 ? visit(x, path, why) : 0;
-        paths += len + (paths[len] == ',');
+    for (struct slice rest = slice_str(paths); rc == 0 && rest.len > 0;) {
+        (void)text_copy(path, sizeof(path), text_cut(&rest, ','));
+        rc = path[0] != '\0' ? visit(x, path, why) : 0;
     }
     return rc;
 }

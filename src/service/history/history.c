@@ -6,6 +6,8 @@
  * written to the result in reverse. A query ends when it has enough rows or has run for QUERY_MS;
  * the client continues with the index in "next". */
 #include <rq/history.h>
+#include <rq/json/fields.h>
+#include <rq/util/text.h>
 
 #include <rq/archive.h>
 #include <rq/db.h>
@@ -97,10 +99,8 @@ static void row_put(struct json_writer *w, const struct row *r)
     char time[ARCHIVE_TIME_MAX];
 
     json_object_begin(w);
-    json_key_str(w, "index");
-    json_i64(w, (int64_t)r->index);
-    json_key_str(w, "time");
-    json_string_str(w, archive_time_text(r->ms, time));
+    json_put_u64(w, "index", r->index);
+    json_put_text(w, "time", archive_time_text(r->ms, time));
     json_key_str(w, "user");
     json_string(w, slice_of(r->user, r->user_len));
     json_key_str(w, "sql");
@@ -132,12 +132,11 @@ static void query_end(struct history *h, int rc, const char *why)
     api_history_done_fn *done = h->done;
 
     json_array_end(&h->writer);
-    json_key_str(&h->writer, h->exhausted ? "first_index" : "next");
-    json_i64(&h->writer, (int64_t)h->before);
+    json_put_u64(&h->writer, h->exhausted ? "first_index" : "next", h->before);
     json_object_end(&h->writer);
     h->done = NULL;
     rc = rc ? rc : h->result.failed;
-    done(h->ctx, rc, rc ? slice_str(why && why[0] ? why : err_text_of(rc)) : buf_slice(&h->result));
+    done(h->ctx, rc, rc ? slice_str(text_or(why, err_text_of(rc))) : buf_slice(&h->result));
 }
 
 static void query_free(struct history *h)

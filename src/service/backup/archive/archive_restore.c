@@ -7,6 +7,8 @@
  * applied only to compare it. */
 #include "archive_int.h"
 
+#include <rq/util/text.h>
+
 enum { BATCH_MAX = 256, PATH_BYTES = DB_PATH_MAX + 256 };
 
 struct restore {
@@ -283,7 +285,7 @@ int archive_restore(struct env *e, const struct archive_restore_config *config,
     if (rc != 0) {
         (void)!env_file_remove(e, config->path);
         return err_set(why, rc, "%s%s%s", r.name, r.name[0] ? ": " : "",
-                       reason.text[0] ? reason.text : err_text_of(rc));
+                       text_or(reason.text, err_text_of(rc)));
     }
     env_log(e, "archive", "rebuilt the database of cluster %016" PRIx64 " at index %" PRIu64,
             r.range.cluster_id, r.saved_index);

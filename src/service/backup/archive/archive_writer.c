@@ -11,7 +11,9 @@
 #include "archive_int.h"
 
 #include <rq/env_task.h>
+#include <rq/json/fields.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 
 enum {
     LIST_ROUNDS = 60, /* between two listings, unless a round fails or the node becomes leader */
@@ -283,7 +285,7 @@ static void rest(struct archive *a)
 
 static void fail(struct archive *a, int rc, const char *why)
 {
-    (void)err_set(&a->error, rc, "%s", why[0] ? why : err_text_of(rc));
+    (void)err_set(&a->error, rc, "%s", text_or(why, err_text_of(rc)));
     env_error(a->env, "archive", "failed to update the archive: %s", a->error.text);
     a->failures++;
     a->failures_in_row++;
@@ -523,27 +525,19 @@ struct archive_counters archive_counters(const struct archive *a)
     return c;
 }
 
-static void number_put(struct json_writer *w, const char *key, uint64_t value)
-{
-    json_key_str(w, key);
-    json_u64(w, value);
-}
-
 static void time_put(struct json_writer *w, const char *key, uint64_t ms)
 {
     char text[ARCHIVE_TIME_MAX];
     if (ms == 0)
         return;
-    json_key_str(w, key);
-    json_string_str(w, archive_time_text(ms, text));
+    json_put_text(w, key, archive_time_text(ms, text));
 }
 
 static void cluster_put(struct json_writer *w, uint64_t id)
 {
     char text[17];
     (void)snprintf(text, sizeof(text), "%016" PRIx64, id);
-    json_key_str(w, "cluster");
-    json_string_str(w, text);
+    json_put_text(w, "cluster", text);
 }
 
 const char *archive_error(const struct archive *a)
@@ -557,13 +551,12 @@ void archive_status(const struct archive *a, struct json_writer *w)
     json_object_begin(w);
     cluster_put(w, a->position.cluster_id);
     if (a->error.text[0]) {
-        json_key_str(w, "error");
-        json_string_str(w, a->error.text);
+        json_put_text(w, "error", a->error.text);
     }
-    number_put(w, "failures", c.failures);
-    number_put(w, "gaps", c.gaps);
-    number_put(w, "lag_entries", c.lag);
-    number_put(w, "last_index", c.index);
+    json_put_u64(w, "failures", c.failures);
+    json_put_u64(w, "gaps", c.gaps);
+    json_put_u64(w, "lag_entries", c.lag);
+    json_put_u64(w, "last_index", c.index);
     time_put(w, "last_success_time", c.success_ms);
     json_key_str(w, "ranges");
     json_array_begin(w);
@@ -571,8 +564,8 @@ void archive_status(const struct archive *a, struct json_writer *w)
         const struct archive_range *g = &a->summary.ranges[i];
         json_object_begin(w);
         cluster_put(w, g->cluster_id);
-        number_put(w, "first_index", g->first);
-        number_put(w, "last_index", g->last);
+        json_put_u64(w, "first_index", g->first);
+        json_put_u64(w, "last_index", g->last);
         if (g->first_ms <= g->last_ms) {
             time_put(w, "first_time", g->first_ms);
             time_put(w, "last_time", g->last_ms);

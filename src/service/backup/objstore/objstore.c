@@ -5,6 +5,7 @@
 #include <rq/http.h>
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { RESTORE_TIMEOUT_S = 30, CONDITIONS_TEST_S = 5, FINGERPRINT_DIGITS = 16 };
@@ -177,7 +178,7 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
         unused_find(s, buf_slice(&root), config);
     buf_fini(&root);
     if (rc != 0) {
-        (void)err_set(why, rc, "%s", reason.text[0] != '\0' ? reason.text : err_text_of(rc));
+        (void)err_set(why, rc, "%s", text_or(reason.text, err_text_of(rc)));
         objstore_free(s);
         return rc;
     }

@@ -13,6 +13,7 @@
 #include "objstore_int.h"
 
 #include <rq/json.h>
+#include <rq/json/fields.h>
 #include <rq/util/crc.h>
 #include <rq/util/probe.h>
 #include <stdio.h>
@@ -190,16 +191,12 @@ static int metadata_write(struct objstore *s, const char *backup_path, const cha
     buf_init(&text, 4 * PATH_BYTES);
     json_writer_init(&w, &text, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "id");
-    json_string_str(&w, mark->id);
-    json_key_str(&w, "cluster");
-    json_string_str(&w, mark->cluster);
+    json_put_text(&w, "id", mark->id);
+    json_put_text(&w, "cluster", mark->cluster);
     json_key_str(&w, "timestamp");
     json_i64(&w, env_wall_ns(s->env) / (int64_t)ENV_MS_NS);
-    json_key_str(&w, "name");
-    json_string_str(&w, backup_path);
-    json_key_str(&w, "version");
-    json_string_str(&w, version);
+    json_put_text(&w, "name", backup_path);
+    json_put_text(&w, "version", version);
     json_object_end(&w);
     int rc = text.failed ? text.failed : path_make(path, s->dir.dir, metadata_name, "");
     rc = rc ? rc : part_create(s, part, &f);

@@ -9,6 +9,7 @@
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <rq/json.h>
+#include <rq/json/fields.h>
 #include <rq/util/base64.h>
 #include <stdio.h>
 
@@ -47,12 +48,9 @@ static void claims_put(const struct objstore *s, int64_t now_s, struct buf *out)
     struct json_writer w;
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "iss");
-    json_string_str(&w, s->gcs.email);
-    json_key_str(&w, "scope");
-    json_string_str(&w, scope);
-    json_key_str(&w, "aud");
-    json_string_str(&w, s->gcs.token_url);
+    json_put_text(&w, "iss", s->gcs.email);
+    json_put_text(&w, "scope", scope);
+    json_put_text(&w, "aud", s->gcs.token_url);
     json_key_str(&w, "iat");
     json_i64(&w, now_s);
     json_key_str(&w, "exp");
@@ -244,14 +242,11 @@ static int head_make(const struct objstore_put *p, struct buf *out)
                      boundary);
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "name");
-    json_string_str(&w, p->name);
+    json_put_text(&w, "name", p->name);
     json_key_str(&w, "metadata");
     json_object_begin(&w);
-    json_key_str(&w, "rqlite-auto-backup-id");
-    json_string_str(&w, p->mark->id);
-    json_key_str(&w, "rqlite-auto-backup-cluster");
-    json_string_str(&w, p->mark->cluster);
+    json_put_text(&w, "rqlite-auto-backup-id", p->mark->id);
+    json_put_text(&w, "rqlite-auto-backup-cluster", p->mark->cluster);
     json_object_end(&w);
     json_object_end(&w);
     (void)buf_printf(out, "\r\n--%s\r\nContent-Type: application/octet-stream\r\n\r\n", boundary);

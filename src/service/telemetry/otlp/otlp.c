@@ -5,6 +5,7 @@
 #include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/json.h>
+#include <rq/json/fields.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
@@ -115,19 +116,13 @@ void otlp_status(const struct otlp *o, struct buf *out)
 
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "endpoint");
-    json_string_str(&w, o->config.endpoint);
-    json_key_str(&w, "insecure");
-    json_bool(&w, o->config.insecure);
-    json_key_str(&w, "interval");
-    json_string_str(&w, o->interval);
+    json_put_text(&w, "endpoint", o->config.endpoint);
+    json_put_bool(&w, "insecure", o->config.insecure);
+    json_put_text(&w, "interval", o->interval);
     if (o->error.text[0] != '\0') {
-        json_key_str(&w, "last_error");
-        json_string_str(&w, o->error.text);
+        json_put_text(&w, "last_error", o->error.text);
     }
-    json_key_str(&w, "no_verify");
-    json_bool(&w, o->config.no_verify);
-    json_key_str(&w, "running");
-    json_bool(&w, env_timer_armed(&o->task.timer));
+    json_put_bool(&w, "no_verify", o->config.no_verify);
+    json_put_bool(&w, "running", env_timer_armed(&o->task.timer));
     json_object_end(&w);
 }

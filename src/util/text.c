@@ -1,0 +1,79 @@
+/* text.c — copies, splits and quotes text. */
+#include <rq/util/text.h>
+
+#include <rq/util/assert.h>
+
+const char *text_or(const char *text, const char *otherwise)
+{
+    return text && text[0] != '\0' ? text : otherwise;
+}
+
+bool text_copy(char *dst, size_t cap, struct slice text)
+{
+    const size_t len = text.len < cap ? text.len : cap - 1;
+
+    ASSERT(cap > 0);
+    if (len > 0)
+        memcpy(dst, text.data, len);
+    dst[len] = '\0';
+    return len == text.len;
+}
+
+const char *text_terminate(struct buf *b)
+{
+    uint8_t *end = buf_reserve(b, 1);
+
+    if (!end)
+        return "";
+    *end = '\0';
+    return (const char *)buf_slice(b).data;
+}
+
+void text_quote(struct buf *out, struct slice text, char quote)
+{
+    (void)buf_append_byte(out, (uint8_t)quote);
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] == (uint8_t)quote)
+            (void)buf_append_byte(out, (uint8_t)quote);
+        (void)buf_append_byte(out, text.data[i]);
+    }
+    (void)buf_append_byte(out, (uint8_t)quote);
+}
+
+struct slice text_cut(struct slice *rest, char separator)
+{
+    if (rest->len == 0)
+        return *rest;
+    const uint8_t *end = memchr(rest->data, separator, rest->len);
+    const struct slice part = slice_of(rest->data, end ? (size_t)(end - rest->data) : rest->len);
+    const size_t used = part.len + (end != NULL);
+    *rest = slice_of(rest->data + used, rest->len - used);
+    return part;
+}
+
+bool text_take(struct slice *rest, const char *prefix)
+{
+    const size_t len = strlen(prefix);
+
+    ASSERT(len > 0);
+    if (rest->len < len || memcmp(rest->data, prefix, len) != 0)
+        return false;
+    *rest = slice_of(rest->data + len, rest->len - len);
+    return true;
+}
+
+bool text_number(struct slice text, uint64_t max, uint64_t *out)
+{
+    uint64_t number = 0;
+
+    if (text.len == 0)
+        return false;
+    for (size_t i = 0; i < text.len; i++) {
+        const unsigned digit = (unsigned)text.data[i] - '0';
+        if (digit > 9 || digit > max || number > (max - digit) / 10)
+            return false;
+        number = number * 10 + digit;
+    }
+    *out = number;
+    return true;
+}
