@@ -165,24 +165,4 @@ void api_vars_each(const struct api *a,
                    void (*visit)(void *ctx, const char *map, struct slice key, uint64_t value),
                    void *ctx);
 
-/* Finds the advertised Raft address of the node with an HTTP API address ("http://host:port[/…]",
- * daemon.md P-1), with GET /readyz?noleader and the header X-RQLITE-RAFT-ADDR of the response. */
-struct api_resolve;
-struct api_resolve_ask {
-    const char *url; /* copied */
-    uint64_t timeout_ms;
-    struct env *https; /* environment for https:// URLs (tls_net); NULL: not supported */
-};
-/* The reason why a join fails if the other node is rqlite. */
-#define API_NODE_IS_RQLITE                                                                         \
-    "that node is rqlite, which has another protocol between nodes: the two programs cannot be "   \
-    "in one cluster; to migrate, load a backup into a new cluster"
-/* Returns 0: done() is called exactly once, later, unless canceled; *out is borrowed until then,
- * raft_addr during done(). ERR_INVALID (invalid URL), ERR_NOT_SUPPORTED (https), ERR_NOMEM: nothing
- * was started. */
-int api_resolve_start(struct env *e, const struct api_resolve_ask *ask,
-                      void (*done)(void *ctx, int rc, const char *raft_addr, const char *why),
-                      void *ctx, struct api_resolve **out) MUST_USE;
-void api_resolve_cancel(struct api_resolve *r); /* done() will not be called */
-
 #endif

@@ -3,7 +3,7 @@
 #ifndef RQ_CLUSTER_H
 #define RQ_CLUSTER_H
 
-#include <rq/api.h>
+#include <rq/node.h>
 
 struct cluster;
 

@@ -25,8 +25,7 @@
  *
  * Lower layers notify higher ones through two callbacks in struct api: dispatch and conn_removed.
  * api_encode.c is the codec: it runs in the lane that produces the rows, and uses the pure files.
- * api_resolve.c is a separate HTTP client. Everything except the codec and the work of api_job.c
- * runs on the LOOP. */
+ * Everything except the codec and the work of api_job.c runs on the LOOP. */
 #ifndef RQ_API_INT_H
 #define RQ_API_INT_H
 

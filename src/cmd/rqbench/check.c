@@ -37,7 +37,8 @@ static bool check_results(struct slice body, char *reason, size_t reason_max)
     return good;
 }
 
-bool check_reply(const struct conn_reply *reply, bool status_only, char *reason, size_t reason_max)
+bool check_reply(const struct http_client_reply *reply, bool status_only, char *reason,
+                 size_t reason_max)
 {
     static const char usual[] = "{\"results\":[{";
     if (reply->rc != 0) {
@@ -57,7 +58,7 @@ bool check_reply(const struct conn_reply *reply, bool status_only, char *reason,
     return status_only || plain || check_results(reply->body, reason, reason_max);
 }
 
-bool check_begun(const struct conn_reply *reply, char id[CHECK_ID_MAX], char *reason,
+bool check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], char *reason,
                  size_t reason_max)
 {
     if (!check_reply(reply, true, reason, reason_max))
@@ -73,7 +74,7 @@ bool check_begun(const struct conn_reply *reply, char id[CHECK_ID_MAX], char *re
     return good;
 }
 
-bool check_committed(const struct conn_reply *reply, char *reason, size_t reason_max)
+bool check_committed(const struct http_client_reply *reply, char *reason, size_t reason_max)
 {
     return check_reply(reply, !contains(reply->body, "\"error\""), reason, reason_max);
 }

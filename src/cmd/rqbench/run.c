@@ -20,7 +20,7 @@ enum step { STEP_WHOLE, STEP_BEGIN, STEP_STATEMENT, STEP_COMMIT, STEP_ROLLBACK }
 struct sender { /* a connection and its request */
     struct run *run;
     struct sender *next_idle;
-    struct conn conn;
+    struct http_client *client;
     struct buf request, body;
     uint64_t planned_ns;
     uint32_t statements;
@@ -97,7 +97,7 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
     http_put_end(&s->request);
     (void)buf_append_slice(&s->request, body);
     ASSERT(!s->request.failed);
-    conn_send(&s->conn, buf_slice(&s->request));
+    http_client_send(s->client, buf_slice(&s->request));
 }
 
 static void entry_send(struct sender *s)
@@ -126,7 +126,7 @@ static void transaction_continue(struct sender *s, bool good)
                  step == STEP_STATEMENT ? text_cut(&s->unsent, '\n') : slice_str(""));
 }
 
-static bool step_succeeded(struct sender *s, const struct conn_reply *reply)
+static bool step_succeeded(struct sender *s, const struct http_client_reply *reply)
 {
     switch (s->step) {
     case STEP_WHOLE:
@@ -150,9 +150,9 @@ static bool is_over(const struct run *run, uint64_t planned_ns)
            (c->duration_ns > 0 && planned_ns >= run->counted_ns + c->duration_ns);
 }
 
-static void on_stopped(struct conn *c)
+static void on_stopped(void *ctx)
 {
-    const struct sender *s = c->ctx;
+    const struct sender *s = ctx;
     if (--s->run->open == 0)
         env_uv_stop(s->run->env);
 }
@@ -165,7 +165,7 @@ static void finish(struct run *run)
     env_timer_disarm(&run->tick);
     env_timer_disarm(&run->second);
     for (uint32_t i = 0; i < run->config->connections; i++)
-        conn_stop(&run->senders[i].conn, on_stopped);
+        http_client_close(run->senders[i].client, on_stopped);
 }
 
 /* Sends the requests that are due, as long as connections are free. */
@@ -189,9 +189,9 @@ static void send_due(struct run *run)
         finish(run);
 }
 
-static void on_replied(struct conn *c, const struct conn_reply *reply)
+static void on_replied(void *ctx, const struct http_client_reply *reply)
 {
-    struct sender *s = c->ctx;
+    struct sender *s = ctx;
     struct run *run = s->run;
     const bool good = step_succeeded(s, reply);
     if (s->step == STEP_STATEMENT || (s->step == STEP_BEGIN && good)) {
@@ -225,20 +225,7 @@ static void on_second(struct env_timer *t)
         run->config->second(run->result, run->elapsed_before_ns + now - run->counted_ns);
 }
 
-static void senders_init(struct run *run)
-{
-    for (uint32_t i = 0; i < run->config->connections; i++) {
-        struct sender *s = &run->senders[i];
-        s->run = run;
-        s->next_idle = run->idle;
-        run->idle = s;
-        buf_init(&s->request, REQUEST_MAX);
-        buf_init(&s->body, REQUEST_MAX);
-        conn_init(&s->conn, run->config->target, on_replied, s);
-    }
-}
-
-int run_execute(const struct run_config *config, struct run_result *out)
+void run_execute(const struct run_config *config, struct run_result *out)
 {
     struct env *e = config->target->env;
     struct run run = {
@@ -250,10 +237,16 @@ int run_execute(const struct run_config *config, struct run_result *out)
     };
 
     ASSERT(config->requests > 0 || config->duration_ns > 0);
-    run.senders = mem_zalloc(config->connections * sizeof(*run.senders));
-    if (!run.senders)
-        return ERR_NOMEM;
-    senders_init(&run);
+    run.senders = mem_must_zalloc(config->connections * sizeof(*run.senders));
+    for (struct sender *s = run.senders; s < run.senders + config->connections; s++) {
+        *s = (struct sender){.run = &run, .next_idle = run.idle};
+        run.idle = s;
+        buf_init(&s->request, REQUEST_MAX);
+        buf_init(&s->body, REQUEST_MAX);
+        s->client = http_client_create(config->target, on_replied, s);
+        if (!s->client)
+            env_halt(e, "out of memory");
+    }
     env_timer_init(&run.tick, e, on_tick, &run);
     env_timer_init(&run.second, e, on_second, &run);
     run.planned_ns = env_now_ns(e);
@@ -267,5 +260,4 @@ int run_execute(const struct run_config *config, struct run_result *out)
         buf_fini(&run.senders[i].body);
     }
     mem_free(run.senders);
-    return 0;
 }

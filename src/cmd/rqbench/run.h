@@ -7,9 +7,9 @@
 #ifndef BENCH_RUN_H
 #define BENCH_RUN_H
 
-#include "conn.h"
 #include "latency.h"
 #include "workload.h"
+#include <rq/http_client.h>
 
 enum { RUN_REASONS_MAX = 16, RUN_REASON_BYTES = 200 };
 
@@ -27,7 +27,7 @@ struct run_result {
 };
 
 struct run_config { /* pointers: borrowed during run_execute */
-    const struct conn_target *target;
+    const struct http_client_target *target;
     struct workload *workload;
     const char *host;          /* Host header */
     const char *authorization; /* header line with its CR LF, or "" */
@@ -47,7 +47,7 @@ struct run_config { /* pointers: borrowed during run_execute */
 };
 
 /* Runs the event loop of target->env until all responses have arrived, and adds the measurements to
- * *out. Returns 0 if the run took place, see out->failed; ERR_NOMEM if it did not. */
-int run_execute(const struct run_config *config, struct run_result *out) MUST_USE;
+ * *out. The process ends if memory is short. */
+void run_execute(const struct run_config *config, struct run_result *out);
 
 #endif

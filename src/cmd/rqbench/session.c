@@ -17,7 +17,7 @@ enum { ADDRESS_MAX = 300, WORKLOAD_FILE_MAX = 1 << 20, SERVERS = 2 };
 struct server {
     const char *address;
     char url[ADDRESS_MAX + 1000];
-    struct conn_target target;
+    struct http_client_target target;
     struct run_result result; /* sum of all rounds */
 };
 struct session {
@@ -120,10 +120,11 @@ static void server_add(struct session *s, const char *address)
     v->address = address;
     (void)snprintf(v->url, sizeof(v->url), "%s://%s%s", s->options->transport, address,
                    s->options->workload ? "" : s->path);
-    v->target = (struct conn_target){
+    v->target = (struct http_client_target){
         .env = s->env,
         .net = s->tls ? tls_net(s->tls) : s->env,
         .address = address,
+        .body_bytes_max = 1 << 30,
         .timeout_ns = (uint64_t)s->options->timeout_ns,
     };
 }
@@ -156,7 +157,7 @@ static bool send_once(const struct session *s, const struct server *v, const cha
     workload_init(&one, 0, 0);
     int rc = workload_add(&one, slice_str(path), sql, batch);
     if (rc == 0)
-        rc = run_execute(&config, result);
+        run_execute(&config, result);
     workload_fini(&one);
     if (rc != 0)
         (void)snprintf(result->reasons[0].text, sizeof(result->reasons[0].text), "%s",
@@ -221,15 +222,13 @@ static bool measure(struct session *s, struct server *v)
         .second = o->detailed && isatty(STDERR_FILENO) ? report_second : NULL,
     };
     uint64_t failed_before = v->result.failed;
-    int rc = config.requests > 0 || config.duration_ns > 0 ? run_execute(&config, &v->result) : 0;
+    if (config.requests > 0 || config.duration_ns > 0)
+        run_execute(&config, &v->result);
     if (config.second)
         (void)fputs("\r\x1b[K", stderr);
-    if (rc != 0)
-        (void)printf("failed to run test: %s\n", err_text_of(rc));
-    else if (v->result.failed > failed_before && !o->keep_going)
-        (void)printf("failed to run test: %s\n", v->result.reasons[0].text);
-    else
+    if (v->result.failed == failed_before || o->keep_going)
         return !o->queued || flush(s, v);
+    (void)printf("failed to run test: %s\n", v->result.reasons[0].text);
     return false;
 }
 

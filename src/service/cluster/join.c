@@ -10,7 +10,10 @@
 
 #include "probe.h"
 #include <rq/cluster.h>
+#include <rq/http_client.h>
 #include <rq/util/text.h>
+#include <stdio.h>
+#include <strings.h>
 
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -19,6 +22,10 @@ enum {
     ANSWER_MS = 30 * 1000, /* the leader replies when the new member has all entries */
     NOTIFY_MS = 5 * 1000,
 };
+
+static const char is_rqlite[] =
+    "that node is rqlite, which has another protocol between nodes: the two programs cannot be "
+    "in one cluster; to migrate, load a backup into a new cluster";
 
 struct join {
     struct env *env;
@@ -29,23 +36,20 @@ struct join {
     int first_rc; /* JOIN_NOTIFY: the first failure */
     bool asking, canceled;
     bool refused;                /* a node has replied with a permanent error */
-    struct api_resolve *resolve; /* NULL: not running */
-    struct probe *probe;         /* NULL: not running */
-    struct err_text failure;     /* of the request that the probe follows */
-    struct env_timer timer;      /* between two passes, and for the first step */
+    struct http_client *resolve; /* asks a URL for its Raft address; NULL: not running */
+    char http_addr[512], http_request[640];
+    struct probe *probe;     /* NULL: not running */
+    struct err_text failure; /* of the request that the probe follows */
+    struct env_timer timer;  /* between two passes, and for the first step */
     void (*done)(void *ctx, int rc, const char *addr);
     void *ctx;
 };
 
-static void join_try(struct join *j);
-
 static void join_end(struct join *j, int rc, const char *addr)
 {
-    void (*done)(void *, int, const char *) = j->done;
-    void *ctx = j->ctx;
     env_timer_disarm(&j->timer);
     if (!j->canceled)
-        done(ctx, rc, addr);
+        j->done(j->ctx, rc, addr);
     mem_free(j);
 }
 
@@ -106,7 +110,7 @@ static void join_probed(void *ctx, const char *rqlite_addr)
     struct join *j = ctx;
     j->probe = NULL;
     join_failed(j, rqlite_addr ? ERR_VERSION : ERR_RESET,
-                rqlite_addr ? API_NODE_IS_RQLITE : j->failure.text);
+                rqlite_addr ? is_rqlite : j->failure.text);
 }
 
 /* rqlite closes a connection of this program without a reply. Returns true if a probe has started
@@ -152,33 +156,77 @@ static void join_ask(struct join *j, const char *raft_addr)
     }
 }
 
-static void join_resolved(void *ctx, int rc, const char *raft_addr, const char *why)
+/* Every response of a node has its Raft address in a header, whatever the status (daemon.md P-1). */
+static void join_resolved(void *ctx, const struct http_client_reply *reply)
 {
     struct join *j = ctx;
+    char raft_addr[WIRE_ADDR_MAX + 1];
+    struct err_text why;
+
+    http_client_close(j->resolve, NULL);
     j->resolve = NULL;
-    if (rc != 0)
-        join_failed(j, rc, why);
-    else
+    if (reply->rc == ERR_TIMEOUT) {
+        join_failed(j, reply->rc, "i/o timeout");
+    } else if (!reply->connected) {
+        (void)err_set(&why, 0, "dial tcp %s: connect: %s", j->http_addr, err_text_of(reply->rc));
+        join_failed(j, reply->rc, why.text);
+    } else if (reply->rc != 0) {
+        join_failed(j, reply->rc, reply->rc == ERR_PROTOCOL ? "the response is not HTTP" : NULL);
+    } else if (text_copy(raft_addr, sizeof(raft_addr),
+                         http_header_value(reply->message, "X-RQLITE-RAFT-ADDR")) &&
+               raft_addr[0] != '\0') {
         join_ask(j, raft_addr);
+    } else if (raft_addr[0] == '\0' && http_header_find(reply->message, "X-RQLITE-VERSION")) {
+        join_failed(j, ERR_VERSION, is_rqlite);
+    } else {
+        join_failed(j, ERR_PROTOCOL, "the response contains no Raft address");
+    }
 }
 
-static void join_try(struct join *j)
+/* url: http[s]://[user[:password]@]host[:port][/…] */
+static int join_resolve(struct join *j, const char *url)
 {
+    const char *rest = strstr(url, "://") + 3;
+    struct slice authority = slice_of(rest, strcspn(rest, "/?#")), host, port;
+    const struct http_client_target target = {
+        .env = j->env,
+        .net = strncasecmp(url, "https:", 6) == 0 ? j->config.https : j->env,
+        .address = j->http_addr,
+        .timeout_ns = j->config.connect_timeout_ms * ENV_MS_NS,
+        .body_bytes_max = 1024 * 1024};
+
+    if (!target.net)
+        return ERR_NOT_SUPPORTED;
+    while (memchr(authority.data, '@', authority.len))
+        (void)text_cut(&authority, '@');
+    const int len = snprintf(j->http_addr, sizeof(j->http_addr), "%.*s%s", (int)authority.len,
+                             (const char *)authority.data,
+                             http_host_port_split(authority, &host, &port) == 0 ? "" : ":4001");
+    if (len >= (int)sizeof(j->http_addr) ||
+        http_host_port_split(slice_str(j->http_addr), &host, &port) != 0 || host.len == 0)
+        return ERR_INVALID;
+    (void)snprintf(j->http_request, sizeof(j->http_request),
+                   "GET /readyz?noleader HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n",
+                   j->http_addr);
+    j->resolve = http_client_create(&target, join_resolved, j);
+    if (!j->resolve)
+        return ERR_NOMEM;
+    http_client_send(j->resolve, slice_str(j->http_request));
+    return 0;
+}
+
+static void join_try(struct env_timer *t)
+{
+    struct join *j = t->ctx;
     const char *addr = j->config.addrs[j->at];
-    if (!cluster_address_is_url(addr)) {
+    int rc = 0;
+
+    if (cluster_address_is_url(addr))
+        rc = join_resolve(j, addr);
+    else
         join_ask(j, addr);
-        return;
-    }
-    const struct api_resolve_ask ask = {
-        .url = addr, .timeout_ms = j->config.connect_timeout_ms, .https = j->config.https};
-    int rc = api_resolve_start(j->env, &ask, join_resolved, j, &j->resolve);
     if (rc != 0)
         join_failed(j, rc, NULL);
-}
-
-static void join_timer(struct env_timer *t)
-{
-    join_try(t->ctx);
 }
 
 int join_start(struct env *e, struct node *n, const struct join_config *config,
@@ -193,7 +241,7 @@ int join_start(struct env *e, struct node *n, const struct join_config *config,
     j->config = *config;
     j->done = done;
     j->ctx = ctx;
-    env_timer_init(&j->timer, e, join_timer, j);
+    env_timer_init(&j->timer, e, join_try, j);
     env_timer_arm(&j->timer, config->delay_ns);
     *out = j;
     return 0;
@@ -213,8 +261,7 @@ void join_cancel(struct join *j)
         return;
     j->canceled = true;
     probe_cancel(j->probe);
-    if (j->resolve)
-        api_resolve_cancel(j->resolve);
+    http_client_close(j->resolve, NULL);
     if (!j->asking)
         join_end(j, ERR_CANCELED, "");
 }

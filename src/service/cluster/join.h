@@ -1,10 +1,10 @@
 /* join.h — contacts other nodes: requests to join their cluster (daemon.md §3.3, P-1), or notifies
- * them for a bootstrap (§3.5). Uses only the public headers of env, node and api, so it runs in any
+ * them for a bootstrap (§3.5). Uses only the public headers of env and node, so it runs in any
  * environment. LOOP thread. */
 #ifndef RQ_DAEMON_JOIN_H
 #define RQ_DAEMON_JOIN_H
 
-#include <rq/api.h>
+#include <rq/node.h>
 
 struct join;
 

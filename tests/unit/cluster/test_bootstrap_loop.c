@@ -6,6 +6,7 @@
 #include "bootstrap_loop.h"
 
 #include <env/world.h>
+#include <rq/api.h>
 #include <rq/util/mem.h>
 #include <sampling.h>
 
