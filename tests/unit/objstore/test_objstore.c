@@ -120,21 +120,29 @@ static void test_members_of_json(void **state)
     const struct json_value *root;
     int64_t number;
     struct arena a;
-    const char *text;
+    struct json_fields f = {.arena = &a, .why = &why};
     (void)state;
     arena_init(&a, 4096);
-    assert_int_equal(objstore_json(json, &a, &root, &why), 0);
-    assert_int_equal(objstore_member_text(root, "a", &a, &text, &why), 0);
-    assert_string_equal(text, "2");
-    assert_int_equal(objstore_member(objstore_member(root, "sub"), "a")->count, 2);
-    assert_true(json_value_i64(objstore_member(root, "n"), &number));
+    root = json_fields_parse(&f, json);
+    assert_string_equal(json_field_text(&f, root, "a"), "2");
+    assert_int_equal(f.rc, 0);
+    assert_int_equal(json_field(json_field(root, "sub"), "a")->count, 2);
+    assert_true(json_value_i64(json_field(root, "n"), &number));
     assert_int_equal(number, 12);
-    assert_null(objstore_member(root, "z"));
-    assert_int_equal(objstore_member_text(root, "n", &a, &text, &why), ERR_INVALID);
+    assert_null(json_field(root, "z"));
+    assert_string_equal(json_field_text(&f, root, "n"), "");
+    assert_false(json_field_bool(&f, root, "a")); /* the first error is kept */
+    assert_int_equal(f.rc, ERR_INVALID);
     assert_string_equal(why.text, "n is not a string");
-    assert_int_equal(objstore_json(slice_str("[1]"), &a, &root, &why), ERR_INVALID);
-    assert_int_equal(objstore_json(slice_str("{\"n\":1"), &a, &root, &why), ERR_INVALID);
-    assert_int_equal(objstore_json(slice_str(""), &a, &root, &why), ERR_INVALID);
+    f.rc = 0;
+    assert_null(json_fields_parse(&f, slice_str("[1]")));
+    assert_int_equal(f.rc, ERR_INVALID);
+    f.rc = 0;
+    assert_null(json_fields_parse(&f, slice_str("{\"n\":1")));
+    assert_int_equal(f.rc, ERR_INVALID);
+    f.rc = 0;
+    assert_null(json_fields_parse(&f, slice_str("")));
+    assert_int_equal(f.rc, ERR_INVALID);
     arena_fini(&a);
 }
 

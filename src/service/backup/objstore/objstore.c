@@ -16,7 +16,7 @@ enum { RESTORE_TIMEOUT_S = 30, CONDITIONS_TEST_S = 5, FINGERPRINT_DIGITS = 16 };
 static int duration_get(const struct json_value *root, const char *key, int64_t *out,
                         struct err_text *why)
 {
-    const struct json_value *v = objstore_member(root, key);
+    const struct json_value *v = json_field(root, key);
     if (!v)
         return 0;
     if (v->kind == JSON_VALUE_NUMBER) {
@@ -62,102 +62,65 @@ static int archive_read(const struct json_value *root, struct objstore_config *c
     return 0;
 }
 
-static int replace_read(const struct json_value *root, struct arena *a, struct objstore_config *c,
-                        struct err_text *why)
+static int config_read(struct json_fields *f, const struct json_value *root, enum objstore_use use,
+                       struct objstore_config *c)
 {
-    const char *text = "";
-    int rc = objstore_member_text(root, "replace", a, &text, why);
-    if (rc == ERR_NOMEM || (rc == 0 && text[0] == '\0'))
-        return rc;
-    if (rc != 0 || strlen(text) != FINGERPRINT_DIGITS || !hex_parse(slice_str(text), &c->replace))
-        return err_set(why, ERR_INVALID,
-                       "replace must be the 16 digits that the refused upload names");
-    return 0;
-}
-
-static int config_read(const struct json_value *root, enum objstore_use use, struct arena *a,
-                       struct objstore_config *c, struct err_text *why)
-{
-    const struct {
-        const char *key;
-        bool *to;
-    } rows[] = {{"vacuum", &c->vacuum},
-                {"no_compress", &c->no_compress},
-                {"timestamp", &c->timestamp},
-                {"archive", &c->archive},
-                {"continue_on_failure", &c->continue_on_failure}};
-    int rc = 0;
-    memset(c, 0, sizeof(*c));
-    c->timeout_ns = RESTORE_TIMEOUT_S * (int64_t)ENV_S_NS;
-    for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
-        rc = objstore_member_bool(root, rows[i].key, rows[i].to, why);
-    if (rc == 0)
-        rc = duration_get(root, "interval", &c->interval_ns, why);
-    if (rc == 0)
-        rc = duration_get(root, "timeout", &c->timeout_ns, why);
-    if (rc == 0 && use != OBJSTORE_RESTORE && c->interval_ns <= 0)
-        rc = err_set(why, ERR_INVALID, "invalid interval");
-    if (rc == 0 && use == OBJSTORE_RESTORE && c->timeout_ns <= 0)
-        rc = err_set(why, ERR_INVALID, "invalid timeout");
-    if (rc == 0 && use != OBJSTORE_RESTORE)
-        rc = replace_read(root, a, c, why);
-    if (rc == 0 && use != OBJSTORE_RESTORE && c->archive)
-        rc = archive_read(root, c, why);
-    return rc;
-}
-
-static int kind_find(const struct json_value *root, struct arena *a,
-                     const struct objstore_kind **out, struct err_text *why)
-{
-    static const struct {
-        const char *name;
-        const struct objstore_kind *kind;
-    } kinds[] = {{"s3", &objstore_s3}, {"gcs", &objstore_gcs}, {"file", &objstore_dir}};
-    const char *type;
-    int rc = objstore_member_text(root, "type", a, &type, why);
+    *c = (struct objstore_config){.timeout_ns = RESTORE_TIMEOUT_S * (int64_t)ENV_S_NS};
+    c->vacuum = json_field_bool(f, root, "vacuum");
+    c->no_compress = json_field_bool(f, root, "no_compress");
+    c->timestamp = json_field_bool(f, root, "timestamp");
+    c->archive = json_field_bool(f, root, "archive");
+    c->continue_on_failure = json_field_bool(f, root, "continue_on_failure");
+    int rc = f->rc ? f->rc : duration_get(root, "interval", &c->interval_ns, f->why);
+    rc = rc ? rc : duration_get(root, "timeout", &c->timeout_ns, f->why);
     if (rc != 0)
         return rc;
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++)
-        if (strcmp(type, kinds[i].name) == 0)
-            *out = kinds[i].kind;
-    return *out ? 0 : err_set(why, ERR_INVALID, "unsupported storage type");
-}
-
-/* One file may serve backup and restore, so the keys of both are known. */
-static void unused_find(const struct objstore *s, struct slice text, struct objstore_config *c)
-{
-    char known[512];
-
-    (void)snprintf(known, sizeof(known),
-                   "version type interval timeout vacuum no_compress timestamp replace "
-                   "continue_on_failure archive %s sub %s",
-                   c->archive ? "archive_interval archive_snapshot_interval archive_retention" : "",
-                   s->kind == &objstore_dir ? "sub.dir sub.name"
-                   : s->kind == &objstore_gcs
-                       ? "sub.bucket sub.name sub.endpoint sub.credentials_path"
-                       : "sub.bucket sub.path sub.endpoint sub.region sub.access_key_id "
-                         "sub.secret_access_key sub.force_path_style sub.part_size");
-    (void)json_keys_unused(text, known, false, &c->unused);
+    if (use == OBJSTORE_RESTORE)
+        return c->timeout_ns > 0 ? 0 : err_set(f->why, ERR_INVALID, "invalid timeout");
+    if (c->interval_ns <= 0)
+        return err_set(f->why, ERR_INVALID, "invalid interval");
+    const struct slice replace = slice_str(json_field_text(f, root, "replace"));
+    if (f->rc == ERR_INVALID || (replace.len > 0 && (replace.len != FINGERPRINT_DIGITS ||
+                                                     !hex_parse(replace, &c->replace))))
+        return err_set(f->why, ERR_INVALID,
+                       "replace must be the 16 digits that the refused upload names");
+    return f->rc == 0 && c->archive ? archive_read(root, c, f->why) : f->rc;
 }
 
 static int root_read(struct objstore *s, struct slice text, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
-    const struct json_value *root;
+    static const struct objstore_kind *const kinds[] = {&objstore_s3, &objstore_gcs, &objstore_dir,
+                                                        NULL};
+    struct json_fields f = {.arena = &s->arena, .why = why};
+    const struct json_value *root = json_fields_parse(&f, text);
+    const struct json_value *version = json_field(root, "version"), *sub = json_field(root, "sub");
+    const char *type = json_field_text(&f, root, "type");
+    char known[512];
     int64_t number = 0;
-    int rc = objstore_json(text, &s->arena, &root, why);
-    const struct json_value *version = objstore_member(root, "version");
-    const struct json_value *sub = objstore_member(root, "sub");
+
     (void)json_value_i64(version, &number);
     if (version && (version->kind != JSON_VALUE_NUMBER || number > 1))
         return err_set(why, ERR_INVALID, "invalid version");
-    if (rc == 0)
-        rc = kind_find(root, &s->arena, &s->kind, why);
-    if (rc == 0)
-        rc = config_read(root, use, &s->arena, config, why);
-    if (rc == 0 && (!sub || sub->kind != JSON_VALUE_OBJECT))
+    for (size_t i = 0; kinds[i]; i++)
+        if (strcmp(type, kinds[i]->type) == 0)
+            s->kind = kinds[i];
+    if (!s->kind)
+        return f.rc ? f.rc : err_set(why, ERR_INVALID, "unsupported storage type");
+    int rc = config_read(&f, root, use, config);
+    if (rc != 0)
+        return rc;
+    if (!sub || sub->kind != JSON_VALUE_OBJECT)
         return err_set(why, ERR_INVALID, "sub is missing");
-    return rc == 0 ? s->kind->open(s, sub, use, why) : rc;
+    /* One file may serve backup and restore, so the keys of both are known. */
+    (void)snprintf(known, sizeof(known),
+                   "version type interval timeout vacuum no_compress timestamp replace "
+                   "continue_on_failure archive %s sub %s",
+                   config->archive ? "archive_interval archive_snapshot_interval archive_retention"
+                                   : "",
+                   s->kind->keys);
+    (void)json_keys_unused(text, known, false, &config->unused);
+    return s->kind->open(s, sub, use, why);
 }
 
 int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
@@ -174,8 +137,6 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
     int rc = env_expand(e, text, &root);
     if (rc == 0)
         rc = root_read(s, buf_slice(&root), use, config, &reason);
-    if (rc == 0)
-        unused_find(s, buf_slice(&root), config);
     buf_fini(&root);
     if (rc != 0) {
         (void)err_set(why, rc, "%s", text_or(reason.text, err_text_of(rc)));
@@ -224,12 +185,12 @@ const char *objstore_destination(const struct objstore *s)
 
 /* ---- transfers ------------------------------------------------------------------------------- */
 
-/* Returns the name of the object with a time, in the new buffer b; NULL: b->failed is set. */
+/* Returns the name of the object with a time, in the new buffer b. Check b->failed. */
 static const char *name_make(const struct objstore *s, int64_t wall_ns, struct buf *b)
 {
     buf_init(b, 2 * OBJSTORE_DESTINATION_MAX);
     objstore_stamp(b, s->name, wall_ns);
-    return buf_append_byte(b, '\0') == 0 ? (const char *)buf_slice(b).data : NULL;
+    return text_terminate(b);
 }
 
 static void conditions_warn(const struct objstore *s, const char *verb)
@@ -296,7 +257,7 @@ int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
         .deadline_ns = timeout_ns ? env_now_ns(s->env) + (uint64_t)timeout_ns : 0};
     struct buf b;
     const char *name = name_make(s, wall_ns, &b);
-    int rc = name ? stat_named(s, name, out, &l, why) : b.failed;
+    int rc = b.failed ? b.failed : stat_named(s, name, out, &l, why);
     buf_fini(&b);
     return rc;
 }
@@ -356,7 +317,7 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
     const struct objstore_limits l = {.env = s->env, .cancel = cancel};
     struct buf b;
     struct objstore_put p = {.name = name_make(s, upload->wall_ns, &b), .mark = upload->mark};
-    int rc = p.name ? env_file_open(s->env, upload->path, ENV_FILE_READONLY, &p.file) : b.failed;
+    int rc = b.failed ? b.failed : env_file_open(s->env, upload->path, ENV_FILE_READONLY, &p.file);
     if (rc == 0)
         rc = env_file_size(p.file, &p.bytes);
     if (rc != 0)

@@ -16,6 +16,7 @@
 #include <rq/json/fields.h>
 #include <rq/util/crc.h>
 #include <rq/util/probe.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { PATH_BYTES = 4096, NAME_BYTES = 1024, STEP_BYTES = 1024 * 1024, REST_MAX_MS = 200 };
@@ -153,15 +154,13 @@ static int mark_find(struct objstore *s, struct objstore_found *out)
 struct metadata {
     struct objstore_mark mark;
     char name[NAME_BYTES];              /* without the directory */
-    char version[OBJSTORE_VERSION_MAX]; /* "": written by rqlite, or by an earlier release */
+    char version[OBJSTORE_VERSION_MAX]; /* "": written by rqlite */
 };
 
 /* If the file is missing or invalid, all texts are empty. */
 static void metadata_read(struct objstore *s, struct metadata *out)
 {
     char path[PATH_BYTES];
-    const char *name = "", *version = "";
-    const struct json_value *root = NULL;
     struct arena a;
     struct buf json;
     arena_init(&a, OBJSTORE_ANSWER_MAX);
@@ -169,13 +168,15 @@ static void metadata_read(struct objstore *s, struct metadata *out)
     memset(out, 0, sizeof(*out));
     int rc = path_make(path, s->dir.dir, metadata_name, "");
     rc = rc ? rc : env_file_load(s->env, path, &json, NULL);
-    rc = rc ? rc : objstore_json(buf_slice(&json), &a, &root, NULL);
-    rc = rc ? rc : objstore_member_text(root, "name", &a, &name, NULL);
-    rc = rc ? rc : objstore_member_text(root, "version", &a, &version, NULL);
-    if (rc == 0 && objstore_mark_read(root, "id", "cluster", &out->mark, NULL) == 0) {
-        (void)snprintf(out->name, sizeof(out->name), "%s",
-                       strrchr(name, '/') ? strrchr(name, '/') + 1 : name);
-        (void)snprintf(out->version, sizeof(out->version), "%s", version);
+    struct json_fields f = {.arena = &a, .rc = rc};
+    const struct json_value *root = json_fields_parse(&f, buf_slice(&json));
+    const char *name = json_field_text(&f, root, "name");
+    const char *version = json_field_text(&f, root, "version");
+    out->mark = objstore_mark_read(&f, root, "id", "cluster");
+    if (f.rc == 0) {
+        (void)text_copy(out->name, sizeof(out->name),
+                        slice_str(strrchr(name, '/') ? strrchr(name, '/') + 1 : name));
+        (void)text_copy(out->version, sizeof(out->version), slice_str(version));
     }
     buf_fini(&json);
     arena_fini(&a);
@@ -443,11 +444,12 @@ static int try_writing(struct objstore *s, struct err_text *why)
 static int dir_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                     struct err_text *why)
 {
-    int rc = objstore_member_text(sub, "dir", &s->arena, &s->dir.dir, why);
-    if (rc == 0)
-        rc = objstore_member_text(sub, "name", &s->arena, &s->dir.name, why);
-    if (rc != 0)
-        return rc;
+    struct json_fields f = {.arena = &s->arena, .why = why};
+
+    s->dir.dir = json_field_text(&f, sub, "dir");
+    s->dir.name = json_field_text(&f, sub, "name");
+    if (f.rc != 0)
+        return f.rc;
     if (s->dir.dir[0] != '/')
         return err_set(why, ERR_INVALID, "directory path must be absolute: %s", s->dir.dir);
     if (s->dir.name[0] == '\0' || strchr(s->dir.name, '/') || strchr(s->dir.name, '\\') ||
@@ -463,5 +465,5 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
     return s->dir.writes ? try_writing(s, why) : 0;
 }
 
-const struct objstore_kind objstore_dir = {dir_open, dir_put,    dir_stat,
-                                           dir_get,  dir_remove, dir_list};
+const struct objstore_kind objstore_dir = {"file",  "sub.dir sub.name", dir_open, dir_put, dir_stat,
+                                           dir_get, dir_remove,         dir_list};

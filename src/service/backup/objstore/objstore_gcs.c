@@ -11,6 +11,7 @@
 #include <rq/json.h>
 #include <rq/json/fields.h>
 #include <rq/util/base64.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum {
@@ -105,18 +106,21 @@ static int form_make(const struct objstore *s, int64_t now_s, struct buf *form)
 static int token_keep(struct objstore *s, struct slice answer, int64_t now_s, struct err_text *why)
 {
     struct arena a;
-    const char *text = "";
-    const struct json_value *root;
+    struct json_fields f = {.arena = &a, .why = why};
     int64_t life_s = 0;
     arena_init(&a, OBJSTORE_ANSWER_MAX);
-    int rc = objstore_json(answer, &a, &root, why);
-    rc = rc ? rc : objstore_member_text(root, "access_token", &a, &text, why);
-    (void)json_value_i64(objstore_member(root, "expires_in"), &life_s);
+    const struct json_value *root = json_fields_parse(&f, answer);
+    const char *text = json_field_text(&f, root, "access_token");
+    int rc = f.rc;
+    (void)json_value_i64(json_field(root, "expires_in"), &life_s);
     if (rc == 0 && text[0] == '\0')
         rc = err_set(why, ERR_PROTOCOL, "%s gave no access token", s->gcs.token_url);
     mem_free(s->gcs.token);
-    s->gcs.token = rc == 0 ? mem_strdup(text) : NULL;
-    if (rc == 0 && !s->gcs.token)
+    const size_t cap = strlen(text) + sizeof("Bearer ");
+    s->gcs.token = rc == 0 ? mem_alloc(cap) : NULL;
+    if (s->gcs.token)
+        (void)snprintf(s->gcs.token, cap, "Bearer %s", text);
+    else if (rc == 0)
         rc = ERR_NOMEM;
     s->gcs.token_until_s = now_s + (life_s > 0 ? life_s : TOKEN_LIFE_S) - TOKEN_MARGIN_S;
     arena_fini(&a);
@@ -167,19 +171,21 @@ struct call {
     const struct objstore_limits *l;
     struct err_text *why;
     struct objstore_exchange x;
-    struct buf url; /* NUL-terminated */
+    struct buf url;
 };
 
-static void call_init(struct call *c, struct objstore *s, const char *method,
+/* Begins the URL with that of an object, or with that of all objects if name is NULL. */
+static void call_init(struct call *c, struct objstore *s, const char *method, const char *name,
                       const struct objstore_limits *l, struct err_text *why)
 {
-    memset(c, 0, sizeof(*c));
-    c->s = s;
-    c->l = l;
-    c->why = why;
-    c->x.method = method;
+    *c = (struct call){.s = s, .l = l, .why = why, .x.method = method};
     buf_init(&c->x.answer, OBJSTORE_ANSWER_MAX);
     buf_init(&c->url, TEXT_MAX);
+    (void)buf_printf(&c->url, "%s%s/storage/v1/b/", s->gcs.endpoint,
+                     strcmp(method, "POST") == 0 ? "/upload" : "");
+    http_percent_encode(&c->url, slice_str(s->gcs.bucket), false);
+    (void)buf_append_str(&c->url, name ? "/o/" : "/o");
+    http_percent_encode(&c->url, slice_str(text_or(name, "")), false);
 }
 
 static void call_fini(struct call *c)
@@ -191,24 +197,15 @@ static void call_fini(struct call *c)
 static int call_once(void *ctx)
 {
     struct call *c = ctx;
-    struct buf bearer;
     int rc = token_get(c->s, c->l, c->why);
     if (rc != 0)
         return rc;
-    buf_init(&bearer, TEXT_MAX);
-    (void)buf_printf(&bearer, "Bearer %s", c->s->gcs.token);
-    (void)buf_append_byte(&bearer, '\0');
     c->x.header_count = 0;
     if (c->x.body.head.len > 0)
         objstore_header_add(&c->x, "content-type",
                             "multipart/related; boundary=rqlited-3c9d1f7a5e8b2046");
-    if (bearer.failed) {
-        rc = bearer.failed;
-    } else {
-        objstore_header_add(&c->x, "authorization", (const char *)buf_slice(&bearer).data);
-        rc = objstore_http(&c->x, c->l, c->why);
-    }
-    buf_fini(&bearer);
+    objstore_header_add(&c->x, "authorization", c->s->gcs.token);
+    rc = objstore_http(&c->x, c->l, c->why);
     if (rc == 0 && c->x.status == STATUS_UNAUTHORIZED)
         c->s->gcs.token_until_s = 0;
     return rc;
@@ -216,20 +213,11 @@ static int call_once(void *ctx)
 
 static int call_run(struct call *c)
 {
-    (void)buf_append_byte(&c->url, '\0');
+    c->x.url = text_terminate(&c->url);
     if (c->url.failed)
         return c->url.failed;
-    c->x.url = (const char *)buf_slice(&c->url).data;
     int rc = objstore_http_repeat(call_once, c, &c->x, c->l);
     return rc == 0 && c->x.status != STATUS_OK ? refused(&c->x, c->why) : rc;
-}
-
-static void object_url(struct call *c, const char *name)
-{
-    (void)buf_printf(&c->url, "%s/storage/v1/b/", c->s->gcs.endpoint);
-    http_percent_encode(&c->url, slice_str(c->s->gcs.bucket), false);
-    (void)buf_append_str(&c->url, "/o/");
-    http_percent_encode(&c->url, slice_str(name), false);
 }
 
 /* ---- the object ------------------------------------------------------------------------------ */
@@ -261,11 +249,9 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
     char tail[64];
     (void)snprintf(tail, sizeof(tail), "\r\n--%s--\r\n", boundary);
     buf_init(&head, TEXT_MAX);
-    call_init(&c, s, "POST", l, why);
+    call_init(&c, s, "POST", NULL, l, why);
     int rc = head_make(p, &head);
-    (void)buf_printf(&c.url, "%s/upload/storage/v1/b/", s->gcs.endpoint);
-    http_percent_encode(&c.url, slice_str(s->gcs.bucket), false);
-    (void)buf_append_str(&c.url, "/o?uploadType=multipart");
+    (void)buf_append_str(&c.url, "?uploadType=multipart");
     if (p->expected) { /* generation 0: there is no object */
         (void)buf_append_str(&c.url, "&ifGenerationMatch=");
         http_percent_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
@@ -285,26 +271,24 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
 static int found_read(struct slice json, struct objstore_found *out, struct err_text *why)
 {
     struct arena a;
-    const struct json_value *root;
-    const char *generation = "";
+    struct json_fields f = {.arena = &a, .why = why};
+
     arena_init(&a, OBJSTORE_ANSWER_MAX);
-    int rc = objstore_json(json, &a, &root, why);
-    rc = rc ? rc : objstore_member_text(root, "generation", &a, &generation, why);
-    if (rc == 0)
-        rc = objstore_mark_read(objstore_member(root, "metadata"), "rqlite-auto-backup-id",
-                                "rqlite-auto-backup-cluster", &out->mark, why);
-    out->exists = rc == 0;
-    (void)snprintf(out->version, sizeof(out->version), "%s", rc ? "" : generation);
+    const struct json_value *root = json_fields_parse(&f, json);
+    (void)text_copy(out->version, sizeof(out->version),
+                    slice_str(json_field_text(&f, root, "generation")));
+    out->mark = objstore_mark_read(&f, json_field(root, "metadata"), "rqlite-auto-backup-id",
+                                   "rqlite-auto-backup-cluster");
+    out->exists = f.rc == 0;
     arena_fini(&a);
-    return rc;
+    return f.rc;
 }
 
 static int gcs_stat(struct objstore *s, const char *name, struct objstore_found *out,
                     const struct objstore_limits *l, struct err_text *why)
 {
     struct call c;
-    call_init(&c, s, "GET", l, why);
-    object_url(&c, name);
+    call_init(&c, s, "GET", name, l, why);
     int rc = call_run(&c);
     if (rc == 0)
         rc = found_read(buf_slice(&c.x.answer), out, why);
@@ -317,8 +301,7 @@ static int gcs_get(struct objstore *s, const char *name, struct env_file *into,
                    const struct objstore_limits *l, uint64_t *bytes, struct err_text *why)
 {
     struct call c;
-    call_init(&c, s, "GET", l, why);
-    object_url(&c, name);
+    call_init(&c, s, "GET", name, l, why);
     (void)buf_append_str(&c.url, "?alt=media");
     c.x.into = into;
     int rc = call_run(&c);
@@ -331,8 +314,7 @@ static int gcs_remove(struct objstore *s, const char *name, const struct objstor
                       struct err_text *why)
 {
     struct call c;
-    call_init(&c, s, "DELETE", l, why);
-    object_url(&c, name);
+    call_init(&c, s, "DELETE", name, l, why);
     int rc = call_run(&c);
     call_fini(&c);
     return c.x.status == STATUS_NO_CONTENT ? 0 : rc;
@@ -341,23 +323,15 @@ static int gcs_remove(struct objstore *s, const char *name, const struct objstor
 /* {"items": [{"name": …}, …], "nextPageToken": …} */
 static int page_read(struct slice json, struct buf *token, struct objstore_visitor v)
 {
-    enum { DEPTH_MAX = 16 };
-    struct json_reader r;
     struct arena a;
-    enum json_event event;
-    bool is_name = false, is_token = false;
+
     arena_init(&a, 2 * OBJSTORE_ANSWER_MAX);
-    json_reader_init(&r, json, DEPTH_MAX, &a);
-    while ((event = json_next(&r)) != JSON_END && event != JSON_ERROR) {
-        if (event == JSON_STRING && is_name)
-            v.visit(v.ctx, r.text);
-        if (event == JSON_STRING && is_token)
-            (void)buf_append_slice(token, r.text);
-        is_name = event == JSON_KEY && slice_equal_str(r.text, "name");
-        is_token = event == JSON_KEY && slice_equal_str(r.text, "nextPageToken");
-    }
+    const struct json_value *root = json_value_parse(json, &a);
+    for (const struct json_value *o = json_first(json_member(root, "items")); o; o = o->next)
+        v.visit(v.ctx, json_member_text(o, "name"));
+    int rc = root ? buf_append_slice(token, json_member_text(root, "nextPageToken")) : ERR_PROTOCOL;
     arena_fini(&a);
-    return event == JSON_ERROR ? ERR_PROTOCOL : token->failed;
+    return rc;
 }
 
 static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
@@ -365,11 +339,9 @@ static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
                     struct err_text *why)
 {
     struct call c;
-    call_init(&c, s, "GET", l, why);
-    (void)buf_printf(&c.url, "%s/storage/v1/b/", s->gcs.endpoint);
-    http_percent_encode(&c.url, slice_str(s->gcs.bucket), false);
-    (void)buf_append_str(
-        &c.url, "/o?fields=items(name),nextPageToken&maxResults=500&delimiter=%2F&prefix=");
+    call_init(&c, s, "GET", NULL, l, why);
+    (void)buf_append_str(&c.url,
+                         "?fields=items(name),nextPageToken&maxResults=500&delimiter=%2F&prefix=");
     http_percent_encode(&c.url, slice_str(folder), false);
     if (buf_len(token) > 0) {
         (void)buf_append_str(&c.url, "&pageToken=");
@@ -387,45 +359,34 @@ static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
 
 static int account_read(struct objstore *s, const char *path, struct err_text *why)
 {
-    struct arena *a = &s->arena;
-    const struct json_value *root = NULL;
     struct buf text;
     buf_init(&text, 2 * OBJSTORE_CONFIG_MAX);
     int rc = env_file_load(s->env, path, &text, NULL);
     if (rc != 0)
         (void)err_set(why, rc, "failed to read credentials file %s: %s", path, err_text_of(rc));
-    if (rc == 0)
-        rc = objstore_json(buf_slice(&text), a, &root, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "client_email", a, &s->gcs.email, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "private_key", a, &s->gcs.private_key, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "token_uri", a, &s->gcs.token_url, why);
-    if (rc == 0 && (s->gcs.email[0] == '\0' || s->gcs.private_key[0] == '\0'))
-        rc = err_set(why, ERR_INVALID, "%s is not the key file of a service account", path);
-    if (rc == 0 && s->gcs.token_url[0] == '\0')
-        s->gcs.token_url = token_url;
+    struct json_fields f = {.arena = &s->arena, .why = why, .rc = rc};
+    const struct json_value *root = json_fields_parse(&f, buf_slice(&text));
+    s->gcs.email = json_field_text(&f, root, "client_email");
+    s->gcs.private_key = json_field_text(&f, root, "private_key");
+    s->gcs.token_url = text_or(json_field_text(&f, root, "token_uri"), token_url);
     buf_fini(&text);
-    return rc;
+    if (s->gcs.email[0] == '\0' || s->gcs.private_key[0] == '\0')
+        return json_fields_fail(&f, path, "is not the key file of a service account");
+    return f.rc;
 }
 
 static int gcs_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                     struct err_text *why)
 {
-    const char *credentials = "";
-    const struct {
-        const char *key, **to;
-    } rows[] = {{"bucket", &s->gcs.bucket},
-                {"name", &s->gcs.name},
-                {"endpoint", &s->gcs.endpoint},
-                {"credentials_path", &credentials}};
+    struct json_fields f = {.arena = &s->arena, .why = why};
+
     (void)use;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
-        rc = objstore_member_text(sub, rows[i].key, &s->arena, rows[i].to, why);
-    if (rc != 0)
-        return rc;
+    s->gcs.bucket = json_field_text(&f, sub, "bucket");
+    s->gcs.name = json_field_text(&f, sub, "name");
+    s->gcs.endpoint = json_field_text(&f, sub, "endpoint");
+    const char *credentials = json_field_text(&f, sub, "credentials_path");
+    if (f.rc != 0)
+        return f.rc;
     if (s->gcs.bucket[0] == '\0' || s->gcs.name[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and name are required");
     if (s->gcs.endpoint[0] == '\0')
@@ -441,5 +402,8 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
     return account_read(s, credentials, why);
 }
 
-const struct objstore_kind objstore_gcs = {gcs_open, gcs_put,    gcs_stat,
-                                           gcs_get,  gcs_remove, gcs_list};
+const struct objstore_kind objstore_gcs = {
+    "gcs",      "sub.bucket sub.name sub.endpoint sub.credentials_path",
+    gcs_open,   gcs_put,
+    gcs_stat,   gcs_get,
+    gcs_remove, gcs_list};

@@ -3,6 +3,7 @@
 #include "objstore_int.h"
 
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 
 enum {
     CONNECT_MS = 10 * 1000,
@@ -24,11 +25,8 @@ void objstore_header_add(struct objstore_exchange *x, const char *name, const ch
 
 static void value_keep(struct slice value, char *out, size_t cap)
 {
-    if (value.len >= cap)
-        return;
-    if (value.len > 0)
-        memcpy(out, value.data, value.len);
-    out[value.len] = '\0';
+    if (value.len < cap)
+        (void)text_copy(out, cap, value);
 }
 
 static void on_header(void *ctx, struct slice name, struct slice value)

@@ -1,19 +1,17 @@
 /* objstore_int.h — private functions of the objstore module. A file calls only files below it:
  *
- *      objstore.c   objstore_archive.c                   public functions
- *      objstore_conflict.c
- *      objstore_marks.c                                  for S3 servers that lose metadata
- *      objstore_s3.c   objstore_gcs.c   objstore_dir.c   the three kinds of stores
- *      objstore_keys.c                                   keys for S3, from the same sources as AWS
- *                                                        programs
- *      objstore_http.c                                   one request
- *      objstore_sign.c   objstore_text.c                 pure: signature version 4; JSON,
- *                                                        XML, times */
+ *   objstore.c objstore_archive.c objstore_conflict.c  public functions
+ *   objstore_marks.c                                   for S3 servers that lose metadata
+ *   objstore_s3.c objstore_gcs.c objstore_dir.c        the three kinds of stores
+ *   objstore_keys.c                                    keys for S3, found as AWS programs do
+ *   objstore_http.c                                    one request
+ *   objstore_sign.c objstore_text.c objstore_xml.c     pure: signatures, times, XML */
 #ifndef RQ_OBJSTORE_INT_H
 #define RQ_OBJSTORE_INT_H
 
 #include <rq/env_fetch.h>
 #include <rq/http.h>
+#include <rq/json/fields.h>
 #include <rq/json/value.h>
 #include <rq/objstore.h>
 #include <rq/util/mem.h>
@@ -21,21 +19,6 @@
 /* ---- texts ----------------------------------------------------------------------------------- */
 
 enum { OBJSTORE_CONFIG_MAX = 1024 * 1024, OBJSTORE_ANSWER_MAX = 1024 * 1024 };
-
-/* Read a JSON object into a; text is borrowed as long as *out is used. Returns 0; ERR_INVALID or
- * ERR_NOMEM, with `why`. */
-int objstore_json(struct slice text, struct arena *a, const struct json_value **out,
-                  struct err_text *why) MUST_USE;
-/* The member `key` of an object; the last one if there are several, as in Go. NULL: it is absent or
- * null, or object is NULL. */
-const struct json_value *objstore_member(const struct json_value *object, const char *key);
-/* The same for a string: NUL-terminated in a, "" if it is absent. Returns 0; ERR_INVALID: it is not
- * a string; ERR_NOMEM. */
-int objstore_member_text(const struct json_value *object, const char *key, struct arena *a,
-                         const char **out, struct err_text *why) MUST_USE;
-/* The same for a boolean; false if it is absent. */
-int objstore_member_bool(const struct json_value *object, const char *key, bool *out,
-                         struct err_text *why) MUST_USE;
 
 /* Call visit() with the text of each element `name` that has no child elements. Entities are
  * decoded; the text is borrowed for the call. Returns false if the document is not well-formed, has
@@ -135,9 +118,9 @@ int objstore_keys_find(struct objstore_key_cache *c, const char *region,
 const char *objstore_region_find(struct env *e, struct arena *a);
 
 /* id and cluster of a JSON object that has them below these keys. The mark is empty if there is no
- * id. 0, ERR_INVALID, ERR_NOMEM. */
-int objstore_mark_read(const struct json_value *object, const char *id_key, const char *cluster_key,
-                       struct objstore_mark *mark, struct err_text *why) MUST_USE;
+ * id. */
+struct objstore_mark objstore_mark_read(struct json_fields *f, const struct json_value *object,
+                                        const char *id_key, const char *cluster_key);
 
 /* ---- kinds of stores ------------------------------------------------------------------------- */
 
@@ -159,6 +142,7 @@ static inline bool objstore_is_unchanged(const struct objstore_found *a,
     return a->exists == b->exists && strcmp(a->version, b->version) == 0;
 }
 struct objstore_kind {
+    const char *type, *keys; /* in the configuration; the keys are those for json_keys_unused */
     int (*open)(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                 struct err_text *why);
     int (*put)(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
@@ -228,7 +212,7 @@ struct objstore {
     } s3;
     struct {
         const char *bucket, *name, *endpoint, *email, *private_key, *token_url;
-        char *token; /* NULL: none yet */
+        char *token; /* "Bearer …"; NULL: none yet */
         int64_t token_until_s;
     } gcs;
     struct {

@@ -11,6 +11,7 @@
  * Temporary keys are requested again a few minutes before they expire. */
 #include "objstore_int.h"
 
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -22,56 +23,35 @@ enum {
     STATUS_OK = 200,
 };
 
-static const char *first_of(const char *a, const char *b)
-{
-    return a[0] != '\0' ? a : b;
-}
-
 /* ---- files ----------------------------------------------------------------------------------- */
 
-static struct slice line_next(struct slice *rest)
+/* Returns a copy without surrounding white space; "" if memory is short. */
+static const char *keep(struct arena *a, struct slice text)
 {
-    const uint8_t *end = memchr(rest->data, '\n', rest->len);
-    size_t len = end ? (size_t)(end - rest->data) : rest->len;
-    const struct slice line = slice_of(rest->data, len);
-    size_t used = len + (end ? 1 : 0);
-    *rest = slice_of(rest->data + used, rest->len - used);
-    return slice_trim(line);
+    text = slice_trim(text);
+    return text_or(arena_dup(a, text.data, text.len), "");
 }
 
 /* Returns true if the line begins the section of the profile: "[name]" or "[profile name]". */
 static bool begins_profile(struct slice line, const char *profile)
 {
-    static const char prefix[] = "profile ";
     if (line.len < 2 || line.data[line.len - 1] != ']')
         return false;
     struct slice name = slice_trim(slice_of(line.data + 1, line.len - 2));
-    if (name.len >= sizeof(prefix) - 1 && memcmp(name.data, prefix, sizeof(prefix) - 1) == 0)
-        name =
-            slice_trim(slice_of(name.data + sizeof(prefix) - 1, name.len - (sizeof(prefix) - 1)));
-    return slice_equal_str(name, profile);
+    (void)text_take(&name, "profile ");
+    return slice_equal_str(slice_trim(name), profile);
 }
 
 /* Value of key in the section of the profile, in a; "": there is none. */
 static const char *ini_value(struct slice text, const char *profile, const char *key,
                              struct arena *a)
 {
-    bool within = false;
-    while (text.len > 0) {
-        const struct slice line = line_next(&text);
-        if (line.len == 0 || line.data[0] == '#' || line.data[0] == ';')
-            continue;
-        if (line.data[0] == '[') {
+    for (bool within = false; text.len > 0;) { /* a comment begins with neither '[' nor the key */
+        struct slice line = slice_trim(text_cut(&text, '\n'));
+        if (line.len > 0 && line.data[0] == '[')
             within = begins_profile(line, profile);
-            continue;
-        }
-        const uint8_t *equals = memchr(line.data, '=', line.len);
-        size_t len = equals ? (size_t)(equals - line.data) : 0;
-        if (!within || !equals || !slice_equal_str(slice_trim(slice_of(line.data, len)), key))
-            continue;
-        const struct slice value = slice_trim(slice_of(equals + 1, line.len - len - 1));
-        const char *copy = arena_dup(a, value.len ? (const void *)value.data : "", value.len);
-        return copy ? copy : "";
+        else if (within && slice_equal_str(slice_trim(text_cut(&line, '=')), key))
+            return keep(a, line);
     }
     return "";
 }
@@ -81,7 +61,7 @@ static const char *profile_value(struct env *e, const char *key, struct arena *a
 {
     static const char *const files[][2] = {{"AWS_SHARED_CREDENTIALS_FILE", "credentials"},
                                            {"AWS_CONFIG_FILE", "config"}};
-    const char *profile = first_of(env_variable_text(e, "AWS_PROFILE"), "default");
+    const char *profile = text_or(env_variable_text(e, "AWS_PROFILE"), "default");
     const char *value = "";
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]) && value[0] == '\0'; i++) {
         char path[PATH_BYTES];
@@ -101,7 +81,7 @@ static const char *profile_value(struct env *e, const char *key, struct arena *a
 const char *objstore_region_find(struct env *e, struct arena *a)
 {
     const char *region =
-        first_of(env_variable_text(e, "AWS_REGION"), env_variable_text(e, "AWS_DEFAULT_REGION"));
+        text_or(env_variable_text(e, "AWS_REGION"), env_variable_text(e, "AWS_DEFAULT_REGION"));
     return region[0] != '\0' ? region : profile_value(e, "region", a);
 }
 
@@ -135,12 +115,6 @@ static int ask(struct objstore_exchange *x, const struct objstore_limits *l, str
     return rc;
 }
 
-static const char *keep(struct arena *a, struct slice text)
-{
-    const char *copy = arena_dup(a, text.len ? (const void *)text.data : "", text.len);
-    return copy ? copy : "";
-}
-
 /* POST AssumeRoleWithWebIdentity; the response is XML. */
 static int assume_role(struct objstore_key_cache *c, const char *role, const char *token_path,
                        const char *session, const char *region, const struct objstore_limits *l,
@@ -158,21 +132,20 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
     (void)buf_append_str(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
     http_percent_encode(&form, slice_str(role), false);
     (void)buf_append_str(&form, "&RoleSessionName=");
-    http_percent_encode(&form, slice_str(first_of(session, "rqlited")), false);
+    http_percent_encode(&form, slice_str(text_or(session, "rqlited")), false);
     (void)buf_append_str(&form, "&WebIdentityToken=");
     http_percent_encode(&form, slice_trim(buf_slice(&token)), false);
-    const char *endpoint = first_of(env_variable_text(l->env, "AWS_ENDPOINT_URL_STS"),
-                                    env_variable_text(l->env, "AWS_ENDPOINT_URL"));
+    const char *endpoint = text_or(env_variable_text(l->env, "AWS_ENDPOINT_URL_STS"),
+                                   env_variable_text(l->env, "AWS_ENDPOINT_URL"));
     if (endpoint[0] != '\0')
         (void)buf_printf(&url, "%s", endpoint);
     else
         (void)buf_printf(&url, "https://sts.%s.amazonaws.com%s/", region,
                          strncmp(region, "cn-", 3) == 0 ? ".cn" : "");
-    (void)buf_append_byte(&url, '\0');
+    x.url = text_terminate(&url);
     if (rc == 0)
         rc = form.failed ? form.failed : url.failed;
     if (rc == 0) {
-        x.url = (const char *)buf_slice(&url).data;
         x.body.head = buf_slice(&form);
         objstore_header_add(&x, "content-type", "application/x-www-form-urlencoded");
         rc = ask(&x, l, why);
@@ -196,20 +169,14 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
 /* {"AccessKeyId":…,"SecretAccessKey":…,"Token":…,"Expiration":…}, of containers and instances */
 static int keys_of_json(struct objstore_key_cache *c, struct slice json, struct err_text *why)
 {
-    const char *expiration;
-    const struct json_value *root;
-    int rc = objstore_json(json, &c->arena, &root, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "AccessKeyId", &c->arena, &c->keys.id, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "SecretAccessKey", &c->arena, &c->keys.secret, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "Token", &c->arena, &c->keys.token, why);
-    if (rc == 0)
-        rc = objstore_member_text(root, "Expiration", &c->arena, &expiration, why);
-    if (rc == 0)
-        c->expires_s = objstore_time_parse(slice_str(expiration));
-    return rc;
+    struct json_fields f = {.arena = &c->arena, .why = why};
+    const struct json_value *root = json_fields_parse(&f, json);
+
+    c->keys.id = json_field_text(&f, root, "AccessKeyId");
+    c->keys.secret = json_field_text(&f, root, "SecretAccessKey");
+    c->keys.token = json_field_text(&f, root, "Token");
+    c->expires_s = objstore_time_parse(slice_str(json_field_text(&f, root, "Expiration")));
+    return f.rc;
 }
 
 static int ask_container(struct objstore_key_cache *c, const struct objstore_limits *l,
@@ -235,7 +202,7 @@ static int ask_container(struct objstore_key_cache *c, const struct objstore_lim
                              env_variable_text(l->env, "AWS_CONTAINER_AUTHORIZATION_TOKEN"));
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", token_path, err_text_of(rc));
-    const char *authorization = keep(&c->arena, slice_trim(buf_slice(&token)));
+    const char *authorization = keep(&c->arena, buf_slice(&token));
     if (authorization[0] != '\0')
         objstore_header_add(&x, "authorization", authorization);
     if (rc == 0)
@@ -252,8 +219,8 @@ static int ask_instance(struct objstore_key_cache *c, const struct objstore_limi
                         struct err_text *why)
 {
     static const char role_path[] = "latest/meta-data/iam/security-credentials/";
-    const char *base = first_of(env_variable_text(l->env, "AWS_EC2_METADATA_SERVICE_ENDPOINT"),
-                                "http://169.254.169.254");
+    const char *base = text_or(env_variable_text(l->env, "AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+                               "http://169.254.169.254");
     const char *slash = base[strlen(base) - 1] == '/' ? "" : "/";
     char url[PATH_BYTES];
     struct objstore_exchange x = {.method = "PUT", .url = url};
@@ -261,7 +228,7 @@ static int ask_instance(struct objstore_key_cache *c, const struct objstore_limi
     (void)snprintf(url, sizeof(url), "%s%slatest/api/token", base, slash);
     objstore_header_add(&x, "x-aws-ec2-metadata-token-ttl-seconds", "21600");
     int rc = ask(&x, l, why);
-    const char *token = rc == 0 ? keep(&c->arena, slice_trim(buf_slice(&x.answer))) : "";
+    const char *token = rc == 0 ? keep(&c->arena, buf_slice(&x.answer)) : "";
     x.method = "GET";
     x.header_count = 0;
     objstore_header_add(&x, "x-aws-ec2-metadata-token", token);
@@ -270,7 +237,7 @@ static int ask_instance(struct objstore_key_cache *c, const struct objstore_limi
         rc = ask(&x, l, why);
     if (rc == 0) {
         struct slice rest = buf_slice(&x.answer);
-        const char *role = rest.len > 0 ? keep(&c->arena, line_next(&rest)) : "";
+        const char *role = rest.len > 0 ? keep(&c->arena, text_cut(&rest, '\n')) : "";
         (void)snprintf(url, sizeof(url), "%s%s%s%s", base, slash, role_path, role);
         rc = ask(&x, l, why);
     }
@@ -292,10 +259,10 @@ static int search(struct objstore_key_cache *c, const char *region, const struct
     const char *token_path = env_variable_text(l->env, "AWS_WEB_IDENTITY_TOKEN_FILE");
     const char *session = env_variable_text(l->env, "AWS_ROLE_SESSION_NAME");
     c->keys = (struct objstore_keys){
-        .id = first_of(env_variable_text(l->env, "AWS_ACCESS_KEY_ID"),
-                       env_variable_text(l->env, "AWS_ACCESS_KEY")),
-        .secret = first_of(env_variable_text(l->env, "AWS_SECRET_ACCESS_KEY"),
-                           env_variable_text(l->env, "AWS_SECRET_KEY")),
+        .id = text_or(env_variable_text(l->env, "AWS_ACCESS_KEY_ID"),
+                      env_variable_text(l->env, "AWS_ACCESS_KEY")),
+        .secret = text_or(env_variable_text(l->env, "AWS_SECRET_ACCESS_KEY"),
+                          env_variable_text(l->env, "AWS_SECRET_KEY")),
         .token = env_variable_text(l->env, "AWS_SESSION_TOKEN"),
     };
     if (c->keys.id[0] != '\0' && c->keys.secret[0] != '\0')

@@ -11,6 +11,7 @@
 
 #include <arpa/inet.h>
 #include <rq/util/crc.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -37,27 +38,16 @@ static bool is_number_address(const char *host) /* with a port or without */
 {
     struct in_addr v4;
     char copy[64];
-    size_t len = strcspn(host, ":");
-    if (host[0] == '[')
-        return true;
-    if (len >= sizeof(copy))
-        return false;
-    memcpy(copy, host, len);
-    copy[len] = '\0';
-    return inet_pton(AF_INET, copy, &v4) == 1;
+
+    return host[0] == '[' || (text_copy(copy, sizeof(copy), slice_of(host, strcspn(host, ":"))) &&
+                              inet_pton(AF_INET, copy, &v4) == 1);
 }
 
 struct address {
-    struct buf url;    /* without the query; NUL-terminated */
-    struct buf host;   /* as in the header Host; NUL-terminated */
+    struct buf url;    /* without the query */
+    struct buf host;   /* as in the header Host */
     struct slice path; /* in url */
 };
-
-static void address_fini(struct address *a)
-{
-    buf_fini(&a->url);
-    buf_fini(&a->host);
-}
 
 /* "https://bucket.host/key", or "https://host/bucket/key" */
 static int address_of(const struct objstore *s, const char *key, struct address *a)
@@ -73,10 +63,8 @@ static int address_of(const struct objstore *s, const char *key, struct address 
     if (!in_path)
         (void)buf_printf(&a->host, "%s.", s->s3.bucket);
     (void)buf_append(&a->host, host, host_len);
-    (void)buf_append_byte(&a->host, '\0');
     (void)buf_append(&a->url, s->s3.endpoint, (size_t)(host - s->s3.endpoint));
-    (void)buf_append_slice(
-        &a->url, slice_of(buf_slice(&a->host).data, a->host.failed ? 0 : buf_len(&a->host) - 1));
+    (void)buf_append_str(&a->url, text_terminate(&a->host));
     size_t path_at = buf_len(&a->url);
     /* a path of the endpoint, without '/' at its end. */
     (void)buf_append_str(&a->url, host + host_len);
@@ -98,8 +86,8 @@ struct call {
     struct objstore *s;
     const struct objstore_limits *l;
     struct err_text *why;
-    const char *method, *key;
-    const char *query;                     /* sorted, each name with '='; "": none */
+    const char *key;
+    struct buf query;                      /* sorted, each name with '=' */
     const struct objstore_mark *mark;      /* stored with the object; NULL: none */
     const struct objstore_found *expected; /* the condition; NULL: none */
     const char *range;                     /* RFC 9110 §14.2; NULL: the whole object */
@@ -107,16 +95,23 @@ struct call {
     struct objstore_exchange x;
 };
 
-static void call_init(struct call *c, struct objstore *s, const struct objstore_limits *l,
-                      struct err_text *why)
+/* Frees the call, and returns rc. */
+static int call_end(struct call *c, int rc)
 {
-    memset(c, 0, sizeof(*c));
-    c->s = s;
-    c->l = l;
-    c->why = why;
-    c->query = "";
-    buf_init(&c->x.answer, OBJSTORE_ANSWER_MAX);
-    objstore_hash(slice_of(NULL, 0), c->hash);
+    buf_fini(&c->query);
+    buf_fini(&c->x.answer);
+    return rc;
+}
+
+static struct call call_of(struct objstore *s, const char *method, const char *key,
+                           const struct objstore_limits *l, struct err_text *why)
+{
+    struct call c = {.s = s, .l = l, .why = why, .key = key, .x.method = method};
+
+    buf_init(&c.query, URL_MAX);
+    buf_init(&c.x.answer, OBJSTORE_ANSWER_MAX);
+    objstore_hash(slice_of(NULL, 0), c.hash);
+    return c;
 }
 
 static int sign_and_send(struct call *c, struct address *a, const struct objstore_keys *keys)
@@ -126,7 +121,7 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
     struct objstore_exchange *x = &c->x;
     objstore_time_text(env_wall_ns(c->l->env), time);
     x->header_count = 0;
-    objstore_header_add(x, "host", (const char *)buf_slice(&a->host).data);
+    objstore_header_add(x, "host", text_terminate(&a->host));
     if (c->expected && !c->expected->exists)
         objstore_header_add(x, "if-none-match", "*");
     else if (c->expected && c->expected->version[0] != '\0')
@@ -142,9 +137,9 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
     if (keys->token[0] != '\0')
         objstore_header_add(x, "x-amz-security-token", keys->token);
     const struct objstore_signed request = {
-        .method = c->method,
+        .method = x->method,
         .path = a->path,
-        .query = slice_str(c->query),
+        .query = buf_slice(&c->query),
         .headers = x->headers,
         .header_count = x->header_count,
         .payload_hash = c->hash,
@@ -154,19 +149,14 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
     };
     buf_init(&authorization, URL_MAX);
     int rc = objstore_sign(&request, keys, &authorization);
-    (void)buf_append_byte(&authorization, '\0');
-    if (c->query[0] != '\0')
-        (void)buf_printf(&a->url, "?%s", c->query);
-    (void)buf_append_byte(&a->url, '\0');
+    objstore_header_add(x, "authorization", text_terminate(&authorization));
+    (void)buf_append_str(&a->url, buf_len(&c->query) > 0 ? "?" : "");
+    (void)buf_append_slice(&a->url, buf_slice(&c->query));
+    x->url = text_terminate(&a->url);
     if (rc == 0)
         rc = authorization.failed ? authorization.failed : a->url.failed;
-    if (rc == 0) {
-        objstore_header_add(x, "authorization", (const char *)buf_slice(&authorization).data);
-        x->method = c->method;
-        x->url = (const char *)buf_slice(&a->url).data;
+    if (rc == 0)
         rc = objstore_http(x, c->l, c->why);
-        x->url = NULL;
-    }
     buf_fini(&authorization);
     return rc;
 }
@@ -184,7 +174,8 @@ static int call_once(void *ctx)
     }
     if (rc == 0)
         rc = sign_and_send(c, &a, &keys);
-    address_fini(&a);
+    buf_fini(&a.url);
+    buf_fini(&a.host);
     if (rc == 0 && (c->x.status == STATUS_UNAUTHORIZED || c->x.status == STATUS_FORBIDDEN))
         s->s3.keys.known = false; /* they may have been replaced */
     return rc;
@@ -208,7 +199,7 @@ static int refused(const struct call *c)
         rc = ERR_STALE;
     if (c->expected && x->status == STATUS_NOT_IMPLEMENTED)
         rc = ERR_NOT_SUPPORTED;
-    (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", c->method, c->key, x->status,
+    (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", x->method, c->key, x->status,
                   code[0] ? ", " : "", code, message[0] ? ": " : "", message);
     arena_fini(&a);
     return rc;
@@ -237,7 +228,7 @@ static void is_false(void *found, struct slice text)
 /* Returns 0 if the server executed the request. */
 static int call_run(struct call *c)
 {
-    int rc = objstore_http_repeat(call_once, c, &c->x, c->l);
+    int rc = c->query.failed ? c->query.failed : objstore_http_repeat(call_once, c, &c->x, c->l);
     if (rc != 0)
         return rc;
     if (c->range && c->x.status == STATUS_PARTIAL_CONTENT)
@@ -249,10 +240,7 @@ static int call_run(struct call *c)
 static int s3_stat(struct objstore *s, const char *name, struct objstore_found *out,
                    const struct objstore_limits *l, struct err_text *why)
 {
-    struct call c;
-    call_init(&c, s, l, why);
-    c.method = "HEAD";
-    c.key = name;
+    struct call c = call_of(s, "HEAD", name, l, why);
     int rc = call_run(&c);
     *out = (struct objstore_found){.exists = rc == 0, .hidden = c.x.status == STATUS_FORBIDDEN};
     if (out->exists) {
@@ -260,15 +248,13 @@ static int s3_stat(struct objstore *s, const char *name, struct objstore_found *
         out->bytes = strtoull(c.x.length, NULL, 10);
         memcpy(out->version, c.x.etag, sizeof(out->version));
     }
-    buf_fini(&c.x.answer);
-    return out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc;
+    return call_end(&c, out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc);
 }
 
 /* ---- uploads --------------------------------------------------------------------------------- */
 
 static int put_range(struct call *c, struct env_file *f, uint64_t offset, uint64_t len)
 {
-    c->method = "PUT";
     c->x.body.file = f;
     c->x.body.offset = offset;
     c->x.body.len = len;
@@ -279,33 +265,25 @@ static int put_range(struct call *c, struct env_file *f, uint64_t offset, uint64
 static int put_whole(struct objstore *s, const struct objstore_put *p,
                      const struct objstore_limits *l, struct err_text *why)
 {
-    struct call c;
-    call_init(&c, s, l, why);
-    c.key = p->name;
+    struct call c = call_of(s, "PUT", p->name, l, why);
     c.mark = p->mark;
     c.expected = p->expected;
-    int rc = put_range(&c, p->file, 0, p->bytes);
-    buf_fini(&c.x.answer);
-    return rc;
+    return call_end(&c, put_range(&c, p->file, 0, p->bytes));
 }
 
 struct parts {
     struct objstore *s;
     const struct objstore_put *p;
-    const char *key;
     const struct objstore_limits *l;
     struct err_text *why;
-    struct buf upload; /* "uploadId=…", encoded; NUL-terminated */
+    struct buf upload; /* "uploadId=…", encoded */
     struct buf list;   /* XML for the last request */
 };
 
 static int parts_begin(struct parts *m)
 {
-    struct call c;
-    call_init(&c, m->s, m->l, m->why);
-    c.method = "POST";
-    c.key = m->key;
-    c.query = "uploads=";
+    struct call c = call_of(m->s, "POST", m->p->name, m->l, m->why);
+    (void)buf_append_str(&c.query, "uploads=");
     c.mark = m->p->mark;
     int rc = call_run(&c);
     (void)buf_append_str(&m->upload, "uploadId=");
@@ -314,45 +292,31 @@ static int parts_begin(struct parts *m)
     if (rc == 0 && buf_len(&m->upload) == before)
         rc = err_set(m->why, ERR_PROTOCOL,
                      "the server began an upload in parts without an UploadId");
-    (void)buf_append_byte(&m->upload, '\0');
-    buf_fini(&c.x.answer);
-    return rc ? rc : m->upload.failed;
+    return call_end(&c, rc ? rc : m->upload.failed);
 }
 
 static int part_put(struct parts *m, uint32_t number, uint64_t offset, uint64_t len)
 {
-    struct call c;
-    struct buf query;
-    buf_init(&query, URL_MAX);
-    (void)buf_printf(&query, "partNumber=%u&%s", number, (const char *)buf_slice(&m->upload).data);
-    (void)buf_append_byte(&query, '\0');
-    call_init(&c, m->s, m->l, m->why);
-    c.key = m->key;
-    int rc = query.failed;
-    if (rc == 0) {
-        c.query = (const char *)buf_slice(&query).data;
-        rc = put_range(&c, m->p->file, offset, len);
-    }
+    struct call c = call_of(m->s, "PUT", m->p->name, m->l, m->why);
+
+    (void)buf_printf(&c.query, "partNumber=%u&", number);
+    (void)buf_append_slice(&c.query, buf_slice(&m->upload));
+    int rc = put_range(&c, m->p->file, offset, len);
     if (rc == 0)
         rc = buf_printf(&m->list, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", number,
                         c.x.etag);
-    buf_fini(&c.x.answer);
-    buf_fini(&query);
-    return rc;
+    return call_end(&c, rc);
 }
 
 /* The response can be an error with status 200. If an earlier response was lost, the server does
  * not know the upload any more. So check the object. */
 static int parts_end(struct parts *m)
 {
-    struct call c;
     (void)buf_append_str(&m->list, "</CompleteMultipartUpload>");
     if (m->list.failed)
         return m->list.failed;
-    call_init(&c, m->s, m->l, m->why);
-    c.method = "POST";
-    c.key = m->key;
-    c.query = (const char *)buf_slice(&m->upload).data;
+    struct call c = call_of(m->s, "POST", m->p->name, m->l, m->why);
+    (void)buf_append_slice(&c.query, buf_slice(&m->upload));
     c.expected = m->p->expected;
     c.x.body.head = buf_slice(&m->list);
     objstore_hash(c.x.body.head, c.hash);
@@ -361,12 +325,12 @@ static int parts_end(struct parts *m)
     (void)objstore_xml_each(buf_slice(&c.x.answer), "Code", element_found, &has_error);
     if (rc == 0 && has_error)
         rc = refused(&c);
-    buf_fini(&c.x.answer);
+    rc = call_end(&c, rc);
     if (rc == 0 || rc == ERR_CANCELED)
         return rc;
     struct err_text ignored;
     struct objstore_found now;
-    bool done = s3_stat(m->s, m->key, &now, m->l, &ignored) == 0 &&
+    bool done = s3_stat(m->s, m->p->name, &now, m->l, &ignored) == 0 &&
                 objstore_mark_equal(&now.mark, m->p->mark);
     return done ? 0 : rc;
 }
@@ -381,19 +345,15 @@ static void parts_drop(struct parts *m)
         .deadline_ns = env_now_ns(m->l->env) + ABORT_LIMIT_S * ENV_S_NS,
     };
     struct err_text ignored;
-    struct call c;
-    call_init(&c, m->s, &l, &ignored);
-    c.method = "DELETE";
-    c.key = m->key;
-    c.query = (const char *)buf_slice(&m->upload).data;
-    (void)!call_run(&c);
-    buf_fini(&c.x.answer);
+    struct call c = call_of(m->s, "DELETE", m->p->name, &l, &ignored);
+    (void)buf_append_slice(&c.query, buf_slice(&m->upload));
+    (void)call_end(&c, call_run(&c));
 }
 
 static int put_parts(struct objstore *s, const struct objstore_put *p,
                      const struct objstore_limits *l, struct err_text *why)
 {
-    struct parts m = {.s = s, .p = p, .key = p->name, .l = l, .why = why};
+    struct parts m = {.s = s, .p = p, .l = l, .why = why};
     uint64_t least = (p->bytes + PARTS_MAX - 1) / PARTS_MAX;
     uint64_t part = least > s->s3.part_bytes ? least : s->s3.part_bytes;
     uint32_t number = 0;
@@ -425,15 +385,11 @@ static int s3_put(struct objstore *s, const struct objstore_put *p, const struct
 static int s3_get(struct objstore *s, const char *name, struct env_file *into,
                   const struct objstore_limits *l, uint64_t *bytes, struct err_text *why)
 {
-    struct call c;
-    call_init(&c, s, l, why);
-    c.method = "GET";
-    c.key = name;
+    struct call c = call_of(s, "GET", name, l, why);
     c.x.into = into;
     int rc = call_run(&c);
     *bytes = c.x.received;
-    buf_fini(&c.x.answer);
-    return rc;
+    return call_end(&c, rc);
 }
 
 /* Ranges need no temporary file. */
@@ -441,12 +397,9 @@ int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32
                     const struct objstore_limits *l, struct err_text *why)
 {
     char range[64];
-    struct call c;
     int rc = 0;
-    call_init(&c, s, l, why);
+    struct call c = call_of(s, "GET", name, l, why);
     buf_init(&c.x.answer, RANGE_BYTES);
-    c.method = "GET";
-    c.key = name;
     c.range = range;
     *sum = 0;
     for (unsigned long long at = 0; rc == 0 && at < bytes; at += RANGE_BYTES) {
@@ -455,20 +408,14 @@ int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32
         rc = call_run(&c);
         *sum = crc32c(*sum, buf_slice(&c.x.answer).data, buf_len(&c.x.answer));
     }
-    buf_fini(&c.x.answer);
-    return rc;
+    return call_end(&c, rc);
 }
 
 static int s3_remove(struct objstore *s, const char *name, const struct objstore_limits *l,
                      struct err_text *why)
 {
-    struct call c;
-    call_init(&c, s, l, why);
-    c.method = "DELETE";
-    c.key = name;
-    int rc = call_run(&c);
-    buf_fini(&c.x.answer);
-    return rc;
+    struct call c = call_of(s, "DELETE", name, l, why);
+    return call_end(&c, call_run(&c));
 }
 
 /* Some servers check If-Match only if the object exists, so a write that succeeds is repeated. */
@@ -491,22 +438,16 @@ int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct o
 static int s3_list(struct objstore *s, const char *folder, struct buf *token,
                    struct objstore_visitor v, const struct objstore_limits *l, struct err_text *why)
 {
-    struct call c;
-    struct buf query;
-    buf_init(&query, URL_MAX);
+    struct call c = call_of(s, "GET", "", l, why);
+
     if (buf_len(token) > 0) {
-        (void)buf_append_str(&query, "continuation-token=");
-        http_percent_encode(&query, buf_slice(token), false);
-        (void)buf_append_byte(&query, '&');
+        (void)buf_append_str(&c.query, "continuation-token=");
+        http_percent_encode(&c.query, buf_slice(token), false);
+        (void)buf_append_byte(&c.query, '&');
     }
-    (void)buf_append_str(&query, "delimiter=%2F&list-type=2&max-keys=500&prefix=");
-    http_percent_encode(&query, slice_str(folder), false);
-    (void)buf_append_byte(&query, '\0');
-    call_init(&c, s, l, why);
-    c.method = "GET";
-    c.key = "";
-    c.query = (const char *)buf_slice(&query).data;
-    int rc = query.failed ? query.failed : call_run(&c);
+    (void)buf_append_str(&c.query, "delimiter=%2F&list-type=2&max-keys=500&prefix=");
+    http_percent_encode(&c.query, slice_str(folder), false);
+    int rc = call_run(&c);
     const struct slice xml = buf_slice(&c.x.answer);
     bool is_last = false;
     buf_truncate(token, 0);
@@ -516,20 +457,16 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
                 !token->failed && buf_len(token) > 0;
     if (rc == 0 && !(valid && objstore_xml_each(xml, "Key", v.visit, v.ctx)))
         rc = err_set(why, ERR_PROTOCOL, "the server sent an incomplete list of objects");
-    buf_fini(&c.x.answer);
-    buf_fini(&query);
-    return rc;
+    return call_end(&c, rc);
 }
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
 static int endpoint_open(struct objstore *s, struct err_text *why)
 {
-    const char *given = s->s3.endpoint;
-    if (given[0] == '\0')
-        given = env_variable_text(s->env, "AWS_ENDPOINT_URL_S3");
-    if (given[0] == '\0')
-        given = env_variable_text(s->env, "AWS_ENDPOINT_URL");
+    const char *given =
+        text_or(s->s3.endpoint, text_or(env_variable(s->env, "AWS_ENDPOINT_URL_S3"),
+                                        env_variable_text(s->env, "AWS_ENDPOINT_URL")));
     char text[OBJSTORE_DESTINATION_MAX];
     size_t len;
     if (given[0] == '\0')
@@ -555,34 +492,37 @@ static int endpoint_open(struct objstore *s, struct err_text *why)
 static int s3_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                    struct err_text *why)
 {
-    const struct {
-        const char *key, **to;
-    } rows[] = {
-        {"access_key_id", &s->s3.id}, {"secret_access_key", &s->s3.secret},
-        {"region", &s->s3.region},    {"bucket", &s->s3.bucket},
-        {"path", &s->s3.path},        {"endpoint", &s->s3.endpoint},
-    };
-    const struct json_value *part = objstore_member(sub, "part_size");
+    struct json_fields f = {.arena = &s->arena, .why = why};
+    const struct json_value *part = json_field(sub, "part_size");
     int64_t part_bytes = 0;
     (void)use;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
-        rc = objstore_member_text(sub, rows[i].key, &s->arena, rows[i].to, why);
-    if (rc == 0)
-        rc = objstore_member_bool(sub, "force_path_style", &s->s3.path_style, why);
-    if (rc != 0)
-        return rc;
+    s->s3.id = json_field_text(&f, sub, "access_key_id");
+    s->s3.secret = json_field_text(&f, sub, "secret_access_key");
+    s->s3.region = json_field_text(&f, sub, "region");
+    s->s3.bucket = json_field_text(&f, sub, "bucket");
+    s->s3.path = json_field_text(&f, sub, "path");
+    s->s3.endpoint = json_field_text(&f, sub, "endpoint");
+    s->s3.path_style = json_field_bool(&f, sub, "force_path_style");
+    if (f.rc != 0)
+        return f.rc;
     if (part && (!json_value_i64(part, &part_bytes) || part_bytes < 0))
         return err_set(why, ERR_INVALID, "part_size is not a number of bytes");
     s->s3.part_bytes = part_bytes > 0 ? (uint64_t)part_bytes : PART_BYTES;
     if (s->s3.bucket[0] == '\0' || s->s3.path[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and path are required");
     if (s->s3.region[0] == '\0')
-        s->s3.region = objstore_region_find(s->env, &s->arena);
-    if (s->s3.region[0] == '\0')
-        s->s3.region = "us-east-1";
+        s->s3.region = text_or(objstore_region_find(s->env, &s->arena), "us-east-1");
     s->name = s->s3.path;
     return endpoint_open(s, why);
 }
 
-const struct objstore_kind objstore_s3 = {s3_open, s3_put, s3_stat, s3_get, s3_remove, s3_list};
+const struct objstore_kind objstore_s3 = {
+    "s3",
+    "sub.bucket sub.path sub.endpoint sub.region sub.access_key_id "
+    "sub.secret_access_key sub.force_path_style sub.part_size",
+    s3_open,
+    s3_put,
+    s3_stat,
+    s3_get,
+    s3_remove,
+    s3_list};

@@ -7,8 +7,8 @@
  *   signature         = HMAC(HMAC(HMAC(HMAC(HMAC("AWS4" + secret, day), region), service),
  *                       "aws4_request"), text to sign)
  */
-#define OPENSSL_API_COMPAT                                                                         \
-    10101 /* SHA256_CTX: a digest that holds no memory while a file is read */
+/* For SHA256_CTX: a digest that holds no memory while a file is read. */
+#define OPENSSL_API_COMPAT 10101
 #include "objstore_int.h"
 
 #include <openssl/evp.h>
@@ -95,11 +95,8 @@ static void canonical_put(const struct objstore_signed *r, struct buf *out)
     (void)buf_append_byte(out, '\n');
     (void)buf_append_slice(out, r->query);
     (void)buf_append_byte(out, '\n');
-    for (size_t i = 0; i < r->header_count; i++) {
-        (void)buf_printf(out, "%s:", r->headers[i].name);
-        (void)buf_append_str(out, r->headers[i].value);
-        (void)buf_append_byte(out, '\n');
-    }
+    for (size_t i = 0; i < r->header_count; i++)
+        (void)buf_printf(out, "%s:%s\n", r->headers[i].name, r->headers[i].value);
     (void)buf_append_byte(out, '\n');
     names_put(r, out);
     (void)buf_printf(out, "\n%s", r->payload_hash);

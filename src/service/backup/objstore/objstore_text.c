@@ -2,74 +2,22 @@
 #include "objstore_int.h"
 
 #include <rq/util/date.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-int objstore_json(struct slice text, struct arena *a, const struct json_value **out,
-                  struct err_text *why)
+struct objstore_mark objstore_mark_read(struct json_fields *f, const struct json_value *object,
+                                        const char *id_key, const char *cluster_key)
 {
-    struct json_value *root;
-    int rc = json_value_read(text, 0, a, &root);
-    *out = NULL;
-    if (rc == ERR_NOMEM)
-        return err_set(why, rc, "%s", err_text_of(rc));
-    if (rc != 0 || root->kind != JSON_VALUE_OBJECT)
-        return err_set(why, ERR_INVALID, "invalid JSON");
-    *out = root;
-    return 0;
-}
+    struct objstore_mark mark = {"", ""};
 
-const struct json_value *objstore_member(const struct json_value *object, const char *key)
-{
-    const struct json_value *last = NULL;
-    for (const struct json_value *m = json_member(object, key); m; m = m->next)
-        last = slice_equal_str(m->key, key) ? m : last;
-    return last && last->kind != JSON_VALUE_NULL ? last : NULL;
-}
-
-int objstore_member_text(const struct json_value *object, const char *key, struct arena *a,
-                         const char **out, struct err_text *why)
-{
-    const struct json_value *v = objstore_member(object, key);
-    *out = "";
-    if (!v)
-        return 0;
-    if (v->kind != JSON_VALUE_STRING)
-        return err_set(why, ERR_INVALID, "%s is not a string", key);
-    if (v->text.len > 0 && memchr(v->text.data, '\0', v->text.len))
-        return err_set(why, ERR_INVALID, "%s contains a NUL character", key);
-    *out = arena_dup(a, v->text.data ? (const void *)v->text.data : "", v->text.len);
-    return *out ? 0 : err_set(why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
-}
-
-int objstore_member_bool(const struct json_value *object, const char *key, bool *out,
-                         struct err_text *why)
-{
-    const struct json_value *v = objstore_member(object, key);
-    *out = v && v->kind == JSON_VALUE_TRUE;
-    return !v || *out || v->kind == JSON_VALUE_FALSE
-               ? 0
-               : err_set(why, ERR_INVALID, "%s is not a boolean", key);
-}
-
-int objstore_mark_read(const struct json_value *object, const char *id_key, const char *cluster_key,
-                       struct objstore_mark *mark, struct err_text *why)
-{
-    const char *id = "", *cluster = "";
-    struct arena a;
-    arena_init(&a, OBJSTORE_ANSWER_MAX);
-    memset(mark, 0, sizeof(*mark));
-    int rc = objstore_member_text(object, id_key, &a, &id, why);
-    if (rc == 0)
-        rc = objstore_member_text(object, cluster_key, &a, &cluster, why);
-    if (rc == 0 && id[0] != '\0' && strlen(id) < OBJSTORE_ID_MAX &&
-        strlen(cluster) < OBJSTORE_ID_MAX) {
-        memcpy(mark->id, id, strlen(id));
-        memcpy(mark->cluster, cluster, strlen(cluster));
-    }
-    arena_fini(&a);
-    return rc;
+    if (text_copy(mark.id, sizeof(mark.id), slice_str(json_field_text(f, object, id_key))) &&
+        text_copy(mark.cluster, sizeof(mark.cluster),
+                  slice_str(json_field_text(f, object, cluster_key))) &&
+        mark.id[0] != '\0' && f->rc == 0)
+        return mark;
+    return (struct objstore_mark){"", ""};
 }
 
 /* ---- times ----------------------------------------------------------------------------------- */
