@@ -1,4 +1,4 @@
-/* tree.h — creates and prints cJSON trees whose memory comes from util/mem.h; cJSON_Delete frees
+/* tree.h — creates and parses cJSON trees whose memory comes from util/mem.h; cJSON_Delete frees
  * them. Only on the LOOP, because cJSON's allocation hooks are global. */
 #ifndef RQ_JSON_TREE_H
 #define RQ_JSON_TREE_H
@@ -8,8 +8,5 @@
 
 cJSON *json_tree_object(void) MUST_USE;             /* an empty one; NULL: memory is short */
 cJSON *json_tree_parse(struct slice text) MUST_USE; /* NULL: not JSON, or memory is short */
-/* Append the tree without white space, and free it. root may be NULL. Returns 0, ERR_NOMEM, or
- * out->failed. */
-int json_tree_finish(cJSON *root, struct buf *out);
 
 #endif

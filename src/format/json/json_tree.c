@@ -21,13 +21,3 @@ cJSON *json_tree_parse(struct slice text)
     hooks_set();
     return cJSON_ParseWithLength((const char *)text.data, text.len);
 }
-
-int json_tree_finish(cJSON *root, struct buf *out)
-{
-    char *text = cJSON_PrintUnformatted(root);
-    int rc = text ? buf_append_str(out, text) : ERR_NOMEM;
-
-    cJSON_free(text);
-    cJSON_Delete(root);
-    return rc;
-}

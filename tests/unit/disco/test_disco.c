@@ -133,13 +133,13 @@ static void test_base64_needs_its_padding(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
         buf_init(&b, 100);
-        assert_int_equal(disco_base64_get(pairs[i][1], &b), 0);
+        assert_int_equal(disco_base64_get(slice_str(pairs[i][1]), &b), 0);
         expect_buf(&b, pairs[i][0]);
         buf_fini(&b);
     }
     buf_init(&b, 100);
-    assert_int_equal(disco_base64_get("Zg=", &b), ERR_INVALID);
-    assert_int_equal(disco_base64_get("Z*==", &b), ERR_INVALID);
+    assert_int_equal(disco_base64_get(slice_str("Zg="), &b), ERR_INVALID);
+    assert_int_equal(disco_base64_get(slice_str("Z*=="), &b), ERR_INVALID);
     buf_fini(&b);
 }
 

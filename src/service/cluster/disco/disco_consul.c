@@ -3,6 +3,7 @@
 #include "disco_int.h"
 
 #include <rq/http.h>
+#include <rq/util/text.h>
 
 static void put_parameter(struct buf *out, bool *first, const char *name, const char *value)
 {
@@ -27,12 +28,9 @@ int disco_consul_ask(const struct disco_settings *s, const char *key,
     put_parameter(&url, &first, "ns", s->ns);
     put_parameter(&url, &first, "partition", s->partition);
     int rc = url.failed;
-    if (rc == 0) {
-        memcpy(x->url, buf_slice(&url).data, buf_len(&url));
-        x->url[buf_len(&url)] = '\0';
-    }
+    (void)text_copy(x->url, sizeof(x->url), buf_slice(&url));
     buf_fini(&url);
-    (void)snprintf(x->method, sizeof(x->method), "%s", operation == DISCO_READ ? "GET" : "PUT");
+    x->method = operation == DISCO_READ ? "GET" : "PUT";
     if (s->token[0] != '\0')
         x->headers[x->header_count++] = (struct env_fetch_header){"X-Consul-Token", s->token};
     x->user = s->user[0] != '\0' ? s->user : NULL;
@@ -44,13 +42,14 @@ int disco_consul_ask(const struct disco_settings *s, const char *key,
 
 static int value_of(const struct disco_exchange *x, struct buf *value, struct err_text *why)
 {
-    cJSON *root = json_tree_parse(buf_slice(&x->answer));
-    const cJSON *item = cJSON_GetObjectItemCaseSensitive(cJSON_GetArrayItem(root, 0), "Value");
-    int rc = cJSON_IsString(item) ? disco_base64_get(item->valuestring, value) : ERR_PROTOCOL;
-    if (rc != 0)
-        rc = err_set(why, rc, "Consul's response is invalid");
-    cJSON_Delete(root);
-    return rc;
+    struct arena a;
+
+    arena_init(&a, DISCO_BODY_MAX);
+    const struct json_value *v =
+        json_member(json_first(json_value_parse(buf_slice(&x->answer), &a)), "Value");
+    int rc = v && v->kind == JSON_VALUE_STRING ? disco_base64_get(v->text, value) : ERR_PROTOCOL;
+    arena_fini(&a);
+    return rc ? err_set(why, rc, "Consul's response is invalid") : 0;
 }
 
 int disco_consul_answer(enum disco_operation operation, const struct disco_exchange *x,

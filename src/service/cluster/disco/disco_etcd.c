@@ -32,12 +32,15 @@ static void put_claim(struct buf *out, const char *key, struct slice value)
     (void)buf_append_str(out, "}]}");
 }
 
-static int put_login(const struct disco_settings *s, struct buf *out)
+static void put_login(const struct disco_settings *s, struct buf *out)
 {
-    cJSON *root = json_tree_object();
-    cJSON_AddStringToObject(root, "name", s->user);
-    cJSON_AddStringToObject(root, "password", s->password);
-    return json_tree_finish(root, out);
+    struct json_writer w;
+
+    json_writer_init(&w, out, false, 0);
+    json_object_begin(&w);
+    json_put_text(&w, "name", s->user);
+    json_put_text(&w, "password", s->password);
+    json_object_end(&w);
 }
 
 int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const char *token,
@@ -48,8 +51,7 @@ int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const c
                                         [DISCO_WRITE] = "/v3/kv/put",
                                         [DISCO_CLAIM] = "/v3/kv/txn",
                                         [DISCO_LOGIN] = "/v3/auth/authenticate"};
-    int rc = 0;
-    (void)snprintf(x->method, sizeof(x->method), "POST");
+    x->method = "POST";
     (void)snprintf(x->url, sizeof(x->url), "%s%s", endpoint, paths[operation]);
     x->headers[0] = (struct env_fetch_header){"Content-Type", "application/json"};
     x->header_count = 1;
@@ -68,43 +70,28 @@ int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const c
         put_claim(&x->body, key, value);
         break;
     case DISCO_LOGIN:
-        rc = put_login(s, &x->body);
+        put_login(s, &x->body);
         break;
     }
-    return rc != 0 ? rc : x->body.failed;
+    return x->body.failed;
 }
 
-static int value_of(const cJSON *root, struct buf *value, struct err_text *why)
+static int answer_read(enum disco_operation operation, const struct json_value *root,
+                       struct buf *value, struct err_text *why)
 {
-    const cJSON *kvs = cJSON_GetObjectItemCaseSensitive(root, "kvs");
-    if (cJSON_GetArraySize(kvs) == 0)
-        return ERR_NOT_FOUND;
-    const cJSON *item = cJSON_GetObjectItemCaseSensitive(cJSON_GetArrayItem(kvs, 0), "value");
-    if (cJSON_IsString(item) && disco_base64_get(item->valuestring, value) == 0)
-        return 0;
-    return err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
-}
+    const struct json_value *pair = json_first(json_member(root, "kvs"));
+    const struct slice token = json_member_text(root, "token"),
+                       text = json_member_text(pair, "value");
 
-static int answer_read(enum disco_operation operation, const cJSON *root, struct buf *value,
-                       struct err_text *why)
-{
-    const cJSON *token = cJSON_GetObjectItemCaseSensitive(root, "token");
-    switch (operation) {
-    case DISCO_READ:
-        return value_of(root, value, why);
-    case DISCO_WRITE:
-        return 0;
-    case DISCO_CLAIM:
-        /* the gateway omits false, as it does with all defaults */
-        if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(root, "succeeded")))
-            return 0;
+    /* The gateway omits false and empty values. */
+    if (operation == DISCO_CLAIM && !json_member_is_true(root, "succeeded"))
         return err_set(why, ERR_EXISTS, "another node wrote the record first");
-    case DISCO_LOGIN:
-        if (cJSON_IsString(token))
-            return buf_append_str(value, token->valuestring);
-        return err_set(why, ERR_PROTOCOL, "etcd's response contains no token");
-    }
-    UNREACHABLE();
+    if (operation == DISCO_LOGIN)
+        return token.len > 0 ? buf_append_slice(value, token)
+                             : err_set(why, ERR_PROTOCOL, "etcd's response contains no token");
+    if (operation == DISCO_READ && (text.len == 0 || disco_base64_get(text, value) != 0))
+        return pair ? err_set(why, ERR_PROTOCOL, "etcd's response is invalid") : ERR_NOT_FOUND;
+    return 0;
 }
 
 int disco_etcd_answer(enum disco_operation operation, const struct disco_exchange *x,
@@ -115,9 +102,12 @@ int disco_etcd_answer(enum disco_operation operation, const struct disco_exchang
         return err_set(why, x->status == 401 ? ERR_DENIED : ERR_UNREACHABLE,
                        "etcd returned %ld: %.*s", x->status, (int)(body.len < 200 ? body.len : 200),
                        (const char *)body.data);
-    cJSON *root = json_tree_parse(body);
-    int rc = cJSON_IsObject(root) ? answer_read(operation, root, value, why)
-                                  : err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
-    cJSON_Delete(root);
+    struct arena a;
+    arena_init(&a, DISCO_BODY_MAX);
+    const struct json_value *root = json_value_parse(body, &a);
+    int rc = root && root->kind == JSON_VALUE_OBJECT
+                 ? answer_read(operation, root, value, why)
+                 : err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
+    arena_fini(&a);
     return rc;
 }

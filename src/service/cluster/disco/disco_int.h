@@ -1,8 +1,7 @@
 /* disco_int.h — private state and functions of the disco module. A file calls only files below it:
  *
  *      disco.c                        public functions; runs requests one at a time
- *      disco_consul.c  disco_etcd.c   create requests, parse replies. Only on the LOOP, because
- *                                     cJSON's allocation hooks belong to it
+ *      disco_consul.c  disco_etcd.c   create requests, parse replies
  *      disco_config.c                 -disco-config
  *      disco_fetch.c                  run(): HTTP and DNS */
 #ifndef RQ_DISCO_INT_H
@@ -10,7 +9,7 @@
 
 #include <rq/disco.h>
 #include <rq/env_fetch.h>
-#include <rq/json/tree.h>
+#include <rq/json/fields.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
@@ -22,28 +21,26 @@ enum { DISCO_ENDPOINTS_MAX = 16, DISCO_BODY_MAX = 1024 * 1024, DISCO_PEM_MAX = 2
 
 enum disco_kind { DISCO_DNS, DISCO_DNS_SRV, DISCO_CONSUL, DISCO_ETCD };
 
-struct disco_tls { /* empty texts: not set */
-    char server_name[DISCO_TEXT_MAX];
-    char ca_file[DISCO_TEXT_MAX], ca_path[DISCO_TEXT_MAX];
-    char cert_file[DISCO_TEXT_MAX], key_file[DISCO_TEXT_MAX];
+struct disco_tls { /* NULL or empty: not set */
+    const char *server_name, *ca_file, *ca_path, *cert_file, *key_file;
     struct buf ca_pem, cert_pem, key_pem;
     bool no_verify;
 };
 
 struct disco_settings {
     struct env *env;
+    struct arena arena; /* of the texts; those of other modes are NULL */
     /* dns, dns-srv */
-    char name[DISCO_TEXT_MAX], service[DISCO_TEXT_MAX];
+    const char *name, *service;
     /* Not in rqlite: "ip:port,…", DNS servers to use instead of the system's. */
-    char servers[DISCO_TEXT_MAX];
+    const char *servers;
     uint16_t port;
     /* consul: one endpoint. etcd: several */
     char endpoints[DISCO_ENDPOINTS_MAX][DISCO_TEXT_MAX]; /* "http://host:port" */
     uint32_t endpoint_count;
-    char user[DISCO_TEXT_MAX], password[DISCO_TEXT_MAX];
-    char token[DISCO_TEXT_MAX], datacenter[DISCO_TEXT_MAX], ns[DISCO_TEXT_MAX],
-        partition[DISCO_TEXT_MAX];
-    uint64_t dial_timeout_ms; /* 0: default */
+    const char *user, *datacenter, *ns, *partition;
+    char password[DISCO_TEXT_MAX], token[DISCO_TEXT_MAX]; /* wiped at the end */
+    uint64_t dial_timeout_ms;                             /* 0: default */
     struct disco_tls tls;
     struct err_text unused; /* a warning about keys without an effect; "": none */
 };
@@ -65,7 +62,7 @@ int disco_resolve(const struct disco_settings *s, bool srv, const atomic_bool *a
                   struct disco_addrs *out, struct err_text *why) MUST_USE;
 
 struct disco_exchange { /* one HTTP request and its response */
-    char method[8];
+    const char *method;
     char url[4 * DISCO_TEXT_MAX];
     struct env_fetch_header headers[2]; /* the texts are borrowed until the job has ended */
     size_t header_count;
@@ -99,6 +96,6 @@ int disco_etcd_answer(enum disco_operation operation, const struct disco_exchang
                       struct buf *value, struct err_text *why) MUST_USE;
 
 /* Append the bytes of a text in base64 with padding. */
-int disco_base64_get(const char *text, struct buf *out) MUST_USE; /* 0, ERR_INVALID */
+int disco_base64_get(struct slice text, struct buf *out) MUST_USE; /* 0, ERR_INVALID */
 
 #endif
