@@ -35,7 +35,7 @@ HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_t
 TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 # Public headers for certain modules only.
 ONLY_FOR = {
-    "rq/fetch.h": {"env_uv", "fetch"},
+    "rq/fetch.h": {"env_uv", "fetch", "shell"},
     "rq/env_impl.h": {"env", "fetch", "env_uv", "env_sim", "tls", "node"},
     "rq/platform.h": {"platform", "env_uv", "process"},
     "rq/env_uv.h": {"env_uv", "process", "bench"},

@@ -67,6 +67,7 @@ struct env_fetch {
  *   returns  0                there is a response, with any status
  *            ERR_INVALID      the URL is not valid; nothing was sent
  *            ERR_REFUSED      no connection; nothing was sent
+ *            ERR_PERMISSION   a certificate file cannot be used; nothing was sent
  *            ERR_IDENTITY     the certificate of the server is not trusted; nothing was sent
  *            ERR_TIMEOUT, ERR_UNREACHABLE, ERR_CANCELED, ERR_NOMEM, or the error of `answer` or of
  *                             a file: the server may have executed the request, or may still do so

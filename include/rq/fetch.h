@@ -1,5 +1,5 @@
-/* fetch.h — implements env_fetch and env_resolve with libcurl and c-ares. Only env_uv uses it;
- * env_fetch.h has the contracts (docs/decisions/0029). */
+/* fetch.h — implements env_fetch and env_resolve with libcurl and c-ares. env_uv and the shell use
+ * it; env_fetch.h has the contracts (docs/decisions/0029). */
 #ifndef RQ_FETCH_H
 #define RQ_FETCH_H
 
@@ -13,9 +13,24 @@ struct fetch;
 struct fetch *fetch_create(void) MUST_USE;
 void fetch_destroy(struct fetch *client); /* no request may be running */
 
-/* Both block. Any thread, also several at once. */
-int fetch_http(struct fetch *client, struct env_fetch *f, const atomic_bool *cancel,
-               struct err_text *why) MUST_USE;
+/* For a caller without an env, and so without its files. It replaces f->answer and f->into, and
+ * accepts a response in gzip. The callbacks get f->ctx; an error of theirs ends the request. */
+struct fetch_stream {
+    /* Reads the request body, of body_bytes, at an offset. NULL: the body is f->body. */
+    int (*read)(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got);
+    uint64_t body_bytes;
+    int (*write)(void *ctx, struct slice bytes); /* the response body; f->status is set */
+    /* In bytes; expected is 0 if the size of the response is unknown. */
+    void (*progress)(void *ctx, uint64_t sent, uint64_t received, uint64_t expected);
+
+    /* Results. */
+    bool sent;            /* at least a part of the request */
+    char status_text[80]; /* "200 OK" */
+};
+
+/* Both block. Any thread, also several at once. stream may be NULL. */
+int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
+               const atomic_bool *cancel, struct err_text *why) MUST_USE;
 int fetch_resolve(struct fetch *client, const struct env_resolve *r, const atomic_bool *cancel,
                   struct err_text *why) MUST_USE;
 

@@ -55,14 +55,13 @@ static FILE *spool_open(void)
 static bool spool_write(struct session *s, struct session_batch *b)
 {
     const struct slice text = buf_slice(&b->text);
-    char reason[REASON_MAX];
 
     b->spool = b->spool ? b->spool : spool_open();
     if (!b->spool || fwrite(text.data, text.len, 1, b->spool) != 1 || fflush(b->spool) != 0) {
         session_error(s,
                       "the transaction cannot be written to a temporary file: %s; set TMPDIR, or "
                       "use .restore",
-                      reason_of(errno, reason));
+                      reason_of(errno));
         return false;
     }
     buf_consume(&b->text, text.len);

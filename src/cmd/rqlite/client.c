@@ -1,42 +1,46 @@
 /* client.c — selects the node for each request, and tries the next one if it cannot be reached. */
 #include "client.h"
+#include "progress.h"
 
-#include "client_int.h"
 #include "interrupt.h"
 #include "reason.h"
 
+#include <poll.h>
+#include <rq/fetch.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <errno.h>
 #include <time.h>
 
-enum { REDIRECTS_MAX = 21, PEM_MAX = 1 << 20, AGAIN_MS = 1500 };
+enum { REDIRECTS_MAX = 21, PEM_MAX = 1 << 20, AGAIN_MS = 1500, REPLY_MAX = 1 << 30 };
+
+struct client {
+    struct client_settings settings;
+    struct fetch *fetch; /* keeps connections between requests */
+    struct arena names;  /* of the hosts */
+    char **hosts;
+    size_t host_count, current;
+    char address[300];
+    struct client_reply reply;
+    struct arena json;        /* of the reply */
+    struct buf url, location; /* of the current request; the header Location of its response */
+};
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 /* Copies the elements of a list without surrounding spaces. Empty elements are skipped. */
 static int hosts_split(struct client *c, const char *list)
 {
-    for (const char *at = list; *at != '\0';) {
-        const char *end = at + strcspn(at, ",");
-        const char *next = *end ? end + 1 : end;
-        while (at < end && (*at == ' ' || *at == '\t'))
-            at++;
-        while (end > at && (end[-1] == ' ' || end[-1] == '\t'))
-            end--;
-        if (end > at) {
-            char **longer = mem_realloc(c->hosts, (c->host_count + 1) * sizeof(*longer));
-            if (!longer)
-                return ERR_NOMEM;
-            c->hosts = longer;
-            char *host = mem_alloc((size_t)(end - at) + 1);
-            if (!host)
-                return ERR_NOMEM;
-            memcpy(host, at, (size_t)(end - at));
-            host[end - at] = '\0';
-            c->hosts[c->host_count++] = host;
-        }
-        at = next;
+    for (struct slice rest = slice_str(list); rest.len > 0;) {
+        const struct slice host = slice_trim(text_cut(&rest, ','));
+        char **longer = mem_realloc(c->hosts, (c->host_count + 1) * sizeof(*longer));
+        c->hosts = longer ? longer : c->hosts;
+        if (!longer || !(longer[c->host_count] = arena_dup(&c->names, host.data, host.len)))
+            return ERR_NOMEM;
+        c->host_count += host.len > 0;
     }
     return c->host_count > 0 ? 0 : ERR_INVALID;
 }
@@ -50,8 +54,7 @@ static int pem_check(const char *path, const char *mark, struct err_text *why)
         return 0;
     FILE *f = fopen(path, "rb");
     if (!f) {
-        char reason[REASON_MAX];
-        return err_set(why, ERR_NOT_FOUND, "open %s: %s", path, reason_of(errno, reason));
+        return err_set(why, ERR_NOT_FOUND, "open %s: %s", path, reason_of(errno));
     }
     size_t len = fread(text, 1, PEM_MAX, f);
     (void)fclose(f);
@@ -64,33 +67,22 @@ static int pem_check(const char *path, const char *mark, struct err_text *why)
 
 int client_create(struct client **out, const struct client_settings *s, struct err_text *why)
 {
-    struct client *c = mem_zalloc(sizeof(*c));
-    int rc = ERR_NOMEM;
-
-    if (!c || curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
-        goto failed;
-    c->settings = *s;
-    c->curl = curl_easy_init();
-    if (!c->curl)
-        goto failed;
-    if (strcmp(s->scheme, "http") != 0 && strcmp(s->scheme, "https") != 0) {
-        rc = err_set(why, ERR_INVALID, "unsupported protocol %s: use http or https", s->scheme);
-        goto out;
-    }
-    rc = pem_check(s->ca_cert, "-----BEGIN CERTIFICATE-----", why);
+    if (strcmp(s->scheme, "http") != 0 && strcmp(s->scheme, "https") != 0)
+        return err_set(why, ERR_INVALID, "unsupported protocol %s: use http or https", s->scheme);
+    int rc = pem_check(s->ca_cert, "-----BEGIN CERTIFICATE-----", why);
     if (rc != 0)
-        goto out;
+        return rc;
+    struct client *c = mem_must_alloc(sizeof(*c));
+    *c = (struct client){.settings = *s, .fetch = fetch_create()};
+    arena_init(&c->names, 1 << 20);
+    arena_init(&c->json, (size_t)8 * REPLY_MAX);
+    buf_init(&c->reply.body, REPLY_MAX);
+    buf_init(&c->url, 1 << 20);
+    buf_init(&c->location, 1 << 16);
     rc = hosts_split(c, s->hosts);
-    if (rc == ERR_INVALID)
-        err_set(why, rc, "no host is given");
-    if (rc != ERR_NOMEM)
-        goto out;
-failed:
-    err_set(why, rc, "out of memory");
-out:
     if (rc != 0) {
         client_destroy(c);
-        return rc;
+        return err_set(why, rc, "%s", rc == ERR_INVALID ? "no host is given" : "out of memory");
     }
     *out = c;
     return 0;
@@ -100,13 +92,14 @@ void client_destroy(struct client *c)
 {
     if (!c)
         return;
-    if (c->curl)
-        curl_easy_cleanup(c->curl);
-    for (size_t i = 0; i < c->host_count; i++)
-        mem_free(c->hosts[i]);
+    fetch_destroy(c->fetch);
+    arena_fini(&c->names);
+    arena_fini(&c->json);
+    buf_fini(&c->reply.body);
+    buf_fini(&c->url);
+    buf_fini(&c->location);
     mem_free(c->hosts);
     mem_free(c);
-    curl_global_cleanup();
 }
 
 const struct client_settings *client_settings_of(const struct client *c)
@@ -142,6 +135,155 @@ int client_use(struct client *c, const char *host)
     return 0;
 }
 
+/* ---- one request to one URL ------------------------------------------------------------------ */
+
+struct exchange {
+    struct client *client;
+    const struct client_request *request;
+    struct env_fetch fetch;
+    struct progress progress;
+    uint64_t upload_bytes;
+    unsigned versions; /* X-Rqlite-Version headers */
+    int io_error;      /* errno of the upload or the download */
+};
+
+static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
+{
+    struct exchange *x = ctx;
+
+    if (at >= x->upload_bytes) {
+        const struct slice body = x->request->body;
+        at -= x->upload_bytes;
+        *got = cap < body.len - at ? cap : (size_t)(body.len - at);
+        if (*got > 0)
+            memcpy(dst, body.data + at, *got);
+        return 0;
+    }
+    const size_t wanted = cap < x->upload_bytes - at ? cap : (size_t)(x->upload_bytes - at);
+    const ssize_t len = pread(fileno(x->request->upload), dst, wanted, (off_t)at);
+    x->io_error = len < 0 ? errno : EIO; /* or the file has become shorter */
+    *got = len > 0 ? (size_t)len : 0;
+    return len > 0 ? 0 : ERR_IO;
+}
+
+static int body_write(void *ctx, struct slice bytes)
+{
+    struct exchange *x = ctx;
+    struct client_download *d = &x->client->reply.download;
+    const size_t moved = bytes.len < sizeof(d->last) ? bytes.len : sizeof(d->last);
+
+    if (!x->request->download || x->fetch.status != 200)
+        return buf_append_slice(&x->client->reply.body, bytes);
+    for (size_t i = 0; i < bytes.len && d->size + i < sizeof(d->first); i++)
+        d->first[d->size + i] = bytes.data[i];
+    memmove(d->last, d->last + moved, sizeof(d->last) - moved);
+    memcpy(d->last + sizeof(d->last) - moved, bytes.data + bytes.len - moved, moved);
+    d->size += bytes.len;
+    if (fwrite(bytes.data, 1, bytes.len, x->request->download) == bytes.len)
+        return 0;
+    x->io_error = errno;
+    return ERR_IO;
+}
+
+static void on_header(void *ctx, struct slice name, struct slice value)
+{
+    struct exchange *x = ctx;
+    struct client *c = x->client;
+
+    if (slice_equal_str(name, "x-rqlite-version"))
+        (void)text_copy(c->reply.version, x->versions++ ? 1 : sizeof(c->reply.version), value);
+    if (slice_equal_str(name, "location") && buf_len(&c->location) == 0)
+        (void)buf_append_slice(&c->location, value);
+}
+
+static void on_progress(void *ctx, uint64_t sent, uint64_t received, uint64_t expected)
+{
+    struct exchange *x = ctx;
+
+    if (x->request->download)
+        x->progress.total = expected;
+    progress_at(&x->progress, x->request->upload ? sent : received);
+}
+
+/* Converts an error of fetch_http, with its text in *why, to one of client_send. */
+static int explain(const struct exchange *x, int rc, bool sent, struct err_text *why)
+{
+    const struct err_text cause = *why;
+    const char *url = x->fetch.url, *host = strstr(url, "://") ? strstr(url, "://") + 3 : url;
+    const int host_len = (int)strcspn(host, "/?");
+
+    if (rc == ERR_CANCELED || rc == ERR_PERMISSION)
+        return rc == ERR_CANCELED ? err_set(why, rc, "interrupted") : rc;
+    if (rc == ERR_IO)
+        return err_set(why, rc, "%s: %s", x->request->download ? "write" : "read",
+                       reason_of(x->io_error));
+    if (x->client->reply.body.failed)
+        return err_set(why, rc, "the response is larger than this shell can hold");
+    if (sent)
+        return err_set(why, ERR_RESET, "no response from %.*s%s (%s)", host_len, host,
+                       x->request->once ? ", the statement may or may not have been applied" : "",
+                       cause.text);
+    return err_set(why, ERR_UNREACHABLE, "%.*s: %s", host_len, host, cause.text);
+}
+
+/* Sends the request to c->url. Returns like client_send; ERR_UNREACHABLE: nothing was sent. */
+static int exchange(struct client *c, const struct client_request *r, struct err_text *why)
+{
+    const struct client_settings *s = &c->settings;
+    const bool has_certificate = s->client_cert[0] && s->client_key[0];
+    const struct env_fetch_header headers[] = {{"Content-Type", text_or(r->content_type, "")},
+                                               {"Idempotency-Key", text_or(r->key, "")},
+                                               {"Transfer-Encoding", r->chunked ? "chunked" : ""}};
+    struct stat upload = {.st_size = 0};
+
+    if (r->upload && fstat(fileno(r->upload), &upload) != 0)
+        return err_set(why, ERR_IO, "read: %s", reason_of(errno));
+    struct exchange x = {.client = c, .request = r, .upload_bytes = (uint64_t)upload.st_size};
+    struct fetch_stream stream = {.read = r->upload ? body_read : NULL,
+                                  .body_bytes = r->upload ? x.upload_bytes + r->body.len : 0,
+                                  .write = body_write,
+                                  .progress = on_progress};
+    x.fetch = (struct env_fetch){
+        .method = r->method,
+        .url = text_terminate(&c->url),
+        .headers = headers,
+        .header_count = sizeof(headers) / sizeof(headers[0]),
+        .user = text_or(s->user, NULL),
+        .password = s->password,
+        .body.head = r->body,
+        .tls = {.ca_file = s->ca_cert,
+                .cert_file = has_certificate ? s->client_cert : NULL,
+                .key_file = has_certificate ? s->client_key : NULL,
+                .no_verify = s->insecure},
+        /* Transfers of files have no time limit, but a download must make progress. */
+        .timeout_ms = r->upload || r->download ? 0 : (uint64_t)s->timeout_ms,
+        .stall_ms = r->download ? (uint64_t)s->timeout_ms : 0,
+        .connect_ms = (uint64_t)s->timeout_ms,
+        .http1 = true,
+        /* If the server has closed a kept connection, libcurl repeats the request itself. A caller
+ * that names the node must know about each repetition. */
+        .keeps_connection = !r->once || (r->key && !r->address),
+        .on_header = on_header,
+        .ctx = &x,
+    };
+    if (c->url.failed)
+        return err_set(why, c->url.failed, "the URL is too long");
+    c->reply = (struct client_reply){.body = c->reply.body};
+    buf_reset(&c->reply.body, 1 << 20);
+    buf_truncate(&c->location, 0);
+    arena_reset(&c->json);
+    progress_begin(&x.progress, r->label, stream.body_bytes);
+    int rc = fetch_http(c->fetch, &x.fetch, &stream, interrupt_flag(), why);
+    progress_end(&x.progress);
+    if (rc != 0)
+        return explain(&x, rc, stream.sent, why);
+    c->reply.status = x.fetch.status;
+    (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
+                    slice_str(stream.status_text));
+    c->reply.json = json_value_parse(buf_slice(&c->reply.body), &c->json);
+    return 0;
+}
+
 /* ---- sending --------------------------------------------------------------------------------- */
 
 static void log_line(const char *before, const char *text, const char *after)
@@ -154,80 +296,45 @@ static void log_line(const char *before, const char *text, const char *after)
     (void)fprintf(stderr, "[client] %s %s%s%s\n", stamp, before, text, after);
 }
 
-static void pause_ms(int ms)
-{
-    const struct timespec t = {ms / 1000, ms % 1000 * 1000000L};
-    (void)nanosleep(&t, NULL); /* Ctrl-C ends the pause and then the request */
-}
-
-static int url_build(const struct client *c, const char *address, const char *path, struct buf *url)
-{
-    struct slice prefix = slice_str(c->settings.prefix);
-    while (prefix.len > 0 && prefix.data[0] == '/')
-        prefix = slice_of(prefix.data + 1, prefix.len - 1);
-    while (prefix.len > 0 && prefix.data[prefix.len - 1] == '/')
-        prefix.len--;
-    buf_reset(url, 4096);
-    (void)buf_append_str(url, address);
-    (void)buf_append_byte(url, '/');
-    (void)buf_append_slice(url, prefix);
-    (void)buf_append_str(url, prefix.len ? "/" : "");
-    (void)buf_append_str(url, path);
-    return buf_append_byte(url, '\0');
-}
-
-/* Sends a request to one node and follows its redirects. Returns the result of client_exchange;
+/* Sends a request to one node and follows its redirects. Returns the result of exchange;
  * ERR_UNREACHABLE: try the next node. */
 static int ask_node(struct client *c, const struct client_request *r, const char *address,
-                    struct client_reply *reply, struct err_text *why)
+                    struct err_text *why)
 {
-    struct buf url, location;
-    int rc;
+    const char *prefix = c->settings.prefix + strspn(c->settings.prefix, "/");
+    int len = (int)strlen(prefix);
 
-    buf_init(&url, 1 << 20);
-    buf_init(&location, 1 << 16);
-    rc = url_build(c, address, r->path, &url);
-    for (int redirects = 0; rc == 0; redirects++) {
-        buf_reset(&location, 1 << 16);
-        rc = client_exchange(c, r, (const char *)buf_slice(&url).data, reply, &location, why);
-        if (rc != 0 || reply->status != 301 || buf_len(&location) == 0)
-            break;
-        if (redirects == REDIRECTS_MAX) {
-            log_line("too many redirects from host: '", client_host(c), "'");
-            rc = err_set(why, ERR_UNREACHABLE, "too many redirects from %s", address);
-            break;
-        }
-        buf_reset(&url, 1 << 16);
-        rc = buf_append_slice(&url, buf_slice(&location));
-        rc = rc != 0 ? rc : buf_append_byte(&url, '\0');
+    while (len > 0 && prefix[len - 1] == '/')
+        len--;
+    buf_truncate(&c->url, 0);
+    (void)buf_printf(&c->url, "%s/%.*s%s%s", address, len, prefix, len ? "/" : "", r->path);
+    for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
+        int rc = exchange(c, r, why);
+        if (rc != 0 || c->reply.status != 301 || buf_len(&c->location) == 0)
+            return rc;
+        buf_truncate(&c->url, 0);
+        (void)buf_append_slice(&c->url, buf_slice(&c->location));
     }
-    buf_fini(&url);
-    buf_fini(&location);
-    return rc;
+    log_line("too many redirects from host: '", client_host(c), "'");
+    return err_set(why, ERR_UNREACHABLE, "too many redirects from %s", address);
 }
 
-/* Returns true if a request that got no response may be sent again. */
-static bool is_repeatable(const struct client_request *r)
-{
-    return !r->download && (!r->once || r->key);
-}
-
-int client_send(struct client *c, const struct client_request *r, struct client_reply *reply,
-                struct err_text *why)
+int client_send(struct client *c, const struct client_request *r, struct err_text *why)
 {
     /* A single node may be restarting, so there are two attempts. */
     size_t tries = c->host_count + (c->host_count == 1 && r->key ? 1 : 0);
+    const bool repeatable = !r->download && (!r->once || r->key);
     struct err_text lost = {""};
 
     if (r->address)
-        return ask_node(c, r, r->address, reply, why);
+        return ask_node(c, r, r->address, why);
     for (size_t tried = 0; tried < tries; tried++) {
         if (tried > 0 && c->host_count == 1)
-            pause_ms(AGAIN_MS);
-        int rc = ask_node(c, r, client_address(c), reply, why);
+            (void)poll(NULL, 0, AGAIN_MS); /* Ctrl-C ends the pause and then the request */
+        int rc = ask_node(c, r, client_address(c), why);
         if (rc == ERR_RESET)
             lost = *why;
-        if (rc != ERR_UNREACHABLE && (rc != ERR_RESET || !is_repeatable(r)))
+        if (rc != ERR_UNREACHABLE && (rc != ERR_RESET || !repeatable))
             return rc;
         log_line("", why->text, "");
         if (c->host_count > 1)
@@ -240,4 +347,9 @@ int client_send(struct client *c, const struct client_request *r, struct client_
     if (r->once && lost.text[0])
         return err_set(why, ERR_RESET, "%s", lost.text);
     return err_set(why, ERR_UNREACHABLE, "no host available to perform the request");
+}
+
+const struct client_reply *client_reply(const struct client *c)
+{
+    return &c->reply;
 }

@@ -1,9 +1,10 @@
-/* client.h — sends HTTP requests to one of several nodes with libcurl. One request at a time, on
+/* client.h — sends HTTP requests to one of several nodes. One request at a time, on
  * one thread. If a node cannot be reached, the next one is tried (docs/spec/shell-and-tools.md
  * §1.5, §1.6). */
 #ifndef RQ_SHELL_CLIENT_H
 #define RQ_SHELL_CLIENT_H
 
+#include <rq/json/value.h>
 #include <rq/util/buf.h>
 #include <stdio.h>
 
@@ -46,6 +47,7 @@ struct client_request {
     const char *key;          /* Idempotency-Key; NULL: none */
     bool once;                /* without a key: never repeated after a part of it was sent */
     FILE *upload;             /* sent before body, from its first byte; NULL: none */
+    bool accepts_204;         /* as a success, for session_fetch */
     bool chunked;             /* send the upload without a Content-Length */
     FILE *download;    /* receives the body of a response with status 200; NULL: reply->body does */
     const char *label; /* of a progress line; NULL: none */
@@ -60,18 +62,20 @@ struct client_reply {
     int status;           /* 200, … */
     char status_text[80]; /* "200 OK" */
     char version[80];     /* X-Rqlite-Version; "" if the header is absent or given twice */
-    struct buf body;      /* the caller initializes and frees it */
-    struct client_download download; /* only for a request with `download`; the caller zeroes it */
+    struct buf body;
+    const struct json_value *json;   /* of the body; NULL: it is not JSON */
+    struct client_download download; /* only for a request with `download` */
 };
 /* Sends a request and waits for the response.
- *    returns  0                any response; *reply is filled
+ *    returns  0                any response; see client_reply
  *             ERR_UNREACHABLE  no node could be reached; nothing was changed
  *             ERR_RESET        sent, but without a response, also after an allowed repetition
  *                              (with a key, or not `once`): it may have been applied
  *             ERR_CANCELED     Ctrl-C, see interrupt.h; it may have been applied
- *             ERR_TOO_BIG, ERR_IO (upload or download), ERR_INVALID (a certificate file)
+ *             ERR_TOO_BIG, ERR_IO (upload or download), ERR_PERMISSION (a certificate file)
  *             why contains a text that can be printed after "ERR! " */
-int client_send(struct client *c, const struct client_request *r, struct client_reply *reply,
-                struct err_text *why) MUST_USE;
+int client_send(struct client *c, const struct client_request *r, struct err_text *why) MUST_USE;
+/* The response to the last request. Its content is valid until the next request. */
+const struct client_reply *client_reply(const struct client *c);
 
 #endif

@@ -1,33 +1,24 @@
 /* command_cluster.c — dot-commands about nodes: their status, members, snapshots. */
 #include "command.h"
+#include "members.h"
 
-#include "document.h"
 #include "reason.h"
 
 #include <rq/json/value.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 #include <errno.h>
 
-enum { ARENA_MAX = 1 << 28 };
-
 /* ---- documents ------------------------------------------------------------------------------- */
-
-static void say_nested(const struct json_value *root, const char *only)
-{
-    struct buf out;
-    buf_init(&out, SIZE_MAX / 4);
-    print_nested(&out, root, only);
-    session_say(&out);
-    buf_fini(&out);
-}
 
 static void show_document(struct session *s, const char *path, const char *only)
 {
-    struct document d;
-    if (document_fetch(s, &d, path))
-        say_nested(d.root, only);
-    document_fini(&d);
+    const struct json_value *root = session_get(s, path);
+
+    if (root)
+        print_nested(&s->text, root, only);
+    session_say(s);
 }
 
 void command_status(struct session *s, const struct statement_words *w)
@@ -47,203 +38,151 @@ void command_nodes(struct session *s, const struct statement_words *w)
 
 void command_leader(struct session *s, const struct statement_words *w)
 {
-    struct document d;
-    (void)w;
+    const struct json_value *root = session_get(s, "nodes"), *node = json_first(root);
 
-    if (document_fetch(s, &d, "nodes")) {
-        const struct json_value *node = d.root->child;
-        while (node && (!json_member(node, "leader") ||
-                        json_member(node, "leader")->kind != JSON_VALUE_TRUE))
-            node = node->next;
-        if (node) {
-            struct json_value only = *node;
-            only.next = NULL;
-            const struct json_value root = {.kind = JSON_VALUE_OBJECT, .child = &only, .count = 1};
-            say_nested(&root, NULL);
-        } else {
-            session_error(s, "no leader found");
-        }
+    (void)w;
+    while (node && !json_member_is_true(node, "leader"))
+        node = node->next;
+    if (node) {
+        struct json_value only = *node;
+        only.next = NULL;
+        print_nested(&s->text, &(struct json_value){.kind = JSON_VALUE_OBJECT, .child = &only},
+                     NULL);
+        session_say(s);
+    } else if (root) {
+        session_error(s, "no leader found");
     }
-    document_fini(&d);
 }
 
 void command_extensions(struct session *s, const struct statement_words *w)
 {
-    struct document d;
-    (void)w;
+    const struct json_value *root = session_get(s, "status?key=extensions");
+    const struct json_value *parent = json_member(root, "extensions");
+    const struct json_value *names = json_member(parent ? parent : root, "names");
 
-    if (document_fetch(s, &d, "status?key=extensions")) {
-        const struct json_value *parent = json_member(d.root, "extensions");
-        const struct json_value *names = json_member(parent ? parent : d.root, "names");
-        for (const struct json_value *name = names ? names->child : NULL; name; name = name->next)
-            (void)printf("%.*s\n", (int)name->text.len, (const char *)name->text.data);
-    }
-    document_fini(&d);
+    (void)w;
+    for (const struct json_value *name = json_first(names); name; name = name->next)
+        (void)printf("%.*s\n", (int)name->text.len, (const char *)name->text.data);
 }
 
 /* ---- changes of the cluster ------------------------------------------------------------------ */
 
-/* Sends a request. Returns true for status 200 or 204; otherwise prints a message. */
-static bool order(struct session *s, const struct client_request *r, struct client_reply *reply,
-                  const char *lead)
+/* Sends a change, like session_fetch. id: of the node that it concerns; NULL: none. */
+static const struct client_reply *order(struct session *s, const char *method, const char *path,
+                                        const char *id)
 {
-    if (!session_send(s, r, reply))
-        return false;
-    if (reply->status == 200 || reply->status == 204)
-        return true;
-    session_refused(s, reply, lead, ": ");
-    return false;
-}
+    const bool removes = strcmp(method, "DELETE") == 0; /* for rqlite's header and message */
+    struct buf body;
 
-/* {"id":"…"} */
-static void put_id(struct buf *out, const char *id)
-{
-    (void)buf_append_str(out, "{\"id\":");
-    print_json_string(out, slice_str(id));
-    (void)buf_append_byte(out, '}');
+    buf_init(&body, 1 << 16);
+    if (id) {
+        (void)buf_append_str(&body, "{\"id\":");
+        print_json_string(&body, slice_str(id));
+        (void)buf_append_byte(&body, '}');
+    }
+    const struct client_request r = {.method = method,
+                                     .path = path,
+                                     .body = buf_slice(&body),
+                                     .content_type = id && !removes ? "application/json" : NULL,
+                                     .once = true,
+                                     .accepts_204 = true};
+    const struct client_reply *reply =
+        removes ? session_fetch_or(s, &r, "server responded with: ", ": ") : session_fetch(s, &r);
+    buf_fini(&body);
+    return reply;
 }
 
 void command_ready(struct session *s, const struct statement_words *w)
 {
     const struct client_request r = {.method = "GET", .path = "readyz"};
-    struct client_reply reply;
     (void)w;
 
-    buf_init(&reply.body, 0);
-    if (session_send(s, &r, &reply)) {
-        if (reply.status == 401)
-            session_refused(s, &reply, "", "");
-        else
-            (void)printf("%s\n", reply.status == 200 ? "ready" : "not ready");
-    }
-    buf_fini(&reply.body);
+    const struct client_reply *reply = session_send(s, &r);
+    if (reply && reply->status == 401)
+        session_refused(s, "", "");
+    else if (reply)
+        (void)puts(reply->status == 200 ? "ready" : "not ready");
 }
 
 void command_remove(struct session *s, const struct statement_words *w)
 {
-    struct client_reply reply;
-    struct buf body;
 
     if (w->count == 0) {
         session_error(s, "please specify a node ID to remove");
         return;
     }
-    buf_init(&reply.body, 0);
-    buf_init(&body, 1 << 16);
-    put_id(&body, w->all);
-    const struct client_request r = {
-        .method = "DELETE", .path = "remove", .body = buf_slice(&body), .once = true};
-    if (order(s, &r, &reply, "server responded with: ") && buf_len(&reply.body))
-        (void)printf("%.*s", (int)buf_len(&reply.body), (const char *)buf_slice(&reply.body).data);
-    buf_fini(&body);
-    buf_fini(&reply.body);
+    const struct client_reply *reply = order(s, "DELETE", "remove", w->all);
+    if (reply && buf_len(&reply->body))
+        (void)printf("%.*s", (int)buf_len(&reply->body),
+                     (const char *)buf_slice(&reply->body).data);
 }
 
 void command_stepdown(struct session *s, const struct statement_words *w)
 {
-    struct client_reply reply;
-    struct buf body;
-
-    buf_init(&reply.body, 0);
-    buf_init(&body, 1 << 16);
-    if (w->count > 0)
-        put_id(&body, w->all);
-    const struct client_request r = {.method = "POST",
-                                     .path = "leader?wait=true",
-                                     .body = buf_slice(&body),
-                                     .content_type = w->count ? "application/json" : NULL,
-                                     .once = true};
-    (void)order(s, &r, &reply, "server responded with ");
-    buf_fini(&body);
-    buf_fini(&reply.body);
+    (void)order(s, "POST", "leader?wait=true", w->count > 0 ? w->all : NULL);
 }
 
 void command_snapshot(struct session *s, const struct statement_words *w)
 {
-    struct client_reply reply;
-    char path[64] = "snapshot?trailing_logs=0";
+    uint64_t trailing = 0;
+    char path[64];
 
-    if (w->count > 0) {
-        size_t digits = strspn(w->all, "0123456789");
-        if (w->all[digits] != '\0' || digits > 18) {
-            session_error(s, "invalid trailing logs value: %s", w->all);
-            return;
-        }
-        (void)snprintf(path, sizeof(path), "snapshot?trailing_logs=%s", w->all);
+    if (w->count > 0 && !text_number(slice_str(w->all), INT64_MAX, &trailing)) {
+        session_error(s, "invalid trailing logs value: %s", w->all);
+        return;
     }
-    buf_init(&reply.body, 0);
-    const struct client_request r = {.method = "POST", .path = path, .once = true};
-    (void)order(s, &r, &reply, "server responded with ");
-    buf_fini(&reply.body);
+    (void)snprintf(path, sizeof(path), "snapshot?trailing_logs=%llu", (unsigned long long)trailing);
+    (void)order(s, "POST", path, NULL);
 }
 
 void command_reap(struct session *s, const struct statement_words *w)
 {
-    const struct client_request r = {.method = "POST", .path = "reap", .once = true};
-    struct client_reply reply;
-    struct arena arena;
-    (void)w;
+    const struct client_reply *reply = order(s, "POST", "reap", NULL);
 
-    buf_init(&reply.body, 0);
-    arena_init(&arena, ARENA_MAX);
-    if (order(s, &r, &reply, "server responded with ")) {
-        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
+    (void)w;
+    if (reply)
         (void)printf("snapshots reaped: %llu, WALs checkpointed: %llu\n",
-                     (unsigned long long)json_member_u64(root, "snapshots_reaped"),
-                     (unsigned long long)json_member_u64(root, "wals_checkpointed"));
-    }
-    arena_fini(&arena);
-    buf_fini(&reply.body);
+                     (unsigned long long)json_member_u64(reply->json, "snapshots_reaped"),
+                     (unsigned long long)json_member_u64(reply->json, "wals_checkpointed"));
 }
 
 /* ---- diagnostics of all nodes ---------------------------------------------------------------- */
 
-/* Writes the response of one node for one endpoint. Returns false if the file cannot be written. */
-static bool dump_section(struct session *s, FILE *f, const char *address, const char *path)
-{
-    const struct client_request r = {.method = "GET", .path = path, .address = address};
-    struct client_reply reply;
-    struct err_text why;
-
-    buf_init(&reply.body, 0);
-    int rc = client_send(s->client, &r, &reply, &why);
-    (void)fprintf(f, "\n=========================================\nURL: %s/%s\nStatus: %s\n\n",
-                  address, path, rc == 0 ? reply.status_text : why.text);
-    if (rc == 0 && reply.status == 200 && buf_len(&reply.body) > 0)
-        (void)fwrite(buf_slice(&reply.body).data, 1, buf_len(&reply.body), f);
-    buf_fini(&reply.body);
-    return !ferror(f) && rc != ERR_CANCELED;
-}
-
-static void dump_node(struct session *s, FILE *f, struct slice address)
+static void dump_node(struct session *s, FILE *f, const char *address)
 {
     static const char *const paths[] = {"status?pretty", "nodes?pretty", "readyz", "debug/vars"};
-    char text[300];
+    const struct client_reply *reply = client_reply(s->client);
+    struct err_text why;
 
-    (void)snprintf(text, sizeof(text), "%.*s", (int)address.len, (const char *)address.data);
-    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
-        if (!dump_section(s, f, text, paths[i])) {
-            session_error(s, "Error sysdumping %s: the file is not complete", text);
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
+        const struct client_request r = {.method = "GET", .path = paths[i], .address = address};
+        int rc = client_send(s->client, &r, &why);
+        (void)fprintf(f, "\n=========================================\nURL: %s/%s\nStatus: %s\n\n",
+                      address, r.path, rc == 0 ? reply->status_text : why.text);
+        if (rc == 0 && reply->status == 200 && buf_len(&reply->body) > 0)
+            (void)fwrite(buf_slice(&reply->body).data, 1, buf_len(&reply->body), f);
+        if (ferror(f) || rc == ERR_CANCELED) {
+            session_error(s, "Error sysdumping %s: the file is not complete", address);
             return;
         }
+    }
 }
 
 void command_sysdump(struct session *s, const struct statement_words *w)
 {
-    struct document d;
 
     if (w->count == 0) {
         session_error(s, "please specify an output file for the sysdump");
         return;
     }
-    if (document_fetch(s, &d, "nodes")) {
-        char reason[REASON_MAX];
-        FILE *f = fopen(w->all, "wb");
-        for (const struct json_value *node = f ? d.root->child : NULL; node; node = node->next)
-            if (json_member_text(node, "api_addr").len > 0)
-                dump_node(s, f, json_member_text(node, "api_addr"));
-        if (!f || fclose(f) != 0)
-            session_error(s, "%s %s: %s", f ? "write" : "open", w->all, reason_of(errno, reason));
-    }
-    document_fini(&d);
+    struct members *m = members_fetch(s, false);
+    if (!m)
+        return;
+    FILE *f = fopen(w->all, "wb");
+    for (size_t i = 0; f && i < m->count; i++)
+        if (m->nodes[i].address[0] != '\0')
+            dump_node(s, f, m->nodes[i].address);
+    if (!f || fclose(f) != 0)
+        session_error(s, "%s %s: %s", f ? "write" : "open", w->all, reason_of(errno));
+    mem_free(m);
 }

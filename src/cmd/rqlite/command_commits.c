@@ -4,6 +4,7 @@
 
 #include <rq/http.h>
 #include <rq/json/value.h>
+#include <rq/util/text.h>
 
 #include <stdlib.h>
 #include <string.h>
@@ -31,12 +32,10 @@ static bool arguments_parse(const struct statement_words *w, struct search *s)
             http_percent_encode(&s->filter, slice_str(w->words[i]), false);
             continue;
         }
-        char *end;
         uint64_t *number = strcmp(word, "--limit") == 0    ? &s->left
                            : strcmp(word, "--before") == 0 ? &s->before
                                                            : NULL;
-        if (!number || (*number = strtoull(w->words[i], &end, 10)) == 0 || *end != '\0' ||
-            *number > INT64_MAX)
+        if (!number || !text_number(slice_str(w->words[i]), INT64_MAX, number) || *number == 0)
             return false;
     }
     return true;
@@ -52,47 +51,38 @@ static void text_put(struct buf *out, struct slice text)
 static void page_print(struct session *session, const struct json_value *page, struct search *s)
 {
     const struct json_value *commands = json_member(page, "commands");
-    struct buf out;
 
-    buf_init(&out, BYTES_MAX);
     for (const struct json_value *c = commands ? commands->child : NULL; c; c = c->next) {
         const struct slice user = json_member_text(c, "user");
-        text_put(&out, json_member_text(c, "time"));
-        (void)buf_printf(&out, "  %8llu  ", (unsigned long long)json_member_u64(c, "index"));
-        text_put(&out, user.len > 0 ? user : slice_str("-"));
-        (void)buf_append_str(&out, "  ");
-        text_put(&out, json_member_text(c, "sql"));
-        (void)buf_append_byte(&out, '\n');
+        text_put(&session->text, json_member_text(c, "time"));
+        (void)buf_printf(&session->text, "  %8llu  ",
+                         (unsigned long long)json_member_u64(c, "index"));
+        text_put(&session->text, user.len > 0 ? user : slice_str("-"));
+        (void)buf_append_str(&session->text, "  ");
+        text_put(&session->text, json_member_text(c, "sql"));
+        (void)buf_append_byte(&session->text, '\n');
         s->left -= s->left > 0;
     }
-    session_write(session, &out);
-    buf_fini(&out);
+    session_write(session);
     s->before = json_member_u64(page, "next");
     s->first_index = json_member_u64(page, "first_index");
 }
 
 static bool page_fetch(struct session *session, struct search *s)
 {
-    struct client_reply reply;
-    struct arena arena;
     struct buf path;
 
     buf_init(&path, BYTES_MAX);
-    buf_init(&reply.body, 0);
-    arena_init(&arena, BYTES_MAX);
     (void)buf_printf(&path, "db/history?limit=%llu&before=%llu",
                      (unsigned long long)(s->left < PAGE_ROWS ? s->left : PAGE_ROWS),
                      (unsigned long long)s->before);
     (void)buf_append_slice(&path, buf_slice(&s->filter));
-    (void)buf_append_byte(&path, '\0');
-    const struct client_request r = {.method = "GET", .path = (const char *)buf_slice(&path).data};
-    bool ok = !path.failed && session_fetch(session, &r, &reply);
-    if (ok)
-        page_print(session, json_value_parse(buf_slice(&reply.body), &arena), s);
-    arena_fini(&arena);
-    buf_fini(&reply.body);
+    const char *text = text_terminate(&path);
+    const struct json_value *page = path.failed ? NULL : session_get(session, text);
+    if (page)
+        page_print(session, page, s);
     buf_fini(&path);
-    return ok;
+    return page != NULL;
 }
 
 void command_commits(struct session *session, const struct statement_words *w)

@@ -91,7 +91,7 @@ void command_use(struct session *s, const struct statement_words *w)
         session_error(s, "please specify 'leader' or a node ID");
         return;
     }
-    struct members *m = members_fetch(s);
+    struct members *m = members_fetch(s, true);
     if (!m)
         return;
     while (i < m->count && !(leader ? m->nodes[i].leader : strcmp(m->nodes[i].id, w->all) == 0))

@@ -11,7 +11,6 @@
 #include <errno.h>
 #include <sys/stat.h>
 
-enum { ARENA_MAX = 1 << 26 };
 static const char magic[] = "SQLite format"; /* 3\0 follows */
 
 /* ---- download -------------------------------------------------------------------------------- */
@@ -39,36 +38,29 @@ static bool dump_is_complete(const struct client_download *d)
 static bool download(struct session *s, const char *path, const char *file,
                      bool (*is_complete)(const struct client_download *))
 {
-    struct client_reply reply = {0};
     struct err_text why;
     struct target t;
-    bool ok = false;
 
     if (target_open(&t, file, &why) != 0) {
         session_error(s, "%s", why.text);
         return false;
     }
-    buf_init(&reply.body, 0);
     const struct client_request r = {
         .method = "GET", .path = path, .download = t.file, .label = file};
-    if (!session_send(s, &r, &reply)) {
-        target_abort(&t);
-    } else if (reply.status != 200) {
-        target_abort(&t);
-        session_refused(s, &reply, "server responded with: ", ", ");
-    } else if (!is_complete(&reply.download)) {
-        target_abort(&t);
+    const struct client_reply *reply = session_fetch_or(s, &r, "server responded with: ", ", ");
+    if (reply && is_complete(&reply->download)) {
+        if (target_commit(&t, &why) == 0)
+            return true;
+        session_error(s, "%s", why.text);
+        return false;
+    }
+    target_abort(&t);
+    if (reply)
         session_error(s,
                       "the response of %llu bytes is not a complete backup, and %s was not "
                       "replaced: check the node and any proxy, and try again",
-                      (unsigned long long)reply.download.size, file);
-    } else if (target_commit(&t, &why) != 0) {
-        session_error(s, "%s", why.text);
-    } else {
-        ok = true;
-    }
-    buf_fini(&reply.body);
-    return ok;
+                      (unsigned long long)reply->download.size, file);
+    return false;
 }
 
 bool command_file_save(struct session *s, const char *file)
@@ -131,16 +123,16 @@ enum source { SOURCE_TEXT, SOURCE_SQLITE, SOURCE_GZIP };
 /* Opens a file and determines its kind. Returns NULL after printing a message. */
 static FILE *source_open(struct session *s, const char *path, enum source *kind)
 {
-    char reason[REASON_MAX], head[sizeof(magic) - 1] = "";
+    char head[sizeof(magic) - 1] = "";
     struct stat facts;
     FILE *f = fopen(path, "rb");
 
     if (!f) {
-        session_error(s, "open %s: %s", path, reason_of(errno, reason));
+        session_error(s, "open %s: %s", path, reason_of(errno));
         return NULL;
     }
     if (fread(head, 1, sizeof(head), f) < sizeof(head) && ferror(f)) {
-        session_error(s, "read %s: %s", path, reason_of(errno, reason));
+        session_error(s, "read %s: %s", path, reason_of(errno));
     } else if (fstat(fileno(f), &facts) != 0 || !S_ISREG(facts.st_mode)) {
         /* Its size is unknown, and its first bytes cannot be read again. */
         session_error(s, "%s is not a regular file: copy it to one, or run SQL with .read", path);
@@ -158,28 +150,17 @@ static FILE *source_open(struct session *s, const char *path, enum source *kind)
 static bool status_check(struct session *s)
 {
     const struct client_request r = {.method = "GET", .path = "status"};
-    struct client_reply reply;
-    struct arena arena;
-    const struct json_value *store = NULL;
+    const struct client_reply *reply = session_fetch(s, &r);
 
-    buf_init(&reply.body, 0);
-    arena_init(&arena, ARENA_MAX);
-    if (session_fetch(s, &r, &reply)) {
-        store = json_member(json_value_parse(buf_slice(&reply.body), &arena), "store");
-        if (!store)
-            session_error(s, "unexpected server response: store status not found");
-    }
-    arena_fini(&arena);
-    buf_fini(&reply.body);
-    return store != NULL;
+    if (reply && json_member(reply->json, "store"))
+        return true;
+    if (reply)
+        session_error(s, "unexpected server response: store status not found");
+    return false;
 }
 
-static void say_restored(struct session *s, const struct client_reply *reply, enum source kind)
+static void say_restored(struct session *s, const struct json_value *root, enum source kind)
 {
-    struct arena arena;
-
-    arena_init(&arena, SIZE_MAX / 4);
-    const struct json_value *root = json_value_parse(buf_slice(&reply->body), &arena);
     const struct json_value *results = json_member(root, "results"),
                             *top = json_member(root, "error");
     const struct json_value *first = results ? results->child : NULL,
@@ -200,19 +181,16 @@ static void say_restored(struct session *s, const struct client_reply *reply, en
                          rows.len ? (const char *)rows.data : "0");
         (void)printf("Database restored successfully.\n");
     }
-    arena_fini(&arena);
 }
 
 bool command_file_load(struct session *s, const char *file)
 {
     const unsigned failures = s->failures;
-    struct client_reply reply;
     enum source kind = SOURCE_TEXT;
 
     FILE *f = status_check(s) ? source_open(s, file, &kind) : NULL;
     if (!f)
         return false;
-    buf_init(&reply.body, 0);
     const struct client_request r = {
         .method = "POST",
         .path = "db/load",
@@ -221,13 +199,9 @@ bool command_file_load(struct session *s, const char *file)
         .content_type = kind == SOURCE_TEXT ? "text/plain" : "application/octet-stream",
         .once = true,
         .label = file};
-    if (session_send(s, &r, &reply)) {
-        if (reply.status == 200)
-            say_restored(s, &reply, kind);
-        else
-            session_refused(s, &reply, "server responded with: ", ", ");
-    }
-    buf_fini(&reply.body);
+    const struct client_reply *reply = session_fetch_or(s, &r, "server responded with: ", ", ");
+    if (reply)
+        say_restored(s, reply->json, kind);
     (void)fclose(f);
     return s->failures == failures;
 }
@@ -244,7 +218,6 @@ void command_restore(struct session *s, const struct statement_words *w)
 
 void command_boot(struct session *s, const struct statement_words *w)
 {
-    struct client_reply reply;
     enum source kind = SOURCE_TEXT;
 
     if (w->count == 0) {
@@ -254,19 +227,13 @@ void command_boot(struct session *s, const struct statement_words *w)
     FILE *f = status_check(s) ? source_open(s, w->all, &kind) : NULL;
     if (!f)
         return;
-    buf_init(&reply.body, 0);
     const struct client_request r = {.method = "POST",
                                      .path = "boot",
                                      .upload = f,
                                      .chunked = true,
                                      .once = true,
                                      .label = w->all};
-    if (session_send(s, &r, &reply)) {
-        if (reply.status == 200)
-            (void)printf("Node booted successfully.\n");
-        else
-            session_refused(s, &reply, "boot failed, status code: ", ", ");
-    }
-    buf_fini(&reply.body);
+    if (session_fetch_or(s, &r, "boot failed, status code: ", ", "))
+        (void)printf("Node booted successfully.\n");
     (void)fclose(f);
 }

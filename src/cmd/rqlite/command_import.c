@@ -125,21 +125,17 @@ static const struct json_value *first_error(const struct json_value *root, size_
  * printing a message. */
 static int send_rows(struct import *m, bool single, struct err_text *error, size_t *place)
 {
-    struct client_reply reply;
     struct buf body, create;
-    struct arena arena;
     int outcome = -1;
 
-    buf_init(&reply.body, 0);
     buf_init(&body, SIZE_MAX / 4);
     buf_init(&create, 1 << 24);
-    arena_init(&arena, ARENA_MAX);
     if (m->create && m->rows == 0)
         put_create(m, &create);
     if (!insert_body(&m->insert, buf_slice(&create), single, &body)) {
         session_error(m->session, "out of memory");
-    } else if (query_send(m->session, "db/execute?transaction=", buf_slice(&body), &reply)) {
-        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
+    } else if (query_send(m->session, "db/execute?transaction=", buf_slice(&body))) {
+        const struct json_value *root = client_reply(m->session->client)->json;
         const struct json_value *first = first_error(root, place);
         outcome = !root ? -1 : first ? 0 : 1;
         if (!root)
@@ -147,10 +143,8 @@ static int send_rows(struct import *m, bool single, struct err_text *error, size
         if (first)
             err_set(error, ERR_SQL, "%.*s", (int)first->text.len, (const char *)first->text.data);
     }
-    arena_fini(&arena);
     buf_fini(&create);
     buf_fini(&body);
-    buf_fini(&reply.body);
     return outcome;
 }
 
@@ -438,7 +432,6 @@ static void import_run(struct import *m)
 void command_import(struct session *s, const struct statement_words *w)
 {
     struct import m = {.session = s, .batch_rows = BATCH_ROWS};
-    char reason[REASON_MAX];
 
     for (size_t i = 0; i < w->count && m.format == FORMAT_CSV; i++)
         m.format = format_of(w->words[i]);
@@ -446,7 +439,7 @@ void command_import(struct session *s, const struct statement_words *w)
         return;
     m.file = fopen(m.path, "rb");
     if (!m.file) {
-        session_error(s, "open %s: %s", m.path, reason_of(errno, reason));
+        session_error(s, "open %s: %s", m.path, reason_of(errno));
         return;
     }
     import_run(&m);

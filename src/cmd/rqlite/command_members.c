@@ -17,11 +17,10 @@ typedef void row_fn(struct buf *json, const struct members *m, const struct memb
 /* Prints one row per node in the current output mode. columns: JSON strings with commas. */
 static void table_show(struct session *s, const struct members *m, const char *columns, row_fn *row)
 {
-    struct buf json, out;
+    struct buf json;
     struct arena arena;
 
     buf_init(&json, TABLE_BYTES_MAX);
-    buf_init(&out, SIZE_MAX / 4);
     arena_init(&arena, TABLE_BYTES_MAX);
     (void)buf_printf(&json, "{\"columns\":[\"id\",%s],\"values\":[", columns);
     for (size_t i = 0; i < m->count; i++) {
@@ -32,12 +31,11 @@ static void table_show(struct session *s, const struct members *m, const char *c
         (void)buf_append_str(&json, i + 1 < m->count ? "]," : "]]}");
     }
     const struct json_value *table = json_value_parse(buf_slice(&json), &arena);
-    if (table && print_result(&out, table, &s->style) && !out.failed)
-        session_write(s, &out);
+    if (table && print_result(&s->text, table, &s->style))
+        session_write(s);
     else
         session_error(s, "out of memory");
     arena_fini(&arena);
-    buf_fini(&out);
     buf_fini(&json);
 }
 
@@ -53,7 +51,7 @@ static void hosts_row(struct buf *json, const struct members *m, const struct me
 
 void command_hosts(struct session *s, const struct statement_words *w)
 {
-    struct members *m = members_fetch(s);
+    struct members *m = members_fetch(s, true);
     (void)w;
 
     if (m)
@@ -80,7 +78,7 @@ static void top_row(struct buf *json, const struct members *m, const struct memb
 
 static void top_show(struct session *s, struct slice title)
 {
-    struct members *m = members_fetch(s);
+    struct members *m = members_fetch(s, true);
     (void)title;
 
     if (m && members_fetch_status(s, m))
@@ -136,7 +134,7 @@ void command_verify(struct session *s, const struct statement_words *w)
         session_error(s, "the comparison of one table is not supported yet");
         return;
     }
-    struct members *m = members_fetch(s);
+    struct members *m = members_fetch(s, true);
     for (int tries = 1; m && members_fetch_status(s, m) && !checksums_compare(s, m); tries++) {
         if (tries == VERIFY_TRIES) {
             session_error(s, "the nodes are not at the same index: repeat this without writes");

@@ -13,6 +13,7 @@
 #include <rq/json/value.h>
 #include <rq/shell_text/rqlite_log.h>
 #include <rq/util/crc.h>
+#include <rq/util/text.h>
 
 #include <dirent.h>
 #include <errno.h>
@@ -37,31 +38,12 @@ static void client_select(struct session *s, struct client *c, const char *needs
     s->needs = needs;
 }
 
-/* Requests a JSON document, which is valid until the arena is reset. NULL: an error was printed. */
-static const struct json_value *document_fetch(struct session *s, const char *path, struct arena *a)
+static bool target_is_empty(struct session *s)
 {
-    const struct client_request r = {.method = "GET", .path = path};
-    const struct json_value *root = NULL;
-    struct client_reply reply;
-
-    buf_init(&reply.body, 0);
-    if (session_fetch(s, &r, &reply)) {
-        const char *text = arena_dup(a, buf_slice(&reply.body).data, buf_len(&reply.body));
-        root = text ? json_value_parse(slice_of(text, buf_len(&reply.body)), a) : NULL;
-        if (!root)
-            session_error(s, "the response of %s is not JSON", client_address(s->client));
-    }
-    buf_fini(&reply.body);
-    return root;
-}
-
-static bool target_is_empty(struct session *s, struct arena *a)
-{
-    const struct json_value *root = document_fetch(
+    const struct json_value *root = session_get(
         s,
         "db/"
-        "query?level=strong&q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1",
-        a);
+        "query?level=strong&q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1");
     const struct json_value *results = json_member(root, "results");
     const struct json_value *first = results ? results->child : NULL;
 
@@ -83,7 +65,7 @@ struct mapped {
 
 static bool file_map(struct session *s, const char *dir, const char *name, struct mapped *out)
 {
-    char path[PATH_BYTES], reason[REASON_MAX];
+    char path[PATH_BYTES];
     struct stat st = {.st_size = 0};
     void *bytes = NULL;
 
@@ -93,7 +75,7 @@ static bool file_map(struct session *s, const char *dir, const char *name, struc
     if (ok && st.st_size > 0)
         bytes = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_SHARED, out->fd, 0);
     if (!ok || bytes == MAP_FAILED) {
-        session_error(s, "read %s: %s", path, reason_of(errno, reason));
+        session_error(s, "read %s: %s", path, reason_of(errno));
         return false;
     }
     out->bytes = slice_of(bytes, (size_t)st.st_size);
@@ -150,8 +132,7 @@ static const char *incompleteness(const struct mapped f[FILE_COUNT], uint64_t in
     return NULL;
 }
 
-static void directory_load(struct session *s, const char *dir, const struct mapped f[FILE_COUNT],
-                           struct arena *a)
+static void directory_load(struct session *s, const char *dir, const struct mapped f[FILE_COUNT])
 {
     char path[PATH_BYTES];
 
@@ -166,7 +147,10 @@ static void directory_load(struct session *s, const char *dir, const struct mapp
         return;
     }
     const uint64_t index = snapshot_index(dir);
-    const char *reason = incompleteness(f, index, a);
+    struct arena a;
+    arena_init(&a, ARENA_MAX);
+    const char *reason = incompleteness(f, index, &a);
+    arena_fini(&a);
     if (reason) {
         session_error(s,
                       "nothing was copied, because the database in %s could be incomplete: %s. "
@@ -175,12 +159,12 @@ static void directory_load(struct session *s, const char *dir, const struct mapp
         return;
     }
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
-    if (target_is_empty(s, a) && command_file_load(s, path))
+    if (target_is_empty(s) && command_file_load(s, path))
         (void)printf("It has the writes of that node up to index %llu.\n",
                      (unsigned long long)index);
 }
 
-static void from_directory(struct session *s, const char *dir, struct arena *a)
+static void from_directory(struct session *s, const char *dir)
 {
     static const char *const names[] = {"raft.db", "db.sqlite", "db.sqlite-wal", "clean_snapshot"};
     struct mapped files[FILE_COUNT];
@@ -190,7 +174,7 @@ static void from_directory(struct session *s, const char *dir, struct arena *a)
     for (; ok && count < FILE_COUNT; count++)
         ok = file_map(s, dir, names[count], &files[count]);
     if (ok)
-        directory_load(s, dir, files, a);
+        directory_load(s, dir, files);
     while (count > 0)
         file_unmap(&files[--count]);
 }
@@ -199,30 +183,29 @@ static void from_directory(struct session *s, const char *dir, struct arena *a)
 
 struct position {
     uint64_t read_index; /* of a strong read */
-    struct slice write;  /* the index of the last write, as a text; empty: an error was printed */
+    char write[24];      /* the index of the last write, as a text; empty: an error was printed */
 };
 
 /* The strong read passes through the log. A follower is then asked until it has applied it. */
-static struct position position_of(struct session *s, struct client *source, struct arena *a)
+static struct position position_of(struct session *s, struct client *source)
 {
     enum { TRIES = 100, PAUSE_US = 100 * 1000 };
     struct client *target = s->client;
 
     client_select(s, source, source_needs);
-    const struct json_value *status =
-        document_fetch(s, "db/query?level=strong&raft_index&q=SELECT+1", a);
+    const struct json_value *status = session_get(s, "db/query?level=strong&raft_index&q=SELECT+1");
     struct position p = {.read_index = json_member_u64(status, "raft_index")};
-    for (int i = 0; status && p.write.len == 0; i++) {
-        status = document_fetch(s, "status", a);
+    for (int i = 0; status && p.write[0] == '\0'; i++) {
+        status = session_get(s, "status");
         const struct json_value *store = json_member(status, "store");
         if (json_member_u64(store, "fsm_index") >= p.read_index)
-            p.write = json_member_text(store, "db_applied_index");
-        if (status && p.write.len == 0 && i == TRIES) {
+            (void)text_copy(p.write, sizeof(p.write), json_member_text(store, "db_applied_index"));
+        if (status && p.write[0] == '\0' && i == TRIES) {
             session_error(s, "%s is behind its leader, or is not a node of rqlite v10",
                           client_address(source));
             break;
         }
-        if (p.write.len == 0)
+        if (p.write[0] == '\0')
             (void)usleep(PAUSE_US);
     }
     client_select(s, target, target_needs);
@@ -232,38 +215,38 @@ static struct position position_of(struct session *s, struct client *source, str
 /* Moves *p to the present. db_applied_index misses some writes, such as those with RETURNING
  * (rqlite 10.3). So the only new entry of the log must be the strong read. */
 static bool is_unchanged(struct session *s, struct client *source, struct position *p,
-                         const char *effect, struct arena *a)
+                         const char *effect)
 {
-    const struct position now = position_of(s, source, a);
-    bool same = slice_equal(p->write, now.write) && now.read_index <= p->read_index + 1;
+    const struct position now = position_of(s, source);
+    bool same = strcmp(p->write, now.write) == 0 && now.read_index <= p->read_index + 1;
 
-    if (now.write.len > 0 && !same)
+    if (now.write[0] != '\0' && !same)
         session_error(s, "rqlite has accepted writes or strong reads during the copy, %s", effect);
     *p = now;
     return same;
 }
 
-static void source_copy(struct session *s, struct client *source, const char *file, struct arena *a)
+static void source_copy(struct session *s, struct client *source, const char *file)
 {
     struct client *target = s->client;
-    struct position p = position_of(s, source, a);
+    struct position p = position_of(s, source);
 
     client_select(s, source, source_needs);
-    bool ok = p.write.len > 0 && command_file_save(s, file);
+    bool ok = p.write[0] != '\0' && command_file_save(s, file);
     client_select(s, target, target_needs);
-    if (ok && is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first", a) &&
-        target_is_empty(s, a) && command_file_load(s, file) &&
+    if (ok && is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first") &&
+        target_is_empty(s) && command_file_load(s, file) &&
         is_unchanged(
             s, source, &p,
-            "so this cluster may lack writes: stop its clients, and migrate into a new cluster", a))
+            "so this cluster may lack writes: stop its clients, and migrate into a new cluster"))
         (void)printf("It has all writes of rqlite, up to index %llu.\n",
                      (unsigned long long)p.read_index);
 }
 
-static void from_cluster(struct session *s, const char *url, struct arena *a)
+static void from_cluster(struct session *s, const char *url)
 {
     const char *folder = getenv("TMPDIR");
-    char file[PATH_BYTES], reason[REASON_MAX];
+    char file[PATH_BYTES];
     struct connect_storage storage = {.url = ""};
     struct client *source = NULL;
 
@@ -272,11 +255,10 @@ static void from_cluster(struct session *s, const char *url, struct arena *a)
     (void)snprintf(file, sizeof(file), "%s/rqlite-migrate-XXXXXX", folder ? folder : "/var/tmp");
     int fd = mkstemp(file);
     if (fd < 0) {
-        session_error(s, "create %s: %s; TMPDIR selects the folder", file,
-                      reason_of(errno, reason));
+        session_error(s, "create %s: %s; TMPDIR selects the folder", file, reason_of(errno));
     } else {
         (void)close(fd);
-        source_copy(s, source, file, a);
+        source_copy(s, source, file);
         (void)unlink(file);
     }
     client_destroy(source);
@@ -284,16 +266,12 @@ static void from_cluster(struct session *s, const char *url, struct arena *a)
 
 void command_migrate(struct session *s, const struct statement_words *w)
 {
-    struct arena a;
-
-    arena_init(&a, ARENA_MAX);
     s->needs = target_needs;
     /* The text is not repeated: it may be an address with a password. */
     if (w->count == 0 || (!strstr(w->all, "://") && access(w->all, F_OK) != 0 && errno == ENOENT))
         session_error(s, "please specify the URL of a running rqlite (http://…), or the existing "
                          "data directory of a stopped one");
-    else if (target_is_empty(s, &a))
-        (strstr(w->all, "://") ? from_cluster : from_directory)(s, w->all, &a);
+    else if (target_is_empty(s))
+        (strstr(w->all, "://") ? from_cluster : from_directory)(s, w->all);
     s->needs = NULL;
-    arena_fini(&a);
 }

@@ -26,7 +26,6 @@ static bool is_allowed(struct session *s, const char *name)
 /* Runs a script with sh. argument: its $1, or NULL. Returns false after printing a message. */
 static bool script_run(struct session *s, const char *script, const char *argument)
 {
-    char reason[REASON_MAX];
     int status = 0;
 
     (void)fflush(NULL);
@@ -43,7 +42,7 @@ static bool script_run(struct session *s, const char *script, const char *argume
     if (!s->batch)
         interrupt_clear(); /* Ctrl-C was meant for the program */
     if (child < 0)
-        session_error(s, "the program cannot be run: %s", reason_of(errno, reason));
+        session_error(s, "the program cannot be run: %s", reason_of(errno));
     else if (WIFSIGNALED(status))
         session_error(s, "the program ended with signal %d", WTERMSIG(status));
     else if (status != 0)
@@ -73,12 +72,11 @@ static bool draft_create(struct session *s, char path[PATH_MAX])
 {
     const char *folder = getenv("TMPDIR");
     const struct slice sql = buf_slice(&s->last);
-    char reason[REASON_MAX];
 
     (void)snprintf(path, PATH_MAX, "%s/rqlite-XXXXXX", folder && folder[0] ? folder : "/tmp");
     int fd = mkstemp(path);
     if (fd < 0) {
-        session_error(s, "open %s: %s", path, reason_of(errno, reason));
+        session_error(s, "open %s: %s", path, reason_of(errno));
         return false;
     }
     bool written = sql.len == 0 ||

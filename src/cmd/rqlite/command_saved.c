@@ -93,35 +93,32 @@ static void list_one(struct session *s, const char *name, struct buf *out)
 
 static void list(struct session *s)
 {
-    char folder[PATH_MAX], reason[REASON_MAX];
+    char folder[PATH_MAX];
     struct dirent **entries = NULL;
-    struct buf out;
 
     if (!path_in_folder(s, "", folder))
         return;
     int count = scandir(folder, &entries, NULL, alphasort);
     if (count < 0 && errno != ENOENT)
-        session_error(s, "open %s: %s", folder, reason_of(errno, reason));
-    buf_init(&out, SIZE_MAX / 4);
+        session_error(s, "open %s: %s", folder, reason_of(errno));
     for (int i = 0; i < count; i++) {
-        list_one(s, entries[i]->d_name, &out);
+        list_one(s, entries[i]->d_name, &s->text);
         free(entries[i]); /* allocated by scandir */
     }
     free(entries);
-    session_write(s, &out);
-    buf_fini(&out);
+    session_write(s);
 }
 
 void command_fav(struct session *s, const struct statement_words *w)
 {
-    char path[PATH_MAX], reason[REASON_MAX];
+    char path[PATH_MAX];
 
     if (w->count == 0)
         list(s);
     else if (w->count != 2 || strcmp(w->words[0], "-d") != 0)
         session_error(s, "invalid option '%s'. Use .fav or .fav -d NAME", w->all);
     else if (path_of_existing(s, w->words[1], path) && unlink(path) != 0)
-        session_error(s, "remove %s: %s", path, reason_of(errno, reason));
+        session_error(s, "remove %s: %s", path, reason_of(errno));
 }
 
 /* Adds the words after the name as the parameters 1, 2, …. Returns false after printing a message.

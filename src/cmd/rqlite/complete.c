@@ -129,16 +129,13 @@ static void fetch_names(struct complete *c)
         "db/query?level=none&q=SELECT%20m.name,%20p.name%20FROM%20sqlite_master%20m%20"
         "JOIN%20pragma_table_info(m.name)%20p%20WHERE%20m.type%20IN%20('table','view')";
     const struct client_request r = {.method = "GET", .path = path};
-    struct client_reply reply;
+    const struct client_reply *reply = client_reply(c->session->client);
     struct err_text ignored;
-    struct arena arena;
 
     c->known = true; /* also after a failure, so that the next key press does not wait again */
     buf_reset(&c->names, 1 << 16);
-    buf_init(&reply.body, 0);
-    arena_init(&arena, (size_t)NAMES_MAX * 8);
-    if (client_send(c->session->client, &r, &reply, &ignored) == 0 && reply.status == 200) {
-        const struct json_value *root = json_value_parse(buf_slice(&reply.body), &arena);
+    if (client_send(c->session->client, &r, &ignored) == 0 && reply->status == 200) {
+        const struct json_value *root = reply->json;
         const struct json_value *results = json_member(root, "results");
         const struct json_value *rows = results ? json_member(results->child, "values") : NULL;
         for (const struct json_value *row = rows ? rows->child : NULL; row; row = row->next)
@@ -147,8 +144,6 @@ static void fetch_names(struct complete *c)
                 (void)buf_append_byte(&c->names, '\0');
             }
     }
-    arena_fini(&arena);
-    buf_fini(&reply.body);
 }
 
 /* Returns true if the statement mentions the table. Its columns are then listed first. */

@@ -79,40 +79,29 @@ int connect_client(struct client **out, const struct options *o, struct connect_
     return client_create(out, &settings, why);
 }
 
-static bool is_true(const struct json_value *v)
-{
-    return v && v->kind == JSON_VALUE_TRUE;
-}
-
 /* Sets what the status shows about the server. Nothing is known without the permission for it. */
 static void learn(struct session *s, const struct client_reply *reply)
 {
-    struct arena arena;
-
-    arena_init(&arena, 1 << 28);
-    const struct json_value *root =
-        reply->status == 200 ? json_value_parse(buf_slice(&reply->body), &arena) : NULL;
+    const struct json_value *root = reply->status == 200 ? reply->json : NULL;
     const struct json_value *store = json_member(root, "store");
     bool foreign_keys =
-        is_true(json_member(json_member(store, "db_conf"), "fk_constraints")) ||
+        json_member_is_true(json_member(store, "db_conf"), "fk_constraints") ||
         slice_equal_str(json_member_text(json_member(store, "sqlite3"), "fk_constraints"),
                         "enabled");
-    s->keys = is_true(json_member(json_member(root, "http"), "idempotency_keys"));
+    s->keys = json_member_is_true(json_member(root, "http"), "idempotency_keys");
     /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
     s->load_tail = s->keys || !store ? ""
                    : foreign_keys    ? "\nPRAGMA foreign_keys=ON;"
                                      : "\nPRAGMA foreign_keys=OFF;";
-    arena_fini(&arena);
 }
 
 bool connect_greet(struct session *s, struct client *c, const char *banner)
 {
     const struct client_request r = {.method = "GET", .path = "status"};
-    struct client_reply reply;
+    const struct client_reply *reply = client_reply(c);
     struct err_text why;
 
-    buf_init(&reply.body, 0);
-    int rc = client_send(c, &r, &reply, &why);
+    int rc = client_send(c, &r, &why);
     if (rc == ERR_UNREACHABLE)
         session_error(s, "Unable to connect to rqlited at %s - is it running?", client_address(c));
     else if (rc == ERR_CANCELED && c != s->client)
@@ -121,9 +110,8 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
         session_error(s, "%s", why.text);
     else if (!s->batch && banner)
         (void)printf("%sConnected to %s running version %s\n", banner, client_address(c),
-                     reply.version[0] ? reply.version : "unknown");
+                     reply->version[0] ? reply->version : "unknown");
     if (rc == 0)
-        learn(s, &reply);
-    buf_fini(&reply.body);
+        learn(s, reply);
     return rc == 0;
 }

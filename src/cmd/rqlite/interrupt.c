@@ -4,12 +4,12 @@
 #include <signal.h>
 #include <string.h>
 
-static volatile sig_atomic_t pending;
+static atomic_bool pending;
 
 static void remember(int number)
 {
     (void)number;
-    pending = 1;
+    pending = true;
 }
 
 static void ignore(int number)
@@ -19,9 +19,7 @@ static void ignore(int number)
 
 static void handle(int number, void (*handler)(int))
 {
-    struct sigaction action;
-    memset(&action, 0, sizeof(action));
-    action.sa_handler = handler; /* without SA_RESTART */
+    const struct sigaction action = {.sa_handler = handler}; /* without SA_RESTART */
     (void)sigaction(number, &action, NULL);
 }
 
@@ -39,10 +37,15 @@ void interrupt_edit(void)
 
 bool interrupt_pending(void)
 {
-    return pending != 0;
+    return pending;
 }
 
 void interrupt_clear(void)
 {
-    pending = 0;
+    pending = false;
+}
+
+const atomic_bool *interrupt_flag(void)
+{
+    return &pending;
 }

@@ -2,6 +2,7 @@
 #ifndef RQ_SHELL_INTERRUPT_H
 #define RQ_SHELL_INTERRUPT_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 
 /* Handles SIGINT from now on. Blocking system calls return EINTR. */
@@ -12,5 +13,6 @@ void interrupt_edit(void);
 /* Returns true if SIGINT was received since the last interrupt_clear. */
 bool interrupt_pending(void);
 void interrupt_clear(void);
+const atomic_bool *interrupt_flag(void); /* the same, for functions that can be canceled */
 
 #endif

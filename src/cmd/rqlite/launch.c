@@ -54,7 +54,7 @@ struct launch {
 
 static int system_error(struct launch *l, const char *what)
 {
-    return err_set(&l->why, ERR_IO, "%s: %s", what, reason_of(errno, (char[REASON_MAX]){0}));
+    return err_set(&l->why, ERR_IO, "%s: %s", what, reason_of(errno));
 }
 
 /* ---- options --------------------------------------------------------------------------------- */

@@ -12,6 +12,7 @@
 
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
+#include <rq/util/text.h>
 #include <rq_commit.h>
 #include <sqlite3.h>
 
@@ -44,7 +45,7 @@ static int show_usage(const struct options *o)
     struct buf out;
     buf_init(&out, 1 << 16);
     options_usage(&out, wants_color(o, STDOUT_FILENO));
-    session_say(&out);
+    (void)fputs(text_terminate(&out), stdout);
     buf_fini(&out);
     return 0;
 }
@@ -90,7 +91,7 @@ static void run_given(struct session *s, const struct options *o)
         if (f)
             run_file(s, f, run->text);
         else
-            session_error(s, "open %s: %s", run->text, reason_of(errno, (char[REASON_MAX]){0}));
+            session_error(s, "open %s: %s", run->text, reason_of(errno));
         if (f && f != stdin)
             (void)fclose(f);
     }

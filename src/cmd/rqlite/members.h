@@ -19,12 +19,12 @@ struct members_node {                                     /* longer texts are tr
     uint64_t checksum_index;              /* last entry that the checksum covers */
 };
 struct members {
-    size_t count;                /* 1 to MEMBERS_MAX */
-    struct members_node nodes[]; /* with read replicas */
+    size_t count; /* 1 to MEMBERS_MAX */
+    struct members_node nodes[];
 };
 
 /* Returned; free it with mem_free. NULL after printing a message. */
-struct members *members_fetch(struct session *s);
+struct members *members_fetch(struct session *s, bool with_replicas);
 /* Requests the status of each node. Returns false after Ctrl-C, with a message. */
 bool members_fetch_status(struct session *s, struct members *m);
 /* Returns "host:port" in the address of n. NULL if it is malformed or has another scheme than the

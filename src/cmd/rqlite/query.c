@@ -11,94 +11,76 @@
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 #include <rq/util/utf8.h>
 #include <sqlite3.h>
 
-enum { ARENA_MAX_GB = 8 };
-
 /* ---- printing -------------------------------------------------------------------------------- */
 
-/* "time" of a result with six decimals. The server may write it with an exponent. */
-static void put_time(struct buf *out, const struct json_value *result)
+static double seconds_of(const struct json_value *result)
 {
-    const struct slice text = json_member_text(result, "time");
-    (void)buf_printf(out, "%.6f", text.len ? json_real_parse(text) : 0.0);
+    return json_real_parse(json_member_text(result, "time"));
 }
 
 /* counts: the statement changes rows. For others the server repeats an earlier number. */
-static void put_write(struct session *s, struct buf *out, const struct json_value *result,
-                      bool counts)
+static void put_write(struct session *s, const struct json_value *result, bool counts)
 {
-    const struct slice rows = counts ? json_member_text(result, "rows_affected") : slice_str("");
-    const struct slice id = json_member_text(result, "last_insert_id");
-    bool one = rows.len == 0 || slice_equal_str(rows, "0") || slice_equal_str(rows, "1");
+    const unsigned long long rows = counts ? json_member_u64(result, "rows_affected") : 0;
+    int64_t id = 0;
 
-    (void)buf_append_slice(out, rows.len ? rows : slice_str("0"));
-    (void)buf_append_str(out, one ? " row affected" : " rows affected");
-    if (s->timer || s->writetime) {
-        (void)buf_append_str(out, " (");
-        put_time(out, result);
-        (void)buf_append_str(out, " sec)");
-    }
-    (void)buf_append_byte(out, '\n');
-    if (s->changes) {
-        (void)buf_append_str(out, "last insert ID: ");
-        (void)buf_append_slice(out, id.len ? id : slice_str("0"));
-        (void)buf_append_byte(out, '\n');
-    }
+    (void)json_value_i64(json_member(result, "last_insert_id"), &id);
+    (void)buf_printf(&s->text, "%llu row%s affected", rows, rows > 1 ? "s" : "");
+    if (s->timer || s->writetime)
+        (void)buf_printf(&s->text, " (%.6f sec)", seconds_of(result));
+    (void)buf_append_byte(&s->text, '\n');
+    if (s->changes)
+        (void)buf_printf(&s->text, "last insert ID: %lld\n", (long long)id);
 }
 
 /* Prints "Error: …" for a statement. With --batch it goes to standard error, because it is not a
  * result. */
-static void put_failure(struct session *s, struct buf *out, struct slice message)
+static void put_failure(struct session *s, struct slice message)
 {
-    struct buf text;
-    buf_init(&text, SIZE_MAX / 4);
-    (void)buf_append_str(&text, "Error: ");
-    print_escaped(&text, message);
-    (void)buf_append_byte(&text, '\n');
-    if (s->batch || s->exporting) {
-        session_write(s, out); /* results before the error */
-        buf_reset(out, 1 << 16);
-        (void)fwrite(buf_slice(&text).data, 1, buf_len(&text), s->errors);
-    } else {
-        (void)buf_append_slice(out, buf_slice(&text));
+    const bool apart = s->batch || s->exporting;
+
+    if (apart)
+        session_write(s); /* results before the error */
+    (void)buf_append_str(&s->text, "Error: ");
+    print_escaped(&s->text, message);
+    (void)buf_append_byte(&s->text, '\n');
+    if (apart) {
+        (void)fputs(text_terminate(&s->text), s->errors);
+        buf_truncate(&s->text, 0);
     }
-    buf_fini(&text);
     session_log(s, message);
     session_fail(s, SESSION_FAILED);
 }
 
-static void put_result(struct session *s, struct buf *out, const struct json_value *result,
-                       bool counts)
+static void put_result(struct session *s, const struct json_value *result, bool counts)
 {
     const struct json_value *error = json_member(result, "error");
 
     if (error) {
-        put_failure(s, out, error->text);
+        put_failure(s, error->text);
         return;
     }
     if (!json_member(result, "columns") && !json_member(result, "types") &&
         !json_member(result, "values")) {
-        put_write(s, out, result, counts);
+        put_write(s, result, counts);
         return;
     }
-    if (!print_result(out, result, &s->style))
+    if (!print_result(&s->text, result, &s->style))
         session_error(s, "the response is not one of rqlite's: its rows do not fit its columns");
-    if (s->timer && !s->exporting) {
-        (void)buf_append_str(out, "Run Time: ");
-        put_time(out, result);
-        (void)buf_append_str(out, " seconds\n");
-    }
+    if (s->timer && !s->exporting)
+        (void)buf_printf(&s->text, "Run Time: %.6f seconds\n", seconds_of(result));
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-/* Returns the results of a reply; NULL after printing a message. */
-static const struct json_value *results_of(struct session *s, const struct client_reply *reply,
-                                           struct arena *arena)
+/* Returns the results of the last response; NULL after printing a message. */
+static const struct json_value *results_of(struct session *s)
 {
-    const struct json_value *root = json_value_parse(buf_slice(&reply->body), arena);
+    const struct json_value *root = client_reply(s->client)->json;
     const struct json_value *error = json_member(root, "error"),
                             *results = json_member(root, "results");
 
@@ -123,7 +105,7 @@ enum request_kind {
 static const char rolled_back_text[] = "the transaction was rolled back, nothing was changed";
 
 /* If a statement has failed, only its error is printed: the changes before it were not kept. */
-static void put_transaction(struct session *s, struct buf *out, const struct json_value *results)
+static void put_transaction(struct session *s, const struct json_value *results)
 {
     const struct session_batch *b = &s->transaction.batch;
     const struct slice counts = buf_slice(&b->counts);
@@ -132,61 +114,46 @@ static void put_transaction(struct session *s, struct buf *out, const struct jso
     for (const struct json_value *item = results->child; item; item = item->next) {
         if (!json_member(item, "error"))
             continue;
-        put_result(s, out, item, false);
-        session_write(s, out);
-        buf_reset(out, 0);
+        put_result(s, item, false);
+        session_write(s);
         session_error(s, "%s", rolled_back_text);
         return;
     }
     if (!b->load) {
         for (const struct json_value *item = results->child; item; item = item->next, i++)
-            put_result(s, out, item, i < counts.len && counts.data[i]);
+            put_result(s, item, i < counts.len && counts.data[i]);
         return;
     }
-    (void)buf_printf(out, "%zu statement%s committed\n", b->count, b->count == 1 ? "" : "s");
+    (void)buf_printf(&s->text, "%zu statement%s committed\n", b->count, b->count == 1 ? "" : "s");
 }
 
-static void put_results(struct session *s, struct buf *out, const struct json_value *results,
-                        enum request_kind kind)
+static void put_results(struct session *s, const struct json_value *results, enum request_kind kind)
 {
     const struct json_value *error = json_member(results->child, "error");
 
     if (kind == REQUEST_TRANSACTION)
-        put_transaction(s, out, results);
+        put_transaction(s, results);
     else if (results->count != 1)
         session_error(s, "unexpected results length: %u", results->count);
     else if (kind == REQUEST_OWN && error)
         session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
     else if (kind != REQUEST_SAVEPOINT || error)
-        put_result(s, out, results->child, kind == REQUEST_ROWS);
+        put_result(s, results->child, kind == REQUEST_ROWS);
 }
 
 /* Sends the request and prints each result. Returns false if there are no results. */
 static bool run_request(struct session *s, const struct client_request *r, enum request_kind kind)
 {
-    struct client_reply reply;
-    struct arena arena;
-    struct buf out;
-    const struct json_value *results = NULL;
-
-    buf_init(&reply.body, 0);
-    buf_init(&out, SIZE_MAX / 4);
-    arena_init(&arena, (size_t)ARENA_MAX_GB << 30);
-    bool answered =
-        queue_wait(s) && (r->address ? session_send(s, r, &reply) : session_fetch(s, r, &reply));
-    if (answered && reply.status != 200) {
-        transaction_refused(s, &reply);
-    } else if (answered) {
-        results = results_of(s, &reply, &arena);
-        if (results)
-            put_results(s, &out, results, kind);
-        if (out.failed)
-            session_error(s, "out of memory: the result is not shown completely");
-        session_write(s, &out);
+    if (!queue_wait(s) || !(r->address ? session_send(s, r) : session_fetch(s, r)))
+        return false;
+    if (client_reply(s->client)->status != 200) {
+        transaction_refused(s);
+        return false;
     }
-    arena_fini(&arena);
-    buf_fini(&out);
-    buf_fini(&reply.body);
+    const struct json_value *results = results_of(s);
+    if (results)
+        put_results(s, results, kind);
+    session_write(s);
     return results != NULL;
 }
 
@@ -207,7 +174,7 @@ static void put_flags(const struct session *s, struct buf *path)
         (void)buf_append_str(path, "&blob_array=");
 }
 
-bool query_send(struct session *s, const char *path, struct slice body, struct client_reply *reply)
+bool query_send(struct session *s, const char *path, struct slice body)
 {
     char key[SESSION_KEY_MAX];
     const struct client_request r = {.method = "POST",
@@ -215,7 +182,7 @@ bool query_send(struct session *s, const char *path, struct slice body, struct c
                                      .body = body,
                                      .key = s->keys && session_key_make(key) ? key : NULL,
                                      .once = true};
-    return session_fetch(s, &r, reply);
+    return session_fetch(s, &r) != NULL;
 }
 
 static void send_statements(struct session *s, struct slice body, bool writes,
@@ -346,15 +313,12 @@ static bool syntax_check(struct session *s, struct slice sql)
     sqlite3_stmt *prepared = NULL;
     int len = sql.len < INT32_MAX ? (int)sql.len : INT32_MAX;
     int rc = sqlite3_prepare_v2(s->parser, (const char *)sql.data, len, &prepared, NULL);
-    struct buf out;
 
     (void)sqlite3_finalize(prepared);
     if (rc == SQLITE_OK)
         return true;
-    buf_init(&out, SIZE_MAX / 4);
-    put_failure(s, &out, slice_str(sqlite3_errmsg(s->parser)));
-    session_write(s, &out);
-    buf_fini(&out);
+    put_failure(s, slice_str(sqlite3_errmsg(s->parser)));
+    session_write(s);
     return false;
 }
 
@@ -574,14 +538,10 @@ void query_skip(struct session *s, struct slice sql)
 
 void query_plan(struct session *s, struct slice sql, bool complain)
 {
-    struct client_reply reply;
     struct buf text, body;
-    struct arena arena;
 
-    buf_init(&reply.body, 0);
     buf_init(&text, SIZE_MAX / 4);
     buf_init(&body, SIZE_MAX / 4);
-    arena_init(&arena, (size_t)ARENA_MAX_GB << 30);
     (void)buf_append_str(&text, "EXPLAIN QUERY PLAN ");
     (void)buf_append_slice(&text, sql);
     (void)buf_append_byte(&body, '[');
@@ -589,20 +549,15 @@ void query_plan(struct session *s, struct slice sql, bool complain)
     (void)buf_append_byte(&body, ']');
     const struct client_request r = {
         .method = "POST", .path = "db/query", .body = buf_slice(&body)};
-    if (session_fetch(s, &r, &reply)) {
-        const struct json_value *results = results_of(s, &reply, &arena);
-        const struct json_value *error = results ? json_member(results->child, "error") : NULL;
-        buf_reset(&text, 1 << 16);
-        if (results && !error && !plan_print(&text, results->child))
-            session_error(s, "the response is no query plan");
-        else if (error && complain)
-            put_failure(s, &text, error->text);
-        session_write(s, &text);
-    }
-    arena_fini(&arena);
+    const struct json_value *results = session_fetch(s, &r) ? results_of(s) : NULL;
+    const struct json_value *error = json_member(json_first(results), "error");
+    if (results && !error && !plan_print(&s->text, results->child))
+        session_error(s, "the response is no query plan");
+    else if (error && complain)
+        put_failure(s, error->text);
+    session_write(s);
     buf_fini(&body);
     buf_fini(&text);
-    buf_fini(&reply.body);
 }
 
 void query_show(struct session *s, const char *sql)

@@ -16,8 +16,8 @@ void query_skip(struct session *s, struct slice sql);
 void query_show(struct session *s, const char *sql);
 
 /* Sends statements that write, with a key if the server supports keys. Returns true for status 200;
- * otherwise prints a message. The caller frees reply->body. */
-bool query_send(struct session *s, const char *path, struct slice body, struct client_reply *reply);
+ * otherwise prints a message. client_reply has the response. */
+bool query_send(struct session *s, const char *path, struct slice body);
 
 /* Prints the query plan of a statement as a tree. complain: print an error in the statement. */
 void query_plan(struct session *s, struct slice sql, bool complain);

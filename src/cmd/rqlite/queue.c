@@ -5,20 +5,11 @@
 /* Returns the sequence number; 0 after printing a message. */
 static uint64_t exchange(struct session *s, const struct client_request *r)
 {
-    struct client_reply reply;
-    struct arena arena;
-    uint64_t number = 0;
+    const struct client_reply *reply = session_fetch(s, r);
+    const uint64_t number = reply ? json_member_u64(reply->json, "sequence_number") : 0;
 
-    buf_init(&reply.body, 0);
-    arena_init(&arena, 1 << 20);
-    if (session_fetch(s, r, &reply)) {
-        number =
-            json_member_u64(json_value_parse(buf_slice(&reply.body), &arena), "sequence_number");
-        if (number == 0)
-            session_refused(s, &reply, "not queued: server responded with ", ": ");
-    }
-    arena_fini(&arena);
-    buf_fini(&reply.body);
+    if (reply && number == 0)
+        session_refused(s, "not queued: server responded with ", ": ");
     return number;
 }
 
@@ -27,15 +18,12 @@ void queue_send(struct session *s, struct slice body)
     const struct client_request r = {
         .method = "POST", .path = "db/execute?queue", .body = body, .once = true};
     uint64_t number = exchange(s, &r);
-    struct buf out;
 
     if (number == 0)
         return;
     s->requests.queued = true;
-    buf_init(&out, 1 << 10);
-    (void)buf_printf(&out, "queued with sequence number %llu\n", (unsigned long long)number);
-    session_write(s, &out);
-    buf_fini(&out);
+    (void)buf_printf(&s->text, "queued with sequence number %llu\n", (unsigned long long)number);
+    session_write(s);
 }
 
 bool queue_flush(struct session *s)

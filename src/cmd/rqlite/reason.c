@@ -4,10 +4,12 @@
 #include <stdio.h>
 #include <string.h>
 
-const char *reason_of(int number, char text[REASON_MAX])
+const char *reason_of(int number)
 {
-    if (strerror_r(number, text, REASON_MAX) != 0)
-        (void)snprintf(text, REASON_MAX, "error %d", number);
+    static char text[128];
+
+    if (strerror_r(number, text, sizeof(text)) != 0)
+        (void)snprintf(text, sizeof(text), "error %d", number);
     if (text[0] >= 'A' && text[0] <= 'Z' && !(text[1] >= 'A' && text[1] <= 'Z'))
         text[0] = (char)(text[0] - 'A' + 'a');
     return text;

@@ -229,7 +229,6 @@ static void command_later(struct session *s, const struct statement_words *w)
 
 static void command_read(struct session *s, const struct statement_words *w)
 {
-    char reason[REASON_MAX];
 
     if (w->count == 0) {
         session_error(s, "please specify an input file to read from");
@@ -241,7 +240,7 @@ static void command_read(struct session *s, const struct statement_words *w)
     }
     FILE *f = fopen(w->all, "rb");
     if (!f) {
-        session_error(s, "open %s: %s", w->all, reason_of(errno, reason));
+        session_error(s, "open %s: %s", w->all, reason_of(errno));
         return;
     }
     s->read_depth++;
@@ -377,26 +376,17 @@ static void run_command(struct session *s, const struct command *c, struct slice
     arena_fini(&storage);
 }
 
-static void echo(struct slice text)
-{
-    struct buf line;
-
-    buf_init(&line, SIZE_MAX / 4);
-    print_escaped(&line, statement_has_credentials(text) ? first_word(text) : text);
-    (void)buf_append_byte(&line, '\n');
-    session_say(&line);
-    (void)fflush(stdout);
-    buf_fini(&line);
-}
-
 void run_text(struct session *s, struct slice text)
 {
     text = statement_trim(text);
     const struct slice word = first_word(text);
     const struct command *c = text.len > 0 ? command_find(word) : NULL;
 
-    if (s->input.echo && text.len > 0)
-        echo(text);
+    if (s->input.echo && text.len > 0) {
+        print_escaped(&s->text, statement_has_credentials(text) ? word : text);
+        (void)buf_append_byte(&s->text, '\n');
+        session_say(s);
+    }
     if (c)
         run_command(s, c, slice_of(text.data + word.len, text.len - word.len));
     else if (text.len > 0 && text.data[0] == '.')

@@ -2,6 +2,7 @@
 #include "session.h"
 
 #include <openssl/rand.h>
+#include <rq/util/text.h>
 
 #include "interrupt.h"
 #include "pager.h"
@@ -25,6 +26,7 @@ void session_init(struct session *s)
     buf_init(&s->transaction.batch.counts, SIZE_MAX / 4);
     buf_init(&s->transaction.batch.text, SIZE_MAX / 4);
     buf_init(&s->last, SIZE_MAX / 4);
+    buf_init(&s->text, SIZE_MAX / 4);
     params_init(&s->params);
 }
 
@@ -39,6 +41,7 @@ void session_fini(struct session *s)
     buf_fini(&s->transaction.batch.counts);
     buf_fini(&s->transaction.batch.text);
     buf_fini(&s->last);
+    buf_fini(&s->text);
     mem_free(s->storage);
     params_fini(&s->params);
     variables_fini(&s->variables);
@@ -88,41 +91,42 @@ void session_error(struct session *s, const char *format, ...)
     buf_init(&text, 1 << 20);
     print_escaped(&text, statement_trim(slice_str(words)));
     (void)fflush(stdout);
-    (void)fprintf(s->errors, "%sERR!%s %.*s\n", s->color ? "\x1b[31m" : "",
-                  s->color ? "\x1b[0m" : "", (int)buf_len(&text),
-                  buf_len(&text) ? (const char *)buf_slice(&text).data : "");
+    (void)fprintf(s->errors, "%sERR!%s %s\n", s->color ? "\x1b[31m" : "", s->color ? "\x1b[0m" : "",
+                  text_terminate(&text));
     session_log(s, buf_slice(&text));
     buf_fini(&text);
     session_fail(s, SESSION_FAILED);
 }
 
-static void write_all(FILE *f, const struct buf *text)
+static void text_write(struct session *s, FILE *f, bool paged)
 {
-    if (buf_len(text) > 0)
-        (void)fwrite(buf_slice(text).data, 1, buf_len(text), f);
+    const struct slice text = buf_slice(&s->text);
+
+    if (s->text.failed)
+        session_error(s, "out of memory: the result is not shown completely");
+    if (text.len > 0 && !(paged && pager_show(text)))
+        (void)fwrite(text.data, 1, text.len, f);
+    buf_reset(&s->text, 1 << 16);
 }
 
-void session_write(struct session *s, const struct buf *text)
+void session_write(struct session *s)
 {
-    if (s->out == stdout && s->pager && pager_show(buf_slice(text)))
+    text_write(s, s->out, s->out == stdout && s->pager);
+    if (fflush(s->out) == 0)
         return;
-    write_all(s->out, text);
-    if (fflush(s->out) != 0) {
-        char reason[REASON_MAX];
-        int number = errno;
-        clearerr(s->out);
-        if (s->out == stdout) { /* the reader of a pipe has closed it */
-            s->leaving = true;
-            session_fail(s, SESSION_FAILED);
-            return;
-        }
-        session_error(s, "write %s: %s", s->out_name, reason_of(number, reason));
+    if (s->out == stdout) { /* the reader of a pipe has closed it */
+        s->leaving = true;
+        session_fail(s, SESSION_FAILED);
+    } else {
+        session_error(s, "write %s: %s", s->out_name, reason_of(errno));
     }
+    clearerr(s->out);
 }
 
-void session_say(const struct buf *text)
+void session_say(struct session *s)
 {
-    write_all(stdout, text);
+    text_write(s, stdout, false);
+    (void)fflush(stdout);
 }
 
 /* ---- target of results ----------------------------------------------------------------------- */
@@ -134,9 +138,7 @@ void session_output(struct session *s, const char *path, bool append)
     FILE *target = standard ? stdout : fopen(path, append ? "ab" : "wb");
 
     if (!name || !target) {
-        char reason[REASON_MAX];
-        session_error(s, "open %s: %s", path ? path : "stdout",
-                      reason_of(name ? errno : ENOMEM, reason));
+        session_error(s, "open %s: %s", path ? path : "stdout", reason_of(name ? errno : ENOMEM));
         mem_free(name);
         return;
     }
@@ -171,25 +173,22 @@ void session_interrupted(struct session *s, bool writes)
     interrupt_clear();
 }
 
-bool session_send(struct session *s, const struct client_request *r, struct client_reply *reply)
+const struct client_reply *session_send(struct session *s, const struct client_request *r)
 {
     struct err_text why;
-    int rc = client_send(s->client, r, reply, &why);
+    int rc = client_send(s->client, r, &why);
 
     s->interrupted = rc == ERR_CANCELED;
-    if (rc == 0)
-        return true;
-    if (rc == ERR_CANCELED) {
+    if (rc == ERR_CANCELED)
         session_interrupted(s, r->once);
-        return false;
-    }
-    session_error(s, "%s", why.text);
-    return false;
+    else if (rc != 0)
+        session_error(s, "%s", why.text);
+    return rc ? NULL : client_reply(s->client);
 }
 
-void session_refused(struct session *s, const struct client_reply *reply, const char *lead,
-                     const char *joint)
+void session_refused(struct session *s, const char *lead, const char *joint)
 {
+    const struct client_reply *reply = client_reply(s->client);
     const struct slice body = statement_trim(buf_slice(&reply->body));
 
     if (reply->status == 401) {
@@ -207,11 +206,31 @@ void session_refused(struct session *s, const struct client_reply *reply, const 
                   body.len ? (const char *)body.data : "");
 }
 
-bool session_fetch(struct session *s, const struct client_request *r, struct client_reply *reply)
+const struct client_reply *session_fetch_or(struct session *s, const struct client_request *r,
+                                            const char *lead, const char *joint)
 {
-    if (!session_send(s, r, reply))
-        return false;
-    if (reply->status != 200)
-        session_refused(s, reply, "server responded with ", ": ");
-    return reply->status == 200;
+    const struct client_reply *reply = session_send(s, r);
+
+    if (!reply || reply->status == 200 || (reply->status == 204 && r->accepts_204))
+        return reply;
+    session_refused(s, lead, joint);
+    return NULL;
+}
+
+const struct client_reply *session_fetch(struct session *s, const struct client_request *r)
+{
+    return session_fetch_or(s, r, "server responded with ", ": ");
+}
+
+const struct json_value *session_get(struct session *s, const char *path)
+{
+    const struct client_request r = {.method = "GET", .path = path};
+    const struct client_reply *reply = session_fetch(s, &r);
+
+    if (reply && reply->json && reply->json->kind == JSON_VALUE_OBJECT)
+        return reply->json;
+    if (reply)
+        session_error(s, "the response is not one of rqlite's: is %s a node?",
+                      client_address(s->client));
+    return NULL;
 }

@@ -108,6 +108,7 @@ struct session {
     struct session_requests requests;
 
     /* targets */
+    struct buf text;  /* output that is being composed */
     FILE *out;        /* results; stdout or the file of .output */
     char *out_name;   /* "stdout" or the path; owned */
     FILE *errors;     /* stdout, as rqlite; stderr with --batch */
@@ -145,9 +146,9 @@ void session_log(struct session *s, struct slice message);
 void session_fail(struct session *s, enum session_outcome outcome);
 /* Returns true while further inputs of a script may run. */
 bool session_continues(const struct session *s);
-/* Writes to the output file of results, or to standard output. */
-void session_write(struct session *s, const struct buf *text);
-void session_say(const struct buf *text);
+/* Both write s->text and empty it: to the output file of results, or to standard output. */
+void session_write(struct session *s);
+void session_say(struct session *s);
 
 /* Writes results to another file from now on; NULL: to standard output. After a failure the file
  * does not change. */
@@ -157,15 +158,16 @@ void session_output(struct session *s, const char *path, bool append);
 bool session_key_make(char key[SESSION_KEY_MAX]);
 /* Reports a request that Ctrl-C canceled. writes: it may have changed data. */
 void session_interrupted(struct session *s, bool writes);
-/* Calls client_send and prints its error. Returns true if a response was received; *reply is then
- * filled. */
-bool session_send(struct session *s, const struct client_request *r, struct client_reply *reply);
-/* Like session_send, but every status other than 200 is an error as well: "server responded with
- * …"; 401 is "unauthorized". */
-bool session_fetch(struct session *s, const struct client_request *r, struct client_reply *reply);
-/* Prints the message for a status other than 200: lead, status and, after joint, the body if there
- * is one. */
-void session_refused(struct session *s, const struct client_reply *reply, const char *lead,
-                     const char *joint);
+/* These four send a request. They return NULL after printing a message; otherwise the result is
+ * valid until the next request. session_send accepts every status. The others accept only success,
+ * and session_get only a JSON object. lead, joint: see session_refused. */
+const struct client_reply *session_send(struct session *s, const struct client_request *r);
+const struct client_reply *session_fetch(struct session *s, const struct client_request *r);
+const struct client_reply *session_fetch_or(struct session *s, const struct client_request *r,
+                                            const char *lead, const char *joint);
+const struct json_value *session_get(struct session *s, const char *path);
+/* Prints the last response as an error: lead, status and, after joint, the body if there is one.
+ * Status 401 is "unauthorized". */
+void session_refused(struct session *s, const char *lead, const char *joint);
 
 #endif

@@ -63,12 +63,12 @@ void submit_sql(struct session *s, struct slice sql)
 
 bool submit_load(struct session *s, const char *path, struct buf *sql)
 {
-    char piece[4096], reason[REASON_MAX];
+    char piece[4096];
     size_t len;
     FILE *f = fopen(path, "rb");
 
     if (!f) {
-        session_error(s, "open %s: %s", path, reason_of(errno, reason));
+        session_error(s, "open %s: %s", path, reason_of(errno));
         return false;
     }
     while (!sql->failed && (len = fread(piece, 1, sizeof(piece), f)) > 0)
@@ -76,7 +76,7 @@ bool submit_load(struct session *s, const char *path, struct buf *sql)
     bool complete = !sql->failed && !ferror(f);
     if (!complete)
         session_error(s, "read %s: %s", path,
-                      sql->failed ? "the file is too large" : reason_of(errno, reason));
+                      sql->failed ? "the file is too large" : reason_of(errno));
     (void)fclose(f);
     return complete;
 }

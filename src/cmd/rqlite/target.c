@@ -14,8 +14,7 @@
 
 static int explain(struct err_text *why, const char *verb, const char *path)
 {
-    char reason[REASON_MAX];
-    return err_set(why, ERR_IO, "%s %s: %s", verb, path, reason_of(errno, reason));
+    return err_set(why, ERR_IO, "%s %s: %s", verb, path, reason_of(errno));
 }
 
 static void release(struct target *t)

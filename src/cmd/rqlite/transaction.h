@@ -15,7 +15,7 @@ void transaction_begin(struct session *s, enum sql_transaction_mode mode);
 void transaction_commit(struct session *s);
 /* Discards a transaction in any state and prints nothing. The state becomes NONE. */
 void transaction_drop(struct session *s);
-/* Prints the error of a response whose status is not 200. */
-void transaction_refused(struct session *s, const struct client_reply *reply);
+/* Prints the error of the last response, whose status is not 200. */
+void transaction_refused(struct session *s);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <rq/env_impl.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -17,6 +18,7 @@ enum {
 
 struct transfer {
     struct env_fetch *f;
+    struct fetch_stream *stream; /* may be NULL */
     CURL *curl;
     struct curl_slist *headers, *connect_to;
     uint64_t sent;   /* bytes of the body */
@@ -31,7 +33,8 @@ static size_t body_send(char *to, size_t size, size_t count, void *ctx)
     struct transfer *t = ctx;
     size_t got = 0;
 
-    t->callback_rc = env_fetch_body_read(&t->f->body, t->sent, to, size * count, &got);
+    t->callback_rc = t->stream ? t->stream->read(t->f->ctx, t->sent, to, size * count, &got)
+                               : env_fetch_body_read(&t->f->body, t->sent, to, size * count, &got);
     t->sent += got;
     return t->callback_rc ? CURL_READFUNC_ABORT : got;
 }
@@ -60,32 +63,36 @@ static size_t body_receive(char *bytes, size_t size, size_t count, void *ctx)
     struct transfer *t = ctx;
 
     status_update(t);
-    t->callback_rc = env_fetch_deliver(t->f, slice_of(bytes, size * count));
+    t->callback_rc = t->stream ? t->stream->write(t->f->ctx, slice_of(bytes, size * count))
+                               : env_fetch_deliver(t->f, slice_of(bytes, size * count));
     return t->callback_rc ? 0 : size * count;
 }
 
-static bool is_space(char c)
+static int progress_report(void *ctx, curl_off_t expected, curl_off_t received, curl_off_t total,
+                           curl_off_t sent)
 {
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+    const struct transfer *t = ctx;
+
+    (void)total;
+    t->stream->progress(t->f->ctx, (uint64_t)sent, (uint64_t)received, (uint64_t)expected);
+    return 0;
 }
 
 static size_t header_receive(char *line, size_t size, size_t count, void *ctx)
 {
     const struct transfer *t = ctx;
-    const char *colon = memchr(line, ':', size * count), *end = line + size * count;
+    struct slice rest = slice_of(line, size * count);
+    const bool is_status = text_take(&rest, "HTTP/");
+    const size_t name_len = text_cut(&rest, is_status ? ' ' : ':').len;
     char name[HEADER_NAME_MAX];
 
-    if (!t->f->on_header || !colon || colon - line > HEADER_NAME_MAX)
+    if (is_status && t->stream)
+        (void)text_copy(t->stream->status_text, sizeof(t->stream->status_text), slice_trim(rest));
+    if (is_status || !t->f->on_header || rest.len == 0 || name_len > HEADER_NAME_MAX)
         return size * count;
-    size_t name_len = (size_t)(colon - line);
     for (size_t i = 0; i < name_len; i++)
         name[i] = line[i] >= 'A' && line[i] <= 'Z' ? (char)(line[i] - 'A' + 'a') : line[i];
-    const char *value = colon + 1;
-    while (value < end && is_space(*value))
-        value++;
-    while (end > value && is_space(end[-1]))
-        end--;
-    t->f->on_header(t->f->ctx, slice_of(name, name_len), slice_of(value, (size_t)(end - value)));
+    t->f->on_header(t->f->ctx, slice_of(name, name_len), slice_trim(rest));
     return size * count;
 }
 
@@ -183,6 +190,8 @@ static int headers_set(struct transfer *t)
 static void body_set(struct transfer *t)
 {
     const struct env_fetch_body *b = &t->f->body;
+    const bool streams = t->stream && t->stream->read;
+    const uint64_t len = streams ? t->stream->body_bytes : env_fetch_body_len(b);
     CURL *c = t->curl;
 
     if (strcmp(t->f->method, "GET") == 0)
@@ -193,8 +202,8 @@ static void body_set(struct transfer *t)
     }
     (void)curl_easy_setopt(c, CURLOPT_POST, 1L);
     (void)curl_easy_setopt(c, CURLOPT_CUSTOMREQUEST, t->f->method);
-    (void)curl_easy_setopt(c, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)env_fetch_body_len(b));
-    if (env_fetch_body_len(b) == b->head.len) { /* a short one is sent together with the headers */
+    (void)curl_easy_setopt(c, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)len);
+    if (!streams && len == b->head.len) { /* a short one is sent together with the headers */
         (void)curl_easy_setopt(c, CURLOPT_POSTFIELDS,
                                b->head.len ? (const char *)b->head.data : "");
         return;
@@ -204,15 +213,6 @@ static void body_set(struct transfer *t)
     (void)curl_easy_setopt(c, CURLOPT_SEEKFUNCTION, body_seek);
     (void)curl_easy_setopt(c, CURLOPT_SEEKDATA, t);
     (void)curl_easy_setopt(c, CURLOPT_UPLOAD_BUFFERSIZE, (long)SEND_BUFFER_BYTES);
-}
-
-static void limits_set(CURL *c, const struct env_fetch *f)
-{
-    (void)curl_easy_setopt(c, CURLOPT_TIMEOUT_MS, (long)f->timeout_ms);
-    (void)curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, (long)f->connect_ms);
-    (void)curl_easy_setopt(c, CURLOPT_LOW_SPEED_LIMIT, f->stall_ms ? 1L : 0L);
-    (void)curl_easy_setopt(c, CURLOPT_LOW_SPEED_TIME, (long)((f->stall_ms + 999) / 1000));
-    (void)curl_easy_setopt(c, CURLOPT_QUICK_EXIT, 1L); /* the limits also apply to DNS */
 }
 
 /* A proxy cannot reach this machine, or the metadata service of its cloud, by such an address. */
@@ -271,7 +271,18 @@ static int options_set(struct transfer *t)
         (void)curl_easy_setopt(c, CURLOPT_USERNAME, f->user);
         (void)curl_easy_setopt(c, CURLOPT_PASSWORD, f->password);
     }
-    limits_set(c, f);
+    if (t->stream) {
+        (void)curl_easy_setopt(c, CURLOPT_ACCEPT_ENCODING, "gzip");
+        (void)curl_easy_setopt(c, CURLOPT_NOPROGRESS, 0L);
+        (void)curl_easy_setopt(c, CURLOPT_XFERINFOFUNCTION, progress_report);
+        (void)curl_easy_setopt(c, CURLOPT_XFERINFODATA, t);
+    }
+    (void)curl_easy_setopt(c, CURLOPT_TIMEOUT_MS, (long)f->timeout_ms);
+    (void)curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, (long)f->connect_ms);
+    (void)curl_easy_setopt(c, CURLOPT_LOW_SPEED_LIMIT, f->stall_ms ? 1L : 0L);
+    (void)curl_easy_setopt(c, CURLOPT_LOW_SPEED_TIME, (long)((f->stall_ms + 999) / 1000));
+    (void)curl_easy_setopt(c, CURLOPT_QUICK_EXIT, 1L); /* the limits also apply to DNS */
+
     tls_set(c, &f->tls);
     body_set(t);
     int rc = protocol_set(c, f);
@@ -294,6 +305,9 @@ static int code_of(CURLcode result)
     case CURLE_URL_MALFORMAT:
     case CURLE_UNSUPPORTED_PROTOCOL:
         return ERR_INVALID;
+    case CURLE_SSL_CERTPROBLEM:
+    case CURLE_SSL_CACERT_BADFILE:
+        return ERR_PERMISSION;
     case CURLE_PEER_FAILED_VERIFICATION:
         return ERR_IDENTITY;
     default:
@@ -307,6 +321,7 @@ static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, 
 {
     CURLMcode rc = curl_multi_add_handle(multi, t->curl);
     int running = 1, left = 0;
+    long sent = 0;
 
     while (rc == CURLM_OK && running > 0 && !atomic_load(cancel)) {
         rc = curl_multi_perform(multi, &running);
@@ -316,20 +331,22 @@ static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, 
     const CURLMsg *m = curl_multi_info_read(multi, &left);
     *result = m ? m->data.result : CURLE_FAILED_INIT;
     status_update(t);
+    if (t->stream)
+        t->stream->sent = curl_easy_getinfo(t->curl, CURLINFO_REQUEST_SIZE, &sent) || sent > 0;
     (void)curl_multi_remove_handle(multi, t->curl);
     if (rc == CURLM_OUT_OF_MEMORY)
         return ERR_NOMEM;
     return rc == CURLM_OK && running > 0 ? ERR_CANCELED : t->callback_rc;
 }
 
-int fetch_http(struct fetch *client, struct env_fetch *f, const atomic_bool *cancel,
-               struct err_text *why)
+int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
+               const atomic_bool *cancel, struct err_text *why)
 {
     int rc = fetch_libraries_start(client, why);
     if (rc)
         return rc;
     const struct fetch_handles h = fetch_handles_take(client, f->keeps_connection);
-    struct transfer t = {.f = f, .curl = h.curl};
+    struct transfer t = {.f = f, .stream = stream, .curl = h.curl};
     CURLcode result = CURLE_OK;
 
     rc = h.curl && h.multi ? options_set(&t) : ERR_NOMEM;

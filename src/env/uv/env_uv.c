@@ -60,7 +60,7 @@ static int fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
                  struct err_text *why)
 {
     ASSERT(uv_env_of_loop_thread != uv_env_of(e));
-    return fetch_http(uv_env_of(e)->fetch, f, cancel, why);
+    return fetch_http(uv_env_of(e)->fetch, f, NULL, cancel, why);
 }
 
 static int resolve(struct env *e, const struct env_resolve *r, const atomic_bool *cancel,
