@@ -42,7 +42,4 @@ size_t insert_bytes(const struct insert *i);
 bool insert_body(const struct insert *i, struct slice first, bool single, struct buf *out);
 void insert_clear(struct insert *i); /* the rows */
 
-/* Append an SQL identifier in quotes. */
-void insert_name(struct buf *out, struct slice name);
-
 #endif

@@ -48,9 +48,6 @@ enum statement_kind statement_kind_of(struct slice text);
 /* True if a statement is a DROP, an ALTER … DROP, or a DELETE or UPDATE without WHERE. */
 bool statement_is_destructive(struct slice text);
 
-/* Text without white space at both ends. */
-struct slice statement_trim(struct slice text);
-
 enum { STATEMENT_WORDS_MAX = 64 };
 
 struct statement_words {                        /* arguments of a dot-command */

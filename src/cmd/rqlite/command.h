@@ -11,10 +11,9 @@
 typedef void command_fn(struct session *s, const struct statement_words *w);
 
 /* command_setting.c */
-command_fn command_align, command_bail, command_blobarray, command_changes, command_confirm,
-    command_consistency, command_echo, command_forcewrites, command_headers, command_mode,
-    command_multiline, command_nullvalue, command_output, command_pager, command_prompt,
-    command_separator, command_show, command_timer, command_writetime;
+void command_toggle(struct session *s, const struct statement_words *w, bool *value); /* on, off */
+command_fn command_consistency, command_mode, command_nullvalue, command_output, command_prompt,
+    command_separator, command_show;
 /* command_cluster.c */
 command_fn command_expvar, command_extensions, command_leader, command_nodes, command_ready,
     command_reap, command_remove, command_snapshot, command_status, command_stepdown,
@@ -22,8 +21,12 @@ command_fn command_expvar, command_extensions, command_leader, command_nodes, co
 /* command_param.c */
 command_fn command_param, command_set;
 /* command_view.c */
-command_fn command_columns, command_describe, command_explain, command_indexes, command_schema,
-    command_tables, command_triggers, command_views, command_watch;
+struct command_query { /* before [condition 'argument'] after */
+    const char *before, *condition, *after;
+};
+void command_query(struct session *s, const struct statement_words *w,
+                   const struct command_query *q);
+command_fn command_describe, command_explain, command_watch;
 /* command_import.c */
 command_fn command_import;
 /* command_archive.c */

@@ -8,7 +8,7 @@ static const struct client_request readiness = {.method = "GET", .path = "readyz
 static void write_line(struct session *s, const char *lead, struct slice text)
 {
     (void)buf_append_str(&s->text, lead);
-    print_escaped(&s->text, statement_trim(text));
+    print_escaped(&s->text, slice_trim(text));
     (void)buf_append_byte(&s->text, '\n');
     session_write(s);
 }

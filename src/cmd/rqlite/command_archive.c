@@ -22,7 +22,7 @@ void command_archive_list(struct session *s)
     if (!archive)
         return;
     const struct json_value *ranges = json_member(archive, "ranges");
-    for (const struct json_value *r = ranges ? ranges->child : NULL; r; r = r->next) {
+    for (const struct json_value *r = json_first(ranges); r; r = r->next) {
         member_put(&s->text, "cluster ", r, "cluster");
         member_put(&s->text, ": index ", r, "first_index");
         member_put(&s->text, " to ", r, "last_index");

@@ -107,10 +107,6 @@ void command_ready(struct session *s, const struct statement_words *w)
 void command_remove(struct session *s, const struct statement_words *w)
 {
 
-    if (w->count == 0) {
-        session_error(s, "please specify a node ID to remove");
-        return;
-    }
     const struct client_reply *reply = order(s, "DELETE", "remove", w->all);
     if (reply && buf_len(&reply->body))
         (void)printf("%.*s", (int)buf_len(&reply->body),
@@ -171,10 +167,6 @@ static void dump_node(struct session *s, FILE *f, const char *address)
 void command_sysdump(struct session *s, const struct statement_words *w)
 {
 
-    if (w->count == 0) {
-        session_error(s, "please specify an output file for the sysdump");
-        return;
-    }
     struct members *m = members_fetch(s, false);
     if (!m)
         return;

@@ -52,7 +52,7 @@ static void page_print(struct session *session, const struct json_value *page, s
 {
     const struct json_value *commands = json_member(page, "commands");
 
-    for (const struct json_value *c = commands ? commands->child : NULL; c; c = c->next) {
+    for (const struct json_value *c = json_first(commands); c; c = c->next) {
         const struct slice user = json_member_text(c, "user");
         text_put(&session->text, json_member_text(c, "time"));
         (void)buf_printf(&session->text, "  %8llu  ",

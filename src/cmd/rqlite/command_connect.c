@@ -87,10 +87,6 @@ void command_use(struct session *s, const struct statement_words *w)
     bool leader = strcmp(w->all, "leader") == 0;
     size_t i = 0;
 
-    if (w->count == 0) {
-        session_error(s, "please specify 'leader' or a node ID");
-        return;
-    }
     struct members *m = members_fetch(s, true);
     if (!m)
         return;

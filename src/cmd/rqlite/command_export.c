@@ -19,7 +19,7 @@ static bool rows_write(struct session *s, const struct target *t, enum print_mod
     const struct session before = *s;
 
     s->out = t->file;
-    s->out_name = t->path;
+    s->out_name = mem_must_strdup(t->path);
     s->style.mode = mode;
     s->style.escape = false;
     s->style.layout = (struct print_layout){0};
@@ -29,6 +29,7 @@ static bool rows_write(struct session *s, const struct target *t, enum print_mod
     bool good = s->outcome == SESSION_GOOD;
     s->exporting = false;
     s->out = before.out;
+    mem_free(s->out_name);
     s->out_name = before.out_name;
     s->style = before.style;
     if (before.outcome != SESSION_GOOD && s->outcome != SESSION_INTERRUPTED)

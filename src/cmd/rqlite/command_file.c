@@ -4,9 +4,11 @@
 #include "reason.h"
 #include "target.h"
 
+#include <rq/http.h>
 #include <rq/json/value.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 #include <errno.h>
 #include <sys/stat.h>
@@ -70,9 +72,7 @@ bool command_file_save(struct session *s, const char *file)
 
 void command_backup(struct session *s, const struct statement_words *w)
 {
-    if (w->count == 0)
-        session_error(s, "please specify an output file for the backup");
-    else if (command_file_save(s, w->all))
+    if (command_file_save(s, w->all))
         (void)printf("backup file written successfully\n");
 }
 
@@ -92,9 +92,7 @@ static void put_tables(struct buf *path, const struct statement_words *w)
             (void)buf_append_str(path, !any ? "&tables=" : between ? "%2C" : "");
             any = true;
             between = false;
-            (void)buf_printf(path,
-                             (*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') ? "%c" : "%%%02X",
-                             (unsigned char)*c);
+            http_percent_encode(path, slice_of(c, 1), false);
         }
     }
 }
@@ -103,15 +101,10 @@ void command_dump(struct session *s, const struct statement_words *w)
 {
     struct buf path;
 
-    if (w->count == 0) {
-        session_error(s, "please specify an output file for the SQL text");
-        return;
-    }
     buf_init(&path, 1 << 20);
     (void)buf_append_str(&path, "db/backup?fmt=sql");
     put_tables(&path, w);
-    (void)buf_append_byte(&path, '\0');
-    if (download(s, (const char *)buf_slice(&path).data, w->words[0], dump_is_complete))
+    if (download(s, text_terminate(&path), w->words[0], dump_is_complete))
         (void)printf("SQL text file written successfully\n");
     buf_fini(&path);
 }
@@ -125,12 +118,9 @@ static FILE *source_open(struct session *s, const char *path, enum source *kind)
 {
     char head[sizeof(magic) - 1] = "";
     struct stat facts;
-    FILE *f = fopen(path, "rb");
-
-    if (!f) {
-        session_error(s, "open %s: %s", path, reason_of(errno));
+    FILE *f = session_open(s, path, "rb");
+    if (!f)
         return NULL;
-    }
     if (fread(head, 1, sizeof(head), f) < sizeof(head) && ferror(f)) {
         session_error(s, "read %s: %s", path, reason_of(errno));
     } else if (fstat(fileno(f), &facts) != 0 || !S_ISREG(facts.st_mode)) {
@@ -163,8 +153,7 @@ static void say_restored(struct session *s, const struct json_value *root, enum 
 {
     const struct json_value *results = json_member(root, "results"),
                             *top = json_member(root, "error");
-    const struct json_value *first = results ? results->child : NULL,
-                            *error = json_member(first, "error");
+    const struct json_value *first = json_first(results), *error = json_member(first, "error");
     const struct slice id = json_member_text(first, "last_insert_id");
     const struct slice rows = json_member_text(first, "rows_affected");
     if (top || error) {
@@ -208,9 +197,7 @@ bool command_file_load(struct session *s, const char *file)
 
 void command_restore(struct session *s, const struct statement_words *w)
 {
-    if (w->count == 0)
-        session_error(s, "please specify an input file to restore from");
-    else if (strcmp(w->all, "--list") == 0)
+    if (strcmp(w->all, "--list") == 0)
         command_archive_list(s);
     else
         (void)command_file_load(s, w->all);
@@ -220,10 +207,6 @@ void command_boot(struct session *s, const struct statement_words *w)
 {
     enum source kind = SOURCE_TEXT;
 
-    if (w->count == 0) {
-        session_error(s, "please specify an input file to boot with");
-        return;
-    }
     FILE *f = status_check(s) ? source_open(s, w->all, &kind) : NULL;
     if (!f)
         return;

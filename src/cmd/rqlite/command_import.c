@@ -12,6 +12,7 @@
 #include <rq/shell_text/insert.h>
 #include <rq/shell_text/width.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 #include <errno.h>
 #include <stdlib.h>
@@ -39,7 +40,6 @@ struct import {
     struct arena json;   /* of the last line */
     struct buf names;    /* of the columns, each with a terminating NUL */
     enum guess *guesses; /* of the first batch, for create */
-    uint64_t first_line; /* first line of the batch */
     /* Records that were read, without the header; rows that were written. */
     uint64_t records, rows;
     struct progress progress;
@@ -60,15 +60,6 @@ static void column_add(struct import *m, struct slice name)
     (void)buf_append_byte(&m->names, '\0');
 }
 
-static void columns_given(struct import *m)
-{
-    for (const char *at = m->columns; at && *at != '\0';) {
-        size_t len = strcspn(at, ",");
-        column_add(m, statement_trim(slice_of(at, len)));
-        at += len + (at[len] == ',');
-    }
-}
-
 static void guess(struct import *m, size_t column, struct slice text)
 {
     char copy[64], *end = copy;
@@ -78,9 +69,8 @@ static void guess(struct import *m, size_t column, struct slice text)
         return;
     if (!m->guesses)
         m->guesses = mem_must_zalloc(m->insert.columns * sizeof(*m->guesses));
-    if (text.len > 0 && text.len < sizeof(copy) && strchr("+-.0123456789", text.data[0])) {
-        memcpy(copy, text.data, text.len);
-        copy[text.len] = '\0';
+    if (text.len > 0 && text_copy(copy, sizeof(copy), text) &&
+        strchr("+-.0123456789", text.data[0])) {
         (void)strtod(copy, &end);
         if (*end == '\0' && !strpbrk(copy, "xXnN"))
             g = strpbrk(copy, ".eE") ? GUESS_REAL : GUESS_INTEGER;
@@ -96,10 +86,10 @@ static void put_create(struct import *m, struct buf *sql)
     const char *name = (const char *)buf_slice(&m->names).data;
 
     (void)buf_append_str(sql, "CREATE TABLE ");
-    insert_name(sql, slice_str(m->table));
+    text_quote(sql, slice_str(m->table), '"');
     for (size_t i = 0; i < m->insert.columns; i++, name += strlen(name) + 1) {
         (void)buf_append_str(sql, i ? ", " : " (");
-        insert_name(sql, slice_str(name));
+        text_quote(sql, slice_str(name), '"');
         (void)buf_printf(sql, " %s", types[m->guesses ? m->guesses[i] : GUESS_TEXT]);
     }
     (void)buf_append_byte(sql, ')');
@@ -115,7 +105,7 @@ static const struct json_value *first_error(const struct json_value *root, size_
     *place = 0;
     if (json_member(root, "error"))
         return json_member(root, "error");
-    for (const struct json_value *r = results ? results->child : NULL; r; r = r->next, (*place)++)
+    for (const struct json_value *r = json_first(results); r; r = r->next, (*place)++)
         if (json_member(r, "error"))
             return json_member(r, "error");
     return NULL;
@@ -301,7 +291,7 @@ static int next_record(struct import *m)
         return 0;
     used = end ? (size_t)(end - input.data) + 1 : input.len;
     m->line++;
-    const struct slice line = statement_trim(slice_of(input.data, used));
+    const struct slice line = slice_trim(slice_of(input.data, used));
     good = line.len == 0 || record_of_json(m, line);
     buf_consume(&m->input, used);
     return good ? 1 : -1;
@@ -344,11 +334,7 @@ static bool import_all(struct import *m)
 
 static bool is_number(const char *text, uint64_t *number)
 {
-    char *end = NULL;
-    if (!text || text[0] < '0' || text[0] > '9')
-        return false;
-    *number = strtoull(text, &end, 10);
-    return *end == '\0';
+    return text && text_number(slice_str(text), UINT64_MAX, number);
 }
 
 /* Returns false after printing a message. */
@@ -401,7 +387,6 @@ static enum format format_of(const char *path)
 static void import_run(struct import *m)
 {
     struct stat facts;
-    char text[160];
 
     csv_init(&m->csv, m->format == FORMAT_TSV ? '\t' : ',');
     insert_init(&m->insert);
@@ -409,15 +394,15 @@ static void import_run(struct import *m)
     buf_init(&m->names, 1 << 24);
     arena_init(&m->json, ARENA_MAX);
     insert_table(&m->insert, slice_str(m->table));
-    columns_given(m);
+    for (struct slice rest = slice_str(text_or(m->columns, "")); rest.len > 0;)
+        column_add(m, slice_trim(text_cut(&rest, ',')));
     progress_begin(&m->progress, m->path,
                    fstat(fileno(m->file), &facts) == 0 ? (uint64_t)facts.st_size : 0);
     bool good = import_all(m);
     progress_end(&m->progress);
     double seconds = (double)(progress_clock_ms() - m->progress.begun_ms + 1) / 1000;
-    (void)snprintf(text, sizeof(text), "%llu rows imported in %.1f s (%.0f rows/s)",
-                   (unsigned long long)m->rows, seconds, (double)m->rows / seconds);
-    (void)printf("%s\n", text);
+    (void)printf("%llu rows imported in %.1f s (%.0f rows/s)\n", (unsigned long long)m->rows,
+                 seconds, (double)m->rows / seconds);
     if (!good && m->rows > 0)
         (void)printf("to go on behind them: --skip %llu\n",
                      (unsigned long long)(m->skip + m->rows));
@@ -437,11 +422,9 @@ void command_import(struct session *s, const struct statement_words *w)
         m.format = format_of(w->words[i]);
     if (!options_take(&m, w))
         return;
-    m.file = fopen(m.path, "rb");
-    if (!m.file) {
-        session_error(s, "open %s: %s", m.path, reason_of(errno));
+    m.file = session_open(s, m.path, "rb");
+    if (!m.file)
         return;
-    }
     import_run(&m);
     (void)fclose(m.file);
 }

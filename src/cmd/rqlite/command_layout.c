@@ -1,6 +1,7 @@
 /* command_layout.c — dot-commands that set the numbers of struct print_layout. */
 #include "command.h"
 
+#include <rq/util/text.h>
 #include <stdlib.h>
 
 enum { WIDTH_MAX = 10000, ROWS_MAX = 1000000000 };
@@ -10,10 +11,9 @@ _Static_assert((int)STATEMENT_WORDS_MAX <= (int)PRINT_WIDTHS_MAX, "each word can
 /* Returns false after printing a message; *value is then unchanged. */
 static bool number_parse(struct session *s, const char *text, uint32_t max, uint32_t *value)
 {
-    char *end = NULL;
-    unsigned long number = strtoul(text, &end, 10);
+    uint64_t number;
 
-    if (text[0] < '0' || text[0] > '9' || *end != '\0' || number > max) {
+    if (!text_number(slice_str(text), max, &number)) {
         session_error(s, "invalid number '%s'. Use 0 to %u", text, max);
         return false;
     }

@@ -19,9 +19,7 @@ void command_print(struct session *s, const struct statement_words *w)
 
 void command_cd(struct session *s, const struct statement_words *w)
 {
-    if (w->count == 0)
-        session_error(s, "please specify a directory");
-    else if (chdir(w->all) != 0)
+    if (chdir(w->all) != 0)
         session_error(s, "cd %s: %s", w->all, reason_of(errno));
 }
 
@@ -39,14 +37,8 @@ void command_log(struct session *s, const struct statement_words *w)
 {
     FILE *f = NULL;
 
-    if (w->count == 0) {
-        session_error(s, "please specify a file for error messages, or 'off'");
+    if (strcmp(w->all, "off") != 0 && (f = session_open(s, w->all, "ab")) == NULL)
         return;
-    }
-    if (strcmp(w->all, "off") != 0 && (f = fopen(w->all, "ab")) == NULL) {
-        session_error(s, "open %s: %s", w->all, reason_of(errno));
-        return;
-    }
     if (s->log)
         (void)fclose(s->log);
     s->log = f;

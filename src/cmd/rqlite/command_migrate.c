@@ -45,7 +45,7 @@ static bool target_is_empty(struct session *s)
         "db/"
         "query?level=strong&q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1");
     const struct json_value *results = json_member(root, "results");
-    const struct json_value *first = results ? results->child : NULL;
+    const struct json_value *first = json_first(results);
 
     if (json_member(first, "columns") && !json_member(first, "values"))
         return true;

@@ -1,38 +1,30 @@
 /* command_param.c — .param and .set: values and texts for the following statements. */
 #include "command.h"
 
-static void list(const struct session *s)
-{
-    const char *name, *json;
-    for (size_t i = 0; params_at(&s->params, i, &name, &json); i++)
-        (void)printf("%s = %s\n", name, json);
-}
+#include <rq/util/text.h>
 
 void command_param(struct session *s, const struct statement_words *w)
 {
     const char *verb = w->count > 0 ? w->words[0] : "list", *name = w->count > 1 ? w->words[1] : "";
     struct slice value = w->raw;
 
-    /* Skip the verb and the name. */
-    for (size_t skipped = 0; skipped < 2 && value.len > 0; skipped++) {
-        while (value.len > 0 && value.data[0] != ' ' && value.data[0] != '\t')
-            value = slice_of(value.data + 1, value.len - 1);
-        value = statement_trim(value);
-    }
-    if (strcmp(verb, "list") == 0)
-        list(s);
-    else if (strcmp(verb, "clear") == 0)
+    (void)statement_take_word(&value); /* the verb */
+    (void)statement_take_word(&value); /* the name */
+    if (strcmp(verb, "list") == 0) {
+        const char *json;
+        for (size_t i = 0; params_at(&s->params, i, &name, &json); i++)
+            (void)printf("%s = %s\n", name, json);
+    } else if (strcmp(verb, "clear") == 0) {
         params_clear(&s->params);
-    else if (strcmp(verb, "unset") == 0 && w->count == 2 &&
-             !params_unset(&s->params, slice_str(name)))
-        session_error(s, "there is no value for '%s'", name);
-    else if (strcmp(verb, "set") == 0 && w->count > 2 &&
-             params_set(&s->params, slice_str(name), value) != 0)
-        session_error(s, "the value is malformed: use 7, 1.5, 'text', x'00ff' or null");
-    else if ((strcmp(verb, "set") != 0 || w->count < 3) &&
-             (strcmp(verb, "unset") != 0 || w->count != 2))
+    } else if (strcmp(verb, "unset") == 0 && w->count == 2) {
+        if (!params_unset(&s->params, slice_str(name)))
+            session_error(s, "there is no value for '%s'", name);
+    } else if (strcmp(verb, "set") != 0 || w->count < 3) {
         session_error(s,
                       "use .param set NAME VALUE, .param unset NAME, .param list or .param clear");
+    } else if (params_set(&s->params, slice_str(name), value) != 0) {
+        session_error(s, "the value is malformed: use 7, 1.5, 'text', x'00ff' or null");
+    }
 }
 
 static void variable_store(struct session *s, const struct statement_words *w)
@@ -44,11 +36,10 @@ static void variable_store(struct session *s, const struct statement_words *w)
     (void)statement_take_word(&rest);
     if (w->count == 2)
         rest = slice_str(w->words[1]);
-    if (rest.len >= sizeof(text)) {
+    if (!text_copy(text, sizeof(text), rest)) {
         session_error(s, "the text is longer than %zu bytes", sizeof(text) - 1);
         return;
     }
-    (void)snprintf(text, sizeof(text), "%.*s", (int)rest.len, (const char *)rest.data);
     int rc = variables_set(&s->variables, name, text);
     if (rc == ERR_INVALID)
         session_error(s, "invalid name '%s'. Use letters, digits and _, and no digit first", name);

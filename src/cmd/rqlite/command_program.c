@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <rq/util/text.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -52,18 +53,16 @@ static bool script_run(struct session *s, const char *script, const char *argume
 
 void command_shell(struct session *s, const struct statement_words *w)
 {
-    struct buf script;
+    char script[COMMAND_BYTES_MAX];
 
     if (!is_allowed(s, ".shell"))
         return;
-    buf_init(&script, COMMAND_BYTES_MAX);
     if (w->count == 0)
         session_error(s, "please specify a command");
-    else if (buf_append_slice(&script, w->raw) != 0 || buf_append_byte(&script, '\0') != 0)
+    else if (!text_copy(script, sizeof(script), w->raw))
         session_error(s, "the command is longer than %d bytes", COMMAND_BYTES_MAX - 1);
     else
-        (void)script_run(s, (const char *)buf_slice(&script).data, NULL);
-    buf_fini(&script);
+        (void)script_run(s, script, NULL);
 }
 
 /* Writes the last statement to a new file with mode 0600. Returns false after printing a message.
@@ -103,7 +102,7 @@ void command_edit(struct session *s, const struct statement_words *w)
     bool edited =
         script_run(s, "exec ${VISUAL:-${EDITOR:-vi}} \"$1\"", path) && submit_load(s, path, &sql);
     (void)unlink(path);
-    const struct slice text = statement_trim(buf_slice(&sql));
+    const struct slice text = slice_trim(buf_slice(&sql));
     if (edited && text.len > 0)
         submit_sql(s, text);
     buf_fini(&sql);

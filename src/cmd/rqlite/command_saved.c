@@ -85,7 +85,7 @@ static void list_one(struct session *s, const char *name, struct buf *out)
     buf_init(&sql, SUBMIT_FILE_BYTES_MAX);
     if (is_name(name) && path_of(s, name, path) && submit_load(s, path, &sql)) {
         (void)buf_printf(out, "%s: ", name);
-        print_escaped(out, statement_trim(buf_slice(&sql)));
+        print_escaped(out, slice_trim(buf_slice(&sql)));
         (void)buf_append_byte(out, '\n');
     }
     buf_fini(&sql);
@@ -151,7 +151,7 @@ void command_run(struct session *s, const struct statement_words *w)
     if (buf_append_slice(&s->params.pairs, buf_slice(&kept.pairs)) != 0)
         session_error(s, "out of memory");
     else if (submit_load(s, path, &sql) && values_bind(s, w->raw))
-        submit_sql(s, statement_trim(buf_slice(&sql)));
+        submit_sql(s, slice_trim(buf_slice(&sql)));
     params_fini(&s->params);
     s->params = kept;
     buf_fini(&sql);

@@ -3,82 +3,17 @@
 
 #include "prompt.h"
 
-static void say(const char *text)
-{
-    (void)printf("%s\n", text);
-}
-
 /* ---- on and off ------------------------------------------------------------------------------ */
 
-static void toggle(struct session *s, const struct statement_words *w, bool *value)
+void command_toggle(struct session *s, const struct statement_words *w, bool *value)
 {
     if (w->count == 0)
-        say(*value ? "on" : "off");
+        (void)puts(*value ? "on" : "off");
     else if (strcmp(w->all, "on") == 0 || strcmp(w->all, "off") == 0)
         *value = w->all[1] == 'n';
     else
         session_error(s, "invalid option '%s'. Use 'on' or 'off'%s", w->all,
                       value == &s->bail ? "" : " (default)");
-}
-
-void command_bail(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->bail);
-}
-
-void command_blobarray(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->blobarray);
-}
-
-void command_changes(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->changes);
-}
-
-void command_forcewrites(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->forcewrites);
-}
-
-void command_headers(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->style.headers);
-}
-
-void command_echo(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->input.echo);
-}
-
-void command_align(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->style.layout.align);
-}
-
-void command_confirm(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->input.confirm);
-}
-
-void command_multiline(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->input.multiline);
-}
-
-void command_pager(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->pager);
-}
-
-void command_timer(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->timer);
-}
-
-void command_writetime(struct session *s, const struct statement_words *w)
-{
-    toggle(s, w, &s->writetime);
 }
 
 /* ---- texts ----------------------------------------------------------------------------------- */
@@ -87,7 +22,7 @@ static void text_setting(struct session *s, const struct statement_words *w, cha
                          size_t cap)
 {
     if (w->count == 0)
-        say(value);
+        (void)puts(value);
     else if (strlen(w->all) >= cap)
         session_error(s, "the text is longer than %zu bytes", cap - 1);
     else
@@ -121,7 +56,7 @@ void command_consistency(struct session *s, const struct statement_words *w)
     static const char *const levels[] = {"none", "weak", "linearizable", "strong"};
 
     if (w->count == 0) {
-        say(s->level);
+        (void)puts(s->level);
         return;
     }
     for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
@@ -136,7 +71,7 @@ void command_consistency(struct session *s, const struct statement_words *w)
 void command_mode(struct session *s, const struct statement_words *w)
 {
     if (w->count == 0) {
-        say(print_mode_name(s->style.mode));
+        (void)puts(print_mode_name(s->style.mode));
         return;
     }
     enum print_mode mode = print_mode_of(w->words[0]);
@@ -168,42 +103,19 @@ static const char *on_off(bool value)
     return value ? "on" : "off";
 }
 
-static void show_additional(const struct session *s)
-{
-    if (s->input.echo)
-        say("  echo: on");
-    if (s->style.layout.align)
-        say("  align: on");
-    if (s->style.layout.rows_max > 0)
-        (void)printf("  maxrows: %u\n", s->style.layout.rows_max);
-    if (s->style.layout.wrap > 0)
-        (void)printf("  wrap: %u\n", s->style.layout.wrap);
-    if (s->input.confirm)
-        say("  confirm: on");
-    if (s->input.multiline)
-        say("  multiline: on");
-    if (s->requests.freshness_ms > 0)
-        (void)printf("  freshness: %lldms%s\n", (long long)s->requests.freshness_ms,
-                     s->requests.strict ? " strict" : "");
-    if (s->requests.queue)
-        say("  queue: on");
-    if (s->requests.timeout_ms > 0)
-        (void)printf("  timeout: %lldms\n", (long long)s->requests.timeout_ms);
-}
-
 /* Prints the seven lines of rqlite. Settings that rqlite does not have are printed only if they
  * differ from their defaults. */
 void command_show(struct session *s, const struct statement_words *w)
 {
     (void)w;
     if (!s->bail)
-        say("  bail: off");
+        (void)puts("  bail: off");
     (void)printf("  blobarray: %s\n", on_off(s->blobarray));
     (void)printf("  changes: %s\n", on_off(s->changes));
     (void)printf("  consistency: %s\n", s->level);
     (void)printf("  forcewrites: %s\n", on_off(s->forcewrites));
     if (!s->style.headers)
-        say("  headers: off");
+        (void)puts("  headers: off");
     (void)printf("  mode: %s\n", print_mode_name(s->style.mode));
     if (strcmp(s->null_text, "NULL") != 0)
         (void)printf("  nullvalue: %s\n", s->null_text);
@@ -212,6 +124,24 @@ void command_show(struct session *s, const struct statement_words *w)
         (void)printf("  separator: %s\n", s->separator);
     (void)printf("  timer: %s\n", on_off(s->timer));
     if (!s->writetime)
-        say("  writetime: off");
-    show_additional(s);
+        (void)puts("  writetime: off");
+    if (s->input.echo)
+        (void)puts("  echo: on");
+    if (s->style.layout.align)
+        (void)puts("  align: on");
+    if (s->style.layout.rows_max > 0)
+        (void)printf("  maxrows: %u\n", s->style.layout.rows_max);
+    if (s->style.layout.wrap > 0)
+        (void)printf("  wrap: %u\n", s->style.layout.wrap);
+    if (s->input.confirm)
+        (void)puts("  confirm: on");
+    if (s->input.multiline)
+        (void)puts("  multiline: on");
+    if (s->requests.freshness_ms > 0)
+        (void)printf("  freshness: %lldms%s\n", (long long)s->requests.freshness_ms,
+                     s->requests.strict ? " strict" : "");
+    if (s->requests.queue)
+        (void)puts("  queue: on");
+    if (s->requests.timeout_ms > 0)
+        (void)printf("  timeout: %lldms\n", (long long)s->requests.timeout_ms);
 }

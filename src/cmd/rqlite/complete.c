@@ -3,11 +3,12 @@
 
 #include "run.h"
 
+#include <glob.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
+#include <strings.h>
 
-#include <dirent.h>
 #include <sqlite3.h>
-#include <sys/stat.h>
 
 enum { NAMES_MAX = 1 << 24 };
 
@@ -31,10 +32,7 @@ void complete_forget(struct complete *c)
 
 static bool begins_with(const char *text, struct slice begin)
 {
-    for (size_t i = 0; i < begin.len; i++)
-        if ((text[i] | 0x20) != (begin.data[i] | 0x20) || text[i] == '\0')
-            return false;
-    return true;
+    return begin.len == 0 || strncasecmp(text, (const char *)begin.data, begin.len) == 0;
 }
 
 /* Add a candidate once. */
@@ -58,30 +56,19 @@ static void add_if(struct buf *out, const char *text, struct slice begin)
 
 static void add_files(struct buf *out, struct slice begin)
 {
-    char folder[1024], path[2048];
-    size_t folder_len = begin.len;
+    struct buf pattern;
+    glob_t found = {0};
 
-    while (folder_len > 0 && begin.data[folder_len - 1] != '/')
-        folder_len--;
-    if (folder_len >= sizeof(folder))
-        return;
-    if (folder_len > 0)
-        memcpy(folder, begin.data, folder_len);
-    folder[folder_len] = '\0';
-    DIR *d = opendir(folder_len > 0 ? folder : ".");
-    for (struct dirent *entry = d ? readdir(d) : NULL; entry; entry = readdir(d)) {
-        struct stat facts;
-        int len = snprintf(path, sizeof(path) - 1, "%s%s", folder, entry->d_name);
-        if (len >= (int)sizeof(path) - 1 || (size_t)len < begin.len ||
-            (begin.len > 0 && memcmp(path, begin.data, begin.len) != 0) ||
-            (entry->d_name[0] == '.' && begin.len == folder_len))
-            continue;
-        if (stat(path, &facts) == 0 && S_ISDIR(facts.st_mode))
-            (void)strcat(path, "/");
-        add(out, path, strlen(path));
-    }
-    if (d)
-        (void)closedir(d);
+    buf_init(&pattern, 1 << 16);
+    for (size_t i = 0; i < begin.len; i++)
+        (void)buf_printf(&pattern, "%s%c", strchr("*?[\\", begin.data[i]) ? "\\" : "",
+                         begin.data[i]);
+    (void)buf_append_byte(&pattern, '*');
+    if (glob(text_terminate(&pattern), GLOB_MARK, NULL, &found) == 0)
+        for (size_t i = 0; i < found.gl_pathc; i++)
+            add(out, found.gl_pathv[i], strlen(found.gl_pathv[i]));
+    globfree(&found);
+    buf_fini(&pattern);
 }
 
 /* Adds the words of a synopsis such as ".timer [on|off]". Words in capitals are placeholders and
@@ -137,8 +124,8 @@ static void fetch_names(struct complete *c)
     if (client_send(c->session->client, &r, &ignored) == 0 && reply->status == 200) {
         const struct json_value *root = reply->json;
         const struct json_value *results = json_member(root, "results");
-        const struct json_value *rows = results ? json_member(results->child, "values") : NULL;
-        for (const struct json_value *row = rows ? rows->child : NULL; row; row = row->next)
+        const struct json_value *rows = json_member(json_first(results), "values");
+        for (const struct json_value *row = json_first(rows); row; row = row->next)
             for (const struct json_value *name = row->child; name; name = name->next) {
                 (void)buf_append_slice(&c->names, name->text);
                 (void)buf_append_byte(&c->names, '\0');
@@ -204,9 +191,8 @@ static void add_keywords(struct slice begin, struct buf *out)
     }
 }
 
-size_t complete_word(void *context, struct slice text, struct buf *out)
+size_t complete_word(struct complete *c, struct slice text, struct buf *out)
 {
-    struct complete *c = context;
     size_t begin = text.len;
     bool command = text.len > 0 && text.data[0] == '.';
 

@@ -15,7 +15,9 @@ void complete_init(struct complete *c, struct session *s);
 void complete_fini(struct complete *c);
 /* Deletes the names, because the schema may have changed. They are fetched again when needed. */
 void complete_forget(struct complete *c);
-/* An editor_complete_fn; context is a struct complete. */
-size_t complete_word(void *context, struct slice text, struct buf *out);
+/* Finds candidates for the end of text (the line up to the cursor).
+ *   out      receives the candidates, each terminated by NUL
+ *   returns  number of bytes at the end of text that a candidate replaces */
+size_t complete_word(struct complete *c, struct slice text, struct buf *out);
 
 #endif

@@ -34,8 +34,3 @@ bool confirm_ask(struct session *s)
     session_error(s, "canceled, nothing was sent");
     return false;
 }
-
-bool confirm_sql(struct session *s, struct slice sql)
-{
-    return !s->input.confirm || !statement_is_destructive(sql) || confirm_ask(s);
-}

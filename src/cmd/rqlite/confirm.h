@@ -6,7 +6,5 @@
 
 /* Returns true if the input may run; otherwise prints a message. */
 bool confirm_ask(struct session *s);
-/* Like confirm_ask, but asks only if statement_is_destructive. */
-bool confirm_sql(struct session *s, struct slice sql);
 
 #endif

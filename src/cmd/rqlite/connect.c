@@ -1,6 +1,7 @@
 /* connect.c — creates the client from the options and RQLITE_HOST, and sends the first request. */
 #include "connect.h"
 
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <termios.h>
@@ -39,16 +40,14 @@ static bool ask_password(const char *user, char *password, size_t cap)
 
 static int credentials(const char *text, struct connect_storage *storage, struct err_text *why)
 {
-    const char *colon = strchr(text, ':');
-    size_t len = colon ? (size_t)(colon - text) : strlen(text);
+    struct slice rest = slice_str(text);
 
-    if (len >= sizeof(storage->user) || (colon && strlen(colon + 1) >= sizeof(storage->password)))
+    if (!text_copy(storage->user, sizeof(storage->user), text_cut(&rest, ':')) ||
+        !text_copy(storage->password, sizeof(storage->password), rest))
         return err_set(why, ERR_INVALID, "name or password is longer than %zu bytes",
                        sizeof(storage->user) - 1);
-    memcpy(storage->user, text, len);
-    if (colon)
-        (void)strcpy(storage->password, colon + 1);
-    else if (len > 0 && !ask_password(storage->user, storage->password, sizeof(storage->password)))
+    if (text[0] != '\0' && !strchr(text, ':') &&
+        !ask_password(storage->user, storage->password, sizeof(storage->password)))
         return err_set(why, ERR_INVALID, "invalid Basic Auth credential format");
     return 0;
 }

@@ -8,11 +8,11 @@
 #include <rq/shell_text/highlight.h>
 #include <rq/shell_text/width.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 #include <errno.h>
 #include <histedit.h>
 #include <limits.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -25,8 +25,7 @@ struct editor {
     struct past *past;
     const char *prompt;
     bool color;
-    editor_complete_fn *complete;
-    void *context;
+    struct complete *names;
     struct keys keys;
     struct buf colored;
     /* A search in the history for the typed text, while the line shows its last result. */
@@ -73,18 +72,16 @@ static void paint(struct editor *e)
     const struct slice line = line_of(e->el);
     size_t begin = width_of(slice_str(e->prompt)), end = begin + width_of(line);
     size_t cursor = begin + width_of(slice_of(info->buffer, (size_t)(info->cursor - info->buffer)));
-    struct pollfd more = {.fd = STDIN_FILENO, .events = POLLIN};
 
     /* Pasted text is drawn once, at its end. */
     if (!e->color || line.len == 0 || end + 1 >= terminal_columns() || !is_plain(line) ||
-        poll(&more, 1, 0) > 0)
+        input_is_waiting())
         return;
     buf_reset(&e->colored, 1 << 16);
     (void)buf_printf(&e->colored, "\r\x1b[%zuC", begin);
     highlight_line(&e->colored, line);
     (void)buf_printf(&e->colored, "\r\x1b[%zuC", cursor);
-    if (!e->colored.failed)
-        (void)fwrite(buf_slice(&e->colored).data, 1, buf_len(&e->colored), stdout);
+    (void)fputs(text_terminate(&e->colored), stdout);
     (void)fflush(stdout);
 }
 
@@ -246,21 +243,16 @@ static unsigned char complete(EditLine *el, int key)
     (void)key;
 
     buf_init(&candidates, 1 << 24);
-    size_t typed = e->complete(e->context, text, &candidates);
+    size_t typed = complete_word(e->names, text, &candidates);
     const struct slice all = buf_slice(&candidates);
     size_t common = all.len > 0 && !candidates.failed ? common_prefix(all, &count) : 0;
     if (count == 1 || common > typed) {
-        char *insert = mem_alloc(common + 2);
-        if (insert) {
-            memcpy(insert, all.data, common);
-            /* A directory can be continued. */
-            bool whole = count == 1 && all.data[common - 1] != '/';
-            (void)strcpy(insert + common, whole ? " " : "");
-            el_deletestr(el, count_characters(slice_of(text.data + text.len - typed, typed)));
-            (void)el_insertstr(el, insert);
-            outcome = CC_REFRESH;
-        }
-        mem_free(insert);
+        const bool whole = count == 1 && all.data[common - 1] != '/'; /* a directory continues */
+        buf_truncate(&candidates, common);
+        (void)buf_append_str(&candidates, whole ? " " : "");
+        el_deletestr(el, count_characters(slice_of(text.data + text.len - typed, typed)));
+        (void)el_insertstr(el, text_terminate(&candidates));
+        outcome = CC_REFRESH;
     } else if (count > 1) {
         list_candidates(all, count);
         outcome = CC_REDISPLAY;
@@ -306,15 +298,13 @@ static void bind_keys(EditLine *el)
         (void)el_set(el, EL_BIND, keys[i][0], keys[i][1], NULL);
 }
 
-struct editor *editor_create(struct past *past, bool color, editor_complete_fn *complete_with,
-                             void *context)
+struct editor *editor_create(struct past *past, bool color, struct complete *names)
 {
     struct editor *e = mem_zalloc(sizeof(*e));
 
     if (!e)
         return NULL;
-    *e = (struct editor){
-        .past = past, .color = color, .complete = complete_with, .context = context, .shown = -1};
+    *e = (struct editor){.past = past, .color = color, .names = names, .shown = -1};
     buf_init(&e->colored, 1 << 24);
     buf_init(&e->typed, 1 << 24);
     e->el = el_init("rqlite", stdin, stdout, stderr);
@@ -344,7 +334,7 @@ void editor_destroy(struct editor *e)
     mem_free(e);
 }
 
-enum editor_event editor_next(struct editor *e, const char *prompt, struct slice *line)
+enum input_event editor_next(struct editor *e, const char *prompt, struct slice *line)
 {
     int len = 0;
 
@@ -356,13 +346,13 @@ enum editor_event editor_next(struct editor *e, const char *prompt, struct slice
     if (interrupt_pending()) {
         interrupt_clear();
         (void)fputs("^C", stdout);
-        return EDITOR_INTERRUPTED;
+        return INPUT_INTERRUPTED;
     }
     if (!text || len <= 0)
-        return EDITOR_END;
+        return INPUT_END;
     *line = slice_str(text); /* len counts wide characters */
     while (line->len > 0 &&
            (line->data[line->len - 1] == '\n' || line->data[line->len - 1] == '\r'))
         line->len--;
-    return EDITOR_LINE;
+    return INPUT_LINE;
 }

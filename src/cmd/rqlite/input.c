@@ -23,7 +23,7 @@ void input_init(struct input *in, struct session *s, bool history, bool color)
         return;
     past_init(&in->past, history);
     if (to_terminal && terminal_is_usable())
-        in->editor = editor_create(&in->past, color, complete_word, &in->names);
+        in->editor = editor_create(&in->past, color, &in->names);
     if (in->editor)
         interrupt_edit();
 }
@@ -40,21 +40,16 @@ void input_fini(struct input *in)
 static enum input_event edited(struct input *in, const char *prompt, struct slice *line)
 {
     complete_forget(&in->names);
-    switch (editor_next(in->editor, prompt, line)) {
-    case EDITOR_LINE:
-        past_add(&in->past, *line);
-        buf_reset(&in->edited, 1 << 16);
-        (void)buf_append_slice(&in->edited, *line);
-        if (buf_append_byte(&in->edited, '\n') != 0)
-            return INPUT_FAILED;
-        *line = buf_slice(&in->edited);
-        return INPUT_LINE;
-    case EDITOR_INTERRUPTED:
-        return INPUT_INTERRUPTED;
-    case EDITOR_END:
-    default:
-        return INPUT_END;
-    }
+    const enum input_event event = editor_next(in->editor, prompt, line);
+    if (event != INPUT_LINE)
+        return event;
+    past_add(&in->past, *line);
+    buf_reset(&in->edited, 1 << 16);
+    (void)buf_append_slice(&in->edited, *line);
+    if (buf_append_byte(&in->edited, '\n') != 0)
+        return INPUT_FAILED;
+    *line = buf_slice(&in->edited);
+    return INPUT_LINE;
 }
 
 enum input_event input_next(struct input *in, const char *prompt, struct slice *line)

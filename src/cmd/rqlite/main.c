@@ -6,10 +6,10 @@
 #include "prompt.h"
 #include "query.h"
 #include "queue.h"
-#include "reason.h"
 #include "run.h"
 #include "settings.h"
 
+#include <limits.h>
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
 #include <rq/util/text.h>
@@ -52,24 +52,13 @@ static int show_usage(const struct options *o)
 
 /* ---- start ----------------------------------------------------------------------------------- */
 
-/* Applies the settings of the options with the dot-commands. */
-static void apply_options(struct session *s, const struct options *o)
+/* Applies an option with its dot-command. value NULL: it was not given. */
+static void option_apply(struct session *s, const char *command, const char *value)
 {
-    const struct {
-        const char *command, *value;
-    } given[] = {{".mode ", o->mode}, {".consistency ", o->level}, {".output ", o->output}};
-    struct buf line;
+    char line[2 * PATH_MAX];
 
-    buf_init(&line, 1 << 16);
-    for (size_t i = 0; i < sizeof(given) / sizeof(given[0]); i++) {
-        if (!given[i].value)
-            continue;
-        buf_reset(&line, 1 << 16);
-        (void)buf_append_str(&line, given[i].command);
-        (void)buf_append_str(&line, given[i].value);
-        run_text(s, buf_slice(&line));
-    }
-    buf_fini(&line);
+    if (value && snprintf(line, sizeof(line), "%s %s", command, value) > 0)
+        run_text(s, slice_str(line));
 }
 
 /* ---- inputs ---------------------------------------------------------------------------------- */
@@ -87,11 +76,9 @@ static void run_given(struct session *s, const struct options *o)
             run_text(s, slice_str(run->text));
             continue;
         }
-        FILE *f = strcmp(run->text, "-") == 0 ? stdin : fopen(run->text, "rb");
+        FILE *f = strcmp(run->text, "-") == 0 ? stdin : session_open(s, run->text, "rb");
         if (f)
             run_file(s, f, run->text);
-        else
-            session_error(s, "open %s: %s", run->text, reason_of(errno));
         if (f && f != stdin)
             (void)fclose(f);
     }
@@ -176,12 +163,6 @@ static void run_input(struct session *s, const struct options *o)
     input_fini(&in);
 }
 
-/* Mistakes at a terminal do not count: the user has seen them. */
-static int exit_status(const struct session *s, const struct options *o)
-{
-    return !s->interactive || o->run_count > 0 ? (int)s->outcome : 0;
-}
-
 static int shell_run(struct session *s, struct options *o)
 {
     s->batch = !o->interactive && (o->batch || o->run_count > 0);
@@ -192,7 +173,9 @@ static int shell_run(struct session *s, struct options *o)
     s->pager = s->interactive && !s->batch && isatty(STDOUT_FILENO);
     if (!connect_greet(s, s->client, o->quiet ? NULL : banner))
         return o->run_count > 0 ? SESSION_NO_CONNECTION : 1;
-    apply_options(s, o);
+    option_apply(s, ".mode", o->mode);
+    option_apply(s, ".consistency", o->level);
+    option_apply(s, ".output", o->output);
     if (s->outcome != SESSION_GOOD)
         return o->run_count > 0 ? SESSION_USAGE : 1;
     s->bail = o->bail;
@@ -204,7 +187,8 @@ static int shell_run(struct session *s, struct options *o)
     query_abandon(s);
     (void)queue_wait(s);
     settings_end(s, (struct session_settings){0});
-    return exit_status(s, o);
+    /* Mistakes at a terminal do not count: the user has seen them. */
+    return !s->interactive || o->run_count > 0 ? (int)s->outcome : 0;
 }
 
 static const char release[] = "release " RQ_RELEASE ", compatible with rqlite " RQ_VERSION;

@@ -2,6 +2,7 @@
 #include "prompt.h"
 
 #include <rq/shell_text/width.h>
+#include <rq/util/text.h>
 
 bool prompt_is_valid(const char *format)
 {
@@ -11,40 +12,26 @@ bool prompt_is_valid(const char *format)
     return true;
 }
 
-/* Returns like snprintf. */
-static int put_escape(const struct session *s, char letter, char *to, size_t cap)
+void prompt_build(const struct session *s, bool more, char prompt[PROMPT_MAX])
 {
     static const char *const marks[] = {[SESSION_TRANSACTION_NONE] = "",
                                         [SESSION_TRANSACTION_OPEN] = "*",
                                         [SESSION_TRANSACTION_COLLECTING] = "*",
                                         [SESSION_TRANSACTION_FAILED] = "!"};
-
-    switch (letter) {
-    case 'h':
-        return snprintf(to, cap, "%s", client_host(s->client));
-    case 'l':
-        return snprintf(to, cap, "%s", s->level);
-    case 't':
-        return snprintf(to, cap, "%s", marks[s->transaction.state]);
-    case 'n':
-        return snprintf(to, cap, "%zu", s->transaction.batch.count);
-    default:
-        return snprintf(to, cap, "%c", letter);
-    }
-}
-
-void prompt_build(const struct session *s, bool more, char prompt[PROMPT_MAX])
-{
-    const char *at = s->input.prompt[0] ? s->input.prompt : "%h%t> ";
+    char count[24];
     size_t len = 0;
+    const char *const escapes[] = {['h'] = client_host(s->client),
+                                   ['l'] = s->level,
+                                   ['t'] = marks[s->transaction.state],
+                                   ['n'] = count,
+                                   ['%'] = "%"};
 
-    for (; *at != '\0' && len < PROMPT_MAX - 1; at++) {
-        if (*at == '%')
-            len += (size_t)put_escape(s, *++at, prompt + len, PROMPT_MAX - len);
-        else
-            prompt[len++] = *at;
+    (void)snprintf(count, sizeof(count), "%zu", s->transaction.batch.count);
+    for (const char *at = text_or(s->input.prompt, "%h%t> "); *at != '\0'; at++) {
+        const struct slice part = *at == '%' ? slice_str(escapes[(uint8_t)*++at]) : slice_of(at, 1);
+        (void)text_copy(prompt + len, PROMPT_MAX - len, part);
+        len = strlen(prompt);
     }
-    prompt[len < PROMPT_MAX ? len : PROMPT_MAX - 1] = '\0';
     if (more)
         (void)snprintf(prompt, PROMPT_MAX, "%*s", (int)width_of(slice_str(prompt)), "...> ");
 }

@@ -6,6 +6,7 @@
 #include "settings.h"
 #include "transaction.h"
 
+#include <rq/http.h>
 #include <rq/json.h>
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/statement.h>
@@ -188,21 +189,27 @@ bool query_send(struct session *s, const char *path, struct slice body)
 static void send_statements(struct session *s, struct slice body, bool writes,
                             enum request_kind kind)
 {
-    struct buf path;
+    struct session_transaction *t = &s->transaction;
+    struct client_request r = {.method = "POST", .body = body, .once = true};
     char key[SESSION_KEY_MAX];
+    struct buf path;
 
     buf_init(&path, 4096);
-    (void)buf_printf(&path, "db/%s?level=%s",
-                     s->forcewrites && !s->exporting ? "execute" : "request", s->level);
+    if (t->state == SESSION_TRANSACTION_OPEN) {
+        (void)buf_printf(&path, "%s?", t->path);
+        r.address = t->address;
+    } else {
+        (void)buf_printf(&path, "db/%s?level=%s",
+                         s->forcewrites && !s->exporting ? "execute" : "request", s->level);
+        r.key = s->keys && writes && session_key_make(key) ? key : NULL;
+        r.once = writes || s->forcewrites;
+    }
     put_flags(s, &path);
     (void)buf_append_str(&path, kind == REQUEST_TRANSACTION ? "&transaction=" : "");
-    (void)buf_append_byte(&path, '\0');
-    const struct client_request r = {.method = "POST",
-                                     .path = (const char *)buf_slice(&path).data,
-                                     .body = body,
-                                     .key = s->keys && writes && session_key_make(key) ? key : NULL,
-                                     .once = writes || s->forcewrites};
-    (void)run_request(s, &r, kind);
+    r.path = text_terminate(&path);
+    /* Without results it is unknown if the statement is part of the transaction. */
+    if (!run_request(s, &r, kind) && r.address)
+        t->state = SESSION_TRANSACTION_FAILED;
     buf_fini(&path);
 }
 
@@ -229,26 +236,6 @@ static void say_line(const struct session *s, const char *text)
         (void)printf("%s\n", text);
 }
 
-/* Without results it is unknown if the statement is part of the transaction, which then fails. */
-static void send_in_transaction(struct session *s, struct slice body, enum request_kind kind)
-{
-    struct session_transaction *t = &s->transaction;
-    struct buf path;
-
-    buf_init(&path, 4096);
-    (void)buf_printf(&path, "%s?", t->path);
-    put_flags(s, &path);
-    (void)buf_append_byte(&path, '\0');
-    const struct client_request r = {.method = "POST",
-                                     .path = (const char *)buf_slice(&path).data,
-                                     .address = t->address,
-                                     .body = body,
-                                     .once = true};
-    if (!run_request(s, &r, kind))
-        t->state = SESSION_TRANSACTION_FAILED;
-    buf_fini(&path);
-}
-
 static void send_one(struct session *s, struct slice sql, enum request_kind kind)
 {
     struct buf body;
@@ -258,10 +245,8 @@ static void send_one(struct session *s, struct slice sql, enum request_kind kind
     params_statement(&s->params, sql, &body);
     if (buf_append_byte(&body, ']') != 0)
         session_error(s, "out of memory");
-    else if (s->transaction.state == SESSION_TRANSACTION_OPEN)
-        send_in_transaction(s, buf_slice(&body), kind);
-    else if (s->requests.queue && statement_kind_of(sql) == STATEMENT_WRITE &&
-             !statement_returns_rows(sql))
+    else if (s->transaction.state != SESSION_TRANSACTION_OPEN && s->requests.queue &&
+             statement_kind_of(sql) == STATEMENT_WRITE && !statement_returns_rows(sql))
         queue_send(s, buf_slice(&body));
     else
         send_statements(s, buf_slice(&body), statement_kind_of(sql) != STATEMENT_READ, kind);
@@ -396,37 +381,20 @@ static void run_control(struct session *s, struct slice sql, enum statement_kind
     }
 }
 
-/* Copies the name of a SAVEPOINT or RELEASE statement: its last token, without quotes. */
-static void savepoint_name(struct slice sql, char *name, size_t cap)
-{
-    struct sql_tokens tokens;
-    struct slice last = sql;
-
-    sql_tokens_init(&tokens, sql);
-    for (struct sql_token t = sql_tokens_next(&tokens);
-         t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_SEMICOLON; t = sql_tokens_next(&tokens))
-        last = t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING
-                   ? slice_of(t.text.data + 1, t.text.len - 2)
-                   : t.text;
-    (void)snprintf(name, cap, "%.*s", (int)(last.len < cap ? last.len : cap),
-                   (const char *)last.data);
-}
-
 /* As in SQLite, a SAVEPOINT outside of a transaction begins one. Returns true if the statement is
  * the RELEASE that commits it. */
 static bool savepoint_follow(struct session *s, struct slice sql)
 {
     struct session_transaction *t = &s->transaction;
     bool saves = statement_begins_with(sql, "SAVEPOINT");
-    char name[sizeof(t->savepoint)];
 
     if (!saves && !statement_begins_with(sql, "RELEASE"))
         return false;
-    savepoint_name(sql, name, sizeof(name));
+    const uint64_t name = sql_control_parse(sql).name;
     if (saves && t->state == SESSION_TRANSACTION_NONE) {
         run_begin(s, sql);
-        memcpy(t->savepoint, name, sizeof(name));
-    } else if (t->savepoint_depth == 0 || sqlite3_stricmp(name, t->savepoint) != 0) {
+        t->savepoint = name;
+    } else if (t->savepoint_depth == 0 || name != t->savepoint) {
         return false;
     }
     t->savepoint_depth = saves ? t->savepoint_depth + 1 : t->savepoint_depth - 1;
@@ -572,15 +540,8 @@ void query_show(struct session *s, const char *sql)
     (void)buf_printf(&path, "db/query?level=%s", s->level);
     put_flags(s, &path);
     (void)buf_append_str(&path, "&q=");
-    for (const char *c = sql; *c != '\0'; c++) {
-        if ((*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') ||
-            *c == '_')
-            (void)buf_append_byte(&path, (uint8_t)*c);
-        else
-            (void)buf_printf(&path, "%%%02X", (unsigned char)*c);
-    }
-    (void)buf_append_byte(&path, '\0');
-    const struct client_request r = {.method = "GET", .path = (const char *)buf_slice(&path).data};
+    http_percent_encode(&path, slice_str(sql), false);
+    const struct client_request r = {.method = "GET", .path = text_terminate(&path)};
     (void)run_request(s, &r, REQUEST_OWN);
     buf_fini(&path);
 }

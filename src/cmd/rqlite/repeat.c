@@ -26,7 +26,7 @@ static bool take_number(struct slice *text, double *number)
     memcpy(digits, text->data, len);
     digits[len] = '\0';
     *number = strtod(digits, &end);
-    *text = statement_trim(slice_of(text->data + len, text->len - len));
+    *text = slice_trim(slice_of(text->data + len, text->len - len));
     return *end == '\0';
 }
 

@@ -12,6 +12,9 @@
 #include "submit.h"
 
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
+#include <stddef.h>
+#include <strings.h>
 
 #include <errno.h>
 #include <stdlib.h>
@@ -23,141 +26,186 @@ enum {
     TESTED_BYTES_MAX = 1 << 16
 };
 
-static command_fn command_begin, command_commit, command_dbconfig, command_exit, command_help,
-    command_later, command_once, command_read, command_rollback;
+static command_fn command_dbconfig, command_exit, command_help, command_later, command_once,
+    command_read;
+
+enum trait {
+    RAW_TEXT = 1, /* the argument ends with SQL or a command line, which is not split into words */
+    DESTRUCTIVE = 2,    /* .confirm asks first */
+    CHANGES_FORM = 4,   /* of results, including those that a transaction prints at its COMMIT */
+    NO_TRANSACTION = 8, /* it is refused in a transaction */
+    NO_SETTINGS = 16,   /* it is refused after a PRAGMA setting of a script */
+};
 
 struct command {
     const char *synopsis; /* the first word is the name */
-    const char *about;
+    const char *about;    /* NULL: .help and completion omit it; such commands are last */
+    /* What it does: exactly one of these four is set. */
     command_fn *run;
-};
+    size_t toggle; /* the offset of a bool in struct session */
+    struct command_query query;
+    const char *sql;
 
-/* The commands of rqlite, in the order of .help. */
+    const char *needs; /* describes the argument, if one is required */
+    unsigned traits;
+};
+#define TOGGLE(field) .toggle = offsetof(struct session, field)
+
+enum { COMMANDS_OF_RQLITE = 30 }; /* they are first */
+/* In the order of .help. */
 static const struct command commands[] = {
-    {".backup FILE", "Write a copy of the database to FILE", command_backup},
-    {".blobarray [on|off]", "Show BLOBs as arrays of integers", command_blobarray},
-    {".boot FILE", "Replace the database of a single node by an SQLite file", command_boot},
-    {".changes [on|off]", "Show the last insert ID after writes", command_changes},
+    {".backup FILE", "Write a copy of the database to FILE", .run = command_backup,
+     .needs = "an output file for the backup"},
+    {".blobarray [on|off]", "Show BLOBs as arrays of integers", TOGGLE(blobarray),
+     .traits = CHANGES_FORM},
+    {".boot FILE", "Replace the database of a single node by an SQLite file", .run = command_boot,
+     .needs = "an input file to boot with", .traits = DESTRUCTIVE | NO_TRANSACTION},
+    {".changes [on|off]", "Show the last insert ID after writes", TOGGLE(changes)},
     {".consistency [none|weak|linearizable|strong]", "Show or set the read consistency",
-     command_consistency},
-    {".dump FILE [TABLE,TABLE...]", "Write the database as SQL text to FILE", command_dump},
-    {".exit", "Leave", command_exit},
-    {".expvar", "Show the counters of the node", command_expvar},
-    {".extensions", "Show the loaded SQLite extensions", command_extensions},
-    {".forcewrites [on|off]", "Send all SQL to the endpoint for writes", command_forcewrites},
-    {".help", "Show this list; with a word: the lines that contain it", command_help},
-    {".indexes", "Show the definitions of all indexes", command_indexes},
-    {".leader", "Show the leader of the cluster", command_leader},
+     .run = command_consistency},
+    {".dump FILE [TABLE,TABLE...]", "Write the database as SQL text to FILE", .run = command_dump,
+     .needs = "an output file for the SQL text"},
+    {".exit", "Leave", .run = command_exit},
+    {".expvar", "Show the counters of the node", .run = command_expvar},
+    {".extensions", "Show the loaded SQLite extensions", .run = command_extensions},
+    {".forcewrites [on|off]", "Send all SQL to the endpoint for writes", TOGGLE(forcewrites)},
+    {".help", "Show this list; with a word: the lines that contain it", .run = command_help},
+    {".indexes", "Show the definitions of all indexes",
+     .query = {"SELECT sql FROM sqlite_master WHERE type='index'", " AND tbl_name LIKE ", ""}},
+    {".leader", "Show the leader of the cluster", .run = command_leader},
     {".mode [column|csv|json|line]",
      "Show or set the output mode; also box, html, insert [TABLE], jsonl, list, markdown, table, "
      "tsv",
-     command_mode},
-    {".nodes [all]", "Show the nodes of the cluster; all: with read replicas", command_nodes},
+     .run = command_mode, .traits = CHANGES_FORM},
+    {".nodes [all]", "Show the nodes of the cluster; all: with read replicas",
+     .run = command_nodes},
     {".output FILE", "Write results to FILE; without FILE: here again; -a FILE: at its end",
-     command_output},
-    {".quit", "Leave", command_exit},
-    {".read FILE", "Run the statements and commands of FILE", command_read},
-    {".ready", "Show if the node is ready", command_ready},
-    {".reap", "Remove old snapshots of the node", command_reap},
-    {".remove NODEID", "Remove a node from the cluster", command_remove},
+     .run = command_output},
+    {".quit", "Leave", .run = command_exit},
+    {".read FILE", "Run the statements and commands of FILE", .run = command_read,
+     .needs = "an input file to read from"},
+    {".ready", "Show if the node is ready", .run = command_ready},
+    {".reap", "Remove old snapshots of the node", .run = command_reap},
+    {".remove NODEID", "Remove a node from the cluster", .run = command_remove,
+     .needs = "a node ID to remove", .traits = DESTRUCTIVE},
     {".restore FILE", "Load an SQLite file or SQL text; --list: show the log archive",
-     command_restore},
-    {".schema", "Show the definitions of tables, indexes, views and triggers", command_schema},
-    {".show", "Show the settings", command_show},
-    {".snapshot [TRAILINGLOGS]", "Let the node take a snapshot of its log", command_snapshot},
-    {".status", "Show the status of the node; with a key: this part", command_status},
-    {".stepdown [NODEID]", "Transfer the leadership to another node", command_stepdown},
-    {".sysdump FILE", "Write diagnostics of all nodes to FILE", command_sysdump},
-    {".tables", "Show the names of all tables", command_tables},
-    {".timer [on|off]", "Show how long statements take", command_timer},
-};
-/* Not in rqlite. */
-static const struct command more[] = {
-    {".align [on|off]", "Align numbers to the right in modes with a frame", command_align},
-    {".bail [on|off]", "Stop a script at its first error; on by default", command_bail},
-    {".begin", "Begin a transaction, as BEGIN does; also .commit and .rollback", command_begin},
-    {".cd DIRECTORY", "Change the working directory", command_cd},
-    {".columns TABLE", "Show the names and types of the columns", command_columns},
+     .run = command_restore, .needs = "an input file to restore from",
+     .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
+    {".schema", "Show the definitions of tables, indexes, views and triggers",
+     .query = {"SELECT sql FROM sqlite_master WHERE sql IS NOT NULL", " AND tbl_name LIKE ",
+               " ORDER BY rowid"}},
+    {".show", "Show the settings", .run = command_show},
+    {".snapshot [TRAILINGLOGS]", "Let the node take a snapshot of its log",
+     .run = command_snapshot},
+    {".status", "Show the status of the node; with a key: this part", .run = command_status},
+    {".stepdown [NODEID]", "Transfer the leadership to another node", .run = command_stepdown},
+    {".sysdump FILE", "Write diagnostics of all nodes to FILE", .run = command_sysdump,
+     .needs = "an output file for the sysdump"},
+    {".tables", "Show the names of all tables",
+     .query = {"SELECT name FROM sqlite_master WHERE type='table'", " AND name LIKE ",
+               " ORDER BY name"}},
+    {".timer [on|off]", "Show how long statements take", TOGGLE(timer)},
+    /* Not in rqlite: */
+    {".align [on|off]", "Align numbers to the right in modes with a frame",
+     TOGGLE(style.layout.align)},
+    {".bail [on|off]", "Stop a script at its first error; on by default", TOGGLE(bail)},
+    {".begin", "Begin a transaction, as BEGIN does; also .commit and .rollback", .sql = "BEGIN"},
+    {".cd DIRECTORY", "Change the working directory", .run = command_cd, .needs = "a directory"},
+    {".columns TABLE", "Show the names and types of the columns",
+     .query = {"SELECT name, type FROM pragma_table_xinfo(", "", ")"}, .needs = "a table or view"},
     {".commits [TEXT] [--user NAME] [--until TIME] [--before INDEX] [--limit N]",
-     "Show committed commands, newest first", command_commits},
-    {".confirm [on|off]", "Ask on a terminal before data or nodes are removed", command_confirm},
-    {".connect URL", "Continue with another node or cluster", command_connect},
-    {".describe NAME", "Show columns, indexes and triggers of a table", command_describe},
-    {".echo [on|off]", "Show each input before it runs", command_echo},
-    {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", command_edit},
+     "Show committed commands, newest first", .run = command_commits},
+    {".confirm [on|off]", "Ask on a terminal before data or nodes are removed",
+     TOGGLE(input.confirm)},
+    {".connect URL", "Continue with another node or cluster", .run = command_connect,
+     .traits = NO_TRANSACTION},
+    {".describe NAME", "Show columns, indexes and triggers of a table", .run = command_describe,
+     .needs = "a table or view"},
+    {".echo [on|off]", "Show each input before it runs", TOGGLE(input.echo)},
+    {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", .run = command_edit},
     {".explain [on|off|SQL]", "Show how a statement is run; on: in front of each result",
-     command_explain},
-    {".export FILE [MODE] SQL", "Write the result of a query to FILE", command_export},
-    {".fav [-d NAME]", "List the saved queries, or delete one", command_fav},
+     .run = command_explain},
+    {".export FILE [MODE] SQL", "Write the result of a query to FILE", .run = command_export,
+     .traits = RAW_TEXT},
+    {".fav [-d NAME]", "List the saved queries, or delete one", .run = command_fav},
     {".freshness [DURATION|off] [strict]", "Limit the age of reads with the consistency none",
-     command_freshness},
-    {".headers [on|off]", "Show column names in the modes csv, list and tsv", command_headers},
+     .run = command_freshness},
+    {".headers [on|off]", "Show column names in the modes csv, list and tsv", TOGGLE(style.headers),
+     .traits = CHANGES_FORM},
     {".history [TEXT]", "Show the earlier inputs; with TEXT: those that contain it",
-     command_history},
-    {".hosts", "Show address, role and reachability of each node", command_hosts},
+     .run = command_history},
+    {".hosts", "Show address, role and reachability of each node", .run = command_hosts},
     {".import FILE TABLE [--create] [--skip N]",
      "Insert the rows of a CSV, TSV or JSON lines file; also --csv, --tsv, --jsonl, --columns A,B, "
      "--batch N",
-     command_import},
-    {".licenses", "Show the licenses of the server and its libraries", command_licenses},
-    {".log FILE|off", "Append error messages to FILE as well", command_log},
-    {".maxrows [N]", "Show at most N rows in modes with a frame; 0: all", command_maxrows},
+     .run = command_import, .traits = NO_TRANSACTION | NO_SETTINGS},
+    {".licenses", "Show the licenses of the server and its libraries", .run = command_licenses},
+    {".log FILE|off", "Append error messages to FILE as well", .run = command_log,
+     .needs = "a file for error messages, or 'off'"},
+    {".maxrows [N]", "Show at most N rows in modes with a frame; 0: all", .run = command_maxrows,
+     .traits = CHANGES_FORM},
     {".migrate URL|DIRECTORY", "Copy the database of rqlite into this empty cluster",
-     command_migrate},
-    {".multiline [on|off]", "Run SQL only after a semicolon", command_multiline},
-    {".nullvalue [TEXT]", "Show or set what stands for NULL", command_nullvalue},
-    {".once FILE", "Write the next result to FILE", command_once},
+     .run = command_migrate},
+    {".multiline [on|off]", "Run SQL only after a semicolon", TOGGLE(input.multiline)},
+    {".nullvalue [TEXT]", "Show or set what stands for NULL", .run = command_nullvalue,
+     .traits = CHANGES_FORM},
+    {".once FILE", "Write the next result to FILE", .run = command_once,
+     .needs = "an output file for the next result"},
     {".pager [on|off]", "Show results that are taller than the terminal with $PAGER, or less",
-     command_pager},
+     TOGGLE(pager)},
     {".param [set|unset|list|clear] [NAME] [VALUE]", "Values for :NAME, @NAME, $NAME and ?NUMBER",
-     command_param},
-    {".ping", "Show the time of one request to the node", command_ping},
-    {".print [TEXT]", "Write TEXT where results are written", command_print},
+     .run = command_param},
+    {".ping", "Show the time of one request to the node", .run = command_ping},
+    {".print [TEXT]", "Write TEXT where results are written", .run = command_print,
+     .traits = CHANGES_FORM},
     {".prompt [FORMAT]",
-     "Set the prompt: %h host, %l level, %t transaction, %n collected statements", command_prompt},
+     "Set the prompt: %h host, %l level, %t transaction, %n collected statements",
+     .run = command_prompt},
     {".queue [on|off|flush]",
-     "Send writes to the queue of the node; flush: wait until it is written", command_queue},
-    {".run NAME [VALUE...]", "Run a saved query with values for ?1, ?2 and so on", command_run},
-    {".save NAME [SQL]", "Save a query; without SQL the last one", command_save},
-    {".separator [TEXT]", "Show or set the separator of the modes csv and list", command_separator},
+     "Send writes to the queue of the node; flush: wait until it is written", .run = command_queue},
+    {".run NAME [VALUE...]", "Run a saved query with values for ?1, ?2 and so on",
+     .run = command_run},
+    {".save NAME [SQL]", "Save a query; without SQL the last one", .run = command_save,
+     .traits = RAW_TEXT},
+    {".separator [TEXT]", "Show or set the separator of the modes csv and list",
+     .run = command_separator, .traits = CHANGES_FORM},
     {".set [NAME VALUE|-d NAME]",
-     "List, set or delete texts that replace :NAME, :'NAME' and :\"NAME\"", command_set},
-    {".shell COMMAND", "Run COMMAND with sh; only on a terminal or with -e", command_shell},
-    {".timeout [DURATION]", "Show or set the time limit of a request", command_timeout},
-    {".top [SECONDS [COUNT]]", "Show state, lag and size of each node until Ctrl-C", command_top},
-    {".triggers [TABLE]", "Show the names of all triggers", command_triggers},
-    {".use leader|NODEID", "Continue with another node of this cluster", command_use},
-    {".verify", "Compare the checksums of all nodes at the same index", command_verify},
-    {".version", "Show the versions of the shell and the node", command_version},
-    {".views", "Show the names of all views", command_views},
+     "List, set or delete texts that replace :NAME, :'NAME' and :\"NAME\"", .run = command_set},
+    {".shell COMMAND", "Run COMMAND with sh; only on a terminal or with -e", .run = command_shell,
+     .traits = RAW_TEXT},
+    {".timeout [DURATION]", "Show or set the time limit of a request", .run = command_timeout},
+    {".top [SECONDS [COUNT]]", "Show state, lag and size of each node until Ctrl-C",
+     .run = command_top},
+    {".triggers [TABLE]", "Show the names of all triggers",
+     .query = {"SELECT name, tbl_name AS \"on\" FROM sqlite_master WHERE type='trigger'",
+               " AND tbl_name LIKE ", " ORDER BY name"}},
+    {".use leader|NODEID", "Continue with another node of this cluster", .run = command_use,
+     .needs = "'leader' or a node ID", .traits = NO_TRANSACTION},
+    {".verify", "Compare the checksums of all nodes at the same index", .run = command_verify},
+    {".version", "Show the versions of the shell and the node", .run = command_version},
+    {".views", "Show the names of all views",
+     .query = {"SELECT name FROM sqlite_master WHERE type='view'", " AND name LIKE ",
+               " ORDER BY name"}},
     {".watch [SECONDS [COUNT]] [SQL]", "Repeat a query until Ctrl-C; without SQL the last one",
-     command_watch},
-    {".width [N...]", "Show or set the widths of the first columns; 0: automatic", command_width},
-    {".wrap [N]", "Continue values wider than N on the next line; 0: never", command_wrap},
-    {".writetime [on|off]", "Show how long writes take", command_writetime},
+     .run = command_watch},
+    {".width [N...]", "Show or set the widths of the first columns; 0: automatic",
+     .run = command_width, .traits = CHANGES_FORM},
+    {".wrap [N]", "Continue values wider than N on the next line; 0: never", .run = command_wrap},
+    {".writetime [on|off]", "Show how long writes take", TOGGLE(writetime)},
+    /* Other names, and planned commands: */
+    {"quit", NULL, .run = command_exit},
+    {"exit", NULL, .run = command_exit},
+    {".commit", NULL, .sql = "COMMIT"},
+    {".rollback", NULL, .sql = "ROLLBACK"},
+    {".d", NULL, .run = command_describe, .needs = "a table or view"},
+    {".dbconfig", NULL, .run = command_dbconfig},
+    {".analyze", NULL, .run = command_later},
 };
-/* Not printed by .help: other names, and planned commands. */
-static const struct command hidden[] = {
-    {".commit", "", command_commit}, {".rollback", "", command_rollback},
-    {".d", "", command_describe},    {".dbconfig", "", command_dbconfig},
-    {".analyze", "", command_later},
-};
-enum {
-    COMMAND_COUNT = sizeof(commands) / sizeof(commands[0]),
-    MORE_COUNT = sizeof(more) / sizeof(more[0])
-};
-
-static const struct command *command_at(size_t n)
-{
-    if (n < COMMAND_COUNT)
-        return &commands[n];
-    return n - COMMAND_COUNT < MORE_COUNT ? &more[n - COMMAND_COUNT] : NULL;
-}
+enum { COMMAND_COUNT = sizeof(commands) / sizeof(commands[0]) };
 
 const char *run_command_name(size_t n)
 {
-    const struct command *c = command_at(n);
-    return c ? c->synopsis : NULL;
+    return n < COMMAND_COUNT && commands[n].about ? commands[n].synopsis : NULL;
 }
 
 /* ---- commands that need the table or run SQL ------------------------------------------------- */
@@ -168,47 +216,19 @@ static void command_exit(struct session *s, const struct statement_words *w)
     s->leaving = true;
 }
 
-static void help_line(const struct command *c, const char *word)
-{
-    if (!word || strstr(c->synopsis, word) || strstr(c->about, word))
-        (void)printf("%-*s %s\n", SYNOPSIS_COLUMNS - 1, c->synopsis, c->about);
-}
-
 static void command_help(struct session *s, const struct statement_words *w)
 {
     (void)s;
-    for (size_t i = 0; i < COMMAND_COUNT; i++)
-        help_line(&commands[i], w->words[0]);
-    if (w->count == 0)
-        (void)printf("\nNot in rqlite:\n");
-    for (size_t i = 0; i < MORE_COUNT; i++)
-        help_line(&more[i], w->words[0]);
-}
-
-static void command_begin(struct session *s, const struct statement_words *w)
-{
-    (void)w;
-    query_run(s, slice_str("BEGIN"));
-}
-
-static void command_commit(struct session *s, const struct statement_words *w)
-{
-    (void)w;
-    query_run(s, slice_str("COMMIT"));
-}
-
-static void command_rollback(struct session *s, const struct statement_words *w)
-{
-    (void)w;
-    query_run(s, slice_str("ROLLBACK"));
+    for (const struct command *c = commands; c->about; c++) {
+        if (w->count == 0 && c == commands + COMMANDS_OF_RQLITE)
+            (void)printf("\nNot in rqlite:\n");
+        if (w->count == 0 || strstr(c->synopsis, w->words[0]) || strstr(c->about, w->words[0]))
+            (void)printf("%-*s %s\n", SYNOPSIS_COLUMNS - 1, c->synopsis, c->about);
+    }
 }
 
 static void command_once(struct session *s, const struct statement_words *w)
 {
-    if (w->count == 0) {
-        session_error(s, "please specify an output file for the next result");
-        return;
-    }
     session_output(s, w->all, false);
     s->once = s->out != stdout;
 }
@@ -230,19 +250,13 @@ static void command_later(struct session *s, const struct statement_words *w)
 static void command_read(struct session *s, const struct statement_words *w)
 {
 
-    if (w->count == 0) {
-        session_error(s, "please specify an input file to read from");
-        return;
-    }
     if (s->read_depth == READ_DEPTH_MAX) {
         session_error(s, "%s: .read is nested more than %d times", w->all, READ_DEPTH_MAX);
         return;
     }
-    FILE *f = fopen(w->all, "rb");
-    if (!f) {
-        session_error(s, "open %s: %s", w->all, reason_of(errno));
+    FILE *f = session_open(s, w->all, "rb");
+    if (!f)
         return;
-    }
     s->read_depth++;
     run_file(s, f, w->all);
     s->read_depth--;
@@ -251,56 +265,27 @@ static void command_read(struct session *s, const struct statement_words *w)
 
 /* ---- one input ------------------------------------------------------------------------------- */
 
-static bool same_word(struct slice word, const char *name)
-{
-    size_t i = 0;
-    for (; i < word.len && name[i] != '\0' && name[i] != ' '; i++) {
-        uint8_t c = word.data[i];
-        if ((c >= 'A' && c <= 'Z' ? c | 0x20 : c) != (uint8_t)name[i])
-            return false;
-    }
-    return i == word.len && (name[i] == '\0' || name[i] == ' ');
-}
-
 static const struct command *command_find(struct slice word)
 {
-    static const struct command leave = {"quit", "", command_exit};
-    const struct command *c = NULL;
-
-    if (same_word(word, "quit") || same_word(word, "exit"))
-        return &leave;
-    if (word.len == 0 || word.data[0] != '.')
-        return NULL;
-    for (size_t i = 0; (c = command_at(i)) != NULL && !same_word(word, c->synopsis); i++)
-        ;
-    for (size_t i = 0; !c && i < sizeof(hidden) / sizeof(hidden[0]); i++)
-        c = same_word(word, hidden[i].synopsis) ? &hidden[i] : NULL;
-    return c;
+    for (const struct command *c = commands; word.len > 0 && c < commands + COMMAND_COUNT; c++)
+        if (strncasecmp(c->synopsis, (const char *)word.data, word.len) == 0 &&
+            strcspn(c->synopsis, " ") == word.len)
+            return c;
+    return NULL;
 }
 
-/* Returns the command with the longest common prefix; NULL if the prefix is too short. */
-static const struct command *command_near(struct slice word)
-{
-    const struct command *best = NULL, *c;
-    size_t longest = 3; /* the dot and two letters */
-
-    for (size_t i = 0; (c = command_at(i)) != NULL; i++) {
-        size_t same = 0;
-        while (same < word.len && (word.data[same] | 0x20) == (c->synopsis[same] | 0x20))
-            same++;
-        if (same > longest) {
-            longest = same;
-            best = c;
-        }
-    }
-    return best;
-}
-
+/* Suggests the command with the longest common prefix, unless that is too short. */
 static void unknown_command(struct session *s, struct slice word)
 {
-    const struct command *near = command_near(word);
+    const struct command *near = NULL;
+    size_t longest = 3; /* the dot and two letters */
     int len = (int)(word.len > 100 ? 100 : word.len);
 
+    for (const struct command *c = commands; c->about; c++)
+        for (; longest < word.len && longest < strlen(c->synopsis) &&
+               strncasecmp(c->synopsis, (const char *)word.data, longest + 1) == 0;
+             longest++)
+            near = c;
     if (near)
         session_error(
             s, "unknown command '%.*s', did you mean '%.*s'? Enter \".help\" for usage hints.", len,
@@ -318,31 +303,39 @@ static struct slice first_word(struct slice text)
     return slice_of(text.data, len);
 }
 
-/* Returns true if the argument ends with SQL or a command line. The rules for words do not apply to
- * that part. */
-static bool takes_raw_text(const struct command *c)
+/* Returns why the command cannot run now; NULL: it can. */
+static const char *refusal_of(const struct session *s, const struct command *c)
 {
-    return c->run == command_shell || c->run == command_export || c->run == command_save;
+    const struct session_transaction *t = &s->transaction;
+    const bool disturbs_results = (c->traits & CHANGES_FORM && t->batch.has_reads) ||
+                                  c->run == command_once ||
+                                  (c->run == command_output && t->batch.count > 0);
+
+    if (c->traits & NO_TRANSACTION && t->state != SESSION_TRANSACTION_NONE)
+        return "this command cannot be part of a transaction: COMMIT or ROLLBACK first";
+    if (disturbs_results && t->state == SESSION_TRANSACTION_COLLECTING)
+        return "the results of this transaction are written at its COMMIT: put this command "
+               "before BEGIN or after COMMIT";
+    if (c->traits & NO_SETTINGS && s->settings.given)
+        return "this command cannot use the PRAGMA settings of a script: run it before them";
+    return NULL;
 }
 
-static bool is_destructive(const struct command *c, const struct statement_words *w)
+static void command_execute(struct session *s, const struct command *c,
+                            const struct statement_words *w)
 {
-    return w->count > 0 && (c->run == command_boot || c->run == command_remove ||
-                            (c->run == command_restore && strcmp(w->all, "--list") != 0));
-}
+    const bool only_lists = c->run == command_restore && strcmp(w->all, "--list") == 0;
 
-/* Returns true if the command would change the target, form or order of the results of collected
- * statements, which are printed at COMMIT. */
-static bool disturbs_results(const struct session_batch *b, const struct command *c)
-{
-    command_fn *const forms[] = {command_blobarray, command_headers,   command_maxrows,
-                                 command_mode,      command_nullvalue, command_print,
-                                 command_separator, command_width};
-
-    for (size_t i = 0; b->has_reads && i < sizeof(forms) / sizeof(forms[0]); i++)
-        if (c->run == forms[i])
-            return true;
-    return c->run == command_once || (c->run == command_output && b->count > 0);
+    if (c->needs && w->count == 0)
+        session_error(s, "please specify %s", c->needs);
+    else if (c->toggle)
+        command_toggle(s, w, (bool *)((char *)s + c->toggle));
+    else if (c->query.before)
+        command_query(s, w, &c->query);
+    else if (c->sql)
+        query_run(s, slice_str(c->sql));
+    else if (!(c->traits & DESTRUCTIVE) || only_lists || confirm_ask(s))
+        c->run(s, w);
 }
 
 static void run_command(struct session *s, const struct command *c, struct slice argument)
@@ -352,33 +345,21 @@ static void run_command(struct session *s, const struct command *c, struct slice
 
     arena_init(&storage, WORDS_MAX);
     int rc = statement_split_words(argument, getenv("HOME"), &storage, &words);
-    if (rc != ERR_NOMEM && words.count > 0 && takes_raw_text(c))
+    if (rc != ERR_NOMEM && words.count > 0 && c->traits & RAW_TEXT)
         rc = 0;
-    if (rc == ERR_INVALID)
-        session_error(s, "a quote is not closed");
-    else if (rc != 0)
-        session_error(s, "too many words");
-    else if (s->transaction.state != SESSION_TRANSACTION_NONE &&
-             (c->run == command_connect || c->run == command_use || c->run == command_import ||
-              c->run == command_restore || c->run == command_boot))
-        session_error(s, "this command cannot be part of a transaction: COMMIT or ROLLBACK first");
-    else if (s->transaction.state == SESSION_TRANSACTION_COLLECTING &&
-             disturbs_results(&s->transaction.batch, c))
-        session_error(s, "the results of this transaction are written at its COMMIT: put this "
-                         "command before BEGIN or after COMMIT");
-    else if ((c->run == command_import || c->run == command_restore) && s->settings.given)
-        session_error(
-            s, "this command cannot use the PRAGMA settings of a script: run it before them");
-    else if ((c->run == command_queue || queue_wait(s)) &&
-             (!is_destructive(c, &words) || confirm_ask(s)))
-        c->run(s, &words);
+    if (rc != 0)
+        session_error(s, "%s", rc == ERR_INVALID ? "a quote is not closed" : "too many words");
+    else if (refusal_of(s, c))
+        session_error(s, "%s", refusal_of(s, c));
+    else if (c->run == command_queue || queue_wait(s))
+        command_execute(s, c, &words);
     (void)fflush(stdout);
     arena_fini(&storage);
 }
 
 void run_text(struct session *s, struct slice text)
 {
-    text = statement_trim(text);
+    text = slice_trim(text);
     const struct slice word = first_word(text);
     const struct command *c = text.len > 0 ? command_find(word) : NULL;
 
@@ -424,7 +405,7 @@ static void lines_abort(struct session *s, struct run_lines *l)
 static void lines_run(struct session *s, struct run_lines *l)
 {
     static const char failed_dump[] = "ROLLBACK; -- due to errors";
-    const struct slice text = statement_trim(buf_slice(&l->text));
+    const struct slice text = slice_trim(buf_slice(&l->text));
 
     run_text(s, text);
     if (slice_equal_str(text, failed_dump))
@@ -439,9 +420,9 @@ static void lines_add(struct session *s, struct run_lines *l, struct slice line)
 {
     bool first = buf_len(&l->text) == 0;
 
-    if (first && line.len >= 3 && memcmp(line.data, "\xef\xbb\xbf", 3) == 0)
-        line = slice_of(line.data + 3, line.len - 3); /* a byte order mark */
-    const struct slice trimmed = statement_trim(line);
+    if (first)
+        (void)text_take(&line, "\xef\xbb\xbf"); /* a byte order mark */
+    const struct slice trimmed = slice_trim(line);
     if (line.len > 0 && memchr(line.data, '\0', line.len)) {
         session_error(s, "the input contains a NUL byte, so it is not SQL text: convert UTF-16 to "
                          "UTF-8; load a database or a compressed file with .restore");
@@ -491,7 +472,7 @@ static struct slice take_line(struct slice *text)
 
 void run_block(struct session *s, struct run_lines *l, struct slice block)
 {
-    const struct slice trimmed = statement_trim(block);
+    const struct slice trimmed = slice_trim(block);
     bool first = buf_len(&l->text) == 0;
 
     /* A paste that the terminal has not marked arrives line by line. */

@@ -89,7 +89,7 @@ void session_error(struct session *s, const char *format, ...)
     (void)vsnprintf(words, sizeof(words), format, list);
     va_end(list);
     buf_init(&text, 1 << 20);
-    print_escaped(&text, statement_trim(slice_str(words)));
+    print_escaped(&text, slice_trim(slice_str(words)));
     (void)fflush(stdout);
     (void)fprintf(s->errors, "%sERR!%s %s\n", s->color ? "\x1b[31m" : "", s->color ? "\x1b[0m" : "",
                   text_terminate(&text));
@@ -131,22 +131,26 @@ void session_say(struct session *s)
 
 /* ---- target of results ----------------------------------------------------------------------- */
 
+FILE *session_open(struct session *s, const char *path, const char *mode)
+{
+    FILE *f = fopen(path, mode);
+    if (!f)
+        session_error(s, "open %s: %s", path, reason_of(errno));
+    return f;
+}
+
 void session_output(struct session *s, const char *path, bool append)
 {
     bool standard = !path || path[0] == '\0' || strcmp(path, "stdout") == 0;
-    char *name = mem_strdup(standard ? "stdout" : path);
-    FILE *target = standard ? stdout : fopen(path, append ? "ab" : "wb");
+    FILE *target = standard ? stdout : session_open(s, path, append ? "ab" : "wb");
 
-    if (!name || !target) {
-        session_error(s, "open %s: %s", path ? path : "stdout", reason_of(name ? errno : ENOMEM));
-        mem_free(name);
+    if (!target)
         return;
-    }
     if (s->out != stdout && fclose(s->out) != 0)
         session_error(s, "write %s: not everything could be written", s->out_name);
     mem_free(s->out_name);
     s->out = target;
-    s->out_name = name;
+    s->out_name = mem_must_strdup(standard ? "stdout" : path);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -189,7 +193,7 @@ const struct client_reply *session_send(struct session *s, const struct client_r
 void session_refused(struct session *s, const char *lead, const char *joint)
 {
     const struct client_reply *reply = client_reply(s->client);
-    const struct slice body = statement_trim(buf_slice(&reply->body));
+    const struct slice body = slice_trim(buf_slice(&reply->body));
 
     if (reply->status == 401) {
         enum session_outcome before = s->outcome;

@@ -42,10 +42,10 @@ struct session_batch {
 
 struct session_transaction {
     enum session_transaction_state state;
-    char path[300];           /* "db/transaction/ID"; "": the server has no transaction */
-    char address[512];        /* of the node that has it */
-    bool forced;              /* by --transaction: statements cannot end it */
-    char savepoint[128];      /* the savepoint that began it, without quotes */
+    char path[300];     /* "db/transaction/ID"; "": the server has no transaction */
+    char address[512];  /* of the node that has it */
+    bool forced;        /* by --transaction: statements cannot end it */
+    uint64_t savepoint; /* the name of the savepoint that began it, as in struct sql_control */
     unsigned savepoint_depth; /* open savepoints of this name; 0: BEGIN began it */
     struct session_batch batch;
 };
@@ -153,6 +153,9 @@ void session_say(struct session *s);
 /* Writes results to another file from now on; NULL: to standard output. After a failure the file
  * does not change. */
 void session_output(struct session *s, const char *path, bool append);
+
+/* Like fopen, but prints the error. */
+FILE *session_open(struct session *s, const char *path, const char *mode);
 
 /* Creates a random idempotency key. Returns false if the system has no random numbers. */
 bool session_key_make(char key[SESSION_KEY_MAX]);

@@ -14,7 +14,7 @@
 static void run_statements(struct session *s, struct slice sql)
 {
     const unsigned failures = s->failures;
-    const bool typed = s->input.typed;
+    const bool typed = s->input.typed, once = s->once && !s->exporting;
     struct slice statement;
 
     if (sql_classify(sql) == SQL_CLASS_EMPTY)
@@ -28,12 +28,6 @@ static void run_statements(struct session *s, struct slice sql)
             query_skip(s, statement);
     }
     s->input.typed = typed;
-}
-
-static void run(struct session *s, struct slice sql)
-{
-    bool once = s->once && !s->exporting;
-    run_statements(s, sql);
     if (once && s->transaction.state != SESSION_TRANSACTION_COLLECTING) {
         s->once = false;
         session_output(s, NULL, false);
@@ -56,8 +50,8 @@ void submit_sql(struct session *s, struct slice sql)
                          "statement was not sent");
     else if (s->exporting && statement_kind_of(sql) != STATEMENT_READ)
         session_error(s, "a variable makes the query a write: nothing was sent");
-    else if (confirm_sql(s, sql))
-        run(s, sql);
+    else if (!s->input.confirm || !statement_is_destructive(sql) || confirm_ask(s))
+        run_statements(s, sql);
     buf_fini(&expanded);
 }
 
@@ -65,12 +59,9 @@ bool submit_load(struct session *s, const char *path, struct buf *sql)
 {
     char piece[4096];
     size_t len;
-    FILE *f = fopen(path, "rb");
-
-    if (!f) {
-        session_error(s, "open %s: %s", path, reason_of(errno));
+    FILE *f = session_open(s, path, "rb");
+    if (!f)
         return false;
-    }
     while (!sql->failed && (len = fread(piece, 1, sizeof(piece), f)) > 0)
         (void)buf_append(sql, piece, len);
     bool complete = !sql->failed && !ferror(f);

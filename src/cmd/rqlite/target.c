@@ -3,8 +3,6 @@
 
 #include "reason.h"
 
-#include <rq/util/mem.h>
-
 #include <errno.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -17,61 +15,43 @@ static int explain(struct err_text *why, const char *verb, const char *path)
     return err_set(why, ERR_IO, "%s %s: %s", verb, path, reason_of(errno));
 }
 
-static void release(struct target *t)
-{
-    mem_free(t->temporary);
-    mem_free(t->path);
-    *t = (struct target){NULL, NULL, NULL};
-}
-
 int target_open(struct target *t, const char *path, struct err_text *why)
 {
     struct stat facts;
     bool replace = stat(path, &facts) != 0 || S_ISREG(facts.st_mode);
     const mode_t mask = umask(0);
-    size_t cap = strlen(path) + sizeof(".XXXXXX");
 
     (void)umask(mask);
-    *t = (struct target){NULL, replace ? mem_alloc(cap) : NULL, mem_strdup(path)};
-    if (!t->path || (replace && !t->temporary)) {
-        release(t);
-        return err_set(why, ERR_NOMEM, "out of memory");
-    }
+    *t = (struct target){.path = path};
     int fd = -1;
     if (replace) {
-        (void)snprintf(t->temporary, cap, "%s.XXXXXX", path);
+        (void)snprintf(t->temporary, sizeof(t->temporary), "%s.XXXXXX", path);
         fd = mkstemp(t->temporary);
         if (fd >= 0)
             (void)fchmod(fd, 0644 & ~mask);
     }
     t->file = replace ? (fd >= 0 ? fdopen(fd, "wb") : NULL) : fopen(path, "wb");
-    if (t->file)
-        return 0;
-    int rc = explain(why, "open", path);
-    release(t);
-    return rc;
+    return t->file ? 0 : explain(why, "open", path);
 }
 
 int target_commit(struct target *t, struct err_text *why)
 {
     int rc = 0;
 
-    if (fflush(t->file) != 0 || (t->temporary && fsync(fileno(t->file)) != 0))
+    if (fflush(t->file) != 0 || (t->temporary[0] && fsync(fileno(t->file)) != 0))
         rc = explain(why, "write", t->path);
     if (fclose(t->file) != 0 && rc == 0)
         rc = explain(why, "write", t->path);
-    if (rc == 0 && t->temporary && rename(t->temporary, t->path) != 0)
+    if (rc == 0 && t->temporary[0] && rename(t->temporary, t->path) != 0)
         rc = explain(why, "rename", t->path);
-    if (rc != 0 && t->temporary)
+    if (rc != 0 && t->temporary[0])
         (void)unlink(t->temporary);
-    release(t);
     return rc;
 }
 
 void target_abort(struct target *t)
 {
     (void)fclose(t->file);
-    if (t->temporary)
+    if (t->temporary[0])
         (void)unlink(t->temporary);
-    release(t);
 }

@@ -2,16 +2,18 @@
 #ifndef RQ_SHELL_TARGET_H
 #define RQ_SHELL_TARGET_H
 
+#include <limits.h>
 #include <rq/util/err.h>
 #include <stdio.h>
 
 struct target {
-    FILE *file;      /* write here */
-    char *temporary; /* private; NULL: path is not a regular file and is written directly */
-    char *path;      /* read only */
+    FILE *file; /* write here */
+    char temporary[PATH_MAX +
+                   8]; /* private; "": path is not a regular file and is written directly */
+    const char *path;  /* borrowed */
 };
 
-/* Creates a temporary file next to path. Returns 0, or ERR_IO or ERR_NOMEM with a text; no file
+/* Creates a temporary file next to path. Returns 0, or ERR_IO with a text; no file
  * remains then. */
 int target_open(struct target *t, const char *path, struct err_text *why) MUST_USE;
 /* Syncs the content and renames the file. After a failure path is unchanged. */

@@ -18,24 +18,15 @@ static void put(struct buf *out, struct slice text, const char *color)
 
 static const char *color_of(struct sql_token t)
 {
-    switch (t.kind) {
-    case SQL_TOKEN_WORD:
-        return sqlite3_keyword_check((const char *)t.text.data, (int)t.text.len) ? "1;34" : NULL;
-    case SQL_TOKEN_STRING:
-        return "32";
-    case SQL_TOKEN_NUMBER:
-        return "36";
-    case SQL_TOKEN_VARIABLE:
-        return "35";
-    case SQL_TOKEN_ILLEGAL:
-        return open_color;
-    case SQL_TOKEN_QUOTED:
-    case SQL_TOKEN_PUNCT:
-    case SQL_TOKEN_SEMICOLON:
-    case SQL_TOKEN_END:
-    default:
-        return NULL;
-    }
+    static const char *const colors[] = {[SQL_TOKEN_STRING] = "32",
+                                         [SQL_TOKEN_NUMBER] = "36",
+                                         [SQL_TOKEN_VARIABLE] = "35",
+                                         [SQL_TOKEN_ILLEGAL] = open_color};
+
+    if (t.kind == SQL_TOKEN_WORD &&
+        sqlite3_keyword_check((const char *)t.text.data, (int)t.text.len))
+        return "1;34";
+    return colors[t.kind];
 }
 
 /* Writes the text between two tokens: white space or a comment. */

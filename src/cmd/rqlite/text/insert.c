@@ -2,6 +2,7 @@
 #include <rq/shell_text/insert.h>
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
+#include <rq/util/text.h>
 #include <rq/util/utf8.h>
 
 void insert_init(struct insert *i)
@@ -21,26 +22,15 @@ void insert_fini(struct insert *i)
     buf_fini(&i->casts);
 }
 
-void insert_name(struct buf *out, struct slice name)
-{
-    (void)buf_append_byte(out, '"');
-    for (size_t i = 0; i < name.len; i++) {
-        if (name.data[i] == '"')
-            (void)buf_append_byte(out, '"');
-        (void)buf_append_byte(out, name.data[i]);
-    }
-    (void)buf_append_byte(out, '"');
-}
-
 void insert_table(struct insert *i, struct slice name)
 {
-    insert_name(&i->target, name);
+    text_quote(&i->target, name, '"');
 }
 
 void insert_column(struct insert *i, struct slice name)
 {
     (void)buf_append_byte(&i->target, i->columns++ ? ',' : '(');
-    insert_name(&i->target, name);
+    text_quote(&i->target, name, '"');
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -48,7 +38,7 @@ void insert_column(struct insert *i, struct slice name)
 /* Returns true for x'…' with any hexadecimal digits, also with spaces around it. */
 static bool is_like_blob(struct slice text)
 {
-    text = statement_trim(text);
+    text = slice_trim(text);
     return text.len >= 3 && (text.data[0] | 0x20) == 'x' && text.data[1] == '\'' &&
            text.data[text.len - 1] == '\'';
 }

@@ -3,6 +3,7 @@
 #include <rq/http.h>
 #include <rq/shell_text/options.h>
 #include <rq/util/assert.h>
+#include <strings.h>
 
 #include <stdlib.h>
 
@@ -114,14 +115,9 @@ static bool integer_parse(const char *text, int64_t *out)
 
 static bool word_is_one_of(const char *word, const char *const *words)
 {
-    for (; *words; words++) {
-        size_t i = 0;
-        while (word[i] != '\0' && (word[i] | 0x20) == (*words)[i])
-            i++;
-        if (word[i] == '\0' && (*words)[i] == '\0')
-            return true;
-    }
-    return false;
+    while (*words && strcasecmp(word, *words) != 0)
+        words++;
+    return *words != NULL;
 }
 
 static bool bool_parse(const char *text, bool *out)
@@ -155,15 +151,6 @@ int options_duration_ms(const char *text, int64_t *ms)
     return 0;
 }
 
-static int run_add(struct options *o, const char *text, bool is_file, struct err_text *why)
-{
-    if (o->run_count == OPTIONS_RUN_MAX)
-        return err_set(why, ERR_INVALID, "more than %d times -e or -f: use a file",
-                       OPTIONS_RUN_MAX);
-    o->run[o->run_count++] = (struct options_run){is_file, text};
-    return 0;
-}
-
 static int value_store(struct options *o, const struct option *option, const char *text,
                        struct err_text *why)
 {
@@ -193,7 +180,11 @@ static int value_store(struct options *o, const struct option *option, const cha
         return 0;
     case KIND_SQL:
     case KIND_FILE:
-        return run_add(o, text, option->kind == KIND_FILE, why);
+        if (o->run_count == OPTIONS_RUN_MAX)
+            return err_set(why, ERR_INVALID, "more than %d times -e or -f: use a file",
+                           OPTIONS_RUN_MAX);
+        o->run[o->run_count++] = (struct options_run){option->kind == KIND_FILE, text};
+        return 0;
     }
     UNREACHABLE();
 }
@@ -254,14 +245,6 @@ static int take_argument(struct options *o, struct words *w, int *bad, struct er
     return 0;
 }
 
-static void take_position(struct options *o, const char *word)
-{
-    if (!o->url && strstr(word, "//"))
-        o->url = word;
-    else if (!o->ignored)
-        o->ignored = word;
-}
-
 int options_parse(struct options *o, int argc, const char *const *argv, struct err_text *why)
 {
     struct words w = {argv, argc, 1};
@@ -272,7 +255,10 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
     while (w.at < argc) {
         const char *arg = argv[w.at];
         if (only_positions || arg[0] != '-') {
-            take_position(o, arg);
+            if (!o->url && strstr(arg, "//"))
+                o->url = arg;
+            else if (!o->ignored)
+                o->ignored = arg;
             w.at++;
         } else if (strcmp(arg, "--") == 0) {
             only_positions = true;

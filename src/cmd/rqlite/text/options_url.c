@@ -1,6 +1,7 @@
 /* options_url.c — parses connection addresses: RQLITE_HOST and the positional URL. */
 #include <rq/shell_text/options.h>
 #include <rq/util/hex.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 
@@ -34,16 +35,14 @@ static int host_take(struct options *o, char *text, const char *url, struct err_
         port = end[1] == ':' ? end + 1 : NULL;
     }
     if (port) {
-        int64_t number = 0;
-        size_t digits = 0;
-        for (const char *p = port + 1; *p >= '0' && *p <= '9'; p++, digits++)
-            number = number > UINT16_MAX ? number : number * 10 + (*p - '0');
+        const size_t digits = strspn(port + 1, "0123456789");
+        uint64_t number = (uint64_t)o->port;
         if (port[1 + digits] != '\0')
             return malformed(why, url);
-        if (number > UINT16_MAX)
+        if (digits > 0 && !text_number(slice_str(port + 1), UINT16_MAX, &number))
             return err_set(why, ERR_INVALID, "port number %s is outside of valid range [0, 65535]",
                            port + 1);
-        o->port = digits ? number : o->port;
+        o->port = (int64_t)number;
         *port = '\0';
     }
     if (text[0] == '\0')

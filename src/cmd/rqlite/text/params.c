@@ -88,31 +88,23 @@ static bool put_quoted(struct buf *out, struct slice inside)
     return good;
 }
 
-/* Returns true for a number with the same notation in JSON and SQL. */
+/* Returns true for a number of JSON without an exponent. */
 static bool is_number(struct slice text)
 {
-    size_t digits = 0, i = text.len > 0 && text.data[0] == '-';
-    size_t begin = i;
+    struct json_reader r;
 
-    for (; i < text.len && text.data[i] >= '0' && text.data[i] <= '9'; i++)
-        digits++;
-    if (digits == 0 || (text.data[begin] == '0' && digits > 1))
+    if (text.len == 0 || text.data[0] == '"' || memchr(text.data, 'e', text.len) ||
+        memchr(text.data, 'E', text.len))
         return false;
-    if (i == text.len)
-        return true;
-    if (text.data[i] != '.' || ++i == text.len)
-        return false;
-    while (i < text.len && text.data[i] >= '0' && text.data[i] <= '9')
-        i++;
-    return i == text.len;
+    json_reader_init(&r, text, 0, NULL);
+    return json_next(&r) == JSON_NUMBER && r.at == text.len;
 }
 
 static bool put_literal(struct buf *out, struct slice text)
 {
     bool quoted = text.len >= 2 && text.data[text.len - 1] == '\'';
 
-    if (text.len == 4 && (text.data[0] | 0x20) == 'n' && (text.data[1] | 0x20) == 'u' &&
-        (text.data[2] | 0x20) == 'l' && (text.data[3] | 0x20) == 'l')
+    if (sql_token_is((struct sql_token){SQL_TOKEN_WORD, text}, "null"))
         (void)buf_append_str(out, "null");
     else if (is_number(text))
         (void)buf_append_slice(out, text);
@@ -133,7 +125,7 @@ int params_set(struct params *p, struct slice name, struct slice literal)
     buf_init(&json, 1 << 26);
     name = bare_name(name);
     if (name.len > 0 && !memchr(name.data, '\0', name.len) &&
-        put_literal(&json, statement_trim(literal))) {
+        put_literal(&json, slice_trim(literal))) {
         (void)params_unset(p, name);
         (void)buf_append_slice(&p->pairs, name);
         (void)buf_append_byte(&p->pairs, '\0');

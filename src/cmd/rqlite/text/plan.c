@@ -47,7 +47,7 @@ bool plan_print(struct buf *out, const struct json_value *result)
     const struct json_value *rows = json_member(result, "values");
     struct buf lead;
 
-    for (const struct json_value *row = rows ? rows->child : NULL; row; row = row->next)
+    for (const struct json_value *row = json_first(rows); row; row = row->next)
         if (row->kind != JSON_VALUE_ARRAY || row->count != COLUMNS)
             return false;
     buf_init(&lead, 1 << 12);

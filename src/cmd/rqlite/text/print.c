@@ -35,11 +35,10 @@ static bool is_table(const struct print_parts *p)
     if ((p->columns && p->columns->kind != JSON_VALUE_ARRAY) ||
         (p->rows && p->rows->kind != JSON_VALUE_ARRAY))
         return false;
-    for (const struct json_value *name = p->columns ? p->columns->child : NULL; name;
-         name = name->next)
+    for (const struct json_value *name = json_first(p->columns); name; name = name->next)
         if (name->kind != JSON_VALUE_STRING)
             return false;
-    for (const struct json_value *row = p->rows ? p->rows->child : NULL; row; row = row->next)
+    for (const struct json_value *row = json_first(p->rows); row; row = row->next)
         if (row->kind != JSON_VALUE_ARRAY || row->count != columns)
             return false;
     return true;

@@ -3,6 +3,7 @@
 #include "print_int.h"
 
 #include <rq/shell_text/width.h>
+#include <rq/util/text.h>
 
 struct frame_line { /* texts of a horizontal line; left NULL: there is none */
     const char *left, *fill, *joint, *right;
@@ -30,16 +31,6 @@ static const struct frame frames[] = {
     [PRINT_MARKDOWN] = {.middle = {"|", "-", "|", "|"}, .bar = "|", .flat = true},
 };
 
-/* Removes the first line, with its break, from text and returns it. */
-static struct slice take_line(struct slice *text)
-{
-    const uint8_t *end = text->len ? memchr(text->data, '\n', text->len) : NULL;
-    const struct slice line = slice_of(text->data, end ? (size_t)(end - text->data) : text->len);
-    size_t used = line.len + (end ? 1 : 0);
-    *text = slice_of(text->data ? text->data + used : NULL, text->len - used);
-    return line;
-}
-
 /* Like take_line, but returns at most limit display columns, and at least one character. 0: no
  * limit. */
 static struct slice take_part(struct slice *text, size_t limit)
@@ -56,7 +47,7 @@ static struct slice take_part(struct slice *text, size_t limit)
         }
         used += columns;
     }
-    return take_line(text);
+    return text_cut(text, '\n');
 }
 
 static size_t widest_line(struct slice text, size_t limit)
@@ -94,7 +85,7 @@ static struct slice cell_text(struct buf *text, const struct json_value *v,
     struct buf joined;
     buf_init(&joined, text->max_bytes);
     while (rest.len > 0) {
-        (void)buf_append_slice(&joined, take_line(&rest));
+        (void)buf_append_slice(&joined, text_cut(&rest, '\n'));
         if (rest.len > 0)
             (void)buf_append_str(&joined, "<br>");
     }
@@ -139,15 +130,13 @@ static void put_row(struct buf *out, struct table *t, const struct json_value *r
     bool more = true;
     size_t i = 0;
 
-    for (const struct json_value *v = row->child; v && i < t->count; v = v->next, i++)
+    for (const struct json_value *v = row->child; v; v = v->next, i++)
         t->rest[i] = cell_text(&t->cells[i], v, t->style, t->frame->flat);
-    for (; i < t->count; i++)
-        t->rest[i] = slice_of(NULL, 0);
     while (more) {
         more = false;
         (void)buf_append_str(out, t->frame->bar);
         i = 0;
-        for (const struct json_value *v = row->child; v && i < t->count; v = v->next, i++) {
+        for (const struct json_value *v = row->child; v; v = v->next, i++) {
             put_cell(out, take_part(&t->rest[i], limit_of(t, i)), t->widths[i],
                      t->style->layout.align && v->kind == JSON_VALUE_NUMBER);
             (void)buf_append_str(out, t->frame->bar);
@@ -160,7 +149,7 @@ static void put_row(struct buf *out, struct table *t, const struct json_value *r
 static void measure(struct table *t, const struct json_value *row)
 {
     size_t i = 0;
-    for (const struct json_value *v = row->child; v && i < t->count; v = v->next, i++) {
+    for (const struct json_value *v = row->child; v; v = v->next, i++) {
         size_t width =
             widest_line(cell_text(&t->cells[i], v, t->style, t->frame->flat), limit_of(t, i));
         t->widths[i] = width > t->widths[i] ? width : t->widths[i];
@@ -169,7 +158,7 @@ static void measure(struct table *t, const struct json_value *row)
 
 static void put_table(struct buf *out, struct table *t, const struct print_parts *p)
 {
-    const struct json_value *first = p->rows ? p->rows->child : NULL;
+    const struct json_value *first = json_first(p->rows);
     const struct print_layout *l = &t->style->layout;
     const struct json_value *end = l->rows_max > 0 ? first : NULL;
 

@@ -2,6 +2,7 @@
 #include "print_int.h"
 
 #include <rq/shell_text/width.h>
+#include <rq/util/text.h>
 
 /* ---- csv, tsv, list -------------------------------------------------------------------------- */
 
@@ -19,17 +20,6 @@ static bool needs_quotes(struct slice text, struct slice separator)
             return true;
     }
     return false;
-}
-
-static void put_quoted(struct buf *out, struct slice text, char quote)
-{
-    (void)buf_append_byte(out, (uint8_t)quote);
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] == (uint8_t)quote)
-            (void)buf_append_byte(out, (uint8_t)quote);
-        (void)buf_append_byte(out, text.data[i]);
-    }
-    (void)buf_append_byte(out, (uint8_t)quote);
 }
 
 struct separated {
@@ -52,7 +42,7 @@ static void put_record(struct buf *out, struct separated *s, const struct json_v
                          slice_equal_str(text, s->style->null_text);
         if (s->quote && v->kind != JSON_VALUE_NULL &&
             (like_null || needs_quotes(text, s->separator)))
-            put_quoted(out, text, '"');
+            text_quote(out, text, '"');
         else
             (void)buf_append_slice(out, text);
     }
@@ -71,7 +61,7 @@ void print_separated(struct buf *out, struct print_parts p, const struct print_s
     buf_init(&s.text, out->max_bytes);
     if (p.columns && style->headers)
         put_record(out, &s, p.columns);
-    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next)
+    for (const struct json_value *row = json_first(p.rows); row; row = row->next)
         put_record(out, &s, row);
     buf_fini(&s.text);
 }
@@ -82,12 +72,12 @@ void print_lines(struct buf *out, struct print_parts p, const struct print_style
 {
     size_t widest = 0;
 
-    for (const struct json_value *c = p.columns ? p.columns->child : NULL; c; c = c->next) {
+    for (const struct json_value *c = json_first(p.columns); c; c = c->next) {
         size_t columns = width_of(c->text);
         widest = columns > widest ? columns : widest;
     }
-    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next) {
-        const struct json_value *name = p.columns ? p.columns->child : NULL;
+    for (const struct json_value *row = json_first(p.rows); row; row = row->next) {
+        const struct json_value *name = json_first(p.columns);
         if (row != p.rows->child)
             (void)buf_append_byte(out, '\n');
         for (const struct json_value *v = row->child; v && name; v = v->next, name = name->next) {
@@ -105,24 +95,12 @@ void print_lines(struct buf *out, struct print_parts p, const struct print_style
 
 static void put_html_text(struct buf *out, struct slice text)
 {
+    static const char *const entities[256] = {
+        ['<'] = "&lt;", ['>'] = "&gt;", ['&'] = "&amp;", ['"'] = "&quot;"};
+
     for (size_t i = 0; i < text.len; i++) {
-        switch (text.data[i]) {
-        case '<':
-            (void)buf_append_str(out, "&lt;");
-            break;
-        case '>':
-            (void)buf_append_str(out, "&gt;");
-            break;
-        case '&':
-            (void)buf_append_str(out, "&amp;");
-            break;
-        case '"':
-            (void)buf_append_str(out, "&quot;");
-            break;
-        default:
-            (void)buf_append_byte(out, text.data[i]);
-            break;
-        }
+        const char *entity = entities[text.data[i]];
+        (void)buf_append_slice(out, entity ? slice_str(entity) : slice_of(text.data + i, 1));
     }
 }
 
@@ -150,7 +128,7 @@ void print_html(struct buf *out, struct print_parts p, const struct print_style 
         return;
     (void)buf_append_str(out, "<table>\n");
     put_html_row(out, p.columns, "th", style);
-    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next)
+    for (const struct json_value *row = json_first(p.rows); row; row = row->next)
         put_html_row(out, row, "td", style);
     (void)buf_append_str(out, "</table>\n");
 }
@@ -158,52 +136,34 @@ void print_html(struct buf *out, struct print_parts p, const struct print_style 
 /* ---- insert ---------------------------------------------------------------------------------- */
 
 /* BLOBs arrive as arrays of bytes, because the shell requests this in this mode. */
-static void put_blob(struct buf *out, const struct json_value *bytes)
-{
-    (void)buf_append_str(out, "x'");
-    for (const struct json_value *b = bytes->child; b; b = b->next) {
-        unsigned n = 0;
-        for (size_t i = 0; i < b->text.len; i++)
-            n = n * 10 + (unsigned)(b->text.data[i] - '0');
-        (void)buf_printf(out, "%02x", n & 0xff);
-    }
-    (void)buf_append_byte(out, '\'');
-}
-
 static void put_literal(struct buf *out, const struct json_value *v)
 {
-    switch (v->kind) {
-    case JSON_VALUE_STRING:
-        put_quoted(out, v->text, '\'');
-        return;
-    case JSON_VALUE_ARRAY:
-        put_blob(out, v);
-        return;
-    case JSON_VALUE_NUMBER:
-        (void)buf_append_slice(out, v->text);
-        return;
-    case JSON_VALUE_TRUE:
-        (void)buf_append_str(out, "1");
-        return;
-    case JSON_VALUE_FALSE:
-        (void)buf_append_str(out, "0");
-        return;
-    case JSON_VALUE_NULL:
-    case JSON_VALUE_OBJECT:
-    default:
-        (void)buf_append_str(out, "NULL");
-        return;
+    static const char *const words[] = {[JSON_VALUE_NULL] = "NULL",
+                                        [JSON_VALUE_FALSE] = "0",
+                                        [JSON_VALUE_TRUE] = "1",
+                                        [JSON_VALUE_OBJECT] = "NULL"};
+    uint64_t byte;
+
+    if (v->kind == JSON_VALUE_STRING) {
+        text_quote(out, v->text, '\'');
+    } else if (v->kind == JSON_VALUE_ARRAY) {
+        (void)buf_append_str(out, "x'");
+        for (const struct json_value *b = v->child; b; b = b->next)
+            (void)buf_printf(out, "%02x", text_number(b->text, 255, &byte) ? (unsigned)byte : 0);
+        (void)buf_append_byte(out, '\'');
+    } else {
+        (void)buf_append_slice(out, words[v->kind] ? slice_str(words[v->kind]) : v->text);
     }
 }
 
 void print_insert(struct buf *out, struct print_parts p, const struct print_style *style)
 {
-    for (const struct json_value *row = p.rows ? p.rows->child : NULL; row; row = row->next) {
+    for (const struct json_value *row = json_first(p.rows); row; row = row->next) {
         (void)buf_append_str(out, "INSERT INTO ");
-        put_quoted(out, slice_str(style->table ? style->table : "table"), '"');
-        for (const struct json_value *c = p.columns ? p.columns->child : NULL; c; c = c->next) {
+        text_quote(out, slice_str(style->table ? style->table : "table"), '"');
+        for (const struct json_value *c = json_first(p.columns); c; c = c->next) {
             (void)buf_append_str(out, c == p.columns->child ? "(" : ",");
-            put_quoted(out, c->text, '"');
+            text_quote(out, c->text, '"');
         }
         (void)buf_append_str(out, ") VALUES(");
         for (const struct json_value *v = row->child; v; v = v->next) {

@@ -15,20 +15,6 @@ void print_escaped(struct buf *out, struct slice text)
     }
 }
 
-/* Prints an element of an array; an object as map[k:v], without quotes or commas. */
-static void print_item(struct buf *out, const struct json_value *v);
-
-static void print_array(struct buf *out, const struct json_value *v)
-{
-    (void)buf_append_byte(out, '[');
-    for (const struct json_value *item = v->child; item; item = item->next) {
-        if (item != v->child)
-            (void)buf_append_byte(out, ' ');
-        print_item(out, item);
-    }
-    (void)buf_append_byte(out, ']');
-}
-
 static int key_compare(struct slice a, struct slice b)
 {
     size_t len = a.len < b.len ? a.len : b.len;
@@ -50,42 +36,27 @@ static const struct json_value *next_by_key(const struct json_value *object,
     return best;
 }
 
-static void print_map(struct buf *out, const struct json_value *v)
-{
-    (void)buf_append_str(out, "map[");
-    for (const struct json_value *m = next_by_key(v, NULL); m; m = next_by_key(v, m)) {
-        if (m != next_by_key(v, NULL))
-            (void)buf_append_byte(out, ' ');
-        (void)buf_append_slice(out, m->key);
-        (void)buf_append_byte(out, ':');
-        print_item(out, m);
-    }
-    (void)buf_append_byte(out, ']');
-}
-
+/* Prints a value as Go does: [a b] and map[k:v], without quotes or commas. */
 static void print_item(struct buf *out, const struct json_value *v)
 {
-    switch (v->kind) {
-    case JSON_VALUE_NULL:
+    const bool is_map = v->kind == JSON_VALUE_OBJECT;
+
+    if (v->kind == JSON_VALUE_NULL) {
         (void)buf_append_str(out, "<nil>");
-        return;
-    case JSON_VALUE_FALSE:
-        (void)buf_append_str(out, "false");
-        return;
-    case JSON_VALUE_TRUE:
-        (void)buf_append_str(out, "true");
-        return;
-    case JSON_VALUE_NUMBER:
-    case JSON_VALUE_STRING:
+    } else if (v->kind == JSON_VALUE_STRING) {
         (void)buf_append_slice(out, v->text);
-        return;
-    case JSON_VALUE_ARRAY:
-        print_array(out, v);
-        return;
-    case JSON_VALUE_OBJECT:
-    default:
-        print_map(out, v);
-        return;
+    } else if (!is_map && v->kind != JSON_VALUE_ARRAY) {
+        print_json_value(out, v);
+    } else {
+        (void)buf_append_str(out, is_map ? "map[" : "[");
+        for (const struct json_value *m = is_map ? next_by_key(v, NULL) : v->child; m;) {
+            (void)buf_append_slice(out, m->key);
+            (void)buf_append_str(out, is_map ? ":" : "");
+            print_item(out, m);
+            m = is_map ? next_by_key(v, m) : m->next;
+            (void)buf_append_str(out, m ? " " : "");
+        }
+        (void)buf_append_byte(out, ']');
     }
 }
 
@@ -101,33 +72,23 @@ void print_plain(struct buf *out, const struct json_value *v, const struct print
 
 /* ---- nested documents ------------------------------------------------------------------------ */
 
-static void print_members(struct buf *out, const struct json_value *object, unsigned indent,
-                          const char *only);
-
-static void print_member(struct buf *out, const struct json_value *m, unsigned indent)
-{
-    if (m->kind == JSON_VALUE_NULL)
-        return;
-    for (unsigned i = 0; i < indent; i++)
-        (void)buf_append_byte(out, ' ');
-    (void)buf_append_slice(out, m->key);
-    (void)buf_append_byte(out, ':');
-    if (m->kind == JSON_VALUE_OBJECT) {
-        (void)buf_append_byte(out, '\n');
-        print_members(out, m, indent + 2, NULL);
-        return;
-    }
-    (void)buf_append_byte(out, ' ');
-    print_item(out, m);
-    (void)buf_append_byte(out, '\n');
-}
-
-static void print_members(struct buf *out, const struct json_value *object, unsigned indent,
+static void print_members(struct buf *out, const struct json_value *object, int indent,
                           const char *only)
 {
-    for (const struct json_value *m = next_by_key(object, NULL); m; m = next_by_key(object, m))
-        if (!only || slice_equal_str(m->key, only))
-            print_member(out, m, indent);
+    for (const struct json_value *m = next_by_key(object, NULL); m; m = next_by_key(object, m)) {
+        if (m->kind == JSON_VALUE_NULL || (only && !slice_equal_str(m->key, only)))
+            continue;
+        (void)buf_printf(out, "%*s", indent, "");
+        (void)buf_append_slice(out, m->key);
+        if (m->kind == JSON_VALUE_OBJECT) {
+            (void)buf_append_str(out, ":\n");
+            print_members(out, m, indent + 2, NULL);
+        } else {
+            (void)buf_append_str(out, ": ");
+            print_item(out, m);
+            (void)buf_append_byte(out, '\n');
+        }
+    }
 }
 
 void print_nested(struct buf *out, const struct json_value *object, const char *only)

@@ -4,15 +4,6 @@
 #include <rq/sql.h>
 #include <sqlite3.h>
 
-struct slice statement_trim(struct slice text)
-{
-    while (text.len > 0 && memchr(" \t\r\n\v\f", text.data[0], 6))
-        text = slice_of(text.data + 1, text.len - 1);
-    while (text.len > 0 && memchr(" \t\r\n\v\f", text.data[text.len - 1], 6))
-        text.len--;
-    return text;
-}
-
 /* ---- complete? ------------------------------------------------------------------------------- */
 
 bool statement_is_cut(struct slice text)
@@ -160,10 +151,7 @@ static enum statement_kind kind_of_one(struct slice statement)
         return STATEMENT_COMMIT;
     if (!sql_token_is(first, "ROLLBACK"))
         return STATEMENT_WRITE;
-    for (struct sql_token t = first; t.kind != SQL_TOKEN_END; t = sql_tokens_next(&tokens))
-        if (sql_token_is(t, "TO"))
-            return STATEMENT_WRITE;
-    return STATEMENT_ROLLBACK;
+    return sql_has_word(statement, "TO") ? STATEMENT_WRITE : STATEMENT_ROLLBACK;
 }
 
 enum statement_kind statement_kind_of(struct slice text)
@@ -196,18 +184,12 @@ static bool names_report(struct slice name)
 
 bool statement_returns_rows(struct slice statement)
 {
-    struct sql_tokens tokens;
     struct sql_pragma pragma;
 
     if (kind_of_one(statement) == STATEMENT_READ)
         return !sql_pragma_parse(statement, &pragma) || !pragma.has_value ||
                names_report(pragma.name);
-    sql_tokens_init(&tokens, statement);
-    for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
-         t = sql_tokens_next(&tokens))
-        if (t.kind == SQL_TOKEN_WORD && sql_token_is(t, "RETURNING"))
-            return true;
-    return false;
+    return sql_has_word(statement, "RETURNING");
 }
 
 static bool one_is_destructive(struct slice statement)
@@ -274,7 +256,7 @@ struct slice statement_take_word(struct slice *text)
     (void)word_measure(*text, &len); /* an open quote extends to the end */
     const struct slice word = slice_of(text->data, len);
     if (len > 0)
-        *text = statement_trim(slice_of(text->data + len, text->len - len));
+        *text = slice_trim(slice_of(text->data + len, text->len - len));
     return word;
 }
 
@@ -306,7 +288,7 @@ static char *word_copy(struct slice word, const char *home, struct arena *storag
 int statement_split_words(struct slice argument, const char *home, struct arena *storage,
                           struct statement_words *w)
 {
-    struct slice rest = argument = statement_trim(argument);
+    struct slice rest = argument = slice_trim(argument);
     size_t len = 0;
 
     *w = (struct statement_words){.all = "", .raw = argument};
@@ -317,7 +299,7 @@ int statement_split_words(struct slice argument, const char *home, struct arena 
         w->words[w->count] = word_copy(slice_of(rest.data, len), home, storage);
         if (!w->words[w->count++])
             return ERR_NOMEM;
-        rest = statement_trim(slice_of(rest.data + len, rest.len - len));
+        rest = slice_trim(slice_of(rest.data + len, rest.len - len));
     }
     if (w->count > 0)
         w->all = w->count == 1 ? w->words[0] : word_copy(argument, home, storage);

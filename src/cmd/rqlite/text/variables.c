@@ -2,6 +2,7 @@
 #include <rq/shell_text/variables.h>
 #include <rq/sql.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 void variables_fini(struct variables *v)
 {
@@ -50,20 +51,6 @@ int variables_set(struct variables *v, const char *name, const char *text)
     return 0;
 }
 
-/* quote: 0 for none. */
-static void put_quoted(struct buf *out, const char *text, uint8_t quote)
-{
-    if (quote)
-        (void)buf_append_byte(out, quote);
-    for (; *text != '\0'; text++) {
-        (void)buf_append_byte(out, (uint8_t)*text);
-        if ((uint8_t)*text == quote)
-            (void)buf_append_byte(out, quote);
-    }
-    if (quote)
-        (void)buf_append_byte(out, quote);
-}
-
 /* Removes the text up to and including the next colon that begins a token. */
 static bool skip_to_reference(struct slice *text, size_t *name_len)
 {
@@ -94,7 +81,10 @@ void variables_expand(const struct variables *v, struct slice sql, struct buf *o
         if (i == v->count)
             continue;
         (void)buf_append(out, sql.data, sql.len - rest.len - 1);
-        put_quoted(out, v->items[i].text, quote);
+        if (quote)
+            text_quote(out, slice_str(v->items[i].text), (char)quote);
+        else
+            (void)buf_append_str(out, v->items[i].text);
         sql = rest = slice_of(rest.data + len, rest.len - len);
     }
     (void)buf_append_slice(out, sql);
