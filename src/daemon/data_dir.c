@@ -16,6 +16,7 @@
 
 #include <rq/db.h>
 #include <rq/snapshot_store.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,9 +31,8 @@ struct claim {
     const char *dir;
     struct err_text *why;
     bool has_state, has_peers, has_other; /* files in raft/: of the node, peers.json, any other */
-    bool earlier;     /* an earlier release has used the directory, and has not written `owned` */
-    struct buf owned; /* content of that file */
-    const char *database; /* path of the database file; NULL: in memory */
+    struct buf owned;                     /* content of the file `owned` */
+    const char *database;                 /* path of the database file; NULL: in memory */
     enum { FILE_STAYS, FILE_IS_REMOVED, FILE_IS_KEPT } fate; /* of the file at that path */
     uint64_t old_tag, tag; /* of the last start with that path, and of this one; 0: none */
 };
@@ -140,15 +140,9 @@ static int others_check(const struct claim *c)
 
 static bool is_owned(const struct claim *c, const char *name)
 {
-    for (struct slice rest = buf_slice(&c->owned); rest.len > 0;) {
-        const uint8_t *end = memchr(rest.data, '\n', rest.len);
-        if (!end)
-            break;
-        size_t len = (size_t)(end - rest.data);
-        if (slice_equal_str(slice_of(rest.data, len), name))
+    for (struct slice rest = buf_slice(&c->owned); rest.len > 0;)
+        if (slice_equal_str(text_cut(&rest, '\n'), name))
             return true;
-        rest = slice_of(end + 1, rest.len - len - 1);
-    }
     return false;
 }
 
@@ -167,7 +161,7 @@ static int folder_claim(struct claim *c, const char *name)
         return 0;
     (void)!env_dir_list(c->env, path_of(c, name, path), file_visit,
                         &has_files); /* may be missing */
-    if (has_files && !c->earlier)
+    if (has_files)
         return err_set(
             c->why, ERR_EXISTS,
             "failed to open store: %.200s has files that this node did not create; nothing was "
@@ -208,8 +202,7 @@ static int database_claim(struct claim *c, bool live)
     c->old_tag = tag_take(c);
     enum db_file_origin origin =
         has_data ? db_file_origin(c->env, c->database, c->old_tag) : DB_FILE_FOREIGN;
-    (void)snprintf(other, sizeof(other), "%s-keys", c->database); /* only this program creates it */
-    if (origin == DB_FILE_TAGGED || (!of_snapshot && c->earlier && has_content(c, other)))
+    if (origin == DB_FILE_TAGGED)
         c->fate = FILE_IS_REMOVED;
     else if (!of_snapshot && origin == DB_FILE_UNCLEAR)
         c->fate = FILE_IS_KEPT;
@@ -294,10 +287,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
     buf_init(&c.owned, OWNED_BYTES_MAX);
     bool listed = env_file_load(e, path_of(&c, "owned", path), &c.owned, &ignored) == 0;
     size_t listed_bytes = buf_len(&c.owned);
-    c.earlier = c.has_state && !listed;
     rc = others_check(&c);
-    if (rc == 0 && c.earlier && exists(&c, "db.sqlite"))
-        rc = buf_printf(&c.owned, "db.sqlite\n");
     bool live = f->on_disk_path[0] == '\0';
     if (rc == 0 && f->on_disk) {
         c.database = live ? path_of(&c, "db.sqlite", path) : f->on_disk_path;

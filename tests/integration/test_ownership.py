@@ -91,10 +91,9 @@ def test_files_of_the_user_in_the_data_directory_stay(cluster):
     assert "in use by another process" in outcome(second), "a second process"
     assert os.path.exists(f"{node.folder}/rqlite-restore-download"), "temporary file of the first"
     node.terminate()
-    with contextlib.suppress(FileNotFoundError):
-        os.remove(f"{node.folder}/owned")
-    assert running(node).rows("SELECT v FROM t", "strong") == [[3]], "a directory of an earlier release"
-    node.terminate()
+    os.rename(f"{node.folder}/owned", f"{node.folder}/moved")
+    assert contains(outcome(node), "status 1", "nothing was changed"), "without the list of its own files"
+    os.rename(f"{node.folder}/moved", f"{node.folder}/owned")
     node.flags[-1] = f"{node.folder}/app.db"
     assert contains(outcome(node), "status 1", "is not the database of this node"), "another path"
     assert [name for name, data in files.items() if not os.path.exists(f"{node.folder}/{name}") or stores.read(f"{node.folder}/{name}") != data] == [], \
