@@ -37,6 +37,9 @@ struct tls_config {                   /* strings and slices are copied */
 /* Returns 0 and *out; ERR_INVALID or ERR_NOMEM with `why`. e: borrowed until tls_destroy. */
 int tls_create(struct env *e, const struct tls_config *config, struct tls **out,
                struct err_text *why) MUST_USE;
+/* The same, but reads cert, key and ca from their paths. An empty file is an error. It blocks. */
+int tls_load(struct env *e, struct tls_config config, struct tls **out,
+             struct err_text *why) MUST_USE;
 /* Environment for env_listen (needs a certificate) and env_stream_connect. Other functions do not
  * exist. */
 struct env *tls_net(struct tls *t);

@@ -98,38 +98,6 @@ static int files_load(struct secrets *s, struct err_text *why)
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
-struct pems {
-    struct buf cert, key, ca;
-};
-
-static int pem_read(struct env *e, const char *path, struct buf *out, struct err_text *why)
-{
-    return path ? env_file_load(e, path, out, why) : 0;
-}
-
-/* config: everything except the content of the files. */
-static int tls_load(struct env *e, struct tls_config config, struct tls **out, struct err_text *why)
-{
-    struct pems p;
-    buf_init(&p.cert, LIMIT_PEM_BYTES);
-    buf_init(&p.key, LIMIT_PEM_BYTES);
-    buf_init(&p.ca, LIMIT_PEM_BYTES);
-    int rc = pem_read(e, config.cert_path, &p.cert, why);
-    if (rc == 0)
-        rc = pem_read(e, config.key_path, &p.key, why);
-    if (rc == 0)
-        rc = pem_read(e, config.ca_path, &p.ca, why);
-    config.cert = buf_slice(&p.cert);
-    config.key = buf_slice(&p.key);
-    config.ca = buf_slice(&p.ca);
-    if (rc == 0)
-        rc = tls_create(e, &config, out, why);
-    buf_wipe(&p.cert);
-    buf_wipe(&p.key);
-    buf_wipe(&p.ca);
-    return rc;
-}
-
 /* Only checks the files; they are read again for each export. */
 static int otlp_check(struct env *e, const struct flags *f, struct err_text *why)
 {

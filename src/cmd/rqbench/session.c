@@ -49,39 +49,17 @@ static int authorization_build(struct session *s)
     return rc;
 }
 
-static int file_read(struct env *e, const char *path, struct buf *out, struct err_text *why)
-{
-    buf_init(out, LIMIT_PEM_BYTES);
-    return path ? env_file_load(e, path, out, why) : 0;
-}
-
 static int tls_start(struct session *s, struct err_text *why)
 {
     const struct bench_options *o = s->options;
-    struct buf ca, cert, key;
-    if (strcmp(o->transport, "https") != 0)
-        return 0;
-    int rc = file_read(s->env, o->ca, &ca, why);
-    int cert_rc = file_read(s->env, o->cert, &cert, why),
-        key_rc = file_read(s->env, o->key, &key, why);
-    rc = rc != 0 ? rc : cert_rc != 0 ? cert_rc : key_rc;
-    if (rc == 0) {
-        const struct tls_config config = {
-            .cert_path = o->cert,
-            .key_path = o->key,
-            .cert = buf_slice(&cert),
-            .key = buf_slice(&key),
-            .ca = buf_slice(&ca),
-            .no_verify = o->insecure,
-            .http = true,
-            .component = "rqbench",
-        };
-        rc = tls_create(s->env, &config, &s->tls, why);
-    }
-    buf_fini(&ca);
-    buf_fini(&cert);
-    buf_fini(&key);
-    return rc;
+    const struct tls_config config = {.cert_path = o->cert,
+                                      .key_path = o->key,
+                                      .ca_path = o->ca,
+                                      .no_verify = o->insecure,
+                                      .http = true,
+                                      .component = "rqbench"};
+
+    return strcmp(o->transport, "https") == 0 ? tls_load(s->env, config, &s->tls, why) : 0;
 }
 
 static int workload_load(struct session *s, struct err_text *why)

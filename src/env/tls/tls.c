@@ -140,6 +140,19 @@ int tls_create(struct env *e, const struct tls_config *config, struct tls **out,
     return 0;
 }
 
+int tls_load(struct env *e, struct tls_config config, struct tls **out, struct err_text *why)
+{
+    struct tls_files f;
+    int rc = tls_files_read(e, &config, &f, why);
+
+    config.cert = buf_slice(&f.cert);
+    config.key = buf_slice(&f.key);
+    config.ca = buf_slice(&f.ca);
+    rc = rc ? rc : tls_create(e, &config, out, why);
+    tls_files_fini(&f);
+    return rc;
+}
+
 struct env *tls_net(struct tls *t)
 {
     return &t->net;

@@ -137,4 +137,12 @@ int tls_output_flush(struct tls_stream *s);
  * byte, execute a pending env_stream_finish. Returns 0, or an error: the connection is unusable. */
 int tls_output_pump(struct tls_stream *s);
 
+/* tls_reload.c: reads the three files; a path may be NULL. Call tls_files_fini in any case. */
+struct tls_files {
+    struct buf cert, key, ca;
+};
+int tls_files_read(struct env *e, const struct tls_config *paths, struct tls_files *out,
+                   struct err_text *why) MUST_USE;
+void tls_files_fini(struct tls_files *f);
+
 #endif

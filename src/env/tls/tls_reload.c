@@ -34,7 +34,25 @@ static int file_get(struct env *e, const char *path, struct buf *out, struct err
     if (rc == 0 && path &&
         buf_len(out) == 0) /* it would mean no certificate, or the system's CAs */
         return err_set(why, ERR_INVALID, "%s is empty", path);
-    return rc == 0 ? 0 : err_set(why, rc, "%s: %s", path, err_text_of(rc));
+    return rc;
+}
+
+int tls_files_read(struct env *e, const struct tls_config *paths, struct tls_files *out,
+                   struct err_text *why)
+{
+    buf_init(&out->cert, LIMIT_PEM_BYTES);
+    buf_init(&out->key, LIMIT_PEM_BYTES);
+    buf_init(&out->ca, LIMIT_PEM_BYTES);
+    int rc = file_get(e, paths->cert_path, &out->cert, why);
+    rc = rc ? rc : file_get(e, paths->key_path, &out->key, why);
+    return rc ? rc : file_get(e, paths->ca_path, &out->ca, why);
+}
+
+void tls_files_fini(struct tls_files *f)
+{
+    buf_wipe(&f->cert); /* one file may have both certificate and key */
+    buf_wipe(&f->key);
+    buf_fini(&f->ca);
 }
 
 static void look_run(struct env_job *job)
@@ -43,32 +61,25 @@ static void look_run(struct env_job *job)
     struct tls_reload *r = &t->reload;
     struct tls_rules rules = t->rules;
     const char *ca_path = env_file_is_pipe(t->env, t->ca_path) ? NULL : t->ca_path;
-    struct buf cert, key, ca;
+    const struct tls_config paths = {
+        .cert_path = t->cert_path, .key_path = t->key_path, .ca_path = ca_path};
+    struct tls_files f;
     r->rc = ERR_EXISTS;
     if (env_file_is_pipe(t->env, t->cert_path) || env_file_is_pipe(t->env, t->key_path))
         return;
-    buf_init(&ca, LIMIT_PEM_BYTES);
-    buf_init(&cert, LIMIT_PEM_BYTES);
-    buf_init(&key, LIMIT_PEM_BYTES);
-    r->rc = file_get(t->env, t->cert_path, &cert, &r->why);
-    if (r->rc == 0)
-        r->rc = file_get(t->env, t->key_path, &key, &r->why);
-    if (r->rc == 0)
-        r->rc = file_get(t->env, ca_path, &ca, &r->why);
+    r->rc = tls_files_read(t->env, &paths, &f, &r->why);
     if (ca_path)
-        rules.ca = buf_slice(&ca);
+        rules.ca = buf_slice(&f.ca);
     memset(r->found, 0, sizeof(r->found));
     if (r->rc == 0) {
-        digest_of(buf_slice(&cert), buf_slice(&key), rules.ca, r->found);
+        digest_of(buf_slice(&f.cert), buf_slice(&f.key), rules.ca, r->found);
         bool known = memcmp(r->found, r->loaded, sizeof(r->found)) == 0 ||
                      memcmp(r->found, r->refused, sizeof(r->found)) == 0;
         r->rc = known ? ERR_EXISTS
-                      : tls_contexts_make(&rules, buf_slice(&cert), buf_slice(&key), &r->contexts,
-                                          &r->why);
+                      : tls_contexts_make(&rules, buf_slice(&f.cert), buf_slice(&f.key),
+                                          &r->contexts, &r->why);
     }
-    buf_fini(&cert);
-    buf_wipe(&key);
-    buf_fini(&ca);
+    tls_files_fini(&f);
 }
 
 /* ---- on the loop ----------------------------------------------------------------------------- */

@@ -289,7 +289,8 @@ static void test_a_broken_pair_keeps_the_old_one_and_is_logged_once(void **state
     world.files[1].text = NULL;
     world_pass(1000);
     redial();
-    assert_non_null(strstr(world.logged, "failed to reload certificate (key: not found)"));
+    assert_non_null(
+        strstr(world.logged, "failed to reload certificate (open key: no such file or directory)"));
     world.files[0].text = server_cert.pem;
     world.files[1].text = server_cert.key_pem;
     world_pass(1000);
