@@ -130,8 +130,10 @@ static void part_stopped(void *ctx)
     d->finished(d->ctx, has_failed(d));
 }
 
-static void daemon_finish(struct daemon *d)
+static void daemon_finish(void *ctx)
 {
+    struct daemon *d = ctx;
+
     if (d->node)
         node_destroy(d->node);
     d->node = NULL;
@@ -143,11 +145,6 @@ static void daemon_finish(struct daemon *d)
         cluster_finish(d->cluster, part_stopped, d);
     secrets_stop(&d->secrets, part_stopped, d);
     part_stopped(d);
-}
-
-static void node_stopped(void *ctx)
-{
-    daemon_finish(ctx);
 }
 
 /* Stops the parts that use the node. */
@@ -175,7 +172,7 @@ static void daemon_stop_node(struct daemon *d)
 {
     services_stop(d);
     if (d->node)
-        node_stop(d->node, node_stopped, d);
+        node_stop(d->node, daemon_finish, d);
     else
         daemon_finish(d);
 }
@@ -274,8 +271,9 @@ static void backup_failed(void *ctx, const char *why)
 }
 
 /* Not before a restore has ended: an empty database must not replace the backup. */
-static void backup_begin(struct daemon *d)
+static void backup_begin(void *ctx)
 {
+    struct daemon *d = ctx;
     const struct auto_backup_config config = {
         .path = d->flags->auto_backup, .dir = d->dir, .failed = backup_failed, .ctx = d};
     if (config.path[0] == '\0' || d->stopping || !d->clustered ||
@@ -505,11 +503,6 @@ static void restore_failed(void *ctx, const char *why)
     daemon_fail(ctx, why, "");
 }
 
-static void restore_finished(void *ctx)
-{
-    backup_begin(ctx);
-}
-
 static void restore_begin(struct daemon *d)
 {
     const struct flags *f = d->flags;
@@ -520,7 +513,7 @@ static void restore_begin(struct daemon *d)
         .state_found = d->found.has_state,
         .prepared = restore_prepared,
         .failed = restore_failed,
-        .finished = restore_finished,
+        .finished = backup_begin,
         .ctx = d,
     };
     int rc = archive_target_parse(f->restore_to, f->restore_index, f->restore_cluster,

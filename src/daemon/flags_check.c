@@ -88,16 +88,6 @@ static int check_pairs(const struct flags *f, struct err_text *why)
 
 /* ---- 8–18 ------------------------------------------------------------------------------------ */
 
-static void set_defaults(struct flags *f)
-{
-    if (!given(f->http_adv_addr))
-        f->http_adv_addr = f->http_addr;
-    if (!given(f->raft_adv_addr))
-        f->raft_adv_addr = f->raft_addr;
-    if (!given(f->node_id))
-        f->node_id = f->raft_adv_addr;
-}
-
 static int check_http(struct flags *f, struct err_text *why)
 {
     char host[256], port[64];
@@ -268,7 +258,12 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
         rc = check_pairs(f, why);
     if (rc != 0)
         return rc;
-    set_defaults(f); /* 8 */
+    if (!given(f->http_adv_addr)) /* 8 */
+        f->http_adv_addr = f->http_addr;
+    if (!given(f->raft_adv_addr))
+        f->raft_adv_addr = f->raft_addr;
+    if (!given(f->node_id))
+        f->node_id = f->raft_adv_addr;
     rc = check_http(f, why);
     if (rc == 0)
         rc = check_raft(f, why);

@@ -30,7 +30,7 @@ void auto_backup_destroy(struct auto_backup *b); /* may be NULL */
 void auto_backup_status(const struct auto_backup *b, struct buf *out);
 /* Fills out with a sentence if backups or the archive are failing; else leaves it unchanged. */
 void auto_backup_problem(const struct auto_backup *b, struct err_text *out);
-/* Sets the counters of uploads. */
+/* Sets the counters of uploads and of the archive, and clears the others. */
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out);
 
 #endif

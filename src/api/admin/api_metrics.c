@@ -198,68 +198,44 @@ static void metrics_raft(const struct metrics *m)
     GAUGE("members_connected", "Other members this node holds a connection to.", connected);
 }
 
-enum member_gauge { MEMBER_BEHIND, MEMBER_CONNECTED, MEMBER_MATCH, MEMBER_LAG, MEMBER_LAG_TIME };
-
-static void member_value(const struct metrics *m, enum member_gauge which,
-                         const struct node_member_view *v)
-{
-    uint64_t commit = m->s.commit_index;
-    switch (which) {
-    case MEMBER_BEHIND:
-        buf_append_u64(m->text, v->behind);
-        break;
-    case MEMBER_CONNECTED:
-        buf_append_u64(m->text, v->connected);
-        break;
-    case MEMBER_MATCH:
-        buf_append_u64(m->text, v->match_index);
-        break;
-    case MEMBER_LAG:
-        buf_append_u64(m->text, commit > v->match_index ? commit - v->match_index : 0);
-        break;
-    case MEMBER_LAG_TIME:
-        seconds(m->text, v->lag_ms * ENV_MS_NS);
-        break;
-    }
-}
-
-/* Writes one line for each other member. */
-static void member_family(const struct metrics *m, enum member_gauge which, const char *name,
-                          const char *help)
-{
-    family(m, name, "gauge", help);
-    for (uint32_t i = 0; i < m->s.member_count; i++) {
-        if (m->s.members[i].self)
-            continue;
-        buf_printf(m->text, "rqlited_%s{", name);
-        label_put(m->text, "id", m->s.members[i].name);
-        buf_append_str(m->text, "} ");
-        member_value(m, which, &m->s.members[i]);
-        buf_append_byte(m->text, '\n');
-    }
-}
-
 static void metrics_members(const struct metrics *m)
 {
+    enum { LAG_SECONDS = 4, GAUGE_COUNT };
+    static const char *const gauges[GAUGE_COUNT][2] = {
+        {"member_behind_entries",
+         "Committed entries that a member has lacked for more than a second. Only on the leader."},
+        {"member_connected", "1 while there is a connection to a member. Only on the leader."},
+        {"member_match_index", "Highest index that a member has stored. Only on the leader."},
+        {"member_lag_entries",
+         "Committed entries that a member has not stored. Only on the leader."},
+        {"member_lag_seconds",
+         "Time since a member had all committed entries. Only on the leader."},
+    };
+    const uint64_t commit = m->s.commit_index;
     uint32_t other_builds = 0;
     for (uint32_t i = 0; i < m->s.member_count; i++)
         other_builds += m->s.members[i].build_differs;
     GAUGE("members_other_build", "Members with another SQLite or other extensions.", other_builds);
     GAUGE("removed", "1 if this node was removed from its cluster.",
           m->s.conflict == NODE_CONFLICT_REMOVED || m->s.shutdown);
-    if (m->s.role != RAFT_LEADER)
-        return;
-    member_family(
-        m, MEMBER_BEHIND, "member_behind_entries",
-        "Committed entries that a member has lacked for more than a second. Only on the leader.");
-    member_family(m, MEMBER_CONNECTED, "member_connected",
-                  "1 while there is a connection to a member. Only on the leader.");
-    member_family(m, MEMBER_MATCH, "member_match_index",
-                  "Highest index that a member has stored. Only on the leader.");
-    member_family(m, MEMBER_LAG, "member_lag_entries",
-                  "Committed entries that a member has not stored. Only on the leader.");
-    member_family(m, MEMBER_LAG_TIME, "member_lag_seconds",
-                  "Time since a member had all committed entries. Only on the leader.");
+    for (int g = 0; m->s.role == RAFT_LEADER && g < GAUGE_COUNT; g++) {
+        family(m, gauges[g][0], "gauge", gauges[g][1]);
+        for (uint32_t i = 0; i < m->s.member_count; i++) {
+            const struct node_member_view *v = &m->s.members[i];
+            const uint64_t counts[] = {v->behind, v->connected, v->match_index,
+                                       commit > v->match_index ? commit - v->match_index : 0};
+            if (v->self)
+                continue;
+            buf_printf(m->text, "rqlited_%s{", gauges[g][0]);
+            label_put(m->text, "id", v->name);
+            buf_append_str(m->text, "} ");
+            if (g == LAG_SECONDS)
+                seconds(m->text, v->lag_ms * ENV_MS_NS);
+            else
+                buf_append_u64(m->text, counts[g]);
+            buf_append_byte(m->text, '\n');
+        }
+    }
 }
 
 static void metrics_disk(const struct metrics *m)

@@ -22,16 +22,6 @@ void api_pprof(struct api_request *r)
 
 /* ---- /db/sql --------------------------------------------------------------------------------- */
 
-static void sql_entry(struct json_writer *w, struct slice sql)
-{
-    json_object_begin(w);
-    json_key_str(w, "original");
-    json_string(w, sql);
-    json_key_str(w, "rewritten");
-    json_string(w, sql);
-    json_object_end(w);
-}
-
 static int sql_entries(struct json_writer *w, struct slice payload)
 {
     struct wire_cmd cmd;
@@ -40,7 +30,12 @@ static int sql_entries(struct json_writer *w, struct slice payload)
     int rc = wire_cmd_open(payload, false, &cmd);
     while (rc == 0 && (rc = wire_cmd_next(&cmd, &sql, &params)) == 0) {
         struct wire_param p;
-        sql_entry(w, sql);
+        json_object_begin(w);
+        json_key_str(w, "original");
+        json_string(w, sql);
+        json_key_str(w, "rewritten");
+        json_string(w, sql);
+        json_object_end(w);
         for (uint32_t i = 0; rc == 0 && i < params; i++)
             rc = wire_cmd_next_param(&cmd, &p);
     }

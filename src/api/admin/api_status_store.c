@@ -56,15 +56,6 @@ static void raft_configuration(cJSON *raft, const struct node_status *s)
     buf_fini(&text);
 }
 
-static void raft_versions(cJSON *raft)
-{
-    /* Version of the protocol between nodes. */
-    api_json_tree_u64(raft, "protocol_version", WIRE_PROTOCOL_MAX);
-    api_json_tree_u64(raft, "protocol_version_max", WIRE_PROTOCOL_MAX);
-    api_json_tree_u64(raft, "protocol_version_min", WIRE_PROTOCOL_MIN);
-    api_imitation_snapshot_versions(raft);
-}
-
 static uint32_t other_voters(const struct node_status *s)
 {
     uint32_t count = 0;
@@ -122,7 +113,11 @@ static void status_raft(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_bytes(raft, "log_size_friendly", s->log.disk_bytes);
     api_json_tree_u64(raft, "log_syncs", s->log.sync_count);
     api_json_tree_u64(raft, "num_peers", other_voters(s));
-    raft_versions(raft);
+    /* Version of the protocol between nodes. */
+    api_json_tree_u64(raft, "protocol_version", WIRE_PROTOCOL_MAX);
+    api_json_tree_u64(raft, "protocol_version_max", WIRE_PROTOCOL_MAX);
+    api_json_tree_u64(raft, "protocol_version_min", WIRE_PROTOCOL_MIN);
+    api_imitation_snapshot_versions(raft);
     api_json_tree_text(raft, "state", role_text(s));
     api_json_tree_u64(raft, "term", s->term);
     cJSON *transport = api_json_tree_object(raft, "transport");
@@ -157,14 +152,6 @@ static void pragma_side(cJSON *pragmas, const char *side, const struct db_pragma
     api_json_tree_text(out, "wal_autocheckpoint", p->wal_autocheckpoint);
 }
 
-static void sqlite_options(cJSON *sqlite)
-{
-    const char *option;
-    cJSON *options = cJSON_AddArrayToObject(sqlite, "compile_options");
-    for (uint32_t i = 0; options && (option = db_library_option(i)) != NULL; i++)
-        cJSON_AddItemToArray(options, cJSON_CreateString(option));
-}
-
 /* Members with another version, by name; absent if there is none. */
 static void sqlite_others(cJSON *sqlite, const struct node_status *s)
 {
@@ -193,7 +180,10 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     const struct api_facts *f = &a->facts;
     uint64_t bytes = s->db.page_count * (uint64_t)s->db_settings.page_size;
     cJSON *sqlite = api_json_tree_object(store, "sqlite3");
-    sqlite_options(sqlite);
+    const char *option;
+    cJSON *options = cJSON_AddArrayToObject(sqlite, "compile_options");
+    for (uint32_t i = 0; options && (option = db_library_option(i)) != NULL; i++)
+        cJSON_AddItemToArray(options, cJSON_CreateString(option));
     api_imitation_sqlite_pools(sqlite, a, s);
     api_json_tree_u64(sqlite, "db_size", bytes);
     api_json_tree_bytes(sqlite, "db_size_friendly", bytes);
@@ -243,20 +233,6 @@ static void status_behind(cJSON *store, const struct node_status *s)
         api_json_tree_text(node, "reason", s->members[i].behind_why);
         cJSON_AddItemToArray(behind, node);
     }
-}
-
-static void status_checksum(cJSON *store, const struct node_status *s)
-{
-    cJSON *checksum = api_json_tree_object(store, "checksum");
-    api_json_tree_u64(checksum, "index", s->db.applied_index);
-    api_json_tree_hex(checksum, "value", s->db.checksum);
-}
-
-static void status_leader(cJSON *store, const struct node_status *s)
-{
-    cJSON *leader = api_json_tree_object(store, "leader");
-    api_json_tree_text(leader, "addr", s->leader_addr);
-    api_json_tree_text(leader, "node_id", s->leader_name);
 }
 
 /* Returns the size of the data directory as known to this node: the log, and the database if it is
@@ -313,7 +289,9 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     cJSON *cdc = api_json_tree_object(store, "cdc");
     api_json_tree_bool(cdc, "enabled", f->captures);
     api_json_tree_bool(cdc, "registered", a->cdc != NULL);
-    status_checksum(store, s);
+    cJSON *checksum = api_json_tree_object(store, "checksum");
+    api_json_tree_u64(checksum, "index", s->db.applied_index);
+    api_json_tree_hex(checksum, "value", s->db.checksum);
     api_json_tree_hex(store, "cluster_id", s->cluster_id);
     api_json_tree_duration(store, "commit_timeout", f->commit_timeout_ns);
     if (s->conflict_text)
@@ -338,7 +316,9 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
 {
     const struct api_facts *f = &a->facts;
     api_json_tree_duration(store, "heartbeat_timeout", f->heartbeat_timeout_ns);
-    status_leader(store, s);
+    cJSON *leader = api_json_tree_object(store, "leader");
+    api_json_tree_text(leader, "addr", s->leader_addr);
+    api_json_tree_text(leader, "node_id", s->leader_name);
     api_json_tree_wall(store, "leader_appended_at_time", s->db.entry_wall_ns);
     api_json_tree_duration(store, "leader_lease_timeout", f->lease_timeout_ns);
     api_json_tree_bool(store, "no_freelist_sync", f->no_freelist_sync);

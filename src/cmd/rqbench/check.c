@@ -2,79 +2,68 @@
 #define _GNU_SOURCE /* memmem */
 #include "check.h"
 
-#include <cjson/cJSON.h>
+#include <rq/json/value.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 
 static bool contains(struct slice text, const char *part)
 {
-    return memmem(text.data, text.len, part, strlen(part)) != NULL;
+    return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
 /* Finds the error of the first result that has one. */
-static bool check_results(struct slice body, char *reason, size_t reason_max)
+static int check_results(struct slice body, struct err_text *why)
 {
-    cJSON *root = cJSON_ParseWithLength((const char *)body.data, body.len);
-    const cJSON *results = cJSON_GetObjectItemCaseSensitive(root, "results"), *result;
-    const cJSON *error = cJSON_GetObjectItemCaseSensitive(root, "error");
-    bool good = false;
-    if (!cJSON_IsString(error))
-        cJSON_ArrayForEach(result, results)
-        {
-            error = cJSON_GetObjectItemCaseSensitive(result, "error");
-            if (cJSON_IsString(error))
-                break;
-        }
-    if (cJSON_IsString(error))
-        (void)snprintf(reason, reason_max, "received error: %s", error->valuestring);
-    else if (!cJSON_IsArray(results))
-        (void)snprintf(reason, reason_max, "the response is not the JSON of rqlite");
-    else if (cJSON_GetArraySize(results) == 0)
-        (void)snprintf(reason, reason_max, "expected at least 1 result, got 0");
-    else
-        good = true;
-    cJSON_Delete(root);
-    return good;
+    struct arena a;
+    int rc = 0;
+
+    arena_init(&a, SIZE_MAX / 4);
+    const struct json_value *root = json_value_parse(body, &a),
+                            *results = json_member(root, "results");
+    struct slice error = json_member_text(root, "error");
+    for (const struct json_value *r = json_first(results); r && error.len == 0; r = r->next)
+        error = json_member_text(r, "error");
+    if (error.len > 0)
+        rc =
+            err_set(why, ERR_SQL, "received error: %.*s", (int)error.len, (const char *)error.data);
+    else if (!results || results->kind != JSON_VALUE_ARRAY)
+        rc = err_set(why, ERR_PROTOCOL, "the response is not the JSON of rqlite");
+    else if (results->count == 0)
+        rc = err_set(why, ERR_PROTOCOL, "expected at least 1 result, got 0");
+    arena_fini(&a);
+    return rc;
 }
 
-bool check_reply(const struct http_client_reply *reply, bool status_only, char *reason,
-                 size_t reason_max)
+int check_reply(const struct http_client_reply *reply, bool status_only, struct err_text *why)
 {
-    static const char usual[] = "{\"results\":[{";
-    if (reply->rc != 0) {
-        (void)snprintf(reason, reason_max, "%s", err_text_of(reply->rc));
-        return false;
-    }
-    if (reply->status != 200) {
-        (void)snprintf(reason, reason_max, "received %d %s", reply->status,
+    struct slice rest = reply->body;
+
+    if (reply->rc != 0)
+        return err_set(why, reply->rc, "%s", err_text_of(reply->rc));
+    if (reply->status != 200)
+        return err_set(why, ERR_REFUSED, "received %d %s", reply->status,
                        http_status_text(reply->status));
-        return false;
-    }
     /* Parsing each response would measure this program. Most responses can be recognized as
-     * successful without parsing. */
-    bool plain = reply->body.len >= sizeof(usual) - 1 &&
-                 memcmp(reply->body.data, usual, sizeof(usual) - 1) == 0 &&
-                 !contains(reply->body, "\"error\"");
-    return status_only || plain || check_results(reply->body, reason, reason_max);
+  * successful without parsing. */
+    const bool plain = text_take(&rest, "{\"results\":[{") && !contains(rest, "\"error\"");
+    return status_only || plain ? 0 : check_results(reply->body, why);
 }
 
-bool check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], char *reason,
-                 size_t reason_max)
+int check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], struct err_text *why)
 {
-    if (!check_reply(reply, true, reason, reason_max))
-        return false;
-    cJSON *root = cJSON_ParseWithLength((const char *)reply->body.data, reply->body.len);
-    const char *text = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(root, "transaction"));
-    bool good = text && strlen(text) < CHECK_ID_MAX && !strpbrk(text, " \r\n");
-    if (good)
-        (void)snprintf(id, CHECK_ID_MAX, "%s", text);
-    else
-        (void)snprintf(reason, reason_max, "the response has no ID of a transaction");
-    cJSON_Delete(root);
-    return good;
+    struct arena a;
+    int rc = check_reply(reply, true, why);
+
+    arena_init(&a, SIZE_MAX / 4);
+    const struct slice text = json_member_text(json_value_parse(reply->body, &a), "transaction");
+    if (rc == 0 && (text.len == 0 || !text_copy(id, CHECK_ID_MAX, text) || strpbrk(id, " \r\n")))
+        rc = err_set(why, ERR_PROTOCOL, "the response has no ID of a transaction");
+    arena_fini(&a);
+    return rc;
 }
 
-bool check_committed(const struct http_client_reply *reply, char *reason, size_t reason_max)
+int check_committed(const struct http_client_reply *reply, struct err_text *why)
 {
-    return check_reply(reply, !contains(reply->body, "\"error\""), reason, reason_max);
+    return check_reply(reply, !contains(reply->body, "\"error\""), why);
 }

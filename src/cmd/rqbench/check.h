@@ -7,14 +7,12 @@
 
 enum { CHECK_ID_MAX = 512 }; /* bytes of the ID of a transaction, with its NUL */
 
-/* Returns false after an error; reason contains the text, such as "received 503 Service
+/* Returns 0, or an error with a text for the report, such as "received 503 Service
  * Unavailable". status_only: ignore the body. */
-bool check_reply(const struct http_client_reply *reply, bool status_only, char *reason,
-                 size_t reason_max);
+int check_reply(const struct http_client_reply *reply, bool status_only, struct err_text *why);
 /* The same for the response that begins a transaction; id receives its ID. */
-bool check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], char *reason,
-                 size_t reason_max);
+int check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], struct err_text *why);
 /* The same for the response to the commit of a transaction. */
-bool check_committed(const struct http_client_reply *reply, char *reason, size_t reason_max);
+int check_committed(const struct http_client_reply *reply, struct err_text *why);
 
 #endif

@@ -25,9 +25,9 @@ struct sender { /* a connection and its request */
     uint64_t planned_ns;
     uint32_t statements;
     enum step step;
-    struct slice unsent;           /* lines of body that the transaction has not sent yet */
-    char id[CHECK_ID_MAX];         /* of the transaction */
-    char reason[RUN_REASON_BYTES]; /* of the failure */
+    struct slice unsent;    /* lines of body that the transaction has not sent yet */
+    char id[CHECK_ID_MAX];  /* of the transaction */
+    struct err_text reason; /* of the failure */
 };
 struct run {
     const struct run_config *config;
@@ -70,7 +70,7 @@ static bool result_add(const struct run *run, const struct sender *s, bool good)
     uint64_t now = env_now_ns(run->env);
 
     if (!good && (!c->keep_going || s->planned_ns >= run->counted_ns))
-        failure_count(r, s->reason);
+        failure_count(r, s->reason.text);
     if (s->planned_ns >= run->counted_ns)
         r->elapsed_ns = run->elapsed_before_ns + now - run->counted_ns;
     if (!good || s->planned_ns < run->counted_ns)
@@ -131,11 +131,11 @@ static bool step_succeeded(struct sender *s, const struct http_client_reply *rep
     switch (s->step) {
     case STEP_WHOLE:
     case STEP_STATEMENT:
-        return check_reply(reply, s->run->config->status_only, s->reason, sizeof(s->reason));
+        return check_reply(reply, s->run->config->status_only, &s->reason) == 0;
     case STEP_BEGIN:
-        return check_begun(reply, s->id, s->reason, sizeof(s->reason));
+        return check_begun(reply, s->id, &s->reason) == 0;
     case STEP_COMMIT:
-        return check_committed(reply, s->reason, sizeof(s->reason));
+        return check_committed(reply, &s->reason) == 0;
     case STEP_ROLLBACK:
         break; /* the reason is that of the statement */
     }

@@ -11,7 +11,7 @@
 #include "workload.h"
 #include <rq/http_client.h>
 
-enum { RUN_REASONS_MAX = 16, RUN_REASON_BYTES = 200 };
+enum { RUN_REASONS_MAX = 16, RUN_REASON_BYTES = ERR_TEXT_MAX };
 
 struct run_reason { /* a text of failures */
     char text[RUN_REASON_BYTES];

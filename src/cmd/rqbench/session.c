@@ -281,17 +281,6 @@ static void tls_stopped(void *ctx)
     env_uv_stop(ctx);
 }
 
-static void session_end(struct session *s)
-{
-    if (s->tls) {
-        tls_stop(s->tls, tls_stopped, s->env);
-        env_uv_run(s->env);
-        tls_destroy(s->tls);
-    }
-    workload_fini(&s->workload);
-    env_uv_destroy(s->env);
-}
-
 int session_run(const struct bench_options *o)
 {
     const struct env_uv_config config = {.read_threads = 1};
@@ -318,7 +307,13 @@ int session_run(const struct bench_options *o)
     } else {
         (void)fprintf(stderr, "%s\n", why.text);
     }
-    session_end(s);
+    if (s->tls) {
+        tls_stop(s->tls, tls_stopped, s->env);
+        env_uv_run(s->env);
+        tls_destroy(s->tls);
+    }
+    workload_fini(&s->workload);
+    env_uv_destroy(s->env);
     mem_free(s);
     return good ? 0 : 1;
 }

@@ -2,30 +2,18 @@
 #include "env_uv_int.h"
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <rq/util/text.h>
 #include <stdio.h>
-
-static bool port_ok(const char *text)
-{
-    size_t len = strlen(text);
-    unsigned value = 0;
-
-    if (len < 1 || len > 5)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9')
-            return false;
-        value = value * 10 + (unsigned)(text[i] - '0');
-    }
-    return value <= 65535;
-}
+#include <stdlib.h>
 
 /* Accepts "host:port", "[ipv6]:port" or ":port". */
 int uv_env_addr_split(const char *text, struct uv_host_port *out)
 {
     const char *colon = strrchr(text, ':');
     const char *host = text;
+    uint64_t port;
 
-    if (!colon || !port_ok(colon + 1))
+    if (!colon || !text_number(slice_str(colon + 1), UINT16_MAX, &port))
         return ERR_INVALID;
     size_t len = (size_t)(colon - text);
     if (len >= 2 && text[0] == '[' && colon[-1] == ']') {
@@ -34,20 +22,14 @@ int uv_env_addr_split(const char *text, struct uv_host_port *out)
     } else if (memchr(text, ':', len)) {
         return ERR_INVALID; /* an IPv6 address needs brackets */
     }
-    if (len >= sizeof(out->host))
-        return ERR_INVALID;
-    memcpy(out->host, host, len);
-    out->host[len] = '\0';
-    (void)snprintf(out->port, sizeof(out->port), "%s", colon + 1);
-    return 0;
+    (void)snprintf(out->port, sizeof(out->port), "%u", (unsigned)(uint16_t)port);
+    return text_copy(out->host, sizeof(out->host), slice_of(host, len)) ? 0 : ERR_INVALID;
 }
 
 bool uv_env_addr_numeric(const struct uv_host_port *hp, struct sockaddr_storage *out)
 {
-    int port = 0;
+    const int port = (int)strtol(hp->port, NULL, 10);
 
-    for (const char *p = hp->port; *p; p++)
-        port = port * 10 + (*p - '0');
     memset(out, 0, sizeof(*out));
     /* RFC 6761 §6.3: localhost is the loopback address, without a name server. */
     if (strcmp(hp->host, "localhost") == 0)

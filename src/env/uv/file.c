@@ -8,6 +8,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -50,7 +51,7 @@ static atomic_size_t *unsynced_bytes_of(struct env_file *f)
     return &((struct uv_file *)(void *)f)->unsynced_bytes;
 }
 
-static int error_of(int errnum)
+int uv_env_file_error(int errnum)
 {
     switch (errnum) {
     case ENOSPC:
@@ -83,11 +84,6 @@ static int error_of(int errnum)
     }
 }
 
-int uv_env_file_error(int errnum)
-{
-    return error_of(errnum);
-}
-
 /* Logs errno, and returns rc. */
 static int logged(struct env *e, const char *call, const char *path, int rc)
 {
@@ -100,7 +96,7 @@ static int logged(struct env *e, const char *call, const char *path, int rc)
 /* Returns the code for errno after a call that takes a path. */
 static int path_failed(struct env *e, const char *call, const char *path)
 {
-    int rc = error_of(errno);
+    int rc = uv_env_file_error(errno);
     bool expected = rc == ERR_NOT_FOUND || rc == ERR_EXISTS || rc == ERR_NOSPC;
 
     return expected ? rc : logged(e, call, path, rc);
@@ -115,7 +111,7 @@ static int file_failed(const struct env_file *f, const char *call)
 /* The same for a call that needs disk space: it may also return ERR_NOSPC. */
 static int growth_failed(const struct env_file *f, const char *call)
 {
-    return error_of(errno) == ERR_NOSPC ? ERR_NOSPC : file_failed(f, call);
+    return uv_env_file_error(errno) == ERR_NOSPC ? ERR_NOSPC : file_failed(f, call);
 }
 
 /* Asserts that the caller is not the running loop, which must not block. */
@@ -147,7 +143,8 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
     f->fd = open_again(path, how, flags & ENV_FILE_PUBLIC ? 0644 : 0600);
     if (f->fd < 0) {
         /* Certificates are read every second; their reader logs an error once. */
-        int rc = flags & ENV_FILE_READONLY ? error_of(errno) : path_failed(e, "open", path);
+        int rc =
+            flags & ENV_FILE_READONLY ? uv_env_file_error(errno) : path_failed(e, "open", path);
         mem_free(f);
         return rc;
     }
@@ -175,9 +172,7 @@ int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset,
 
     check_may_block(f->env);
     while (done < len) {
-        ssize_t n = pread(fd_of(f), at + done, len - done, (off_t)(offset + done));
-        if (n < 0 && errno == EINTR)
-            continue;
+        ssize_t n = PLATFORM_RETRY(pread(fd_of(f), at + done, len - done, (off_t)(offset + done)));
         if (n < 0)
             return file_failed(f, "read");
         if (n == 0)
@@ -195,9 +190,7 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
 
     check_may_block(f->env);
     while (done < len) {
-        ssize_t n = pwrite(fd_of(f), at + done, len - done, (off_t)(offset + done));
-        if (n < 0 && errno == EINTR)
-            continue;
+        ssize_t n = PLATFORM_RETRY(pwrite(fd_of(f), at + done, len - done, (off_t)(offset + done)));
         if (n <= 0)
             return n < 0 ? growth_failed(f, "write") : ERR_IO;
         done += (size_t)n;
@@ -277,7 +270,7 @@ int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out
 
     check_may_block(e);
     if (stat(path, &st) != 0)
-        return error_of(errno);
+        return uv_env_file_error(errno);
     *out = facts_of(&st);
     return 0;
 }
@@ -288,7 +281,7 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
 
     check_may_block(e);
     if (stat(path, &st) != 0)
-        return error_of(errno);
+        return uv_env_file_error(errno);
     mode_t mode = st.st_mode & 0777;
     mode = on ? mode & ~(mode_t)0222 : mode | 0200;
     return PLATFORM_RETRY(chmod(path, mode)) == 0 ? 0 : path_failed(e, "chmod", path);
@@ -381,8 +374,7 @@ static int dir_create_one(struct env *e, const char *path)
     if (!slash)
         return uv_env_dir_sync(e, ".");
     size_t len = slash == path ? 1 : (size_t)(slash - path);
-    memcpy(parent, path, len);
-    parent[len] = '\0';
+    (void)text_copy(parent, sizeof(parent), slice_of(path, len));
     return uv_env_dir_sync(e, parent);
 }
 
@@ -399,8 +391,7 @@ int uv_env_dir_create(struct env *e, const char *path)
     for (size_t i = 1; i <= len; i++) {
         if (i < len && (path[i] != '/' || path[i - 1] == '/'))
             continue;
-        memcpy(prefix, path, i);
-        prefix[i] = '\0';
+        (void)text_copy(prefix, sizeof(prefix), slice_of(path, i));
         int rc = dir_create_one(e, prefix);
         if (rc != 0)
             return rc;
@@ -424,7 +415,7 @@ int uv_env_dir_list(struct env *e, const char *path, void (*entry)(void *, const
     check_may_block(e);
     DIR *dir = opendir(path);
     if (!dir)
-        return error_of(errno);
+        return uv_env_file_error(errno);
     errno = 0;
     while ((item = readdir(dir)) != NULL) {
         if (plain_file(dir, item))
@@ -445,7 +436,7 @@ int uv_env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, voi
     check_may_block(e);
     DIR *dir = opendir(path);
     if (!dir)
-        return error_of(errno);
+        return uv_env_file_error(errno);
     for (errno = 0; wanted && (item = readdir(dir)) != NULL; errno = 0) {
         if (strcmp(item->d_name, ".") == 0 || strcmp(item->d_name, "..") == 0)
             continue;
@@ -456,7 +447,7 @@ int uv_env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, voi
             break;
         }
     }
-    int rc = errno == 0 ? 0 : error_of(errno);
+    int rc = errno == 0 ? 0 : uv_env_file_error(errno);
     (void)closedir(dir);
     return rc;
 }
@@ -498,7 +489,7 @@ int uv_env_disk_free(struct env *e, const char *path, uint64_t *out)
 
     check_may_block(e);
     if (statvfs(path, &fs) != 0)
-        return error_of(errno);
+        return uv_env_file_error(errno);
     *out = (uint64_t)fs.f_bavail * fs.f_frsize;
     return 0;
 }
@@ -509,7 +500,7 @@ int uv_env_disk_size(struct env *e, const char *path, uint64_t *out)
 
     check_may_block(e);
     if (statvfs(path, &fs) != 0)
-        return error_of(errno);
+        return uv_env_file_error(errno);
     *out = (uint64_t)fs.f_blocks * fs.f_frsize;
     return 0;
 }

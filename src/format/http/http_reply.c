@@ -31,7 +31,6 @@ const char *http_status_text(int status)
         {408, "Request Timeout"},
         {409, "Conflict"},
         {410, "Gone"},
-        {410, "Gone"},
         {411, "Length Required"},
         {412, "Precondition Failed"},
         {413, "Request Entity Too Large"},

@@ -364,17 +364,19 @@ static bool is_leader(const struct auto_backup *b)
 
 static void copy_failed(struct auto_backup *b, int rc, const char *why)
 {
+    if (b->ticket)
+        node_abandon(b->node, b->ticket);
+    b->ticket = 0;
     env_timer_disarm(&b->task.timer);
     b->task.rc = rc;
     if (why != b->task.why.text)
         (void)err_set(&b->task.why, rc, "%s", text_or(why, err_text_of(rc)));
     /* too many backups, or the database is being replaced: try again soon */
-    if (rc != ERR_NOSPC && rc != ERR_IO && ++b->attempt < COPY_ATTEMPTS) {
-        submit(b, drop_run, closed);
-        return;
+    const bool again = rc != ERR_NOSPC && rc != ERR_IO && ++b->attempt < COPY_ATTEMPTS;
+    if (!again) {
+        b->attempt = 0;
+        upload_failed(b);
     }
-    b->attempt = 0;
-    upload_failed(b);
     submit(b, drop_run, closed);
 }
 
@@ -393,9 +395,6 @@ static void copy_replied(void *ctx, const struct node_answer *a)
     }
     buf_reset(&b->part, PART_BYTES_MAX);
     if (buf_append_slice(&b->part, a->body) != 0) {
-        if (b->ticket)
-            node_abandon(b->node, b->ticket);
-        b->ticket = 0;
         copy_failed(b, b->part.failed, NULL);
         return;
     }
@@ -567,9 +566,6 @@ static void written(void *ctx)
 {
     struct auto_backup *b = ctx;
     if (b->task.rc != 0) {
-        if (b->ticket)
-            node_abandon(b->node, b->ticket);
-        b->ticket = 0;
         copy_failed(b, b->task.rc, b->task.why.text);
     } else if (b->copy_rc != 0) {
         copy_failed(b, b->copy_rc, b->copy_why.text);
@@ -672,15 +668,7 @@ void auto_backup_problem(const struct auto_backup *b, struct err_text *out)
 
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out)
 {
-    out->uploads = b->counters.uploads;
-    out->uploads_failed = b->counters.uploads_failed;
-    out->uploads_skipped = b->counters.uploads_skipped;
-    out->uploads_skipped_id = b->counters.uploads_skipped_id;
-    out->ids_failed = b->counters.ids_failed;
-    out->upload_bytes = b->counters.upload_bytes;
-    out->upload_last_bytes = b->counters.upload_last_bytes;
-    out->upload_wall_ns = b->counters.upload_wall_ns;
-    out->upload_interval_ns = b->counters.upload_interval_ns;
+    *out = b->counters;
     out->backup_age_ns = env_now_ns(b->env) - b->health.age_from_ns;
     if (!b->archive)
         return;

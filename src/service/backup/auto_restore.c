@@ -62,7 +62,7 @@ struct auto_restore {
 static void decide(void *ctx);
 static void part_read(void *ctx);
 static void fetched(void *ctx);
-static void cleaned(void *ctx);
+static void release(void *ctx);
 
 static bool uses_archive(const struct auto_restore *r)
 {
@@ -86,46 +86,33 @@ void auto_restore_remove_leftovers(struct env *e, const char *dir)
     archive_restore_remove_leftovers(e, dir);
 }
 
-/* Decompresses one step of the file, starting at `at`. *used: number of bytes read. */
-static int unpack_step(struct gunzip *g, struct env_file *from, uint64_t at, size_t *used,
-                       struct env_file *to, uint64_t *written, struct buf *in, struct buf *out)
-{
-    buf_reset(in, STEP_BYTES);
-    uint8_t *bytes = buf_reserve(in, STEP_BYTES);
-    int rc = bytes ? env_file_read(from, bytes, STEP_BYTES, at, used) : ERR_NOMEM;
-    struct slice rest = slice_of(bytes, rc == 0 ? *used : 0);
-    size_t made = 1;
-    while (rc == 0 && (rest.len > 0 || made > 0)) {
-        buf_reset(out, STEP_BYTES);
-        rc = gunzip_step(g, &rest, STEP_BYTES, out);
-        made = buf_len(out);
-        if (rc == 0 && made > 0)
-            rc = env_file_write(to, buf_slice(out).data, made, *written);
-        *written += made;
-    }
-    return rc;
-}
-
 static int unpack_all(struct auto_restore *r, struct env_file *from, struct env_file *to)
 {
     struct gunzip *g = gunzip_new();
-    struct buf in, out;
+    uint8_t *input = mem_alloc(STEP_BYTES);
+    struct slice rest = {NULL, 0};
     uint64_t at = 0, written = 0;
-    size_t used = 1;
-    int rc = g ? 0 : ERR_NOMEM;
-    buf_init(&in, 2 * STEP_BYTES);
-    buf_init(&out, 2 * STEP_BYTES);
-    while (rc == 0 && used > 0) {
-        rc = atomic_load(&r->task.cancel)
-                 ? ERR_CANCELED
-                 : unpack_step(g, from, at, &used, to, &written, &in, &out);
-        at += used;
+    int rc = g && input ? 0 : ERR_NOMEM;
+
+    for (bool more = true; rc == 0 && more; written += buf_len(&r->part)) {
+        if (rest.len == 0) {
+            rest.data = input;
+            rc = env_file_read(from, input, STEP_BYTES, at, &rest.len);
+            at += rest.len;
+        }
+        const bool has_input = rest.len > 0;
+        buf_truncate(&r->part, 0);
+        if (rc == 0)
+            rc = atomic_load(&r->task.cancel) ? ERR_CANCELED
+                                              : gunzip_step(g, &rest, STEP_BYTES, &r->part);
+        if (rc == 0 && buf_len(&r->part) > 0)
+            rc = env_file_write(to, buf_slice(&r->part).data, buf_len(&r->part), written);
+        more = has_input || buf_len(&r->part) > 0;
     }
     if (rc == 0 && !gunzip_is_complete(g))
         rc = ERR_INVALID;
     gunzip_free(g);
-    buf_fini(&in);
-    buf_fini(&out);
+    mem_free(input);
     return rc;
 }
 
@@ -407,7 +394,7 @@ static void finish(struct auto_restore *r, const struct node_status *status)
         r->counters.restores_skipped++;
         env_log(r->env, "store", "different node became leader, not performing auto-restore");
     }
-    env_task_run(&r->task, ENV_LANE_READ, clean_run, cleaned);
+    env_task_run(&r->task, ENV_LANE_READ, clean_run, release);
 }
 
 static void decide(void *ctx)
@@ -439,8 +426,9 @@ static void prepared(void *ctx)
 }
 
 /* This node does not restore, unless the log says that a restore is pending. */
-static void release(struct auto_restore *r)
+static void release(void *ctx)
 {
+    struct auto_restore *r = ctx;
     bool wanted = r->wanted;
     r->wanted = false;
     if (r->node)
@@ -477,12 +465,6 @@ static void fetched(void *ctx)
         prepared(r);
     else
         check_after(r, continues ? FETCH_RETRY_MS : 0);
-}
-
-static void cleaned(void *ctx)
-{
-    struct auto_restore *r = ctx;
-    release(r);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */

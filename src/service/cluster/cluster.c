@@ -75,9 +75,15 @@ static bool is_active_member(const struct cluster *c)
            strcmp(self->addr, c->config.options.raft_adv_addr) == 0;
 }
 
-static void join_unsuccessful(struct cluster *c, int rc)
+static void joined(void *ctx, int rc, const char *addr)
 {
-    if (is_active_member(c)) {
+    struct cluster *c = ctx;
+
+    c->join = NULL;
+    if (rc == 0) {
+        env_log(c->env, "rqlited", "successfully joined cluster at %s", addr);
+        cluster_ready(c);
+    } else if (is_active_member(c)) {
         env_warn(c->env, "rqlited",
                  "-join has no effect: the request failed, but this node is already a member of a "
                  "cluster with a leader, and continues");
@@ -87,18 +93,6 @@ static void join_unsuccessful(struct cluster *c, int rc)
     } else {
         cluster_failed(c, "failed to join cluster: failed to join cluster");
     }
-}
-
-static void joined(void *ctx, int rc, const char *addr)
-{
-    struct cluster *c = ctx;
-    c->join = NULL;
-    if (rc != 0) {
-        join_unsuccessful(c, rc);
-        return;
-    }
-    env_log(c->env, "rqlited", "successfully joined cluster at %s", addr);
-    cluster_ready(c);
 }
 
 static void go_join(struct cluster *c, uint64_t delay_ns)
@@ -234,8 +228,7 @@ static void go_discover(struct cluster *c, const struct node_status *status)
     } else {
         env_log(c->env, "disco",
                 "preexisting node configuration detected, not registering with discovery service");
-        report_start(&c->report, c->env, c->node, c->disco, &c->self);
-        cluster_ready(c);
+        seeded(c);
     }
 }
 

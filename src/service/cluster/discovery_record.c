@@ -18,15 +18,13 @@
 
 enum { PAUSE_MS = 3000, JOIN_PAUSE_MS = 1000, WATCH_MS = 50, OWN_RECORD_MS = 20 * 1000 };
 
-enum seed_step { SEED_READ, SEED_CLAIM, SEED_JOIN, SEED_FOUND };
-
 struct discovery_record {
     struct env *env;
     struct node *node;
     struct discovery_record_config config;
     const struct discovery_record_events *events;
     void *ctx;
-    enum seed_step step;
+    bool creates; /* this node has written the record, and waits until it has a leader */
     struct disco_record record; /* the record that was read */
     const char *addr;           /* its address, for join */
     struct join *join;
@@ -37,7 +35,6 @@ struct discovery_record {
 
 static void seed_pause(struct discovery_record *s, uint64_t ms)
 {
-    s->step = SEED_READ;
     env_timer_arm(&s->timer, ms * ENV_MS_NS);
 }
 
@@ -46,19 +43,10 @@ static void seed_pause_long(struct discovery_record *s)
     seed_pause(s, PAUSE_MS + env_random_u64(s->env) % PAUSE_MS);
 }
 
-static void seed_free(struct discovery_record *s)
-{
-    env_timer_disarm(&s->timer);
-    join_cancel(s->join);
-    mem_free(s);
-}
-
 static void seed_done(struct discovery_record *s)
 {
-    void (*done)(void *) = s->events->done;
-    void *ctx = s->ctx;
-    seed_free(s);
-    done(ctx);
+    s->events->done(s->ctx);
+    discovery_record_cancel(s);
 }
 
 /* ---- join ------------------------------------------------------------------------------------ */
@@ -79,7 +67,6 @@ static void seed_joined(void *ctx, int rc, const char *addr)
 static void seed_join(struct discovery_record *s)
 {
     struct join_config config = s->config.join;
-    s->step = SEED_JOIN;
     s->addr = s->record.addr;
     config.addrs = &s->addr;
     config.count = 1;
@@ -103,32 +90,21 @@ static void seed_claimed(void *ctx, int rc, const char *why)
         return;
     }
     env_log(s->env, "disco", "node registered as leader using discovery service");
-    s->step = SEED_FOUND;
+    s->creates = true;
     s->events->create_cluster(s->ctx);
 }
 
 static void seed_claim(struct discovery_record *s)
 {
-    s->step = SEED_CLAIM;
     if (disco_write(s->config.disco, s->config.self, !s->overwrite, seed_claimed, s) != 0)
         seed_pause_long(s);
 }
 
 void discovery_record_reopened(struct discovery_record *s, struct node *n)
 {
-    ASSERT(s->step == SEED_FOUND);
+    ASSERT(s->creates);
     s->node = n;
     env_timer_arm(&s->timer, 0);
-}
-
-static void seed_watch(struct discovery_record *s)
-{
-    struct node_status status;
-    node_status_get(s->node, &status);
-    if (status.has_leader)
-        seed_done(s);
-    else
-        env_timer_arm(&s->timer, WATCH_MS * ENV_MS_NS);
 }
 
 /* ---- read ------------------------------------------------------------------------------------ */
@@ -180,8 +156,12 @@ static void seed_read_done(void *ctx, int rc, const struct disco_record *record,
 static void seed_timer(struct env_timer *t)
 {
     struct discovery_record *s = t->ctx;
-    if (s->step == SEED_FOUND)
-        seed_watch(s);
+    struct node_status status;
+    node_status_get(s->node, &status);
+    if (s->creates && status.has_leader)
+        seed_done(s);
+    else if (s->creates)
+        seed_pause(s, WATCH_MS);
     else if (disco_read(s->config.disco, seed_read_done, s) != 0)
         seed_pause_long(s);
 }
@@ -207,6 +187,9 @@ int discovery_record_start(struct env *e, struct node *n,
 
 void discovery_record_cancel(struct discovery_record *s)
 {
-    if (s)
-        seed_free(s);
+    if (!s)
+        return;
+    env_timer_disarm(&s->timer);
+    join_cancel(s->join);
+    mem_free(s);
 }
