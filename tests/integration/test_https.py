@@ -236,6 +236,9 @@ def check_join(cluster, certificates, context, first, flags):
 def check_bad_starts(cluster, server, certificates):
     missing = os.path.join(cluster.root, "none.pem")
     for name, flags, message in [
+        ("emptycert", ["-http-cert", os.devnull, "-http-key", server[1]], f"{os.devnull} is empty"),
+        ("emptyca", ["-http-cert", server[0], "-http-key", server[1], "-http-verify-client", "-http-ca-cert", os.devnull],
+         f"{os.devnull} is empty"),
         ("nocert", ["-http-cert", missing, "-http-key", server[1]], "failed to start HTTP server: open"),
         ("wrongkey", ["-http-cert", server[0], "-http-key", certificates.ca[1]],
          "failed to start HTTP server: private key: key values mismatch"),
