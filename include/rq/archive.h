@@ -1,5 +1,11 @@
 /* archive.h — the log archive: copies committed log entries and snapshots to an object store, and
- * rebuilds the database of any index or time from them (docs/spec/operations.md §12). */
+ * rebuilds the database of any index or time from them (docs/spec/operations.md §12).
+ *
+ * auto_backup starts the writer, auto_restore calls the restore, and the history reads single
+ * segments. Only applied entries are uploaded, so an object is correct even if a former leader
+ * wrote it. The store is the only state: a new leader continues after the last object that it
+ * lists. A restore compares the checksum of the database after each segment, and fails if the
+ * target is in a gap. */
 #ifndef RQ_ARCHIVE_H
 #define RQ_ARCHIVE_H
 

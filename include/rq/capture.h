@@ -1,5 +1,9 @@
 /* capture.h — the value of -cdc-config (operations.md §3.1): capture_config.c reads it, and
- * capture_endpoint.c delivers envelopes to a URL or to stdout. */
+ * capture_endpoint.c delivers envelopes to a URL or to stdout.
+ *
+ * The daemon creates it at the start, so an invalid configuration is refused before the node
+ * opens. It is constant afterwards. The cdc module calls config.post for each attempt, and is
+ * responsible for order and retries. */
 #ifndef RQ_CAPTURE_H
 #define RQ_CAPTURE_H
 

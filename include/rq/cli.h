@@ -1,4 +1,7 @@
-/* cli.h — flags in the syntax of Go's flag package, for all programs. Pure: any thread. */
+/* cli.h — flags in the syntax of Go's flag package, for all programs. Pure: any thread.
+ *
+ * The daemon and rqbench each describe their flags in a table. Accepted values and error texts
+ * are those of Go, so that command lines and scripts for rqlite keep working. */
 #ifndef RQ_CLI_H
 #define RQ_CLI_H
 

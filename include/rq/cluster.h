@@ -1,5 +1,11 @@
 /* cluster.h — makes an open node a member of its cluster, depending on its options and its stored
- * state (daemon.md §3.1). LOOP thread. */
+ * state (daemon.md §3.1). LOOP thread.
+ *
+ * The daemon starts it when the node is open. It joins a cluster, creates one alone or with
+ * other nodes, or continues with the stored configuration; cluster.c has the table. It changes
+ * the membership only through requests to the node, and stores nothing on this machine.
+ *
+ *   searching ─► ready() or failed() ─► cluster_stop ─► cluster_finish ─► stopped() */
 #ifndef RQ_CLUSTER_H
 #define RQ_CLUSTER_H
 
@@ -9,7 +15,7 @@ struct cluster;
 
 struct cluster_events {
     void (*ready)(void *ctx);
-    void (*failed)(void *ctx, const char *message); /* words: text after "clustering failure: " */
+    void (*failed)(void *ctx, const char *message); /* the text after "clustering failure: " */
     /* Create the node again with this first configuration (NULL: only this node), then call
      * cluster_reopened. */
     void (*create_cluster)(void *ctx, const struct wire_conf *initial_members);
@@ -44,7 +50,7 @@ void cluster_reopened(struct cluster *c, struct node *n);
 /* Writes the object `disco` of /status; nothing if there is no discovery. */
 void cluster_status(const struct cluster *c, struct buf *out);
 /* Stops all events. Call it before the node is stopped. Returns true if neither ready() nor
- * failed() was called yet; *words is then the text after "clustering failure: ". */
+ * failed() was called yet; *message is then the text after "clustering failure: ". */
 bool cluster_stop(struct cluster *c, const char **message);
 /* Call it after cluster_stop. stopped() is called once, in a later turn, when all requests have
  * ended; then call cluster_destroy. */

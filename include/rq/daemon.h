@@ -1,6 +1,13 @@
 /* daemon.h — one node with all its parts, from its flags to the closed database (daemon.md §1.9,
  * §1.10). rqlited runs one daemon over libuv, and the simulator runs one on each simulated host.
- * LOOP thread. */
+ * LOOP thread.
+ *
+ * The daemon owns every other module of the node, and is the only one that reads the flags.
+ *
+ *   checking the directory ─► opening the node ─► finding the cluster ─► serving ─► stopping
+ *
+ * daemon_stop or a fatal error leads from any state to the last one, which stops the API before
+ * the node. finished() is called exactly once, after all parts have stopped. */
 #ifndef RQ_DAEMON_H
 #define RQ_DAEMON_H
 

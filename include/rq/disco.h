@@ -2,7 +2,11 @@
  * §4).
  *
  * Network requests run in a job of lane READ, and are canceled soon after disco_stop
- * (docs/decisions/0029). The lane should have one thread more than reads need. LOOP only. */
+ * (docs/decisions/0029). The lane should have one thread more than reads need. LOOP only.
+ *
+ * The cluster module is the only caller. An instance is idle, busy with one request, or
+ * stopping. A claim of the record is atomic in the service, so only one of several new nodes
+ * creates the cluster. */
 #ifndef RQ_DISCO_H
 #define RQ_DISCO_H
 

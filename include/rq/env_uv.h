@@ -1,4 +1,8 @@
-/* env_uv.h — the libuv driver for env.h. Only the programs and the contract test use it. */
+/* env_uv.h — the libuv driver for env.h. Only the programs and the contract test use it.
+ *
+ * A program creates it, runs its loop until env_uv_stop, and destroys it. The contract test runs
+ * the same checks against this driver and that of the simulator, so that what a simulation shows
+ * also holds for real sockets, files and threads. */
 #ifndef RQ_ENV_UV_H
 #define RQ_ENV_UV_H
 

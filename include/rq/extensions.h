@@ -1,4 +1,8 @@
-/* extensions.h — SQLite extensions (-extensions-path; docs/spec/operations.md §4). */
+/* extensions.h — SQLite extensions (-extensions-path; docs/spec/operations.md §4).
+ *
+ * The daemon loads them once, before the node opens, and they stay loaded until it has stopped.
+ * They are loaded from copies in the data directory, so the digest that the members compare
+ * describes the code that is running, even if the originals change later. */
 #ifndef RQ_EXTENSIONS_H
 #define RQ_EXTENSIONS_H
 

@@ -1,5 +1,10 @@
 /* http.h — HTTP/1.1 messages (RFC 9112) for server and client, and URLs. Pure: no sockets, no
- * clock. */
+ * clock.
+ *
+ * The API's server, http_client and librqlite use it. A parser goes from idle through head and
+ * body to a complete message, and http_parser_next makes it idle again; an error is final. It
+ * refuses messages whose length is ambiguous, so that a proxy cannot disagree with it about
+ * where one ends. */
 #ifndef RQ_HTTP_H
 #define RQ_HTTP_H
 

@@ -1,5 +1,10 @@
 /* json.h — streaming JSON reader for request bodies, and a writer with a size limit for responses
- * (RFC 8259). Documents that need neither speed nor 64-bit integers use cJSON instead. Pure. */
+ * (RFC 8259). Documents that need neither speed nor 64-bit integers use cJSON instead. Pure.
+ *
+ * The API uses both for each request; json/value.h builds trees on the reader. The reader
+ * accepts untrusted bytes, does not recurse, and returns only valid UTF-8. 64-bit integers and
+ * finite doubles are read and written without loss. The first error of a reader or of a writer's
+ * buffer is final. */
 #ifndef RQ_JSON_H
 #define RQ_JSON_H
 

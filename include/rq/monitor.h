@@ -1,5 +1,8 @@
 /* monitor.h — measures disk space and certificates for /status and /metrics, and connects the
- * counters to -otlp-endpoint. LOOP thread. */
+ * counters to -otlp-endpoint. LOOP thread.
+ *
+ * The daemon owns it, and the API reads it through struct api_monitor. Such a read never waits
+ * for the disk: it gets the last measurement, and may start the job that takes the next one. */
 #ifndef RQ_MONITOR_H
 #define RQ_MONITOR_H
 

@@ -1,5 +1,9 @@
 /* remote_link.h — sends the requests of a struct remote to the nodes of a cluster, over one
- * blocking HTTP connection. It starts no thread and causes no signal. One thread at a time. */
+ * blocking HTTP connection. It starts no thread and causes no signal. One thread at a time.
+ *
+ * The VFS of librqlite and `rqlite run` call it. It connects when a request needs that, and
+ * drops the connection after any failure, so a late response is never taken for that of another
+ * request. The struct remote decides if a request is repeated, and if the next node is tried. */
 #ifndef RQ_REMOTE_LINK_H
 #define RQ_REMOTE_LINK_H
 

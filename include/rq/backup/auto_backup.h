@@ -1,4 +1,10 @@
-/* auto_backup.h — automatic backups (-auto-backup; docs/spec/operations.md §1). LOOP thread. */
+/* auto_backup.h — automatic backups (-auto-backup; docs/spec/operations.md §1). LOOP thread.
+ *
+ * The daemon starts the service on every node once a restore is no longer pending, but only the
+ * leader uploads. A backup is a consistent copy of committed data. It replaces a stored backup
+ * that is newer, or that belongs to an unrelated cluster, only if the operator has allowed that.
+ * A failed upload is reported and repeated at the next interval; it does not stop the node.
+ * auto_backup.c shows the steps of an upload. */
 #ifndef RQ_BACKUP_AUTO_BACKUP_H
 #define RQ_BACKUP_AUTO_BACKUP_H
 

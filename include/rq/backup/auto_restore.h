@@ -1,5 +1,12 @@
 /* auto_restore.h — restores a backup into a new cluster (-auto-restore; docs/spec/operations.md
- * §2). LOOP thread. */
+ * §2). LOOP thread.
+ *
+ * The daemon starts the service before it opens the node, even without the flag, because the log
+ * may say that a restore is pending. The backup is loaded through the log, and never replaces
+ * data that the cluster already has. If the leader fails meanwhile, the next one repeats the
+ * restore.
+ *
+ *   downloading ─prepared()─► waiting, or loading as the leader ─► finished() or failed() */
 #ifndef RQ_BACKUP_AUTO_RESTORE_H
 #define RQ_BACKUP_AUTO_RESTORE_H
 

@@ -2,10 +2,9 @@
  * to request.
  *
  * Text form, one entry per line (docs/use/rqbench.md):
- *      setup SQL                       executed once, before the run
- *      WEIGHT[*BATCH] PATH SQL         sent with this weight to this endpoint, BATCH times per
- *                                      request
- *      + SQL                           a further statement of the entry above
+ *   setup SQL                executed once, before the run
+ *   WEIGHT[*BATCH] PATH SQL  sent with this weight to this endpoint, BATCH times per request
+ *   + SQL                    a further statement of the entry above
  * In SQL, :seq is an integer that was not used before, :rand(A,B) a random integer, :str(N) a text
  * of N letters, :hex(N) one of N hexadecimal digits, :same(N) the Nth value of the entry again.
  * They are sent as parameters, so the server always receives the same text. No side effects. */

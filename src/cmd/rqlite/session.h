@@ -1,4 +1,13 @@
-/* session.h — the state of the shell between two inputs: settings, output files, result so far. */
+/* session.h — the state of the shell between two inputs: settings, output files, result so far.
+ *
+ * main.c owns the one session, and passes each input down:
+ *
+ *   input.c ─► run.c ─► command_*.c ──────────┐
+ *                 └───► submit.c ─► query.c ──┴─► session.c ─► client.c
+ *
+ * The files in text/ parse and print without I/O. The shell repeats a write only if it has an
+ * idempotency key or was not sent at all, and it never applies a part of a transaction that it
+ * has collected. The first failure decides the exit status of a script. */
 #ifndef RQ_SHELL_SESSION_H
 #define RQ_SHELL_SESSION_H
 

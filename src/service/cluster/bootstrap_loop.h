@@ -10,7 +10,7 @@ struct bootstrap_loop;
 enum { BOOT_TARGETS_MAX = 64 };
 
 struct boot_events {
-    /* The node is leader, or has a leader and its configured role; or the bootstrap failed: words
+    /* The node is leader, or has a leader and its configured role; or the bootstrap failed: message
      * is the text for the user. Called exactly once, unless bootstrap_loop_cancel is called before.
      * The object is freed. */
     void (*done)(void *ctx, int rc, const char *message);
@@ -34,7 +34,7 @@ struct boot_config {
 int bootstrap_loop_start(struct env *e, struct node *n, const struct boot_config *config,
                          const struct boot_events *events, void *ctx,
                          struct bootstrap_loop **out) MUST_USE;
-/* Result of look(). rc != 0: the lookup failed. addrs: borrowed until the next look(). */
+/* Result of lookup(). rc != 0: the lookup failed. addrs: borrowed until the next lookup(). */
 void bootstrap_loop_targets(struct bootstrap_loop *b, int rc, const char *const *addrs,
                             uint32_t count);
 void bootstrap_loop_reopened(struct bootstrap_loop *b, struct node *n);
