@@ -8,8 +8,6 @@ import socket
 import struct
 import time
 
-import pytest
-
 from common import request_as
 from harness import Writers, eventually, free_ports, wait_equal
 from harness.checksum import crc32c
@@ -34,7 +32,7 @@ def text(value):
 UNKNOWN_NODE = "stranger"
 
 
-def hello(identity, name=UNKNOWN_NODE, protocol=(4, 4)):
+def hello(identity, name=UNKNOWN_NODE, protocol=(6, 6)):
     """identity: SQLite's, and the id that belongs to UNKNOWN_NODE."""
     sqlite, number = identity
     return frame(HELLO, struct.pack("<HHQQQQQ", *protocol, 0, 77, number, 0, 0) + text(name) + text("localhost:1") +
@@ -255,36 +253,19 @@ def test_unknown_node_without_password(cluster):
     conn.close()
 
 
-@pytest.mark.quick
-def test_problems_are_not_sent_to_protocol_4(cluster):
-    """A node of that version would refuse the whole reply."""
-    identity = identity_of(cluster)
-    node = cluster.start("failing", flags=["-auto-backup", cluster.write_json("backup.json", {"type": "s3", "interval": "100ms", "sub": {
-        "endpoint": "http://127.0.0.1:1", "region": "lab", "bucket": "b", "path": "db", "access_key_id": "k", "secret_access_key": "s"}})])
-    node.execute("CREATE TABLE t(x)")
-    eventually(lambda: "problem" in node.members("?progress")["failing"], "the problem", 60)
-    for highest in (4, 5):
-        conn = Connection(node.raft)
-        conn.send(hello(identity, protocol=(4, highest)) + frame(7, b"", 5))
-        while (reply := conn.frame())[0] != 8:
-            pass
-        conn.close()
-        assert (b"Backups fail" in reply[1]) == (highest == 5)
-
-
 def test_other_versions(cluster):
     """A handshake with unsupported versions gets a reply with the supported ones; the node logs the refusal with the peer's
     name. A wider range is accepted"""
     identity = identity_of(cluster)
-    for name, lowest, highest in (("from-the-future", 7, 9), ("from-the-past", 1, 3)):
+    for name, lowest, highest in (("from-the-future", 7, 9), ("from-the-past", 4, 5)):
         node = cluster.node(f"with-{name}").start()  # a node logs few refusals in a short time
         node.wait_ready()
         conn = Connection(node.raft)
         conn.send(hello(identity, name, (lowest, highest)))
         kind, body = conn.frame()
-        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (4, 5), f"its own versions: {body[:4]}"
+        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (6, 6), f"its own versions: {body[:4]}"
         conn.close()
-        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 4 to 5"
+        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 6 to 6"
         eventually(lambda: message in node.log(), node.tail)
     conn = Connection(node.raft)
     conn.send(hello(identity, protocol=(1, 9)))
