@@ -2,6 +2,7 @@
 second, valid frames without a password, and other protocol versions. The cluster keeps working, and logs and counts the
 refusals."""
 import contextlib
+import itertools
 import os
 import resource
 import socket
@@ -39,13 +40,13 @@ def hello(identity, name=UNKNOWN_NODE, protocol=(6, 6)):
                  text("http://localhost:1") + text("v10.0.0") + text(sqlite))
 
 
-def command(sql):
-    head = struct.pack("<BBHIqQIHH", 2, EXECUTE, 0, 0, 0, 0, 1, 0, 0)
+def command(sql, kind, flags):
+    head = struct.pack("<BBHIqQIHH", 2, kind, flags, 0, 0, 0, 1, 0, 0)
     return head + struct.pack("<I", len(sql)) + sql.encode() + struct.pack("<I", 0) + bytes(4)
 
 
-def forward(sql, flags, user="", password="", kind=EXECUTE, level=1):
-    payload = command(sql)
+def forward(sql, flags, user="", password="", kind=EXECUTE, level=1, command_kind=EXECUTE, command_flags=0):
+    payload = command(sql, command_kind, command_flags)
     return frame(FORWARD_REQ, struct.pack("<BBBBIQQQQQB", kind, level, flags, 0, 0, 5000, 5000, 0, 0, 0, 0) + text(user) + text(password) +
                  struct.pack("<I", len(payload)) + payload, 1)
 
@@ -298,3 +299,18 @@ def test_a_forwarded_write_that_is_declared_a_query_needs_execute(cluster):
             conn.send(request)
             assert conn.frame()[0] == FORWARD_RES
     assert node.rows("SELECT name FROM sqlite_schema") == [["allowed"]]
+
+
+def test_a_forwarded_command_of_another_kind_than_its_request_gets_a_reply(cluster):
+    identity = identity_of(cluster)
+    node = cluster.start()
+    node.execute("CREATE TABLE t(a)")
+    statements, flags = ("DELETE FROM t", "SELECT 1"), (0, *(1 << bit for bit in range(12)))
+    with contextlib.closing(Connection(node.raft)) as conn:
+        conn.send(hello(identity))
+        assert conn.frame()[0] == HELLO
+        for case in itertools.product(statements, range(1, 8), range(5), range(1, 4), flags):
+            conn.send(forward(case[0], 0, "", "", *case[1:]))
+            reply = conn.frame()
+            assert reply and reply[0] == FORWARD_RES, case
+    assert node.rows("SELECT count(*) FROM t", "strong") == [[0]]

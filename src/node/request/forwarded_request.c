@@ -104,6 +104,9 @@ static void run_forward(struct incoming_request *s, struct slice body)
         rc = r.f.step ? wire_pages_request_get(r.f.payload, &pages) : ERR_PROTOCOL;
     else if (rc == 0 && r.f.kind < WIRE_BACKUP)
         rc = wire_cmd_open(r.f.payload, false, &cmd);
+    /* A request of this kind is classified, which decides how its command is executed. */
+    if (rc == 0 && r.f.kind == WIRE_REQUEST && wire_cmd_kind_of(r.f.payload) != WIRE_CMD_REQUEST)
+        rc = ERR_PROTOCOL;
     /* Only members may use the HTTP API this way, which does not check client certificates. */
     if (rc == 0 && r.f.kind == WIRE_HTTP &&
         (!from || !node_member(s->node, from->id) || peer_conns_is_another(s->node, from)))

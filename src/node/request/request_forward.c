@@ -236,7 +236,8 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
                         "the leader has ended the request while the client read a part");
         return;
     }
-    if (!from || rc || req->client == CLIENT_READING_PART) {
+    if (!from || rc || req->client == CLIENT_READING_PART ||
+        (got.rc == ERR_NOT_LEADER && req->parts_end_ns)) {
         answer_malformed(req);
         return;
     }

@@ -57,11 +57,54 @@ static void test_a_large_reply_is_sent_in_several_frames(void **state)
     world_destroy(t.world);
 }
 
+static void parts_pull(void *ctx, const struct node_answer *a)
+{
+    struct call *c = ctx;
+
+    if (a->more)
+        node_request_next_part(c->at->node, c->ticket);
+    else
+        call_replied(c, a);
+}
+
+static void part_then_not_leader(struct env *e, void *ctx)
+{
+    static const struct wire_forward_answer answers[] = {{.more = true}, {.rc = ERR_NOT_LEADER}};
+    struct request_pending *req = ctx;
+
+    (void)e;
+    for (size_t i = 0; i < 2; i++) {
+        struct buf body;
+        buf_init(&body, 256);
+        assert_int_equal(wire_forward_answer_put(&body, &answers[i]), 0);
+        const struct wire_frame frame = {.stream = req->forward.stream, .body = buf_slice(&body)};
+        request_forward_on_reply(req->node, req->forward.conn, &frame);
+        buf_fini(&body);
+    }
+}
+
+static void test_a_read_is_not_repeated_after_its_first_part(void **state)
+{
+    struct call c = {.is_query = true, .on_leader = true};
+
+    (void)state;
+    submit(&c, &t.b, "SELECT 1");
+    struct request_pending *req = request_pending_find(t.b.node, c.ticket);
+    RUN_UNTIL(req->state == REQUEST_FORWARD);
+    req->args.f.in_parts = true;
+    req->forward.attempts_left = 2;
+    req->reply = parts_pull;
+    assert_true(host_call(t.b.host, part_then_not_leader, req));
+    assert_int_equal(await(&c), ERR_PROTOCOL);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_replies_wait_for_a_full_connection, set_up),
         cmocka_unit_test_setup(test_a_large_reply_is_sent_in_several_frames, set_up),
+        cmocka_unit_test_setup(test_a_read_is_not_repeated_after_its_first_part, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
