@@ -1,5 +1,6 @@
 """The log archive with real processes (docs/spec/operations.md §12): three nodes archive while their leader is killed; new
 nodes restore random indexes (--rounds, at most 60), which are compared with a model."""
+import concurrent.futures
 import datetime
 import glob
 import os
@@ -146,3 +147,19 @@ def test_an_idle_marker_that_cannot_be_removed_fails_no_round(cluster):
     seen = set()
     eventually(lambda: seen.update(glob.glob(markers)) or len(seen) > 4, node.tail)
     assert "failed to update" not in node.log_since_start()
+
+
+def test_a_strong_read_that_passes_a_write_does_not_end_a_restore_before_it(cluster):
+    path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
+                         **store_of(cluster, "files"))
+    node = cluster.start(flags=["-auto-backup", path])
+    node.execute("CREATE TABLE t(began, n)")
+    archived(node)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        long_write = pool.submit(node.execute, "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 1000000) "
+                                 "INSERT INTO t SELECT strftime('%FT%H:%M:%fZ', 'now', '+0.002 seconds'), max(i) FROM c")
+        while concurrent.futures.wait([long_write], 0.01).not_done:
+            node.rows("SELECT 1", "strong")
+    [row] = node.rows("SELECT * FROM t", "strong")
+    archived(node)
+    assert cluster.start("restored", flags=["-auto-restore", path, "-restore-to", row[0]]).rows("SELECT * FROM t") == [row]

@@ -102,6 +102,7 @@ struct writer {
     uint32_t count;
     bool lost;                  /* RUNNING: leadership was lost */
     bool executes;              /* the job begins with db_write; else it continues a series */
+    int64_t started_wall_ns;    /* unless IDLE: not after the time that its entries get */
     struct log_entry *proposal; /* during the Raft step that proposes it; else NULL */
     /* The job. */
     struct env_job job;

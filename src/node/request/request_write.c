@@ -181,6 +181,15 @@ void request_write_cache(struct node *n, struct log_entry *e)
     n->counters.command_bytes_proposed += e->len;
 }
 
+/* A strong read that passes a write must not have a later time than that write: a restore and a
+ * search of the history end at the first entry that is later than their target. */
+static int64_t entry_wall_ns(const struct node *n)
+{
+    const struct writer *writer = &n->request.writer;
+
+    return writer->state == WRITER_IDLE ? env_wall_ns(n->env) : writer->started_wall_ns;
+}
+
 void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
 {
     ASSERT(first + count - 1 == n->view.last_index);
@@ -188,7 +197,7 @@ void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
         struct request_pending *req = first_of(&n->request.entry_queue);
         struct log_entry *e = entry_of(req);
         list_remove(&req->link);
-        wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
+        wire_cmd_seal(e->payload, e->len, entry_wall_ns(n), n->replication.builds.own);
         request_write_proposed(req, first + i);
         request_write_cache(n, e);
     }

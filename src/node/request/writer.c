@@ -244,6 +244,7 @@ static void batch_submit(struct node *n, uint32_t count)
     ASSERT(count <= WRITER_BATCH_MAX);
     writer->batch =
         (struct db_batch){.term = n->view.hard.term, .writes = writer->writes, .count = count};
+    writer->started_wall_ns = env_wall_ns(n->env);
     writer->batch.proposed_index = writer->proposed_index;
     writer->batch.reserve_bytes = n->request.space.reserve_bytes;
     writer->batch.pending_bytes = disk_reserve_pending(n) + 3 * writer->unpublished_bytes;
