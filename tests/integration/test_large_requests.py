@@ -241,3 +241,10 @@ def test_replies_of_raft_do_not_wait_behind_a_forwarded_request(cluster):
         count = len(accepted)
         leader.execute("CREATE TABLE needs_the_follower(x)")
         assert len(accepted) == count, "the reply has waited for a new connection"
+
+
+def test_a_request_that_is_too_large_to_relay_is_not_reported_as_temporary(cluster):
+    """Its body is within the limit, but not together with its header."""
+    node, foreign = cluster.start(), "0" * 40
+    for path, body in (f"/db/transaction/{foreign}", '["SELECT 1"]'), ("/v2/pipeline", f'{{"baton":"{foreign}","requests":[]}}'):
+        assert node.send("POST", path, body.encode().ljust(64 << 20), "application/json", 60).status == 413, path

@@ -75,10 +75,16 @@ static void relay_failed(struct api_request *r, int rc)
 {
     const struct api_hrana_error e = api_hrana_error_of(rc == ERR_RESET       ? "OUTCOME_UNKNOWN"
                                                         : rc == ERR_NOT_FOUND ? "STREAM_EXPIRED"
+                                                        : rc == ERR_TOO_BIG   ? "SQLITE_TOOBIG"
                                                                               : "NODE_UNREACHABLE",
                                                         api_relay_text(rc));
 
-    refuse(r, rc == ERR_RESET ? 502 : rc == ERR_NOT_FOUND ? 400 : 503, &e);
+    refuse(r,
+           rc == ERR_RESET       ? 502
+           : rc == ERR_NOT_FOUND ? 400
+           : rc == ERR_TOO_BIG   ? 413
+                                 : 503,
+           &e);
 }
 
 /* Returns NULL if the request is refused or relayed. */

@@ -294,6 +294,7 @@ static void relay_failed(struct api_request *r, int rc)
     else
         api_reply_text(r,
                        rc == ERR_NOT_FOUND ? 404
+                       : rc == ERR_TOO_BIG ? 413
                        : rc == ERR_RESET   ? 502
                                            : 503,
                        api_relay_text(rc));
