@@ -2,6 +2,7 @@
 #ifndef RQ_DAEMON_FLAGS_H
 #define RQ_DAEMON_FLAGS_H
 
+#include <rq/limits.h>
 #include <rq/util/err.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -76,12 +77,12 @@
     X(INT, write_queue_batch_size, "write-queue-batch-size", 128)                                  \
     X(TIME, write_queue_timeout, "write-queue-timeout", 50 * FLAGS_MS)                             \
     X(BOOL, write_queue_tx, "write-queue-tx", false)                                               \
-    X(TIME, tx_idle_timeout, "tx-idle-timeout", 60 * FLAGS_S)                                      \
-    X(TIME, tx_timeout, "tx-timeout", 5 * 60 * FLAGS_S)                                            \
-    X(INT, tx_max_open, "tx-max-open", 1024)                                                       \
-    X(TIME, tx_lock_idle, "tx-lock-idle", 2 * FLAGS_S)                                             \
-    X(TIME, tx_lock_timeout, "tx-lock-timeout", 30 * FLAGS_S)                                      \
-    X(TIME, tx_busy_timeout, "tx-busy-timeout", 60 * FLAGS_S)                                      \
+    X(TIME, tx_idle_timeout, "tx-idle-timeout", (LIMIT_TRANSACTION_IDLE_MS * FLAGS_MS))            \
+    X(TIME, tx_timeout, "tx-timeout", (LIMIT_TRANSACTION_MS * FLAGS_MS))                           \
+    X(INT, tx_max_open, "tx-max-open", LIMIT_TRANSACTIONS)                                         \
+    X(TIME, tx_lock_idle, "tx-lock-idle", (LIMIT_HOLDER_IDLE_MS * FLAGS_MS))                       \
+    X(TIME, tx_lock_timeout, "tx-lock-timeout", (LIMIT_HOLDER_MS * FLAGS_MS))                      \
+    X(TIME, tx_busy_timeout, "tx-busy-timeout", (LIMIT_WRITER_WAIT_MS * FLAGS_MS))                 \
     X(TEXT, restore_to, "restore-to", "")                                                          \
     X(TEXT, restore_index, "restore-index", "")                                                    \
     X(TEXT, restore_cluster, "restore-cluster", "")                                                \
