@@ -62,6 +62,7 @@ void sim_player_fail(struct sim_player *p, const char *what, const char *expecte
 struct sim_server *sim_player_server(struct sim_player *p, const char *role);
 void sim_player_roles_name(struct sim_player *p); /* sets {leader}, {leader.raft} and so on */
 uint64_t sim_player_duration(const char *text);   /* "1.5s" in nanoseconds */
+uint64_t sim_player_number(const struct sim_player *p, const char *name); /* 0: no such name */
 /* Executes a line; false: it is no command. */
 bool sim_player_command(struct sim_player *p, const char *line);
 /* Returns what follows the first word of the line; NULL: it begins with another word. */

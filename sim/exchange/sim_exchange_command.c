@@ -2,6 +2,7 @@
  * files, credentials and the messages of a WebSocket. */
 #include "sim_exchange.h"
 #include "sim_http_client.h"
+#include "sim_peers.h"
 #include <openssl/evp.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -247,7 +248,31 @@ static void file_write(struct sim_player *p, const char *text)
     sim_text_free(&content);
 }
 
+static void recorder_set(struct sim_player *p, const char *status)
+{
+    p->sim->peers->recorder_status = (int)strtol(status, NULL, 10);
+}
+
+static void recorded_expect(struct sim_player *p, const char *pattern)
+{
+    struct buf *recorded = &p->sim->peers->recorded;
+    struct sim_text got = {0};
+
+    sim_text_put(&got, buf_slice(recorded));
+    buf_reset(recorded, 0);
+    if (!sim_notation_match(&p->names, pattern, sim_text_slice(&got), NULL))
+        sim_player_fail(p, "requests to the recorder", pattern, sim_text_str(&got));
+    sim_text_free(&got);
+}
+
 /* ---- names and credentials ------------------------------------------------------------------- */
+
+uint64_t sim_player_number(const struct sim_player *p, const char *name)
+{
+    const struct sim_text *value = sim_names_get(&p->names, slice_str(name));
+
+    return value ? strtoull(value->data, NULL, 10) : 0;
+}
 
 static void name_define(struct sim_player *p, const char *text)
 {
@@ -406,6 +431,8 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"isolate", server_isolate, false},
         {"elect", elect, false},
         {"heal", heal, false},
+        {"recorder", recorder_set, false},
+        {"recorded", recorded_expect, false},
         {"launch", stranger_launch, false},
         {"fails", stranger_fails, false},
         {"connection", connection_choose, false},

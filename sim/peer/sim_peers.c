@@ -38,6 +38,23 @@ static void peer_add(struct sim *s, const char *authority,
     p->all[p->count++] = world_peer_add(s->world, &c);
 }
 
+static void recorder_serve(void *ctx, const struct sim_peer_request *r,
+                           struct sim_peer_response *out)
+{
+    struct sim_peers *p = ((struct sim *)ctx)->peers;
+
+    out->status = p->recorder_status;
+    (void)buf_printf(&p->recorded, "%d ", out->status);
+    (void)buf_append_slice(&p->recorded, r->body);
+    (void)buf_append_byte(&p->recorded, '\n');
+}
+
+void sim_peers_add_recorder(struct sim *s)
+{
+    s->peers->recorder_status = 200;
+    peer_add(s, "recorder", recorder_serve);
+}
+
 void sim_peers_create(struct sim *s)
 {
     const struct sim_services *x = &s->plan.services;
@@ -45,6 +62,7 @@ void sim_peers_create(struct sim *s)
     s->peers = calloc(1, sizeof(*s->peers));
     world_stream_init(s->world, &s->peers->rng, "peers", 0);
     buf_init(&s->peers->record, SIZE_MAX);
+    buf_init(&s->peers->recorded, SIZE_MAX);
     if (sim_store_is_remote(x))
         peer_add(s, "store:9000", x->store == SIM_STORE_S3 ? sim_s3_serve : sim_gcs_serve);
     if (x->store == SIM_STORE_GCS || (x->store == SIM_STORE_S3 && x->keys >= SIM_KEYS_WEB_IDENTITY))
@@ -66,5 +84,6 @@ void sim_peers_destroy(struct sim *s)
 {
     sim_store_fini(&s->peers->store);
     buf_fini(&s->peers->record);
+    buf_fini(&s->peers->recorded);
     free(s->peers);
 }

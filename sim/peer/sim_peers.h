@@ -2,6 +2,7 @@
  *
  *      sim_peers.c      creates them; the OTLP collector
  *      sim_store_api.c  S3 and Google Cloud Storage, and the services that issue their keys
+ *      sim_signature.c  the signatures of S3
  *      sim_store.c      the objects of the store; oracle B1
  *      sim_discovery.c  DNS, Consul and etcd
  *      sim_webhook.c    the endpoint for captured changes
@@ -51,16 +52,22 @@ struct sim_peers {
     struct sim_peer_config *all[8]; /* the store is first */
     uint32_t count;
     uint64_t faulty_until_ns;
+    int recorder_status;
+    struct buf recorded; /* one line for each request: the status, and its body */
 };
 
 /* sim_peers.c */
 void sim_peers_create(struct sim *s);
 void sim_peers_destroy(struct sim *s);
+void sim_peers_add_recorder(struct sim *s); /* http://recorder, an endpoint for scripts */
 
 /* sim_store_api.c; ctx is the struct sim */
 void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
 void sim_gcs_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
 void sim_keys_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);
+
+/* sim_signature.c */
+bool sim_s3_signature_is_valid(const struct sim_peer_request *r);
 
 /* sim_store.c */
 void sim_store_fill(struct sim *s); /* as the plan says */

@@ -212,6 +212,9 @@ static int s3_answer(struct call *c)
     if (!strstr(sim_peer_header(r, "authorization"), "Credential=" SIM_STORE_KEY "/") ||
         strcmp(sim_peer_header(r, "x-amz-security-token"), temporary ? SIM_TOKEN : "") != 0)
         return s3_error(c, 403, "InvalidAccessKeyId");
+    if (!sim_s3_signature_is_valid(r))
+        sim_violate(c->sim, SIM_N6, "wrong signature for S3: %s %s?%s", r->method, r->path,
+                    r->query);
     if (param(c, "list-type"))
         return s3_list(c);
     if (param(c, "uploads"))

@@ -1,6 +1,7 @@
 /* sim_script_api.c — scenarios that check the content of responses, feature by feature. Each plays
  * the exchanges of one stage (sim/exchange/README.md), and may then run a model. */
-#include "sim_exchange.h"
+#include "sim_api_model.h"
+#include "sim_peers.h"
 #include "sim_script_ask.h"
 
 struct stage {
@@ -8,6 +9,7 @@ struct stage {
     const char *name;
     const char *self;     /* the role that gets the requests; NULL: each goes to any node */
     const char *flags[8]; /* of all nodes */
+    struct sim_services services;
     void (*model)(struct sim_player *p);
 };
 
@@ -26,6 +28,7 @@ static void plan(struct sim_plan *p)
     p->writer_wait_ms = 60000;
     p->stream_idle_ms = 0;
     p->captures = false;
+    p->services = stage_of(p)->services;
     p->sync_ns = ENV_MS_NS / 2;
     /* Slow steps let a statement reach its time limit in little real time. */
     p->world.step_ns = stage_of(p)->self ? 200 : 5000;
@@ -42,6 +45,7 @@ static void plan(struct sim_plan *p)
         n->snapshot_entries = n->snapshot_trailing = 8192;
         n->snapshot_wal_bytes = 0;
         n->snapshot_interval_ms = 10000;
+        n->segment_bytes = p->services.archive ? 4096 : n->segment_bytes;
         n->reader_count = n->cpu_percent = 100;
     }
 }
@@ -66,6 +70,7 @@ static void prepare(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         s->servers[i].more_flags = stage_of(&s->plan)->flags;
+    sim_peers_add_recorder(s);
     configuration_write(s);
 }
 
@@ -112,5 +117,27 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
           .flags = {"-tx-lock-timeout=5s", "-tx-busy-timeout=7s", "-tx-idle-timeout=9s",
                     "-tx-timeout=20s", "-tx-max-open=4"}),
     STAGE("libsql", 4, "streams of libSQL, over HTTP and WebSockets",
-          .flags = {"-tx-idle-timeout=15s", "-fk-rebuild-prefix=__new_"}),
+          .flags = {"-tx-idle-timeout=15s", "-fk-rebuild-prefix=__new_"},
+          .model = sim_stream_model_run),
+    STAGE("access", 3, "permissions and tokens, also forwarded, and changes of their files",
+          .flags = {"-auth=users", "-auth-jwt-key-file=keys", "-cdc-config=stream",
+                    "-http-allow-origin=http://app"}),
+    STAGE("writes", 4, "idempotency keys, conditions, the queue, and writes that share a batch",
+          .flags = {"-write-queue-capacity=4", "-write-queue-batch-size=3",
+                    "-write-queue-timeout=1s", "-db-write-timeout=500ms"}),
+    STAGE("sql", 3, "values, settings, dumps, and the SQL of libSQL", .flags = {"-fk"}),
+    STAGE("operations", 4, "running requests, counters, members and limits",
+          .flags = {"-db-read-timeout=1s"}),
+    STAGE("changes", 3, "the content of captured changes, and their delivery",
+          .flags = {"-cdc-config=capture"}),
+    STAGE("history", 3, "history, changes and restores agree with a list of all writes",
+          .flags = {"-auth=users", "-cdc-config=stream"}, .model = sim_history_model_run,
+          .services = {.store = SIM_STORE_S3,
+                       .archive = true,
+                       .backup_ms = 86400000,
+                       .archive_ms = 500,
+                       .archive_snapshot_ms = 4000,
+                       .retention_ms = 86400000}),
+    STAGE("programs", 3, "what the leader accepts from librqlite, and what a program reads",
+          .flags = {"-cdc-config=stream"}, .model = sim_program_model_run),
     NULL};
