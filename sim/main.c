@@ -104,7 +104,7 @@ static int run_seeds(const struct options *o)
     (void)printf("%llu seeds in %lld s: %llu violations, %llu mismatches%s\n",
                  (unsigned long long)sums.all.seeds, (long long)(time(NULL) - began),
                  (unsigned long long)sums.all.violations, (unsigned long long)sums.all.mismatches,
-                 enough ? "" : ", counts below their limits");
+                 enough ? "" : ", counts beyond their limits");
     return sums.all.violations || sums.all.mismatches || !enough ? 1 : 0;
 }
 

@@ -73,7 +73,7 @@ static void check_liveness(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct sim_server *v = &s->servers[i];
-        if (!is_available(v))
+        if (sim_skipped(s, SIM_SKIP_NODE, !is_available(v)))
             continue;
         sim_evaluated(s, SIM_L1);
         if (!serves(s, v) && !s->result->violated && is_available(v))
@@ -98,8 +98,10 @@ void sim_final_check_half_partitioned(struct sim *s)
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         available += is_available(&s->servers[i]) && !s->servers[i].plan->replica &&
                      !sim_excused(&s->servers[i]); /* a damaged node may refuse to start */
-    if (!victim || available < 2 || available - 1 <= s->plan.voter_count / 2)
+    if (!victim || available < 2 || available - 1 <= s->plan.voter_count / 2) {
+        (void)sim_skipped(s, SIM_SKIP_HALF_PARTITION, true);
         return;
+    }
     bool receives_nothing = s->plan.seed % 2 != 0;
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct host *other = s->servers[i].host;
@@ -260,26 +262,55 @@ static struct sim_epoch_row *ledger_read(const char *answer, size_t *count)
     return rows;
 }
 
-static void ledger_check(struct sim *s, struct sim_order *o, const struct sim_epochs *epochs)
+/* Checks the run with one order of its loads. Returns the number of possible orders. */
+static uint64_t ledger_check(struct sim *s, const struct sim_epoch_row *last, size_t rows,
+                             uint64_t order)
 {
-    enum sim_oracle oracle;
+    const struct sim_client_ops *all = sim_clients_ops(s);
+    struct sim_client_op *ops = calloc(all->count + 1, sizeof(*ops)); /* their positions change */
+    struct sim_epochs epochs;
+    enum sim_oracle oracle = SIM_C2;
     struct err_text why = {""};
 
-    if (!sim_order_check(o, &oracle, &why))
+    ASSERT(ops);
+    for (size_t i = 0; i < all->count; i++)
+        ops[i] = all->at[i];
+    const bool laid = sim_epochs_lay(ops, all->count, last, rows, order, &epochs, &why);
+    struct sim_order o = {.client_ops = ops,
+                          .count = all->count,
+                          .evaluations = s->result->evaluations,
+                          .ledger = epochs.ledger,
+                          .rows = epochs.rows,
+                          .forgets = epochs.count > 1};
+    if (!laid || !sim_order_check(&o, &oracle, &why))
         sim_violate(s, oracle, "%s", why.text);
     if (!s->result->violated)
-        sim_copies_check(s, o, epochs);
+        sim_copies_check(s, &o, &epochs);
     if (!s->result->violated)
-        sim_changes_check(s, o, epochs);
+        sim_changes_check(s, &o, &epochs);
+    const uint64_t order_count = laid ? epochs.order_count : 1;
+    sim_epochs_fini(&epochs);
+    free(ops);
+    return order_count;
+}
+
+/* A run is correct if any possible order of its loads explains it. */
+static void orders_check(struct sim *s, const struct sim_epoch_row *last, size_t rows)
+{
+    const struct sim_result before = *s->result;
+
+    for (uint64_t order = 0; !sim_skipped(s, SIM_SKIP_LEDGER, order == SIM_EPOCH_ORDERS_MAX);
+         order++) {
+        if (ledger_check(s, last, rows, order) == order + 1 || !s->result->violated)
+            return;
+        world_trace(s->world, "that violation does not count: the loads may have another order");
+        *s->result = before;
+    }
 }
 
 static void check_order(struct sim *s, const char *answer)
 {
     struct sim_client_ops *all = sim_clients_ops(s);
-    struct sim_order o = {
-        .client_ops = all->at, .count = all->count, .evaluations = s->result->evaluations};
-    struct sim_epochs epochs;
-    struct err_text why = {""};
     size_t rows;
 
     for (size_t i = 0; i < all->count; i++) {
@@ -292,16 +323,8 @@ static void check_order(struct sim *s, const char *answer)
     }
     struct sim_epoch_row *last = ledger_read(answer, &rows);
     sim_service_check_final(s, rows ? last[rows - 1].row : 0);
-    bool laid = sim_epochs_lay(all->at, all->count, last, rows, &epochs, &why);
-    o.ledger = epochs.ledger;
-    o.rows = epochs.rows;
-    o.forgets = epochs.count > 1;
-    if (!laid)
-        sim_violate(s, SIM_C2, "%s", why.text);
-    else if (!epochs.unordered)
-        ledger_check(s, &o, &epochs);
-    s->result->unordered += laid && epochs.unordered;
-    sim_epochs_fini(&epochs);
+    if (!s->result->violated)
+        orders_check(s, last, rows);
     free(last);
 }
 
@@ -312,7 +335,7 @@ static void check_histories(struct sim *s)
         enum sim_history_result verdict =
             sim_history_check(s->histories[k], 20 * 1000 * 1000, &why);
         /* With many unknown outcomes the search may not end; C5 has checked the order anyway. */
-        if (verdict != SIM_LINEARIZABLE_UNKNOWN)
+        if (!sim_skipped(s, SIM_SKIP_SEARCH, verdict == SIM_LINEARIZABLE_UNKNOWN))
             s->result->evaluations[SIM_C1] += sim_history_count(s->histories[k]);
         if (verdict != SIM_LINEARIZABLE_YES && verdict != SIM_LINEARIZABLE_UNKNOWN)
             sim_violate(s, SIM_C1, "key %u: %s", k, why.text);

@@ -12,6 +12,7 @@ struct idle_check {
     struct node_status status;
     struct node_counters counters;
     uint32_t snapshots, segments; /* in the directory */
+    bool log_excused;             /* it is longer than its bound, for a documented reason */
     enum sim_oracle oracle;
     struct err_text excess; /* "": none */
 };
@@ -85,19 +86,26 @@ static void disk_check(struct idle_check *c)
 
     sim_disk_list(host_disk(c->server->host), false, file_check, c);
     idle_require(c, SIM_N3, "snapshots", c->snapshots, 1);
-    if (p->snapshot_entries && !c->counters.snapshots_failed) /* then only newer entries count */
-        idle_require(c, SIM_N3, "entries after the snapshot",
-                     x->db.complete_index - x->snapshot_index, p->snapshot_entries);
+    /* After a failed snapshot, the node waits for as many new entries. */
+    sim_bounds_note_snapshots(c->server, &c->counters);
+    const uint64_t failed = c->server->failed_snapshots.index;
+    const uint64_t since = failed > x->snapshot_index ? failed : x->snapshot_index;
+    if (p->snapshot_entries && x->db.complete_index > since)
+        idle_require(c, SIM_N3, "entries after the last snapshot or attempt",
+                     x->db.complete_index - since, p->snapshot_entries);
     /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
      * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
     struct raft_view view;
     raft_view_get(node_raft(c->server->node), &view);
-    if (c->segments > 2 + x->log.last_index - x->snapshot_index && c->counters.snapshots > 0 &&
-        view.snapshot_index + p->snapshot_trailing <= x->snapshot_index &&
-        !c->server->sim->plan.services.archive && x->snapshot_index > x->log.first_index)
+    const uint64_t max = 2 * p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN;
+    if (c->segments <= 2 + x->log.last_index - x->snapshot_index ||
+        x->snapshot_index <= x->log.first_index + max)
+        return;
+    c->log_excused = c->counters.snapshots == 0 || c->server->sim->plan.services.archive ||
+                     view.snapshot_index + p->snapshot_trailing > x->snapshot_index;
+    if (!c->log_excused)
         idle_require(c, SIM_N3, "entries before the snapshot",
-                     x->snapshot_index - x->log.first_index,
-                     2 * p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN);
+                     x->snapshot_index - x->log.first_index, max);
 }
 
 static void idle_inspect(struct env *e, void *ctx)
@@ -122,6 +130,7 @@ void sim_bounds_check_idle(struct sim *s)
         if (c.server->open)
             (void)host_call(c.server->host, idle_inspect, &c);
         sim_evaluated(s, SIM_N3);
+        (void)sim_skipped(s, SIM_SKIP_LOG_LENGTH, c.log_excused && !c.excess.text[0]);
         if (!c.excess.text[0])
             i++;
         else if (world_now_ns(s->world) < until_ns)

@@ -32,6 +32,17 @@ static const char *oracle_name(int i)
     return sim_oracle_name((enum sim_oracle)i);
 }
 
+static const char *const skips[SIM_SKIP_COUNT][2] = {
+#define SKIP_ROW_(id, name, text) {name, text},
+    SIM_SKIP_TABLE(SKIP_ROW_)
+#undef SKIP_ROW_
+};
+
+static const char *skip_name(int i)
+{
+    return skips[i][0];
+}
+
 static const char *level_name(int i)
 {
     return level_names[i];
@@ -59,6 +70,7 @@ void sim_report_line(FILE *out, const struct sim_plan *p, const struct sim_resul
         (void)fprintf(out, " scene=%s:%llu", sim_storage_case_name(p->storage_case),
                       (unsigned long long)r->storage_cases[p->storage_case]);
     print_counts(out, "oracles", oracle_name, r->evaluations, SIM_ORACLE_COUNT);
+    print_counts(out, "skipped", skip_name, r->skipped, SIM_SKIP_COUNT);
     (void)fprintf(out, " hash=%016llx%016llx", (unsigned long long)r->hash.a,
                   (unsigned long long)r->hash.b);
     if (r->violated)
@@ -91,11 +103,13 @@ bool sim_scenario_print(FILE *out, const struct sim_scenario *sc, const struct s
     (void)fprintf(
         out,
         "%-30s %4llu seeds, %llu violations, situation occurred in %llu%s; %llu writes, longest "
-        "wait %.2f s of %.2f, term changes %llu of %llu\n",
+        "wait %.2f s of %.2f, term changes %llu of %llu;",
         sc->name, (unsigned long long)sums->seeds, (unsigned long long)sums->violations,
         (unsigned long long)t->met, enough ? "" : " TOO FEW", (unsigned long long)t->writes,
         (double)t->wait_ns / 1e9, (double)t->wait_allowed_ns / 1e9, (unsigned long long)t->terms,
         (unsigned long long)t->terms_allowed);
+    print_counts(out, "skipped", skip_name, sums->total.skipped, SIM_SKIP_COUNT);
+    (void)fputc('\n', out);
     return enough && sums->violations == 0 && sums->mismatches == 0;
 }
 
@@ -120,10 +134,11 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
     t->loads_ok += r->loads_ok;
     t->loads_refused += r->loads_refused;
     t->boots_ok += r->boots_ok;
-    t->unordered += r->unordered;
     t->conf_changes += r->conf_changes;
     t->refused_for_space += r->refused_for_space;
     script_add(&t->script, &r->script);
+    for (int i = 0; i < SIM_SKIP_COUNT; i++)
+        t->skipped[i] += r->skipped[i];
     for (int i = 0; i < SIM_LEVEL_COUNT; i++)
         t->reads_ok[i] += r->reads_ok[i];
     for (int i = 0; i < SIM_CLIENT_OP_COUNT; i++)
@@ -327,8 +342,6 @@ bool sim_sums_print(FILE *out, const struct sim_sums *sums, enum sim_profile pro
         print_limit(out, "databases refused", t->loads_refused, scaled(sums, LEAST_LOADS_REFUSED));
     if (profile != SIM_MEMBERSHIP)
         enough &= print_limit(out, "databases booted", t->boots_ok, scaled(sums, LEAST_BOOTS));
-    (void)fprintf(out, "  %-28s %12llu\n", "loads in unknown order",
-                  (unsigned long long)t->unordered);
     enough &= print_limit(out, "log compacted", t->compactions, scaled(sums, LEAST_COMPACTIONS));
     if (profile != SIM_QUIET)
         enough &= print_limit(out, "snapshot installed", t->installs, scaled(sums, LEAST_INSTALLS));
@@ -366,6 +379,23 @@ static bool occurred(FILE *out, const char *kind, const char *name, uint64_t cou
     return count > 0;
 }
 
+/* The checks of the histories are the most important ones, so they may give up only rarely. */
+static bool skips_print(FILE *out, const struct sim_sums *all)
+{
+    bool rare = true;
+
+    (void)fputs("skipped checks:\n", out);
+    for (int i = 0; i < SIM_SKIP_COUNT; i++) {
+        const uint64_t count = all->total.skipped[i];
+        const bool many =
+            (i == SIM_SKIP_LEDGER || i == SIM_SKIP_SEARCH) && count > 1 + all->seeds / 100;
+        (void)fprintf(out, "  %12llu  %-15s %s%s\n", (unsigned long long)count, skips[i][0],
+                      skips[i][1], many ? "  TOO MANY" : "");
+        rare &= !many;
+    }
+    return rare;
+}
+
 bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
 {
     uint64_t seeds = all->seeds;
@@ -381,8 +411,10 @@ bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
                       judged && !count ? "  NEVER OCCURRED" : "");
         enough &= count > 0;
     }
+    const bool rarely_skipped = skips_print(out, all);
     if (!judged)
-        return true;
+        return rarely_skipped;
+    enough &= rarely_skipped;
     for (int i = 0; i < SIM_FAMILY_COUNT; i++)
         enough &=
             occurred(out, "fault", sim_family_name((enum sim_family)i), all->total.families[i]);

@@ -119,9 +119,10 @@ static void check_restore(struct sim *s)
     bool of_archive = x->archive && prng_chance_ppm(&rng, 800000);
     if (of_archive) {
         copy.index = target_draw(s, &rng, target, cluster);
+        (void)sim_skipped(s, SIM_SKIP_RESTORE_INDEX, copy.index == 0); /* api_history has one */
         copy.may_be_empty = true;
         v->more_flags = flags;
-    } else if (x->timestamp || x->stored == SIM_STORED_FOREIGN) {
+    } else if (sim_skipped(s, SIM_SKIP_RESTORE, x->timestamp || x->stored == SIM_STORED_FOREIGN)) {
         return;
     }
     sim_server_start(v);
@@ -145,6 +146,9 @@ static void check_restore(struct sim *s)
 
 void sim_service_check_final(struct sim *s, uint64_t last_row)
 {
+    (void)sim_skipped(s, SIM_SKIP_SERVICES,
+                      last_row == 0 &&
+                          (s->plan.captures || s->plan.services.store != SIM_STORE_NONE));
     if (last_row == 0) /* a restored cluster uploads nothing before its first write */
         return;
     check_caught_up(s, last_row);

@@ -45,6 +45,7 @@ bool sim_go_with_fewer_requests(struct sim *s, uint64_t ns, bool (*met)(struct s
     ASSERT(ns > USUAL_S * ENV_S_NS);
     if (sim_go(s, USUAL_S * ENV_S_NS, met))
         return true;
+    (void)sim_skipped(s, SIM_SKIP_STEADY_WRITES, !s->stop_clients);
     s->plan.think_ns = THINK_S * ENV_S_NS;
     bool held = sim_go(s, ns - USUAL_S * ENV_S_NS, met);
     s->plan.think_ns = think_ns;

@@ -55,6 +55,7 @@
 #include "sim_plan.h"
 #include "sim_probe.h"
 #include "sim_record.h"
+#include "sim_skip.h"
 #include "sim_sql.h"
 #include <rq/api.h>
 #include <rq/cdc.h>
@@ -80,7 +81,7 @@ struct sim_result {
     uint64_t families[SIM_FAMILY_COUNT];            /* injections of each family */
     uint64_t storage_cases[SIM_STORAGE_CASE_COUNT]; /* storage cases that were completed */
     uint64_t loads_ok, loads_refused, boots_ok;
-    uint64_t unordered; /* loads in an unknown order: not checked */
+    uint64_t skipped[SIM_SKIP_COUNT];
     uint64_t elections, commits, compactions, installs, conf_changes;
     uint64_t refused_for_space; /* writes refused with 503 because the disk was full */
     struct sim_script_result {
@@ -135,6 +136,10 @@ struct sim_server {
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
     uint64_t restart_at_ns;      /* 0: no restart is planned */
     struct sim_process *process; /* sim_operator.h */
+    struct sim_failed_snapshots {
+        uint64_t incarnation, count;
+        uint64_t index; /* none of them had a later entry */
+    } failed_snapshots; /* sim_bounds.c */
     struct sim_other_reader {
         uint64_t end_ns;      /* 0: no transaction */
         uint64_t index_inode; /* of the -shm file */
@@ -241,6 +246,12 @@ void sim_violate(struct sim *s, enum sim_oracle o, const char *fmt, ...) PRINTF_
 static inline void sim_evaluated(struct sim *s, enum sim_oracle o)
 {
     s->result->evaluations[o]++;
+}
+/* Counts a check as left out if `skips` is true, and returns `skips`. */
+static inline bool sim_skipped(struct sim *s, enum sim_skip check, bool skips)
+{
+    s->result->skipped[check] += skips;
+    return skips;
 }
 
 /* sim_record.c */
@@ -548,7 +559,8 @@ uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index);   /* 0: not
 /* sim_limits.c, sim_bounds.c, sim_idle_check.c */
 void sim_bounds_configure_api(const struct sim_plan *p, struct api_config *c);
 void sim_bounds_inspect(struct sim *s, struct sim_server *v); /* between events */
-void sim_bounds_check_idle(struct sim *s);                    /* after the last request */
+void sim_bounds_note_snapshots(struct sim_server *v, const struct node_counters *c);
+void sim_bounds_check_idle(struct sim *s); /* after the last request */
 
 /* sim_conf.c */
 void sim_confs_create(struct sim *s);

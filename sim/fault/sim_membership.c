@@ -174,7 +174,8 @@ bool sim_members_settled(struct sim *s)
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (s->members->away[i] || s->servers[i].rejoins || s->servers[i].stopping)
             return false;
-    return !s->plan.family[SIM_FAMILY_MEMBER] || (all_back(s) && has_leader(s) && all_follow(s));
+    return !s->plan.family[SIM_FAMILY_MEMBER] ||
+           (all_back(s) && has_leader(s) && !sim_skipped(s, SIM_SKIP_WIPE, !all_follow(s)));
 }
 
 void sim_members_heal(struct sim *s)

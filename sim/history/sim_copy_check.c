@@ -98,6 +98,7 @@ void sim_copies_check(struct sim *s, const struct sim_order *o, const struct sim
     for (size_t i = 0; i < s->copies->count && !s->result->violated; i++) {
         const struct sim_copy *c = &s->copies->at[i];
         const struct sim_epoch *x = sim_epoch_of(epochs, c->rows ? c->first : 0);
+        (void)sim_skipped(s, SIM_SKIP_COPY, !x);
         if (!x)
             continue; /* of a load with an unknown result, which no other client observed */
         uint64_t end = x->base + (c->rows < x->rows ? c->rows : x->rows);

@@ -3,7 +3,7 @@
  * The epoch before any load is the first one, and the epoch that exists at the end is the last one.
  * The epochs between them are in the order of the load requests, because one client sends them one
  * after the other. But a load with an unknown result may take effect later. Then the Raft indexes
- * of writes determine the order; without them the order is unknown. */
+ * of writes determine the order; without them several orders are possible. */
 #include "sim_epoch.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -105,7 +105,22 @@ static bool comes_before(const struct sim_epoch *a, const struct sim_epoch *b, u
     return a->index_min && b->index_min ? a->index_min < b->index_min : a->id < b->id;
 }
 
-static void epochs_order(struct sim_epochs *e, uint64_t last)
+/* The epochs are in the order of their requests. Each load with an unknown result may take effect
+ * after any number of later ones; the digits of `order` are those numbers. */
+static void doubts_delay(struct sim_epochs *e, uint64_t order)
+{
+    for (size_t i = e->count - 2; i > 0; i--) {
+        const struct sim_epoch x = e->at[i];
+        const size_t places = in_doubt(&x) ? e->count - 1 - i : 1, delay = order % places;
+        memmove(&e->at[i], &e->at[i + 1], delay * sizeof(x));
+        e->at[i + delay] = x;
+        order /= places;
+        if (e->order_count <= SIM_EPOCH_ORDERS_MAX)
+            e->order_count *= places;
+    }
+}
+
+static void epochs_order(struct sim_epochs *e, uint64_t last, uint64_t order)
 {
     size_t seen = 0, doubts = 0, without_index = 0;
 
@@ -119,7 +134,9 @@ static void epochs_order(struct sim_epochs *e, uint64_t last)
         doubts += between && in_doubt(x);
         without_index += between && x->index_min == 0;
     }
-    e->unordered = doubts && without_index && doubts + without_index > 1;
+    const bool unordered = doubts && without_index;
+    for (size_t i = 0; unordered && i < seen; i++)
+        e->at[i].index_min = 0; /* so they are sorted by their requests */
     for (size_t i = 1; i < seen; i++) {
         struct sim_epoch x = e->at[i];
         size_t at = i;
@@ -127,6 +144,8 @@ static void epochs_order(struct sim_epochs *e, uint64_t last)
             e->at[at] = e->at[at - 1];
         e->at[at] = x;
     }
+    if (unordered)
+        doubts_delay(e, order);
     for (size_t i = 0; i < seen; i++) {
         e->at[i].base = e->rows;
         e->rows += e->at[i].rows;
@@ -175,12 +194,12 @@ static void one_epoch(const struct sim_epoch_row *last, size_t rows, struct sim_
 }
 
 bool sim_epochs_lay(struct sim_client_op *client_ops, size_t count,
-                    const struct sim_epoch_row *last, size_t last_rows, struct sim_epochs *out,
-                    struct err_text *why)
+                    const struct sim_epoch_row *last, size_t last_rows, uint64_t order,
+                    struct sim_epochs *out, struct err_text *why)
 {
     uint64_t id = 0;
 
-    memset(out, 0, sizeof(*out));
+    *out = (struct sim_epochs){.order_count = 1};
     if (!has_loads(client_ops, count)) {
         one_epoch(last, last_rows, out);
         return true;
@@ -188,7 +207,7 @@ bool sim_epochs_lay(struct sim_client_op *client_ops, size_t count,
     if (!epochs_observe(out, client_ops, count, why) ||
         !last_observe(out, last, last_rows, &id, why))
         return false;
-    epochs_order(out, id);
+    epochs_order(out, id, order);
     out->ledger = calloc(out->rows + 1, sizeof(*out->ledger));
     ASSERT(out->ledger);
     const struct sim_epoch *x = sim_epoch_of(out, id * SIM_EPOCH_ROWS);

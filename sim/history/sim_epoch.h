@@ -11,6 +11,7 @@
 #include "sim_order.h"
 
 #define SIM_EPOCH_ROWS UINT64_C(1000000000)
+enum { SIM_EPOCH_ORDERS_MAX = 1000 };
 
 struct sim_epoch {
     uint64_t id;        /* 0: before any load; else the number of the load */
@@ -25,17 +26,18 @@ struct sim_epochs {
     size_t count;
     uint64_t *ledger; /* the format of sim_order.ledger */
     size_t rows;
-    bool unordered; /* the order of two epochs is unknown */
+    uint64_t order_count; /* possible orders of the epochs; exact up to SIM_EPOCH_ORDERS_MAX */
 };
 struct sim_epoch_row { /* a row of the ledger at the end of the run */
     uint64_t row, op;
 };
 
 /* Builds the ledger, and changes the position of each operation from the reported row number to the
- * place in the whole ledger. Returns false if no such ledger is possible: a violation of C2. */
+ * place in the whole ledger. Returns false if no such ledger is possible: a violation of C2.
+ * order: selects one of the out->order_count possible orders. */
 bool sim_epochs_lay(struct sim_client_op *client_ops, size_t count,
-                    const struct sim_epoch_row *last, size_t last_rows, struct sim_epochs *out,
-                    struct err_text *why);
+                    const struct sim_epoch_row *last, size_t last_rows, uint64_t order,
+                    struct sim_epochs *out, struct err_text *why);
 void sim_epochs_fini(struct sim_epochs *e);
 /* The epoch of a reported row number; NULL: none. */
 const struct sim_epoch *sim_epoch_of(const struct sim_epochs *e, uint64_t row);

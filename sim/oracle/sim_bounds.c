@@ -21,3 +21,15 @@ void sim_bounds_inspect(struct sim *s, struct sim_server *v)
     node_usage(v->node, usage_check, v);
     api_usage(v->api, usage_check, v);
 }
+
+void sim_bounds_note_snapshots(struct sim_server *v, const struct node_counters *c)
+{
+    struct sim_failed_snapshots *f = &v->failed_snapshots;
+    struct raft_view view;
+
+    if (f->incarnation == host_incarnation(v->host) && f->count == c->snapshots_failed)
+        return;
+    raft_view_get(node_raft(v->node), &view);
+    *f = (struct sim_failed_snapshots){host_incarnation(v->host), c->snapshots_failed,
+                                       c->snapshots_failed ? view.commit_index : 0};
+}

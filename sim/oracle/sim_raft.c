@@ -466,11 +466,12 @@ static void check_quorum_contact(struct sim *s, struct sim_server *v, const stru
 /* ---- S5 -------------------------------------------------------------------------------------- */
 
 /* A repair from another node would hide a wrong page from all other oracles. */
-static void check_undamaged(struct sim *s, struct sim_server *v)
+static void check_counters(struct sim *s, struct sim_server *v)
 {
     struct node_counters counters;
 
     node_counters_get(v->node, &counters);
+    sim_bounds_note_snapshots(v, &counters);
     sim_evaluated(s, SIM_S5);
     if (counters.repairs_begun && !v->corrupted && !v->damaged)
         sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
@@ -505,7 +506,7 @@ static void inspect_server(struct sim *s, struct sim_server *v)
         sim_bounds_inspect(s, v);
     if (m->inspections++ % 64 == 0) {
         node_check(v->node);
-        check_undamaged(s, v);
+        check_counters(s, v);
     }
     if (view.role == RAFT_LEADER && m->role != RAFT_LEADER)
         check_cluster(s, v);

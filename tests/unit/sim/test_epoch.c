@@ -21,7 +21,7 @@ static bool lay(struct sim_client_op *client_ops, size_t count, const struct sim
                 size_t rows)
 {
     why.text[0] = '\0';
-    return sim_epochs_lay(client_ops, count, last, rows, &e, &why);
+    return sim_epochs_lay(client_ops, count, last, rows, 0, &e, &why);
 }
 #define LAY(client_ops, last)                                                                      \
     lay(client_ops, sizeof(client_ops) / sizeof(client_ops[0]), last,                              \
@@ -131,7 +131,7 @@ static void test_indexes_of_writes_order_a_load_with_unknown_outcome(void **stat
     client_ops[2].raft_index = 50;
     client_ops[3].raft_index = 60;
     assert_true(LAY(client_ops, last));
-    assert_false(e.unordered);
+    assert_int_equal(e.order_count, 1);
     assert_int_equal(e.rows, 5);
     assert_memory_equal(e.ledger, whole, sizeof(whole));
 }
@@ -143,8 +143,10 @@ static void test_without_indexes_the_order_is_unknown(void **state)
     const struct sim_epoch_row last[] = {{AT(3, 0), 5}};
 
     (void)state;
-    assert_true(LAY(client_ops, last));
-    assert_true(e.unordered);
+    assert_true(sim_epochs_lay(client_ops, 4, last, 1, 1, &e, NULL));
+    assert_int_equal(e.order_count, 2);
+    const uint64_t delayed[] = {2, 1, 5};
+    assert_memory_equal(e.ledger, delayed, sizeof(delayed));
 }
 
 #define T(f) cmocka_unit_test_teardown(f, teardown)
