@@ -165,13 +165,11 @@ static bool schema_read_again(struct db_authorizer *g)
     return rc == 0;
 }
 
-/* sqlite3_step prepares a cached statement again after the schema was reset. If that fails, nothing
- * was executed yet. */
+/* sqlite3_step prepares a statement again if the schema is outdated or was reset. SQLite reports this
+ * error only then, before it has executed anything. */
 NOINLINE static int step_after_reset(const struct db_run *r)
 {
-    static const char error[] = "malformed database schema";
-
-    if (!r->at.stmt->cached || strncmp(sqlite3_errmsg(r->conn), error, sizeof(error) - 1) != 0 ||
+    if (!strstr(sqlite3_errmsg(r->conn), "cannot create triggers on shadow tables") ||
         r->at.row_count > 0 || !schema_read_again(r->authorizer))
         return SQLITE_CORRUPT;
     return sqlite3_step(r->at.stmt->stmt);
