@@ -46,9 +46,6 @@ struct peer_events {
     /* An open connection that this node had dialled was lost without BYE, and the next dial was
      * refused or reset: the member's process has probably crashed. */
     void (*refused)(void *ctx, raft_id member);
-    /* The output queue of this member fell below half of the limit after peer_send had returned
-     * ERR_FULL. */
-    void (*writable)(void *ctx, raft_id member);
     /* The handshake of an accepted connection is refused, by this module or by handshake_done(),
      * with reason rc. Returns the code that is sent to the other end, and fills the text. hello:
      * borrowed. */

@@ -44,8 +44,5 @@ static inline void histogram_add(struct histogram *h, uint64_t v)
 
 /* Returns the largest value of a bucket; UINT64_MAX for the last one. */
 uint64_t histogram_bound(uint32_t bucket);
-/* Returns the smallest bucket bound such that at least permille of all values are <= it; 0 for an
- * empty histogram. permille <= 1000. */
-uint64_t histogram_quantile(const struct histogram *h, uint32_t permille);
 
 #endif

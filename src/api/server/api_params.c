@@ -183,7 +183,6 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
     if ((p = param_find(list, "tables")) != NULL)
         out->tables = p->value;
     condition_take(list, out);
-    out->has_freshness = param_find(list, "freshness") != NULL;
     out->has_timeout = param_find(list, "timeout") != NULL;
     out->has_linearizable_timeout = param_find(list, "linearizable_timeout") != NULL;
     return 0;

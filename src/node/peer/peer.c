@@ -108,15 +108,12 @@ static struct peer_conn_state *open_conn(const struct peer_set *s, peer_conn c)
 }
 
 /* Returns true if len more bytes are allowed. With an empty queue a frame of any size is. */
-static bool room_for(struct peer_conn_state *conn, size_t len)
+static bool room_for(const struct peer_conn_state *conn, size_t len)
 {
     size_t pending = peer_output_pending(conn);
     size_t max = conn->set->config.output_bytes_max;
 
-    if (pending == 0 || (pending < max && len <= max - pending))
-        return true;
-    conn->refused = true;
-    return false;
+    return pending == 0 || (pending < max && len <= max - pending);
 }
 
 int peer_send(struct peer_set *s, peer_conn c, enum wire_kind kind, uint32_t stream,

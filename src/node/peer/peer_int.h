@@ -44,7 +44,6 @@ struct peer_conn_state {
     bool reported;      /* the owner knows the connection: report lost() */
     bool was_open;      /* handshake_done() accepted it */
     bool bye_received;
-    bool refused; /* peer_send was refused since the output was last below half of the limit */
     bool want_drained;
     bool explained; /* dialled: rejected() was called. Accepted: a reply to rqlite is being sent. */
     int end_rc;     /* reason of the end; 0: closed by this node */
@@ -134,7 +133,7 @@ int peer_output_commit(struct peer_conn_state *conn);
 int peer_output_frame(struct peer_conn_state *conn, enum wire_kind kind, uint32_t stream,
                       struct slice body);
 int peer_output_flush(struct peer_conn_state *conn); /* 0, or the error of the stream */
-/* Call writable() and drained() if they are due. */
+/* Call drained() if it is due. */
 void peer_output_relieve(struct peer_conn_state *conn);
 
 /* ---- peer_secret.c: the shared secret -------------------------------------------------------- */

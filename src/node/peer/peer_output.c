@@ -64,12 +64,6 @@ void peer_output_relieve(struct peer_conn_state *conn)
     struct peer_set *s = conn->set;
 
     ASSERT(conn->state != PEER_OPEN || !s->stopping);
-    if (conn->state == PEER_OPEN && conn->refused &&
-        peer_output_pending(conn) < s->config.output_bytes_max / 2) {
-        conn->refused = false;
-        if (s->events->writable)
-            s->events->writable(s->ctx, conn->id); /* may close the connection */
-    }
     if (conn->state == PEER_OPEN && conn->want_drained && peer_output_pending(conn) == 0) {
         conn->want_drained = false;
         s->events->drained(s->ctx, conn->number);

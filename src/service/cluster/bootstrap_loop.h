@@ -7,8 +7,6 @@
 
 struct bootstrap_loop;
 
-enum { BOOT_TARGETS_MAX = 64 };
-
 struct boot_events {
     /* The node is leader, or has a leader and its configured role; or the bootstrap failed: message
      * is the text for the user. Called exactly once, unless bootstrap_loop_cancel is called before.

@@ -258,9 +258,8 @@ struct db_run_at { /* position in the text */
     bool last, sink_stopped;
     bool paused;
     bool was_in_transaction;
-    bool half_done; /* a failed statement may have left some of its changes */
-    int rc;         /* SQLite code of its last step */
-    uint64_t row_count;
+    bool half_done;       /* a failed statement may have left some of its changes */
+    int rc;               /* SQLite code of its last step */
     int64_t total_before; /* total_changes() when the statement began */
     uint64_t began_ns;
 };

@@ -32,13 +32,10 @@ struct app {
     int greet_rc;          /* answer of greeted(); kept */
     bool no_listener;      /* boot without listening; kept */
 
-    uint32_t handshake_done, greeted_dialled, lost, lost_bye, refused, writable, drained, frames,
-        stopped;
+    uint32_t handshake_done, greeted_dialled, lost, lost_bye, refused, drained, frames, stopped;
     uint32_t pieces; /* still to be sent, one per drained callback */
     peer_conn last_greeted, last_lost;
     uint64_t refused_ns, lost_ns;
-    raft_id writable_id;
-    size_t writable_pending;
     uint32_t next_in; /* the frame expected next: bodies are numbered */
     uint32_t out_of_order;
     size_t body_bytes; /* received */
@@ -125,15 +122,6 @@ static inline void app_refused(void *ctx, raft_id member)
     a->refused_ns = world_now_ns(host_world(a->host));
 }
 
-static inline void app_writable(void *ctx, raft_id member)
-{
-    struct app *a = ctx;
-    a->writable++;
-    a->writable_id = member;
-    a->writable_pending = peer_pending(a->set, peer_conn_of(a->set, member));
-    assert_true(a->writable_pending < a->config.output_bytes_max / 2);
-}
-
 enum { PIECE_BYTES = 64 * 1024 };
 
 static inline void app_drained(void *ctx, peer_conn c)
@@ -179,7 +167,6 @@ static const struct peer_events app_events = {
     .frame = app_frame,
     .lost = app_lost,
     .refused = app_refused,
-    .writable = app_writable,
     .drained = app_drained,
     .refusing = app_refusing,
     .rejected = app_rejected,
@@ -192,8 +179,8 @@ static inline void app_boot(struct env *e, void *ctx)
     struct app *a = ctx;
     struct err_text why = {""};
 
-    a->handshake_done = a->greeted_dialled = a->lost = a->lost_bye = a->refused = a->writable =
-        a->frames = a->stopped = 0;
+    a->handshake_done = a->greeted_dialled = a->lost = a->lost_bye = a->refused = a->frames =
+        a->stopped = 0;
     a->next_in = a->out_of_order = 0;
     a->body_bytes = 0;
     assert_int_equal(peer_set_create(e, &a->config, &a->self, &app_events, a, &a->set), 0);

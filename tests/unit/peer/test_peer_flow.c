@@ -27,8 +27,6 @@ static void test_output_is_bounded_and_draining_is_reported(void **state)
     assert_int_equal(b->frames,
                      taken); /* nothing lost of what was taken, nothing of what was not */
     assert_int_equal(b->out_of_order, 0);
-    assert_int_equal(a->writable, 1);
-    assert_int_equal(a->writable_id, 2);
     assert_int_equal(peer_pending(a->set, j.conn), 0);
     world_destroy(t.world);
 }
@@ -127,7 +125,6 @@ static void test_frame_larger_than_the_bound_goes_when_it_goes_first(void **stat
     cluster_run(&t, SEC(60));
     assert_int_equal(t.apps[1].frames, 1);
     assert_int_equal(t.apps[1].body_bytes, 3 << 20);
-    assert_int_equal(t.apps[0].writable, 1);
     assert_int_equal(t.apps[0].lost + t.apps[1].lost, 0); /* a slow frame is not silence */
     world_destroy(t.world);
 }

@@ -7,7 +7,6 @@
 #include <cmocka.h>
 
 #include <rq/util/histogram.h>
-#include <rq/util/prng.h>
 
 static void test_buckets_join_without_gap_or_overlap(void **state)
 {
@@ -46,54 +45,12 @@ static void test_count_and_sum_are_exact(void **state)
     assert_int_equal(counted, h.count);
 }
 
-static void test_quantile_is_above_by_an_eighth_at_most(void **state)
-{
-    static uint64_t values[5000];
-    struct histogram h = {0};
-    struct prng p;
-    (void)state;
-    prng_init(&p, 42);
-    for (size_t i = 0; i < 5000; i++) {
-        values[i] = 2000 + prng_u64(&p) % (UINT64_C(1) << (12 + i % 20));
-        histogram_add(&h, values[i]);
-    }
-    for (uint32_t permille = 0; permille <= 1000; permille += 50) {
-        uint64_t q = histogram_quantile(&h, permille);
-        size_t at_or_below = 0, well_below = 0;
-        for (size_t i = 0; i < 5000; i++) {
-            at_or_below += values[i] <= q;
-            well_below += values[i] <= q - q / 8 - 1;
-        }
-        assert_true(at_or_below * 1000 >= (size_t)permille * 5000);
-        assert_true(well_below * 1000 <= (size_t)permille * 5000);
-    }
-}
-
-static void test_quantile_of_nothing_is_zero(void **state)
-{
-    const struct histogram h = {0};
-    (void)state;
-    assert_int_equal(histogram_quantile(&h, 500), 0);
-}
-
-static void test_one_value_is_every_quantile(void **state)
-{
-    struct histogram h = {0};
-    (void)state;
-    histogram_add(&h, 3000);
-    assert_int_equal(histogram_quantile(&h, 0), 3072);
-    assert_int_equal(histogram_quantile(&h, 1000), 3072);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_buckets_join_without_gap_or_overlap),
         cmocka_unit_test(test_powers_of_two_end_a_bucket),
         cmocka_unit_test(test_count_and_sum_are_exact),
-        cmocka_unit_test(test_quantile_is_above_by_an_eighth_at_most),
-        cmocka_unit_test(test_quantile_of_nothing_is_zero),
-        cmocka_unit_test(test_one_value_is_every_quantile),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

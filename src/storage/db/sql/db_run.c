@@ -198,7 +198,6 @@ FLATTEN static void step_rows(struct db_run *r)
         at->reported = true;
         if (at->report && !at->sink_stopped)
             at->sink_stopped = report_row(r, s, count) != 0;
-        at->row_count++;
         if (at->sink_stopped && at->stmt->read_only)
             return;
         at->paused =
@@ -230,7 +229,6 @@ static void step(struct db_run *r)
     }
     at->rc = step_once(r);
     if (at->rc == SQLITE_ROW) { /* a SELECT in EXECUTE mode: one step, its row is discarded */
-        at->row_count = 1;
         at->rc = at->stmt->read_only ? SQLITE_DONE : SQLITE_ROW;
     }
     while (at->rc == SQLITE_ROW)
@@ -321,7 +319,6 @@ static bool statement_begin(struct db_run *r)
     at->report = at->rows && at->last && r->sink;
     at->reported = false;
     at->sink_stopped = false;
-    at->row_count = 0;
     if (r->session)
         r->session->triggers = at->stmt->triggers;
     if (changes_in_query(r, at->stmt))
