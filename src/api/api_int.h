@@ -566,6 +566,24 @@ static inline struct slice api_auth_password(const struct api_request *r)
 {
     return r->basic ? r->basic->password : slice_of(NULL, 0);
 }
+/* Returns a linearizable request with the credentials and the timeout of r. It borrows from r. */
+static inline struct node_request
+api_node_request(const struct api_request *r, enum wire_request_kind kind, struct slice payload)
+{
+    return (struct node_request){.f = {.kind = kind,
+                                       .level = WIRE_LEVEL_LINEARIZABLE,
+                                       .timeout_ms = api_params_timeout_ms(&r->params),
+                                       .linearizable_timeout_ms = 10 * 1000,
+                                       .payload = payload,
+                                       .user = api_auth_user(r),
+                                       .password = api_auth_password(r)}};
+}
+/* Like node_submit, but returns ERR_NOT_READY while there is no node. */
+static inline int api_submit(struct api *a, const struct node_request *request,
+                             node_reply_fn *reply, void *ctx, uint64_t *ticket)
+{
+    return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
+}
 /* Checks that r->basic has all of perms, and counts and logs the result. or_read_only: `query`
  * alone suffices too, and sets r->read_only. done() is called once, possibly before this returns,
  * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */

@@ -91,7 +91,7 @@ static void ready_db(struct ready_op *op, struct api *a)
                                                .payload = buf_slice(&payload)},
                                          .health = true};
     if (rc == 0)
-        rc = a->node ? node_submit(a->node, &request, ready_db_done, op, NULL) : ERR_NOT_READY;
+        rc = api_submit(a, &request, ready_db_done, op, NULL);
     buf_fini(&payload);
     if (rc == 0)
         return;

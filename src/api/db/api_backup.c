@@ -135,28 +135,19 @@ void api_backup(struct api_request *r)
 {
     struct api_conn *c = r->conn;
     const struct api_params *p = &r->params;
-    enum { CONFIRM_MS = 10 * 1000 };
     if (api_params_has(p, API_FLAG_VACUUM) && format_of(p) != WIRE_BACKUP_VACUUM) {
         api_reply_text(r, 500, "invalid backup format");
         return;
     }
     int rc = payload_build(r);
-    const struct node_request request = {
-        .f = {.kind = WIRE_BACKUP,
-              .level =
-                  api_params_has(p, API_FLAG_NOLEADER) ? WIRE_LEVEL_NONE : WIRE_LEVEL_LINEARIZABLE,
-              .timeout_ms = api_params_timeout_ms(p),
-              .linearizable_timeout_ms = CONFIRM_MS,
-              .in_parts = true,
-              .payload = buf_slice(&c->payload),
-              .user = api_auth_user(r),
-              .password = api_auth_password(r)},
-        .redirect = api_params_has(p, API_FLAG_REDIRECT),
-    };
+    struct node_request request = api_node_request(r, WIRE_BACKUP, buf_slice(&c->payload));
+    if (api_params_has(p, API_FLAG_NOLEADER))
+        request.f.level = WIRE_LEVEL_NONE;
+    request.f.in_parts = true;
+    request.redirect = api_params_has(p, API_FLAG_REDIRECT);
     api_conn_cancelable(c);
     if (rc == 0)
-        rc = c->api->node ? node_submit(c->api->node, &request, backup_replied, c, &r->ticket)
-                          : ERR_NOT_READY;
+        rc = api_submit(c->api, &request, backup_replied, c, &r->ticket);
     if (rc != 0)
         backup_refused(r, rc, NULL);
 }

@@ -321,24 +321,18 @@ static void db_submit(struct api_request *r, const struct ask *ask)
 {
     struct api_conn *c = r->conn;
     const struct api_params *p = &r->params;
-    const struct node_request request = {
-        .f = {.kind = ask->kind,
-              .level = p->level,
-              .encode_options = encode_options(p, ask->kind),
-              .timeout_ms = api_params_timeout_ms(p),
-              .linearizable_timeout_ms = linearizable_ms(p, ask),
-              .db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0,
-              .wait_index = (uint64_t)p->wait_index,
-              .in_parts = true,
-              .payload = buf_slice(&c->payload),
-              .user = api_auth_user(r),
-              .password = api_auth_password(r)},
-        .redirect = api_params_has(p, API_FLAG_REDIRECT),
-        .freshness_ns = p->freshness_ns > 0 ? p->freshness_ns : 0,
-        .freshness_strict = api_params_has(p, API_FLAG_FRESHNESS_STRICT),
-        .retries = api_params_retries(p),
-        .waits_while_connected = !p->has_timeout,
-    };
+    struct node_request request = api_node_request(r, ask->kind, buf_slice(&c->payload));
+    request.f.level = p->level;
+    request.f.encode_options = encode_options(p, ask->kind);
+    request.f.linearizable_timeout_ms = linearizable_ms(p, ask);
+    request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
+    request.f.wait_index = (uint64_t)p->wait_index;
+    request.f.in_parts = true;
+    request.redirect = api_params_has(p, API_FLAG_REDIRECT);
+    request.freshness_ns = p->freshness_ns > 0 ? p->freshness_ns : 0;
+    request.freshness_strict = api_params_has(p, API_FLAG_FRESHNESS_STRICT);
+    request.retries = api_params_retries(p);
+    request.waits_while_connected = !p->has_timeout;
     /* §6.9: the limit was reached before the first statement, and nothing is sent to src/node. For
      * a read, the time starts when it gets its connection; db checks it. */
     bool logged = ask->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
@@ -348,8 +342,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
         return;
     }
     api_conn_cancelable(c);
-    int rc = c->api->node ? node_submit(c->api->node, &request, db_replied, c, &r->ticket)
-                          : ERR_NOT_READY;
+    int rc = api_submit(c->api, &request, db_replied, c, &r->ticket);
     api_conn_buffer_return(&c->payload, &c->api->spare.payload); /* it was copied */
     if (rc != 0)
         refusal_reply(r, rc, NULL);

@@ -378,22 +378,13 @@ static void submit(struct hrana *h, uint32_t options)
     ASSERT(h->plan.kind == WIRE_QUERY || !is_read_only(h));
     if (!payload_check(h))
         return;
-    const struct node_request request = {
-        .f = {.kind = h->plan.kind,
-              .level = WIRE_LEVEL_LINEARIZABLE,
-              .encode_options = API_ENCODE_HRANA | options,
-              .timeout_ms = api_params_timeout_ms(&r->params),
-              .linearizable_timeout_ms = 10000,
-              .db_timeout_ns = r->params.db_timeout_ns > 0 ? (uint64_t)r->params.db_timeout_ns : 0,
-              .in_parts = true,
-              .payload = buf_slice(&c->payload),
-              .user = api_auth_user(r),
-              .password = api_auth_password(r),
-              .session = h->stream->session},
-        .waits_while_connected = true,
-    };
-    int rc =
-        c->api->node ? node_submit(c->api->node, &request, replied, c, &r->ticket) : ERR_NOT_READY;
+    struct node_request request = api_node_request(r, h->plan.kind, buf_slice(&c->payload));
+    request.f.encode_options = API_ENCODE_HRANA | options;
+    request.f.db_timeout_ns = r->params.db_timeout_ns > 0 ? (uint64_t)r->params.db_timeout_ns : 0;
+    request.f.in_parts = true;
+    request.f.session = h->stream->session;
+    request.waits_while_connected = true;
+    int rc = api_submit(c->api, &request, replied, c, &r->ticket);
     h->waits = rc == 0;
     if (rc)
         answered_now(h, &(struct node_answer){.rc = rc});

@@ -126,8 +126,7 @@ static void flush_attempt(struct api_queued *d)
         .waits_while_connected = true,
     };
     ASSERT(d->queue.batch.under_way && d->ticket == 0);
-    int rc =
-        a->node ? node_submit(a->node, &request, attempt_replied, d, &d->ticket) : ERR_NOT_READY;
+    int rc = api_submit(a, &request, attempt_replied, d, &d->ticket);
     if (rc != 0)
         attempt_failed(d, rc, NULL);
 }

@@ -90,25 +90,17 @@ static void replied(void *ctx, const struct node_answer *a);
 static void submit(struct api_request *r, struct pages *p, enum wire_step step, uint64_t wait_index)
 {
     struct api_conn *c = r->conn;
-    const struct node_request request = {
-        .f = {.kind = WIRE_PAGES,
-              .level = p->request.operation == WIRE_PAGES_READ ? WIRE_LEVEL_NONE
-                                                               : WIRE_LEVEL_LINEARIZABLE,
-              .timeout_ms = api_params_timeout_ms(&r->params),
-              .linearizable_timeout_ms = 10000,
-              .wait_index = wait_index,
-              .repeated = step == WIRE_STEP_COMMIT,
-              .begin_index = p->request.version.index,
-              .payload = r->message->body,
-              .user = api_auth_user(r),
-              .password = api_auth_password(r),
-              .session = {.own = step != WIRE_STEP_NONE},
-              .step = step,
-              .transaction = step ? p->request.transaction : 0},
-        .waits_while_connected = true,
-    };
-    int rc =
-        c->api->node ? node_submit(c->api->node, &request, replied, c, &r->ticket) : ERR_NOT_READY;
+    struct node_request request = api_node_request(r, WIRE_PAGES, r->message->body);
+    if (p->request.operation == WIRE_PAGES_READ)
+        request.f.level = WIRE_LEVEL_NONE;
+    request.f.wait_index = wait_index;
+    request.f.repeated = step == WIRE_STEP_COMMIT;
+    request.f.begin_index = p->request.version.index;
+    request.f.session.own = step != WIRE_STEP_NONE;
+    request.f.step = step;
+    request.f.transaction = step ? p->request.transaction : 0;
+    request.waits_while_connected = true;
+    int rc = api_submit(c->api, &request, replied, c, &r->ticket);
     if (rc)
         respond(r, p, &(struct node_answer){.rc = rc});
 }

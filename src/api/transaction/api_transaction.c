@@ -20,28 +20,15 @@ static struct node_request request_of(const struct api_transaction_request *ask,
     const struct api_request *r = ask->request;
     const struct api_params *p = &r->params;
 
-    return (struct node_request){
-        .f = {.kind = WIRE_REQUEST,
-              .level = WIRE_LEVEL_LINEARIZABLE,
-              .encode_options = ask->encode_options,
-              .timeout_ms = api_params_timeout_ms(p),
-              .linearizable_timeout_ms = 10000,
-              .db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0,
-              .payload = payload,
-              .user = api_auth_user(r),
-              .password = api_auth_password(r),
-              .session = {.own = true},
-              .step = step,
-              .transaction = number},
-        .retries = api_params_retries(p),
-        .waits_while_connected = !p->has_timeout,
-    };
-}
-
-static int submit(struct api *a, const struct node_request *request, node_reply_fn *reply,
-                  void *ctx, uint64_t *ticket)
-{
-    return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
+    struct node_request request = api_node_request(r, WIRE_REQUEST, payload);
+    request.f.encode_options = ask->encode_options;
+    request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
+    request.f.session.own = true;
+    request.f.step = step;
+    request.f.transaction = number;
+    request.retries = api_params_retries(p);
+    request.waits_while_connected = !p->has_timeout;
+    return request;
 }
 
 static struct wire_cmd cmd_of(struct slice payload)
@@ -70,7 +57,7 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
 
     request.f.repeated = step == WIRE_STEP_COMMIT;
     request.f.begin_index = begin_index;
-    return rc ? rc : submit(c->api, &request, ask->reply, c, &ask->request->ticket);
+    return rc ? rc : api_submit(c->api, &request, ask->reply, c, &ask->request->ticket);
 }
 
 static void reply_ignore(void *ctx, const struct node_answer *a)
@@ -95,7 +82,7 @@ void api_writer_release(struct api *a, uint64_t number, struct slice user, struc
                                                .step = WIRE_STEP_ROLLBACK,
                                                .transaction = number}};
     if (rc == 0)
-        (void)submit(a, &request, reply_ignore, NULL, NULL);
+        (void)api_submit(a, &request, reply_ignore, NULL, NULL);
     buf_fini(&payload);
 }
 
@@ -304,7 +291,7 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
         request.f.level = WIRE_LEVEL_NONE;
     request.seen = t->seen;
     *now = (struct node_answer){
-        .rc = submit(t->api, &request, states[next].reply, t, &ask->request->ticket)};
+        .rc = api_submit(t->api, &request, states[next].reply, t, &ask->request->ticket)};
     if (now->rc)
         return false;
     t->pending = *ask;
