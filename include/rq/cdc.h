@@ -95,8 +95,6 @@ struct cdc_reader {
 void cdc_read(struct cdc *c, struct cdc_reader *r);
 uint64_t cdc_applied_index(const struct cdc *c);
 
-/* Removes the first line from *lines, which is not empty. Returns it without its line end. Pure. */
-struct slice cdc_line_next(struct slice *lines);
 uint64_t cdc_line_index(struct slice line);
 /* Appends the line with the events that keep() accepts; nothing, and returns false, if there is
  * none. op, table: JSON strings with their quotes; table is empty if the event has none. Pure. */

@@ -28,6 +28,8 @@ bool json_field_bool(struct json_fields *f, const struct json_value *object, con
 
 /* Each writes a key and its value. */
 void json_put_text(struct json_writer *w, const char *key, const char *value);
+void json_put_slice(struct json_writer *w, const char *key, struct slice value);
+void json_put_i64(struct json_writer *w, const char *key, int64_t value);
 void json_put_u64(struct json_writer *w, const char *key, uint64_t value);
 void json_put_bool(struct json_writer *w, const char *key, bool value);
 

@@ -1,6 +1,8 @@
 /* api_misc.c — small endpoints: /debug/pprof/cmdline and /db/sql. */
 #include "api_int.h"
 
+#include <rq/json/fields.h>
+
 /* Of Go's profiling endpoints only the command line is available (http-api.md §15.4). */
 void api_pprof(struct api_request *r)
 {
@@ -31,10 +33,8 @@ static int sql_entries(struct json_writer *w, struct slice payload)
     while (rc == 0 && (rc = wire_cmd_next(&cmd, &sql, &params)) == 0) {
         struct wire_param p;
         json_object_begin(w);
-        json_key_str(w, "original");
-        json_string(w, sql);
-        json_key_str(w, "rewritten");
-        json_string(w, sql);
+        json_put_slice(w, "original", sql);
+        json_put_slice(w, "rewritten", sql);
         json_object_end(w);
         for (uint32_t i = 0; rc == 0 && i < params; i++)
             rc = wire_cmd_next_param(&cmd, &p);

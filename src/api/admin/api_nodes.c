@@ -68,9 +68,8 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
     char duration[64];
     json_object_begin(w);
     json_put_text(w, "id", e->member.name);
-    if (e->reachable) {
+    if (e->reachable)
         json_put_text(w, "api_addr", e->api_url);
-    }
     json_put_text(w, "addr", e->member.addr);
     json_put_text(w, "version", e->version);
     json_put_bool(w, "voter", e->member.voter);
@@ -79,17 +78,16 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
     if (e->reachable) {
         json_key_str(w, "time");
         json_real(w, (double)e->elapsed_ns / 1e9);
-        json_key_str(w, "time_s");
-        json_string(w, slice_of(duration, http_duration_text((int64_t)e->elapsed_ns, duration)));
+        json_put_slice(w, "time_s",
+                       slice_of(duration, http_duration_text((int64_t)e->elapsed_ns, duration)));
         if (progress) {
             json_put_bool(w, "ready", e->ready);
             json_put_u64(w, "commit_index", e->commit_index);
             json_put_u64(w, "applied_index", e->applied_index);
             usage_write(w, &e->usage);
         }
-        if (progress && e->problem[0] != '\0') {
+        if (progress && e->problem[0] != '\0')
             json_put_text(w, "problem", e->problem);
-        }
     } else {
         json_put_text(w, "error", e->error);
     }

@@ -7,18 +7,7 @@
 
 static const char *role_text(const struct node_status *s)
 {
-    if (s->shutdown)
-        return "Shutdown";
-    switch (s->role) {
-    case RAFT_LEADER:
-        return "Leader";
-    case RAFT_FOLLOWER:
-        return "Follower";
-    case RAFT_PRECANDIDATE:
-    case RAFT_CANDIDATE:
-        break;
-    }
-    return "Candidate";
+    return s->shutdown ? "Shutdown" : raft_role_name(s->role);
 }
 
 /* ---- raft ------------------------------------------------------------------------------------ */

@@ -40,19 +40,11 @@ static int body_not_json(struct decode *d)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 /* Accepts x'…' with an even number of hex digits, and ignores spaces around it. Returns the digits,
  * or false. */
 static bool hex_literal(struct slice text, struct slice *digits)
 {
-    while (text.len > 0 && is_blank(text.data[0]))
-        text = slice_of(text.data + 1, text.len - 1);
-    while (text.len > 0 && is_blank(text.data[text.len - 1]))
-        text.len--;
+    text = slice_trim(text);
     if (text.len < 3 || text.len % 2 == 0 || (text.data[0] | 0x20) != 'x' || text.data[1] != '\'' ||
         text.data[text.len - 1] != '\'')
         return false;
@@ -357,7 +349,7 @@ static int condition_end(struct decode *d, int rc)
 {
     const struct json_reader *r = &d->reader;
     for (size_t at = r->at; rc == 0 && at < r->input.len; at++)
-        if (!is_blank(r->input.data[at]))
+        if (!slice_byte_is_space(r->input.data[at]))
             rc = body_refuse(d, "invalid JSON");
     return rc;
 }

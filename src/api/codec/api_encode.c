@@ -19,6 +19,7 @@
  * an 'R' means that the rest cannot be represented. */
 #include "api_int.h"
 
+#include <rq/json/fields.h>
 #include <rq/util/endian.h>
 
 enum { COLUMNS_BYTES_MAX = 64 * 1024 * 1024 };
@@ -92,8 +93,7 @@ static void entry_error(struct encoder *e, bool as_query, struct slice text)
     entry_begin(e);
     if (as_query && encode_has(e, API_ENCODE_ASSOCIATIVE))
         entry_empty_rows(e);
-    json_key_str(&e->writer, "error");
-    json_string(&e->writer, text);
+    json_put_slice(&e->writer, "error", text);
     json_object_end(&e->writer);
 }
 
@@ -117,8 +117,7 @@ static void entry_fail(struct encoder *e, bool as_query, struct slice text)
         return;
     }
     json_array_end(&e->writer); /* a part always ends after a row */
-    json_key_str(&e->writer, "error");
-    json_string(&e->writer, text);
+    json_put_slice(&e->writer, "error", text);
     json_object_end(&e->writer);
     e->entry_parted = false;
 }
@@ -349,13 +348,10 @@ FLATTEN static void sink_write(struct db_sink *s, int64_t last_insert_id, int64_
     struct encoder *e = encoder_of(s);
     struct json_writer *w = &e->writer;
     entry_begin(e);
-    if (last_insert_id != 0) {
-        json_key_str(w, "last_insert_id");
-        json_i64(w, last_insert_id);
-    }
+    if (last_insert_id != 0)
+        json_put_i64(w, "last_insert_id", last_insert_id);
     if (rows_affected != 0) {
-        json_key_str(w, "rows_affected");
-        json_i64(w, rows_affected);
+        json_put_i64(w, "rows_affected", rows_affected);
     }
     entry_time(e, elapsed_ns);
     if (encode_has(e, API_ENCODE_ASSOCIATIVE)) {

@@ -14,6 +14,7 @@
 #include "api_int.h"
 
 #include <math.h>
+#include <rq/json/fields.h>
 #include <rq/util/endian.h>
 #include <stdio.h>
 
@@ -72,8 +73,7 @@ static void value_write(struct json_writer *w, const struct db_value *v)
     char digits[24];
 
     json_object_begin(w);
-    json_key_str(w, "type");
-    json_string_str(w, types[v->type]);
+    json_put_text(w, "type", types[v->type]);
     if (v->type != DB_NULL)
         json_key_str(w, v->type == DB_BLOB ? "base64" : "value");
     switch (v->type) {
@@ -113,8 +113,7 @@ static void columns_write(struct json_writer *w, const struct db_columns *c)
     json_array_begin(w);
     for (uint32_t i = 0; i < c->count; i++) {
         json_object_begin(w);
-        json_key_str(w, "name");
-        json_string(w, c->names[i]);
+        json_put_slice(w, "name", c->names[i]);
         optional_string(w, "decltype", c->decltypes[i]);
         json_object_end(w);
     }
@@ -233,10 +232,8 @@ static void typed_describe(struct db_sink *s, const struct db_description *d)
     json_array_end(w);
     json_key_str(w, "cols");
     columns_write(w, &d->columns);
-    json_key_str(w, "is_explain");
-    json_bool(w, d->is_explain);
-    json_key_str(w, "is_readonly");
-    json_bool(w, d->is_read_only);
+    json_put_bool(w, "is_explain", d->is_explain);
+    json_put_bool(w, "is_readonly", d->is_read_only);
     json_object_end(w);
     record_end(t);
 }

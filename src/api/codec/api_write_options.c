@@ -3,6 +3,8 @@
  * write, before their statements are decoded. */
 #include "api_int.h"
 
+#include <rq/util/text.h>
+
 static bool key_valid(struct slice key)
 {
     if (key.len == 0 || key.len > LIMIT_KEY_BYTES)
@@ -44,27 +46,12 @@ int api_write_options_key(const struct api_request *r, struct slice *key, struct
 
 /* ---- conditions ------------------------------------------------------------------------------ */
 
-static int index_parse(struct slice text, uint64_t *out)
-{
-    uint64_t v = 0;
-    if (text.len == 0)
-        return ERR_INVALID;
-    for (size_t i = 0; i < text.len; i++) {
-        unsigned digit = (unsigned)text.data[i] - '0';
-        if (digit > 9 || v > (UINT64_MAX - digit) / 10)
-            return ERR_INVALID;
-        v = v * 10 + digit;
-    }
-    *out = v;
-    return 0;
-}
-
 static int condition_put(const struct api_request *r, struct err_text *why)
 {
     const struct api_params *p = &r->params;
     struct buf *payload = &r->conn->payload;
     uint64_t index = 0;
-    if (p->has_if_index && index_parse(p->if_index, &index) != 0)
+    if (p->has_if_index && !text_number(p->if_index, UINT64_MAX, &index))
         return err_set(why, ERR_INVALID, "if_index is not a valid integer");
     if (p->has_is && !p->has_if)
         return err_set(why, ERR_INVALID, "is requires if");

@@ -5,6 +5,7 @@
 #include "api_int.h"
 
 #include <rq/util/endian.h>
+#include <rq/util/text.h>
 
 static enum wire_backup_format format_of(const struct api_params *p)
 {
@@ -21,15 +22,11 @@ static uint32_t tables_split(struct slice list, struct buf *out)
 {
     uint32_t count = 0;
     while (list.len > 0) {
-        const uint8_t *comma = memchr(list.data, ',', list.len);
-        size_t len = comma ? (size_t)(comma - list.data) : list.len;
-        const struct slice name = slice_trim(slice_of(list.data, len));
+        const struct slice name = slice_trim(text_cut(&list, ','));
         if (name.len > 0) {
             wire_backup_table(out, name);
             count++;
         }
-        size_t used = len + (comma ? 1 : 0);
-        list = slice_of(list.data + used, list.len - used);
     }
     return count;
 }

@@ -3,6 +3,7 @@
  *
  * The next chunk is read when the last one was sent, so a slow client occupies one chunk. */
 #include "api_int.h"
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum {
@@ -85,7 +86,7 @@ static bool is_selected(void *ctx, struct slice op, struct slice table)
 
     (void)op;
     for (struct slice names = buf_slice(&s->tables); names.len > 0;) {
-        const struct slice name = cdc_line_next(&names);
+        const struct slice name = text_cut(&names, '\n');
         size_t i = 0;
         while (name.len == table.len && i < name.len && lower(name.data[i]) == lower(table.data[i]))
             i++;
@@ -98,7 +99,7 @@ static bool is_selected(void *ctx, struct slice op, struct slice table)
 static void lines_put(struct stream *s, struct slice lines, struct buf *out)
 {
     while (lines.len > 0 && !out->failed) {
-        const struct slice line = cdc_line_next(&lines);
+        const struct slice line = text_cut(&lines, '\n');
         size_t len = buf_len(out);
         if (s->events)
             (void)buf_printf(out, "id: %llu\ndata: ", (unsigned long long)cdc_line_index(line));
@@ -219,13 +220,7 @@ static void timer_fired(struct env_timer *t)
 
 static bool index_parse(struct slice text, uint64_t *out)
 {
-    *out = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] < '0' || text.data[i] > '9')
-            return false;
-        *out = *out * 10 + (uint64_t)(text.data[i] - '0');
-    }
-    return text.len > 0 && text.len <= INDEX_DIGITS_MAX;
+    return text.len <= INDEX_DIGITS_MAX && text_number(text, UINT64_MAX, out);
 }
 
 static void tables_parse(struct slice list, struct buf *out)

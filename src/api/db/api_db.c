@@ -3,6 +3,7 @@
  * encoded by the node that has the rows. */
 #include "api_int.h"
 
+#include <rq/json/fields.h>
 #include <rq/sql.h>
 #include <rq/util/endian.h>
 #include <rq/util/utf8.h>
@@ -67,20 +68,16 @@ static struct slice envelope_text(struct api_request *r, const struct envelope *
     json_key_str(&w, "results");
     json_raw(&w, no_text);
     *split = buf_len(text);
-    if (v->error.len > 0) {
-        json_key_str(&w, "error");
-        json_string(&w, v->error);
-    }
+    if (v->error.len > 0)
+        json_put_slice(&w, "error", v->error);
     if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
         json_key_str(&w, "time");
         json_real(&w, (double)(env_now_ns(r->conn->api->env) - r->started_ns) / 1e9);
     }
     if (v->phases && api_params_has(&r->params, API_FLAG_PHASES))
         phases_write(&w, v->phases, env_now_ns(r->conn->api->env) - r->started_ns);
-    if (v->raft_index != 0 && api_params_has(&r->params, API_FLAG_RAFT_INDEX)) {
-        json_key_str(&w, "raft_index");
-        json_u64(&w, v->raft_index);
-    }
+    if (v->raft_index != 0 && api_params_has(&r->params, API_FLAG_RAFT_INDEX))
+        json_put_u64(&w, "raft_index", v->raft_index);
     json_object_end(&w);
     return buf_slice(text);
 }

@@ -2,6 +2,8 @@
  * output is removed. The lines of a cursor stay, as the protocol requires. */
 #include "api_hrana.h"
 
+#include <rq/json/fields.h>
+
 enum { CODE_ERROR = 1, CODE_CONSTRAINT = 19, CODE_RANGE = 25 }; /* sqlite.org/rescode.html */
 enum { MESSAGE_BYTES_MAX = 64 * 1024 }; /* an error of SQLite can quote a whole request */
 
@@ -96,17 +98,12 @@ void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, boo
         buf_printf(&text, " (at offset %u)", e->position - 1);
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "message");
-    json_string(&w, buf_slice(&text));
-    json_key_str(&w, "code");
-    json_string_str(&w, e->code);
-    if (e->extended) {
-        json_key_str(&w, "extended_code");
-        json_string_str(&w, e->extended);
-    }
+    json_put_slice(&w, "message", buf_slice(&text));
+    json_put_text(&w, "code", e->code);
+    if (e->extended)
+        json_put_text(&w, "extended_code", e->extended);
     if (whole) {
-        json_key_str(&w, "error");
-        json_string(&w, buf_slice(&text));
+        json_put_slice(&w, "error", buf_slice(&text));
     }
     json_object_end(&w);
     if (text.failed)

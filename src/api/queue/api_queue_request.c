@@ -4,6 +4,8 @@
  * for its `timeout`. Called by api_db_execute, and by api.c to create and stop the queue. */
 #include "api_queue.h"
 
+#include <rq/json/fields.h>
+
 struct queue_wait {   /* a request without a response */
     struct api_op op; /* must be the first field */
     struct api_queued *queued;
@@ -28,18 +30,14 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
     json_object_begin(&w);
     json_key_str(&w, "results");
     json_raw(&w, slice_str("[]"));
-    if (error) {
-        json_key_str(&w, "error");
-        json_string_str(&w, error);
-    }
+    if (error)
+        json_put_text(&w, "error", error);
     if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
         json_key_str(&w, "time");
         json_real(&w, (double)(env_now_ns(r->conn->api->env) - r->started_ns) / 1e9);
     }
-    if (!error) {
-        json_key_str(&w, "sequence_number");
-        json_u64(&w, sequence);
-    }
+    if (!error)
+        json_put_u64(&w, "sequence_number", sequence);
     json_object_end(&w);
     if (text->failed) /* status 503 would promise that the request is not in the queue */
         api_reply_abort(r, err_text_of(text->failed));

@@ -2,6 +2,8 @@
  * (http-api.md §2). Called by api_route.c for every request except OPTIONS. No side effects. */
 #include "api_int.h"
 
+#include <rq/util/text.h>
+
 enum { PARAMS_MAX = 64 };
 static const int64_t default_timeout_ns = 30 * INT64_C(1000000000);
 
@@ -34,22 +36,13 @@ static inline const struct http_param *param_find(const struct param_list *list,
  * 10). */
 static int integer_parse(struct slice text, int64_t *out)
 {
-    size_t at = 0;
-    bool negative = false;
-    if (text.len > 0 && (text.data[0] == '-' || text.data[0] == '+')) {
-        negative = text.data[0] == '-';
-        at = 1;
-    }
-    if (at == text.len)
+    const bool negative = text_take(&text, "-");
+    uint64_t v;
+
+    if (!negative)
+        (void)text_take(&text, "+");
+    if (!text_number(text, (uint64_t)INT64_MAX + negative, &v))
         return ERR_INVALID;
-    uint64_t max = negative ? (uint64_t)INT64_MAX + 1 : (uint64_t)INT64_MAX;
-    uint64_t v = 0;
-    for (; at < text.len; at++) {
-        unsigned digit = (unsigned)text.data[at] - '0';
-        if (digit > 9 || v > (max - digit) / 10)
-            return ERR_INVALID;
-        v = v * 10 + digit;
-    }
     *out = negative ? (int64_t)(0 - v) : (int64_t)v;
     return 0;
 }

@@ -1,6 +1,7 @@
 /* api_transaction.c — the states of a transaction over several requests, for both protocols. */
 #include "api_transaction.h"
 
+#include <rq/util/text.h>
 #include <stdio.h>
 
 static const struct slice no_key = {NULL, 0};
@@ -417,12 +418,8 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
 /* For /status. */
 static void statements_note(struct api_transaction *t, const struct api_transaction_statements *s)
 {
-    struct slice sql = s->last;
-
     t->statement_count += s->count;
-    if (sql.len >= sizeof(t->last_statement))
-        sql.len = sizeof(t->last_statement) - 1;
-    t->last_statement[copy_to((uint8_t *)t->last_statement, sql).len] = '\0';
+    (void)text_copy(t->last_statement, sizeof(t->last_statement), s->last);
 }
 
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,

@@ -122,9 +122,8 @@ static void json_latencies(struct json_writer *w, const struct latency *l)
     json_object_begin(w);
     json_put_u64(w, "min", l->min_ns);
     json_put_u64(w, "mean", mean_ns(l));
-    for (size_t i = 0; i < QUANTILES; i++) {
+    for (size_t i = 0; i < QUANTILES; i++)
         json_put_u64(w, quantiles[i].name, latency_quantile(l, quantiles[i].share));
-    }
     json_put_u64(w, "max", l->max_ns);
     json_object_end(w);
 }
@@ -137,9 +136,8 @@ static void json_server(struct json_writer *w, const struct report *r)
     json_put_u64(w, "failed", r->result->failed);
     json_key_str(w, "failures");
     json_object_begin(w);
-    for (uint32_t i = 0; i < r->result->reason_count; i++) {
+    for (uint32_t i = 0; i < r->result->reason_count; i++)
         json_put_u64(w, r->result->reasons[i].text, r->result->reasons[i].count);
-    }
     json_object_end(w);
     json_number(w, "seconds", (double)r->total_ns / 1e9);
     json_number(w, "requests_per_second", per_second(r->result->latency.count, r->total_ns));

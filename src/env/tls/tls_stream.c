@@ -10,6 +10,7 @@
 #include "tls_int.h"
 
 #include <openssl/err.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { BROKEN_MS = 2 * 1000, PLAIN_MAX = 1 << 30 };
@@ -449,10 +450,7 @@ static void host_copy(char *dst, size_t cap, const char *addr)
         addr++;
         len -= 2;
     }
-    if (len >= cap)
-        len = cap - 1;
-    memcpy(dst, addr, len);
-    dst[len] = '\0';
+    (void)text_copy(dst, cap, slice_of(addr, len));
 }
 
 int tls_stream_connect(struct env *net, const char *addr, const struct env_stream_events *events,

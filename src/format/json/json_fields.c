@@ -63,6 +63,18 @@ void json_put_text(struct json_writer *w, const char *key, const char *value)
     json_string_str(w, value);
 }
 
+void json_put_slice(struct json_writer *w, const char *key, struct slice value)
+{
+    json_key_str(w, key);
+    json_string(w, value);
+}
+
+void json_put_i64(struct json_writer *w, const char *key, int64_t value)
+{
+    json_key_str(w, key);
+    json_i64(w, value);
+}
+
 void json_put_u64(struct json_writer *w, const char *key, uint64_t value)
 {
     json_key_str(w, key);

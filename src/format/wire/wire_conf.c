@@ -13,6 +13,7 @@
 #include "wire_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 #include <rq/wire.h>
 
 enum { CONF_VERSION = 1 };
@@ -55,12 +56,9 @@ int wire_conf_put(struct buf *out, const struct wire_conf *c)
 
 static void take_string(struct wire_reader *r, char *dst, size_t max)
 {
-    struct slice s = wire_take_text(r, max);
-    if (r->bad)
-        return;
-    if (s.len)
-        memcpy(dst, s.data, s.len);
-    dst[s.len] = '\0';
+    const struct slice s = wire_take_text(r, max);
+    if (!r->bad)
+        (void)text_copy(dst, max + 1, s);
 }
 
 static void member_get(struct wire_reader *r, struct wire_member *m)

@@ -12,6 +12,7 @@
 #include "peer_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/endian.h>
+#include <rq/util/text.h>
 
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
@@ -21,10 +22,8 @@ enum { PROOF_BYTES = 32 };
 int peer_secrets_parse(struct slice text, struct peer_secrets *out, struct err_text *why)
 {
     out->count = 0;
-    for (size_t at = 0, end; at < text.len; at = end + 1) {
-        const uint8_t *newline = memchr(text.data + at, '\n', text.len - at);
-        end = newline ? (size_t)(newline - text.data) : text.len;
-        const struct slice line = slice_trim(slice_of(text.data + at, end - at));
+    while (text.len > 0) {
+        const struct slice line = slice_trim(text_cut(&text, '\n'));
         if (line.len == 0)
             continue;
         if (line.len < PEER_SECRET_MIN || line.len > PEER_SECRET_MAX)

@@ -101,10 +101,8 @@ static void row_put(struct json_writer *w, const struct row *r)
     json_object_begin(w);
     json_put_u64(w, "index", r->index);
     json_put_text(w, "time", archive_time_text(r->ms, time));
-    json_key_str(w, "user");
-    json_string(w, slice_of(r->user, r->user_len));
-    json_key_str(w, "sql");
-    json_string(w, slice_of(r->sql, r->sql_len));
+    json_put_slice(w, "user", slice_of(r->user, r->user_len));
+    json_put_slice(w, "sql", slice_of(r->sql, r->sql_len));
     json_object_end(w);
 }
 

@@ -1,6 +1,6 @@
 /* cdc.c — creates and stops the parts of change capture, and reports their state. */
 #include "cdc_int.h"
-#include <rq/json.h>
+#include <rq/json/fields.h>
 #include <stdio.h>
 
 static void tick_fired(struct env_timer *t)
@@ -143,26 +143,17 @@ void cdc_status(const struct cdc *c, struct buf *out)
 
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "dir");
-    json_string_str(&w, c->store.dir);
+    json_put_text(&w, "dir", c->store.dir);
     json_key_str(&w, "fifo");
     json_object_begin(&w);
-    json_key_str(&w, "has_next");
-    json_bool(&w, has_next);
-    json_key_str(&w, "length");
-    json_u64(&w, has_next ? c->feed.last_group - c->watermark : 0);
+    json_put_bool(&w, "has_next", has_next);
+    json_put_u64(&w, "length", has_next ? c->feed.last_group - c->watermark : 0);
     json_object_end(&w);
-    json_key_str(&w, "highwater_mark");
-    json_u64(&w, c->watermark);
-    json_key_str(&w, "is_leader");
-    json_bool(&w, c->leader);
-    json_key_str(&w, "node_id");
-    json_string_str(&w, c->owner.name);
-    if (c->config->service_id) {
-        json_key_str(&w, "service_id");
-        json_string_str(&w, c->config->service_id);
-    }
-    json_key_str(&w, "sink");
-    json_string_str(&w, c->config->sink_name);
+    json_put_u64(&w, "highwater_mark", c->watermark);
+    json_put_bool(&w, "is_leader", c->leader);
+    json_put_text(&w, "node_id", c->owner.name);
+    if (c->config->service_id)
+        json_put_text(&w, "service_id", c->config->service_id);
+    json_put_text(&w, "sink", c->config->sink_name);
     json_object_end(&w);
 }

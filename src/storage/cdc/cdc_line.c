@@ -2,17 +2,9 @@
  * rq/db.h specifies. Within a JSON string a quote is escaped, so no value contains the patterns. */
 #include "cdc_int.h"
 
+#include <rq/util/text.h>
+
 static const char index_key[] = "{\"index\":", op_key[] = "{\"op\":", table_key[] = ",\"table\":";
-
-struct slice cdc_line_next(struct slice *lines)
-{
-    const uint8_t *end = memchr(lines->data, '\n', lines->len);
-    const struct slice line = slice_of(lines->data, end ? (size_t)(end - lines->data) : lines->len);
-    size_t used = line.len + (end != NULL);
-
-    *lines = slice_of(lines->data + used, lines->len - used);
-    return line;
-}
 
 uint64_t cdc_line_index(struct slice line)
 {
@@ -26,7 +18,7 @@ uint64_t cdc_line_index(struct slice line)
 struct slice cdc_lines_after(struct slice lines, uint64_t after)
 {
     while (lines.len > 0 && cdc_line_index(lines) <= after)
-        (void)cdc_line_next(&lines);
+        (void)text_cut(&lines, '\n');
     return lines;
 }
 

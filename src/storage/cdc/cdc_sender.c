@@ -9,7 +9,8 @@
  * groups. So the first copies of the groups arrive in order, also if two nodes send at the same
  * time. */
 #include "cdc_int.h"
-#include <rq/json.h>
+#include <rq/json/fields.h>
+#include <rq/util/text.h>
 
 static void send_to(struct cdc *c, uint64_t to, enum cdc_message_kind kind, uint64_t until)
 {
@@ -49,15 +50,12 @@ static void envelope_build(struct cdc *c)
     buf_reset(&s->body, CDC_KEEP_BYTES);
     json_writer_init(&w, &s->body, false, 0);
     json_object_begin(&w);
-    if (c->config->service_id) {
-        json_key_str(&w, "service_id");
-        json_string_str(&w, c->config->service_id);
-    }
-    json_key_str(&w, "node_id");
-    json_string_str(&w, c->owner.name);
+    if (c->config->service_id)
+        json_put_text(&w, "service_id", c->config->service_id);
+    json_put_text(&w, "node_id", c->owner.name);
     (void)buf_append_str(&s->body, ",\"payload\":[");
     for (s->body_groups = 0; lines.len > 0 && s->body_groups < c->config->batch_size;) {
-        if (cdc_line_filter(cdc_line_next(&lines), is_for_endpoint, NULL, &s->body)) {
+        if (cdc_line_filter(text_cut(&lines, '\n'), is_for_endpoint, NULL, &s->body)) {
             (void)buf_append_byte(&s->body, ',');
             s->body_groups++;
         }

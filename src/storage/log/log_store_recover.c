@@ -17,6 +17,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 #include <string.h>
 
 enum { VERDICT_WHOLE, VERDICT_BAD, VERDICT_STOP };
@@ -48,15 +49,10 @@ static int corrupt(struct recovery *r, uint64_t number, uint64_t offset, const c
 
 static bool segment_number_of(const char *name, uint64_t *out)
 {
-    uint64_t n = 0;
+    struct slice rest = slice_str(name);
+    const struct slice digits = text_cut(&rest, '.');
 
-    for (int i = 0; i < 10; i++) {
-        if (name[i] < '0' || name[i] > '9')
-            return false;
-        n = n * 10 + (uint64_t)(name[i] - '0');
-    }
-    *out = n;
-    return strcmp(name + 10, ".seg") == 0;
+    return digits.len == 10 && text_number(digits, UINT64_MAX, out) && slice_equal_str(rest, "seg");
 }
 
 /* Files with other names are ignored. */

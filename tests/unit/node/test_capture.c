@@ -6,6 +6,8 @@
  * rowids 1, 2, 3, … Rows that are rolled back contain "undone". */
 #include "node_fixture.h"
 
+#include <rq/util/text.h>
+
 enum { SEEDS = 2, ROUNDS = 10, ROWS_MAX = 4096, CALLS = 400 };
 
 static struct server *const servers[] = {&t.a, &t.b, &t.c};
@@ -80,7 +82,7 @@ static int post(void *ctx, struct slice body, const atomic_bool *cancel, struct 
 static void consume(struct cdc_reader *r, const struct cdc_chunk *chunk)
 {
     for (struct slice lines = chunk->lines; lines.len > 0;) {
-        const struct slice line = cdc_line_next(&lines);
+        const struct slice line = text_cut(&lines, '\n');
         char text[16384];
         (void)snprintf(text, sizeof(text), "%.*s", (int)line.len, (const char *)line.data);
         const char *p = text;

@@ -550,9 +550,8 @@ void archive_status(const struct archive *a, struct json_writer *w)
     const struct archive_counters c = archive_counters(a);
     json_object_begin(w);
     cluster_put(w, a->position.cluster_id);
-    if (a->error.text[0]) {
+    if (a->error.text[0])
         json_put_text(w, "error", a->error.text);
-    }
     json_put_u64(w, "failures", c.failures);
     json_put_u64(w, "gaps", c.gaps);
     json_put_u64(w, "lag_entries", c.lag);

@@ -194,8 +194,7 @@ static int metadata_write(struct objstore *s, const char *backup_path, const cha
     json_object_begin(&w);
     json_put_text(&w, "id", mark->id);
     json_put_text(&w, "cluster", mark->cluster);
-    json_key_str(&w, "timestamp");
-    json_i64(&w, env_wall_ns(s->env) / (int64_t)ENV_MS_NS);
+    json_put_i64(&w, "timestamp", env_wall_ns(s->env) / (int64_t)ENV_MS_NS);
     json_put_text(&w, "name", backup_path);
     json_put_text(&w, "version", version);
     json_object_end(&w);

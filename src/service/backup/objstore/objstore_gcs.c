@@ -52,10 +52,8 @@ static void claims_put(const struct objstore *s, int64_t now_s, struct buf *out)
     json_put_text(&w, "iss", s->gcs.email);
     json_put_text(&w, "scope", scope);
     json_put_text(&w, "aud", s->gcs.token_url);
-    json_key_str(&w, "iat");
-    json_i64(&w, now_s);
-    json_key_str(&w, "exp");
-    json_i64(&w, now_s + TOKEN_LIFE_S);
+    json_put_i64(&w, "iat", now_s);
+    json_put_i64(&w, "exp", now_s + TOKEN_LIFE_S);
     json_object_end(&w);
 }
 

@@ -119,9 +119,8 @@ void otlp_status(const struct otlp *o, struct buf *out)
     json_put_text(&w, "endpoint", o->config.endpoint);
     json_put_bool(&w, "insecure", o->config.insecure);
     json_put_text(&w, "interval", o->interval);
-    if (o->error.text[0] != '\0') {
+    if (o->error.text[0] != '\0')
         json_put_text(&w, "last_error", o->error.text);
-    }
     json_put_bool(&w, "no_verify", o->config.no_verify);
     json_put_bool(&w, "running", env_timer_armed(&o->task.timer));
     json_object_end(&w);

@@ -10,7 +10,7 @@
  */
 #include "db_capture_int.h"
 #include <rq/db/space.h>
-#include <rq/json.h>
+#include <rq/json/fields.h>
 #include <rq/util/crc.h>
 
 enum {
@@ -164,17 +164,15 @@ static void event_put(struct db_capture *c, int op, struct row r, int64_t old_ro
     ASSERT(c->gap_len == 0);
     json_writer_init(&w, &c->events, false, 0);
     json_object_begin(&w);
-    json_key_str(&w, "op");
-    json_string_str(&w, op == SQLITE_INSERT ? "INSERT" : op == SQLITE_UPDATE ? "UPDATE" : "DELETE");
-    json_key_str(&w, "table");
-    json_string_str(&w, r.table->name);
-    if (op != SQLITE_DELETE && new_rowid) {
-        json_key_str(&w, "new_row_id");
-        json_i64(&w, new_rowid);
-    }
+    json_put_text(&w, "op",
+                  op == SQLITE_INSERT   ? "INSERT"
+                  : op == SQLITE_UPDATE ? "UPDATE"
+                                        : "DELETE");
+    json_put_text(&w, "table", r.table->name);
+    if (op != SQLITE_DELETE && new_rowid)
+        json_put_i64(&w, "new_row_id", new_rowid);
     if (op != SQLITE_INSERT && old_rowid) {
-        json_key_str(&w, "old_row_id");
-        json_i64(&w, old_rowid);
+        json_put_i64(&w, "old_row_id", old_rowid);
     }
     if (values && op != SQLITE_INSERT)
         row_put(c, &w, (struct row){r.table, r.query, true});

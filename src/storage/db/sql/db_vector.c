@@ -3,6 +3,7 @@
 #include "db_vector.h"
 
 #include <rq/json.h>
+#include <rq/util/text.h>
 
 #include <float.h>
 #include <math.h>
@@ -96,10 +97,8 @@ static bool number_read(struct slice text, double *out)
 /* list: the text between the brackets, with out->count numbers. */
 static bool numbers_read(struct slice list, struct db_vector *out, struct err_text *why)
 {
-    for (size_t i = 0, at = 0, end; i < out->count; i++, at = end + 1) {
-        const uint8_t *comma = memchr(list.data + at, ',', list.len - at);
-        end = comma ? (size_t)(comma - list.data) : list.len;
-        const struct slice number = slice_trim(slice_of(list.data + at, end - at));
+    for (size_t i = 0; i < out->count; i++) {
+        const struct slice number = slice_trim(text_cut(&list, ','));
         double d;
         if (!number_read(number, &d))
             return err_set(why, 0, "vector: invalid float at position %zu: '%.*s'", i,
