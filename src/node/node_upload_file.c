@@ -18,8 +18,8 @@ void node_upload_remove_leftovers(struct node *n)
     char body[DB_PATH_MAX + 32], pages[DB_PATH_MAX + 32];
 
     node_upload_paths(n, body, pages, sizeof(body));
-    (void)!env_file_remove(n->env,
-                           body); /* if this fails, the file is removed before the next load */
+    /* If this fails, the file is removed before the next load. */
+    (void)!env_file_remove(n->env, body);
     (void)!env_file_remove(n->env, pages);
 }
 

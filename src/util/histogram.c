@@ -1,4 +1,4 @@
-/* histogram.c — bucket bounds and quantiles of a histogram. */
+/* histogram.c — the bucket bounds of a histogram. */
 #include <rq/util/assert.h>
 #include <rq/util/histogram.h>
 

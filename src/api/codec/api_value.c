@@ -5,14 +5,7 @@
 #include "api_int.h"
 
 #include <math.h>
-
-static bool type_begins(struct slice type, const char *prefix)
-{
-    if (type.len == 0 || type.data[0] != (uint8_t)prefix[0])
-        return false;
-    size_t len = strlen(prefix);
-    return type.len >= len && memcmp(type.data, prefix, len) == 0;
-}
+#include <rq/util/text.h>
 
 /* Exactly the types of §5.6.4; char(n), for example, is not one of them. */
 static bool type_is_text_like(struct slice type)
@@ -22,7 +15,7 @@ static bool type_is_text_like(struct slice type)
     if (type.len == 0 || slice_equal_str(type, "text") || slice_equal_str(type, "json"))
         return true;
     for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
-        if (type_begins(type, prefixes[i]))
+        if (text_take(&type, prefixes[i]))
             return true;
     return false;
 }

@@ -35,24 +35,15 @@ static uint32_t tables_split(struct slice list, struct buf *out)
 
 static void backup_refused(struct api_request *r, int rc, const char *text)
 {
-    const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
     if (api_leader_refused(r, rc) || api_not_ready_explained(r, rc, text))
         return;
-    switch (rc) {
-    case ERR_NOT_LEADER:
+    if (rc == ERR_NOT_LEADER)
         api_reply_text(r, 500, "not leader");
-        return;
-    case ERR_NOT_READY:
+    else if (rc == ERR_NOT_READY)
         api_reply_text(r, 503, "store not open");
-        return;
-    case ERR_FULL:
-    case ERR_NOMEM:
-        api_reply_text(r, 503, error_text);
-        return;
-    default:
-        api_reply_text(r, 500, error_text);
-        return;
-    }
+    else
+        api_reply_text(r, rc == ERR_FULL || rc == ERR_NOMEM ? 503 : 500,
+                       text_or(text, err_text_of(rc)));
 }
 
 static void backup_over(struct api_request *r)

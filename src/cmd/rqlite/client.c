@@ -53,9 +53,8 @@ static int pem_check(const char *path, const char *mark, struct err_text *why)
     if (path[0] == '\0')
         return 0;
     FILE *f = fopen(path, "rb");
-    if (!f) {
+    if (!f)
         return err_set(why, ERR_NOT_FOUND, "open %s: %s", path, reason_of(errno));
-    }
     size_t len = fread(text, 1, PEM_MAX, f);
     (void)fclose(f);
     text[len] = '\0';
@@ -261,7 +260,7 @@ static int exchange(struct client *c, const struct client_request *r, struct err
         .connect_ms = (uint64_t)s->timeout_ms,
         .http1 = true,
         /* If the server has closed a kept connection, libcurl repeats the request itself. A caller
- * that names the node must know about each repetition. */
+         * that names the node must know about each repetition. */
         .keeps_connection = !r->once || (r->key && !r->address),
         .on_header = on_header,
         .ctx = &x,

@@ -8,9 +8,9 @@
 
 struct target {
     FILE *file; /* write here */
-    char temporary[PATH_MAX +
-                   8]; /* private; "": path is not a regular file and is written directly */
-    const char *path;  /* borrowed */
+    /* private; "": path is not a regular file and is written directly */
+    char temporary[PATH_MAX + 8];
+    const char *path; /* borrowed */
 };
 
 /* Creates a temporary file next to path. Returns 0, or ERR_IO with a text; no file

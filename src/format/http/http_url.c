@@ -2,6 +2,8 @@
  * net/url and net, because clients see them (http-api.md §2.1, daemon.md §1.4). */
 #include "http_int.h"
 
+#include <rq/util/text.h>
+
 /* The path of an absolute-form target begins after its authority (RFC 9112 §3.2.2). */
 static struct slice without_authority(struct slice target)
 {
@@ -20,15 +22,8 @@ static struct slice without_authority(struct slice target)
 
 void http_target_split(struct slice target, struct slice *path, struct slice *query)
 {
-    struct slice rest = without_authority(target);
-    const uint8_t *mark = rest.len ? memchr(rest.data, '?', rest.len) : NULL;
-
-    *path = rest;
-    *query = slice_of(NULL, 0);
-    if (!mark)
-        return;
-    path->len = (size_t)(mark - rest.data);
-    *query = slice_of(mark + 1, rest.len - path->len - 1);
+    *query = without_authority(target);
+    *path = text_cut(query, '?');
 }
 
 /* ---- percent-encoding ------------------------------------------------------------------------ */
@@ -132,15 +127,10 @@ static int decode_word(struct slice in, struct arena *a, struct slice *out, stru
 static int param_parse(struct slice text, struct arena *a, struct http_param *out,
                        struct err_text *why)
 {
-    const uint8_t *mark = memchr(text.data, '=', text.len);
-    struct slice key = text;
-    struct slice value = slice_of(NULL, 0);
+    struct slice value = text;
+    const struct slice key = text_cut(&value, '=');
 
-    out->has_value = mark != NULL;
-    if (mark) {
-        key.len = (size_t)(mark - text.data);
-        value = slice_of(mark + 1, text.len - key.len - 1);
-    }
+    out->has_value = key.len < text.len;
     int rc = decode_word(key, a, &out->key, why);
     return rc ? rc : decode_word(value, a, &out->value, why);
 }
@@ -148,22 +138,17 @@ static int param_parse(struct slice text, struct arena *a, struct http_param *ou
 int http_query_parse(struct slice query, struct arena *a, struct http_param *out, uint32_t max,
                      uint32_t *count, struct err_text *why)
 {
-    size_t at = 0;
-
     *count = 0;
     /* Has priority over an invalid escape, as in Go. */
     if (query.len && memchr(query.data, ';', query.len))
         return err_set(why, ERR_INVALID, "invalid semicolon separator in query");
-    while (at < query.len) {
-        const uint8_t *from = query.data + at;
-        const uint8_t *mark = memchr(from, '&', query.len - at);
-        size_t len = mark ? (size_t)(mark - from) : query.len - at;
-        at += len + 1;
-        if (len == 0)
+    while (query.len > 0) {
+        const struct slice param = text_cut(&query, '&');
+        if (param.len == 0)
             continue;
         if (*count == max)
             return err_set(why, ERR_TOO_BIG, "too many query parameters");
-        int rc = param_parse(slice_of(from, len), a, &out[*count], why);
+        int rc = param_parse(param, a, &out[*count], why);
         if (rc)
             return rc;
         (*count)++;

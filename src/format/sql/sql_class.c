@@ -17,23 +17,18 @@
 
 enum split_state { START, AFTER_CREATE, HEADER, NORMAL, BODY, BODY_SEMICOLON };
 
-static bool is_keyword(struct sql_token t, const char *word)
-{
-    return t.kind == SQL_TOKEN_WORD && sql_token_is(t, word);
-}
-
 static enum split_state start_step(struct sql_token t)
 {
-    if (is_keyword(t, "EXPLAIN") || is_keyword(t, "QUERY") || is_keyword(t, "PLAN"))
+    if (sql_token_is(t, "EXPLAIN") || sql_token_is(t, "QUERY") || sql_token_is(t, "PLAN"))
         return START;
-    return is_keyword(t, "CREATE") ? AFTER_CREATE : NORMAL;
+    return sql_token_is(t, "CREATE") ? AFTER_CREATE : NORMAL;
 }
 
 static enum split_state create_step(struct sql_token t)
 {
-    if (is_keyword(t, "TEMP") || is_keyword(t, "TEMPORARY"))
+    if (sql_token_is(t, "TEMP") || sql_token_is(t, "TEMPORARY"))
         return AFTER_CREATE;
-    return is_keyword(t, "TRIGGER") ? HEADER : NORMAL;
+    return sql_token_is(t, "TRIGGER") ? HEADER : NORMAL;
 }
 
 /* Returns the state after token t, which does not end the statement. */
@@ -45,12 +40,12 @@ static enum split_state split_step(enum split_state state, struct sql_token t)
     case AFTER_CREATE:
         return create_step(t);
     case HEADER:
-        return is_keyword(t, "BEGIN") ? BODY : HEADER;
+        return sql_token_is(t, "BEGIN") ? BODY : HEADER;
     case BODY:
     case BODY_SEMICOLON:
         if (t.kind == SQL_TOKEN_SEMICOLON)
             return BODY_SEMICOLON;
-        return state == BODY_SEMICOLON && is_keyword(t, "END") ? NORMAL : BODY;
+        return state == BODY_SEMICOLON && sql_token_is(t, "END") ? NORMAL : BODY;
     case NORMAL:
     default:
         return NORMAL;
@@ -108,7 +103,7 @@ enum sql_class sql_classify(struct slice sql)
     if (t.kind == SQL_TOKEN_END)
         return SQL_CLASS_EMPTY;
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++)
-        if (is_keyword(t, table[i].word))
+        if (sql_token_is(t, table[i].word))
             return table[i].class_of;
     return SQL_CLASS_ORDINARY;
 }
@@ -163,14 +158,14 @@ static struct slice value_of(struct sql_tokens *tokens)
 static bool pragma_begins(struct sql_tokens *tokens)
 {
     struct sql_token t = sql_tokens_first(tokens);
-    if (is_keyword(t, "EXPLAIN")) {
+    if (sql_token_is(t, "EXPLAIN")) {
         t = sql_tokens_next(tokens);
-        if (is_keyword(t, "QUERY")) {
+        if (sql_token_is(t, "QUERY")) {
             (void)sql_tokens_next(tokens);
             t = sql_tokens_next(tokens);
         }
     }
-    return is_keyword(t, "PRAGMA");
+    return sql_token_is(t, "PRAGMA");
 }
 
 bool sql_pragma_parse(struct slice sql, struct sql_pragma *out)

@@ -8,14 +8,9 @@ struct parser {
     struct sql_token next;
 };
 
-static bool is_word(struct sql_token t, const char *word)
-{
-    return t.kind == SQL_TOKEN_WORD && sql_token_is(t, word);
-}
-
 static bool take_word(struct parser *p, const char *word)
 {
-    if (!is_word(p->next, word))
+    if (!sql_token_is(p->next, word))
         return false;
     p->next = sql_tokens_next(&p->tokens);
     return true;
@@ -42,7 +37,7 @@ static uint64_t take_name(struct parser *p)
 /* Skips "TRANSACTION [name]". Returns true if the name is libSQL's READONLY. */
 static bool take_transaction(struct parser *p)
 {
-    if (!take_word(p, "TRANSACTION") || is_word(p->next, "TO"))
+    if (!take_word(p, "TRANSACTION") || sql_token_is(p->next, "TO"))
         return false;
     if (take_word(p, "READONLY"))
         return true;
@@ -109,10 +104,10 @@ enum sql_effect sql_effect_of(struct slice sql)
 
     sql_tokens_init(&tokens, sql);
     const struct sql_token first = sql_tokens_first(&tokens);
-    if (is_word(first, "SELECT") || is_word(first, "VALUES"))
+    if (sql_token_is(first, "SELECT") || sql_token_is(first, "VALUES"))
         return SQL_EFFECT_READS;
     for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++)
-        if (is_word(first, writes[i]))
+        if (sql_token_is(first, writes[i]))
             return SQL_EFFECT_WRITES;
     return SQL_EFFECT_UNKNOWN;
 }
@@ -124,13 +119,13 @@ bool sql_creates_temporary(struct slice statement)
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, statement);
-    if (!is_word(sql_tokens_first(&tokens), "CREATE"))
+    if (!sql_token_is(sql_tokens_first(&tokens), "CREATE"))
         return false;
     struct sql_token t = sql_tokens_next(&tokens);
-    if (is_word(t, "TEMP") || is_word(t, "TEMPORARY"))
+    if (sql_token_is(t, "TEMP") || sql_token_is(t, "TEMPORARY"))
         return true;
     for (size_t i = 0; i < sizeof(before_name) / sizeof(before_name[0]); i++)
-        if (is_word(t, before_name[i]))
+        if (sql_token_is(t, before_name[i]))
             t = sql_tokens_next(&tokens);
     if (t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING)
         t.text = slice_of(t.text.data + 1, t.text.len - 2);

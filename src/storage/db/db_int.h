@@ -12,6 +12,7 @@
 #define RQ_DB_INT_H
 
 #include "db_sql_int.h"
+#include <rq/util/endian.h>
 #include <rq/util/probe.h>
 
 /* ---- replicated state (snapshot/db_replicated.c) -------------------------------------------- */
@@ -348,5 +349,14 @@ enum { DB_STATE_BYTES = 4 + DB_REPLICATED_BYTES + 64 };
 void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out[DB_STATE_BYTES]);
 /* Create or adopt the main files, and set the published view. source NULL: empty ones. */
 int db_source_fill(struct db *d, const struct db_source *source, struct err_text *why);
+
+/* Appends the four bytes of put_u32. */
+static inline void db_append_u32(struct buf *out, uint32_t v)
+{
+    uint8_t bytes[4];
+
+    put_u32(bytes, v);
+    (void)buf_append(out, bytes, sizeof(bytes));
+}
 
 #endif

@@ -31,8 +31,8 @@ static const struct frame frames[] = {
     [PRINT_MARKDOWN] = {.middle = {"|", "-", "|", "|"}, .bar = "|", .flat = true},
 };
 
-/* Like take_line, but returns at most limit display columns, and at least one character. 0: no
- * limit. */
+/* Removes and returns the first line, but at most limit display columns, and at least one
+ * character. 0: no limit. */
 static struct slice take_part(struct slice *text, size_t limit)
 {
     struct slice rest = *text;

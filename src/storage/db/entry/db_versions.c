@@ -185,14 +185,6 @@ void db_versions_rewind(struct db *d)
 
 /* ---- what has changed ------------------------------------------------------------------------ */
 
-static void number_put(struct buf *out, uint32_t number)
-{
-    uint8_t bytes[4];
-
-    put_u32(bytes, number);
-    (void)buf_append(out, bytes, sizeof(bytes));
-}
-
 enum match { MATCH_NO, MATCH_POSSIBLE, MATCH_VERIFIED };
 
 /* Finds out if the client's version is one of this database. Only the checksum verifies that: after
@@ -220,7 +212,7 @@ static void changes_put(const struct db_versions *v, const struct wire_version *
         return;
     for (uint32_t i = ring_after(v, known->index); i < v->count; i++)
         if (ring_at(v, i)->index <= now->index)
-            number_put(out, ring_at(v, i)->number);
+            db_append_u32(out, ring_at(v, i)->number);
 }
 
 int db_pages_sync(struct db *d, const struct wire_version *known, const struct wire_version *now,

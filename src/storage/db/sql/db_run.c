@@ -170,7 +170,7 @@ static bool schema_read_again(struct db_authorizer *g)
 NOINLINE static int step_after_reset(const struct db_run *r)
 {
     if (!strstr(sqlite3_errmsg(r->conn), "cannot create triggers on shadow tables") ||
-        r->at.row_count > 0 || !schema_read_again(r->authorizer))
+        r->at.reported || !schema_read_again(r->authorizer))
         return SQLITE_CORRUPT;
     return sqlite3_step(r->at.stmt->stmt);
 }
@@ -228,9 +228,9 @@ static void step(struct db_run *r)
         return;
     }
     at->rc = step_once(r);
-    if (at->rc == SQLITE_ROW) { /* a SELECT in EXECUTE mode: one step, its row is discarded */
-        at->rc = at->stmt->read_only ? SQLITE_DONE : SQLITE_ROW;
-    }
+    /* A SELECT in EXECUTE mode: one step, its row is discarded. */
+    if (at->rc == SQLITE_ROW && at->stmt->read_only)
+        at->rc = SQLITE_DONE;
     while (at->rc == SQLITE_ROW)
         at->rc = sqlite3_step(at->stmt->stmt);
 }

@@ -12,6 +12,8 @@
 #include "db_steps.h"
 #include "db_vector.h"
 
+#include <rq/util/text.h>
+
 #define MARKER "/* libsql_vector_idx metric="
 /* Plain SQLite has no function that raises an error, but it repeats an invalid JSON path. */
 #define ERROR_WRAPPER "bad JSON path: '"
@@ -48,13 +50,10 @@ static bool type_parse(const char *type, struct definition *d)
     d->type = sql_tokens_take(&t, "F32_BLOB(") || sql_tokens_take(&t, "FLOAT32(")   ? DB_VECTOR_32
               : sql_tokens_take(&t, "F64_BLOB(") || sql_tokens_take(&t, "FLOAT64(") ? DB_VECTOR_64
                                                                                     : 0;
-    const struct slice digits = sql_tokens_next(&t).text;
-    d->count = 0;
-    for (size_t i = 0; i < digits.len && d->count <= DB_VECTOR_COUNT_MAX; i++)
-        d->count = digits.data[i] >= '0' && digits.data[i] <= '9'
-                       ? d->count * 10 + (uint32_t)(digits.data[i] - '0')
-                       : UINT32_MAX;
-    return d->type && d->count > 0 && d->count <= DB_VECTOR_COUNT_MAX && sql_tokens_take(&t, ")");
+    uint64_t count = 0;
+    (void)text_number(sql_tokens_next(&t).text, DB_VECTOR_COUNT_MAX, &count);
+    d->count = (uint32_t)count;
+    return d->type && count > 0 && sql_tokens_take(&t, ")");
 }
 
 /* Reads the type of the column. Returns the key of the table as SQL; free it with sqlite3_free.

@@ -53,11 +53,8 @@ void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf 
 
 static void number_add(struct buf *list, uint32_t number)
 {
-    uint8_t bytes[4];
-
-    put_u32(bytes, number);
     if (number)
-        (void)buf_append(list, bytes, sizeof(bytes));
+        db_append_u32(list, number);
 }
 
 /* Returns the first overflow page of the cell of a leaf; 0: none. */

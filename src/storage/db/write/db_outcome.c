@@ -33,17 +33,9 @@ static void put_int(struct buf *b, uint64_t v)
     (void)buf_append(b, bytes, sizeof(bytes));
 }
 
-static void put_count(struct buf *b, uint32_t v)
-{
-    uint8_t bytes[4];
-
-    put_u32(bytes, v);
-    (void)buf_append(b, bytes, sizeof(bytes));
-}
-
 static void put_text(struct buf *b, struct slice text)
 {
-    put_count(b, (uint32_t)text.len);
+    db_append_u32(b, (uint32_t)text.len);
     (void)buf_append_slice(b, text);
 }
 
@@ -142,7 +134,7 @@ static void on_columns(struct db_sink *s, const struct db_columns *c)
     r->client_full = false;
     report_columns(r->client, r->qualify, c);
     (void)buf_append_byte(&r->bytes, 'c');
-    put_count(&r->bytes, c->count);
+    db_append_u32(&r->bytes, c->count);
     for (uint32_t i = 0; i < c->count; i++) {
         put_text(&r->bytes, c->names[i]);
         put_text(&r->bytes, c->tables[i]);
