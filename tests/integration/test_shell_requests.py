@@ -414,6 +414,30 @@ def test_tls():
         assert b"Connected" in play(node, flags=[*https, "-i", "-d", "uc", "-k", "uk"], folder=folder).out  # S1.5.3
 
 
+@pytest.mark.parametrize("system", ["export SSL_CERT_FILE=node.pem", "export SSL_CERT_DIR=.", "mount --bind . /etc/ssl/certs"])
+def test_ca_cert_replaces_the_authorities_of_the_system(tmp_path, system):
+    """libcurl would also use the directory that it was built with. Only a private mount can put a certificate there."""
+    def run(*command):
+        return subprocess.run(command, capture_output=True, cwd=tmp_path, env=environment(), timeout=LIMIT_S, check=False)
+    private = ["unshare", "-rm"] if "mount" in system else []
+    wrapper = ["env", "-u", "SSL_CERT_FILE", "-u", "SSL_CERT_DIR", *private, "sh", "-c", f'{system} && exec "$@"', "sh"]
+    if run(*wrapper, "true").returncode != 0:
+        pytest.skip("needs a mount namespace")
+    for name in ("node", "other"):
+        run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", f"{name}.key", "-out", f"{name}.pem",
+            "-subj", f"/CN={name}", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1").check_returncode()
+    run("openssl", "rehash", ".").check_returncode()
+    (tmp_path / "ca-certificates.crt").symlink_to("node.pem")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "node.pem", tmp_path / "node.key")
+    with FakeNode({"POST /db/request": ONE}) as node:
+        node.server.socket = context.wrap_socket(node.server.socket, server_side=True)
+        shell = [*wrapper, SHELL, "-s", "https", "-p", str(node.port), "-e", "SELECT 1"]
+        assert run(*shell).returncode == 0
+        refused = run(*shell, "--ca-cert", "other.pem")
+        assert refused.returncode != 0 and b"certificate" in refused.stderr
+
+
 # ---- several nodes ---------------------------------------------------------------------------------------------------
 
 
