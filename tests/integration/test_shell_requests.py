@@ -389,6 +389,12 @@ def test_help():
         assert "[--limit N] Show" in text, "a long synopsis is separated from its description"
 
 
+def test_boot_with_an_empty_file_sends_a_complete_request(tmp_path):
+    (tmp_path / "empty").touch()
+    with FakeNode({"POST /boot": Reply(status=503, body=b"invalid SQLite data")}) as node:
+        assert b"invalid SQLite data" in play(node, ".boot empty", folder=tmp_path).out
+
+
 # ---- TLS -------------------------------------------------------------------------------------------------------------
 
 

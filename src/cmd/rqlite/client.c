@@ -230,13 +230,15 @@ static int exchange(struct client *c, const struct client_request *r, struct err
 {
     const struct client_settings *s = &c->settings;
     const bool has_certificate = s->client_cert[0] && s->client_key[0];
-    const struct env_fetch_header headers[] = {{"Content-Type", text_or(r->content_type, "")},
-                                               {"Idempotency-Key", text_or(r->key, "")},
-                                               {"Transfer-Encoding", r->chunked ? "chunked" : ""}};
     struct stat upload = {.st_size = 0};
 
     if (r->upload && fstat(fileno(r->upload), &upload) != 0)
         return err_set(why, ERR_IO, "read: %s", reason_of(errno));
+    /* For a body of length 0, libcurl would omit the last chunk, and the node would wait for it. */
+    const char *encoding = r->chunked && upload.st_size > 0 ? "chunked" : "";
+    const struct env_fetch_header headers[] = {{"Content-Type", text_or(r->content_type, "")},
+                                               {"Idempotency-Key", text_or(r->key, "")},
+                                               {"Transfer-Encoding", encoding}};
     struct exchange x = {.client = c, .request = r, .upload_bytes = (uint64_t)upload.st_size};
     struct fetch_stream stream = {.read = r->upload ? body_read : NULL,
                                   .body_bytes = r->upload ? x.upload_bytes + r->body.len : 0,
