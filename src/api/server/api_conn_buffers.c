@@ -4,6 +4,7 @@
  * api_conn.c. */
 #include "api_int.h"
 #include <rq/util/gzip.h>
+#include <rq/util/text.h>
 
 enum {
     STORES_MAX = 256,       /* unused buffers that are kept */
@@ -29,11 +30,8 @@ bool api_body_is_sqlite(struct slice start)
 
 uint64_t api_body_announced_bytes(const struct http_message *m)
 {
-    const struct http_header *h = http_header_find(m, "Content-Length");
-    uint64_t bytes = 0;
-    for (size_t i = 0; h && i < h->value.len; i++) /* only digits: the parser has checked them */
-        bytes = bytes * 10 + (uint64_t)(h->value.data[i] - '0');
-    return bytes;
+    uint64_t bytes;
+    return text_number(http_header_value(m, "Content-Length"), UINT64_MAX, &bytes) ? bytes : 0;
 }
 
 bool api_body_streams(const struct http_message *m, struct slice start)
@@ -41,7 +39,7 @@ bool api_body_streams(const struct http_message *m, struct slice start)
     static const char load[] = "/db/load", boot[] = "/boot";
     struct slice path, query;
     http_target_split(m->target, &path, &query);
-    bool loads = path.len >= sizeof(load) - 1 && memcmp(path.data, load, sizeof(load) - 1) == 0;
+    bool loads = text_take(&path, load);
     if (m->method != HTTP_METHOD_POST || (!loads && !slice_equal_str(path, boot)))
         return false;
     uint64_t bytes = api_body_announced_bytes(m);
