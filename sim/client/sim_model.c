@@ -317,10 +317,10 @@ static void optional_put(struct sim_text *out, const char *text)
         sim_text_add(out, "null");
 }
 
-static void cols_put(struct sim_text *out, sqlite3_stmt *s)
+static void cols_put(struct sim_text *out, sqlite3_stmt *s, int count)
 {
     sim_text_add(out, "\"cols\":[");
-    for (int i = 0; i < sqlite3_column_count(s); i++) {
+    for (int i = 0; i < count; i++) {
         sim_text_separate(out);
         sim_text_add(out, "{\"name\":\"%s\",\"decltype\":", sqlite3_column_name(s, i));
         optional_put(out, sqlite3_column_decltype(s, i));
@@ -337,7 +337,8 @@ static int result_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_fo
     if (rc != SQLITE_ROW && rc != SQLITE_DONE)
         return rc;
     sim_text_add(out, cursor ? "{\"type\":\"step_begin\",\"step\":%u," : "{", f->step);
-    cols_put(out, s);
+    /* In SQLite 3.53, ADD COLUMN reports a column of its internal check, which is no result. */
+    cols_put(out, s, begins_with_one_of(s, ",ALTER,") ? 0 : sqlite3_column_count(s));
     sim_text_add(out, cursor ? "}" : ",\"rows\":[");
     for (; rc == SQLITE_ROW; rc = sqlite3_step(s)) {
         if (f->no_rows)
@@ -444,7 +445,7 @@ bool sim_model_describe(sqlite3 *model, const char *sql, struct sim_text *out)
         sim_text_add(out, "}");
     }
     sim_text_add(out, "],");
-    cols_put(out, s);
+    cols_put(out, s, sqlite3_column_count(s));
     sim_text_add(out, ",\"is_explain\":false,\"is_readonly\":%s}",
                  only_reads(s) ? "true" : "false");
     (void)sqlite3_finalize(s);
