@@ -12,7 +12,7 @@ struct member_op {
 };
 
 /* Parses {"id":"…"} or, if allowed, {} and null. *id: len 0 for null or if absent. Returns 0;
- * ERR_INVALID with the reason if the body is not JSON; ERR_PROTOCOL if it has another structure. */
+ * ERR_NOMEM; ERR_INVALID if the body is not JSON; ERR_PROTOCOL if it has another structure. */
 static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32_t *members)
 {
     struct json_value *root;
@@ -20,8 +20,9 @@ static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32
     *members = 0;
     if (body.len > LIMIT_LOOP_DECODE_BYTES) /* far more than any name */
         return ERR_PROTOCOL;
-    if (json_value_read(body, 0, a, &root) != 0)
-        return ERR_INVALID;
+    int rc = json_value_read(body, 0, a, &root);
+    if (rc)
+        return rc;
     *members = root->count;
     for (const struct json_value *m = root->child; m; m = m->next) {
         if (!slice_equal_str(m->key, "id") ||
@@ -93,8 +94,12 @@ void api_remove(struct api_request *r)
     struct node_status status;
     struct slice id;
     uint32_t members = 0;
-    if (id_parse(r->message->body, &r->conn->arena, &id, &members) != 0 || members != 1 ||
-        id.data == NULL) {
+    const int parsed = id_parse(r->message->body, &r->conn->arena, &id, &members);
+    if (parsed == ERR_NOMEM) {
+        api_reply_text(r, 503, err_text_of(parsed));
+        return;
+    }
+    if (parsed != 0 || members != 1 || id.data == NULL) {
         api_reply_empty_json(r, 400);
         return;
     }
@@ -182,9 +187,10 @@ static void leader_post(struct api_request *r)
     if (leader_body_given(r->message)) {
         int rc = id_parse(r->message->body, &r->conn->arena, &id, &members);
         if (rc != 0) {
-            api_reply_text(r, 400,
-                           rc == ERR_INVALID ? "invalid JSON: syntax error"
-                                             : "invalid JSON: want {\"id\": \"name\"}");
+            api_reply_text(r, err_http_status(rc),
+                           rc == ERR_NOMEM     ? err_text_of(rc)
+                           : rc == ERR_INVALID ? "invalid JSON: syntax error"
+                                               : "invalid JSON: want {\"id\": \"name\"}");
             return;
         }
     }
