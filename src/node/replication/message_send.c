@@ -57,7 +57,7 @@ static void send_append(struct node *n, const struct raft_msg *m, struct log_ent
     for (uint32_t i = 0; i < m->span.count; i++)
         wire[i] = entry_cache_wire(
             entries ? entries[i] : entry_cache_get(&n->replication.cache, m->span.first + i));
-    send_encoded(n, m, wire);
+    send_encoded(n, m, m->span.count ? wire : NULL);
     if (wire != small)
         mem_free(wire);
 }
