@@ -151,7 +151,11 @@ static int place_change(struct snapshot_store *store, const char *own)
      * refer to one file. */
     if (rc == 0)
         rc = env_file_remove(store->env, from);
-    return rc == ERR_NOT_FOUND ? 0 : rc; /* the file was renamed */
+    if (rc == ERR_NOT_FOUND) /* the file was renamed */
+        rc = 0;
+    /* That does not hold for main_path once another generation has replaced the file: it would then
+     * look like the file of a user. */
+    return rc || store->live ? rc : snapshot_parent_sync(store->env, from);
 }
 
 int snapshot_place_move(struct snapshot_store *store, uint64_t generation)
