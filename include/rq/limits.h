@@ -105,7 +105,7 @@ enum {
 
     /* Clients of libSQL (docs/use/libsql.md). Open streams; for a further one, the one that was
      * idle longest is closed. An idle stream is closed after the second value: "STREAM_EXPIRED".
-     * SQL texts stored in a stream; beyond: "SQL_STORE_TOO_LARGE". */
+     * SQL texts stored in a stream; beyond: "SQL_STORE_TOO_MANY". */
     LIMIT_STREAMS = 4096,
     LIMIT_STREAM_IDLE_MS = 10 * 1000,
     LIMIT_STREAM_TEXTS = 150,
