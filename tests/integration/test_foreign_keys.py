@@ -58,8 +58,8 @@ def test_pragma_on_a_leader_whose_log_was_truncated(cluster):
         client.request("GET", "/readyz")
     for node in others + [first]:
         node.process.send_signal(signal.SIGSTOP)
-    for client in clients:  # only the leader appends these
-        client.connection.request("POST", "/db/execute", '["INSERT INTO parent DEFAULT VALUES"]')
+    for client in clients:  # only the leader appends these; inserts would share one entry
+        client.connection.request("POST", "/db/execute", '["CREATE TABLE IF NOT EXISTS lost(x)"]')
     first.process.send_signal(signal.SIGCONT)
     until(lambda: first.status()["store"]["raft"]["last_log_index"] > 30, first.tail)
     for node in nodes:
