@@ -456,7 +456,8 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
         valid = objstore_xml_each(xml, "NextContinuationToken", text_append, token) &&
                 !token->failed && buf_len(token) > 0;
     if (rc == 0 && !(valid && objstore_xml_each(xml, "Key", v.visit, v.ctx)))
-        rc = err_set(why, ERR_PROTOCOL, "the server sent an incomplete list of objects");
+        rc = err_set(why, ERR_EOF,
+                     "the server sent an incomplete list of objects, or memory is short");
     return call_end(&c, rc);
 }
 
