@@ -125,7 +125,7 @@ static void next(struct sim_actor *a)
                                             "",       "secre",  "secrets"};
     struct sim_permission_client *c = (struct sim_permission_client *)a;
     const char *password = passwords[prng_below(&c->actor.rng, 7)], *body = NULL;
-    char credentials[32], header[80];
+    char credentials[32], header[128];
     struct buf encoded;
 
     while (!body)
@@ -133,7 +133,10 @@ static void next(struct sim_actor *a)
     (void)snprintf(credentials, sizeof(credentials), "u%u:%s", c->user, password);
     buf_init(&encoded, 64);
     (void)base64_append(&encoded, slice_str(credentials));
-    (void)snprintf(header, sizeof(header), "Authorization: Basic %.*s\r\n", (int)buf_len(&encoded),
+    /* Without that type, /leader ignores its body as rqlite does, and transfers leadership. */
+    const bool names_node = c->endpoint->perms == AUTH_LEADER_OPS && body[0];
+    (void)snprintf(header, sizeof(header), "%sAuthorization: Basic %.*s\r\n",
+                   names_node ? "Content-Type: application/json\r\n" : "", (int)buf_len(&encoded),
                    (const char *)encoded.data);
     buf_fini(&encoded);
     c->invoke_ns = world_now_ns(c->actor.sim->world);
