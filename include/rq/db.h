@@ -83,9 +83,9 @@ struct db_config {
 /* Initialise SQLite for the process. Call it once, before all other functions of this module.
  * single_thread: for tests; no mutex has an effect. */
 int db_library_init(bool single_thread) MUST_USE;
-const char *db_library_version(void);      /* "3.53.4" */
+const char *db_library_version(void);      /* "3.54.1" */
 const char *db_library_option(uint32_t i); /* returns compile option i; NULL after the last one */
-/* Identity of the SQLite build: "3.53.4 ", source id, options that change results, CPU
+/* Identity of the SQLite build: "3.54.1 ", source id, options that change results, CPU
  * architecture. Nodes exchange it in the handshake. */
 const char *db_library_identity(void);
 /* Returns true if row changes can be captured. False if the system's SQLite does not have the

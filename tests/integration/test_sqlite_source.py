@@ -31,6 +31,9 @@ def test_added_file_is_not_unpacked(tool, tmp_path):
 
 
 def test_source_with_other_content_is_passed_over(tool):
-    tool.SHA256 = {"sqlite3.c": hashlib.sha256(b"right").hexdigest()}
-    tool.obtain({text: lambda work, text=text: (work / "sqlite3.c").write_text(text) for text in ("wrong", "right")})
-    assert (tool.FOLDER / "sqlite3.c").read_text() == "right"
+    right = tool.CHECK_IN.encode()
+    tool.SHA256 = {"sqlite3.c": hashlib.sha256(right).hexdigest()}
+    packages = iter((right + b" changed", right))
+    tool.run, tool.read_archive = lambda *_: "package", lambda _: {"deps/sqlite3/sqlite3.c": next(packages)}
+    tool.obtain({"other version": lambda work: (work / "sqlite3.c").write_text("wrong"), "changed": tool.from_npm, "right": tool.from_npm})
+    assert (tool.FOLDER / "sqlite3.c").read_bytes() == right

@@ -246,7 +246,7 @@ struct node_builds {
     struct sqlite_build_member { /* a node that has, or had, another build */
         raft_id id;
         bool differs;
-        char sqlite[NODE_SQLITE_MAX + 1]; /* "3.53.4" */
+        char sqlite[NODE_SQLITE_MAX + 1]; /* "3.54.1" */
     } members[RAFT_NODES_MAX];
 };
 

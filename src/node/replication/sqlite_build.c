@@ -1,6 +1,6 @@
 /* sqlite_build.c — detects members with other builds of SQLite or other extensions, for the log
  * output and for /status. They store the same pages, but their queries, and their writes as the
- * leader, can have other results. The version of a build with extensions is "3.53.4+digest". */
+ * leader, can have other results. The version of a build with extensions is "3.54.1+digest". */
 #include "node_int.h"
 
 const char *sqlite_build(const struct node *n)
@@ -8,7 +8,7 @@ const char *sqlite_build(const struct node *n)
     return n->config.db.build ? n->config.db.build : db_library_identity();
 }
 
-/* Returns the version, the first word of the identity: "3.53.4". */
+/* Returns the version, the first word of the identity: "3.54.1". */
 static struct slice version_of(struct slice build)
 {
     const uint8_t *end = build.len ? memchr(build.data, ' ', build.len) : NULL;
