@@ -15,7 +15,7 @@ def test_a_job_selects_each_combination_of_markers():
     # Without --slow, which tools/test does not pass, no expression selects a slow test.
     selections = [f"({text}) and not slow" for text in found_in("tools/test", r"selection='(.*)'")]
     selections += found_in(".ci/nightly", r"^ +stage .* slow_pytest '(.*)'$")
-    markers = found_in("pytest.ini", r"^    (\w+).*:")
+    markers = found_in(".pytest.ini", r"^    (\w+).*:")
     for values in itertools.product([False, True], repeat=len(markers)):
         marked = dict(zip(markers, values))
         assert any(eval(text, {}, marked) for text in selections), f"no job runs a test with {marked}"
