@@ -270,6 +270,8 @@ static void begun(struct env_job *job)
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
     req->in_lane = false;
+    if (req->rc == ERR_CORRUPT)
+        (void)req->node->events->damaged(req->node, req->why.text);
     if (req->rc)
         over(req);
     else if (req->client == CLIENT_GONE)
