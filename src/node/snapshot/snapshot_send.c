@@ -255,8 +255,9 @@ static struct snapshot_sender *sender_begin(struct node *n, const struct peer_co
 {
     struct snapshot_sender *sender;
 
-    /* … or it contains the configuration of a former cluster. */
-    if (n->snapshot.stored.index < q->index || n->snapshot.policy.wanted) {
+    /* A wanted snapshot replaces one with the configuration of a former cluster. */
+    if (n->snapshot.stored.index == 0 || n->snapshot.stored.index < q->index ||
+        n->snapshot.policy.wanted) {
         snapshot_take_request(n);
         refuse(n, from->conn, stream, ERR_BUSY,
                "the stored snapshot is older than what is asked for");

@@ -424,6 +424,31 @@ static void test_a_damaged_leader_passes_no_snapshot_on(void **state)
     }
 }
 
+static void damage_report(struct env *e, void *ctx)
+{
+    (void)e;
+    assert_true(repair_on_damaged_database(((struct server *)ctx)->node, ""));
+}
+
+static void test_a_node_is_repaired_before_any_node_has_a_snapshot(void **state)
+{
+    (void)state;
+    cluster_begin(3, true, NULL);
+    execute("INSERT INTO t(x) VALUES('changed by hand')");
+    run_ms(1000);
+    /* As after a restart, when the damage is found before an entry was applied. */
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    t.c.node = NULL;
+    host_start(t.c.host, boot, &t.c);
+    RUN_UNTIL(t.c.node && t.c.open);
+    assert_int_equal(t.c.node->applied_index, 0);
+    assert_true(host_call(t.c.host, damage_report, &t.c));
+    run_ms(10000);
+    assert_int_equal(t.c.node->counters.repairs, 1);
+    expect_everywhere("SELECT count(*) FROM t", 1);
+    end();
+}
+
 /* A node stores its term in one lane and a snapshot in another, so a crash can keep only the
  * snapshot. Here the files of the term are put back instead. */
 static void test_a_snapshot_may_be_newer_than_the_stored_term(void **state)
@@ -471,6 +496,7 @@ int main(void)
         cmocka_unit_test(test_a_damaged_leader_or_follower_is_repaired_at_a_read),
         cmocka_unit_test(test_two_damaged_nodes_are_repaired_from_the_third),
         cmocka_unit_test(test_a_damaged_leader_passes_no_snapshot_on),
+        cmocka_unit_test(test_a_node_is_repaired_before_any_node_has_a_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
