@@ -190,6 +190,14 @@ static void boot(struct env *e, void *ctx)
     host_exit(v->host);
 }
 
+uint64_t sim_server_io_errors(const struct sim_server *v)
+{
+    struct sim_disk_stat stat;
+
+    sim_disk_stat(host_disk(v->host), &stat);
+    return stat.count[SIM_DISK_EIO_WRITE] + stat.count[SIM_DISK_EIO_SYNC];
+}
+
 void sim_server_start(struct sim_server *v)
 {
     struct sim_process *p = v->process;
@@ -212,6 +220,7 @@ void sim_server_start(struct sim_server *v)
                                          .read_width = daemon_read_threads(&p->flags, CPU_COUNT)};
     host_process_set(v->host, &process);
     v->failure[0] = '\0';
+    v->io_errors_before = sim_server_io_errors(v);
     if (v->role == SIM_ROLE_MEMBER)
         sim_raft_restarted(v->sim, v);
     host_start(v->host, boot, v);

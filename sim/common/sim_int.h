@@ -134,6 +134,7 @@ struct sim_server {
     bool wal_flipped; /* sim_flip has changed the WAL of its -on-disk database, or a table */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
+    uint64_t io_errors_before;   /* sim_server_io_errors() at its last start */
     uint64_t restart_at_ns;      /* 0: no restart is planned */
     struct sim_process *process; /* sim_operator.h */
     struct sim_failed_snapshots {
@@ -295,7 +296,8 @@ void sim_cluster_destroy(struct sim *s);
 /* Adds a server that is not part of the cluster; at most one for each role. It is down. */
 struct sim_server *sim_outsider_add(struct sim *s, enum sim_role role);
 void sim_server_start(struct sim_server *v);
-void sim_server_stop(struct sim_server *v);     /* like SIGTERM */
+uint64_t sim_server_io_errors(const struct sim_server *v); /* failed writes and syncs of its disk */
+void sim_server_stop(struct sim_server *v);                /* like SIGTERM */
 void sim_server_transfer(struct sim_server *v); /* transfer leadership, if it is the leader */
 void sim_server_move(struct sim_server *v);     /* v is down; it restarts with another address */
 void sim_server_rejoin(struct sim_server *v);   /* stop it if it runs; it restarts with -join */

@@ -355,6 +355,7 @@ static void must_read(struct sim *s, struct sim_server *v)
     }
 }
 
+/* Space that the node frees is taken away. Otherwise it could rightly stay leader. */
 static void others_must_write(struct sim *s, const struct sim_server *full)
 {
     uint64_t until = world_now_ns(s->world) + FULL_TAKES_OVER_S * ENV_S_NS;
@@ -362,6 +363,9 @@ static void others_must_write(struct sim *s, const struct sim_server *full)
 
     while (!written && world_now_ns(s->world) < until && !s->result->violated) {
         struct sim_server *v = sim_leader(s);
+        struct sim_disk *disk = host_disk(full->host);
+        if (sim_disk_used_bytes(disk) < sim_disk_config(disk)->quota_bytes)
+            sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk);
         if (v && v != full)
             written = ask(s, v, "/db/execute?timeout=3s", "[\"UPDATE kv SET v=v WHERE k=-1\"]");
         (void)sim_go(s, 100 * ENV_MS_NS, NULL);
@@ -381,14 +385,15 @@ static bool any_corrupted(const struct sim *s)
     return false;
 }
 
-/* Not for a damaged database, which serves no reads before its repair. A damaged database of
- * another node is a second failure, and three voters tolerate only one. */
+/* Not for a damaged database, which serves no reads before its repair, and not after an I/O error,
+ * which stops the node when its job ends. A damaged database of another node is a second failure,
+ * and three voters tolerate only one. */
 static void storage_case_full(struct sim *s)
 {
     struct sim_server *v = sim_leader(s);
     bool refused = false, for_space;
 
-    if (v->corrupted || !sim_members_settled(s))
+    if (v->corrupted || sim_server_io_errors(v) > v->io_errors_before || !sim_members_settled(s))
         return;
     sim_disk_cancel_failures(host_disk(v->host)); /* they would stop the node */
     uint64_t room = s->plan.seed % 4 * SIM_PAGE_BYTES;
