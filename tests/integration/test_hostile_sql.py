@@ -1,6 +1,9 @@
 """Unusual schemas and statements fail their request, and never the node. The scenario `hostile_sql` of the simulator and
 fuzz/fuzz_schema.c generate many more."""
 import contextlib
+import sqlite3
+
+import pytest
 
 from harness import librqlite, wait_equal_bytes
 
@@ -62,3 +65,54 @@ def test_a_failed_replace_keeps_the_row_in_its_index(cluster):
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, n INT) STRICT; CREATE INDEX i ON t(n); INSERT INTO t VALUES(1, 5)")
     assert "cannot store" in node.request("POST", "/db/execute", ["BEGIN", "REPLACE INTO t VALUES(1, 'five')", "COMMIT"]).text
     assert node.rows("SELECT id FROM t WHERE n = 5") == [[1]]
+
+
+# The content of `middle` comes from a virtual table. Each case adds a full-text table whose content comes from `middle`.
+MIDDLE = "CREATE VIRTUAL TABLE first USING fts5(x); CREATE VIRTUAL TABLE middle USING fts5(x, content=first);"
+CHAINS = [
+    "CREATE VIRTUAL TABLE last USING fts5(x, content=middle)",
+    "CREATE VIRTUAL TABLE last USING 'FTS5'(x, Cont = 'Middle')",
+    "CREATE VIRTUAL TABLE last USING fts4(x VARCHAR(1,2), content=[middle])",
+    "CREATE VIRTUAL TABLE last USING fts5(x, content=v); CREATE VIEW v AS SELECT x FROM middle",
+    "CREATE VIRTUAL TABLE last USING fts5(x, content=v); CREATE VIEW v AS SELECT 1 AS x FROM t, middle; CREATE TABLE t(y)",
+    "CREATE VIRTUAL TABLE last USING fts5(x, content=other); ALTER TABLE middle RENAME TO other",
+]
+CHAIN_REFUSAL = "the content of a full-text table comes from a full-text table"
+
+
+@pytest.mark.parametrize("chain", CHAINS)
+def test_a_chain_of_full_text_tables_is_refused_on_every_route(cluster, tmp_path, chain):
+    node = cluster.start()
+    with contextlib.closing(sqlite3.connect(tmp_path / "chain.db")) as db:
+        db.executescript(MIDDLE + chain)
+    assert CHAIN_REFUSAL in node.send("POST", "/db/load", (tmp_path / "chain.db").read_bytes(), "application/octet-stream").text
+    assert CHAIN_REFUSAL in node.send("POST", "/db/load", MIDDLE + chain, "text/plain").text
+    node.execute(MIDDLE)
+    schema = node.rows("SELECT sql FROM sqlite_schema")
+    assert CHAIN_REFUSAL in node.request("POST", "/db/execute", [chain]).text
+    assert CHAIN_REFUSAL in node.request("POST", "/v2/pipeline", {"requests": [{"type": "sequence", "sql": f"BEGIN; {chain}; COMMIT"}]}).text
+    with contextlib.closing(librqlite.connect(librqlite.urls([node]))) as db, pytest.raises(sqlite3.DatabaseError):
+        db.executescript(f"BEGIN; {chain}; COMMIT")
+    assert node.rows("SELECT sql FROM sqlite_schema") == schema
+    assert_healthy(node)
+
+
+def test_a_chain_of_full_text_tables_is_refused_in_the_schema_temp_and_in_a_dump(cluster):
+    node = cluster.start()
+    assert CHAIN_REFUSAL in node.request("POST", "/db/execute", [(MIDDLE + CHAINS[0]).replace("TABLE ", "TABLE temp.")]).text
+    node.execute(MIDDLE)
+    dump = f"INSERT INTO sqlite_schema VALUES('table','last','last',0,'{CHAINS[0]}');"
+    assert CHAIN_REFUSAL in node.send("POST", "/db/load", dump, "text/plain").text
+    assert_healthy(node)
+
+
+def test_full_text_tables_may_get_their_content_from_views_and_virtual_tables(cluster):
+    node = cluster.start()
+    node.execute(
+        "CREATE TABLE docs(id INTEGER PRIMARY KEY, tags); INSERT INTO docs VALUES(1, '[\"red\"]');"
+        "CREATE VIEW tags AS SELECT docs.id, value AS x FROM docs, json_each(tags);"
+        "CREATE VIRTUAL TABLE by_tag USING fts5(x, content=tags, content_rowid=id);"
+        "INSERT INTO by_tag(rowid, x) SELECT * FROM tags;"
+        "CREATE VIRTUAL TABLE words USING fts5(tags, content=docs); CREATE VIRTUAL TABLE parts USING fts5(tags, content=words)"
+    )
+    assert node.rows("SELECT rowid, x FROM by_tag('red')") == [[1, "red"]]

@@ -4,8 +4,8 @@
  *   header: magic, page size, file size ─► replace WAL mode in the header ─► integrity_check
  *   ─► page size other than DB_PAGE_BYTES: VACUUM INTO another file
  *
- * Only damage of the file itself is refused: not rows that violate constraints, and not the content
- * of virtual tables.
+ * Damage of the file is refused, and what db_fulltext.c refuses: not rows that violate constraints,
+ * and not the content of virtual tables.
  *
  * The -wal file of a database in WAL mode is not part of the request. If the main file alone is
  * damaged, the error explains how to copy such a database. A main file that is valid but older than
@@ -174,6 +174,26 @@ static int content_check(struct env *e, const char *path, struct db_import *out,
     return rc;
 }
 
+/* content_check has dropped the modules of its connection, so this opens another one. */
+static int fulltext_check(struct env *e, const char *path, struct err_text *why)
+{
+    struct db_import_file *i = NULL;
+    struct db_authorizer authorizer = {.mode = DB_AUTHORIZER_OFF};
+
+    db_context_query(0);
+    int rc = db_import_open(e, path, &i, why);
+    if (rc == 0) {
+        authorizer.conn = i->conn;
+        rc = db_fulltext_check(&authorizer);
+        if (rc)
+            (void)err_set(why, rc, "%s", db_context_error_text(rc));
+    }
+    rc = import_result(rc);
+    db_import_close(i);
+    db_context_idle();
+    return rc;
+}
+
 /* The main file of a database in WAL mode is incomplete. Appends to the reason how to make a
  * complete copy. */
 int db_import_explain_wal(struct err_text *why)
@@ -206,8 +226,12 @@ int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, stru
     db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0)
         rc = content_check(e, path, out, why);
+    if (rc == ERR_INVALID && out->wal && incomplete)
+        rc = db_import_explain_wal(why);
+    if (rc == 0)
+        rc = fulltext_check(e, path, why);
     db_heap_limit(0);
-    return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
+    return rc;
 }
 
 int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,

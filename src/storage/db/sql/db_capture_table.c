@@ -3,20 +3,6 @@
  * nothing that SQL can observe. */
 #include "db_capture_int.h"
 
-/* Returns the name after USING, without its quotes. */
-static struct sql_token module_of(const char *create)
-{
-    struct sql_tokens t;
-
-    sql_tokens_init(&t, slice_str(create ? create : ""));
-    while (!sql_tokens_take(&t, "USING") && sql_tokens_next(&t).kind != SQL_TOKEN_END)
-        continue;
-    struct sql_token name = sql_tokens_next(&t);
-    if (name.kind == SQL_TOKEN_QUOTED || name.kind == SQL_TOKEN_STRING)
-        name.text = slice_of(name.text.data + 1, name.text.len - 2);
-    return name;
-}
-
 static bool is_one_of(struct slice name, const char *words)
 {
     struct sql_tokens t;
@@ -41,7 +27,8 @@ enum db_shadow db_shadow_of(const char *create, const char *suffix)
                {"fts3 fts4", "content docsize segdir segments stat"},
                {"rtree rtree_i32 geopoly", "node parent rowid"},
                {"fts5vocab fts4aux fts3tokenize dbstat", ""}};
-    const struct slice module = module_of(create).text;
+    struct sql_tokens t;
+    const struct slice module = db_module_take(&t, create).text;
 
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
         if (is_one_of(module, all[i].modules))

@@ -1,4 +1,4 @@
-/* db_name.c — converts a token of SQL to the name that the schema stores. */
+/* db_name.c — reads the names in the SQL of a schema. */
 #include "db_int.h"
 
 char *db_name_of(struct sql_token token)
@@ -15,5 +15,18 @@ char *db_name_of(struct sql_token token)
         at += quoted && text.data[at] == text.data[text.len - 1]; /* a quote is written twice */
     }
     name[len] = '\0';
+    return name;
+}
+
+struct sql_token db_module_take(struct sql_tokens *t, const char *create)
+{
+    sql_tokens_init(t, slice_str(create ? create : ""));
+    if (!sql_tokens_take(t, "CREATE VIRTUAL"))
+        return (struct sql_token){.kind = SQL_TOKEN_END};
+    while (!sql_tokens_take(t, "USING") && sql_tokens_next(t).kind != SQL_TOKEN_END)
+        continue;
+    struct sql_token name = sql_tokens_next(t);
+    if (name.kind == SQL_TOKEN_QUOTED || name.kind == SQL_TOKEN_STRING)
+        name.text = slice_of(name.text.data + 1, name.text.len - 2);
     return name;
 }

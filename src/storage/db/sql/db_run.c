@@ -451,7 +451,10 @@ static int prepare_substitute(const struct db_run *r, struct db_stmt **out)
 
     if (r->plans_changed)
         *r->plans_changed = true;
-    return prepare_plain(r, slice_str("PRAGMA shrink_memory"), out, &ignored);
+    int rc = prepare_plain(r, slice_str("PRAGMA shrink_memory"), out, &ignored);
+    if (rc == SQLITE_OK)
+        (*out)->defines = true;
+    return rc;
 }
 
 /* Like prepare, for the text of a dump. */
@@ -614,6 +617,9 @@ static bool run_on(struct db_run *r)
     r->at.half_done = !ok && !failure_is_undone(r);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
+    int refused = ok && r->at.stmt->defines ? db_fulltext_check(r->authorizer) : 0;
+    if (refused) /* the whole write is taken back */
+        ok = db_context_failed(refused) == 0;
     return statement_over(r, ok);
 }
 

@@ -137,6 +137,7 @@ static void stmt_describe(struct db_stmt *s, struct slice sql)
                 (sql_token_is(first, "INSERT") || sql_token_is(first, "REPLACE") ||
                  sql_token_is(first, "UPDATE") || sql_token_is(first, "DELETE") ||
                  sql_token_is(first, "WITH"));
+    s->defines = sql_token_is(first, "CREATE") || sql_token_is(first, "ALTER");
     struct sql_pragma ignored;
     s->is_pragma = sql_pragma_parse(sql, &ignored); /* also after EXPLAIN */
     s->plain = !s->is_pragma && (s->read_only || s->is_dml || s->is_explain) &&
