@@ -16,6 +16,7 @@ struct removal {
 };
 
 struct sim_members {
+    bool healed; /* sim_members_heal has brought all nodes back */
     struct prng rng;
     struct removal removals[SIM_NODES_MAX]; /* the last removal requested through each node */
     bool away[SIM_NODES_MAX];               /* removal requested, rejoin not requested yet */
@@ -60,7 +61,8 @@ static void back(void *ctx)
     struct member_back *b = ctx;
 
     b->sim->members->away[b->server->at] = false;
-    sim_server_rejoin(b->server);
+    if (!b->sim->members->healed) /* a restart would disturb the final checks */
+        sim_server_rejoin(b->server);
 }
 
 static struct sim_server *draw(struct sim *s, bool leader)
@@ -192,7 +194,8 @@ void sim_members_heal(struct sim *s)
         /* A leader may still reap a node that was unreachable for too long before the links were
          * restored. */
         (void)sim_go(s, REAP_LIMITS * s->plan.nodes[0].reap_voter_ms * ENV_MS_NS, NULL);
-        if (all_back(s))
+        s->members->healed = all_back(s);
+        if (s->members->healed)
             return;
     }
     if (!s->result->violated)
