@@ -101,6 +101,11 @@ static const struct refusal refusals[] = {
     REFUSED("the query needs more memory"),
     REFUSED("the query could not be run"),
     REFUSED("the leader's answer does not fit into memory"),
+    /* A strong read whose entry the node cannot apply; a write is told that it is committed. */
+    REFUSED("the entry was not applied here yet"),
+    REFUSED("the entry is applied here after a snapshot"),
+    REFUSED("the database of this node is being replaced"),
+    {0, SIM_NOT_EXECUTED, "the database of this node is damaged", DAMAGE},
     {0, SIM_NOT_EXECUTED, "malformed", DAMAGE},
     {0, SIM_NOT_EXECUTED, "stored data is damaged", DAMAGE},
 
