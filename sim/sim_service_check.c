@@ -9,7 +9,7 @@
 #include <rq/util/date.h>
 #include <stdlib.h>
 
-enum { CATCH_UP_S = 150, RESTORE_S = 60 };
+enum { CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
 
@@ -58,19 +58,32 @@ static void check_caught_up(struct sim *s, uint64_t row)
 
 /* ---- B2 -------------------------------------------------------------------------------------- */
 
+/* With the smallest chunks a restore has thousands of entries, so each of them adds some time. */
+static uint64_t restore_limit_ns(const struct sim_server *v)
+{
+    struct raft_view view = {.last_index = 0};
+
+    if (v->node && v->open)
+        raft_view_get(node_raft(v->node), &view);
+    uint64_t ns = RESTORE_S * ENV_S_NS + view.last_index * RESTORE_ENTRY_MS * ENV_MS_NS;
+    return ns < RESTORE_MAX_S * ENV_S_NS ? ns : RESTORE_MAX_S * ENV_S_NS;
+}
+
 bool sim_service_wait_ready(struct sim *s, struct sim_server *v)
 {
-    uint64_t end_ns = world_now_ns(s->world) + RESTORE_S * ENV_S_NS;
+    uint64_t began_ns = world_now_ns(s->world), limit_ns = restore_limit_ns(v);
     int status = 0;
 
-    while (!s->result->violated && world_now_ns(s->world) < end_ns) {
+    while (!s->result->violated && world_now_ns(s->world) - began_ns < limit_ns) {
         free(sim_single_request(s, v, "GET", "/readyz", "", 5 * ENV_S_NS, &status));
         if (status == 200)
             return true;
         (void)sim_go(s, 100 * ENV_MS_NS, NULL);
+        limit_ns = restore_limit_ns(v) > limit_ns ? restore_limit_ns(v) : limit_ns;
         sim_server_start(v); /* if it has crashed */
     }
-    sim_violate(s, SIM_B2, "%s is not ready %d s after its restore began", v->name, RESTORE_S);
+    sim_violate(s, SIM_B2, "%s is not ready %" PRIu64 " s after its restore began", v->name,
+                limit_ns / ENV_S_NS);
     return false;
 }
 
