@@ -16,6 +16,7 @@ import time
 import pytest
 
 from harness import ROOT, free_ports, program
+from harness.certificates import Certificates
 from harness.fake_node import STATUS, FakeNode, Reply, rows
 
 SHELL = program("rqlite")
@@ -507,6 +508,16 @@ def test_redirects():
         done = play(node, "SELECT 1")
         assert f"too many redirects from host: '127.0.0.1:{node.port}'".encode() in done.err  # S1.6.6
         assert b"ERR! no host available to perform the request" in done.out
+
+
+def test_a_redirect_never_leads_from_https_to_http(tmp_path):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Certificates(tmp_path).ca)
+    with FakeNode({"POST /db/request": ONE}) as target, FakeNode() as node:
+        node.server.socket = context.wrap_socket(node.server.socket, server_side=True)
+        node.replies["POST /db/request"] = Reply(301, b"", {"Location": f"http://127.0.0.1:{target.port}/db/request"})
+        assert b"would be sent without TLS" in play(node, "SELECT 1", flags=["-s", "https", "--insecure"]).out
+        assert not target.requests
 
 
 def transaction_node(step=DONE, commits=()):

@@ -313,6 +313,11 @@ static int ask_node(struct client *c, const struct client_request *r, const char
         int rc = exchange(c, r, why);
         if (rc != 0 || c->reply.status != 301 || buf_len(&c->location) == 0)
             return rc;
+        struct slice from = buf_slice(&c->url), to = buf_slice(&c->location);
+        if (text_take(&from, "https://") && !text_take(&to, "https://"))
+            return err_set(why, ERR_INVALID,
+                           "%s redirects to %.*s: the request would be sent without TLS", address,
+                           (int)to.len, (const char *)to.data);
         buf_truncate(&c->url, 0);
         (void)buf_append_slice(&c->url, buf_slice(&c->location));
     }
