@@ -67,7 +67,7 @@ def test_a_failed_replace_keeps_the_row_in_its_index(cluster):
     assert node.rows("SELECT id FROM t WHERE n = 5") == [[1]]
 
 
-# The content of `middle` comes from a virtual table. Each case adds a full-text table whose content comes from `middle`.
+# The content of `middle` comes from a full-text table. Each case adds a full-text table whose content comes from `middle`.
 MIDDLE = "CREATE VIRTUAL TABLE first USING fts5(x); CREATE VIRTUAL TABLE middle USING fts5(x, content=first);"
 CHAINS = [
     "CREATE VIRTUAL TABLE last USING fts5(x, content=middle)",
@@ -75,6 +75,9 @@ CHAINS = [
     "CREATE VIRTUAL TABLE last USING fts4(x VARCHAR(1,2), content=[middle])",
     "CREATE VIRTUAL TABLE last USING fts5(x, content=v); CREATE VIEW v AS SELECT x FROM middle",
     "CREATE VIRTUAL TABLE last USING fts5(x, content=v); CREATE VIEW v AS SELECT 1 AS x FROM t, middle; CREATE TABLE t(y)",
+    "CREATE VIRTUAL TABLE last USING fts5(x, content=v); CREATE VIEW v AS SELECT t.x FROM t JOIN main.middle USING(x)",
+    "CREATE VIEW w AS SELECT 1 FROM (SELECT 1 WHERE 2), (t, 'middle'); CREATE VIEW v AS SELECT 1 IN w AS x;"
+    "CREATE VIRTUAL TABLE last USING fts5(x, content=v)",
     "CREATE VIRTUAL TABLE last USING fts5(x, content=other); ALTER TABLE middle RENAME TO other",
 ]
 CHAIN_REFUSAL = "the content of a full-text table comes from a full-text table"
@@ -114,5 +117,9 @@ def test_full_text_tables_may_get_their_content_from_views_and_virtual_tables(cl
         "CREATE VIRTUAL TABLE by_tag USING fts5(x, content=tags, content_rowid=id);"
         "INSERT INTO by_tag(rowid, x) SELECT * FROM tags;"
         "CREATE VIRTUAL TABLE words USING fts5(tags, content=docs); CREATE VIRTUAL TABLE parts USING fts5(tags, content=words)"
+    )
+    node.execute(
+        "CREATE VIEW v AS SELECT id, 'search', d.search, (search) FROM (SELECT id, 1 AS search FROM docs) d WHERE id IN ('search', 1);"
+        "CREATE VIRTUAL TABLE search USING fts5(id, content=v)"
     )
     assert node.rows("SELECT rowid, x FROM by_tag('red')") == [[1, "red"]]

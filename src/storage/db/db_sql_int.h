@@ -123,9 +123,9 @@ void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
 int db_exec_internal(struct db_authorizer *g, const char *sql, struct err_text *why);
 /* Like db_exec_internal, for one statement; gets the first column of its first row, if any. */
 int db_query_integer(struct db_authorizer *g, const char *sql, int *out);
-/* db_fulltext.c: returns ERR_SQL if the schema has full-text tables that could depend on each other
- * (db_context_error_text has the reason); else 0, or as db_machine_code. */
-int db_fulltext_check(struct db_authorizer *g) MUST_USE;
+/* db_fulltext.c: returns ERR_SQL if the schema ("main" or "temp") has full-text tables that could
+ * depend on each other; else 0, or as db_machine_code. why: may be NULL. */
+int db_fulltext_check(sqlite3 *conn, const char *schema, struct err_text *why) MUST_USE;
 
 /* db_pragma.c: SQLITE_OK: SQLite executes it. SQLITE_IGNORE: no effect, no rows. SQLITE_DENY: an
  * error, *refusal is its text (static). value: NULL: none. */
@@ -172,7 +172,7 @@ struct db_stmt {
     bool read_only, is_explain, is_dml, is_pragma;
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
     bool statistics; /* changes rows of sqlite_stat1 */
-    bool defines;    /* creates or alters an object of the schema */
+    bool defines;    /* may create or rename a view or a virtual table */
     bool triggers, calls_changes;
     int param_count, column_count;
     bool cached;

@@ -168,26 +168,8 @@ static int content_check(struct env *e, const char *path, struct db_import *out,
     for (int n = 0; rc && i && i->conn && n < SUBSTITUTES_MAX && substitute_add(i->conn, why->text);
          n++)
         rc = db_check(i->conn, DB_CHECK_WITHOUT_ORDER, why);
-    rc = import_result(rc);
-    db_import_close(i);
-    db_context_idle();
-    return rc;
-}
-
-/* content_check has dropped the modules of its connection, so this opens another one. */
-static int fulltext_check(struct env *e, const char *path, struct err_text *why)
-{
-    struct db_import_file *i = NULL;
-    struct db_authorizer authorizer = {.mode = DB_AUTHORIZER_OFF};
-
-    db_context_query(0);
-    int rc = db_import_open(e, path, &i, why);
-    if (rc == 0) {
-        authorizer.conn = i->conn;
-        rc = db_fulltext_check(&authorizer);
-        if (rc)
-            (void)err_set(why, rc, "%s", db_context_error_text(rc));
-    }
+    if (rc == 0)
+        rc = db_fulltext_check(i->conn, "main", why);
     rc = import_result(rc);
     db_import_close(i);
     db_context_idle();
@@ -226,12 +208,8 @@ int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, stru
     db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0)
         rc = content_check(e, path, out, why);
-    if (rc == ERR_INVALID && out->wal && incomplete)
-        rc = db_import_explain_wal(why);
-    if (rc == 0)
-        rc = fulltext_check(e, path, why);
     db_heap_limit(0);
-    return rc;
+    return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }
 
 int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,

@@ -2,65 +2,91 @@
  *
  * A full-text table keeps the prepared statements that read its content, and a statement keeps each
  * virtual table that it reads. SQLite never frees a cycle of such references, and makes a new one
- * whenever it has read the schema again. Each table of a cycle has content that comes from a virtual
- * table. So the rule is: such a table is not itself read as content.
+ * whenever it has read the schema again. So the rule is: a full-text table whose content comes from
+ * a full-text table is not itself read as content.
  *
- * SQLite resolves the names in a view late, so any new object can complete a cycle. The check
- * therefore follows each CREATE and ALTER, each load, and each change of the schema by librqlite.
+ * The check follows names through the SQL of the schema, and prepares nothing. A view need not be
+ * valid yet, and SQLite's authorizer does not report a table that only a USING clause reads.
  * Source: https://sqlite.org/fts5.html#external_content_tables, and §6.2.2 of fts3.html */
 #include "db_int.h"
+#include <stdlib.h>
 
+struct object { /* a view or a full-text table */
+    char *name, *sql;
+    bool is_view;
+    bool reached;        /* by the current search */
+    struct object *next; /* in check.pending */
+};
 struct check {
-    sqlite3 *conn;
-    const char *schema;
-    struct buf indirect; /* names with their NUL: the tables with content from a virtual table */
-    bool reads;          /* the last prepared statement reads any table */
-    bool reads_indirect; /* any of them reads one of `indirect` */
+    struct object *objects; /* sorted by name */
+    size_t count;
+    struct object *pending; /* their references were not followed yet */
 };
 
-static bool is_indirect(const struct check *c, const char *table)
+/* name: transferred; may be NULL. */
+static void reach(struct check *c, char *name)
 {
-    const struct slice names = buf_slice(&c->indirect);
+    size_t at = 0;
 
-    for (size_t at = 0; at < names.len; at += strlen((const char *)names.data + at) + 1)
-        if (sqlite3_stricmp((const char *)names.data + at, table) == 0)
-            return true;
-    return false;
-}
-
-static int on_access(void *ctx, int action, const char *table, const char *column,
-                     const char *schema, const char *view)
-{
-    struct check *c = ctx;
-
-    (void)column, (void)schema, (void)view;
-    c->reads |= action == SQLITE_READ;
-    c->reads_indirect |= action == SQLITE_READ && is_indirect(c, table);
-    return SQLITE_OK;
-}
-
-static bool prepares(struct check *c, const char *content, unsigned flags)
-{
-    char *sql = sqlite3_mprintf("SELECT * FROM %s.\"%w\"", c->schema, content);
-    sqlite3_stmt *s = NULL;
-
-    c->reads = false;
-    bool ok = sql && sqlite3_prepare_v3(c->conn, sql, -1, flags, &s, NULL) == SQLITE_OK;
-    (void)sqlite3_finalize(s);
-    sqlite3_free(sql);
-    return ok;
-}
-
-/* content: transferred; may be NULL. It need not exist. */
-static void content_check(struct check *c, const char *table, char *content)
-{
-    if (content && !prepares(c, content, SQLITE_PREPARE_NO_VTAB)) {
-        (void)prepares(c, content, 0);
-        if (c->reads && !is_indirect(c, table))
-            (void)buf_append(&c->indirect, table, strlen(table) + 1);
+    for (size_t end = name ? c->count : 0; at < end;) {
+        const size_t middle = at + (end - at) / 2;
+        if (sqlite3_stricmp(c->objects[middle].name, name) < 0)
+            at = middle + 1;
+        else
+            end = middle;
     }
-    sqlite3_free(content);
+    /* A loaded schema can have a name twice. */
+    for (; name && at < c->count && sqlite3_stricmp(c->objects[at].name, name) == 0; at++) {
+        struct object *o = &c->objects[at];
+        if (o->is_view && !o->reached) {
+            o->next = c->pending;
+            c->pending = o;
+        }
+        o->reached = true;
+    }
+    sqlite3_free(name);
 }
+
+/* ---- the tables that a view reads ------------------------------------------------------------ */
+
+static bool ends_from_clause(struct sql_token t)
+{
+    return sql_token_is(t, "SELECT") || sql_token_is(t, "WHERE") || sql_token_is(t, "GROUP") ||
+           sql_token_is(t, "ORDER") || sql_token_is(t, "LIMIT");
+}
+
+/* Reaches each name that stands where the grammar allows a table
+ * (https://sqlite.org/syntax/table-or-subquery.html), so a column may have any name. */
+static void view_follow(struct check *c, const char *sql)
+{
+    enum { DEPTH_MAX = 64 }; /* deeper parentheses all count as part of a FROM clause */
+    bool in_from[DEPTH_MAX + 1] = {false};
+    bool is_table = false, was_table = false; /* the next token; the one before it */
+    size_t depth = 0;
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, slice_str(sql));
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;) {
+        const bool opens = sql_token_is(t, "(");
+        const bool follows_schema = was_table && sql_token_is(t, ".");
+        if (is_table)
+            reach(c, db_name_of(t));
+        depth += opens;
+        depth -= depth > 0 && sql_token_is(t, ")");
+        bool *from = &in_from[depth < DEPTH_MAX ? depth : DEPTH_MAX];
+        *from = depth >= DEPTH_MAX || sql_token_is(t, "FROM") ||
+                (opens ? is_table : *from && !ends_from_clause(t));
+        was_table = is_table;
+        is_table = sql_token_is(t, "FROM") || sql_token_is(t, "JOIN") || follows_schema ||
+                   (*from && (opens || sql_token_is(t, ",")));
+        if (sql_token_is(t, "IN")) { /* a table, or a list of values */
+            struct sql_tokens after = tokens;
+            is_table = !sql_tokens_take(&after, "(");
+        }
+    }
+}
+
+/* ---- the content of a full-text table -------------------------------------------------------- */
 
 /* Returns the table that an argument of the module names as content, or NULL. FTS5 accepts any
  * prefix of the word "content" and spaces around "="; FTS4 takes the rest as it is. */
@@ -103,69 +129,112 @@ static struct slice argument_take(struct sql_tokens *t)
     }
 }
 
-static void table_check(struct check *c, const char *table, const char *create)
+static void content_follow(struct check *c, const struct object *table)
 {
     struct sql_tokens t;
-    const struct sql_token module = db_module_take(&t, create);
-    const bool fts5 = sql_token_is(module, "fts5");
+    const bool fts5 = sql_token_is(db_module_take(&t, table->sql), "fts5");
 
-    if (!fts5 && !sql_token_is(module, "fts4") && !sql_token_is(module, "fts3"))
-        return;
-    (void)sqlite3_set_authorizer(c->conn, on_access, c);
-    content_check(c, table, sqlite3_mprintf("%s_content", table)); /* a load can replace it */
+    reach(c, sqlite3_mprintf("%s_content", table->name)); /* a load can replace it */
     for (bool more = sql_tokens_take(&t, "("); more; more = sql_tokens_take(&t, ","))
-        content_check(c, table, content_of(argument_take(&t), fts5));
+        reach(c, content_of(argument_take(&t), fts5));
 }
 
-/* Returns a SQLite code. The pattern skips ordinary tables, triggers and indexes. */
-static int tables_check(struct check *c, struct db_authorizer *g)
+/* ---- the check ------------------------------------------------------------------------------- */
+
+/* Starts at the full-text tables that are marked as reached, and marks what their content reads
+ * instead. Returns a full-text table among that, or NULL. */
+static const struct object *search(struct check *c)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        struct object *o = &c->objects[i];
+        if (o->reached && !o->is_view) {
+            o->next = c->pending;
+            c->pending = o;
+        }
+        o->reached = false;
+    }
+    for (const struct object *o; (o = c->pending) != NULL;) {
+        c->pending = o->next;
+        if (o->is_view)
+            view_follow(c, o->sql);
+        else
+            content_follow(c, o);
+    }
+    for (size_t i = 0; i < c->count; i++)
+        if (c->objects[i].reached && !c->objects[i].is_view)
+            return &c->objects[i];
+    return NULL;
+}
+
+/* After a failed allocation the context has the error. */
+static void object_add(struct check *c, const char *name, const char *sql)
+{
+    struct sql_tokens t;
+    const struct sql_token module = db_module_take(&t, sql);
+    const bool is_view = sql_tokens_take(&t, "CREATE VIEW");
+
+    if (!name || !(is_view || sql_token_is(module, "fts3") || sql_token_is(module, "fts4") ||
+                   sql_token_is(module, "fts5")))
+        return;
+    const bool is_full = (c->count & (c->count - 1)) == 0; /* the capacity is a power of two */
+    struct object *all =
+        is_full ? sqlite3_realloc64(c->objects, (c->count ? 2 * c->count : 1) * sizeof(*all))
+                : c->objects;
+    if (!all)
+        return;
+    c->objects = all;
+    all[c->count++] = (struct object){.name = sqlite3_mprintf("%s", name),
+                                      .sql = sqlite3_mprintf("%s", sql),
+                                      .is_view = is_view,
+                                      .reached = true};
+}
+
+/* The pattern skips ordinary tables, triggers and indexes. */
+static int objects_read(struct check *c, sqlite3 *conn, const char *schema)
 {
     char sql[128];
     sqlite3_stmt *s = NULL;
-    bool any = false;
 
     (void)snprintf(sql, sizeof(sql),
                    "SELECT name, sql FROM %s.sqlite_schema WHERE sql NOT GLOB 'CREATE [TIU]*'",
-                   c->schema);
-    int rc = sqlite3_prepare_v2(c->conn, sql, -1, &s, NULL);
-    while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW) {
-        const char *table = (const char *)sqlite3_column_text(s, 0);
-        if (table)
-            table_check(c, table, (const char *)sqlite3_column_text(s, 1));
-        any = true;
-    }
-    if (any)
-        db_authorizer_install(c->conn, g);
-    return rc == SQLITE_OK ? sqlite3_finalize(s) : rc;
+                   schema);
+    int rc = sqlite3_prepare_v2(conn, sql, -1, &s, NULL);
+    while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
+        object_add(c, (const char *)sqlite3_column_text(s, 0),
+                   (const char *)sqlite3_column_text(s, 1));
+    rc = rc == SQLITE_OK ? sqlite3_finalize(s) : rc;
+    return rc == SQLITE_OK ? db_exec_context()->machine_rc : db_machine_code(rc);
 }
 
-static int schema_check(struct db_authorizer *g, const char *schema)
+static int by_name(const void *a, const void *b)
 {
-    struct check c = {.conn = g->conn, .schema = schema};
+    return sqlite3_stricmp(((const struct object *)a)->name, ((const struct object *)b)->name);
+}
 
-    buf_init(&c.indirect, LIMIT_ENTRY_BYTES);
-    int sqlite_rc = tables_check(&c, g);
-    if (sqlite_rc == SQLITE_OK && buf_len(&c.indirect) > 0)
-        sqlite_rc = tables_check(&c, g); /* now with the whole list */
-    int rc = sqlite_rc ? db_machine_code(sqlite_rc) : db_exec_context()->machine_rc;
-    rc = rc ? rc : c.indirect.failed;
-    buf_fini(&c.indirect);
-    if (rc || !c.reads_indirect)
-        return rc;
-    db_exec_context()->sql_error =
+int db_fulltext_check(sqlite3 *conn, const char *schema, struct err_text *why)
+{
+    static const char refusal[] =
         "not supported: the content of a full-text table comes from a full-text table whose own "
-        "content comes from a virtual table; give both the same content";
-    return ERR_SQL;
-}
+        "content comes from a full-text table; give them the same content";
+    struct check c = {.count = 0};
+    const struct object *source = NULL;
 
-int db_fulltext_check(struct db_authorizer *g)
-{
-    const enum db_authorizer_mode mode = g->mode;
-
-    g->mode = DB_AUTHORIZER_OFF;
-    int rc = schema_check(g, "main");
-    if (rc == 0 && g->temporary)
-        rc = schema_check(g, "temp");
-    g->mode = mode;
+    int rc = objects_read(&c, conn, schema);
+    if (rc == 0 && c.count > 0) {
+        qsort(c.objects, c.count, sizeof(*c.objects), by_name);
+        source = search(&c) ? search(&c) : NULL; /* the second step of a chain */
+        rc = db_exec_context()->machine_rc;
+    }
+    if (rc) {
+        (void)err_set(why, rc, "%s", db_context_error_text(rc));
+    } else if (source) {
+        db_exec_context()->sql_error = refusal;
+        rc = err_set(why, ERR_SQL, "%s (the chain ends at %.100s)", refusal, source->name);
+    }
+    for (size_t i = 0; i < c.count; i++) {
+        sqlite3_free(c.objects[i].name);
+        sqlite3_free(c.objects[i].sql);
+    }
+    sqlite3_free(c.objects);
     return rc;
 }

@@ -603,6 +603,13 @@ static bool failure_is_undone(const struct db_run *r)
             strcmp(sqlite3_errmsg(r->conn), sqlite3_errstr(SQLITE_CONSTRAINT)) != 0);
 }
 
+static int schemas_check(const struct db_run *r)
+{
+    int rc = db_fulltext_check(r->conn, "main", NULL);
+
+    return rc == 0 && r->authorizer->temporary ? db_fulltext_check(r->conn, "temp", NULL) : rc;
+}
+
 /* Steps r->at.stmt to its end or to a pause. Returns false if it failed. */
 static bool run_on(struct db_run *r)
 {
@@ -617,7 +624,7 @@ static bool run_on(struct db_run *r)
     r->at.half_done = !ok && !failure_is_undone(r);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
-    int refused = ok && r->at.stmt->defines ? db_fulltext_check(r->authorizer) : 0;
+    int refused = ok && r->at.stmt->defines ? schemas_check(r) : 0;
     if (refused) /* the whole write is taken back */
         ok = db_context_failed(refused) == 0;
     return statement_over(r, ok);

@@ -137,7 +137,11 @@ static void stmt_describe(struct db_stmt *s, struct slice sql)
                 (sql_token_is(first, "INSERT") || sql_token_is(first, "REPLACE") ||
                  sql_token_is(first, "UPDATE") || sql_token_is(first, "DELETE") ||
                  sql_token_is(first, "WITH"));
-    s->defines = sql_token_is(first, "CREATE") || sql_token_is(first, "ALTER");
+    const bool creates = sql_token_is(first, "CREATE");
+    if (creates && !sql_tokens_take(&t, "TEMP"))
+        (void)sql_tokens_take(&t, "TEMPORARY");
+    s->defines = sql_token_is(first, "ALTER") ||
+                 (creates && (sql_tokens_take(&t, "VIEW") || sql_tokens_take(&t, "VIRTUAL")));
     struct sql_pragma ignored;
     s->is_pragma = sql_pragma_parse(sql, &ignored); /* also after EXPLAIN */
     s->plain = !s->is_pragma && (s->read_only || s->is_dml || s->is_explain) &&

@@ -129,8 +129,8 @@ static int schema_check(struct db *d, struct err_text *why)
 
     db_writer_close(d);
     int rc = db_writer_open(d, &reason);
-    if (rc == 0 && (rc = db_fulltext_check(&d->writer.authorizer)) != 0)
-        (void)err_set(&reason, rc, "%s", db_context_error_text(rc));
+    if (rc == 0)
+        rc = db_fulltext_check(d->writer.conn, "main", &reason);
     d->writer.state.plans_index = DB_THIS_ENTRY;
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
