@@ -7,7 +7,7 @@
  *
  * The check follows names through the SQL of the schema, and prepares nothing. A view need not be
  * valid yet, and SQLite's authorizer does not report a table that only a USING clause reads.
- * Source: https://sqlite.org/fts5.html#external_content_tables, and §6.2.2 of fts3.html */
+ * Source: https://sqlite.org/fts5.html#external_content_tables, https://sqlite.org/fts3.html */
 #include "db_int.h"
 #include <stdlib.h>
 
