@@ -86,7 +86,7 @@ int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
  * name, or memory is short. */
 char *db_name_of(struct sql_token token);
 /* Returns the module of CREATE VIRTUAL TABLE without its quotes, and sets *t to the tokens after it.
- * For other SQL, or NULL, the token is empty. */
+ * For other SQL, or NULL, the token is empty, and *t is at the start of the text. */
 struct sql_token db_module_take(struct sql_tokens *t, const char *create);
 /* Translates the failure of internal SQL. Returns the system error that the VFS or the allocator
  * has recorded; otherwise ERR_NOMEM, ERR_CANCELED or ERR_SQL, which fail only the request. */

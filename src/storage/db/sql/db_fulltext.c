@@ -9,6 +9,7 @@
  * valid yet, and SQLite's authorizer does not report a table that only a USING clause reads.
  * Source: https://sqlite.org/fts5.html#external_content_tables, https://sqlite.org/fts3.html */
 #include "db_int.h"
+#include <rq/util/text.h>
 #include <stdlib.h>
 
 struct object { /* a view or a full-text table */
@@ -92,20 +93,15 @@ static void view_follow(struct check *c, const char *sql)
  * prefix of the word "content" and spaces around "="; FTS4 takes the rest as it is. */
 static char *content_of(struct slice argument, bool fts5)
 {
-    struct slice key = argument, value;
-    const uint8_t *equals = argument.len ? memchr(argument.data, '=', argument.len) : NULL;
+    struct slice value = argument;
+    const struct slice before = text_cut(&value, '='), key = slice_trim(before);
     struct sql_tokens t;
 
-    if (!equals)
+    if (before.len == argument.len ||
+        sqlite3_strnicmp((const char *)key.data, "content", (int)key.len) != 0)
         return NULL;
-    value = slice_of(equals + 1, argument.len - (size_t)(equals + 1 - argument.data));
-    key.len -= value.len + 1;
-    while (key.len > 0 && key.data[key.len - 1] <= ' ')
-        key.len--;
-    if (sqlite3_strnicmp((const char *)key.data, "content", (int)key.len) != 0)
-        return NULL;
-    while (fts5 && value.len > 0 && value.data[0] <= ' ')
-        value = slice_of(value.data + 1, value.len - 1);
+    if (fts5)
+        value = slice_trim(value);
     sql_tokens_init(&t, value);
     return value.len > 0 && strchr("'\"`[", value.data[0])
                ? db_name_of(sql_tokens_next(&t))
@@ -222,7 +218,8 @@ int db_fulltext_check(sqlite3 *conn, const char *schema, struct err_text *why)
     int rc = objects_read(&c, conn, schema);
     if (rc == 0 && c.count > 0) {
         qsort(c.objects, c.count, sizeof(*c.objects), by_name);
-        source = search(&c) ? search(&c) : NULL; /* the second step of a chain */
+        (void)search(&c);    /* marks the full-text tables that are read as content */
+        source = search(&c); /* one that their own content reads */
         rc = db_exec_context()->machine_rc;
     }
     if (rc) {
