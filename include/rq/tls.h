@@ -46,7 +46,7 @@ struct env *tls_net(struct tls *t);
 /* Returns the Unix time at which the certificate in use, or one of its chain, expires; 0: none.
  * Also starts a check of the files, so that a later call reports a renewed certificate. */
 uint64_t tls_expiry(struct tls *t);
-/* Starts a check of the files now. Otherwise the next handshake does. */
+/* Starts a check of the files now, or after the running one. Otherwise the next handshake does. */
 void tls_reload(struct tls *t);
 /* Call it when all listeners are closed and all streams are closing. stopped() is called exactly
  * once, in a later turn; then call tls_destroy. */

@@ -46,6 +46,7 @@ struct tls_waiter { /* a stream that waits until the certificate files were chec
 struct tls_reload {
     struct env_job job;
     bool busy;
+    bool again;          /* a reload was requested when the job may have read the files already */
     uint64_t checked_ns; /* end of the last check; 0: none */
     struct list waiters;
     /* Digests of the files in use, and of the last ones that were invalid. */

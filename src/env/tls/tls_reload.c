@@ -117,6 +117,10 @@ static void lookup_done(struct env_job *job)
     r->busy = false;
     r->checked_ns = env_now_ns(t->env);
     look_take(t);
+    if (r->again && !t->stopped) { /* the handshakes wait for that check too */
+        tls_reload(t);
+        return;
+    }
     list_init(&ready);
     for (struct list *l; (l = list_pop_front(&r->waiters));)
         list_push_back(&ready, l);
@@ -163,6 +167,7 @@ bool tls_reload_wait(struct tls *t, struct tls_waiter *w)
 
 void tls_reload(struct tls *t)
 {
+    t->reload.again = t->reload.busy;
     (void)check_start(t, 0);
 }
 

@@ -299,6 +299,30 @@ static void test_a_broken_pair_keeps_the_old_one_and_is_logged_once(void **state
     cert_free(&next);
 }
 
+static void test_a_reload_that_is_requested_during_a_check_reads_the_files_again(void **state)
+{
+    struct cert next = cert_make("next.example", &ca);
+    struct tls_config s = server_config(), c = client_config();
+    char name[100];
+    (void)state;
+    c.no_verify = true;
+    start(&s, &c);
+    dial("server.example:1");
+    world_run();
+    tls_reload(server);
+    struct env_job *job = world.job;
+    world.job = NULL;
+    job->run(job); /* it reads the old files */
+    world.files[0].text = next.pem;
+    world.files[1].text = next.key_pem;
+    tls_reload(server);
+    job->submitted = false;
+    job->done(job);
+    redial();
+    assert_true(slice_equal_str(common_name_seen(name, sizeof(name)), "next.example"));
+    cert_free(&next);
+}
+
 static void test_a_stream_may_close_during_the_certificate_reload(void **state)
 {
     const struct tls_config s = server_config(), c = client_config();
@@ -354,6 +378,7 @@ int main(void)
         CASE(test_only_http_1_1_is_agreed_on),
         CASE(test_a_new_certificate_is_used_for_the_next_connection),
         CASE(test_a_broken_pair_keeps_the_old_one_and_is_logged_once),
+        CASE(test_a_reload_that_is_requested_during_a_check_reads_the_files_again),
         CASE(test_a_stream_may_close_during_the_certificate_reload),
         CASE(test_an_invalid_certificate_is_refused_at_start),
     };
