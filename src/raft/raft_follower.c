@@ -213,7 +213,6 @@ static int snapshot_installed(struct raft *r, uint64_t index, uint64_t term,
         r->match_index = index;
     }
     r->apply_index = max_u64(r->apply_index, index);
-    r->applied_index = max_u64(r->applied_index, index);
     return 0;
 }
 
@@ -231,6 +230,8 @@ int follower_snapshot(struct raft *r, uint64_t index, uint64_t term, const struc
         if (rc)
             return rc;
     }
+    /* Also if the caller was already asked to apply these entries: a node in repair could not. */
+    r->applied_index = max_u64(r->applied_index, index);
     if (r->role == RAFT_LEADER || r->leader == 0)
         return 0;
     struct raft_msg reply = msg_to(r, r->leader, RAFT_MSG_SNAPSHOT_RES);

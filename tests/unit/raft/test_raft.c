@@ -62,6 +62,44 @@ static int step_stored(struct raft *r, struct raft_in *in, struct raft_out *out)
     return rc;
 }
 
+/* A node in repair cannot apply entries, and installs a snapshot that contains them. */
+static void test_installed_snapshot_counts_as_applied(void **state)
+{
+    const struct raft_config c = config_of(1);
+    struct raft_restore f = voters_of(3);
+    const struct raft_term_run run = {1, 1};
+    struct raft *r = NULL;
+    struct raft_out out;
+    struct raft_view v;
+    struct err_text why;
+
+    (void)state;
+    f.hard.term = 1;
+    f.last_index = 9;
+    f.runs = &run;
+    f.run_count = 1;
+    assert_int_equal(raft_create(&c, &f, 0, &r, &why), 0);
+    const struct raft_msg m = {.kind = RAFT_MSG_APPEND_REQ,
+                               .from = 2,
+                               .to = 1,
+                               .term = 1,
+                               .log_index = 9,
+                               .log_term = 1,
+                               .commit = 9};
+    struct raft_in in = {.kind = RAFT_IN_MSG, .u.msg = &m};
+    assert_int_equal(step_stored(r, &in, &out), 0);
+    in = (struct raft_in){
+        .kind = RAFT_IN_SNAPSHOT,
+        .u.snapshot = {.index = 7, .term = 1, .conf = &f.snapshot_conf, .installed = true}};
+    assert_int_equal(step_stored(r, &in, &out), 0);
+    raft_view_get(r, &v);
+    assert_int_equal(v.commit_index, 9);
+    assert_int_equal(v.applied_index, 7);
+    in.u.snapshot.installed = false; /* the node compacts its log */
+    assert_int_equal(step_stored(r, &in, &out), 0);
+    raft_destroy(r);
+}
+
 static struct raft *make_single_leader(void)
 {
     struct raft *r = make(1);
@@ -399,6 +437,7 @@ static void test_garbage_never_breaks_an_invariant(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_installed_snapshot_counts_as_applied),
         cmocka_unit_test(test_create_refuses_what_contradicts_itself),
         cmocka_unit_test(test_create_accepts_the_least_value_of_each_setting),
         cmocka_unit_test(test_a_second_leader_of_the_term_is_ignored),
