@@ -221,6 +221,18 @@ def test_schema_changes(node):
     succeed(node, path + "/rollback")
 
 
+def test_describe_accepts_changes_and_executes_nothing(node):
+    texts = ["PRAGMA user_version=6", "VACUUM", "PRAGMA incremental_vacuum", "PRAGMA recursive_triggers=ON", "PRAGMA defer_foreign_keys=ON"]
+    show = "SELECT user_version || recursive_triggers || defer_foreign_keys FROM pragma_user_version, pragma_recursive_triggers, " \
+           "pragma_defer_foreign_keys"
+    for first in ("SELECT 1", "BEGIN IMMEDIATE"):
+        requests = [*({"type": "describe", "sql": sql} for sql in texts), {"type": "execute", "stmt": {"sql": show}}, {"type": "close"}]
+        baton = json.loads(pipeline(node, None, first, "INSERT INTO t VALUES(NULL)"))["baton"]
+        *described, shown, _ = json.loads(succeed(node, "/v2/pipeline", {"baton": baton, "requests": requests}))["results"]
+        assert [d["response"]["result"]["is_readonly"] for d in described] == [False] * len(texts), described
+        assert shown["response"]["result"]["rows"][0][0]["value"] == "000", first
+
+
 def test_describe_sees_the_schema_of_the_transaction(node):
     baton = json.loads(pipeline(node, None, "BEGIN", "CREATE TABLE d(only_here)"))["baton"]
     requests = [{"type": "describe", "sql": "INSERT INTO d VALUES(1) RETURNING only_here"},

@@ -389,6 +389,13 @@ static bool has_into(struct slice sql)
     return sql_split_next(&sql, &statement) && sql_has_word(statement, "INTO");
 }
 
+static bool is_changing_pragma(struct slice sql)
+{
+    struct sql_pragma p;
+
+    return sql_pragma_parse(sql, &p) && !db_pragma_reads(&p, false);
+}
+
 /* Prepares a statement and records what the authorizer has seen. */
 static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stmt **out,
                          struct slice *tail)
@@ -526,7 +533,9 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     }
     /* Only a client that writes may reach the code that translates libSQL's statements. */
     const bool alters = db_alter_column_is(*rest), translated = alters || db_vector_index_is(*rest);
-    if (translated && !executes) /* they have the description of any other change of the schema */
+    /* They have the description of any other change. SQLite would execute a PRAGMA while it
+     * prepares it, and a read connection would refuse it. */
+    if (!executes && (translated || begins_with(*rest, "VACUUM") || is_changing_pragma(*rest)))
         return prepare_plain(r, slice_str("DROP TRIGGER IF EXISTS \"\""), out, &tail) ==
                    SQLITE_OK ||
                fail(r, true, SQLITE_ERROR, sqlite3_errmsg(r->conn));
