@@ -278,6 +278,7 @@ enum { /* bits of wire_session.settings; src/storage/db/sql/db_session.c has the
 struct wire_session {
     bool own;          /* false: the state that all clients share is used; other fields are zero */
     bool has_settings; /* false: the cluster's settings apply */
+    bool transaction;  /* the session is one transaction, which the server begins */
     uint32_t settings;
     int64_t last_insert_rowid, changes, total_changes;
 };

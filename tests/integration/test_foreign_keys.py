@@ -81,3 +81,20 @@ def test_member_without_the_flag_stores_the_rows_of_the_leader(cluster):
     leader.execute(FAMILY)
     assert insert_orphan(follower, 1) == VIOLATION, "an orphan"
     assert follower.rows("SELECT id FROM child", "linearizable") == [], "rows of the follower"
+
+
+def test_off_fails_in_a_transaction_that_the_server_begins(cluster):
+    """SQLite would ignore the PRAGMA, and DROP TABLE would delete the child rows."""
+    nodes = cluster.three(["-fk"])
+    nodes[0].execute(FAMILY + "; INSERT INTO parent VALUES(1); INSERT INTO child VALUES(1)")
+    statements = ["PRAGMA defer_foreign_keys=ON", "PRAGMA foreign_keys=ON", "PRAGMA foreign_keys=OFF", "DROP TABLE parent"]
+    for node in nodes:
+        for path in ("/db/execute?transaction", "/db/request?transaction"):
+            assert "cannot be switched off" in errors(node, path, statements)[0]
+        path = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
+        assert [len(errors(node, path, [sql])) for sql in statements[:3]] == [0, 0, 1]
+        node.request("DELETE", path)
+        assert errors(node, "/db/execute", ["BEGIN; PRAGMA foreign_keys=OFF; COMMIT"]) == [], "the client's own BEGIN"
+    assert nodes[0].rows("SELECT * FROM child", "strong") == [[1]]
+    nodes[0].execute("PRAGMA foreign_keys=OFF")
+    assert errors(nodes[0], "/db/execute?transaction", statements) == [], "they are not enforced"

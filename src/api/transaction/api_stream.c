@@ -190,8 +190,10 @@ struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
     s->slot = slot;
     s->owner = owner_of(r);
     s->fixed = fixed;
-    s->session = (struct wire_session){
-        .own = true, .has_settings = !fixed, .settings = fixed ? 0 : WIRE_SETTING_FOREIGN_KEYS};
+    s->session = (struct wire_session){.own = true,
+                                       .has_settings = !fixed,
+                                       .transaction = fixed,
+                                       .settings = fixed ? 0 : WIRE_SETTING_FOREIGN_KEYS};
     buf_init(&s->savepoints, LIMIT_STREAM_SAVEPOINTS * sizeof(uint64_t));
     baton_renew(s);
     if (fixed)

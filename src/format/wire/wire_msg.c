@@ -35,7 +35,7 @@ enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
 enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_PROBLEM = 8 };
 enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
-enum { FLAG_OWN = 1, FLAG_SETTINGS = 2 };
+enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
 enum { FLAG_ZSTD = 1 };
 enum { FLAG_PACKED = 1 };
@@ -307,7 +307,8 @@ int wire_index_get(struct slice body, struct wire_index *a)
 
 static void give_session(struct buf *out, const struct wire_session *s)
 {
-    wire_give_u8(out, (uint8_t)((s->own ? FLAG_OWN : 0) | (s->has_settings ? FLAG_SETTINGS : 0)));
+    wire_give_u8(out, (uint8_t)((s->own ? FLAG_OWN : 0) | (s->has_settings ? FLAG_SETTINGS : 0) |
+                                (s->transaction ? FLAG_TRANSACTION : 0)));
     if (!s->own)
         return;
     wire_give_u32(out, s->settings);
@@ -318,12 +319,13 @@ static void give_session(struct buf *out, const struct wire_session *s)
 
 static void take_session(struct wire_reader *r, struct wire_session *s)
 {
-    uint8_t flags = wire_take_flags(r, FLAG_OWN | FLAG_SETTINGS);
+    uint8_t flags = wire_take_flags(r, FLAG_OWN | FLAG_SETTINGS | FLAG_TRANSACTION);
 
     *s = (struct wire_session){.own = (flags & FLAG_OWN) != 0,
-                               .has_settings = (flags & FLAG_SETTINGS) != 0};
+                               .has_settings = (flags & FLAG_SETTINGS) != 0,
+                               .transaction = (flags & FLAG_TRANSACTION) != 0};
     if (!s->own) {
-        r->bad |= s->has_settings;
+        r->bad |= flags != 0;
         return;
     }
     s->settings = wire_take_u32(r);

@@ -106,6 +106,7 @@ struct db_authorizer {
     sqlite3 *conn;
     enum db_authorizer_mode mode;
     bool own_settings; /* READER: PRAGMAs of struct db_session take effect */
+    bool transaction;  /* as in struct wire_session */
     bool vacuum;       /* the statement being prepared or run is VACUUM */
     /* The mode that PRAGMA auto_vacuum set for the next VACUUM, plus one; 0: not set. SQLite stores
      * it in the connection and does not report it. */

@@ -159,6 +159,17 @@ static int note_auto_vacuum(struct db_authorizer *g, const char *value, const ch
     return SQLITE_DENY;
 }
 
+/* Returns true for PRAGMA foreign_keys=OFF while they are enforced. It must not be ignored: a
+ * migration that relies on it would delete the child rows of the tables that it drops. */
+static bool ends_enforcement(const struct db_authorizer *g, const struct pragma_rule *rule,
+                             const char *value)
+{
+    int enforced = 0;
+
+    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
+    return value && enforced && !turns_on(value) && strcmp(rule->name, "foreign_keys") == 0;
+}
+
 static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                        const char **refusal)
 {
@@ -169,6 +180,12 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
             return SQLITE_DENY;
         }
         return rule->plain == PLAIN_NOTHING ? SQLITE_IGNORE : SQLITE_OK;
+    }
+    /* After its own BEGIN a client gets the behaviour of SQLite, which ignores this PRAGMA. */
+    if (g->transaction && ends_enforcement(g, rule, value)) {
+        *refusal = "foreign keys cannot be switched off in a transaction: first send this PRAGMA "
+                   "to /db/execute, without the parameter transaction";
+        return SQLITE_DENY;
     }
     switch (rule->value) {
     case VALUE_OF_SESSION:
@@ -202,15 +219,11 @@ static bool is_of_session(const struct pragma_rule *rule)
 static int query_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                        const char **refusal)
 {
-    int enforced = 0;
-
     if (value && g->own_settings && is_of_session(rule)) {
         g->settings = true;
         return SQLITE_OK;
     }
-    /* A migration that relies on this would delete the child rows of the tables that it drops. */
-    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
-    if (value && enforced && !turns_on(value) && strcmp(rule->name, "foreign_keys") == 0) {
+    if (ends_enforcement(g, rule, value)) {
         *refusal = "a query cannot switch foreign keys off: send this PRAGMA to /db/execute";
         return SQLITE_DENY;
     }

@@ -68,6 +68,7 @@ int db_session_enter(struct db_session *s, const struct wire_session *client)
     enum db_authorizer_mode mode = g->mode;
 
     sqlite3_set_last_insert_rowid(g->conn, client->last_insert_rowid);
+    g->transaction = client->transaction;
     s->changes = client->changes;
     s->total_shift = (uint64_t)client->total_changes - (uint64_t)sqlite3_total_changes64(g->conn);
     if (!g->settings && s->settings == client->settings)

@@ -22,13 +22,15 @@ static struct db_query_counts *counts_of(struct db *d, const struct wire_cmd *c)
 
 /* ---- the session ----------------------------------------------------------------------------- */
 
-static int session_enter(struct db *d, struct db_write *req)
+static int session_enter(struct db *d, struct db_write *req, uint16_t flags)
 {
     const struct db_replicated *shared = &d->writer.state;
     struct wire_session s = req->session;
 
     if (!s.own)
-        s = (struct wire_session){.last_insert_rowid = shared->last_insert_rowid,
+        s = (struct wire_session){.transaction = (flags & WIRE_CMD_TRANSACTION) &&
+                                                 !(flags & WIRE_CMD_LOAD_TEXT),
+                                  .last_insert_rowid = shared->last_insert_rowid,
                                   .changes = shared->changes,
                                   .total_changes = shared->total_changes};
     s.settings = db_writer_settings(d, &s);
@@ -328,7 +330,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .failure = &exec->failure,
     };
     db_exec_context()->running = (struct db_running){.user = exec->req->user};
-    int rc = session_enter(d, exec->req);
+    int rc = session_enter(d, exec->req, exec->cmd.flags);
     if (rc == 0 && (exec->cmd.flags & WIRE_CMD_RESULTS))
         rc = reads_repeat(exec);
     if (rc == 0 && (exec->cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX)))
