@@ -47,6 +47,7 @@
     X(TRANSACTION, "transaction")                                                                  \
     X(ASSOCIATIVE, "associative")                                                                  \
     X(BLOB_ARRAY, "blob_array")                                                                    \
+    X(EXACT_BLOBS, "exact_blobs")                                                                  \
     X(QUALIFY_COLUMNS, "qualify_columns")                                                          \
     X(RAFT_INDEX, "raft_index")                                                                    \
     X(FRESHNESS_STRICT, "freshness_strict")                                                        \
@@ -138,6 +139,7 @@ enum { /* encode_options: sent with a forwarded request */
        API_ENCODE_PHASES = 32, /* not in rqlite; used by src/node, not by the encoder */
        API_ENCODE_HRANA = 64,  /* records for api_hrana.c; excludes the options above */
        API_ENCODE_DESCRIBE = 128,
+       API_ENCODE_EXACT_BLOBS = 256, /* not in rqlite */
 };
 /* First byte of the codec's output. The comments describe the bytes after it. */
 enum {
@@ -168,11 +170,12 @@ struct api_column {
 void api_column_classify(struct api_column *c); /* fills kind from type */
 /* Returns the type of an undeclared column from its first value. */
 const char *api_value_type(const struct db_value *v);
+/* options: API_ENCODE_…; those for BLOBs are used. */
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
-                     bool blob_array);
+                     uint32_t options);
 /* Writes an array of `count` values. */
 void api_row_write(struct json_writer *w, const struct api_column *columns,
-                   const struct db_value *values, uint32_t count, bool blob_array);
+                   const struct db_value *values, uint32_t count, uint32_t options);
 
 enum { API_TIME_TEXT_MAX = 48 };
 /* RFC 3339 in UTC, fraction without trailing zeros; 0 if the year is outside of 0..9999. */

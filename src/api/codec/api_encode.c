@@ -259,12 +259,11 @@ NOINLINE FLATTEN static void head_write(struct encoder *e, const struct db_value
 
 NOINLINE static void row_associative(struct encoder *e, const struct db_value *values)
 {
-    bool blob_array = encode_has(e, API_ENCODE_BLOB_ARRAY);
     json_object_begin(&e->writer);
     for (uint32_t i = 0; i < e->order_count; i++) {
         uint32_t column = e->order[i];
         json_key(&e->writer, e->columns[column].name);
-        api_value_write(&e->writer, &e->columns[column], &values[column], blob_array);
+        api_value_write(&e->writer, &e->columns[column], &values[column], e->options);
     }
     json_object_end(&e->writer);
 }
@@ -280,7 +279,7 @@ FLATTEN static int sink_row(struct db_sink *s, const struct db_value *values, ui
     if (encode_has(e, API_ENCODE_ASSOCIATIVE))
         row_associative(e, values);
     else
-        api_row_write(&e->writer, e->columns, values, count, encode_has(e, API_ENCODE_BLOB_ARRAY));
+        api_row_write(&e->writer, e->columns, values, count, e->options);
     return e->out->failed;
 }
 

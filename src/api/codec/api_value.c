@@ -92,13 +92,13 @@ static void value_text(struct json_writer *w, const struct api_column *c, struct
 }
 
 static void value_blob(struct json_writer *w, const struct api_column *c, struct slice bytes,
-                       bool blob_array)
+                       uint32_t options)
 {
-    if (type_is_text_like(c->type)) {
+    if (!(options & API_ENCODE_EXACT_BLOBS) && type_is_text_like(c->type)) {
         json_string(w, bytes);
         return;
     }
-    if (!blob_array) {
+    if (!(options & API_ENCODE_BLOB_ARRAY)) {
         json_base64(w, bytes);
         return;
     }
@@ -109,7 +109,7 @@ static void value_blob(struct json_writer *w, const struct api_column *c, struct
 }
 
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
-                     bool blob_array)
+                     uint32_t options)
 {
     switch (v->type) {
     case DB_INTEGER:
@@ -122,7 +122,7 @@ void api_value_write(struct json_writer *w, const struct api_column *c, const st
         value_text(w, c, v->bytes);
         return;
     case DB_BLOB:
-        value_blob(w, c, v->bytes, blob_array);
+        value_blob(w, c, v->bytes, options);
         return;
     case DB_NULL:
         break;
@@ -141,15 +141,15 @@ static bool value_add(struct json_cursor *to, const struct api_column *c, const 
 
 NOINLINE FLATTEN static void row_finish(struct json_writer *w, const struct api_column *columns,
                                         const struct db_value *values, uint32_t count,
-                                        bool blob_array)
+                                        uint32_t options)
 {
     for (uint32_t i = 0; i < count; i++)
-        api_value_write(w, &columns[i], &values[i], blob_array);
+        api_value_write(w, &columns[i], &values[i], options);
     json_array_end(w);
 }
 
 FLATTEN void api_row_write(struct json_writer *w, const struct api_column *columns,
-                           const struct db_value *values, uint32_t count, bool blob_array)
+                           const struct db_value *values, uint32_t count, uint32_t options)
 {
     struct json_cursor cursor = json_cursor_begin(w);
     uint32_t i = 0;
@@ -158,5 +158,5 @@ FLATTEN void api_row_write(struct json_writer *w, const struct api_column *colum
         i++;
     json_cursor_end(w, cursor, i == count);
     if (i < count)
-        row_finish(w, columns + i, values + i, count - i, blob_array);
+        row_finish(w, columns + i, values + i, count - i, options);
 }

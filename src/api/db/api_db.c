@@ -290,6 +290,7 @@ static uint32_t encode_options(const struct api_params *p, enum wire_request_kin
     uint32_t options = 0;
     options |= api_params_has(p, API_FLAG_ASSOCIATIVE) ? API_ENCODE_ASSOCIATIVE : 0;
     options |= api_params_has(p, API_FLAG_BLOB_ARRAY) ? API_ENCODE_BLOB_ARRAY : 0;
+    options |= api_params_has(p, API_FLAG_EXACT_BLOBS) ? API_ENCODE_EXACT_BLOBS : 0;
     options |= api_params_has(p, API_FLAG_PRETTY) ? API_ENCODE_PRETTY : 0;
     options |= api_params_has(p, API_FLAG_TIMINGS) ? API_ENCODE_TIMINGS : 0;
     options |= api_params_has(p, API_FLAG_PHASES) ? API_ENCODE_PHASES : 0;

@@ -173,6 +173,9 @@ static void put_flags(const struct session *s, struct buf *path)
         (void)buf_append_str(path, "&timings=");
     if (s->blobarray || s->style.mode == PRINT_INSERT)
         (void)buf_append_str(path, "&blob_array=");
+    /* Otherwise bytes of a BLOB could be replaced in exported data. rqlite ignores this. */
+    if (s->out != stdout || s->style.mode != PRINT_COLUMN)
+        (void)buf_append_str(path, "&exact_blobs=");
 }
 
 bool query_send(struct session *s, const char *path, struct slice body)

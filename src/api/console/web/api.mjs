@@ -77,7 +77,7 @@ export async function learnPermissions() {
 //   options   level, transaction, signal, key; limit: of the time a statement runs, as '2s'; rowsMax: stop reading after so many rows; progress(results): rows have arrived
 // Returns {results, phases, served, cut}. Each result has columns, types, rows, error, rows_affected, last_insert_id, time, as the API names them.
 export async function run(endpoint, list, { level, transaction, signal, key, limit, rowsMax = Infinity, progress } = {}) {
-  const flags = ['timings', 'phases', 'blob_array', limit && `db_timeout=${limit}`, level && `level=${level}`, transaction && 'transaction'].filter(Boolean).join('&');
+  const flags = ['timings', 'phases', 'blob_array', 'exact_blobs', limit && `db_timeout=${limit}`, level && `level=${level}`, transaction && 'transaction'].filter(Boolean).join('&');
   const stop = new AbortController();
   signal?.addEventListener('abort', () => stop.abort());
   const response = await request('POST', `/db/${endpoint}?${flags}`, { body: stringify(list), type: 'application/json', signal: stop.signal, key });
