@@ -1,6 +1,7 @@
 """The shell never runs half of a statement, and never reports a change that it does not keep."""
 import gzip
 import os
+import pathlib
 import pty
 import resource
 import select
@@ -343,3 +344,25 @@ def test_large_dump_restores_in_linear_time(cluster):
             seconds.append(resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before)
             assert (status, len(text) < 1000, shell.column("SELECT count(*) FROM t")) == (0, True, [count]), f"{route}: status, short output, rows"
         assert seconds[1] < 20 * seconds[0], f"CPU seconds of the shell, {seconds[0]:.2f} and {seconds[1]:.2f}: less than 20 times"
+
+
+def test_import_keeps_every_value(cluster):
+    """Only the last record shows that most columns are no numbers."""
+    shell = Shell(cluster)
+    last = ["007", "-01", "+4930", "12345678901234567891", "9007199254740993", "12e999", " 1", "3", "2.5"]
+    text = "a,b,c,d,e,f,g,whole,real\n" + "1,1,1,1,1.5,1,1,9007199254740993,1\n" * 3 + ",".join(last) + "\n"
+    with open(os.path.join(shell.folder, "in.csv"), "w") as f:
+        f.write(text)
+    for table, path in (("file", "in.csv"), ("pipe", "/dev/stdin")):
+        assert shell.run("-e", f".import {path} {table} --create --batch 2", input=text.encode())[0] == 0
+        assert shell.node.rows(f"SELECT * FROM {table} WHERE rowid = 4") == [[*last[:-2], 3, 2.5]]
+        assert shell.node.rows(f"SELECT count(*), max(whole) FROM {table}") == [[4, 9007199254740993]]
+
+
+def test_export_keeps_the_bytes_of_every_blob(cluster):
+    shell = Shell(cluster)
+    shell.node.execute("CREATE TABLE t(untyped, word TEXT); INSERT INTO t VALUES(x'ff00', x'41')")
+    query = "SELECT *, x'fe' AS expression FROM t"
+    assert shell.run("-e", f".export o.csv {query}", "-e", f".export o.sql insert {query}")[0] == 0
+    assert "/wA=,QQ==,/g==" in pathlib.Path(shell.folder, "o.csv").read_text()
+    assert "x'ff00',x'41',x'fe'" in pathlib.Path(shell.folder, "o.sql").read_text().lower().replace(", ", ",")

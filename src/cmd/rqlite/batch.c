@@ -3,6 +3,7 @@
 
 #include "reason.h"
 #include "settings.h"
+#include "target.h"
 
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
@@ -35,28 +36,11 @@ void batch_begin(struct session *s, bool transaction)
     (void)buf_append_str(&b->text, transaction ? "BEGIN;\n" : "");
 }
 
-/* Returns a file without a name; NULL with errno. */
-static FILE *spool_open(void)
-{
-    const char *folder = getenv("TMPDIR");
-    char path[PATH_MAX];
-
-    (void)snprintf(path, sizeof(path), "%s/rqlite-XXXXXX", folder && folder[0] ? folder : "/tmp");
-    int fd = mkstemp(path);
-    if (fd < 0)
-        return NULL;
-    (void)unlink(path);
-    FILE *f = fdopen(fd, "w+b");
-    if (!f)
-        (void)close(fd);
-    return f;
-}
-
 static bool spool_write(struct session *s, struct session_batch *b)
 {
     const struct slice text = buf_slice(&b->text);
 
-    b->spool = b->spool ? b->spool : spool_open();
+    b->spool = b->spool ? b->spool : target_temporary(NULL);
     if (!b->spool || fwrite(text.data, text.len, 1, b->spool) != 1 || fflush(b->spool) != 0) {
         session_error(s,
                       "the transaction cannot be written to a temporary file: %s; set TMPDIR, or "

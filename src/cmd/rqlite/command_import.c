@@ -7,6 +7,7 @@
 #include "progress.h"
 #include "query.h"
 #include "reason.h"
+#include "target.h"
 
 #include <rq/shell_text/csv.h>
 #include <rq/shell_text/insert.h>
@@ -21,7 +22,7 @@
 enum { CHUNK_BYTES = 1 << 20, BATCH_ROWS = 20000, BATCH_BYTES = 8 << 20, ARENA_MAX = 1 << 28 };
 
 enum format { FORMAT_CSV, FORMAT_TSV, FORMAT_JSONL };
-enum guess { GUESS_NONE, GUESS_INTEGER, GUESS_REAL, GUESS_TEXT }; /* guessed type of a column */
+enum { HAS_VALUES = 1, NOT_INTEGER = 2, NOT_REAL = 4 }; /* what the values of a column allow */
 
 struct import {
     struct session *session;
@@ -37,9 +38,10 @@ struct import {
     struct csv_reader csv;
     uint64_t line; /* number of the last record's first line */
     struct insert insert;
-    struct arena json;   /* of the last line */
-    struct buf names;    /* of the columns, each with a terminating NUL */
-    enum guess *guesses; /* of the first batch, for create */
+    struct arena json; /* of the last line */
+    struct buf names;  /* of the columns, each with a terminating NUL */
+    bool surveys;      /* the first pass of create, which only fills kinds */
+    unsigned *kinds;   /* for each column */
     /* Records that were read, without the header; rows that were written. */
     uint64_t records, rows;
     struct progress progress;
@@ -60,29 +62,44 @@ static void column_add(struct import *m, struct slice name)
     (void)buf_append_byte(&m->names, '\0');
 }
 
-static void guess(struct import *m, size_t column, struct slice text)
+/* Returns the kinds of column that would change this value. */
+static unsigned changed_by(struct slice text)
 {
-    char copy[64], *end = copy;
-    enum guess g = GUESS_TEXT;
+    struct slice digits = text;
+    char copy[64], *end;
+    uint64_t magnitude;
 
-    if (!m->create || m->rows > 0)
+    (void)text_take(&digits, "-");
+    /* 007 and +49 are not numbers. */
+    if (digits.len == 0 || !text_copy(copy, sizeof(copy), digits) ||
+        copy[strspn(copy, "0123456789.eE+-")] || strchr("+-", copy[0]) ||
+        (copy[0] == '0' && copy[1] >= '0' && copy[1] <= '9'))
+        return NOT_INTEGER | NOT_REAL;
+    if (text_number(digits, INT64_MAX, &magnitude))
+        return magnitude > UINT64_C(1) << 53 ? NOT_REAL : 0;
+    errno = 0;
+    (void)strtod(copy, &end);
+    return *end || errno || !strpbrk(copy, ".eE") ? NOT_INTEGER | NOT_REAL : NOT_INTEGER;
+}
+
+static void value_note(struct import *m, size_t column, struct slice text)
+{
+    if (!m->surveys)
         return;
-    if (!m->guesses)
-        m->guesses = mem_must_zalloc(m->insert.columns * sizeof(*m->guesses));
-    if (text.len > 0 && text_copy(copy, sizeof(copy), text) &&
-        strchr("+-.0123456789", text.data[0])) {
-        (void)strtod(copy, &end);
-        if (*end == '\0' && !strpbrk(copy, "xXnN"))
-            g = strpbrk(copy, ".eE") ? GUESS_REAL : GUESS_INTEGER;
-        if (copy[0] == '0' && copy[1] >= '0' && copy[1] <= '9')
-            g = GUESS_TEXT; /* 007 is not a number */
-    }
-    m->guesses[column] = g > m->guesses[column] ? g : m->guesses[column];
+    if (!m->kinds)
+        m->kinds = mem_must_zalloc(m->insert.columns * sizeof(*m->kinds));
+    m->kinds[column] |= HAS_VALUES | changed_by(text);
+}
+
+static const char *type_of(unsigned kinds)
+{
+    if (kinds && !(kinds & NOT_INTEGER))
+        return "INTEGER";
+    return kinds && !(kinds & NOT_REAL) ? "REAL" : "TEXT";
 }
 
 static void put_create(struct import *m, struct buf *sql)
 {
-    static const char *const types[] = {"TEXT", "INTEGER", "REAL", "TEXT"};
     const char *name = (const char *)buf_slice(&m->names).data;
 
     (void)buf_append_str(sql, "CREATE TABLE ");
@@ -90,7 +107,7 @@ static void put_create(struct import *m, struct buf *sql)
     for (size_t i = 0; i < m->insert.columns; i++, name += strlen(name) + 1) {
         (void)buf_append_str(sql, i ? ", " : " (");
         text_quote(sql, slice_str(name), '"');
-        (void)buf_printf(sql, " %s", types[m->guesses ? m->guesses[i] : GUESS_TEXT]);
+        (void)buf_printf(sql, " %s", type_of(m->kinds ? m->kinds[i] : 0));
     }
     (void)buf_append_byte(sql, ')');
 }
@@ -158,6 +175,10 @@ static bool flush_rows(struct import *m)
     struct err_text error;
     size_t place = 0;
 
+    if (m->surveys) {
+        insert_clear(&m->insert);
+        return true;
+    }
     if (m->insert.rows == 0 && !(m->create && m->rows == 0 && m->ended))
         return true;
     int outcome = send_rows(m, false, &error, &place);
@@ -208,7 +229,7 @@ static bool record_of_fields(struct import *m)
         }
         if (insert_text(&m->insert, f->text) != 0)
             return fail(m, "the text is not UTF-8: convert the file first");
-        guess(m, i, f->text);
+        value_note(m, i, f->text);
     }
     return row_done(m);
 }
@@ -222,18 +243,18 @@ static bool value_of_json(struct import *m, size_t column, const struct json_val
         insert_json(&m->insert, slice_str("null"));
     } else if (v->kind == JSON_VALUE_NUMBER) {
         insert_json(&m->insert, v->text);
-        guess(m, column, v->text);
+        value_note(m, column, v->text);
     } else if (v->kind == JSON_VALUE_TRUE || v->kind == JSON_VALUE_FALSE) {
         insert_json(&m->insert, slice_str(v->kind == JSON_VALUE_TRUE ? "1" : "0"));
-        guess(m, column, slice_str("1"));
+        value_note(m, column, slice_str("1"));
     } else if (v->kind == JSON_VALUE_STRING) {
         rc = insert_text(&m->insert, v->text);
-        guess(m, column, slice_str("text"));
+        value_note(m, column, slice_str("text"));
     } else { /* arrays and objects are stored as JSON text */
         buf_init(&text, SIZE_MAX / 4);
         print_json_value(&text, v);
         rc = insert_text(&m->insert, buf_slice(&text));
-        guess(m, column, slice_str("text"));
+        value_note(m, column, slice_str("text"));
         buf_fini(&text);
     }
     return rc == 0 || fail(m, "the text is not UTF-8");
@@ -384,10 +405,11 @@ static enum format format_of(const char *path)
                                                                               : FORMAT_CSV;
 }
 
-static void import_run(struct import *m)
+/* Reads the file from its current position. Returns false after printing a message. */
+static bool pass_run(struct import *m)
 {
-    struct stat facts;
-
+    m->ended = false;
+    m->bytes = m->line = m->records = 0;
     csv_init(&m->csv, m->format == FORMAT_TSV ? '\t' : ',');
     insert_init(&m->insert);
     buf_init(&m->input, SIZE_MAX / 4);
@@ -396,9 +418,53 @@ static void import_run(struct import *m)
     insert_table(&m->insert, slice_str(m->table));
     for (struct slice rest = slice_str(text_or(m->columns, "")); rest.len > 0;)
         column_add(m, slice_trim(text_cut(&rest, ',')));
+    bool good = import_all(m);
+    arena_fini(&m->json);
+    buf_fini(&m->names);
+    buf_fini(&m->input);
+    insert_fini(&m->insert);
+    csv_fini(&m->csv);
+    return good;
+}
+
+/* Replaces a pipe by a temporary copy, which can be read twice. */
+static bool pipe_copy(struct import *m)
+{
+    FILE *copy = target_temporary(NULL);
+    char chunk[BUFSIZ];
+    size_t got = 1;
+
+    while (copy && got > 0 && !ferror(copy) && !interrupt_pending())
+        (void)fwrite(chunk, 1, got = fread(chunk, 1, sizeof(chunk), m->file), copy);
+    bool good = got == 0 && !ferror(m->file) && fflush(copy) == 0;
+    if (copy) {
+        (void)fclose(m->file);
+        m->file = copy;
+    }
+    return good || fail(m, "it cannot be copied to a temporary file in TMPDIR");
+}
+
+/* The types of new columns follow from all values, so that SQLite changes none of them. */
+static bool survey(struct import *m)
+{
+    if (fseek(m->file, 0, SEEK_SET) != 0 && !pipe_copy(m))
+        return false;
+    rewind(m->file);
+    m->surveys = true;
+    bool good = pass_run(m);
+    m->surveys = false;
+    rewind(m->file);
+    return good;
+}
+
+static void import_run(struct import *m)
+{
+    struct stat facts;
+    bool good = !m->create || survey(m);
+
     progress_begin(&m->progress, m->path,
                    fstat(fileno(m->file), &facts) == 0 ? (uint64_t)facts.st_size : 0);
-    bool good = import_all(m);
+    good = good && pass_run(m);
     progress_end(&m->progress);
     double seconds = (double)(progress_clock_ms() - m->progress.begun_ms + 1) / 1000;
     (void)printf("%llu rows imported in %.1f s (%.0f rows/s)\n", (unsigned long long)m->rows,
@@ -406,12 +472,7 @@ static void import_run(struct import *m)
     if (!good && m->rows > 0)
         (void)printf("to go on behind them: --skip %llu\n",
                      (unsigned long long)(m->skip + m->rows));
-    mem_free(m->guesses);
-    arena_fini(&m->json);
-    buf_fini(&m->names);
-    buf_fini(&m->input);
-    insert_fini(&m->insert);
-    csv_fini(&m->csv);
+    mem_free(m->kinds);
 }
 
 void command_import(struct session *s, const struct statement_words *w)

@@ -5,6 +5,7 @@
 #include "interrupt.h"
 #include "reason.h"
 #include "submit.h"
+#include "target.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -69,18 +70,16 @@ void command_shell(struct session *s, const struct statement_words *w)
  */
 static bool draft_create(struct session *s, char path[PATH_MAX])
 {
-    const char *folder = getenv("TMPDIR");
     const struct slice sql = buf_slice(&s->last);
+    FILE *f = target_temporary(path);
 
-    (void)snprintf(path, PATH_MAX, "%s/rqlite-XXXXXX", folder && folder[0] ? folder : "/tmp");
-    int fd = mkstemp(path);
-    if (fd < 0) {
+    if (!f) {
         session_error(s, "open %s: %s", path, reason_of(errno));
         return false;
     }
-    bool written = sql.len == 0 ||
-                   (write(fd, sql.data, sql.len) == (ssize_t)sql.len && write(fd, "\n", 1) == 1);
-    if (close(fd) == 0 && written)
+    bool written =
+        sql.len == 0 || (fwrite(sql.data, 1, sql.len, f) == sql.len && fputc('\n', f) != EOF);
+    if (fclose(f) == 0 && written)
         return true;
     session_error(s, "write %s: not everything could be written", path);
     (void)unlink(path);

@@ -55,3 +55,18 @@ void target_abort(struct target *t)
     if (t->temporary[0])
         (void)unlink(t->temporary);
 }
+
+FILE *target_temporary(char path[PATH_MAX])
+{
+    const char *folder = getenv("TMPDIR");
+    char own[PATH_MAX], *name = path ? path : own;
+
+    (void)snprintf(name, PATH_MAX, "%s/rqlite-XXXXXX", folder && folder[0] ? folder : "/tmp");
+    int fd = mkstemp(name);
+    FILE *f = fd < 0 ? NULL : fdopen(fd, "w+b");
+    if (fd >= 0 && (!f || !path))
+        (void)unlink(name);
+    if (fd >= 0 && !f)
+        (void)close(fd);
+    return f;
+}

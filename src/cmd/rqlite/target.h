@@ -21,4 +21,9 @@ int target_commit(struct target *t, struct err_text *why) MUST_USE;
 /* Removes the temporary file; path is unchanged. */
 void target_abort(struct target *t);
 
+/* Creates a file with mode 0600 in TMPDIR, and opens it for writing and reading. path: gets its
+ * name, which the caller unlinks; NULL: the file has no name. Returns NULL and sets errno if it
+ * fails. */
+FILE *target_temporary(char path[PATH_MAX]);
+
 #endif
