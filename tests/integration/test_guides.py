@@ -196,7 +196,7 @@ def test_backup_and_load_at_a_node_that_is_behind(site):
 
 @pytest.mark.slow
 def test_dropped_table(site):
-    find, restore, copy, cascade = examples_of("Bring back a dropped table")
+    find, restore, copy, row_by_row, cascade = examples_of("Bring back a dropped table")
     one, _, three = site.start_with_archive()
     site.leave_behind(three)
     one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE TABLE items(id INTEGER PRIMARY KEY, name); INSERT INTO items VALUES(1, 'ink')")
@@ -209,3 +209,7 @@ def test_dropped_table(site):
     assert "error" not in site.shell.run(copy + cascade)
     site.check_complete(three)
     assert three.rows("SELECT orders.id, name FROM orders, items") == [[7, "ink"]]
+    one.execute("DROP TABLE orders")
+    with Writers([one], count=2):
+        site.shell.run(row_by_row)
+    assert one.rows("SELECT id FROM orders", "strong") == [[7]]
