@@ -98,6 +98,17 @@ def migrations(db):
     equal(rows(connect(PORTS[2]), "SELECT n FROM final"), [(1,)])
 
 
+def table_rebuild(db):
+    """As docs/use/libsql.md recommends. The package asks for the description of each single statement."""
+    db.executescript("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE);"
+                     "INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
+    db.executescript("PRAGMA foreign_keys=OFF; BEGIN; CREATE TABLE q(id INTEGER PRIMARY KEY, x); INSERT INTO q(id) SELECT id FROM p;"
+                     "DROP TABLE p; ALTER TABLE q RENAME TO p; COMMIT")
+    run(db, "PRAGMA user_version=6")
+    equal(rows(db, "SELECT * FROM c, pragma_user_version"), [(1, 6)])
+    db.executescript("DROP TABLE c; DROP TABLE p; PRAGMA user_version=0")
+
+
 def batch(db):
     fails(lambda: db.executemany("INSERT INTO pets(name) VALUES(?)", [("a",), ("a",)]), "UNIQUE")
     db.rollback()
@@ -133,7 +144,8 @@ def credentials(_):
 
 
 FAILED = 0
-TESTS = [values_of_all_types, writes_are_transactions, errors, many_rows, migrations, batch, idle_writer, dropped_connection, credentials]
+TESTS = [values_of_all_types, writes_are_transactions, errors, many_rows, migrations, table_rebuild, batch, idle_writer,
+         dropped_connection, credentials]
 TESTS += [expiry] if CLUSTER["slow"] else []
 for role, proxy in CLUSTER["proxies"].items():
     for table in ("given", "many", "final"):
