@@ -174,7 +174,7 @@ static void put_flags(const struct session *s, struct buf *path)
     if (s->blobarray || s->style.mode == PRINT_INSERT)
         (void)buf_append_str(path, "&blob_array=");
     /* Otherwise bytes of a BLOB could be replaced in exported data. rqlite ignores this. */
-    if (s->out != stdout || s->style.mode != PRINT_COLUMN)
+    if (s->exporting || s->style.mode == PRINT_INSERT)
         (void)buf_append_str(path, "&exact_blobs=");
 }
 
