@@ -89,11 +89,11 @@ def test_off_fails_in_a_transaction_that_the_server_begins(cluster):
     nodes[0].execute(FAMILY + "; INSERT INTO parent VALUES(1); INSERT INTO child VALUES(1)")
     statements = ["PRAGMA defer_foreign_keys=ON", "PRAGMA foreign_keys=ON", "PRAGMA foreign_keys=OFF", "DROP TABLE parent"]
     for node in nodes:
-        for path in ("/db/execute?transaction", "/db/request?transaction"):
-            assert "cannot be switched off" in errors(node, path, statements)[0]
-        path = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
-        assert [len(errors(node, path, [sql])) for sql in statements[:3]] == [0, 0, 1]
-        node.request("DELETE", path)
+        transaction = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
+        for path in ("/db/execute?transaction", "/db/request?transaction", transaction):
+            assert "cannot be switched off" in node.request("POST", path, statements).text
+        assert node.request("POST", transaction + "/commit").status == 409
+        assert "cannot be switched off" in node.request("POST", "/db/execute?transaction", ["PRAGMA foreign_keys=256"]).text
         assert errors(node, "/db/execute", ["BEGIN; PRAGMA foreign_keys=OFF; COMMIT"]) == [], "the client's own BEGIN"
     assert nodes[0].rows("SELECT * FROM child", "strong") == [[1]]
     nodes[0].execute("PRAGMA foreign_keys=OFF")

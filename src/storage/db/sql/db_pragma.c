@@ -130,17 +130,20 @@ static const struct pragma_rule *rule_find(const char *name)
     return &unknown;
 }
 
-/* Interprets a boolean like SQLite, and the additional values of secure_delete and locking_mode. */
+/* SQLite interprets some other values as false, such as 256 and 0x0. */
+static bool is_true(const char *value)
+{
+    return strcmp(value, "1") == 0 || sqlite3_stricmp(value, "on") == 0 ||
+           sqlite3_stricmp(value, "yes") == 0 || sqlite3_stricmp(value, "true") == 0;
+}
+
+/* Returns true for every value that may switch on a setting, secure_delete or locking_mode. */
 static bool turns_on(const char *value)
 {
-    static const char *const on[] = {"on", "yes", "true", "extra", "full", "fast", "exclusive"};
-
     if (value[0] >= '0' && value[0] <= '9')
         return value[strspn(value, "0")] != '\0';
-    for (size_t i = 0; i < sizeof(on) / sizeof(on[0]); i++)
-        if (sqlite3_stricmp(value, on[i]) == 0)
-            return true;
-    return false;
+    return is_true(value) || sqlite3_stricmp(value, "fast") == 0 ||
+           sqlite3_stricmp(value, "exclusive") == 0;
 }
 
 /* The value takes effect at the next VACUUM, so it is recorded. SQLite would interpret every
@@ -167,7 +170,7 @@ static bool ends_enforcement(const struct db_authorizer *g, const struct pragma_
     int enforced = 0;
 
     (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
-    return value && enforced && !turns_on(value) && strcmp(rule->name, "foreign_keys") == 0;
+    return value && enforced && !is_true(value) && strcmp(rule->name, "foreign_keys") == 0;
 }
 
 static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
@@ -185,6 +188,9 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
     if (g->transaction && ends_enforcement(g, rule, value)) {
         *refusal = "foreign keys cannot be switched off in a transaction: first send this PRAGMA "
                    "to /db/execute, without the parameter transaction";
+        /* The transaction ends, because its next statement may be the DROP TABLE. */
+        db_exec_context()->sql_error = *refusal;
+        (void)db_context_failed(ERR_SQL);
         return SQLITE_DENY;
     }
     switch (rule->value) {
