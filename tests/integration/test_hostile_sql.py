@@ -119,7 +119,8 @@ def test_full_text_tables_may_get_their_content_from_views_and_virtual_tables(cl
         "CREATE VIRTUAL TABLE words USING fts5(tags, content=docs); CREATE VIRTUAL TABLE parts USING fts5(tags, content=words)"
     )
     node.execute(
-        "CREATE VIEW v AS SELECT id, 'search', d.search, (search) FROM (SELECT id, 1 AS search FROM docs) d WHERE id IN ('search', 1);"
+        "CREATE VIEW v AS SELECT id, id IS DISTINCT FROM 1, 'search', d.search, (search)"
+        " FROM (SELECT id, 1 AS search FROM docs) d WHERE id IN ('search', 1);"
         "CREATE VIRTUAL TABLE search USING fts5(id, content=v)"
     )
     assert node.rows("SELECT rowid, x FROM by_tag('red')") == [[1, "red"]]

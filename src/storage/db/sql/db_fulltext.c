@@ -68,6 +68,8 @@ static void view_follow(struct check *c, const char *sql)
 
     sql_tokens_init(&tokens, slice_str(sql));
     for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;) {
+        if (sql_token_is(t, "DISTINCT") && sql_tokens_take(&tokens, "FROM"))
+            continue; /* the operator IS DISTINCT FROM */
         const bool opens = sql_token_is(t, "(");
         const bool follows_schema = was_table && sql_token_is(t, ".");
         if (is_table)
