@@ -16,13 +16,15 @@
 #include <rq/util/text.h>
 
 #include <errno.h>
+#include <float.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 enum { CHUNK_BYTES = 1 << 20, BATCH_ROWS = 20000, BATCH_BYTES = 8 << 20, ARENA_MAX = 1 << 28 };
 
 enum format { FORMAT_CSV, FORMAT_TSV, FORMAT_JSONL };
-enum { HAS_VALUES = 1, NOT_INTEGER = 2, NOT_REAL = 4 }; /* what the values of a column allow */
+/* What the values of a column allow. */
+enum { HAS_VALUES = 1, NOT_INTEGER = 2, NOT_REAL = 4, NOT_NUMBER = NOT_INTEGER | NOT_REAL };
 
 struct import {
     struct session *session;
@@ -74,12 +76,15 @@ static unsigned changed_by(struct slice text)
     if (digits.len == 0 || !text_copy(copy, sizeof(copy), digits) ||
         copy[strspn(copy, "0123456789.eE+-")] || strchr("+-", copy[0]) ||
         (copy[0] == '0' && copy[1] >= '0' && copy[1] <= '9'))
-        return NOT_INTEGER | NOT_REAL;
+        return NOT_NUMBER;
     if (text_number(digits, INT64_MAX, &magnitude))
         return magnitude > UINT64_C(1) << 53 ? NOT_REAL : 0;
+    const char *first = copy + strspn(copy, "0.");
+    size_t significant = strcspn(first, "eE") - (strchr(first, '.') != NULL);
     errno = 0;
     (void)strtod(copy, &end);
-    return *end || errno || !strpbrk(copy, ".eE") ? NOT_INTEGER | NOT_REAL : NOT_INTEGER;
+    return *end || errno || !strpbrk(copy, ".eE") || significant > DBL_DECIMAL_DIG ? NOT_NUMBER
+                                                                                   : NOT_INTEGER;
 }
 
 static void value_note(struct import *m, size_t column, struct slice text)
@@ -242,7 +247,11 @@ static bool value_of_json(struct import *m, size_t column, const struct json_val
     if (!v || v->kind == JSON_VALUE_NULL) {
         insert_json(&m->insert, slice_str("null"));
     } else if (v->kind == JSON_VALUE_NUMBER) {
-        insert_json(&m->insert, v->text);
+        /* The server would round a number to a double, also for a column of text. */
+        if (m->kinds && (m->kinds[column] & NOT_NUMBER) == NOT_NUMBER)
+            rc = insert_text(&m->insert, v->text);
+        else
+            insert_json(&m->insert, v->text);
         value_note(m, column, v->text);
     } else if (v->kind == JSON_VALUE_TRUE || v->kind == JSON_VALUE_FALSE) {
         insert_json(&m->insert, slice_str(v->kind == JSON_VALUE_TRUE ? "1" : "0"));
