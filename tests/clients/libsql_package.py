@@ -102,8 +102,8 @@ def table_rebuild(db):
     """As docs/use/libsql.md recommends. The package asks for the description of each single statement."""
     db.executescript("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE);"
                      "INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
-    db.executescript("PRAGMA foreign_keys=OFF; BEGIN; CREATE TABLE q(id INTEGER PRIMARY KEY, x); INSERT INTO q(id) SELECT id FROM p;"
-                     "DROP TABLE p; ALTER TABLE q RENAME TO p; COMMIT")
+    db.cursor().executescript("PRAGMA foreign_keys=OFF; BEGIN; CREATE TABLE q(id INTEGER PRIMARY KEY, x); INSERT INTO q(id) SELECT id FROM p;"
+                              "DROP TABLE p; ALTER TABLE q RENAME TO p; COMMIT")
     run(db, "PRAGMA user_version=6")
     equal(rows(db, "SELECT * FROM c, pragma_user_version"), [(1, 6)])
     db.executescript("DROP TABLE c; DROP TABLE p; PRAGMA user_version=0")
