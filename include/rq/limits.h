@@ -127,8 +127,8 @@ enum {
     LIMIT_WRITER_WAIT_MS = 60 * 1000,
     /* The reads of a deferred transaction, which are repeated before its first write; at most
      * LIMIT_STATEMENTS. Beyond, it can still read, but a write rolls it back. */
-    LIMIT_TRANSACTION_BYTES = 16 * 1024 * 1024,
-    LIMIT_TRANSACTIONS_BYTES = 256 * 1024 * 1024, /* of all open ones */
+    LIMIT_REPEATED_READ_BYTES = 16 * 1024 * 1024,
+    LIMIT_ALL_REPEATED_READ_BYTES = 256 * 1024 * 1024, /* of all open ones */
     /* One response to a libSQL client, which is created in memory. Beyond: 500
      * "RESPONSE_TOO_LARGE". */
     LIMIT_HRANA_ANSWER_BYTES = 64 * 1024 * 1024,
@@ -222,8 +222,8 @@ enum {
     X(streams, LIMIT_STREAMS)                                                                      \
     X(stream_idle_ms, LIMIT_STREAM_IDLE_MS)                                                        \
     X(stream_texts, LIMIT_STREAM_TEXTS)                                                            \
-    X(transaction_bytes, LIMIT_TRANSACTION_BYTES)                                                  \
-    X(transactions_bytes, LIMIT_TRANSACTIONS_BYTES)                                                \
+    X(repeated_read_bytes, LIMIT_REPEATED_READ_BYTES)                                              \
+    X(all_repeated_read_bytes, LIMIT_ALL_REPEATED_READ_BYTES)                                      \
     X(hrana_answer_bytes, LIMIT_HRANA_ANSWER_BYTES)                                                \
     X(queue_bytes, LIMIT_QUEUE_BYTES)                                                              \
     X(queue_batch_bytes, LIMIT_QUEUE_BATCH_BYTES)                                                  \

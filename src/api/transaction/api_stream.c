@@ -404,7 +404,7 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
         transactions++;
         read_bytes += buf_len(&s->transaction->reads);
         visit(ctx, "bytes of the reads of a transaction", buf_len(&s->transaction->reads),
-              a->limits.transaction_bytes);
+              a->limits.repeated_read_bytes);
     }
     visit(ctx, "streams", count, a->limits.streams);
     visit(ctx, "counted streams", all->count, count);
@@ -412,7 +412,7 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
     visit(ctx, "counted bytes of stored texts", all->text_bytes, text_bytes);
     visit(ctx, "open transactions", transactions, a->transactions.open_max);
     visit(ctx, "counted transactions", a->transaction_count, transactions);
-    visit(ctx, "bytes of the reads of transactions", read_bytes, a->limits.transactions_bytes);
+    visit(ctx, "bytes of the reads of transactions", read_bytes, a->limits.all_repeated_read_bytes);
     visit(ctx, "counted bytes of reads", a->bytes.transactions, read_bytes);
 }
 

@@ -111,7 +111,7 @@ static void reads_append(struct api_transaction *t, struct slice payload)
     wire_cmd_join(&t->reads, payload);
     t->api->bytes.transactions += buf_len(&t->reads) - before;
     if (t->reads.failed || t->seen.timed_out ||
-        t->api->bytes.transactions > t->api->limits.transactions_bytes) {
+        t->api->bytes.transactions > t->api->limits.all_repeated_read_bytes) {
         reads_drop(t);
         t->reads.failed = ERR_TOO_BIG;
     }
@@ -215,7 +215,7 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
     t->first_session = *session;
     t->user = copy_to(t->credentials, user);
     t->password = copy_to(t->credentials + user.len, password);
-    buf_init(&t->reads, a->limits.transaction_bytes);
+    buf_init(&t->reads, a->limits.repeated_read_bytes);
     a->transaction_count++;
     return t;
 }
