@@ -340,13 +340,6 @@ int node_transfer(struct node *n, struct slice name,
     (void)ctx;
     return ERR_NOT_LEADER;
 }
-bool db_disallowed_pragma(struct slice payload)
-{
-    for (size_t i = 0; i + 12 <= payload.len; i++)
-        if (memcmp(payload.data + i, "journal_mode", 12) == 0)
-            return true;
-    return false;
-}
 
 /* ---- driving --------------------------------------------------------------------------------- */
 
