@@ -66,6 +66,39 @@ static void test_retry_gets_the_first_outcome_and_writes_nothing(void **state)
     assert_int_equal(count_rows(), 2);
 }
 
+static bool is_qualified;
+
+static void columns_note(struct db_sink *s, const struct db_columns *c)
+{
+    (void)s;
+    is_qualified = slice_equal_str(c->names[0], "t.v");
+}
+
+static void test_names_are_qualified_or_the_retry_fails(void **state)
+{
+    static const struct db_sink_ops ops = {.columns = columns_note};
+    const struct slice name = slice_str("v"), table = slice_str("t");
+    const struct db_columns c = {.count = 1, .names = &name, .decltypes = &name, .tables = &table};
+    struct db_sink client = {.ops = &ops};
+    struct db_outcome_record record;
+    struct slice outcome;
+    bool fired = true;
+
+    (void)state;
+    db_outcome_init(&record);
+    struct db_sink *sink = db_outcome_begin(&record, &client, false);
+    sink->ops->columns(sink, &c);
+    assert_int_equal(db_outcome_end(&record, &outcome), 0);
+    for (unsigned long k = 1; fired; k++) {
+        mem_fault_arm(k);
+        int rc = db_outcome_replay(outcome, 3, &client, true);
+        fired = mem_fault_fired();
+        mem_fault_arm(0);
+        assert_true(rc == 0 ? is_qualified : fired && rc == ERR_NOMEM);
+    }
+    db_outcome_fini(&record);
+}
+
 /* Other entries precede each write, so its index is higher than its commit number. */
 static void test_retry_gets_the_index_of_the_entry(void **state)
 {
@@ -406,6 +439,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(test_retry_gets_the_first_outcome_and_writes_nothing),
         TEST(test_retry_gets_the_index_of_the_entry),
+        TEST(test_names_are_qualified_or_the_retry_fails),
         TEST(test_errors_and_rows_are_outcomes_too),
         TEST(test_another_request_under_the_key_is_refused),
         TEST(test_each_client_gets_the_names_it_requests),

@@ -63,22 +63,24 @@ static void put_value(struct buf *b, const struct db_value *v)
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-/* If memory is short, the name is not qualified. This affects only one client, not the outcome. */
-static struct slice qualified(struct slice table, struct slice name, struct arena *a)
+/* Puts the table before the name. Returns false if memory is short. */
+static bool qualify_name(struct slice table, struct slice *name, struct arena *a)
 {
-    char *both = table.len ? arena_alloc(a, table.len + 1 + name.len) : NULL;
+    char *both = arena_alloc(a, table.len + 1 + name->len);
 
     if (!both)
-        return name;
+        return false;
     memcpy(both, table.data, table.len);
     both[table.len] = '.';
-    if (name.len)
-        memcpy(both + table.len + 1, name.data, name.len);
-    return slice_of(both, table.len + 1 + name.len);
+    if (name->len)
+        memcpy(both + table.len + 1, name->data, name->len);
+    *name = slice_of(both, table.len + 1 + name->len);
+    return true;
 }
 
-/* Sends the columns with the names that the client requested. */
-static void report_columns(struct db_sink *client, bool qualify, const struct db_columns *c)
+/* Sends the columns with the names that the client requested. Returns ERR_NOMEM if it has sent
+ * other names; the request must fail then. */
+static int report_columns(struct db_sink *client, bool qualify, const struct db_columns *c)
 {
     struct db_columns reported = *c;
     struct arena a;
@@ -86,12 +88,16 @@ static void report_columns(struct db_sink *client, bool qualify, const struct db
     reported.tables = NULL;
     arena_init(&a, NAMES_BYTES_MAX);
     struct slice *names = qualify ? arena_alloc(&a, (c->count + 1) * sizeof(*names)) : NULL;
-    for (uint32_t i = 0; names && i < c->count; i++)
-        names[i] = qualified(c->tables[i], c->names[i], &a);
+    bool complete = names || !qualify;
+    for (uint32_t i = 0; names && i < c->count; i++) {
+        names[i] = c->names[i];
+        complete &= c->tables[i].len == 0 || qualify_name(c->tables[i], &names[i], &a);
+    }
     if (names)
         reported.names = names;
     client->ops->columns(client, &reported);
     arena_fini(&a);
+    return complete ? 0 : ERR_NOMEM;
 }
 
 /* ---- the sink -------------------------------------------------------------------------------- */
@@ -132,7 +138,8 @@ static void on_columns(struct db_sink *s, const struct db_columns *c)
     ASSERT(c->tables); /* `tables` of struct db_run was set */
     ASSERT(c->count <= CELLS_MAX);
     r->client_full = false;
-    report_columns(r->client, r->qualify, c);
+    if (report_columns(r->client, r->qualify, c))
+        (void)db_context_failed(ERR_NOMEM);
     (void)buf_append_byte(&r->bytes, 'c');
     db_append_u32(&r->bytes, c->count);
     for (uint32_t i = 0; i < c->count; i++) {
@@ -320,9 +327,7 @@ static int replay_columns(struct replay *p)
         .count = count, .names = names, .decltypes = types, .tables = tables};
     p->count = count;
     p->client_full = false;
-    if (!p->bad)
-        report_columns(p->client, p->qualify, &c);
-    return 0;
+    return p->bad ? 0 : report_columns(p->client, p->qualify, &c);
 }
 
 static void replay_row(struct replay *p)
