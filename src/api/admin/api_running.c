@@ -22,7 +22,7 @@ static void request_show(cJSON *list, const struct node_running *r)
     api_json_tree_text(item, "sql", sql);
     api_json_tree_text(item, "state", r->state);
     api_json_tree_u64(item, "statements", r->statement_count);
-    cJSON_AddItemToArray(list, item);
+    api_json_tree_add(list, NULL, item);
 }
 
 void api_running(struct api_request *r)

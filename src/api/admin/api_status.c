@@ -72,8 +72,8 @@ static void http_tls(cJSON *tls, const struct api_facts *f)
                        f->https.verify_client ? "RequireAndVerifyClientCert" : "NoClientCert");
     api_json_tree_text(tls, "enabled", "true");
     api_json_tree_text(tls, "key_file", f->https.key_file);
-    cJSON_AddItemToArray(cJSON_AddArrayToObject(tls, "next_protos"),
-                         cJSON_CreateString("http/1.1"));
+    api_json_tree_add(cJSON_AddArrayToObject(tls, "next_protos"), NULL,
+                      cJSON_CreateString("http/1.1"));
 }
 
 static void status_http(cJSON *root, const struct api *a, const struct node_status *s)
@@ -127,7 +127,7 @@ static void status_network(cJSON *root, const struct api *a)
         for (uint32_t k = 0; addresses && k < f->addr_count; k++) {
             cJSON *address = cJSON_CreateObject();
             api_json_tree_text(address, "address", f->addrs[k]);
-            cJSON_AddItemToArray(addresses, address);
+            api_json_tree_add(addresses, NULL, address);
         }
     }
 }
@@ -156,7 +156,7 @@ static void status_part(cJSON *root, const char *key, void (*write)(void *ctx, s
     if (write)
         write(ctx, &text);
     if (buf_len(&text) > 0 && !text.failed)
-        cJSON_AddItemToObject(
+        api_json_tree_add(
             root, key, cJSON_ParseWithLength((const char *)buf_slice(&text).data, buf_len(&text)));
     buf_fini(&text);
 }

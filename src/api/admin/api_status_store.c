@@ -78,7 +78,7 @@ static void status_snapshots(cJSON *out, const struct api *a, const struct node_
         return;
     (void)snprintf(id, sizeof(id), "%llu-%llu", (unsigned long long)s->snapshot_term,
                    (unsigned long long)s->snapshot_index);
-    cJSON_AddItemToArray(snapshots, cJSON_CreateString(id));
+    api_json_tree_add(snapshots, NULL, cJSON_CreateString(id));
 }
 
 static void status_raft(cJSON *store, const struct api *a, const struct node_status *s)
@@ -172,7 +172,7 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     const char *option;
     cJSON *options = cJSON_AddArrayToObject(sqlite, "compile_options");
     for (uint32_t i = 0; options && (option = db_library_option(i)) != NULL; i++)
-        cJSON_AddItemToArray(options, cJSON_CreateString(option));
+        api_json_tree_add(options, NULL, cJSON_CreateString(option));
     api_imitation_sqlite_pools(sqlite, a, s);
     api_json_tree_u64(sqlite, "db_size", bytes);
     api_json_tree_bytes(sqlite, "db_size_friendly", bytes);
@@ -204,7 +204,7 @@ static void status_members(cJSON *store, const struct node_status *s)
         api_json_tree_text(node, "id", s->members[i].name);
         api_json_tree_text(node, "addr", s->members[i].addr);
         api_json_tree_text(node, "suffrage", s->members[i].voter ? "voter" : "nonvoter");
-        cJSON_AddItemToArray(nodes, node);
+        api_json_tree_add(nodes, NULL, node);
     }
 }
 
@@ -220,7 +220,7 @@ static void status_behind(cJSON *store, const struct node_status *s)
         api_json_tree_text(node, "id", s->members[i].name);
         api_json_tree_u64(node, "entries", s->members[i].behind);
         api_json_tree_text(node, "reason", s->members[i].behind_why);
-        cJSON_AddItemToArray(behind, node);
+        api_json_tree_add(behind, NULL, node);
     }
 }
 

@@ -9,6 +9,12 @@ cJSON *api_json_tree_object(cJSON *parent, const char *key)
 {
     return cJSON_AddObjectToObject(parent, key);
 }
+void api_json_tree_add(cJSON *parent, const char *key, cJSON *item)
+{
+    if (!(key ? cJSON_AddItemToObject(parent, key, item) : cJSON_AddItemToArray(parent, item)))
+        cJSON_Delete(item);
+}
+
 void api_json_tree_text(cJSON *parent, const char *key, const char *value)
 {
     cJSON_AddStringToObject(parent, key, value ? value : "unknown");
@@ -17,7 +23,7 @@ void api_json_tree_texts(cJSON *parent, const char *key, const char *const *valu
 {
     cJSON *array = cJSON_AddArrayToObject(parent, key);
     for (uint32_t i = 0; array && i < count; i++)
-        cJSON_AddItemToArray(array, cJSON_CreateString(values[i]));
+        api_json_tree_add(array, NULL, cJSON_CreateString(values[i]));
 }
 
 void api_json_tree_bool(cJSON *parent, const char *key, bool value)

@@ -10,6 +10,8 @@
 /* Members are written in the order in which they are added. Objects that are maps must get their
  * keys in ascending order (http-api.md §15.1). parent may be NULL. */
 cJSON *api_json_tree_object(cJSON *parent, const char *key);
+/* key: NULL for an array. item: transferred, also if it cannot be added; may be NULL. */
+void api_json_tree_add(cJSON *parent, const char *key, cJSON *item);
 void api_json_tree_text(cJSON *parent, const char *key, const char *value); /* NULL: "unknown" */
 void api_json_tree_texts(cJSON *parent, const char *key, const char *const *values, uint32_t count);
 void api_json_tree_bool(cJSON *parent, const char *key, bool value);

@@ -432,7 +432,7 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
     api_json_tree_text(item, "mode", sql_transaction_mode_name(t->mode));
     api_json_tree_text(item, "state", api_transaction_state_name(t));
     api_json_tree_u64(item, "statements", t->statement_count);
-    cJSON_AddItemToArray(list, item);
+    api_json_tree_add(list, NULL, item);
 }
 
 void api_streams_show(const struct api *a, cJSON *parent, bool with_sql)

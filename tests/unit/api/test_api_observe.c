@@ -1,6 +1,8 @@
 /* Tests the diagnostic endpoints, and the checks that the storage endpoints make first. Expected
  * texts: http-api.md §13 to §15. */
 #include "api_fixture.h"
+#include "api_json_tree.h"
+#include "env/sim_mem.h"
 
 static int setup_named(void **state)
 {
@@ -235,6 +237,23 @@ static void test_methods_of_storage(void **state)
     expect("GET", "/debug/pprof/heap", "", 404, "Unknown profile\n");
 }
 
+static void test_an_item_that_cannot_be_added_is_freed(void **state)
+{
+    struct sim_pool *pool = sim_pool_create(0x80, false), *before = sim_pool_switch(pool);
+    cJSON *root = json_tree_object(), *item = cJSON_CreateObject();
+
+    (void)state;
+    mem_fault_arm(1); /* the copy of the key */
+    api_json_tree_add(root, "key", item);
+    assert_true(mem_fault_fired());
+    mem_fault_arm(0);
+    api_json_tree_add(NULL, NULL, cJSON_CreateString("of an array that was not created"));
+    cJSON_Delete(root);
+    assert_int_equal(sim_pool_live_blocks(pool), 0);
+    (void)sim_pool_switch(before);
+    sim_pool_drop(pool);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -255,6 +274,7 @@ int main(void)
         T(test_load_checks_before_it_is_built),
         T(test_sql_text_is_loaded_as_one_request),
         T(test_methods_of_storage),
+        T(test_an_item_that_cannot_be_added_is_freed),
 #undef T
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
