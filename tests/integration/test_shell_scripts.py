@@ -349,17 +349,19 @@ def test_large_dump_restores_in_linear_time(cluster):
 def test_import_keeps_every_value(cluster):
     """Only the last record shows that most columns are no numbers."""
     shell = Shell(cluster)
-    last = ["007", "-01", "+4930", "12345678901234567891", "9007199254740993", "12e999", "12345678901234567890.1", "3", "2.5"]
+    last = ["007", "-01", "+4930", "12345678901234567891", "9007199254740993", "12e999", "1.0000000000000001", "-9223372036854775808", "2.500000000000000000"]
     text = "a,b,c,d,e,f,g,whole,real\n" + "1,1,1,1,1.5,1,1,9007199254740993,1\n" * 3 + ",".join(last) + "\n"
     with open(os.path.join(shell.folder, "in.csv"), "w") as f:
         f.write(text)
     for table, path in (("file", "in.csv"), ("pipe", "/dev/stdin")):
         assert shell.run("-e", f".import {path} {table} --create --batch 2", input=text.encode())[0] == 0
-        assert shell.node.rows(f"SELECT * FROM {table} WHERE rowid = 4") == [[*last[:-2], 3, 2.5]]
+        assert shell.node.rows(f"SELECT * FROM {table} WHERE rowid = 4") == [[*last[:-2], -2**63, 2.5]]
         assert shell.node.rows(f"SELECT count(*), max(whole) FROM {table}") == [[4, 9007199254740993]]
     lines = b'{"a":0.12345678901234567,"b":0.12345678901234566}\n{"a":12345678901234567891,"b":1}\n'
     assert shell.run("-e", ".import --jsonl /dev/stdin lines --create", input=lines)[0] == 0
     assert shell.node.rows("SELECT * FROM lines") == [["0.12345678901234567", 0.12345678901234566], ["12345678901234567891", 1]]
+    assert shell.run("-e", ".import --jsonl /dev/stdin lines", input=lines)[0] == 0
+    assert shell.node.rows("SELECT count(*) FROM lines GROUP BY a") == [[2], [2]], "into a table that exists"
 
 
 def test_export_keeps_the_bytes_of_every_blob(cluster):

@@ -64,6 +64,29 @@ static void column_add(struct import *m, struct slice name)
     (void)buf_append_byte(&m->names, '\0');
 }
 
+/* Removes all but the significant digits from an unsigned decimal number. Returns their count. */
+static int digits_keep(char *number)
+{
+    int len = 0;
+
+    for (const char *c = number; *c && *c != 'e' && *c != 'E'; c++)
+        if (*c != '.' && (len > 0 || *c != '0'))
+            number[len++] = *c;
+    while (len > 0 && number[len - 1] == '0')
+        len--;
+    number[len] = '\0';
+    return len;
+}
+
+/* number: the text of real; it is overwritten. */
+static bool loses_digits(char *number, double real)
+{
+    char printed[80];
+
+    (void)snprintf(printed, sizeof(printed), "%.*e", digits_keep(number) - 1, real);
+    return digits_keep(printed) > DBL_DECIMAL_DIG || strcmp(number, printed) != 0;
+}
+
 /* Returns the kinds of column that would change this value. */
 static unsigned changed_by(struct slice text)
 {
@@ -71,20 +94,18 @@ static unsigned changed_by(struct slice text)
     char copy[64], *end;
     uint64_t magnitude;
 
-    (void)text_take(&digits, "-");
+    const bool negative = text_take(&digits, "-");
     /* 007 and +49 are not numbers. */
     if (digits.len == 0 || !text_copy(copy, sizeof(copy), digits) ||
         copy[strspn(copy, "0123456789.eE+-")] || strchr("+-", copy[0]) ||
         (copy[0] == '0' && copy[1] >= '0' && copy[1] <= '9'))
         return NOT_NUMBER;
-    if (text_number(digits, INT64_MAX, &magnitude))
+    if (text_number(digits, (uint64_t)INT64_MAX + negative, &magnitude))
         return magnitude > UINT64_C(1) << 53 ? NOT_REAL : 0;
-    const char *first = copy + strspn(copy, "0.");
-    size_t significant = strcspn(first, "eE") - (strchr(first, '.') != NULL);
     errno = 0;
-    (void)strtod(copy, &end);
-    return *end || errno || !strpbrk(copy, ".eE") || significant > DBL_DECIMAL_DIG ? NOT_NUMBER
-                                                                                   : NOT_INTEGER;
+    double real = strtod(copy, &end);
+    return *end || errno || !strpbrk(copy, ".eE") || loses_digits(copy, real) ? NOT_NUMBER
+                                                                              : NOT_INTEGER;
 }
 
 static void value_note(struct import *m, size_t column, struct slice text)
@@ -248,7 +269,7 @@ static bool value_of_json(struct import *m, size_t column, const struct json_val
         insert_json(&m->insert, slice_str("null"));
     } else if (v->kind == JSON_VALUE_NUMBER) {
         /* The server would round a number to a double, also for a column of text. */
-        if (m->kinds && (m->kinds[column] & NOT_NUMBER) == NOT_NUMBER)
+        if (((m->kinds ? m->kinds[column] : changed_by(v->text)) & NOT_NUMBER) == NOT_NUMBER)
             rc = insert_text(&m->insert, v->text);
         else
             insert_json(&m->insert, v->text);
