@@ -157,7 +157,9 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
     ASSERT(writer->changed.next == writer->changed.count);
     const bool has_no_rows = writer->of_program && writer->changed.differs;
     writer->state.last_index = DB_THIS_ENTRY;
-    if (writer->changed.differs && !writer->maintenance) {
+    /* One request of a batch may have reverted the change that another one has seen. */
+    const bool changed = writer->changed.differs || (writer->shared && writer->changed.count > 0);
+    if (changed && !writer->maintenance) {
         writer->state.changed_index = DB_THIS_ENTRY;
         writer->state.changed_by_many = writer->shared;
     }
