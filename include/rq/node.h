@@ -301,6 +301,8 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
  *            write whose execution is just complete may succeed instead.
  *         ERR_NOT_FOUND: it has ended. ERR_INVALID: it cannot be ended, and continues. */
 int node_running_end(struct node *n, uint64_t id, struct err_text *why) MUST_USE;
+/* The same for a ticket of node_submit. It has no effect where node_running_end fails. */
+void node_interrupt(struct node *n, uint64_t ticket);
 
 /* ---- HTTP requests for another member ---------------------------------------------------------
  *

@@ -228,6 +228,10 @@ static void begin(struct api_request *r)
 /* Ends a transaction of any user and of either protocol. A pending request gets the reason. */
 static void terminate(struct api_request *r, struct api_stream *s)
 {
+    const struct api_transaction *t = s->transaction;
+    const struct api_request *reading =
+        t && t->state == API_TRANSACTION_READING ? t->pending.request : NULL;
+
     if (s->idle_ns != 0) {
         api_stream_close(s);
     } else if (s->transaction &&
@@ -235,6 +239,9 @@ static void terminate(struct api_request *r, struct api_stream *s)
         api_reply_text(r, 400, "COMMIT was sent for this transaction and may have been applied");
         return;
     }
+    /* A rollback interrupts only the writer. A read would continue until its time limit. */
+    if (reading)
+        node_interrupt(r->conn->api->node, reading->ticket);
     api_db_reply_nothing(r, NULL);
 }
 

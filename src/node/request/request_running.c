@@ -106,6 +106,15 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
     return count;
 }
 
+static void end(struct request_pending *req)
+{
+    /* Not ERR_CANCELED: clients and the write queue repeat a request after that error. */
+    if (req->state == REQUEST_EXECUTE)
+        request_pending_interrupt(req, ERR_SQL, ended_text);
+    else
+        request_pending_abort(req, ERR_SQL, ended_text);
+}
+
 int node_running_end(struct node *n, uint64_t id, struct err_text *why)
 {
     uint64_t slot = (id & UINT32_MAX) - 1;
@@ -117,10 +126,14 @@ int node_running_end(struct node *n, uint64_t id, struct err_text *why)
     const char *refusal = refusal_of(req);
     if (refusal)
         return err_set(why, ERR_INVALID, "%s", refusal);
-    /* Not ERR_CANCELED: clients and the write queue repeat a request after that error. */
-    if (req->state == REQUEST_EXECUTE)
-        request_pending_interrupt(req, ERR_SQL, ended_text);
-    else
-        request_pending_abort(req, ERR_SQL, ended_text);
+    end(req);
     return 0;
+}
+
+void node_interrupt(struct node *n, uint64_t ticket)
+{
+    struct request_pending *req = request_pending_find(n, ticket);
+
+    if (awaits_reply(req) && !refusal_of(req))
+        end(req);
 }

@@ -225,6 +225,11 @@ int node_running_end(struct node *n, uint64_t id, struct err_text *why)
     (void)n;
     return id == 0xab ? 0 : err_set(why, id == 0xac ? ERR_INVALID : ERR_NOT_FOUND, "refused");
 }
+void node_interrupt(struct node *n, uint64_t ticket)
+{
+    (void)n;
+    assert_int_equal(ticket, 7);
+}
 void node_cancel(struct node *n, uint64_t ticket)
 {
     (void)n;
