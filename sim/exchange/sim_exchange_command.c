@@ -143,6 +143,15 @@ static void server_isolate(struct sim_player *p, const char *role)
     }
 }
 
+static void server_reconnect(struct sim_player *p, const char *role)
+{
+    struct host *h = sim_player_server(p, role)->host;
+    struct host *leader = sim_player_server(p, "leader")->host;
+
+    world_link_set(p->sim->world, h, leader, true);
+    world_link_set(p->sim->world, leader, h, true);
+}
+
 /* True if all servers that should run have applied the whole log of the leader. */
 static bool is_settled(struct sim *s)
 {
@@ -429,6 +438,7 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"kill", server_kill, false},
         {"stop", server_stop, false},
         {"isolate", server_isolate, false},
+        {"reconnect", server_reconnect, false},
         {"elect", elect, false},
         {"heal", heal, false},
         {"recorder", recorder_set, false},

@@ -127,7 +127,7 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
                     "-write-queue-timeout=1s", "-db-write-timeout=500ms"}),
     STAGE("sql", 3, "values, settings, dumps, and the SQL of libSQL", .flags = {"-fk"}),
     STAGE("operations", 4, "running requests, counters, members and limits",
-          .flags = {"-db-read-timeout=1s"}),
+          .flags = {"-db-read-timeout=1s", "-raft-reap-read-only-node-timeout=20s"}),
     STAGE("changes", 3, "the content of captured changes, and their delivery",
           .flags = {"-cdc-config=capture"}),
     STAGE("history", 3, "history, changes and restores agree with a list of all writes",
