@@ -93,9 +93,8 @@ static const struct api_route *route_find(struct slice path)
     UNROLL
     for (size_t i = 0; i < sizeof(route_table) / sizeof(route_table[0]); i++) {
         const struct api_route *route = &route_table[i];
-        size_t len = strlen(route->path);
-        if (path.len >= len && (route->prefix || path.len == len) &&
-            (len == 0 || memcmp(path.data, route->path, len) == 0))
+        if ((route->prefix || path.len == strlen(route->path)) &&
+            slice_begins_with(path, route->path))
             return route;
     }
     return NULL;

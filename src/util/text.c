@@ -62,6 +62,17 @@ bool text_take(struct slice *rest, const char *prefix)
     return true;
 }
 
+bool text_contains(struct slice text, const char *part)
+{
+    const size_t len = strlen(part);
+
+    ASSERT(len > 0);
+    for (size_t at = 0; at + len <= text.len; at++)
+        if (memcmp(text.data + at, part, len) == 0)
+            return true;
+    return false;
+}
+
 bool text_number(struct slice text, uint64_t max, uint64_t *out)
 {
     uint64_t number = 0;

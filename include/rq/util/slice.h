@@ -33,6 +33,20 @@ static inline bool slice_equal_str(struct slice a, const char *b)
     return slice_equal(a, slice_str(b));
 }
 
+/* Orders by bytes, as memcmp does; a prefix comes before the longer slice. */
+static inline int slice_compare(struct slice a, struct slice b)
+{
+    const size_t len = a.len < b.len ? a.len : b.len;
+    const int order = len > 0 ? memcmp(a.data, b.data, len) : 0;
+
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
+static inline bool slice_begins_with(struct slice s, const char *prefix)
+{
+    return s.len >= strlen(prefix) && slice_equal_str(slice_of(s.data, strlen(prefix)), prefix);
+}
+
 static inline bool slice_byte_is_space(uint8_t byte)
 {
     return byte == ' ' || (byte >= '\t' && byte <= '\r');

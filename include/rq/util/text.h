@@ -19,6 +19,8 @@ void text_quote(struct buf *out, struct slice text, char quote);
 struct slice text_cut(struct slice *rest, char separator);
 /* Removes the prefix and returns true, if *rest begins with it. */
 bool text_take(struct slice *rest, const char *prefix);
+/* Returns true if part, which is not empty, occurs in text. */
+bool text_contains(struct slice text, const char *part);
 /* Returns true and sets *out if text consists of decimal digits whose value is at most max. */
 bool text_number(struct slice text, uint64_t max, uint64_t *out);
 

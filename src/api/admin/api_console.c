@@ -9,6 +9,7 @@
 #include "api_int.h"
 
 #include <rq/console.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 
@@ -21,20 +22,11 @@ static const char page_path[] = "/console/";
     "Referrer-Policy: no-referrer\r\n"                                                             \
     "Vary: Accept, Accept-Encoding\r\n"
 
-static bool header_has(const struct api_request *r, const char *name, const char *value)
-{
-    const struct http_header *h = http_header_find(r->message, name);
-    size_t len = strlen(value);
-    for (size_t i = 0; h && i + len <= h->value.len; i++)
-        if (memcmp(h->value.data + i, value, len) == 0)
-            return true;
-    return false;
-}
-
 static void file_reply(struct api_request *r, const struct console_file *file, int status)
 {
-    bool gzip = header_has(r, "Accept-Encoding", "gzip");
-    bool known = status == 200 && header_has(r, "If-None-Match", file->etag);
+    bool gzip = text_contains(http_header_value(r->message, "Accept-Encoding"), "gzip");
+    bool known =
+        status == 200 && text_contains(http_header_value(r->message, "If-None-Match"), file->etag);
     char headers[1024];
     int len =
         snprintf(headers, sizeof(headers), HEADERS_OF_ALL "ETag: %s\r\nCache-Control: %s\r\n%s",
@@ -62,14 +54,12 @@ void api_console_slash(struct api_request *r)
 
 void api_console(struct api_request *r)
 {
-    size_t start = strlen(page_path);
-    const struct console_file *file = NULL;
+    struct slice name = r->path;
     if (slice_equal_str(r->path, "/console/index.html")) {
         api_reply_location(r, 301, slice_str("./"));
         return;
     }
-    if (r->path.len >= start && memcmp(r->path.data, page_path, start) == 0)
-        file = console_find(slice_of(r->path.data + start, r->path.len - start));
+    const struct console_file *file = text_take(&name, page_path) ? console_find(name) : NULL;
     if (file)
         file_reply(r, file, 200);
     else
@@ -78,7 +68,8 @@ void api_console(struct api_request *r)
 
 bool api_console_sign_in(struct api_request *r)
 {
-    if (!slice_equal_str(r->path, page_path) || !header_has(r, "Accept", "text/html"))
+    if (!slice_equal_str(r->path, page_path) ||
+        !text_contains(http_header_value(r->message, "Accept"), "text/html"))
         return false;
     file_reply(r, console_find(slice_str("")), 401);
     return true;

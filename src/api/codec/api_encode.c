@@ -136,19 +136,12 @@ static inline struct slice copy_text(uint8_t **at, struct slice text, bool lower
     return slice_of(copy, text.len);
 }
 
-static int compare_names(struct slice a, struct slice b)
-{
-    size_t len = a.len < b.len ? a.len : b.len;
-    int c = len == 0 ? 0 : memcmp(a.data, b.data, len);
-    return c != 0 ? c : (a.len > b.len) - (a.len < b.len);
-}
-
 /* Inserts a column in sorted order. A column with the same name is replaced. */
 static void order_insert(struct encoder *e, uint32_t column)
 {
     uint32_t at = e->order_count;
     while (at > 0) {
-        int c = compare_names(e->columns[e->order[at - 1]].name, e->columns[column].name);
+        int c = slice_compare(e->columns[e->order[at - 1]].name, e->columns[column].name);
         if (c == 0) {
             e->order[at - 1] = column;
             return;

@@ -5,21 +5,15 @@
 
 #define SEND_FILE "; send the file itself, as curl --data-binary @FILE does"
 
-static bool body_begins(const struct http_message *m, const char *bytes, size_t len)
-{
-    return m->body.len >= len && memcmp(m->body.data, bytes, len) == 0;
-}
-
 static bool type_begins(const struct http_message *m, const char *type)
 {
-    const struct http_header *h = http_header_find(m, "Content-Type");
-    return h && h->value.len >= strlen(type) && memcmp(h->value.data, type, strlen(type)) == 0;
+    return slice_begins_with(http_header_value(m, "Content-Type"), type);
 }
 
 /* The body of a multipart form begins with its boundary (RFC 2046 §5.1.1). */
 static bool is_multipart(const struct http_message *m)
 {
-    return type_begins(m, "multipart/form-data") && body_begins(m, "--", 2);
+    return type_begins(m, "multipart/form-data") && slice_begins_with(m->body, "--");
 }
 
 /* Detects "name=" at the start, as in q=SELECT+1. No JSON text starts with letters followed by
@@ -51,7 +45,7 @@ static bool lacks_nul_bytes(const struct http_message *m)
 {
     static const char magic[] = "SQLite format 3";
     size_t at = sizeof(magic) - 1;
-    if (m->body.len <= at || !body_begins(m, magic, at))
+    if (m->body.len <= at || !slice_begins_with(m->body, magic))
         return false;
     unsigned next = m->body.data[at];
     return next != 0 && (next & (next - 1)) == 0;

@@ -448,10 +448,7 @@ static void db_body_plain(struct api_request *r, struct slice sql, const struct 
 /* §4.4: the content type starts with exactly this text. */
 FLATTEN static bool body_is_plain(const struct http_message *m)
 {
-    static const char plain[] = "text/plain";
-    const struct http_header *h = http_header_find(m, "Content-Type");
-    return h && h->value.len >= sizeof(plain) - 1 &&
-           memcmp(h->value.data, plain, sizeof(plain) - 1) == 0;
+    return slice_begins_with(http_header_value(m, "Content-Type"), "text/plain");
 }
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a

@@ -105,8 +105,7 @@ void api_auth_denied_remote(struct api_request *r)
         {"/leader", "remote stepdown not authorized"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        size_t len = strlen(rows[i].path);
-        if (r->path.len >= len && memcmp(r->path.data, rows[i].path, len) == 0) {
+        if (slice_begins_with(r->path, rows[i].path)) {
             api_reply_text(r, 401, rows[i].error_text);
             return;
         }

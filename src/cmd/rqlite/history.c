@@ -6,6 +6,7 @@
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 #include <fcntl.h>
 #include <histedit.h>
@@ -98,16 +99,6 @@ void past_list(const struct past *p, const char *part, struct buf *out)
     }
 }
 
-/* Returns true if the text contains a comment, which would hide the lines that are joined after
- * it. */
-static bool has_comment(struct slice text)
-{
-    for (size_t i = 0; i + 1 < text.len; i++)
-        if (text.data[i] == '-' && text.data[i + 1] == '-')
-            return true;
-    return false;
-}
-
 void past_add(struct past *p, struct slice line)
 {
     const char *last = past_at(p, 0);
@@ -116,8 +107,9 @@ void past_add(struct past *p, struct slice line)
     while (line.len > 0 && memchr(" \t\r\n", line.data[line.len - 1], 4))
         line.len--;
     bool lines = line.len > 0 && memchr(line.data, '\n', line.len);
+    /* A comment would hide the lines that are joined after it. */
     if (!p->entries || line.len == 0 || spaced || statement_has_credentials(line) ||
-        (lines && has_comment(line)) || (last && slice_equal_str(line, last)))
+        (lines && text_contains(line, "--")) || (last && slice_equal_str(line, last)))
         return;
     char *text = mem_alloc(line.len + 2);
     if (!text)

@@ -8,6 +8,7 @@
  * Unknown keys, and text after the array, are ignored. */
 #include "node_int.h"
 #include <rq/json.h>
+#include <rq/util/text.h>
 
 enum { JSON_DEPTH = 32, ARENA_BYTES = 1024 * 1024 };
 
@@ -156,16 +157,6 @@ static int check_form(struct parse *p)
     return voter ? 0 : bad(p, reading, "need at least one voter", NULL);
 }
 
-static bool has(struct slice text, const char *part)
-{
-    size_t len = strlen(part);
-
-    for (size_t i = 0; i + len <= text.len; i++)
-        if (memcmp(text.data + i, part, len) == 0)
-            return true;
-    return false;
-}
-
 /* Returns true for "host:port" with one colon, not counting colons in brackets. */
 static bool is_host_port(struct slice a)
 {
@@ -190,7 +181,7 @@ static int check_texts(struct parse *p)
 {
     for (uint32_t i = 0; i < p->count; i++) {
         const struct server *s = &p->servers[i];
-        if (has(s->address, "://"))
+        if (text_contains(s->address, "://"))
             return bad_text(p, recovering, "protocol specified in address", s->address);
         if (!is_host_port(s->address) || !fits(s->address, WIRE_ADDR_MAX))
             return bad_text(p, recovering, "invalid address in configuration", s->address);

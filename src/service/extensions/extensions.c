@@ -116,11 +116,6 @@ static int directory_add(struct extensions *x, const char *dir, struct buf *cont
     return rc ? err_set(why, rc, "%s", err_text_of(rc)) : s.rc;
 }
 
-static bool starts_with(struct slice s, const char *magic)
-{
-    return s.len >= strlen(magic) && memcmp(s.data, magic, strlen(magic)) == 0;
-}
-
 static int source_add(struct extensions *x, const char *path, struct err_text *why)
 {
     const struct unpack u = {.bytes_max = BYTES_MAX, .file = archived_add, .ctx = x};
@@ -135,10 +130,10 @@ static int source_add(struct extensions *x, const char *path, struct err_text *w
     const struct slice bytes = buf_slice(&content);
     if (directory) {
         what = "extensions from directory";
-    } else if (rc == 0 && starts_with(bytes, "PK\3\4")) {
+    } else if (rc == 0 && slice_begins_with(bytes, "PK\3\4")) {
         what = "extensions from zip file";
         rc = unpack_zip(bytes, &u, &reason);
-    } else if (rc == 0 && starts_with(bytes, "\x1f\x8b")) {
+    } else if (rc == 0 && slice_begins_with(bytes, "\x1f\x8b")) {
         what = "extensions from tar.gz file";
         rc = unpack_tar_gz(bytes, &u, &reason);
     } else if (rc == 0) {

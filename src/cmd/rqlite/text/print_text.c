@@ -15,22 +15,15 @@ void print_escaped(struct buf *out, struct slice text)
     }
 }
 
-static int key_compare(struct slice a, struct slice b)
-{
-    size_t len = a.len < b.len ? a.len : b.len;
-    int order = len > 0 ? memcmp(a.data, b.data, len) : 0;
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 /* Returns the member with the next key after `after` in byte order; NULL: no more. */
 static const struct json_value *next_by_key(const struct json_value *object,
                                             const struct json_value *after)
 {
     const struct json_value *best = NULL;
     for (const struct json_value *m = object->child; m; m = m->next) {
-        if (after && key_compare(m->key, after->key) <= 0)
+        if (after && slice_compare(m->key, after->key) <= 0)
             continue;
-        if (!best || key_compare(m->key, best->key) < 0)
+        if (!best || slice_compare(m->key, best->key) < 0)
             best = m;
     }
     return best;

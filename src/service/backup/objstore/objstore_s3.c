@@ -434,17 +434,6 @@ int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct o
     return rc;
 }
 
-/* Tells a list that cannot be parsed now from the response of a server that cannot list at all. */
-static bool is_list(struct slice xml)
-{
-    static const char root[] = "<ListBucketResult";
-
-    for (size_t at = 0; at + sizeof(root) - 1 <= xml.len; at++)
-        if (memcmp(xml.data + at, root, sizeof(root) - 1) == 0)
-            return true;
-    return false;
-}
-
 /* ListObjectsV2. 500 long keys fit into OBJSTORE_ANSWER_MAX. */
 static int s3_list(struct objstore *s, const char *folder, struct buf *token,
                    struct objstore_visitor v, const struct objstore_limits *l, struct err_text *why)
@@ -466,8 +455,10 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
     if (valid && !is_last)
         valid = objstore_xml_each(xml, "NextContinuationToken", text_append, token) &&
                 !token->failed && buf_len(token) > 0;
+    /* Its root tells a list that cannot be parsed now from the response of a server that cannot
+     * list at all. */
     if (rc == 0 && !(valid && objstore_xml_each(xml, "Key", v.visit, v.ctx)))
-        rc = err_set(why, is_list(xml) ? ERR_EOF : ERR_PROTOCOL,
+        rc = err_set(why, text_contains(xml, "<ListBucketResult") ? ERR_EOF : ERR_PROTOCOL,
                      "the server sent an incomplete list of objects, or memory is short");
     return call_end(&c, rc);
 }
