@@ -93,8 +93,6 @@ static inline bool api_params_has(const struct api_params *p, enum api_flag flag
     return (p->flags & (uint32_t)flag) != 0;
 }
 uint32_t api_params_retries(const struct api_params *p); /* negative counts as 0 */
-/* Compare, ignoring the case of ASCII letters. lower must be in lower case. */
-bool api_text_is(struct slice s, const char *lower);
 /* At least 1 ms; 0 means the default. */
 uint64_t api_params_timeout_ms(const struct api_params *p);
 

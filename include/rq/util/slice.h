@@ -47,6 +47,27 @@ static inline bool slice_begins_with(struct slice s, const char *prefix)
     return s.len >= strlen(prefix) && slice_equal_str(slice_of(s.data, strlen(prefix)), prefix);
 }
 
+/* These three change or ignore only the case of ASCII letters, whatever the locale. */
+static inline uint8_t slice_byte_lower(uint8_t byte)
+{
+    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte | 0x20) : byte;
+}
+
+static inline bool slice_equal_nocase(struct slice a, struct slice b)
+{
+    if (slice_equal(a, b)) /* most texts have the usual spelling */
+        return true;
+    for (size_t i = 0; a.len == b.len && i < a.len; i++)
+        if (slice_byte_lower(a.data[i]) != slice_byte_lower(b.data[i]))
+            return false;
+    return a.len == b.len;
+}
+
+static inline bool slice_equal_str_nocase(struct slice a, const char *b)
+{
+    return slice_equal_nocase(a, slice_str(b));
+}
+
 static inline bool slice_byte_is_space(uint8_t byte)
 {
     return byte == ' ' || (byte >= '\t' && byte <= '\r');

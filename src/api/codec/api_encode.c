@@ -128,10 +128,8 @@ static void entry_fail(struct encoder *e, bool as_query, struct slice text)
 static inline struct slice copy_text(uint8_t **at, struct slice text, bool lower)
 {
     uint8_t *copy = *at;
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        copy[i] = lower && c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-    }
+    for (size_t i = 0; i < text.len; i++)
+        copy[i] = lower ? slice_byte_lower(text.data[i]) : text.data[i];
     *at += text.len;
     return slice_of(copy, text.len);
 }

@@ -15,16 +15,6 @@ static bool key_valid(struct slice key)
     return true;
 }
 
-static bool name_equal(struct slice a, struct slice b)
-{
-    if (a.len != b.len)
-        return false;
-    for (size_t i = 0; i < a.len; i++)
-        if ((a.data[i] | 0x20) != (b.data[i] | 0x20))
-            return false;
-    return true;
-}
-
 /* Two headers are refused, because it would be unclear which one counts. */
 int api_write_options_key(const struct api_request *r, struct slice *key, struct err_text *why)
 {
@@ -39,7 +29,7 @@ int api_write_options_key(const struct api_request *r, struct slice *key, struct
         return err_set(why, ERR_INVALID, "%s must be 1 to %d visible ASCII characters", name,
                        LIMIT_KEY_BYTES);
     for (const struct http_header *next = h + 1; next < m->headers + m->header_count; next++)
-        if (name_equal(next->name, h->name))
+        if (slice_equal_nocase(next->name, h->name))
             return err_set(why, ERR_INVALID, "more than one %s", name);
     return 0;
 }

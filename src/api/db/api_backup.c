@@ -9,9 +9,9 @@
 
 static enum wire_backup_format format_of(const struct api_params *p)
 {
-    if (api_text_is(p->fmt, "sql"))
+    if (slice_equal_str_nocase(p->fmt, "sql"))
         return WIRE_BACKUP_SQL;
-    if (api_text_is(p->fmt, "delete"))
+    if (slice_equal_str_nocase(p->fmt, "delete"))
         return WIRE_BACKUP_DELETE;
     /* An unknown format means binary, as in rqlite (§2.3). */
     return api_params_has(p, API_FLAG_VACUUM) ? WIRE_BACKUP_VACUUM : WIRE_BACKUP_BINARY;

@@ -75,24 +75,14 @@ void api_changes_set(struct api *a, struct cdc *c)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static uint8_t lower(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? c | 0x20 : c;
-}
-
 static bool is_selected(void *ctx, struct slice op, struct slice table)
 {
     const struct stream *s = ctx;
 
     (void)op;
-    for (struct slice names = buf_slice(&s->tables); names.len > 0;) {
-        const struct slice name = text_cut(&names, '\n');
-        size_t i = 0;
-        while (name.len == table.len && i < name.len && lower(name.data[i]) == lower(table.data[i]))
-            i++;
-        if (i == name.len)
+    for (struct slice names = buf_slice(&s->tables); names.len > 0;)
+        if (slice_equal_nocase(text_cut(&names, '\n'), table))
             return true;
-    }
     return table.len == 0 || buf_len(&s->tables) == 0;
 }
 
@@ -255,17 +245,17 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
         if (slice_equal_str(p->key, "after") && !index_parse(p->value, &s->reader.after))
             return "after is not a valid index";
         if (slice_equal_str(p->key, "cluster"))
-            s->other_cluster = !api_text_is(p->value, s->cluster);
+            s->other_cluster = !slice_equal_str_nocase(p->value, s->cluster);
         if (slice_equal_str(p->key, "nofollow"))
             s->end = applied;
     }
     /* A browser that connects again sends the same URL and this header. */
     if (last && !index_parse(last->value, &s->reader.after))
         return "Last-Event-ID is not a valid index";
-    if (r->params.fmt.len > 0 && !api_text_is(r->params.fmt, "sse"))
+    if (r->params.fmt.len > 0 && !slice_equal_str_nocase(r->params.fmt, "sse"))
         return "fmt is not valid: use sse, or omit it";
-    s->events =
-        r->params.fmt.len > 0 || (accept && api_text_is(accept->value, "text/event-stream"));
+    s->events = r->params.fmt.len > 0 ||
+                (accept && slice_equal_str_nocase(accept->value, "text/event-stream"));
     return NULL;
 }
 

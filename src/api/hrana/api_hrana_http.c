@@ -218,8 +218,9 @@ static bool host_names_namespace(const struct api_request *r)
         end++;
     while (dot < end && host.data[dot] != '.')
         dot++;
-    return dot < end && api_text_is(slice_of(host.data + dot, end - dot), ".localhost") &&
-           !api_text_is(slice_of(host.data, dot), "default") &&
+    return dot < end &&
+           slice_equal_str_nocase(slice_of(host.data + dot, end - dot), ".localhost") &&
+           !slice_equal_str_nocase(slice_of(host.data, dot), "default") &&
            strncmp(r->conn->api->adv_addr, (const char *)host.data, end) != 0;
 }
 
@@ -231,14 +232,14 @@ bool api_hrana_database_refused(struct api_request *r, bool by_host)
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
         if (h->name.len == 0 || (h->name.data[0] | 0x20) != 'x')
             continue;
-        if (api_text_is(h->name, "x-namespace")) {
+        if (slice_equal_str_nocase(h->name, "x-namespace")) {
             other |= !slice_equal_str(h->value, "default");
             by_host = false;
-        } else if (api_text_is(h->name, "x-namespace-bin")) { /* base64 */
+        } else if (slice_equal_str_nocase(h->name, "x-namespace-bin")) { /* base64 */
             other |= !slice_equal_str(h->value, "ZGVmYXVsdA") &&
                      !slice_equal_str(h->value, "ZGVmYXVsdA==");
             by_host = false;
-        } else if (api_text_is(h->name, "x-turso-encryption-key") && h->value.len > 0) {
+        } else if (slice_equal_str_nocase(h->name, "x-turso-encryption-key") && h->value.len > 0) {
             const struct api_hrana_error e = api_hrana_error_of(
                 "NOT_SUPPORTED",
                 "encryption keys are not supported: send none, and encrypt the disks of the nodes");

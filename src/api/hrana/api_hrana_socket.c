@@ -243,10 +243,11 @@ static void timer_fired(struct env_timer *t)
 static bool header_lists(const struct http_message *m, const char *name, const char *item)
 {
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
-        for (size_t at = 0, end = 0; api_text_is(h->name, name) && at < h->value.len; at = ++end) {
+        for (size_t at = 0, end = 0; slice_equal_str_nocase(h->name, name) && at < h->value.len;
+             at = ++end) {
             while (end < h->value.len && h->value.data[end] != ',')
                 end++;
-            if (api_text_is(slice_trim(slice_of(h->value.data + at, end - at)), item))
+            if (slice_equal_str_nocase(slice_trim(slice_of(h->value.data + at, end - at)), item))
                 return true;
         }
     }

@@ -47,19 +47,6 @@ static int integer_parse(struct slice text, int64_t *out)
     return 0;
 }
 
-bool api_text_is(struct slice s, const char *lower)
-{
-    size_t len = strlen(lower);
-    if (s.len != len)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        uint8_t c = s.data[i];
-        if ((c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c) != lower[i])
-            return false;
-    }
-    return true;
-}
-
 /* An unknown or empty value means weak. */
 static enum wire_level level_parse(struct slice text)
 {
@@ -73,7 +60,7 @@ static enum wire_level level_parse(struct slice text)
                   {"auto", WIRE_LEVEL_AUTO}};
     UNROLL
     for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
-        if (api_text_is(text, levels[i].name))
+        if (slice_equal_str_nocase(text, levels[i].name))
             return levels[i].level;
     return WIRE_LEVEL_WEAK;
 }

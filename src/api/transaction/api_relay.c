@@ -57,9 +57,9 @@ static int request_encode(const struct http_message *m, struct buf *out)
 {
     http_put_request(out, m->method == HTTP_METHOD_DELETE ? "DELETE" : "POST", m->target, "node");
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
-        if (api_text_is(h->name, "authorization"))
+        if (slice_equal_str_nocase(h->name, "authorization"))
             http_put_header(out, "Authorization", h->value);
-        else if (api_text_is(h->name, "idempotency-key"))
+        else if (slice_equal_str_nocase(h->name, "idempotency-key"))
             http_put_header(out, "Idempotency-Key", h->value);
     }
     http_put_header(out, "Connection", slice_str("close"));

@@ -74,7 +74,7 @@ static bool is_foreign_key_check(struct slice sql)
 {
     struct sql_pragma pragma;
     return sql_pragma_parse(sql, &pragma) &&
-           sql_token_is((struct sql_token){SQL_TOKEN_WORD, pragma.name}, "foreign_key_check");
+           slice_equal_str_nocase(pragma.name, "foreign_key_check");
 }
 
 bool batch_add(struct session *s, struct slice sql)

@@ -27,7 +27,7 @@ bool settings_parse(struct slice sql, struct setting *out)
     if (!sql_pragma_parse(sql, &pragma))
         return false;
     for (unsigned i = 0; i < SETTING_COUNT; i++) {
-        if (!sql_token_is((struct sql_token){SQL_TOKEN_WORD, pragma.name}, names[i]))
+        if (!slice_equal_str_nocase(pragma.name, names[i]))
             continue;
         /* Inside a transaction SQLite ignores the first of these, and COMMIT resets the second. */
         *out = (struct setting){i, pragma.has_value, i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS,

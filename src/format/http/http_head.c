@@ -125,7 +125,7 @@ static bool target_is_shaped(struct slice target, struct slice method)
     if (target.data[0] == '/' || slice_equal_str(target, "*") || slice_equal_str(method, "CONNECT"))
         return true;
     struct slice scheme = split_at(&rest, ':');
-    return (http_equal_nocase(scheme, "http") || http_equal_nocase(scheme, "https")) &&
+    return (slice_equal_str_nocase(scheme, "http") || slice_equal_str_nocase(scheme, "https")) &&
            rest.len > 2 && rest.data[0] == '/' && rest.data[1] == '/';
 }
 
@@ -185,7 +185,7 @@ static inline const struct http_header *only(const struct http_message *m, const
     const struct http_header *first = NULL;
     *count = 0;
     for (uint32_t i = 0; i < m->header_count; i++) {
-        if (!http_equal_nocase(m->headers[i].name, name))
+        if (!slice_equal_str_nocase(m->headers[i].name, name))
             continue;
         if (!first)
             first = &m->headers[i];
@@ -250,7 +250,7 @@ static bool framing_parse(const struct http_message *m, struct http_framing *fra
         return refuse(refusal, 400, "repeated Content-Length");
     if (coding && m->minor == 0)
         return refuse(refusal, 400, "Transfer-Encoding in HTTP/1.0");
-    if (coding && (coding_count > 1 || !http_equal_nocase(coding->value, "chunked")))
+    if (coding && (coding_count > 1 || !slice_equal_str_nocase(coding->value, "chunked")))
         return refuse(refusal, 501, "unsupported transfer encoding");
     if (coding)
         framing->kind = HTTP_BODY_CHUNKED;
@@ -265,11 +265,11 @@ static bool framing_parse(const struct http_message *m, struct http_framing *fra
 static bool connection_has(const struct http_message *m, const char *word)
 {
     for (uint32_t i = 0; i < m->header_count; i++) {
-        if (!http_equal_nocase(m->headers[i].name, "Connection"))
+        if (!slice_equal_str_nocase(m->headers[i].name, "Connection"))
             continue;
         struct slice rest = m->headers[i].value;
         while (rest.len > 0)
-            if (http_equal_nocase(http_trim(split_at(&rest, ',')), word))
+            if (slice_equal_str_nocase(http_trim(split_at(&rest, ',')), word))
                 return true;
     }
     return false;
@@ -307,7 +307,7 @@ FLATTEN bool http_head_parse(enum http_side side, struct slice head, struct http
     }
     const struct http_header *expect = http_header_find(m, "Expect");
     bool body_to_come = framing->kind == HTTP_BODY_CHUNKED || framing->length > 0;
-    m->expect_continue =
-        expect && m->minor >= 1 && body_to_come && http_equal_nocase(expect->value, "100-continue");
+    m->expect_continue = expect && m->minor >= 1 && body_to_come &&
+                         slice_equal_str_nocase(expect->value, "100-continue");
     return true;
 }

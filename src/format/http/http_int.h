@@ -23,29 +23,12 @@ static inline bool http_word_is_printable(const uint8_t *bytes)
     return ((w | (w - ones * 0x20) | (w + ones)) & ones * 0x80) == 0;
 }
 
-static inline uint8_t http_to_lower(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c;
-}
-
 /* tchar, RFC 9110 §5.6.2 */
 static inline bool http_is_token_char(uint8_t c)
 {
     if ((uint8_t)((c | 0x20) - 'a') < 26 || (c >= '0' && c <= '9') || c == '-')
         return true;
     return c != 0 && c < 0x80 && strchr("!#$%&'*+-.^_`|~", c) != NULL;
-}
-
-static inline bool http_equal_nocase(struct slice a, const char *b)
-{
-    if (strlen(b) != a.len)
-        return false;
-    if (a.len > 0 && memcmp(a.data, b, a.len) == 0) /* most clients use the usual spelling */
-        return true;
-    for (size_t i = 0; i < a.len; i++)
-        if (http_to_lower(a.data[i]) != http_to_lower((uint8_t)b[i]))
-            return false;
-    return true;
 }
 
 struct slice http_trim(struct slice s); /* removes SP and HTAB at both ends */

@@ -82,7 +82,7 @@ int http_percent_decode(struct slice in, bool plus_is_space, struct arena *a, st
 void http_percent_encode(struct buf *out, struct slice text, bool keep_slash)
 {
     for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i], lower = http_to_lower(c);
+        uint8_t c = text.data[i], lower = slice_byte_lower(c);
         if ((lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' ||
             c == '_' || c == '~' || (c == '/' && keep_slash))
             (void)buf_append_byte(out, c);

@@ -27,7 +27,7 @@ static uint64_t take_name(struct parser *p)
         return 0;
     for (size_t i = quoted; i + quoted < t.text.len; i++) {
         uint8_t c = t.text.data[i];
-        hash = prng_mix(hash, c >= 'A' && c <= 'Z' ? c | 0x20U : c);
+        hash = prng_mix(hash, slice_byte_lower(c));
         i += quoted && c == t.text.data[0] && c != '['; /* a quote in a name is doubled */
     }
     p->next = sql_tokens_next(&p->tokens);

@@ -10,8 +10,6 @@
  * the end. */
 #include <rq/sql.h>
 
-#include <strings.h>
-
 /* Returns byte i of s; 0 after the end. */
 static uint8_t byte_at(struct slice s, size_t i)
 {
@@ -28,19 +26,14 @@ static bool is_digit(uint8_t c)
     return c >= '0' && c <= '9';
 }
 
-static uint8_t to_lower(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c;
-}
-
 static bool is_hex(uint8_t c)
 {
-    return is_digit(c) || (to_lower(c) >= 'a' && to_lower(c) <= 'f');
+    return is_digit(c) || (slice_byte_lower(c) >= 'a' && slice_byte_lower(c) <= 'f');
 }
 
 static bool is_word_start(uint8_t c)
 {
-    return (to_lower(c) >= 'a' && to_lower(c) <= 'z') || c == '_' || c >= 0x80;
+    return (slice_byte_lower(c) >= 'a' && slice_byte_lower(c) <= 'z') || c == '_' || c >= 0x80;
 }
 
 static bool is_word(uint8_t c)
@@ -141,7 +134,7 @@ static size_t number_len(struct slice s, enum sql_token_kind *kind)
     size_t i;
 
     *kind = SQL_TOKEN_NUMBER;
-    if (byte_at(s, 0) == '0' && to_lower(byte_at(s, 1)) == 'x' && is_hex(byte_at(s, 2))) {
+    if (byte_at(s, 0) == '0' && slice_byte_lower(byte_at(s, 1)) == 'x' && is_hex(byte_at(s, 2))) {
         for (i = 3; is_hex(byte_at(s, i)) || byte_at(s, i) == '_'; i++)
             ;
         return i;
@@ -149,7 +142,7 @@ static size_t number_len(struct slice s, enum sql_token_kind *kind)
     i = digits_end(s, 0);
     if (byte_at(s, i) == '.')
         i = digits_end(s, i + 1);
-    if (to_lower(byte_at(s, i)) == 'e') {
+    if (slice_byte_lower(byte_at(s, i)) == 'e') {
         bool sign = byte_at(s, i + 1) == '+' || byte_at(s, i + 1) == '-';
         if (is_digit(byte_at(s, i + 1 + sign)))
             i = digits_end(s, i + 1 + sign);
@@ -289,7 +282,8 @@ struct sql_token sql_tokens_next(struct sql_tokens *t)
 bool sql_token_is(struct sql_token t, const char *word)
 {
     for (size_t i = 0; i < t.text.len; i++)
-        if (word[i] == '\0' || to_lower(t.text.data[i]) != to_lower((uint8_t)word[i]))
+        if (word[i] == '\0' ||
+            slice_byte_lower(t.text.data[i]) != slice_byte_lower((uint8_t)word[i]))
             return false;
     return word[t.text.len] == '\0';
 }
@@ -321,12 +315,9 @@ bool sql_tokens_take(struct sql_tokens *t, const char *words)
     struct sql_tokens expected, at = *t;
 
     sql_tokens_init(&expected, slice_str(words));
-    for (struct sql_token w; (w = sql_tokens_next(&expected)).kind != SQL_TOKEN_END;) {
-        const struct slice found = sql_tokens_next(&at).text;
-        if (found.len != w.text.len ||
-            strncasecmp((const char *)found.data, (const char *)w.text.data, found.len) != 0)
+    for (struct sql_token w; (w = sql_tokens_next(&expected)).kind != SQL_TOKEN_END;)
+        if (!slice_equal_nocase(sql_tokens_next(&at).text, w.text))
             return false;
-    }
     *t = at;
     return true;
 }

@@ -5,18 +5,11 @@
 
 #include <rq/util/base64.h>
 
-/* scheme: in lower case, with a trailing space. */
+/* scheme: with a trailing space. */
 static bool scheme_is(struct slice value, const char *scheme)
 {
-    size_t len = strlen(scheme);
-    if (value.len < len)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        uint8_t c = value.data[i];
-        if ((c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c) != scheme[i])
-            return false;
-    }
-    return true;
+    return value.len >= strlen(scheme) &&
+           slice_equal_str_nocase(slice_of(value.data, strlen(scheme)), scheme);
 }
 
 /* Splits the first len bytes of out->text at their first colon. */

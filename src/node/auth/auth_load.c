@@ -63,14 +63,6 @@ struct entry {
     const cJSON *username, *password, *token, *perms;
 };
 
-static bool text_equal_any_case(const char *text, const char *lower)
-{
-    for (; *text != '\0' && *lower != '\0'; text++, lower++)
-        if ((*text >= 'A' && *text <= 'Z' ? *text + ('a' - 'A') : *text) != *lower)
-            return false;
-    return *text == *lower;
-}
-
 static int entry_parse(const cJSON *item, struct entry *out, int number, struct err_text *why)
 {
     const struct {
@@ -85,7 +77,7 @@ static int entry_parse(const cJSON *item, struct entry *out, int number, struct 
         REFUSE(why, "entry %d is not an object", number);
     for (const cJSON *member = item->child; member; member = member->next) {
         for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++) {
-            if (!text_equal_any_case(member->string, members[i].name))
+            if (!slice_equal_str_nocase(slice_str(member->string), members[i].name))
                 continue;
             if (*members[i].at)
                 REFUSE(why, "entry %d: %s is given twice", number, members[i].name);

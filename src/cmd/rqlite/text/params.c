@@ -104,7 +104,7 @@ static bool put_literal(struct buf *out, struct slice text)
 {
     bool quoted = text.len >= 2 && text.data[text.len - 1] == '\'';
 
-    if (sql_token_is((struct sql_token){SQL_TOKEN_WORD, text}, "null"))
+    if (slice_equal_str_nocase(text, "null"))
         (void)buf_append_str(out, "null");
     else if (is_number(text))
         (void)buf_append_slice(out, text);

@@ -153,8 +153,7 @@ enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
     if (sql_token_is(first, "DELETE") && sql_tokens_take(&t, "FROM") &&
         is_name(sql_tokens_next(&t), "sqlite_sequence"))
         return sequence_create(g, why) ? DB_DUMP_RUN : DB_DUMP_FAIL;
-    if (sql_pragma_parse(sql, &p) &&
-        sql_token_is((struct sql_token){SQL_TOKEN_WORD, p.name}, "writable_schema"))
+    if (sql_pragma_parse(sql, &p) && slice_equal_str_nocase(p.name, "writable_schema"))
         return DB_DUMP_DONE;
     return DB_DUMP_RUN;
 }

@@ -425,7 +425,7 @@ static int prepare_pragma(const struct db_run *r, struct slice sql, struct db_st
     int rc = prepare_plain(r, sql, out, tail);
 
     if (rc != SQLITE_OK || !*out || !sql_pragma_parse(sql, &p) || !p.has_value ||
-        !sql_token_is((struct sql_token){SQL_TOKEN_WORD, p.name}, "journal_mode"))
+        !slice_equal_str_nocase(p.name, "journal_mode"))
         return rc;
     db_stmt_release(*out);
     return prepare_plain(r, slice_str("SELECT 'wal' AS journal_mode"), out, &ignored);
