@@ -34,26 +34,17 @@ static void conns_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
     visit(ctx, "counted bytes of input", a->bytes.input, input_bytes);
 }
 
-static uint64_t length_of(const struct list *list)
-{
-    uint64_t count = 0;
-
-    for (const struct list *l = list->next; l != list; l = l->next)
-        count++;
-    return count;
-}
-
 static void queue_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
 {
     const struct api_queued *d = a->queued;
     const struct api_queue *q = &d->queue;
-    uint64_t count = length_of(&q->items), blocked = length_of(&d->blocked);
+    uint64_t count = list_length(&q->items), blocked = list_length(&d->blocked);
 
     api_queue_check(q);
     visit(ctx, "queued writes", count, q->config.capacity);
     if (count > 1) /* one request is accepted with any size */
         visit(ctx, "bytes of queued writes", q->bytes, a->limits.queue_bytes);
-    visit(ctx, "writes of a batch", length_of(&q->batch.items), q->config.batch_size);
+    visit(ctx, "writes of a batch", list_length(&q->batch.items), q->config.batch_size);
     visit(ctx, "writes that wait for the queue", blocked, a->limits.queue_blocked_count);
     visit(ctx, "counted writes that wait", d->blocked_count, blocked);
 }

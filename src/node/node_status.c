@@ -110,15 +110,6 @@ static int64_t status_contact_ns(const struct node *n)
     return (int64_t)((ms ? ms : 1) * ENV_MS_NS); /* 0 would mean the leader */
 }
 
-static uint32_t list_length(const struct list *list)
-{
-    uint32_t count = 0;
-
-    for (const struct list *l = list->next; l != list; l = l->next)
-        count++;
-    return count;
-}
-
 void node_counters_get(const struct node *n, struct node_counters *out)
 {
     *out = n->counters;

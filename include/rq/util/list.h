@@ -21,6 +21,15 @@ static inline bool list_empty(const struct list *l)
 {
     return l->next == l;
 }
+/* Visits all items. */
+static inline unsigned list_length(const struct list *head)
+{
+    unsigned count = 0;
+
+    for (const struct list *l = head->next; l != head; l = l->next)
+        count++;
+    return count;
+}
 static inline void list_push_back(struct list *head, struct list *item)
 {
     item->prev = head->prev;
