@@ -73,6 +73,14 @@ bool text_contains(struct slice text, const char *part)
     return false;
 }
 
+bool text_is_one_of(struct slice text, const char *words)
+{
+    for (struct slice rest = slice_str(words); rest.len > 0;)
+        if (slice_equal_nocase(text, text_cut(&rest, ' ')))
+            return true;
+    return false;
+}
+
 bool text_number(struct slice text, uint64_t max, uint64_t *out)
 {
     uint64_t number = 0;

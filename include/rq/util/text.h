@@ -21,6 +21,8 @@ struct slice text_cut(struct slice *rest, char separator);
 bool text_take(struct slice *rest, const char *prefix);
 /* Returns true if part, which is not empty, occurs in text. */
 bool text_contains(struct slice text, const char *part);
+/* Returns true if text is one of the words, which spaces separate. Ignores ASCII case. */
+bool text_is_one_of(struct slice text, const char *words);
 /* Returns true and sets *out if text consists of decimal digits whose value is at most max. */
 bool text_number(struct slice text, uint64_t max, uint64_t *out);
 

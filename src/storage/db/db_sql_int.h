@@ -17,6 +17,7 @@
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 #include <sqlite3.h>
 #include <stdio.h>
 

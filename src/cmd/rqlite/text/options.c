@@ -3,7 +3,7 @@
 #include <rq/http.h>
 #include <rq/shell_text/options.h>
 #include <rq/util/assert.h>
-#include <strings.h>
+#include <rq/util/text.h>
 
 #include <stdlib.h>
 
@@ -113,25 +113,16 @@ static bool integer_parse(const char *text, int64_t *out)
     return *end == '\0';
 }
 
-static bool word_is_one_of(const char *word, const char *const *words)
-{
-    while (*words && strcasecmp(word, *words) != 0)
-        words++;
-    return *words != NULL;
-}
-
 static bool bool_parse(const char *text, bool *out)
 {
-    static const char *const yes[] = {"", "true", "yes", "y", NULL};
-    static const char *const no[] = {"false", "none", "no", "not", "n", NULL};
     int64_t number = 0;
 
     if (integer_parse(text, &number)) {
         *out = number != 0;
         return true;
     }
-    *out = word_is_one_of(text, yes);
-    return *out || word_is_one_of(text, no);
+    *out = text[0] == '\0' || text_is_one_of(slice_str(text), "true yes y");
+    return *out || text_is_one_of(slice_str(text), "false none no not n");
 }
 
 int options_duration_ms(const char *text, int64_t *ms)

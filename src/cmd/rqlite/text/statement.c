@@ -2,6 +2,7 @@
  * and triggers, SQLite's parser everything else, so the shell needs no grammar. */
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
+#include <rq/util/text.h>
 #include <sqlite3.h>
 
 /* ---- complete? ------------------------------------------------------------------------------- */
@@ -110,8 +111,7 @@ bool statement_is_open(struct sqlite3 *parser, struct slice text)
 
 static bool is_row_verb(struct sql_token t)
 {
-    return sql_token_is(t, "INSERT") || sql_token_is(t, "UPDATE") || sql_token_is(t, "DELETE") ||
-           sql_token_is(t, "REPLACE");
+    return text_is_one_of(t.text, "INSERT UPDATE DELETE REPLACE");
 }
 
 /* For WITH … INSERT the verb comes later. It is found at any level, so a name with this text makes
@@ -140,8 +140,7 @@ static enum statement_kind kind_of_one(struct slice statement)
 
     sql_tokens_init(&tokens, statement);
     const struct sql_token first = sql_tokens_next(&tokens);
-    if (sql_token_is(first, "SELECT") || sql_token_is(first, "VALUES") ||
-        sql_token_is(first, "EXPLAIN") || sql_token_is(first, "PRAGMA"))
+    if (text_is_one_of(first.text, "SELECT VALUES EXPLAIN PRAGMA"))
         return STATEMENT_READ;
     if (sql_token_is(first, "WITH"))
         return with_writes(tokens) ? STATEMENT_WRITE : STATEMENT_READ;
@@ -208,8 +207,7 @@ static bool one_is_destructive(struct slice statement)
             return true;
         /* After the last three words, UPDATE and DELETE belong to a trigger, an upsert or a foreign
          * key. */
-        if (sql_token_is(t, "WHERE") || sql_token_is(t, "CREATE") || sql_token_is(t, "INTO") ||
-            sql_token_is(t, "ADD"))
+        if (text_is_one_of(t.text, "WHERE CREATE INTO ADD"))
             return false;
         unfiltered = unfiltered || sql_token_is(t, "DELETE") || sql_token_is(t, "UPDATE");
     }

@@ -3,19 +3,6 @@
  * nothing that SQL can observe. */
 #include "db_capture_int.h"
 
-static bool is_one_of(struct slice name, const char *words)
-{
-    struct sql_tokens t;
-
-    sql_tokens_init(&t, slice_str(words));
-    for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
-        if (word.text.len == name.len &&
-            sqlite3_strnicmp((const char *)word.text.data, (const char *)name.data,
-                             (int)name.len) == 0)
-            return true;
-    return false;
-}
-
 /* This is SQLite's rule (https://sqlite.org/vtab.html#the_xshadowname_method). PRAGMA table_list
  * would tell the same, but it first compiles all views and connects all virtual tables, which a
  * hook must not do. */
@@ -31,8 +18,9 @@ enum db_shadow db_shadow_of(const char *create, const char *suffix)
     const struct slice module = db_module_take(&t, create).text;
 
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
-        if (is_one_of(module, all[i].modules))
-            return is_one_of(slice_str(suffix), all[i].suffixes) ? DB_SHADOW_YES : DB_SHADOW_NO;
+        if (text_is_one_of(module, all[i].modules))
+            return text_is_one_of(slice_str(suffix), all[i].suffixes) ? DB_SHADOW_YES
+                                                                      : DB_SHADOW_NO;
     return DB_SHADOW_UNKNOWN;
 }
 

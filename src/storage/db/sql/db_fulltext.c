@@ -52,8 +52,7 @@ static void reach(struct check *c, char *name)
 
 static bool ends_from_clause(struct sql_token t)
 {
-    return sql_token_is(t, "SELECT") || sql_token_is(t, "WHERE") || sql_token_is(t, "GROUP") ||
-           sql_token_is(t, "ORDER") || sql_token_is(t, "LIMIT");
+    return text_is_one_of(t.text, "SELECT WHERE GROUP ORDER LIMIT");
 }
 
 /* Reaches each name that stands where the grammar allows a table
@@ -171,8 +170,7 @@ static void object_add(struct check *c, const char *name, const char *sql)
     const struct sql_token module = db_module_take(&t, sql);
     const bool is_view = sql_tokens_take(&t, "CREATE VIEW");
 
-    if (!name || !(is_view || sql_token_is(module, "fts3") || sql_token_is(module, "fts4") ||
-                   sql_token_is(module, "fts5")))
+    if (!name || !(is_view || text_is_one_of(module.text, "fts3 fts4 fts5")))
         return;
     const bool is_full = (c->count & (c->count - 1)) == 0; /* the capacity is a power of two */
     struct object *all =

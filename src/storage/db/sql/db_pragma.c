@@ -133,8 +133,7 @@ static const struct pragma_rule *rule_find(const char *name)
 /* SQLite interprets some other values as false, such as 256 and 0x0. */
 static bool is_true(const char *value)
 {
-    return strcmp(value, "1") == 0 || sqlite3_stricmp(value, "on") == 0 ||
-           sqlite3_stricmp(value, "yes") == 0 || sqlite3_stricmp(value, "true") == 0;
+    return text_is_one_of(slice_str(value), "1 on yes true");
 }
 
 /* Returns true for every value that may switch on a setting, secure_delete or locking_mode. */
@@ -142,8 +141,7 @@ static bool turns_on(const char *value)
 {
     if (value[0] >= '0' && value[0] <= '9')
         return value[strspn(value, "0")] != '\0';
-    return is_true(value) || sqlite3_stricmp(value, "fast") == 0 ||
-           sqlite3_stricmp(value, "exclusive") == 0;
+    return is_true(value) || text_is_one_of(slice_str(value), "fast exclusive");
 }
 
 /* The value takes effect at the next VACUUM, so it is recorded. SQLite would interpret every
@@ -281,19 +279,13 @@ bool db_pragma_reads(const struct sql_pragma *p, bool own_settings)
 
 static bool disallowed(struct slice statement)
 {
-    static const char *const when_set[] = {"journal_mode", "wal_autocheckpoint", "synchronous",
-                                           "query_only"};
     struct sql_pragma p;
 
     if (!sql_pragma_parse(statement, &p))
         return false;
-    struct sql_token name = {SQL_TOKEN_WORD, p.name};
-    if (sql_token_is(name, "wal_checkpoint"))
-        return true;
-    for (size_t i = 0; i < sizeof(when_set) / sizeof(when_set[0]); i++)
-        if (p.has_value && sql_token_is(name, when_set[i]))
-            return true;
-    return false;
+    return slice_equal_str_nocase(p.name, "wal_checkpoint") ||
+           (p.has_value &&
+            text_is_one_of(p.name, "journal_mode wal_autocheckpoint synchronous query_only"));
 }
 
 /* Checks every statement of the text. */

@@ -118,12 +118,7 @@ NOINLINE static int report_columns(const struct db_run *r, sqlite3_stmt *s, int 
  * must not learn it. */
 static bool shows_address(struct slice opcode)
 {
-    static const char *const opcodes[] = {"VBegin", "VCheck", "VOpen", "VRename", "VUpdate"};
-
-    for (size_t i = 0; i < sizeof(opcodes) / sizeof(opcodes[0]); i++)
-        if (slice_equal_str(opcode, opcodes[i]))
-            return true;
-    return false;
+    return text_is_one_of(opcode, "VBegin VCheck VOpen VRename VUpdate");
 }
 
 static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)

@@ -40,15 +40,9 @@ struct db_short {
 
 static bool function_is_linear(const char *name)
 {
-    static const char *const names[] = {
-        "abs",    "avg",    "coalesce", "count", "date",   "datetime",  "hex",
-        "ifnull", "iif",    "length",   "lower", "max",    "min",       "nullif",
-        "round",  "substr", "sum",      "total", "typeof", "unixepoch", "upper"};
-
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-        if (sqlite3_stricmp(names[i], name) == 0)
-            return true;
-    return false;
+    return text_is_one_of(slice_str(name),
+                          "abs avg coalesce count date datetime hex ifnull iif length lower max "
+                          "min nullif round substr sum total typeof unixepoch upper");
 }
 
 static uint64_t table_bit(const char *name)

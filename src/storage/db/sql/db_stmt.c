@@ -131,12 +131,9 @@ static void stmt_describe(struct db_stmt *s, struct slice sql)
     struct sql_token first = sql_tokens_first(&t);
     /* SQLite reports DROP TRIGGER IF EXISTS and CREATE TRIGGER IF NOT EXISTS as read-only if they
      * have no effect on the schema that the connection knows. That schema can be outdated. */
-    s->read_only = sqlite3_stmt_readonly(s->stmt) && !sql_token_is(first, "CREATE") &&
-                   !sql_token_is(first, "DROP");
+    s->read_only = sqlite3_stmt_readonly(s->stmt) && !text_is_one_of(first.text, "CREATE DROP");
     s->is_dml = !s->read_only && !s->is_explain &&
-                (sql_token_is(first, "INSERT") || sql_token_is(first, "REPLACE") ||
-                 sql_token_is(first, "UPDATE") || sql_token_is(first, "DELETE") ||
-                 sql_token_is(first, "WITH"));
+                text_is_one_of(first.text, "INSERT REPLACE UPDATE DELETE WITH");
     const bool creates = sql_token_is(first, "CREATE");
     if (creates && !sql_tokens_take(&t, "TEMP"))
         (void)sql_tokens_take(&t, "TEMPORARY");
