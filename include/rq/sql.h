@@ -42,6 +42,10 @@ bool sql_token_is(struct sql_token t, const char *word);
 
 /* Returns true if one of the tokens of sql is this word, ignoring ASCII case. */
 bool sql_has_word(struct slice sql, const char *word);
+/* Returns the first token of the first statement. */
+struct sql_token sql_first_token(struct slice sql);
+/* Returns true if that token is one of the words, which spaces separate. Ignores ASCII case. */
+bool sql_begins_with(struct slice sql, const char *words);
 
 /* Split off the first statement of *rest. Empty statements before it are skipped, as in SQLite. The
  * body of a CREATE TRIGGER is part of its statement. *statement includes the final semicolon, if

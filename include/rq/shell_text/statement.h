@@ -28,8 +28,6 @@ void statement_scan_line(struct statement_scan *scan, struct slice line);
 /* Like sql_split_next, but a trigger extends to its END even if it has a syntax error, as for
  * sqlite3_complete. So no part of its body is taken for a statement. */
 bool statement_next(struct slice *rest, struct slice *statement);
-/* True if the first token is this word. */
-bool statement_begins_with(struct slice text, const char *word);
 /* True for INSERT, REPLACE, UPDATE and DELETE, also after WITH. The server's count of changed rows
  * belongs to the last such statement. */
 bool statement_changes_rows(struct slice statement);

@@ -170,15 +170,8 @@ static bool is_text(struct slice start)
  * of the sqlite3 program, or one of these statements. */
 static bool is_dump(struct slice start)
 {
-    static const char *const words[] = {".", "PRAGMA", "BEGIN", "CREATE", "DROP"};
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, start);
-    struct sql_token first = sql_tokens_first(&tokens);
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++)
-        if (sql_token_is(first, words[i]))
-            return true;
-    return first.kind == SQL_TOKEN_END && !memchr(start.data, 0, start.len);
+    return sql_begins_with(start, ". PRAGMA BEGIN CREATE DROP") ||
+           (sql_classify(start) == SQL_CLASS_EMPTY && !memchr(start.data, 0, start.len));
 }
 
 static void upload_begin(struct api_request *r, bool boot)

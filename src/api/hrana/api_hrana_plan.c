@@ -7,12 +7,8 @@
 
 static bool is_insert(struct slice sql)
 {
-    struct sql_tokens t;
-
-    sql_tokens_init(&t, sql);
-    const struct sql_token first = sql_tokens_first(&t);
-    return sql_token_is(first, "INSERT") || sql_token_is(first, "REPLACE") ||
-           (sql_token_is(first, "WITH") && sql_has_word(sql, "INTO"));
+    return sql_begins_with(sql, "INSERT REPLACE") ||
+           (sql_begins_with(sql, "WITH") && sql_has_word(sql, "INTO"));
 }
 
 /* Finds the text of a request. one: it must be a single statement. Returns false and sets *e if

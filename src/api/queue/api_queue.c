@@ -106,7 +106,6 @@ enum api_queue_transaction api_queue_transaction_of(struct slice payload)
 {
     enum api_queue_transaction use = API_QUEUE_TRANSACTION_UNUSED;
     struct slice sql, statement;
-    struct sql_tokens tokens;
     struct wire_cmd c;
     uint32_t params;
 
@@ -120,9 +119,7 @@ enum api_queue_transaction api_queue_transaction_of(struct slice payload)
                 use = API_QUEUE_TRANSACTION_USED;
             if (class_of != SQL_CLASS_TRANSACTION)
                 continue;
-            sql_tokens_init(&tokens, statement);
-            struct sql_token first = sql_tokens_first(&tokens);
-            bool begins = sql_token_is(first, "BEGIN") || sql_token_is(first, "SAVEPOINT");
+            bool begins = sql_begins_with(statement, "BEGIN SAVEPOINT");
             use = begins ? API_QUEUE_TRANSACTION_UNENDED : API_QUEUE_TRANSACTION_USED;
         }
     }

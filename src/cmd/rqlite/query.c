@@ -389,9 +389,9 @@ static void run_control(struct session *s, struct slice sql, enum statement_kind
 static bool savepoint_follow(struct session *s, struct slice sql)
 {
     struct session_transaction *t = &s->transaction;
-    bool saves = statement_begins_with(sql, "SAVEPOINT");
+    bool saves = sql_begins_with(sql, "SAVEPOINT");
 
-    if (!saves && !statement_begins_with(sql, "RELEASE"))
+    if (!saves && !sql_begins_with(sql, "RELEASE"))
         return false;
     const uint64_t name = sql_control_parse(sql).name;
     if (saves && t->state == SESSION_TRANSACTION_NONE) {
@@ -402,12 +402,6 @@ static bool savepoint_follow(struct session *s, struct slice sql)
     }
     t->savepoint_depth = saves ? t->savepoint_depth + 1 : t->savepoint_depth - 1;
     return t->savepoint_depth == 0;
-}
-
-static bool is_savepoint(struct slice sql)
-{
-    return statement_begins_with(sql, "SAVEPOINT") || statement_begins_with(sql, "RELEASE") ||
-           statement_begins_with(sql, "ROLLBACK");
 }
 
 /* A statement between BEGIN and COMMIT. */
@@ -421,7 +415,7 @@ static void run_part(struct session *s, struct slice sql, enum statement_kind ki
     } else if (t->state == SESSION_TRANSACTION_COLLECTING) {
         if (!batch_add(s, sql))
             t->state = SESSION_TRANSACTION_FAILED;
-    } else if (is_savepoint(sql)) {
+    } else if (sql_begins_with(sql, "SAVEPOINT RELEASE ROLLBACK")) {
         send_one(s, sql, REQUEST_SAVEPOINT);
     } else {
         run_now(s, sql, kind);
@@ -495,7 +489,7 @@ void query_skip(struct session *s, struct slice sql)
     struct session_transaction *t = &s->transaction;
     enum statement_kind kind = statement_kind_of(sql);
     bool begun = t->state != SESSION_TRANSACTION_NONE;
-    bool begins = kind == STATEMENT_BEGIN || statement_begins_with(sql, "SAVEPOINT");
+    bool begins = kind == STATEMENT_BEGIN || sql_begins_with(sql, "SAVEPOINT");
     struct setting setting;
 
     if (begun || begins) {

@@ -96,10 +96,8 @@ enum sql_class sql_classify(struct slice sql)
         {"ANALYZE", SQL_CLASS_ALONE},         {"REINDEX", SQL_CLASS_ALONE},
         {"EXPLAIN", SQL_CLASS_EXPLAIN},
     };
-    struct sql_tokens tokens;
+    const struct sql_token t = sql_first_token(sql);
 
-    sql_tokens_init(&tokens, sql);
-    struct sql_token t = sql_tokens_first(&tokens);
     if (t.kind == SQL_TOKEN_END)
         return SQL_CLASS_EMPTY;
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++)

@@ -98,17 +98,10 @@ const char *sql_transaction_mode_name(enum sql_transaction_mode mode)
 
 enum sql_effect sql_effect_of(struct slice sql)
 {
-    static const char *const writes[] = {"INSERT", "UPDATE", "DELETE", "REPLACE",
-                                         "CREATE", "DROP",   "ALTER"};
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, sql);
-    const struct sql_token first = sql_tokens_first(&tokens);
-    if (sql_token_is(first, "SELECT") || sql_token_is(first, "VALUES"))
+    if (sql_begins_with(sql, "SELECT VALUES"))
         return SQL_EFFECT_READS;
-    for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++)
-        if (sql_token_is(first, writes[i]))
-            return SQL_EFFECT_WRITES;
+    if (sql_begins_with(sql, "INSERT UPDATE DELETE REPLACE CREATE DROP ALTER"))
+        return SQL_EFFECT_WRITES;
     return SQL_EFFECT_UNKNOWN;
 }
 
@@ -134,10 +127,5 @@ bool sql_creates_temporary(struct slice statement)
 
 bool sql_changes_schema(struct slice statement)
 {
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, statement);
-    const struct sql_token first = sql_tokens_first(&tokens);
-    return sql_token_is(first, "CREATE") || sql_token_is(first, "ALTER") ||
-           sql_token_is(first, "DROP");
+    return sql_begins_with(statement, "CREATE ALTER DROP");
 }

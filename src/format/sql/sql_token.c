@@ -10,6 +10,8 @@
  * the end. */
 #include <rq/sql.h>
 
+#include <rq/util/text.h>
+
 /* Returns byte i of s; 0 after the end. */
 static uint8_t byte_at(struct slice s, size_t i)
 {
@@ -308,6 +310,16 @@ bool sql_has_word(struct slice sql, const char *word)
         t = sql_tokens_next(&tokens);
     } while (t.kind != SQL_TOKEN_END && !sql_token_is(t, word));
     return t.kind != SQL_TOKEN_END;
+}
+
+struct sql_token sql_first_token(struct slice sql)
+{
+    return sql_tokens_first(&(struct sql_tokens){.input = sql});
+}
+
+bool sql_begins_with(struct slice sql, const char *words)
+{
+    return text_is_one_of(sql_first_token(sql).text, words);
 }
 
 bool sql_tokens_take(struct sql_tokens *t, const char *words)

@@ -52,21 +52,13 @@ void statement_scan_line(struct statement_scan *scan, struct slice line)
     }
 }
 
-bool statement_begins_with(struct slice text, const char *word)
-{
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, text);
-    return sql_token_is(sql_tokens_next(&tokens), word);
-}
-
 bool statement_next(struct slice *rest, struct slice *statement)
 {
     struct slice more;
 
     if (!sql_split_next(rest, statement))
         return false;
-    if (statement_begins_with(*statement, "CREATE") || statement_begins_with(*statement, "EXPLAIN"))
+    if (sql_begins_with(*statement, "CREATE EXPLAIN"))
         while (!statement_is_terminated(*statement) && sql_split_next(rest, &more))
             statement->len = (size_t)(more.data + more.len - statement->data);
     return true;

@@ -368,14 +368,6 @@ static bool statement_end(const struct db_run *r)
     return true;
 }
 
-static bool begins_with(struct slice sql, const char *word)
-{
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, sql);
-    return sql_token_is(sql_tokens_first(&tokens), word);
-}
-
 /* Returns true if the first statement has the keyword INTO. */
 static bool has_into(struct slice sql)
 {
@@ -432,7 +424,7 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
 {
     struct slice rest = sql, statement, ignored;
 
-    if (begins_with(sql, "PRAGMA"))
+    if (sql_begins_with(sql, "PRAGMA"))
         return prepare_pragma(r, sql, out, tail);
     if (!db_vector_index_is(sql) || !sql_split_next(&rest, &statement))
         return prepare_plain(r, sql, out, tail);
@@ -530,11 +522,11 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     const bool alters = db_alter_column_is(*rest), translated = alters || db_vector_index_is(*rest);
     /* They have the description of any other change. SQLite would execute a PRAGMA while it
      * prepares it, and a read connection would refuse it. */
-    if (!executes && (translated || begins_with(*rest, "VACUUM") || is_changing_pragma(*rest)))
+    if (!executes && (translated || sql_begins_with(*rest, "VACUUM") || is_changing_pragma(*rest)))
         return prepare_plain(r, slice_str("DROP TRIGGER IF EXISTS \"\""), out, &tail) ==
                    SQLITE_OK ||
                fail(r, true, SQLITE_ERROR, sqlite3_errmsg(r->conn));
-    r->authorizer->vacuum = begins_with(*rest, "VACUUM");
+    r->authorizer->vacuum = sql_begins_with(*rest, "VACUUM");
     if ((translated || r->authorizer->vacuum) && r->mode == DB_RUN_QUERY)
         return fail(r, true, SQLITE_READONLY, query_changes_text);
     if (alters)
@@ -546,7 +538,7 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     struct err_text why;
     why.text[0] = '\0';
     const bool drops =
-        r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && begins_with(*rest, "DROP");
+        r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && sql_begins_with(*rest, "DROP");
     if (drops || translated) /* their internal SQL does not use prepare_plain */
         (void)schema_read_again(r->authorizer);
     int rc = drops ? db_rebuild_drop(r->conn, r->rebuild_prefix, *rest, &why) : SQLITE_OK;

@@ -29,13 +29,9 @@ enum effect {
 
 static enum effect statement_effect(struct slice statement)
 {
-    struct sql_tokens tokens;
-
     if (sql_classify_all(statement) > SQL_CLASS_ORDINARY)
         return EFFECT_CONNECTION;
-    sql_tokens_init(&tokens, statement);
-    struct sql_token t = sql_tokens_first(&tokens);
-    if (!sql_token_is(t, "CREATE") && !sql_token_is(t, "ALTER") && !sql_token_is(t, "DROP"))
+    if (!sql_changes_schema(statement))
         return EFFECT_ROWS;
     return db_text_contains(statement, "deferred") ? EFFECT_CONNECTION : EFFECT_SCHEMA;
 }

@@ -11,17 +11,11 @@
 
 static const char *text_refused(struct slice sql)
 {
-    struct sql_tokens t;
     struct slice rest = sql, statement;
 
     if (!sql_split_next(&rest, &statement))
         return "a condition must be a query";
-    sql_tokens_init(&t, statement);
-    struct sql_token first = sql_tokens_next(&t);
-    while (first.kind == SQL_TOKEN_SEMICOLON)
-        first = sql_tokens_next(&t);
-    if (!sql_token_is(first, "SELECT") && !sql_token_is(first, "VALUES") &&
-        !sql_token_is(first, "WITH"))
+    if (!sql_begins_with(statement, "SELECT VALUES WITH"))
         return "a condition must be a query: SELECT, VALUES or WITH";
     if (sql_split_next(&rest, &statement))
         return "a condition must be one statement";
