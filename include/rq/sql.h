@@ -37,14 +37,24 @@ bool sql_tokens_take(struct sql_tokens *t, const char *words);
  * unmatched ")", or `separator` outside of parentheses. *t stays before that end. separator: may be
  * NULL. */
 struct slice sql_tokens_until(struct sql_tokens *t, const char *separator);
+/* The same with the separator ",", for an argument of a virtual table. It may contain
+ * semicolons. */
+struct slice sql_tokens_argument(struct sql_tokens *t);
 /* Compares a token with a word, ignoring ASCII case. */
 bool sql_token_is(struct sql_token t, const char *word);
+/* Returns the token without its outer quotes, if it has some. Doubled quotes stay. */
+struct sql_token sql_token_unquoted(struct sql_token t);
+/* Returns the number of the variable ?NNN; 0 for "?". A number above LIMIT_PARAMS_PER_STATEMENT is
+ * not exact, but stays above it. */
+uint32_t sql_variable_number(struct slice variable);
 
 /* Returns true if one of the tokens of sql is this word, ignoring ASCII case. */
 bool sql_has_word(struct slice sql, const char *word);
 /* Returns the first token of the first statement. */
 struct sql_token sql_first_token(struct slice sql);
-/* Returns true if that token is one of the words, which spaces separate. Ignores ASCII case. */
+/* Returns the last token of the text, which may be a semicolon. */
+struct sql_token sql_last_token(struct slice sql);
+/* Returns true if the first token is one of the words, which spaces separate. Ignores ASCII case. */
 bool sql_begins_with(struct slice sql, const char *words);
 
 /* Split off the first statement of *rest. Empty statements before it are skipped, as in SQLite. The

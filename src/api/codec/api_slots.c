@@ -41,15 +41,6 @@ static uint32_t *names_find(struct names *n, struct slice key)
     return &n->numbers[at];
 }
 
-/* Returns the number after "?", limited to what SQLite accepts. */
-static uint32_t slot_number(struct slice digits)
-{
-    uint32_t number = 0;
-    for (size_t i = 0; i < digits.len && number <= LIMIT_PARAMS_PER_STATEMENT; i++)
-        number = number * 10 + (uint32_t)(digits.data[i] - '0');
-    return number;
-}
-
 static uint32_t variables_count(struct slice statement)
 {
     struct sql_tokens tokens;
@@ -73,7 +64,7 @@ struct search {
 static uint32_t slot_of(struct search *s, struct slice variable)
 {
     if (variable.data[0] == '?' && variable.len > 1) {
-        uint32_t slot = slot_number(slice_of(variable.data + 1, variable.len - 1));
+        uint32_t slot = sql_variable_number(variable);
         s->slots = slot > s->slots ? slot : s->slots;
         return slot;
     }

@@ -46,16 +46,6 @@ static struct slice variable_next(struct sql_tokens *t)
     return token.kind == SQL_TOKEN_VARIABLE ? token.text : slice_of(NULL, 0);
 }
 
-/* Returns the number of ?NNN, or a number above the limit. */
-static uint32_t number_of(struct slice variable)
-{
-    uint32_t number = 0;
-
-    for (size_t i = 1; i < variable.len && number <= LIMIT_PARAMS_PER_STATEMENT; i++)
-        number = number * 10 + (uint32_t)(variable.data[i] - '0');
-    return number;
-}
-
 /* Puts all variables except "?" into names, and sets *count to the highest number. */
 static int parameters_find(struct slice sql, struct arena *arena, struct names *names,
                            uint32_t *count)
@@ -80,7 +70,8 @@ static int parameters_find(struct slice sql, struct arena *arena, struct names *
         struct name *name = variable.len > 1 ? name_find(names, variable) : NULL;
         if (name && name->number != 0)
             continue;
-        const uint32_t number = name && variable.data[0] == '?' ? number_of(variable) : *count + 1;
+        const uint32_t number =
+            name && variable.data[0] == '?' ? sql_variable_number(variable) : *count + 1;
         if (name)
             name->number = number;
         added += name != NULL;

@@ -127,14 +127,9 @@ enum sql_class sql_classify_all(struct slice sql)
 /* A name may be a word, "x", [x], `x` or 'x'; the quotes are removed. */
 static bool name_of(struct sql_token t, struct slice *name)
 {
-    *name = t.text;
-    if (t.kind == SQL_TOKEN_WORD)
-        return true;
-    if (t.kind != SQL_TOKEN_QUOTED && t.kind != SQL_TOKEN_STRING)
-        return false;
     /* For a blob literal the result is wrong, but SQLite refuses it as a name. */
-    *name = slice_of(t.text.data + 1, t.text.len - 2);
-    return true;
+    *name = sql_token_unquoted(t).text;
+    return t.kind == SQL_TOKEN_WORD || t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING;
 }
 
 /* Returns the value after "=" or "(": one token, or a sign and a number. */

@@ -120,9 +120,8 @@ bool sql_creates_temporary(struct slice statement)
     for (size_t i = 0; i < sizeof(before_name) / sizeof(before_name[0]); i++)
         if (sql_token_is(t, before_name[i]))
             t = sql_tokens_next(&tokens);
-    if (t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING)
-        t.text = slice_of(t.text.data + 1, t.text.len - 2);
-    return sql_token_is(t, "temp") && slice_equal_str(sql_tokens_next(&tokens).text, ".");
+    return sql_token_is(sql_token_unquoted(t), "temp") &&
+           slice_equal_str(sql_tokens_next(&tokens).text, ".");
 }
 
 bool sql_changes_schema(struct slice statement)

@@ -10,6 +10,7 @@
  * the end. */
 #include <rq/sql.h>
 
+#include <rq/limits.h>
 #include <rq/util/text.h>
 
 /* Returns byte i of s; 0 after the end. */
@@ -290,6 +291,22 @@ bool sql_token_is(struct sql_token t, const char *word)
     return word[t.text.len] == '\0';
 }
 
+struct sql_token sql_token_unquoted(struct sql_token t)
+{
+    if (t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING)
+        t.text = slice_of(t.text.data + 1, t.text.len - 2);
+    return t;
+}
+
+uint32_t sql_variable_number(struct slice variable)
+{
+    uint32_t number = 0;
+
+    for (size_t i = 1; i < variable.len && number <= LIMIT_PARAMS_PER_STATEMENT; i++)
+        number = number * 10 + (uint32_t)(variable.data[i] - '0');
+    return number;
+}
+
 struct sql_token sql_tokens_first(struct sql_tokens *t)
 {
     struct sql_token token;
@@ -317,6 +334,16 @@ struct sql_token sql_first_token(struct slice sql)
     return sql_tokens_first(&(struct sql_tokens){.input = sql});
 }
 
+struct sql_token sql_last_token(struct slice sql)
+{
+    struct sql_tokens tokens = {.input = sql};
+    struct sql_token last = {.kind = SQL_TOKEN_END};
+
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
+        last = t;
+    return last;
+}
+
 bool sql_begins_with(struct slice sql, const char *words)
 {
     return text_is_one_of(sql_first_token(sql).text, words);
@@ -334,14 +361,14 @@ bool sql_tokens_take(struct sql_tokens *t, const char *words)
     return true;
 }
 
-struct slice sql_tokens_until(struct sql_tokens *t, const char *separator)
+static struct slice tokens_until(struct sql_tokens *t, const char *separator, bool semicolon_ends)
 {
     struct slice text = slice_of(t->input.data + t->at, 0);
 
     for (int depth = 0;;) {
         struct sql_tokens after = *t;
         const struct sql_token token = sql_tokens_next(&after);
-        if (token.kind == SQL_TOKEN_END || token.kind == SQL_TOKEN_SEMICOLON ||
+        if (token.kind == SQL_TOKEN_END || (semicolon_ends && token.kind == SQL_TOKEN_SEMICOLON) ||
             (depth == 0 && (slice_equal_str(token.text, ")") ||
                             (separator && slice_equal_str(token.text, separator)))))
             return text;
@@ -350,4 +377,14 @@ struct slice sql_tokens_until(struct sql_tokens *t, const char *separator)
         text.len = (size_t)(token.text.data - text.data) + token.text.len;
         *t = after;
     }
+}
+
+struct slice sql_tokens_until(struct sql_tokens *t, const char *separator)
+{
+    return tokens_until(t, separator, true);
+}
+
+struct slice sql_tokens_argument(struct sql_tokens *t)
+{
+    return tokens_until(t, ",", false);
 }

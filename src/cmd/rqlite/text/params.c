@@ -1,4 +1,5 @@
 /* params.c — stores the values of .param and adds them to statements. */
+#include <rq/limits.h>
 #include <rq/shell_text/params.h>
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
@@ -6,8 +7,6 @@
 #include <rq/util/hex.h>
 
 #include <stdio.h>
-
-enum { POSITION_MAX = 32766 };
 
 void params_init(struct params *p)
 {
@@ -168,17 +167,16 @@ static struct needs needs_of(struct slice sql)
     sql_tokens_init(&tokens, sql);
     for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
          t = sql_tokens_next(&tokens)) {
-        size_t position = 0;
         if (t.kind != SQL_TOKEN_VARIABLE)
             continue;
         if (t.text.data[0] != '?') {
             n.named = true;
             continue;
         }
-        for (size_t i = 1; i < t.text.len && position <= POSITION_MAX; i++)
-            position = position * 10 + (size_t)(t.text.data[i] - '0');
-        position = t.text.len == 1 ? n.positions + 1 : position;
-        n.positions = position > n.positions && position <= POSITION_MAX ? position : n.positions;
+        const size_t position = t.text.len == 1 ? n.positions + 1 : sql_variable_number(t.text);
+        n.positions = position > n.positions && position <= LIMIT_PARAMS_PER_STATEMENT
+                          ? position
+                          : n.positions;
     }
     return n;
 }

@@ -369,17 +369,6 @@ static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
 
 /* ---- the schema ------------------------------------------------------------------------------ */
 
-static bool ends_with_semicolon(struct slice sql)
-{
-    struct sql_token last = {.kind = SQL_TOKEN_END};
-    struct sql_tokens tokens;
-
-    sql_tokens_init(&tokens, sql);
-    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
-        last = t;
-    return last.kind == SQL_TOKEN_SEMICOLON;
-}
-
 /* A stored definition can end inside a comment, which must end before the semicolon. */
 static void put_definition(const char *sql, struct buf *out)
 {
@@ -390,7 +379,8 @@ static void put_definition(const char *sql, struct buf *out)
         buf_truncate(out, start);
         (void)buf_append_str(out, sql);
         if (buf_append_str(out, ends[i]) == 0 &&
-            ends_with_semicolon(slice_of(buf_slice(out).data + start, buf_len(out) - start)))
+            sql_last_token(slice_of(buf_slice(out).data + start, buf_len(out) - start)).kind ==
+                SQL_TOKEN_SEMICOLON)
             return;
     }
 }

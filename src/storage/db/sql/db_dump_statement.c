@@ -15,9 +15,7 @@
 /* Returns true if the token is this name, with or without quotes. */
 static bool is_name(struct sql_token t, const char *name)
 {
-    if (t.kind == SQL_TOKEN_QUOTED || t.kind == SQL_TOKEN_STRING)
-        t.text = slice_of(t.text.data + 1, t.text.len - 2);
-    return sql_token_is(t, name);
+    return sql_token_is(sql_token_unquoted(t), name);
 }
 
 /* sql: transferred; NULL: out of memory. Returns false after an error. */

@@ -109,23 +109,6 @@ static char *content_of(struct slice argument, bool fts5)
                : sqlite3_mprintf("%.*s", (int)value.len, (const char *)value.data);
 }
 
-/* Unlike sql_tokens_until, it continues after a semicolon, which an argument may contain. */
-static struct slice argument_take(struct sql_tokens *t)
-{
-    struct slice text = slice_of(t->input.data + t->at, 0);
-
-    for (int depth = 0;;) {
-        struct sql_tokens after = *t;
-        const struct slice next = sql_tokens_next(&after).text;
-        if (next.len == 0 || (depth == 0 && (next.data[0] == ',' || next.data[0] == ')')))
-            return text;
-        depth += (next.data[0] == '(') - (next.data[0] == ')');
-        text.data = text.len > 0 ? text.data : next.data;
-        text.len = (size_t)(next.data - text.data) + next.len;
-        *t = after;
-    }
-}
-
 static void content_follow(struct check *c, const struct object *table)
 {
     struct sql_tokens t;
@@ -133,7 +116,7 @@ static void content_follow(struct check *c, const struct object *table)
 
     reach(c, sqlite3_mprintf("%s_content", table->name)); /* a load can replace it */
     for (bool more = sql_tokens_take(&t, "("); more; more = sql_tokens_take(&t, ","))
-        reach(c, content_of(argument_take(&t), fts5));
+        reach(c, content_of(sql_tokens_argument(&t), fts5));
 }
 
 /* ---- the check ------------------------------------------------------------------------------- */

@@ -25,8 +25,5 @@ struct sql_token db_module_take(struct sql_tokens *t, const char *create)
         return (struct sql_token){.kind = SQL_TOKEN_END};
     while (!sql_tokens_take(t, "USING") && sql_tokens_next(t).kind != SQL_TOKEN_END)
         continue;
-    struct sql_token name = sql_tokens_next(t);
-    if (name.kind == SQL_TOKEN_QUOTED || name.kind == SQL_TOKEN_STRING)
-        name.text = slice_of(name.text.data + 1, name.text.len - 2);
-    return name;
+    return sql_token_unquoted(sql_tokens_next(t));
 }

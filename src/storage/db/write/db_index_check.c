@@ -35,13 +35,9 @@ static const char *text_of(sqlite3_stmt *s, int column)
 static struct slice term_take(struct sql_tokens *t)
 {
     struct slice term = sql_tokens_until(t, ",");
-    struct sql_token last = {.kind = SQL_TOKEN_END};
-    struct sql_tokens inner;
+    const struct sql_token last = sql_last_token(term);
 
     (void)sql_tokens_next(t);
-    sql_tokens_init(&inner, term);
-    for (struct sql_token k; (k = sql_tokens_next(&inner)).kind != SQL_TOKEN_END;)
-        last = k;
     term.len -= sql_token_is(last, "ASC") || sql_token_is(last, "DESC") ? last.text.len : 0;
     return term;
 }
