@@ -7,39 +7,7 @@
 #include "api_int.h"
 
 #include <rq/sql.h>
-#include <rq/util/prng.h>
-
-/* Hash table from names to numbers, with open addressing. It has twice as many elements as names,
- * so it is never full. */
-struct names {
-    struct slice *keys;
-    uint32_t *numbers; /* 0: unused element */
-    uint32_t mask;
-};
-
-static int names_init(struct names *n, struct arena *arena, uint32_t count)
-{
-    uint32_t places = 4;
-    while (places < count * 2)
-        places *= 2;
-    n->mask = places - 1;
-    n->keys = arena_alloc(arena, places * sizeof(*n->keys));
-    n->numbers = arena_alloc(arena, places * sizeof(*n->numbers));
-    if (!n->keys || !n->numbers)
-        return ERR_NOMEM;
-    memset(n->numbers, 0, places * sizeof(*n->numbers));
-    return 0;
-}
-
-/* Returns the number of a name, which the caller can set; 0: none yet. */
-static uint32_t *names_find(struct names *n, struct slice key)
-{
-    uint32_t at = (uint32_t)prng_hash(0, key.data, key.len) & n->mask;
-    while (n->numbers[at] != 0 && !slice_equal(n->keys[at], key))
-        at = (at + 1) & n->mask;
-    n->keys[at] = key;
-    return &n->numbers[at];
-}
+#include <rq/util/names.h>
 
 static uint32_t variables_count(struct slice statement)
 {
@@ -70,7 +38,7 @@ static uint32_t slot_of(struct search *s, struct slice variable)
     }
     if (variable.data[0] == '?')
         return ++s->slots;
-    uint32_t *slot = names_find(&s->variable, variable);
+    uint32_t *slot = &names_find(&s->variable, variable)->number;
     if (*slot == 0)
         *slot = ++s->slots;
     return *slot;
@@ -85,7 +53,7 @@ static bool slot_has_value(struct search *s, uint32_t slot, struct slice variabl
     if (position < g->count && g->names[position - g->first_named].len == 0)
         return true;
     return variable.data[0] != '?' && variable.len > 1 &&
-           *names_find(&s->by_name, slice_of(variable.data + 1, variable.len - 1)) != 0;
+           names_find(&s->by_name, slice_of(variable.data + 1, variable.len - 1))->number != 0;
 }
 
 /* Finds the first variable without a value. len 0: none, or too few parameters, which SQLite
@@ -95,7 +63,7 @@ static int statement_search(struct search *s, struct slice statement, struct are
 {
     struct sql_tokens tokens;
     struct sql_token t;
-    int rc = names_init(&s->variable, arena, variables_count(statement));
+    int rc = names_init(&s->variable, variables_count(statement), arena);
     if (rc != 0)
         return rc;
     s->slots = 0;
@@ -125,12 +93,12 @@ int api_slots_check(const struct api_slots *given, struct slice sql, struct aren
     ASSERT(given->first_named < given->count);
     struct search s = {.given = given};
     struct slice statement, empty = {NULL, 0};
-    int rc = names_init(&s.by_name, arena, given->count - given->first_named);
+    int rc = names_init(&s.by_name, given->count - given->first_named, arena);
     for (uint32_t i = 0; rc == 0 && i < given->count - given->first_named; i++) {
         if (given->names[i].len > 0 && !begins_with_letter(given->names[i]))
             return 0; /* the statement fails for another reason, http-api.md §4.3 */
         if (given->names[i].len > 0)
-            *names_find(&s.by_name, given->names[i]) = 1;
+            names_find(&s.by_name, given->names[i])->number = 1;
     }
     while (rc == 0 && empty.len == 0 && s.from < given->count && sql_split_next(&sql, &statement))
         rc = statement_search(&s, statement, arena, &empty);

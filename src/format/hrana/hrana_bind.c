@@ -3,36 +3,7 @@
 #include "hrana_int.h"
 
 #include <rq/limits.h>
-#include <rq/util/prng.h>
-
-/* A hash table with open addressing, from names to numbers above 0. */
-struct names {
-    struct name {
-        struct slice text;
-        uint32_t number;
-    } *at;
-    size_t size;
-};
-
-static bool names_init(struct names *n, size_t count_max, struct arena *arena)
-{
-    n->size = 2 * count_max + 1;
-    n->at = arena_alloc(arena, n->size * sizeof(*n->at));
-    if (n->at)
-        memset(n->at, 0, n->size * sizeof(*n->at));
-    return n->at != NULL;
-}
-
-/* Returns the entry of the name. If it is new, its number is 0. */
-static struct name *name_find(const struct names *n, struct slice text)
-{
-    size_t i = prng_hash(0, text.data, text.len) % n->size;
-
-    while (n->at[i].number != 0 && !slice_equal(n->at[i].text, text))
-        i = (i + 1) % n->size;
-    n->at[i].text = text;
-    return &n->at[i];
-}
+#include <rq/util/names.h>
 
 /* ---- the parameters of the text -------------------------------------------------------------- */
 
@@ -59,15 +30,15 @@ static int parameters_find(struct slice sql, struct arena *arena, struct names *
         named += variable.len > 1;
         *count += variable.len == 1;
     }
-    if (!names_init(names, named < LIMIT_PARAMS_PER_STATEMENT ? named : LIMIT_PARAMS_PER_STATEMENT,
-                    arena))
+    if (names_init(names, named < LIMIT_PARAMS_PER_STATEMENT ? named : LIMIT_PARAMS_PER_STATEMENT,
+                   arena))
         return ERR_NOMEM;
     if (named == 0)
         return 0;
     *count = 0;
     sql_tokens_init(&t, sql);
     for (size_t added = 0; (variable = variable_next(&t)).len > 0 && added < names->size - 1;) {
-        struct name *name = variable.len > 1 ? name_find(names, variable) : NULL;
+        struct names_entry *name = variable.len > 1 ? names_find(names, variable) : NULL;
         if (name && name->number != 0)
             continue;
         const uint32_t number =
@@ -93,16 +64,16 @@ static int named_assign(const struct hrana_statement *s, const struct names *par
 {
     struct names arguments;
 
-    if (!names_init(&arguments, s->param_count, arena))
+    if (names_init(&arguments, s->param_count, arena))
         return ERR_NOMEM;
     for (uint32_t i = 0; i < s->param_count; i++)
-        name_find(&arguments, s->params[i].name)->number = i + 1;
-    for (const struct name *p = parameters->at; p < parameters->at + parameters->size; p++) {
+        names_find(&arguments, s->params[i].name)->number = i + 1;
+    for (const struct names_entry *p = parameters->at; p < parameters->at + parameters->size; p++) {
         if (p->number == 0)
             continue;
-        uint32_t found = name_find(&arguments, p->text)->number;
+        uint32_t found = names_find(&arguments, p->text)->number;
         if (found == 0)
-            found = name_find(&arguments, slice_of(p->text.data + 1, p->text.len - 1))->number;
+            found = names_find(&arguments, slice_of(p->text.data + 1, p->text.len - 1))->number;
         slots[p->number - 1].name = p->text;
         if (found != 0)
             slots[p->number - 1].value = &s->params[found - 1];
