@@ -307,6 +307,9 @@ void db_run_refuse(const struct db_run *r, const char *text);
 const char *db_run_refusal_in_transaction(struct slice sql);
 /* Prepares the first statement of sql and gives the sink its description, or the error. */
 int db_run_describe(struct db_run *r, struct slice sql, bool *ok);
+/* Makes *name "table.name", in the arena. Returns false if memory is short; then it is
+ * unchanged. */
+bool db_column_qualify(struct slice table, struct slice *name, struct arena *a);
 /* Gives the sink SQLite's result code and counters. sink: may be NULL. counts: the statement
  * changed rows. */
 void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, bool counts);

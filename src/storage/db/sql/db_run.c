@@ -55,24 +55,29 @@ static void read_value(sqlite3_stmt *s, int i, struct db_value *v)
     }
 }
 
+bool db_column_qualify(struct slice table, struct slice *name, struct arena *a)
+{
+    char *both = arena_alloc(a, table.len + 1 + name->len);
+
+    if (!both)
+        return false;
+    memcpy(both, table.data, table.len);
+    both[table.len] = '.';
+    if (name->len)
+        memcpy(both + table.len + 1, name->data, name->len);
+    *name = slice_of(both, table.len + 1 + name->len);
+    return true;
+}
+
 /* Returns "table.column" for a column of a table if the client requested it. */
 static struct slice column_name(const struct db_run *r, sqlite3_stmt *s, int i, struct arena *a)
 {
-    const char *name = sqlite3_column_name(s, i);
     const char *table = r->qualify ? sqlite3_column_table_name(s, i) : NULL;
+    struct slice name = slice_str(text_or(sqlite3_column_name(s, i), ""));
 
-    if (!name)
-        name = "";
-    if (!table)
-        return slice_str(name);
-    size_t len = strlen(table) + 1 + strlen(name);
-    char *both = arena_alloc(a, len + 1);
-    if (!both) {
+    if (table && !db_column_qualify(slice_str(table), &name, a))
         (void)db_context_failed(ERR_NOMEM);
-        return slice_str(name);
-    }
-    (void)snprintf(both, len + 1, "%s.%s", table, name);
-    return slice_of(both, len);
+    return name;
 }
 
 /* description: NULL, or the description that the columns belong to. */

@@ -63,21 +63,6 @@ static void put_value(struct buf *b, const struct db_value *v)
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-/* Puts the table before the name. Returns false if memory is short. */
-static bool qualify_name(struct slice table, struct slice *name, struct arena *a)
-{
-    char *both = arena_alloc(a, table.len + 1 + name->len);
-
-    if (!both)
-        return false;
-    memcpy(both, table.data, table.len);
-    both[table.len] = '.';
-    if (name->len)
-        memcpy(both + table.len + 1, name->data, name->len);
-    *name = slice_of(both, table.len + 1 + name->len);
-    return true;
-}
-
 /* Sends the columns with the names that the client requested. Returns ERR_NOMEM if it has sent
  * other names; the request must fail then. */
 static int report_columns(struct db_sink *client, bool qualify, const struct db_columns *c)
@@ -91,7 +76,7 @@ static int report_columns(struct db_sink *client, bool qualify, const struct db_
     bool complete = names || !qualify;
     for (uint32_t i = 0; names && i < c->count; i++) {
         names[i] = c->names[i];
-        complete &= c->tables[i].len == 0 || qualify_name(c->tables[i], &names[i], &a);
+        complete &= c->tables[i].len == 0 || db_column_qualify(c->tables[i], &names[i], &a);
     }
     if (names)
         reported.names = names;
