@@ -3,6 +3,8 @@
  * (src/node). */
 #include "db_int.h"
 
+#include <stdlib.h>
+
 static void pragma_text(sqlite3 *conn, const char *name, char *dst, size_t cap)
 {
     char sql[64];
@@ -19,15 +21,10 @@ static void pragma_text(sqlite3 *conn, const char *name, char *dst, size_t cap)
 
 static int64_t pragma_number(sqlite3 *conn, const char *name)
 {
-    char sql[64];
-    sqlite3_stmt *s = NULL;
-    int64_t value = 0;
+    char text[24];
 
-    (void)snprintf(sql, sizeof(sql), "PRAGMA %s", name);
-    if (sqlite3_prepare_v2(conn, sql, -1, &s, NULL) == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
-        value = sqlite3_column_int64(s, 0);
-    (void)sqlite3_finalize(s);
-    return value;
+    pragma_text(conn, name, text, sizeof(text));
+    return (int64_t)strtoull(text, NULL, 10); /* also converts a negative number */
 }
 
 static void pragmas_get(sqlite3 *conn, struct db_pragmas *p)
