@@ -566,8 +566,6 @@ struct db_backup_config {
 struct db_backup;
 int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_backup **out,
                     struct err_text *why) MUST_USE;
-/* Last applied entry; VACUUM: this one or a later one. */
-uint64_t db_backup_index(const struct db_backup *b);
 /* Append data until out contains `bytes`, or up to a page more. run() of READ, one call at a time.
  * Returns DB_MORE: call again; 0: complete; ERR_IO, ERR_CORRUPT, ERR_NOMEM, ERR_TOO_BIG (out);
  * ERR_SQL, ERR_NOSPC, ERR_CANCELED with `why`. */

@@ -163,7 +163,6 @@ static void check_point_in_time(int version, enum db_backup_format format, int r
     for (; round < rounds_before; round++)
         write_some(&n, round + 1);
     b = begin(&n, format, NULL);
-    assert_int_equal(db_backup_index(b), n.next - 1);
     buf_init(&all, 64 * 1024 * 1024);
     while (more(b, &all, 10000) && round < 1000)
         write_some(&n, ++round);

@@ -12,7 +12,6 @@
 struct db_backup {
     enum db_backup_format format;
     struct db *db;
-    uint64_t index;
     struct db_pin pin; /* not used for VACUUM */
     struct db_backup_pages pages;
     struct db_dump *dump;
@@ -52,7 +51,6 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
 
     db_context_query(env_wall_ns(d->env));
     sqlite3_mutex_enter(d->view.mutex);
-    b->index = d->view.index;
     int rc = backup_set(b, c, why);
     sqlite3_mutex_leave(d->view.mutex);
     db_context_idle();
@@ -62,11 +60,6 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
     }
     *out = b;
     return 0;
-}
-
-uint64_t db_backup_index(const struct db_backup *b)
-{
-    return b->index;
 }
 
 int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct err_text *why)
