@@ -585,6 +585,16 @@ static inline int api_submit(struct api *a, const struct node_request *request,
 {
     return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
 }
+
+/* Like node_status_get, but all fields are zero while there is no node. Returns out->open. */
+static inline bool api_node_status(const struct api *a, struct node_status *out)
+{
+    if (a->node)
+        node_status_get(a->node, out);
+    else
+        memset(out, 0, sizeof(*out));
+    return out->open;
+}
 /* Checks that r->basic has all of perms, and counts and logs the result. or_read_only: `query`
  * alone suffices too, and sets r->read_only. done() is called once, possibly before this returns,
  * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */

@@ -80,12 +80,6 @@ static struct node_member_request member_order(const struct api_request *r, stru
     return order;
 }
 
-static bool is_leader(const struct api *a, struct node_status *status)
-{
-    node_status_get(a->node, status);
-    return status->open && status->role == RAFT_LEADER;
-}
-
 /* ---- /remove --------------------------------------------------------------------------------- */
 
 void api_remove(struct api_request *r)
@@ -107,7 +101,8 @@ void api_remove(struct api_request *r)
         api_leader_not_found(r, 503);
         return;
     }
-    if (!is_leader(a, &status) && api_params_has(&r->params, API_FLAG_REDIRECT)) {
+    const bool leads = api_node_status(a, &status) && status.role == RAFT_LEADER;
+    if (!leads && api_params_has(&r->params, API_FLAG_REDIRECT)) {
         api_redirect_leader(r);
         return;
     }
@@ -179,7 +174,7 @@ static void ignore_done(void *ctx, int rc, const char *why)
 static void leader_post(struct api_request *r)
 {
     struct api *a = r->conn->api;
-    struct node_status status = {.open = false};
+    struct node_status status;
     bool wait = api_params_has(&r->params, API_FLAG_WAIT);
     struct slice id = {NULL, 0};
     const char *why = NULL;
@@ -194,9 +189,7 @@ static void leader_post(struct api_request *r)
             return;
         }
     }
-    if (a->node)
-        node_status_get(a->node, &status);
-    if (!status.open) {
+    if (!api_node_status(a, &status)) {
         api_reply_text(r, 503, "stepdown: store not open");
         return;
     }

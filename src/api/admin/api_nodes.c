@@ -204,12 +204,9 @@ static struct nodes_op *nodes_op_new(struct api_request *r, enum nodes_shape sha
 
 void api_nodes(struct api_request *r)
 {
-    struct node *n = r->conn->api->node;
     bool all = api_params_has(&r->params, API_FLAG_NONVOTERS);
-    struct node_status status = {.open = false};
-    if (n)
-        node_status_get(n, &status);
-    if (!status.open) {
+    struct node_status status;
+    if (!api_node_status(r->conn->api, &status)) {
         api_reply_text(r, 503, "store nodes: store not open");
         return;
     }
@@ -226,11 +223,9 @@ void api_nodes(struct api_request *r)
 /* GET /leader. POST is handled in api_members.c. */
 void api_leader_get(struct api_request *r)
 {
-    struct node *n = r->conn->api->node;
-    struct node_status status = {.open = false};
-    if (n)
-        node_status_get(n, &status);
-    if (!status.open || !status.has_leader || status.leader_name[0] == '\0') {
+    struct node_status status;
+    if (!api_node_status(r->conn->api, &status) || !status.has_leader ||
+        status.leader_name[0] == '\0') {
         api_leader_not_found(r, 503);
         return;
     }

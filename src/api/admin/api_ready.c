@@ -109,10 +109,9 @@ static void ready_refuse(struct ready_op *op, const char *reason)
 static void ready_store(struct ready_op *op, struct api *a)
 {
     bool sync = api_params_has(&op->op.conn->request.params, API_FLAG_SYNC);
-    struct node_status status = {.open = false};
+    struct node_status status;
     struct err_text line;
-    if (a->node)
-        node_status_get(a->node, &status);
+    api_node_status(a, &status);
     if (status.ready && node_has_caught_up(&status, op->term, op->commit_index)) {
         ready_line(&op->text, "store ok");
         if (sync)
@@ -195,13 +194,12 @@ void api_ready(struct api_request *r)
 {
     struct api *a = r->conn->api;
     uint64_t timeout_ms = api_params_timeout_ms(&r->params);
-    struct node_status status = {.open = false};
+    struct node_status status;
     if (api_params_has(&r->params, API_FLAG_NOLEADER)) {
         ready_now(r, 200, NULL, NULL);
         return;
     }
-    if (a->node)
-        node_status_get(a->node, &status);
+    api_node_status(a, &status);
     if (!status.has_leader || status.leader_name[0] == '\0') {
         ready_now(r, 503, "leader does not exist", status.conflict_text);
         return;

@@ -169,9 +169,8 @@ static void status_cdc(void *ctx, struct buf *out)
 
 static void status_tree(cJSON *root, const struct api *a)
 {
-    struct node_status s = {.open = false};
-    if (a->node)
-        node_status_get(a->node, &s);
+    struct node_status s;
+    api_node_status(a, &s);
     status_part(root, "auto_backups", a->facts.auto_backups, a->facts.transfers_ctx);
     status_build(root, a);
     status_part(root, "cdc", status_cdc, a->cdc);

@@ -204,15 +204,6 @@ static void upload_begin(struct api_request *r, bool boot)
     r->body = load_body;
 }
 
-static bool status_get(const struct api_request *r, struct node_status *status)
-{
-    const struct api *a = r->conn->api;
-    memset(status, 0, sizeof(*status));
-    if (a->node)
-        node_status_get(a->node, status);
-    return status->open;
-}
-
 void api_load(struct api_request *r)
 {
     struct node_status status;
@@ -221,7 +212,7 @@ void api_load(struct api_request *r)
         api_reply_text(r, 400, form);
     else if (is_text(r->message->body) && !r->body_open)
         api_db_load_text(r, r->message->body, text_refused);
-    else if (!status_get(r, &status) || !status.has_leader)
+    else if (!api_node_status(r->conn->api, &status) || !status.has_leader)
         api_reply_text(r, 500, "store not ready");
     else if (status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
         api_redirect_leader(r);
@@ -233,7 +224,7 @@ void api_boot(struct api_request *r)
 {
     enum { HEADER_BYTES = 32 };
     struct node_status status;
-    bool open = status_get(r, &status);
+    bool open = api_node_status(r->conn->api, &status);
     const char *form = api_form_not_database(r->message);
     if (form)
         api_reply_text(r, 400, form);

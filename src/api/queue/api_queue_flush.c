@@ -135,10 +135,8 @@ static void flush_attempt(struct api_queued *d)
  * yet. */
 static uint64_t store_id_of(const struct api *a)
 {
-    struct node_status status = {.open = false};
-    if (a->node)
-        node_status_get(a->node, &status);
-    return status.open ? status.store_id : 0;
+    struct node_status status;
+    return api_node_status(a, &status) ? status.store_id : 0;
 }
 
 static void batch_begin(struct api_queued *d)

@@ -196,9 +196,8 @@ static bool body_is_marker(struct slice body, struct arena *scratch)
 
 static bool leader_known(const struct api *a)
 {
-    struct node_status status = {.has_leader = false};
-    if (a->node)
-        node_status_get(a->node, &status);
+    struct node_status status;
+    api_node_status(a, &status);
     return status.has_leader;
 }
 

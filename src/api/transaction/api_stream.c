@@ -168,10 +168,9 @@ static void baton_renew(struct api_stream *s)
 static void baton_index_set(struct api_stream *s)
 {
     const uint64_t max = (UINT64_C(1) << 4 * (API_BATON_MAX - 1 - AT_INDEX)) - 1;
-    struct node_status status = {.open = false};
+    struct node_status status;
 
-    if (s->all->api->node)
-        node_status_get(s->all->api->node, &status);
+    api_node_status(s->all->api, &status);
     (void)snprintf(s->baton + AT_INDEX, API_BATON_MAX - AT_INDEX, "%010llx",
                    (unsigned long long)(status.applied_index < max ? status.applied_index : max));
 }
