@@ -29,7 +29,6 @@ void api_running(struct api_request *r)
 {
     const struct api *a = r->conn->api;
     struct node_running found[LISTED_MAX];
-    struct buf text;
 
     cJSON *root = json_tree_object();
     cJSON *list = cJSON_AddArrayToObject(root, "requests");
@@ -42,11 +41,7 @@ void api_running(struct api_request *r)
     for (uint32_t i = 0; i < count; i++)
         request_show(list, &found[i]);
     api_streams_show(a, root, true);
-    buf_init(&text, 4 * 1024 * 1024);
-    api_json_tree_write(&text, root, &r->params);
-    api_reply_buf(r, API_TYPE_JSON, &text);
-    buf_fini(&text);
-    cJSON_Delete(root);
+    api_json_tree_reply(r, root);
 }
 
 static bool id_parse(struct slice path, uint64_t *id)

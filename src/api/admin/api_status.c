@@ -190,16 +190,11 @@ static void status_tree(cJSON *root, const struct api *a)
 
 void api_status(struct api_request *r)
 {
-    struct buf text;
     cJSON *root = json_tree_object();
     if (!root) {
         api_reply_text(r, 503, err_text_of(ERR_NOMEM));
         return;
     }
     status_tree(root, r->conn->api);
-    buf_init(&text, 4 * 1024 * 1024);
-    api_json_tree_write(&text, root, &r->params);
-    api_reply_buf(r, API_TYPE_JSON, &text);
-    buf_fini(&text);
-    cJSON_Delete(root);
+    api_json_tree_reply(r, root);
 }

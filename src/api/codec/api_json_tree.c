@@ -4,6 +4,9 @@
 #include "api_json_tree.h"
 
 #include <rq/util/date.h>
+#include <rq/util/text.h>
+
+#include <stdio.h>
 
 cJSON *api_json_tree_object(cJSON *parent, const char *key)
 {
@@ -30,25 +33,20 @@ void api_json_tree_bool(cJSON *parent, const char *key, bool value)
 {
     cJSON_AddBoolToObject(parent, key, value);
 }
-static void put_number(cJSON *parent, const char *key, struct buf *text)
-{
-    buf_append_byte(text, 0);
-    cJSON_AddRawToObject(parent, key, text->failed ? "0" : (const char *)buf_slice(text).data);
-    buf_fini(text);
-}
+
 void api_json_tree_u64(cJSON *parent, const char *key, uint64_t value)
 {
-    struct buf text;
-    buf_init(&text, 64);
-    buf_append_u64(&text, value);
-    put_number(parent, key, &text);
+    char text[24];
+
+    (void)snprintf(text, sizeof(text), "%llu", (unsigned long long)value);
+    cJSON_AddRawToObject(parent, key, text);
 }
 void api_json_tree_i64(cJSON *parent, const char *key, int64_t value)
 {
-    struct buf text;
-    buf_init(&text, 64);
-    buf_append_i64(&text, value);
-    put_number(parent, key, &text);
+    char text[24];
+
+    (void)snprintf(text, sizeof(text), "%lld", (long long)value);
+    cJSON_AddRawToObject(parent, key, text);
 }
 void api_json_tree_duration(cJSON *parent, const char *key, int64_t ns)
 {
@@ -154,10 +152,8 @@ static const cJSON *tree_find(const cJSON *item, struct slice key)
 {
     bool more = key.len > 0;
     while (more && cJSON_IsObject(item)) {
-        size_t len = 0;
-        while (len < key.len && key.data[len] != '.')
-            len++;
-        const struct slice part = slice_of(key.data, len);
+        more = memchr(key.data, '.', key.len) != NULL;
+        const struct slice part = text_cut(&key, '.');
         const cJSON *child, *found = NULL;
         cJSON_ArrayForEach(child, item)
         {
@@ -167,21 +163,24 @@ static const cJSON *tree_find(const cJSON *item, struct slice key)
         if (!found)
             return NULL;
         item = found;
-        more = len < key.len;
-        if (more)
-            key = slice_of(key.data + len + 1, key.len - len - 1);
     }
     return item;
 }
 
-void api_json_tree_write(struct buf *text, const cJSON *root, const struct api_params *p)
+void api_json_tree_reply(struct api_request *r, cJSON *root)
 {
+    const struct api_params *p = &r->params;
+    struct buf text;
     struct json_writer w;
     bool part = p->has_key && p->key.len > 0;
     const cJSON *item = part ? tree_find(root, p->key) : root;
-    json_writer_init(&w, text, api_params_has(p, API_FLAG_PRETTY) && !part, 0);
+    buf_init(&text, 4 * 1024 * 1024);
+    json_writer_init(&w, &text, api_params_has(p, API_FLAG_PRETTY) && !part, 0);
     if (item)
         tree_write(&w, item, part);
     else
-        buf_append_str(text, "{}");
+        buf_append_str(&text, "{}");
+    api_reply_buf(r, API_TYPE_JSON, &text);
+    buf_fini(&text);
+    cJSON_Delete(root);
 }

@@ -24,9 +24,9 @@ void api_json_tree_hex(cJSON *parent, const char *key, uint64_t value);
 /* "4.1 kB": decimal units. */
 void api_json_tree_bytes(cJSON *parent, const char *key, uint64_t bytes);
 
-/* Writes the document, or the part that the parameter `key` selects: compact, sorted, with numbers
- * converted to doubles (§15.1). */
-void api_json_tree_write(struct buf *text, const cJSON *root, const struct api_params *p);
+/* Responds with the document, or with the part that the parameter `key` selects: compact, sorted,
+ * with numbers converted to doubles (§15.1). root: transferred. */
+void api_json_tree_reply(struct api_request *r, cJSON *root);
 
 /* Adds "transactions": the open transactions; absent if there are none (api_stream.c). */
 void api_streams_show(const struct api *a, cJSON *parent, bool with_sql);
