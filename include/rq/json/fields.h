@@ -32,5 +32,6 @@ void json_put_slice(struct json_writer *w, const char *key, struct slice value);
 void json_put_i64(struct json_writer *w, const char *key, int64_t value);
 void json_put_u64(struct json_writer *w, const char *key, uint64_t value);
 void json_put_bool(struct json_writer *w, const char *key, bool value);
+void json_put_seconds(struct json_writer *w, const char *key, uint64_t ns); /* with a fraction */
 
 #endif

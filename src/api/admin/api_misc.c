@@ -77,10 +77,8 @@ static void analyzed(struct api_request *r, void *state)
                        rc == ERR_INVALID ? a->why.text : err_text_of(rc));
         return;
     }
-    if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
-        json_key_str(&a->writer, "time");
-        json_real(&a->writer, (double)(env_now_ns(r->conn->api->env) - r->started_ns) / 1e9);
-    }
+    if (api_params_has(&r->params, API_FLAG_TIMINGS))
+        json_put_seconds(&a->writer, "time", env_now_ns(r->conn->api->env) - r->started_ns);
     json_object_end(&a->writer);
     api_reply_buf(r, API_TYPE_JSON, &r->conn->text);
 }

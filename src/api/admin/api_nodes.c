@@ -76,8 +76,7 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
     json_put_bool(w, "reachable", e->reachable);
     json_put_bool(w, "leader", e->leader);
     if (e->reachable) {
-        json_key_str(w, "time");
-        json_real(w, (double)e->elapsed_ns / 1e9);
+        json_put_seconds(w, "time", e->elapsed_ns);
         json_put_slice(w, "time_s",
                        slice_of(duration, http_duration_text((int64_t)e->elapsed_ns, duration)));
         if (progress) {

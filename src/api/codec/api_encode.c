@@ -75,10 +75,8 @@ static void entry_begin(struct encoder *e)
 
 static void entry_time(struct encoder *e, uint64_t elapsed_ns)
 {
-    if (!encode_has(e, API_ENCODE_TIMINGS))
-        return;
-    json_key_str(&e->writer, "time");
-    json_real(&e->writer, (double)elapsed_ns / 1e9);
+    if (encode_has(e, API_ENCODE_TIMINGS))
+        json_put_seconds(&e->writer, "time", elapsed_ns);
 }
 
 static void entry_empty_rows(struct encoder *e)

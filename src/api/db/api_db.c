@@ -23,29 +23,23 @@ struct envelope {
     const struct node_answer *phases; /* NULL: not known */
 };
 
-static void seconds_write(struct json_writer *w, const char *key, uint64_t ns)
-{
-    json_key_str(w, key);
-    json_real(w, (double)ns / 1e9);
-}
-
 /* Writes how long each phase took, if the parameter `phases` is set. Not in rqlite. */
 static void phases_write(struct json_writer *w, const struct node_answer *a, uint64_t total_ns)
 {
     json_key_str(w, "phases");
     json_object_begin(w);
     if (a->raft_index != 0) {
-        seconds_write(w, "queue", a->phases.queue_ns);
-        seconds_write(w, "sync", a->phases.sync_ns);
-        seconds_write(w, "quorum", a->phases.quorum_ns);
-        seconds_write(w, "apply", a->phases.apply_ns);
+        json_put_seconds(w, "queue", a->phases.queue_ns);
+        json_put_seconds(w, "sync", a->phases.sync_ns);
+        json_put_seconds(w, "quorum", a->phases.quorum_ns);
+        json_put_seconds(w, "apply", a->phases.apply_ns);
     } else {
-        seconds_write(w, "wait", a->phases.wait_ns);
-        seconds_write(w, "run", a->phases.run_ns);
+        json_put_seconds(w, "wait", a->phases.wait_ns);
+        json_put_seconds(w, "run", a->phases.run_ns);
     }
     if (a->served_by)
-        seconds_write(w, "forward", a->forward_ns);
-    seconds_write(w, "total", total_ns);
+        json_put_seconds(w, "forward", a->forward_ns);
+    json_put_seconds(w, "total", total_ns);
     json_object_end(w);
 }
 
@@ -70,10 +64,8 @@ static struct slice envelope_text(struct api_request *r, const struct envelope *
     *split = buf_len(text);
     if (v->error.len > 0)
         json_put_slice(&w, "error", v->error);
-    if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
-        json_key_str(&w, "time");
-        json_real(&w, (double)(env_now_ns(r->conn->api->env) - r->started_ns) / 1e9);
-    }
+    if (api_params_has(&r->params, API_FLAG_TIMINGS))
+        json_put_seconds(&w, "time", env_now_ns(r->conn->api->env) - r->started_ns);
     if (v->phases && api_params_has(&r->params, API_FLAG_PHASES))
         phases_write(&w, v->phases, env_now_ns(r->conn->api->env) - r->started_ns);
     if (v->raft_index != 0 && api_params_has(&r->params, API_FLAG_RAFT_INDEX))

@@ -32,10 +32,8 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
     json_raw(&w, slice_str("[]"));
     if (error)
         json_put_text(&w, "error", error);
-    if (api_params_has(&r->params, API_FLAG_TIMINGS)) {
-        json_key_str(&w, "time");
-        json_real(&w, (double)(env_now_ns(r->conn->api->env) - r->started_ns) / 1e9);
-    }
+    if (api_params_has(&r->params, API_FLAG_TIMINGS))
+        json_put_seconds(&w, "time", env_now_ns(r->conn->api->env) - r->started_ns);
     if (!error)
         json_put_u64(&w, "sequence_number", sequence);
     json_object_end(&w);

@@ -86,3 +86,9 @@ void json_put_bool(struct json_writer *w, const char *key, bool value)
     json_key_str(w, key);
     json_bool(w, value);
 }
+
+void json_put_seconds(struct json_writer *w, const char *key, uint64_t ns)
+{
+    json_key_str(w, key);
+    json_real(w, (double)ns / 1e9);
+}
