@@ -113,12 +113,6 @@ void api_db_reply_nothing(struct api_request *r, const char *served_by)
     envelope_reply(r, &v);
 }
 
-static void error_reply(struct api_request *r, const char *text)
-{
-    const struct envelope v = {.error = slice_str(text)};
-    envelope_reply(r, &v);
-}
-
 /* ---- the reply of src/node ------------------------------------------------------------------- */
 
 /* Status 500 with the header that names the node (§1.3, §5.6.2). */
@@ -184,13 +178,13 @@ static void refusal_reply(struct api_request *r, int rc, const char *text)
         return;
     switch (rc) {
     case ERR_NOT_LEADER:
-        error_reply(r, "not leader");
+        api_db_reply_error(r, 200, "not leader");
         return;
     case ERR_NOT_READY:
-        error_reply(r, "store not open");
+        api_db_reply_error(r, 200, "store not open");
         return;
     case ERR_STALE:
-        error_reply(r, "stale read");
+        api_db_reply_error(r, 200, "stale read");
         return;
     case ERR_ABORTED:
         api_db_reply_error(r, 409, error_text);
@@ -209,7 +203,7 @@ static void refusal_reply(struct api_request *r, int rc, const char *text)
         api_reply_text(r, 400, error_text);
         return;
     default:
-        error_reply(r, error_text);
+        api_db_reply_error(r, 200, error_text);
         return;
     }
 }
@@ -328,7 +322,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
     bool logged = ask->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
     if (logged && request.f.db_timeout_ns > 0 &&
         env_now_ns(c->api->env) - r->started_ns >= request.f.db_timeout_ns) {
-        error_reply(r, "context deadline exceeded");
+        api_db_reply_error(r, 200, "context deadline exceeded");
         return;
     }
     api_conn_cancelable(c);
@@ -427,20 +421,13 @@ static void db_start(struct api_request *r, struct decoding *d)
                 sizeof(*d));
 }
 
-static void db_body_json(struct api_request *r, const struct ask *ask)
+/* The body is one SQL text if the content type starts with exactly this text (§4.4), else JSON. */
+static void db_start_body(struct api_request *r, const struct ask *ask)
 {
-    db_start(r, &(struct decoding){.ask = ask, .json = true});
-}
+    const bool plain =
+        slice_begins_with(http_header_value(r->message, "Content-Type"), "text/plain");
 
-static void db_body_plain(struct api_request *r, struct slice sql, const struct ask *ask)
-{
-    db_start(r, &(struct decoding){.ask = ask, .sql = sql});
-}
-
-/* §4.4: the content type starts with exactly this text. */
-FLATTEN static bool body_is_plain(const struct http_message *m)
-{
-    return slice_begins_with(http_header_value(m, "Content-Type"), "text/plain");
+    db_start(r, &(struct decoding){.ask = ask, .json = !plain, .sql = r->message->body});
 }
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
@@ -462,31 +449,24 @@ void api_db_execute(struct api_request *r)
         api_reply_text(r, 400, refused);
     else if (queued)
         api_queue_execute(r);
-    else if (body_is_plain(r->message))
-        db_body_plain(r, r->message->body, &ask);
     else
-        db_body_json(r, &ask);
+        db_start_body(r, &ask);
 }
 
 void api_db_query(struct api_request *r)
 {
     static const struct ask ask = {WIRE_QUERY, WIRE_CMD_QUERY, API_COUNT_QUERY_STMTS_RX, 10000};
-    static const struct envelope nothing = {.results = {NULL, 0}};
-    if (r->message->method == HTTP_METHOD_POST) {
-        if (body_is_plain(r->message))
-            db_body_plain(r, r->message->body, &ask);
-        else
-            db_body_json(r, &ask);
-    } else if (r->params.has_q) {
-        db_body_plain(r, r->params.q, &ask);
-    } else {
-        envelope_reply(r, &nothing);
-    }
+    if (r->message->method == HTTP_METHOD_POST)
+        db_start_body(r, &ask);
+    else if (r->params.has_q)
+        db_start(r, &(struct decoding){.ask = &ask, .sql = r->params.q});
+    else
+        api_db_reply_nothing(r, NULL);
 }
 
 void api_db_request(struct api_request *r)
 {
     static const struct ask ask = {WIRE_REQUEST, WIRE_CMD_REQUEST, API_COUNT_REQUEST_STMTS_RX,
                                    1000};
-    db_body_json(r, &ask);
+    db_start(r, &(struct decoding){.ask = &ask, .json = true});
 }
