@@ -86,31 +86,20 @@ static int value_number(struct decode *d, struct wire_param *p)
     return 0;
 }
 
-/* Returns the error for an element that cannot be part of a byte array, with Go's name of the
- * type. */
-static int bytes_refuse(struct decode *d, enum json_event event)
+/* Returns the error for a value that is not allowed at its place, with Go's name of the type. */
+static int type_refuse(struct decode *d, enum json_event event)
 {
-    switch (event) {
-    case JSON_STRING:
-        return body_refuse(d, "unsupported type string");
-    case JSON_TRUE:
-    case JSON_FALSE:
-        return body_refuse(d, "unsupported type bool");
-    case JSON_NULL:
-        return body_refuse(d, "unsupported type <nil>");
-    case JSON_ARRAY_BEGIN:
-        return body_refuse(d, "unsupported type []interface {}");
-    case JSON_OBJECT_BEGIN:
-        return body_refuse(d, "unsupported type map[string]interface {}");
-    case JSON_OBJECT_END:
-    case JSON_ARRAY_END:
-    case JSON_KEY:
-    case JSON_NUMBER:
-    case JSON_END:
-    case JSON_ERROR:
-        break;
-    }
-    return body_not_json(d);
+    static const char *const types[JSON_ERROR + 1] = {
+        [JSON_STRING] = "string",
+        [JSON_TRUE] = "bool",
+        [JSON_FALSE] = "bool",
+        [JSON_NULL] = "<nil>",
+        [JSON_ARRAY_BEGIN] = "[]interface {}",
+        [JSON_OBJECT_BEGIN] = "map[string]interface {}",
+    };
+
+    return types[event] ? err_set(d->why, ERR_INVALID, "unsupported type %s", types[event])
+                        : body_not_json(d);
 }
 
 /* Reads integers 0..255 up to "]". The "[" was read. */
@@ -122,7 +111,7 @@ static int value_bytes(struct decode *d, struct wire_param *p)
     int rc = 0;
     while ((event = json_next(&d->reader)) != JSON_ARRAY_END) {
         if (event != JSON_NUMBER) {
-            rc = bytes_refuse(d, event);
+            rc = type_refuse(d, event);
             goto out;
         }
         const struct json_reader *r = &d->reader;
@@ -164,7 +153,6 @@ static int value_read(struct decode *d, enum json_event event, struct wire_param
     case JSON_ARRAY_BEGIN:
         return value_bytes(d, p);
     case JSON_OBJECT_BEGIN:
-        return body_refuse(d, "unsupported type map[string]interface {}");
     case JSON_OBJECT_END:
     case JSON_ARRAY_END:
     case JSON_KEY:
@@ -172,7 +160,7 @@ static int value_read(struct decode *d, enum json_event event, struct wire_param
     case JSON_ERROR:
         break;
     }
-    return body_not_json(d);
+    return type_refuse(d, event);
 }
 
 /* ---- named parameters ------------------------------------------------------------------------ */
