@@ -217,11 +217,9 @@ static void tables_parse(struct slice list, struct buf *out)
 {
     struct json_writer w;
 
-    for (size_t start = 0, end = 0; start < list.len; start = ++end) {
-        while (end < list.len && list.data[end] != ',')
-            end++;
+    while (list.len > 0) {
         json_writer_init(&w, out, false, 0);
-        json_string(&w, slice_of(list.data + start, end - start));
+        json_string(&w, text_cut(&list, ','));
         (void)buf_append_byte(out, '\n');
     }
 }

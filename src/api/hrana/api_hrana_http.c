@@ -10,6 +10,7 @@
 #include "api_hrana.h"
 
 #include <rq/util/hex.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { FIELD_COUNT = 4, FIELD_DIGITS = 16, SESSION_BATON_LEN = 1 + FIELD_COUNT * FIELD_DIGITS };
@@ -211,17 +212,14 @@ void api_hrana_no_namespace(struct api_request *r)
  * DNS, so it can tell that only for NAME.localhost. */
 static bool host_names_namespace(const struct api_request *r)
 {
-    const struct slice host = http_header_value(r->message, "Host");
-    size_t dot = 0, end = 0;
+    struct slice rest = http_header_value(r->message, "Host");
+    const struct slice host = text_cut(&rest, ':');
+    struct slice domain = host;
+    const struct slice label = text_cut(&domain, '.');
 
-    while (end < host.len && host.data[end] != ':')
-        end++;
-    while (dot < end && host.data[dot] != '.')
-        dot++;
-    return dot < end &&
-           slice_equal_str_nocase(slice_of(host.data + dot, end - dot), ".localhost") &&
-           !slice_equal_str_nocase(slice_of(host.data, dot), "default") &&
-           strncmp(r->conn->api->adv_addr, (const char *)host.data, end) != 0;
+    return slice_equal_str_nocase(domain, "localhost") &&
+           !slice_equal_str_nocase(label, "default") &&
+           strncmp(r->conn->api->adv_addr, (const char *)host.data, host.len) != 0;
 }
 
 bool api_hrana_database_refused(struct api_request *r, bool by_host)
