@@ -145,12 +145,6 @@ static int stepdown_check(const struct node_status *status, struct slice id, con
     return 0;
 }
 
-static bool leader_body_given(const struct http_message *m)
-{
-    const struct http_header *h = http_header_find(m, "Content-Type");
-    return h && slice_equal_str(h->value, "application/json") && m->body.len > 0;
-}
-
 static void stepdown_wait(struct api_request *r, const struct node_status *status, struct slice id)
 {
     struct api *a = r->conn->api;
@@ -179,7 +173,8 @@ static void leader_post(struct api_request *r)
     struct slice id = {NULL, 0};
     const char *why = NULL;
     uint32_t members = 0;
-    if (leader_body_given(r->message)) {
+    if (r->message->body.len > 0 &&
+        slice_equal_str(http_header_value(r->message, "Content-Type"), "application/json")) {
         int rc = id_parse(r->message->body, &r->conn->arena, &id, &members);
         if (rc != 0) {
             api_reply_text(r, err_http_status(rc),

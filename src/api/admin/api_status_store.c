@@ -5,11 +5,6 @@
 
 #include <stdio.h>
 
-static const char *role_text(const struct node_status *s)
-{
-    return s->shutdown ? "Shutdown" : raft_role_name(s->role);
-}
-
 /* ---- raft ------------------------------------------------------------------------------------ */
 
 static void raft_config(cJSON *raft, const struct api *a, const struct node_status *s)
@@ -107,7 +102,7 @@ static void status_raft(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_u64(raft, "protocol_version_max", WIRE_PROTOCOL_MAX);
     api_json_tree_u64(raft, "protocol_version_min", WIRE_PROTOCOL_MIN);
     api_imitation_snapshot_versions(raft);
-    api_json_tree_text(raft, "state", role_text(s));
+    api_json_tree_text(raft, "state", s->shutdown ? "Shutdown" : raft_role_name(s->role));
     api_json_tree_u64(raft, "term", s->term);
     cJSON *transport = api_json_tree_object(raft, "transport");
     api_json_tree_u64(transport, "command_commit_index", s->commit_index);

@@ -105,21 +105,6 @@ static void entry_undo(struct encoder *e)
     e->writer = e->entry_writer;
 }
 
-/* Replaces the current result by an error, even if a part of it was written or sent. */
-static void entry_fail(struct encoder *e, bool as_query, struct slice text)
-{
-    if (!e->entry_parted) {
-        if (e->writer.depth > 1)
-            entry_undo(e);
-        entry_error(e, as_query, text);
-        return;
-    }
-    json_array_end(&e->writer); /* a part always ends after a row */
-    json_put_slice(&e->writer, "error", text);
-    json_object_end(&e->writer);
-    e->entry_parted = false;
-}
-
 /* ---- columns --------------------------------------------------------------------------------- */
 
 /* Copies text to *at, and advances it. */
@@ -349,14 +334,23 @@ FLATTEN static void sink_write(struct db_sink *s, int64_t last_insert_id, int64_
     json_object_end(w);
 }
 
-/* An error of a statement that did not start, or whose columns and rows were written; the depth of
- * the writer shows which. */
+/* Replaces the current result by an error, even if a part of it was written or sent. The statement
+ * did not start, or its columns and rows were written; the depth of the writer shows which. */
 static void sink_error(struct db_sink *s, bool as_query, struct slice text)
 {
     struct encoder *e = encoder_of(s);
     if (e->out->failed)
         return;
-    entry_fail(e, as_query, text);
+    if (!e->entry_parted) {
+        if (e->writer.depth > 1)
+            entry_undo(e);
+        entry_error(e, as_query, text);
+        return;
+    }
+    json_array_end(&e->writer); /* a part always ends after a row */
+    json_put_slice(&e->writer, "error", text);
+    json_object_end(&e->writer);
+    e->entry_parted = false;
 }
 
 static void sink_request_error(struct db_sink *s, struct slice text)
@@ -374,22 +368,17 @@ static void sink_request_error(struct db_sink *s, struct slice text)
 
 /* ---- start and end --------------------------------------------------------------------------- */
 
-static void encode_fail(struct encoder *e, const char *text)
-{
-    buf_truncate(e->out, e->begun_at);
-    buf_append_byte(e->out, API_BODY_FAIL);
-    buf_append_str(e->out, text);
-}
-
 /* If the results cannot be represented, replaces them by the reason and returns true. */
 static bool encode_failed(struct encoder *e)
 {
-    if (e->out->failed == ERR_TOO_BIG)
-        encode_fail(e, "result is larger than the limit");
-    else if (e->out->failed)
-        encode_fail(e, "out of memory while encoding the result");
-    else
+    const int failed = e->out->failed;
+
+    if (!failed)
         return false;
+    buf_truncate(e->out, e->begun_at);
+    buf_append_byte(e->out, API_BODY_FAIL);
+    buf_append_str(e->out, failed == ERR_TOO_BIG ? "result is larger than the limit"
+                                                 : "out of memory while encoding the result");
     return true;
 }
 
@@ -452,10 +441,8 @@ static struct db_sink *codec_new(uint32_t encode_options, struct buf *out)
     e->sink.untimed = !(encode_options & API_ENCODE_TIMINGS);
     e->out = out;
     e->initial_len = buf_len(out);
-    e->begun_at = e->initial_len;
-    e->error_kind = API_BODY_ERROR;
     e->options = encode_options;
-    encode_begin(e);
+    sink_reset(&e->sink);
     return &e->sink;
 }
 

@@ -225,14 +225,6 @@ static void part_reply(struct api_request *r, const struct node_answer *answer)
         envelope_end(r, &v);
 }
 
-static void total_count(struct api_request *r, const struct node_answer *answer)
-{
-    struct api *a = r->conn->api;
-    if (answer->rc == 0)
-        histogram_add(answer->raft_index ? &a->latency.write : &a->latency.read,
-                      env_now_ns(a->env) - r->started_ns);
-}
-
 void api_db_reply(struct api_request *r, const struct node_answer *answer)
 {
     if (answer->rc == 0)
@@ -254,7 +246,9 @@ static void db_replied(void *ctx, const struct node_answer *answer)
     ASSERT(c->busy && r->ticket != 0);
     if (!answer->more) {
         r->ticket = 0;
-        total_count(r, answer);
+        if (answer->rc == 0)
+            histogram_add(answer->raft_index ? &c->api->latency.write : &c->api->latency.read,
+                          env_now_ns(c->api->env) - r->started_ns);
     }
     if (r->in_parts)
         part_reply(r, answer);

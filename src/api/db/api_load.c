@@ -77,13 +77,6 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
     }
 }
 
-/* Every error has status 503 (§13.4). */
-static void boot_refused(struct api_request *r, int rc, const char *error_text)
-{
-    reply_message(r, 503, rc == ERR_INVALID ? "error swapping database file: " : "", error_text,
-                  "");
-}
-
 /* Clients expect one result for SQL text. */
 static void text_loaded(struct api_request *r, const char *served_by)
 {
@@ -114,8 +107,8 @@ static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *
                       outcome == WIRE_OUTCOME_COMMITTED
                           ? ""
                           : ": the database may have been loaded nevertheless");
-    else if (boot)
-        boot_refused(r, rc, why);
+    else if (boot) /* every error has status 503 (§13.4) */
+        reply_message(r, 503, rc == ERR_INVALID ? "error swapping database file: " : "", why, "");
     else
         load_refused(r, rc, why, served_by);
 }

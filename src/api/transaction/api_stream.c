@@ -33,13 +33,6 @@ struct api_streams {
     struct env_timer timer;
 };
 
-static void stream_texts_free(struct api_stream *s)
-{
-    for (uint32_t i = 0; i < s->text_count; i++)
-        mem_free(s->texts[i].sql);
-    mem_free(s->texts);
-}
-
 void api_stream_close(struct api_stream *s)
 {
     struct api_streams *all = s->all;
@@ -50,7 +43,9 @@ void api_stream_close(struct api_stream *s)
     list_remove(&s->link);
     api_transaction_end(s->transaction);
     all->text_bytes -= s->text_bytes;
-    stream_texts_free(s);
+    for (uint32_t i = 0; i < s->text_count; i++)
+        mem_free(s->texts[i].sql);
+    mem_free(s->texts);
     buf_fini(&s->savepoints);
     mem_free(s);
 }

@@ -415,13 +415,6 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
     return s;
 }
 
-/* For /status. */
-static void statements_note(struct api_transaction *t, const struct api_transaction_statements *s)
-{
-    t->statement_count += s->count;
-    (void)text_copy(t->last_statement, sizeof(t->last_statement), s->last);
-}
-
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
                              const struct api_transaction_statements *statements,
                              struct node_answer *now)
@@ -430,7 +423,9 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
 
     if (refuses(t, now))
         return false;
-    statements_note(t, statements);
+    /* For /status. */
+    t->statement_count += statements->count;
+    (void)text_copy(t->last_statement, sizeof(t->last_statement), statements->last);
     if (t->state == API_TRANSACTION_WRITING)
         return step_submit(t, ask, WIRE_STEP_CONTINUE, payload, now);
     if (statements->writes || t->mode == SQL_TRANSACTION_WRITE)
