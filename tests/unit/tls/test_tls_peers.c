@@ -240,16 +240,23 @@ static void redial(void)
     assert_int_equal(dialer.opened_rc, 0);
 }
 
-static void test_a_new_certificate_is_used_for_the_next_connection(void **state)
+/* Opens a connection whose client accepts any certificate. */
+static void start_unverified(void)
 {
-    struct cert next = cert_make("next.example", &ca);
     struct tls_config s = server_config(), c = client_config();
-    char name[100];
-    (void)state;
+
     c.no_verify = true;
     start(&s, &c);
     dial("server.example:1");
     world_run();
+}
+
+static void test_a_new_certificate_is_used_for_the_next_connection(void **state)
+{
+    struct cert next = cert_make("next.example", &ca);
+    char name[100];
+    (void)state;
+    start_unverified();
     world.files[0].text = next.pem;
     world.files[1].text = next.key_pem;
     redial(); /* the files are checked at most once per second */
@@ -302,13 +309,9 @@ static void test_a_broken_pair_keeps_the_old_one_and_is_logged_once(void **state
 static void test_a_reload_that_is_requested_during_a_check_reads_the_files_again(void **state)
 {
     struct cert next = cert_make("next.example", &ca);
-    struct tls_config s = server_config(), c = client_config();
     char name[100];
     (void)state;
-    c.no_verify = true;
-    start(&s, &c);
-    dial("server.example:1");
-    world_run();
+    start_unverified();
     tls_reload(server);
     struct env_job *job = world.job;
     world.job = NULL;
