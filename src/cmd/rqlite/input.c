@@ -69,9 +69,7 @@ enum input_event input_next(struct input *in, const char *prompt, struct slice *
     if (ferror(stdin) || len < 0)
         return feof(stdin) ? INPUT_END : INPUT_FAILED;
     *line = slice_of(in->line, (size_t)len);
-    while (len > 0 && (in->line[len - 1] == '\n' || in->line[len - 1] == '\r'))
-        len--;
-    past_add(&in->past, slice_of(in->line, (size_t)len));
+    past_add(&in->past, *line);
     return INPUT_LINE;
 }
 

@@ -28,12 +28,11 @@ const char *members_host(const struct session *s, const struct members_node *n)
 {
     static const char allowed[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:[]";
-    const char *scheme = client_settings_of(s->client)->scheme;
-    size_t len = strlen(scheme);
-    const char *host = n->address + len + 3;
+    struct slice rest = slice_str(n->address);
 
-    if (strncmp(n->address, scheme, len) != 0 || strncmp(n->address + len, "://", 3) != 0)
+    if (!text_take(&rest, client_settings_of(s->client)->scheme) || !text_take(&rest, "://"))
         return NULL;
+    const char *host = (const char *)rest.data;
     return host[0] != '\0' && host[strspn(host, allowed)] == '\0' ? host : NULL;
 }
 

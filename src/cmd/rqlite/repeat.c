@@ -6,6 +6,7 @@
 #include "terminal.h"
 
 #include <rq/shell_text/statement.h>
+#include <rq/util/text.h>
 
 #include <stdlib.h>
 #include <time.h>
@@ -23,8 +24,7 @@ static bool take_number(struct slice *text, double *number)
         len++;
     if (len == 0 || (len < text->len && text->data[len] != ' '))
         return false;
-    memcpy(digits, text->data, len);
-    digits[len] = '\0';
+    (void)text_copy(digits, sizeof(digits), slice_of(text->data, len));
     *number = strtod(digits, &end);
     *text = slice_trim(slice_of(text->data + len, text->len - len));
     return *end == '\0';

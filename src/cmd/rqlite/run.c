@@ -268,8 +268,7 @@ static void command_read(struct session *s, const struct statement_words *w)
 static const struct command *command_find(struct slice word)
 {
     for (const struct command *c = commands; word.len > 0 && c < commands + COMMAND_COUNT; c++)
-        if (strncasecmp(c->synopsis, (const char *)word.data, word.len) == 0 &&
-            strcspn(c->synopsis, " ") == word.len)
+        if (slice_equal_nocase(word, slice_of(c->synopsis, strcspn(c->synopsis, " "))))
             return c;
     return NULL;
 }

@@ -201,12 +201,11 @@ static const char *next_value(struct words *w, enum kind kind)
 
 /* Options of one argument: "--name", "--name=value", "-n", "-n=value", "-nvalue", or booleans as
  * "-iv".
- *   *bad  set to ERR_INVALID for a bad value
+ *   *bad  set to ERR_INVALID for a bad value; why describes the first one
  *   returns  ERR_INVALID for an unknown option */
 static int take_argument(struct options *o, struct words *w, int *bad, struct err_text *why)
 {
     const char *arg = w->argv[w->at++];
-    struct err_text ignored; /* why describes the first bad value */
 
     if (arg[1] == '-') {
         size_t len = strcspn(arg + 2, "=");
@@ -215,7 +214,7 @@ static int take_argument(struct options *o, struct words *w, int *bad, struct er
             return err_set(why, ERR_INVALID, "undefined option --%.*s",
                            (int)(len > 400 ? 400 : len), arg + 2);
         const char *value = arg[2 + len] == '=' ? arg + 3 + len : next_value(w, option->kind);
-        const int rc = value_store(o, option, value, *bad ? &ignored : why);
+        const int rc = value_store(o, option, value, *bad ? NULL : why);
         *bad = *bad ? *bad : rc;
         return 0;
     }
@@ -228,7 +227,7 @@ static int take_argument(struct options *o, struct words *w, int *bad, struct er
                             : at[1] == '='  ? at + 2
                             : at[1] != '\0' ? at + 1
                                             : next_value(w, option->kind);
-        const int rc = value_store(o, option, value, *bad ? &ignored : why);
+        const int rc = value_store(o, option, value, *bad ? NULL : why);
         *bad = *bad ? *bad : rc;
         if (!more)
             return 0;
