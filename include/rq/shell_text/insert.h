@@ -17,11 +17,11 @@ struct insert {
     struct buf casts; /* private: struct insert_cast */
 };
 
-void insert_init(struct insert *i);
+/* Names are quoted, so any text will do. */
+void insert_init(struct insert *i, struct slice table);
 void insert_fini(struct insert *i);
 
-/* Name the table, then each column. Names are quoted, so any text will do. */
-void insert_table(struct insert *i, struct slice name);
+/* Name each column before the first row. */
 void insert_column(struct insert *i, struct slice name);
 
 /* A text such as x'41'. As a parameter the server would treat it as a BLOB. So its bytes are sent,

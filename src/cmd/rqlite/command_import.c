@@ -441,11 +441,10 @@ static bool pass_run(struct import *m)
     m->ended = false;
     m->bytes = m->line = m->records = 0;
     csv_init(&m->csv, m->format == FORMAT_TSV ? '\t' : ',');
-    insert_init(&m->insert);
+    insert_init(&m->insert, slice_str(m->table));
     buf_init(&m->input, SIZE_MAX / 4);
     buf_init(&m->names, 1 << 24);
     arena_init(&m->json, ARENA_MAX);
-    insert_table(&m->insert, slice_str(m->table));
     for (struct slice rest = slice_str(text_or(m->columns, "")); rest.len > 0;)
         column_add(m, slice_trim(text_cut(&rest, ',')));
     bool good = import_all(m);

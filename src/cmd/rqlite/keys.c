@@ -14,14 +14,6 @@ void keys_brackets(bool on)
     (void)fflush(stdout);
 }
 
-static uint8_t take_waiting(struct keys *k)
-{
-    uint8_t byte = k->waiting[0];
-    k->waiting_count--;
-    memmove(k->waiting, k->waiting + 1, k->waiting_count);
-    return byte;
-}
-
 /* An ESC was read: reads further bytes while they can form a bracket. Returns true if they do. */
 static bool take_bracket(struct keys *k)
 {
@@ -47,7 +39,9 @@ int keys_next(struct keys *k, uint8_t *byte)
 {
     for (;;) {
         if (k->waiting_count > 0) {
-            *byte = take_waiting(k);
+            *byte = k->waiting[0];
+            k->waiting_count--;
+            memmove(k->waiting, k->waiting + 1, k->waiting_count);
             return 1;
         }
         ssize_t got = read(STDIN_FILENO, byte, 1);

@@ -11,20 +11,14 @@
 
 enum { NOT_FOUND = 127 }; /* exit status of a shell for a missing program */
 
-static bool is_taller(struct slice text, size_t rows)
-{
-    size_t lines = 0;
-    for (size_t i = 0; i < text.len && lines < rows; i++)
-        lines += text.data[i] == '\n';
-    return lines >= rows;
-}
-
 bool pager_show(struct slice text)
 {
     const char *program = getenv("PAGER");
-    size_t rows = terminal_rows();
+    size_t rows = terminal_rows(), lines = 0;
 
-    if (rows < 2 || !is_taller(text, rows))
+    for (size_t i = 0; i < text.len && lines < rows; i++)
+        lines += text.data[i] == '\n';
+    if (rows < 2 || lines < rows)
         return false;
     /* Do not wrap long lines, pass colours on, and leave the text on the screen. */
     (void)setenv("LESS", "SRX", 0);

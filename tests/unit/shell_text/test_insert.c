@@ -12,8 +12,7 @@ static struct insert rows;
 static int rows_up(void **state)
 {
     (void)state;
-    insert_init(&rows);
-    insert_table(&rows, slice_str("t\"x"));
+    insert_init(&rows, slice_str("t\"x"));
     insert_column(&rows, slice_str("a"));
     insert_column(&rows, slice_str("b c"));
     return 0;

@@ -5,13 +5,14 @@
 #include <rq/util/text.h>
 #include <rq/util/utf8.h>
 
-void insert_init(struct insert *i)
+void insert_init(struct insert *i, struct slice table)
 {
     *i = (struct insert){.columns = 0};
     buf_init(&i->target, 1 << 24);
     buf_init(&i->values, SIZE_MAX / 4);
     buf_init(&i->ends, SIZE_MAX / 4);
     buf_init(&i->casts, SIZE_MAX / 4);
+    text_quote(&i->target, table, '"');
 }
 
 void insert_fini(struct insert *i)
@@ -20,11 +21,6 @@ void insert_fini(struct insert *i)
     buf_fini(&i->values);
     buf_fini(&i->ends);
     buf_fini(&i->casts);
-}
-
-void insert_table(struct insert *i, struct slice name)
-{
-    text_quote(&i->target, name, '"');
 }
 
 void insert_column(struct insert *i, struct slice name)
@@ -91,15 +87,10 @@ void insert_clear(struct insert *i)
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static size_t cast_count(const struct insert *i)
-{
-    return buf_len(&i->casts) / sizeof(struct insert_cast);
-}
-
 static struct insert_cast cast_at(const struct insert *i, size_t n)
 {
     struct insert_cast cast = {SIZE_MAX, SIZE_MAX};
-    if (n < cast_count(i))
+    if (n < buf_len(&i->casts) / sizeof(cast))
         memcpy(&cast, buf_slice(&i->casts).data + n * sizeof(cast), sizeof(cast));
     return cast;
 }
