@@ -18,12 +18,6 @@ enum {
     TEXT_MAX = 64 * 1024,
     TOKEN_LIFE_S = 60 * 60,
     TOKEN_MARGIN_S = 2 * 60,
-    STATUS_OK = 200,
-    STATUS_NO_CONTENT = 204,
-    STATUS_UNAUTHORIZED = 401,
-    STATUS_FORBIDDEN = 403,
-    STATUS_NOT_FOUND = 404,
-    STATUS_PRECONDITION_FAILED = 412,
 };
 static const char token_url[] = "https://oauth2.googleapis.com/token";
 static const char scope[] = "https://www.googleapis.com/auth/devstorage.read_write";

@@ -9,10 +9,6 @@ enum {
     CONNECT_MS = 10 * 1000,
     STALL_MS = 60 * 1000,
     PAUSE_MS = 500, /* before the second attempt; doubled each time */
-    STATUS_REQUEST_TIMEOUT = 408,
-    STATUS_TOO_MANY = 429,
-    STATUS_SERVER_ERROR = 500,
-    STATUS_NOT_IMPLEMENTED = 501,
 };
 
 void objstore_header_add(struct objstore_exchange *x, const char *name, const char *value)

@@ -20,6 +20,20 @@
 
 enum { OBJSTORE_CONFIG_MAX = 1024 * 1024, OBJSTORE_ANSWER_MAX = 1024 * 1024 };
 
+enum { /* RFC 9110 §15 */
+       STATUS_OK = 200,
+       STATUS_NO_CONTENT = 204,
+       STATUS_PARTIAL_CONTENT = 206,
+       STATUS_UNAUTHORIZED = 401,
+       STATUS_FORBIDDEN = 403,
+       STATUS_NOT_FOUND = 404,
+       STATUS_REQUEST_TIMEOUT = 408,
+       STATUS_PRECONDITION_FAILED = 412,
+       STATUS_TOO_MANY = 429,
+       STATUS_SERVER_ERROR = 500,
+       STATUS_NOT_IMPLEMENTED = 501,
+};
+
 /* Call visit() with the text of each element `name` that has no child elements. Entities are
  * decoded; the text is borrowed for the call. Returns false if the document is not well-formed, has
  * a DOCTYPE, or memory is short; visit() may have been called before. */

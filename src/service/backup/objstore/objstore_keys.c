@@ -20,7 +20,6 @@ enum {
     FILE_BYTES_MAX = 1024 * 1024,
     PATH_BYTES = 4096,
     LOCAL_LIMIT_S = 5, /* for services of this machine */
-    STATUS_OK = 200,
 };
 
 /* ---- files ----------------------------------------------------------------------------------- */

@@ -22,14 +22,6 @@ enum {
     PARTS_MAX = 10000, /* of the protocol */
     URL_MAX = 16 * 1024,
     ABORT_LIMIT_S = 2,
-    STATUS_OK = 200,
-    STATUS_NO_CONTENT = 204,
-    STATUS_PARTIAL_CONTENT = 206,
-    STATUS_UNAUTHORIZED = 401,
-    STATUS_FORBIDDEN = 403,
-    STATUS_NOT_FOUND = 404,
-    STATUS_PRECONDITION_FAILED = 412,
-    STATUS_NOT_IMPLEMENTED = 501,
 };
 
 /* ---- address --------------------------------------------------------------------------------- */
