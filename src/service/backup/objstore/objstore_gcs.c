@@ -180,10 +180,12 @@ static void call_init(struct call *c, struct objstore *s, const char *method, co
     http_percent_encode(&c->url, slice_str(text_or(name, "")), false);
 }
 
-static void call_fini(struct call *c)
+/* Frees the call, and returns rc. */
+static int call_end(struct call *c, int rc)
 {
     buf_fini(&c->x.answer);
     buf_fini(&c->url);
+    return rc;
 }
 
 static int call_once(void *ctx)
@@ -255,9 +257,8 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
     c.x.body.tail = slice_str(tail);
     if (rc == 0)
         rc = call_run(&c);
-    call_fini(&c);
     buf_fini(&head);
-    return rc;
+    return call_end(&c, rc);
 }
 
 static int found_read(struct slice json, struct objstore_found *out, struct err_text *why)
@@ -285,8 +286,7 @@ static int gcs_stat(struct objstore *s, const char *name, struct objstore_found 
     if (rc == 0)
         rc = found_read(buf_slice(&c.x.answer), out, why);
     out->hidden = c.x.status == STATUS_FORBIDDEN;
-    call_fini(&c);
-    return out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc;
+    return call_end(&c, out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc);
 }
 
 static int gcs_get(struct objstore *s, const char *name, struct env_file *into,
@@ -298,8 +298,7 @@ static int gcs_get(struct objstore *s, const char *name, struct env_file *into,
     c.x.into = into;
     int rc = call_run(&c);
     *bytes = c.x.received;
-    call_fini(&c);
-    return rc;
+    return call_end(&c, rc);
 }
 
 static int gcs_remove(struct objstore *s, const char *name, const struct objstore_limits *l,
@@ -308,8 +307,7 @@ static int gcs_remove(struct objstore *s, const char *name, const struct objstor
     struct call c;
     call_init(&c, s, "DELETE", name, l, why);
     int rc = call_run(&c);
-    call_fini(&c);
-    return c.x.status == STATUS_NO_CONTENT ? 0 : rc;
+    return call_end(&c, c.x.status == STATUS_NO_CONTENT ? 0 : rc);
 }
 
 /* {"items": [{"name": …}, …], "nextPageToken": …} */
@@ -343,8 +341,7 @@ static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
     int rc = call_run(&c);
     if (rc == 0)
         rc = page_read(buf_slice(&c.x.answer), token, v);
-    call_fini(&c);
-    return rc;
+    return call_end(&c, rc);
 }
 
 /* ---- configuration --------------------------------------------------------------------------- */
@@ -375,14 +372,13 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
     (void)use;
     s->gcs.bucket = json_field_text(&f, sub, "bucket");
     s->gcs.name = json_field_text(&f, sub, "name");
-    s->gcs.endpoint = json_field_text(&f, sub, "endpoint");
+    s->gcs.endpoint =
+        text_or(json_field_text(&f, sub, "endpoint"), "https://storage.googleapis.com");
     const char *credentials = json_field_text(&f, sub, "credentials_path");
     if (f.rc != 0)
         return f.rc;
     if (s->gcs.bucket[0] == '\0' || s->gcs.name[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and name are required");
-    if (s->gcs.endpoint[0] == '\0')
-        s->gcs.endpoint = "https://storage.googleapis.com";
     size_t len = strlen(s->gcs.endpoint);
     if (s->gcs.endpoint[len - 1] == '/')
         s->gcs.endpoint = arena_dup(&s->arena, s->gcs.endpoint, len - 1);
