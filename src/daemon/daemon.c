@@ -35,7 +35,6 @@
 
 enum {
     STOP_GRACE_MS = 10 * 1000,
-    SNAPSHOT_INTERVAL_MIN_MS = 5,
     PATH_BYTES = 4096 + FLAGS_DIR_MAX,
 };
 
@@ -465,11 +464,6 @@ static void daemon_open_node(struct daemon *d)
     }
     if (raft_timeouts_of(f, &timing, &why) != 0) {
         daemon_fail(d, "failed to open store: ", why.text);
-        return;
-    }
-    if (f->raft_snap_int != 0 && f->raft_snap_int < SNAPSHOT_INTERVAL_MIN_MS * FLAGS_MS) {
-        daemon_fail(d, "failed to open store: ",
-                    "creating the raft system failed: SnapshotInterval is too low");
         return;
     }
     env_log(d->env, "store", "opening store with node ID %s, listening on %s", f->node_id,
