@@ -146,8 +146,8 @@ static void daemon_finish(void *ctx)
     part_stopped(d);
 }
 
-/* Stops the parts that use the node. */
-static void services_stop(struct daemon *d)
+/* Stops the parts that use the node, and the node. */
+static void daemon_stop_node(struct daemon *d)
 {
     d->stop_waits = 1; /* one for daemon_finish */
     d->stop_waits++;
@@ -165,11 +165,6 @@ static void services_stop(struct daemon *d)
         d->stop_waits++;
         auto_backup_stop(d->backup, part_stopped, d);
     }
-}
-
-static void daemon_stop_node(struct daemon *d)
-{
-    services_stop(d);
     if (d->node)
         node_stop(d->node, daemon_finish, d);
     else

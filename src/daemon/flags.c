@@ -41,12 +41,6 @@ const struct cli_flag *flags_row_find(const char *name, size_t len)
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
-static void note_given(const struct cli_flag *row, struct flags *out)
-{
-    out->reap_given |= strcmp(row->name, "raft-reap-node-timeout") == 0;
-    out->reap_read_only_given |= strcmp(row->name, "raft-reap-read-only-node-timeout") == 0;
-}
-
 static enum flags_outcome refuse_rest(int argc, const char *const *argv, int at,
                                       struct err_text *why)
 {
@@ -75,8 +69,10 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
     const struct cli_flags flags = flags_rows();
     const struct cli_flag *taken = NULL;
     enum cli_outcome parsed;
-    while ((parsed = cli_flag_parse(&flags, argc, argv, &at, out, &taken, why)) == CLI_STORED)
-        note_given(taken, out);
+    while ((parsed = cli_flag_parse(&flags, argc, argv, &at, out, &taken, why)) == CLI_STORED) {
+        out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
+        out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;
+    }
     if (parsed != CLI_REST)
         return parsed == CLI_HELP ? FLAGS_HELP : FLAGS_SYNTAX;
     if (out->version)
