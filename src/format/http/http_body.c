@@ -10,13 +10,6 @@
 enum state { SIZE, EXTENSION, SIZE_LF, DATA, DATA_CR, DATA_LF, TRAILER, DONE };
 enum { EXTENSION_BYTES_MAX = 4096, SIZE_DIGITS_MAX = 15 };
 
-static bool refuse(struct http_refusal *r, int status, const char *text)
-{
-    r->status = status;
-    r->text = text;
-    return false;
-}
-
 bool http_body_begin(struct http_body *b, const struct http_framing *framing,
                      const struct http_parser_limits *limits, struct http_refusal *refusal)
 {
@@ -28,7 +21,7 @@ bool http_body_begin(struct http_body *b, const struct http_framing *framing,
     if (framing->kind == HTTP_BODY_NONE || (framing->kind == HTTP_BODY_LENGTH && b->left == 0))
         b->state = DONE;
     if (framing->kind == HTTP_BODY_LENGTH && framing->length > limits->body_bytes_max)
-        return refuse(refusal, 413, "body larger than the limit");
+        return http_refuse(refusal, 413, "body larger than the limit");
     return true;
 }
 
@@ -41,8 +34,8 @@ static bool put(struct buf *out, struct slice bytes, struct http_refusal *refusa
 {
     if (bytes.len == 0 || buf_append_slice(out, bytes) == 0)
         return true;
-    return out->failed == ERR_TOO_BIG ? refuse(refusal, 413, "body larger than the limit")
-                                      : refuse(refusal, 503, "out of memory");
+    return out->failed == ERR_TOO_BIG ? http_refuse(refusal, 413, "body larger than the limit")
+                                      : http_refuse(refusal, 503, "out of memory");
 }
 
 /* Append the available bytes that belong to the body or chunk. */
@@ -68,12 +61,12 @@ static bool size_step(struct http_body *b, uint8_t c, struct http_refusal *refus
 
     if (digit >= 0) {
         if (++b->size_digits > SIZE_DIGITS_MAX)
-            return refuse(refusal, 413, "chunk larger than the limit");
+            return http_refuse(refusal, 413, "chunk larger than the limit");
         b->left = b->left * 16 + (uint64_t)digit;
         return true;
     }
     if (b->size_digits == 0 || (c != '\r' && c != ';' && c != ' ' && c != '\t'))
-        return refuse(refusal, 400, "malformed chunk size");
+        return http_refuse(refusal, 400, "malformed chunk size");
     b->state = c == '\r' ? SIZE_LF : EXTENSION;
     return true;
 }
@@ -85,9 +78,9 @@ static bool extension_step(struct http_body *b, uint8_t c, struct http_refusal *
         return true;
     }
     if (http_is_control(c))
-        return refuse(refusal, 400, "control byte in a chunk extension");
+        return http_refuse(refusal, 400, "control byte in a chunk extension");
     if (++b->extension_bytes > EXTENSION_BYTES_MAX)
-        return refuse(refusal, 400, "chunk extensions larger than the limit");
+        return http_refuse(refusal, 400, "chunk extensions larger than the limit");
     return true;
 }
 
@@ -95,7 +88,7 @@ static bool size_end(struct http_body *b, size_t body_len, struct http_refusal *
 {
     b->size_digits = 0;
     if (b->left > b->limits.body_bytes_max - body_len)
-        return refuse(refusal, 413, "body larger than the limit");
+        return http_refuse(refusal, 413, "body larger than the limit");
     b->state = b->left > 0 ? DATA : TRAILER;
     b->trailer_line = HTTP_LINE_START;
     return true;
@@ -108,11 +101,11 @@ static bool trailer_step(struct http_body *b, uint8_t c, struct http_refusal *re
 
     b->trailer_line = http_line_step(b->trailer_line, c, &error_text);
     if (error_text)
-        return refuse(refusal, 400, error_text);
+        return http_refuse(refusal, 400, error_text);
     if (b->trailer_line == HTTP_LINE_DONE)
         b->state = DONE;
     else if (++b->trailer_bytes > b->limits.header_bytes_max)
-        return refuse(refusal, 431, "trailer fields larger than the limit");
+        return http_refuse(refusal, 431, "trailer fields larger than the limit");
     return true;
 }
 
@@ -127,11 +120,11 @@ static bool frame_step(struct http_body *b, uint8_t c, size_t body_len,
         return extension_step(b, c, refusal);
     case SIZE_LF:
         return c == '\n' ? size_end(b, body_len, refusal)
-                         : refuse(refusal, 400, "malformed end of a chunk size");
+                         : http_refuse(refusal, 400, "malformed end of a chunk size");
     case DATA_CR:
     case DATA_LF:
         if (c != (b->state == DATA_CR ? '\r' : '\n'))
-            return refuse(refusal, 400, "malformed end of a chunk");
+            return http_refuse(refusal, 400, "malformed end of a chunk");
         b->state = b->state == DATA_CR ? DATA_LF : SIZE;
         return true;
     case TRAILER:

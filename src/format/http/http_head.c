@@ -52,13 +52,6 @@ enum http_line_state http_line_step(enum http_line_state state, uint8_t c, const
     return state == HTTP_LINE_START_CR ? HTTP_LINE_DONE : HTTP_LINE_START;
 }
 
-static bool refuse(struct http_refusal *r, int status, const char *text)
-{
-    r->status = status;
-    r->text = text;
-    return false;
-}
-
 /* ---- first line ------------------------------------------------------------------------------ */
 
 static struct slice split_at(struct slice *rest, uint8_t c)
@@ -100,9 +93,9 @@ static bool version_parse(struct slice v, int *minor, struct http_refusal *refus
     bool shaped = v.len == 8 && memcmp(v.data, "HTTP/", 5) == 0 && is_digit(v.data[5]) &&
                   v.data[6] == '.' && is_digit(v.data[7]);
     if (!shaped)
-        return refuse(refusal, 400, "malformed HTTP version or raw space in the URL");
+        return http_refuse(refusal, 400, "malformed HTTP version or raw space in the URL");
     if (v.data[5] != '1')
-        return refuse(refusal, 505, "unsupported HTTP version");
+        return http_refuse(refusal, 505, "unsupported HTTP version");
     *minor = v.data[7] == '0' ? 0 : 1;
     return true;
 }
@@ -135,10 +128,10 @@ static bool request_line_parse(struct slice line, struct http_message *m,
     m->method_text = split_at(&line, ' ');
     m->target = split_at(&line, ' ');
     if (!all_token_chars(m->method_text))
-        return refuse(refusal, 400, "malformed request line");
+        return http_refuse(refusal, 400, "malformed request line");
     m->method = method_of(m->method_text);
     if (!target_is_shaped(m->target, m->method_text))
-        return refuse(refusal, 400, "malformed request target");
+        return http_refuse(refusal, 400, "malformed request target");
     return version_parse(line, &m->minor, refusal);
 }
 
@@ -153,7 +146,7 @@ static bool status_line_parse(struct slice line, struct http_message *m,
         return false;
     if (status.len != 3 || status.data[0] < '1' || status.data[0] > '9' ||
         !is_digit(status.data[1]) || !is_digit(status.data[2]))
-        return refuse(refusal, 400, "malformed status line");
+        return http_refuse(refusal, 400, "malformed status line");
     m->status = (status.data[0] - '0') * 100 + (status.data[1] - '0') * 10 + (status.data[2] - '0');
     return true;
 }
@@ -167,11 +160,11 @@ static bool fields_parse(struct slice lines, struct http_message *m, struct http
         struct slice value = split_at(&lines, '\n');
         struct slice name = split_at(&value, ':');
         if (m->header_count == HTTP_HEADERS_MAX)
-            return refuse(refusal, 431, "too many header fields");
+            return http_refuse(refusal, 431, "too many header fields");
         if (value.len == 0)
-            return refuse(refusal, 400, "malformed header line");
+            return http_refuse(refusal, 400, "malformed header line");
         if (!all_token_chars(name))
-            return refuse(refusal, 400, "malformed header name");
+            return http_refuse(refusal, 400, "malformed header name");
         value.len--; /* without its CR */
         m->headers[m->header_count] = (struct http_header){.name = name, .value = http_trim(value)};
     }
@@ -212,12 +205,12 @@ static bool host_check(const struct http_message *m, struct http_refusal *refusa
     const struct http_header *host = only(m, "Host", &count);
 
     if (count > 1)
-        return refuse(refusal, 400, "too many Host headers");
+        return http_refuse(refusal, 400, "too many Host headers");
     if (!host && m->minor >= 1)
-        return refuse(refusal, 400, "missing required Host header");
+        return http_refuse(refusal, 400, "missing required Host header");
     for (size_t i = 0; host && i < host->value.len; i++)
         if (!is_host_char(host->value.data[i]))
-            return refuse(refusal, 400, "malformed Host header");
+            return http_refuse(refusal, 400, "malformed Host header");
     return true;
 }
 
@@ -245,17 +238,17 @@ static bool framing_parse(const struct http_message *m, struct http_framing *fra
     framing->kind = HTTP_BODY_NONE;
     framing->length = 0;
     if (length && coding)
-        return refuse(refusal, 400, "both Content-Length and Transfer-Encoding");
+        return http_refuse(refusal, 400, "both Content-Length and Transfer-Encoding");
     if (length_count > 1)
-        return refuse(refusal, 400, "repeated Content-Length");
+        return http_refuse(refusal, 400, "repeated Content-Length");
     if (coding && m->minor == 0)
-        return refuse(refusal, 400, "Transfer-Encoding in HTTP/1.0");
+        return http_refuse(refusal, 400, "Transfer-Encoding in HTTP/1.0");
     if (coding && (coding_count > 1 || !slice_equal_str_nocase(coding->value, "chunked")))
-        return refuse(refusal, 501, "unsupported transfer encoding");
+        return http_refuse(refusal, 501, "unsupported transfer encoding");
     if (coding)
         framing->kind = HTTP_BODY_CHUNKED;
     if (length && !length_parse(length->value, &framing->length))
-        return refuse(refusal, 400, "malformed Content-Length");
+        return http_refuse(refusal, 400, "malformed Content-Length");
     if (length)
         framing->kind = HTTP_BODY_LENGTH;
     return true;

@@ -33,6 +33,14 @@ static inline bool http_is_token_char(uint8_t c)
 
 struct slice http_trim(struct slice s); /* removes SP and HTAB at both ends */
 
+/* Fills *r and returns false. */
+static inline bool http_refuse(struct http_refusal *r, int status, const char *text)
+{
+    r->status = status;
+    r->text = text;
+    return false;
+}
+
 /* ---- http_head.c ----------------------------------------------------------------------------- */
 
 enum http_line_state {
