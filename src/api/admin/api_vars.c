@@ -5,11 +5,8 @@
 #include <rq/util/text.h>
 #include <stdio.h>
 
-static const struct {
-    const char *name;
-    enum api_counter counter;
-} counter_table[] = {
-#define COUNTER_ROW(name, text) {text, API_COUNT_##name},
+static const char *const counter_names[API_COUNT_MAX_] = {
+#define COUNTER_ROW(name, text) [API_COUNT_##name] = text,
     API_COUNTER_TABLE(COUNTER_ROW)
 #undef COUNTER_ROW
 };
@@ -20,8 +17,8 @@ struct vars {
     struct node_counters n;
     struct db_counters d;
     struct api_transfers t;
-    /* Sums over reader and writer connections. */
-    uint64_t queries, query_errors, query_transactions, execution_errors;
+    /* Sums of several counters. */
+    uint64_t execution_errors;
     uint64_t vacuums_failed;
     uint64_t retries;
     uint64_t resident_bytes, mapped_bytes;
@@ -73,9 +70,9 @@ static const struct {
     VALUE_ROW("db.execution_errors", execution_errors),
     VALUE_ROW("db.executions", d.executions.statements),
     VALUE_MS("db.open_duration_ms", d.open_ns),
-    VALUE_ROW("db.queries", queries),
-    VALUE_ROW("db.query_errors", query_errors),
-    VALUE_ROW("db.query_transactions", query_transactions),
+    VALUE_ROW("db.queries", n.queries.statements),
+    VALUE_ROW("db.query_errors", n.queries.errors),
+    VALUE_ROW("db.query_transactions", n.queries.transactions),
     VALUE_ROW("db.request_transactions", d.requests.transactions),
     VALUE_ROW("db.requests", d.requests.statements),
     VALUE_ROW("downloader.download_bytes", t.download_bytes),
@@ -154,9 +151,6 @@ static void vars_get(const struct api *a, struct vars *v)
     node_status_get(a->node, &status);
     node_counters_get(a->node, &v->n);
     v->d = status.db.counters;
-    v->queries = v->n.queries.statements;
-    v->query_errors = v->n.queries.errors;
-    v->query_transactions = v->n.queries.transactions;
     v->retries =
         v->n.retried.executions + v->n.retried.queries + v->n.retried.requests + v->n.retried.loads;
     v->vacuums_failed = v->d.vacuums.failed + v->n.vacuums_put_off;
@@ -170,9 +164,9 @@ static uint64_t value_of(const struct api *a, const struct vars *v, const char *
     char name[128];
 
     (void)snprintf(name, sizeof(name), "%s.%.*s", map, (int)key.len, (const char *)key.data);
-    for (size_t i = 0; i < sizeof(counter_table) / sizeof(counter_table[0]); i++)
-        if (strcmp(counter_table[i].name, name) == 0)
-            return a->counters[counter_table[i].counter];
+    for (int i = API_COUNT_NONE + 1; i < API_COUNT_MAX_; i++)
+        if (strcmp(counter_names[i], name) == 0)
+            return a->counters[i];
     for (size_t i = 0; i < sizeof(value_table) / sizeof(value_table[0]); i++) {
         const void *field = (const char *)v + value_table[i].offset;
         if (strcmp(value_table[i].name, name) == 0)
