@@ -641,9 +641,8 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
     json_put_text(&w, "last_current_time", date_wall_text(b->health.current_wall_ns, false, time));
     if (b->health.error.text[0] != '\0')
         json_put_text(&w, "last_error", b->health.error.text);
-    json_key_str(&w, "last_index");
     (void)snprintf(text, sizeof(text), "%llu", (unsigned long long)b->last_index);
-    json_string_str(&w, text);
+    json_put_text(&w, "last_index", text);
     json_put_slice(&w, "last_upload_duration",
                    slice_of(text, http_duration_text((int64_t)b->last_ns, text)));
     json_put_text(&w, "last_upload_time", date_wall_text(b->counters.upload_wall_ns, false, time));

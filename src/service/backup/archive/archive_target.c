@@ -3,9 +3,7 @@
 
 #include <rq/util/date.h>
 #include <rq/util/hex.h>
-#include <stdlib.h>
-
-static const char digits[] = "0123456789";
+#include <rq/util/text.h>
 
 uint64_t archive_ms(int64_t wall_ns)
 {
@@ -66,8 +64,7 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
         return err_set(why, ERR_INVALID, "-restore-cluster must be an id of 16 hexadecimal digits");
     if (*index) {
         out->kind = ARCHIVE_TARGET_INDEX;
-        out->value = strtoull(index, NULL, 10);
-        if (index[strspn(index, digits)] || out->value == 0 || out->value == UINT64_MAX)
+        if (!text_number(slice_str(index), UINT64_MAX - 1, &out->value) || out->value == 0)
             return err_set(why, ERR_INVALID, "-restore-index must be a positive number");
     } else if (strcmp(time, "latest") == 0) {
         out->kind = ARCHIVE_TARGET_LATEST;
