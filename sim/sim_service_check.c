@@ -9,7 +9,7 @@
 #include <rq/util/date.h>
 #include <stdlib.h>
 
-enum { CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
+enum { REFUSE_S = 5, CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
 
@@ -157,8 +157,17 @@ static void check_restore(struct sim *s)
     v->more_flags = NULL;
 }
 
+/* In half of the seeds the uploads of the last writes fail. No later write causes another one. */
+void sim_service_check_prepare(struct sim *s)
+{
+    s->peers->store.is_read_only = sim_store_is_remote(&s->plan.services) && s->plan.seed % 2;
+}
+
 void sim_service_check_final(struct sim *s, uint64_t last_row)
 {
+    if (s->peers->store.is_read_only)
+        (void)sim_go(s, REFUSE_S * ENV_S_NS, NULL);
+    s->peers->store.is_read_only = false;
     (void)sim_skipped(s, SIM_SKIP_SERVICES,
                       last_row == 0 &&
                           (s->plan.captures || s->plan.services.store != SIM_STORE_NONE));

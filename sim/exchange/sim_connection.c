@@ -75,6 +75,14 @@ static void socket_close(struct env *e, void *ctx)
     env_stream_close(c->socket->stream);
 }
 
+static void socket_shutdown(struct env *e, void *ctx)
+{
+    struct sim_connection *c = ctx;
+
+    (void)e;
+    sim_stream_shutdown(c->socket->stream);
+}
+
 static void host_run(struct sim_connection *c, void (*fn)(struct env *e, void *ctx))
 {
     (void)host_call(sim_requester_host(c->server->sim), fn, c);
@@ -125,6 +133,11 @@ void sim_connection_close(struct sim_connection *c)
         host_run(c, socket_close);
     sim_text_free(&c->in);
     *c = (struct sim_connection){0};
+}
+
+void sim_connection_shutdown(struct sim_connection *c)
+{
+    host_run(c, socket_shutdown);
 }
 
 void sim_connection_send(struct sim_connection *c, struct slice bytes)

@@ -26,6 +26,7 @@ struct sim_response {
 
 void sim_connection_open(struct sim_connection *c, struct sim_server *v);
 void sim_connection_close(struct sim_connection *c);
+void sim_connection_shutdown(struct sim_connection *c); /* sends FIN, and continues to receive */
 void sim_connection_send(struct sim_connection *c, struct slice bytes);
 /* Waits for more input. Returns false if the connection has ended, or none came before end_ns. */
 bool sim_connection_wait(struct sim_connection *c, uint64_t end_ns);

@@ -104,16 +104,29 @@ static void time_pass(struct sim_player *p, const char *duration)
 static void clocks_advance(struct sim_player *p, const char *duration)
 {
     for (uint32_t i = 0; i < p->sim->plan.node_count; i++)
-        host_wall_jump(p->sim->servers[i].host, (int64_t)sim_player_duration(duration));
+        if (!p->to || p->to->at == i)
+            host_wall_jump(p->sim->servers[i].host, (int64_t)(strtod(duration, NULL) * 1e9));
+    p->to = NULL;
 }
 
-static void server_kill(struct sim_player *p, const char *role)
+static void server_crash(struct sim_player *p, const char *role, enum host_crash kind)
 {
     struct sim_server *v = sim_player_server(p, role);
 
     v->stays_down = true;
-    host_crash(v->host, HOST_CRASH_PROCESS);
+    host_crash(v->host, kind);
     time_pass(p, "0.1s"); /* the others notice that its connections have ended */
+}
+
+static void server_kill(struct sim_player *p, const char *role)
+{
+    server_crash(p, role, HOST_CRASH_PROCESS);
+}
+
+static void server_unplug(struct sim_player *p, const char *role)
+{
+    server_crash(p, role, HOST_CRASH_POWER);
+    sim_connection_close(&p->usual[sim_player_server(p, role)->at]); /* it has received no FIN */
 }
 
 static bool is_down(struct sim *s)
@@ -150,6 +163,23 @@ static void server_reconnect(struct sim_player *p, const char *role)
 
     world_link_set(p->sim->world, h, leader, true);
     world_link_set(p->sim->world, leader, h, true);
+}
+
+static void latency_set(struct sim_player *p, const char *text)
+{
+    struct host *to = sim_player_server(p, text)->host;
+
+    (void)word_take(&text);
+    world_link_tune(p->sim->world, sim_player_server(p, "leader")->host, to,
+                    sim_player_duration(text), 0);
+}
+
+static void sync_time_set(struct sim_player *p, const char *text)
+{
+    struct sim_disk_config *disk = sim_disk_config(host_disk(sim_player_server(p, text)->host));
+
+    (void)word_take(&text);
+    disk->sync_ns = sim_player_duration(text);
 }
 
 /* True if all servers that should run have applied the whole log of the leader. */
@@ -259,7 +289,10 @@ static void file_write(struct sim_player *p, const char *text)
 
 static void recorder_set(struct sim_player *p, const char *status)
 {
-    p->sim->peers->recorder_status = (int)strtol(status, NULL, 10);
+    char *delay;
+
+    p->sim->peers->recorder_status = (int)strtol(status, &delay, 10);
+    p->sim->peers->recorder_delay_ns = sim_player_duration(delay);
 }
 
 static void recorded_expect(struct sim_player *p, const char *pattern)
@@ -368,6 +401,12 @@ static void disconnect(struct sim_player *p, const char *unused)
     sim_connection_close(p->connection);
 }
 
+static void half_close(struct sim_player *p, const char *unused)
+{
+    (void)unused;
+    sim_connection_shutdown(p->connection);
+}
+
 static void silence_expect(struct sim_player *p, const char *duration)
 {
     time_pass(p, duration);
@@ -436,9 +475,12 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"clocks", clocks_advance, false},
         {"settle", settle, false},
         {"kill", server_kill, false},
+        {"unplug", server_unplug, false},
         {"stop", server_stop, false},
         {"isolate", server_isolate, false},
         {"reconnect", server_reconnect, false},
+        {"latency", latency_set, false},
+        {"syncs", sync_time_set, false},
         {"elect", elect, false},
         {"heal", heal, false},
         {"recorder", recorder_set, false},
@@ -447,6 +489,7 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"fails", stranger_fails, false},
         {"connection", connection_choose, false},
         {"disconnect", disconnect, true},
+        {"half-close", half_close, true},
         {"silent", silence_expect, true},
         {"arrives", bytes_expect, true},
         {"ends", end_expect, true},

@@ -49,10 +49,17 @@ static void recorder_serve(void *ctx, const struct sim_peer_request *r,
     (void)buf_append_byte(&p->recorded, '\n');
 }
 
+static uint64_t recorder_delay_ns(void *ctx, const struct sim_peer_request *r)
+{
+    (void)r;
+    return ((struct sim *)ctx)->peers->recorder_delay_ns;
+}
+
 void sim_peers_add_recorder(struct sim *s)
 {
     s->peers->recorder_status = 200;
     peer_add(s, "recorder", recorder_serve);
+    s->peers->all[s->peers->count - 1]->delay_ns = recorder_delay_ns;
 }
 
 void sim_peers_create(struct sim *s)

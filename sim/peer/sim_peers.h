@@ -43,6 +43,7 @@ struct sim_store {
     uint64_t last_row; /* of the ledger, in the backup that was written last */
     bool has_backup;
     bool delays_upload; /* the next upload of a backup arrives late */
+    bool is_read_only;  /* a request with a body gets status 403 */
 };
 
 struct sim_peers {
@@ -53,6 +54,7 @@ struct sim_peers {
     uint32_t count;
     uint64_t faulty_until_ns;
     int recorder_status;
+    uint64_t recorder_delay_ns;
     struct buf recorded; /* one line for each request: the status, and its body */
 };
 

@@ -241,6 +241,11 @@ static int s3_answer(struct call *c)
     return 200;
 }
 
+static bool is_refused(const struct sim *s, const struct sim_peer_request *r)
+{
+    return s->peers->store.is_read_only && r->body.len > 0;
+}
+
 void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out)
 {
     struct call c;
@@ -250,7 +255,7 @@ void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_r
                    sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-id"));
     (void)snprintf(c.object.cluster, sizeof(c.object.cluster), "%s",
                    sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-cluster"));
-    out->status = s3_answer(&c);
+    out->status = is_refused(ctx, r) ? 403 : s3_answer(&c);
     arena_fini(&c.arena);
 }
 
@@ -347,7 +352,7 @@ void sim_gcs_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_
     struct call c;
 
     call_init(&c, ctx, r, out, "/storage/v1/b/b/o/");
-    out->status = gcs_answer(&c);
+    out->status = is_refused(ctx, r) ? 403 : gcs_answer(&c);
     arena_fini(&c.arena);
 }
 

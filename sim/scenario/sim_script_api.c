@@ -41,7 +41,7 @@ static void plan(struct sim_plan *p)
         n->replica = i >= p->voter_count;
         n->on_disk = (p->seed + i) % 3 == 0;
         n->wall_offset_ns = n->drift_ppm = 0;
-        n->part_bytes = n->load_chunk_bytes = n->delta_bytes = 0;
+        n->part_bytes = n->load_chunk_bytes = n->delta_bytes = n->window_msgs = 0;
         n->snapshot_entries = n->snapshot_trailing = 8192;
         n->snapshot_wal_bytes = 0;
         n->snapshot_interval_ms = 10000;

@@ -317,6 +317,7 @@ static void play_distant(struct sim_script *g, struct sim_server *leader)
     const char *update = g->sim->plan.seed % 2 ? "[\"UPDATE wide SET n=n+1\"]"
                                                : "[\"UPDATE wide SET n=n+1 WHERE rowid=1\"]";
     uint32_t near_count = 0;
+    int status = 0;
 
     sim_require_post(g, leader, "/db/execute",
                      "[\"CREATE TABLE wide AS SELECT 1000 n,randomblob(3000) FROM "
@@ -336,6 +337,10 @@ static void play_distant(struct sim_script *g, struct sim_server *leader)
     if (near_count < 30 && !g->sim->result->violated)
         sim_violate(g->sim, SIM_L1, "%s has not caught up after %d writes", follower->name,
                     WRITES_MAX);
+    /* The pages that have changed during a transfer were sent again. */
+    sim_require_answer(
+        g, sim_single_request(g->sim, follower, "GET", "/status", "", ENV_S_NS, &status),
+        "\"received_failed\":0,", "the transfers of the follower");
     sim_script_met(g);
 }
 
