@@ -191,6 +191,9 @@ def test_transaction(stage):
         page.click(f"={button}")
         page.until(lambda: not page.find(".transaction"), "the end of the transaction")
         assert ids() == kept and text in page.text(".panel") and "open" not in page.text(".panel"), f"{button}: {ids()}, {page.text('.panel')}"
+    stage.sql("BEGIN; SELECT nope; SAVEPOINT a", ".results .error")
+    assert page.find(".transaction"), "a failed statement has ended a transaction that the script leaves open"
+    stage.sql("ROLLBACK")
     stage.sql("CREATE INDEX by_id ON notes(id)")
     assert "changed" not in page.text(".panel"), page.text(".panel")
     stage.sql("BEGIN")
@@ -450,6 +453,23 @@ def test_import(stage):
     page.click("=Drop table…")
     page.click("=Drop table")
     page.until(lambda: not stage.leader.rows("SELECT 1 FROM sqlite_schema WHERE name = 'agents'", "strong"), "the table is gone")
+
+
+def test_import_of_short_rows(stage):
+    """Less than 8 MB can be more statements than the server accepts in one request."""
+    page = stage.browser
+    stage.open("data/customers", ready=".grid td[data-column]")
+    with tempfile.NamedTemporaryFile("w", suffix=".csv") as file:
+        file.write("a\n" + "1\n" * 100001)
+        file.flush()
+        page.click("=Import…")
+        page.fill("dialog input[type=file]", file.name)
+        page.type("dialog input[list]", "ones")
+        page.wait_text("dialog pre", "CREATE TABLE ones")
+        page.click("=Import")
+    page.wait_text(".object h1", "ones")
+    assert stage.leader.rows("SELECT count(*) FROM ones", "strong") == [[100001]]
+    stage.leader.execute("DROP TABLE ones")
 
 
 @pytest.mark.slow

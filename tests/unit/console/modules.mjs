@@ -72,6 +72,7 @@ const tests = {
     assert.deepEqual(of('control', 'begin immediate transaction; END; ROLLBACK; ROLLBACK TO a; ROLLBACK TRANSACTION TO a; BEGIN DELETE FROM a'),
       ['BEGIN', 'COMMIT', 'ROLLBACK', undefined, undefined, undefined]);
     assert.deepEqual(of('setting', 'PRAGMA main."foreign_keys"(0); PRAGMA foreign_keys; PRAGMA user_version = 1'), ['foreign_keys', undefined, undefined]);
+    assert.deepEqual(of('setting', 'PRAGMA reverse_unordered_selects = 1'), ['reverse_unordered_selects']);
     assert.deepEqual(of('changesRows', 'REPLACE INTO a VALUES(1); DROP TABLE a; WITH x AS (SELECT 1) SELECT replace(1, 2, 3)'), [true, false, false]);
   },
 

@@ -9,6 +9,7 @@ import { isNumber, name } from './sql.mjs';
 import { refuseInTransaction } from './transaction.mjs';
 
 const REQUEST_BYTES = 8e6;
+const REQUEST_STATEMENTS = 100000; // LIMIT_STATEMENTS of the server
 
 // The narrowest type that keeps every value: 007 is text, and so is a number with more digits than SQLite has.
 export function columnType(values) {
@@ -53,7 +54,7 @@ async function send({ create, insert, rows }, progress) {
   for (const row of rows) {
     batch.push([insert, ...row]);
     size += stringify(row).length + insert.length;
-    if (size > REQUEST_BYTES) await flush();
+    if (size > REQUEST_BYTES || batch.length === REQUEST_STATEMENTS) await flush();
   }
   if (batch.length) await flush();
 }

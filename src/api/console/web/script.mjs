@@ -98,7 +98,7 @@ async function runParts(list, body, options) {
     }
     for (const each of part) results.push(each);
     if (part.some((each) => each.error)) {
-      if (transaction() && transaction() !== before && to < list.length) await rollBack();
+      if (transaction() && transaction() !== before && list.slice(to).some((each) => each.control)) await rollBack();
       break;
     }
     markRolledBack(list, from, results);

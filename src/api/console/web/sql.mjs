@@ -46,7 +46,7 @@ const WRITES = new Set(['INSERT', 'UPDATE', 'DELETE', 'REPLACE']);
 const TRIGGER = /^(EXPLAIN (QUERY PLAN )?)?CREATE (TEMP |TEMPORARY )?TRIGGER /;
 const CONTROL = /^(?:(BEGIN)(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|(COMMIT|END)|(ROLLBACK))(?: TRANSACTION(?: \w+)?)?$/;
 // PRAGMAs that affect later statements. The cluster keeps foreign_keys for all clients, and the others for one request.
-const SETTING = /^(?:EXPLAIN (?:QUERY PLAN )?)?PRAGMA (?:\w+ \. )?((?:DEFER_)?FOREIGN_KEYS|IGNORE_CHECK_CONSTRAINTS|LEGACY_ALTER_TABLE|RECURSIVE_TRIGGERS|WRITABLE_SCHEMA) [=(]/;
+const SETTING = /^(?:EXPLAIN (?:QUERY PLAN )?)?PRAGMA (?:\w+ \. )?((?:DEFER_)?FOREIGN_KEYS|IGNORE_CHECK_CONSTRAINTS|LEGACY_ALTER_TABLE|RECURSIVE_TRIGGERS|REVERSE_UNORDERED_SELECTS|WRITABLE_SCHEMA) [=(]/;
 
 const unquoted = (word) => word.replace(/^['"`[]([^]*).$/, '$1');
 
