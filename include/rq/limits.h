@@ -67,6 +67,9 @@ enum {
      * if that is more. Beyond: the backup or read ends with an error. A vacuumed backup needs the
      * WAL only while it is created, not while it is sent. */
     LIMIT_HELD_WAL_BYTES = 256 * 1024 * 1024,
+    /* What a snapshot, or its transfer, writes between two syncs; on a slow disk an eighth of it.
+     * Beyond: the work pauses, so that the log can use the disk. */
+    LIMIT_IO_CHUNK_BYTES = 1024 * 1024,
     /* Maximum time to receive a header; maximum pause in a body; maximum time without a request, or
      * without progress of a response. Beyond: the connection is closed. */
     LIMIT_HTTP_HEADER_MS = 10 * 1000,
@@ -233,6 +236,7 @@ enum {
     X(result_bytes, LIMIT_RESULT_BYTES)                                                            \
     X(backups, LIMIT_BACKUPS)                                                                      \
     X(held_wal_bytes, LIMIT_HELD_WAL_BYTES)                                                        \
+    X(io_chunk_bytes, LIMIT_IO_CHUNK_BYTES)                                                        \
     X(peer_output_bytes, LIMIT_PEER_OUTPUT_BYTES)                                                  \
     X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES)                                                \
     X(snapshot_postponed_bytes, LIMIT_SNAPSHOT_POSTPONED_BYTES)                                    \

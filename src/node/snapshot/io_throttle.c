@@ -4,18 +4,14 @@
  * the last ones. */
 #include "node_int.h"
 
-enum {
-    CHUNK_FIRST = 512 * 1024,
-    CHUNK_MIN = 128 * 1024,
-    CHUNK_MAX = 1024 * 1024,
-    PAUSE_FACTOR = 2, /* background work uses at most a third of the disk's time */
-};
+enum { PAUSE_FACTOR = 2 }; /* background work uses at most a third of the disk's time */
 #define CHUNK_TARGET_NS (4 * ENV_MS_NS)
 /* Limits the pause after a slow chunk, so that the work ends. */
 #define PAUSE_MAX_NS (50 * ENV_MS_NS)
 
 void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
 {
+    const uint64_t most = throttle->task->node->config.limits.io_chunk_bytes, least = most / 8;
     uint64_t bytes = throttle->chunk_bytes;
 
     ASSERT(throttle->task->queued); /* only the task's lane writes these fields */
@@ -23,7 +19,7 @@ void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
         bytes /= 2;
     else if (took_ns < CHUNK_TARGET_NS / 2)
         bytes *= 2;
-    throttle->chunk_bytes = bytes < CHUNK_MIN ? CHUNK_MIN : bytes > CHUNK_MAX ? CHUNK_MAX : bytes;
+    throttle->chunk_bytes = bytes < least ? least : bytes > most ? most : bytes;
     throttle->pause_ns =
         took_ns < PAUSE_MAX_NS / PAUSE_FACTOR ? took_ns * PAUSE_FACTOR : PAUSE_MAX_NS;
 }
@@ -62,7 +58,7 @@ void io_throttle_init(struct io_throttle *throttle, struct node *n, struct snaps
 {
     task->node = n;
     throttle->task = task;
-    throttle->chunk_bytes = CHUNK_FIRST;
+    throttle->chunk_bytes = n->config.limits.io_chunk_bytes / 2;
     throttle->pause_ns = 0;
     env_timer_init(&throttle->timer, n->env, timer_fired, throttle);
 }
