@@ -517,7 +517,8 @@ void sim_power_loss_destroy(struct sim *s);
 /* What recovery would find on the disk of this server after a power failure now that loses all
  * pending writes. */
 struct sim_power_loss {
-    int rc; /* result of snapshot_store_open and log_store_open */
+    int rc;            /* result of snapshot_store_open and log_store_open */
+    bool needs_repair; /* the stored snapshot is damaged */
     struct raft_hard hard;
     uint64_t stored_index;            /* 0: none */
     uint64_t first_index, last_index; /* of the log */

@@ -46,8 +46,8 @@ static void recovery_run(void *ctx)
     struct snapshot_place place = {.main_path = "data/db.sqlite", .live = r->live};
     r->out->rc = snapshot_store_open_placed(r->env, "data/snapshot", &place, &stored, &why);
     /* The node would repair the stored snapshot; vote and log are intact. */
-    bool repairable = r->out->rc == ERR_CORRUPT && stored;
-    if (r->out->rc && !repairable)
+    r->out->needs_repair = r->out->rc == ERR_CORRUPT && stored;
+    if (r->out->rc && !r->out->needs_repair)
         return;
     r->out->stored_index = snapshot_store_now(stored)->index;
     snapshot_store_close(stored);

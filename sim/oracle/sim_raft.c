@@ -59,6 +59,8 @@ struct mirror {      /* the log and state of a node at the last check */
     uint64_t snapshot;          /* the log starts after this index */
     uint64_t acked, acked_term; /* P2, across incarnations: the last acknowledged entry that was not
                                  * overwritten since */
+    uint64_t
+        replaced; /* P2: the first index of a truncation, until Raft calls it durable; 0: none */
     enum raft_role role;
     uint64_t role_term;
     uint64_t last_contact_ms, contact_at_ns, checked_ns; /* L2, for a leader; last_contact_ms is in
@@ -265,6 +267,8 @@ static void check_log(struct sim *s, struct sim_server *v, const struct raft *r,
         sim_violate(s, SIM_R2, "leader %s removed its own entry %llu", v->name,
                     (unsigned long long)(same + 1));
     check_removed(s, v, m, same + 1);
+    if (same < m->last)
+        m->replaced = same + 1;
     if (m->last && same < m->acked) {
         m->acked = same;
         m->acked_term = same ? m->terms[same] : 0;
@@ -295,6 +299,23 @@ static void check_acked(struct sim *s, struct sim_server *v, const struct raft *
         sim_violate(s, SIM_P2,
                     "%s restarted without entry %llu of term %llu, which it had acknowledged",
                     v->name, (unsigned long long)m->acked, (unsigned long long)m->acked_term);
+}
+
+/* The end of a write that began before a truncation does not make the new entries durable. */
+static void check_replaced(struct sim *s, struct sim_server *v, const struct raft_view *view)
+{
+    struct mirror *m = &s->watch->nodes[v->at];
+    const uint64_t index = m->replaced;
+
+    if (index == 0 || index > view->durable_index)
+        return;
+    m->replaced = 0;
+    if (v->damaged || index <= view->snapshot_index)
+        return;
+    sim_evaluated(s, SIM_P2);
+    if (!sim_power_loss_has(sim_power_loss_take(s, v), index, m->terms[index]))
+        sim_violate(s, SIM_P2, "%s counts entry %llu as durable before it has replaced the old one",
+                    v->name, (unsigned long long)index);
 }
 
 /* ---- R8, R10, commit ------------------------------------------------------------------------- */
@@ -366,9 +387,9 @@ static void committed_record(struct sim *s, struct sim_server *v, const struct r
 
 /* ---- P5 -------------------------------------------------------------------------------------- */
 
-static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index)
+static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index, bool installed)
 {
-    if (v->damaged || !sim_power_loss_sampled(s, index))
+    if (v->damaged || !(installed || sim_power_loss_sampled(s, index)))
         return;
     const struct sim_power_loss *x = sim_power_loss_take(s, v);
     sim_evaluated(s, SIM_P5);
@@ -378,6 +399,9 @@ static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index)
                     "end at %llu (%s)",
                     v->name, (unsigned long long)index, (unsigned long long)x->stored_index,
                     err_text_of(x->rc));
+    else if (x->needs_repair && !v->corrupted)
+        sim_violate(s, SIM_P5, "after power loss the stored snapshot of %s would be damaged",
+                    v->name);
 }
 
 /* The log was compacted, or replaced by a snapshot. In the second case the commit index was lower
@@ -389,7 +413,7 @@ static void snapshot_record(struct sim *s, struct sim_server *v, const struct ra
     if (view->snapshot_index > m->snapshot && m->commit) {
         s->result->compactions++;
         s->result->installs += view->snapshot_index > m->commit;
-        check_snapshot(s, v, view->snapshot_index);
+        check_snapshot(s, v, view->snapshot_index, view->snapshot_index > m->commit);
     }
     m->snapshot = view->snapshot_index;
 }
@@ -516,6 +540,7 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     }
     m->seen = true;
     check_log(s, v, r, &view);
+    check_replaced(s, v, &view);
     check_commit(s, v, r, &view);
     sim_conf_inspect(s, v, r, &view);
     bool leads =

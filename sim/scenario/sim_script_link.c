@@ -286,11 +286,56 @@ static const struct sim_scenario deposed = {
     .play = play_deposed,
 };
 
+/* ---- a candidate that loses ------------------------------------------------------------------ */
+
+static bool is_candidate(struct sim *s)
+{
+    struct raft_view view;
+
+    raft_view_get(node_raft(s->watched->node), &view);
+    return view.role == RAFT_CANDIDATE;
+}
+
+/* Only one of four followers has the last entry. It campaigns first, but its vote requests are
+ * late. So it meets the leader of its own term, whose log has another entry at that index. */
+static void play_loser(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *loser = s->watched = sim_script_other(g, leader, 0);
+
+    for (uint32_t k = 1; k < 4; k++) {
+        sim_script_isolate(g, sim_script_other(g, leader, k));
+        sim_script_repair(g, sim_script_other(g, leader, k), loser);
+    }
+    sim_ask_long(s, leader, "/db/execute", "[\"CREATE TABLE lost(v)\"]");
+    sim_require_long(g, LONG * g->unit_ns / ENV_MS_NS, "leadership lost",
+                     "a write without a quorum");
+    for (uint32_t k = 1; k < 4; k++)
+        world_reset_all(s->world, leader->host, sim_script_other(g, leader, k)->host);
+    sim_script_kill(g, leader);
+    if (sim_script_until(g, ELECTION, is_candidate))
+        sim_script_met(g);
+    world_links_heal(s->world);
+    sim_script_isolate(g, loser);
+    (void)sim_script_leader(g);
+    world_links_heal(s->world);
+    sim_script_restart(g, leader);
+}
+
+static const struct sim_scenario loser = {
+    .name = "candidate_with_longer_log_loses",
+    .text = "a candidate must replace its last entry by that of the winner of its term",
+    .nodes = 5,
+    .plan = sim_plan_alone,
+    .play = play_loser,
+};
+
 /* ---- a distant follower ---------------------------------------------------------------------- */
 
 static void plan_distant(struct sim_plan *p)
 {
     sim_plan_alone(p);
+    p->limits.io_chunk_bytes = p->seed % 3 ? 0 : 4096;
     for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
         n->snapshot_entries = 2;
         n->snapshot_trailing = 1;
@@ -317,6 +362,7 @@ static void play_distant(struct sim_script *g, struct sim_server *leader)
     const char *update = g->sim->plan.seed % 2 ? "[\"UPDATE wide SET n=n+1\"]"
                                                : "[\"UPDATE wide SET n=n+1 WHERE rowid=1\"]";
     uint32_t near_count = 0;
+    char request[256];
     int status = 0;
 
     sim_require_post(g, leader, "/db/execute",
@@ -328,7 +374,12 @@ static void play_distant(struct sim_script *g, struct sim_server *leader)
     for (uint32_t i = 0; i < WRITES_MAX && near_count < 30 && !g->sim->result->violated; i++) {
         if (i == 2 * NEAR_ENTRIES)
             sim_script_restart(g, follower);
-        sim_require_post(g, leader, "/db/execute", update, "rows_affected",
+        /* With a key, the write also changes the second file of the snapshot. */
+        (void)snprintf(request, sizeof(request),
+                       "POST /db/execute HTTP/1.1\r\nHost: sim\r\nIdempotency-Key: %u\r\n"
+                       "Content-Length: %zu\r\n\r\n%s",
+                       i, strlen(update), update);
+        sim_require_post(g, leader, request, "", "rows_affected",
                          "a write while a follower catches up");
         sim_script_pass_ms(g, 40);
         bool near = commit_index(follower) + NEAR_ENTRIES > commit_index(leader);
@@ -364,6 +415,7 @@ const struct sim_scenario *const sim_scripts_of_links[] = {
     &follower_to_leader,
     &follower_receives_nothing,
     &deposed,
+    &loser,
     &distant,
     NULL,
 };
