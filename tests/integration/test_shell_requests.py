@@ -587,7 +587,8 @@ def test_typed_setting():
     with FakeNode({"POST /db/request": DONE}) as node:
         assert b"for all clients" in type_in(node, "PRAGMA foreign_keys=ON").out
         assert [r.body for r in node.asked()] == [b'["PRAGMA foreign_keys=ON"]']
-        assert b"type it after BEGIN" in type_in(node, "PRAGMA recursive_triggers=ON").out
+        for name in ("recursive_triggers", "reverse_unordered_selects"):
+            assert b"type it after BEGIN" in type_in(node, f"PRAGMA {name}=ON").out
         assert b"have ended with it" in play(node, "PRAGMA foreign_keys=ON").err
         assert len(node.asked()) == 1
 

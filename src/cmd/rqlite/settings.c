@@ -4,7 +4,7 @@
 #include <rq/sql.h>
 #include <sqlite3.h>
 
-enum { FOREIGN_KEYS, DEFER_FOREIGN_KEYS, WRITABLE_SCHEMA, SETTING_COUNT = 6 };
+enum { FOREIGN_KEYS, DEFER_FOREIGN_KEYS, WRITABLE_SCHEMA, SETTING_COUNT = 7 };
 
 static const char *const names[SETTING_COUNT] = {
     [FOREIGN_KEYS] = "foreign_keys",
@@ -13,6 +13,7 @@ static const char *const names[SETTING_COUNT] = {
     "ignore_check_constraints",
     "legacy_alter_table",
     "recursive_triggers",
+    "reverse_unordered_selects",
 };
 
 static uint8_t with_bit(uint8_t bits, unsigned index, bool on)
