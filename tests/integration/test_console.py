@@ -194,6 +194,8 @@ def test_transaction(stage):
     stage.sql("BEGIN; SELECT nope; SAVEPOINT a", ".results .error")
     assert page.find(".transaction"), "a failed statement has ended a transaction that the script leaves open"
     stage.sql("ROLLBACK")
+    stage.sql("BEGIN; SELECT nope; COMMIT", ".results .error")
+    assert not page.find(".transaction"), "the script has ended, and its transaction has not"
     stage.sql("CREATE INDEX by_id ON notes(id)")
     assert "changed" not in page.text(".panel"), page.text(".panel")
     stage.sql("BEGIN")

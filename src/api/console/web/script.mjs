@@ -78,7 +78,8 @@ function markRolledBack(list, n, results) {
 
 const CONTROLS = { BEGIN: [begin, 'The transaction has begun.'], COMMIT: [commit, 'Committed.'], ROLLBACK: [rollBack, 'Rolled back.'] };
 
-// Stops after the first part that fails. A transaction whose BEGIN and end are both in the list is then rolled back.
+// Stops after the first part that fails. A transaction whose BEGIN and end are both in the list is then rolled back,
+// unless its COMMIT has failed: the user can correct the rows, and commit again.
 async function runParts(list, body, options) {
   const before = transaction();
   const results = [];
@@ -98,7 +99,8 @@ async function runParts(list, body, options) {
     }
     for (const each of part) results.push(each);
     if (part.some((each) => each.error)) {
-      if (transaction() && transaction() !== before && list.slice(to).some((each) => each.control)) await rollBack();
+      const endsLater = !list[from].control && list.slice(to).some((each) => each.control);
+      if (transaction() && transaction() !== before && endsLater) await rollBack();
       break;
     }
     markRolledBack(list, from, results);
