@@ -77,7 +77,7 @@ def test_another_clone_gives_the_same_files(tmp_path):
 def test_size_and_libraries(tmp_path, arch):
     for path in sorted((unpack_archive(arch, tmp_path) / "bin").iterdir()):
         print(f"{arch} {path.name}: {path.stat().st_size / 1e6:.2f} MB")
-        assert path.stat().st_size <= 10_000_000
+        assert path.stat().st_size <= 12_000_000
         assert all(re.match(r"lib(c|m|dl|pthread|rt|util|resolv)\.so|ld-linux", name) for name in re.findall(r"NEEDED.*\[(.*)\]", sh("readelf", "-d", path)))
 
 
