@@ -54,7 +54,8 @@ bool sql_has_word(struct slice sql, const char *word);
 struct sql_token sql_first_token(struct slice sql);
 /* Returns the last token of the text, which may be a semicolon. */
 struct sql_token sql_last_token(struct slice sql);
-/* Returns true if the first token, after empty statements, is one of the words, which spaces separate. Ignores ASCII case. */
+/* Returns true if the first token, after empty statements, is one of the words, which spaces
+ * separate. Ignores ASCII case. */
 bool sql_begins_with(struct slice sql, const char *words);
 
 /* Split off the first statement of *rest. Empty statements before it are skipped, as in SQLite. The

@@ -2,6 +2,7 @@
  * (https://sqlite.org/lang_transaction.html, https://sqlite.org/lang_savepoint.html). */
 #include <rq/sql.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 
 struct parser {
     struct sql_tokens tokens;
@@ -98,9 +99,11 @@ const char *sql_transaction_mode_name(enum sql_transaction_mode mode)
 
 enum sql_effect sql_effect_of(struct slice sql)
 {
-    if (sql_begins_with(sql, "SELECT VALUES"))
+    const struct slice first = sql_first_token(sql).text;
+
+    if (text_is_one_of(first, "SELECT VALUES"))
         return SQL_EFFECT_READS;
-    if (sql_begins_with(sql, "INSERT UPDATE DELETE REPLACE CREATE DROP ALTER"))
+    if (text_is_one_of(first, "INSERT UPDATE DELETE REPLACE CREATE DROP ALTER"))
         return SQL_EFFECT_WRITES;
     return SQL_EFFECT_UNKNOWN;
 }
