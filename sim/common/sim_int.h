@@ -372,8 +372,8 @@ void sim_permission_client_destroy(struct sim *s);
 /* sim_service_check.c */
 /* Waits until /readyz of a node with -auto-restore is 200; else a violation of B2. */
 bool sim_service_wait_ready(struct sim *s, struct sim_server *v);
-/* last_row: of the ledger. Afterwards the servers may be paused. */
 void sim_service_check_prepare(struct sim *s); /* before the last writes */
+/* last_row: of the ledger. Afterwards the servers may be paused. */
 void sim_service_check_final(struct sim *s, uint64_t last_row);
 
 /* sim_schema_client.c */

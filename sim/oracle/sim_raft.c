@@ -59,8 +59,8 @@ struct mirror {      /* the log and state of a node at the last check */
     uint64_t snapshot;          /* the log starts after this index */
     uint64_t acked, acked_term; /* P2, across incarnations: the last acknowledged entry that was not
                                  * overwritten since */
-    uint64_t
-        replaced; /* P2: the first index of a truncation, until Raft calls it durable; 0: none */
+    /* P2: the first index of a truncation, until Raft calls it durable; 0: none. */
+    uint64_t replaced;
     enum raft_role role;
     uint64_t role_term;
     uint64_t last_contact_ms, contact_at_ns, checked_ns; /* L2, for a leader; last_contact_ms is in
@@ -411,9 +411,10 @@ static void snapshot_record(struct sim *s, struct sim_server *v, const struct ra
     struct mirror *m = &s->watch->nodes[v->at];
 
     if (view->snapshot_index > m->snapshot && m->commit) {
+        const bool installed = view->snapshot_index > m->commit;
         s->result->compactions++;
-        s->result->installs += view->snapshot_index > m->commit;
-        check_snapshot(s, v, view->snapshot_index, view->snapshot_index > m->commit);
+        s->result->installs += installed;
+        check_snapshot(s, v, view->snapshot_index, installed);
     }
     m->snapshot = view->snapshot_index;
 }
