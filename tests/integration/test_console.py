@@ -209,6 +209,21 @@ def test_transaction(stage):
     assert ids() == [2, 3], f"the form wrote beside the transaction: {ids()}"
 
 
+def test_failed_commit(stage):
+    """The transaction stays open, as the message says, even if the script has another one after it."""
+    page = stage.browser
+    notes_open(stage)
+    stage.leader.execute("PRAGMA foreign_keys = ON")
+    stage.leader.execute("CREATE TABLE links(id INTEGER PRIMARY KEY, next REFERENCES links DEFERRABLE INITIALLY DEFERRED)")
+    try:
+        stage.sql("BEGIN; INSERT INTO links VALUES(1, 2); COMMIT; BEGIN; COMMIT", ".results .error")
+        assert "still open" in page.text(".results") and page.find(".transaction"), page.text("main")
+        stage.sql("ROLLBACK")
+    finally:
+        stage.leader.execute("PRAGMA foreign_keys = OFF")
+        stage.leader.execute("DROP TABLE links")
+
+
 def test_transaction_ends(stage):
     """After a transaction has expired, no statement runs without it; closing the page rolls it back."""
     page, ids, node = stage.browser, notes_open(stage), stage.nodes[0]
@@ -429,20 +444,26 @@ def test_markup(stage):
     stage.leader.execute(f"DROP TABLE {quoted}")
 
 
+def csv_import(stage, content, table, columns):
+    """Imports a file into a new table, for which the dialog must propose these columns."""
+    page = stage.browser
+    stage.open("data/customers", ready=".grid td[data-column]")
+    with tempfile.NamedTemporaryFile("w", suffix=".csv", prefix="import", encoding="utf-8") as file:
+        file.write(content)
+        file.flush()
+        page.click("=Import…")
+        page.fill("dialog input[type=file]", file.name)
+        page.type("dialog input[list]", table)
+        page.wait_text("dialog pre", f"CREATE TABLE {table} ({columns})")
+        page.click("=Import")
+    page.wait_text(".object h1", table)
+
+
 @pytest.mark.slow
 def test_import(stage):
     """A CSV file becomes a new table."""
     page = stage.browser
-    stage.open("data/customers", ready=".grid td[data-column]")
-    with tempfile.NamedTemporaryFile("w", suffix=".csv", prefix="import", encoding="utf-8") as file:
-        file.write("code;name;score\r\n007;\"Bond; James\";1.5\r\n008;;2\r\n")
-        file.flush()
-        page.click("=Import…")
-        page.fill("dialog input[type=file]", file.name)
-        page.type("dialog input[list]", "agents")
-        page.wait_text("dialog pre", "CREATE TABLE agents (code TEXT, name TEXT, score REAL)")
-        page.click("=Import")
-    page.wait_text(".object h1", "agents")
+    csv_import(stage, "code;name;score\r\n007;\"Bond; James\";1.5\r\n008;;2\r\n", "agents", "code TEXT, name TEXT, score REAL")
     assert stage.leader.rows("SELECT * FROM agents", "strong") == [["007", "Bond; James", 1.5], ["008", None, 2]], "the rows"
     stage.leader.execute("UPDATE agents SET name = printf('%.*c', 50000, 'x') WHERE code = '008'")
     stage.open("data/agents?code=%3D008", ready=".grid td[data-column]")
@@ -459,17 +480,7 @@ def test_import(stage):
 
 def test_import_of_short_rows(stage):
     """Less than 8 MB can be more statements than the server accepts in one request."""
-    page = stage.browser
-    stage.open("data/customers", ready=".grid td[data-column]")
-    with tempfile.NamedTemporaryFile("w", suffix=".csv") as file:
-        file.write("a\n" + "1\n" * 100001)
-        file.flush()
-        page.click("=Import…")
-        page.fill("dialog input[type=file]", file.name)
-        page.type("dialog input[list]", "ones")
-        page.wait_text("dialog pre", "CREATE TABLE ones")
-        page.click("=Import")
-    page.wait_text(".object h1", "ones")
+    csv_import(stage, "a\n" + "1\n" * 100001, "ones", "a INTEGER")
     assert stage.leader.rows("SELECT count(*) FROM ones", "strong") == [[100001]]
     stage.leader.execute("DROP TABLE ones")
 
