@@ -215,9 +215,11 @@ static void test_an_object_for_a_variable_without_its_name_is_refused(void **sta
         int rc = decode(f, rows[i].body);
         if (rc != (rows[i].variable ? ERR_INVALID : 0))
             fail_msg("%s: %d %s", rows[i].body, rc, f->why.text);
+        if (!rows[i].variable)
+            continue;
         char message[40];
         snprintf(message, sizeof(message), "no value for %s: ", rows[i].variable);
-        if (rows[i].variable && strncmp(f->why.text, message, strlen(message)) != 0)
+        if (strncmp(f->why.text, message, strlen(message)) != 0)
             fail_msg("%s: %s", rows[i].body, f->why.text);
     }
 }
