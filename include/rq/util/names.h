@@ -9,15 +9,17 @@
 struct names {
     struct names_entry {
         struct slice text; /* borrowed */
-        uint32_t number;   /* 0: unused entry */
-    } *at;
-    size_t size; /* entries */
+        uint32_t number;
+    } *at; /* in the order of their addition */
+    size_t count, count_max;
+    uint32_t *slots; /* private */
 };
 
-/* Makes a table for count_max names. It has one entry more than twice as many, and one entry must
- * always stay unused. Returns 0 or ERR_NOMEM. */
+/* Makes a table for count_max names. Returns 0 or ERR_NOMEM. */
 int names_init(struct names *n, size_t count_max, struct arena *arena) MUST_USE;
-/* Returns the entry of the name. If it is new, its number is 0, and the caller can set it. */
-struct names_entry *names_find(const struct names *n, struct slice text);
+/* Returns the entry of the name. A new one needs count < count_max, and has the number 0. */
+struct names_entry *names_add(struct names *n, struct slice text);
+/* Returns the number of the name; 0: it has none. */
+uint32_t names_find(const struct names *n, struct slice text);
 
 #endif

@@ -38,7 +38,7 @@ static uint32_t slot_of(struct search *s, struct slice variable)
     }
     if (variable.data[0] == '?')
         return ++s->slots;
-    uint32_t *slot = &names_find(&s->variable, variable)->number;
+    uint32_t *slot = &names_add(&s->variable, variable)->number;
     if (*slot == 0)
         *slot = ++s->slots;
     return *slot;
@@ -53,7 +53,7 @@ static bool slot_has_value(struct search *s, uint32_t slot, struct slice variabl
     if (position < g->count && g->names[position - g->first_named].len == 0)
         return true;
     return variable.data[0] != '?' && variable.len > 1 &&
-           names_find(&s->by_name, slice_of(variable.data + 1, variable.len - 1))->number != 0;
+           names_find(&s->by_name, slice_of(variable.data + 1, variable.len - 1)) != 0;
 }
 
 /* Finds the first variable without a value. len 0: none, or too few parameters, which SQLite
@@ -98,7 +98,7 @@ int api_slots_check(const struct api_slots *given, struct slice sql, struct aren
         if (given->names[i].len > 0 && !begins_with_letter(given->names[i]))
             return 0; /* the statement fails for another reason, http-api.md §4.3 */
         if (given->names[i].len > 0)
-            names_find(&s.by_name, given->names[i])->number = 1;
+            names_add(&s.by_name, given->names[i])->number = 1;
     }
     while (rc == 0 && empty.len == 0 && s.from < given->count && sql_split_next(&sql, &statement))
         rc = statement_search(&s, statement, arena, &empty);

@@ -30,22 +30,22 @@ static int parameters_find(struct slice sql, struct arena *arena, struct names *
         named += variable.len > 1;
         *count += variable.len == 1;
     }
-    if (names_init(names, named < LIMIT_PARAMS_PER_STATEMENT ? named : LIMIT_PARAMS_PER_STATEMENT,
-                   arena))
+    /* A slot can have both a name and a number. */
+    const size_t most = 2 * (size_t)LIMIT_PARAMS_PER_STATEMENT;
+    if (names_init(names, named < most ? named : most, arena))
         return ERR_NOMEM;
     if (named == 0)
         return 0;
     *count = 0;
     sql_tokens_init(&t, sql);
-    for (size_t added = 0; (variable = variable_next(&t)).len > 0 && added < names->size - 1;) {
-        struct names_entry *name = variable.len > 1 ? names_find(names, variable) : NULL;
+    while ((variable = variable_next(&t)).len > 0 && names->count < most) {
+        struct names_entry *name = variable.len > 1 ? names_add(names, variable) : NULL;
         if (name && name->number != 0)
             continue;
         const uint32_t number =
             name && variable.data[0] == '?' ? sql_variable_number(variable) : *count + 1;
         if (name)
             name->number = number;
-        added += name != NULL;
         *count = number > *count ? number : *count;
     }
     return 0;
@@ -67,13 +67,14 @@ static int named_assign(const struct hrana_statement *s, const struct names *par
     if (names_init(&arguments, s->param_count, arena))
         return ERR_NOMEM;
     for (uint32_t i = 0; i < s->param_count; i++)
-        names_find(&arguments, s->params[i].name)->number = i + 1;
-    for (const struct names_entry *p = parameters->at; p < parameters->at + parameters->size; p++) {
+        names_add(&arguments, s->params[i].name)->number = i + 1;
+    for (const struct names_entry *p = parameters->at; p < parameters->at + parameters->count;
+         p++) {
         if (p->number == 0)
             continue;
-        uint32_t found = names_find(&arguments, p->text)->number;
+        uint32_t found = names_find(&arguments, p->text);
         if (found == 0)
-            found = names_find(&arguments, slice_of(p->text.data + 1, p->text.len - 1))->number;
+            found = names_find(&arguments, slice_of(p->text.data + 1, p->text.len - 1));
         slots[p->number - 1].name = p->text;
         if (found != 0)
             slots[p->number - 1].value = &s->params[found - 1];

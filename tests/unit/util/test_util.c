@@ -9,6 +9,7 @@
 #include <rq/util/crc.h>
 #include <rq/util/err.h>
 #include <rq/util/mem.h>
+#include <rq/util/names.h>
 #include <rq/util/prng.h>
 #include <string.h>
 
@@ -125,6 +126,28 @@ static void test_crc32c_matches_its_definition_at_any_length_and_alignment(void 
     }
 }
 
+/* A client that knew the slots could send names that all have the same one. */
+static void test_names_keep_their_order_and_have_no_fixed_slots(void **state)
+{
+    static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
+    struct names tables[2];
+    struct arena a;
+
+    (void)state;
+    arena_init(&a, 1 << 20);
+    for (struct names *n = tables; n < tables + 2; n++) {
+        assert_int_equal(names_init(n, 26, &a), 0);
+        for (uint32_t i = 0; i < 52; i++)
+            names_add(n, slice_of(letters + i % 26, 1))->number++;
+        assert_int_equal(n->count, 26);
+        assert_int_equal(n->at[25].text.data[0], 'z');
+        assert_int_equal(names_find(n, slice_str("q")), 2);
+        assert_int_equal(names_find(n, slice_str("A")), 0);
+    }
+    assert_memory_not_equal(tables[0].slots, tables[1].slots, 52 * sizeof(uint32_t));
+    arena_fini(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -134,6 +157,7 @@ int main(void)
         cmocka_unit_test(test_buf_refuses_beyond_its_ceiling_and_stays_failed),
         cmocka_unit_test(test_buf_survives_every_failed_allocation),
         cmocka_unit_test(test_arena_refuses_beyond_its_ceiling),
+        cmocka_unit_test(test_names_keep_their_order_and_have_no_fixed_slots),
         cmocka_unit_test(test_err_table_has_a_text_for_each_code),
         cmocka_unit_test(test_crc32c_matches_its_definition_at_any_length_and_alignment),
     };
