@@ -68,8 +68,12 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
                  n->applied_index < writer->barrier_index ||
                  n->applied_index < n->view.term_start_index;
+    /* Plain writes take turns with transactions, so only the present holder delays them. */
+    bool locked = req->args.f.step
+                      ? transactions
+                      : holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
 
-    if (transactions && now_ns - req->submitted_ns >= limit_ns)
+    if (locked && now_ns - req->submitted_ns >= limit_ns)
         return err_set(t, ERR_BUSY,
                        "database is locked: other transactions have used the writer for "
                        "too long (-tx-busy-timeout)");

@@ -257,6 +257,21 @@ static void test_a_wait_behind_transactions_has_a_limit(void **state)
     expect_everywhere(SUM, 10);
 }
 
+static void test_a_waiting_transaction_does_not_limit_the_wait_of_a_write(void **state)
+{
+    struct call waiting, write = {0};
+
+    (void)state;
+    t.a.node->request.writer.barrier_index = UINT64_MAX; /* as during a long load */
+    submit(&write, &t.a, INSERT);
+    run_ms(WAIT_MS / 2);
+    begin(&waiting, &t.a, INSERT);
+    run_ms(WAIT_MS * 3 / 4);
+    t.a.node->request.writer.barrier_index = 0;
+    assert_int_equal(await(&write), 0);
+    assert_int_equal(await(&waiting), 0);
+}
+
 /* ---- COMMIT ---------------------------------------------------------------------------------- */
 
 /* Without a quorum, the second transaction reads the row of the first, and changes nothing. */
@@ -416,6 +431,7 @@ int main(void)
         T(test_an_unreachable_follower_delays_writes_only_once),
         T(test_a_slow_holder_is_rolled_back_after_its_total_time),
         T(test_a_wait_behind_transactions_has_a_limit),
+        T(test_a_waiting_transaction_does_not_limit_the_wait_of_a_write),
         T(test_commit_frees_the_writer_before_raft_has_committed),
         T(test_a_reader_of_a_lost_change_does_not_commit),
         T(test_a_key_resolves_an_unknown_commit_at_another_node),
