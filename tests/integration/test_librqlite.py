@@ -409,6 +409,7 @@ def test_an_index_that_the_program_computes_differently_is_refused(cluster, capf
     db.create_function("lower", 1, lambda text: text and text.lower(), deterministic=True)  # SQLite's own changes only ASCII
     versions = [node.rows("SELECT sqlite_version()")[0][0], sqlite3.sqlite_version]
     for table, index in [("(n, a)", "(n, lower(a) COLLATE NOCASE DESC)"), ("(n, a)", "(n) WHERE lower(a) = 'ä'"), ("(n, a)", "(n) WHERE lower(a) != 'ä'"),
+                         ("(n, a, desc AS ('!'))", "(lower(a) || desc)"), ("(n, a, asc AS ('!'))", "(lower(a) || asc, n || asc ASC)"),
                          ("(n, a, rowid AS (lower(a)))", "(rowid)"), ("(n PRIMARY KEY, a) WITHOUT ROWID", "(lower(a))")]:
         node.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t{table}; CREATE INDEX computed ON t{index}")
         db.execute("INSERT INTO t VALUES(1, 'AB'), (2, 'ä'), (3, NULL)")

@@ -31,14 +31,29 @@ static const char *text_of(sqlite3_stmt *s, int column)
 
 /* ---- the queries ----------------------------------------------------------------------------- */
 
-/* Takes the next term of CREATE INDEX, and returns it without ASC or DESC. */
-static struct slice term_take(struct sql_tokens *t)
+static bool is_expression(sqlite3_stmt *index, struct slice term)
+{
+    char *sql = sqlite3_mprintf("SELECT (%.*s) FROM \"%w\"", (int)term.len, term.data,
+                                text_of(index, COLUMN_TABLE));
+    sqlite3_stmt *s = NULL;
+    const bool valid =
+        sql && sqlite3_prepare_v2(sqlite3_db_handle(index), sql, -1, &s, NULL) == SQLITE_OK;
+
+    (void)sqlite3_finalize(s);
+    sqlite3_free(sql);
+    return valid;
+}
+
+/* Takes the next term of CREATE INDEX, and returns it without its order. ASC and DESC can also be
+ * names of columns. */
+static struct slice term_take(sqlite3_stmt *index, struct sql_tokens *t)
 {
     struct slice term = sql_tokens_until(t, ",");
     const struct sql_token last = sql_last_token(term);
 
     (void)sql_tokens_next(t);
-    term.len -= sql_token_is(last, "ASC") || sql_token_is(last, "DESC") ? last.text.len : 0;
+    if (text_is_one_of(last.text, "asc desc") && !is_expression(index, term))
+        term.len -= last.text.len;
     return term;
 }
 
@@ -77,7 +92,7 @@ static void index_put(sqlite3_stmt *index, sqlite3_stmt *columns, struct buf *ou
                         condition.data);
     (void)sqlite3_bind_value(columns, 1, sqlite3_column_value(index, NAME));
     while (sqlite3_step(columns) == SQLITE_ROW) {
-        const struct slice term = term_take(&terms);
+        const struct slice term = term_take(index, &terms);
         sqlite3_str_appendall(keys, ",");
         key_put(keys, columns, term, text_of(index, ROWID));
         sqlite3_str_appendall(lookup, " AND ");
