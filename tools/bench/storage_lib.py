@@ -1,14 +1,15 @@
-"""Helpers for storage.py: nodes with a database of a given size, measuring clients, resource usage of a process."""
+"""Helpers for the benchmarks of storage: nodes with a database of a given size, measuring clients, resource usage of a process."""
 import contextlib
 import http.client
 import json
 import os
+import random
 import socket
 import statistics
 import threading
 import time
 
-from harness import NETWORK_ERRORS, Writers
+from harness import NETWORK_ERRORS, Writers, until
 
 MB = 1 << 20
 PAGE = 4096
@@ -50,6 +51,27 @@ def snapshot(node, trailing=None):
     return answer.status
 
 
+def installed(node):
+    """The number of snapshots that the process has received from other nodes."""
+    return node.counter("store.num_restores")
+
+
+def has_row(node, sql):
+    with contextlib.suppress(AssertionError, *NETWORK_ERRORS):
+        return bool(node.request("POST", "/db/query?level=none", [sql], 5).rows())
+    return False
+
+
+def mark_write(node, limit_s):
+    """Returns a query that has a row on the nodes that have applied all writes so far."""
+    return f"SELECT 1 FROM w WHERE id={node.execute('INSERT INTO w(v) VALUES(0)', timeout_s=limit_s)['last_insert_id']}"
+
+
+def mark_wait(node, mark, limit_s):
+    until(lambda: has_row(node, mark) or not node.running() or time.sleep(0.1), f"node {node.name} has caught up", limit_s)
+    assert node.running(), f"{node.name} ended:\n{node.tail()}"
+
+
 # ---- starting ----------------------------------------------------------------------------------------------
 
 
@@ -71,6 +93,21 @@ def seconds_to_ready(node, limit_s=600):
 
 def small_writes(node, clients=4, rate=0):
     return Writers([node], lambda _: [["INSERT INTO w(v) VALUES(?)", "x" * 100]], count=clients, rate=rate, timeout_s=120)
+
+
+def read_transactions(nodes, count):
+    """Clients whose read transactions last 1 s and overlap evenly. One that the node ends counts as a failed write."""
+    def transaction(client, _):
+        response = client.request("POST", "/db/transaction?mode=read")
+        if response.status != 200:
+            return response
+        path = "/db/transaction/" + response.json()["transaction"]
+        first = client.request("POST", path, ["SELECT max(id) FROM fill"])
+        time.sleep(1)
+        last = client.request("POST", path, [["SELECT id FROM fill WHERE id=?", random.randrange(1000)]])
+        client.request("DELETE", path)
+        return last if first.status == 200 else first
+    return Writers(nodes, send=transaction, count=count, rate=count, timeout_s=60)
 
 
 class Cores:
