@@ -60,7 +60,8 @@ struct archive_search {
     void *ctx;
 };
 /* Downloads the newest segment that can have such an entry, and visits all its entries in order.
- * *first: the index of its first entry; 0: there is no such segment, or no archive is configured.
+ * *first: the index of its first entry; 0: there is no such segment, no archive is configured, or
+ * the segment is encrypted and there is no identity, or the reverse.
  * Returns 0, ERR_CORRUPT, or an error of the store or of files. run(), one job at a time. */
 int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
                            uint64_t *first, const atomic_bool *cancel,
@@ -93,6 +94,7 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
 
 struct archive_restore_config { /* all borrowed */
     struct objstore *store;
+    struct age_keys identities; /* count 0: the objects must not be encrypted; else they must be */
     struct archive_target target;
     const char *dir;    /* for temporary files */
     const char *path;   /* the SQLite file to create; it must not exist, and is not synced */
@@ -105,6 +107,7 @@ struct archive_restore_config { /* all borrowed */
  *            ERR_NOT_FOUND  the archive does not cover the target
  *            ERR_INVALID    the target must name a cluster
  *            ERR_CORRUPT    an object is damaged, or the replay has another result
+ *            ERR_DENIED     the encryption of an object does not match the identities
  *            ERR_VERSION    an object has the format of another program version
  *            errors of the store and of files */
 int archive_restore(struct env *e, const struct archive_restore_config *config,

@@ -9,6 +9,7 @@
 #ifndef RQ_OBJSTORE_H
 #define RQ_OBJSTORE_H
 
+#include <rq/age.h>
 #include <rq/env.h>
 #include <rq/util/buf.h>
 #include <stdatomic.h>
@@ -29,6 +30,9 @@ struct objstore_config {
     bool continue_on_failure; /* restore */
     bool archive;             /* backup: also write the log archive (operations.md §12) */
     int64_t archive_interval_ns, archive_snapshot_ns, archive_retention_ns; /* with archive: > 0 */
+    /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
+     * identities are read only for the uses that download. */
+    struct age_keys recipients, identities;
     struct err_text unused; /* a warning about keys without an effect; "": none */
 };
 

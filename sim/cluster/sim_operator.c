@@ -293,7 +293,14 @@ static void account_file(struct sim_process *p)
 /* One file serves -auto-backup and -auto-restore. */
 static void store_files(const struct sim_services *x, struct sim_process *p)
 {
+    if (x->encrypts) {
+        file(p, "/etc/age.pub", SIM_AGE_RECIPIENT);
+        file(p, "/etc/age.key", SIM_AGE_IDENTITY);
+    }
     file(p, "/etc/backup.json", "{\"version\":1,");
+    if (x->encrypts)
+        text_add(
+            p, "\"age_recipients_file\":\"/etc/age.pub\",\"age_identity_file\":\"/etc/age.key\",");
     text_add(p,
              "\"interval\":\"%ums\",\"vacuum\":%s,\"no_compress\":%s,\"timestamp\":%s,\"timeout\":"
              "\"10s\",",

@@ -9,7 +9,7 @@
 struct sim_process {
     const char *argv[128]; /* NULL-terminated */
     int argc;
-    struct host_text files[8], variables[8];
+    struct host_text files[10], variables[8];
     size_t file_count, variable_count;
     char text[16384]; /* memory for all of them */
     size_t text_len;

@@ -23,6 +23,7 @@ static void draw_store(struct sim_services *x, struct prng *r)
         x->stored = prng_chance_ppm(r, 400000)   ? SIM_STORED_ORIGIN
                     : prng_chance_ppm(r, 100000) ? SIM_STORED_FOREIGN
                                                  : SIM_STORED_NOTHING;
+    x->encrypts = prng_mix(prng_below(&copy, UINT32_MAX), 0) % 2;
 }
 
 void sim_services_draw(struct sim_plan *p)

@@ -39,6 +39,10 @@ enum sim_stored {
 
 enum sim_sink { SIM_SINK_WEBHOOK, SIM_SINK_STDOUT, SIM_SINK_STREAM_ONLY };
 
+#define SIM_AGE_RECIPIENT "age1mfnwunwr9pxm0yhd0ln22jey96ud8r73k3rvus4qc8d02wk2u3rs20ugx8"
+#define SIM_AGE_IDENTITY                                                                           \
+    "AGE-SECRET-KEY-1A29JHEH32Y0XT9F5N66FN4PFV6W48J92704HX4X32JJ53J4358UQ5C9JKD"
+
 struct sim_services {
     enum sim_start start;
     bool faults_at_start; /* while the cluster forms and restores its backup */
@@ -50,7 +54,7 @@ struct sim_services {
     enum sim_stored stored;
     bool refuses_conditions; /* S3 answers a conditional write with 501 */
     bool loses_metadata;     /* S3 returns none */
-    bool vacuum, compress, timestamp, archive;
+    bool vacuum, compress, timestamp, archive, encrypts;
     uint32_t backup_ms, archive_ms, archive_snapshot_ms, retention_ms;
     uint32_t part_bytes; /* of uploads to S3; 0: the default */
 

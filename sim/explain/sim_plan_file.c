@@ -36,6 +36,7 @@ static const struct field plan_fields[] = {
     SIMPLEST(services.keeps_join, 0, 1),
     SIMPLEST(services.auth, 0, 1),
     SIMPLEST(services.otlp, 0, 1),
+    SIMPLEST(services.encrypts, 0, 1),
     SIMPLEST(services.archive, 0, 1),
     SIMPLEST(services.stored, SIM_STORED_NOTHING, SIM_STORED_FOREIGN),
     SIMPLEST(services.store, SIM_STORE_NONE, SIM_STORE_FILE),

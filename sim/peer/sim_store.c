@@ -3,6 +3,7 @@
 #include "sim_copy.h"
 #include "sim_peers.h"
 #include <inttypes.h>
+#include <rq/age.h>
 #include <rq/util/assert.h>
 #include <rq/util/gzip.h>
 #include <sqlite3.h>
@@ -52,6 +53,32 @@ static struct sim_object *object_write(struct sim *s, const struct sim_object *h
     return o;
 }
 
+/* With encryption, the key of the operator must open each object. copy: NULL, or the backup that
+ * the object must be; then its last row is returned. */
+static uint64_t content_check(struct sim *s, struct sim_copy *copy, struct slice bytes)
+{
+    struct err_text why = {""};
+    struct age_reader *r = NULL;
+    struct age_keys keys;
+    uint8_t *plain = NULL;
+    int rc = 0;
+
+    if (s->plan.services.encrypts) {
+        plain = malloc(bytes.len + 1);
+        ASSERT(plain);
+        rc = age_keys_parse(slice_str(SIM_AGE_IDENTITY), AGE_IDENTITIES, &keys, &why);
+        rc = rc ? rc : age_reader_open((struct age_source){.bytes = bytes}, &keys, &r, &why);
+        rc = rc ? rc : age_read(r, plain, bytes.len, 0, &bytes.len, &why);
+        age_reader_close(r);
+        bytes.data = plain;
+    }
+    if (rc != 0)
+        sim_violate(s, SIM_B1, "a stored object cannot be decrypted: %s", why.text);
+    uint64_t row = rc == 0 && copy ? sim_copy_take(s, copy, bytes) : 0;
+    free(plain);
+    return row;
+}
+
 /* Without conditions a late upload can win (operations.md §1.6). With a time in their names,
  * backups do not replace each other. */
 static void backup_check(struct sim *s, const struct sim_object *o, struct slice bytes)
@@ -67,13 +94,15 @@ static void backup_check(struct sim *s, const struct sim_object *o, struct slice
     if (x->stored == SIM_STORED_FOREIGN && strcmp(o->name, SIM_BACKUP_PATH) == 0)
         sim_violate(s, SIM_B1, "the backup of another cluster was replaced");
     s->peers->store.has_backup = true;
-    s->peers->store.last_row = sim_copy_take(s, &copy, bytes);
+    s->peers->store.last_row = content_check(s, &copy, bytes);
 }
 
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes)
 {
-    if (!strstr(o->name, ".archive/") && !strstr(o->name, ".marks/"))
+    if (strstr(o->name, ".archive/"))
+        (void)content_check(s, NULL, bytes);
+    else if (!strstr(o->name, ".marks/"))
         backup_check(s, o, bytes);
     return object_write(s, o, bytes);
 }
@@ -94,7 +123,7 @@ uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v)
         return 0;
     uint8_t *bytes = malloc(len + 1);
     if (sim_disk_durable_read(host_disk(v->host), "/" SIM_BACKUP_PATH, bytes, len, 0, &got) == 0)
-        row = sim_copy_take(s, &copy, slice_of(bytes, got));
+        row = content_check(s, &copy, slice_of(bytes, got));
     free(bytes);
     return row;
 }
@@ -195,6 +224,28 @@ static void first_backup_make(struct prng *r, struct buf *out)
     (void)sqlite3_close(conn);
 }
 
+static uint64_t constant(struct env *e)
+{
+    (void)e;
+    return 1;
+}
+
+static void first_backup_encrypt(struct buf *bytes)
+{
+    struct buf plain = *bytes;
+    struct age_writer *w = NULL;
+    struct age_keys keys;
+    struct err_text why;
+
+    buf_init(bytes, SIZE_MAX);
+    int rc = age_keys_parse(slice_str(SIM_AGE_RECIPIENT), AGE_RECIPIENTS, &keys, &why);
+    rc = rc ? rc : age_writer_open((struct age_random){.next = constant}, &keys, bytes, &w);
+    rc = rc ? rc : age_write(w, buf_slice(&plain), true, bytes);
+    ASSERT(rc == 0);
+    age_writer_close(w);
+    buf_fini(&plain);
+}
+
 void sim_store_fill(struct sim *s)
 {
     static const struct sim_object of_rqlite = {.name = SIM_BACKUP_PATH, .id = "3"};
@@ -206,6 +257,8 @@ void sim_store_fill(struct sim *s)
         return;
     buf_init(&bytes, SIZE_MAX);
     first_backup_make(&s->peers->rng, &bytes);
+    if (s->plan.services.encrypts)
+        first_backup_encrypt(&bytes);
     (void)object_write(s, prng_chance_ppm(&s->peers->rng, 500000) ? &of_rqlite : &of_other,
                        buf_slice(&bytes));
     buf_fini(&bytes);

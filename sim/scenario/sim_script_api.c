@@ -34,6 +34,7 @@ static void plan(struct sim_plan *p)
     p->world.step_ns = stage_of(p)->self ? 200 : 5000;
     p->world.lane_delay_max_ns = p->world.switch_delay_max_ns = ENV_MS_NS / 10;
     p->world.net.latency = SIM_LATENCY_UNIFORM;
+    p->services.encrypts = p->services.archive && p->seed % 2;
     p->limits.loop_decode_bytes = p->seed % 2 * 60;
     p->voter_count = p->node_count < 3 ? p->node_count : 3;
     for (uint32_t i = 0; i < p->node_count; i++) {

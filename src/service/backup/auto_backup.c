@@ -11,6 +11,8 @@
  * database *before* the copy is created: a change in the meantime causes another upload, and never
  * a missing one. A failure is logged and counted; the next interval tries again.
  *
+ * With encryption, the last of the two files is encrypted while it is written.
+ *
  * Requests of clients have priority: after each step of a copy, the service pauses for as long as
  * the step took. */
 #include <rq/backup/auto_backup.h>
@@ -81,7 +83,8 @@ struct auto_backup {
     struct objstore_config settings;
     struct env_file *file, *packed;
     struct gzip *gzip;
-    struct buf part, packed_part;
+    struct age_writer *age;
+    struct buf part, packed_part, encrypted_part;
     uint64_t copied, compressed; /* bytes of the copy; bytes of it that are compressed */
     uint64_t packed_bytes, upload_bytes;
     uint64_t written, checked; /* bytes in both files; the same at the last check of free space */
@@ -235,6 +238,21 @@ static int append(struct auto_backup *b, struct env_file *f, struct slice part, 
     return rc == 0 && offset / SYNC_BYTES != *size / SYNC_BYTES ? env_file_sync(f) : rc;
 }
 
+/* Appends to the file that will be uploaded. */
+static int object_append(struct auto_backup *b, struct env_file *f, struct slice part, bool last,
+                         uint64_t *size)
+{
+    if (b->settings.recipients.count == 0)
+        return append(b, f, part, size);
+    buf_truncate(&b->encrypted_part, 0);
+    int rc = b->age ? 0
+                    : age_writer_open(age_random_of(b->env), &b->settings.recipients,
+                                      &b->encrypted_part, &b->age);
+    rc = rc ? rc : age_write(b->age, part, last, &b->encrypted_part);
+    return rc ? err_set(&b->task.why, rc, "cannot encrypt: %s", err_text_of(rc))
+              : append(b, f, buf_slice(&b->encrypted_part), size);
+}
+
 static int write_run(void *ctx)
 {
     struct auto_backup *b = ctx;
@@ -242,7 +260,9 @@ static int write_run(void *ctx)
     if (!b->file)
         rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
     if (rc == 0)
-        rc = append(b, b->file, buf_slice(&b->part), &b->copied);
+        rc = b->settings.no_compress
+                 ? object_append(b, b->file, buf_slice(&b->part), b->last_part, &b->copied)
+                 : append(b, b->file, buf_slice(&b->part), &b->copied);
     if (rc != 0 && b->task.why.text[0] == '\0')
         (void)err_set(&b->task.why, rc, "%s: %s", b->copy_path, err_text_of(rc));
     return rc;
@@ -274,7 +294,8 @@ static int compress_run(void *ctx)
         env_job_computed(b->env, len); /* a byte takes about as long as an instruction of SQLite */
     }
     if (rc == 0)
-        rc = append(b, b->packed, buf_slice(&b->packed_part), &b->packed_bytes);
+        rc = object_append(b, b->packed, buf_slice(&b->packed_part), b->compressed == b->copied,
+                           &b->packed_bytes);
     return rc;
 }
 
@@ -283,6 +304,8 @@ static void copy_close(struct auto_backup *b)
     env_file_close(b->file);
     env_file_close(b->packed);
     gzip_free(b->gzip);
+    age_writer_close(b->age);
+    b->age = NULL;
     b->file = b->packed = NULL;
     b->gzip = NULL;
 }
@@ -478,8 +501,8 @@ static void opened(void *ctx)
     b->health.age_from_ns = env_now_ns(b->env);
     b->counters.upload_interval_ns = (uint64_t)b->settings.interval_ns;
     interval[http_duration_text(b->settings.interval_ns, interval)] = '\0';
-    env_log(b->env, "uploader", "starting upload to %s every %s", objstore_destination(b->store),
-            interval);
+    env_log(b->env, "uploader", "starting upload to %s every %s%s", objstore_destination(b->store),
+            interval, b->settings.recipients.count > 0 ? ", encrypted" : "");
     submit(b, conditions_run, rest);
 }
 
@@ -595,6 +618,7 @@ int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_co
     (void)snprintf(b->packed_path, sizeof(b->packed_path), "%s/%s.gz", config->dir, copy_name);
     buf_init(&b->part, PART_BYTES_MAX);
     buf_init(&b->packed_part, PART_BYTES_MAX);
+    buf_init(&b->encrypted_part, 2 * PART_BYTES_MAX);
     env_task_init(&b->task, e, b);
     submit(b, open_run, opened);
     *out = b;
@@ -621,6 +645,7 @@ void auto_backup_destroy(struct auto_backup *b)
     objstore_free(b->store);
     buf_fini(&b->part);
     buf_fini(&b->packed_part);
+    buf_fini(&b->encrypted_part);
     mem_free(b);
 }
 

@@ -86,52 +86,89 @@ void auto_restore_remove_leftovers(struct env *e, const char *dir)
     archive_restore_remove_leftovers(e, dir);
 }
 
-static int unpack_all(struct auto_restore *r, struct env_file *from, struct env_file *to)
+struct download {
+    struct env_file *file;
+    struct age_reader *age; /* NULL: not encrypted */
+    struct gunzip *gunzip;  /* NULL: not compressed */
+    struct err_text *why;
+};
+
+static int download_read(struct download *d, void *dst, size_t len, uint64_t offset, size_t *got)
 {
-    struct gunzip *g = gunzip_new();
+    return d->age ? age_read(d->age, dst, len, offset, got, d->why)
+                  : env_file_read(d->file, dst, len, offset, got);
+}
+
+/* The configuration decides about decryption, so plaintext in its place is an error. */
+static int download_open(struct auto_restore *r, struct download *d)
+{
+    uint8_t bytes[sizeof(AGE_MAGIC)];
+    struct slice first = {bytes, 0};
+    int rc = env_file_open(r->env, r->download_path, ENV_FILE_READONLY, &d->file);
+    if (rc == 0 && r->settings.identities.count > 0 && !uses_archive(r))
+        rc = age_reader_open((struct age_source){.file = d->file}, &r->settings.identities, &d->age,
+                             d->why);
+    rc = rc ? rc : download_read(d, bytes, sizeof(bytes), 0, &first.len);
+    if (rc != 0)
+        return rc;
+    if (text_take(&first, AGE_MAGIC))
+        return err_set(d->why, ERR_DENIED, "it is encrypted: set age_identity_file");
+    if (text_take(&first, "\x1f\x8b\x08") && !(d->gunzip = gunzip_new()))
+        return ERR_NOMEM;
+    return 0;
+}
+
+/* Moves bytes from *rest to the empty buffer out. */
+static int unpack_step(struct download *d, struct slice *rest, struct buf *out)
+{
+    if (d->gunzip)
+        return gunzip_step(d->gunzip, rest, STEP_BYTES, out);
+    int rc = buf_append_slice(out, *rest);
+    rest->len = 0;
+    return rc;
+}
+
+static int unpack_all(struct auto_restore *r, struct download *d, struct env_file *to)
+{
     uint8_t *input = mem_alloc(STEP_BYTES);
     struct slice rest = {NULL, 0};
     uint64_t at = 0, written = 0;
-    int rc = g && input ? 0 : ERR_NOMEM;
+    int rc = input ? 0 : ERR_NOMEM;
 
     for (bool more = true; rc == 0 && more; written += buf_len(&r->part)) {
         if (rest.len == 0) {
             rest.data = input;
-            rc = env_file_read(from, input, STEP_BYTES, at, &rest.len);
+            rc = download_read(d, input, STEP_BYTES, at, &rest.len);
             at += rest.len;
         }
         const bool has_input = rest.len > 0;
         buf_truncate(&r->part, 0);
         if (rc == 0)
-            rc = atomic_load(&r->task.cancel) ? ERR_CANCELED
-                                              : gunzip_step(g, &rest, STEP_BYTES, &r->part);
+            rc = atomic_load(&r->task.cancel) ? ERR_CANCELED : unpack_step(d, &rest, &r->part);
         if (rc == 0 && buf_len(&r->part) > 0)
             rc = env_file_write(to, buf_slice(&r->part).data, buf_len(&r->part), written);
         more = has_input || buf_len(&r->part) > 0;
     }
-    if (rc == 0 && !gunzip_is_complete(g))
-        rc = ERR_INVALID;
-    gunzip_free(g);
     mem_free(input);
+    if (rc == ERR_INVALID || (rc == 0 && d->gunzip && !gunzip_is_complete(d->gunzip)))
+        return err_set(d->why, ERR_INVALID, "the compressed data is damaged");
     return rc;
 }
 
-/* Decompresses the download to r->path if it is gzip. Otherwise renames it. */
-static int unpack(struct auto_restore *r)
+/* Decrypts and decompresses the download to r->path, or renames it if neither is needed. */
+static int unpack(struct auto_restore *r, struct err_text *why)
 {
-    struct env_file *from = NULL, *to = NULL;
-    uint8_t first[3] = {0};
-    size_t got = 0;
-    int rc = env_file_open(r->env, r->download_path, ENV_FILE_READONLY, &from);
-    if (rc == 0)
-        rc = env_file_read(from, first, sizeof(first), 0, &got);
-    bool packed = got == sizeof(first) && first[0] == 0x1f && first[1] == 0x8b && first[2] == 0x08;
+    struct download d = {.why = why};
+    struct env_file *to = NULL;
+    int rc = download_open(r, &d);
+    const bool packed = d.age || d.gunzip;
     if (rc == 0 && packed) {
         rc = env_file_open(r->env, r->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-        if (rc == 0)
-            rc = unpack_all(r, from, to);
+        rc = rc ? rc : unpack_all(r, &d, to);
     }
-    env_file_close(from);
+    gunzip_free(d.gunzip);
+    age_reader_close(d.age);
+    env_file_close(d.file);
     env_file_close(to);
     if (rc == 0)
         rc = packed ? env_file_remove(r->env, r->download_path)
@@ -158,12 +195,12 @@ static int examine(struct auto_restore *r)
 {
     struct env_file_facts file = {.size = 0};
     struct db_import facts;
-    struct err_text reason = {""};
-    int rc = unpack(r);
+    struct err_text reason = {""}, cause = {""};
+    int rc = unpack(r, &cause);
     rc = rc ? rc : env_file_stat(r->env, r->path, &file);
     if (rc != 0)
         (void)err_set(&reason, rc, "%s: %s", r->download_path,
-                      rc == ERR_INVALID ? "the compressed data is damaged" : err_text_of(rc));
+                      text_or(cause.text, err_text_of(rc)));
     else if (file.size == 0)
         rc = err_set(&reason, ERR_INVALID, "the backup is empty");
     else if (has_sqlite_header(r))
@@ -193,6 +230,7 @@ static int origin_read(struct auto_restore *r, struct objstore *store, struct er
 static int replay(struct auto_restore *r, struct objstore *store, struct err_text *why)
 {
     const struct archive_restore_config config = {.store = store,
+                                                  .identities = r->settings.identities,
                                                   .target = r->config.target,
                                                   .dir = r->config.dir,
                                                   .path = r->download_path,

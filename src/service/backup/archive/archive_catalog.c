@@ -10,12 +10,19 @@ enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
     (void)snprintf(out, ARCHIVE_NAME_MAX,
-                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 ".%s",
+                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 ".%s%s",
                    o->cluster_id, o->base, o->last, o->ms, o->term,
                    o->idle                  ? "idle"
                    : archive_is_snapshot(o) ? "snapshot"
-                                            : "log");
+                                            : "log",
+                   o->encrypted ? ".age" : "");
     return out;
+}
+
+const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX])
+{
+    o.encrypted = false;
+    return archive_object_name(&o, out);
 }
 
 static bool name_parse(struct slice name, struct archive_object *o)
@@ -31,7 +38,8 @@ static bool name_parse(struct slice name, struct archive_object *o)
             return false;
         *fields[i] = strtoull(at + 1, &at, 10);
     }
-    o->idle = o->base == o->last && strcmp(at, ".idle") == 0;
+    o->idle = o->base == o->last && strstr(at, ".idle") != NULL;
+    o->encrypted = strstr(at, ".age") != NULL;
     return o->cluster_id != 0 && o->base > 0 && o->base <= o->last &&
            slice_equal_str(name, archive_object_name(o, text));
 }
@@ -47,7 +55,9 @@ static int compare(const void *left, const void *right)
         return a->last < b->last ? -1 : 1;
     if (a->idle != b->idle)
         return a->idle ? 1 : -1;
-    return (a->ms > b->ms) - (a->ms < b->ms);
+    if (a->ms != b->ms)
+        return a->ms < b->ms ? -1 : 1;
+    return a->encrypted - b->encrypted;
 }
 
 static int append(struct archive_catalog *c, const struct archive_object *o)

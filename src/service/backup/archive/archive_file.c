@@ -13,13 +13,44 @@ enum { HEAD_BYTES = 11, VERSION = 1 };
 static void advance(struct archive_file *f, const uint8_t *head, struct slice bytes)
 {
     f->crc = crc32c(crc32c(f->crc, head + 4, HEAD_BYTES - 4), bytes.data, bytes.len);
-    f->offset += HEAD_BYTES + bytes.len;
+}
+
+static int append(struct archive_file *f, struct slice bytes)
+{
+    int rc = bytes.len > 0 ? env_file_write(f->file, bytes.data, bytes.len, f->offset) : 0;
+    f->offset += bytes.len;
+    return rc;
+}
+
+int archive_file_create(struct archive_file *f, struct env *e, const char *path,
+                        const struct age_keys *recipients)
+{
+    struct buf header;
+    buf_init(&header, NODE_EXPORT_PART_MAX);
+    int rc = recipients->count > 0
+                 ? age_writer_open(age_random_of(e), recipients, &header, &f->writer)
+                 : 0;
+    rc = rc ? rc : env_file_open(e, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &f->file);
+    rc = rc ? rc : append(f, buf_slice(&header));
+    buf_fini(&header);
+    return rc;
+}
+
+static int write_all(struct archive_file *f, struct slice bytes, bool last)
+{
+    struct buf encrypted;
+    if (!f->writer)
+        return append(f, bytes);
+    buf_init(&encrypted, 2 * (size_t)NODE_EXPORT_PART_MAX);
+    int rc = age_write(f->writer, bytes, last, &encrypted);
+    rc = rc ? rc : append(f, buf_slice(&encrypted));
+    buf_fini(&encrypted);
+    return rc;
 }
 
 int archive_file_put(struct archive_file *f, enum archive_record kind, struct slice bytes)
 {
     uint8_t head[HEAD_BYTES] = {[8] = VERSION, [9] = (uint8_t)kind};
-    uint64_t offset = f->offset;
     struct buf packed;
     ASSERT(bytes.len > 0);
     buf_init(&packed, NODE_EXPORT_PART_MAX);
@@ -29,16 +60,27 @@ int archive_file_put(struct archive_file *f, enum archive_record kind, struct sl
     put_u32(head + 4, (uint32_t)bytes.len);
     advance(f, head, bytes);
     put_u32(head, f->crc);
-    int rc = env_file_write(f->file, head, sizeof(head), offset);
-    rc = rc ? rc : env_file_write(f->file, bytes.data, bytes.len, offset + sizeof(head));
+    int rc = write_all(f, slice_of(head, sizeof(head)), false);
+    rc = rc ? rc : write_all(f, bytes, kind == ARCHIVE_RECORD_END);
     buf_fini(&packed);
     return rc;
 }
 
-static int read_all(struct env_file *file, void *dst, size_t len, uint64_t offset)
+int archive_file_rewind(struct archive_file *f, const struct age_keys *identities,
+                        struct err_text *why)
+{
+    const struct age_source source = {.file = f->file};
+    age_reader_close(f->reader);
+    *f = (struct archive_file){.file = source.file};
+    return identities->count > 0 ? age_reader_open(source, identities, &f->reader, why) : 0;
+}
+
+static int read_all(struct archive_file *f, void *dst, size_t len, struct err_text *why)
 {
     size_t got = 0;
-    int rc = env_file_read(file, dst, len, offset, &got);
+    int rc = f->reader ? age_read(f->reader, dst, len, f->offset, &got, why)
+                       : env_file_read(f->file, dst, len, f->offset, &got);
+    f->offset += got;
     return rc == 0 && got < len ? ERR_CORRUPT : rc;
 }
 
@@ -53,19 +95,28 @@ static int decode(struct archive_file *f, const uint8_t *head, struct slice byte
     return head[10] ? snapshot_unpack(bytes, out) : buf_append_slice(out, bytes);
 }
 
-int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out)
+int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out,
+                     struct err_text *why)
 {
     uint8_t head[HEAD_BYTES];
-    int rc = read_all(f->file, head, sizeof(head), f->offset);
+    int rc = read_all(f, head, sizeof(head), why);
     if (rc != 0)
         return rc;
     size_t len = get_u32(head + 4);
     if (len == 0 || len > NODE_EXPORT_PART_MAX)
         return ERR_CORRUPT;
     uint8_t *bytes = mem_alloc(len);
-    rc = bytes ? read_all(f->file, bytes, len, f->offset + sizeof(head)) : ERR_NOMEM;
+    rc = bytes ? read_all(f, bytes, len, why) : ERR_NOMEM;
     rc = rc ? rc : decode(f, head, slice_of(bytes, len), out);
     *kind = (enum archive_record)head[9];
     mem_free(bytes);
     return rc;
+}
+
+void archive_file_close(struct archive_file *f)
+{
+    age_writer_close(f->writer);
+    age_reader_close(f->reader);
+    env_file_close(f->file);
+    *f = (struct archive_file){.file = NULL};
 }

@@ -32,13 +32,15 @@ struct archive_object {
     uint64_t cluster_id, base, last;
     uint64_t ms;   /* upper bound of the times of its entries; 0: they have none */
     uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
-    bool idle;
+    bool idle, encrypted;
 };
 static inline bool archive_is_snapshot(const struct archive_object *o)
 {
     return o->base == o->last && !o->idle;
 }
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
+/* The name in its last record. It has no ".age", so that the program age can convert objects. */
+const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
 
 /* The objects of a store, sorted by cluster, base and last. Zeroed at first. */
 struct archive_catalog {
@@ -77,12 +79,22 @@ enum archive_record { ARCHIVE_RECORD_PART = 1, ARCHIVE_RECORD_END };
 /* The local copy of an object. Zeroed at first. */
 struct archive_file {
     struct env_file *file;
-    uint64_t offset; /* of the next record */
-    uint32_t crc;    /* of the last one */
+    uint64_t offset; /* of the next write in the file, or of the next read in the plaintext */
+    uint32_t crc;    /* of the last record */
+    struct age_writer *writer; /* both NULL: not encrypted */
+    struct age_reader *reader;
 };
+/* Create the file; it is encrypted if there are recipients. ARCHIVE_RECORD_END completes it. */
+int archive_file_create(struct archive_file *f, struct env *e, const char *path,
+                        const struct age_keys *recipients) MUST_USE;
 int archive_file_put(struct archive_file *f, enum archive_record kind, struct slice bytes) MUST_USE;
+/* Begin to read the object that f->file has now; it is decrypted if there are identities. */
+int archive_file_rewind(struct archive_file *f, const struct age_keys *identities,
+                        struct err_text *why) MUST_USE;
 /* Replace the content of out by the next record. ERR_CORRUPT: it is damaged or missing. */
-int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out) MUST_USE;
+int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out,
+                     struct err_text *why) MUST_USE;
+void archive_file_close(struct archive_file *f); /* also after errors; f is zeroed */
 
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */
 

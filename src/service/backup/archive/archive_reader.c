@@ -2,6 +2,8 @@
  * reads many in a row, so the list of objects is kept for a while. */
 #include "archive_int.h"
 
+#include <rq/util/text.h>
+
 enum { LIST_KEEP_S = 60, DOWNLOAD_LIMIT_S = 60 };
 
 struct archive_reader {
@@ -65,20 +67,22 @@ static int catalog_refresh(struct archive_reader *r, const struct archive_search
     return rc;
 }
 
-static int records_visit(struct archive_file *file, const struct archive_search *s)
+static int records_visit(struct archive_reader *r, const char *name, struct archive_file *file,
+                         const struct archive_search *s, struct err_text *why)
 {
     enum archive_record kind = ARCHIVE_RECORD_PART;
     struct buf record;
-    int rc = 0;
+    struct err_text reason = {""};
+    int rc = archive_file_rewind(file, &r->settings.identities, &reason);
 
     buf_init(&record, NODE_EXPORT_PART_MAX);
     while (rc == 0 && kind != ARCHIVE_RECORD_END) {
-        rc = archive_file_get(file, &kind, &record);
+        rc = archive_file_get(file, &kind, &record, &reason);
         if (rc == 0 && kind == ARCHIVE_RECORD_PART)
             rc = archive_entries_visit(buf_slice(&record), s->visit, s->ctx);
     }
     buf_fini(&record);
-    return rc;
+    return rc ? err_set(why, rc, "%s: %s", name, text_or(reason.text, err_text_of(rc))) : 0;
 }
 
 int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
@@ -95,14 +99,14 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
         return rc;
     rc = catalog_refresh(r, s, cancel, why);
     const struct archive_object *o = segment_find(&r->catalog, s);
-    if (rc != 0 || !o)
+    if (rc != 0 || !o || o->encrypted != (r->settings.identities.count > 0))
         return rc;
     rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &file.file);
     rc = rc ? rc
             : objstore_archive_get(r->store, archive_object_name(o, name), file.file,
                                    DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS, cancel, why);
-    rc = rc ? rc : records_visit(&file, s);
-    env_file_close(file.file);
+    rc = rc ? rc : records_visit(r, name, &file, s, why);
+    archive_file_close(&file);
     (void)!env_file_remove(r->env, r->path);
     if (rc != 0) /* the leader may have pruned the segment */
         r->listed_until_ns = 0;

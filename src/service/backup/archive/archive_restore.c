@@ -117,19 +117,32 @@ static const struct archive_object *snapshot_find(const struct restore *r)
 
 /* ---- objects --------------------------------------------------------------------------------- */
 
+static int object_download(struct restore *r, const struct archive_object *o)
+{
+    const struct archive_restore_config *c = r->config;
+    const char *name = archive_object_name(o, r->name);
+    if (o->encrypted != (c->identities.count > 0))
+        return err_set(r->why, ERR_DENIED, "%s",
+                       o->encrypted ? "it is encrypted: set age_identity_file"
+                                    : "it is not encrypted, but age_identity_file is set");
+    int rc = objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
+    if (rc != 0)
+        return rc;
+    r->why->text[0] = '\0'; /* an attempt may have failed */
+    return archive_file_rewind(&r->file, &c->identities, r->why);
+}
+
 /* Downloads an object and calls part() for each of its parts. */
 static int object_read(struct restore *r, const struct archive_object *o,
                        int (*part)(struct restore *r, struct slice bytes), uint64_t *checksum)
 {
     const struct archive_restore_config *c = r->config;
     enum archive_record kind = ARCHIVE_RECORD_PART;
-    r->file = (struct archive_file){.file = r->file.file};
-    int rc = objstore_archive_get(c->store, archive_object_name(o, r->name), r->file.file,
-                                  c->timeout_ns, c->cancel, r->why);
-    if (rc == 0) /* an attempt may have failed */
-        r->why->text[0] = '\0';
+    char plain_name[ARCHIVE_NAME_MAX];
+    int rc = object_download(r, o);
     while (rc == 0 && kind != ARCHIVE_RECORD_END) {
-        rc = atomic_load(c->cancel) ? ERR_CANCELED : archive_file_get(&r->file, &kind, &r->record);
+        rc = atomic_load(c->cancel) ? ERR_CANCELED
+                                    : archive_file_get(&r->file, &kind, &r->record, r->why);
         const struct slice b = buf_slice(&r->record);
         if (rc == 0 && kind == ARCHIVE_RECORD_PART)
             rc = part(r, b);
@@ -137,7 +150,8 @@ static int object_read(struct restore *r, const struct archive_object *o,
     if (rc != 0)
         return rc;
     const struct slice end = buf_slice(&r->record);
-    if (end.len < 8 || !slice_equal_str(slice_of(end.data + 8, end.len - 8), r->name))
+    if (end.len < 8 || !slice_equal_str(slice_of(end.data + 8, end.len - 8),
+                                        archive_object_plain_name(*o, plain_name)))
         return err_set(r->why, ERR_CORRUPT, "it was written with another name");
     *checksum = get_u64(end.data);
     return 0;
@@ -278,7 +292,7 @@ int archive_restore(struct env *e, const struct archive_restore_config *config,
     rc = rc ? rc : range_find(&r);
     rc = rc ? rc : replay(&r);
     archive_db_close(&r.db);
-    env_file_close(r.file.file);
+    archive_file_close(&r.file);
     buf_fini(&r.record);
     mem_free(r.catalog.at);
     archive_restore_remove_leftovers(e, config->dir);

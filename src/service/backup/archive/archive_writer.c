@@ -33,6 +33,7 @@ struct summary {
     uint64_t index; /* the next segment continues after it; 0: there is no object */
     uint64_t restorable, restorable_ms; /* end of the last range */
     uint64_t gaps;
+    uint64_t mismatched; /* last index in an object whose encryption is not as configured */
     struct archive_object snapshot; /* the newest; last 0: none */
     uint64_t ms;                    /* time of the last listing or upload */
     uint32_t range_count;
@@ -97,6 +98,8 @@ static void summarize(struct archive *a)
             s->index = o->last;
         if (archive_is_snapshot(o))
             s->snapshot = *o;
+        if (o->encrypted != (a->settings.recipients.count > 0) && o->last > s->mismatched)
+            s->mismatched = o->last;
     }
     for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);) {
         range_keep(s, &g);
@@ -199,8 +202,7 @@ static int refresh_run(void *ctx)
 static int drop_run(void *ctx)
 {
     struct archive *a = ctx;
-    env_file_close(a->file.file);
-    a->file = (struct archive_file){.file = NULL};
+    archive_file_close(&a->file);
     (void)!env_file_remove(a->env, a->path); /* it may not exist */
     return 0;
 }
@@ -208,8 +210,7 @@ static int drop_run(void *ctx)
 static int file_open(struct archive *a)
 {
     return a->file.file ? 0
-                        : env_file_open(a->env, a->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE,
-                                        &a->file.file);
+                        : archive_file_create(&a->file, a->env, a->path, &a->settings.recipients);
 }
 
 static int append_run(void *ctx)
@@ -226,13 +227,15 @@ static int upload_run(void *ctx)
 {
     struct archive *a = ctx;
     uint8_t end[8 + ARCHIVE_NAME_MAX];
-    const char *name = archive_object_name(&a->object, (char *)end + 8);
+    char name[ARCHIVE_NAME_MAX];
+    const size_t name_len = strlen(archive_object_plain_name(a->object, (char *)end + 8));
+    a->object.encrypted = a->settings.recipients.count > 0;
     put_u64(end, a->object.base == a->object.last ? 0 : a->position.checksum);
     int rc = file_open(a);
-    rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + strlen(name)));
+    rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
     rc = rc ? rc
-            : objstore_archive_put(a->store, name, a->file.file, a->file.offset, &a->task.cancel,
-                                   &a->task.why);
+            : objstore_archive_put(a->store, archive_object_name(&a->object, name), a->file.file,
+                                   a->file.offset, &a->task.cancel, &a->task.why);
     rc = rc ? rc : archive_catalog_add(&a->catalog, &a->object);
     if (rc != 0)
         return rc;
@@ -316,7 +319,7 @@ static bool snapshot_is_due(const struct archive *a)
 {
     const struct summary *s = &a->summary;
     return a->position.index > s->snapshot.last &&
-           (s->restorable < s->index ||
+           (s->restorable < s->index || s->mismatched >= s->snapshot.last ||
             s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns));
 }
 

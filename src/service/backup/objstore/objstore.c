@@ -9,6 +9,8 @@
 #include <stdio.h>
 
 enum { RESTORE_TIMEOUT_S = 30, CONDITIONS_TEST_S = 5, FINGERPRINT_DIGITS = 16 };
+static const char *const key_files[] = {
+    [AGE_RECIPIENTS] = "age_recipients_file", [AGE_IDENTITIES] = "age_identity_file"};
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
@@ -87,6 +89,37 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
     return f->rc == 0 && c->archive ? archive_read(root, c, f->why) : f->rc;
 }
 
+static int keys_read(struct env *e, struct json_fields *f, const struct json_value *root,
+                     enum age_key_kind kind, struct age_keys *out)
+{
+    const char *key = key_files[kind], *path = json_field_text(f, root, key);
+    struct err_text reason = {""};
+    struct buf text;
+    if (f->rc != 0)
+        return f->rc;
+    if (path[0] == '\0')
+        return err_set(f->why, ERR_INVALID, "%s is missing or empty", key);
+    if (strstr(path, "AGE-SECRET-KEY-")) /* the error of the file would put it into the log */
+        return err_set(f->why, ERR_INVALID, "%s must be a path, not a key", key);
+    buf_init(&text, OBJSTORE_CONFIG_MAX);
+    int rc = env_file_load(e, path, &text, &reason);
+    rc = rc ? rc : age_keys_parse(buf_slice(&text), kind, out, &reason);
+    buf_wipe(&text);
+    return rc ? err_set(f->why, rc, "%s: %.300s", key, reason.text) : 0;
+}
+
+/* Either key turns encryption on, so that an incomplete configuration never stores plaintext. */
+static int encryption_read(struct env *e, struct json_fields *f, const struct json_value *root,
+                           enum objstore_use use, struct objstore_config *c)
+{
+    const bool has_identities = json_field(root, key_files[AGE_IDENTITIES]) != NULL;
+    if (!has_identities && !json_field(root, key_files[AGE_RECIPIENTS]))
+        return 0;
+    if (use == OBJSTORE_RESTORE || (use == OBJSTORE_READ_BACKUP && has_identities))
+        return keys_read(e, f, root, AGE_IDENTITIES, &c->identities);
+    return keys_read(e, f, root, AGE_RECIPIENTS, &c->recipients);
+}
+
 static int root_read(struct objstore *s, struct slice text, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
@@ -108,6 +141,7 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     if (!s->kind)
         return f.rc ? f.rc : err_set(why, ERR_INVALID, "unsupported storage type");
     int rc = config_read(&f, root, use, config);
+    rc = rc ? rc : encryption_read(s->env, &f, root, use, config);
     if (rc != 0)
         return rc;
     if (!sub || sub->kind != JSON_VALUE_OBJECT)
@@ -115,7 +149,7 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     /* One file may serve backup and restore, so the keys of both are known. */
     (void)snprintf(known, sizeof(known),
                    "version type interval timeout vacuum no_compress timestamp replace "
-                   "continue_on_failure archive %s sub %s",
+                   "continue_on_failure age_recipients_file age_identity_file archive %s sub %s",
                    config->archive ? "archive_interval archive_snapshot_interval archive_retention"
                                    : "",
                    s->kind->keys);

@@ -1,0 +1,71 @@
+/* age_keys.c — parses files of keys. A key is in Bech32 (BIP 173), whose checksum keeps a mistyped
+ * recipient from getting backups that nobody can decrypt. */
+#include <rq/age.h>
+#include <rq/util/text.h>
+
+enum { KEY_DIGITS = 52, CHECK_DIGITS = 6, RADIX = 32 };
+
+static const struct form {
+    const char *prefix, *summed_prefix, *digits;
+} forms[] = {
+    [AGE_RECIPIENTS] = {"age1", "age", "qpzry9x8gf2tvdw0s3jn54khce6mua7l"},
+    [AGE_IDENTITIES] = {"AGE-SECRET-KEY-1", "age-secret-key-", "QPZRY9X8GF2TVDW0S3JN54KHCE6MUA7L"},
+};
+
+static uint32_t sum_add(uint32_t sum, uint32_t digit)
+{
+    static const uint32_t generator[] = {0x3b6a57b2, 0x26508e6d, 0x1ea119fa, 0x3d4233dd,
+                                         0x2a1462b3};
+    uint32_t next = (sum & 0x1ffffff) << 5 | digit;
+
+    for (unsigned i = 0; i < 5; i++)
+        next ^= (sum >> (25 + i) & 1) * generator[i];
+    return next;
+}
+
+static bool key_parse(struct slice text, const struct form *form, uint8_t *key)
+{
+    uint32_t sum = 1, bits = 0, bit_count = 0;
+
+    if (!text_take(&text, form->prefix) || text.len != KEY_DIGITS + CHECK_DIGITS)
+        return false;
+    for (const char *c = form->summed_prefix; *c; c++)
+        sum = sum_add(sum, (uint32_t)*c / RADIX);
+    sum = sum_add(sum, 0);
+    for (const char *c = form->summed_prefix; *c; c++)
+        sum = sum_add(sum, (uint32_t)*c % RADIX);
+    for (size_t i = 0; i < text.len; i++) {
+        const char *found = memchr(form->digits, text.data[i], RADIX);
+        if (!found)
+            return false;
+        const uint32_t digit = (uint32_t)(found - form->digits);
+        sum = sum_add(sum, digit);
+        if (i >= KEY_DIGITS)
+            continue;
+        bits = bits << 5 | digit;
+        bit_count += 5;
+        if (bit_count >= 8) {
+            bit_count -= 8;
+            *key++ = (uint8_t)(bits >> bit_count);
+            bits &= (1U << bit_count) - 1;
+        }
+    }
+    return sum == 1 && bits == 0;
+}
+
+int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *out,
+                   struct err_text *why)
+{
+    out->count = 0;
+    for (size_t number = 1; text.len > 0; number++) {
+        const struct slice line = slice_trim(text_cut(&text, '\n'));
+        if (line.len == 0 || line.data[0] == '#')
+            continue;
+        if (out->count == AGE_KEYS_MAX)
+            return err_set(why, ERR_INVALID, "it has more than %d keys", AGE_KEYS_MAX);
+        if (!key_parse(line, &forms[kind], out->at[out->count++]))
+            return err_set(why, ERR_INVALID, "line %zu is not a valid key that begins with %s",
+                           number, forms[kind].prefix);
+    }
+    return out->count > 0 ? 0 : err_set(why, ERR_INVALID, "it has no key");
+}
