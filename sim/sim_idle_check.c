@@ -53,9 +53,9 @@ static void file_check(void *ctx, const char *path, uint64_t size)
                                             "data/db.sqlite-load[01]",
                                             "data/cdc/*.changes",
                                             "data/cdc/mark",
-                                            "data/snapshot/*.main*",
-                                            "data/snapshot/*.keys*",
-                                            "data/snapshot/*.load*",
+                                            "data/snapshot/0*.main*",
+                                            "data/snapshot/0*.keys*",
+                                            "data/snapshot/0*.load*",
                                             "data/snapshot/record.[ab]",
                                             "data/snapshot/journal",
                                             "data/raft/hard.[ab]",
@@ -74,7 +74,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
         known = known || fnmatch("data/db.sqlite.kept-*", path, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
     c->segments += fnmatch("data/raft/*.seg", path, 0) == 0;
-    c->snapshots += fnmatch("data/snapshot/*.keys", path, 0) == 0;
+    c->snapshots += fnmatch("data/snapshot/0*.keys", path, 0) == 0;
 }
 
 /* The log is deleted in whole segments, after a snapshot. One batch can exceed their usual size. */

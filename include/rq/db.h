@@ -543,6 +543,9 @@ int db_main_read(struct db *d, void *dst, size_t len, uint64_t offset, size_t *g
 int db_main_write(struct db *d, uint32_t number, const void *bytes, size_t len) MUST_USE;
 /* Set the minimum size of the file, and sync it. ERR_IO is final. */
 int db_main_finalize(struct db *d, uint64_t size) MUST_USE;
+/* Keep other processes from using the main file until db_close (on), or admit them again. Returns
+ * 0; ERR_BUSY: one still has it open after five seconds; ERR_IO. */
+int db_main_exclude_others(struct db *d, bool on) MUST_USE;
 
 /* ---- backups --------------------------------------------------------------------------------- */
 

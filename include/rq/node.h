@@ -564,8 +564,11 @@ struct node_counters {
     uint64_t backups, backups_failed; /* on this node */
     uint64_t installs;                /* received snapshots that were installed */
     struct node_transfer_counters {
-        uint64_t chunks, bytes; /* as transferred */
+        uint64_t chunks,
+            bytes; /* as transferred; bytes: with the summaries, which go the other way */
         uint64_t failed, resumed;
+        uint64_t stored_bytes; /* receiver: chunks, uncompressed and each only once */
+        uint64_t in_place;     /* receiver: installs without new files */
     } snapshot_receive, snapshot_send;
     uint64_t scrubbed_pages, scrub_passes,
         scrub_damaged; /* pages of the stored snapshot; damaged ones */

@@ -14,8 +14,7 @@
  *                                 └── from here on the update will be completed, also after a crash
  *
  * So an update writes each changed page twice, and recovery does not need SQLite's WAL. There are
- * two ways to replace more: a received snapshot is written to new files, then the record selects
- * them; and snapshot_replace replaces the main set by the pages of a load.
+ * two ways to replace more: a received snapshot that differs in most pages gets new files, which the record selects; and snapshot_replace replaces the main set by the pages of a load.
  *
  * The pages of SNAPSHOT_MAIN are in a file of the stored snapshot, or they are "live": in the file
  * that the database has open. Only updates write to a live file, through functions of the database
@@ -52,7 +51,7 @@ struct snapshot_metadata {
 };
 
 /* Open the stored snapshot in dir (copied; created if it does not exist). Completes a sealed
- * update, discards an unsealed one, and removes the files of an interrupted receive. Recovered data
+ * update, and discards an unsealed one. Recovered data
  * is durable on return.
  *   returns  0            *out is returned to the caller, which frees it with snapshot_store_close
  *            ERR_CORRUPT  both copies of the record, or a checksum table, are damaged, or a file is
@@ -146,10 +145,25 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
 
 /* A transfer is a sequence of chunks. Pages that an update changes after they were sent are sent
  * again. The last chunk contains the metadata and a digest of all pages. Updates do not wait for a
- * transfer. */
+ * transfer. The receiver may first describe the pages that it has; these are not sent:
+ *
+ *   sink_resume ─► (sink_describe ─► source_compare ─► sink_chunk)* ─┐
+ *   sink_begin ──────────────────────────────────────────────────────┤
+ *       ┌──────────────── (source_next ─► sink_chunk)* ◄─────────────┘
+ *       ├─► sink_fill* ─► sink_finalize ─► sink_install
+ *       └─► if sink_is_patch: sink_seal ─► snapshot_patch_apply */
 struct snapshot_source;
 /* Returns 0; ERR_NOT_FOUND: no snapshot yet. */
 int snapshot_source_begin(struct snapshot_store *store, struct snapshot_source **out) MUST_USE;
+/* The same, but damaged pages are omitted. The transfer then succeeds only if the receiver has pages
+ * with their checksums. ERR_CORRUPT: the checksums are damaged too. */
+int snapshot_source_begin_damaged(struct snapshot_store *store,
+                                  struct snapshot_source **out) MUST_USE;
+/* Process a summary (untrusted), and write the chunk that answers it to out, replacing its content.
+ * The answer to an empty summary announces the size of the transfer. If out is empty, an update is
+ * being applied: try again. Returns 0, ERR_PROTOCOL, ERR_IO, ERR_CANCELED. */
+int snapshot_source_compare(struct snapshot_source *s, struct slice summary, struct buf *out,
+                            struct err_text *why) MUST_USE;
 /* Write the next chunk to out, replacing its content: up to about bytes_max, at least one page.
  * *last: the transfer is complete. If the chunk is empty and not the last one, an update is being
  * applied: try again. Returns 0; ERR_CORRUPT: a damaged page, see why; ERR_IO; ERR_TIMEOUT: pages
@@ -170,6 +184,13 @@ int snapshot_unpack(struct slice packed, struct buf *out) MUST_USE;
 struct snapshot_sink;
 /* Start to receive a snapshot; one at a time. Returns 0, ERR_IO, ERR_NOSPC. */
 int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out) MUST_USE;
+/* The same, but the pages of the stored snapshot and of interrupted transfers are used, if they have
+ * page_bytes. may_patch false: the result gets new files, however few pages differ. */
+int snapshot_sink_resume(struct snapshot_store *store, uint32_t page_bytes, bool may_patch,
+                         struct snapshot_sink **out) MUST_USE;
+/* Read up to about bytes_max of those pages, and write their summary to out, replacing its content.
+ * It is empty after the last page. Returns 0, ERR_NOMEM, ERR_NOSPC, ERR_IO. */
+int snapshot_sink_describe(struct snapshot_sink *sink, size_t bytes_max, struct buf *out) MUST_USE;
 /* Process one chunk. *complete: it was the last one, and all pages were received and verified.
  * Returns 0; ERR_PROTOCOL: invalid or incomplete, see why; ERR_NOSPC, ERR_IO. After an error call
  * snapshot_sink_end. */
@@ -182,6 +203,19 @@ int snapshot_sink_flush(struct snapshot_sink *sink) MUST_USE;
 const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *sink);
 /* Like snapshot_sums, for the received snapshot; only when complete. */
 const uint32_t *snapshot_sink_sums(const struct snapshot_sink *sink, enum snapshot_set set);
+/* Returns true if the complete snapshot is to be installed as an update of the stored one. */
+bool snapshot_sink_is_patch(const struct snapshot_sink *sink);
+/* Seal that update; no other may be running. The index must not decrease. Returns 0, and frees sink;
+ * or ERR_IO. Nothing has changed after ERR_NOSPC, or ERR_CANCELED: local pages or the live file
+ * are no longer those that were described. */
+int snapshot_sink_seal(struct snapshot_sink *sink, struct err_text *why) MUST_USE;
+/* Apply it, after the database was closed. Live: snapshot_place_finalize must follow. Returns 0;
+ * ERR_NOSPC, or ERR_BUSY if another process has the live file open: try again; other errors of files. */
+int snapshot_patch_apply(struct snapshot_store *store) MUST_USE;
+/* Copy up to about bytes_max of the pages that were not sent into the received files. *all: none is
+ * left. Returns 0, or an error of snapshot_sink_seal. */
+int snapshot_sink_fill(struct snapshot_sink *sink, uint64_t bytes_max, bool *all,
+                       struct err_text *why) MUST_USE;
 /* Make the complete snapshot durable in separate files. This is the slow part. Returns 0;
  * ERR_NOSPC, ERR_IO: call snapshot_sink_end. */
 int snapshot_sink_finalize(struct snapshot_sink *sink) MUST_USE;
@@ -192,6 +226,10 @@ int snapshot_sink_install(struct snapshot_sink *sink) MUST_USE;
  * file to main_path. After a crash the next open does that. Returns 0 or ERR_IO. */
 int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why) MUST_USE;
 void snapshot_sink_end(struct snapshot_sink *sink); /* discards the received files; may be NULL */
+/* Like snapshot_sink_end, but keeps the received pages for snapshot_sink_resume, as a crash does. */
+void snapshot_sink_suspend(struct snapshot_sink *sink);
+/* Remove such pages. No sink may exist. */
+void snapshot_incoming_remove(struct snapshot_store *store);
 
 /* Verify up to count pages, starting at *set, *number. Both are advanced; after the last page they
  * continue at SNAPSHOT_MAIN, 1. Returns 0; ERR_CORRUPT: why names the page; ERR_IO; ERR_BUSY. */

@@ -21,7 +21,7 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 6, WIRE_PROTOCOL_MAX = 6 };
+enum { WIRE_PROTOCOL_MIN = 7, WIRE_PROTOCOL_MAX = 7 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -388,8 +388,11 @@ struct wire_snapshot_req {
     uint64_t transfer; /* chosen by the sender of the snapshot; 0: start a new transfer */
     uint64_t index;    /* minimum last index of the snapshot */
     uint32_t next;
-    uint8_t window; /* not 0 */
-    bool zstd;      /* chunks may be compressed */
+    uint8_t window;   /* not 0 */
+    bool zstd;        /* chunks may be compressed */
+    bool last_resort; /* a sender that awaits its own repair may omit its damaged pages */
+    /* Of snapshot_sink_describe; borrowed. Chunk `next` answers it. Pages follow the answer to the first empty one. */
+    struct slice summary;
 };
 int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q);
 int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q) MUST_USE;

@@ -58,7 +58,8 @@
     X(N6, "requests to other services are well-formed")                                            \
     X(L1, "after the faults the cluster accepts requests again in bounded time")                   \
     X(L2, "a leader without contact to a quorum steps down")                                       \
-    X(L3, "a snapshot transfer completes, however often its connection breaks")                    \
+    X(L3,                                                                                          \
+      "a snapshot transfer sends only differing pages, and completes despite lost connections")    \
     X(L4, "in a scenario the term changes no more often than necessary")                           \
     X(L5, "without faults a write that waits for the writer is served in bounded time")            \
     X(L6, "consumers of changes, the backup and the archive catch up")

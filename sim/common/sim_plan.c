@@ -221,9 +221,12 @@ static void draw_storage_case(struct sim_plan *p)
     struct prng r;
 
     prng_init(&r, prng_mix(p->seed, 0x7363656eU));
-    if (p->profile != SIM_QUIET && p->world.net.cut != SIM_SPLIT_BYTE &&
-        !p->family[SIM_FAMILY_REAP] && prng_chance_ppm(&r, 500000))
+    if (p->profile == SIM_QUIET || p->world.net.cut == SIM_SPLIT_BYTE || p->family[SIM_FAMILY_REAP])
+        return;
+    if (prng_chance_ppm(&r, 500000))
         p->storage_case = (enum sim_storage_case_kind)prng_range(&r, 1, SIM_STORAGE_CASE_COUNT - 1);
+    else if (prng_chance_ppm(&r, 500000))
+        p->storage_case = SIM_STORAGE_CASE_TRICKLE;
 }
 
 /* Limits are small, so that series of entries, flow control, restarts of the WAL and the rollback

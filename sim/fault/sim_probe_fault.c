@@ -15,7 +15,8 @@ static const struct {
     [PROBE_LOG_SEGMENT_DROPPED] = {10, 1, 5}, [PROBE_LOG_RECOVERY] = {20, 1, 60},
     [PROBE_SNAPSHOT_SEALED] = {15, 1, 60},    [PROBE_CHECKPOINT_BEGUN] = {40, 1, 6},
     [PROBE_INSTALL_BEGUN] = {70, 5, 60},      [PROBE_CONF_APPENDED] = {30, 1, 20},
-    [PROBE_BACKUP_RENAMED] = {100, 1, 4},
+    [PROBE_BACKUP_RENAMED] = {100, 1, 4},     [PROBE_CHUNK_STORED] = {40, 20, 200},
+    [PROBE_SNAPSHOT_PATCHED] = {70, 1, 60},
 };
 
 static void crash(struct sim_server *v, enum probe_id p, struct prng *r)

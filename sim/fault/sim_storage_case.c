@@ -7,7 +7,8 @@
  *             which transfers its leadership. The next leader may still have the entries. Then the
  *             snapshot arrives, older than the node's state.
  *   TRICKLE   as above; then each connection that transfers the snapshot breaks after two chunks.
- *             The transfer must complete (L3).
+ *             The transfer must complete, with only the pages that differ (L3). During a
+ *             second transfer, its sender or its receiver crashes.
  *   FULL      the disk of the leader is full. It must serve reads, refuse writes with 503, and let
  *             another node become leader and accept writes. Then the disk has space again (N5).
  *   FORCED    sim_peers_recovery.c
@@ -15,6 +16,7 @@
  * Clients continue to send requests, except in TRICKLE, where only the storage case writes. All
  * oracles check the result. */
 #include "sim_int.h"
+#include <fnmatch.h>
 #include <rq/util/assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -161,6 +163,9 @@ static bool make_outdated(struct sim *s)
     x->incarnation[1] = host_incarnation(x->victim->host);
     isolate(s, x->victim);
     for (int tries = 0; tries < 5 && !compacted && !s->result->violated; tries++) {
+        if (s->plan.storage_case == SIM_STORAGE_CASE_TRICKLE) /* pages that no client reads */
+            (void)ask(s, x->leader, "/db/execute?timeout=3s",
+                      "[\"REPLACE INTO child VALUES(2,NULL,randomblob(16000))\"]");
         write_some(s, x->leader, BEHIND_WRITES);
         (void)ask(s, x->leader, "/snapshot?trailing_logs=1", "");
         (void)sim_go(s, 300 * ENV_MS_NS, NULL);
@@ -277,13 +282,86 @@ static bool break_after_chunks(struct sim *s)
     return x->breaks > x->breaks_most;
 }
 
+struct page_file {
+    struct sim_disk *disk;
+    const char *pattern;
+    char path[128];
+};
+
+static void page_file_seen(void *ctx, const char *path, uint64_t size)
+{
+    struct page_file *f = ctx;
+
+    (void)size;
+    if (fnmatch(f->pattern, path, 0) == 0)
+        (void)snprintf(f->path, sizeof(f->path), "%s", path);
+}
+
+static struct page_file page_file_find(const struct sim_server *v, const char *pattern)
+{
+    struct page_file f = {.disk = host_disk(v->host), .pattern = pattern};
+
+    if (strcmp(pattern, "data/snapshot/0*.main") == 0 && v->plan->on_disk)
+        (void)snprintf(f.path, sizeof(f.path), "data/db.sqlite");
+    sim_disk_list(f.disk, false, page_file_seen, &f);
+    return f;
+}
+
+static bool page_file_read(const struct page_file *f, uint64_t at, uint8_t *page)
+{
+    size_t got = 0;
+
+    return f->path[0] &&
+           sim_disk_cache_read(f->disk, f->path, page, SIM_PAGE_BYTES, at, &got) == 0 &&
+           got == SIM_PAGE_BYTES;
+}
+
+/* Compares the two disks. Returns the bytes of the chunks that the victim needs, at most. */
+static uint64_t transfer_bytes_max(const struct sim_storage_case *x)
+{
+    enum { METADATA_BYTES = 3000, HEAD_BYTES = 32 };
+    static const char *const patterns[] = {"data/snapshot/0*.main", "data/snapshot/0*.keys",
+                                           "data/snapshot/0*.load"};
+    uint8_t theirs[SIM_PAGE_BYTES], ours[SIM_PAGE_BYTES];
+    uint64_t bytes = METADATA_BYTES;
+
+    for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++) {
+        struct page_file from = page_file_find(x->leader, patterns[i]),
+                         to = page_file_find(x->victim, patterns[i]);
+        for (uint64_t at = 0; page_file_read(&from, at, theirs); at += SIM_PAGE_BYTES) {
+            bool equal = page_file_read(&to, at, ours) && memcmp(ours, theirs, sizeof(ours)) == 0;
+            bytes += equal ? HEAD_BYTES : HEAD_BYTES + SIM_PAGE_BYTES;
+        }
+    }
+    return bytes;
+}
+
+/* Grows with each event after which the bound of transfer_bytes_max does not hold. */
+static uint64_t disturbances(const struct sim_storage_case *x)
+{
+    struct node_counters from, to;
+    struct raft_view view;
+
+    node_counters_get(x->leader->node, &from);
+    node_counters_get(x->victim->node, &to);
+    raft_view_get(node_raft(x->leader->node), &view);
+    return view.hard.term + from.snapshots + to.snapshots + to.snapshot_receive.failed;
+}
+
 static void storage_case_trickle(struct sim *s)
 {
     struct sim_storage_case *x = s->storage_case;
     uint32_t pages = 0;
+    struct node_counters before, after;
 
-    if (!make_outdated(s))
+    for (uint32_t i = 0; i < s->plan.node_count; i++) /* so that the victim has most pages */
+        (void)ask(s, &s->servers[i], "/snapshot?trailing_logs=3", "");
+    if (!nodes_ready(s, 3) || !make_outdated(s))
         return;
+    const uint64_t bytes_max = transfer_bytes_max(x), disturbed = disturbances(x);
+    const bool comparable = status_of(s, x->victim)->snapshot_index > 0 &&
+                            !page_file_find(x->victim, "data/snapshot/incoming.*").path[0];
+    node_counters_get(x->victim->node, &before);
     sim_disk_list(host_disk(x->leader->host), false, pages_count, &pages);
     x->breaks = 0;
     x->breaks_most = TRICKLE_BREAKS + 2 * pages;
@@ -298,6 +376,39 @@ static void storage_case_trickle(struct sim *s)
                     "arrived on each "
                     "of %u connections",
                     x->victim->name, pages, TRICKLE_CHUNKS, x->breaks);
+    node_counters_get(x->victim->node, &after);
+    const uint64_t bytes =
+        after.snapshot_receive.stored_bytes - before.snapshot_receive.stored_bytes;
+    if (!s->result->violated && comparable && !x->victim->corrupted &&
+        disturbances(x) == disturbed && bytes > bytes_max)
+        sim_violate(s, SIM_L3,
+                    "%s received %llu bytes, but the pages that it lacked need only %llu",
+                    x->victim->name, (unsigned long long)bytes, (unsigned long long)bytes_max);
+}
+
+static bool has_incoming_page(struct sim *s)
+{
+    const struct sim_storage_case *x = s->storage_case;
+    uint64_t size = 0;
+
+    return !same_processes(x) || applied_index(x->victim) >= x->target ||
+           (sim_disk_cache_size(host_disk(x->victim->host), "data/snapshot/incoming.main", &size) ==
+                0 &&
+            size > 0);
+}
+
+/* The final checks require that the victim catches up. */
+static void transfer_interrupt(struct sim *s)
+{
+    const struct sim_storage_case *x = s->storage_case;
+
+    if (s->result->violated || !nodes_ready(s, 3) || !make_outdated(s) ||
+        !sim_go(s, 20 * ENV_S_NS, has_incoming_page) || !same_processes(x))
+        return;
+    host_crash((s->plan.seed % 4 == 0 ? x->leader : x->victim)->host,
+               s->plan.seed % 3 == 0 ? HOST_CRASH_POWER : HOST_CRASH_PROCESS);
+    (void)sim_go(s, 5 * ENV_S_NS, NULL);
+    (void)nodes_ready(s, 3);
 }
 
 /* ---- FULL ------------------------------------------------------------------------------------ */
@@ -431,8 +542,10 @@ void sim_storage_case_busy(struct sim *s)
 
 void sim_storage_case_quiet(struct sim *s)
 {
-    if (s->plan.storage_case == SIM_STORAGE_CASE_TRICKLE && nodes_ready(s, 3))
+    if (s->plan.storage_case == SIM_STORAGE_CASE_TRICKLE && nodes_ready(s, 3)) {
         storage_case_trickle(s);
+        transfer_interrupt(s);
+    }
 }
 
 void sim_storage_case_create(struct sim *s)

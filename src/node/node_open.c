@@ -376,6 +376,7 @@ static int start_running(struct node *n)
     if (n->start.damage.text[0])
         (void)repair_on_damaged_database(n, n->start.damage.text);
     scrub_start(n);
+    snapshot_receive_clean_later(n);
     message_send_set_members(n);
     env_turn_init(&n->request.turn, n->env, request_route_end_of_turn, n);
     raft_driver_start(n);

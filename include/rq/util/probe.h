@@ -32,6 +32,9 @@
     X(SNAPSHOT_SEALED, "snapshot: an update is sealed")                                            \
     X(SNAPSHOT_REDONE, "snapshot: recovery completes an interrupted update")                       \
     X(SNAPSHOT_VERIFIED, "snapshot: recovery verifies a main file that may have changed")          \
+    X(SNAPSHOT_PATCHED, "snapshot: received pages are sealed as an update")                        \
+    X(SNAPSHOT_FILLED, "snapshot: local pages complete the received files")                        \
+    X(SNAPSHOT_CONTINUED, "snapshot: a transfer finds the pages of an interrupted one")            \
     X(INSTALL_BEGUN, "node: a received snapshot replaces the stored one")                          \
     X(INSTALL_TOO_LATE, "node: a received snapshot is older than the database")                    \
     X(INSTALL_INTERRUPTED, "node: the start finds a snapshot that the log does not continue")      \

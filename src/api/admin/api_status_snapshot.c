@@ -20,6 +20,7 @@ void api_status_snapshot(cJSON *store, const struct api *a, const struct node_st
     if (s->repair.text && s->repair.text[0])
         api_json_tree_text(stored, "trouble", s->repair.text);
     cJSON *transfers = api_json_tree_object(stored, "transfers");
+    api_json_tree_u64(transfers, "installed_in_place", c.snapshot_receive.in_place);
     api_json_tree_u64(transfers, "received_bytes", c.snapshot_receive.bytes);
     api_json_tree_u64(transfers, "received_failed", c.snapshot_receive.failed);
     api_json_tree_u64(transfers, "received_resumed", c.snapshot_receive.resumed);

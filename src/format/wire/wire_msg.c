@@ -37,7 +37,7 @@ enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
-enum { FLAG_ZSTD = 1 };
+enum { FLAG_ZSTD = 1, FLAG_LAST_RESORT = 2 };
 enum { FLAG_PACKED = 1 };
 
 /* u32 length and bytes. More bytes than a frame can contain are refused immediately. */
@@ -460,7 +460,8 @@ int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q)
     wire_give_u64(out, q->index);
     wire_give_u32(out, q->next);
     wire_give_u8(out, q->window);
-    wire_give_u8(out, q->zstd ? FLAG_ZSTD : 0);
+    wire_give_u8(out, (q->zstd ? FLAG_ZSTD : 0) | (q->last_resort ? FLAG_LAST_RESORT : 0));
+    give_bytes(out, q->summary);
     return out->failed;
 }
 
@@ -472,7 +473,10 @@ int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q)
     q->index = wire_take_u64(&r);
     q->next = wire_take_u32(&r);
     q->window = wire_take_u8(&r);
-    q->zstd = wire_take_flags(&r, FLAG_ZSTD) != 0;
+    unsigned flags = wire_take_flags(&r, FLAG_ZSTD | FLAG_LAST_RESORT);
+    q->zstd = (flags & FLAG_ZSTD) != 0;
+    q->last_resort = (flags & FLAG_LAST_RESORT) != 0;
+    q->summary = take_bytes(&r);
     if (q->window == 0 || (q->transfer == 0 && q->next != 0))
         r.bad = true;
     return wire_reader_end(&r);

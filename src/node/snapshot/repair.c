@@ -11,11 +11,11 @@
  * applied on this node. */
 #include "node_int.h"
 
-enum { REPAIR_TRY_MS = 500 };
+enum { REPAIR_TRY_MS = 500, LEADER_TRIES = 3 };
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
-/* Returns the leader, and sometimes each other node in turn; 0: none now. */
+/* Returns the leader at first, then also each other node in turn; 0: none now. */
 static raft_id source_choose(struct node *n)
 {
     struct repair *r = &n->snapshot.repair;
@@ -24,14 +24,21 @@ static raft_id source_choose(struct node *n)
 
     if (leader == 0 || !conf)
         return 0; /* without a leader the commit index is unknown */
-    if (leader != n->id && r->tries % 4 != 3)
+    if (leader != n->id && (r->tries < LEADER_TRIES || r->tries % 2 == 0))
         return leader;
     for (uint32_t i = 0; i < conf->count; i++) {
-        raft_id id = conf->members[(r->tries + i) % conf->count].id;
+        raft_id id = conf->members[(r->tries / 2 + i) % conf->count].id;
         if (id != n->id && peer_conns_to(n, id))
             return id;
     }
     return 0;
+}
+
+/* If all nodes are damaged, in different pages, the one with the oldest snapshot can complete that
+ * of another. Only a CRC-32C identifies a page that its sender cannot read, so this comes last. */
+bool repair_is_last_resort(const struct node *n)
+{
+    return n->snapshot.repair.exclusive && n->snapshot.repair.tries > LEADER_TRIES;
 }
 
 static void tried(struct env_timer *timer)

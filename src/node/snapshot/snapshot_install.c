@@ -1,7 +1,7 @@
 /* snapshot_install.c — replaces snapshot, database and log by a received snapshot.
  *
  *   stop applying, reads and snapshots ─► READ: close readers
- *   ─► APPLY: switch the stored snapshot, open the database from it
+ *   ─► APPLY: patch or switch the stored snapshot, open the database from it
  *   ─► LOG: delete the log, unless it has the last entry of the snapshot ─► notify Raft
  *
  * After a crash in between, the next start finds a snapshot that is newer than the log
@@ -55,6 +55,7 @@ static void notify_raft(struct node *n)
     n->snapshot.stored.term = install->term;
     n->snapshot.policy.wanted = false;
     n->counters.installs++;
+    n->counters.snapshot_receive.in_place += install->in_place;
     int rc = raft_driver_step(n, &in);
     if (rc)
         env_halt(n->env, "the snapshot that was received contradicts the log");
@@ -93,8 +94,14 @@ static bool log_agrees(const struct node *n)
 
 static void drop_run(struct snapshot_task *t)
 {
-    snapshot_sink_end(t->node->snapshot.install.receive);
+    snapshot_sink_suspend(t->node->snapshot.install.receive);
     t->node->snapshot.install.receive = NULL;
+}
+
+static void discard_run(struct snapshot_task *t)
+{
+    drop_run(t);
+    snapshot_incoming_remove(t->node->snapshot.stored.store);
 }
 
 static void dropped(struct snapshot_task *t)
@@ -108,6 +115,15 @@ static void switched(struct snapshot_task *t)
     struct node *n = t->node;
 
     ASSERT(n->snapshot.install.step == INSTALL_SWITCH);
+    if (n->snapshot.install.receive) { /* nothing has changed */
+        env_warn(n->env, "snapshot", "the received pages cannot be written in place: %s",
+                 t->why.text);
+        n->snapshot.receiver.needs_new_files = t->rc == ERR_BUSY;
+        if (n->phase == NODE_OPEN)
+            snapshot_tasks_submit(n, t, ENV_LANE_READ, t->rc == ERR_NOSPC ? discard_run : drop_run,
+                                  dropped);
+        return;
+    }
     if (t->rc) {
         env_error(n->env, "snapshot", "%s", t->why.text);
         env_halt(n->env, "the database cannot be opened from the snapshot that was received");
@@ -124,6 +140,45 @@ static void switched(struct snapshot_task *t)
 
 /* ---- in the lanes ---------------------------------------------------------------------------- */
 
+/* Another process would keep the former WAL index, and so the database could not be opened again. */
+static int patch_seal(struct node *n, struct err_text *why)
+{
+    int rc = n->db ? db_main_exclude_others(n->db, true) : 0;
+
+    if (rc)
+        return err_set(why, rc, "%s: %s", n->db_path,
+                       rc == ERR_BUSY ? "it is open in another process" : err_text_of(rc));
+    rc = snapshot_sink_seal(n->snapshot.install.receive, why);
+    return rc && n->db && db_main_exclude_others(n->db, false) ? ERR_IO : rc;
+}
+
+/* The old database is closed, so a step can only be repeated. */
+static bool repeats(struct node *n, int rc)
+{
+    if (rc != ERR_BUSY)
+        return snapshot_tasks_await_space(n, rc);
+    env_error(n->env, "store", "%s is open in another process, which must end first", n->db_path);
+    return env_job_sleep(n->env, ENV_S_NS, &n->snapshot.stored.stopping);
+}
+
+static int files_switch(struct node *n, struct err_text *why)
+{
+    struct snapshot_install *install = &n->snapshot.install;
+    int rc = install->in_place ? patch_seal(n, why) : snapshot_sink_install(install->receive);
+
+    if (rc && install->in_place)
+        return rc;
+    install->receive = NULL;
+    if (rc == 0) {
+        snapshot_tasks_close_database(n);
+        do
+            rc = install->in_place ? snapshot_patch_apply(n->snapshot.stored.store) : 0;
+        while (repeats(n, rc));
+    }
+    return rc ? err_set(why, rc, "the stored snapshot cannot be installed: %s", err_text_of(rc))
+              : 0;
+}
+
 static void switch_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
@@ -132,19 +187,14 @@ static void switch_run(struct snapshot_task *t)
     ASSERT(n->request.readers_busy == 0);
     ASSERT(n->request.backup_count == 0);
     PROBE(INSTALL_BEGUN, true);
-    t->rc = snapshot_sink_install(n->snapshot.install.receive);
-    n->snapshot.install.receive = NULL;
-    if (t->rc) {
-        (void)err_set(&t->why, t->rc, "the stored snapshot cannot be installed: %s",
-                      err_text_of(t->rc));
+    t->rc = files_switch(n, &t->why);
+    if (t->rc)
         return;
-    }
-    snapshot_tasks_close_database(n);
     do {
         t->rc = n->live ? snapshot_place_finalize(n->snapshot.stored.store, &t->why) : 0;
         if (t->rc == 0)
             t->rc = snapshot_tasks_open_database(n, &t->why);
-    } while (snapshot_tasks_await_space(n, t->rc));
+    } while (repeats(n, t->rc));
     if (t->rc == 0) {
         db_state(n->db, &n->snapshot.install.state);
         db_settings(n->db, &n->snapshot.install.settings);
@@ -175,6 +225,9 @@ void snapshot_install_progress(struct node *n)
     /* The sender follows a leader that this node has not had contact with. It will send again
      * afterwards. A log must not start with a term that is newer than the hard state on disk. */
     bool early = install->term > n->view.hard.term;
+    /* The damage may be in a page that was intact when it was compared. */
+    bool unverified =
+        install->in_place && n->snapshot.receiver.repairs_begun != n->counters.repairs_begun;
 
     if (install->step != INSTALL_WAIT || n->phase != NODE_OPEN ||
         n->snapshot.replace.step != REPLACE_IDLE || n->request.apply.busy ||
@@ -190,7 +243,8 @@ void snapshot_install_progress(struct node *n)
             n->env, "snapshot",
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
             (unsigned long long)install->index);
-    if (install->index == 0 || late || early || n->view.role == RAFT_LEADER || stalled)
+    if (install->index == 0 || late || early || n->view.role == RAFT_LEADER || stalled ||
+        unverified)
         snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, drop_run, dropped);
     else
         snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, readers_close, readers_closed);
@@ -222,6 +276,7 @@ void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
     ASSERT(!n->snapshot.receiver.active);
     step_set(n, INSTALL_WAIT);
     install->receive = receive;
+    install->in_place = snapshot_sink_is_patch(receive);
     install->index = m->index;
     install->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */

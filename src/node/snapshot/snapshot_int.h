@@ -210,10 +210,20 @@ enum { NODE_CHUNK_BYTES = 512 * 1024, NODE_CHUNK_MAX = 1024 * 1024 };
 struct snapshot_receiver {
     struct snapshot_task task;
     struct io_throttle throttle;
-    uint64_t chunk_bytes; /* written since the last sync */
-    bool active;          /* until all its resources are released */
-    bool over;            /* it has failed, and waits for its job */
-    bool complete;
+    uint64_t chunk_bytes;   /* written since the last sync */
+    bool active;            /* until all its resources are released */
+    bool over;              /* it has failed, and waits for its job */
+    bool storing;           /* the task processes chunk `next` */
+    bool last_resort;       /* see struct wire_snapshot_req */
+    bool needs_new_files;   /* another process has prevented a patch */
+    bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
+    uint64_t repairs_begun; /* the counter of the node, before the first page was described */
+    uint64_t began_ns, not_before_ns;
+    struct buf summaries[2]; /* for the chunks `next` and `next` + 1 */
+    uint32_t summary_count;
+    bool described;           /* the last summary, which is empty, was made */
+    struct env_timer cleanup; /* removes the pages of an interrupted transfer */
+    bool had_leader;          /* when that timer last fired */
     raft_id from;
     uint64_t index;    /* the snapshot must include this entry */
     uint64_t transfer; /* number that the sender has assigned; 0: none yet */
@@ -245,6 +255,8 @@ void snapshot_receive_fini(struct node *n);
 void snapshot_receive_request(struct node *n, raft_id from, uint64_t index);
 /* Requests a snapshot that includes the entry at index. No effect during another transfer. */
 void snapshot_receive_start(struct node *n, raft_id from, uint64_t index);
+/* Removes the pages of interrupted transfers, unless another transfer begins soon. */
+void snapshot_receive_clean_later(struct node *n);
 void snapshot_receive_on_connect(struct node *n, peer_conn c);
 void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void snapshot_receive_on_disconnect(struct node *n, peer_conn c);
@@ -265,6 +277,7 @@ struct snapshot_install {
     struct snapshot_task task;
     struct env_timer timeout; /* interrupts running reads */
     struct snapshot_sink *receive;
+    bool in_place;
     uint64_t index, term, conf_index;
     struct wire_conf conf;
     struct db_state state;
@@ -337,6 +350,8 @@ void repair_on_damage(struct node *n, const char *text);
 bool repair_on_damaged_database(struct node *n, const char *text);
 /* Returns true if there is another voter. */
 bool repair_possible(const struct node *n);
+/* Returns true if a transfer may come from a node that is damaged too. */
+bool repair_is_last_resort(const struct node *n);
 void repair_finish(struct node *n);
 void repair_stop(struct node *n);
 void scrub_start(struct node *n);

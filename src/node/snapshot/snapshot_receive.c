@@ -1,16 +1,19 @@
 /* snapshot_receive.c — receives a snapshot from another node (its snapshot_send.c), because the
  * leader offers one in place of deleted log entries, or because the local data is damaged.
  *
- *   requested ─► open a connection ─► SNAPSHOT_REQ 0 ─► chunks, up to a window of them in flight
- *   ─► READ: write to the files of the next snapshot, with pauses (io_throttle.c)
- *   ─► SNAPSHOT_REQ (all chunks before `next` are stored) … ─► durable ─► snapshot_install.c
+ *   requested ─► open a connection ─► READ: hash local pages ─► SNAPSHOT_REQ with their summary …
+ *   ─► chunks with the pages that differ, up to a window of them in flight
+ *   ─► READ: write to the incoming files, with pauses (io_throttle.c)
+ *   ─► SNAPSHOT_REQ (all chunks before `next` are stored) … ─► snapshot_install.c
  *
  * A lost connection is opened again, and the transfer continues with the first chunk that was not
- * stored, as long as the sender keeps the transfer. If the sender was restarted, or another node is
- * leader by then, the transfer starts again. */
+ * stored, as long as the sender keeps the transfer. After a restart of either node, or with another
+ * sender, the pages are compared again, including those that have arrived. */
 #include "node_int.h"
+#include <rq/wire/delta.h>
 
-enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000 };
+enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000, CLEANUP_MS = 10 * 1000 };
+enum { SUMMARY_CHUNKS = 32 }; /* a summary describes the pages of so many chunks */
 
 static struct snapshot_receiver *receiver_of(struct snapshot_task *t)
 {
@@ -32,6 +35,12 @@ static void drop_run(struct snapshot_task *t)
     receiver_of(t)->receive = NULL;
 }
 
+static void suspend_run(struct snapshot_task *t)
+{
+    snapshot_sink_suspend(receiver_of(t)->receive);
+    receiver_of(t)->receive = NULL;
+}
+
 static void dropped(struct snapshot_task *t)
 {
     ASSERT(receiver_of(t)->over);
@@ -41,9 +50,50 @@ static void dropped(struct snapshot_task *t)
 
 static void receiver_drop(struct node *n)
 {
-    ASSERT(n->snapshot.receiver.over);
-    ASSERT(n->snapshot.receiver.conn == 0);
-    snapshot_tasks_submit(n, &n->snapshot.receiver.task, ENV_LANE_READ, drop_run, dropped);
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    bool full = receiver->task.rc == ERR_NOSPC;
+
+    ASSERT(receiver->over);
+    ASSERT(receiver->conn == 0);
+    if (full) { /* each attempt reads the whole database of both nodes */
+        uint64_t now_ns = env_now_ns(n->env);
+        receiver->not_before_ns = now_ns + (now_ns - receiver->began_ns);
+        receiver->needs_new_files = false;
+    }
+    snapshot_receive_clean_later(n);
+    snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, full ? drop_run : suspend_run,
+                          dropped);
+}
+
+static void cleanup_run(struct snapshot_task *t)
+{
+    snapshot_incoming_remove(t->node->snapshot.stored.store);
+}
+
+static void cleaned(struct snapshot_task *t)
+{
+    ASSERT(!receiver_of(t)->active);
+}
+
+/* A leader repeats its offer within a few heartbeats. Without an offer, its log is enough. */
+static void cleanup_due(struct env_timer *timer)
+{
+    struct node *n = timer->ctx;
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+
+    if (receiver->active || receiver->task.queued || n->snapshot.install.step != INSTALL_IDLE ||
+        n->snapshot.repair.active || n->view.leader == 0 || !receiver->had_leader) {
+        snapshot_receive_clean_later(n);
+        receiver->had_leader = n->view.leader != 0;
+    } else {
+        snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, cleanup_run, cleaned);
+    }
+}
+
+void snapshot_receive_clean_later(struct node *n)
+{
+    n->snapshot.receiver.had_leader = false;
+    env_timer_arm(&n->snapshot.receiver.cleanup, CLEANUP_MS * ENV_MS_NS);
 }
 
 static void receiver_end(struct node *n, const char *why)
@@ -76,11 +126,31 @@ static void request_send(struct node *n)
                                   .index = receiver->index,
                                   .next = receiver->next,
                                   .window = NODE_SNAPSHOT_WINDOW,
-                                  .zstd = true};
+                                  .zstd = true,
+                                  .last_resort = receiver->last_resort};
     if (!out)
         return; /* the lost connection, or the timer, is handled elsewhere */
+    ASSERT(receiver->described || receiver->next < receiver->summary_count);
+    if (receiver->next < receiver->summary_count)
+        q.summary = buf_slice(&receiver->summaries[receiver->next % 2]);
+    n->counters.snapshot_receive.bytes += q.summary.len;
     (void)wire_snapshot_req_put(out, &q);
     (void)peer_frame_send(n->peers, receiver->conn);
+}
+
+static void describe_run(struct snapshot_task *t)
+{
+    struct snapshot_receiver *receiver = receiver_of(t);
+    struct buf *summary = &receiver->summaries[receiver->summary_count % 2];
+
+    buf_reset(summary, NODE_CHUNK_MAX);
+    if (!receiver->receive)
+        t->rc = snapshot_sink_resume(t->node->snapshot.stored.store, WIRE_PAGE_BYTES,
+                                     !receiver->needs_new_files, &receiver->receive);
+    if (t->rc == 0)
+        t->rc = snapshot_sink_describe(
+            receiver->receive, (size_t)SUMMARY_CHUNKS * t->node->config.snapshot_chunk_bytes,
+            summary);
 }
 
 static void chunk_run(struct snapshot_task *t)
@@ -91,9 +161,7 @@ static void chunk_run(struct snapshot_task *t)
     uint64_t began_ns = env_now_ns(t->node->env);
 
     ASSERT(!receiver->complete);
-    if (!receiver->receive)
-        t->rc = snapshot_sink_begin(t->node->snapshot.stored.store, &receiver->receive);
-    if (t->rc == 0 && c->packed) {
+    if (c->packed) {
         t->rc = snapshot_unpack(chunk, &receiver->raw);
         chunk = buf_slice(&receiver->raw);
     }
@@ -105,35 +173,87 @@ static void chunk_run(struct snapshot_task *t)
         t->rc = snapshot_sink_flush(receiver->receive);
         io_throttle_measured(&receiver->throttle, env_now_ns(t->node->env) - began_ns);
     }
-    if (t->rc == 0 && receiver->complete)
-        t->rc = snapshot_sink_finalize(receiver->receive);
+    receiver->ready = t->rc == 0 && receiver->complete && snapshot_sink_is_patch(receiver->receive);
 }
 
+static void fill_run(struct snapshot_task *t)
+{
+    struct snapshot_receiver *receiver = receiver_of(t);
+    uint64_t began_ns = env_now_ns(t->node->env);
+
+    t->rc = snapshot_sink_fill(receiver->receive, receiver->throttle.chunk_bytes, &receiver->ready,
+                               &t->why);
+    if (t->rc == 0)
+        t->rc = receiver->ready ? snapshot_sink_finalize(receiver->receive)
+                                : snapshot_sink_flush(receiver->receive);
+    io_throttle_measured(&receiver->throttle, env_now_ns(t->node->env) - began_ns);
+}
+
+/* Returns true if the transfer continues after this job. */
+static bool job_succeeded(struct snapshot_task *t)
+{
+    struct snapshot_receiver *receiver = receiver_of(t);
+
+    ASSERT(receiver->active);
+    receiver->storing = false;
+    if (t->node->phase != NODE_OPEN)
+        return false;
+    if (receiver->over)
+        receiver_drop(t->node);
+    else if (t->rc)
+        receiver_end(t->node, t->why.text[0] ? t->why.text : err_text_of(t->rc));
+    receiver->contact_ns = env_now_ns(t->node->env);
+    return !receiver->over;
+}
+
+static void describe_done(struct snapshot_task *t);
 static void chunk_done(struct snapshot_task *t);
 
-static void chunk_take(struct node *n)
+/* The next summary is made while the sender compares the previous one. */
+static void job_start_next(struct node *n)
 {
     struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
     ASSERT(receiver->arrived - receiver->next <= NODE_SNAPSHOT_WINDOW);
-    if (!receiver->task.queued && !env_timer_armed(&receiver->throttle.timer) &&
-        receiver->next < receiver->arrived)
+    if (receiver->task.queued || receiver->storing)
+        return;
+    if (!receiver->described && receiver->summary_count < receiver->next + 2) {
+        snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, describe_run, describe_done);
+    } else if (receiver->next < receiver->arrived) {
+        receiver->storing = true;
         io_throttle_submit(&receiver->throttle, false, chunk_run, chunk_done);
+    }
 }
 
-static void receiver_complete(struct node *n)
+static void describe_done(struct snapshot_task *t)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = receiver_of(t);
+
+    if (!job_succeeded(t))
+        return;
+    receiver->described = buf_len(&receiver->summaries[receiver->summary_count++ % 2]) == 0;
+    if (receiver->summary_count == 1 && receiver->connected)
+        request_send(t->node);
+    job_start_next(t->node);
+}
+
+/* Also after the last chunk. */
+static void fill_done(struct snapshot_task *t)
+{
+    struct snapshot_receiver *receiver = receiver_of(t);
     struct snapshot_sink *receive = receiver->receive;
 
     ASSERT(receiver->complete);
-    ASSERT(receive);
-    ASSERT(!env_timer_armed(&receiver->throttle.timer));
-    env_timer_disarm(&receiver->timer);
-    disconnect(n);
+    if (!job_succeeded(t))
+        return;
+    if (!receiver->ready) {
+        io_throttle_submit(&receiver->throttle, false, fill_run, fill_done);
+        return;
+    }
     receiver->receive = NULL;
-    receiver->active = false;
-    snapshot_install_start(n, receive);
+    receiver->active = receiver->needs_new_files = false;
+    snapshot_receive_clean_later(t->node);
+    snapshot_install_start(t->node, receive);
 }
 
 static void chunk_done(struct snapshot_task *t)
@@ -141,27 +261,21 @@ static void chunk_done(struct snapshot_task *t)
     struct snapshot_receiver *receiver = receiver_of(t);
     struct node *n = t->node;
 
-    ASSERT(receiver->active);
-    if (n->phase != NODE_OPEN)
+    if (!job_succeeded(t))
         return;
-    if (receiver->over) {
-        receiver_drop(n);
-        return;
-    }
-    if (t->rc) {
-        receiver_end(n, t->why.text[0] ? t->why.text : err_text_of(t->rc));
-        return;
-    }
     PROBE(CHUNK_STORED, !receiver->complete);
     ASSERT(receiver->next < receiver->arrived);
-    receiver->next++;
-    receiver->contact_ns = env_now_ns(n->env);
+    const struct snapshot_chunk *c = &receiver->ring[receiver->next++ % NODE_SNAPSHOT_WINDOW];
+    n->counters.snapshot_receive.stored_bytes += buf_len(c->packed ? &receiver->raw : &c->bytes);
     if (receiver->connected)
         request_send(n);
-    if (receiver->complete)
-        receiver_complete(n);
-    else
-        chunk_take(n);
+    if (receiver->complete) {
+        env_timer_disarm(&receiver->timer);
+        disconnect(n);
+        fill_done(t);
+    } else {
+        job_start_next(n);
+    }
 }
 
 void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_frame *frame)
@@ -197,7 +311,7 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
     n->counters.snapshot_receive.chunks++;
     n->counters.snapshot_receive.bytes += res.chunk.len;
     receiver->arrived++;
-    chunk_take(n);
+    job_start_next(n);
 }
 
 /* ---- the connection -------------------------------------------------------------------------- */
@@ -245,7 +359,7 @@ void snapshot_receive_on_connect(struct node *n, peer_conn c)
         PROBE(TRANSFER_RESUMED, true);
         n->counters.snapshot_receive.resumed++;
     }
-    if (!receiver->task.queued) /* otherwise the request is sent when the chunk is stored */
+    if (!receiver->storing && receiver->summary_count > 0) /* otherwise after the job */
         request_send(n);
 }
 
@@ -258,8 +372,7 @@ void snapshot_receive_on_disconnect(struct node *n, peer_conn c)
         return;
     receiver->conn = 0;
     receiver->connected = false;
-    io_throttle_stop(&receiver->throttle);
-    receiver->arrived = receiver->next + (receiver->task.queued ? 1 : 0);
+    receiver->arrived = receiver->next + (receiver->storing ? 1 : 0);
 }
 
 static void polled(struct env_timer *timer)
@@ -288,26 +401,31 @@ void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
     struct snapshot_receiver *receiver = &n->snapshot.receiver;
 
     PROBE(OFFER_DURING_INSTALL, n->snapshot.install.step != INSTALL_IDLE);
-    if (receiver->active && receiver->conn == 0 && receiver->from != from && !receiver->over)
+    if (env_timer_armed(&receiver->timer) && receiver->conn == 0 && receiver->from != from)
         receiver_end(n, "another node is to send one");
+    if (n->phase == NODE_OPEN)
+        snapshot_receive_clean_later(n);
     /* Beside a stalled snapshot, the received one could not be installed. */
     if (receiver->active || n->snapshot.install.step != INSTALL_IDLE || n->phase != NODE_OPEN ||
-        snapshot_take_stalled(n))
+        snapshot_take_stalled(n) || receiver->task.queued ||
+        env_now_ns(n->env) < receiver->not_before_ns)
         return;
     env_log(n->env, "snapshot", "requesting a snapshot of index %llu or later",
             (unsigned long long)index);
     ASSERT(from != n->id);
-    ASSERT(!receiver->task.queued);
     ASSERT(!receiver->receive);
     receiver->active = true;
-    receiver->complete = receiver->over = false;
+    receiver->complete = receiver->over = receiver->storing = receiver->described = false;
+    receiver->last_resort = repair_is_last_resort(n);
+    receiver->repairs_begun = n->counters.repairs_begun;
     receiver->from = from;
     receiver->index = index;
     receiver->transfer = 0;
-    receiver->next = receiver->arrived = 0;
-    receiver->contact_ns = env_now_ns(n->env);
+    receiver->next = receiver->arrived = receiver->summary_count = 0;
+    receiver->began_ns = receiver->contact_ns = env_now_ns(n->env);
     env_timer_arm(&receiver->timer, POLL_MS * ENV_MS_NS);
     receiver_dial(n);
+    job_start_next(n);
 }
 
 void snapshot_receive_request(struct node *n, raft_id from, uint64_t index)
@@ -327,6 +445,9 @@ void snapshot_receive_init(struct node *n)
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_init(&receiver->ring[i].bytes, NODE_CHUNK_MAX);
     buf_init(&receiver->raw, NODE_CHUNK_MAX);
+    buf_init(&receiver->summaries[0], NODE_CHUNK_MAX);
+    buf_init(&receiver->summaries[1], NODE_CHUNK_MAX);
+    env_timer_init(&receiver->cleanup, n->env, cleanup_due, n);
     env_timer_init(&receiver->timer, n->env, polled, n);
 }
 
@@ -334,14 +455,15 @@ void snapshot_receive_init(struct node *n)
 void snapshot_receive_stop(struct node *n)
 {
     env_timer_disarm(&n->snapshot.receiver.timer);
+    env_timer_disarm(&n->snapshot.receiver.cleanup);
     io_throttle_stop(&n->snapshot.receiver.throttle);
 }
 
 /* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
 void snapshot_receive_close(struct node *n)
 {
-    snapshot_sink_end(n->snapshot.receiver.receive);
-    snapshot_sink_end(n->snapshot.install.receive);
+    snapshot_sink_suspend(n->snapshot.receiver.receive);
+    snapshot_sink_suspend(n->snapshot.install.receive);
     n->snapshot.receiver.receive = n->snapshot.install.receive = NULL;
 }
 
@@ -352,4 +474,6 @@ void snapshot_receive_fini(struct node *n)
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&n->snapshot.receiver.ring[i].bytes);
     buf_fini(&n->snapshot.receiver.raw);
+    buf_fini(&n->snapshot.receiver.summaries[0]);
+    buf_fini(&n->snapshot.receiver.summaries[1]);
 }

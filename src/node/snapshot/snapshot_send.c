@@ -1,5 +1,6 @@
 /* snapshot_send.c — sends the stored snapshot to a node whose log is too old.
  *
+ *   SNAPSHOT_REQ with a summary ─► READ: compare ─► SNAPSHOT_RES ─► … until a summary is empty
  *   SNAPSHOT_REQ (all chunks before `next` are stored) ─► space in the window
  *     ─► READ: create a chunk ─► SNAPSHOT_RES, one at a time on the connection ─► …
  *
@@ -29,6 +30,9 @@ struct snapshot_sender {
     bool zstd, last, over; /* last: the newest chunk is the last one */
     bool repeats;          /* the pages were sent twice on average */
     bool nothing;          /* the last job created no chunk */
+    bool omits_damage;
+    enum { AWAITS_SUMMARY, HAS_SUMMARY, SENDS_PAGES } phase;
+    struct buf summary; /* chunk `made` answers it */
     struct snapshot_source *send;
     struct snapshot_sent_chunk ring[NODE_SNAPSHOT_WINDOW]; /* chunks acked .. made - 1 */
     struct buf raw;
@@ -58,6 +62,7 @@ static void sender_free(struct snapshot_sender *sender)
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&sender->ring[i].bytes);
     buf_fini(&sender->raw);
+    buf_fini(&sender->summary);
     mem_free(sender);
 }
 
@@ -130,12 +135,17 @@ static void sender_progress(struct snapshot_sender *sender);
 static void make_run(struct snapshot_task *t)
 {
     struct snapshot_sender *sender = sender_of(t);
+    struct snapshot_store *store = t->node->snapshot.stored.store;
 
     ASSERT(!sender->last);
     if (!sender->send)
-        t->rc = snapshot_source_begin(t->node->snapshot.stored.store, &sender->send);
+        t->rc = sender->omits_damage ? snapshot_source_begin_damaged(store, &sender->send)
+                                     : snapshot_source_begin(store, &sender->send);
     buf_reset(&sender->raw, NODE_CHUNK_MAX);
-    if (t->rc == 0)
+    if (t->rc == 0 && sender->phase == HAS_SUMMARY)
+        t->rc = snapshot_source_compare(sender->send, buf_slice(&sender->summary), &sender->raw,
+                                        &t->why);
+    else if (t->rc == 0)
         t->rc = snapshot_source_next(sender->send, t->node->config.snapshot_chunk_bytes,
                                      &sender->raw, &sender->last, &t->why);
     sender->nothing = buf_len(&sender->raw) == 0;
@@ -170,6 +180,7 @@ static void made(struct snapshot_task *t)
             n->snapshot.policy.late_receiver = sender->to;
         ASSERT(sender->made - sender->acked < sender->window);
         sender->made++;
+        sender->phase = buf_len(&sender->summary) ? AWAITS_SUMMARY : SENDS_PAGES;
         sender_progress(sender);
     }
 }
@@ -203,7 +214,7 @@ static void sender_progress(struct snapshot_sender *sender)
     if (sender->conn && sender->sent < sender->made)
         peer_drained_want(n->peers, sender->conn);
     if (sender->task.queued || sender->last || sender->made - sender->acked >= sender->window ||
-        env_timer_armed(&sender->pause))
+        sender->phase == AWAITS_SUMMARY || env_timer_armed(&sender->pause))
         return;
     buf_reset(&chunk_of(sender, sender->made)->bytes, NODE_CHUNK_MAX);
     chunk_of(sender, sender->made)->packed = false;
@@ -227,6 +238,7 @@ static struct snapshot_sender *sender_new(struct node *n, raft_id to)
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_init(&sender->ring[i].bytes, NODE_CHUNK_MAX);
     buf_init(&sender->raw, NODE_CHUNK_MAX);
+    buf_init(&sender->summary, NODE_CHUNK_MAX);
     env_timer_init(&sender->timeout, n->env, timed_out, sender);
     env_timer_init(&sender->pause, n->env, pause_ended, sender);
     list_push_back(&n->snapshot.senders, &sender->link);
@@ -273,6 +285,7 @@ static struct snapshot_sender *sender_begin(struct node *n, const struct peer_co
     if (n->snapshot.policy.last_receiver == from->id) /* the last one may not have been enough */
         n->snapshot.policy.late_receiver = from->id;
     n->snapshot.policy.last_receiver = from->id;
+    sender->omits_damage = q->last_resort && n->snapshot.repair.exclusive;
     sender->zstd = q->zstd && n->config.compress_snapshots;
     sender->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
     return sender;
@@ -295,6 +308,15 @@ void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_fra
     if (q.next < sender->acked || q.next > sender->sent) {
         sender_fail(sender, ERR_PROTOCOL, "the requested chunk is out of order");
         return;
+    }
+    n->counters.snapshot_send.bytes += q.summary.len;
+    if (sender->phase == AWAITS_SUMMARY && q.next == sender->made) {
+        sender->phase = HAS_SUMMARY;
+        buf_truncate(&sender->summary, 0);
+        if (buf_append_slice(&sender->summary, q.summary)) {
+            sender_fail(sender, sender->summary.failed, err_text_of(sender->summary.failed));
+            return;
+        }
     }
     sender->acked = q.next;
     if (c != sender->conn) {

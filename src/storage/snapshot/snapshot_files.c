@@ -12,7 +12,8 @@ void snapshot_store_check(const struct snapshot_store *store)
 
     ASSERT((now->number == 0) == (now->generation == 0));
     ASSERT(now->metadata.state.data == store->state);
-    ASSERT(list_empty(&store->sends) || (now->number != 0 && !store->damaged));
+    ASSERT(list_empty(&store->sends) ||
+           (now->number != 0 && (!store->damaged || store->tables_valid)));
     if (store->update.phase == SNAPSHOT_STORE_IDLE) {
         ASSERT(!store->update.state);
         ASSERT(!store->window.data);
@@ -92,12 +93,6 @@ static int generation_open(struct snapshot_store *store, uint64_t generation, bo
             rc = snapshot_set_open(store, generation, (enum snapshot_set)i, empty, &set[i]);
     }
     return rc;
-}
-
-int snapshot_generation_open(struct snapshot_store *store, uint64_t generation, bool empty,
-                             struct snapshot_pages set[SNAPSHOT_SET_COUNT])
-{
-    return generation_open(store, generation, empty, false, set);
 }
 
 int snapshot_present_open(struct snapshot_store *store, uint64_t generation, bool empty)

@@ -1,6 +1,8 @@
 /* snapshot_format.c — encodes, decodes and validates the records that snapshot_format.h specifies.
  * Pure. */
+#define OPENSSL_API_COMPAT 10101 /* SHA256_CTX: a digest that allocates nothing and cannot fail */
 #include "snapshot_format.h"
+#include <openssl/sha.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -85,7 +87,7 @@ void snapshot_frame_put(uint8_t out[SNAPSHOT_FRAME_HEAD], uint32_t prev_chain,
                         struct snapshot_frame *f)
 {
     ASSERT(f->type >= SNAPSHOT_FRAME_PAGE);
-    ASSERT(f->type <= SNAPSHOT_FRAME_METADATA);
+    ASSERT(f->type <= SNAPSHOT_FRAME_PLAN);
     ASSERT(f->set < SNAPSHOT_SET_COUNT);
     out[0] = (uint8_t)f->type;
     out[1] = (uint8_t)f->set;
@@ -102,8 +104,8 @@ bool snapshot_frame_get(const uint8_t in[SNAPSHOT_FRAME_HEAD], uint32_t prev_cha
 {
     if (get_u32(in + 20) != frame_chain(in, prev_chain))
         return false;
-    if (in[0] < SNAPSHOT_FRAME_PAGE || in[0] > SNAPSHOT_FRAME_METADATA ||
-        in[1] >= SNAPSHOT_SET_COUNT || get_u16(in + 2) != 0)
+    if (in[0] < SNAPSHOT_FRAME_PAGE || in[0] > SNAPSHOT_FRAME_PLAN || in[1] >= SNAPSHOT_SET_COUNT ||
+        get_u16(in + 2) != 0)
         return false;
     *f = (struct snapshot_frame){
         .type = (enum snapshot_frame_type)in[0],
@@ -114,6 +116,42 @@ bool snapshot_frame_get(const uint8_t in[SNAPSHOT_FRAME_HEAD], uint32_t prev_cha
         .chain = get_u32(in + 20),
     };
     return true;
+}
+
+int snapshot_frame_append(struct buf *out, uint32_t *chain, struct snapshot_frame *f,
+                          const void *payload)
+{
+    uint8_t head[SNAPSHOT_FRAME_HEAD];
+
+    f->crc = crc32c(0, payload, f->length);
+    snapshot_frame_put(head, *chain, f);
+    *chain = f->chain;
+    (void)buf_append(out, head, sizeof(head));
+    return buf_append(out, payload, f->length);
+}
+
+const uint8_t *snapshot_frame_take(struct slice *rest, uint32_t *chain, struct snapshot_frame *f)
+{
+    if (rest->len < SNAPSHOT_FRAME_HEAD || !snapshot_frame_get(rest->data, *chain, f) ||
+        f->length > rest->len - SNAPSHOT_FRAME_HEAD)
+        return NULL;
+    const uint8_t *payload = rest->data + SNAPSHOT_FRAME_HEAD;
+    *chain = f->chain;
+    *rest = slice_of(payload + f->length, rest->len - SNAPSHOT_FRAME_HEAD - f->length);
+    return crc32c(0, payload, f->length) == f->crc ? payload : NULL;
+}
+
+uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes)
+{
+    uint8_t prefix[sizeof(salt)], digest[SHA256_DIGEST_LENGTH];
+    SHA256_CTX hash;
+
+    put_u64(prefix, salt);
+    (void)SHA256_Init(&hash);
+    (void)SHA256_Update(&hash, prefix, sizeof(prefix));
+    (void)SHA256_Update(&hash, page, bytes);
+    (void)SHA256_Final(digest, &hash);
+    return get_u64(digest) ? get_u64(digest) : 1;
 }
 
 void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,

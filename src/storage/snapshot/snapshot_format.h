@@ -8,6 +8,7 @@
  *   journal              redo journal of the current update
  *   GGGGGGGG.main  .keys  .load      pages, numbered as in SQLite; G: generation, in hex
  *   GGGGGGGG.main.sums  .keys.sums  .load.sums   their checksums
+ *   incoming.main  .keys  .load      received pages at their offsets, with holes between them
  *
  * Head of a record and of the journal (one sector), followed by `state bytes` of the caller:
  *
@@ -54,6 +55,8 @@ enum {
     SNAPSHOT_SECTOR = 512,
     SNAPSHOT_FRAME_HEAD = 24,
     SNAPSHOT_SUMS_PER_SECTOR = 127,
+    SNAPSHOT_HASH_BYTES = 8,
+    SNAPSHOT_SUMMARY_PAGES = 4096, /* at most, in one summary */
 };
 
 enum snapshot_head_kind { SNAPSHOT_HEAD_RECORD, SNAPSHOT_HEAD_JOURNAL };
@@ -74,7 +77,10 @@ enum snapshot_frame_type {
     SNAPSHOT_FRAME_PAGE = 1,
     SNAPSHOT_FRAME_SUMS,
     SNAPSHOT_FRAME_END,
-    SNAPSHOT_FRAME_METADATA, /* only in transfers: see snapshot_source.c */
+    /* Only in transfers: see snapshot_source.c. */
+    SNAPSHOT_FRAME_METADATA,
+    SNAPSHOT_FRAME_HASHES,
+    SNAPSHOT_FRAME_PLAN,
 };
 struct snapshot_frame {
     enum snapshot_frame_type type;
@@ -89,6 +95,15 @@ void snapshot_frame_put(uint8_t out[SNAPSHOT_FRAME_HEAD], uint32_t prev_chain,
 /* Returns true if the frame follows a frame with chain prev_chain. */
 bool snapshot_frame_get(const uint8_t in[SNAPSHOT_FRAME_HEAD], uint32_t prev_chain,
                         struct snapshot_frame *f) MUST_USE;
+
+/* Append a frame to a message of a transfer; sets f->crc. *chain: 0 before the first frame. */
+int snapshot_frame_append(struct buf *out, uint32_t *chain, struct snapshot_frame *f,
+                          const void *payload);
+/* Remove the first frame from *rest. Returns its payload; NULL: it is malformed or damaged. */
+const uint8_t *snapshot_frame_take(struct slice *rest, uint32_t *chain, struct snapshot_frame *f);
+/* Returns 64 bits of the SHA-256 of salt and page; never 0. Each transfer has a random salt, so a
+ * client cannot prepare pages with equal hashes. */
+uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes);
 
 void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,
                        uint32_t count);

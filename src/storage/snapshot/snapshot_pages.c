@@ -59,6 +59,38 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
     return 0;
 }
 
+/* The file is opened for each page, so that no handle is left when a database opens it. */
+static int closed_read(struct snapshot_store *store, enum snapshot_set set, void *dst, size_t len,
+                       uint64_t offset, size_t *got)
+{
+    char path[KEPT_PATH_MAX];
+    struct env_file *f = NULL;
+
+    place_name(store, set, path, sizeof(path));
+    int rc = env_file_open(store->env, path, ENV_FILE_READONLY, &f);
+    if (rc == 0)
+        rc = env_file_read(f, dst, len, offset, got);
+    env_file_close(f);
+    return rc;
+}
+
+bool snapshot_page_salvage(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
+                           uint8_t *dst)
+{
+    uint32_t bytes = store->now.metadata.set[set].page_bytes;
+    bool open = store->set[set].pages || (is_borrowed(store, set) && store->database.read);
+    size_t got = 0;
+
+    ASSERT(number >= 1);
+    if (number > store->now.metadata.set[set].page_count ||
+        (open ? pages_read : closed_read)(store, set, dst, bytes, (uint64_t)(number - 1) * bytes,
+                                          &got) ||
+        got != bytes)
+        return false;
+    return (store->damaged && !store->tables_valid) ||
+           crc32c(0, dst, bytes) == store->set[set].sums[number - 1];
+}
+
 const uint32_t *snapshot_sums(const struct snapshot_store *store, enum snapshot_set set)
 {
     return store->set[set].sums;
@@ -112,6 +144,8 @@ void snapshot_live_begin(struct snapshot_store *store, const struct snapshot_liv
     ASSERT(!store->set[SNAPSHOT_MAIN].pages);
     ASSERT(!store->database.read);
     store->database = *live;
+    struct env_file_facts facts;
+    store->live_inode = env_file_stat(store->env, store->main_path, &facts) == 0 ? facts.inode : 0;
 }
 
 void snapshot_live_end(struct snapshot_store *store)

@@ -155,7 +155,7 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
     ASSERT(m->index > store->now.metadata.index);
     ASSERT(store->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);
     /* The next number belongs to the running receive. */
-    r.generation = store->now.generation + 1 + store->receiving;
+    r.generation = store->now.generation + 1 + (store->sink != NULL);
     r.head.number++;
     r.head.generation = r.generation;
     r.head.metadata.index = m->index;

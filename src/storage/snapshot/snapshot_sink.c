@@ -1,35 +1,102 @@
-/* snapshot_sink.c — receives a snapshot from another node. Its pages are written to the files of
- * the next generation. When all pages were received and verified, a new record selects them.
+/* snapshot_sink.c — receives the pages in which another snapshot differs from the stored one. They
+ * are written to the sparse files incoming.*; the stored snapshot is unchanged until
+ * snapshot_sink_install.c. Chunks are untrusted and validated.
  *
- * Until then the old snapshot is unchanged. Chunks are untrusted and validated. */
+ * These files outlast an interrupted transfer. They need no index and may contain anything: the
+ * next transfer hashes each page in them, and the sender replaces those that differ from its own. */
 #include "snapshot_store_int.h"
+#include <rq/util/endian.h>
 
-struct snapshot_sink {
-    struct snapshot_store *store;
-    uint64_t generation;
-    struct snapshot_pages set[SNAPSHOT_SET_COUNT];
-    struct {
-        uint32_t page_bytes;
-        uint32_t high, cap; /* highest page number so far; capacity of sums and have */
-        uint8_t *have;
-        bool unsynced; /* pages were received since the last sync */
-    } got[SNAPSHOT_SET_COUNT];
-    bool complete, settled;
-    struct snapshot_head head;
-    uint8_t *state;
-};
+enum { PAGES_MAX = UINT32_MAX / 2 };
 
-int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out)
+/* ---- the incoming files ---------------------------------------------------------------------- */
+
+char *snapshot_incoming_path(const struct snapshot_store *store, unsigned set)
 {
+    static const char *const names[] = {"incoming.main", "incoming.keys", "incoming.load"};
+    return snapshot_path_of(store, names[set]);
+}
+
+void snapshot_incoming_remove(struct snapshot_store *store)
+{
+    ASSERT(!store->sink);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        char *path = snapshot_incoming_path(store, i);
+        (void)!env_file_remove(store->env, path); /* a remaining file only takes space */
+        mem_free(path);
+    }
+}
+
+bool snapshot_incoming_read(struct snapshot_sink *sink, unsigned set, uint32_t number)
+{
+    size_t bytes = sink->got[set].page_bytes, got = 0;
+
+    return env_file_read(sink->set[set].pages, sink->page, bytes, (uint64_t)(number - 1) * bytes,
+                         &got) == 0 &&
+           got == bytes;
+}
+
+int snapshot_incoming_write(struct snapshot_sink *sink, unsigned set, uint32_t number,
+                            const uint8_t *page)
+{
+    size_t bytes = sink->got[set].page_bytes;
+
+    ASSERT(number - 1 < sink->got[set].high);
+    if (sink->got[set].have[number - 1] != SNAPSHOT_INCOMING)
+        sink->incoming_bytes += bytes;
+    sink->got[set].have[number - 1] = SNAPSHOT_INCOMING;
+    sink->got[set].unsynced = true;
+    return env_file_write(sink->set[set].pages, page, bytes, (uint64_t)(number - 1) * bytes);
+}
+
+/* ---- start and end --------------------------------------------------------------------------- */
+
+bool snapshot_can_be_patched(struct snapshot_store *store)
+{
+    struct env_file_facts facts;
+
+    /* A file that the open found damaged may be a user's, and is kept (snapshot_file_keep). */
+    if (store->now.number == 0 || store->damaged)
+        return false;
+    return !store->live ||
+           (env_file_stat(store->env, store->main_path, &facts) == 0 &&
+            facts.inode == (store->database.read ? store->live_inode : store->now.main.inode));
+}
+
+static int set_open(struct snapshot_sink *sink, unsigned i, uint32_t page_bytes)
+{
+    char *path = snapshot_incoming_path(sink->store, i);
+    uint64_t size = 0;
+    int rc = env_file_open(sink->store->env, path, ENV_FILE_CREATE, &sink->set[i].pages);
+
+    mem_free(path);
+    if (rc || page_bytes == 0)
+        return rc;
+    rc = env_file_size(sink->set[i].pages, &size);
+    sink->got[i].page_bytes = page_bytes;
+    sink->got[i].inherited = size / page_bytes <= PAGES_MAX ? (uint32_t)(size / page_bytes) : 0;
+    sink->got[i].in_store = sink->store->now.metadata.set[i].page_count;
+    PROBE(SNAPSHOT_CONTINUED, sink->got[i].inherited > 0);
+    return rc;
+}
+
+int snapshot_sink_resume(struct snapshot_store *store, uint32_t page_bytes, bool may_patch,
+                         struct snapshot_sink **out)
+{
+    int rc = 0;
+
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
-    ASSERT(!store->receiving);
+    ASSERT(!store->sink);
+    ASSERT(page_bytes <= SNAPSHOT_PAGE_MAX);
     struct snapshot_sink *sink = mem_must_zalloc(sizeof(*sink));
-    store->receiving = true;
+    store->sink = sink;
     sink->store = store;
-    sink->generation = (store->now.number ? store->now.generation : 1) + 1;
-    int rc = snapshot_generation_open(store, sink->generation, true, sink->set);
+    sink->salt = env_random_u64(store->env);
+    sink->may_patch = may_patch && snapshot_can_be_patched(store);
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
+        rc = set_open(sink, i, page_bytes);
     if (rc) {
         snapshot_sink_end(sink);
         return rc;
@@ -38,9 +105,38 @@ int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out
     return 0;
 }
 
-/* ---- chunks ---------------------------------------------------------------------------------- */
+int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out)
+{
+    return snapshot_sink_resume(store, 0, false, out);
+}
 
-/* The first transfer of the pages is in order. So a number far ahead is invalid, and the tables
+void snapshot_sink_suspend(struct snapshot_sink *sink)
+{
+    if (!sink)
+        return;
+    ASSERT(sink->store->sink == sink);
+    sink->store->sink = NULL;
+    snapshot_generation_close(sink->set);
+    if (sink->generation)
+        snapshot_generation_remove(sink->store, sink->generation);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        mem_free(sink->got[i].have);
+    mem_free(sink->state);
+    mem_free(sink);
+}
+
+void snapshot_sink_end(struct snapshot_sink *sink)
+{
+    if (!sink)
+        return;
+    struct snapshot_store *store = sink->store;
+    snapshot_sink_suspend(sink);
+    snapshot_incoming_remove(store);
+}
+
+/* ---- the pages that this node has ------------------------------------------------------------ */
+
+/* Pages are first described or sent in order. So a number far ahead is invalid, and the tables
  * grow with the received data. */
 static int got_grow(struct snapshot_sink *sink, unsigned i, uint32_t number)
 {
@@ -73,6 +169,108 @@ static int got_grow(struct snapshot_sink *sink, unsigned i, uint32_t number)
     return 0;
 }
 
+/* Finds the page after got[i].high. Zeros in the incoming file count as a hole. */
+static int page_describe(struct snapshot_sink *sink, unsigned i, uint8_t hash[SNAPSHOT_HASH_BYTES])
+{
+    uint32_t number = sink->got[i].high + 1, bytes = sink->got[i].page_bytes;
+    uint8_t *page = sink->page;
+    int rc = got_grow(sink, i, number);
+
+    put_u64(hash, 0);
+    if (rc)
+        return rc;
+    if (number <= sink->got[i].inherited && snapshot_incoming_read(sink, i, number) &&
+        (page[0] != 0 || memcmp(page, page + 1, bytes - 1) != 0)) {
+        /* After a failed sync it may only be in the page cache, and later syncs would skip it. */
+        rc = snapshot_incoming_write(sink, i, number, page);
+    } else if (bytes == sink->store->now.metadata.set[i].page_bytes &&
+               snapshot_page_salvage(sink->store, (enum snapshot_set)i, number, page)) {
+        sink->got[i].have[number - 1] = SNAPSHOT_IN_STORE;
+    } else {
+        return 0;
+    }
+    sink->set[i].sums[number - 1] = crc32c(0, page, bytes);
+    put_u64(hash, snapshot_page_hash(sink->salt, page, bytes));
+    return rc;
+}
+
+int snapshot_sink_describe(struct snapshot_sink *sink, size_t bytes_max, struct buf *out)
+{
+    uint8_t *payload = mem_must_alloc((size_t)(1 + SNAPSHOT_SUMMARY_PAGES) * SNAPSHOT_HASH_BYTES);
+    uint32_t chain = 0;
+    size_t pages = 0;
+    int rc = 0;
+
+    ASSERT(!sink->complete);
+    buf_truncate(out, 0);
+    put_u64(payload, sink->salt);
+    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
+        struct snapshot_frame f = {.type = SNAPSHOT_FRAME_HASHES,
+                                   .set = (enum snapshot_set)i,
+                                   .length = sizeof(sink->salt),
+                                   .number = sink->got[i].high + 1};
+        while (rc == 0 && pages < SNAPSHOT_SUMMARY_PAGES &&
+               pages * sink->got[i].page_bytes < bytes_max &&
+               (sink->got[i].high < sink->got[i].in_store ||
+                sink->got[i].high < sink->got[i].inherited)) {
+            rc = page_describe(sink, i, payload + f.length);
+            f.length += SNAPSHOT_HASH_BYTES;
+            pages++;
+        }
+        if (rc == 0 && f.length > sizeof(sink->salt))
+            rc = snapshot_frame_append(out, &chain, &f, payload);
+    }
+    mem_free(payload);
+    return rc;
+}
+
+void snapshot_sink_forget(struct snapshot_sink *sink, unsigned set, uint32_t first, uint32_t last)
+{
+    for (uint32_t n = first - 1; sink && n < last && n < sink->got[set].high; n++)
+        if (sink->got[set].have[n] == SNAPSHOT_IN_STORE)
+            sink->got[set].have[n] = SNAPSHOT_MISSING;
+}
+
+/* ---- chunks ---------------------------------------------------------------------------------- */
+
+uint64_t snapshot_total_bytes(const struct snapshot_metadata *m)
+{
+    uint64_t bytes = 0;
+
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        bytes += (uint64_t)m->set[i].page_bytes * m->set[i].page_count;
+    return bytes;
+}
+
+/* A patch stores each received page a second time, in the journal. New files store each page of the
+ * snapshot once. The way that needs less space is taken. */
+static bool patches(const struct snapshot_sink *sink, uint64_t incoming_bytes, uint64_t total_bytes)
+{
+    return sink->may_patch && incoming_bytes <= total_bytes / 2;
+}
+
+bool snapshot_sink_is_patch(const struct snapshot_sink *sink)
+{
+    ASSERT(sink->complete);
+    return patches(sink, sink->incoming_bytes, snapshot_total_bytes(&sink->head.metadata));
+}
+
+static int plan_take(const struct snapshot_sink *sink, uint64_t sent_bytes, uint64_t total_bytes,
+                     struct err_text *why)
+{
+    uint64_t incoming = sink->incoming_bytes + sent_bytes, free_bytes = 0;
+    uint64_t peak = patches(sink, incoming, total_bytes) ? 2 * incoming : total_bytes;
+
+    if (peak <= sink->incoming_bytes ||
+        env_disk_free(sink->store->env, sink->store->dir, &free_bytes) != 0 ||
+        free_bytes >= peak - sink->incoming_bytes)
+        return 0;
+    return err_set(why, ERR_NOSPC,
+                   "no space left in %s: the snapshot needs %llu bytes, and %llu are free",
+                   sink->store->dir, (unsigned long long)(peak - sink->incoming_bytes),
+                   (unsigned long long)free_bytes);
+}
+
 static int page_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
                      const uint8_t *page)
 {
@@ -80,7 +278,7 @@ static int page_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
     struct snapshot_metadata m = {.set[0] = {f->length, 1}};
 
     ASSERT(!sink->complete);
-    if (!snapshot_metadata_is_sane(&m) || f->number < 1 || f->number > UINT32_MAX / 2)
+    if (!snapshot_metadata_is_sane(&m) || f->number < 1 || f->number > PAGES_MAX)
         return ERR_PROTOCOL;
     if (f->length != sink->got[i].page_bytes) {
         /* The page size of the sender has changed: it sends all pages again. */
@@ -92,16 +290,26 @@ static int page_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
     int rc = got_grow(sink, i, (uint32_t)f->number);
     if (rc)
         return rc;
-    rc = env_file_write(sink->set[i].pages, page, f->length, (f->number - 1) * f->length);
-    if (rc == 0) {
-        sink->set[i].sums[f->number - 1] = f->crc;
-        sink->got[i].have[f->number - 1] = 1;
-        sink->got[i].unsynced = true;
-    }
-    return rc;
+    sink->set[i].sums[f->number - 1] = f->crc;
+    return snapshot_incoming_write(sink, i, (uint32_t)f->number, page);
 }
 
 /* ---- end of the transfer --------------------------------------------------------------------- */
+
+uint64_t snapshot_digest(const struct snapshot_metadata *m,
+                         const uint32_t *const sums[SNAPSHOT_SET_COUNT])
+{
+    uint32_t crc[SNAPSHOT_SET_COUNT] = {0};
+
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        for (uint32_t n = 0; n < m->set[i].page_count; n++) {
+            uint8_t bytes[4];
+            put_u32(bytes, sums[i][n]);
+            crc[i] = crc32c(crc[i], bytes, sizeof(bytes));
+        }
+    }
+    return (uint64_t)crc[SNAPSHOT_MAIN] << 32 | (crc[SNAPSHOT_KEYS] ^ crc[SNAPSHOT_LOAD]);
+}
 
 static int set_complete(struct snapshot_sink *sink, unsigned i, struct err_text *why)
 {
@@ -121,10 +329,13 @@ static int set_complete(struct snapshot_sink *sink, unsigned i, struct err_text 
             return err_set(
                 why, rc, "the stored snapshot is not complete: pages before %u are missing", lock);
         sink->set[i].sums[lock - 1] = snapshot_sum_of_zeros(bytes);
-        sink->got[i].have[lock - 1] = 1;
+        memset(sink->page, 0, bytes);
+        rc = snapshot_incoming_write(sink, i, lock, sink->page);
+        if (rc)
+            return err_set(why, rc, "%s", err_text_of(rc));
     }
     for (uint32_t n = 0; n < count; n++)
-        if (n >= sink->got[i].high || !sink->got[i].have[n])
+        if (n >= sink->got[i].high || sink->got[i].have[n] == SNAPSHOT_MISSING)
             return err_set(why, ERR_PROTOCOL,
                            "the stored snapshot is not complete: page %u is missing", n + 1);
     return 0;
@@ -133,7 +344,6 @@ static int set_complete(struct snapshot_sink *sink, unsigned i, struct err_text 
 static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
                          const uint8_t *payload, struct err_text *why)
 {
-    const uint32_t *const sums[] = {sink->set[0].sums, sink->set[1].sums, sink->set[2].sums};
     const uint8_t *state = payload + SNAPSHOT_SECTOR;
 
     ASSERT(!sink->state);
@@ -147,6 +357,7 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
         if (rc)
             return rc;
     }
+    const uint32_t *const sums[] = {sink->set[0].sums, sink->set[1].sums, sink->set[2].sums};
     if (snapshot_digest(&sink->head.metadata, sums) != f->number)
         return err_set(why, ERR_PROTOCOL,
                        "the pages of the stored snapshot do not match its metadata");
@@ -160,8 +371,8 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
 static int frame_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
                       const uint8_t *payload, struct err_text *why)
 {
-    if (crc32c(0, payload, f->length) != f->crc)
-        return err_set(why, ERR_PROTOCOL, "a chunk of the snapshot is damaged");
+    if (f->type == SNAPSHOT_FRAME_PLAN && f->length == sizeof(uint64_t))
+        return plan_take(sink, f->number, get_u64(payload), why);
     if (f->type == SNAPSHOT_FRAME_METADATA)
         return metadata_take(sink, f, payload, why);
     int rc = f->type == SNAPSHOT_FRAME_PAGE ? page_take(sink, f, payload) : ERR_PROTOCOL;
@@ -175,20 +386,17 @@ int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *co
 {
     uint32_t chain = 0;
 
-    ASSERT(sink->store->receiving);
+    ASSERT(sink->store->sink == sink);
     if (sink->store->poisoned)
         return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
-    for (size_t at = 0; at < chunk.len;) {
+    while (chunk.len > 0) {
         struct snapshot_frame f;
-        if (sink->complete || chunk.len - at < SNAPSHOT_FRAME_HEAD ||
-            !snapshot_frame_get(chunk.data + at, chain, &f) ||
-            f.length > chunk.len - at - SNAPSHOT_FRAME_HEAD)
-            return err_set(why, ERR_PROTOCOL, "a chunk of the snapshot is malformed");
-        int rc = frame_take(sink, &f, chunk.data + at + SNAPSHOT_FRAME_HEAD, why);
+        const uint8_t *payload = snapshot_frame_take(&chunk, &chain, &f);
+        if (sink->complete || !payload)
+            return err_set(why, ERR_PROTOCOL, "a chunk of the snapshot is malformed or damaged");
+        int rc = frame_take(sink, &f, payload, why);
         if (rc)
             return rc;
-        chain = f.chain;
-        at += SNAPSHOT_FRAME_HEAD + (size_t)f.length;
     }
     *complete = sink->complete;
     return 0;
@@ -211,78 +419,6 @@ const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sin
 {
     ASSERT(sink->complete);
     return &sink->head.metadata;
-}
-
-/* ---- installation ---------------------------------------------------------------------------- */
-
-int snapshot_sink_finalize(struct snapshot_sink *sink)
-{
-    struct snapshot_store *store = sink->store;
-
-    if (store->poisoned)
-        return ERR_IO;
-    ASSERT(sink->complete);
-    ASSERT(!sink->settled);
-    int rc = 0;
-    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
-        uint64_t page_bytes = sink->head.metadata.set[i].page_bytes;
-        uint32_t count = sink->head.metadata.set[i].page_count;
-        ASSERT(count <= sink->got[i].high);
-        rc = env_file_truncate(sink->set[i].pages, page_bytes * count);
-        if (rc == 0)
-            rc = snapshot_table_write(&sink->set[i], count);
-    }
-    for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
-        rc = snapshot_set_sync(&sink->set[i]);
-    if (rc == 0)
-        rc = env_dir_sync(store->env, store->dir);
-    sink->settled = rc == 0;
-    return rc == ERR_NOSPC ? rc : snapshot_store_poison(store, rc);
-}
-
-int snapshot_sink_install(struct snapshot_sink *sink)
-{
-    struct snapshot_store *store = sink->store;
-    uint64_t old = store->now.number ? store->now.generation : 1;
-
-    ASSERT(sink->settled);
-    ASSERT(sink->head.metadata.index >= store->now.metadata.index);
-    ASSERT(store->update.phase != SNAPSHOT_UPDATING);
-    ASSERT(sink->generation != old);
-    if (store->poisoned) {
-        snapshot_sink_end(sink);
-        return ERR_IO;
-    }
-    /* A sealed update of the old snapshot is obsolete: its number is not the next one any more. */
-    snapshot_update_fini(store);
-    snapshot_sources_ended(store);
-    snapshot_generation_close(store->set);
-    memcpy(store->set, sink->set, sizeof(store->set));
-    memset(sink->set, 0, sizeof(sink->set));
-    store->damaged = false;
-    sink->head.number = store->now.number + 1;
-    sink->head.generation = sink->generation;
-    snapshot_store_now_set(store, &sink->head, sink->state);
-    sink->state = NULL;
-    int rc = snapshot_records_switch(store, old);
-    snapshot_sink_end(sink);
-    return snapshot_store_poison(store, rc ? ERR_IO : 0);
-}
-
-void snapshot_sink_end(struct snapshot_sink *sink)
-{
-    if (!sink)
-        return;
-    ASSERT(sink->store->receiving);
-    bool files = sink->set[0].pages != NULL;
-    sink->store->receiving = false;
-    snapshot_generation_close(sink->set);
-    if (files)
-        snapshot_generation_remove(sink->store, sink->generation);
-    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
-        mem_free(sink->got[i].have);
-    mem_free(sink->state);
-    mem_free(sink);
 }
 
 const uint32_t *snapshot_sink_sums(const struct snapshot_sink *sink, enum snapshot_set set)

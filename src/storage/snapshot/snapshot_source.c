@@ -6,12 +6,21 @@
  *   | head of a frame: type 4, number: digest | head of a record | state |
  *
  * It is created when the current version of each page was sent. If an update changes a page, the
- * page is sent again. So at the end the receiver has all pages of one version. */
+ * page is sent again. So at the end the receiver has all pages of one version.
+ *
+ * A summary of the receiver consists of frames for consecutive pages. Hash 0: it lacks the page.
+ *
+ *   | head of a frame: type 5, number: of the first page | salt u64 | hash u64 … |
+ *
+ * The answer is one frame. It has number 0 and size 0, except in the answer to the empty summary.
+ *
+ *   | head of a frame: type 6, number: bytes of pages to be sent | size of the snapshot u64 | */
 #include "snapshot_store_int.h"
 #include <rq/util/endian.h>
 
 /* After each page was sent four times on average, the transfer is canceled. */
 enum { ROUNDS_MAX = 4, ROUNDS_SPARE = 4096 };
+enum { OMITTED_MAX = 1024 };
 
 struct snapshot_source {
     struct list link;
@@ -19,25 +28,11 @@ struct snapshot_source {
     uint8_t *wanted[SNAPSHOT_SET_COUNT];
     uint32_t count[SNAPSHOT_SET_COUNT];
     uint64_t left, total;
-    uint64_t sent;   /* pages sent, including repeated ones */
-    unsigned set;    /* position of the search for the next page … */
-    uint32_t number; /* … and its page number, from 0 */
+    uint32_t may_omit; /* further damaged pages */
+    uint64_t sent;     /* pages sent, including repeated ones */
+    unsigned set;      /* position of the search for the next page … */
+    uint32_t number;   /* … and its page number, from 0 */
 };
-
-uint64_t snapshot_digest(const struct snapshot_metadata *m,
-                         const uint32_t *const sums[SNAPSHOT_SET_COUNT])
-{
-    uint32_t crc[SNAPSHOT_SET_COUNT] = {0};
-
-    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
-        for (uint32_t n = 0; n < m->set[i].page_count; n++) {
-            uint8_t bytes[4];
-            put_u32(bytes, sums[i][n]);
-            crc[i] = crc32c(crc[i], bytes, sizeof(bytes));
-        }
-    }
-    return (uint64_t)crc[SNAPSHOT_MAIN] << 32 | (crc[SNAPSHOT_KEYS] ^ crc[SNAPSHOT_LOAD]);
-}
 
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
 {
@@ -72,20 +67,103 @@ static void resize(struct snapshot_source *s)
     ASSERT(s->left <= s->total);
 }
 
-int snapshot_source_begin(struct snapshot_store *store, struct snapshot_source **out)
+static int source_begin(struct snapshot_store *store, uint32_t may_omit,
+                        struct snapshot_source **out)
 {
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
-    if (store->now.number == 0 || store->damaged)
-        return store->damaged ? ERR_CORRUPT : ERR_NOT_FOUND;
+    if (store->now.number == 0)
+        return ERR_NOT_FOUND;
+    if (store->damaged && !(may_omit && store->tables_valid))
+        return ERR_CORRUPT;
     struct snapshot_source *s = mem_must_zalloc(sizeof(*s));
     s->store = store;
+    s->may_omit = may_omit;
     list_push_back(&store->sends, &s->link);
     resize(s);
     *out = s;
     return 0;
 }
+
+int snapshot_source_begin(struct snapshot_store *store, struct snapshot_source **out)
+{
+    return source_begin(store, 0, out);
+}
+
+int snapshot_source_begin_damaged(struct snapshot_store *store, struct snapshot_source **out)
+{
+    return source_begin(store, OMITTED_MAX, out);
+}
+
+static int source_check(const struct snapshot_source *s, struct err_text *why)
+{
+    if (!s->store)
+        return err_set(why, ERR_CANCELED, "the stored snapshot was replaced while it was sent");
+    return s->store->poisoned ? err_set(why, ERR_IO, "%s", err_text_of(ERR_IO)) : 0;
+}
+
+/* ---- comparison ------------------------------------------------------------------------------ */
+
+/* A page that cannot be read stays wanted; page_put reports it. */
+static void hashes_compare(struct snapshot_source *s, const struct snapshot_frame *f,
+                           const uint8_t *payload)
+{
+    uint32_t bytes = s->store->now.metadata.set[f->set].page_bytes;
+    uint8_t *page = mem_must_alloc(bytes);
+    uint64_t salt = get_u64(payload), number = f->number;
+
+    ASSERT(s->sent == 0);
+    for (size_t at = sizeof(salt); at < f->length && number <= s->count[f->set];
+         at += SNAPSHOT_HASH_BYTES, number++) {
+        uint64_t hash = get_u64(payload + at);
+        if (hash && s->wanted[f->set][number - 1] &&
+            snapshot_page_salvage(s->store, f->set, (uint32_t)number, page) &&
+            snapshot_page_hash(salt, page, bytes) == hash) {
+            s->wanted[f->set][number - 1] = 0;
+            s->left--;
+        }
+    }
+    mem_free(page);
+}
+
+static int plan_put(const struct snapshot_source *s, bool known, struct buf *out)
+{
+    const struct snapshot_metadata *m = &s->store->now.metadata;
+    uint8_t total[sizeof(uint64_t)];
+    struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PLAN, .length = sizeof(total)};
+    uint32_t chain = 0;
+
+    for (unsigned i = 0; known && i < SNAPSHOT_SET_COUNT; i++)
+        for (uint32_t n = 0; n < s->count[i]; n++)
+            f.number += s->wanted[i][n] ? m->set[i].page_bytes : 0;
+    put_u64(total, known ? snapshot_total_bytes(m) : 0);
+    return snapshot_frame_append(out, &chain, &f, total);
+}
+
+int snapshot_source_compare(struct snapshot_source *s, struct slice summary, struct buf *out,
+                            struct err_text *why)
+{
+    uint32_t chain = 0, pages = 0;
+    int rc = source_check(s, why);
+
+    buf_truncate(out, 0);
+    if (rc || snapshot_is_applying(s->store))
+        return rc;
+    for (struct slice rest = summary; rest.len > 0;) {
+        struct snapshot_frame f;
+        const uint8_t *payload = snapshot_frame_take(&rest, &chain, &f);
+        if (!payload || f.type != SNAPSHOT_FRAME_HASHES || f.number == 0 ||
+            f.length <= SNAPSHOT_HASH_BYTES || f.length % SNAPSHOT_HASH_BYTES != 0 ||
+            f.length / SNAPSHOT_HASH_BYTES - 1 > SNAPSHOT_SUMMARY_PAGES - pages)
+            return err_set(why, ERR_PROTOCOL, "the summary of the receiver's pages is malformed");
+        pages += f.length / SNAPSHOT_HASH_BYTES - 1;
+        hashes_compare(s, &f, payload);
+    }
+    return plan_put(s, summary.len == 0, out);
+}
+
+/* ---- chunks ---------------------------------------------------------------------------------- */
 
 static int metadata_put(const struct snapshot_source *s, struct buf *out)
 {
@@ -132,8 +210,14 @@ static int page_put(struct snapshot_source *s, struct buf *out, uint32_t *chain,
     ASSERT(s->wanted[s->set][s->number]);
     if (!at)
         return out->failed;
-    int rc = snapshot_page_read(s->store, (enum snapshot_set)s->set, s->number + 1,
-                                at + SNAPSHOT_FRAME_HEAD, why);
+    s->wanted[s->set][s->number] = 0;
+    s->left--;
+    if (s->may_omit && !snapshot_page_salvage(s->store, (enum snapshot_set)s->set, s->number + 1,
+                                              at + SNAPSHOT_FRAME_HEAD))
+        return --s->may_omit ? 0 : err_set(why, ERR_CORRUPT, "too many pages are damaged");
+    int rc = s->may_omit ? 0
+                         : snapshot_page_read(s->store, (enum snapshot_set)s->set, s->number + 1,
+                                              at + SNAPSHOT_FRAME_HEAD, why);
     if (rc)
         return rc;
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PAGE,
@@ -144,8 +228,6 @@ static int page_put(struct snapshot_source *s, struct buf *out, uint32_t *chain,
     snapshot_frame_put(at, *chain, &f);
     *chain = f.chain;
     buf_commit(out, SNAPSHOT_FRAME_HEAD + (size_t)bytes);
-    s->wanted[s->set][s->number] = 0;
-    s->left--;
     s->sent++;
     return 0;
 }
@@ -154,16 +236,12 @@ int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf
                          struct err_text *why)
 {
     uint32_t chain = 0;
-    int rc = 0;
+    int rc = source_check(s, why);
 
     *last = false;
     buf_truncate(out, 0);
-    if (!s->store)
-        return err_set(why, ERR_CANCELED, "the stored snapshot was replaced while it was sent");
-    if (s->store->poisoned)
-        return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
-    if (snapshot_is_applying(s->store))
-        return 0;
+    if (rc || snapshot_is_applying(s->store))
+        return rc;
     if (s->left > 0 && s->sent > ROUNDS_MAX * s->total + ROUNDS_SPARE)
         return err_set(
             why, ERR_TIMEOUT,
@@ -201,6 +279,7 @@ void snapshot_source_end(struct snapshot_source *s)
 void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set set, uint32_t number)
 {
     ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    snapshot_sink_forget(store->sink, set, number, number);
     for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         want(LIST_ENTRY(l, struct snapshot_source, link), set, number);
 }
@@ -208,12 +287,16 @@ void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set se
 void snapshot_sources_resized(struct snapshot_store *store)
 {
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        snapshot_sink_forget(store->sink, i, store->now.metadata.set[i].page_count + 1, UINT32_MAX);
     for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         resize(LIST_ENTRY(l, struct snapshot_source, link));
 }
 
 void snapshot_sources_ended(struct snapshot_store *store)
 {
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        snapshot_sink_forget(store->sink, i, 1, UINT32_MAX);
     for (struct list *l; (l = list_pop_front(&store->sends));) {
         LIST_ENTRY(l, struct snapshot_source, link)->store = NULL;
         list_init(l);

@@ -238,6 +238,7 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
         return err_set(why, rc, "%s: cannot be recovered: %s", store->dir, err_text_of(rc));
     for (unsigned i = 0; rc == 0 && store->now.number && i < SNAPSHOT_SET_COUNT; i++)
         rc = snapshot_sums_load(store, (enum snapshot_set)i, why);
+    store->tables_valid = rc == 0;
     return rc ? rc : main_trust(store, verified, why);
 }
 
@@ -290,7 +291,7 @@ void snapshot_store_close(struct snapshot_store *store)
 {
     if (!store)
         return;
-    ASSERT(!store->receiving);
+    ASSERT(!store->sink);
     ASSERT(list_empty(&store->sends));
     snapshot_update_fini(store);
     snapshot_generation_close(store->set);

@@ -2,7 +2,9 @@
  * files below it:
  *
  *   snapshot_store.c          open, close, recovery, scrub
- *   snapshot_source.c  snapshot_sink.c
+ *   snapshot_sink_install.c   makes a received snapshot the stored one
+ *   snapshot_source.c
+ *   snapshot_sink.c
  *   snapshot_replace.c  replacement of the main file
  *   snapshot_update.c   begin, page, seal, apply; recovery applies a journal again
  *   snapshot_pages.c    reads and writes pages of all sets
@@ -58,14 +60,40 @@ struct snapshot_window {
     size_t len;
 };
 
+/* Where a sink has a page. */
+enum snapshot_have { SNAPSHOT_MISSING, SNAPSHOT_IN_STORE, SNAPSHOT_INCOMING };
+
+struct snapshot_sink {
+    struct snapshot_store *store;
+    uint64_t generation; /* 0: the files are still named incoming.* */
+    struct snapshot_pages set[SNAPSHOT_SET_COUNT];
+    struct {
+        uint32_t page_bytes;
+        uint32_t high, cap;           /* highest page number so far; capacity of sums and have */
+        uint32_t in_store, inherited; /* at the start: pages of the stored and the incoming file */
+        uint32_t filled;              /* pages that snapshot_sink_fill has passed */
+        uint8_t *have;                /* enum snapshot_have */
+        bool unsynced;                /* pages were received since the last sync */
+    } got[SNAPSHOT_SET_COUNT];
+    uint64_t salt;
+    uint64_t incoming_bytes;
+    bool may_patch, complete, settled;
+    struct snapshot_head head;
+    uint8_t *state;
+    uint8_t page[SNAPSHOT_PAGE_MAX];
+};
+
 struct snapshot_store {
     struct env *env;
     char *dir, *main_path; /* main_path NULL: never live */
     bool keeps;            /* see struct snapshot_place */
     bool live;
     struct snapshot_live database; /* .read NULL: the database does not have the live file open */
-    bool poisoned, receiving;
-    bool damaged; /* found by snapshot_store_open: only a received snapshot can replace it */
+    uint64_t live_inode;           /* of the file that the database has opened; 0: none */
+    struct snapshot_sink *sink;    /* NULL: nothing is being received */
+    bool poisoned;
+    bool damaged;      /* found by snapshot_store_open: only a received snapshot can replace it */
+    bool tables_valid; /* although it is damaged, the checksums are those of the record */
     struct env_file *record[2], *journal;
     struct snapshot_head now; /* number 0: no snapshot yet */
     uint8_t *state;           /* memory of now.metadata.state */
@@ -89,10 +117,7 @@ int snapshot_file_open(struct snapshot_store *store, const char *name, unsigned 
                        struct env_file **out) MUST_USE;
 void snapshot_set_name(char out[SNAPSHOT_NAME_MAX], uint64_t generation, enum snapshot_set set,
                        bool table);
-/* Open the files of a generation; empty: create them, or truncate them to 0. */
-int snapshot_generation_open(struct snapshot_store *store, uint64_t generation, bool empty,
-                             struct snapshot_pages set[SNAPSHOT_SET_COUNT]) MUST_USE;
-/* The same for one set. */
+/* Open the files of one set of a generation; empty: create them, or truncate them to 0. */
 int snapshot_set_open(struct snapshot_store *store, uint64_t generation, enum snapshot_set set,
                       bool empty, struct snapshot_pages *out) MUST_USE;
 /* The same for the current generation. Live: opens main_path, or (empty) leaves the main file to
@@ -147,6 +172,10 @@ static inline bool snapshot_is_applying(const struct snapshot_store *store)
 /* ---- snapshot_pages.c ---------------------------------------------------------------------------
  */
 
+/* Read a page, also of a damaged snapshot or without a database. Returns false if that fails, or if
+ * its checksum is known and wrong. */
+bool snapshot_page_salvage(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
+                           uint8_t *dst);
 int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes, size_t len) MUST_USE;
 int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set) MUST_USE;
@@ -185,6 +214,23 @@ static inline uint64_t snapshot_frames_begin(const struct snapshot_head *h)
     return SNAPSHOT_SECTOR + h->metadata.state.len;
 }
 
+/* ---- snapshot_sink.c ------------------------------------------------------------------------- */
+
+/* The caller frees it with mem_free. */
+char *snapshot_incoming_path(const struct snapshot_store *store, unsigned set);
+/* Read a page of the incoming file into sink->page. Returns false if that fails. */
+bool snapshot_incoming_read(struct snapshot_sink *sink, unsigned set, uint32_t number);
+int snapshot_incoming_write(struct snapshot_sink *sink, unsigned set, uint32_t number,
+                            const uint8_t *page) MUST_USE;
+/* Returns true if an update would reach the pages that snapshot_page_salvage reads. */
+bool snapshot_can_be_patched(struct snapshot_store *store);
+/* These pages of the stored snapshot change, so the sink cannot use them. sink may be NULL. */
+void snapshot_sink_forget(struct snapshot_sink *sink, unsigned set, uint32_t first, uint32_t last);
+/* Returns a digest of all pages. */
+uint64_t snapshot_digest(const struct snapshot_metadata *m,
+                         const uint32_t *const sums[SNAPSHOT_SET_COUNT]);
+uint64_t snapshot_total_bytes(const struct snapshot_metadata *m);
+
 /* ---- snapshot_source.c
  * ---------------------------------------------------------------------------- */
 
@@ -193,8 +239,5 @@ void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set se
 void snapshot_sources_resized(struct snapshot_store *store); /* call after store->now has changed */
 void snapshot_sources_ended(
     struct snapshot_store *store); /* call when another snapshot replaces this one */
-/* Returns a digest of all pages. */
-uint64_t snapshot_digest(const struct snapshot_metadata *m,
-                         const uint32_t *const sums[SNAPSHOT_SET_COUNT]);
 
 #endif

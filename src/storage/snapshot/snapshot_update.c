@@ -247,6 +247,8 @@ static bool frame_is_sane(const struct snapshot_head *h, const struct snapshot_f
     case SNAPSHOT_FRAME_END:
         return f->length == 0;
     case SNAPSHOT_FRAME_METADATA:
+    case SNAPSHOT_FRAME_HASHES:
+    case SNAPSHOT_FRAME_PLAN:
         return false;
     }
     return false;

@@ -480,6 +480,60 @@ static void test_a_snapshot_may_be_newer_than_the_stored_term(void **state)
     world_destroy(t.world);
 }
 
+static void snapshot_of(struct env *e, void *ctx)
+{
+    (void)e;
+    assert_int_equal(node_snapshot(((struct server *)ctx)->node, 0, snapshot_taken, NULL), 0);
+}
+
+/* The snapshots have three different indexes. */
+static void test_nodes_that_start_with_different_damaged_pages_repair_each_other(void **state)
+{
+    struct server *const all[] = {&t.a, &t.b, &t.c};
+
+    (void)state;
+    begin(false);
+    for (int i = 0; i < 2; i++) {
+        assert_true(host_call(all[i]->host, snapshot_of, all[i]));
+        execute("INSERT INTO t(v) VALUES(1)");
+        run_ms(2000);
+    }
+    for (unsigned i = 0; i < 3; i++) {
+        host_crash(all[i]->host, HOST_CRASH_PROCESS);
+        assert_int_equal(sim_disk_flip(host_disk(all[i]->host), MAIN, (2 + i) * 4096 + 100, 5), 0);
+        host_start(all[i]->host, boot, all[i]);
+    }
+    run_ms(120000);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(all[i]->node->counters.repairs, 1);
+    expect_everywhere("SELECT count(*) FROM t", 24);
+    end();
+}
+
+static void receive_now(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    snapshot_receive_start(t.c.node, t.a.node->id, t.c.node->applied_index);
+}
+
+static void test_a_repair_does_not_rely_on_an_earlier_comparison(void **state)
+{
+    (void)state;
+    begin(true);
+    assert_true(host_call(t.a.host, snapshot_of, &t.a));
+    run_ms(2000);
+    world_link_tune(t.world, t.a.host, t.c.host, 20 * ENV_MS_NS, 0);
+    assert_true(host_call(t.c.host, receive_now, NULL));
+    RUN_UNTIL(t.c.node->snapshot.receiver.described);
+    assert_true(t.c.node->snapshot.receiver.active);
+    flip(LIVE, 2 * 4096 + 100);
+    assert_true(host_call(t.c.host, damage_report, &t.c));
+    expect_only_repaired(&t.c);
+    assert_int_equal(t.c.node->counters.snapshot_receive.in_place, 1);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -497,6 +551,8 @@ int main(void)
         cmocka_unit_test(test_two_damaged_nodes_are_repaired_from_the_third),
         cmocka_unit_test(test_a_damaged_leader_passes_no_snapshot_on),
         cmocka_unit_test(test_a_node_is_repaired_before_any_node_has_a_snapshot),
+        cmocka_unit_test(test_nodes_that_start_with_different_damaged_pages_repair_each_other),
+        cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

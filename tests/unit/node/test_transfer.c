@@ -124,17 +124,25 @@ static void test_a_chunk_out_of_sequence_ends_the_transfer(void **state)
     world_destroy(t.world);
 }
 
-static void test_a_restarted_sender_restarts_the_transfer(void **state)
+static void test_a_transfer_continues_after_a_restart_of_either_node(void **state)
 {
     (void)state;
-    begin(false);
-    run_to_chunk(5);
-    host_crash(t.a.host, HOST_CRASH_PROCESS);
-    run_ms(500);
-    host_start(t.a.host, boot, &t.a);
-    expect_equal();
-    assert_true(t.b.node->counters.snapshot_receive.failed >= 1);
-    world_destroy(t.world);
+    for (int i = 0; i < 2; i++) {
+        struct server *s = i ? &t.a : &t.b;
+        begin(false);
+        run_to_chunk(ROWS * ROW_BYTES / CHUNK_BYTES * 3 / 4);
+        uint64_t before = t.b.node->counters.snapshot_receive.stored_bytes;
+        assert_in_range(before, ROWS * ROW_BYTES / 3, ROWS * ROW_BYTES);
+        host_crash(s->host, HOST_CRASH_PROCESS);
+        run_ms(500);
+        host_start(s->host, boot, s);
+        run_ms(500);
+        t.b.refused |= s == &t.b;
+        expect_equal();
+        assert_in_range(t.b.node->counters.snapshot_receive.stored_bytes + (s == &t.b ? before : 0),
+                        ROWS * ROW_BYTES * 9 / 10, ROWS * ROW_BYTES * 5 / 4);
+        world_destroy(t.world);
+    }
 }
 
 static void test_chunks_are_compressed_if_the_sender_is_configured_to(void **state)
@@ -153,7 +161,7 @@ int main(void)
         cmocka_unit_test(test_an_undisturbed_transfer_sends_each_chunk_once),
         cmocka_unit_test(test_an_interrupted_transfer_resumes),
         cmocka_unit_test(test_a_chunk_out_of_sequence_ends_the_transfer),
-        cmocka_unit_test(test_a_restarted_sender_restarts_the_transfer),
+        cmocka_unit_test(test_a_transfer_continues_after_a_restart_of_either_node),
         cmocka_unit_test(test_chunks_are_compressed_if_the_sender_is_configured_to),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -43,7 +43,8 @@ static void chunks_drop(void)
         free(chunks[--chunk_count].bytes);
 }
 
-static void chunks_make(const struct model *m)
+/* summary: of the pages that the receiver has; may be empty. */
+static void chunks_make(const struct model *m, struct slice summary)
 {
     struct sim_disk_config c;
     sim_disk_config_default(&c, 1);
@@ -62,6 +63,7 @@ static void chunks_make(const struct model *m)
     assert_int_equal(update_apply(from, UINT64_MAX), 0);
     assert_int_equal(snapshot_source_begin(from, &s), 0);
     buf_init(&chunk, 1 << 20);
+    assert_int_equal(snapshot_source_compare(s, summary, &chunk, &why), 0);
     while (!last) {
         assert_int_equal(snapshot_source_next(s, 700, &chunk, &last, &why), 0);
         assert_true(chunk_count < sizeof(chunks) / sizeof(chunks[0]));

@@ -119,7 +119,7 @@ static int receive(struct snapshot_store *store, const struct model *m)
     struct err_text why;
     bool complete = false;
 
-    chunks_make(m);
+    chunks_make(m, slice_of(NULL, 0));
     int rc = snapshot_sink_begin(store, &r);
     for (size_t i = 0; rc == 0 && i < chunk_count; i++)
         rc = snapshot_sink_chunk(r, slice_of(chunks[i].bytes, chunks[i].len), &complete, &why);

@@ -26,6 +26,7 @@ static const struct crash_second scripts[] = {
      OPS({OP_UPDATE, 2, 1, 1, 3}, {OP_REPLACE, 0, 0, 0, 0}, {OP_UPDATE, 4, 1, 2, 0})},
     {"begin in the other mode",
      OPS({OP_OWN, 0, 0, 0, 0}, {OP_UPDATE, 2, 0, 1, 0}, {OP_UPDATE, 2, 1, 2, 0})},
+    {"receive few pages", OPS({OP_UPDATE, 3, 0, 1, 0}, {OP_RECEIVE, 4, 0, 3, 0})},
 };
 enum { SCRIPT_COUNT = sizeof(scripts) / sizeof(scripts[0]), SCRIPT_RECEIVE = 2, SCRIPT_OWN = 5 };
 static const struct crash_second seconds[] = {
@@ -171,20 +172,31 @@ static int receive(struct snapshot_store *store, struct expectation *b)
 {
     struct snapshot_sink *r = NULL;
     struct err_text why;
+    struct buf summary;
     bool complete = false;
 
-    chunks_make(&b->new);
     doing = DOING_RECEIVE;
-    int rc = snapshot_sink_begin(store, &r);
+    buf_init(&summary, 4096);
+    assert_int_equal(snapshot_sink_resume(store, 512, true, &r), 0);
+    int rc = snapshot_sink_describe(r, SIZE_MAX, &summary);
+    chunks_make(&b->new, buf_slice(&summary));
+    buf_fini(&summary);
     for (size_t i = 0; rc == 0 && i < chunk_count; i++)
         rc = snapshot_sink_chunk(r, slice_of(chunks[i].bytes, chunks[i].len), &complete, &why);
-    if (rc == 0)
-        rc = snapshot_sink_finalize(r);
-    if (rc == 0)
-        rc = snapshot_sink_install(r);
+    bool patch = rc == 0 && snapshot_sink_is_patch(r);
+    assert_int_equal(patch, b->new.count[SNAPSHOT_MAIN] == 4);
+    if (patch) {
+        rc = snapshot_sink_seal(r, &why);
+    } else {
+        rc = rc ? rc : snapshot_sink_fill(r, UINT64_MAX, &complete, &why);
+        rc = rc ? rc : snapshot_sink_finalize(r);
+        rc = rc ? rc : snapshot_sink_install(r);
+    }
     b->old = b->new;
     doing = DOING_PLACE;
     db_end(store);
+    if (rc == 0 && patch)
+        rc = snapshot_patch_apply(store);
     if (rc == 0)
         rc = snapshot_place_finalize(store, &why);
     return rc ? rc : db_begin(store);

@@ -1,5 +1,6 @@
 /* test_snapshot.c — tests updates, corruption and transfers of a snapshot, without crashes. */
 #include "snapshot_fixture.h"
+#include <rq/util/crc.h>
 
 struct field {
     struct sim_disk *disk;
@@ -496,8 +497,7 @@ static void test_an_abandoned_receive_leaves_no_files(void **state)
     assert_int_equal(snapshot_sink_chunk(r, buf_slice(&chunk), &complete, &b.why), 0);
     snapshot_sink_end(r);
     snapshot_source_end(s);
-    assert_int_equal(sim_disk_cache_size(b.disk, DIR "/0000000000000002.main", &size),
-                     ERR_NOT_FOUND);
+    assert_int_equal(sim_disk_cache_size(b.disk, DIR "/incoming.main", &size), ERR_NOT_FOUND);
     assert_int_equal(snapshot_store_now(b.stored)->index, 0);
     buf_fini(&chunk);
     field_fini(&a);
@@ -668,6 +668,226 @@ static void test_a_transfer_that_misses_a_page_is_not_complete(void **state)
     field_fini(&b);
 }
 
+/* ---- transfers of differing pages ------------------------------------------------------------ */
+
+static struct {
+    struct field a, b; /* sender, receiver */
+    struct model new, old;
+    struct snapshot_source *source;
+    struct snapshot_sink *sink;
+    struct buf summary, chunk;
+    uint32_t sent; /* pages of the last transfer */
+} x;
+
+/* Both have 200 pages, of which every stride-th differs. */
+static void pair_init(uint32_t stride)
+{
+    memset(&x, 0, sizeof(x));
+    field_init(&x.a, 1);
+    field_init(&x.b, 2);
+    update(&x.a, &x.new, 1, 200, 0, 1);
+    update(&x.b, &x.old, 1, 200, 0, 1);
+    update(&x.a, &x.new, 10, 200, 0, stride);
+    buf_init(&x.summary, 1 << 20);
+    buf_init(&x.chunk, 1 << 20);
+}
+
+static void pair_interrupt(void)
+{
+    snapshot_sink_suspend(x.sink);
+    snapshot_source_end(x.source);
+    x.sink = NULL;
+    x.source = NULL;
+}
+
+static void pair_fini(const struct model *expected)
+{
+    pair_interrupt();
+    field_reopen(&x.b);
+    assert_null(model_differs(x.b.stored, expected));
+    buf_fini(&x.summary);
+    buf_fini(&x.chunk);
+    field_fini(&x.a);
+    field_fini(&x.b);
+}
+
+static int pair_compare(bool may_patch)
+{
+    bool complete;
+    int rc;
+
+    x.sent = 0;
+    if (!x.source)
+        assert_int_equal(snapshot_source_begin(x.a.stored, &x.source), 0);
+    assert_int_equal(snapshot_sink_resume(x.b.stored, 512, may_patch, &x.sink), 0);
+    do {
+        assert_int_equal(snapshot_sink_describe(x.sink, 20000, &x.summary), 0);
+        assert_int_equal(
+            snapshot_source_compare(x.source, buf_slice(&x.summary), &x.chunk, &x.a.why), 0);
+        rc = snapshot_sink_chunk(x.sink, buf_slice(&x.chunk), &complete, &x.b.why);
+    } while (rc == 0 && buf_len(&x.summary) > 0);
+    return rc;
+}
+
+static int pair_send(uint32_t pages_max)
+{
+    bool last = false, complete;
+    int rc = 0;
+
+    while (rc == 0 && !last && x.sent < pages_max) {
+        assert_int_equal(snapshot_source_next(x.source, 1, &x.chunk, &last, &x.a.why), 0);
+        rc = snapshot_sink_chunk(x.sink, buf_slice(&x.chunk), &complete, &x.b.why);
+        x.sent += !last;
+    }
+    return rc;
+}
+
+static int pair_install(void)
+{
+    bool patch = snapshot_sink_is_patch(x.sink), all = patch;
+    int rc = patch ? snapshot_sink_seal(x.sink, &x.b.why) : 0;
+
+    while (rc == 0 && !all)
+        rc = snapshot_sink_fill(x.sink, 5000, &all, &x.b.why);
+    if (rc)
+        return rc;
+    assert_int_equal(patch ? snapshot_patch_apply(x.b.stored) : snapshot_sink_finalize(x.sink), 0);
+    assert_int_equal(patch ? 0 : snapshot_sink_install(x.sink), 0);
+    x.sink = NULL;
+    return 0;
+}
+
+static void pair_transfer(bool may_patch, uint32_t expected_pages)
+{
+    assert_int_equal(pair_compare(may_patch), 0);
+    assert_int_equal(pair_send(UINT32_MAX), 0);
+    assert_int_equal(x.sent, expected_pages);
+    assert_int_equal(pair_install(), 0);
+}
+
+static void test_only_differing_pages_are_sent(void **state)
+{
+    (void)state;
+    for (int may_patch = 0; may_patch < 2; may_patch++) {
+        uint64_t size;
+        pair_init(20);
+        pair_transfer(may_patch, 10);
+        assert_int_equal(sim_disk_cache_size(x.b.disk, DIR "/0000000000000001.main", &size),
+                         may_patch ? 0 : ERR_NOT_FOUND);
+        assert_int_equal(sim_disk_cache_size(x.b.disk, DIR "/incoming.main", &size), ERR_NOT_FOUND);
+        pair_fini(&x.new);
+    }
+}
+
+static void test_a_page_with_an_equal_crc_is_sent(void **state)
+{
+    static const uint8_t polynomial[] = {0xf1, 0x76, 0xec, 0x05, 0x01};
+    uint8_t page[512];
+
+    (void)state;
+    pair_init(20);
+    assert_int_equal(snapshot_page_read(x.b.stored, SNAPSHOT_MAIN, 5, page, &x.b.why), 0);
+    for (size_t i = 0; i < sizeof(polynomial); i++)
+        page[i] ^= polynomial[i];
+    assert_int_equal(crc32c(0, page, sizeof(page)), snapshot_sums(x.a.stored, SNAPSHOT_MAIN)[4]);
+    assert_int_equal(snapshot_update_begin(x.b.stored, snapshot_store_now(x.b.stored)), 0);
+    assert_int_equal(snapshot_update_page(x.b.stored, SNAPSHOT_MAIN, 5, page), 0);
+    assert_int_equal(snapshot_update_seal(x.b.stored), 0);
+    assert_int_equal(update_apply(x.b.stored, UINT64_MAX), 0);
+    pair_transfer(true, 11);
+    pair_fini(&x.new);
+}
+
+static void test_a_transfer_continues_with_the_intact_pages_that_arrived(void **state)
+{
+    (void)state;
+    pair_init(1);
+    assert_int_equal(pair_compare(true), 0);
+    assert_int_equal(pair_send(150), 0);
+    pair_interrupt();
+    field_reopen(&x.b);
+    assert_null(model_differs(x.b.stored, &x.old));
+    flip(&x.b, DIR "/incoming.main", 1000);
+    pair_transfer(true, 51);
+    pair_fini(&x.new);
+}
+
+static void test_pages_of_a_failed_sync_are_written_again(void **state)
+{
+    (void)state;
+    pair_init(1);
+    assert_int_equal(pair_compare(true), 0);
+    assert_int_equal(pair_send(150), 0);
+    sim_disk_config(x.b.disk)->faults.sync_eio_mode = SIM_SYNC_EIO_CLEAN;
+    sim_disk_fail_once(x.b.disk, SIM_ONCE_SYNC_EIO, 0);
+    assert_int_equal(snapshot_sink_flush(x.sink), ERR_IO);
+    pair_interrupt();
+    field_reopen(&x.b);
+    pair_transfer(true, 50);
+    snapshot_store_close(x.b.stored);
+    sim_disk_power_cut(x.b.disk);
+    field_open(&x.b);
+    pair_fini(&x.new);
+}
+
+static void test_local_pages_that_changed_after_the_comparison_are_not_used(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        pair_init(20);
+        assert_int_equal(pair_compare(i % 2), 0);
+        assert_int_equal(pair_send(UINT32_MAX), 0);
+        update(&x.b, &x.old, 2, i < 2 ? 200 : 100, 0, i < 2 ? 7 : 20);
+        assert_int_equal(pair_install(), ERR_CANCELED);
+        pair_fini(&x.old);
+    }
+}
+
+static void test_lack_of_space_is_reported_before_the_first_page(void **state)
+{
+    (void)state;
+    pair_init(4);
+    sim_disk_config(x.b.disk)->quota_bytes = sim_disk_used_bytes(x.b.disk) + 40960;
+    assert_int_equal(pair_compare(true), ERR_NOSPC);
+    assert_non_null(strstr(x.b.why.text, "needs 51200 bytes, and 40960 are free"));
+    pair_fini(&x.old);
+}
+
+static void test_a_damaged_sender_helps_only_if_its_damaged_page_is_not_needed(void **state)
+{
+    (void)state;
+    for (int needed = 0; needed < 2; needed++) {
+        pair_init(needed ? 1 : 20);
+        snapshot_store_close(x.a.stored);
+        flip(&x.a, DIR "/0000000000000001.main", 4 * 512);
+        field_open(&x.a);
+        assert_int_equal(snapshot_source_begin_damaged(x.a.stored, &x.source), 0);
+        assert_int_equal(pair_compare(true), 0);
+        assert_int_equal(pair_send(UINT32_MAX), needed ? ERR_PROTOCOL : 0);
+        assert_int_equal(needed ? 0 : pair_install(), 0);
+        pair_fini(needed ? &x.old : &x.new);
+    }
+}
+
+static void test_a_damaged_summary_is_refused(void **state)
+{
+    (void)state;
+    pair_init(20);
+    assert_int_equal(snapshot_source_begin(x.a.stored, &x.source), 0);
+    assert_int_equal(snapshot_sink_resume(x.b.stored, 512, true, &x.sink), 0);
+    assert_int_equal(snapshot_sink_describe(x.sink, 5000, &x.summary), 0);
+    struct slice all = buf_slice(&x.summary);
+    for (size_t at = 1; at < all.len; at++) {
+        assert_int_equal(
+            snapshot_source_compare(x.source, slice_of(all.data, at), &x.chunk, &x.a.why),
+            ERR_PROTOCOL);
+        x.summary.data[x.summary.start + at] ^= 1;
+        assert_int_equal(snapshot_source_compare(x.source, all, &x.chunk, &x.a.why), ERR_PROTOCOL);
+        x.summary.data[x.summary.start + at] ^= 1;
+    }
+    pair_fini(&x.old);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -691,6 +911,14 @@ int main(void)
         cmocka_unit_test(test_a_full_disk_at_the_end_of_a_receive_changes_nothing),
         cmocka_unit_test(test_a_damaged_chunk_is_refused),
         cmocka_unit_test(test_a_transfer_that_misses_a_page_is_not_complete),
+        cmocka_unit_test(test_only_differing_pages_are_sent),
+        cmocka_unit_test(test_a_page_with_an_equal_crc_is_sent),
+        cmocka_unit_test(test_a_transfer_continues_with_the_intact_pages_that_arrived),
+        cmocka_unit_test(test_pages_of_a_failed_sync_are_written_again),
+        cmocka_unit_test(test_local_pages_that_changed_after_the_comparison_are_not_used),
+        cmocka_unit_test(test_lack_of_space_is_reported_before_the_first_page),
+        cmocka_unit_test(test_a_damaged_sender_helps_only_if_its_damaged_page_is_not_needed),
+        cmocka_unit_test(test_a_damaged_summary_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

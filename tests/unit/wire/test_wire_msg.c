@@ -612,7 +612,7 @@ static int snapshot_res_get(struct slice s)
 static void test_snapshot_request_and_chunk_round_trip(void **state)
 {
     (void)state;
-    struct wire_snapshot_req q = {7, 1000, 3, 4, true}, p;
+    struct wire_snapshot_req q = {7, 1000, 3, 4, true, true, slice_str("summary")}, p;
     struct wire_snapshot_res a = {.transfer = 7,
                                   .seq = 3,
                                   .packed = true,
@@ -624,10 +624,11 @@ static void test_snapshot_request_and_chunk_round_trip(void **state)
     assert_int_equal(wire_snapshot_req_put(&b, &q), 0);
     assert_int_equal(wire_snapshot_req_get(buf_slice(&b), &p), 0);
     assert_true(p.transfer == 7 && p.index == 1000 && p.next == 3 && p.window == 4 && p.zstd);
+    assert_true(p.last_resort && slice_equal(p.summary, q.summary));
     check_form(&b, snapshot_req_get);
     assert_int_equal(get_changed(&b, 0, 0, snapshot_req_get), ERR_PROTOCOL); /* goes on with none */
     assert_int_equal(get_changed(&b, 20, 0, snapshot_req_get), ERR_PROTOCOL);
-    assert_int_equal(get_changed(&b, 21, 2, snapshot_req_get), ERR_PROTOCOL);
+    assert_int_equal(get_changed(&b, 21, 4, snapshot_req_get), ERR_PROTOCOL);
     note("snapshot request", &b);
     buf_reset(&b, 1 << 20);
     assert_int_equal(wire_snapshot_res_put(&b, &a), 0);

@@ -141,6 +141,13 @@ static int main_lock_downgrade(struct db_files *f)
                               MAIN_SHARED_AT - MAIN_PENDING_AT);
 }
 
+int db_main_exclude_others(struct db *d, bool on)
+{
+    if (!d->files.shared.on)
+        return 0;
+    return on ? main_lock_exclusive(&d->files) : main_lock_downgrade(&d->files);
+}
+
 static int sidecar_remove(struct db_files *f, const char *suffix)
 {
     char path[DB_PATH_MAX + 8];
