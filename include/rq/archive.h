@@ -18,7 +18,7 @@ struct archive;
 struct node;
 
 /* Archive the log of the open node n until archive_stop. Failures are logged and retried. Jobs run
- * in the READ lane, one at a time.
+ * in the READ lane, at most two at a time.
  *   path, dir  configuration file and data directory; borrowed until archive_destroy
  *   returns    0, or ERR_NOMEM if nothing was started */
 int archive_start(struct env *e, struct node *n, const char *path, const char *dir,

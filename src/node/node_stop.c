@@ -15,7 +15,7 @@ static bool lanes_idle(const struct node *n)
         n->request.backup_count || n->request.maintenance.in_lane || n->request.space.in_lane ||
         n->snapshot.stored.running || n->upload || n->membership.address_check_count)
         return false;
-    if (n->snapshot.exported.reader.busy || n->snapshot.history.reader.busy)
+    if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;
     for (uint32_t i = 0; i < n->replication.link_count; i++)
         if (n->replication.links[i].load.busy)

@@ -1,5 +1,5 @@
 /* export.h — reads the applied log entries and the stored snapshot of an open node, for the
- * log archive and the history. Each of them has one pending call. LOOP thread. */
+ * log archive and the history. Each function has one pending call. LOOP thread. */
 #ifndef RQ_NODE_EXPORT_H
 #define RQ_NODE_EXPORT_H
 
@@ -55,7 +55,7 @@ void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_exp
  * failed; the errors of snapshot_source_next. */
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx);
-/* The callback does not run after this call, and no further call is allowed. Call it before
+/* Their callbacks do not run after this call, and no further call is allowed. Call it before
  * node_stop. */
 void node_export_cancel(struct node *n);
 

@@ -122,7 +122,7 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
 void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
                          void *ctx)
 {
-    entries_get(n, part_begin(&n->snapshot.exported, done, ctx), first, last);
+    entries_get(n, part_begin(&n->snapshot.segment, done, ctx), first, last);
 }
 
 void node_export_history(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
@@ -212,7 +212,7 @@ int node_export_db_state(struct slice state, struct slice *db_state)
 
 void node_export_cancel(struct node *n)
 {
-    n->snapshot.exported.done = NULL;
+    n->snapshot.exported.done = n->snapshot.segment.done = NULL;
 }
 
 void node_export_close(struct node *n)

@@ -387,7 +387,8 @@ struct snapshot_module {
     struct main_file_replace replace;
     struct repair repair;
     struct scrub scrub;
-    struct node_export exported, history; /* for the archive; for the history, only entries */
+    struct node_export exported;         /* the snapshot for the archive, and what the log keeps */
+    struct node_export segment, history; /* entries for the archive, and for the history */
 };
 
 #endif

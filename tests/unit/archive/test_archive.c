@@ -31,6 +31,7 @@ enum {
 static const char schema[] = "CREATE TABLE IF NOT EXISTS t AS SELECT 0 AS v, 0 AS other";
 static uint64_t restores = RESTORES_PER_SEED, first_seed = 1;
 static const char *build; /* of the nodes; NULL: the real one */
+static enum { SNAPSHOTS_PASS, SNAPSHOTS_WAIT, SNAPSHOTS_FAIL } snapshots; /* at their upload */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
 
@@ -111,9 +112,14 @@ static struct object *object_find(const char *name)
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
-    static uint8_t copy[1 << 20];
+    static uint8_t copies[2][1 << 20]; /* two jobs upload at the same time */
+    uint8_t *copy = copies[strstr(name, ".snapshot") != NULL];
     size_t len;
-    assert_true(bytes < sizeof(copy) && t.object_count < OBJECTS_MAX);
+    while (snapshots == SNAPSHOTS_WAIT && strstr(name, ".snapshot"))
+        (void)env_job_sleep((struct env *)s, 50 * ENV_MS_NS, cancel);
+    if (snapshots == SNAPSHOTS_FAIL && strstr(name, ".snapshot"))
+        return ERR_REFUSED;
+    assert_true(bytes < sizeof(copies[0]) && t.object_count < OBJECTS_MAX);
     if (chance(t.failure_percent) || env_file_read(from, copy, bytes, 0, &len) != 0)
         return ERR_REFUSED;
     struct object *o = object_find(name) ? object_find(name) : &t.objects[t.object_count++];
@@ -514,6 +520,41 @@ static void test_followers_keep_entries_while_the_store_fails(void **state)
     end();
 }
 
+/* The first snapshot, and a later one. */
+static void test_segments_do_not_wait_for_a_snapshot(void **state)
+{
+    snapshots = SNAPSHOTS_WAIT;
+    begin(5, 3600, 10);
+    for (int i = 0; i < 2; i++) {
+        snapshots = SNAPSHOTS_WAIT;
+        run_ms(4000);
+        const uint64_t written = t.last;
+        run_ms(1000);
+        assert_true(archive_counters(leader()->archive).index >= written);
+        snapshots = SNAPSHOTS_PASS;
+        run_ms(500);
+    }
+    assert_true(settle(1).first < 5);
+    check_restore(at_index(50), 50);
+    end();
+}
+
+static void test_segments_do_not_hide_the_error_of_a_snapshot(void **state)
+{
+    begin(5, 3600, 10);
+    snapshots = SNAPSHOTS_FAIL;
+    run_ms(4000);
+    const uint64_t written = t.last;
+    for (int i = 0; i < 20; i++, run_ms(100))
+        assert_string_not_equal(archive_error(leader()->archive), "");
+    assert_true(archive_counters(leader()->archive).index >= written);
+    snapshots = SNAPSHOTS_PASS;
+    run_ms(3000);
+    assert_string_equal(archive_error(leader()->archive), "");
+    (void)settle(1);
+    end();
+}
+
 static void archive_stopped(void *ctx)
 {
     struct member *m = ctx;
@@ -665,6 +706,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),
+        cmocka_unit_test(test_segments_do_not_wait_for_a_snapshot),
+        cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),
         cmocka_unit_test(test_retention_keeps_its_period),
         cmocka_unit_test(test_a_time_after_the_last_write_is_restored),
         cmocka_unit_test(test_damage_is_refused),

@@ -78,6 +78,9 @@ static int append(struct archive_catalog *c, const struct archive_object *o)
 
 int archive_catalog_add(struct archive_catalog *c, const struct archive_object *o)
 {
+    for (size_t i = c->count; i > 0 && compare(&c->at[i - 1], o) >= 0; i--)
+        if (compare(&c->at[i - 1], o) == 0 && c->at[i - 1].term == o->term)
+            return 0;
     int rc = append(c, o);
     for (size_t i = c->count - 1; rc == 0 && i > 0 && compare(&c->at[i - 1], o) > 0; i--) {
         c->at[i] = c->at[i - 1];

@@ -1,6 +1,7 @@
 /* archive_int.h — private functions of the archive module. A file calls only files below it:
  *
- *   archive_writer.c   archive_restore.c                 uploads; plan and replay of a restore
+ *   archive_writer.c   archive_restore.c                 rounds; plan and replay of a restore
+ *   archive_upload.c                                     one object, from the node to the store
  *   archive_reader.c                                     single segments, for the history
  *   archive_catalog.c  archive_file.c  archive_db.c      names; content; the replayed database
  *   archive_target.c                                     times and flags as text */
@@ -9,6 +10,7 @@
 
 #include <rq/archive.h>
 #include <rq/db.h>
+#include <rq/env_task.h>
 #include <rq/node/export.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/assert.h>
@@ -51,6 +53,7 @@ struct archive_catalog {
 /* Replace the content by the list of the store. After an error it is empty. run() */
 int archive_catalog_list(struct archive_catalog *c, struct objstore *s, const atomic_bool *cancel,
                          struct err_text *why) MUST_USE;
+/* Does nothing if a listing has found the object already. */
 int archive_catalog_add(struct archive_catalog *c, const struct archive_object *o) MUST_USE;
 /* Remove some objects of a cluster that no restore to since_ms or later needs, and all its idle
  * markers but the last. run() */
@@ -95,6 +98,51 @@ int archive_file_rewind(struct archive_file *f, const struct age_keys *identitie
 int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out,
                      struct err_text *why) MUST_USE;
 void archive_file_close(struct archive_file *f); /* also after errors; f is zeroed */
+
+/* ---- archive_upload.c: LOOP ------------------------------------------------------------------ */
+
+enum archive_outcome {
+    ARCHIVE_STORED,
+    ARCHIVE_FAILED,    /* with `why`; the store may have the object */
+    ARCHIVE_COMPACTED, /* the log no longer has the entries of the segment */
+    ARCHIVE_TERM_OVER,
+};
+struct archive_upload_config { /* all borrowed */
+    struct env *env;
+    struct node *node;
+    const char *dir;
+    const struct age_keys *recipients;
+    bool of_snapshots;       /* else of segments and idle markers; a node allows one of each */
+    void (*done)(void *ctx); /* once for each upload, in a later turn */
+    void *ctx;
+};
+struct archive_upload {
+    enum { ARCHIVE_UPLOAD_IDLE, ARCHIVE_UPLOAD_READING, ARCHIVE_UPLOAD_SENDING } step;
+    struct archive_object object; /* final from SENDING on */
+    enum archive_outcome outcome;
+    struct err_text why;
+
+    /* Private. */
+    struct archive_upload_config config;
+    char path[DB_PATH_MAX];
+    struct env_task task;
+    struct objstore *store;
+    uint64_t index, checksum; /* of the position */
+    uint64_t part_ns;         /* start of the current part */
+    struct archive_file file;
+    struct buf part;
+    bool complete;
+};
+void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config);
+/* Upload a snapshot that includes at->index, the entries after base up to it, or with idle_ms an
+ * idle marker for base. Nothing else may use the store until done(). */
+void archive_upload_begin(struct archive_upload *u, struct objstore *store,
+                          const struct node_export_position *at, uint64_t base, uint64_t idle_ms);
+/* Stop as a part of a stopping task. Afterwards u has no resources. */
+void archive_upload_stop(struct archive_upload *u, struct env_task *owner);
+bool archive_still_leads(const struct node *n, uint64_t term);
+/* Free bytes above the reserve of the node; UINT64_MAX: unknown. run() */
+uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */
 

@@ -1,16 +1,16 @@
 /* archive_writer.c — uploads the log and snapshots while this node is leader
  * (docs/spec/operations.md §12.1). One round per interval:
  *
- *   refresh the catalog ─► segment, if entries are new ─► snapshot, if one is due
+ *   refresh the catalog ─► segment, if entries are new ─► begin a snapshot, if one is due
  *                       ─► idle marker, if nothing was written lately ─► prune
- *   each object:  get a part from the node ⇄ append it to a local file ─► upload the file
+ *
+ * A snapshot can take hours, so it is uploaded beside the following rounds.
  *
  * The store is the only durable state: a new leader continues after the last listed segment. Only
  * applied entries are read, so an upload of a former leader is still correct. Followers only list
  * the store, to keep the entries that they would have to upload as leader. */
 #include "archive_int.h"
 
-#include <rq/env_task.h>
 #include <rq/json/fields.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
@@ -19,8 +19,6 @@ enum {
     LIST_ROUNDS = 60, /* between two listings, unless a round fails or the node becomes leader */
     RANGES_MAX = 64,
     BACKOFF_MAX = 6, /* intervals */
-    BUSY_MS = 20,
-    PAUSE_MAX_MS = 200,
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
 
@@ -44,28 +42,29 @@ struct archive {
     struct env *env;
     struct node *node; /* NULL after archive_stop */
     const char *config_path, *dir;
-    char path[DB_PATH_MAX];
 
-    struct env_task task; /* its job owns the fields from here to `complete` while it runs */
-    struct objstore *store;
+    struct env_task task; /* its job owns the fields from here to `added` while it runs */
+    struct objstore *store, *snapshot_store; /* the job only opens the second one */
     struct objstore_config settings;
     struct archive_catalog catalog;
     struct summary found;
     struct node_export_position position; /* at the start of the round */
     uint32_t rounds_to_list;
-    uint64_t checked_term;        /* in which history_check has succeeded */
-    uint64_t resume_index;        /* a snapshot after entries that the log no longer has */
-    uint64_t spare_bytes;         /* of the disk, above the reserve of the node */
-    struct archive_object object; /* being written */
-    struct archive_file file;
-    struct buf part;
-    bool is_snapshot, complete;
+    uint64_t checked_term;       /* in which history_check has succeeded */
+    uint64_t resume_index;       /* a snapshot after entries that the log no longer has */
+    uint64_t spare_bytes;        /* of the disk, above the reserve of the node */
+    struct archive_object added; /* stored, but not yet in the catalog; last 0: none */
 
     void (*then)(struct archive *a); /* follows the job if it succeeds */
     struct summary summary;          /* copy of `found` for the LOOP thread */
-    uint64_t step_ns;                /* start of the current part */
+    bool resting;                    /* between two rounds */
     uint64_t failures, failures_in_row, success_ms;
     struct err_text error; /* of the last round */
+
+    struct archive_upload segment, snapshot;
+    bool snapshot_ended; /* and no round has begun since */
+    uint64_t snapshot_failures_in_row;
+    uint64_t snapshot_after_ns; /* the next one does not begin earlier */
 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -109,17 +108,6 @@ static void summarize(struct archive *a)
         s->restorable = g.last;
         s->restorable_ms = g.last_ms;
     }
-}
-
-static void space_measure(struct archive *a)
-{
-    uint64_t free_bytes = 0, size = 0;
-    if (env_disk_free(a->env, a->dir, &free_bytes) != 0 ||
-        env_disk_size(a->env, a->dir, &size) != 0)
-        a->spare_bytes = UINT64_MAX;
-    else
-        a->spare_bytes =
-            free_bytes > limit_disk_reserve(size) ? free_bytes - limit_disk_reserve(size) : 0;
 }
 
 /* Before the first upload of a term, the archive can only have entries of earlier terms. Later ones
@@ -175,14 +163,36 @@ static void recovery_check(struct archive *a)
                  last, former->last_index, former->cluster_id);
 }
 
+static int add_run(void *ctx)
+{
+    struct archive *a = ctx;
+    int rc = archive_catalog_add(&a->catalog, &a->added);
+    a->added.last = 0;
+    summarize(a);
+    return rc;
+}
+
+static int stores_open(struct archive *a)
+{
+    struct objstore_config unused;
+    int rc = a->store ? 0
+                      : objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &a->settings,
+                                      &a->store, &a->task.why);
+    if (rc == 0 && !a->snapshot_store)
+        rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &unused, &a->snapshot_store,
+                           &a->task.why);
+    return rc;
+}
+
 static int refresh_run(void *ctx)
 {
     struct archive *a = ctx;
-    int rc = 0;
-    space_measure(a);
-    if (!a->store)
-        rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &a->settings, &a->store,
-                           &a->task.why);
+    a->spare_bytes = archive_spare_bytes(a->env, a->dir);
+    int rc = stores_open(a);
+    /* After a failed listing the catalog is empty, and must not be summarized. */
+    if (rc == 0 && a->added.last != 0 && a->rounds_to_list > 0)
+        rc = add_run(a);
+    a->added.last = 0;
     if (rc == 0 && !a->settings.archive)
         rc = err_set(&a->task.why, ERR_INVALID, "%s has changed: restart the node", a->config_path);
     bool elected = a->position.leads && a->position.term != a->checked_term;
@@ -199,50 +209,6 @@ static int refresh_run(void *ctx)
     return rc;
 }
 
-static int drop_run(void *ctx)
-{
-    struct archive *a = ctx;
-    archive_file_close(&a->file);
-    (void)!env_file_remove(a->env, a->path); /* it may not exist */
-    return 0;
-}
-
-static int file_open(struct archive *a)
-{
-    return a->file.file ? 0
-                        : archive_file_create(&a->file, a->env, a->path, &a->settings.recipients);
-}
-
-static int append_run(void *ctx)
-{
-    struct archive *a = ctx;
-    space_measure(a);
-    int rc = a->spare_bytes < 2 * buf_len(&a->part) ? ERR_NOSPC : file_open(a);
-    rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_PART, buf_slice(&a->part));
-    buf_reset(&a->part, 0);
-    return rc ? err_set(&a->task.why, rc, "%s: %s", a->path, err_text_of(rc)) : 0;
-}
-
-static int upload_run(void *ctx)
-{
-    struct archive *a = ctx;
-    uint8_t end[8 + ARCHIVE_NAME_MAX];
-    char name[ARCHIVE_NAME_MAX];
-    const size_t name_len = strlen(archive_object_plain_name(a->object, (char *)end + 8));
-    a->object.encrypted = a->settings.recipients.count > 0;
-    put_u64(end, a->object.base == a->object.last ? 0 : a->position.checksum);
-    int rc = file_open(a);
-    rc = rc ? rc : archive_file_put(&a->file, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
-    rc = rc ? rc
-            : objstore_archive_put(a->store, archive_object_name(&a->object, name), a->file.file,
-                                   a->file.offset, &a->task.cancel, &a->task.why);
-    rc = rc ? rc : archive_catalog_add(&a->catalog, &a->object);
-    if (rc != 0)
-        return rc;
-    summarize(a);
-    return drop_run(a);
-}
-
 static int prune_run(void *ctx)
 {
     struct archive *a = ctx;
@@ -257,7 +223,6 @@ static int prune_run(void *ctx)
 
 static void job_done(void *ctx);
 static void round_begin(void *ctx);
-static void part_request(void *ctx);
 
 static void submit(struct archive *a, env_task_work_fn *work, void (*then)(struct archive *))
 {
@@ -279,40 +244,76 @@ static void round_prepare(void *ctx)
     node_export_confirm_idle(a->node);
 }
 
+static uint64_t pause_ns(const struct archive *a, uint64_t failures_in_row)
+{
+    uint64_t factor = failures_in_row < BACKOFF_MAX ? failures_in_row : BACKOFF_MAX;
+    return interval_ns(a) * (factor ? factor : 1) - interval_ns(a) / 10;
+}
+
+/* A new snapshot enters the catalog and the reports at once. */
+static bool round_is_urgent(const struct archive *a)
+{
+    return a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED;
+}
+
 static void rest(struct archive *a)
 {
-    uint64_t ns = interval_ns(a);
-    uint64_t factor = a->failures_in_row < BACKOFF_MAX ? a->failures_in_row : BACKOFF_MAX;
-    env_task_after(&a->task, ns * (factor ? factor : 1) - ns / 10, round_prepare);
+    a->resting = true;
+    if (round_is_urgent(a))
+        env_task_after(&a->task, 0, round_begin);
+    else
+        env_task_after(&a->task, pause_ns(a, a->failures_in_row), round_prepare);
 }
 
-static void fail(struct archive *a, int rc, const char *why)
+static void failure_report(struct archive *a, const char *why)
 {
-    (void)err_set(&a->error, rc, "%s", text_or(why, err_text_of(rc)));
-    env_error(a->env, "archive", "failed to update the archive: %s", a->error.text);
+    (void)text_copy(a->error.text, sizeof(a->error.text), slice_str(why));
+    env_error(a->env, "archive", "failed to update the archive: %s", why);
     a->failures++;
+}
+
+static void fail(struct archive *a, const char *why)
+{
+    failure_report(a, why);
     a->failures_in_row++;
     a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
-    submit(a, drop_run, rest);
+    rest(a);
 }
 
+/* The error of a snapshot stays until one has succeeded, or none is needed. */
 static void succeed(struct archive *a)
 {
     a->failures_in_row = 0;
-    a->error.text[0] = '\0';
-    if (a->position.leads)
+    if (!a->position.leads)
+        a->snapshot_failures_in_row = 0;
+    if (a->snapshot_failures_in_row == 0)
+        a->error.text[0] = '\0';
+    if (a->position.leads && a->snapshot_failures_in_row == 0)
         a->success_ms = archive_ms(env_wall_ns(a->env));
     rest(a);
 }
 
-static void object_begin(struct archive *a, bool is_snapshot)
+static void snapshot_begin(struct archive *a)
 {
-    a->is_snapshot = is_snapshot;
-    a->object = (struct archive_object){.cluster_id = a->position.cluster_id,
-                                        .base = a->summary.index,
-                                        .last = a->summary.index,
-                                        .term = a->position.term};
-    env_task_after(&a->task, 0, part_request);
+    if (a->snapshot.step == ARCHIVE_UPLOAD_IDLE && !a->snapshot_ended &&
+        env_now_ns(a->env) >= a->snapshot_after_ns)
+        archive_upload_begin(&a->snapshot, a->snapshot_store, &a->position, 0, 0);
+}
+
+static void snapshot_done(void *ctx)
+{
+    struct archive *a = ctx;
+    const struct archive_upload *u = &a->snapshot;
+    a->snapshot_ended = true;
+    a->snapshot_failures_in_row =
+        u->outcome == ARCHIVE_FAILED ? a->snapshot_failures_in_row + 1 : 0;
+    a->snapshot_after_ns = env_now_ns(a->env) + pause_ns(a, a->snapshot_failures_in_row);
+    if (u->outcome == ARCHIVE_FAILED)
+        failure_report(a, u->why.text);
+    if (u->outcome == ARCHIVE_STORED)
+        env_log(a->env, "archive", "archived a snapshot at index %" PRIu64, u->object.last);
+    if (a->resting && round_is_urgent(a))
+        rest(a);
 }
 
 static bool snapshot_is_due(const struct archive *a)
@@ -338,114 +339,89 @@ static void idle_mark(struct archive *a)
         prune(a);
         return;
     }
-    a->object = (struct archive_object){.cluster_id = a->position.cluster_id,
-                                        .base = a->summary.restorable,
-                                        .last = a->summary.restorable,
-                                        .ms = ms - 1,
-                                        .term = a->position.term,
-                                        .idle = true};
-    submit(a, upload_run, prune);
+    archive_upload_begin(&a->segment, a->store, &a->position, a->summary.restorable, ms - 1);
+}
+
+static void gap_report(struct archive *a, uint64_t end)
+{
+    if (a->summary.index != 0)
+        env_error(a->env, "archive",
+                  "the archive has a gap between index %" PRIu64 " and %" PRIu64
+                  ": the log no longer contains these entries",
+                  a->summary.index, end);
+}
+
+/* The archive can only continue at a snapshot after this index. The segments after that snapshot
+ * do not wait for the end of its upload. */
+static void snapshot_await(struct archive *a, uint64_t index)
+{
+    const uint64_t base = a->snapshot.step == ARCHIVE_UPLOAD_SENDING ? a->snapshot.object.last : 0;
+    if (base > index && base < a->position.index) {
+        gap_report(a, base);
+        archive_upload_begin(&a->segment, a->store, &a->position, base, 0);
+    } else {
+        snapshot_begin(a);
+        rest(a);
+    }
 }
 
 static void next_object(struct archive *a)
 {
-    if (a->summary.snapshot.last != 0 && a->summary.index < a->position.index)
-        object_begin(a, false);
-    else if (snapshot_is_due(a))
-        object_begin(a, true);
-    else
+    if (a->summary.index == 0) {
+        snapshot_await(a, 0);
+    } else if (a->summary.index < a->position.index) {
+        archive_upload_begin(&a->segment, a->store, &a->position, a->summary.index, 0);
+    } else {
+        if (snapshot_is_due(a))
+            snapshot_begin(a);
+        else
+            a->snapshot_failures_in_row = 0;
         idle_mark(a);
+    }
 }
 
-static void uploaded(struct archive *a)
+/* The log does not have the entries after this index. */
+static void skip_gap(struct archive *a, uint64_t index)
 {
-    if (a->is_snapshot)
-        env_log(a->env, "archive", "archived a snapshot at index %" PRIu64, a->object.last);
-    next_object(a);
-}
-
-/* The log does not have the next entries. The archive continues at a later snapshot. */
-static void skip_gap(struct archive *a)
-{
-    if (a->summary.snapshot.last <= a->summary.index) {
-        object_begin(a, true);
+    if (a->summary.snapshot.last <= index) {
+        snapshot_await(a, index);
         return;
     }
-    env_error(a->env, "archive",
-              "the archive has a gap between index %" PRIu64 " and %" PRIu64
-              ": the log no longer contains these entries",
-              a->summary.index, a->summary.snapshot.last);
+    gap_report(a, a->summary.snapshot.last);
     a->summary.index = a->found.index = a->resume_index = a->summary.snapshot.last;
     next_object(a);
 }
 
-/* A snapshot takes at most half of the time. Entries must be read as fast as they are written. */
-static void appended(struct archive *a)
-{
-    uint64_t ns = a->is_snapshot ? env_now_ns(a->env) - a->step_ns : 0;
-    if (a->complete)
-        submit(a, upload_run, uploaded);
-    else
-        env_task_after(&a->task, ns < PAUSE_MAX_MS * ENV_MS_NS ? ns : PAUSE_MAX_MS * ENV_MS_NS,
-                       part_request);
-}
-
-/* A round ends with its term. A snapshot that it uploaded later could have entries of the next
- * leader, whose history_check would take them for those of another history. */
-static bool still_leads(const struct archive *a)
-{
-    const struct node_export_position now = node_export_position(a->node);
-    return now.leads && now.term == a->position.term;
-}
-
-static void part_received(void *ctx, const struct node_export_part *p)
+static void segment_done(void *ctx)
 {
     struct archive *a = ctx;
-    if (!still_leads(a)) {
-        submit(a, drop_run, rest);
-    } else if (p->rc == ERR_BUSY) {
-        env_task_after(&a->task, BUSY_MS * ENV_MS_NS, part_request);
-    } else if (p->rc == ERR_NOT_FOUND && !a->is_snapshot) {
-        submit(a, drop_run, skip_gap);
-    } else if (p->rc != 0) {
-        (void)err_set(&a->task.why, p->rc, "cannot read the %s of this node: %s",
-                      a->is_snapshot ? "snapshot" : "log", err_text_of(p->rc));
-        fail(a, p->rc, a->task.why.text);
-    } else {
-        const struct buf empty = a->part;
-        a->part = *p->bytes;
-        *p->bytes = empty;
-        a->object.last = p->index;
-        if (a->is_snapshot)
-            a->object.base = p->index;
-        if (archive_ms(p->wall_ns) > a->object.ms)
-            a->object.ms = archive_ms(p->wall_ns);
-        a->complete = a->is_snapshot ? p->last : p->index == a->position.index;
-        submit(a, append_run, appended);
+    const struct archive_upload *u = &a->segment;
+    switch (u->outcome) {
+    case ARCHIVE_STORED:
+        a->added = u->object;
+        submit(a, add_run, u->object.idle ? prune : next_object);
+        break;
+    case ARCHIVE_FAILED:
+        fail(a, u->why.text);
+        break;
+    case ARCHIVE_COMPACTED:
+        skip_gap(a, u->object.base);
+        break;
+    case ARCHIVE_TERM_OVER:
+        rest(a);
+        break;
     }
-}
-
-static void part_request(void *ctx)
-{
-    struct archive *a = ctx;
-    a->step_ns = env_now_ns(a->env);
-    if (!still_leads(a))
-        submit(a, drop_run, rest);
-    else if (a->is_snapshot)
-        node_export_snapshot(a->node, a->position.index, !a->file.file, part_received, a);
-    else
-        node_export_entries(a->node, a->object.last + 1, a->position.index, part_received, a);
 }
 
 static void refreshed(struct archive *a)
 {
     const struct node_export_position now = node_export_position(a->node);
-    a->position.leads = a->position.leads && still_leads(a);
+    a->position.leads = a->position.leads && archive_still_leads(a->node, a->position.term);
     if (!a->position.leads) {
         succeed(a);
     } else if (a->summary.index > now.index) {
         a->checked_term = 0;
-        fail(a, ERR_STALE, ahead_text);
+        fail(a, ahead_text);
     } else {
         next_object(a);
     }
@@ -457,6 +433,11 @@ static void round_begin(void *ctx)
     const struct node_export_position now = node_export_position(a->node);
     if (now.cluster_id != a->position.cluster_id)
         a->rounds_to_list = 0;
+    if (a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED)
+        a->added = a->snapshot.object;
+    else if (a->snapshot_ended)
+        a->rounds_to_list = 0;
+    a->snapshot_ended = a->resting = false;
     a->position = now;
     submit(a, refresh_run, refreshed);
 }
@@ -468,7 +449,7 @@ static void job_done(void *ctx)
     node_export_keep(a->node, a->summary.index,
                      a->spare_bytes / 4 < KEEP_BYTES_MAX ? a->spare_bytes / 4 : KEEP_BYTES_MAX);
     if (a->task.rc != 0)
-        fail(a, a->task.rc, a->task.why.text);
+        fail(a, text_or(a->task.why.text, err_text_of(a->task.rc)));
     else
         a->then(a);
 }
@@ -485,9 +466,16 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     a->node = n;
     a->config_path = path;
     a->dir = dir;
-    /* The node removes files of this kind when it opens its directory (request_backup.c). */
-    (void)snprintf(a->path, sizeof(a->path), "%s/rqlite-backup-temp-archive", dir);
-    buf_init(&a->part, 0);
+    struct archive_upload_config upload = {.env = e,
+                                           .node = n,
+                                           .dir = dir,
+                                           .recipients = &a->settings.recipients,
+                                           .done = segment_done,
+                                           .ctx = a};
+    archive_upload_init(&a->segment, &upload);
+    upload.of_snapshots = true;
+    upload.done = snapshot_done;
+    archive_upload_init(&a->snapshot, &upload);
     env_task_init(&a->task, e, a);
     env_task_after(&a->task, 0, round_begin);
     node_export_keep(n, 0, KEEP_BYTES_MAX);
@@ -497,7 +485,9 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
 
 void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx)
 {
-    env_task_stop(&a->task, drop_run, stopped, ctx);
+    env_task_stop(&a->task, NULL, stopped, ctx);
+    archive_upload_stop(&a->segment, &a->task);
+    archive_upload_stop(&a->snapshot, &a->task);
     node_export_cancel(a->node);
     a->node = NULL;
 }
@@ -508,7 +498,7 @@ void archive_destroy(struct archive *a)
         return;
     ASSERT(!env_task_is_running(&a->task));
     objstore_free(a->store);
-    buf_fini(&a->part);
+    objstore_free(a->snapshot_store);
     mem_free(a->catalog.at);
     mem_free(a);
 }

@@ -1,0 +1,194 @@
+/* archive_upload.c — copies one object from the node to the store:
+ *
+ *   get a part from the node ⇄ append it to a local file ─► upload the file ─► remove it
+ *
+ * An object has only what the node has applied as the leader of the object's term. The local file
+ * never uses the reserve of the disk, and is removed whatever the outcome. */
+#include "archive_int.h"
+
+#include <rq/util/text.h>
+
+enum { BUSY_MS = 20, PAUSE_MAX_MS = 200 };
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+uint64_t archive_spare_bytes(struct env *e, const char *dir)
+{
+    uint64_t free_bytes = 0, size = 0;
+    if (env_disk_free(e, dir, &free_bytes) != 0 || env_disk_size(e, dir, &size) != 0)
+        return UINT64_MAX;
+    return free_bytes > limit_disk_reserve(size) ? free_bytes - limit_disk_reserve(size) : 0;
+}
+
+static int drop_run(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    archive_file_close(&u->file);
+    buf_reset(&u->part, 0);
+    (void)!env_file_remove(u->config.env, u->path); /* it may not exist */
+    return 0;
+}
+
+static int record_put(struct archive_upload *u, enum archive_record kind, struct slice bytes)
+{
+    int rc = u->file.file
+                 ? 0
+                 : archive_file_create(&u->file, u->config.env, u->path, u->config.recipients);
+    return rc ? rc : archive_file_put(&u->file, kind, bytes);
+}
+
+static int append_run(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    int rc = archive_spare_bytes(u->config.env, u->config.dir) < 2 * buf_len(&u->part)
+                 ? ERR_NOSPC
+                 : record_put(u, ARCHIVE_RECORD_PART, buf_slice(&u->part));
+    buf_reset(&u->part, 0);
+    return rc ? err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc)) : 0;
+}
+
+static int send_run(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    uint8_t end[8 + ARCHIVE_NAME_MAX];
+    char name[ARCHIVE_NAME_MAX];
+    const size_t name_len = strlen(archive_object_plain_name(u->object, (char *)end + 8));
+    put_u64(end, u->object.base == u->object.last ? 0 : u->checksum);
+    int rc = record_put(u, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
+    return rc ? rc
+              : objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
+                                     u->file.offset, &u->task.cancel, &u->task.why);
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void part_request(void *ctx);
+
+static void dropped(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    u->step = ARCHIVE_UPLOAD_IDLE;
+    u->config.done(u->config.ctx);
+}
+
+static void end(struct archive_upload *u, enum archive_outcome outcome)
+{
+    u->outcome = outcome;
+    env_task_run(&u->task, ENV_LANE_READ, drop_run, dropped);
+}
+
+static void end_after_job(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    if (u->task.rc != 0)
+        (void)err_set(&u->why, u->task.rc, "%s",
+                      text_or(u->task.why.text, err_text_of(u->task.rc)));
+    end(u, u->task.rc ? ARCHIVE_FAILED : ARCHIVE_STORED);
+}
+
+static void send_begin(struct archive_upload *u)
+{
+    u->step = ARCHIVE_UPLOAD_SENDING;
+    env_task_run(&u->task, ENV_LANE_READ, send_run, end_after_job);
+}
+
+/* A snapshot takes at most half of the time. Entries must be read as fast as they are written. */
+static void appended(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    uint64_t ns = u->config.of_snapshots ? env_now_ns(u->config.env) - u->part_ns : 0;
+    if (u->task.rc != 0)
+        end_after_job(u);
+    else if (u->complete)
+        send_begin(u);
+    else
+        env_task_after(&u->task, ns < PAUSE_MAX_MS * ENV_MS_NS ? ns : PAUSE_MAX_MS * ENV_MS_NS,
+                       part_request);
+}
+
+/* A round ends with its term. A snapshot that it uploaded later could have entries of the next
+ * leader, whose history_check would take them for those of another history. */
+bool archive_still_leads(const struct node *n, uint64_t term)
+{
+    const struct node_export_position now = node_export_position(n);
+    return now.leads && now.term == term;
+}
+
+static void part_received(void *ctx, const struct node_export_part *p)
+{
+    struct archive_upload *u = ctx;
+    const bool is_snapshot = u->config.of_snapshots;
+    if (!archive_still_leads(u->config.node, u->object.term)) {
+        end(u, ARCHIVE_TERM_OVER);
+    } else if (p->rc == ERR_BUSY) {
+        env_task_after(&u->task, BUSY_MS * ENV_MS_NS, part_request);
+    } else if (p->rc == ERR_NOT_FOUND && !is_snapshot) {
+        end(u, ARCHIVE_COMPACTED);
+    } else if (p->rc != 0) {
+        (void)err_set(&u->why, p->rc, "cannot read the %s of this node: %s",
+                      is_snapshot ? "snapshot" : "log", err_text_of(p->rc));
+        end(u, ARCHIVE_FAILED);
+    } else {
+        const struct buf empty = u->part;
+        u->part = *p->bytes;
+        *p->bytes = empty;
+        u->object.last = p->index;
+        if (is_snapshot)
+            u->object.base = p->index;
+        if (archive_ms(p->wall_ns) > u->object.ms)
+            u->object.ms = archive_ms(p->wall_ns);
+        u->complete = is_snapshot ? p->last : p->index == u->index;
+        env_task_run(&u->task, ENV_LANE_READ, append_run, appended);
+    }
+}
+
+static void part_request(void *ctx)
+{
+    struct archive_upload *u = ctx;
+    struct node *n = u->config.node;
+    u->part_ns = env_now_ns(u->config.env);
+    if (!archive_still_leads(n, u->object.term))
+        end(u, ARCHIVE_TERM_OVER);
+    else if (u->config.of_snapshots)
+        node_export_snapshot(n, u->index, !u->file.file, part_received, u);
+    else
+        node_export_entries(n, u->object.last + 1, u->index, part_received, u);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config)
+{
+    *u = (struct archive_upload){.config = *config};
+    /* The node removes files of this kind when it opens its directory (request_backup.c). */
+    (void)snprintf(u->path, sizeof(u->path), "%s/rqlite-backup-temp-archive%s", config->dir,
+                   config->of_snapshots ? "-snapshot" : "");
+    buf_init(&u->part, 0);
+    env_task_init(&u->task, config->env, u);
+}
+
+void archive_upload_begin(struct archive_upload *u, struct objstore *store,
+                          const struct node_export_position *at, uint64_t base, uint64_t idle_ms)
+{
+    ASSERT(u->step == ARCHIVE_UPLOAD_IDLE);
+    u->step = ARCHIVE_UPLOAD_READING;
+    u->store = store;
+    u->index = at->index;
+    u->checksum = at->checksum;
+    u->object = (struct archive_object){.cluster_id = at->cluster_id,
+                                        .base = base,
+                                        .last = base,
+                                        .ms = idle_ms,
+                                        .term = at->term,
+                                        .idle = idle_ms != 0,
+                                        .encrypted = u->config.recipients->count > 0};
+    if (u->object.idle)
+        send_begin(u);
+    else
+        env_task_after(&u->task, 0, part_request);
+}
+
+void archive_upload_stop(struct archive_upload *u, struct env_task *owner)
+{
+    env_task_stop(&u->task, drop_run, env_task_part_stopped, env_task_part(owner));
+}
