@@ -138,6 +138,7 @@ static void check_restore(struct sim *s)
     } else if (sim_skipped(s, SIM_SKIP_RESTORE, x->timestamp || x->stored == SIM_STORED_FOREIGN)) {
         return;
     }
+    s->peers->store.broken_downloads = (uint32_t)(s->plan.seed % 3);
     sim_server_start(v);
     if (prng_chance_ppm(&rng, 500000))
         host_crash_at_call(v->host, HOST_CRASH_POWER, prng_range(&rng, 1, 1500));

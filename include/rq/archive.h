@@ -98,7 +98,7 @@ struct archive_restore_config { /* all borrowed */
     struct archive_target target;
     const char *dir;    /* for temporary files */
     const char *path;   /* the SQLite file to create; it must not exist, and is not synced */
-    int64_t timeout_ns; /* for the download of each object */
+    int64_t timeout_ns; /* as for objstore_get */
     const atomic_bool *cancel;
 };
 /* Create the database as it was at the target. run() of APPLY, because SQLite has one random number

@@ -55,12 +55,10 @@ struct env_fetch {
     void (*on_header)(void *ctx, struct slice name, struct slice value);
     void *ctx;
     struct buf *answer; /* the response body is appended, up to its limit; NULL: discarded */
-    struct env_file
-        *into; /* not NULL: gets the body instead, from offset 0, if the status is 200 */
+    /* Not NULL: gets the parts of the body instead. An error ends the request. */
+    int (*on_body)(void *ctx, int status, struct slice bytes);
 
-    /* Results. */
-    int status;        /* of the response; 0: none */
-    uint64_t received; /* bytes written to `into` */
+    int status; /* result: that of the response; 0: none */
 };
 
 /* Send one request, and wait for the complete response.
@@ -69,8 +67,9 @@ struct env_fetch {
  *            ERR_REFUSED      no connection; nothing was sent
  *            ERR_PERMISSION   a certificate file cannot be used; nothing was sent
  *            ERR_IDENTITY     the certificate of the server is not trusted; nothing was sent
- *            ERR_TIMEOUT, ERR_UNREACHABLE, ERR_CANCELED, ERR_NOMEM, or the error of `answer` or of
- *                             a file: the server may have executed the request, or may still do so
+ *            ERR_TIMEOUT, ERR_UNREACHABLE, ERR_CANCELED, ERR_NOMEM, or the error of `answer`, of
+ *                             on_body or of a file: the server may have executed the request, or
+ *                             may still do so
  * With follows_redirects or keeps_connection, "nothing was sent" describes the last connection
  * only. After an error, why contains the cause, without the URL. */
 int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,

@@ -104,7 +104,7 @@ uint64_t env_fetch_body_len(const struct env_fetch_body *b);
 int env_fetch_body_read(const struct env_fetch_body *b, uint64_t at, void *dst, size_t cap,
                         size_t *got) MUST_USE;
 /* Store the next bytes of the response body; f->status is set. Returns 0, or the error of
- * f->answer or f->into. */
+ * f->answer or f->on_body. */
 int env_fetch_deliver(struct env_fetch *f, struct slice bytes) MUST_USE;
 
 #endif

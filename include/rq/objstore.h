@@ -89,7 +89,7 @@ void objstore_conditions_test(struct objstore *s, const atomic_bool *cancel);
 
 /* Read the state of the object.
  *   wall_ns     time for the name of the object (operations.md §1.5); 0: the name as configured
- *   timeout_ns  0: only the limits of each request
+ *   timeout_ns  limit for a time without progress; 0: only the limits of each request
  *   returns     0, also if there is no object; otherwise an error with `why`. run() */
 int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
                   struct objstore_found *out, const atomic_bool *cancel,
@@ -115,11 +115,16 @@ void objstore_conflict_record(struct env *e, const char *dir, uint64_t fingerpri
 bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fingerprint);
 
 /* Copy the object into a new file at path, which is not synced.
- *   timeout_ns  limit for the whole download
+ *   timeout_ns  limit for a time without progress; a broken download continues until then
  *   bytes       size of the object
  *   returns     0; else why, and there may be a part of the file. run() */
 int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why) MUST_USE;
+
+/* Log the progress of a restore every ten seconds: "VERB 3 of 9 MiB". *next_ns: 0 at first. total:
+ * 0 if it is unknown. LOOP and run(). */
+void objstore_progress(struct env *e, uint64_t *next_ns, const char *verb, uint64_t bytes,
+                       uint64_t total);
 
 /* ---- objects of the log archive -------------------------------------------------------------- */
 
@@ -131,7 +136,7 @@ enum { OBJSTORE_ARCHIVE_OBJECTS_MAX = 1000 * 1000 }; /* that one configuration m
 /* After an error the object is absent or complete. */
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why) MUST_USE;
-/* Replace the content of `into` by the object. */
+/* Replace the content of `into` by the object, as objstore_get does. */
 int objstore_archive_get(struct objstore *s, const char *name, struct env_file *into,
                          int64_t timeout_ns, const atomic_bool *cancel,
                          struct err_text *why) MUST_USE;

@@ -42,8 +42,9 @@ struct sim_store {
     uint64_t generation;
     uint64_t last_row; /* of the ledger, in the backup that was written last */
     bool has_backup;
-    bool delays_upload; /* the next upload of a backup arrives late */
-    bool is_read_only;  /* a request with a body gets status 403 */
+    bool delays_upload;        /* the next upload of a backup arrives late */
+    bool is_read_only;         /* a request with a body gets status 403 */
+    uint32_t broken_downloads; /* the next ones end early */
 };
 
 struct sim_peers {

@@ -203,6 +203,30 @@ static int s3_upload(struct call *c, size_t id)
     return 200;
 }
 
+/* Of the ranges, only "bytes=N-" is supported; a server may ignore any (RFC 9110 §14.2). */
+static int object_send(struct call *c, const struct sim_object *o)
+{
+    const char *range = sim_peer_header(c->request, "range");
+    size_t from = range[0] && range[strlen(range) - 1] == '-'
+                      ? strtoul(range + strlen("bytes="), NULL, 10)
+                      : 0;
+
+    if (from > 0 && from >= o->len)
+        return 416;
+    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\ncontent-length: %zu\n", o->version,
+                     o->len - from);
+    if (from > 0)
+        (void)buf_printf(&c->out->headers, "content-range: bytes %zu-%zu/%zu\n", from, o->len - 1,
+                         o->len);
+    if (is_method(c, "GET"))
+        (void)buf_append(&c->out->body, o->bytes + from, o->len - from);
+    if (c->store->broken_downloads > 0 && !range[0] && buf_len(&c->out->body) > 1) {
+        c->store->broken_downloads--;
+        buf_truncate(&c->out->body, prng_range(&c->sim->peers->rng, 1, o->len - 1));
+    }
+    return from > 0 ? 206 : 200;
+}
+
 static int s3_answer(struct call *c)
 {
     const struct sim_peer_request *r = c->request;
@@ -229,16 +253,12 @@ static int s3_answer(struct call *c)
     }
     if (!o)
         return s3_error(c, 404, "NoSuchKey");
-    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\ncontent-length: %zu\n", o->version,
-                     o->len);
     if (!c->sim->plan.services.loses_metadata)
         (void)buf_printf(&c->out->headers, "x-amz-meta-x-rqlite-auto-backup-id: %s\n", o->id);
     if (o->cluster[0] && !c->sim->plan.services.loses_metadata)
         (void)buf_printf(&c->out->headers, "x-amz-meta-x-rqlite-auto-backup-cluster: %s\n",
                          o->cluster);
-    if (is_method(c, "GET"))
-        (void)buf_append(&c->out->body, o->bytes, o->len);
-    return 200;
+    return object_send(c, o);
 }
 
 static bool is_refused(const struct sim *s, const struct sim_peer_request *r)
@@ -337,13 +357,12 @@ static int gcs_answer(struct call *c)
         return 204;
     }
     if (param(c, "alt"))
-        (void)buf_append(&c->out->body, o->bytes, o->len);
-    else
-        (void)buf_printf(&c->out->body,
-                         "{\"generation\":\"%" PRIu64
-                         "\",\"metadata\":{\"rqlite-auto-backup-id\":\"%s\",\"rqlite-auto-backup-"
-                         "cluster\":\"%s\"}}",
-                         o->version, o->id, o->cluster);
+        return object_send(c, o);
+    (void)buf_printf(&c->out->body,
+                     "{\"generation\":\"%" PRIu64
+                     "\",\"metadata\":{\"rqlite-auto-backup-id\":\"%s\",\"rqlite-auto-backup-"
+                     "cluster\":\"%s\"}}",
+                     o->version, o->id, o->cluster);
     return 200;
 }
 

@@ -3,15 +3,12 @@
 #include <rq/env_impl.h>
 #include <rq/util/assert.h>
 
-enum { STATUS_OK = 200 };
-
 int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel, struct err_text *why)
 {
     ASSERT(f->method != NULL && f->url != NULL && cancel != NULL);
     ASSERT(f->timeout_ms > 0 || f->stall_ms > 0);
     ASSERT(f->body.file != NULL || f->body.len == 0);
     f->status = 0;
-    f->received = 0;
     return e->ops->fetch(e, f, cancel, why);
 }
 
@@ -56,9 +53,7 @@ int env_fetch_body_read(const struct env_fetch_body *b, uint64_t at, void *dst, 
 
 int env_fetch_deliver(struct env_fetch *f, struct slice bytes)
 {
-    if (!f->into || f->status != STATUS_OK)
-        return f->answer ? buf_append(f->answer, bytes.data, bytes.len) : 0;
-    int rc = env_file_write(f->into, bytes.data, bytes.len, f->received);
-    f->received += rc ? 0 : bytes.len;
-    return rc;
+    if (f->on_body)
+        return f->on_body(f->ctx, f->status, bytes);
+    return f->answer ? buf_append(f->answer, bytes.data, bytes.len) : 0;
 }

@@ -52,7 +52,7 @@ struct auto_restore {
     uint64_t origin; /* see struct wire_load */
 
     struct node_upload *upload;
-    uint64_t began_ns;
+    uint64_t began_ns, progress_ns;
     uint64_t term;           /* of the last attempt to load or to transfer leadership */
     uint32_t failures;       /* of loads in that term */
     struct err_text failure; /* of the last load */
@@ -132,7 +132,7 @@ static int unpack_all(struct auto_restore *r, struct download *d, struct env_fil
 {
     uint8_t *input = mem_alloc(STEP_BYTES);
     struct slice rest = {NULL, 0};
-    uint64_t at = 0, written = 0;
+    uint64_t at = 0, written = 0, progress_ns = 0;
     int rc = input ? 0 : ERR_NOMEM;
 
     for (bool more = true; rc == 0 && more; written += buf_len(&r->part)) {
@@ -147,6 +147,7 @@ static int unpack_all(struct auto_restore *r, struct download *d, struct env_fil
             rc = atomic_load(&r->task.cancel) ? ERR_CANCELED : unpack_step(d, &rest, &r->part);
         if (rc == 0 && buf_len(&r->part) > 0)
             rc = env_file_write(to, buf_slice(&r->part).data, buf_len(&r->part), written);
+        objstore_progress(r->env, &progress_ns, "unpacked", written, 0);
         more = has_input || buf_len(&r->part) > 0;
     }
     mem_free(input);
@@ -350,7 +351,7 @@ static void load(struct auto_restore *r, const struct node_status *status)
         .done = load_over,
         .ctx = r,
     };
-    r->given = 0;
+    r->given = r->progress_ns = 0;
     int rc = node_upload_begin(r->node, &ask, &r->upload);
     if (rc == 0) {
         env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
@@ -365,6 +366,7 @@ static void part_read(void *ctx)
 {
     struct auto_restore *r = ctx;
     if (r->upload && r->task.rc == 0) {
+        objstore_progress(r->env, &r->progress_ns, "passed to the node", r->given, r->bytes);
         node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->bytes);
         return;
     }

@@ -107,13 +107,14 @@ int archive_db_save(struct archive_db *d, struct env *e, const char *path,
     struct db_backup *backup;
     struct env_file *file = NULL;
     struct buf part;
-    uint64_t offset = 0;
+    uint64_t offset = 0, progress_ns = 0;
     int rc = db_backup_begin(d->db, &config, &backup, why);
     if (rc != 0)
         return rc;
     buf_init(&part, 4 * STEP_BYTES);
     rc = env_file_open(e, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &file);
     for (int step = DB_MORE; rc == 0 && step == DB_MORE; offset += buf_len(&part)) {
+        objstore_progress(e, &progress_ns, "saved", offset, 0);
         buf_truncate(&part, 0);
         step = atomic_load(cancel) ? ERR_CANCELED : db_backup_step(backup, &part, STEP_BYTES, why);
         rc = step == DB_MORE ? 0 : step;

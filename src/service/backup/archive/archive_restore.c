@@ -25,6 +25,7 @@ struct restore {
     struct buf record;
     struct snapshot_sink *receive;
     bool received;
+    uint64_t replayed_bytes, progress_ns;
 
     struct archive_db db;
     uint64_t index, term; /* of the last entry that is applied or in a batch */
@@ -146,6 +147,8 @@ static int object_read(struct restore *r, const struct archive_object *o,
         const struct slice b = buf_slice(&r->record);
         if (rc == 0 && kind == ARCHIVE_RECORD_PART)
             rc = part(r, b);
+        r->replayed_bytes += b.len;
+        objstore_progress(r->env, &r->progress_ns, "replayed", r->replayed_bytes, 0);
     }
     if (rc != 0)
         return rc;

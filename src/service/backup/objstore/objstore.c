@@ -285,10 +285,9 @@ static int stat_named(struct objstore *s, const char *name, struct objstore_foun
 int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
                   struct objstore_found *out, const atomic_bool *cancel, struct err_text *why)
 {
-    const struct objstore_limits l = {
-        .env = s->env,
-        .cancel = cancel,
-        .deadline_ns = timeout_ns ? env_now_ns(s->env) + (uint64_t)timeout_ns : 0};
+    struct objstore_limits l = {
+        .env = s->env, .cancel = cancel, .timeout_ns = (uint64_t)timeout_ns};
+    objstore_limits_renew(&l);
     struct buf b;
     const char *name = name_make(s, wall_ns, &b);
     int rc = b.failed ? b.failed : stat_named(s, name, out, &l, why);
@@ -366,16 +365,15 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
 int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why)
 {
-    const struct objstore_limits l = {
-        .env = s->env, .cancel = cancel, .deadline_ns = env_now_ns(s->env) + (uint64_t)timeout_ns};
-    struct env_file *into = NULL;
-    int rc = env_file_open(s->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &into);
+    struct objstore_download d = {
+        .limits = {.env = s->env, .cancel = cancel, .timeout_ns = (uint64_t)timeout_ns}};
+    int rc = env_file_open(s->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &d.file);
     if (rc != 0)
-        (void)err_set(why, rc, "%s: %s", path, err_text_of(rc));
-    else
-        rc = s->kind->get(s, s->name, into, &l, bytes, why);
-    if (rc == 0) /* a failed attempt may have been longer */
-        rc = env_file_truncate(into, *bytes);
-    env_file_close(into);
+        return err_set(why, rc, "%s: %s", path, err_text_of(rc));
+    if (env_disk_free(s->env, path, &d.room) != 0)
+        d.room = 0;
+    rc = objstore_download_run(s, s->name, &d, why);
+    *bytes = d.bytes;
+    env_file_close(d.file);
     return rc;
 }

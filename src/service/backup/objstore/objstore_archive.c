@@ -30,13 +30,12 @@ int objstore_archive_put(struct objstore *s, const char *name, struct env_file *
 int objstore_archive_get(struct objstore *s, const char *name, struct env_file *into,
                          int64_t timeout_ns, const atomic_bool *cancel, struct err_text *why)
 {
-    const struct objstore_limits l = {
-        .env = s->env, .cancel = cancel, .deadline_ns = env_now_ns(s->env) + (uint64_t)timeout_ns};
+    struct objstore_download d = {
+        .file = into,
+        .limits = {.env = s->env, .cancel = cancel, .timeout_ns = (uint64_t)timeout_ns}};
     char full[NAME_BYTES];
-    uint64_t bytes = 0;
     int rc = name_make(s, name, full, why);
-    rc = rc ? rc : s->kind->get(s, full, into, &l, &bytes, why);
-    return rc ? rc : env_file_truncate(into, bytes);
+    return rc ? rc : objstore_download_run(s, full, &d, why);
 }
 
 int objstore_archive_remove(struct objstore *s, const char *name, const atomic_bool *cancel,

@@ -43,10 +43,10 @@ static int names_sync(struct objstore *s, const char *dir)
     return s->dir.writes ? env_dir_sync(s->env, dir) : 0;
 }
 
-/* durable: The directory may be on the disk of the node's log, whose syncs wait for earlier large
+/* The directory may be on the disk of the node's log, whose syncs wait for earlier large
  * ones. So each step is synced, followed by a pause of the same duration. */
-int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool durable,
-                       uint32_t *sum, const struct objstore_limits *l)
+int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, uint32_t *sum,
+                       const struct objstore_limits *l)
 {
     uint8_t *step = mem_alloc(STEP_BYTES);
     int rc = step ? 0 : ERR_NOMEM;
@@ -55,8 +55,6 @@ int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *t
         uint64_t began_ns = env_now_ns(l->env);
         if (atomic_load(l->cancel))
             rc = ERR_CANCELED;
-        else if (l->deadline_ns != 0 && env_now_ns(l->env) >= l->deadline_ns)
-            rc = ERR_TIMEOUT;
         else
             rc = env_file_read(from, step, STEP_BYTES, at, &got);
         if (rc == 0 && got == 0)
@@ -66,7 +64,7 @@ int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *t
         if (rc == 0 && sum)
             *sum = crc32c(*sum, step, got);
         at += got;
-        if (rc == 0 && durable && at < bytes) {
+        if (rc == 0 && to && at < bytes) {
             rc = env_file_sync(to);
             uint64_t ms = (env_now_ns(l->env) - began_ns) / ENV_MS_NS;
             (void)objstore_pause(ms < REST_MAX_MS ? ms : REST_MAX_MS, l);
@@ -233,7 +231,7 @@ static int version_read(struct objstore *s, const char *name, struct objstore_fo
         facts.changed_ns != s->dir.summed.changed_ns) {
         rc = env_file_open(s->env, path, ENV_FILE_READONLY, &f);
         rc = rc ? rc : env_file_size(f, &bytes);
-        rc = rc ? rc : objstore_file_copy(f, bytes, NULL, false, &sum, l);
+        rc = rc ? rc : objstore_file_copy(f, bytes, NULL, &sum, l);
         env_file_close(f);
         rc = rc ? rc : names_sync(s, s->dir.dir);
         if (rc != 0)
@@ -285,7 +283,7 @@ static int part_write(struct objstore *s, const struct objstore_put *p, char par
     rc = listing_make(s, "part", "", &others);
     rc = rc ? rc : listing_remove(s, &others, part);
     buf_fini(&others.names);
-    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, true, &sum, l);
+    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, &sum, l);
     rc = rc ? rc : env_file_sync(to);
     env_file_close(to);
     version_make(p->bytes, sum, version);
@@ -360,7 +358,7 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
     rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
     if (rc == ERR_NOT_FOUND && archive_create(s, folder) == 0)
         rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, true, NULL, l);
+    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, NULL, l);
     rc = rc ? rc : env_file_sync(to);
     env_file_close(to);
     rc = rc ? rc : settle(s->env, folder, part, path);
@@ -376,18 +374,23 @@ static int dir_put(struct objstore *s, const struct objstore_put *p,
     return rc ? err_set(why, rc, "%s/%s: %s", s->dir.dir, p->name, err_text_of(rc)) : 0;
 }
 
-static int dir_get(struct objstore *s, const char *name, struct env_file *into,
-                   const struct objstore_limits *l, uint64_t *bytes, struct err_text *why)
+static int dir_get(struct objstore *s, const char *name, struct objstore_download *d,
+                   struct err_text *why)
 {
-    char path[PATH_BYTES];
+    char path[PATH_BYTES] = "";
     struct env_file *from = NULL;
-    int rc = path_make(path, s->dir.dir, name, "");
-    if (rc == 0)
-        rc = env_file_open(l->env, path, ENV_FILE_READONLY, &from);
-    if (rc == 0)
-        rc = env_file_size(from, bytes);
-    if (rc == 0)
-        rc = objstore_file_copy(from, *bytes, into, false, NULL, l);
+    uint8_t *step = mem_alloc(STEP_BYTES);
+    int rc = step ? path_make(path, s->dir.dir, name, "") : ERR_NOMEM;
+    rc = rc ? rc : env_file_open(s->env, path, ENV_FILE_READONLY, &from);
+    rc = rc ? rc : env_file_size(from, &d->total);
+    while (rc == 0 && d->bytes < d->total) {
+        size_t got = 0;
+        rc = atomic_load(d->limits.cancel) ? ERR_CANCELED
+                                           : env_file_read(from, step, STEP_BYTES, d->bytes, &got);
+        if (rc == 0)
+            rc = got > 0 ? objstore_download_write(d, slice_of(step, got)) : ERR_IO;
+    }
+    mem_free(step);
     env_file_close(from);
     return rc ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }

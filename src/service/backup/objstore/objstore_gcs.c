@@ -195,6 +195,9 @@ static int call_once(void *ctx)
     if (rc != 0)
         return rc;
     c->x.header_count = 0;
+    const char *range = objstore_download_range(c->x.download);
+    if (range)
+        objstore_header_add(&c->x, "range", range);
     if (c->x.body.head.len > 0)
         objstore_header_add(&c->x, "content-type",
                             "multipart/related; boundary=rqlited-3c9d1f7a5e8b2046");
@@ -289,16 +292,14 @@ static int gcs_stat(struct objstore *s, const char *name, struct objstore_found 
     return call_end(&c, out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc);
 }
 
-static int gcs_get(struct objstore *s, const char *name, struct env_file *into,
-                   const struct objstore_limits *l, uint64_t *bytes, struct err_text *why)
+static int gcs_get(struct objstore *s, const char *name, struct objstore_download *d,
+                   struct err_text *why)
 {
     struct call c;
-    call_init(&c, s, "GET", name, l, why);
+    call_init(&c, s, "GET", name, &d->limits, why);
     (void)buf_append_str(&c.url, "?alt=media");
-    c.x.into = into;
-    int rc = call_run(&c);
-    *bytes = c.x.received;
-    return call_end(&c, rc);
+    c.x.download = d;
+    return call_end(&c, call_run(&c));
 }
 
 static int gcs_remove(struct objstore *s, const char *name, const struct objstore_limits *l,

@@ -9,6 +9,7 @@ enum {
     CONNECT_MS = 10 * 1000,
     STALL_MS = 60 * 1000,
     PAUSE_MS = 500, /* before the second attempt; doubled each time */
+    PAUSE_MAX_MS = 4000,
 };
 
 void objstore_header_add(struct objstore_exchange *x, const char *name, const char *value)
@@ -30,12 +31,23 @@ static void on_header(void *ctx, struct slice name, struct slice value)
     struct objstore_exchange *x = ctx;
     if (slice_equal_str(name, "content-length"))
         value_keep(value, x->length, sizeof(x->length));
+    if (slice_equal_str(name, "content-range"))
+        value_keep(value, x->content_range, sizeof(x->content_range));
     if (slice_equal_str(name, "etag"))
         value_keep(value, x->etag, sizeof(x->etag));
     if (slice_equal_str(name, "x-amz-meta-x-rqlite-auto-backup-id"))
         value_keep(value, x->mark.id, sizeof(x->mark.id));
     if (slice_equal_str(name, "x-amz-meta-x-rqlite-auto-backup-cluster"))
         value_keep(value, x->mark.cluster, sizeof(x->mark.cluster));
+}
+
+/* A download takes any time. A silent connection ends early enough for another attempt. */
+static void download_limit(struct env_fetch *f, const struct objstore_limits *l)
+{
+    const uint64_t ms = l->timeout_ns / ENV_MS_NS / 2 + 1;
+    f->timeout_ms = 0;
+    f->stall_ms = ms < STALL_MS ? ms : STALL_MS;
+    f->connect_ms = ms < CONNECT_MS ? ms : CONNECT_MS;
 }
 
 int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
@@ -57,16 +69,19 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
         .on_header = on_header,
         .ctx = x,
         .answer = &x->answer,
-        .into = x->into,
+        .on_body = x->download ? objstore_download_receive : NULL,
     };
-    x->etag[0] = x->length[0] = '\0';
+    if (x->download)
+        download_limit(&f, l);
+    x->content_range[0] = x->etag[0] = x->length[0] = '\0';
     memset(&x->mark, 0, sizeof(x->mark));
     buf_reset(&x->answer, OBJSTORE_ANSWER_MAX);
     int rc = l->deadline_ns != 0 && now_ns >= l->deadline_ns
                  ? err_set(&reason, ERR_TIMEOUT, "%s", err_text_of(ERR_TIMEOUT))
                  : env_fetch(l->env, &f, l->cancel, &reason);
+    if (rc == 0 && x->download)
+        rc = objstore_download_end(x, &f.status, &reason);
     x->status = rc ? 0 : f.status;
-    x->received = f.received;
     return rc ? err_set(why, rc, "%s %.*s: %s", x->method, (int)strcspn(x->url, "?"), x->url,
                         reason.text)
               : 0;
@@ -95,13 +110,20 @@ bool objstore_pause(uint64_t ms, const struct objstore_limits *l)
 int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exchange *x,
                          const struct objstore_limits *l)
 {
-    uint64_t pause_ms = PAUSE_MS;
-    int rc = once(ctx);
-    for (int i = 1; i < OBJSTORE_ATTEMPTS && objstore_http_is_passing(rc, x->status); i++) {
-        if (!objstore_pause(pause_ms + env_random_u64(l->env) % pause_ms, l))
-            break;
-        pause_ms *= 2;
-        rc = once(ctx);
+    uint64_t pause_ms = PAUSE_MS, received = 0;
+    for (unsigned attempt = 1;; attempt++) {
+        int rc = once(ctx);
+        if (!objstore_http_is_passing(rc, x->status))
+            return rc;
+        if (x->download && x->download->most > received) {
+            received = x->download->most;
+            pause_ms = PAUSE_MS;
+            env_warn(l->env, "restore", "the download was interrupted after %llu bytes",
+                     (unsigned long long)received);
+        }
+        if ((attempt >= OBJSTORE_ATTEMPTS && received == 0) ||
+            !objstore_pause(pause_ms + env_random_u64(l->env) % pause_ms, l))
+            return rc;
+        pause_ms = pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : pause_ms;
     }
-    return rc;
 }

@@ -5,6 +5,7 @@
  *   objstore_s3.c objstore_gcs.c objstore_dir.c        the three kinds of stores
  *   objstore_keys.c                                    keys for S3, found as AWS programs do
  *   objstore_http.c                                    one request
+ *   objstore_download.c objstore_progress.c            its body as a file
  *   objstore_sign.c objstore_text.c objstore_xml.c     pure: signatures, times, XML */
 #ifndef RQ_OBJSTORE_INT_H
 #define RQ_OBJSTORE_INT_H
@@ -30,6 +31,7 @@ enum {
     STATUS_NOT_FOUND = 404,
     STATUS_REQUEST_TIMEOUT = 408,
     STATUS_PRECONDITION_FAILED = 412,
+    STATUS_BAD_RANGE = 416,
     STATUS_TOO_MANY = 429,
     STATUS_SERVER_ERROR = 500,
     STATUS_NOT_IMPLEMENTED = 501,
@@ -81,6 +83,23 @@ struct objstore_limits {
     struct env *env;
     const atomic_bool *cancel;
     uint64_t deadline_ns; /* of env_now_ns; 0: none */
+    uint64_t timeout_ns;  /* not 0: progress moves the deadline this far into the future */
+};
+static inline void objstore_limits_renew(struct objstore_limits *l)
+{
+    if (l->timeout_ns != 0)
+        l->deadline_ns = env_now_ns(l->env) + l->timeout_ns;
+}
+
+struct objstore_download { /* zeroed at first, except for file, limits and room */
+    struct env_file *file;
+    struct objstore_limits limits;
+    uint64_t bytes, total; /* in the file; of the object, or 0 if that is unknown */
+    uint64_t most;         /* bytes after the best attempt; only more than that is progress */
+    uint64_t room;         /* a larger object is refused with ERR_NOSPC; 0: unknown */
+    uint64_t progress_ns;
+    char etag[OBJSTORE_VERSION_MAX], range[32];
+    bool accepted; /* the body of the current response goes to the file */
 };
 
 enum { OBJSTORE_HEADERS_MAX = 12 };
@@ -94,9 +113,8 @@ struct objstore_exchange {
     long status;
     /* At most OBJSTORE_ANSWER_MAX bytes; the caller calls buf_init and buf_fini. */
     struct buf answer;
-    /* Receives the body of a response with status 200; NULL: it is stored in `answer`. */
-    struct env_file *into;
-    uint64_t received; /* bytes in `into` */
+    struct objstore_download *download; /* gets the object; NULL: it is stored in `answer` */
+    char content_range[80];
     char etag[OBJSTORE_VERSION_MAX];
     char length[24];           /* Content-Length */
     struct objstore_mark mark; /* x-amz-meta-x-rqlite-auto-backup-id, …-cluster */
@@ -112,11 +130,24 @@ bool objstore_http_is_passing(int rc, long status);
 /* Wait in a job. false: the time is up, or the work was canceled. */
 bool objstore_pause(uint64_t ms, const struct objstore_limits *l);
 /* Send until the result is not a temporary failure of the network or the server, at most
- * OBJSTORE_ATTEMPTS times. once: one attempt; it calls objstore_http. Returns the last result of
- * once. */
+ * OBJSTORE_ATTEMPTS times; a download that has begun, until its deadline. once: one attempt; it
+ * calls objstore_http. Returns the last result of once. */
 enum { OBJSTORE_ATTEMPTS = 4 };
 int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exchange *x,
                          const struct objstore_limits *l) MUST_USE;
+
+/* ---- downloads; all run() -------------------------------------------------------------------- */
+
+/* Replace the content of d->file by an object. */
+int objstore_download_run(struct objstore *s, const char *name, struct objstore_download *d,
+                          struct err_text *why) MUST_USE;
+int objstore_download_write(struct objstore_download *d, struct slice bytes) MUST_USE;
+/* Before each attempt. Returns the value of its header Range; NULL: none. d may be NULL. */
+const char *objstore_download_range(struct objstore_download *d);
+/* For objstore_http: a part of the response, and its end, which sets *status to 200 if the file is
+ * complete. ERR_UNREACHABLE: another attempt is needed. */
+int objstore_download_receive(void *exchange, int status, struct slice bytes) MUST_USE;
+int objstore_download_end(struct objstore_exchange *x, int *status, struct err_text *why) MUST_USE;
 
 /* ---- keys for S3 ----------------------------------------------------------------------------- */
 
@@ -165,8 +196,8 @@ struct objstore_kind {
     /* Fills the zeroed *out, except for its fingerprint. */
     int (*stat)(struct objstore *s, const char *name, struct objstore_found *out,
                 const struct objstore_limits *l, struct err_text *why);
-    int (*get)(struct objstore *s, const char *name, struct env_file *into,
-               const struct objstore_limits *l, uint64_t *bytes, struct err_text *why);
+    int (*get)(struct objstore *s, const char *name, struct objstore_download *d,
+               struct err_text *why);
     int (*remove)(struct objstore *s, const char *name, const struct objstore_limits *l,
                   struct err_text *why);
     /* Visit one page of the names in folder, which ends with '/'. The names may include the folder.
@@ -184,8 +215,8 @@ int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32
 int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct objstore_limits *l,
                             struct err_text *why) MUST_USE;
 /* Copy a file, and continue the CRC32C in *sum. Both to and sum may be NULL. run() */
-int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, bool durable,
-                       uint32_t *sum, const struct objstore_limits *l) MUST_USE;
+int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, uint32_t *sum,
+                       const struct objstore_limits *l) MUST_USE;
 
 /* ---- copies of the marks of backups in S3; all run() ------------------------------------------
  */

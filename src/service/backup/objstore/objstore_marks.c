@@ -95,7 +95,7 @@ int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct 
     struct buf marks;
     uint32_t sum = 0;
     int rc = marks_list(s, &marks, l, why);
-    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, NULL, false, &sum, l);
+    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, NULL, &sum, l);
     struct listed m, own = {.bytes = p->bytes,
                             .sum = sum,
                             .cluster = strtoull(p->mark->cluster, NULL, 16),

@@ -118,8 +118,9 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
         objstore_header_add(x, "if-none-match", "*");
     else if (c->expected && c->expected->version[0] != '\0')
         objstore_header_add(x, "if-match", c->expected->version);
-    if (c->range)
-        objstore_header_add(x, "range", c->range);
+    const char *range = c->range ? c->range : objstore_download_range(x->download);
+    if (range)
+        objstore_header_add(x, "range", range);
     objstore_header_add(x, "x-amz-content-sha256", c->hash);
     objstore_header_add(x, "x-amz-date", time);
     if (c->mark) {
@@ -374,14 +375,12 @@ static int s3_put(struct objstore *s, const struct objstore_put *p, const struct
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static int s3_get(struct objstore *s, const char *name, struct env_file *into,
-                  const struct objstore_limits *l, uint64_t *bytes, struct err_text *why)
+static int s3_get(struct objstore *s, const char *name, struct objstore_download *d,
+                  struct err_text *why)
 {
-    struct call c = call_of(s, "GET", name, l, why);
-    c.x.into = into;
-    int rc = call_run(&c);
-    *bytes = c.x.received;
-    return call_end(&c, rc);
+    struct call c = call_of(s, "GET", name, &d->limits, why);
+    c.x.download = d;
+    return call_end(&c, call_run(&c));
 }
 
 /* Ranges need no temporary file. */
@@ -390,7 +389,8 @@ int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32
 {
     char range[64];
     int rc = 0;
-    struct call c = call_of(s, "GET", name, l, why);
+    struct objstore_limits limits = *l;
+    struct call c = call_of(s, "GET", name, &limits, why);
     buf_init(&c.x.answer, RANGE_BYTES);
     c.range = range;
     *sum = 0;
@@ -398,6 +398,7 @@ int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32
         (void)snprintf(range, sizeof(range), "bytes=%llu-%llu", at,
                        (bytes - at < RANGE_BYTES ? bytes : at + RANGE_BYTES) - 1);
         rc = call_run(&c);
+        objstore_limits_renew(&limits);
         *sum = crc32c(*sum, buf_slice(&c.x.answer).data, buf_len(&c.x.answer));
     }
     return call_end(&c, rc);
