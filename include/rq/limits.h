@@ -60,9 +60,10 @@ enum {
     LIMIT_SNAPSHOT_STALL_MS = 3 * 1000,
     /* Parallel backups of a node, one of them with `vacuum`; beyond: 503 + Retry-After. Each keeps
      * an SQLite snapshot open, like a paused read, but the limit for all parts is the second
-     * value. */
+     * value, and grows with the bytes sent, so that a database of any size has enough time. */
     LIMIT_BACKUPS = 4,
     LIMIT_BACKUP_TOTAL_MS = 60 * 60 * 1000,
+    LIMIT_BACKUP_NS_PER_BYTE = 1000,
     /* Maximum growth of SQLite's WAL during a backup or a paused read, or the size of the database
      * if that is more. Beyond: the backup or read ends with an error. A vacuumed backup needs the
      * WAL only while it is created, not while it is sent. */
@@ -272,7 +273,7 @@ static inline uint64_t limit_disk_reserve(uint64_t disk_bytes)
     return disk_bytes / 16 < LIMIT_DISK_RESERVE_BYTES ? disk_bytes / 16 : LIMIT_DISK_RESERVE_BYTES;
 }
 
-/* Maximum size of a loaded database file. */
-#define LIMIT_LOAD_BYTES (UINT64_C(64) << 30)
+/* Maximum size of a loaded database file: that of any database, SQLite's most pages of 4 KiB. */
+#define LIMIT_LOAD_BYTES (UINT64_C(0xfffffffe) * 4096)
 
 #endif

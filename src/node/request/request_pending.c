@@ -462,6 +462,8 @@ bool request_pending_part(struct request_pending *req, const struct node_answer 
     ASSERT(req->args.f.in_parts && req->client == CLIENT_WAITING && !req->in_lane);
     if (!req->parts_end_ns)
         req->parts_end_ns = env_now_ns(req->node->env) + parts_total_ms(req) * ENV_MS_NS;
+    if (req->args.f.kind == WIRE_BACKUP)
+        req->parts_end_ns += (uint64_t)a->body.len * LIMIT_BACKUP_NS_PER_BYTE;
     arm_within(req, LIMIT_PARTS_STALL_MS);
     req->client = CLIENT_READING_PART;
     req->replying = true;

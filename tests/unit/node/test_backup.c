@@ -359,6 +359,23 @@ static void test_all_parts_together_have_a_limit(void **state)
     assert_true(k->parts > 60 && k->parts < PAGES);
 }
 
+static void test_the_limit_grows_with_the_bytes_sent(void **state)
+{
+    struct requester *k = &t.requesters[0];
+    const uint64_t began_ns = world_now_ns(t.world);
+
+    (void)state;
+    ask(k, WIRE_BACKUP_BINARY);
+    while (world_now_ns(t.world) - began_ns < (LIMIT_BACKUP_TOTAL_MS - 50000) * ENV_MS_NS) {
+        run_ms(30000);
+        pull(k);
+    }
+    run_ms(LIMIT_BACKUP_TOTAL_MS + 200 - (world_now_ns(t.world) - began_ns) / ENV_MS_NS);
+    assert_int_equal(k->ends, 0);
+    run_ms(5000);
+    assert_int_equal(k->rc, ERR_TIMEOUT);
+}
+
 static void test_one_more_is_refused_until_one_is_over(void **state)
 {
     (void)state;
@@ -511,6 +528,7 @@ int main(void)
         T(test_all_forms_pulled_at_once),
         T(test_a_backup_that_is_not_pulled_ends_with_an_error),
         T(test_all_parts_together_have_a_limit),
+        T(test_the_limit_grows_with_the_bytes_sent),
         T(test_one_more_is_refused_until_one_is_over),
         T(test_one_is_vacuumed_at_a_time),
         T(test_a_backup_can_be_canceled_at_any_time),
