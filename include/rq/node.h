@@ -502,7 +502,8 @@ struct node_status {
     struct {
         bool receiving;
         uint32_t sending;
-    } transfers; /* of snapshots */
+        uint32_t write_pause_ms; /* between batches, so that a joining node catches up */
+    } transfers;                 /* of snapshots */
 };
 void node_status_get(const struct node *n, struct node_status *out);
 

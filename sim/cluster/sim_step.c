@@ -1,6 +1,5 @@
 /* sim_step.c — advances virtual time and runs the oracles after every event. */
 #include "sim_int.h"
-#include <rq/util/assert.h>
 
 bool sim_after_event(struct sim *s)
 {
@@ -35,19 +34,4 @@ bool sim_go(struct sim *s, uint64_t ns, bool (*met)(struct sim *s))
         return false;
     (void)world_run_while(s->world, ns, going_unmet, &g);
     return g.held;
-}
-
-bool sim_go_with_fewer_requests(struct sim *s, uint64_t ns, bool (*met)(struct sim *s))
-{
-    enum { USUAL_S = 15, THINK_S = 2 };
-    uint64_t think_ns = s->plan.think_ns;
-
-    ASSERT(ns > USUAL_S * ENV_S_NS);
-    if (sim_go(s, USUAL_S * ENV_S_NS, met))
-        return true;
-    (void)sim_skipped(s, SIM_SKIP_STEADY_WRITES, !s->stop_clients);
-    s->plan.think_ns = THINK_S * ENV_S_NS;
-    bool held = sim_go(s, ns - USUAL_S * ENV_S_NS, met);
-    s->plan.think_ns = think_ns;
-    return held;
 }

@@ -284,9 +284,6 @@ bool sim_after_event(struct sim *s);
 /* Run for ns of virtual time with all oracles, or until met(s) returns true (met NULL: never).
  * Returns true if met did. */
 bool sim_go(struct sim *s, uint64_t ns, bool (*met)(struct sim *s));
-/* The same, but after 15 s the clients make long pauses. They can keep a slow link busy all the
- * time, and then no learner catches up. */
-bool sim_go_with_fewer_requests(struct sim *s, uint64_t ns, bool (*met)(struct sim *s));
 
 /* sim_cluster.c */
 /* Sets up SQLite for the process, with the SQL function node_value(). Returns 0 or ERR_*. */

@@ -12,7 +12,6 @@
     X(RESTORE_INDEX, "restore_index", "B2: a restore to a time has no expected index")             \
     X(NODE, "node", "L1, S2, S4, N3: a node stays down")                                           \
     X(HALF_PARTITION, "half_partition", "L1: no leader, or no quorum without it")                  \
-    X(STEADY_WRITES, "steady_writes", "L1: the clients paused while members were missing")         \
     X(WIPE, "wipe", "a fault waited until all logs had the term of the leader")                    \
     X(LOG_LENGTH, "log_length", "N3: the archive, or a recent start, lets a node keep entries")
 enum sim_skip {

@@ -189,7 +189,7 @@ void sim_members_heal(struct sim *s)
      * member. */
     for (uint32_t attempt = 0; attempt < 4 && !s->result->violated; attempt++) {
         sim_members_rejoin_missing(s);
-        if (!sim_go_with_fewer_requests(s, 30 * ENV_S_NS, all_back))
+        if (!sim_go(s, 30 * ENV_S_NS, all_back))
             continue;
         /* A leader may still reap a node that was unreachable for too long before the links were
          * restored. */

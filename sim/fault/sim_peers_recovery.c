@@ -168,8 +168,7 @@ void sim_peers_recovery_play(struct sim *s)
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (!chosen[i])
             start(s, &s->servers[i], false);
-    if (!sim_go_with_fewer_requests(s, BACK_WITHIN_S * ENV_S_NS, all_are_back) &&
-        !s->result->violated)
+    if (!sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back) && !s->result->violated)
         sim_violate(s, SIM_L1, "not all nodes are members within %d s of a recovery",
                     BACK_WITHIN_S);
     for (uint32_t i = 0; i < s->plan.node_count; i++)

@@ -429,6 +429,58 @@ static const struct sim_scenario dead_learner = {
     .play = play_dead_learner,
 };
 
+/* ---- a learner on a slow link ---------------------------------------------------------------- */
+
+/* With an odd seed the learner first needs a snapshot. */
+static void plan_slow_learner(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->limits.snapshot_postponed_bytes = 0;
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        n->snapshot_entries = p->seed % 2 ? 50 : 8192;
+        n->snapshot_wal_bytes = 1 << 30;
+        n->snapshot_trailing = 10;
+        n->append_count_max = 16;
+        n->window_msgs = n->delta_bytes = 0;
+    }
+}
+
+/* The link carries about 40 of these writes in a second. */
+static void play_slow_learner(struct sim_script *g, struct sim_server *leader)
+{
+    enum { MISSED_WRITES = 100, WRITES_MAX = 2000, MS_PER_KIB = 10 };
+    struct sim *s = g->sim;
+    struct sim_server *learner = sim_script_other(g, leader, 0);
+    int status = 0;
+
+    if (!removed(g, learner))
+        return;
+    world_link_tune(s->world, leader->host, learner->host, ENV_MS_NS, MS_PER_KIB * ENV_MS_NS);
+    for (uint32_t i = 0; i < WRITES_MAX && !is_being_promoted(s) && !s->result->violated; i++) {
+        if (i == MISSED_WRITES)
+            sim_server_rejoin(learner);
+        sim_require_post(g, leader, "/db/execute",
+                         "[\"REPLACE INTO child VALUES(2,NULL,randomblob(2000))\"]",
+                         "rows_affected", "a write while a learner catches up");
+        sim_script_pass_ms(g, 5);
+    }
+    if (!is_being_promoted(s) && !s->result->violated)
+        sim_violate(s, SIM_L1, "%s has no vote after %d writes", learner->name, WRITES_MAX);
+    world_link_tune(s->world, leader->host, learner->host, ENV_MS_NS, 0);
+    sim_script_pass_ms(g, 3000);
+    sim_require_answer(g, sim_single_request(s, leader, "GET", "/status", "", ENV_S_NS, &status),
+                       "\"write_pause_ms\":0}", "the writer after the join");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario slow_learner = {
+    .name = "learner_on_a_slow_link",
+    .text = "a client writes faster than the link to a joining node can carry",
+    .nodes = 3,
+    .plan = plan_slow_learner,
+    .play = play_slow_learner,
+};
+
 /* ---- another version of SQLite --------------------------------------------------------------- */
 
 struct look {
@@ -707,6 +759,6 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &retires,        &unanswered,  &uninformed,   &promoted, &reaped,     &readded,
-    &removed_leader, &moved,       &upgraded,     &leaving,  &older_copy, &needed,
-    &moved_needed,   &moved_alone, &dead_learner, NULL};
+    &retires,        &unanswered,  &uninformed,   &promoted,     &reaped,     &readded,
+    &removed_leader, &moved,       &upgraded,     &leaving,      &older_copy, &needed,
+    &moved_needed,   &moved_alone, &dead_learner, &slow_learner, NULL};

@@ -93,6 +93,7 @@ static void tick(struct node *n)
     address_change_check(n);
     cluster_conflict_check(n);
     member_lag_check(n);
+    catch_up_tick(n);
     request_write_resume(n); /* a leadership transfer may have failed */
     member_advice_check(n);
 }

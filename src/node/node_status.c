@@ -188,6 +188,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->repair.since_ns = r->since_ns;
     out->database_access = database_access_name(n);
     out->snapshot_step = snapshot_take_step_name(n);
+    out->transfers.write_pause_ms = n->request.writer.pause_ms;
     out->transfers.receiving = n->snapshot.receiver.active;
     out->transfers.sending = n->snapshot.sender_count;
 

@@ -112,6 +112,7 @@ struct confs {
 enum peer_state { PEER_PROBE, PEER_REPLICATE, PEER_SNAPSHOT };
 
 struct flight {
+    uint64_t sent_ms;
     uint64_t last_index; /* last entry of an unacknowledged APPEND_REQ */
     uint32_t bytes;
 };
@@ -144,6 +145,8 @@ struct peer {
     struct flight *window; /* ring buffer of config.window_msgs, in raft.windows */
     uint32_t flight_head, flight_count;
     uint64_t flight_bytes;
+    uint64_t
+        window_bytes; /* limit of flight_bytes unless it is a voter; follows the speed of its link */
 };
 
 /* ---- reads ----------------------------------------------------------------------------------- */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 enum {
+    RETRY_CHEAP_BYTES = 4096, /* fewer are sent again without a sign that they were lost */
     COMMIT_STREAK = 32, /* shorter streaks, as from a script, reach all followers without a delay */
     ENTRY_DELAYS = 4,   /* a peer outside the quorum gets entries every so many commit_delay_ms */
 };
@@ -41,6 +42,7 @@ static void peer_init(struct raft *r, struct peer *p, raft_id id)
 
     memset(p, 0, sizeof(*p));
     p->window = window;
+    p->window_bytes = r->config.window_bytes;
     p->id = id;
     p->state = PEER_PROBE;
     p->next = r->terms.last_index + 1;
@@ -189,7 +191,8 @@ static void peer_replicate_probe(struct raft *r, struct peer *p)
 static bool window_is_open(const struct raft *r, const struct peer *p)
 {
     return p->flight_count == 0 ||
-           (p->flight_count < r->config.window_msgs && p->flight_bytes < r->config.window_bytes);
+           (p->flight_count < r->config.window_msgs &&
+            p->flight_bytes < (p->voter ? r->config.window_bytes : p->window_bytes));
 }
 
 static void window_push(struct raft *r, struct peer *p, uint64_t last_index, uint32_t bytes)
@@ -201,6 +204,7 @@ static void window_push(struct raft *r, struct peer *p, uint64_t last_index, uin
         p->moved_ms = r->now_ms;
     p->window[at].last_index = last_index;
     p->window[at].bytes = bytes;
+    p->window[at].sent_ms = r->now_ms;
     p->flight_count++;
     p->flight_bytes += bytes;
     p->next = last_index + 1;
@@ -262,9 +266,23 @@ static void peer_replicate(struct raft *r, struct peer *p)
         r->output.more = true;
 }
 
+/* A full window can occupy a slow link for so long that connections time out, and then all of it
+ * would be sent again. So it is reduced to what is acknowledged within an election timeout. */
+static void window_adapt(const struct raft *r, struct peer *p, bool acknowledged)
+{
+    if (p->flight_count == 0)
+        return;
+    const struct flight *oldest = &p->window[p->flight_head];
+    if (r->now_ms - oldest->sent_ms > r->config.election_ms)
+        p->window_bytes = min_u64(p->window_bytes, max_u64(p->flight_bytes / 2, RETRY_CHEAP_BYTES));
+    else if (acknowledged)
+        p->window_bytes = min_u64(p->window_bytes + oldest->bytes / 4, r->config.window_bytes);
+}
+
 static void peer_window_free(struct raft *r, struct peer *p)
 {
     while (p->flight_count && p->window[p->flight_head].last_index <= p->match) {
+        window_adapt(r, p, true);
         p->flight_bytes -= p->window[p->flight_head].bytes;
         p->flight_head = (p->flight_head + 1) % r->config.window_msgs;
         p->flight_count--;
@@ -388,12 +406,25 @@ static void peer_retry(struct raft *r, struct peer *p)
 {
     uint64_t expected = p->flight_count ? p->window[p->flight_head].last_index : p->next - 1;
 
+    window_adapt(r, p, false);
     if (p->state == PEER_PROBE)
         p->probe_sent = false;
     else if (p->state == PEER_SNAPSHOT)
         peer_offer_snapshot(r, p, false);
     else if (p->received < expected)
         peer_probe(r, p, p->received + 1);
+}
+
+/* On a slow link, heartbeats wait behind the entries. While they get no reply, the entries may still
+ * be on their way, and a second copy would only take bandwidth. */
+static bool retry_is_due(const struct raft *r, const struct peer *p)
+{
+    uint64_t wait_ms = RETRY_HEARTBEATS * r->config.heartbeat_ms;
+    uint64_t bytes = p->state == PEER_PROBE ? p->probe_bytes : p->flight_bytes;
+
+    return r->now_ms - p->moved_ms >= wait_ms &&
+           (p->state == PEER_SNAPSHOT || bytes < RETRY_CHEAP_BYTES ||
+            p->reply_ms >= p->moved_ms + wait_ms - r->config.heartbeat_ms);
 }
 
 void leader_connected(struct raft *r, raft_id id)
@@ -420,7 +451,7 @@ void leader_tick(struct raft *r)
         return;
     r->beat_ms = r->now_ms + r->config.heartbeat_ms;
     for (uint32_t i = 0; i < r->peer_count; i++)
-        if (r->now_ms - r->peers[i].moved_ms >= RETRY_HEARTBEATS * r->config.heartbeat_ms)
+        if (retry_is_due(r, &r->peers[i]))
             peer_retry(r, &r->peers[i]);
     r->urgent_index = r->commit_index; /* a follower judges its freshness by this contact */
     for (uint32_t i = 0; i < r->peer_count; i++)

@@ -29,4 +29,5 @@ void api_status_snapshot(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_u64(transfers, "sent_bytes", c.snapshot_send.bytes);
     api_json_tree_u64(transfers, "sent_failed", c.snapshot_send.failed);
     api_json_tree_u64(transfers, "sent_resumed", c.snapshot_send.resumed);
+    api_json_tree_u64(transfers, "write_pause_ms", s->transfers.write_pause_ms);
 }

@@ -9,7 +9,7 @@
  * §4.2.1). */
 #include "node_int.h"
 
-enum { CHANGE_LIMIT_MS = 60 * 1000, CHANGE_RETRY_MS = 20, CHANGES_MAX = 64, CATCH_UP_SLACK = 64 };
+enum { CHANGE_LIMIT_MS = 60 * 1000, CHANGE_RETRY_MS = 20, CHANGES_MAX = 64 };
 enum { REPLY_WAIT_TIMEOUTS = 2 };
 
 static void change_answer(struct node *n, struct member_change *c, int rc, const char *text)
@@ -287,7 +287,7 @@ static bool caught_up(const struct node *n, raft_id id, uint64_t index)
 {
     const struct raft_peer_view *p = peer_of(n, id);
 
-    return p && p->match >= index && p->match + CATCH_UP_SLACK >= n->view.commit_index;
+    return p && p->match >= index && p->match + MEMBER_CATCH_UP_SLACK >= n->view.commit_index;
 }
 
 bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index)

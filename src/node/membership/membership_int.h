@@ -61,6 +61,9 @@ void member_change_resume(struct node *n); /* at intervals: promotes a learner w
 /* On the leader: proposes wire_former.last_index. After a failure it is still pending. */
 void member_change_record_former(struct node *n, uint64_t last_index);
 void member_change_on_step_down(struct node *n);
+enum {
+    MEMBER_CATCH_UP_SLACK = 64
+}; /* committed entries that a learner may lack at its promotion */
 /* This node leads, and the member replies, but still needs entries that a snapshot could delete. */
 bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index);
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);

@@ -67,7 +67,7 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
                  n->applied_index < writer->barrier_index ||
-                 n->applied_index < n->view.term_start_index;
+                 n->applied_index < n->view.term_start_index || writer->pause_ms > 0;
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     bool locked = req->args.f.step
                       ? transactions

@@ -370,6 +370,24 @@ static bool may_execute(const struct node *n)
            n->applied_index >= n->request.writer.barrier_index;
 }
 
+static void pause_ended(struct env_timer *timer)
+{
+    request_write_resume(timer->ctx);
+}
+
+static bool pauses(struct node *n)
+{
+    struct writer *writer = &n->request.writer;
+
+    if (writer->pause_ms == 0)
+        return false;
+    uint64_t due_ns = writer->started_ns + writer->pause_ms * ENV_MS_NS,
+             now_ns = env_now_ns(n->env);
+    if (now_ns < due_ns)
+        env_timer_arm(&writer->pause, due_ns - now_ns);
+    return now_ns < due_ns;
+}
+
 static void start_next(struct node *n)
 {
     struct writer *writer = &n->request.writer;
@@ -382,7 +400,8 @@ static void start_next(struct node *n)
         job_submit(n, false);
     else if (writer->state == WRITER_IDLE && n->request.holder.transaction)
         holder_continue(n);
-    else if (writer->state != WRITER_IDLE || !may_execute(n) || disk_reserve_awaits_member(n))
+    else if (writer->state != WRITER_IDLE || !may_execute(n) || disk_reserve_awaits_member(n) ||
+             pauses(n))
         return;
     else if (request_write_is_due(n))
         batch_submit(n, 0);
@@ -428,6 +447,8 @@ void writer_on_step_down(struct node *n)
 
     ASSERT(n->view.role != RAFT_LEADER || n->phase != NODE_OPEN);
     job_interrupt(writer);
+    env_timer_disarm(&writer->pause);
+    writer->pause_ms = 0;
     writer->lost = true;
     n->request.space.repeats = false;
     writer->needs_entry = false;
@@ -451,6 +472,7 @@ void writer_init(struct node *n)
     struct writer *writer = &n->request.writer;
 
     buf_init(&writer->entry, LIMIT_ENTRY_BYTES);
+    env_timer_init(&writer->pause, n->env, pause_ended, n);
     writer->job.run = job_run;
     writer->job.done = job_done;
 }

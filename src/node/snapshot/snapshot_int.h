@@ -189,6 +189,25 @@ void snapshot_policy_reclaim(struct node *n);
 bool snapshot_policy_final(struct node *n, node_done_fn *done, void *ctx);
 void snapshot_policy_stop(struct node *n);
 
+/* ---- catch_up.c ------------------------------------------------------------------------------ */
+
+struct catch_up {
+    uint64_t compact_index; /* the log is compacted up to here when no member needs it */
+    uint64_t sent_index;    /* of the stored snapshot when the last chunk of a transfer was made */
+    uint64_t checked_ms;
+    struct catch_up_learner {
+        raft_id id;                                /* 0: none */
+        uint64_t match, commit_index, progress_ms; /* at its last progress */
+        uint64_t trial_ms, trial_lag;              /* it must get closer from here; 0: not yet */
+        bool outrun;                               /* since then its transfer has repeated pages */
+        bool given_up;
+    } learner;
+};
+
+/* Like log_compact, but entries that a member still needs are deleted later. */
+void catch_up_compact(struct node *n, uint64_t index);
+void catch_up_tick(struct node *n);
+
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 
 struct wal_truncate {
@@ -379,6 +398,7 @@ struct snapshot_module {
     struct snapshot_tasks stored;
     struct snapshot_take take;
     struct snapshot_policy policy;
+    struct catch_up catch_up;
     struct wal_truncate wal_truncate;
     struct list senders; /* transfers to other nodes */
     uint32_t sender_count;

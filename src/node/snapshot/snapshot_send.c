@@ -176,6 +176,9 @@ static void made(struct snapshot_task *t)
     } else if (sender->nothing) { /* the stored snapshot is being updated */
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
+        n->snapshot.catch_up.sent_index = n->snapshot.stored.index;
+        n->snapshot.catch_up.learner.outrun |=
+            sender->repeats && sender->to == n->snapshot.catch_up.learner.id;
         if (sender->repeats)
             n->snapshot.policy.late_receiver = sender->to;
         ASSERT(sender->made - sender->acked < sender->window);

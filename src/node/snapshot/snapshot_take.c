@@ -400,7 +400,7 @@ static void finished(struct snapshot_take *take)
         log_compact(n,
                     take->index > take->manual.trailing ? take->index - take->manual.trailing : 0);
     else
-        log_compact(n, log_compact_default_index(n, take->index));
+        catch_up_compact(n, log_compact_default_index(n, take->index));
     log_compact_for_space(n);
     if (take->rewrite_all)
         n->events->repaired(n);

@@ -13,6 +13,7 @@ static void frequent_snapshots(struct node_config *c)
 /* Node c replies to the leader, but stores no more entries. */
 static void fill_the_disk_of_c(void)
 {
+    t.a.node->snapshot.policy.last_receiver = 0; /* or the log would be kept for c */
     sim_disk_config(host_disk(t.c.host))->quota_bytes = 1;
     for (int i = 0; i < 20; i++)
         execute("INSERT INTO t(x) VALUES(randomblob(9000))");
@@ -223,6 +224,67 @@ static void test_a_learner_that_crashed_after_it_caught_up_gets_no_vote(void **s
     world_destroy(t.world);
 }
 
+static void small_appends(struct node_config *c)
+{
+    c->replication.append_count_max = 8;
+}
+
+/* Node b joins over a link of 50 KB per second, and lacks 400 KB of entries. */
+static void join_over_a_slow_link(void)
+{
+    cluster_begin(1, false, small_appends);
+    for (int i = 0; i < 100; i++)
+        execute("REPLACE INTO t VALUES(1, randomblob(4000))");
+    server_init(&t.b, "b", false);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(500);
+    world_link_tune(t.world, t.a.host, t.b.host, ENV_MS_NS, 20 * ENV_MS_NS);
+    host_post(t.b.host, 0, join_now, &t.b);
+}
+
+static void test_entries_cross_a_slow_link_once(void **state)
+{
+    (void)state;
+    join_over_a_slow_link();
+    run_ms(11000);
+    assert_true(was_logged("joined successfully as voter"));
+    world_destroy(t.world);
+}
+
+static void test_entries_are_kept_for_a_learner_until_it_is_silent(void **state)
+{
+    (void)state;
+    join_over_a_slow_link();
+    run_ms(2000);
+    struct node *n = t.a.node;
+    n->config.snapshot.entries = n->config.snapshot.trailing = 1;
+    execute("INSERT INTO t(x) VALUES(1)");
+    RUN_UNTIL(n->snapshot.stored.index > 100);
+    assert_true(n->view.snapshot_index <= t.b.node->view.last_index);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    run_ms(20000);
+    assert_int_equal(n->view.snapshot_index + 1, n->snapshot.stored.index);
+    world_destroy(t.world);
+}
+
+static void test_writes_are_not_slowed_down_forever(void **state)
+{
+    uint32_t longest_ms = 0;
+
+    (void)state;
+    join_over_a_slow_link();
+    const struct writer *writer = &t.a.node->request.writer;
+    for (int i = 0; i < 3000 && !t.a.node->snapshot.catch_up.learner.given_up; i++) {
+        execute_at(&t.a, "REPLACE INTO t VALUES(1, randomblob(12000))");
+        run_ms(50);
+        longest_ms = writer->pause_ms > longest_ms ? writer->pause_ms : longest_ms;
+    }
+    assert_true(was_logged("writes are slowed down so that node b can catch up"));
+    assert_int_equal(longest_ms, 128);
+    assert_true(t.a.node->snapshot.catch_up.learner.given_up && writer->pause_ms == 0);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -235,6 +297,9 @@ int main(void)
         cmocka_unit_test(test_a_learner_is_removed_while_it_catches_up),
         cmocka_unit_test(test_a_voter_is_reaped_while_a_learner_catches_up),
         cmocka_unit_test(test_a_learner_that_crashed_after_it_caught_up_gets_no_vote),
+        cmocka_unit_test(test_entries_cross_a_slow_link_once),
+        cmocka_unit_test(test_entries_are_kept_for_a_learner_until_it_is_silent),
+        cmocka_unit_test(test_writes_are_not_slowed_down_forever),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,119 @@
+/* catch_up.c — what a leader does so that a member catches up although writes continue.
+ *
+ *   - It keeps the entries that a joining voter, or the last receiver of a snapshot, needs next. This
+ *     ends when the log is larger than the database, or the disk is near its reserve.
+ *   - It slows the writer down while a joining voter makes progress but does not get closer. No
+ *     batch waits longer than PAUSE_MAX_MS, and the attempt ends after GIVE_UP_MS without success.
+ *
+ * Both end with the leadership, or when the member is silent. Called by node_events.c at intervals. */
+#include "node_int.h"
+#include <rq/wire/delta.h>
+
+enum { CHECK_MS = 500, SILENT_MS = 10 * 1000, GIVE_UP_MS = 60 * 1000 };
+enum { PAUSE_MIN_MS = 2, PAUSE_MAX_MS = 128 };
+
+/* On a slow link, heartbeats wait behind entries for longer than an election timeout. */
+static bool replies(const struct node *n, const struct raft_peer_view *p)
+{
+    return p->last_reply_ms && node_now_ms(n) - p->last_reply_ms < SILENT_MS;
+}
+
+static bool joins(const struct node *n, raft_id id)
+{
+    const struct wire_member *m = node_member(n, id);
+
+    return m && !m->voter && !m->replica;
+}
+
+/* ---- the log --------------------------------------------------------------------------------- */
+
+static bool log_may_grow(const struct node *n)
+{
+    uint64_t bytes = n->replication.log.stat.disk_bytes;
+
+    return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !n->replication.log.full &&
+           (bytes < n->config.limits.snapshot_postponed_bytes ||
+            bytes < n->request.apply.state.page_count * WIRE_PAGE_BYTES);
+}
+
+void catch_up_compact(struct node *n, uint64_t index)
+{
+    struct catch_up *c = &n->snapshot.catch_up;
+
+    ASSERT(index <= n->snapshot.stored.index);
+    c->compact_index = index;
+    raft_view_get(n->replication.raft, &n->view);
+    for (uint32_t i = 0; log_may_grow(n) && i < n->view.peer_count; i++) {
+        const struct raft_peer_view *p = &n->view.peers[i];
+        uint64_t has = p->snapshotting ? c->sent_index : p->match;
+        if (has < index && has >= n->view.snapshot_index && replies(n, p) &&
+            (joins(n, p->id) ||
+             (p->id == n->snapshot.policy.last_receiver && peer_conns_to(n, p->id))))
+            index = has;
+    }
+    log_compact(n, index);
+}
+
+/* ---- the writer ------------------------------------------------------------------------------ */
+
+static const struct raft_peer_view *learner_find(const struct node *n)
+{
+    for (uint32_t i = 0; n->view.role == RAFT_LEADER && i < n->view.peer_count; i++)
+        if (joins(n, n->view.peers[i].id) && replies(n, &n->view.peers[i]))
+            return &n->view.peers[i];
+    return NULL;
+}
+
+/* Aims at a log that grows at a quarter to a half of the speed at which the learner gets it. */
+static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint32_t pause_ms)
+{
+    struct catch_up_learner *l = &n->snapshot.catch_up.learner;
+    uint64_t now_ms = node_now_ms(n);
+
+    if (!p) { /* after a silence it must not get a new attempt */
+        l->id = n->view.role == RAFT_LEADER && joins(n, l->id) ? l->id : 0;
+        return 0;
+    }
+    if (p->id != l->id) {
+        *l = (struct catch_up_learner){
+            .id = p->id, .match = p->match, .commit_index = n->view.commit_index};
+        return 0;
+    }
+    if (p->match <= l->match && !l->outrun)
+        return now_ms - l->progress_ms < SILENT_MS ? pause_ms : 0;
+    uint64_t gained = l->outrun ? 0 : p->match - l->match,
+             added = n->view.commit_index - l->commit_index;
+    uint64_t lag = n->view.last_index - p->match;
+    if (l->trial_ms ? now_ms - l->trial_ms >= GIVE_UP_MS : pause_ms == PAUSE_MAX_MS) {
+        l->given_up = l->trial_ms && lag >= l->trial_lag;
+        l->trial_ms = now_ms;
+        l->trial_lag = lag;
+    }
+    l->match = p->match;
+    l->commit_index = n->view.commit_index;
+    l->progress_ms = now_ms;
+    l->outrun = false;
+    if (l->given_up || lag <= MEMBER_CATCH_UP_SLACK / 2)
+        return 0;
+    if (added <= gained / 2)
+        return added < gained / 4 ? pause_ms / 2 : pause_ms;
+    return pause_ms == 0 ? PAUSE_MIN_MS : pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
+}
+
+void catch_up_tick(struct node *n)
+{
+    struct catch_up *c = &n->snapshot.catch_up;
+    struct writer *writer = &n->request.writer;
+
+    if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
+        return;
+    c->checked_ms = node_now_ms(n);
+    if (c->compact_index > n->view.snapshot_index && n->snapshot.install.step == INSTALL_IDLE)
+        catch_up_compact(n, c->compact_index);
+    raft_view_get(n->replication.raft, &n->view);
+    uint32_t pause_ms = pause_next(n, learner_find(n), writer->pause_ms);
+    if (pause_ms && !writer->pause_ms)
+        env_warn(n->env, "store", "writes are slowed down so that node %s can catch up",
+                 node_member(n, c->learner.id)->name);
+    writer->pause_ms = pause_ms;
+}
