@@ -186,6 +186,7 @@ struct db_snapshot_metadata {
     uint64_t index, term; /* last applied entry */
     uint32_t page_bytes[DB_SET_COUNT], page_count[DB_SET_COUNT];
     struct slice state; /* other replicated state: checksums, counters, settings; opaque */
+    uint64_t load_id;   /* of the pages of DB_SET_LOAD; 0: none. Not needed for db_open */
 };
 /* A snapshot to open. */
 struct db_source {
@@ -284,6 +285,9 @@ struct db_batch {
     uint32_t done;       /* the first writes were executed; reset the sinks of the others */
     bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */
     bool has_entry;      /* db_write_entry must follow */
+    /* The entries may replace the main file (docs/decisions/0054). The next db_write must wait until
+     * they are applied. */
+    bool as_file;
 };
 #define DB_KEY_AGE_NS (INT64_C(24) * 3600 * 1000000000)
 enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not applied yet */
@@ -399,6 +403,7 @@ struct db_state { /* of the published view */
     /* Bytes written to the WALs, and by a load, since the last completed snapshot. */
     uint64_t bytes_since_snapshot;
     uint64_t load_bytes_since_snapshot; /* part of them that is from a load */
+    bool load_dropped;                  /* a snapshot would free the space of an abandoned load */
     uint64_t wal_used_bytes; /* used bytes of the WAL file: frames since its last restart */
     bool wal_has_free_tail;  /* db_wal_truncate has something to do */
     uint64_t statements_prepared, statements_cached; /* totals since db_open */
@@ -434,7 +439,7 @@ int db_integrity_check(struct db *d, struct err_text *why) MUST_USE;
 
 /* Entries of kind LOAD_CHUNK contain the chunks of the file, in order. An entry of kind
  * LOAD_INSTALL replaces the database by it (struct db_replacer). Between snapshots, the chunks are
- * stored in separate files, then in DB_SET_LOAD. With db_entry.refused
+ * stored in memory, then in DB_SET_LOAD. With db_entry.refused
  * nothing has changed. Chunks are not visible to users. They are deleted when another load begins,
  * and by a snapshot if no chunk has followed for LIMIT_LOAD_IDLE_ENTRIES entries. Counters that SQL
  * can read, and settings of the connection, are kept.

@@ -126,6 +126,9 @@ enum {
     ENV_FILE_EXCLUSIVE = 2, /* with CREATE: ERR_EXISTS if the file exists */
     ENV_FILE_READONLY = 4,
     ENV_FILE_PUBLIC = 8, /* with CREATE: a new file has mode 0644, less the umask */
+    /* With READONLY: the file may be opened once more. Nobody may lock it meanwhile, because closing
+     * any descriptor releases the locks of the process. */
+    ENV_FILE_SHARED = 16,
 };
 /* Open a file. Returns 0 and *out, which env_file_close frees; ERR_NOT_FOUND, ERR_EXISTS,
  * ERR_NOSPC, ERR_IO, ERR_NOMEM: nothing is open. New files have mode 0600. */

@@ -198,6 +198,8 @@ enum {
     /* Beyond, further chunks wait for the snapshot, at most for the next value. */
     LIMIT_LOAD_AHEAD_BYTES = 48 * 1024 * 1024,
     LIMIT_LOAD_AHEAD_MS = 10 * 1000,
+    /* From this size on, the result of a VACUUM is replicated as a file, like a load. */
+    LIMIT_VACUUM_FILE_BYTES = 64 * 1024 * 1024,
     /* Free disk space that loads must leave; below it writes are refused. For a small disk: a
      * sixteenth of its size. */
     LIMIT_DISK_RESERVE_BYTES = 128 * 1024 * 1024,
@@ -243,6 +245,7 @@ enum {
     X(snapshot_postponed_bytes, LIMIT_SNAPSHOT_POSTPONED_BYTES)                                    \
     X(load_bytes_since_snapshot, LIMIT_LOAD_BYTES_SINCE_SNAPSHOT)                                  \
     X(load_ahead_bytes, LIMIT_LOAD_AHEAD_BYTES)                                                    \
+    X(vacuum_file_bytes, LIMIT_VACUUM_FILE_BYTES)                                                  \
     X(former_pages, LIMIT_FORMER_PAGES)                                                            \
     X(keys_count, LIMIT_KEYS_COUNT)                                                                \
     X(temp_memory_bytes, LIMIT_TEMP_MEMORY_BYTES)

@@ -112,6 +112,14 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
  * SQLite's lock page at 1 GiB is never passed and reads as zeros. Returns 0; ERR_IO; ERR_NOSPC:
  * unchanged. */
 int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m) MUST_USE;
+/* Optional, directly after the begin: the pages of SNAPSHOT_LOAD belong to this load (0: none), and
+ * will be passed in ascending order up to the last one. New ones then bypass the journal. */
+void snapshot_update_load(struct snapshot_store *store, uint64_t load_id);
+/* Returns the path in `dir` at which a complete, durable file of a load can be offered before its first
+ * page is passed. That file then becomes the page file, so its pages are not written again. Its lock
+ * page must be zeros, and updates must pass only complete pages. The id must be above all generations.
+ * The caller removes the name after the load, or the next open does. Any lane. */
+void snapshot_load_offer_path(const char *dir, uint64_t load_id, char *out, size_t cap);
 /* Add a changed page. bytes: set[].page_bytes of them. If a page is passed twice, the last version
  * is used. Returns 0; ERR_NOSPC: call snapshot_update_drop; ERR_IO. */
 int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, uint32_t number,

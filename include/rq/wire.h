@@ -231,6 +231,8 @@ struct wire_meta {
     bool leader, ready;
     struct slice api_url, version;
     struct wire_usage usage;
+    uint64_t
+        spare_bytes; /* free disk space beyond the reserve, at least 1; 0: not measured lately */
     struct slice problem; /* what an operator should look at, as sentences; empty: nothing */
     /* Only from a leader. */
     uint32_t behind_count;
@@ -462,7 +464,9 @@ enum { /* flags */
         * from those that the client has received, nothing is changed. Set by the builder. */
        WIRE_CMD_RESULTS = 128,
        WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
-       WIRE_CMD_SEED = 1024,   /* the reads of RESULTS use random numbers. Set by the builder. */
+       /* LOAD_CHUNK with u64 zero_pages before its bytes. Set by the builder. */
+       WIRE_CMD_SPARSE = 512,
+       WIRE_CMD_SEED = 1024, /* the reads of RESULTS use random numbers. Set by the builder. */
 };
 enum { WIRE_SEED_WORDS = 4 };
 struct wire_seed { /* secret */
@@ -528,7 +532,12 @@ struct wire_load {
     uint64_t sum;       /* INSTALL: checksum of the database (struct db_checksum) */
     uint64_t if_index;  /* INSTALL: refused if an entry after this one changed data; 0: never */
     struct slice bytes; /* CHUNK: 1 .. LIMIT_LOAD_CHUNK_BYTES bytes; borrowed */
+    /* CHUNK, set by wire_cmd_open. Bit i: page i of the chunk has only zeros, and is not in `bytes`,
+     * which may then be empty. The builder finds such pages. */
+    uint64_t zero_pages;
 };
+/* Returns the size of a chunk in the file. */
+size_t wire_load_chunk_bytes(const struct wire_load *chunk);
 /* Build a complete payload of one of the load kinds on an empty buffer, not yet sealed.
  * Returns 0 or b->failed. */
 int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load *l);

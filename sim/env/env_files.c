@@ -10,7 +10,7 @@ struct sim_file {
     struct env_file base; /* also represents struct env_lock, which has the same first member */
     struct sim_inode *inode;
     struct list in_env;
-    bool readonly, is_lock;
+    bool readonly, shared, is_lock;
 };
 
 void env_files_init(struct sim_env *e, struct sim_disk *d)
@@ -73,7 +73,8 @@ static void check_open_once(const struct sim_env *e, const struct sim_inode *n)
 {
     for (const struct list *l = e->files.next; l != &e->files; l = l->next)
         /* env.h: a file may be open only once at a time */
-        ASSERT(LIST_ENTRY(l, struct sim_file, in_env)->inode != n);
+        ASSERT(LIST_ENTRY(l, struct sim_file, in_env)->inode != n ||
+               LIST_ENTRY(l, struct sim_file, in_env)->shared);
 }
 
 int env_files_open(struct env *env, const char *path, unsigned flags, struct env_file **out)
@@ -88,6 +89,7 @@ int env_files_open(struct env *env, const char *path, unsigned flags, struct env
     check_open_once(e, n);
     struct sim_file *f = file_new(e, n);
     f->readonly = (flags & ENV_FILE_READONLY) != 0;
+    f->shared = f->readonly && (flags & ENV_FILE_SHARED) != 0;
     *out = &f->base;
     return report_result(e, 0, 0);
 }

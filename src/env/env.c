@@ -123,7 +123,8 @@ bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
 int env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
 {
     ASSERT(path != NULL && path[0] != '\0');
-    ASSERT(flags < 2 * ENV_FILE_PUBLIC);
+    ASSERT(flags < 2 * ENV_FILE_SHARED);
+    ASSERT(!(flags & ENV_FILE_SHARED) || (flags & ENV_FILE_READONLY));
     ASSERT(!(flags & (ENV_FILE_EXCLUSIVE | ENV_FILE_PUBLIC)) || (flags & ENV_FILE_CREATE));
     ASSERT(!(flags & ENV_FILE_READONLY) || !(flags & ENV_FILE_CREATE));
     return ops_of(e)->file_open(e, path, flags, out);

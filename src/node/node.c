@@ -142,6 +142,7 @@ static void init_state(struct node *n)
     snapshot_policy_init(n);
     auto_maintenance_init(n);
     disk_reserve_init(n);
+    load_pace_init(n);
     snapshot_receive_init(n);
     list_init(&n->snapshot.senders);
     snapshot_install_init(n);

@@ -2,7 +2,7 @@
  *
  *   OPENING ─► WAITING ⇄ WRITING ─► CHECKING ─┬─ a database ─► (REWRITING) ────────┐
  *                                             └─ SQL text ─► (COPYING) ─► EXECUTING ┤
- *   freed ◄─ CLOSING ◄─ (SNAPSHOT) ◄─ INSTALLING ◄─ SENDING ◄───────────────────────┘
+ *   freed ◄─ CLOSING ◄─ (SNAPSHOT) ◄─ INSTALLING ◄─ SENDING ◄─ OFFERING ◄───────────┘
  *
  * After a failure or cancellation in any state, pending proposals are awaited and the chunks are
  * dropped before CLOSING.
@@ -10,8 +10,7 @@
  * The file is decompressed and written to disk while it arrives, so memory does not depend on its
  * size, and is validated completely before anything is proposed. Then it is read back in chunks,
  * one log entry each. Up to LIMIT_LOAD_WINDOW of them are pending at a time, so other writes are
- * proposed between them. The disk space of a chunk is released after it was read: the received file
- * and its chunks together need the space of one of them. The first chunk is proposed alone, with
+ * proposed between them. The file itself becomes part of the stored snapshot of this node (snapshot_load.c). The first chunk is proposed alone, with
  * the client's credentials. If this node is not the leader, chunks are forwarded like all writes.
  * If the outcome of a chunk is unknown, the load fails, and nothing was installed. Only if the
  * outcome of the installation is unknown, the client does not know if the database was replaced.
@@ -19,7 +18,7 @@
  * The jobs are in node_upload_file.c. */
 #include "node_upload_int.h"
 
-enum { INSTALL_BYTES_PER_MS = 10 * 1024, AHEAD_POLL_MS = 20 };
+enum { INSTALL_BYTES_PER_MS = 10 * 1024, POLL_MS = 20, PROGRESS_S = 10 };
 
 static void upload_progress(struct node_upload *u);
 
@@ -135,6 +134,58 @@ static void job_submit(struct node_upload *u, void (*run)(struct env_job *job))
     env_job_submit(u->node->env, ENV_LANE_READ, &u->job);
 }
 
+/* ---- disk space of the other members --------------------------------------------------------- */
+
+static void member_answered(void *ctx, int rc, const struct wire_meta *meta, const char *why)
+{
+    enum { ATTEMPTS = 25 };
+    struct node_upload *u = ctx;
+    struct upload_members *m = &u->members;
+
+    (void)why;
+    u->in_flight--;
+    if (rc == 0 && meta->spare_bytes == 0 && !u->over && ++m->attempts < ATTEMPTS) {
+        env_timer_arm(&u->timer, POLL_MS * ENV_MS_NS);
+        return;
+    }
+    if (rc == 0 && meta->spare_bytes != 0 && meta->spare_bytes < m->bytes) {
+        (void)err_set(
+            &u->why, ERR_NOSPC,
+            "loading needs %llu MB of free disk space beyond the reserve, node %s has %llu",
+            (unsigned long long)(m->bytes >> 20), m->name,
+            (unsigned long long)(meta->spare_bytes >> 20));
+        upload_fail(u, ERR_NOSPC, u->why.text);
+    }
+    m->next++;
+    m->attempts = 0;
+    env_turn_schedule(&u->turn);
+}
+
+/* Asks one member after the other, and returns true after the last one. A member that does not respond
+ * prevents no load. A small file fits into the reserve. */
+static bool members_have_space(struct node_upload *u, uint64_t bytes)
+{
+    struct node *n = u->node;
+    const struct wire_conf *conf = node_conf(n);
+    struct upload_members *m = &u->members;
+
+    ASSERT(u->in_flight == 0);
+    if (bytes <= m->checked_bytes || bytes < n->config.limits.load_bytes_since_snapshot)
+        return true;
+    m->bytes = bytes;
+    for (; conf && m->next < conf->count; m->next++) {
+        (void)snprintf(m->name, sizeof(m->name), "%s", conf->members[m->next].name);
+        if (conf->members[m->next].id != n->id &&
+            node_meta(n, slice_str(m->name), n->config.heartbeat_timeout_ms, member_answered, u) ==
+                0) {
+            u->in_flight++;
+            return false;
+        }
+    }
+    *m = (struct upload_members){.checked_bytes = bytes};
+    return true;
+}
+
 /* ---- proposing ------------------------------------------------------------------------------- */
 
 static void leader_lost(struct node_upload *u)
@@ -229,22 +280,13 @@ static void chunk_send(struct node_upload *u)
     buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
 }
 
-/* Returns true if chunks are proposed faster than snapshots include them. They would need more and
- * more space in the log and next to the database. */
 static bool is_ahead(struct node_upload *u)
 {
-    struct node *n = u->node;
-    uint64_t now_ns = env_now_ns(n->env);
-    bool ahead =
-        n->request.apply.state.load_bytes_since_snapshot > n->config.limits.load_ahead_bytes;
+    bool ahead = load_pace_awaits_snapshot(u->node);
 
-    if (!ahead || u->waits_ns == 0)
-        u->waits_ns = ahead ? now_ns : 0;
-    if (!ahead || now_ns - u->waits_ns >= LIMIT_LOAD_AHEAD_MS * ENV_MS_NS)
-        return false; /* … or something blocks the snapshots */
-    if (!env_timer_armed(&u->timer))
-        env_timer_arm(&u->timer, AHEAD_POLL_MS * ENV_MS_NS);
-    return true;
+    if (ahead && !env_timer_armed(&u->timer))
+        env_timer_arm(&u->timer, POLL_MS * ENV_MS_NS);
+    return ahead;
 }
 
 static void upload_send(struct node_upload *u)
@@ -424,17 +466,42 @@ static void upload_checked(struct node_upload *u)
         job_submit(u, node_upload_rewrite_run);
         return;
     }
+    u->state = UPLOAD_OFFERING;
+    job_submit(u, node_upload_offer_run);
+}
+
+static void upload_offered(struct node_upload *u)
+{
+    if (!members_have_space(u,
+                            u->total - (u->is_text || u->file_facts.rewrite ? 0 : u->hole_bytes)))
+        return;
     u->state = UPLOAD_SENDING;
     buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
     upload_send(u);
 }
 
+static void progress_log(struct node_upload *u)
+{
+    struct env *e = u->node->env;
+
+    if (env_now_ns(e) - u->logged_ns < PROGRESS_S * ENV_S_NS)
+        return;
+    u->logged_ns = env_now_ns(e);
+    if (u->state == UPLOAD_WRITING)
+        env_log(e, "load", "received %llu MB", (unsigned long long)(u->written >> 20));
+    else if (u->state == UPLOAD_SENDING)
+        env_log(e, "load", "replicated %llu of %llu MB", (unsigned long long)(u->sent >> 20),
+                (unsigned long long)(u->total >> 20));
+}
+
 /* Continues after an event that the current state waited for. */
 static void upload_step(struct node_upload *u)
 {
+    progress_log(u);
     switch (u->state) {
     case UPLOAD_OPENING:
-        upload_opened(u);
+        if (members_have_space(u, u->config.bytes))
+            upload_opened(u);
         return;
     case UPLOAD_WRITING:
         buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
@@ -455,6 +522,9 @@ static void upload_step(struct node_upload *u)
             node_request_next_part(u->node, u->copy_ticket);
         else
             execute_start(u);
+        return;
+    case UPLOAD_OFFERING:
+        upload_offered(u);
         return;
     case UPLOAD_SENDING:
         upload_send(u);
@@ -517,7 +587,9 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
         memcpy(u->credentials + config->user.len, config->password.data, config->password.len);
     u->config.user = slice_of(u->credentials, config->user.len);
     u->config.password = slice_of(u->credentials + config->user.len, config->password.len);
-    u->id = env_random_u64(n->env) | 1;
+    u->id =
+        env_random_u64(n->env) | UINT64_C(1) << 63 | 1; /* no generation, and no id of a VACUUM */
+    u->logged_ns = env_now_ns(n->env);
     buf_init(&u->bytes, LIMIT_HTTP_BODY_BYTES);
     env_turn_init(&u->turn, n->env, upload_turn, u);
     env_timer_init(&u->timer, n->env, upload_poll, u);

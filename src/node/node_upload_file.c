@@ -5,7 +5,7 @@
 #include "node_upload_int.h"
 #include <rq/util/crc.h>
 
-enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, HOLE_BYTES = 4096, GUNZIP_BYTES = 256 * 1024 };
+enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, GUNZIP_BYTES = 256 * 1024 };
 
 void node_upload_paths(const struct node *n, char *body, char *pages, size_t cap)
 {
@@ -23,13 +23,26 @@ void node_upload_remove_leftovers(struct node *n)
     (void)!env_file_remove(n->env, pages);
 }
 
+struct offer_paths {
+    char dir[DB_PATH_MAX + 32], file[DB_PATH_MAX + 96];
+};
+
+static void offer_paths_get(const struct node_upload *u, struct offer_paths *out)
+{
+    (void)snprintf(out->dir, sizeof(out->dir), "%s/snapshot", u->node->dir);
+    snapshot_load_offer_path(out->dir, u->id, out->file, sizeof(out->file));
+}
+
 void node_upload_close_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct offer_paths offer;
 
     env_file_close(u->file);
     u->file = NULL;
     node_upload_remove_leftovers(u->node);
+    offer_paths_get(u, &offer);
+    (void)!env_file_remove(u->node->env, offer.file); /* or the next start does */
 }
 
 /* Checks if the disk has space for so many bytes more. */
@@ -48,21 +61,6 @@ static int space_check(struct node_upload *u, uint64_t bytes)
                    (unsigned long long)(need >> 20), (unsigned long long)(free_bytes >> 20));
 }
 
-/* Returns the disk space that the chunks need in addition to the received file. */
-static uint64_t chunks_bytes(const struct node_upload *u, uint64_t bytes)
-{
-    return u->punches ? 0 : bytes;
-}
-
-static int probe_holes(struct node_upload *u)
-{
-    int rc = env_file_truncate(u->file, HOLE_BYTES);
-
-    if (rc == 0)
-        u->punches = env_file_punch(u->file, 0, HOLE_BYTES) == 0;
-    return rc ? rc : env_file_truncate(u->file, 0);
-}
-
 void node_upload_open_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
@@ -72,18 +70,37 @@ void node_upload_open_run(struct env_job *job)
     u->rc =
         env_file_open(u->node->env, u->body_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &u->file);
     if (u->rc == 0)
-        u->rc = probe_holes(u);
-    if (u->rc == 0)
-        u->rc = space_check(u, u->config.bytes + chunks_bytes(u, u->config.bytes));
+        u->rc = space_check(u, u->config.bytes);
     if (u->rc && u->why.text[0] == '\0')
         (void)err_set(&u->why, u->rc, "%s: %s", u->body_path, err_text_of(u->rc));
+}
+
+/* Writes at the end of u->file. Zeros up to the end of a page, or of the bytes, become a hole. */
+static int sparse_write(struct node_upload *u, struct slice bytes)
+{
+    size_t from = 0;
+    int rc = 0;
+
+    for (size_t at = 0, len; rc == 0 && at < bytes.len; at += len) {
+        len = WIRE_PAGE_BYTES - (size_t)((u->written + at) % WIRE_PAGE_BYTES);
+        len = len < bytes.len - at ? len : bytes.len - at;
+        if (!slice_is_zeros(slice_of(bytes.data + at, len)))
+            continue;
+        if (from < at)
+            rc = env_file_write(u->file, bytes.data + from, at - from, u->written + from);
+        from = at + len;
+        u->hole_bytes += len;
+    }
+    if (rc)
+        return rc;
+    return from < bytes.len
+               ? env_file_write(u->file, bytes.data + from, bytes.len - from, u->written + from)
+               : env_file_truncate(u->file, u->written + bytes.len);
 }
 
 /* Appends bytes to u->file. They no longer count as free space. */
 static void file_append(struct node_upload *u, struct slice bytes)
 {
-    bool announced = u->config.bytes && !u->gunzip && u->state == UPLOAD_WRITING;
-
     ASSERT(u->written <= LIMIT_LOAD_BYTES);
     ASSERT(u->space_checked <= u->written);
     if (bytes.len == 0)
@@ -91,10 +108,10 @@ static void file_append(struct node_upload *u, struct slice bytes)
     if (bytes.len > LIMIT_LOAD_BYTES - u->written)
         u->rc = err_set(&u->why, ERR_INVALID, "the database is larger than the limit");
     else if (u->written - u->space_checked >= SPACE_CHECK_BYTES)
-        u->rc = space_check(u, announced ? 0 : chunks_bytes(u, u->written));
+        u->rc = space_check(u, 0);
     if (u->rc)
         return;
-    u->rc = env_file_write(u->file, bytes.data, bytes.len, u->written);
+    u->rc = sparse_write(u, bytes);
     u->written += bytes.len;
     if (u->rc)
         (void)err_set(&u->why, u->rc, "a file in %s cannot be written: %s", u->node->dir,
@@ -175,7 +192,8 @@ void node_upload_copy_run(struct env_job *job)
 
     ASSERT(u->copy_index > 0);
     if (!u->file)
-        u->rc = env_file_open(u->node->env, u->pages_path, ENV_FILE_CREATE, &u->file);
+        u->rc = env_file_open(u->node->env, u->pages_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE,
+                              &u->file);
     if (u->rc == 0)
         file_append(u, buf_slice(&u->bytes));
 }
@@ -190,7 +208,7 @@ void node_upload_execute_run(struct env_job *job)
     u->rc = space_check(u, 0);
     if (u->rc)
         return;
-    uint64_t bytes = u->written + u->spare_bytes / (u->punches ? 1 : 2);
+    uint64_t bytes = u->written + u->spare_bytes;
     u->dump.bytes_max = bytes < LIMIT_LOAD_BYTES ? bytes : LIMIT_LOAD_BYTES;
     u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
     /* If this fails, the file is removed at the end. */
@@ -210,26 +228,62 @@ void node_upload_rewrite_run(struct env_job *job)
         (void)!env_file_remove(u->node->env, u->body_path);
 }
 
+/* Gives the file the exact bytes that the stored snapshot expects, durably. */
+static int file_prepare(struct node_upload *u, const char *path)
+{
+    enum { LOCK_PAGE_AT = 0x40000000 }; /* https://sqlite.org/fileformat2.html §1.4 */
+    static const uint8_t zeros[WIRE_PAGE_BYTES];
+    uint8_t first[WIRE_PAGE_BYTES] = {0};
+    struct env_file *f = NULL;
+    size_t got = 0;
+
+    int rc = env_file_open(u->node->env, path, 0, &f);
+    rc = rc ? rc : env_file_read(f, first, sizeof(first), 0, &got);
+    db_import_prepare(first, sizeof(first));
+    rc = rc ? rc : env_file_write(f, first, got, 0);
+    if (rc == 0 && u->total > LOCK_PAGE_AT)
+        rc = env_file_write(f, zeros, sizeof(zeros), LOCK_PAGE_AT);
+    rc = rc ? rc : env_file_sync(f);
+    env_file_close(f);
+    return rc;
+}
+
+void node_upload_offer_run(struct env_job *job)
+{
+    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct env *e = u->node->env;
+    const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
+    struct offer_paths offer;
+
+    ASSERT(!u->file);
+    offer_paths_get(u, &offer);
+    int rc = file_prepare(u, path);
+    /* If the file cannot be moved there, this node stores the chunks like the others. */
+    if (rc == 0 && u->node->config.load.chunk_bytes % WIRE_PAGE_BYTES == 0 &&
+        env_file_rename(e, path, offer.file) == 0) {
+        path = offer.file;
+        rc = env_dir_sync(e, u->node->dir);
+        rc = rc ? rc : env_dir_sync(e, offer.dir);
+    }
+    rc = rc ? rc : env_file_open(e, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &u->file);
+    u->rc = rc ? err_set(&u->why, rc, "%.400s: %s", path, err_text_of(rc)) : 0;
+}
+
 void node_upload_read_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
     uint64_t left = u->total - u->sent;
     size_t max = u->node->config.load.chunk_bytes, len = left < max ? (size_t)left : max;
-    const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
 
     ASSERT(u->sent < u->total);
     ASSERT(u->checksum.bytes == u->sent); /* each chunk is read once, in order */
-    if (!u->file && (u->rc = env_file_open(u->node->env, path, 0, &u->file)) != 0)
-        (void)err_set(&u->why, u->rc, "%s: %s", path, err_text_of(u->rc));
-    if (u->rc == 0)
-        file_read(u, u->sent, len);
+    file_read(u, u->sent, len);
     if (u->rc)
         return;
-    uint8_t *to = u->bytes.data + u->bytes.start;
-    if (u->punches && env_file_punch(u->file, u->sent, len) != 0)
-        u->punches = false; /* continue without, if there is enough space */
-    if (u->sent == 0)
-        db_import_prepare(to, len);
-    u->digest = crc32c(u->digest, to, len);
-    db_checksum_add(&u->checksum, slice_of(to, len));
+    u->digest = crc32c(u->digest, buf_slice(&u->bytes).data, len);
+    db_checksum_add(&u->checksum, buf_slice(&u->bytes));
+    if (len == left) { /* the database will lock this file */
+        env_file_close(u->file);
+        u->file = NULL;
+    }
 }

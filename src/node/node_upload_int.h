@@ -14,6 +14,7 @@ enum upload_state {
     UPLOAD_REWRITING,
     UPLOAD_COPYING, /* stores a backup of the database, on which SQL text is then executed */
     UPLOAD_EXECUTING,
+    UPLOAD_OFFERING,
     UPLOAD_SENDING,
     UPLOAD_INSTALLING,
     UPLOAD_SNAPSHOT,
@@ -46,7 +47,7 @@ struct node_upload {
     uint64_t copy_ticket; /* of the backup that is being stored; 0: none */
     uint64_t copy_index;  /* the backup has all changes up to this index; 0: no backup */
     struct db_import_dump dump;
-    bool punches;                    /* the file system can release parts of a file */
+    uint64_t hole_bytes; /* of the received file: pages of zeros, which were not written */
     uint64_t written, space_checked; /* size of u->file now, and at the last space_check */
     uint64_t spare_bytes;            /* free disk space beyond the need of that check */
     int rc;
@@ -57,8 +58,13 @@ struct node_upload {
     struct db_checksum checksum;
     bool proposed;          /* a chunk was proposed */
     struct env_turn turn;   /* calls done() outside of the caller's functions */
-    struct env_timer timer; /* next check if a snapshot contains the last chunks */
-    uint64_t waits_ns;      /* start of that wait; 0: no wait */
+    struct env_timer timer; /* continues after a wait for a snapshot or for other members */
+    uint64_t logged_ns;     /* the start, or the last line about the progress */
+    struct upload_members { /* the check of their disk space */
+        uint32_t next, attempts;
+        char name[WIRE_NAME_MAX + 1];
+        uint64_t bytes, checked_bytes; /* of this check; of the last complete one */
+    } members;
 };
 
 /* The paths of the received file, and of the database that is made from it. */
@@ -71,7 +77,9 @@ void node_upload_check_run(struct env_job *job); /* sets is_text, pass_text and 
 void node_upload_rewrite_run(struct env_job *job);
 void node_upload_copy_run(struct env_job *job);    /* appends `bytes` to the copy of the database */
 void node_upload_execute_run(struct env_job *job); /* executes the SQL text on that copy */
-void node_upload_read_run(struct env_job *job);    /* reads the next chunk into `bytes` */
-void node_upload_close_run(struct env_job *job);   /* removes the files */
+void node_upload_offer_run(
+    struct env_job *job); /* opens the database, and offers it to the stored snapshot */
+void node_upload_read_run(struct env_job *job);  /* reads the next chunk into `bytes` */
+void node_upload_close_run(struct env_job *job); /* removes the files */
 
 #endif

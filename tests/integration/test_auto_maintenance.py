@@ -76,3 +76,21 @@ def test_off(cluster):
     assert counters(node)["num_auto_vacuums"] == 0 and counters(node)["num_auto_optimizes"] == 0, "neither"
     assert "auto_vacuum" not in node.status()["store"], "nor in the status"
     node.terminate()
+
+
+def test_a_large_vacuum_replaces_the_file(cluster):
+    node = cluster.start(flags=["-on-disk"])
+    node.execute("CREATE TABLE t(v); INSERT INTO t SELECT zeroblob(7000000) FROM json_each('[0,1,2,3,4,5,6,7,8,9]')")
+
+    def keyed(key, *statements):
+        results = node.request("POST", "/db/execute", statements, 120, headers={"Idempotency-Key": key}).json()["results"]
+        assert not any("error" in result for result in results), results
+        return node.log().count("a vacuumed file of")
+
+    assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 0, "this key must be stored"
+    assert keyed("second", "VACUUM;") == 1, "the shell always sends a key"
+    node.kill()
+    node.start()
+    node.wait_ready()
+    assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 1
+    assert node.rows("SELECT count(*) FROM t", "strong") == [[11]]

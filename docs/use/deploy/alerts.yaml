@@ -57,7 +57,8 @@ groups:
         annotations:
           summary: "The database of {{ $labels.instance }} is damaged. See store.snapshot in /status."
       - alert: RqlitedDiskLow
-        expr: rqlited_disk_free_bytes < rqlited_disk_reserve_bytes + 2 * rqlited_db_bytes or rqlited_disk_free_bytes < 0.1 * rqlited_disk_size_bytes
+        # The space for a VACUUM on the leader. The second reserve is for its log.
+        expr: rqlited_disk_free_bytes < 2 * rqlited_disk_reserve_bytes + 2 * rqlited_db_bytes or rqlited_disk_free_bytes < 0.1 * rqlited_disk_size_bytes
         for: 10m
         labels: {severity: warning}
         annotations:

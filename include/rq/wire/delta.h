@@ -28,6 +28,8 @@ enum { /* flags */
        WIRE_DELTA_FIRST = 1,
        WIRE_DELTA_LAST = 2,
        WIRE_DELTA_CAPTURED = 4, /* with LAST: the leader captures row changes */
+       /* With FIRST and LAST, without pages: the preceding chunks of a load are the new main file. */
+       WIRE_DELTA_FILE = 8,
 };
 
 struct wire_page {

@@ -8,6 +8,7 @@
 #include <rq/limits.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
+#include <rq/wire/delta.h>
 
 enum {
     CMD_VERSION = 2,
@@ -231,13 +232,51 @@ int wire_cmd_finish(struct buf *b)
     return b->failed;
 }
 
+_Static_assert(LIMIT_LOAD_CHUNK_BYTES <= 64 * WIRE_PAGE_BYTES, "wire_load.zero_pages");
+
+static uint64_t zero_pages_find(struct slice chunk)
+{
+    uint64_t pages = 0;
+
+    if (chunk.len % WIRE_PAGE_BYTES != 0 || chunk.len > LIMIT_LOAD_CHUNK_BYTES)
+        return 0;
+    for (size_t i = 0; i < chunk.len / WIRE_PAGE_BYTES; i++)
+        if (slice_is_zeros(slice_of(chunk.data + i * WIRE_PAGE_BYTES, WIRE_PAGE_BYTES)))
+            pages |= UINT64_C(1) << i;
+    return pages;
+}
+
+static void chunk_give(struct buf *b, struct slice chunk, uint64_t zero_pages)
+{
+    if (zero_pages == 0) {
+        (void)buf_append_slice(b, chunk);
+        return;
+    }
+    wire_give_u64(b, zero_pages);
+    for (size_t at = 0; at < chunk.len; at += WIRE_PAGE_BYTES, zero_pages >>= 1)
+        if (!(zero_pages & 1))
+            (void)buf_append(b, chunk.data + at, WIRE_PAGE_BYTES);
+}
+
+size_t wire_load_chunk_bytes(const struct wire_load *chunk)
+{
+    size_t len = chunk->bytes.len;
+
+    for (uint64_t pages = chunk->zero_pages; pages; pages &= pages - 1)
+        len += WIRE_PAGE_BYTES;
+    return len;
+}
+
 int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load *l)
 {
     ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_AWAIT);
     ASSERT(l->id != 0);
     ASSERT((l->origin == 0 && l->if_index == 0) || kind == WIRE_CMD_LOAD_INSTALL);
+    const uint64_t zero_pages = kind == WIRE_CMD_LOAD_CHUNK ? zero_pages_find(l->bytes) : 0;
     wire_cmd_head(b, kind,
-                  (l->origin ? WIRE_CMD_RESTORE : 0) | (l->if_index ? WIRE_CMD_IF_INDEX : 0), 0);
+                  (zero_pages ? WIRE_CMD_SPARSE : 0) | (l->origin ? WIRE_CMD_RESTORE : 0) |
+                      (l->if_index ? WIRE_CMD_IF_INDEX : 0),
+                  0);
     wire_give_u64(b, l->id);
     if (l->origin)
         wire_give_u64(b, l->origin);
@@ -250,7 +289,7 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     if (l->if_index)
         wire_give_u64(b, l->if_index);
     if (kind == WIRE_CMD_LOAD_CHUNK)
-        (void)buf_append_slice(b, l->bytes);
+        chunk_give(b, l->bytes, zero_pages);
     wire_give_u32(b, 0); /* checksum, set by wire_cmd_seal */
     return b->failed;
 }
@@ -375,6 +414,8 @@ static int head_check(const uint8_t *head, bool sealed)
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
         flags &= (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_IF_INDEX);
+    if (head[AT_KIND] == WIRE_CMD_LOAD_CHUNK)
+        flags &= (uint16_t)~WIRE_CMD_SPARSE;
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
@@ -411,8 +452,13 @@ static int load_open(struct wire_cmd *c)
     if ((c->flags & WIRE_CMD_IF_INDEX) && (l->if_index = wire_take_u64(&r)) == 0)
         r.bad = true;
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
+        if ((c->flags & WIRE_CMD_SPARSE) && (l->zero_pages = wire_take_u64(&r)) == 0)
+            r.bad = true;
         l->bytes = wire_take_slice(&r, r.left);
-        if (l->bytes.len == 0 || l->bytes.len > LIMIT_LOAD_CHUNK_BYTES)
+        const size_t len = wire_load_chunk_bytes(l);
+        if (len == 0 || len > LIMIT_LOAD_CHUNK_BYTES ||
+            (l->zero_pages &&
+             (len % WIRE_PAGE_BYTES != 0 || l->zero_pages >> (len / WIRE_PAGE_BYTES - 1) > 1)))
             r.bad = true;
     }
     if (l->id == 0 || l->at > LIMIT_LOAD_BYTES)

@@ -210,8 +210,9 @@ static int delta_take(struct slice body, struct wire_delta *d)
 {
     struct wire_reader r = wire_reader_of(body);
 
-    *d = (struct wire_delta){
-        .flags = wire_take_flags(&r, WIRE_DELTA_FIRST | WIRE_DELTA_LAST | WIRE_DELTA_CAPTURED)};
+    *d = (struct wire_delta){.flags =
+                                 wire_take_flags(&r, WIRE_DELTA_FIRST | WIRE_DELTA_LAST |
+                                                         WIRE_DELTA_CAPTURED | WIRE_DELTA_FILE)};
     d->pages = wire_take_slice(&r, wire_take_u32(&r));
     if (d->flags & WIRE_DELTA_LAST) {
         d->state = wire_take_slice(&r, wire_take_u32(&r));
@@ -220,6 +221,9 @@ static int delta_take(struct slice body, struct wire_delta *d)
     } else if (d->flags & WIRE_DELTA_CAPTURED) {
         r.bad = true;
     }
+    if ((d->flags & WIRE_DELTA_FILE) &&
+        (d->pages.len > 0 || !(d->flags & WIRE_DELTA_FIRST) || !(d->flags & WIRE_DELTA_LAST)))
+        r.bad = true;
     return wire_reader_end(&r);
 }
 

@@ -32,7 +32,7 @@
 #include <rq/wire.h>
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
-enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_PROBLEM = 8 };
+enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_PROBLEM = 8, FLAG_SPARE = 16 };
 enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
@@ -204,9 +204,10 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
     wire_give_u64(out, m->commit_index);
     wire_give_u64(out, m->applied_index);
     wire_give_u64(out, m->term);
-    wire_give_u8(out, (uint8_t)((m->leader ? FLAG_LEADER : 0) | (m->ready ? FLAG_READY : 0) |
-                                (m->usage.known ? FLAG_USAGE : 0) |
-                                (m->problem.len ? FLAG_PROBLEM : 0)));
+    wire_give_u8(out,
+                 (uint8_t)((m->leader ? FLAG_LEADER : 0) | (m->ready ? FLAG_READY : 0) |
+                           (m->usage.known ? FLAG_USAGE : 0) | (m->problem.len ? FLAG_PROBLEM : 0) |
+                           (m->spare_bytes ? FLAG_SPARE : 0)));
     wire_give_text(out, m->api_url, WIRE_ADDR_MAX);
     wire_give_text(out, m->version, WIRE_TEXT_MAX);
     if (m->usage.known) {
@@ -214,6 +215,8 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
         wire_give_u64(out, m->usage.memory_bytes);
         wire_give_u64(out, m->usage.contact_ms);
     }
+    if (m->spare_bytes)
+        wire_give_u64(out, m->spare_bytes);
     if (m->problem.len)
         wire_give_text(out, m->problem, WIRE_TEXT_MAX);
     ASSERT(m->behind_count <= RAFT_NODES_MAX);
@@ -250,7 +253,8 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
     m->commit_index = wire_take_u64(&r);
     m->applied_index = wire_take_u64(&r);
     m->term = wire_take_u64(&r);
-    uint8_t flags = wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_PROBLEM);
+    uint8_t flags =
+        wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_PROBLEM | FLAG_SPARE);
     m->leader = (flags & FLAG_LEADER) != 0;
     m->ready = (flags & FLAG_READY) != 0;
     m->api_url = wire_take_text(&r, WIRE_ADDR_MAX);
@@ -261,6 +265,8 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
         m->usage.memory_bytes = wire_take_u64(&r);
         m->usage.contact_ms = wire_take_u64(&r);
     }
+    m->spare_bytes = flags & FLAG_SPARE ? wire_take_u64(&r) : 0;
+    r.bad = r.bad || ((flags & FLAG_SPARE) && m->spare_bytes == 0);
     m->problem = flags & FLAG_PROBLEM ? wire_take_text(&r, WIRE_TEXT_MAX) : slice_of(NULL, 0);
     r.bad = r.bad || ((flags & FLAG_PROBLEM) && m->problem.len == 0);
     m->behind_count = 0;

@@ -5,7 +5,7 @@
  *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
  *
  * A VACUUM writes the whole database again: to a temporary file, the WAL, the log and, with the
- * next snapshot, to the journal of the stored snapshot. */
+ * next snapshot, to the journal of the stored snapshot. A large result becomes a new file instead, in the space of the temporary one, while the log stays short. */
 #include "node_int.h"
 
 enum {
@@ -75,12 +75,13 @@ static void space_run(struct env_job *job)
         n->request.maintenance.free_bytes = UINT64_MAX;
 }
 
-/* Temporary file, log and journal each take the size of the database, and so does a WAL on disk. */
+/* The temporary file takes the size of the database, and so does a WAL on disk. So do log and journal, up to a limit. */
 static uint64_t space_needed(const struct node *n)
 {
     uint64_t bytes = n->request.apply.state.page_count * (uint64_t)n->db_settings.page_size;
+    uint64_t max = n->config.limits.vacuum_file_bytes;
 
-    return bytes * (n->config.db.on_disk ? 4 : 3);
+    return bytes * (n->config.db.on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
 }
 
 static void space_known(struct env_job *job)

@@ -177,6 +177,18 @@ static void check_start(struct node *n)
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
 }
 
+uint64_t disk_reserve_spare(struct node *n)
+{
+    const struct disk_reserve *s = &n->request.space;
+
+    ASSERT(n->phase == NODE_OPEN);
+    if (!s->in_lane && is_old(n, s->checked_ns))
+        check_start(n);
+    if (s->in_lane || !s->run_known)
+        return 0;
+    return s->free_bytes > s->reserve_bytes ? s->free_bytes - s->reserve_bytes : 1;
+}
+
 /* Captured rows fill the log and cdc/ even if few pages change. Returns true if a check is due. */
 static bool captured_rows_count(struct node *n)
 {
@@ -252,7 +264,7 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 
     return !n->config.db.on_disk && all &&
            wire_cmd_open(slice_of(e->payload, e->len), false, &c) == 0 && wire_cmd_loads(&c) &&
-           c.load.at + c.load.bytes.len > max;
+           c.load.at + wire_load_chunk_bytes(&c.load) > max;
 }
 
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req)

@@ -197,13 +197,24 @@ struct disk_reserve {
     uint64_t snapshot_bytes;       /* what the running snapshot stores */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
+    struct load_pace {
+        struct env_timer timer;
+        uint64_t snapshot_ns, member_ns; /* since when a chunk waits for them; 0: it does not */
+    } pace;
 
     /* Results of the running job. */
     bool run_known;
     uint64_t run_free_bytes, run_reserve_bytes;
 };
 
+/* load_pace.c. Both return true if the next chunk must wait; a timer then resumes the writer. */
+bool load_pace_awaits_snapshot(struct node *n);
+bool load_pace_awaits_member(struct node *n); /* on the leader */
+void load_pace_init(struct node *n);
+
 void disk_reserve_init(struct node *n);
+/* Returns wire_meta.spare_bytes. If that is 0, the space is being measured. */
+uint64_t disk_reserve_spare(struct node *n);
 /* A job has ended: reads the free space again if it may have changed much. */
 void disk_reserve_check(struct node *n);
 /* Returns an upper limit for the bytes that snapshots still need for the applied entries. */

@@ -56,6 +56,8 @@ void writer_on_appended(struct node *n)
     writer->needs_entry = !last;
     if (last)
         writer->proposed_index = n->view.last_index;
+    if (last && writer->batch.as_file)
+        writer->barrier_index = n->view.last_index;
     buf_reset(&writer->entry, ENTRY_KEEP_BYTES);
     writer->state = last ? WRITER_IDLE : WRITER_SERIES;
     for (uint32_t i = 0; last && i < writer->count; i++) {
@@ -396,7 +398,8 @@ static void start_next(struct node *n)
 
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
-    if (writer->state == WRITER_SERIES && may_make_entry(n))
+    if (writer->state == WRITER_SERIES && may_make_entry(n) &&
+        !(writer->batch.as_file && (load_pace_awaits_snapshot(n) || load_pace_awaits_member(n))))
         job_submit(n, false);
     else if (writer->state == WRITER_IDLE && n->request.holder.transaction)
         holder_continue(n);
@@ -409,6 +412,17 @@ static void start_next(struct node *n)
         transaction_start(n);
     else if (requests)
         requests_start(n);
+}
+
+/* Chunks are at the end of their queue. */
+static bool chunks_wait(struct node *n)
+{
+    const struct list *queue = &n->request.entry_queue;
+
+    return queue->prev != queue &&
+           request_command(LIST_ENTRY(queue->prev, struct request_pending, link)) ==
+               WIRE_CMD_LOAD_CHUNK &&
+           load_pace_awaits_member(n);
 }
 
 void writer_end_of_turn(struct node *n)
@@ -427,7 +441,7 @@ void writer_end_of_turn(struct node *n)
      * all later entries. It would also end a series. */
     if (!n->view.transferring)
         request_write_propose(n, writer->state == WRITER_IDLE && !writer->needs_entry &&
-                                     n->request.space.reclaim == RECLAIM_IDLE);
+                                     n->request.space.reclaim == RECLAIM_IDLE && !chunks_wait(n));
     writer_holder_check(n);
     if (n->view.role == RAFT_LEADER && database_access_allows(n, USE_WRITER))
         start_next(n);

@@ -19,7 +19,9 @@ static int write_page(void *ctx, unsigned set, uint32_t number, const void *byte
     int rc = snapshot_update_page(take->task.node->snapshot.stored.store, (enum snapshot_set)set,
                                   number, bytes);
 
-    take->chunk_bytes += db_snapshot_metadata(take->pinned)->page_bytes[set];
+    /* A load is limited by the disk anyway, so it is written in larger steps. */
+    take->chunk_bytes +=
+        db_snapshot_metadata(take->pinned)->page_bytes[set] / (set == DB_SET_LOAD ? 32 : 1);
     return rc == 0 && take->chunk_bytes >= take->throttle.chunk_bytes ? DB_MORE : rc;
 }
 
@@ -32,7 +34,7 @@ static int growth_check(struct snapshot_take *take)
     const struct snapshot_metadata *now = snapshot_store_now(n->snapshot.stored.store);
     uint64_t bytes = 0, free_bytes = 0;
 
-    for (unsigned i = 0; i < DB_SET_COUNT; i++)
+    for (unsigned i = 0; i < DB_SET_LOAD; i++) /* the file of a load has grown already */
         if (m->page_count[i] > now->set[i].page_count)
             bytes += (uint64_t)(m->page_count[i] - now->set[i].page_count) * m->page_bytes[i];
     /* The end of the journal is not written yet. */
@@ -81,6 +83,7 @@ static int write_journal(struct snapshot_take *take)
     }
     int rc = take->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(store, &next);
     if (rc == 0) {
+        snapshot_update_load(store, m->load_id);
         rc = write_chunk(take, known);
         if (rc && rc != ERR_IO && rc != DB_MORE)
             snapshot_update_drop(store);

@@ -35,7 +35,8 @@ static bool due_by_load(const struct node *n)
     uint64_t before = given_up ? n->snapshot.policy.started_load_bytes : 0;
     uint64_t waiting = n->request.apply.state.load_bytes_since_snapshot;
 
-    return waiting > before && waiting - before >= n->config.limits.load_bytes_since_snapshot;
+    return (n->request.apply.state.load_dropped && !given_up) ||
+           (waiting > before && waiting - before >= n->config.limits.load_bytes_since_snapshot);
 }
 
 static bool may_begin(const struct node *n)

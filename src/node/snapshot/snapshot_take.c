@@ -372,6 +372,7 @@ static void released(struct snapshot_take *take)
     ASSERT(!take->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
     s->load_bytes_since_snapshot = take->released_state.load_bytes_since_snapshot;
+    s->load_dropped = take->released_state.load_dropped;
     if (s->applied_index == take->released_state.applied_index)
         s->bytes_since_snapshot = take->released_state.bytes_since_snapshot;
     s->wal_used_bytes = take->released_state.wal_used_bytes;

@@ -215,6 +215,20 @@ static int state_make(struct node *n, struct slice db_state)
               : snapshot_tasks_encode_state(&n->snapshot.stored.state, conf_index, &conf, db_state);
 }
 
+/* Chunks that were damaged in memory must not replace an intact database. */
+static bool load_is_intact(const struct snapshot_store *store, struct db_snapshot_metadata m)
+{
+    static const enum snapshot_set from[DB_SET_LOAD] = {SNAPSHOT_LOAD, SNAPSHOT_KEYS};
+    const uint32_t *sums[DB_SET_LOAD];
+
+    for (unsigned i = 0; i < DB_SET_LOAD; i++) {
+        m.page_bytes[i] = snapshot_store_now(store)->set[from[i]].page_bytes;
+        m.page_count[i] = snapshot_store_now(store)->set[from[i]].page_count;
+        sums[i] = snapshot_sums(store, from[i]);
+    }
+    return db_snapshot_check(&m, sums) == 0;
+}
+
 static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
                    struct err_text *why)
 {
@@ -223,7 +237,7 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
 
     ASSERT(snapshot_store_now(n->snapshot.stored.store)->index + 1 == m->index);
     snapshot_live_end(n->snapshot.stored.store);
-    int rc = state_make(n, m->state);
+    int rc = load_is_intact(n->snapshot.stored.store, *m) ? state_make(n, m->state) : ERR_CORRUPT;
     next.state = buf_slice(&n->snapshot.stored.state);
     if (rc == 0)
         rc = snapshot_replace(n->snapshot.stored.store, &next);

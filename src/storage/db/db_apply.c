@@ -2,7 +2,7 @@
  *
  *   of this node's writer, or without content   db_view.c publishes it
  *   pages of another node's writer              db_delta_apply.c appends and publishes them
- *   part of a load                              db_load_entry.c; the last one: db_replace.c
+ *   part of a load or a large VACUUM            db_load_entry.c; the last one: db_replace.c
  *
  * All entries of a leader precede those of later terms. So when an entry of a newer term is
  * applied, what is still unpublished will never be committed: writes of this node as the former
@@ -49,9 +49,11 @@ static int entry_apply(struct db *d, struct db_entry *e, struct err_text *why)
         return 0;
     if (wire_cmd_loads(&cmd))
         return load_apply(d, e, &cmd, why);
+    wire_delta_open(&cmd, &delta);
+    if (delta.flags & WIRE_DELTA_FILE)
+        return db_replace_vacuumed(d, e, &delta, why);
     if (d->writer.term)
         return ERR_CORRUPT; /* a term has one leader */
-    wire_delta_open(&cmd, &delta);
     int rc = d->series.on ? 0 : db_checkpoint(d);
     return rc ? rc : db_delta_apply(d, e, &delta, why);
 }

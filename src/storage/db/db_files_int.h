@@ -144,7 +144,9 @@ struct db_wal {
         uint64_t memory_bytes;  /* 0: no limit */
         const char *dir;        /* of the log and the snapshot; "": no limit */
         uint64_t pending_bytes, reserve_bytes; /* see struct db_batch */
-        uint32_t page_count, last_page;        /* of the file before them; the highest since */
+        uint64_t
+            copied_max; /* of their bytes, the log and the journal hold at most so many; 0: all */
+        uint32_t page_count, last_page; /* of the file before them; the highest since */
     } room;
 };
 

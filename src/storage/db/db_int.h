@@ -67,16 +67,27 @@ struct db_load_staging_state {
     bool ended;       /* the latest chunk was shorter, so it is the last one */
 };
 struct db_load_staging_part {
-    uint64_t from, to; /* byte range of the load in this part; equal: empty */
-    struct db_backing store;
-    unsigned slot; /* number in the file name */
+    uint64_t from, to;              /* byte range of the load in this part; equal: empty */
+    struct db_backing memory, file; /* its first bytes; those that exceed the limit for memory */
+    unsigned slot;                  /* number in the file name */
 };
 struct db_load_staging {
     struct db_load_staging_state now;
     struct db_load_staging_part older, newest;
-    bool in_snapshot; /* a snapshot uses `older` */
-    bool dropped;     /* its load was dropped during the snapshot */
+    bool in_snapshot;    /* a snapshot uses `older` */
+    bool dropped;        /* its load was dropped during the snapshot */
+    bool stored, stores; /* the stored snapshot has chunks; the running one has */
+    uint64_t touched_ns; /* when this process applied the latest chunk; 0: never */
 };
+/* The id for the result of a VACUUM. Those of clients' loads are odd. */
+static inline uint64_t db_vacuum_load_id(uint64_t term)
+{
+    return UINT64_C(1) << 63 | term << 1;
+}
+/* Returns true if the chunks are those of a VACUUM that can no longer be completed. */
+bool db_load_staging_is_abandoned(const struct db *d);
+/* Returns true if a client's load has received a chunk lately. */
+bool db_load_staging_is_active(const struct db *d);
 /* d->stage.now is set from the stored state; the chunks are read from the source. Returns 0;
  * ERR_*. */
 int db_load_staging_open(struct db *d, const struct db_source *source);
@@ -197,6 +208,9 @@ static inline struct db_files *db_files_of(struct db *d, unsigned set)
 /* Publish a state: the entry e is the last one of its transaction. */
 void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
                      const struct db_replicated *state, const struct wire_delta *delta);
+/* Its first step: passes on the captured rows, and logs changes of the schema. */
+void db_view_announce(struct db *d, const struct db_entry *e, const struct db_replicated *state,
+                      const struct wire_delta *delta);
 /* The entry is applied. complete: it is not within a series. */
 void db_view_advance(struct db *d, const struct db_entry *e, bool complete);
 /* Apply an entry that needs no file. Returns false if it is another one. */
@@ -264,6 +278,9 @@ int db_load_entry_apply(struct db *d, struct db_entry *e, const struct wire_cmd 
                         struct db_head *head);
 int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd,
                const struct db_head *head, struct err_text *why);
+/* Apply an entry with WIRE_DELTA_FILE. Returns as db_apply. */
+int db_replace_vacuumed(struct db *d, const struct db_entry *e, const struct wire_delta *delta,
+                        struct err_text *why);
 
 /* ---- a file beside the database (db_import.c) ------------------------------------------------ */
 

@@ -1,14 +1,13 @@
-/* db_replace.c — replaces the main file by a loaded one. The files close, the snapshot files
+/* db_replace.c — replaces the main file by a loaded or a vacuumed one. The files close, the snapshot files
  * switch to the new file (struct db_replacer), and the database opens again from them, as
  * after a start. After a crash before the switch the entry is applied again; after a crash after
  * the switch, it is not. Called by db_apply.c. */
 #include "db_int.h"
 
-int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd,
-               const struct db_head *head, struct err_text *why)
+static int files_switch(struct db *d, const struct db_entry *e, const struct db_replicated *next,
+                        struct err_text *why)
 {
     const struct db_replacer *r = d->config.replacer;
-    struct db_replicated loaded = d->view.state;
     uint8_t state[DB_STATE_BYTES] = {0};
     struct db_source source = {.ctx = NULL};
     const struct db_snapshot_metadata m = {
@@ -17,20 +16,8 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     ASSERT(e->prepared);
     ASSERT(r);
     ASSERT(!d->stage.in_snapshot);
-    loaded.files[DB_SET_MAIN].page_count = head->page_count;
-    loaded.files[DB_SET_MAIN].sum = cmd->load.sum;
-    loaded.freelist_count = head->freelist_count;
-    loaded.last_index = loaded.changed_index = loaded.plans_index = e->index;
-    loaded.changed_by_many = loaded.auto_vacuum = 0;
-    loaded.build = cmd->build; /* its SQLite has checked the indexes of the file (db_import.c) */
-    if (cmd->load.origin)
-        d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
     ASSERT(d->stage.now.id == 0);
-    db_state_put(d, &loaded, state);
-    d->counters.loads++;
-    env_log(d->env, "load", "index %llu: a loaded file of %u pages replaces the database",
-            (unsigned long long)e->index, head->page_count);
-    db_view_capture(d, e->index, slice_str("{\"op\":\"LOAD\"}"));
+    db_state_put(d, next, state);
     db_view_advance(d, e, true);
     (void)db_capture_flush(d);
     /* After a failure and a crash, readers are told that the entry is missing. */
@@ -43,4 +30,43 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     while ((rc = db_connect(d, &source, why)) != 0 && r->repeats && r->repeats(r->ctx, rc))
         db_disconnect(d);
     return rc;
+}
+
+int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd,
+               const struct db_head *head, struct err_text *why)
+{
+    struct db_replicated loaded = d->view.state;
+
+    loaded.files[DB_SET_MAIN].page_count = head->page_count;
+    loaded.files[DB_SET_MAIN].sum = cmd->load.sum;
+    loaded.freelist_count = head->freelist_count;
+    loaded.last_index = loaded.changed_index = loaded.plans_index = e->index;
+    loaded.changed_by_many = loaded.auto_vacuum = 0;
+    loaded.build = cmd->build; /* its SQLite has checked the indexes of the file (db_import.c) */
+    if (cmd->load.origin)
+        d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
+    d->counters.loads++;
+    env_log(d->env, "load", "index %llu: a loaded file of %u pages replaces the database",
+            (unsigned long long)e->index, head->page_count);
+    db_view_capture(d, e->index, slice_str("{\"op\":\"LOAD\"}"));
+    return files_switch(d, e, &loaded, why);
+}
+
+int db_replace_vacuumed(struct db *d, const struct db_entry *e, const struct wire_delta *delta,
+                        struct err_text *why)
+{
+    struct db_replicated next;
+
+    if (!db_replicated_get(delta->state, e->index, &next) || d->series.on ||
+        d->stage.now.id != db_vacuum_load_id(e->term) || db_load_staging_is_abandoned(d) ||
+        d->stage.now.bytes != next.files[DB_SET_MAIN].page_count * DB_PAGE_BYTES)
+        return ERR_CORRUPT;
+    if (!e->prepared)
+        return DB_PREPARE;
+    PROBE(VACUUM_INSTALLED, true);
+    env_log(d->env, "store", "index %llu: a vacuumed file of %u pages replaces the database",
+            (unsigned long long)e->index, db_load_staging_pages(d));
+    db_load_staging_drop(d); /* the stored snapshot contains the chunks */
+    db_view_announce(d, e, &next, delta);
+    return files_switch(d, e, &next, why);
 }

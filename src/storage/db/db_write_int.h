@@ -157,6 +157,11 @@ struct db_writer {
     int64_t wall_ns;
     bool of_program;          /* its pages are from db_page_commit */
     bool shared, maintenance; /* it has several requests; only maintenance */
+    struct db_writer_file {   /* the whole main file is replicated, in chunks */
+        bool on;
+        uint32_t pages; /* that entries have so far */
+        uint64_t sum;   /* of these */
+    } file;
     struct buf keys, commands;
     uint32_t command_count;
     struct db_changed changed;

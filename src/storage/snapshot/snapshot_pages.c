@@ -119,12 +119,15 @@ int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_
     int rc = 0;
 
     ASSERT(store->update.frames_done);
+    if (!snapshot_load_is_adopted(store))
+        store->set[SNAPSHOT_LOAD].adopted_id = 0;
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         uint64_t bytes = (uint64_t)m->set[i].page_bytes * m->set[i].page_count;
         /* The file may also grow: SQLite's lock page can be the last one. */
-        rc = is_borrowed(store, (enum snapshot_set)i)
-                 ? store->database.finalize(store->database.ctx, bytes)
-                 : env_file_truncate(store->set[i].pages, bytes);
+        if (is_borrowed(store, (enum snapshot_set)i))
+            rc = store->database.finalize(store->database.ctx, bytes);
+        else if (store->set[i].adopted_id == 0)
+            rc = env_file_truncate(store->set[i].pages, bytes);
         if (rc == 0)
             rc = env_file_truncate(store->set[i].table,
                                    (uint64_t)snapshot_sums_sectors(m->set[i].page_count) *

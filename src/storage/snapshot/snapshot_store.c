@@ -93,6 +93,8 @@ static int recovered_sync(struct snapshot_store *store)
     /* Required before snapshot_place_move removes the file of the previous record. */
     for (unsigned i = 0; rc == 0 && store->main_path && store->now.number && i < 2; i++)
         rc = env_file_sync(store->record[i]);
+    if (rc == 0 && store->update.phase == SNAPSHOT_SEALED)
+        rc = snapshot_load_recover(store);
     if (rc == 0)
         rc = snapshot_place_move(store, generation);
     if (rc == 0)

@@ -7,6 +7,7 @@
  *   snapshot_sink.c
  *   snapshot_replace.c  replacement of the main file
  *   snapshot_update.c   begin, page, seal, apply; recovery applies a journal again
+ *   snapshot_load.c     pages of a load that bypass the journal
  *   snapshot_pages.c    reads and writes pages of all sets
  *   snapshot_files.c    files of a generation, records, journal buffer
  *   snapshot_format.c */
@@ -32,25 +33,40 @@ struct snapshot_pages {
     /* Live: pages of SNAPSHOT_MAIN is NULL while the database has the file open. */
     struct env_file *pages, *table;
     uint32_t *sums; /* checksums of the current pages */
+    /* SNAPSHOT_LOAD: the file has all pages of this load, also beyond the record's count. */
+    uint64_t adopted_id;
 };
 
 enum snapshot_store_phase { SNAPSHOT_STORE_IDLE, SNAPSHOT_UPDATING, SNAPSHOT_SEALED };
+
+struct snapshot_sector {
+    uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR];
+    bool known[SNAPSHOT_SUMS_PER_SECTOR];
+};
 
 struct snapshot_update {
     enum snapshot_store_phase phase;
     struct snapshot_head head; /* head of the journal, with the new metadata */
     uint8_t *state;
     struct {
-        uint32_t *sums;      /* new table; NULL during recovery: the journal contains it */
-        uint8_t *given;      /* for each page: its checksum is known */
-        uint8_t *sector_new; /* for each sector of the table: it changed */
-        bool unsynced;       /* pages were written since the last sync */
+        /* The sectors of the table; NULL for an unchanged one. The array is NULL during recovery: the
+         * journal contains them. */
+        struct snapshot_sector **sectors;
+        bool unsynced; /* pages were written since the last sync */
     } set[SNAPSHOT_SET_COUNT];
     /* End of the journal's frames. During snapshot_update_apply: end of the applied frames. */
     uint64_t at;
     uint32_t chain;  /* chain value of the frame before `at` */
     uint64_t frames; /* number of frames written or applied */
     bool frames_done;
+    struct snapshot_load {
+        uint64_t id;   /* see snapshot_update_load */
+        bool adopts;   /* an offered file replaces the page file after the seal */
+        bool appended; /* pages have bypassed the journal */
+        uint8_t *run;  /* SNAPSHOT_BUF_BYTES for adjacent pages that are not written yet */
+        uint64_t run_at;
+        size_t run_bytes;
+    } load;
 };
 
 /* A buffered range of the journal. */
@@ -201,6 +217,26 @@ bool snapshot_main_is_known(struct snapshot_store *store);
 /* Verify all pages of a set. Returns 0; ERR_CORRUPT: why names the first damaged page. */
 int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set,
                           struct err_text *why) MUST_USE;
+
+/* ---- snapshot_load.c ------------------------------------------------------------------------- */
+
+/* Store a page of SNAPSHOT_LOAD, unless it must go through the journal (*stored false). */
+int snapshot_load_page(struct snapshot_store *store, uint32_t number, struct slice page,
+                       bool *stored) MUST_USE;
+int snapshot_load_sync(struct snapshot_store *store) MUST_USE; /* before the end of the journal */
+void snapshot_load_drop(struct snapshot_store *store);
+/* Call it before a page of the journal is written. *present: the file has that page. */
+int snapshot_load_adopt(struct snapshot_store *store, bool *present) MUST_USE;
+/* Call it before the files are opened for a sealed journal. */
+int snapshot_load_recover(struct snapshot_store *store) MUST_USE;
+/* Returns true if the page file must keep the pages beyond the count of this update. */
+static inline bool snapshot_load_is_adopted(const struct snapshot_store *store)
+{
+    const uint64_t adopted = store->set[SNAPSHOT_LOAD].adopted_id, id = store->update.load.id;
+
+    return adopted && (id == adopted || id == 0) &&
+           store->update.head.metadata.set[SNAPSHOT_LOAD].page_count > 0;
+}
 
 /* ---- snapshot_update.c --------------------------------------------------------------------------
  */

@@ -15,22 +15,52 @@ void snapshot_update_fini(struct snapshot_store *store)
 
     mem_free(update->state);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
-        mem_free(update->set[i].sums);
-        mem_free(update->set[i].given);
-        mem_free(update->set[i].sector_new);
+        const uint32_t count = snapshot_sums_sectors(update->head.metadata.set[i].page_count);
+        for (uint32_t s = 0; update->set[i].sectors && s < count; s++)
+            if (update->set[i].sectors[s])
+                mem_free(update->set[i].sectors[s]);
+        mem_free(update->set[i].sectors);
     }
+    mem_free(update->load.run);
     *update = (struct snapshot_update){.phase = SNAPSHOT_STORE_IDLE};
     snapshot_window_free(store);
 }
 
 /* ---- writing the journal --------------------------------------------------------------------- */
 
+/* Returns the number of pages whose checksums stay valid unless they are passed. */
+static uint32_t pages_kept(const struct snapshot_store *store, unsigned i)
+{
+    const struct snapshot_metadata *now = &store->now.metadata,
+                                   *next = &store->update.head.metadata;
+    uint32_t old = next->set[i].page_bytes == now->set[i].page_bytes ? now->set[i].page_count : 0;
+
+    return old < next->set[i].page_count ? old : next->set[i].page_count;
+}
+
+/* Only sectors that change are copied: a load takes thousands of snapshots of a growing table. */
+static struct snapshot_sector *sector_change(struct snapshot_store *store, unsigned i, uint32_t s)
+{
+    struct snapshot_sector *sector = store->update.set[i].sectors[s];
+    const uint32_t first = s * SNAPSHOT_SUMS_PER_SECTOR, kept = pages_kept(store, i);
+
+    if (sector)
+        return sector;
+    sector = store->update.set[i].sectors[s] = mem_must_zalloc(sizeof(*sector));
+    for (uint32_t n = 0; n < SNAPSHOT_SUMS_PER_SECTOR && first + n < kept; n++) {
+        sector->sums[n] = store->set[i].sums[first + n];
+        sector->known[n] = true;
+    }
+    return sector;
+}
+
 static void sum_set(struct snapshot_store *store, unsigned i, uint32_t number, uint32_t crc)
 {
     ASSERT(number - 1 < store->update.head.metadata.set[i].page_count);
-    store->update.set[i].sums[number - 1] = crc;
-    store->update.set[i].given[number - 1] = 1;
-    store->update.set[i].sector_new[(number - 1) / SNAPSHOT_SUMS_PER_SECTOR] = 1;
+    struct snapshot_sector *sector =
+        sector_change(store, i, (number - 1) / SNAPSHOT_SUMS_PER_SECTOR);
+    sector->sums[(number - 1) % SNAPSHOT_SUMS_PER_SECTOR] = crc;
+    sector->known[(number - 1) % SNAPSHOT_SUMS_PER_SECTOR] = true;
 }
 
 /* Initialise the new checksum table. Existing pages keep their checksums. If the number of pages
@@ -39,23 +69,13 @@ static void table_begin(struct snapshot_store *store, unsigned i)
 {
     uint32_t bytes = store->update.head.metadata.set[i].page_bytes;
     uint32_t count = store->update.head.metadata.set[i].page_count;
-    const struct snapshot_metadata *now = &store->now.metadata;
-    uint32_t old = bytes == now->set[i].page_bytes ? now->set[i].page_count : 0;
-    uint32_t kept = old < count ? old : count;
-    uint32_t sectors = snapshot_sums_sectors(count);
+    uint32_t kept = pages_kept(store, i), sectors = snapshot_sums_sectors(count);
 
-    ASSERT(!store->update.set[i].sums);
-    store->update.set[i].sums =
-        mem_must_zalloc((size_t)sectors * SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t));
-    store->update.set[i].given = mem_must_zalloc(count);
-    store->update.set[i].sector_new = mem_must_zalloc(sectors);
-    if (kept)
-        memcpy(store->update.set[i].sums, store->set[i].sums, (size_t)kept * sizeof(uint32_t));
-    if (kept)
-        memset(store->update.set[i].given, 1, kept);
-    if (old != count)
+    ASSERT(!store->update.set[i].sectors);
+    store->update.set[i].sectors = mem_must_zalloc(sectors * sizeof(struct snapshot_sector *));
+    if (kept != count || kept != store->now.metadata.set[i].page_count)
         for (uint32_t s = kept / SNAPSHOT_SUMS_PER_SECTOR; s < sectors; s++)
-            store->update.set[i].sector_new[s] = 1;
+            (void)sector_change(store, i, s);
     if (count && snapshot_lock_page(bytes) > kept && snapshot_lock_page(bytes) <= count)
         sum_set(store, i, snapshot_lock_page(bytes), snapshot_sum_of_zeros(bytes));
 }
@@ -150,8 +170,13 @@ int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, ui
                                .set = set,
                                .length = update->head.metadata.set[set].page_bytes,
                                .number = number};
-    int rc = frame_put(store, &f, bytes);
-    sum_set(store, set, number, f.crc);
+    bool stored = false;
+    int rc = set == SNAPSHOT_LOAD
+                 ? snapshot_load_page(store, number, slice_of(bytes, f.length), &stored)
+                 : 0;
+    if (!stored)
+        rc = frame_put(store, &f, bytes);
+    sum_set(store, set, number, stored ? crc32c(0, bytes, f.length) : f.crc);
     return snapshot_store_poison(store, rc);
 }
 
@@ -159,8 +184,6 @@ static int table_put(struct snapshot_store *store, unsigned i)
 {
     uint32_t count = store->update.head.metadata.set[i].page_count;
 
-    for (uint32_t n = 0; n < count; n++)
-        ASSERT(store->update.set[i].given[n]);
     for (uint32_t s = 0; s < snapshot_sums_sectors(count); s++) {
         uint8_t sector[SNAPSHOT_SECTOR];
         uint32_t first = s * SNAPSHOT_SUMS_PER_SECTOR;
@@ -168,9 +191,12 @@ static int table_put(struct snapshot_store *store, unsigned i)
                                    .set = (enum snapshot_set)i,
                                    .length = SNAPSHOT_SECTOR,
                                    .number = s};
-        if (!store->update.set[i].sector_new[s])
+        const struct snapshot_sector *changed = store->update.set[i].sectors[s];
+        if (!changed)
             continue;
-        snapshot_sums_put(sector, s, store->update.set[i].sums + first,
+        for (uint32_t n = 0; n < SNAPSHOT_SUMS_PER_SECTOR && first + n < count; n++)
+            ASSERT(changed->known[n]);
+        snapshot_sums_put(sector, s, changed->sums,
                           count - first < SNAPSHOT_SUMS_PER_SECTOR ? count - first
                                                                    : SNAPSHOT_SUMS_PER_SECTOR);
         int rc = frame_put(store, &f, sector);
@@ -198,12 +224,12 @@ int snapshot_update_seal(struct snapshot_store *store)
 {
     struct snapshot_update *update = &store->update;
     struct snapshot_frame end = {.type = SNAPSHOT_FRAME_END, .number = update->frames};
-    int rc = 0;
 
     if (store->poisoned)
         return ERR_IO;
     snapshot_store_check(store);
     ASSERT(update->phase == SNAPSHOT_UPDATING);
+    int rc = snapshot_load_sync(store);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
         rc = table_put(store, i);
     end.number = update->frames;
@@ -226,6 +252,7 @@ void snapshot_update_drop(struct snapshot_store *store)
     uint64_t size = 0;
 
     ASSERT(store->update.phase == SNAPSHOT_UPDATING);
+    snapshot_load_drop(store);
     /* It may have filled the disk. If this fails, the space stays allocated. */
     if (env_file_size(store->journal, &size) == 0 && size > SNAPSHOT_JOURNAL_KEPT)
         (void)!env_file_truncate(store->journal, SNAPSHOT_JOURNAL_KEPT);
@@ -289,6 +316,10 @@ static int frame_apply(struct snapshot_store *store, const struct snapshot_frame
         return env_file_write(store->set[f->set].table, payload, SNAPSHOT_SECTOR,
                               f->number * SNAPSHOT_SECTOR);
     snapshot_sources_changed(store, f->set, (uint32_t)f->number);
+    bool present = false;
+    int rc = f->set == SNAPSHOT_LOAD ? snapshot_load_adopt(store, &present) : 0;
+    if (rc || present)
+        return rc;
     store->update.set[f->set].unsynced = true;
     /* Also write a page that already has this content: after a failed sync, the content may only be
      * in the page cache, and later syncs do not write it (Rebello et al., "Can Applications Recover
@@ -350,6 +381,25 @@ int snapshot_update_flush(struct snapshot_store *store)
     return snapshot_store_poison(store, rc);
 }
 
+static void table_finish(struct snapshot_store *store, unsigned i)
+{
+    const uint32_t sectors = snapshot_sums_sectors(store->update.head.metadata.set[i].page_count);
+    const size_t sector_bytes = SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t);
+    uint32_t *sums = mem_realloc(store->set[i].sums, (sectors + 1) * sector_bytes);
+
+    if (!sums) { /* a sealed update cannot fail */
+        sums = mem_must_alloc((sectors + 1) * sector_bytes);
+        if (pages_kept(store, i))
+            memcpy(sums, store->set[i].sums, pages_kept(store, i) * sizeof(uint32_t));
+        mem_free(store->set[i].sums);
+    }
+    store->set[i].sums = sums;
+    for (size_t s = 0; s < sectors; s++)
+        if (store->update.set[i].sectors[s])
+            memcpy(sums + s * SNAPSHOT_SUMS_PER_SECTOR, store->update.set[i].sectors[s]->sums,
+                   sector_bytes);
+}
+
 /* All pages are written: sync them and write the record. */
 static int update_finish(struct snapshot_store *store)
 {
@@ -361,11 +411,11 @@ static int update_finish(struct snapshot_store *store)
     int rc = snapshot_pages_finalize(store, &update->head.metadata);
     if (rc)
         return rc;
-    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT && update->set[i].sums; i++) {
-        mem_free(store->set[i].sums);
-        store->set[i].sums = update->set[i].sums;
-        update->set[i].sums = NULL;
-    }
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT && update->set[i].sectors; i++)
+        table_finish(store, i);
+    for (uint32_t n = update->head.metadata.set[SNAPSHOT_LOAD].page_count;
+         update->load.appended && n > pages_kept(store, SNAPSHOT_LOAD); n--)
+        snapshot_sources_changed(store, SNAPSHOT_LOAD, n);
     snapshot_store_now_set(store, &update->head, update->state);
     update->state = NULL;
     snapshot_update_fini(store);

@@ -292,6 +292,7 @@ static void boot(struct env *e, void *ctx)
                .cache_pages = 100,
                .wal_limit_bytes = 1 << 20},
         .snapshot = {.entries = 25, .trailing = t.trailing},
+        .limits.vacuum_file_bytes = world_seed(t.world) % 3, /* 0: VACUUM is a series */
         .entry_cache_bytes = 1024,
         .segment_bytes = 4096,
         .heartbeat_timeout_ms = 400,

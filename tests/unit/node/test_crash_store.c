@@ -102,6 +102,8 @@ static int snapshot_to_store(struct snapshot_store *store, struct db *d, struct 
         next.set[i].page_count = m->page_count[i];
     }
     rc = snapshot_update_begin(store, &next);
+    if (rc == 0)
+        snapshot_update_load(store, m->load_id);
     rc = rc ? rc : db_snapshot_pages(*out, known, page_give, store);
     return rc ? rc : snapshot_update_seal(store);
 }
@@ -253,13 +255,32 @@ static int database_open(struct node *n, struct err_text *why)
     return rc;
 }
 
+#define FIRST_LOAD_ID (UINT64_MAX - 8)
+static uint8_t first_file[3 * PIECE_BYTES];
+static bool offering; /* this node has received that file */
+
+/* As node_upload_file.c. */
+static int file_offer(struct node *n)
+{
+    struct env_file *f = NULL;
+    char path[100];
+
+    snapshot_load_offer_path(DIR "/snapshot", FIRST_LOAD_ID, path, sizeof(path));
+    int rc = env_file_open(n->env, path, ENV_FILE_CREATE, &f);
+    rc = rc ? rc : env_file_write(f, first_file, sizeof(first_file), 0);
+    rc = rc ? rc : env_file_sync(f);
+    env_file_close(f);
+    return rc ? rc : env_dir_sync(n->env, DIR "/snapshot");
+}
+
 /* As snapshot_take.c, all but the log. */
 static int update_snapshot(struct node *n)
 {
     struct db_snapshot *c = NULL;
     bool done = false;
 
-    int rc = snapshot_to_store(n->stored, n->db, &c);
+    int rc = offering && snapshot_store_now(n->stored)->index == 4 ? file_offer(n) : 0;
+    rc = rc ? rc : snapshot_to_store(n->stored, n->db, &c);
     if (rc == 0 && live_mode)
         rc = db_snapshot_copy(c);
     if (c)
@@ -521,6 +542,8 @@ static void file_add(struct buf *b, uint64_t id, const char *sql)
     uint8_t *bytes = sqlite3_serialize(conn, "main", &len, 0);
     const struct slice file = slice_of(bytes, (size_t)len);
     db_import_prepare(bytes, file.len);
+    if (id == FIRST_LOAD_ID)
+        memcpy(first_file, bytes, sizeof(first_file));
     db_checksum_add(&sum, file);
     for (size_t at = 0; at < file.len; at += PIECE_BYTES)
         load_add(
@@ -550,7 +573,7 @@ static void model_make(void)
                   "INSERT INTO t(v) VALUES(zeroblob(3000)),(1),(2)");
     write_add(&b, "INSERT INTO t(v) VALUES(zeroblob(6000))");
     write_add(&b, "UPDATE t SET v=random() WHERE id<3");
-    file_add(&b, 7,
+    file_add(&b, FIRST_LOAD_ID,
              "CREATE TABLE t(id INTEGER PRIMARY KEY, v);"
              "INSERT INTO t(v) VALUES('loaded'),(zeroblob(5000))");
     assert_int_equal(node.last, 8);
@@ -580,6 +603,8 @@ static const struct crash_second scripts[] = {
     {"a snapshot within the log", OPS({OP_APPEND, 10}, {OP_INSTALL, 0}, {OP_APPEND, 1})},
     {"two loads",
      OPS({OP_APPEND, 10}, {OP_SNAPSHOT, 1}, {OP_APPEND, 3}, {OP_SNAPSHOT, 1}, {OP_APPEND, 1})},
+    {"a load whose file is offered",
+     OPS({OP_APPEND, 4}, {OP_SNAPSHOT, 100}, {OP_APPEND, 1}, {OP_SNAPSHOT, 100}, {OP_APPEND, 3})},
 };
 enum { SCRIPT_COUNT = sizeof(scripts) / sizeof(scripts[0]) };
 static const struct crash_second second = {"more",
@@ -653,6 +678,7 @@ static void script_search(struct crash_search *s, size_t i, uint64_t first)
                               .seconds = {second},
                               .second_every = live_mode ? 60 : 25,
                               .second_cut = {3, 8}};
+    offering = strstr(plan.name, "offered") != NULL;
     crash_script_search(s, &plan);
 }
 

@@ -144,7 +144,8 @@ static void upload_file(struct slice file, bool announced)
 static void left_seen(void *ctx, const char *path, uint64_t size)
 {
     (void)size;
-    *(uint32_t *)ctx += strstr(path, "rqlite-load-") != NULL;
+    *(uint32_t *)ctx +=
+        strstr(path, "rqlite-load-") || (strstr(path, ".load") && !strstr(path, "/0000"));
 }
 
 static void expect_nothing_left(void)
@@ -192,9 +193,9 @@ static void expect_table(void)
     execute("INSERT INTO t(b) VALUES('later')");
 }
 
-/* The data is on disk once as upload and chunks, and once in the journal of the snapshot (only
+/* The data is on disk once as the received file, and once in the journal of the snapshot (only
  * partly for a large file). */
-static void test_a_load_frees_the_space_of_data_already_read(void **state)
+static void test_the_received_file_is_not_copied(void **state)
 {
     (void)state;
     for (int on_disk = 0; on_disk < 2; on_disk++) {
@@ -345,24 +346,178 @@ static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
     world_destroy(t.world);
 }
 
-/* Then the disk must hold both the file and its chunks. */
-static void test_without_holes_twice_the_space_is_asked_for(void **state)
+/* ---- costs in a cluster ---------------------------------------------------------------------- */
+
+static struct server *const servers[] = {&t.a, &t.b, &t.c};
+static struct {
+    uint64_t written, used_most;
+} cost[3];
+
+static uint64_t bytes_written(const struct server *s)
+{
+    struct sim_disk_stat stat;
+
+    sim_disk_stat(host_disk(s->host), &stat);
+    return stat.bytes_written;
+}
+
+/* The limits are small, in proportion to the files. */
+static void cluster_start(void)
+{
+    node_start(true); /* makes the files */
+    world_destroy(t.world);
+    memset(&t, 0, sizeof(t));
+    t.on_disk = true;
+    t.segment_bytes = 256 * 1024;
+    world_begin();
+    for (int i = 0; i < 3; i++) {
+        struct node_config *c = &servers[i]->config;
+        server_init(servers[i], (const char[]){(char)('a' + i), 0}, i == 0);
+        c->codec = &codec_here;
+        c->load.chunk_bytes = c->db.delta_bytes = PIECE_BYTES;
+        c->unpublished_bytes = 4 * PIECE_BYTES;
+        c->snapshot.trailing = 1000;
+        c->db.limits = c->limits = (struct limits){.load_bytes_since_snapshot = 256 * 1024,
+                                                   .load_ahead_bytes = 768 * 1024,
+                                                   .log_trailing_bytes = 512 * 1024,
+                                                   .vacuum_file_bytes = 1024 * 1024};
+    }
+    host_start(t.a.host, boot, &t.a);
+    run_ms(3000);
+    start_and_join(&t.b);
+    start_and_join(&t.c);
+}
+
+/* Runs until all nodes have installed a file from the log. */
+static void costs_measure(void)
+{
+    const uint64_t before = t.a.node->applied_index;
+
+    for (int i = 0; i < 3; i++) {
+        cost[i].written = bytes_written(servers[i]);
+        cost[i].used_most = 0;
+    }
+    for (int ms = 0, done = 0; done < 3; ms++) {
+        assert_true(ms < 200000);
+        run_ms(1);
+        done = 0;
+        for (int i = 0; i < 3; i++) {
+            const struct node *n = servers[i]->node;
+            uint64_t used = sim_disk_used_bytes(host_disk(servers[i]->host));
+            cost[i].used_most = used > cost[i].used_most ? used : cost[i].used_most;
+            done +=
+                n->snapshot.replace.index > before && n->applied_index >= n->snapshot.replace.index;
+            assert_int_equal(n->counters.installs, 0);
+        }
+    }
+    run_ms(1000);
+    for (int i = 0; i < 3; i++) {
+        cost[i].written = bytes_written(servers[i]) - cost[i].written;
+        assert_int_equal(servers[i]->node->request.apply.state.checksum,
+                         t.a.node->request.apply.state.checksum);
+        print_message("%s: %llu KB written, at most %llu KB used\n", servers[i]->name,
+                      (unsigned long long)cost[i].written / 1024,
+                      (unsigned long long)cost[i].used_most / 1024);
+    }
+}
+
+static void test_a_load_is_written_twice_and_a_vacuum_needs_one_more_file(void **state)
 {
     (void)state;
-    node_start(false);
-    upload_file(file_small, true);
-    run_ms(5000);
-    struct sim_disk *disk = host_disk(t.a.host);
-    struct sim_disk_config *c = sim_disk_config(disk);
-    c->no_holes = true;
-    c->quota_bytes = sim_disk_used_bytes(disk) + LIMIT_DISK_RESERVE_BYTES + file_large.len * 3 / 2;
-    upload_file(file_large, true);
-    expect_refused(ERR_NOSPC, "loading needs");
-    c->quota_bytes += file_large.len;
-    upload_file(file_large, true);
-    assert_int_equal(up.rc, 0);
-    expect_table();
-    expect_nothing_left();
+    cluster_start();
+    const struct slice file = file_make(4096, 3 * ROWS);
+    upload_start(file, true);
+    costs_measure();
+    for (int i = 0; i < 3; i++) {
+        assert_in_range(cost[i].written, file.len, file.len * 22 / 10);
+        assert_in_range(cost[i].used_most, file.len, file.len * 12 / 10);
+    }
+    execute("DELETE FROM t WHERE id=1");
+    const uint32_t answered = t.answered;
+    assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
+    assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"CREATE TABLE later(a)"));
+    costs_measure();
+    for (int i = 0; i < 3; i++)
+        assert_in_range(cost[i].used_most, file.len, file.len * (i == 0 ? 33 : 23) / 10);
+    assert_int_equal(t.answered, answered + 2);
+    execute("INSERT INTO later SELECT count(*) FROM t");
+    world_destroy(t.world);
+    sqlite3_free((void *)(uintptr_t)file.data);
+}
+
+static void test_a_slow_follower_needs_no_snapshot(void **state)
+{
+    (void)state;
+    cluster_start();
+    sim_disk_config(host_disk(t.c.host))->ns_per_kib = ENV_MS_NS / 16;
+    upload_start(file_large, true);
+    costs_measure();
+    assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
+    costs_measure();
+    world_destroy(t.world);
+}
+
+static void test_pages_of_zeros_are_not_written(void **state)
+{
+    sqlite3 *conn;
+    sqlite3_int64 len;
+
+    (void)state;
+    cluster_start();
+    assert_int_equal(sqlite3_open(":memory:", &conn), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(conn,
+                                  "PRAGMA secure_delete=ON; CREATE TABLE t(b);"
+                                  "INSERT INTO t VALUES(zeroblob(8000000)); DELETE FROM t",
+                                  NULL, NULL, NULL),
+                     SQLITE_OK);
+    unsigned char *bytes = sqlite3_serialize(conn, "main", &len, 0);
+    assert_int_equal(sqlite3_close(conn), SQLITE_OK);
+    upload_start(slice_of(bytes, (size_t)len), true);
+    costs_measure();
+    for (int i = 0; i < 3; i++)
+        assert_in_range(cost[i].written, 1, up.file.len / 5);
+    execute("INSERT INTO t VALUES(zeroblob(100000))");
+    world_destroy(t.world);
+    sqlite3_free(bytes);
+}
+
+static void test_a_follower_without_space_refuses_a_load(void **state)
+{
+    (void)state;
+    cluster_start();
+    struct sim_disk *disk = host_disk(t.c.host);
+    const uint64_t index = t.a.node->view.last_index;
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + file_large.len / 2;
+    for (int announced = 0; announced < 2; announced++) {
+        upload_file(file_large, announced);
+        expect_refused(ERR_NOSPC, "node c has");
+        assert_int_equal(up.taken == 0, announced);
+        assert_int_equal(t.a.node->view.last_index, index);
+    }
+    world_destroy(t.world);
+}
+
+static bool before_half(void *ctx)
+{
+    (void)ctx;
+    return sim_disk_used_bytes(host_disk(t.b.host)) < cost[1].used_most + file_large.len / 2;
+}
+
+static void test_an_interrupted_vacuum_frees_its_space(void **state)
+{
+    (void)state;
+    cluster_start();
+    upload_start(file_large, true);
+    costs_measure();
+    const uint64_t checksum = t.b.node->request.apply.state.checksum;
+    assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
+    (void)world_run_while(t.world, 10 * ENV_S_NS, before_half, NULL);
+    assert_false(before_half(NULL));
+    host_crash(t.a.host, HOST_CRASH_PROCESS);
+    run_ms(10000);
+    assert_int_equal(t.b.node->request.apply.state.checksum, checksum);
+    assert_int_equal(
+        snapshot_store_now(t.b.node->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
     world_destroy(t.world);
 }
 
@@ -536,12 +691,16 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_a_load_frees_the_space_of_data_already_read),
+        cmocka_unit_test(test_the_received_file_is_not_copied),
         cmocka_unit_test(test_a_file_with_another_page_size_is_rewritten),
         cmocka_unit_test(test_without_space_nothing_changes),
         cmocka_unit_test(test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluster),
         cmocka_unit_test(test_a_load_that_loses_its_leader_names_a_slow_disk),
-        cmocka_unit_test(test_without_holes_twice_the_space_is_asked_for),
+        cmocka_unit_test(test_a_load_is_written_twice_and_a_vacuum_needs_one_more_file),
+        cmocka_unit_test(test_a_slow_follower_needs_no_snapshot),
+        cmocka_unit_test(test_pages_of_zeros_are_not_written),
+        cmocka_unit_test(test_a_follower_without_space_refuses_a_load),
+        cmocka_unit_test(test_an_interrupted_vacuum_frees_its_space),
         cmocka_unit_test(test_a_file_that_is_no_database_is_refused),
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
         cmocka_unit_test(test_a_node_that_stops_ends_it),

@@ -51,6 +51,29 @@ static void test_chunks_have_a_size(void **state)
     assert_int_equal(load_open(WIRE_CMD_LOAD_CHUNK, LIMIT_LOAD_CHUNK_BYTES + 1, &c), ERR_PROTOCOL);
 }
 
+static void test_pages_of_zeros_are_omitted(void **state)
+{
+    enum { PAGE = 4096, ZERO_PAGES_AT = WIRE_CMD_HEAD + 16 };
+    static const uint8_t bytes[3 * PAGE] = {[2 * PAGE - 1] = 7};
+    static const uint64_t invalid[] = {0, 9, UINT64_C(1) << 63, UINT64_MAX};
+    const struct wire_load l = {.id = 1, .bytes = slice_of(bytes, sizeof(bytes))};
+    struct wire_cmd c;
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, LIMIT_ENTRY_BYTES);
+    assert_int_equal(wire_cmd_load(&b, WIRE_CMD_LOAD_CHUNK, &l), 0);
+    assert_int_equal(wire_cmd_open(buf_slice(&b), false, &c), 0);
+    assert_int_equal(c.load.zero_pages, 5);
+    assert_true(slice_equal(c.load.bytes, slice_of(bytes + PAGE, PAGE)));
+    assert_int_equal(wire_load_chunk_bytes(&c.load), sizeof(bytes));
+    for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++) {
+        put_u64(b.data + b.start + ZERO_PAGES_AT, invalid[i]);
+        assert_int_equal(wire_cmd_open(buf_slice(&b), false, &c), ERR_PROTOCOL);
+    }
+    buf_fini(&b);
+}
+
 /* Opens the payload with byte `at` changed to `to`, without sealing it again. */
 static int open_with(enum wire_cmd_kind kind, size_t at, uint8_t to)
 {
@@ -98,6 +121,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_loads_read_back_as_built),
         cmocka_unit_test(test_chunks_have_a_size),
+        cmocka_unit_test(test_pages_of_zeros_are_omitted),
         cmocka_unit_test(test_loads_have_nothing_of_other_commands),
         cmocka_unit_test(test_truncated_load_is_refused),
     };

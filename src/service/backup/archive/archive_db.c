@@ -78,6 +78,8 @@ static int snapshot_take(struct archive_db *d, struct err_text *why)
         next.set[i].page_count = m->page_count[i];
     }
     rc = snapshot_update_begin(d->stored, &next);
+    if (rc == 0)
+        snapshot_update_load(d->stored, m->load_id);
     rc = rc ? rc : db_snapshot_pages(s, known, update_page, d->stored);
     rc = rc ? rc : snapshot_update_seal(d->stored);
     db_snapshot_end(s, rc == 0);

@@ -77,19 +77,29 @@ static void schema_changes_log(struct db *d, uint64_t index, struct slice comman
                     (const char *)user.data, (int)statement.len, (const char *)statement.data);
 }
 
-void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
-                     const struct db_replicated *state, const struct wire_delta *delta)
+void db_view_announce(struct db *d, const struct db_entry *e, const struct db_replicated *state,
+                      const struct wire_delta *delta)
 {
     static const char gap[] = "{\"op\":\"GAP\",\"error\":\"the changes of this entry are missing: "
                               "its leader did not capture them\"}";
     struct db_view *v = &d->view;
-    bool plans = state->plans_index != v->state.plans_index;
 
     v->wall_ns = wire_cmd_wall_ns(e->payload);
     if (delta->flags & WIRE_DELTA_CAPTURED)
         db_view_capture(d, e->index, delta->events);
     else if (state->changed_index == e->index)
         db_view_capture(d, e->index, slice_str(gap));
+    if (state->plans_index != v->state.plans_index)
+        schema_changes_log(d, e->index, delta->commands);
+}
+
+void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
+                     const struct db_replicated *state, const struct wire_delta *delta)
+{
+    struct db_view *v = &d->view;
+    bool plans = state->plans_index != v->state.plans_index;
+
+    db_view_announce(d, e, state, delta);
     if (state->changed_index == e->index ||
         state->files[DB_SET_MAIN].sum != v->state.files[DB_SET_MAIN].sum)
         atomic_store(&d->versions.published, e->index);
@@ -97,7 +107,6 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         db_wal_publish(db_files_of(d, i), at[i]);
     if (plans) {
-        schema_changes_log(d, e->index, delta->commands);
         atomic_store(&d->reader_settings, db_settings_shared(&d->config, state));
         atomic_fetch_add(&d->plans, 1);
     }
@@ -178,6 +187,8 @@ static void state_fill(struct db *d, struct db_state *out)
     out->sticky_last_insert_id = v->state.last_insert_rowid;
     out->sticky_rows_affected = v->state.changes;
     out->load_bytes_since_snapshot = db_load_staging_since_snapshot(d);
+    out->load_dropped =
+        d->stage.stored && (d->stage.now.id == 0 || db_load_staging_is_abandoned(d));
     out->bytes_since_snapshot =
         d->files.dirty.bytes + d->keys.files.dirty.bytes + out->load_bytes_since_snapshot;
     out->wal_used_bytes = (uint64_t)db_wal_frames(&d->files, NULL) * DB_PAGE_BYTES;

@@ -7,8 +7,7 @@
  * (db_snapshot.c).
  *
  * The bytes are stored once: in the snapshot files, as the pages of DB_SET_LOAD. Only the
- * bytes that arrived after the last snapshot are here, in memory or in a file that is useless after
- * a crash, because the log contains the chunks:
+ * bytes that arrived after the last snapshot are here, in memory. If snapshots fall behind, a database on disk puts the excess into a file, which is useless after a crash:
  *
  *   | in the stored snapshot | older: copied by the current snapshot | newest: new bytes |
  *   0              older.from                              newest.from         now.bytes
@@ -27,36 +26,69 @@ static void path_of(const struct db *d, unsigned slot, char out[DB_PATH_MAX + 16
 static void part_drop(struct db *d, struct db_load_staging_part *p)
 {
     char path[DB_PATH_MAX + 16];
-    bool on_disk = p->store.file != NULL;
+    bool on_disk = p->file.exists;
 
-    db_backing_drop(&p->store);
+    db_backing_drop(&p->memory);
+    db_backing_drop(&p->file);
     path_of(d, p->slot, path);
     if (on_disk && env_file_remove(d->env, path))
         env_warn(d->env, "store", "cannot remove %s", path);
     *p = (struct db_load_staging_part){.slot = p->slot};
 }
 
-static int part_write(struct db *d, struct db_load_staging_part *p, const void *bytes, size_t len)
+/* Returns how many of len bytes at this offset of a part are in memory. No page is split. */
+static size_t in_memory(const struct db *d, uint64_t at, size_t len)
+{
+    uint64_t max = d->config.limits.load_ahead_bytes / 3 * 2;
+
+    if (d->config.memory_bytes && d->config.memory_bytes / 16 < max)
+        max = d->config.memory_bytes / 16;
+    max -= max % DB_PAGE_BYTES;
+    return !d->config.on_disk || at + len <= max ? len : at < max ? (size_t)(max - at) : 0;
+}
+
+static int file_write(struct db *d, struct db_load_staging_part *p, struct slice bytes, uint64_t at)
 {
     char path[DB_PATH_MAX + 16];
-    int rc = 0;
+
+    path_of(d, p->slot, path);
+    int rc = p->file.exists ? 0 : env_file_open(d->env, path, ENV_FILE_CREATE, &p->file.file);
+    p->file.exists = rc == 0;
+    return rc ? rc : db_backing_write(&p->file, bytes.data, bytes.len, at - in_memory(d, 0, at));
+}
+
+static int part_write(struct db *d, struct db_load_staging_part *p, const uint8_t *bytes,
+                      size_t len)
+{
+    const uint64_t at = p->to - p->from;
+    const size_t first = in_memory(d, at, len);
 
     ASSERT(p->from <= p->to);
     ASSERT(p->from % DB_PAGE_BYTES == 0);
     ASSERT(p != &d->stage.older || !d->stage.in_snapshot);
-    if (d->config.on_disk && !p->store.file) {
-        path_of(d, p->slot, path);
-        rc = env_file_open(d->env, path, ENV_FILE_CREATE, &p->store.file);
-        if (rc == 0)
-            rc = env_file_truncate(p->store.file, 0);
-    }
-    p->store.exists = true;
-    if (rc == 0)
-        rc = db_backing_write(&p->store, bytes, len, p->to - p->from);
+    p->memory.exists = true;
+    int rc = first ? db_backing_write(&p->memory, bytes, first, at) : 0;
+    if (rc == 0 && first < len)
+        rc = file_write(d, p, slice_of(bytes + first, len - first), at + first);
     if (rc)
         return db_context_failed(rc);
     p->to += len;
     return 0;
+}
+
+/* Reads from an offset of the load to the end of its page, or of the part. */
+static int part_read(const struct db *d, struct db_load_staging_part *p, uint64_t offset,
+                     uint8_t *dst, size_t *len)
+{
+    const uint64_t at = offset - p->from, rest = DB_PAGE_BYTES - at % DB_PAGE_BYTES;
+    size_t got = 0;
+
+    ASSERT(p->from <= offset && offset < p->to);
+    *len = (size_t)(p->to - offset < rest ? p->to - offset : rest);
+    int rc = in_memory(d, at, *len)
+                 ? db_backing_read(&p->memory, dst, *len, at, &got)
+                 : db_backing_read(&p->file, dst, *len, at - in_memory(d, 0, at), &got);
+    return rc == 0 && got != *len ? ERR_IO : rc;
 }
 
 /* ---- open, close ----------------------------------------------------------------------------- */
@@ -70,10 +102,11 @@ int db_load_staging_open(struct db *d, const struct db_source *source)
 {
     struct db_load_staging *s = &d->stage;
 
-    ASSERT(!s->older.store.exists);
-    ASSERT(!s->newest.store.exists);
+    ASSERT(!s->older.memory.exists);
+    ASSERT(!s->newest.memory.exists);
     s->older = (struct db_load_staging_part){.slot = 0};
     s->newest = (struct db_load_staging_part){.slot = 1};
+    s->stored = s->now.id != 0;
     for (unsigned slot = 0; d->config.on_disk && slot < 2; slot++) {
         char path[DB_PATH_MAX + 16];
         path_of(d, slot, path);
@@ -112,9 +145,34 @@ void db_load_staging_drop(struct db *d)
         part_drop(d, &s->older);
 }
 
+static bool is_of_vacuum(const struct db_load_staging_state *s)
+{
+    return s->id == db_vacuum_load_id(s->id >> 1);
+}
+
+bool db_load_staging_is_abandoned(const struct db *d)
+{
+    const struct db_load_staging_state *s = &d->stage.now;
+
+    return is_of_vacuum(s) && (s->id != db_vacuum_load_id(d->view.complete_term) ||
+                               d->view.state.last_index > s->touched);
+}
+
+bool db_load_staging_is_active(const struct db *d)
+{
+    enum { ACTIVE_S = 60 };
+    const struct db_load_staging *s = &d->stage;
+
+    return s->now.id && !is_of_vacuum(&s->now) && s->touched_ns &&
+           env_now_ns(d->env) - s->touched_ns < ACTIVE_S * ENV_S_NS;
+}
+
 void db_load_staging_age(struct db *d, uint64_t index)
 {
-    if (d->stage.now.id && index - d->stage.now.touched > LIMIT_LOAD_IDLE_ENTRIES)
+    const struct db_load_staging_state *s = &d->stage.now;
+
+    if (is_of_vacuum(s) ? db_load_staging_is_abandoned(d)
+                        : s->id && index - s->touched > LIMIT_LOAD_IDLE_ENTRIES)
         db_load_staging_drop(d);
 }
 
@@ -125,11 +183,36 @@ static const char *chunk_refused(const struct db_load_staging_state *s,
         return "the load was canceled: another load started, or the next chunk arrived too late";
     if (chunk->at != s->bytes || s->ended)
         return "a chunk of the load is missing";
-    if (chunk->bytes.len > s->chunk_bytes)
+    if (wire_load_chunk_bytes(chunk) > s->chunk_bytes)
         return "the chunks of the load differ in size";
-    if (chunk->bytes.len > LIMIT_LOAD_BYTES - s->bytes)
+    if (wire_load_chunk_bytes(chunk) > LIMIT_LOAD_BYTES - s->bytes)
         return "the load is larger than the limit";
     return NULL;
+}
+
+/* After an error nothing has changed. */
+static int chunk_write(struct db *d, const struct wire_load *chunk)
+{
+    static const uint8_t zeros[DB_PAGE_BYTES];
+    struct db_load_staging *s = &d->stage;
+    struct slice rest = chunk->bytes;
+    uint32_t digest = s->now.digest;
+
+    for (uint64_t zero = chunk->zero_pages; zero || rest.len > 0; zero >>= 1) {
+        const struct slice next =
+            slice_of(zero & 1 ? zeros : rest.data, zero ? DB_PAGE_BYTES : rest.len);
+        int rc = part_write(d, &s->newest, next.data, next.len);
+        if (rc) {
+            s->newest.to = s->now.bytes;
+            return rc;
+        }
+        digest = crc32c(digest, next.data, next.len);
+        if (!(zero & 1))
+            rest = slice_of(rest.data + next.len, rest.len - next.len);
+    }
+    s->now.digest = digest;
+    s->touched_ns = env_now_ns(d->env);
+    return 0;
 }
 
 int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t index,
@@ -142,15 +225,15 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
         return 0;
     if (chunk->at == 0) {
         db_load_staging_drop(d);
-        *s = (struct db_load_staging_state){.id = chunk->id, .chunk_bytes = chunk->bytes.len};
+        *s = (struct db_load_staging_state){.id = chunk->id,
+                                            .chunk_bytes = wire_load_chunk_bytes(chunk)};
     }
     ASSERT(s->bytes == chunk->at);
-    int rc = part_write(d, &d->stage.newest, chunk->bytes.data, chunk->bytes.len);
+    int rc = chunk_write(d, chunk);
     if (rc)
         return rc;
-    s->ended = chunk->bytes.len < s->chunk_bytes;
-    s->digest = crc32c(s->digest, chunk->bytes.data, chunk->bytes.len);
-    s->bytes += chunk->bytes.len;
+    s->ended = wire_load_chunk_bytes(chunk) < s->chunk_bytes;
+    s->bytes += wire_load_chunk_bytes(chunk);
     s->touched = index;
     ASSERT(d->stage.newest.to == s->bytes);
     return 0;
@@ -178,12 +261,8 @@ static int bytes_copy(struct db *d, struct db_load_staging_part *to,
     ASSERT(offset >= from->from);
     ASSERT(offset == to->to);
     while (rc == 0 && offset < from->to) {
-        size_t want =
-            from->to - offset < sizeof(bytes) ? (size_t)(from->to - offset) : sizeof(bytes);
-        size_t got = 0;
-        rc = db_backing_read(&from->store, bytes, want, offset - from->from, &got);
-        if (rc == 0 && got != want)
-            rc = ERR_IO;
+        size_t want;
+        rc = part_read(d, from, offset, bytes, &want);
         if (rc == 0)
             rc = part_write(d, to, bytes, want);
         offset += want;
@@ -221,8 +300,12 @@ int db_load_staging_snapshot_begin(struct db *d)
     struct db_load_staging *s = &d->stage;
 
     ASSERT(!s->in_snapshot);
-    if (db_load_staging_since_snapshot(d) == 0)
+    s->stores = s->now.id != 0;
+    if (db_load_staging_since_snapshot(d) == 0) {
+        db_backing_drop(&s->older.memory);
+        db_backing_drop(&s->newest.memory);
         return 0;
+    }
     int rc = parts_join(d);
     if (rc)
         return rc;
@@ -250,13 +333,9 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
     while (rc == 0 && p->from + (uint64_t)*given * DB_PAGE_BYTES < p->to) {
         uint64_t at = (uint64_t)*given * DB_PAGE_BYTES;
         uint32_t number = (uint32_t)((p->from + at) / DB_PAGE_BYTES) + 1;
-        size_t len =
-            p->to - p->from - at < sizeof(bytes) ? (size_t)(p->to - p->from - at) : sizeof(bytes);
-        size_t got = 0;
-        memset(bytes, 0, sizeof(bytes));
-        rc = db_backing_read(&p->store, bytes, len, at, &got);
-        if (rc == 0 && got != len)
-            rc = ERR_IO;
+        size_t len;
+        rc = part_read(d, p, p->from + at, bytes, &len);
+        memset(bytes + len, 0, sizeof(bytes) - len);
         ++*given;
         if (rc == 0 && number != DB_LOCK_PAGE)
             rc = page(ctx, DB_SET_LOAD, number, bytes);
@@ -269,7 +348,10 @@ void db_load_staging_snapshot_end(struct db *d, bool kept)
     struct db_load_staging *s = &d->stage;
 
     ASSERT(!s->dropped || s->in_snapshot);
-    if (s->in_snapshot && (kept || s->dropped))
+    if (s->dropped || (s->in_snapshot && kept && s->older.file.exists))
         part_drop(d, &s->older);
+    else if (s->in_snapshot && kept) /* the next chunks reuse its memory */
+        s->older.from = s->older.to = 0;
+    s->stored = kept ? s->stores : s->stored;
     s->in_snapshot = s->dropped = false;
 }

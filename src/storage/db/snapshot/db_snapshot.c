@@ -116,6 +116,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
         c->metadata.page_bytes[i] = DB_PAGE_BYTES;
         c->metadata.page_count[i] = c->pin[i].page_count;
     }
+    c->metadata.load_id = d->stage.now.id;
     c->metadata.page_count[DB_SET_LOAD] = db_load_staging_pages(d);
     c->metadata.page_bytes[DB_SET_LOAD] = db_load_staging_pages(d) ? DB_PAGE_BYTES : 0;
     *out = c;

@@ -130,7 +130,8 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
         return 0;
     r->checked = end;
     uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
-    uint64_t needed = r->pending_bytes + 2 * bytes + growth + r->reserve_bytes / 4 +
+    uint64_t copied = r->copied_max && r->copied_max < bytes ? r->copied_max : bytes;
+    uint64_t needed = r->pending_bytes + 2 * copied + growth + r->reserve_bytes / 4 +
                       (2 * growth < r->reserve_bytes ? 2 * growth : r->reserve_bytes);
     return env_disk_free(s->env, r->dir, &free_bytes) == 0 && free_bytes < needed ? ERR_NOSPC : 0;
 }

@@ -208,6 +208,40 @@ static int group_try(struct db *d, const struct group *g, bool *stopped)
     return rc;
 }
 
+/* Returns true if the request has a VACUUM whose result can be replicated as a file. Its chunks
+ * would cancel a client's load. The entry that installs it cannot store an idempotency key, which is
+ * acceptable only if a repetition of the request does no harm. */
+static bool file_prepare(struct db *d, struct wire_cmd cmd)
+{
+    struct slice sql, statement;
+    uint32_t params, vacuums = 0, others = 0;
+
+    if (!d->config.replacer || db_load_staging_is_active(d))
+        return false;
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (sql_begins_with(statement, "VACUUM"))
+                vacuums++;
+            else if (sql_classify(statement) != SQL_CLASS_EMPTY)
+                others++;
+    if (cmd.idempotency_key.len > 0 &&
+        (others > 0 || (cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX))))
+        return false;
+    /* The new file will take the space of SQLite's temporary copy. */
+    if (others == 0)
+        d->files.wal.room.copied_max = d->config.limits.vacuum_file_bytes;
+    return vacuums > 0;
+}
+
+/* A VACUUM that has failed has written no page. */
+static bool file_is_large_and_new(const struct db *d)
+{
+    const struct db_position tip = db_wal_tip(&d->files);
+
+    return (uint64_t)tip.page_count * DB_PAGE_BYTES >= d->config.limits.vacuum_file_bytes &&
+           tip.frames - d->writer.base.at[DB_SET_MAIN].frames > tip.page_count / 2;
+}
+
 static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_undo before;
@@ -228,6 +262,7 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
                   first.body.len > DB_SHORT_TEXT_BYTES) &&
                  !has_deferred_keys(d, b->writes);
     d->writer.maintenance = (first.flags & WIRE_CMD_MAINTENANCE) != 0;
+    d->writer.file.on = effect == EFFECT_CONNECTION && file_prepare(d, first);
     db_undo_save(d, &before);
     for (;;) {
         bool stopped = false;
@@ -425,6 +460,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         db_limit_wal_release(d);
     if (rc)
         b->has_entry = b->in_transaction = false;
+    b->as_file = writer->file.on = writer->file.on && rc == 0 && file_is_large_and_new(d);
     if (b->has_entry)
         writer->next_entry = DB_ENTRY_FIRST;
     else if (!b->in_transaction)

@@ -5,7 +5,10 @@
  *
  * The pages of the database fill entries of config.delta_bytes. The last entry also contains the
  * idempotency keys, the state and the captured rows. No entry contains its own index. Both versions
- * of a page are verified when they are read, so damage in this node never becomes an entry. */
+ * of a page are verified when they are read, so damage in this node never becomes an entry.
+ *
+ * After a large VACUUM, all pages of the tip become the chunks of a load instead, and the tip is taken
+ * back. The leader applies these entries like a follower. */
 #include "db_int.h"
 
 #include <rq/util/crc.h>
@@ -207,27 +210,89 @@ static void entry_note(struct db *d, bool last)
     sqlite3_mutex_leave(v->mutex);
 }
 
+static int delta_put(struct db *d, struct buf *out)
+{
+    uint8_t flags = d->writer.next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
+
+    wire_delta_begin(out);
+    int rc = flags ? file_begin(d, DB_SET_MAIN) : 0;
+    if (rc == 0)
+        rc = pages_put(d, DB_SET_MAIN, d->config.delta_bytes, out);
+    if (rc != DB_MORE)
+        return rc ? rc : last_put(d, flags, out);
+    rc = wire_delta_finish(out, &(struct wire_delta){.flags = flags});
+    return rc ? rc : DB_MORE;
+}
+
+/* ---- the whole file -------------------------------------------------------------------------- */
+
+static int chunk_put(struct db *d, struct buf *out)
+{
+    struct db_writer *writer = &d->writer;
+    const struct db_position tip = db_wal_tip(&d->files);
+    const size_t max = d->config.delta_bytes < LIMIT_LOAD_CHUNK_BYTES ? d->config.delta_bytes
+                                                                      : LIMIT_LOAD_CHUNK_BYTES;
+    struct wire_load chunk = {.id = db_vacuum_load_id(writer->term),
+                              .at = (uint64_t)writer->file.pages * DB_PAGE_BYTES};
+    uint8_t *pages = mem_zalloc(max + DB_PAGE_BYTES);
+    size_t len = 0;
+    int rc = pages ? 0 : ERR_NOMEM;
+
+    for (; rc == 0 && len < max && writer->file.pages < tip.page_count; len += DB_PAGE_BYTES) {
+        uint32_t number = ++writer->file.pages, crc = 0;
+        if (number != DB_LOCK_PAGE)
+            rc = db_wal_read(&d->files, tip, number, pages + len, &crc);
+        if (number == 1)
+            writer->state.freelist_count = get_be32(pages + FILE_FREELIST_COUNT_AT);
+        writer->file.sum += db_page_share(number, crc);
+    }
+    chunk.bytes = slice_of(pages, len);
+    if (rc == 0)
+        rc = wire_cmd_load(out, WIRE_CMD_LOAD_CHUNK, &chunk);
+    mem_free(pages);
+    return rc ? rc : DB_MORE;
+}
+
+static int file_put(struct db *d, struct buf *out)
+{
+    struct db_writer *writer = &d->writer;
+
+    buf_truncate(&writer->keys, 0); /* see file_prepare in db_batch.c */
+    int rc = writer->next_entry == DB_ENTRY_FIRST ? file_begin(d, DB_SET_MAIN) : 0;
+    db_changed_reset(&writer->changed);
+    if (rc || writer->file.pages < db_wal_tip(&d->files).page_count)
+        return rc ? rc : chunk_put(d, out);
+    writer->changed.differs = true;
+    writer->state.files[DB_SET_MAIN].sum = writer->file.sum;
+    wire_delta_begin(out);
+    return last_put(d, WIRE_DELTA_FIRST | WIRE_DELTA_FILE, out);
+}
+
+static void file_end(struct db *d)
+{
+    d->writer.base.counters = d->counters;
+    db_undo_restore(d, &d->writer.base);
+    db_writer_entry_reset(d);
+}
+
+/* ---- the next entry -------------------------------------------------------------------------- */
+
 int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
-    uint8_t flags = writer->next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
 
     ASSERT(!db_writer_in_transaction(writer) && buf_len(out) == 0);
     ASSERT(writer->next_entry != DB_ENTRY_NONE);
     db_context_query(writer->wall_ns);
     db_exec_context()->writer = true;
-    wire_delta_begin(out);
-    int rc = flags ? file_begin(d, DB_SET_MAIN) : 0;
-    if (rc == 0)
-        rc = pages_put(d, DB_SET_MAIN, d->config.delta_bytes, out);
-    bool more = rc == DB_MORE;
-    if (rc == 0 || more)
-        rc = more ? wire_delta_finish(out, &(struct wire_delta){.flags = flags})
-                  : last_put(d, flags, out);
-    if (rc == 0) {
+    int rc = writer->file.on ? file_put(d, out) : delta_put(d, out);
+    if (rc == 0 || rc == DB_MORE) {
         wire_cmd_seal(out->data + out->start, buf_len(out), writer->wall_ns, d->build);
         writer->next_entry = DB_ENTRY_FURTHER;
-        entry_note(d, !more);
+        if (!writer->file.on)
+            entry_note(d, rc == 0);
+        else if (rc == 0)
+            file_end(d);
     } else {
         db_undo_restore(d, &writer->base);
         db_writer_entry_reset(d);
@@ -235,7 +300,7 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
                      "the changes cannot be replicated (%s)", err_text_of(rc));
     }
     db_context_idle();
-    return rc == 0 && more ? DB_MORE : rc;
+    return rc;
 }
 
 uint64_t db_write_sum(const struct db *d)

@@ -172,6 +172,7 @@ void db_writer_entry_reset(struct db *d)
     buf_reset(&writer->keys, KEEP_BYTES);
     buf_reset(&writer->commands, KEEP_BYTES);
     writer->command_count = 0;
+    writer->file = (struct db_writer_file){.on = false};
     writer->shared = writer->maintenance = writer->of_program = false;
     if (d->capture)
         db_capture_truncate(d->capture, 0);
