@@ -217,10 +217,19 @@ static uint32_t segment_bytes(struct node *n)
     return bytes < n->config.segment_bytes ? bytes : n->config.segment_bytes;
 }
 
+/* During a load, one snapshot frees up to four segments. Each one that is not kept must be filled
+ * with zeros again. */
+static uint32_t spare_count(struct node *n)
+{
+    uint64_t size = 0;
+
+    return env_disk_size(n->env, n->dir, &size) == 0 && size >= UINT64_C(8) << 30 ? 4 : 2;
+}
+
 static int open_log(struct node *n)
 {
     char path[DB_PATH_MAX + 32];
-    struct log_store_config config = {.dir = path, .spare_count = 2};
+    struct log_store_config config = {.dir = path};
 
     ASSERT(!n->lock);
     int rc = env_dir_create(n->env, n->dir);
@@ -239,6 +248,7 @@ static int open_log(struct node *n)
         return rc;
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
     config.segment_bytes = segment_bytes(n);
+    config.spare_count = spare_count(n);
     rc = log_store_open(n->env, &config, n->store_id, visit_entry, n, &n->start.recovered,
                         &n->replication.log_store, &n->start.why);
     if (rc == 0)
