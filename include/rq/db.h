@@ -381,8 +381,8 @@ struct db_counters { /* Since db_open. Only the leader counts writes. */
     uint64_t loads; /* of database files */
     struct db_maintenance_counts vacuums, optimizes;
     uint64_t open_ns;
-    uint64_t checkpoints, checkpoint_last_ns, checkpoint_busy, checkpoint_errors,
-        checkpoint_partial;
+    uint64_t checkpoints, checkpoint_last_ns, checkpoint_errors;
+    uint64_t readers_ended; /* whose older versions of pages could not be kept */
 };
 struct db_state { /* of the published view */
     uint64_t applied_index, applied_term;
@@ -400,6 +400,7 @@ struct db_state { /* of the published view */
     /* Values that the API returns again (http-api.md §6.8). */
     int64_t sticky_last_insert_id, sticky_rows_affected;
     uint64_t main_bytes, wal_bytes;
+    uint64_t retained_bytes; /* space for the older versions of pages that readers need */
     /* Bytes written to the WALs, and by a load, since the last completed snapshot. */
     uint64_t bytes_since_snapshot;
     uint64_t load_bytes_since_snapshot; /* part of them that is from a load */
@@ -520,20 +521,19 @@ const struct db_snapshot_metadata *db_snapshot_metadata(const struct db_snapshot
 int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_COUNT],
                       int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
                       void *ctx) MUST_USE;
-/* Live: call it when all pages were passed and are durable. Returns 0 if no reader uses a state
- * older than the snapshot. Then write all these pages to the main file with db_main_write, and call
- * db_snapshot_copy before db_snapshot_end. ERR_BUSY: a reader still needs the old content, try
- * again; ERR_IO, ERR_NOMEM. Any lane, one call at a time. */
+/* Live: call it when all pages were passed and are durable. It keeps the content that older readers of
+ * this process need. After 0, write all these pages to the main file with db_main_write, and call
+ * db_snapshot_copy before db_snapshot_end. ERR_BUSY: another process still needs the old content, try
+ * again; ERR_IO. Any lane, one call at a time. */
 int db_snapshot_wait_readers(struct db_snapshot *c) MUST_USE;
-/* Inform SQLite that the main file contains the snapshot. Returns 0; ERR_BUSY: try again; ERR_IO,
- * ERR_NOMEM, ERR_NOSPC. Any lane, one call at a time. */
+/* Record that the main file contains the snapshot. Returns 0; ERR_IO, ERR_NOSPC. Any lane, one call at a time. */
 int db_snapshot_copy(struct db_snapshot *c) MUST_USE;
 /* Returns the bytes of the WAL that the main file does not contain. Any lane. */
 uint64_t db_snapshot_new_bytes(const struct db_snapshot *c);
 /* kept: the caller has stored the pages durably. run() of APPLY. */
 void db_snapshot_end(struct db_snapshot *c, bool kept);
 /* Live: call it after a snapshot, if no entry was applied since it began. Restarts the WAL at its
- * beginning, if no transaction of db_write is open and all readers of an older state end within 20
+ * beginning, if no transaction of db_write is open and readers in other processes end within 20
  * ms; otherwise there is no effect. A large WAL file can then be truncated with db_wal_truncate.
  * Returns 0; ERR_IO. run() of APPLY. */
 int db_wal_restart(struct db *d) MUST_USE;
@@ -568,8 +568,8 @@ struct db_backup_config {
     /* VACUUM: set to cancel it; NULL: never; borrowed until db_backup_end. */
     const atomic_bool *canceled;
 };
-/* Begin a backup of the current state. Several are possible at the same time. The WAL cannot be
- * reused after this state, so callers must limit the duration. run() of APPLY, between calls of
+/* Begin a backup of the current state. Several are possible at the same time. Its pages are kept
+ * within LIMIT_RETAINED_BYTES; beyond that, a step fails with ERR_CANCELED. run() of APPLY, between calls of
  * db_apply. A VACUUM backup uses the state of its first step. Returns 0; ERR_IO, ERR_NOMEM. */
 struct db_backup;
 int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_backup **out,
@@ -624,8 +624,8 @@ struct db_query {
 int db_query(struct db_reader *r, const struct db_query *q, struct err_text *why) MUST_USE;
 
 /* The same with pauses. db_query_begin and db_query_resume return DB_MORE if q->pause returned
- * true: the statement, its SQLite snapshot and the connection stay in use. The WAL cannot be reused
- * after that snapshot, so callers must limit the duration. payload, sink and canceled stay
+ * true: the statement, its SQLite snapshot and the connection stay in use. Its pages are kept
+ * within LIMIT_RETAINED_BYTES; beyond that, it fails with ERR_CANCELED. payload, sink and canceled stay
  * borrowed. Each call is a separate run() of READ, on any thread. Any other return value: the query
  * has ended, and the connection has its initial state. */
 int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_text *why) MUST_USE;
@@ -658,8 +658,12 @@ bool db_short_is_current(const struct db_short *s);
 /* Try a query. Of q only these are used: payload (at most LIMIT_SHORT_REQUEST_BYTES), sink,
  * qualify_columns, and pause, which ends the attempt. Returns the number of SQL texts if all have
  * succeeded; the sink then has the results of db_query. Returns 0 after any error or limit: discard
- * the output of the sink, and use db_query. READ; also LOOP if the database is in memory. */
-uint32_t db_short_query(struct db_short *s, const struct db_query *q) MUST_USE;
+ * the output of the sink, and use db_query; or, if *uncached is not 0, pass that page to db_short_prefetch and try again. READ; also LOOP unless db_short_may_block. */
+uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *uncached) MUST_USE;
+/* Returns true if queries wait for the disk, because its file system does not tell which pages are cached. LOOP or READ. */
+bool db_short_may_block(const struct db_short *s);
+/* Read a page, so that the operating system caches it. Errors are ignored. run() of READ. */
+void db_short_prefetch(struct db *d, uint32_t number);
 /* Queries between these two calls share one read transaction, which saves its locks. They see what
  * was committed before the first call. If that fails, each has its own. Both in one job or turn. */
 void db_short_batch_begin(struct db_short *s);

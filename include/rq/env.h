@@ -136,6 +136,10 @@ int env_file_open(struct env *e, const char *path, unsigned flags, struct env_fi
 void env_file_close(struct env_file *f); /* does not sync; f may be NULL */
 /* Read up to len bytes at offset; *got < len only at the end of the file. Returns 0 or ERR_IO. */
 int env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got) MUST_USE;
+/* Read exactly len >= 1 bytes if the operating system has cached them. It does not wait for the disk,
+ * so the LOOP may call it too (preadv2(2), RWF_NOWAIT). Returns 0; ERR_BUSY: use env_file_read;
+ * ERR_NOT_SUPPORTED: never possible for this file. After an error, dst is undefined. */
+int env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset) MUST_USE;
 /* Write len bytes at offset. ERR_NOSPC, ERR_IO: any part of the range may have been written.
  * Durable only after env_file_sync. The file grows if necessary; gaps read as zeros. */
 int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset) MUST_USE;

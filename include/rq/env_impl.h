@@ -51,6 +51,7 @@ struct env_ops {
     int (*file_open)(struct env *, const char *, unsigned, struct env_file **);
     void (*file_close)(struct env_file *);
     int (*file_read)(struct env_file *, void *, size_t, uint64_t, size_t *);
+    int (*file_read_cached)(struct env_file *, void *, size_t, uint64_t);
     int (*file_write)(struct env_file *, const void *, size_t, uint64_t);
     int (*file_sync)(struct env_file *);
     int (*file_truncate)(struct env_file *, uint64_t);

@@ -23,7 +23,7 @@ struct env_uv_log {           /* zeroed: all lines, as text, in UTC */
 
 struct env_uv_config {
     struct env_uv_log log;
-    unsigned read_threads; /* number of threads of lane READ, >= 1 */
+    unsigned read_threads; /* maximum number of threads of lane READ, >= 1 */
     bool io_uring;         /* under high load, use it for sockets if the kernel allows that */
 };
 int env_uv_create(const struct env_uv_config *config, struct env **out,

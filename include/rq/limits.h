@@ -52,9 +52,8 @@ enum {
      * at the latest after its `timeout`. The maximum time of a read: -db-read-timeout, or its
      * `db_timeout`; beyond: "query timeout". */
     LIMIT_READ_SHORT_MS = 100,
-    /* With -on-disk, a read that is older than a snapshot blocks it. After this time the read ends
-     * with an error. */
-    LIMIT_READ_BLOCKS_SNAPSHOT_MS = 20 * 1000,
+    /* Pages that short reads fetch from the disk in parallel. Beyond: they wait. */
+    LIMIT_PREFETCH_JOBS = 32,
     /* A reader in another process cannot be ended. After this time, requests that wait for the
      * snapshot get an error. */
     LIMIT_SNAPSHOT_STALL_MS = 3 * 1000,
@@ -64,10 +63,10 @@ enum {
     LIMIT_BACKUPS = 4,
     LIMIT_BACKUP_TOTAL_MS = 60 * 60 * 1000,
     LIMIT_BACKUP_NS_PER_BYTE = 1000,
-    /* Maximum growth of SQLite's WAL during a backup or a paused read, or the size of the database
-     * if that is more. Beyond: the backup or read ends with an error. A vacuumed backup needs the
-     * WAL only while it is created, not while it is sent. */
-    LIMIT_HELD_WAL_BYTES = 256 * 1024 * 1024,
+    /* Older versions of pages that all reads and backups together need, or the size of the database
+     * if that is more. An eighth of this value is in memory, the rest in a temporary file. Beyond: the
+     * oldest read or backup ends with an error. */
+    LIMIT_RETAINED_BYTES = 256 * 1024 * 1024,
     /* What a snapshot, or its transfer, writes between two syncs; on a slow disk an eighth of it.
      * Beyond: the work pauses, so that the log can use the disk. */
     LIMIT_IO_CHUNK_BYTES = 1024 * 1024,
@@ -238,7 +237,7 @@ enum {
     X(pending_bytes, LIMIT_NODE_PENDING_BYTES)                                                     \
     X(result_bytes, LIMIT_RESULT_BYTES)                                                            \
     X(backups, LIMIT_BACKUPS)                                                                      \
-    X(held_wal_bytes, LIMIT_HELD_WAL_BYTES)                                                        \
+    X(retained_bytes, LIMIT_RETAINED_BYTES)                                                        \
     X(io_chunk_bytes, LIMIT_IO_CHUNK_BYTES)                                                        \
     X(peer_output_bytes, LIMIT_PEER_OUTPUT_BYTES)                                                  \
     X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES)                                                \

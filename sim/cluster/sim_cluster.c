@@ -387,9 +387,7 @@ static void on_halt(void *ctx, struct host *h, const char *reason)
     world_trace(s->world, "halt %s: %s", v->name, reason);
     /* a full disk prevents the start */
     bool no_room = !v->open && sim_disk_config(host_disk(h))->quota_bytes;
-    /* A sealed snapshot cannot be abandoned; the next start completes it (storage.md, Repair). */
-    bool in_snapshot = v->wal_flipped && strcmp(reason, "the WAL is damaged") == 0;
-    if (!v->halt_expected && !no_room && !in_snapshot)
+    if (!v->halt_expected && !no_room)
         sim_violate(s, SIM_N4, "%s stopped although its machine was sound: %s", v->name, reason);
 }
 
@@ -428,6 +426,7 @@ static void server_init(struct sim *s, struct sim_server *v, uint32_t at,
     c.disk.profile = s->plan.disk_profile;
     if (s->plan.sync_ns)
         c.disk.sync_ns = s->plan.sync_ns;
+    c.disk.hides_cache = at % 3 == 2;
     c.disk.seed = 0;
     v->host = world_host_add(s->world, v->name, &c);
 }

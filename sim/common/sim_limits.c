@@ -31,7 +31,7 @@ static void limits_draw(struct limits *l, struct prng *r)
     l->pending_bytes = small(r, 4000, 8000);
     l->result_bytes = small(r, 12000, 20000);
     l->backups = small(r, 1, 2);
-    l->held_wal_bytes = small(r, 1, 100000);
+    l->retained_bytes = small(r, 1, 100000);
     l->peer_output_bytes = small(r, 500, 30000);
     l->log_trailing_bytes = small(r, 1, 20000);
     l->load_bytes_since_snapshot = small(r, 1, 20000);

@@ -113,6 +113,11 @@ int env_files_read(struct env_file *file, void *dst, size_t len, uint64_t offset
     return report_result(e, rc, rc || !e->hashes ? 0 : crc32c((uint32_t)*got, dst, *got));
 }
 
+int env_files_read_cached(struct env_file *file, void *dst, size_t len, uint64_t offset)
+{
+    return disk_read_cached(env_of(file->env)->disk, file_of(file)->inode, dst, len, offset);
+}
+
 int env_files_write(struct env_file *file, const void *src, size_t len, uint64_t offset)
 {
     struct sim_env *e = env_of(file->env);

@@ -62,6 +62,7 @@ struct sim_disk_faults {
 };
 
 struct sim_disk_config {
+    bool hides_cache; /* env_file_read_cached is not supported */
     uint64_t seed;
     enum sim_disk_profile profile;
     bool hides_quota;       /* the whole size is reported as free */

@@ -149,6 +149,8 @@ void disk_sharing_end(struct sim_disk *d,
 int disk_open(struct sim_disk *d, const char *path, unsigned flags,
               struct sim_inode **out) MUST_USE;
 void disk_close(struct sim_disk *d, struct sim_inode *n);
+int disk_read_cached(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len,
+                     uint64_t offset);
 int disk_read(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len, uint64_t offset,
               size_t *got) MUST_USE;
 int disk_write(struct sim_disk *d, struct sim_inode *n, const void *src, size_t len,

@@ -421,6 +421,17 @@ void disk_unlock(struct sim_disk *d, struct sim_inode *n)
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
+/* One read in four misses the cache. */
+int disk_read_cached(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len,
+                     uint64_t offset)
+{
+    if (d->config.hides_cache)
+        return ERR_NOT_SUPPORTED;
+    return prng_below(&d->prng, 4) > 0 && content_read(&n->cache, dst, len, offset) == len
+               ? 0
+               : ERR_BUSY;
+}
+
 int disk_read(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len, uint64_t offset,
               size_t *got)
 {

@@ -84,7 +84,6 @@ static void tables_flip(struct flips *f, struct sim_server *v)
         *byte ^= (uint8_t)(1U << prng_below(f->rng, 8));
         world_trace(v->sim->world, "flip: table %u of %s", table, v->name);
         v->tables_flipped |= 1U << table;
-        v->wal_flipped |= v->plan->on_disk && table < DB_TABLE_DIRTY;
         f->count++;
     }
 }
@@ -101,9 +100,7 @@ bool sim_flip(struct sim_server *v, struct prng *r)
         file_end_flip(&f, "data/db.sqlite-keys-wal");
     } else if (v->plan->on_disk) {
         file_flip(&f, "data/db.sqlite");
-        uint32_t before = f.count;
         file_flip(&f, "data/db.sqlite-wal");
-        v->wal_flipped |= f.count > before;
     } else if (!sim_loader_is_busy(v->sim) && !host_has_preempted_job(v->host)) {
         /* Otherwise the file of a load, or a statement journal, would look like the database. */
         sim_pool_each(host_pool(v->host), block_seen, &f);

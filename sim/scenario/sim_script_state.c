@@ -153,28 +153,79 @@ static const struct sim_scenario read_index = {
 
 /* ---- space ----------------------------------------------------------------------------------- */
 
+enum { WAL_LIMIT_BYTES = 32 * 1024, OVERLAPPING = 8, TARGET_MAX = 128 };
+
 static void plan_short_wal(struct sim_plan *p)
 {
-    sim_plan_slow(p);
-    p->limits.held_wal_bytes = 1;
+    sim_plan_alone(p);
+    p->limits = (struct limits){.retained_bytes = 512 * 1024};
+    p->nodes[0].on_disk = p->seed % 2;
+    p->nodes[0].reader_count = 100;
+    p->nodes[0].snapshot_wal_bytes = p->nodes[0].wal_limit_bytes = WAL_LIMIT_BYTES;
+    p->nodes[0].snapshot_interval_ms = 10;
 }
 
-static void play_slow_read(struct sim_script *g, struct sim_server *leader)
+/* The transaction reads another table, so that its connection caches no row of `child`. */
+static void reader_begin(struct sim_script *g, struct sim_server *v, char target[TARGET_MAX])
 {
-    sim_ask_long(g->sim, leader, "/db/query", "[\"SELECT (" ENDLESS ") FROM child\"]");
-    for (int i = 0; i < 100 && !sim_ask_long_done(g->sim); i++)
-        sim_require_post(g, leader, "/db/execute", LARGE_WRITE, DONE,
-                         "a write beside an endless read");
-    sim_require_long(g, PROMPT_MS, "too much was written meanwhile", "an endless read");
+    char id[64] = "";
+    int status;
+
+    sim_ask_long(g->sim, v, "/db/transaction?mode=read", "");
+    sim_script_pass_ms(g, 200);
+    char *answer = sim_ask_long_end(g->sim, &status);
+    const char *field = answer ? strstr(answer, "\"transaction\"") : NULL;
+    if (field)
+        (void)sscanf(field, "\"transaction\":\"%63[^\"]", id);
+    free(answer);
+    (void)snprintf(target, TARGET_MAX, "/db/transaction/%s", id);
+    sim_require_post(g, v, target, "[\"SELECT 7\"]", "[[7]]", "the first read of a transaction");
+}
+
+static void reader_end(struct sim_script *g, struct sim_server *v, const char *target, int rows)
+{
+    char text[TARGET_MAX + 16];
+
+    (void)snprintf(text, sizeof(text), "[[%d]]", rows);
+    sim_require_post(g, v, target, CHILDREN, text, "a read of an older state");
+    (void)snprintf(text, sizeof(text), "%.127s/commit", target);
+    sim_require_post(g, v, text, "", "{", "the end of a read transaction");
+}
+
+static void play_overlapping(struct sim_script *g, struct sim_server *leader)
+{
+    enum { ROUNDS = 5 * OVERLAPPING };
+    char targets[OVERLAPPING][TARGET_MAX];
+    struct node_status status;
+
+    sim_require_post(g, leader, "/db/execute", LARGE_WRITE, DONE, "the first write");
+    for (int i = 0; i < ROUNDS && leader->node; i++) {
+        if (i >= OVERLAPPING)
+            reader_end(g, leader, targets[i % OVERLAPPING], i - OVERLAPPING + 2);
+        reader_begin(g, leader, targets[i % OVERLAPPING]);
+        child_add(g, leader);
+        sim_require_post(g, leader, "/db/execute", LARGE_WRITE, DONE, "a write beside readers");
+        node_status_get(leader->node, &status);
+        if (status.db.wal_used_bytes > 8 * WAL_LIMIT_BYTES)
+            sim_violate(g->sim, SIM_L1, "overlapping readers keep the WAL from restarting");
+    }
+    /* Each further reader needs other versions of many pages, so the limit is reached. */
+    for (int i = 0; i < OVERLAPPING; i++) {
+        sim_require_post(g, leader, "/db/execute", "[\"UPDATE child SET note=randomblob(3000)\"]",
+                         DONE, "a write of all rows");
+        reader_begin(g, leader, targets[i]);
+    }
+    sim_require_post(g, leader, targets[0], CHILDREN, "open for too long", "the oldest reader");
+    reader_end(g, leader, targets[OVERLAPPING - 2], ROUNDS + 2);
     sim_script_met(g);
 }
 
-static const struct sim_scenario slow_read = {
-    .name = "read_holds_the_wal",
-    .text = "a read never ends while the WAL grows: the node ends the read",
+static const struct sim_scenario overlapping = {
+    .name = "overlapping_readers",
+    .text = "there is always a reader: the WAL stays short, and only the oldest readers are ended",
     .nodes = 1,
     .plan = plan_short_wal,
-    .play = play_slow_read,
+    .play = play_overlapping,
 };
 
 static void play_reserve(struct sim_script *g, struct sim_server *leader)
@@ -287,4 +338,4 @@ static const struct sim_scenario files = {
 };
 
 const struct sim_scenario *const sim_scripts_of_state[] = {
-    &writer, &readers, &read_index, &slow_read, &reserve, &quota, &files, NULL};
+    &writer, &readers, &read_index, &overlapping, &reserve, &quota, &files, NULL};

@@ -152,6 +152,13 @@ int env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, si
     return rc;
 }
 
+int env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset)
+{
+    ASSERT(len >= 1);
+    check_range(len, offset);
+    return ops_of(f->env)->file_read_cached(f, dst, len, offset);
+}
+
 int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     ASSERT(src != NULL || len == 0);

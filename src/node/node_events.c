@@ -102,7 +102,6 @@ static void tick(struct node *n)
 static void job_ended(struct node *n)
 {
     request_write_resume(n);
-    wal_limit_check(n);
     snapshot_policy_check(n);
     wal_truncate_check(n);
     snapshot_policy_reclaim(n);

@@ -160,6 +160,7 @@ static void stop_now(struct node *n)
     fail_all(&n->request.confirming);
     read_long_stop(n);
     fail_all(&n->request.short_reads.queue);
+    fail_all(&n->request.short_reads.uncached);
     fail_all(&n->request.read_queue);
     fail_all(&n->request.reading.waiting);
     fail_all(&n->request.paused);

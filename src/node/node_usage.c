@@ -19,7 +19,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
         count++;
         bytes += w->payload->len;
         readers += w->reader != NULL;
-        kept += w->read.hold == HOLD_CONNECTION;
+        kept += w->read.keeps_connection;
         backups += w->backup != NULL;
         if (!w->in_lane)
             visit(ctx, "bytes of a result", buf_len(&w->out),
@@ -32,7 +32,9 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     visit(ctx, "bytes that wait for a password check", r->authorizing_bytes,
           c->limits.pending_bytes);
     visit(ctx, "read connections in use", readers, c->reader_count);
-    visit(ctx, "counted read connections", r->readers_busy, readers + short_job);
+    visit(ctx, "counted read connections", r->readers_busy,
+          readers + short_job + r->short_reads.prefetch_jobs);
+    visit(ctx, "prefetches", r->short_reads.prefetch_jobs, LIMIT_PREFETCH_JOBS);
     visit(ctx, "paused reads", kept, c->reader_count - c->reader_jobs - c->reader_long_jobs - 1);
     visit(ctx, "counted paused reads", r->parts_count, kept);
     visit(ctx, "counted running reads", r->reads_running + r->reading.long_count, readers);

@@ -62,6 +62,11 @@ static void job_write_read(struct contract *c)
     CHECK(env_file_write(f, "J", 1, 0) == 0); /* in place */
     CHECK(env_file_read(f, bytes, 5, 0, &got) == 0 && got == 5);
     CHECK(memcmp(bytes, "Jello", 5) == 0);
+    int rc = ERR_BUSY;
+    for (int i = 0; rc == ERR_BUSY && i < 100; i++)
+        rc = env_file_read_cached(f, bytes, 4, 1);
+    CHECK(rc == ERR_NOT_SUPPORTED || (rc == 0 && memcmp(bytes, "ello", 4) == 0));
+    CHECK(env_file_read_cached(f, bytes, 5, 1) != 0);
     CHECK(env_file_read(f, bytes, 16, 3, &got) == 0 && got == 2); /* short at the end */
     CHECK(memcmp(bytes, "lo", 2) == 0);
     CHECK(env_file_read(f, bytes, 16, 5, &got) == 0 && got == 0);

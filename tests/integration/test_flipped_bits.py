@@ -52,7 +52,7 @@ def answer(node, path, statement, headers=()):
 
 @pytest.mark.parametrize("frames", [0, FIRST_REGION_FRAMES], ids=["short WAL", "long WAL"])
 def test_an_older_version_of_a_page_is_not_used(cluster, frames):
-    """In a long WAL the writer uses the same part of the index as the readers."""
+    """In a long WAL the writer uses the same part of the index as other processes. Otherwise only a snapshot finds the damage."""
     nodes = cluster.three(["-on-disk", "-raft-snap-wal-size", "100000000"])
     leader = wait_leader(nodes)
     leader.execute("CREATE TABLE filler AS SELECT zeroblob(?)", frames * PAGE)
@@ -62,6 +62,7 @@ def test_an_older_version_of_a_page_is_not_used(cluster, frames):
     flip(f"{leader.folder}/db.sqlite-shm", region * REGION + at, 6)
     if not frames:
         assert until(lambda: answer(leader, "/db/query?level=linearizable", "SELECT n FROM t"), leader.tail, LIMIT_S)["values"] == [[20]]
+        leader.request("POST", "/snapshot")
     until(lambda: answer(leader, "/db/execute", "UPDATE t SET n = n + 1", {"Idempotency-Key": "once"}), leader.tail, LIMIT_S)
     for node in nodes:
         assert until(lambda n=node: answer(n, "/db/query?level=linearizable", "SELECT n FROM t"), node.tail, LIMIT_S)["values"] == [[21]]
@@ -134,11 +135,10 @@ class Run:
         return until(attempt, self.victim.tail, LIMIT_S, NETWORK_ERRORS)
 
     def revive(self):
-        """Only damage of the log, or during a sealed snapshot, may stop a node (docs/internals/storage.md, Repair)."""
+        """Only damage of the log may stop a node (docs/internals/storage.md, Repair)."""
         end = self.victim.log_since_start()[-600:]
-        if "the WAL is damaged" not in end:
-            assert "/raft/" in end or "Raft log cannot be read" in end, self.victim.tail()
-            shutil.rmtree(self.victim.folder)
+        assert "/raft/" in end or "Raft log cannot be read" in end, self.victim.tail()
+        shutil.rmtree(self.victim.folder)
         self.victim.start().wait_ready(LIMIT_S)
 
     def send(self, number):

@@ -48,10 +48,10 @@
     X(WRITE_LOSES_LEADER, "node: leadership ends with uncommitted writes")                         \
     X(CHECKPOINT_BEGUN, "db: a checkpoint begins to write to the stored snapshot")                 \
     X(CHECKPOINT_ENDED, "db: such a checkpoint ends")                                              \
-    X(CHECKPOINT_PARTIAL, "db: a reader keeps a checkpoint from copying all frames")               \
     X(LOAD_APPENDED, "snapshot: pages of a load bypass the journal")                               \
     X(LOAD_ADOPTED, "snapshot: the received file of a load becomes its page file")                 \
     X(VACUUM_INSTALLED, "db: the result of a VACUUM replaces the main file")                       \
+    X(PAGE_RETAINED, "db: a checkpoint keeps the older version of a page for a reader")            \
     X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \
     X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \
     X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")                                \

@@ -290,6 +290,11 @@ static void metrics_store(const struct metrics *m)
     GAUGE("entry_cache_bytes", "Recent entries in memory.", s->cache_bytes);
     GAUGE("db_bytes", "Size of the database as of its last commit.", s->db.page_count * page);
     GAUGE("db_free_bytes", "Part of it that is free pages.", s->db.freelist_count * page);
+    GAUGE("db_retained_bytes", "Older versions of pages that reads and backups need.",
+          s->db.retained_bytes);
+    COUNTER("db_readers_ended_total",
+            "Reads and backups whose older versions of pages could not be kept.",
+            s->db.counters.readers_ended);
     GAUGE("db_wal_bytes", "Size of SQLite's write-ahead log.", s->db.wal_bytes);
     COUNTER("db_batches_total", "Batches of writes that this node executed as the leader.",
             s->db.batches);

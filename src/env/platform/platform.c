@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -217,6 +218,16 @@ int platform_file_write_back(int fd)
 
     /* Sandboxes may lack or forbid the call. */
     return rc != 0 && (errno == ENOSYS || errno == EPERM) ? platform_file_sync(fd) : rc;
+}
+
+int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset)
+{
+    const struct iovec part = {.iov_base = dst, .iov_len = len};
+    const long got = PLATFORM_RETRY(preadv2(fd, &part, 1, (off_t)offset, RWF_NOWAIT));
+
+    if (got >= 0)
+        errno = EAGAIN;
+    return got == (long)len ? 0 : -1;
 }
 
 int platform_file_punch(int fd, uint64_t offset, uint64_t len)
@@ -428,6 +439,16 @@ int platform_file_sync(int fd)
 int platform_file_write_back(int fd)
 {
     return (int)PLATFORM_RETRY(fsync(fd));
+}
+
+int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset)
+{
+    (void)fd;
+    (void)dst;
+    (void)len;
+    (void)offset;
+    errno = EOPNOTSUPP;
+    return -1;
 }
 
 int platform_file_punch(int fd, uint64_t offset, uint64_t len)

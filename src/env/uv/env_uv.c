@@ -84,6 +84,7 @@ static const struct env_ops uv_ops = {
     .file_open = uv_env_file_open,
     .file_close = uv_env_file_close,
     .file_read = uv_env_file_read,
+    .file_read_cached = uv_env_file_read_cached,
     .file_write = uv_env_file_write,
     .file_sync = uv_env_file_sync,
     .file_truncate = uv_env_file_truncate,

@@ -47,7 +47,7 @@ struct uv_read_lane {
     uv_cond_t wake;
     struct uv_job_queue queue;
     bool stopping;
-    unsigned thread_count;
+    unsigned thread_count, thread_max, job_count; /* only the loop uses these */
     uv_thread_t *threads;
 };
 
@@ -245,6 +245,7 @@ void uv_env_load_yield(struct uv_env *u);   /* call often in a long job */
 int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out);
 void uv_env_file_close(struct env_file *f);
 int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
+int uv_env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset);
 int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset);
 int uv_env_file_sync(struct env_file *f);
 int uv_env_file_truncate(struct env_file *f, uint64_t size);

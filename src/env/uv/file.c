@@ -183,6 +183,13 @@ int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset,
     return 0;
 }
 
+int uv_env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset)
+{
+    if (platform_file_read_cached(fd_of(f), dst, len, offset) == 0)
+        return 0;
+    return errno == EAGAIN || errno == EIO ? ERR_BUSY : ERR_NOT_SUPPORTED;
+}
+
 int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     const uint8_t *at = src;

@@ -8,6 +8,7 @@
  * the end-of-turn hooks. */
 #include "env_uv_int.h"
 
+enum { FIRST_THREADS = 10 }; /* further threads start when there are more jobs */
 /* A step of env_job_computed takes 10 to 30 ns. */
 enum { LONG_STEPS = 10 * 1000, YIELD_STEPS = 3 * 1000 };
 static _Thread_local uint64_t steps_to_yield; /* allowed global; 0: not a thread of READ */
@@ -31,14 +32,6 @@ struct env_job *uv_job_queue_pop(struct uv_job_queue *q)
     if (!q->head)
         q->tail = NULL;
     return j;
-}
-
-void uv_env_read_job_submit(struct uv_env *u, struct env_job *j)
-{
-    uv_mutex_lock(&u->reads.mutex);
-    uv_job_queue_push(&u->reads.queue, j);
-    uv_mutex_unlock(&u->reads.mutex);
-    uv_cond_signal(&u->reads.wake);
 }
 
 /* Returns the next job and waits for one if necessary. NULL: the lane stops. */
@@ -114,10 +107,32 @@ static void lane_main(void *arg)
     }
 }
 
+static int lane_thread_start(struct uv_env *u)
+{
+    int rc = uv_env_thread_start(&u->reads.threads[u->reads.thread_count], lane_main, u);
+
+    u->reads.thread_count += rc == 0;
+    return rc ? ERR_NOMEM : 0;
+}
+
+/* If a further thread cannot be started, the job waits for one of the others. */
+void uv_env_read_job_submit(struct uv_env *u, struct env_job *j)
+{
+    struct uv_read_lane *lane = &u->reads;
+
+    if (++lane->job_count > lane->thread_count && lane->thread_count < lane->thread_max)
+        (void)lane_thread_start(u);
+    uv_mutex_lock(&lane->mutex);
+    uv_job_queue_push(&lane->queue, j);
+    uv_mutex_unlock(&lane->mutex);
+    uv_cond_signal(&lane->wake);
+}
+
 static void finish(struct uv_env *u, struct env_job *j)
 {
     ASSERT(j->submitted);
     u->serial_jobs -= j->lane != ENV_LANE_READ;
+    u->reads.job_count -= j->lane == ENV_LANE_READ;
     j->submitted = false;
     j->next = NULL;
     j->done(j);
@@ -175,8 +190,9 @@ int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
     if (uv_mutex_init(&lane->mutex) != 0 || uv_cond_init(&lane->wake) != 0)
         env_halt(&u->base, "no mutex for a lane");
     lane->threads = mem_must_zalloc(read_threads * sizeof(*lane->threads));
-    for (; lane->thread_count < read_threads; lane->thread_count++)
-        if (uv_env_thread_start(&lane->threads[lane->thread_count], lane_main, u) != 0)
+    lane->thread_max = read_threads;
+    while (lane->thread_count < read_threads && lane->thread_count < FIRST_THREADS)
+        if (lane_thread_start(u))
             return ERR_NOMEM;
     return 0;
 }

@@ -2,14 +2,16 @@
  * limit of work (docs/decisions/0015). A job for each would cost more than a point read itself.
  *
  *   queue ─(end of the turn)─► batch ─┬─ complete ─► reply
- *                                     └─ limit reached, or any error ─► request_read.c
+ *     ▲                               ├─ limit reached, or any error ─► request_read.c
+ *     └──── a job reads the page ◄────┴─ a page is not cached
  *
- * If the database is in memory, the batch runs on the LOOP thread. It is one job of the READ lane
- * if it can wait for the disk, or if the connection must be opened first. */
+ * The batch runs on the LOOP thread, and never waits for the disk. It is one job of the READ lane if
+ * the connection must be opened first, or if the file system does not tell what is cached. */
 #include "node_int.h"
 
 enum {
     BATCH_MAX = 128,
+    PREFETCHES_MAX = 8,   /* for one read */
     LOOP_MS = 2,          /* on the LOOP thread: the remaining reads follow in the next turn */
     TIMEOUT_MIN_MS = 100, /* a shorter db_timeout is checked by request_read.c */
 };
@@ -35,7 +37,8 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, ui
         .pause_ctx = req,
     };
 
-    req->read.short_statements = q.sink ? db_short_query(conn, &q) : 0;
+    req->read.uncached_page = 0;
+    req->read.short_statements = q.sink ? db_short_query(conn, &q, &req->read.uncached_page) : 0;
     if (req->read.short_statements)
         codec->sink_finish(q.sink);
     if (q.sink)
@@ -58,6 +61,10 @@ static void tried(struct request_pending *req)
         request_read_reply(req);
     } else if (n->phase != NODE_OPEN) {
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
+    } else if (req->read.uncached_page && req->read.prefetches++ < PREFETCHES_MAX) {
+        buf_reset(&req->out, 0);
+        list_push_back(&n->request.short_reads.uncached, &req->link);
+        env_turn_schedule(&n->request.turn);
     } else {
         buf_reset(&req->out, 0);
         request_read_start(req, false);
@@ -74,6 +81,50 @@ static struct request_pending *take(struct list *queue)
 static bool has_several(const struct list *queue)
 {
     return queue->next != queue->prev;
+}
+
+static void prefetch_run(struct env_job *job)
+{
+    const struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+
+    db_short_prefetch(req->node->db, req->read.uncached_page);
+}
+
+static void prefetch_done(struct env_job *job)
+{
+    struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
+    struct node *n = req->node;
+
+    ASSERT(req->in_lane && n->request.short_reads.prefetch_jobs > 0);
+    req->in_lane = false;
+    n->request.short_reads.prefetch_jobs--;
+    n->request.readers_busy--;
+    if (req->client == CLIENT_GONE || n->phase != NODE_OPEN)
+        tried(req);
+    else
+        list_push_back(&n->request.short_reads.queue, &req->link);
+    if (n->phase == NODE_OPEN)
+        env_turn_schedule(&n->request.turn);
+    n->events->job_ended(n);
+}
+
+static void prefetches_start(struct node *n)
+{
+    struct read_short *s = &n->request.short_reads;
+
+    for (struct request_pending *req;
+         s->prefetch_jobs < LIMIT_PREFETCH_JOBS && (req = take(&s->uncached));) {
+        if (!database_access_allows(n, USE_READ_START)) {
+            request_read_start(req, false);
+            continue;
+        }
+        s->prefetch_jobs++;
+        n->request.readers_busy++;
+        req->in_lane = true;
+        req->job.run = prefetch_run;
+        req->job.done = prefetch_done;
+        env_job_submit(n->env, ENV_LANE_READ, &req->job);
+    }
 }
 
 static void batch_run(struct env_job *job)
@@ -131,7 +182,7 @@ static void run_on_loop(struct node *n)
     struct request_pending *req;
     struct list batch;
 
-    ASSERT(s->conn && !n->config.db.on_disk);
+    ASSERT(s->conn && !db_short_may_block(s->conn));
     list_init(&batch);
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
@@ -150,12 +201,13 @@ void read_short_end_of_turn(struct node *n)
 {
     struct read_short *s = &n->request.short_reads;
 
+    prefetches_start(n);
     if (list_empty(&s->queue) || !list_empty(&s->batch))
         return;
     if (!database_access_allows(n, USE_READ_START)) {
         for (struct request_pending *req; (req = take(&s->queue));)
             request_read_start(req, false);
-    } else if (n->config.db.on_disk || !db_short_is_current(s->conn)) {
+    } else if (!db_short_is_current(s->conn) || db_short_may_block(s->conn)) {
         batch_submit(n);
     } else {
         run_on_loop(n);
@@ -197,6 +249,7 @@ void read_short_init(struct node *n)
 
     list_init(&s->queue);
     list_init(&s->batch);
+    list_init(&s->uncached);
     s->job.run = batch_run;
     s->job.done = batch_done;
 }

@@ -56,7 +56,6 @@ static void backup_free(struct request_pending *req)
     mem_free(b);
     req->backup = NULL;
     req->release = NULL;
-    req->read.hold = HOLD_NONE;
 }
 
 /* The names of the tables are borrowed from the payload. */
@@ -71,8 +70,6 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
         return ERR_NOMEM;
     req->backup = b;
     b->format = format_of(want->format);
-    if (b->format != DB_BACKUP_VACUUM) /* its first part creates the whole copy */
-        wal_limit_hold(req);
     n->request.backup_count++;
     n->request.vacuum_count += b->format == DB_BACKUP_VACUUM;
     buf_init(&b->raw, LIMIT_RESULT_BYTES);

@@ -76,23 +76,15 @@ enum read_place {
     PLACE_LONG,     /* it has such a place, or waits for one */
 };
 
-/* A read transaction keeps SQLite's WAL from restarting (wal_limit.c). */
-enum read_hold {
-    HOLD_NONE,
-    HOLD_WAL,
-    HOLD_CONNECTION, /* also a read connection between two jobs, which counts in parts_count */
-};
-
 /* The part of a request for queries and backups. */
 struct request_read {
     enum read_place place;
-    enum read_hold hold;
-    struct wire_version version; /* WIRE_PAGES: of this node when the read was started */
-    uint64_t wal_bytes;          /* size of the WAL at its start */
-    uint64_t deadline_ns;        /* of the statements; 0: none */
-    uint64_t queued_ns;          /* waits for a read connection since; 0: it does not */
-    uint64_t connected_ns;       /* has one since */
-    uint32_t short_statements;   /* result of db_short_query */
+    bool keeps_connection;              /* between two jobs; it counts in parts_count */
+    struct wire_version version;        /* WIRE_PAGES: of this node when the read was started */
+    uint64_t deadline_ns;               /* of the statements; 0: none */
+    uint64_t queued_ns;                 /* waits for a read connection since; 0: it does not */
+    uint32_t short_statements;          /* result of db_short_query */
+    uint32_t uncached_page, prefetches; /* for which it has failed; how often */
     uint64_t job_submitted_ns;
     uint64_t run_started_ns, run_ns; /* start of the first job; duration of all */
 };
@@ -248,7 +240,7 @@ void request_write_on_applied(struct node *n, const struct db_entry *entries, ui
 /* Fails the requests of the committed entries up to index. */
 void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text);
 
-/* ---- request_read.c, read_long.c, wal_limit.c ------------------------------------------------ */
+/* ---- request_read.c, read_long.c ------------------------------------------------------------- */
 
 struct read_connection {
     struct db_reader *reader; /* opened by the first job; NULL: not yet */
@@ -274,8 +266,6 @@ void request_read_step(struct request_pending *req);
 /* Replies with rc, why and out of a read that has ended. */
 void request_read_reply(struct request_pending *req);
 void request_read_next_part(struct request_pending *req);
-/* Fails the queries that started before than_ns. Returns their number. */
-uint32_t request_read_cancel_older(struct node *n, uint64_t than_ns, const char *why);
 /* The database is being replaced: fails paused queries, and optionally interrupts running ones. */
 void request_read_cancel_all(struct node *n, bool running);
 /* All connections must be idle. READ. */
@@ -292,11 +282,6 @@ void read_long_job_ended(struct request_pending *req);
 bool read_long_yielded(struct request_pending *req);
 /* Queues such a read for a place. */
 void read_long_wait(struct request_pending *req);
-
-/* The request needs the current state of the database until read.hold is HOLD_NONE. */
-void wal_limit_hold(struct request_pending *req);
-/* Entries may have been applied: cancels reads and backups that are too slow. */
-void wal_limit_check(struct node *n);
 
 /* ---- request_pages.c ------------------------------------------------------------------------- */
 
@@ -315,6 +300,8 @@ struct read_short {
     struct list queue;
     struct list batch; /* of the running job; empty: there is none */
     struct env_job job;
+    struct list uncached; /* wait for a job that prefetches their page */
+    uint32_t prefetch_jobs;
     struct db_short *conn; /* NULL: not open */
 };
 

@@ -414,7 +414,7 @@ void request_pending_abort(struct request_pending *req, int rc, const char *reas
 
 void request_pending_reply_and_keep(struct request_pending *req, const struct node_answer *a)
 {
-    ASSERT(req->state == REQUEST_PAUSED && req->read.hold == HOLD_CONNECTION);
+    ASSERT(req->state == REQUEST_PAUSED && req->read.keeps_connection);
     ASSERT(req->client == CLIENT_WAITING);
     env_timer_disarm(&req->timer);
     req->client = CLIENT_ANSWERED;

@@ -36,16 +36,15 @@ static void reader_give_back(struct request_pending *req)
     struct node *n = req->node;
 
     ASSERT(req->reader && req->reader->busy && !req->in_lane);
-    ASSERT(n->request.readers_busy > 0 &&
-           n->request.parts_count >= (req->read.hold == HOLD_CONNECTION));
+    ASSERT(n->request.readers_busy > 0 && n->request.parts_count >= req->read.keeps_connection);
     req->reader->busy = false;
     req->reader->open = req->reader->reader != NULL;
     req->reader->counts = req->reader->run_counts;
     req->reader = NULL;
     req->release = NULL;
     n->request.readers_busy--;
-    n->request.parts_count -= req->read.hold == HOLD_CONNECTION;
-    req->read.hold = HOLD_NONE;
+    n->request.parts_count -= req->read.keeps_connection;
+    req->read.keeps_connection = false;
 }
 
 /* ---- in the READ lane ------------------------------------------------------------------------ */
@@ -276,13 +275,13 @@ static bool read_keep(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else if (req->cancel_rc || !database_access_allows(n, USE_READ_PAUSE)) {
         request_pending_fail(req, ERR_CANCELED, replaced_text);
-    } else if (req->read.hold != HOLD_CONNECTION && n->request.parts_count >= parts_max(n)) {
+    } else if (!req->read.keeps_connection && n->request.parts_count >= parts_max(n)) {
         request_pending_fail(req, ERR_FULL,
                              req->args.f.step ? "too many transactions are reading, try again"
                                               : "too many large results are being read, try again");
     } else {
-        n->request.parts_count += req->read.hold != HOLD_CONNECTION;
-        req->read.hold = HOLD_CONNECTION;
+        n->request.parts_count += !req->read.keeps_connection;
+        req->read.keeps_connection = true;
         req->state = REQUEST_PAUSED;
         list_push_back(&n->request.paused, &req->link);
         return true;
@@ -381,8 +380,6 @@ void request_read_start_next(struct node *n)
         if (!req->reader) {
             req->reader = reader_take(n);
             req->release = request_read_end;
-            wal_limit_hold(req);
-            req->read.connected_ns = env_now_ns(n->env);
         }
         if (begins) {
             uint64_t limit_ns =
@@ -401,21 +398,6 @@ void request_read_start_next(struct node *n)
         req->job.done = read_done;
         env_job_submit(n->env, ENV_LANE_READ, &req->job);
     }
-}
-
-uint32_t request_read_cancel_older(struct node *n, uint64_t than_ns, const char *why)
-{
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *req = n->request.table.slots[i];
-        if (!req || req->state == REQUEST_FREE || !req->reader || req->client == CLIENT_GONE ||
-            req->replying || req->read.connected_ns >= than_ns)
-            continue;
-        request_pending_fail(req, ERR_CANCELED, why);
-        count++;
-    }
-    return count;
 }
 
 static void read_enqueue(struct request_pending *req)
@@ -477,9 +459,7 @@ void request_read_step(struct request_pending *req)
     if (last) {
         req->reader = last->reader;
         req->release = request_read_end;
-        req->read.hold = HOLD_CONNECTION;
-        req->read.wal_bytes = last->read.wal_bytes;
-        req->read.connected_ns = last->read.connected_ns;
+        req->read.keeps_connection = true;
         last->reader = NULL;
         request_pending_free(last);
     }

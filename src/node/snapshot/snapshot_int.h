@@ -120,16 +120,14 @@ struct snapshot_take {
     struct snapshot_task task;
     struct io_throttle throttle;
     struct snapshot_manual manual;
-    bool rewrite_all;     /* write all pages, because the stored snapshot is damaged */
-    bool final;           /* the node stops after it */
-    bool restart_wal;     /* this snapshot tries to restart SQLite's WAL */
-    uint32_t repeats;     /* snapshots directly before this one */
-    uint64_t index, term; /* of the last CAPTURE */
-    uint64_t captured_ns;
+    bool rewrite_all;         /* write all pages, because the stored snapshot is damaged */
+    bool final;               /* the node stops after it */
+    bool restart_wal;         /* this snapshot tries to restart SQLite's WAL */
+    uint32_t repeats;         /* snapshots directly before this one */
+    uint64_t index, term;     /* of the last CAPTURE */
     uint64_t new_bytes;       /* part of SQLite's WAL that the stored snapshot does not contain */
     struct env_timer retry;   /* repeats a step that has no disk space, or that readers block */
     uint64_t blocked_ns;      /* blocked since; 0: not blocked */
-    bool local_readers_ended; /* no query or backup is older than this snapshot */
     struct err_text obstacle; /* why it cannot continue, or why it failed; else empty */
 
     /* Written by the jobs. */

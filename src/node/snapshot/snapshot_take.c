@@ -5,8 +5,8 @@
  *   live:       CAPTURE ─► WRITE ─► WAIT_READERS ─► COPY ─► CHECKPOINT ─► RELEASE ─► FINISH
  *
  * If the main file of the database is part of the stored snapshot (live), the snapshot must wait
- * for readers that still need the old content of the file. SQLite must also record the pages as
- * checkpointed before the read transaction ends.
+ * for other processes that still read the old content of the file. Readers of this process get a
+ * copy of that content (docs/decisions/0050).
  *
  * Chunks are synced one by one, with a pause after each (io_throttle.c). Otherwise writes of
  * clients would wait for the disk. There is no pause if SQLite's WAL becomes long during the
@@ -39,8 +39,7 @@ static const struct {
     unsigned next; /* while the node stops, IDLE too: the next start completes a sealed journal */
 } steps[] = {
     [SNAPSHOT_IDLE] = {.name = "idle", .next = TO(CAPTURE)},
-    [SNAPSHOT_CAPTURE] = {"capture", ENV_LANE_APPLY,
-                          TO(CAPTURE) | TO(WRITE) | TO(RELEASE) | TO(IDLE)},
+    [SNAPSHOT_CAPTURE] = {"capture", ENV_LANE_APPLY, TO(WRITE) | TO(RELEASE) | TO(IDLE)},
     [SNAPSHOT_WRITE] = {"write", ENV_LANE_READ, TO(WRITE) | TO(WAIT_READERS) | TO(RELEASE)},
     [SNAPSHOT_WAIT_READERS] = {"wait_readers", ENV_LANE_READ, TO(WAIT_READERS) | TO(COPY)},
     [SNAPSHOT_COPY] = {"copy", ENV_LANE_READ, TO(COPY) | TO(CHECKPOINT) | TO(FINISH)},
@@ -129,7 +128,6 @@ void snapshot_take_begin(struct node *n)
     take->result = SNAPSHOT_FAILED;
     take->blocked_ns = 0;
     n->request.space.snapshot_bytes = n->request.apply.state.bytes_since_snapshot;
-    take->local_readers_ended = false;
     take->obstacle.text[0] = '\0';
     take->manual.started = take->manual.done != NULL;
     n->request.apply.paused = take->restart_wal = wal_is_long(n);
@@ -207,8 +205,7 @@ bool snapshot_take_stalled(const struct node *n)
            take->obstacle.text[0] != '\0';
 }
 
-/* A reader uses an older state. Queries of this process are canceled after a timeout. The snapshot
- * waits for backups and for readers in other processes. */
+/* Another process reads an older state. */
 static void blocked_by_reader(struct snapshot_take *take)
 {
     struct node *n = take->task.node;
@@ -219,25 +216,14 @@ static void blocked_by_reader(struct snapshot_take *take)
     ASSERT(take->pinned);
     if (take->blocked_ns == 0)
         take->blocked_ns = now_ns;
-    uint64_t blocked_ms = (now_ns - take->blocked_ns) / ENV_MS_NS;
-    if (blocked_ms >= LIMIT_READ_BLOCKS_SNAPSHOT_MS) {
-        uint32_t ended = request_read_cancel_older(
-            n, take->captured_ns, "the query was ended: it blocked a snapshot for too long");
-        if (ended)
-            env_warn(n->env, "snapshot", "canceled %u queries that blocked a snapshot for %u s",
-                     ended, LIMIT_READ_BLOCKS_SNAPSHOT_MS / 1000);
-    }
     env_timer_arm(&take->retry, BLOCKED_POLL_MS * ENV_MS_NS);
-    /* The attempt that failed began after local_readers_ended was set. */
-    bool external = take->local_readers_ended;
-    take->local_readers_ended |= n->request.readers_busy + n->request.backup_count == 0;
-    if (blocked_ms >= LIMIT_SNAPSHOT_STALL_MS + (external ? 0 : LIMIT_READ_BLOCKS_SNAPSHOT_MS)) {
-        (void)err_set(
-            &why, ERR_BUSY,
-            "%s has a read transaction open on %s; no snapshot can be taken until it ends",
-            external ? "another process" : "a backup or another process", n->db_path);
-        stall(take, &why);
-    }
+    if (now_ns - take->blocked_ns < LIMIT_SNAPSHOT_STALL_MS * ENV_MS_NS)
+        return;
+    (void)err_set(
+        &why, ERR_BUSY,
+        "another process has a read transaction open on %s; no snapshot can be taken until it ends",
+        n->db_path);
+    stall(take, &why);
 }
 
 /* Returns true if a step after the sealing of the journal has succeeded and the next one may start.
@@ -246,7 +232,6 @@ static bool step_succeeded(struct snapshot_take *take)
 {
     struct node *n = take->task.node;
     int rc = take->task.rc;
-    bool writes_files = take->step == SNAPSHOT_COPY || take->step == SNAPSHOT_FINISH;
 
     ASSERT(take->journal >= JOURNAL_SEALED);
     if (rc)
@@ -255,12 +240,11 @@ static bool step_succeeded(struct snapshot_take *take)
         end(take);
         return false;
     }
-    if (rc == ERR_CORRUPT) /* the next start does not use the WAL */
-        env_halt(n->env, writes_files ? "the journal of the stored snapshot is damaged"
-                                      : "the WAL is damaged");
+    if (rc == ERR_CORRUPT)
+        env_halt(n->env, "the journal of the stored snapshot is damaged");
     if (rc == 0) {
         take->obstacle.text[0] = '\0';
-    } else if (rc == ERR_BUSY && !writes_files) {
+    } else if (rc == ERR_BUSY && take->step == SNAPSHOT_WAIT_READERS) {
         blocked_by_reader(take);
     } else { /* a lack of space or memory can be temporary */
         env_timer_arm(&take->retry, ENV_S_NS);
@@ -273,7 +257,7 @@ static void timer_fired(struct env_timer *timer)
 {
     struct snapshot_take *take = timer->ctx;
 
-    ASSERT(take->step == SNAPSHOT_CAPTURE || take->journal >= JOURNAL_SEALED);
+    ASSERT(take->journal >= JOURNAL_SEALED);
     if (take->task.node->phase != NODE_OPEN)
         return;
     if (take->step != SNAPSHOT_COPY)
@@ -307,14 +291,6 @@ static void captured(struct snapshot_take *take)
     struct node *n = take->task.node;
 
     ASSERT((take->task.rc == 0) == (take->pinned != NULL));
-    take->captured_ns = env_now_ns(n->env);
-    if (take->task.rc)
-        apply_resume(n);
-    /* All read locks of SQLite's WAL are in use. */
-    if (take->task.rc == ERR_BUSY && n->phase == NODE_OPEN) {
-        env_timer_arm(&take->retry, BLOCKED_POLL_MS * ENV_MS_NS);
-        return;
-    }
     if (take->task.rc) {
         log_failure(take);
         end(take);

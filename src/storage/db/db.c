@@ -29,7 +29,7 @@ static int remove_file(const struct db_files *f, const char *suffix, struct err_
 static int remove_old(const struct db_files *f, bool keep, struct err_text *why)
 {
     ASSERT(!f->stores[DB_SLOT_MAIN].exists);
-    ASSERT(!keep || f->live.on);
+    ASSERT(!keep || f->live);
     if (!f->on_disk)
         return 0;
     int rc = keep ? 0 : remove_file(f, "", why);
@@ -63,13 +63,13 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
 
 static void files_close(struct db_files *f)
 {
-    db_checkpoint_close(f);
+    db_retained_fini(f);
     if (f->shared.on)
         db_shared_close(f);
     for (int i = 0; i < DB_SLOT_COUNT; i++)
         db_backing_drop(&f->stores[i]);
     db_shm_free(f);
-    f->live = (struct db_live){.on = false};
+    f->live = false;
     db_wal_fini(f);
     mem_free(f->dirty.page);
     f->dirty = (struct db_dirty){.all = true};
@@ -121,7 +121,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     ASSERT(!d->writer.conn);
     ASSERT(!d->config.live || d->config.on_disk);
     ASSERT(!d->series.on);
-    d->files.live.on = d->config.live;
+    d->files.live = d->config.live;
     d->files.shared.on = d->config.shared;
     d->files.stores[DB_SLOT_MAIN].tag = d->config.tag;
     int rc = remove_old(&d->files, in_place, why);
@@ -129,8 +129,10 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
         rc = remove_old(&d->keys.files, false, why);
     if (rc == 0 && d->config.shared)
         rc = db_shared_open(&d->files, !in_place, why);
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         rc = db_wal_init(db_files_of(d, i));
+        rc = rc ? rc : db_retained_init(db_files_of(d, i), &d->temp, &d->config);
+    }
     if (rc == 0)
         rc = db_source_fill(d, source, why);
     db_versions_reset(d);

@@ -66,6 +66,11 @@ struct db_temp_file { /* used by one thread at a time */
 /* Remove the files of an earlier process. dir: copied; NULL: none. Returns 0; ERR_INVALID: the path
  * is too long. */
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir);
+/* Create and remove a file in dir. Returns 0, ERR_NOSPC, ERR_NOMEM, ERR_IO. */
+int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out);
+void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file);
+/* Returns ERR_NOSPC if less than so many times the reserve of the disk is free; else 0. */
+int db_temp_space_check(const struct db_temp *t, unsigned reserves);
 /* These return 0, or ERR_*, and the statement fails. ERR_SQL: the file is damaged. */
 int db_temp_read(struct db_temp_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
 int db_temp_truncate(struct db_temp_file *f, uint64_t size);
@@ -81,14 +86,6 @@ struct db_dirty {
     uint64_t bytes; /* size of the recorded frames */
 };
 
-/* ---- the main file of a live database (db_live.c) -------------------------------------------- */
-
-struct db_live {
-    bool on;
-    /* kind of the running checkpoint */
-    enum db_live_copy { DB_COPY_NONE, DB_COPY_DRY_RUN, DB_COPY_LAST } copy;
-};
-
 /* ---- the WAL of a replicated file (db_wal.c, db_page_sums.c) --------------------------------- */
 
 enum { DB_WAL_HEADER_BYTES = 32, DB_FRAME_HEADER_BYTES = 24 };
@@ -99,6 +96,25 @@ static inline uint64_t db_frame_offset(uint32_t frame) /* frames are numbered fr
     return DB_WAL_HEADER_BYTES + (uint64_t)(frame - 1) * DB_FRAME_BYTES;
 }
 
+static inline uint32_t db_frame_at(uint64_t offset)
+{
+    return (uint32_t)((offset - DB_WAL_HEADER_BYTES) / DB_FRAME_BYTES) + 1;
+}
+
+/* A link is the number of an element with a parity bit. A flipped bit must not lead to an intact
+ * older version of a page. */
+enum { DB_LINK_MAX = INT32_MAX };
+
+static inline uint32_t db_link_put(uint32_t element)
+{
+    return element << 1 | (uint32_t)__builtin_parity(element);
+}
+
+static inline uint32_t db_link_get(uint32_t link) /* UINT32_MAX: it is damaged */
+{
+    return __builtin_parity(link) ? UINT32_MAX : link >> 1;
+}
+
 /* Returns where a page is in the WAL, or in the main file if frame is 0. */
 static inline uint64_t db_page_offset(uint32_t number, uint32_t frame)
 {
@@ -106,8 +122,7 @@ static inline uint64_t db_page_offset(uint32_t number, uint32_t frame)
                  : (uint64_t)(number - 1) * DB_PAGE_BYTES;
 }
 
-/* A state of the file. It stays valid when the WAL restarts, unless it is older than the published
- * one. */
+/* A state of the file. It stays valid when the WAL restarts. */
 struct db_position {
     uint64_t frames; /* appended since the file was opened */
     uint32_t page_count;
@@ -116,28 +131,61 @@ struct db_position {
 struct db_page_sums {
     struct db_page_sum {
         uint32_t crc;  /* of the version before the first frame */
-        uint32_t last; /* its last frame; 0: none */
+        uint32_t last; /* link to its last frame; 0: none */
     } *pages;
     struct db_frame_sum {
-        uint32_t crc, page;
-        uint32_t previous; /* frame of the same page; 0: none */
+        uint32_t crc;
+        uint32_t page;     /* link to its page */
+        uint32_t previous; /* link to a frame of the same page; 0: none */
     } *frames;
     uint32_t page_cap, frame_cap;
-    uint32_t frame_count;    /* including those of an open transaction of the writer */
-    uint32_t first_page_crc; /* as it is in the main file now */
+    uint32_t frame_count; /* including those of an open transaction of the writer */
+};
+
+static inline uint32_t db_page_sums_page(const struct db_page_sums *s, uint32_t frame)
+{
+    return db_link_get(s->frames[frame].page);
+}
+
+/* A published state whose pages stay readable. One thread at a time uses it. */
+struct db_pin {
+    struct list link;       /* in db_wal.pins, unless it has expired */
+    struct db_files *files; /* NULL: it has ended */
+    struct db_position at;
+    bool expired; /* its pages could not be kept */
+};
+struct db_retained {
+    sqlite3_mutex *changing;
+    struct db_position through; /* older pins may need retained pages */
+    struct db_retained_page {
+        uint64_t from, until;  /* the states from <= db_position.frames < until have this version */
+        uint64_t check;        /* of from, until and number */
+        uint32_t number, crc;  /* number 0: the slot is free */
+        uint32_t bucket, next; /* links of a hash table by number */
+    } *pages;
+    uint32_t count, cap;
+    uint32_t first_free; /* no slot before it is free */
+    uint32_t added;      /* since the last sweep */
+    uint32_t memory_pages, pages_max;
+    struct db_temp *temp;
+    uint32_t file_number;
+    atomic_uint file_reads; /* that are running */
+    uint64_t expired_pins;
 };
 struct db_wal {
-    uint8_t *tip; /* the writer's first region of the WAL index; NULL: not replicated */
+    uint8_t *tip;     /* the writer's first region of the WAL index; NULL: not replicated */
+    uint8_t *readers; /* the WAL index of this process's readers, which has no frames */
     /* The WAL index repeats the next four values for SQLite. This module does not rely on it. */
     uint32_t tip_frames, tip_page_count;
     _Atomic uint64_t published;     /* of the published view: frames << 32 | page count */
     atomic_uint copied;             /* frames that the main file contains */
-    atomic_uint header_writes;      /* odd while the published header is being written */
+    atomic_uint header_writes;      /* odd while the readers' header is being written */
     uint64_t dropped;               /* frames that restarts have removed */
     uint32_t next_frame, next_page; /* from the frame header that SQLite has just written */
     struct db_page_sums sums;
-    sqlite3 *checkpointer; /* opened by the first checkpoint */
-    uint64_t wait_bytes;   /* a shorter WAL causes no wait for readers */
+    struct list pins; /* oldest first */
+    struct db_retained retained;
+    bool in_snapshot; /* its pin must not expire, so there is no checkpoint */
     /* The space that the current writes may use. */
     struct db_wal_room {
         uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
@@ -152,7 +200,19 @@ struct db_wal {
 
 /* ---- state shared by the connections of one database ----------------------------------------- */
 
-enum db_slot { DB_SLOT_MAIN, DB_SLOT_WAL, DB_SLOT_JOURNAL, DB_SLOT_COUNT };
+enum db_slot {
+    DB_SLOT_MAIN,
+    DB_SLOT_WAL,
+    DB_SLOT_JOURNAL,
+    DB_SLOT_RETAINED,
+    DB_SLOT_RETAINED_FILE,
+    DB_SLOT_COUNT,
+};
+struct db_page_place { /* of a version of a page */
+    enum db_slot slot;
+    uint64_t offset;
+    uint32_t crc;
+};
 enum { DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 /* sqlite.org/walformat.html §2.3.1. There are five read locks; with the first, a reader ignores
  * the WAL. */
@@ -162,29 +222,29 @@ enum { DB_SHM_REGION_BYTES = 32768 };
 
 struct db_shared { /* state of the files that other processes can open */
     bool on;
-    struct env_file *index;                /* the -shm file */
-    enum env_file_lock held[DB_SHM_LOCKS]; /* its locks */
+    struct env_file *index; /* the -shm file */
 };
 
 struct db_files {
     struct env *env;
     bool on_disk;
+    bool live;               /* see db_config.live */
     atomic_uint *operations; /* db_config.file_operations */
     struct db_shared shared;
     char path[DB_PATH_MAX];
-    sqlite3_mutex *mutex; /* protects all fields below; a no-op in single-thread mode */
+    /* Each is held while the size or the content of its file changes. Readers do not use them. NULL: the file is not replicated. */
+    sqlite3_mutex *writing[DB_SLOT_COUNT];
+    /* Protects all fields below. It is never held while the disk is read or written. */
+    sqlite3_mutex *mutex;
     struct db_backing stores[DB_SLOT_COUNT];
     /* locks of the main file: SQLite's five levels */
     uint32_t shared_count;
     const void *reserved, *pending, *exclusive; /* the handle that holds it */
     struct db_dirty dirty; /* published since the last snapshot; db.view protects it instead */
     struct db_wal wal;
-    struct db_live live;
     uint64_t wal_end; /* end of the data written to the WAL since its restart */
     /* WAL index */
     uint8_t *shm[DB_SHM_REGIONS_MAX];
-    uint32_t shm_shared[DB_SHM_LOCKS];
-    const void *shm_exclusive[DB_SHM_LOCKS];
 };
 
 /* A file handle that SQLite has opened. */
@@ -192,26 +252,34 @@ struct db_file {
     sqlite3_file base;
     struct db_files *files; /* NULL: an anonymous temporary file */
     struct db_backing *store;
-    struct db_temp_file own; /* a temporary file */
-    int lock;                /* SQLITE_LOCK_* held on the main file */
-    bool writes;             /* main file: the handle belongs to the writer, and sees the tip */
-    uint16_t shm_shared_mask, shm_exclusive_mask;
+    struct db_temp_file own;    /* a temporary file */
+    int lock;                   /* SQLITE_LOCK_* held on the main file */
+    bool writes;                /* main file: the handle belongs to the writer, and sees the tip */
     const struct db_file *main; /* the handle of the main file in the same connection */
-    struct db_position view;    /* main file of a reader: what its transaction sees */
+    struct db_pin pin;          /* main file of a reader: what its transaction sees */
 };
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
 int db_backing_open(struct db_files *files, struct db_backing *s, const char *path);
+/* Like db_backing_read. The caller holds the mutex of the files, which this function releases. With
+ * db_exec_context.cached_only it also returns the errors of env_file_read_cached. */
+int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, size_t len,
+                             uint64_t offset, size_t *got);
+/* Like db_backing_write and db_backing_truncate. The caller holds no mutex of the files. */
+int db_files_write(struct db_files *f, enum db_slot slot, const void *src, size_t len,
+                   uint64_t offset);
+int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size);
+/* Shortens the WAL to this size, or to the end of its frames if that is more. */
+int db_files_wal_shorten(struct db_files *f, uint64_t size);
 
-/* db_shared.c. The caller holds the mutex of the files, except for open and close. */
+/* db_shared.c */
 /* Opens the main file, and creates the WAL and its index. ERR_BUSY: another process uses them. */
 int db_shared_open(struct db_files *f, bool create, struct err_text *why);
 void db_shared_close(struct db_files *f);
-/* mask: locks of the WAL index. Returns a SQLite code. */
-int db_shared_lock(struct db_files *f, uint16_t mask, bool exclusive);
-/* Call it when no connection of this process holds the locks any more. */
-void db_shared_unlock(struct db_files *f, uint16_t mask);
-int db_shared_map(struct db_files *f, uint32_t region); /* sets f->shm[region]; 0 or ERR_* */
+/* Locks other processes out of `count` read locks. Returns false if one of them is in use. */
+bool db_shared_lock(struct db_files *f, unsigned first, unsigned count);
+void db_shared_unlock(struct db_files *f, unsigned first, unsigned count);
+int db_shared_map(struct db_files *f, uint32_t region, uint8_t **out); /* 0 or ERR_* */
 
 /* A full barrier. ThreadSanitizer does not support atomic_thread_fence. */
 static inline void db_memory_barrier(void)
@@ -230,9 +298,6 @@ void db_shm_free(struct db_files *files);
 
 /* Creates files->shm[region] unless it exists. Returns 0 or a system error. */
 int db_shm_region_create(struct db_files *files, uint32_t region);
-/* Lock out checkpoints and all readers of the WAL with the handle f, which has only `files` set.
- * Returns false if there is one. db_shm_unmap releases the locks. */
-bool db_shm_exclude_readers(struct db_file *f);
 
 void db_dirty_note(struct db_dirty *d, uint32_t page);
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is emptied */
@@ -241,12 +306,8 @@ void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is em
 int db_live_adopt(struct db_files *files, uint32_t page_count);
 /* A WAL is truncated in steps of this size, because other threads wait during a step. */
 enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
-/* Like db_main_page_write, for a checkpoint. For a live database it writes nothing, and returns
- * ERR_CANCELED during DB_COPY_DRY_RUN. */
-int db_live_write_sqlite(struct db_files *files, uint32_t number, const uint8_t *page);
-void db_live_copy_set(struct db_files *files, enum db_live_copy copy);
 
-/* db_page_sums.c. Callers of the next six functions hold the mutex of the files; lane APPLY may
+/* db_page_sums.c. Callers of the next five functions hold the mutex of the files; lane APPLY may
  * call db_page_sums_find without it. */
 int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc);    /* 0, ERR_NOMEM */
 int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc); /* the same */
@@ -256,15 +317,35 @@ void db_page_sums_drop(struct db_page_sums *s, uint32_t frames); /* the WAL rest
  * false if the tables are damaged. */
 bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
                        uint32_t *frame, uint32_t *crc);
-int db_main_page_write(struct db_files *f, uint32_t number, const uint8_t *page); /* 0, ERR_* */
-/* SQLite reads the first page of the main file before it has a view, to find the journal mode. */
-#define DB_NO_VIEW UINT64_MAX
-/* Reads a page from that frame, or from the main file if it is 0. view: db_position.frames. crc:
- * may be NULL. Returns 0; ERR_CORRUPT: it is not the version of that view; ERR_*. Any lane. */
-int db_page_read(struct db_files *f, uint64_t view, uint32_t number, uint32_t frame, uint8_t *page,
-                 uint32_t *crc);
+int db_page_sums_damaged(const struct db_files *f); /* logs it, and returns ERR_CORRUPT */
 /* Returns what a page adds to the checksum of its file. */
 uint64_t db_page_share(uint32_t number, uint32_t crc);
+
+/* db_pin.c. Any thread. */
+void db_pin_begin(struct db_pin *p, struct db_files *f); /* at the published state */
+/* The caller holds the mutex of the files, and has read the published state `at` under it. */
+void db_pin_begin_at(struct db_pin *p, struct db_files *f, struct db_position at);
+void db_pin_end(struct db_pin *p); /* no effect if it has ended */
+/* crc: may be NULL. Returns 0; ERR_EOF: that state has no such page; ERR_ABORTED: the page is not
+ * kept any more; ERR_CORRUPT; a system error. */
+int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t *crc);
+int db_published_read(struct db_files *f, uint32_t number,
+                      uint8_t *page); /* with a pin of its own */
+/* APPLY. Reads a page from the frame that the WAL index names, or from the main file if it is 0. crc:
+ * may be NULL. Returns 0; ERR_CORRUPT: it is not the version as of frame `last`; a system error. */
+int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
+                 uint32_t *crc);
+
+/* db_retained.c. Any lane. */
+int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config);
+void db_retained_fini(struct db_files *f);
+/* Keeps what pins would lose if the main file got the published state `to`. Returns 0 or ERR_IO. */
+int db_retained_advance(struct db_files *f, struct db_position to);
+void db_retained_trim(struct db_files *f); /* frees all pages if no pin can need one */
+/* The caller holds the mutex of the files. Returns 0, ERR_NOT_FOUND; ERR_ABORTED: damage. */
+int db_retained_find(const struct db_files *f, uint64_t view, uint32_t number,
+                     struct db_page_place *out);
+int db_retained_damaged(const struct db_files *f); /* logs it, and returns ERR_ABORTED */
 
 /* db_wal.c. APPLY. Functions that use the published view need db.view; those with a result return 0
  * or a system error. */
@@ -273,20 +354,21 @@ void db_wal_fini(struct db_files *f);
 /* Create both views of a main file with so many pages, before any connection is opened. */
 int db_wal_open(struct db_files *f, uint32_t page_count);
 struct db_position db_wal_tip(const struct db_files *f);
-struct db_position db_wal_published(const struct db_files *f);
+static inline struct db_position db_wal_published(const struct db_files *f)
+{
+    const uint64_t published = atomic_load(&f->wal.published);
+
+    return (struct db_position){f->wal.dropped + (published >> 32), (uint32_t)published};
+}
 /* Returns the frames of the published view, and how many of them the main file contains. */
 uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied);
 uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame);
 /* Compares the page numbers of these frames in the index of a view with the table of checksums.
- * The caller is lane APPLY, or holds the mutex of the files. */
+ */
 int db_wal_index_check(const struct db_files *f, bool tip, uint32_t first, uint32_t last);
 /* Reads a page as it is in that state. crc: may be NULL. */
 int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint8_t *page,
                 uint32_t *crc);
-/* The next two are for the lane of a read connection that is in a transaction. */
-const struct db_file *db_file_of(sqlite3 *conn);
-/* Reads a page of its view without SQLite. Also returns ERR_NOT_FOUND. */
-int db_wal_reader_page(const struct db_file *reader, uint32_t number, uint8_t *page);
 /* Read the neighbors of p as they are in that state, to their places in `base`. ERR_CORRUPT also if
  * the file has no such page. */
 int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
@@ -300,7 +382,11 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
  */
 void db_wal_rewind(struct db_files *f, struct db_position to);
 void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; never waits */
-/* Remove the published frames, if the main file contains them and no reader uses them. The writer
+/* A checkpoint to a published state, in any lane. After db_wal_checkpoint_begin the caller may write the pages of
+ * that state to the main file. ERR_BUSY: another process reads an older state. */
+int db_wal_checkpoint_begin(struct db_files *f, struct db_position to);
+int db_wal_checkpoint_end(struct db_files *f, struct db_position to);
+/* Remove the published frames, if the main file contains them and no other process reads them. The writer
  * has no transaction. *done: it has happened. */
 int db_wal_drop_copied(struct db_files *f, bool *done);
 
@@ -308,14 +394,11 @@ int db_wal_drop_copied(struct db_files *f, bool *done);
 /* Reads a page of the main file or the WAL. ERR_EOF: the writer has allocated, but not written it.
  */
 int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset);
-/* Writes to the WAL. The caller holds the mutex of the files. */
+/* Writes to the WAL. */
 int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset);
 /* The next two take the arguments of xShmLock. The first is for the writer. */
 int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags);
-/* A reader has got or released the lock. The caller holds the mutex of the files. */
-void db_wal_reader_lock(struct db_file *reader, int offset, int flags);
-/* A reader has found the published header invalid. Returns 0 if it was being written. */
-int db_wal_header_check(const struct db_files *f);
+int db_wal_reader_lock(struct db_file *reader, int offset, int flags); /* also returns ERR_BUSY */
 
 /* The counter is odd during a file operation of lane APPLY, which alone writes it. Another thread
  * can so detect a disk that does not respond. count: may be NULL. */

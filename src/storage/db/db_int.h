@@ -222,7 +222,6 @@ void db_view_report(struct db *d); /* updates view.reported; the caller does not
  * incomplete. Returns 0, ERR_IO, ERR_CORRUPT. */
 int db_checkpoint(struct db *d);
 void db_checkpoint_all(struct db *d); /* before the close: the file alone has the published view */
-void db_checkpoint_close(struct db_files *f);
 /* entry/db_delta_apply.c. Returns as db_apply; after an error nothing has changed. */
 int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_delta *delta,
                    struct err_text *why);
@@ -249,11 +248,6 @@ struct db_reader {
     struct db_exec_context now; /* saved from the last thread that ran the query */
     struct db_query_counts counts;
 };
-
-/* A read transaction for pages; it does not read the schema. Returns 0, ERR_SQL or a system error;
- * end it in any case. */
-int db_reader_transaction_begin(struct db_reader *r, struct err_text *why);
-void db_reader_transaction_end(struct db_reader *r);
 
 /* ---- loads (entry/db_load_entry.c, db_replace.c) -------------------------------------------- */
 
@@ -292,39 +286,6 @@ struct db_import_file {
 int db_import_open(struct env *e, const char *path, struct db_import_file **out,
                    struct err_text *why);
 void db_import_close(struct db_import_file *i); /* i may be NULL */
-
-/* ---- snapshots ------------------------------------------------------------------------------- */
-
-struct db_pin { /* db_pages.c: one file at one point in time */
-    struct db_files *files;
-    sqlite3 *conn; /* holds a read transaction */
-    uint32_t page_count;
-    uint32_t frames;       /* WAL frames visible to the pin; 0: all pages are in the main file */
-    uint32_t first;        /* first frame that is not in the main file */
-    bool exact;            /* no checkpoint stops before the last visible frame */
-    uint32_t given;        /* progress of db_pin_pages */
-    uint32_t *frame_of;    /* NULL, or the last frame of each page; 0: in the main file */
-    struct db_dirty dirty; /* pages changed between the last snapshot and this one */
-};
-/* The caller holds the mutex of the view, so the pin sees the published view. */
-int db_pin_hold(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                enum db_conn_kind kind, struct err_text *why);
-/* Like db_pin_hold, but its connection runs no queries; also moves the set of changed pages to the
- * pin. ERR_BUSY: the database is live and the pin is not exact. */
-int db_pin_take(struct db_pin *p, struct db_files *files, const struct db_config *config,
-                struct err_text *why);
-/* Read one page, up to p->page_count. Returns 0; ERR_CORRUPT; ERR_*. */
-int db_pin_page(struct db_pin *p, uint32_t number, uint8_t *page);
-int db_pin_pages(struct db_pin *p, unsigned set, uint32_t known_count,
-                 int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
-                 void *ctx);
-/* Returns 0 if no reader needs the main file for a page that is in a frame up to p->frames;
- * ERR_BUSY if a reader does. */
-int db_pin_clear(struct db_pin *p, const struct db_config *config);
-/* Run one checkpoint. Returns 0: the main file has all pages of the pin, except those that changed
- * again; ERR_BUSY. */
-int db_pin_copy(struct db_pin *p, const struct db_config *config);
-void db_pin_release(struct db_pin *p, bool kept); /* also for a pin that failed */
 
 /* ---- backups --------------------------------------------------------------------------------- */
 

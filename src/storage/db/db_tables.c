@@ -24,7 +24,8 @@ static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng 
     uint8_t *first = tip ? f->wal.tip : f->shm[0];
 
     if (table == DB_TABLE_INDEX_HEADER)
-        return byte_of(first, START_WORDS * sizeof(uint32_t), r);
+        return byte_of(tip || prng_below(r, 2) ? first : f->wal.readers,
+                       START_WORDS * sizeof(uint32_t), r);
     if (frames == 0)
         return NULL;
     const uint32_t word = START_WORDS + frames - mostly_low(frames, r);

@@ -143,7 +143,8 @@ static void test_an_older_frame_of_a_page_is_not_used(void **state)
     struct db_files *f = &victim.db->files;
     const size_t at = (START_WORDS + db_wal_frames(f, NULL) - 1) * sizeof(uint32_t);
     f->shm[0][at] ^= 64;
-    assert_false(both_read(SUM));
+    assert_true(both_read(SUM)); /* only other processes use this index */
+    assert_false(victim_snapshot());
     f->wal.tip[at] ^= 64;
     assert_false(both_write("UPDATE t SET n = n + 1", 0, ""));
     nodes_fini();
@@ -153,7 +154,7 @@ static void test_a_damaged_header_is_reported_as_damage(void **state)
 {
     (void)state;
     table_create(1000, ROWS(1));
-    victim.db->files.shm[0][16] ^= 1;
+    victim.db->files.wal.readers[16] ^= 1;
     assert_false(both_read(SUM));
     assert_non_null(strstr(victim.why.text, "damaged"));
     nodes_fini();

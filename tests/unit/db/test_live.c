@@ -238,7 +238,7 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
     struct db_snapshot *snapshot = NULL;
     bool sealed = false;
     uint32_t next = 0; /* next page to copy; 0: the file must not be changed */
-    uint32_t snapshots = 0, busy = 0, opened = 0, again = 0;
+    uint32_t snapshots = 0, retaining = 0, opened = 0;
     struct prng p;
 
     prng_init(&p, 5);
@@ -255,18 +255,14 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
         } else if (draw < 85) {
             held_end(h);
         } else if (!snapshot) {
-            int rc = db_snapshot_begin(node.db, &snapshot, &why);
-            assert_true(rc == 0 ||
-                        rc == ERR_BUSY); /* all of SQLite's places for readers are taken */
-            again += rc == ERR_BUSY;
+            snapshot = snapshot_begin();
         } else if (!sealed) {
             keep(snapshot);
             sealed = true;
         } else if (next == 0) {
-            int rc = db_snapshot_wait_readers(snapshot);
-            assert_true(rc == 0 || rc == ERR_BUSY);
-            busy += rc == ERR_BUSY;
-            next = rc == 0;
+            assert_int_equal(db_snapshot_wait_readers(snapshot), 0);
+            retaining += state_of(&node).retained_bytes > 0;
+            next = 1;
         } else if (next <= kept.metadata.page_count[0]) {
             next = copy_pages(next, 1 + (uint32_t)prng_below(&p, 40));
         } else {
@@ -301,9 +297,7 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
     }
     if (snapshot)
         db_snapshot_end(snapshot, false);
-    print_message("%u snapshots, %u times blocked, %u without a read mark, opened %u times\n",
-                  snapshots, busy, again, opened);
-    assert_true(snapshots > 50 && busy > 20 && opened > 5);
+    assert_true(snapshots > 50 && retaining > 20 && opened > 5);
 }
 
 static void test_a_page_changed_after_the_snapshot_is_copied(void **state)
@@ -397,46 +391,25 @@ static void test_readers_and_writers_continue_while_pages_are_copied(void **stat
     assert_int_equal(db_integrity_check(node.db, &why), 0);
 }
 
-static void test_an_older_reader_blocks_the_copy(void **state)
+/* SQLite alone has only four read marks. */
+static void test_older_readers_block_no_snapshot(void **state)
 {
     (void)state;
-    struct held h = {0};
+    struct held h[READERS] = {0};
 
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
-    apply(&node, 'e', "INSERT INTO t(y) VALUES('a')");
-    held_begin(&h);
-    apply(&node, 'e', "UPDATE t SET y='b'");
-    struct db_snapshot *c = snapshot_begin();
-    keep(c);
-    assert_int_equal(db_snapshot_wait_readers(c), ERR_BUSY);
-    held_end(&h);
-    snapshot_finish(c);
-    db_reader_close(h.reader);
-}
-
-/* SQLite has four read marks for the WAL. A reader that shares one still reads its own state, but a
- * checkpoint would stop before that state. */
-static void test_a_snapshot_without_its_own_read_mark_is_refused(void **state)
-{
-    (void)state;
-    struct held h[4] = {0};
-    struct db_snapshot *c = NULL;
-
-    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < READERS; i++) {
         apply(&node, 'e', "INSERT INTO t(y) VALUES('a')");
         held_begin(&h[i]);
     }
-    apply(&node, 'e', "INSERT INTO t(y) VALUES('a')");
-    assert_int_equal(db_snapshot_begin(node.db, &c, &why), ERR_BUSY);
-    held_end(&h[0]);
-    c = snapshot_begin();
-    keep(c);
-    for (unsigned i = 1; i < 4; i++)
+    for (unsigned i = 0; i < READERS; i++) {
+        apply(&node, 'e', "UPDATE t SET y=y||'b'");
+        snapshot_whole();
+        assert_int_equal(db_wal_restart(node.db), 0);
+        assert_int_equal(state_of(&node).wal_used_bytes, 0);
         held_end(&h[i]);
-    snapshot_finish(c);
-    for (unsigned i = 0; i < 4; i++)
         db_reader_close(h[i].reader);
+    }
 }
 
 static void test_the_wal_restarts_after_a_complete_snapshot(void **state)
@@ -477,7 +450,7 @@ static void test_the_wal_restarts_after_a_complete_snapshot(void **state)
     held_end(&h);
     struct db_snapshot *c = snapshot_begin();
     keep(c);
-    assert_int_equal(db_snapshot_wait_readers(c), ERR_BUSY);
+    assert_int_equal(db_snapshot_wait_readers(c), 0);
     assert_int_equal(db_wal_restart(node.db), 0); /* not all is there: nothing is done */
     held_end(&old);
     snapshot_finish(c);
@@ -661,9 +634,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_long_wal_is_read_region_by_region, setup, teardown),
         cmocka_unit_test_setup_teardown(test_readers_and_writers_continue_while_pages_are_copied,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(test_an_older_reader_blocks_the_copy, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_a_snapshot_without_its_own_read_mark_is_refused, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(test_older_readers_block_no_snapshot, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_wal_restarts_after_a_complete_snapshot, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_long_wal_is_truncated_in_steps_after_its_restart,

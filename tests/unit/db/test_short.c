@@ -12,8 +12,9 @@ static bool is_short(const char *sql)
     struct payload p = payload_make('q', &sql, 1);
     const struct db_query q = {.payload = slice_of(p.bytes, p.len), .sink = &got.sink};
 
+    uint32_t uncached;
     on_reset(&got.sink);
-    bool complete = db_short_query(conn, &q) == 1;
+    bool complete = db_short_query(conn, &q, &uncached) == 1;
     free(p.bytes);
     if (complete)
         assert_string_equal(got.text, query(reader, &expected, 'q', sql));

@@ -286,7 +286,7 @@ static void test_no_restart_if_moved_frames_would_overlap(void **state)
     expect_all_rows_commit();
 }
 
-static void test_no_restart_while_a_reader_uses_the_wal(void **state)
+static void test_a_reader_keeps_its_view_across_a_restart(void **state)
 {
     struct payload p = payload_make('q', ARRAY("SELECT count(*), sum(length(hex(v))) FROM t"));
     struct wire_results seen = {0};
@@ -297,7 +297,7 @@ static void test_no_restart_while_a_reader_uses_the_wal(void **state)
     checkpoint_prepare(20000);
     assert_int_equal(db_reader_open(a.db, &r, &a.why), 0);
     assert_int_equal(db_query(r, &q, &a.why), 0);
-    checkpoint_run(false);
+    checkpoint_run(true);
     expect_all_rows_commit();
     on_reset(q.sink);
     assert_int_equal(db_query(r, &q, &a.why), 0);
@@ -534,7 +534,7 @@ int main(void)
         TEST(test_a_restart_of_the_wal_keeps_unpublished_frames),
         TEST(test_moved_frames_can_be_taken_back),
         TEST(test_no_restart_if_moved_frames_would_overlap),
-        TEST(test_no_restart_while_a_reader_uses_the_wal),
+        TEST(test_a_reader_keeps_its_view_across_a_restart),
         TEST(test_an_entry_is_refused_if_its_page_differs),
         TEST(test_an_entry_is_refused_if_another_page_differs),
         TEST(test_a_series_is_refused_without_its_first_entry),

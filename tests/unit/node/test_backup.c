@@ -447,44 +447,6 @@ static void test_invalid_requests_are_refused(void **state)
     assert_int_equal(t.requesters[1].rc, ERR_PROTOCOL);
 }
 
-static void look_now(struct env *e, void *ctx)
-{
-    (void)e;
-    (void)ctx;
-    wal_limit_check(&t.node);
-}
-
-/* SQLite cannot restart the WAL while a backup holds a read transaction. */
-static void test_a_backup_ends_if_the_wal_grows_too_much(void **state)
-{
-    struct db_state *s = &t.node.request.apply.state;
-    struct requester *slow = &t.requesters[0], *late = &t.requesters[1],
-                     *vacuumed = &t.requesters[2];
-
-    (void)state;
-    s->wal_used_bytes = 1000000;
-    ask(slow, WIRE_BACKUP_BINARY);
-    ask(vacuumed, WIRE_BACKUP_VACUUM);
-    s->wal_used_bytes += LIMIT_HELD_WAL_BYTES;
-    assert_true(host_call(t.host, look_now, NULL));
-    assert_int_equal(slow->ends, 0);
-    ask(late, WIRE_BACKUP_SQL);
-    s->wal_used_bytes++;
-    s->main_bytes = LIMIT_HELD_WAL_BYTES + 2; /* as much as it has may be written */
-    assert_true(host_call(t.host, look_now, NULL));
-    assert_int_equal(slow->ends, 0);
-    s->wal_used_bytes += 2;
-    assert_true(host_call(t.host, look_now, NULL));
-    assert_int_equal(slow->ends, 1);
-    assert_int_equal(slow->rc, ERR_CANCELED);
-    assert_int_equal(late->ends + vacuumed->ends, 0);
-    pull(late);
-    assert_int_equal(late->parts, 2);
-    forget(late);
-    forget(vacuumed);
-    run_ms(1000);
-}
-
 static void test_a_new_database_ends_it(void **state)
 {
     struct requester *k = &t.requesters[0];
@@ -533,7 +495,6 @@ int main(void)
         T(test_one_is_vacuumed_at_a_time),
         T(test_a_backup_can_be_canceled_at_any_time),
         T(test_invalid_requests_are_refused),
-        T(test_a_backup_ends_if_the_wal_grows_too_much),
         T(test_a_new_database_ends_it),
         T(test_a_stop_ends_it),
         T(test_leftovers_of_a_crash_are_removed),

@@ -621,29 +621,6 @@ static void test_a_read_has_a_time_limit(void **state)
     expect_text(k, "");
 }
 
-/* The read uses an older state of the database, so SQLite cannot restart the WAL. */
-static void look_at_wal(struct env *e, void *ctx)
-{
-    (void)e;
-    t.node.request.apply.state.wal_used_bytes += *(uint64_t *)ctx;
-    wal_limit_check(&t.node);
-}
-
-static void test_a_read_ends_if_the_wal_grows_too_much(void **state)
-{
-    uint64_t most = LIMIT_HELD_WAL_BYTES, one_more = 1;
-    struct requester *k = &t.requesters[0];
-
-    (void)state;
-    t.node.request.apply.state.wal_used_bytes = 1000;
-    ask(k, rows_sql);
-    assert_true(host_call(t.host, look_at_wal, &most));
-    assert_int_equal(k->ends, 0);
-    assert_true(host_call(t.host, look_at_wal, &one_more));
-    assert_int_equal(k->rc, ERR_CANCELED);
-    run_ms(100);
-}
-
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -665,7 +642,6 @@ int main(void)
         ONE_THREAD(test_a_long_read_without_a_slot_starts_again),
         ONE_THREAD(test_a_canceled_read_does_not_run_to_its_end),
         CASE(test_a_read_has_a_time_limit),
-        CASE(test_a_read_ends_if_the_wal_grows_too_much),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

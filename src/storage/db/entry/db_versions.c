@@ -270,10 +270,10 @@ static enum source page_find(struct db_versions *v, uint64_t index, uint32_t num
     return source;
 }
 
-static int pages_put(struct db_reader *r, const struct wire_pages_request *q, struct buf *out)
+static int pages_put(struct db_versions *v, const struct db_pin *pin,
+                     const struct wire_pages_request *q, struct buf *out)
 {
     enum { ELEMENT_BYTES = 4 + DB_PAGE_BYTES };
-    const struct db_file *file = db_file_of(r->conn);
     size_t count = q->list.len / 4, room = (out->max_bytes - buf_len(out)) / ELEMENT_BYTES;
 
     count = count < room ? count : room;
@@ -283,9 +283,9 @@ static int pages_put(struct db_reader *r, const struct wire_pages_request *q, st
         uint8_t *element = buf_reserve(out, ELEMENT_BYTES);
         if (!element)
             return ERR_NOMEM;
-        enum source source = page_find(&r->db->versions, q->version.index, number, element + 4);
-        int rc = source == SOURCE_FILE ? db_wal_reader_page(file, number, element + 4) : 0;
-        if (rc && rc != ERR_NOT_FOUND)
+        enum source source = page_find(v, q->version.index, number, element + 4);
+        int rc = source == SOURCE_FILE ? db_pin_read(pin, number, element + 4, NULL) : 0;
+        if (rc && rc != ERR_EOF && rc != ERR_ABORTED)
             return rc;
         put_u32(element, number);
         buf_commit(out, rc == 0 && source != SOURCE_NONE ? ELEMENT_BYTES : 0);
@@ -306,11 +306,9 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
     wire_pages_reply_put(out, &(struct wire_pages_reply){.version = q->version});
     if (!known || out->failed)
         return 0;
-    db_context_query(0);
-    int rc = db_reader_transaction_begin(r, why);
-    if (rc == 0)
-        rc = pages_put(r, q, out);
-    db_reader_transaction_end(r);
-    db_context_idle();
-    return rc;
+    struct db_pin pin;
+    db_pin_begin(&pin, &r->db->files);
+    int rc = pages_put(v, &pin, q, out);
+    db_pin_end(&pin);
+    return rc ? err_set(why, rc, "%s", err_text_of(rc)) : 0;
 }

@@ -163,6 +163,8 @@ void db_view_report(struct db *d)
     sqlite3_mutex_enter(d->files.mutex);
     s.main_bytes = d->files.stores[DB_SLOT_MAIN].size;
     s.wal_bytes = d->files.stores[DB_SLOT_WAL].size;
+    s.retained_bytes = (uint64_t)d->files.wal.retained.count * DB_PAGE_BYTES;
+    s.counters.readers_ended = d->files.wal.retained.expired_pins;
     sqlite3_mutex_leave(d->files.mutex);
     sqlite3_mutex_enter(d->view.mutex);
     d->view.reported = s;

@@ -12,7 +12,8 @@
 struct db_backup {
     enum db_backup_format format;
     struct db *db;
-    struct db_pin pin; /* not used for VACUUM */
+    struct db_pin pin; /* for pages */
+    sqlite3 *conn;     /* for SQL; in a read transaction */
     struct db_backup_pages pages;
     struct db_dump *dump;
     struct db_vacuum *vacuum;
@@ -27,15 +28,18 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
         return b->vacuum ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
     }
     /* A copy of the pages must not depend on a schema that SQLite can read. */
-    int rc = db_pin_hold(&b->pin, &d->files, &d->config,
-                         c->format == DB_BACKUP_SQL ? DB_CONN_READER : DB_CONN_PAGES, why);
+    if (c->format != DB_BACKUP_SQL) {
+        db_pin_begin(&b->pin, &d->files);
+        b->pages = (struct db_backup_pages){
+            .pin = &b->pin, .delete_mode = c->format == DB_BACKUP_DELETE, .next = 1};
+        return 0;
+    }
+    int rc = db_conn_open(&d->files, &d->config, DB_CONN_READER, &b->conn, why);
+    if (rc == 0)
+        rc = db_exec(b->conn, "BEGIN;PRAGMA schema_version", why);
     if (rc)
         return rc;
-    b->pages = (struct db_backup_pages){
-        .pin = &b->pin, .delete_mode = c->format == DB_BACKUP_DELETE, .next = 1};
-    if (c->format != DB_BACKUP_SQL)
-        return 0;
-    b->dump = db_dump_new(b->pin.conn, &d->config, c->tables, c->table_count);
+    b->dump = db_dump_new(b->conn, &d->config, c->tables, c->table_count);
     return b->dump ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
 }
 
@@ -66,7 +70,7 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
 {
     int rc = ERR_INVALID;
 
-    ASSERT((b->format == DB_BACKUP_VACUUM) == (b->pin.conn == NULL));
+    ASSERT((b->format == DB_BACKUP_SQL) == (b->conn != NULL));
     db_context_query(env_wall_ns(b->db->env));
     switch (b->format) {
     case DB_BACKUP_SQL:
@@ -82,16 +86,18 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
             (void)err_set(why, rc, "%s", err_text_of(rc));
         break;
     }
+    if (rc == ERR_ABORTED || db_exec_context()->machine_rc == ERR_ABORTED)
+        rc = err_set(why, ERR_CANCELED, "the backup was too slow: too much was written meanwhile");
     db_context_idle();
     return rc;
 }
 
 void db_backup_end(struct db_backup *b)
 {
-    ASSERT(!b->pin.dirty.page); /* the changed pages belong to the next snapshot */
     db_backup_vacuum_free(b->vacuum);
     db_dump_free(b->dump);
-    if (b->pin.files)
-        db_pin_release(&b->pin, true);
+    db_conn_close(b->conn);
+    db_pin_end(&b->pin);
+    db_retained_trim(&b->db->files);
     mem_free(b);
 }

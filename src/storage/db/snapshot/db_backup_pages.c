@@ -8,7 +8,7 @@ static void header_write(const struct db_backup_pages *p, uint8_t *page)
 {
     page[FILE_WRITE_VERSION_AT] = page[FILE_READ_VERSION_AT] = p->delete_mode ? 1 : 2;
     for (int i = 0; i < 4; i++)
-        page[FILE_PAGE_COUNT_AT + i] = (uint8_t)(p->pin->page_count >> (24 - 8 * i));
+        page[FILE_PAGE_COUNT_AT + i] = (uint8_t)(p->pin->at.page_count >> (24 - 8 * i));
     memcpy(page + FILE_VALID_FOR_AT, page + FILE_CHANGE_COUNTER_AT, 4);
     /* SQLite sets schema format and text encoding with the first table. Without them, the backup of
      * an empty database would look like a file whose tables are all in its WAL (db_import.c). */
@@ -20,12 +20,14 @@ static void header_write(const struct db_backup_pages *p, uint8_t *page)
 
 int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes)
 {
-    ASSERT(p->next - 1 <= p->pin->page_count);
-    while (p->next <= p->pin->page_count && buf_len(out) < bytes) {
+    ASSERT(p->next - 1 <= p->pin->at.page_count);
+    while (p->next <= p->pin->at.page_count && buf_len(out) < bytes) {
         uint8_t *dst = buf_reserve(out, DB_PAGE_BYTES);
         if (!dst)
             return out->failed;
-        int rc = db_pin_page(p->pin, p->next, dst);
+        if (p->next == DB_LOCK_PAGE)
+            memset(dst, 0, DB_PAGE_BYTES);
+        int rc = p->next == DB_LOCK_PAGE ? 0 : db_pin_read(p->pin, p->next, dst, NULL);
         if (rc)
             return rc;
         if (p->next == 1)
@@ -33,5 +35,5 @@ int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t byte
         buf_commit(out, DB_PAGE_BYTES);
         p->next++;
     }
-    return p->next > p->pin->page_count ? 0 : DB_MORE;
+    return p->next > p->pin->at.page_count ? 0 : DB_MORE;
 }

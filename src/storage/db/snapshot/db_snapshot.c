@@ -1,8 +1,8 @@
 /* db_snapshot.c — creates a snapshot of the published view, and restores one.
  *
- *   db_snapshot_begin (APPLY): starts read transactions, saves the state
+ *   db_snapshot_begin (APPLY): pins the files, saves the state
  *   db_snapshot_pages (any lane): returns the pages that changed since the last successful snapshot
- *   db_snapshot_end   (APPLY): ends the transactions. After a failure the pages count as changed
+ *   db_snapshot_end   (APPLY): ends the pins. After a failure the pages count as changed
  *                     again
  *
  * The replicated state outside the pages is in `state`:
@@ -22,7 +22,12 @@ enum {
 
 struct db_snapshot {
     struct db *db;
-    struct db_pin pin[DB_SET_LOAD];
+    struct snapshot_file {
+        struct db_pin pin;
+        struct db_dirty dirty; /* pages changed between the last snapshot and this one */
+        uint32_t given;        /* progress of db_snapshot_pages */
+        uint32_t new_frames;   /* that the main file did not contain */
+    } files[DB_SET_LOAD];
     uint32_t load_given;
     struct db_snapshot_metadata metadata;
     uint8_t state[DB_STATE_BYTES];
@@ -89,6 +94,49 @@ int db_snapshot_check(const struct db_snapshot_metadata *m, const uint32_t *cons
 
 /* ---- creating a snapshot --------------------------------------------------------------------- */
 
+/* The record of changed pages comes from the WAL index, so that is verified first. */
+static int file_pin(struct snapshot_file *s, struct db_files *f, struct err_text *why)
+{
+    uint32_t copied, frames = db_wal_frames(f, &copied);
+
+    ASSERT(!f->wal.in_snapshot);
+    if (db_wal_index_check(f, false, copied + 1, frames))
+        return err_set(why, ERR_CORRUPT, "%s: the WAL index is damaged", f->path);
+    db_pin_begin(&s->pin, f);
+    s->new_frames = frames - copied;
+    s->dirty = f->dirty;
+    f->dirty = (struct db_dirty){0};
+    f->wal.in_snapshot = true;
+    return 0;
+}
+
+static void file_release(struct snapshot_file *s, bool kept)
+{
+    if (!s->pin.files)
+        return;
+    ASSERT(!kept || !s->dirty.page ||
+           s->given == s->pin.at.page_count); /* or a change would be lost */
+    if (kept)
+        mem_free(s->dirty.page);
+    else
+        db_dirty_merge(&s->pin.files->dirty, &s->dirty);
+    s->pin.files->wal.in_snapshot = false;
+    db_pin_end(&s->pin);
+}
+
+/* Returns the next page that has changed, or is new; 0: none. */
+static uint32_t page_next(struct snapshot_file *s, uint32_t known_count)
+{
+    const struct db_dirty *d = &s->dirty;
+
+    for (uint32_t number = s->given + 1; number <= s->pin.at.page_count; number++)
+        if ((d->all || number > known_count || (number < d->cap && d->page[number])) &&
+            number != DB_LOCK_PAGE)
+            return s->given = number;
+    s->given = s->pin.at.page_count;
+    return 0;
+}
+
 int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *why)
 {
     struct db_snapshot *c = mem_zalloc(sizeof(*c));
@@ -105,7 +153,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
                                                 .state = slice_of(c->state, sizeof(c->state))};
     int rc = d->view.damaged ? ERR_CORRUPT : db_load_staging_snapshot_begin(d);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
-        rc = db_pin_take(&c->pin[i], db_files_of(d, i), &d->config, why);
+        rc = file_pin(&c->files[i], db_files_of(d, i), why);
     sqlite3_mutex_leave(d->view.mutex);
     db_context_idle();
     if (rc) {
@@ -114,7 +162,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
     }
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         c->metadata.page_bytes[i] = DB_PAGE_BYTES;
-        c->metadata.page_count[i] = c->pin[i].page_count;
+        c->metadata.page_count[i] = c->files[i].pin.at.page_count;
     }
     c->metadata.load_id = d->stage.now.id;
     c->metadata.page_count[DB_SET_LOAD] = db_load_staging_pages(d);
@@ -132,36 +180,36 @@ int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_C
                       int (*page)(void *ctx, unsigned set, uint32_t number, const void *bytes),
                       void *ctx)
 {
+    uint8_t bytes[DB_PAGE_BYTES];
     int rc = 0;
 
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
-        rc = db_pin_pages(&c->pin[i], i, known_count[i], page, ctx);
+    for (unsigned i = 0; i < DB_SET_LOAD; i++) {
+        for (uint32_t number; rc == 0 && (number = page_next(&c->files[i], known_count[i])) != 0;) {
+            rc = db_pin_read(&c->files[i].pin, number, bytes, NULL);
+            rc = rc ? rc : page(ctx, i, number, bytes);
+        }
+    }
     return rc ? rc : db_load_staging_snapshot_pages(c->db, &c->load_given, page, ctx);
 }
 
 int db_snapshot_wait_readers(struct db_snapshot *c)
 {
     ASSERT(c->db->config.live);
-    db_context_query(0);
-    int rc = db_pin_clear(&c->pin[DB_SET_MAIN], &c->db->config);
-    db_context_idle();
+    int rc = db_wal_checkpoint_begin(&c->db->files, c->files[DB_SET_MAIN].pin.at);
+    PROBE(CHECKPOINT_BEGUN, rc == 0);
     return rc;
 }
 
 int db_snapshot_copy(struct db_snapshot *c)
 {
     ASSERT(c->db->config.live);
-    db_context_query(0);
-    int rc = db_pin_copy(&c->pin[DB_SET_MAIN], &c->db->config);
-    db_context_idle();
-    return rc;
+    PROBE(CHECKPOINT_ENDED, true);
+    return db_wal_checkpoint_end(&c->db->files, c->files[DB_SET_MAIN].pin.at);
 }
 
 uint64_t db_snapshot_new_bytes(const struct db_snapshot *c)
 {
-    const struct db_pin *p = &c->pin[DB_SET_MAIN];
-    ASSERT(p->frames == 0 || p->first <= p->frames);
-    return p->frames ? (uint64_t)(p->frames - p->first + 1) * DB_PAGE_BYTES : 0;
+    return (uint64_t)c->files[DB_SET_MAIN].new_frames * DB_PAGE_BYTES;
 }
 
 void db_snapshot_end(struct db_snapshot *c, bool kept)
@@ -170,7 +218,7 @@ void db_snapshot_end(struct db_snapshot *c, bool kept)
     sqlite3_mutex_enter(c->db->view.mutex);
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
-        db_pin_release(&c->pin[i], kept);
+        file_release(&c->files[i], kept);
     sqlite3_mutex_leave(c->db->view.mutex);
     db_context_idle();
     mem_free(c);
@@ -201,19 +249,15 @@ bool db_wal_has_free_tail(struct db *d)
  * because a file system needs a long time to free much space at once. */
 int db_wal_truncate(struct db *d)
 {
-    struct db_backing *wal = &d->files.stores[DB_SLOT_WAL];
-    int rc = 0;
-
     sqlite3_mutex_enter(d->files.mutex);
-    if (wal_has_free_tail(d)) {
-        uint64_t keep = wal_keep_bytes(d);
-        rc = db_backing_truncate(
-            wal, wal->size - keep > DB_WAL_CHUNK_BYTES ? wal->size - DB_WAL_CHUNK_BYTES : keep);
-        if (rc == 0 && wal_has_free_tail(d))
-            rc = DB_MORE;
-    }
+    const uint64_t size = d->files.stores[DB_SLOT_WAL].size, keep = wal_keep_bytes(d);
+    const bool has_free_tail = wal_has_free_tail(d);
     sqlite3_mutex_leave(d->files.mutex);
-    return rc;
+    if (!has_free_tail)
+        return 0;
+    int rc = db_files_wal_shorten(
+        &d->files, size - keep > DB_WAL_CHUNK_BYTES ? size - DB_WAL_CHUNK_BYTES : keep);
+    return rc == 0 && db_wal_has_free_tail(d) ? DB_MORE : rc;
 }
 
 /* ---- restoring a snapshot -------------------------------------------------------------------- */
@@ -260,7 +304,7 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     for (uint32_t number = 1; rc == 0 && number <= count; number++) {
         if (!adopts) {
             rc = source->page(source->ctx, set, number, page);
-            rc = rc ? rc : db_main_page_write(f, number, page);
+            rc = rc ? rc : db_backing_write(store, page, sizeof(page), db_page_offset(number, 0));
         }
         if (rc)
             return rc;

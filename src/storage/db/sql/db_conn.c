@@ -137,10 +137,6 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
                              writer ? db_vfs_writer_name : db_vfs_reader_name);
     if (rc != SQLITE_OK) {
         rc = err_set(why, db_machine_code(rc), "cannot open the database: %s", sqlite3_errstr(rc));
-    } else if (kind == DB_CONN_PAGES) {
-        (void)sqlite3_db_config(*out, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
-        (void)sqlite3_extended_result_codes(*out, 1);
-        (void)sqlite3_busy_timeout(*out, 5000);
     } else {
         rc = set_up(*out, config, writer, why);
     }

@@ -211,6 +211,7 @@ static void make_as_new(struct db_reader *r)
         (void)sqlite3_exec(r->conn, "ROLLBACK", NULL, NULL, NULL);
     if (!sqlite3_get_autocommit(r->conn))
         reader_disconnect(r); /* the next query connects again */
+    db_retained_trim(&r->db->files);
 }
 
 static void query_over(struct db_reader *r)
@@ -239,8 +240,17 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         return DB_MORE;
     }
     const char *reason = rc ? db_context_error_text(rc) : NULL;
+    const bool expired = rc == ERR_ABORTED && db_exec_context()->machine_rc == rc;
     r->holds = r->holds && rc == 0;
     query_over(r);
+    if (expired && r->query.seen)
+        return err_set(why, rc,
+                       "the snapshot of the transaction has ended: it was open for too long while "
+                       "others wrote");
+    if (expired)
+        return err_set(
+            why, ERR_CANCELED,
+            "the query was too slow: too much was written meanwhile; ask for less at a time");
     if (rc == ERR_NOMEM && memory_max(r))
         return err_set(why, rc, "the query needs more memory than the %llu MB that one may use",
                        (unsigned long long)memory_max(r) >> 20);
@@ -338,19 +348,6 @@ int db_query(struct db_reader *r, const struct db_query *q, struct err_text *why
     return rc;
 }
 
-int db_reader_transaction_begin(struct db_reader *r, struct err_text *why)
-{
-    int rc = r->conn ? 0 : reader_connect(r, why);
-
-    return rc ? rc : db_exec_internal(&r->authorizer, "BEGIN;PRAGMA schema_version", why);
-}
-
-void db_reader_transaction_end(struct db_reader *r)
-{
-    if (r->conn)
-        make_as_new(r);
-}
-
 void db_reader_counts(const struct db_reader *r, struct db_query_counts *out)
 {
     *out = r->counts;
@@ -417,7 +414,8 @@ int db_classify(struct db_reader *r, struct slice payload, struct slice user, bo
     }
     db_heap_limit(0);
     /* The writer has higher limits, and it reports the error to the client. */
-    if (rc == ERR_SQL || (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)) {
+    if (rc == ERR_SQL || rc == ERR_ABORTED ||
+        (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)) {
         *read_only = false;
         rc = 0;
     }

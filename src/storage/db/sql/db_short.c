@@ -9,6 +9,7 @@
  *   virtual tables                 the connection has no modules
  *   large values, large programs   SQLITE_LIMIT_LENGTH, memory limit
  *   count(*)                       a small page cache, and a limit for page reads in the VFS
+ *   the disk                       only pages that the operating system has cached are read
  *   locks                          no busy timeout; the VFS does not sleep
  *
  * Each limit makes the statement fail. No error of this connection reaches a client: the caller
@@ -29,6 +30,7 @@ struct db_short {
     struct db_reader *reader;
     sqlite3_stmt *snapshot;  /* stepped once: it keeps a read transaction open */
     uint32_t checks;         /* calls of the progress handler for the current query */
+    bool may_block;          /* see db_short_may_block */
     uint64_t refused_tables; /* one bit for each hash of a name */
     struct skipped_text {
         uint64_t hash;
@@ -113,11 +115,33 @@ static bool restrict_connection(struct db_short *s)
 
 /* ---- connection ------------------------------------------------------------------------------ */
 
+static bool cache_is_unknown(const struct db *d)
+{
+    struct env_file *file = d->files.stores[DB_SLOT_MAIN].file;
+    uint8_t byte;
+
+    return file && env_file_read_cached(file, &byte, 1, 0) == ERR_NOT_SUPPORTED;
+}
+
+bool db_short_may_block(const struct db_short *s)
+{
+    return s->may_block;
+}
+
+void db_short_prefetch(struct db *d, uint32_t number)
+{
+    uint8_t page[DB_PAGE_BYTES];
+
+    (void)db_published_read(&d->files, number, page); /* the query reports an error */
+}
+
 struct db_short *db_short_open(struct db *d)
 {
     struct db_short *s = mem_zalloc(sizeof(*s));
     struct err_text why;
 
+    if (s)
+        s->may_block = cache_is_unknown(d);
     if (s && db_reader_open(d, &s->reader, &why) == 0 && restrict_connection(s))
         return s;
     db_short_close(s);
@@ -144,6 +168,7 @@ static void limits_begin(struct db_short *s, int64_t wall_ns)
 {
     db_context_query(wall_ns);
     db_exec_context()->page_reads_max = PAGE_READS_MAX;
+    db_exec_context()->cached_only = !s->may_block;
     db_heap_limit(HEAP_BYTES_MAX);
     s->checks = 0;
 }
@@ -181,11 +206,12 @@ static bool text_run(struct db_short *s, struct db_run *run, struct slice sql)
     if (db_run_text(run, sql, &ok) == 0 && ok)
         return true;
     db_run_end(run);
-    *skipped = (struct skipped_text){.hash = hash, .count = SKIP_COUNT};
+    if (db_exec_context()->uncached_page == 0)
+        *skipped = (struct skipped_text){.hash = hash, .count = SKIP_COUNT};
     return false;
 }
 
-uint32_t db_short_query(struct db_short *s, const struct db_query *q)
+uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *uncached)
 {
     struct db_reader *r = s->reader;
     struct wire_cmd cmd;
@@ -204,6 +230,7 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q)
                          .pause_ctx = q->pause_ctx};
 
     ASSERT(q->payload.len <= LIMIT_SHORT_REQUEST_BYTES);
+    *uncached = 0;
     if (wire_cmd_open(q->payload, false, &cmd) || (cmd.flags & WIRE_CMD_TRANSACTION))
         return 0;
     limits_begin(s, env_wall_ns(r->db->env));
@@ -214,6 +241,7 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q)
         ok = ok && text_run(s, &run, sql);
         count++;
     }
+    *uncached = db_exec_context()->uncached_page;
     limits_end();
     ASSERT(sqlite3_get_autocommit(r->conn));
     return ok ? count : 0;

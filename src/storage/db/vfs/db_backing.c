@@ -1,5 +1,5 @@
 /* db_backing.c — reads and writes the bytes of one SQLite file. The file is in memory (chunks that
- * are never moved), or an env file. The caller holds db_files.mutex, except for db_backing_open.
+ * are never moved), or an env file. The functions db_files_* share a file between threads: they use the disk without the mutex, through a copy of the struct.
  *
  * db_config.tag is stored in reserved bytes of the header, which SQLite ignores. Only other
  * processes see it: reads return the bytes that were written. */
@@ -102,7 +102,9 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
         return *got ? s->read(s->read_ctx, dst, *got, offset) : 0;
     }
     if (s->file) {
-        int rc = env_file_read(s->file, dst, len, offset, got);
+        *got = len;
+        int rc = db_exec_context()->cached_only ? env_file_read_cached(s->file, dst, len, offset)
+                                                : env_file_read(s->file, dst, len, offset, got);
         if (rc == 0 && s->tag && offset == 0 && *got >= TAG_END)
             put_u64((uint8_t *)dst + TAG_AT, s->untagged);
         return rc;
@@ -171,7 +173,7 @@ int db_backing_open(struct db_files *files, struct db_backing *s, const char *pa
     bool on_disk = files->on_disk && s != &files->stores[DB_SLOT_JOURNAL];
     if (!s->exists && on_disk)
         rc = env_file_open(files->env, path, ENV_FILE_CREATE, &s->file);
-    if (rc == 0)
+    if (rc == 0 && !s->exists)
         s->exists = true;
     sqlite3_mutex_leave(files->mutex);
     return rc;
@@ -186,4 +188,69 @@ void db_backing_drop(struct db_backing *s)
         mem_free(s->chunks[i]);
     mem_free(s->chunks);
     memset(s, 0, sizeof(*s));
+}
+
+/* ---- files that several threads use ---------------------------------------------------------- */
+
+int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, size_t len,
+                             uint64_t offset, size_t *got)
+{
+    struct db_backing s = f->stores[slot];
+
+    if (slot == DB_SLOT_RETAINED_FILE)
+        atomic_fetch_add(&f->wal.retained.file_reads, 1);
+    if (s.file)
+        sqlite3_mutex_leave(f->mutex);
+    int rc = db_backing_read(&s, dst, len, offset, got);
+    if (!s.file)
+        sqlite3_mutex_leave(f->mutex);
+    if (slot == DB_SLOT_RETAINED_FILE)
+        atomic_fetch_sub(&f->wal.retained.file_reads, 1);
+    return rc;
+}
+
+/* Writes, or truncates at the offset if src is NULL. The caller holds f->writing[slot]. */
+static int store_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
+                        uint64_t offset)
+{
+    sqlite3_mutex_enter(f->mutex);
+    struct db_backing copy = f->stores[slot], *s = copy.file ? &copy : &f->stores[slot];
+    if (src && slot == DB_SLOT_WAL && offset + len > f->wal_end)
+        f->wal_end = offset + len;
+    if (copy.file)
+        sqlite3_mutex_leave(f->mutex);
+    int rc = src ? db_backing_write(s, src, len, offset) : db_backing_truncate(s, offset);
+    if (copy.file) {
+        sqlite3_mutex_enter(f->mutex);
+        f->stores[slot].size = copy.size;
+        f->stores[slot].untagged = copy.untagged;
+    }
+    sqlite3_mutex_leave(f->mutex);
+    return rc;
+}
+
+int db_files_write(struct db_files *f, enum db_slot slot, const void *src, size_t len,
+                   uint64_t offset)
+{
+    sqlite3_mutex_enter(f->writing[slot]);
+    int rc = store_change(f, slot, src, len, offset);
+    sqlite3_mutex_leave(f->writing[slot]);
+    return rc;
+}
+
+int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size)
+{
+    return db_files_write(f, slot, NULL, 0, size);
+}
+
+int db_files_wal_shorten(struct db_files *f, uint64_t size)
+{
+    sqlite3_mutex_enter(f->writing[DB_SLOT_WAL]);
+    sqlite3_mutex_enter(f->mutex);
+    size = size > f->wal_end ? size : f->wal_end;
+    const bool longer = f->stores[DB_SLOT_WAL].size > size;
+    sqlite3_mutex_leave(f->mutex);
+    int rc = longer ? store_change(f, DB_SLOT_WAL, NULL, 0, size) : 0;
+    sqlite3_mutex_leave(f->writing[DB_SLOT_WAL]);
+    return rc;
 }

@@ -45,7 +45,8 @@ void db_context_idle(void)
 
     n->temp = NULL;
     n->lock_env = NULL;
-    n->page_reads_max = n->page_reads = 0;
+    n->page_reads_max = n->page_reads = n->uncached_page = 0;
+    n->cached_only = false;
     db_context_query(0);
     n->running = (struct db_running){.sql.len = 0};
     n->stack_top = 0;

@@ -3,8 +3,8 @@
  *
  *   pages[7].last ─► frames[9] ─► frames[4] ─► 0: pages[7].crc, the version before the WAL
  *
- * The WAL index tells where a page is. These tables tell, independently, which checksum it has in a
- * view. So a read fails if the page, the WAL index or the tables are damaged, even if it finds an
+ * Readers find a page through these tables, whose links have a parity bit. The writer finds it through the WAL index, and
+ * the tables tell independently which checksum it must have. So a read fails if the page, the WAL index or the tables are damaged, even if it finds an
  * intact older version. Checkpoints do not change the tables, so their mistakes are found too.
  *
  * The checksum of a whole file is the sum of db_page_share() over its pages. Each entry of the log
@@ -66,7 +66,8 @@ static struct db_page_sum *page_of(const struct db_page_sums *s, uint32_t frame)
 {
     ASSERT(frame > 0);
     ASSERT(frame < s->frame_cap);
-    return &s->pages[s->frames[frame].page < s->page_cap ? s->frames[frame].page : 0];
+    const uint32_t number = db_page_sums_page(s, frame);
+    return &s->pages[number < s->page_cap ? number : 0];
 }
 
 static void frame_link(struct db_page_sums *s, struct db_frame_sum sum)
@@ -75,7 +76,7 @@ static void frame_link(struct db_page_sums *s, struct db_frame_sum sum)
 
     s->frames[frame] = sum;
     s->frames[frame].previous = page_of(s, frame)->last;
-    page_of(s, frame)->last = frame;
+    page_of(s, frame)->last = db_link_put(frame);
 }
 
 int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc)
@@ -88,7 +89,7 @@ int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc)
     s->frames = frames;
     if (number >= s->page_cap && db_page_sums_set(s, number, 0))
         return ERR_NOMEM;
-    frame_link(s, (struct db_frame_sum){.crc = crc, .page = number});
+    frame_link(s, (struct db_frame_sum){.crc = crc, .page = db_link_put(number)});
     return 0;
 }
 
@@ -116,11 +117,12 @@ bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t num
                        uint32_t *frame, uint32_t *crc)
 {
     const struct db_page_sum page = s->pages[number < s->page_cap ? number : 0];
-    const bool is_last = last > 0 && last <= s->frame_count && s->frames[last].page == number;
-    uint32_t at = is_last ? last : page.last;
+    const bool is_last = last > 0 && last <= s->frame_count && db_page_sums_page(s, last) == number;
+    uint32_t at = is_last ? last : db_link_get(page.last);
 
-    for (uint32_t later = s->frame_count + 1; at > 0; later = at, at = s->frames[at].previous) {
-        if (at >= later || s->frames[at].page != number)
+    for (uint32_t later = s->frame_count + 1; at > 0;
+         later = at, at = db_link_get(s->frames[at].previous)) {
+        if (at >= later || db_page_sums_page(s, at) != number)
             return false;
         if (at <= last)
             break;
@@ -130,41 +132,8 @@ bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t num
     return true;
 }
 
-/* ---- pages ----------------------------------------------------------------------------------- */
-
-int db_page_read(struct db_files *f, uint64_t view, uint32_t number, uint32_t frame, uint8_t *page,
-                 uint32_t *crc)
+int db_page_sums_damaged(const struct db_files *f)
 {
-    const uint64_t offset = db_page_offset(number, frame);
-    size_t got = 0;
-
-    ASSERT(f->wal.tip); /* only replicated files have checksums */
-    sqlite3_mutex_enter(f->mutex);
-    uint32_t version = 0, expected = f->wal.sums.first_page_crc;
-    const bool known =
-        view == DB_NO_VIEW || (view >= f->wal.dropped &&
-                               db_page_sums_find(&f->wal.sums, (uint32_t)(view - f->wal.dropped),
-                                                 number, &version, &expected));
-    int rc = db_backing_read(&f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN], page, DB_PAGE_BYTES,
-                             offset, &got);
-    sqlite3_mutex_leave(f->mutex);
-    if (crc)
-        *crc = expected;
-    if (rc || (known && got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == expected))
-        return rc;
-    env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged%s", f->path,
-              frame ? "-wal" : "", (unsigned long long)offset, frame ? "frame" : "page",
-              frame ? frame : number,
-              known && version == frame ? "" : ", or the WAL index has led to a wrong version");
+    env_error(f->env, "store", "%s: the checksums of the pages are damaged in memory", f->path);
     return ERR_CORRUPT;
-}
-
-int db_main_page_write(struct db_files *f, uint32_t number, const uint8_t *page)
-{
-    int rc =
-        db_backing_write(&f->stores[DB_SLOT_MAIN], page, DB_PAGE_BYTES, db_page_offset(number, 0));
-
-    if (rc == 0 && number == 1)
-        f->wal.sums.first_page_crc = crc32c(0, page, DB_PAGE_BYTES);
-    return rc;
 }

@@ -10,12 +10,8 @@
  *   128         shared          the "dead-man switch" of SQLite's os_unix.c: a process that finds
  *                               it unlocked takes the WAL index for a leftover, and truncates it
  *
- * Between the connections of this process these locks are granted in memory (db_shm.c). The read
- * locks 123 … 127 are also requested from the operating system, because another process can change
- * the read mark of a lock that is free. This process keeps most of them SHARED after the first use,
- * so that a read needs no system call. It releases the last one, so that other processes always
- * find a lock whose mark they can set. An exclusive read lock is always requested from the
- * operating system.
+ * Only other processes read with the locks 123 … 127. This process takes them exclusively, for a
+ * moment, before a checkpoint or a restart of the WAL (db_wal.c).
  *
  * The file mode allows no process to write, except while this process opens the file. SQLite in
  * other processes therefore opens it read-only, and does not recover or checkpoint it after this
@@ -39,55 +35,29 @@ enum {
     LOCKS_AT = 120,
     DEAD_MAN_SWITCH_AT = LOCKS_AT + DB_SHM_LOCKS,
     LOCK_PERMANENT_COUNT = 2, /* locks 0 and 1 are held from open to close */
-    LOCK_RECOVER = 2,         /* the read locks follow */
-    LOCK_LAST = DB_SHM_LOCKS - 1,
     TRIES = 50,
     TRY_AGAIN_MS = 100,
 };
 
 /* ---- the WAL index --------------------------------------------------------------------------- */
 
-static int hold(struct db_files *f, unsigned i, enum env_file_lock lock)
+bool db_shared_lock(struct db_files *f, unsigned first, unsigned count)
 {
-    ASSERT(f->shared.index);
-    ASSERT(i < DB_SHM_LOCKS);
-    int rc = f->shared.held[i] == lock ? 0 : env_file_lock(f->shared.index, lock, LOCKS_AT + i, 1);
-    if (rc == 0)
-        f->shared.held[i] = lock;
-    return rc;
+    ASSERT(DB_SHM_LOCK_READ + first + count <= DB_SHM_LOCKS);
+    return !f->shared.on || env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE,
+                                          LOCKS_AT + DB_SHM_LOCK_READ + first, count) == 0;
 }
 
-/* Most read locks stay SHARED for the next reader of this process. If the call fails, this process
- * keeps a stronger lock than it needs. */
-static void release(struct db_files *f, unsigned i)
+/* If the call fails, the locks stay until the next one. */
+void db_shared_unlock(struct db_files *f, unsigned first, unsigned count)
 {
-    (void)hold(f, i, i > LOCK_RECOVER && i < LOCK_LAST ? ENV_LOCKED_SHARED : ENV_UNLOCKED);
-}
-
-int db_shared_lock(struct db_files *f, uint16_t mask, bool exclusive)
-{
-    ASSERT(f->shared.held[DB_SHM_LOCK_WRITE] == ENV_LOCKED_EXCLUSIVE);
-    for (unsigned i = LOCK_PERMANENT_COUNT; i < DB_SHM_LOCKS; i++) {
-        if (!(mask & 1U << i))
-            continue;
-        int rc = hold(f, i, exclusive ? ENV_LOCKED_EXCLUSIVE : ENV_LOCKED_SHARED);
-        if (rc == 0)
-            continue;
-        db_shared_unlock(f, (uint16_t)(mask & ((1U << i) - 1)));
-        return rc == ERR_BUSY ? SQLITE_BUSY : SQLITE_IOERR_SHMLOCK;
-    }
-    return SQLITE_OK;
-}
-
-void db_shared_unlock(struct db_files *f, uint16_t mask)
-{
-    for (unsigned i = LOCK_PERMANENT_COUNT; i < DB_SHM_LOCKS; i++)
-        if (mask & 1U << i)
-            release(f, i);
+    if (f->shared.on)
+        (void)!env_file_lock(f->shared.index, ENV_UNLOCKED, LOCKS_AT + DB_SHM_LOCK_READ + first,
+                             count);
 }
 
 /* The zeros allocate the disk space. Without them, a full disk would raise SIGBUS. */
-int db_shared_map(struct db_files *f, uint32_t region)
+int db_shared_map(struct db_files *f, uint32_t region, uint8_t **out)
 {
     static const uint8_t zeros[DB_SHM_REGION_BYTES];
     uint64_t offset = (uint64_t)region * DB_SHM_REGION_BYTES;
@@ -98,7 +68,7 @@ int db_shared_map(struct db_files *f, uint32_t region)
     int rc = env_file_write(f->shared.index, zeros, sizeof(zeros), offset);
     if (rc == 0)
         rc = env_file_map(f->shared.index, offset, sizeof(zeros), &mapped);
-    f->shm[region] = mapped;
+    *out = mapped;
     return rc;
 }
 
@@ -134,7 +104,7 @@ static int main_lock_downgrade(struct db_files *f)
 {
     struct env_file *file = f->stores[DB_SLOT_MAIN].file;
 
-    ASSERT(f->shared.held[DB_SHM_LOCK_CHECKPOINT] == ENV_LOCKED_EXCLUSIVE);
+    ASSERT(f->shared.index);
     int rc = env_file_lock(file, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES);
     return rc ? rc
               : env_file_lock(file, ENV_UNLOCKED, MAIN_PENDING_AT,
@@ -181,15 +151,15 @@ static int sidecars_create(struct db_files *f)
         rc = sidecar_create(f, "-shm", &f->shared.index);
     if (rc == 0)
         rc = env_file_lock(f->shared.index, ENV_LOCKED_SHARED, DEAD_MAN_SWITCH_AT, 1);
-    for (unsigned i = 0; rc == 0 && i < LOCK_PERMANENT_COUNT; i++)
-        rc = hold(f, i, ENV_LOCKED_EXCLUSIVE);
-    return rc ? rc : db_shared_map(f, 0);
+    if (rc == 0)
+        rc = env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE, LOCKS_AT, LOCK_PERMANENT_COUNT);
+    return rc ? rc : db_shared_map(f, 0, &f->shm[0]);
 }
 
 int db_shared_open(struct db_files *f, bool create, struct err_text *why)
 {
     ASSERT(f->shared.on);
-    ASSERT(f->live.on);
+    ASSERT(f->live);
     ASSERT(f->on_disk);
     ASSERT(!f->shared.index);
     int rc = main_open(f, create);

@@ -1,14 +1,10 @@
-/* db_shm.c — WAL index, and locks between the connections of this process.
- * Implements the state machines of sqlite.org/lockingv3.html and wal.html §2.3.1 in memory.
- * For a file that other processes can read, db_shared.c adds the mapping and the file locks.
+/* db_shm.c — WAL index, and locks between the connections of this process
+ * (sqlite.org/lockingv3.html).
  *
- * The writer's connection has a first region of its own (db_wal.c), and needs no lock: there is no
- * other writer, and its WAL restarts only between its transactions. No other connection gets the
- * write lock. With it, a reader that finds a header half written would rebuild the index from the
- * WAL, including unpublished frames; without it, the reader tries again. */
+ * The locks of the WAL index exclude nobody. The writer and the readers of a replicated file have
+ * separate first regions, and their lock requests only tell db_wal.c when a transaction begins and
+ * ends. Any other file has a single connection. */
 #include "db_int.h"
-
-enum { LOCK_READ_WAL = DB_SHM_LOCK_READ + 1 };
 
 static struct db_file *self(sqlite3_file *f)
 {
@@ -21,12 +17,14 @@ int db_shm_region_create(struct db_files *s, uint32_t region)
 
     if (region >= DB_SHM_REGIONS_MAX)
         return s->shared.on ? ERR_NOSPC : ERR_NOMEM;
-    sqlite3_mutex_enter(s->mutex);
-    if (!s->shm[region] && s->shared.on)
-        rc = db_shared_map(s, region);
-    else if (!s->shm[region] && !(s->shm[region] = mem_zalloc(DB_SHM_REGION_BYTES)))
+    if (s->shm[region]) /* only one lane creates regions */
+        return 0;
+    uint8_t *created = NULL;
+    if (s->shared.on)
+        rc = db_shared_map(s, region, &created);
+    else if (!(created = mem_zalloc(DB_SHM_REGION_BYTES)))
         rc = ERR_NOMEM;
-    sqlite3_mutex_leave(s->mutex);
+    s->shm[region] = created;
     return rc;
 }
 
@@ -38,139 +36,32 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     ASSERT(s);
     ASSERT(region >= 0);
     ASSERT(bytes == DB_SHM_REGION_BYTES);
-    bool tip = region == 0 && self(f)->writes;
-    int rc = tip ? 0 : db_shm_region_create(s, (uint32_t)region);
-    *out = rc ? NULL : tip ? s->wal.tip : s->shm[region];
+    uint8_t *own = !self(f)->writes ? s->wal.readers : region == 0 ? s->wal.tip : NULL;
+    int rc = own ? 0 : db_shm_region_create(s, (uint32_t)region);
+    *out = rc ? NULL : own ? own : s->shm[region];
     if (rc == 0)
         return SQLITE_OK;
     (void)db_context_failed(rc);
     return SQLITE_IOERR_SHMMAP;
 }
 
-/* Rules for the eight locks: one exclusive handle, or any number of shared handles. A handle counts
- * itself once. */
-static void shm_check(const struct db_files *s)
-{
-    ASSERT(!s->wal.tip || !s->shm_exclusive[DB_SHM_LOCK_WRITE]);
-    for (int i = 0; i < DB_SHM_LOCKS; i++) {
-        const struct db_file *alone = s->shm_exclusive[i];
-        uint16_t bit = (uint16_t)(1U << i);
-        ASSERT(!alone || (alone->shm_exclusive_mask & bit));
-        ASSERT(!alone || s->shm_shared[i] == ((alone->shm_shared_mask & bit) != 0));
-    }
-}
-
-static int shm_unlock(struct db_file *f, uint16_t mask, int flags)
-{
-    struct db_files *s = f->files;
-
-    ASSERT(!f->writes || (f->shm_shared_mask | f->shm_exclusive_mask) == 0);
-    for (int i = 0; i < DB_SHM_LOCKS; i++) {
-        uint16_t bit = (uint16_t)(1U << i);
-        if (!(mask & bit))
-            continue;
-        if ((flags & SQLITE_SHM_SHARED) && (f->shm_shared_mask & bit)) {
-            ASSERT(s->shm_shared[i] > 0);
-            s->shm_shared[i]--;
-            f->shm_shared_mask = (uint16_t)(f->shm_shared_mask & ~bit);
-            if (s->shared.on && s->shm_shared[i] == 0)
-                db_shared_unlock(s, bit);
-        }
-        if ((flags & SQLITE_SHM_EXCLUSIVE) && s->shm_exclusive[i] == f) {
-            s->shm_exclusive[i] = NULL;
-            f->shm_exclusive_mask = (uint16_t)(f->shm_exclusive_mask & ~bit);
-            if (s->shared.on)
-                db_shared_unlock(s, bit);
-        }
-    }
-    return SQLITE_OK;
-}
-
-static int shm_lock_shared(struct db_file *f, uint16_t mask)
-{
-    struct db_files *s = f->files;
-
-    for (int i = 0; i < DB_SHM_LOCKS; i++)
-        if ((mask & (1U << i)) && s->shm_exclusive[i] && s->shm_exclusive[i] != f)
-            return SQLITE_BUSY;
-    int rc = s->shared.on ? db_shared_lock(s, mask, false) : SQLITE_OK;
-    for (int i = 0; rc == SQLITE_OK && i < DB_SHM_LOCKS; i++) {
-        uint16_t bit = (uint16_t)(1U << i);
-        if ((mask & bit) && !(f->shm_shared_mask & bit)) {
-            s->shm_shared[i]++;
-            f->shm_shared_mask |= bit;
-        }
-    }
-    return rc;
-}
-
-static int shm_lock_exclusive(struct db_file *f, uint16_t mask)
-{
-    struct db_files *s = f->files;
-
-    for (int i = 0; i < DB_SHM_LOCKS; i++) {
-        if (!(mask & (1U << i)))
-            continue;
-        uint32_t own = ((uint32_t)f->shm_shared_mask >> i) & 1U;
-        if ((s->shm_exclusive[i] && s->shm_exclusive[i] != f) || s->shm_shared[i] > own)
-            return SQLITE_BUSY;
-    }
-    int rc = s->shared.on ? db_shared_lock(s, mask, true) : SQLITE_OK;
-    for (int i = 0; rc == SQLITE_OK && i < DB_SHM_LOCKS; i++) {
-        if (mask & (1U << i)) {
-            s->shm_exclusive[i] = f;
-            f->shm_exclusive_mask |= (uint16_t)(1U << i);
-        }
-    }
-    return rc;
-}
-
-static int unless_damaged(int rc, int sqlite_rc)
-{
-    if (rc == 0)
-        return sqlite_rc;
-    (void)db_context_failed(rc);
-    return SQLITE_IOERR_SHMLOCK;
-}
-
 int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
 {
     struct db_file *f = self(file);
-    uint16_t mask = (uint16_t)(((1U << (offset + n)) - 1U) & ~((1U << offset) - 1U));
-    int rc;
 
     ASSERT(offset >= 0);
     ASSERT(n >= 1);
     ASSERT(offset + n <= DB_SHM_LOCKS);
-    /* So a request that fails releases no lock that another connection has. */
-    ASSERT(n == 1 || !(flags & SQLITE_SHM_SHARED));
-    if (f->writes)
-        return unless_damaged(db_wal_writer_lock(f->files, offset, n, flags), SQLITE_OK);
-    db_exec_context()->lock_env = f->files->env;
-    if (offset == DB_SHM_LOCK_WRITE && f->files->wal.tip && (flags & SQLITE_SHM_LOCK))
-        return unless_damaged(db_wal_header_check(f->files), SQLITE_BUSY);
-    sqlite3_mutex_enter(f->files->mutex);
-    if (flags & SQLITE_SHM_UNLOCK)
-        rc = shm_unlock(f, mask, flags);
-    else if (flags & SQLITE_SHM_SHARED)
-        rc = shm_lock_shared(f, mask);
-    else
-        rc = shm_lock_exclusive(f, mask);
-    if (rc == SQLITE_OK && f->files->wal.tip)
-        db_wal_reader_lock(f, offset, flags);
-    shm_check(f->files);
-    sqlite3_mutex_leave(f->files->mutex);
-    return rc;
-}
-
-bool db_shm_exclude_readers(struct db_file *f)
-{
-    const int flags = SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE;
-
-    ASSERT(!f->writes);
-    ASSERT(f->shm_shared_mask == 0);
-    return db_shm_lock(&f->base, DB_SHM_LOCK_CHECKPOINT, 1, flags) == SQLITE_OK &&
-           db_shm_lock(&f->base, LOCK_READ_WAL, DB_SHM_LOCKS - LOCK_READ_WAL, flags) == SQLITE_OK;
+    if (!f->files->wal.tip)
+        return SQLITE_OK;
+    if (!f->writes)
+        db_exec_context()->lock_env = f->files->env;
+    int rc = f->writes ? db_wal_writer_lock(f->files, offset, n, flags)
+                       : db_wal_reader_lock(f, offset, flags);
+    if (rc == 0 || rc == ERR_BUSY)
+        return rc ? SQLITE_BUSY : SQLITE_OK;
+    (void)db_context_failed(rc);
+    return SQLITE_IOERR_SHMLOCK;
 }
 
 void db_shm_barrier(sqlite3_file *file)
@@ -181,14 +72,8 @@ void db_shm_barrier(sqlite3_file *file)
 
 int db_shm_unmap(sqlite3_file *file, int delete_flag)
 {
-    struct db_file *f = self(file);
-
     (void)delete_flag; /* the WAL index exists until the database is closed */
-    sqlite3_mutex_enter(f->files->mutex);
-    (void)shm_unlock(f, 0xFF, SQLITE_SHM_SHARED | SQLITE_SHM_EXCLUSIVE);
-    ASSERT(f->shm_shared_mask == 0);
-    ASSERT(f->shm_exclusive_mask == 0);
-    sqlite3_mutex_leave(f->files->mutex);
+    db_pin_end(&self(file)->pin);
     return SQLITE_OK;
 }
 

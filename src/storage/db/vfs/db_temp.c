@@ -102,7 +102,7 @@ static int sums_update(struct db_temp_file *f, const uint8_t *src, size_t len, u
 
 /* ---- one file -------------------------------------------------------------------------------- */
 
-static void file_remove(struct db_temp *t, uint32_t number, struct env_file *file)
+void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file)
 {
     char path[DB_PATH_MAX + 64];
 
@@ -117,7 +117,7 @@ static void file_remove(struct db_temp *t, uint32_t number, struct env_file *fil
 void db_temp_close(struct db_temp_file *f)
 {
     if (f->store.file)
-        file_remove(f->temp, f->number, f->store.file);
+        db_temp_remove(f->temp, f->number, f->store.file);
     f->store.file = NULL;
     mem_free(f->sums);
     db_backing_drop(&f->store);
@@ -142,25 +142,32 @@ static int copy(struct db_temp_file *f, struct db_backing *to)
     return rc;
 }
 
+int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out)
+{
+    char path[DB_PATH_MAX + 64];
+    int rc = ERR_NOMEM;
+
+    *number = atomic_fetch_add(&t->serial, 1);
+    path_of(t, *number, path, sizeof(path));
+    if (atomic_fetch_add(&t->file_count, 1) < LIMIT_TEMP_FILES)
+        rc = env_file_open(t->env, path, ENV_FILE_CREATE, out);
+    if (rc)
+        atomic_fetch_sub(&t->file_count, 1);
+    return rc == 0 || rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
+}
+
 /* Returns 0, or an error; the file is in memory then. */
 static int to_disk(struct db_temp_file *f)
 {
     struct db_temp *t = f->temp;
     struct db_backing disk = {.exists = true};
-    char path[DB_PATH_MAX + 64];
-    int rc = ERR_NOMEM;
 
-    f->number = atomic_fetch_add(&t->serial, 1);
-    path_of(t, f->number, path, sizeof(path));
-    if (atomic_fetch_add(&t->file_count, 1) < LIMIT_TEMP_FILES)
-        rc = env_file_open(t->env, path, ENV_FILE_CREATE, &disk.file);
-    if (!disk.file) {
-        atomic_fetch_sub(&t->file_count, 1);
-        return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
-    }
+    int rc = db_temp_create(t, &f->number, &disk.file);
+    if (rc)
+        return rc;
     rc = copy(f, &disk);
     if (rc) {
-        file_remove(t, f->number, disk.file);
+        db_temp_remove(t, f->number, disk.file);
         return rc;
     }
     ASSERT(disk.size == f->store.size);
@@ -169,18 +176,22 @@ static int to_disk(struct db_temp_file *f)
     return 0;
 }
 
-static int space_check(struct db_temp_file *f, size_t len)
+int db_temp_space_check(const struct db_temp *t, unsigned reserves)
 {
     uint64_t free_bytes = 0, size = 0;
 
+    if (env_disk_free(t->env, t->dir, &free_bytes) || env_disk_size(t->env, t->dir, &size))
+        return 0; /* the free space is unknown; the write itself reports an error */
+    return free_bytes < reserves * limit_disk_reserve(size) ? ERR_NOSPC : 0;
+}
+
+static int space_check(struct db_temp_file *f, size_t len)
+{
     f->unchecked_bytes += len;
     if (f->unchecked_bytes < ROOM_EVERY_BYTES)
         return 0;
     f->unchecked_bytes = 0;
-    if (env_disk_free(f->temp->env, f->temp->dir, &free_bytes) ||
-        env_disk_size(f->temp->env, f->temp->dir, &size))
-        return 0; /* the free space is unknown; the write itself reports an error */
-    return free_bytes < limit_disk_reserve(size) ? ERR_NOSPC : 0;
+    return db_temp_space_check(f->temp, 1);
 }
 
 int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t offset)

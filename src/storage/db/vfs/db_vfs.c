@@ -42,18 +42,9 @@ static void count_operation(const struct db_file *f)
                                                : NULL);
 }
 
-static void enter(struct db_file *f)
+static enum db_slot slot_of(const struct db_file *f)
 {
-    if (f->files)
-        sqlite3_mutex_enter(f->files->mutex);
-    count_operation(f);
-}
-
-static void leave(struct db_file *f)
-{
-    count_operation(f);
-    if (f->files)
-        sqlite3_mutex_leave(f->files->mutex);
+    return (enum db_slot)(f->store - f->files->stores);
 }
 
 /* ---- file methods ---------------------------------------------------------------------------- */
@@ -81,18 +72,15 @@ static bool is_replicated(const struct db_file *f, enum db_slot slot)
  * and those of frames, for checksums that nothing uses. */
 static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
 {
+    if (!f->files)
+        return db_temp_read(&f->own, dst, len, offset, got);
     if (len == DB_PAGE_BYTES && (is_replicated(f, DB_SLOT_MAIN) || is_replicated(f, DB_SLOT_WAL))) {
-        count_operation(f);
         int rc = db_wal_sqlite_read(f, dst, offset);
-        count_operation(f);
         *got = rc ? 0 : len;
         return rc == ERR_EOF ? 0 : rc;
     }
-    enter(f);
-    int rc = f->files ? db_backing_read(f->store, dst, len, offset, got)
-                      : db_temp_read(&f->own, dst, len, offset, got);
-    leave(f);
-    return rc;
+    sqlite3_mutex_enter(f->files->mutex);
+    return db_files_read_and_unlock(f->files, slot_of(f), dst, len, offset, got);
 }
 
 static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offset)
@@ -103,7 +91,9 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
 
     if (now->page_reads_max && ++now->page_reads > now->page_reads_max)
         return io_error(ERR_CANCELED, SQLITE_IOERR_READ);
+    count_operation(f);
     int rc = bytes_read(f, dst, (size_t)len, (uint64_t)offset, &got);
+    count_operation(f);
     if (rc)
         return io_error(rc, SQLITE_IOERR_READ);
     if (got == (size_t)len)
@@ -138,36 +128,27 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
 
 static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t offset)
 {
-    if (is_replicated(f, DB_SLOT_WAL)) {
-        ASSERT(f->main->writes); /* no other connection gets the write lock */
-        const uint32_t page = len == DB_FRAME_HEADER_BYTES ? get_be32(src) : 0;
-        int rc = db_vfs_room_check(f->files, offset + len, page);
-        return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
-    }
-    if (!is_replicated(f, DB_SLOT_MAIN))
-        return db_backing_write(f->store, src, len, offset);
-    ASSERT(len == DB_PAGE_BYTES);
-    return db_live_write_sqlite(f->files, (uint32_t)(offset / len) + 1, src);
+    ASSERT(!is_replicated(f, DB_SLOT_MAIN)); /* no connection gets the lock for a checkpoint */
+    if (!f->files)
+        return db_temp_write(&f->own, src, len, offset);
+    if (!is_replicated(f, DB_SLOT_WAL))
+        return db_files_write(f->files, slot_of(f), src, len, offset);
+    ASSERT(f->main->writes); /* no other connection gets the write lock */
+    /* Without a header, no other process recovers unpublished frames after a crash. */
+    if (offset == 0)
+        return 0;
+    const uint32_t page = len == DB_FRAME_HEADER_BYTES ? get_be32(src) : 0;
+    int rc = db_vfs_room_check(f->files, offset + len, page);
+    return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
 }
 
 static int file_write(sqlite3_file *file, const void *src, int len, sqlite3_int64 offset)
 {
     struct db_file *f = self(file);
 
-    if (!f->files) {
-        enter(f);
-        int rc = db_temp_write(&f->own, src, (size_t)len, (uint64_t)offset);
-        leave(f);
-        return rc ? io_error(rc, SQLITE_IOERR_WRITE) : SQLITE_OK;
-    }
-    /* Without a header, no other process recovers unpublished frames after a crash. */
-    if (is_replicated(f, DB_SLOT_WAL) && offset == 0)
-        return SQLITE_OK;
-    enter(f);
+    count_operation(f);
     int rc = bytes_write(f, src, (size_t)len, (uint64_t)offset);
-    leave(f);
-    if (rc == ERR_CANCELED)
-        return SQLITE_INTERRUPT; /* a rehearsed checkpoint, which is not a failure */
+    count_operation(f);
     return rc ? io_error(rc, SQLITE_IOERR_WRITE) : SQLITE_OK;
 }
 
@@ -175,10 +156,10 @@ static int file_truncate(sqlite3_file *file, sqlite3_int64 size)
 {
     struct db_file *f = self(file);
 
-    enter(f);
-    int rc = f->files ? db_backing_truncate(f->store, (uint64_t)size)
+    count_operation(f);
+    int rc = f->files ? db_files_truncate(f->files, slot_of(f), (uint64_t)size)
                       : db_temp_truncate(&f->own, (uint64_t)size);
-    leave(f);
+    count_operation(f);
     return rc ? io_error(rc, SQLITE_IOERR_TRUNCATE) : SQLITE_OK;
 }
 
@@ -192,10 +173,11 @@ static int file_sync(sqlite3_file *file, int flags)
 static int file_size(sqlite3_file *file, sqlite3_int64 *out)
 {
     struct db_file *f = self(file);
+    sqlite3_mutex *mutex = f->files ? f->files->mutex : NULL;
 
-    enter(f);
+    sqlite3_mutex_enter(mutex);
     *out = (sqlite3_int64)f->store->size;
-    leave(f);
+    sqlite3_mutex_leave(mutex);
     return SQLITE_OK;
 }
 

@@ -6,14 +6,16 @@
  *
  * A view is a header of the WAL index. The header is in the first region, together with the index
  * of the first frames, so the writer has a first region of its own. All other regions are shared:
- * readers ignore frames after their header, as they do during any transaction of SQLite.
+ * other processes ignore frames after their header, as they do during any transaction of SQLite.
  *
  *   publish   add the frames to the shared first region, then write the shared header
  *   rewind    write the writer's header
  *   append    what SQLite does for a frame, on a follower
  *   restart   move the unpublished frames to the start of the WAL
  *
- * Checkpoints run on connections with the published view, so they cannot copy an unpublished frame.
+ * Readers of this process have a third header, without frames. So SQLite asks the main file for
+ * each page, and db_pin.c returns the version of their transaction.
+ *
  * In the writer's region no frame ever counts as copied, so SQLite never restarts the WAL itself.
  * The WAL is never recovered, so its header and the checksums of its frames are not maintained.
  *
@@ -112,15 +114,16 @@ static bool headers_are_valid(const uint8_t *region)
 }
 
 /* Readers compare the two copies, and read the first one first. A connection that finds another
- * header than before empties its cache. */
-static void header_write(uint8_t *region, uint32_t change, uint32_t frames, uint32_t page_count)
+ * header than before empties its cache. The salt is free for the position. */
+static void header_write(uint8_t *region, uint32_t change, uint32_t frames, struct db_position at)
 {
     struct index_header h = {.version = INDEX_VERSION,
                              .change = change,
                              .is_initialized = 1,
                              .page_bytes = DB_PAGE_BYTES,
                              .frames = frames,
-                             .page_count = page_count};
+                             .page_count = at.page_count,
+                             .salt = {(uint32_t)at.frames, (uint32_t)(at.frames >> 32)}};
 
     header_checksum(&h, h.checksum);
     header_store(region, 1, &h);
@@ -131,25 +134,32 @@ static void tip_write(struct db_files *f, uint32_t frames, uint32_t page_count)
 {
     f->wal.tip_frames = frames;
     f->wal.tip_page_count = page_count;
-    header_write(f->wal.tip, header_load(f->wal.tip, 0).change + 1, frames, page_count);
+    header_write(f->wal.tip, header_load(f->wal.tip, 0).change + 1, frames, db_wal_tip(f));
 }
 
 static void published_write(struct db_files *f, uint32_t frames, uint32_t page_count)
 {
-    ASSERT(atomic_load(&f->wal.header_writes) % 2 == 0); /* one thread publishes at a time */
     atomic_store(&f->wal.published, (uint64_t)frames << 32 | page_count);
-    header_write(f->shm[0], atomic_fetch_add(&f->wal.header_writes, 1), frames, page_count);
+    header_write(f->shm[0], header_load(f->shm[0], 0).change + 1, frames, db_wal_published(f));
+}
+
+static void readers_write(struct db_files *f)
+{
+    ASSERT(atomic_load(&f->wal.header_writes) % 2 == 0); /* one thread publishes at a time */
+    header_write(f->wal.readers, atomic_fetch_add(&f->wal.header_writes, 1), 0,
+                 db_wal_published(f));
     atomic_fetch_add(&f->wal.header_writes, 1);
 }
 
-int db_wal_header_check(const struct db_files *f)
+/* A reader has found its header invalid. Returns ERR_BUSY if it was being written. */
+static int readers_check(const struct db_files *f)
 {
     const unsigned writes = atomic_load(&f->wal.header_writes);
-    const bool valid = headers_are_valid(f->shm[0]);
+    const bool valid = headers_are_valid(f->wal.readers);
 
     db_memory_barrier();
     return valid || writes % 2 || writes != atomic_load(&f->wal.header_writes)
-               ? 0
+               ? ERR_BUSY
                : index_damaged(f, "the header");
 }
 
@@ -218,7 +228,7 @@ static bool has_slot(const struct db_files *f, uint32_t frame)
 {
     const struct segment s = segment_of(f, f->wal.tip, frame);
     ASSERT(frame <= f->wal.sums.frame_count);
-    const uint32_t page = f->wal.sums.frames[frame].page;
+    const uint32_t page = db_page_sums_page(&f->wal.sums, frame);
 
     for (uint32_t step = 0; step < HASH_SLOTS && *slot_of(s, page, step); step++)
         if (*slot_of(s, page, step) == frame - s.before)
@@ -261,19 +271,19 @@ uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame)
 int db_wal_index_check(const struct db_files *f, bool tip, uint32_t first, uint32_t last)
 {
     for (uint32_t frame = first; frame <= last; frame++)
-        if (frame > f->wal.sums.frame_count ||
-            page_of(f, tip ? f->wal.tip : f->shm[0], frame) != f->wal.sums.frames[frame].page)
+        if (frame > f->wal.sums.frame_count || page_of(f, tip ? f->wal.tip : f->shm[0], frame) !=
+                                                   db_page_sums_page(&f->wal.sums, frame))
             return index_damaged(f, "a page number");
     return 0;
 }
 
-/* Searches as SQLite does. first: the first region of a view. Frames may be added meanwhile. */
-static uint32_t frame_find(const struct db_files *f, uint8_t *first, uint32_t last, uint32_t number)
+/* Searches the writer's index as SQLite does. */
+static uint32_t frame_find(const struct db_files *f, uint32_t last, uint32_t number)
 {
     uint32_t found = 0;
 
     while (last > 0 && found == 0) {
-        const struct segment s = segment_of(f, first, last);
+        const struct segment s = segment_of(f, f->wal.tip, last);
         for (uint32_t step = 0; step < HASH_SLOTS; step++) {
             const uint32_t i = __atomic_load_n(slot_of(s, number, step), __ATOMIC_ACQUIRE);
             if (i == 0)
@@ -293,33 +303,12 @@ int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint
 {
     const uint32_t last = frame_of(f, at);
     const bool is_last = last > 0 && db_wal_page_of(f, last) == number;
-    const uint32_t frame = is_last ? last : frame_find(f, f->wal.tip, last, number);
+    const uint32_t frame = is_last ? last : frame_find(f, last, number);
 
     db_files_count_operation(f->operations);
-    int rc = db_page_read(f, at.frames, number, frame, page, crc);
+    int rc = db_page_read(f, last, number, frame, page, crc);
     db_files_count_operation(f->operations);
     return rc;
-}
-
-const struct db_file *db_file_of(sqlite3 *conn)
-{
-    sqlite3_file *file = NULL;
-
-    (void)sqlite3_file_control(conn, "main", SQLITE_FCNTL_FILE_POINTER, &file);
-    return (const struct db_file *)(void *)file;
-}
-
-int db_wal_reader_page(const struct db_file *reader, uint32_t number, uint8_t *page)
-{
-    struct db_files *f = reader->files;
-
-    ASSERT(!reader->writes);
-    if (number == 0 || number > reader->view.page_count || number == DB_LOCK_PAGE)
-        return ERR_NOT_FOUND;
-    const uint32_t frame = reader->shm_shared_mask & 1U << DB_SHM_LOCK_READ
-                               ? 0
-                               : frame_find(f, f->shm[0], frame_of(f, reader->view), number);
-    return db_page_read(f, reader->view.frames, number, frame, page, NULL);
 }
 
 int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
@@ -356,19 +345,7 @@ int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, 
         sum -= db_page_share(number, crc);
         *share += number > page_count ? db_page_share(number, crc) : 0;
     }
-    if (reads || sum == 0)
-        return rc;
-    env_error(f->env, "store", "%s: the checksums of the pages are damaged in memory", f->path);
-    return ERR_CORRUPT;
-}
-
-/* The caller holds the mutex of the files, as for frame_write. */
-static int bytes_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
-{
-    ASSERT(offset >= DB_WAL_HEADER_BYTES); /* the header stays zero: db_shared.c */
-    if (offset + len > f->wal_end)
-        f->wal_end = offset + len;
-    return db_backing_write(&f->stores[DB_SLOT_WAL], src, len, offset);
+    return reads || sum == 0 ? rc : db_page_sums_damaged(f);
 }
 
 static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
@@ -377,7 +354,7 @@ static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint
     memset(bytes, 0, DB_FRAME_HEADER_BYTES);
     put_be32(bytes, number);
     db_files_count_operation(f->operations);
-    int rc = bytes_write(f, bytes, DB_FRAME_BYTES, db_frame_offset(frame));
+    int rc = db_files_write(f, DB_SLOT_WAL, bytes, DB_FRAME_BYTES, db_frame_offset(frame));
     db_files_count_operation(f->operations);
     return rc;
 }
@@ -390,8 +367,8 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
     int rc = db_shm_region_create(f, region_of(next));
     if (rc)
         return rc;
-    sqlite3_mutex_enter(f->mutex);
     rc = frame_write(f, next, number, frame);
+    sqlite3_mutex_enter(f->mutex);
     if (rc == 0)
         rc = db_page_sums_append(&f->wal.sums, number, crc);
     sqlite3_mutex_leave(f->mutex);
@@ -404,11 +381,6 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
 
 /* ---- accesses by SQLite ---------------------------------------------------------------------- */
 
-static uint32_t frame_at(uint64_t offset)
-{
-    return (uint32_t)((offset - DB_WAL_HEADER_BYTES) / DB_FRAME_BYTES) + 1;
-}
-
 /* The writer's search has passed over this frame of its open transaction. The VFS is not told of a
  * rollback to a savepoint, but after one the frame's page number and slot are both intact or both
  * removed. Damage changes only one of them. */
@@ -419,7 +391,7 @@ static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t nu
     if (start_of(f->wal.tip)->copied != 0)
         return false;
     return db_wal_page_of(f, frame) == 0 ? !has_slot(f, frame)
-                                         : frame_find(f, f->wal.tip, frame, number) == frame;
+                                         : frame_find(f, frame, number) == frame;
 }
 
 static int writer_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page)
@@ -431,25 +403,24 @@ static int writer_read(struct db_files *f, uint32_t number, uint32_t frame, uint
         last = version - 1;
     if (frame == 0 && version == 0 && number > db_wal_published(f).page_count)
         return ERR_EOF;
-    return db_page_read(f, f->wal.dropped + last, number, frame, page, NULL);
+    return db_page_read(f, last, number, frame, page, NULL);
 }
 
 int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset)
 {
     struct db_files *f = file->files;
     const struct db_file *conn = file->main;
-    const uint32_t frame = file == conn ? 0 : frame_at(offset);
+    const uint32_t frame = file == conn ? 0 : db_frame_at(offset);
     const uint32_t number =
         frame ? db_exec_context()->fetched_page : (uint32_t)(offset / DB_PAGE_BYTES) + 1;
 
     ASSERT(conn->files == f);
     if (conn->writes)
         return writer_read(f, number, frame, page);
-    if (frame && conn->shm_exclusive_mask & 1U << DB_SHM_LOCK_CHECKPOINT)
-        return db_page_read(f, f->wal.dropped + frame, page_of(f, f->shm[0], frame), frame, page,
-                            NULL);
-    return db_page_read(f, conn->shm_shared_mask ? conn->view.frames : DB_NO_VIEW, number, frame,
-                        page, NULL);
+    ASSERT(frame == 0);
+    /* SQLite reads the first page before it has a transaction, to find the journal mode. */
+    return conn->pin.files ? db_pin_read(&conn->pin, number, page, NULL)
+                           : db_published_read(f, number, page);
 }
 
 /* Forgets the frames from this one on, which SQLite has rolled back. */
@@ -484,7 +455,7 @@ static int overwrite_check(const struct db_files *f, uint32_t frame)
 int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
 {
     struct db_wal *w = &f->wal;
-    const uint32_t frame = frame_at(offset);
+    const uint32_t frame = db_frame_at(offset);
     const bool appends = frame == w->next_frame;
 
     ASSERT(len == DB_FRAME_HEADER_BYTES || len == DB_PAGE_BYTES);
@@ -493,20 +464,25 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
         return index_damaged(f, "the writer's header");
     int rc = len == DB_PAGE_BYTES && !appends ? overwrite_check(f, frame) : 0;
     if (rc == 0)
-        rc = bytes_write(f, src, len, offset);
+        rc = db_files_write(f, DB_SLOT_WAL, src, len, offset);
     if (rc)
         return rc;
     if (len == DB_FRAME_HEADER_BYTES) {
         ASSERT(offset == db_frame_offset(frame));
         w->next_frame = frame;
         w->next_page = get_be32(src);
-    } else if (appends) {
+        return 0;
+    }
+    const uint32_t crc = crc32c(0, src, len);
+    sqlite3_mutex_enter(f->mutex);
+    if (appends) {
         frames_forget(f, frame);
-        rc = db_page_sums_append(&w->sums, w->next_page, crc32c(0, src, len));
+        rc = db_page_sums_append(&w->sums, w->next_page, crc);
     } else {
         ASSERT(frame <= w->sums.frame_count);
-        w->sums.frames[frame].crc = crc32c(0, src, len);
+        w->sums.frames[frame].crc = crc;
     }
+    sqlite3_mutex_leave(f->mutex);
     return rc;
 }
 
@@ -529,6 +505,8 @@ static void writer_transaction_ended(struct db_files *f)
  * lose frames, and only damage makes the writer try them. */
 int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags)
 {
+    if ((flags & SQLITE_SHM_LOCK) && offset == DB_SHM_LOCK_CHECKPOINT && n == 1)
+        return ERR_BUSY;
     if (flags & SQLITE_SHM_LOCK)
         return n > 1 || (offset == DB_SHM_LOCK_WRITE && !headers_are_valid(f->wal.tip))
                    ? index_damaged(f, "the writer's header")
@@ -539,21 +517,28 @@ int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags)
 }
 
 /* SQLite verifies the header before it takes a read lock, and starts again if the header differs
- * afterwards. So the header at this moment is the view of the transaction. */
-void db_wal_reader_lock(struct db_file *reader, int offset, int flags)
+ * afterwards. So the header at this moment is the view of the transaction. With the write lock, a
+ * reader that finds a header half written would rebuild the index; without it, it tries again. */
+int db_wal_reader_lock(struct db_file *reader, int offset, int flags)
 {
     struct db_files *f = reader->files;
-    uint32_t *copied = &start_of(f->shm[0])->copied;
 
     ASSERT(!reader->writes);
-    if (offset >= DB_SHM_LOCK_READ && flags == (SQLITE_SHM_LOCK | SQLITE_SHM_SHARED)) {
-        const struct index_header h = header_load(f->shm[0], 0);
-        reader->view = (struct db_position){f->wal.dropped + h.frames, h.page_count};
-    } else if (offset == DB_SHM_LOCK_CHECKPOINT && (flags & SQLITE_SHM_LOCK)) {
-        __atomic_store_n(copied, atomic_load(&f->wal.copied), __ATOMIC_RELAXED);
-    } else if (offset == DB_SHM_LOCK_CHECKPOINT && *copied <= db_wal_frames(f, NULL)) {
-        atomic_store(&f->wal.copied, *copied);
-    }
+    if (offset < DB_SHM_LOCK_READ)
+        return flags & SQLITE_SHM_LOCK ? readers_check(f) : 0;
+    if (flags == (SQLITE_SHM_UNLOCK | SQLITE_SHM_SHARED))
+        db_pin_end(&reader->pin);
+    if (flags != (SQLITE_SHM_LOCK | SQLITE_SHM_SHARED))
+        return 0;
+    ASSERT(!reader->pin.files);
+    sqlite3_mutex_enter(f->mutex);
+    const struct index_header h = header_load(f->wal.readers, 0);
+    const bool valid = header_is_valid(&h);
+    if (valid)
+        db_pin_begin_at(&reader->pin, f,
+                        (struct db_position){(uint64_t)h.salt[1] << 32 | h.salt[0], h.page_count});
+    sqlite3_mutex_leave(f->mutex);
+    return valid ? 0 : ERR_BUSY;
 }
 
 /* ---- views ----------------------------------------------------------------------------------- */
@@ -561,13 +546,6 @@ void db_wal_reader_lock(struct db_file *reader, int offset, int flags)
 struct db_position db_wal_tip(const struct db_files *f)
 {
     return (struct db_position){f->wal.dropped + f->wal.tip_frames, f->wal.tip_page_count};
-}
-
-struct db_position db_wal_published(const struct db_files *f)
-{
-    const uint64_t published = atomic_load(&f->wal.published);
-
-    return (struct db_position){f->wal.dropped + (published >> 32), (uint32_t)published};
 }
 
 uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied)
@@ -607,6 +585,68 @@ void db_wal_publish(struct db_files *f, struct db_position to)
         db_dirty_note(&f->dirty, number <= to.page_count ? number : 0);
     }
     published_write(f, last, to.page_count);
+    readers_write(f);
+}
+
+/* ---- checkpoints and restarts ---------------------------------------------------------------- */
+
+/* Returns true if no other process reads a state before this frame. It does what a checkpoint of
+ * SQLite does (walformat.html §3.2). A later reader gets at least that state. */
+static bool other_readers_are_after(struct db_files *f, uint32_t frame)
+{
+    struct index_start *s = start_of(f->shm[0]);
+    bool after = true;
+
+    for (unsigned i = READ_MARKS; i-- > 0;) {
+        if (i > 0 && __atomic_load_n(&s->read_mark[i], __ATOMIC_RELAXED) >= frame)
+            continue;
+        if (!db_shared_lock(f, i, 1)) {
+            after = false;
+            continue;
+        }
+        if (i > 0)
+            __atomic_store_n(&s->read_mark[i], frame, __ATOMIC_RELAXED);
+        db_shared_unlock(f, i, 1);
+    }
+    if (after)
+        s->copy_attempted = frame;
+    return after;
+}
+
+/* Returns the last frame of that state; 0: the main file contains it. Only then can the WAL restart. */
+static uint32_t frame_to_copy(struct db_files *f, struct db_position to)
+{
+    sqlite3_mutex_enter(f->mutex);
+    const uint32_t frame = frame_of(f, to), copied = atomic_load(&f->wal.copied);
+    sqlite3_mutex_leave(f->mutex);
+    ASSERT(frame >= copied);
+    return frame > copied ? frame : 0;
+}
+
+int db_wal_checkpoint_begin(struct db_files *f, struct db_position to)
+{
+    const uint32_t frame = frame_to_copy(f, to);
+
+    if (frame == 0)
+        return 0;
+    return !f->shared.on || other_readers_are_after(f, frame) ? db_retained_advance(f, to)
+                                                              : ERR_BUSY;
+}
+
+int db_wal_checkpoint_end(struct db_files *f, struct db_position to)
+{
+    const uint32_t frame = frame_to_copy(f, to);
+    const uint64_t size = (uint64_t)to.page_count * DB_PAGE_BYTES;
+
+    if (frame == 0)
+        return 0;
+    sqlite3_mutex_enter(f->mutex);
+    ASSERT(f->wal.retained.through.frames == to.frames);
+    __atomic_store_n(&start_of(f->shm[0])->copied, frame, __ATOMIC_RELEASE);
+    atomic_store(&f->wal.copied, frame);
+    const bool longer = f->stores[DB_SLOT_MAIN].size > size;
+    sqlite3_mutex_leave(f->mutex);
+    return longer ? db_files_truncate(f, DB_SLOT_MAIN, size) : 0;
 }
 
 /* The caller holds the mutex of the files: readers of the main file use the checksums meanwhile,
@@ -622,7 +662,8 @@ static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
     f->wal.dropped += dropped;
     db_page_sums_drop(&f->wal.sums, dropped);
     for (uint32_t frame = 1; frame <= count; frame++)
-        segment_add(segment_of(f, f->wal.tip, frame), frame, f->wal.sums.frames[frame].page);
+        segment_add(segment_of(f, f->wal.tip, frame), frame,
+                    db_page_sums_page(&f->wal.sums, frame));
     tip_write(f, count, f->wal.tip_page_count);
     f->wal_end = db_frame_offset(count + 1);
 }
@@ -634,15 +675,13 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
 
     ASSERT(dropped > 0);
     ASSERT(count <= dropped);
-    ASSERT(f->shm_exclusive[DB_SHM_LOCK_CHECKPOINT]);
+    ASSERT(dropped == atomic_load(&f->wal.copied)); /* so no pin reads these frames */
     int rc = 0;
     for (uint32_t i = 1; rc == 0 && i <= count; i++) {
         const struct db_position at = {.frames = f->wal.dropped + dropped + i};
         const uint32_t number = db_wal_page_of(f, dropped + i);
         rc = db_wal_read(f, at, number, bytes + DB_FRAME_HEADER_BYTES, NULL);
-        sqlite3_mutex_enter(f->mutex);
         rc = rc ? rc : frame_write(f, i, number, bytes);
-        sqlite3_mutex_leave(f->mutex);
     }
     sqlite3_mutex_enter(f->mutex);
     if (rc == 0)
@@ -655,18 +694,18 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
 
 int db_wal_drop_copied(struct db_files *f, bool *done)
 {
-    struct db_file locks = {.files = f};
     uint32_t copied, published = db_wal_frames(f, &copied);
     uint32_t unpublished = frame_of(f, db_wal_tip(f)) - published;
 
     ASSERT(copied <= published);
     *done = published == 0;
-    if (*done || copied != published || unpublished > published)
+    if (*done || copied != published || unpublished > published ||
+        !db_shared_lock(f, 1, READ_MARKS - 1))
         return 0;
-    int rc = db_shm_exclude_readers(&locks) ? frames_move(f, published, unpublished) : ERR_BUSY;
-    (void)db_shm_unmap(&locks.base, 0);
+    int rc = frames_move(f, published, unpublished);
+    db_shared_unlock(f, 1, READ_MARKS - 1);
     *done = rc == 0;
-    return rc == ERR_BUSY ? 0 : rc;
+    return rc;
 }
 
 int db_wal_open(struct db_files *f, uint32_t page_count)
@@ -683,7 +722,8 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
     published_write(f, 0, page_count);
     read_marks_reset(start_of(f->shm[0]));
     tip_write(f, 0, page_count);
-    f->wal.sums.first_page_crc = f->wal.sums.pages[1].crc;
+    readers_write(f);
+    f->wal.retained.through = db_wal_published(f);
     (void)snprintf(path, sizeof(path), "%s-wal", f->path);
     return db_backing_open(f, &f->stores[DB_SLOT_WAL], path);
 }
@@ -691,13 +731,24 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
 int db_wal_init(struct db_files *f)
 {
     ASSERT(!f->wal.tip);
-    f->wal = (struct db_wal){.tip = mem_zalloc(DB_SHM_REGION_BYTES), .room.dir = ""};
-    return f->wal.tip ? 0 : ERR_NOMEM;
+    f->wal = (struct db_wal){.tip = mem_zalloc(DB_SHM_REGION_BYTES),
+                             .readers = mem_zalloc(DB_SHM_REGION_BYTES),
+                             .room.dir = ""};
+    list_init(&f->wal.pins);
+    f->writing[DB_SLOT_MAIN] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
+    f->writing[DB_SLOT_WAL] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
+    return f->wal.tip && f->wal.readers && f->writing[DB_SLOT_MAIN] && f->writing[DB_SLOT_WAL]
+               ? 0
+               : ERR_NOMEM;
 }
 
 void db_wal_fini(struct db_files *f)
 {
-    ASSERT(!f->wal.checkpointer);
+    for (unsigned i = 0; i < DB_SLOT_COUNT; i++) {
+        sqlite3_mutex_free(f->writing[i]);
+        f->writing[i] = NULL;
+    }
+    mem_free(f->wal.readers);
     mem_free(f->wal.tip);
     mem_free(f->wal.sums.pages);
     mem_free(f->wal.sums.frames);

@@ -23,14 +23,13 @@ uint64_t db_limit_wal_end(const struct db *d)
 void db_limit_wal_release(struct db *d)
 {
     struct db_files *f = &d->files;
-    struct db_backing *wal = &f->stores[DB_SLOT_WAL];
-    uint64_t end = db_limit_wal_end(d), before = d->view.reported.wal_bytes;
-    uint64_t keep = end > before ? end : before;
 
+    if (!f->on_disk)
+        return;
     sqlite3_mutex_enter(f->mutex);
-    if (f->on_disk && wal->size > keep && db_backing_truncate(wal, keep) == 0)
-        f->wal_end = end;
+    f->wal_end = db_limit_wal_end(d);
     sqlite3_mutex_leave(f->mutex);
+    (void)db_files_wal_shorten(f, d->view.reported.wal_bytes);
 }
 
 void db_limit_room(struct db *d, const struct db_batch *b)

@@ -1,0 +1,165 @@
+/* db_pin.c — reads the pages of a replicated file as of one published state (docs/decisions/0050).
+ *
+ * A pin prevents neither a checkpoint nor a restart of the WAL. So a version of a page moves while
+ * a pin needs it:
+ *
+ *   frame of the WAL ─(checkpoint)─► main file ─(next checkpoint of that page)─► retained page
+ *
+ * A read finds the place under the mutex, and reads the disk without it. A place is reused only
+ * after the tables have stopped leading to it, so a read is valid if they lead to the same place
+ * afterwards. */
+#include "db_int.h"
+
+#include <rq/util/crc.h>
+
+void db_pin_begin_at(struct db_pin *p, struct db_files *f, struct db_position at)
+{
+    ASSERT(f->wal.tip);
+    *p = (struct db_pin){.files = f, .at = at};
+    list_init(&p->link);
+    list_push_back(&f->wal.pins, &p->link);
+}
+
+void db_pin_begin(struct db_pin *p, struct db_files *f)
+{
+    sqlite3_mutex_enter(f->mutex);
+    db_pin_begin_at(p, f, db_wal_published(f));
+    ASSERT(p->at.frames >= f->wal.retained.through.frames);
+    sqlite3_mutex_leave(f->mutex);
+}
+
+void db_pin_end(struct db_pin *p)
+{
+    struct db_files *f = p->files;
+
+    if (!f)
+        return;
+    sqlite3_mutex_enter(f->mutex);
+    list_remove(&p->link);
+    sqlite3_mutex_leave(f->mutex);
+    p->files = NULL;
+}
+
+/* ---- places ---------------------------------------------------------------------------------- */
+
+/* The caller holds the mutex of the files. */
+static int place_find(const struct db_pin *p, uint32_t number, struct db_page_place *out)
+{
+    struct db_files *f = p->files;
+    const struct db_wal *w = &f->wal;
+    const uint32_t last = p->at.frames > w->dropped ? (uint32_t)(p->at.frames - w->dropped) : 0;
+    uint32_t frame;
+
+    if (p->expired)
+        return ERR_ABORTED;
+    int rc = db_retained_find(f, p->at.frames, number, out);
+    if (rc != ERR_NOT_FOUND)
+        return rc;
+    if (!db_page_sums_find(&w->sums, last, number, &frame, &out->crc))
+        return db_page_sums_damaged(f);
+    frame = frame > atomic_load(&w->copied) ? frame : 0;
+    out->slot = frame ? DB_SLOT_WAL : DB_SLOT_MAIN;
+    out->offset = db_page_offset(number, frame);
+    return 0;
+}
+
+/* A version never returns to a place that it has left. */
+static bool has_moved(const struct db_pin *p, uint32_t number, const struct db_page_place *from)
+{
+    struct db_page_place now;
+
+    sqlite3_mutex_enter(p->files->mutex);
+    int rc = place_find(p, number, &now);
+    sqlite3_mutex_leave(p->files->mutex);
+    return rc || now.slot != from->slot || now.offset != from->offset;
+}
+
+/* Releases the mutex of the files. Returns ERR_CORRUPT if the page lacks its checksum. */
+static int place_read_and_unlock(struct db_files *f, const struct db_page_place *place,
+                                 uint8_t *page)
+{
+    size_t got = 0;
+
+    int rc = db_files_read_and_unlock(f, place->slot, page, DB_PAGE_BYTES, place->offset, &got);
+    return rc || (got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == place->crc)
+               ? rc
+               : ERR_CORRUPT;
+}
+
+static void damage_log(const struct db_files *f, uint32_t number, const struct db_page_place *place,
+                       const char *more)
+{
+    const bool in_wal = place->slot == DB_SLOT_WAL;
+
+    env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged%s", f->path,
+              in_wal ? "-wal" : "", (unsigned long long)place->offset, in_wal ? "frame" : "page",
+              in_wal ? db_frame_at(place->offset) : number, more);
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t *crc)
+{
+    struct db_files *f = p->files;
+    struct db_page_place place;
+    int rc;
+
+    ASSERT(f);
+    if (number == 0 || number > p->at.page_count || number == DB_LOCK_PAGE)
+        return ERR_EOF;
+    for (bool again = true; again;) {
+        sqlite3_mutex_enter(f->mutex);
+        rc = place_find(p, number, &place);
+        if (rc) {
+            sqlite3_mutex_leave(f->mutex);
+            return rc;
+        }
+        const bool on_disk = f->stores[place.slot].file != NULL;
+        rc = place_read_and_unlock(f, &place, page);
+        again = on_disk && rc != ERR_IO && has_moved(p, number, &place);
+    }
+    if (crc)
+        *crc = place.crc;
+    if (rc == ERR_BUSY)
+        db_exec_context()->uncached_page = number;
+    if (rc != ERR_CORRUPT)
+        return rc;
+    if (place.slot >= DB_SLOT_RETAINED)
+        return db_retained_damaged(f);
+    damage_log(f, number, &place, "");
+    return rc;
+}
+
+int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
+                 uint32_t *crc)
+{
+    struct db_page_place place = {.slot = frame ? DB_SLOT_WAL : DB_SLOT_MAIN,
+                                  .offset = db_page_offset(number, frame)};
+    uint32_t version = 0;
+
+    ASSERT(f->wal.tip); /* only replicated files have checksums */
+    if (!db_page_sums_find(&f->wal.sums, last, number, &version, &place.crc))
+        return db_page_sums_damaged(f);
+    sqlite3_mutex_enter(f->mutex);
+    int rc = place_read_and_unlock(f, &place, page);
+    if (crc)
+        *crc = place.crc;
+    if (rc != ERR_CORRUPT)
+        return rc;
+    damage_log(f, number, &place,
+               version == frame ? "" : ", or the WAL index has led to a wrong version");
+    return rc;
+}
+
+int db_published_read(struct db_files *f, uint32_t number, uint8_t *page)
+{
+    struct db_pin pin;
+    int rc;
+
+    do {
+        db_pin_begin(&pin, f);
+        rc = db_pin_read(&pin, number, page, NULL);
+        db_pin_end(&pin);
+    } while (rc == ERR_ABORTED && pin.expired);
+    return rc;
+}

@@ -1,0 +1,380 @@
+/* db_retained.c — keeps the versions of pages that a checkpoint replaces, as long as a pin needs
+ * them (docs/decisions/0050). A version that no pin can see is not kept, so one reader costs at most
+ * one copy of each page, however much is written.
+ *
+ * The total is limited. At the limit, or if memory or disk space is short, the oldest pin expires,
+ * and its next read of a page fails. A checkpoint never fails or waits because of a reader.
+ *
+ * Element i of `pages` describes the content of slot i. The first slots are in memory, the others in
+ * a temporary file. The mutex of the files protects the tables; `changing` admits one thread at a
+ * time to change them and the content. */
+#include "db_int.h"
+
+enum { SWEEP_STEP = 1024, SPACE_CHECK_PAGES = 256 };
+
+/* ---- the tables: the caller holds the mutex of the files ------------------------------------- */
+
+static uint64_t check_of(const struct db_retained_page *p)
+{
+    return p->from ^ p->until ^ p->number;
+}
+
+static uint32_t *bucket_of(const struct db_retained *r, uint32_t number)
+{
+    ASSERT(r->cap > 0);
+    return &r->pages[number % r->cap].bucket;
+}
+
+static bool link_is_valid(const struct db_retained *r, uint32_t link)
+{
+    const uint32_t i = db_link_get(link);
+
+    return i > 0 && i <= r->count && r->pages[i - 1].check == check_of(&r->pages[i - 1]);
+}
+
+static struct db_retained_page *page_at(const struct db_retained *r, uint32_t link)
+{
+    return &r->pages[db_link_get(link) - 1];
+}
+
+static void bucket_add(struct db_retained *r, uint32_t i)
+{
+    r->pages[i].next = *bucket_of(r, r->pages[i].number);
+    *bucket_of(r, r->pages[i].number) = db_link_put(i + 1);
+}
+
+static void bucket_remove(struct db_retained *r, uint32_t i)
+{
+    uint32_t *link = bucket_of(r, r->pages[i].number);
+
+    while (link_is_valid(r, *link) && db_link_get(*link) != i + 1)
+        link = &page_at(r, *link)->next;
+    if (db_link_get(*link) == i + 1)
+        *link = r->pages[i].next;
+    r->pages[i].number = 0;
+}
+
+static struct db_page_place place_of(const struct db_retained *r, uint32_t i, uint32_t crc)
+{
+    const bool in_memory = i < r->memory_pages;
+
+    return (struct db_page_place){.slot = in_memory ? DB_SLOT_RETAINED : DB_SLOT_RETAINED_FILE,
+                                  .offset = (uint64_t)(in_memory ? i : i - r->memory_pages) *
+                                            DB_PAGE_BYTES,
+                                  .crc = crc};
+}
+
+int db_retained_damaged(const struct db_files *f)
+{
+    env_error(f->env, "store", "%s: an older version of a page is damaged: its readers fail",
+              f->path);
+    return ERR_ABORTED;
+}
+
+int db_retained_find(const struct db_files *f, uint64_t view, uint32_t number,
+                     struct db_page_place *out)
+{
+    const struct db_retained *r = &f->wal.retained;
+
+    if (r->count == 0 || view >= r->through.frames)
+        return ERR_NOT_FOUND;
+    for (uint32_t link = *bucket_of(r, number); link; link = page_at(r, link)->next) {
+        if (!link_is_valid(r, link))
+            return db_retained_damaged(f);
+        const struct db_retained_page *p = page_at(r, link);
+        if (p->number == number && p->from <= view && view < p->until) {
+            *out = place_of(r, db_link_get(link) - 1, p->crc);
+            return 0;
+        }
+    }
+    return ERR_NOT_FOUND;
+}
+
+/* Returns the first state in which no retained version of the page is valid any more. */
+static uint64_t retained_until(const struct db_retained *r, uint32_t number)
+{
+    uint64_t until = 0;
+
+    for (uint32_t link = r->count ? *bucket_of(r, number) : 0; link_is_valid(r, link);
+         link = page_at(r, link)->next)
+        if (page_at(r, link)->number == number && page_at(r, link)->until > until)
+            until = page_at(r, link)->until;
+    return until;
+}
+
+/* Returns the oldest pin that sees this version; NULL: none. */
+static struct db_pin *pin_of(const struct db_files *f, const struct db_retained_page *p)
+{
+    for (struct list *l = f->wal.pins.next; l != &f->wal.pins; l = l->next) {
+        struct db_pin *pin = LIST_ENTRY(l, struct db_pin, link);
+        if (p->from <= pin->at.frames && pin->at.frames < p->until &&
+            p->number <= pin->at.page_count)
+            return pin;
+    }
+    return NULL;
+}
+
+/* Returns the oldest pin that can need retained pages; NULL: none. */
+static struct db_pin *oldest_pin(const struct db_files *f)
+{
+    return pin_of(f, &(struct db_retained_page){.until = f->wal.retained.through.frames});
+}
+
+static void pin_expire(struct db_pin *p)
+{
+    ASSERT(!p->expired);
+    p->expired = true;
+    list_remove(&p->link);
+    p->files->wal.retained.expired_pins++;
+}
+
+static int table_grow(struct db_retained *r)
+{
+    const uint32_t cap = r->cap + r->cap / 2 + 255;
+    struct db_retained_page *pages =
+        cap <= DB_LINK_MAX ? mem_realloc(r->pages, (size_t)cap * sizeof(*pages)) : NULL;
+
+    ASSERT(r->count == r->cap);
+    if (!pages)
+        return ERR_NOMEM;
+    r->pages = pages;
+    r->cap = cap;
+    for (uint32_t i = 0; i < cap; i++)
+        pages[i].bucket = 0;
+    for (uint32_t i = 0; i < r->count; i++)
+        bucket_add(r, i);
+    return 0;
+}
+
+/* ---- space: the caller holds `changing` ------------------------------------------------------ */
+
+/* A read by a pin that has just expired may still use the file. */
+static void file_shrink(struct db_files *f)
+{
+    struct db_retained *r = &f->wal.retained;
+    struct db_backing *store = &f->stores[DB_SLOT_RETAINED_FILE];
+    struct env_file *file = store->file;
+    const uint64_t bytes = r->count > r->memory_pages ? place_of(r, r->count, 0).offset : 0;
+
+    sqlite3_mutex_enter(f->mutex);
+    const bool removes = file && bytes == 0 && atomic_load(&r->file_reads) == 0;
+    if (removes)
+        *store = (struct db_backing){.exists = false};
+    sqlite3_mutex_leave(f->mutex);
+    if (removes)
+        db_temp_remove(r->temp, r->file_number, file);
+    else if (store->size / 2 > bytes)
+        (void)db_files_truncate(f, DB_SLOT_RETAINED_FILE, bytes);
+}
+
+/* Frees the versions that no pin sees. The lowest free slots are used first, so the end of the
+ * content becomes free. */
+static void sweep(struct db_files *f)
+{
+    struct db_retained *r = &f->wal.retained;
+    struct db_backing *memory = &f->stores[DB_SLOT_RETAINED];
+
+    sqlite3_mutex_enter(f->mutex);
+    r->count = oldest_pin(f) ? r->count : 0;
+    for (uint32_t i = r->count; i-- > 0;) {
+        const struct db_retained_page *p = &r->pages[i];
+        if (p->number && p->check == check_of(p) && !pin_of(f, p))
+            bucket_remove(r, i);
+        r->count -= p->number == 0 && i + 1 == r->count;
+        if (i % SWEEP_STEP == SWEEP_STEP - 1) {
+            sqlite3_mutex_leave(f->mutex);
+            sqlite3_mutex_enter(f->mutex);
+        }
+    }
+    r->first_free = r->added = 0;
+    if (r->count == 0) {
+        mem_free(r->pages);
+        r->pages = NULL;
+        r->cap = 0;
+    }
+    if (memory->size > (uint64_t)r->count * DB_PAGE_BYTES)
+        (void)db_backing_truncate(memory, (uint64_t)r->count * DB_PAGE_BYTES);
+    sqlite3_mutex_leave(f->mutex);
+    file_shrink(f);
+}
+
+static int file_prepare(struct db_files *f, uint64_t offset)
+{
+    struct db_retained *r = &f->wal.retained;
+    struct db_backing *store = &f->stores[DB_SLOT_RETAINED_FILE];
+    struct env_file *file = NULL;
+
+    /* Twice the reserve, so that a reader does not make the node refuse writes. */
+    if (offset >= store->size && offset / DB_PAGE_BYTES % SPACE_CHECK_PAGES == 0 &&
+        db_temp_space_check(r->temp, 2))
+        return ERR_NOSPC;
+    if (store->file)
+        return 0;
+    int rc = db_temp_create(r->temp, &r->file_number, &file);
+    sqlite3_mutex_enter(f->mutex);
+    *store = (struct db_backing){.exists = rc == 0, .file = file};
+    sqlite3_mutex_leave(f->mutex);
+    return rc;
+}
+
+/* Returns 0; ERR_FULL: the limit is reached; a system error. */
+static int version_store(struct db_files *f, struct db_retained_page version, const uint8_t *page)
+{
+    struct db_retained *r = &f->wal.retained;
+
+    while (r->first_free < r->count && r->pages[r->first_free].number != 0)
+        r->first_free++;
+    const uint32_t i = r->first_free;
+    const struct db_page_place place = place_of(r, i, version.crc);
+    sqlite3_mutex_enter(f->mutex);
+    const struct db_pin *oldest = oldest_pin(f);
+    int rc = i >= r->pages_max && (!oldest || i >= oldest->at.page_count) ? ERR_FULL
+             : i == r->cap                                                ? table_grow(r)
+                                                                          : 0;
+    sqlite3_mutex_leave(f->mutex);
+    if (rc == 0 && place.slot == DB_SLOT_RETAINED_FILE)
+        rc = file_prepare(f, place.offset);
+    if (rc == 0)
+        rc = db_files_write(f, place.slot, page, DB_PAGE_BYTES, place.offset);
+    if (rc)
+        return rc;
+    sqlite3_mutex_enter(f->mutex);
+    ASSERT(i <= r->count);
+    version.bucket = r->pages[i].bucket;
+    version.check = check_of(&version);
+    r->pages[i] = version;
+    r->count += i == r->count;
+    r->added++;
+    bucket_add(r, i);
+    sqlite3_mutex_leave(f->mutex);
+    PROBE(PAGE_RETAINED, true);
+    return 0;
+}
+
+/* Expires the oldest of all pins, or the oldest that sees the version. Returns true if the version
+ * is still needed. */
+static bool oldest_expire(struct db_files *f, const struct db_retained_page *version, bool of_all,
+                          int reason)
+{
+    sqlite3_mutex_enter(f->mutex);
+    struct db_pin *pin = pin_of(f, version);
+    if (pin)
+        pin_expire(of_all ? oldest_pin(f) : pin);
+    const bool needed = pin_of(f, version) != NULL;
+    sqlite3_mutex_leave(f->mutex);
+    if (pin)
+        env_warn(f->env, "db",
+                 "ended the oldest query or backup: its older versions of pages cannot be kept: %s",
+                 reason == ERR_FULL ? "they have reached their limit" : err_text_of(reason));
+    return needed;
+}
+
+/* Keeps the version that the page has as of frame `last`, for the pins before state `until`. */
+static int version_retain(struct db_files *f, uint32_t number, uint32_t last, uint64_t until)
+{
+    struct db_retained *r = &f->wal.retained;
+    struct db_retained_page version = {.until = until, .number = number};
+    uint8_t page[DB_PAGE_BYTES];
+    uint32_t frame = 0;
+
+    sqlite3_mutex_enter(f->mutex);
+    if (last > 0)
+        (void)db_page_sums_find(&f->wal.sums, last, number, &frame, &version.crc);
+    version.from = retained_until(r, number);
+    if (frame && f->wal.dropped + frame > version.from)
+        version.from = f->wal.dropped + frame;
+    const struct db_pin before = {.files = f, .at = {version.from, number}};
+    bool needed = number != DB_LOCK_PAGE && pin_of(f, &version);
+    sqlite3_mutex_leave(f->mutex);
+    int rc = needed ? db_pin_read(&before, number, page, &version.crc) : 0;
+    while (needed && rc)
+        needed = oldest_expire(f, &version, false, rc);
+    for (bool swept = false; needed && (rc = version_store(f, version, page)) != 0; swept = true) {
+        needed = !swept || oldest_expire(f, &version, true, rc);
+        sweep(f);
+    }
+    return rc == ERR_IO ? rc : 0;
+}
+
+/* ---- checkpoints ----------------------------------------------------------------------------- */
+
+/* Returns the page of a frame; 0: the table is damaged, so it is unknown what the pins lose. */
+static uint32_t frame_get(struct db_files *f, uint32_t frame, uint32_t *previous)
+{
+    sqlite3_mutex_enter(f->mutex);
+    const uint32_t number = db_page_sums_page(&f->wal.sums, frame);
+    *previous = db_link_get(f->wal.sums.frames[frame].previous);
+    const bool damaged = number > DB_LINK_MAX || *previous >= frame;
+    while (damaged && oldest_pin(f))
+        pin_expire(oldest_pin(f));
+    sqlite3_mutex_leave(f->mutex);
+    return damaged ? 0 : number;
+}
+
+int db_retained_advance(struct db_files *f, struct db_position to)
+{
+    struct db_retained *r = &f->wal.retained;
+    int rc = 0;
+
+    sqlite3_mutex_enter(r->changing);
+    sqlite3_mutex_enter(f->mutex);
+    const struct db_position from = r->through;
+    const uint64_t dropped = f->wal.dropped;
+    ASSERT(dropped <= from.frames);
+    ASSERT(from.frames <= to.frames);
+    r->through = to;
+    const bool pinned = oldest_pin(f) != NULL;
+    sqlite3_mutex_leave(f->mutex);
+    if (r->cap > 0 && (!pinned || r->added > r->count / 8))
+        sweep(f);
+    uint32_t highest = from.page_count;
+    for (uint64_t at = from.frames + 1; pinned && rc == 0 && at <= to.frames; at++) {
+        uint32_t previous, number = frame_get(f, (uint32_t)(at - dropped), &previous);
+        highest = number > highest ? number : highest;
+        rc = number ? version_retain(f, number, previous, at) : 0;
+    }
+    for (; pinned && rc == 0 && highest > to.page_count; highest--) /* the file has shrunk */
+        rc = version_retain(f, highest, (uint32_t)(to.frames - dropped), to.frames);
+    sqlite3_mutex_leave(r->changing);
+    return rc;
+}
+
+void db_retained_trim(struct db_files *f)
+{
+    struct db_retained *r = &f->wal.retained;
+
+    if (sqlite3_mutex_try(r->changing) != SQLITE_OK)
+        return;
+    sqlite3_mutex_enter(f->mutex);
+    const bool unused = (r->cap > 0 || f->stores[DB_SLOT_RETAINED_FILE].file) && !oldest_pin(f);
+    sqlite3_mutex_leave(f->mutex);
+    if (unused)
+        sweep(f);
+    sqlite3_mutex_leave(r->changing);
+}
+
+int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config)
+{
+    enum { MEMORY_SHARE = 32, LIMIT_SHARE = 8 };
+    uint64_t memory_bytes = config->limits.retained_bytes / LIMIT_SHARE;
+
+    ASSERT(!f->wal.retained.changing);
+    if (config->memory_bytes && memory_bytes > config->memory_bytes / MEMORY_SHARE)
+        memory_bytes = config->memory_bytes / MEMORY_SHARE;
+    f->wal.retained = (struct db_retained){
+        .changing = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST),
+        .temp = temp,
+        .memory_pages = temp->dir[0] ? (uint32_t)(memory_bytes / DB_PAGE_BYTES) : UINT32_MAX,
+        .pages_max = (uint32_t)(config->limits.retained_bytes / DB_PAGE_BYTES)};
+    f->stores[DB_SLOT_RETAINED].exists = true;
+    return f->wal.retained.changing ? 0 : ERR_NOMEM;
+}
+
+void db_retained_fini(struct db_files *f)
+{
+    if (!f->wal.retained.changing)
+        return;
+    ASSERT(list_empty(&f->wal.pins));
+    db_retained_trim(f);
+    sqlite3_mutex_free(f->wal.retained.changing);
+}

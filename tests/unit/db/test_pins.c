@@ -1,0 +1,241 @@
+/* test_pins.c — readers keep their state across checkpoints and restarts of the WAL, and the space
+ * for that is bounded. The model of a state is the checksum that the log has for it. */
+#include "db_fixture.h"
+#include "db_int.h"
+
+#include <rq/env_impl.h>
+
+#define ROWS                                                                                       \
+    "WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 20) INSERT INTO t(y) SELECT "        \
+    "randomblob(3000) FROM n"
+#define REWRITE "UPDATE t SET y = randomblob(3000)"
+
+enum { READERS = 12, WAL_PAGES = 8 };
+
+static struct node_db node;
+static struct held {
+    struct db_pin pin;
+    uint64_t sum;
+} held[READERS];
+
+static void start(bool on_disk, size_t retained_pages)
+{
+    struct db_config config = config_default();
+
+    config.on_disk = on_disk;
+    config.temp_dir = "n";
+    config.wal_limit_bytes = WAL_PAGES * DB_PAGE_BYTES;
+    config.limits.retained_bytes = retained_pages * DB_PAGE_BYTES;
+    node_db_init(&node, 1, &config);
+    node.alone = true;
+    apply(&node, 'e', "PRAGMA auto_vacuum = FULL");
+    apply(&node, 'e', "VACUUM");
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', ROWS);
+}
+
+static void finish(void)
+{
+    for (unsigned i = 0; i < READERS; i++)
+        db_pin_end(&held[i].pin);
+    db_retained_trim(&node.db->files);
+    assert_int_equal(state_of(&node).retained_bytes, 0);
+    assert_int_equal(node.db->temp.file_count, 0);
+    node_db_fini(&node);
+}
+
+static void hold(struct held *h)
+{
+    db_pin_end(&h->pin);
+    db_pin_begin(&h->pin, &node.db->files);
+    h->sum = state_of(&node).main_sum;
+}
+
+/* Returns the first error. Without one, the pages must be those of the state. */
+static int read_all(const struct held *h)
+{
+    struct db_checksum c = {0};
+    uint8_t page[DB_PAGE_BYTES];
+
+    for (uint32_t number = 1; number <= h->pin.at.page_count; number++) {
+        int rc = db_pin_read(&h->pin, number, page, NULL);
+        if (rc)
+            return rc;
+        db_checksum_add(&c, slice_of(page, sizeof(page)));
+    }
+    assert_int_equal(c.sum, h->sum);
+    return 0;
+}
+
+static void test_overlapping_readers_keep_their_states_and_the_wal_stays_short(void **state)
+{
+    static const char *const sql[] = {ROWS, REWRITE " WHERE x % 5 = 1", REWRITE " WHERE x = 1",
+                                      REWRITE " WHERE x = 2", "DELETE FROM t WHERE x > 9"};
+    struct prng r;
+
+    (void)state;
+    prng_init(&r, 1);
+    for (int on_disk = 0; on_disk < 2; on_disk++) {
+        uint64_t most = 0, shrinks = 0;
+        start(on_disk, 1000);
+        for (int i = 0; i < 500; i++) {
+            struct held *h = &held[prng_below(&r, READERS)];
+            assert_int_equal(h->pin.files ? read_all(h) : 0, 0);
+            hold(h);
+            apply(&node, 'e', sql[prng_below(&r, 5)]);
+            const struct db_state s = state_of(&node);
+            assert_in_range(s.wal_used_bytes / DB_PAGE_BYTES, 0,
+                            WAL_PAGES + s.page_count + h->pin.at.page_count);
+            most = s.retained_bytes > most ? s.retained_bytes : most;
+            shrinks += s.page_count < h->pin.at.page_count;
+        }
+        assert_in_range(most / DB_PAGE_BYTES, 1000 / 8 + 1, 999); /* the file was used */
+        assert_true(shrinks > 10);
+        finish();
+    }
+}
+
+static void test_one_reader_needs_one_copy_of_each_page(void **state)
+{
+    (void)state;
+    start(false, 1);
+    hold(held);
+    for (int i = 0; i < 50; i++)
+        apply(&node, 'e', REWRITE);
+    assert_int_equal(read_all(held), 0);
+    assert_in_range(state_of(&node).retained_bytes / DB_PAGE_BYTES, 20, held->pin.at.page_count);
+    finish();
+}
+
+static bool pause_always(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
+static void test_only_the_oldest_readers_end_at_the_limit(void **state)
+{
+    struct payload p = payload_make('q', (const char *const[]){"SELECT x FROM t"}, 1);
+    struct db_backup *backups[2];
+    struct db_reader *reader;
+    struct buf out;
+    int rc;
+
+    (void)state;
+    start(false, 70);
+    const struct db_query q = {
+        .payload = slice_of(p.bytes, p.len), .sink = &node.last.sink, .pause = pause_always};
+    assert_int_equal(db_reader_open(node.db, &reader, &node.why), 0);
+    assert_int_equal(db_query_begin(reader, &q, &node.why), DB_MORE);
+    for (int i = 0; i < 2; i++) {
+        const struct db_backup_config config = {.format = i ? DB_BACKUP_SQL : DB_BACKUP_WAL};
+        assert_int_equal(db_backup_begin(node.db, &config, &backups[i], &node.why), 0);
+    }
+    for (unsigned i = 0; i < 6; i++) {
+        hold(&held[i]);
+        apply(&node, 'e', REWRITE);
+        assert_in_range(state_of(&node).retained_bytes / DB_PAGE_BYTES, 0, 70);
+    }
+    for (unsigned i = 0; i < 6;
+         i++) /* three states fit, and the last one is still in the main file */
+        assert_int_equal(read_all(&held[i]), i < 2 ? ERR_ABORTED : 0);
+    while ((rc = db_query_resume(reader, &node.why)) == DB_MORE)
+        continue;
+    assert_int_equal(rc, ERR_CANCELED);
+    assert_non_null(strstr(node.why.text, "the query was too slow"));
+    assert_int_equal(db_query(reader, &q, &node.why), 0);
+    buf_init(&out, 1 << 20);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(db_backup_step(backups[i], &out, 1 << 19, &node.why), ERR_CANCELED);
+        assert_non_null(strstr(node.why.text, "the backup was too slow"));
+        db_backup_end(backups[i]);
+    }
+    buf_fini(&out);
+    db_reader_close(reader);
+    free(p.bytes);
+    finish();
+}
+
+static void test_a_full_disk_ends_the_reader_and_not_the_write(void **state)
+{
+    (void)state;
+    start(false, 8);
+    hold(held);
+    sim_disk_config(node.disk)->quota_bytes = sim_disk_used_bytes(node.disk) + 5 * DB_PAGE_BYTES;
+    apply(&node, 'e', REWRITE);
+    apply(&node, 'e', REWRITE);
+    assert_int_equal(read_all(held), ERR_ABORTED);
+    assert_int_equal(state_of(&node).counters.readers_ended, 1);
+    finish();
+}
+
+static const struct env_ops *real_ops;
+static unsigned reads_left;
+
+static int read_after_writes(struct env_file *f, void *dst, size_t len, uint64_t offset,
+                             size_t *got)
+{
+    for (int i = reads_left-- == 0 ? 3 : 0; i > 0; i--)
+        apply(&node, 'e', REWRITE);
+    return real_ops->file_read(f, dst, len, offset, got);
+}
+
+static void test_a_page_moves_while_it_is_read(void **state)
+{
+    (void)state;
+    start(true, 1000);
+    struct env_ops ops = *(real_ops = node.env->ops);
+    ops.file_read = read_after_writes;
+    for (int from_main = 0; from_main < 2; from_main++) {
+        if (from_main)
+            apply(&node, 'e', REWRITE " WHERE x = 1");
+        hold(held);
+        reads_left = 10;
+        node.env->ops = &ops;
+        assert_int_equal(read_all(held), 0);
+        node.env->ops = real_ops;
+    }
+    finish();
+}
+
+static void test_no_flipped_bit_leads_to_another_version(void **state)
+{
+    unsigned found = 0;
+
+    (void)state;
+    start(false, 1000);
+    for (unsigned i = 0; i < 3; i++) {
+        hold(&held[i]);
+        apply(&node, 'e', REWRITE);
+    }
+    struct db_wal *w = &node.db->files.wal;
+    const struct slice tables[] = {slice_of(&w->retained.pages[9], sizeof(*w->retained.pages)),
+                                   slice_of(&w->sums.pages[11], sizeof(*w->sums.pages)),
+                                   slice_of(&w->sums.frames[8], sizeof(*w->sums.frames))};
+    hold(&held[3]);
+    for (const struct slice *t = tables; t < tables + 3; t++) {
+        for (size_t bit = 0; bit < 8 * t->len; bit++) {
+            uint8_t *byte = (uint8_t *)(uintptr_t)t->data + bit / 8;
+            *byte ^= (uint8_t)(1U << bit % 8);
+            for (unsigned i = 0; i < 4; i++)
+                found += read_all(&held[i]) != 0;
+            *byte ^= (uint8_t)(1U << bit % 8);
+        }
+    }
+    assert_true(found > 400);
+    finish();
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_overlapping_readers_keep_their_states_and_the_wal_stays_short),
+        cmocka_unit_test(test_one_reader_needs_one_copy_of_each_page),
+        cmocka_unit_test(test_only_the_oldest_readers_end_at_the_limit),
+        cmocka_unit_test(test_a_full_disk_ends_the_reader_and_not_the_write),
+        cmocka_unit_test(test_a_page_moves_while_it_is_read),
+        cmocka_unit_test(test_no_flipped_bit_leads_to_another_version),
+    };
+    library_once();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
