@@ -112,7 +112,8 @@ def store_status(node):
 
 
 def repairs(node):
-    return store_status(node)["snapshot"]["repair"]["begun"]
+    snapshot = store_status(node)["snapshot"]
+    return snapshot["repair"]["begun"] + snapshot["repaired_pages"]
 
 
 def wait_applied(members):

@@ -47,6 +47,17 @@ enum db_file_origin {
 /* In run(). A file that cannot be read is foreign. */
 enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag);
 
+struct db_page_id { /* a version of a page */
+    unsigned set;   /* DB_SET_MAIN or DB_SET_KEYS */
+    uint32_t number, crc;
+};
+struct db_repairer {
+    /* Writes that version of a damaged page to dst, or returns false. It may wait for a limited time. run() of
+     * any lane. NULL: pages are not repaired. */
+    bool (*fetch)(void *ctx, struct db_page_id page, void *dst);
+    void *ctx;
+};
+
 struct db_config {
     const char *path; /* Copied. On disk: path of the main file. In memory: a name for /status. */
     bool on_disk;     /* false: pages and WAL are in memory */
@@ -70,6 +81,7 @@ struct db_config {
     uint32_t cache_pages;       /* page cache of each connection in pages, >= 10 */
     uint64_t wal_limit_bytes;   /* a longer WAL is checkpointed */
     struct limits limits;
+    struct db_repairer repairer;
     const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */
     /* Borrowed until db_close; NULL: changes are not captured. */
     const struct db_capture_sink *capture;
@@ -551,6 +563,13 @@ int db_main_finalize(struct db *d, uint64_t size) MUST_USE;
 /* Keep other processes from using the main file until db_close (on), or admit them again. Returns
  * 0; ERR_BUSY: one still has it open after five seconds; ERR_IO. */
 int db_main_exclude_others(struct db *d, bool on) MUST_USE;
+
+/* The page of the main file lacks this checksum: fetch it to dst with db_config.repairer, and store it.
+ * Returns 0; ERR_CORRUPT: it is not available; ERR_IO. */
+int db_main_repair(struct db *d, uint32_t number, uint32_t crc, void *dst) MUST_USE;
+/* For the repair of another node: copy a version of a page to dst, if the main file or the WAL
+ * has it intact. page.number may have any value. run() of READ. */
+bool db_page_find(struct db *d, struct db_page_id page, void *dst) MUST_USE;
 
 /* ---- backups --------------------------------------------------------------------------------- */
 

@@ -138,8 +138,7 @@ struct node_config {
         uint64_t interval_ms;
         /* Entries kept before the snapshot, for followers that are a little behind. */
         uint64_t trailing;
-        /* Interval at which some pages of the stored snapshot are verified; 0: 1000, with a pause
-         * after each pass. */
+        /* -scrub-interval: time for verifying all pages of the stored snapshot; 0: never. */
         uint64_t scrub_ms;
     } snapshot;
     /* Intervals of automatic VACUUM and ANALYZE (-auto-vacuum-int, -auto-optimize-int); 0:
@@ -573,7 +572,7 @@ struct node_counters {
     } snapshot_receive, snapshot_send;
     uint64_t scrubbed_pages, scrub_passes,
         scrub_damaged; /* pages of the stored snapshot; damaged ones */
-    uint64_t repairs_begun, repairs;
+    uint64_t repairs_begun, repairs, repaired_pages;
     struct db_query_counts queries; /* of read connections; db_state has those of the writer */
     struct peer_counters peers;
 };

@@ -85,6 +85,8 @@ struct snapshot_live {
      * written can be skipped. */
     int (*write)(void *ctx, uint32_t number, const void *bytes, size_t len);
     int (*finalize)(void *ctx, uint64_t size); /* set the minimum size of the file, and sync it */
+    /* Restore a page that lacks its checksum, and copy it to dst. Returns 0 or ERR_*. May be NULL. */
+    int (*repair)(void *ctx, uint32_t number, uint32_t crc, void *dst);
     void *ctx;
 };
 void snapshot_live_begin(struct snapshot_store *store,
@@ -238,10 +240,5 @@ void snapshot_sink_end(struct snapshot_sink *sink); /* discards the received fil
 void snapshot_sink_suspend(struct snapshot_sink *sink);
 /* Remove such pages. No sink may exist. */
 void snapshot_incoming_remove(struct snapshot_store *store);
-
-/* Verify up to count pages, starting at *set, *number. Both are advanced; after the last page they
- * continue at SNAPSHOT_MAIN, 1. Returns 0; ERR_CORRUPT: why names the page; ERR_IO; ERR_BUSY. */
-int snapshot_store_scrub(struct snapshot_store *store, enum snapshot_set *set, uint32_t *number,
-                         uint32_t count, struct err_text *why) MUST_USE;
 
 #endif

@@ -57,6 +57,8 @@ enum wire_kind {
     WIRE_CDC,
     /* Before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c). */
     WIRE_CHALLENGE = 28, /* the same in all versions */
+    WIRE_PAGE_REQ,       /* a damaged page: u32 number << 1 | page set, u32 its crc32c */
+    WIRE_PAGE_RES,       /* that page; empty: the member does not have it */
     WIRE_KIND_MAX_
 };
 

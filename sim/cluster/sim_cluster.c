@@ -102,6 +102,8 @@ static void fill_config(void *ctx, struct node_config *c)
     c->part_bytes = p->part_bytes;
     c->load.chunk_bytes = p->load_chunk_bytes;
     c->load.text_bytes = 1; /* compressed SQL text is always executed on a copy */
+    if (v->at % 2)
+        c->snapshot.scrub_ms = 5000;
     c->snapshot.trailing = p->snapshot_trailing;
     c->snapshot.wal_bytes = p->snapshot_wal_bytes;
     c->snapshot.interval_ms = p->snapshot_interval_ms;

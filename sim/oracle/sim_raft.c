@@ -498,7 +498,7 @@ static void check_counters(struct sim *s, struct sim_server *v)
     node_counters_get(v->node, &counters);
     sim_bounds_note_snapshots(v, &counters);
     sim_evaluated(s, SIM_S5);
-    if (counters.repairs_begun && !v->corrupted && !v->damaged)
+    if ((counters.repairs_begun || counters.repaired_pages) && !v->corrupted && !v->damaged)
         sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
 }
 

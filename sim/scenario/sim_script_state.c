@@ -192,11 +192,21 @@ static void reader_end(struct sim_script *g, struct sim_server *v, const char *t
     sim_require_post(g, v, text, "", "{", "the end of a read transaction");
 }
 
+static void wal_check(struct env *e, void *ctx)
+{
+    const struct sim_server *v = ctx;
+    struct node_status status;
+
+    (void)e;
+    node_status_get(v->node, &status);
+    if (status.db.wal_used_bytes > 8 * WAL_LIMIT_BYTES)
+        sim_violate(v->sim, SIM_L1, "overlapping readers keep the WAL from restarting");
+}
+
 static void play_overlapping(struct sim_script *g, struct sim_server *leader)
 {
     enum { ROUNDS = 5 * OVERLAPPING };
     char targets[OVERLAPPING][TARGET_MAX];
-    struct node_status status;
 
     sim_require_post(g, leader, "/db/execute", LARGE_WRITE, DONE, "the first write");
     for (int i = 0; i < ROUNDS && leader->node; i++) {
@@ -205,9 +215,7 @@ static void play_overlapping(struct sim_script *g, struct sim_server *leader)
         reader_begin(g, leader, targets[i % OVERLAPPING]);
         child_add(g, leader);
         sim_require_post(g, leader, "/db/execute", LARGE_WRITE, DONE, "a write beside readers");
-        node_status_get(leader->node, &status);
-        if (status.db.wal_used_bytes > 8 * WAL_LIMIT_BYTES)
-            sim_violate(g->sim, SIM_L1, "overlapping readers keep the WAL from restarting");
+        (void)host_call(leader->host, wal_check, leader);
     }
     /* Each further reader needs other versions of many pages, so the limit is reached. */
     for (int i = 0; i < OVERLAPPING; i++) {

@@ -92,6 +92,7 @@ static const struct help help_table[] = {
     {"raft-snap", "log entries between two snapshots"},
     {"raft-snap-wal-size", "size of SQLite's WAL that causes a snapshot, bytes; 0: off"},
     {"raft-snap-int", "how often both are looked at"},
+    {"scrub-interval", "verify all stored pages within this time; 0: never"},
     {"raft-leader-lease-timeout",
      "a leader without quorum contact steps down after this; 0: 500ms"},
     {"raft-heartbeat-timeout",

@@ -121,6 +121,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .maintenance.vacuum_interval_ms = flags_ms(f->auto_vacuum_int),
         .maintenance.optimize_interval_ms = flags_ms(f->auto_optimize_int),
         .snapshot.trailing = node_snapshot_trailing(f->raft_snap),
+        .snapshot.scrub_ms = flags_ms(f->scrub_interval),
         .snapshot.wal_bytes = f->raft_snap_int ? f->raft_snap_wal_size : 0,
         .snapshot.interval_ms =
             f->raft_snap_int ? flags_ms(f->raft_snap_int) : SNAPSHOT_INTERVAL_MS,

@@ -83,6 +83,12 @@ static void record_former(struct node *n)
         member_change_record_former(n, n->request.apply.state.changed_index);
 }
 
+static void step_ended(struct node *n)
+{
+    log_apply_start_next(n);
+    page_repair_check(n);
+}
+
 static void tick(struct node *n)
 {
     watch_lanes(n);
@@ -139,7 +145,7 @@ const struct node_events node_events_table = {
     .view_updated = view_updated,
     .read_confirmed = read_index_on_confirmed,
     .snapshot_offered = snapshot_receive_request,
-    .step_ended = log_apply_start_next,
+    .step_ended = step_ended,
     .tick = tick,
     .log_reset = snapshot_install_on_log_reset,
     .dispatch = request_route_dispatch,

@@ -291,6 +291,10 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_SNAPSHOT_RES:
         snapshot_receive_on_reply(n, c, f);
         return;
+    case WIRE_PAGE_REQ:
+    case WIRE_PAGE_RES:
+        page_repair_on_frame(n, from, f);
+        return;
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             node_capture_on_message(n, from->id, f->body);

@@ -33,7 +33,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
           c->limits.pending_bytes);
     visit(ctx, "read connections in use", readers, c->reader_count);
     visit(ctx, "counted read connections", r->readers_busy,
-          readers + short_job + r->short_reads.prefetch_jobs);
+          readers + short_job + r->short_reads.prefetch_jobs + n->snapshot.pages.lookups);
     visit(ctx, "prefetches", r->short_reads.prefetch_jobs, LIMIT_PREFETCH_JOBS);
     visit(ctx, "paused reads", kept, c->reader_count - c->reader_jobs - c->reader_long_jobs - 1);
     visit(ctx, "counted paused reads", r->parts_count, kept);

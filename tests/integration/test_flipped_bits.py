@@ -38,7 +38,7 @@ def frame_count(node):
 
 
 def repairs(node):
-    return node.log().count("requests are refused until the database has been copied")
+    return node.log().count("requests are refused until the database has been copied") + node.log().count("repaired page")
 
 
 def answer(node, path, statement, headers=()):

@@ -62,6 +62,7 @@
     X(BOOL, raft_non_voter, "raft-non-voter", false)                                               \
     X(UINT, raft_snap, "raft-snap", 8192)                                                          \
     X(UINT, raft_snap_wal_size, "raft-snap-wal-size", 4194304)                                     \
+    X(TIME, scrub_interval, "scrub-interval", 86400 * FLAGS_S)                                     \
     X(TIME, raft_snap_int, "raft-snap-int", 10 * FLAGS_S)                                          \
     X(TIME, raft_leader_lease_timeout, "raft-leader-lease-timeout", 0)                             \
     X(TIME, raft_heartbeat_timeout, "raft-heartbeat-timeout", FLAGS_S)                             \

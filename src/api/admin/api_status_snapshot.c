@@ -11,6 +11,7 @@ void api_status_snapshot(cJSON *store, const struct api *a, const struct node_st
     cJSON *repairs = api_json_tree_object(stored, "repair");
     api_json_tree_u64(repairs, "begun", c.repairs_begun);
     api_json_tree_u64(repairs, "done", c.repairs);
+    api_json_tree_u64(stored, "repaired_pages", c.repaired_pages);
     cJSON *scrub = api_json_tree_object(stored, "scrub");
     api_json_tree_u64(scrub, "damaged", c.scrub_damaged);
     api_json_tree_u64(scrub, "pages", c.scrubbed_pages);

@@ -8,7 +8,7 @@
  * The read transaction is open until the end, so SQLite's WAL grows. Therefore a node creates at
  * most LIMIT_BACKUPS at the same time, one of them vacuumed. The client must read each part within
  * LIMIT_PARTS_STALL_MS, and all of them within LIMIT_BACKUP_TOTAL_MS. A backup that is slower than
- * the database changes is canceled (wal_limit.c). */
+ * the database changes is canceled (db_retained.c). */
 #include "node_int.h"
 #include <rq/util/gzip.h>
 

@@ -1,33 +1,38 @@
 /* scrub.c — reads every page of the stored snapshot in the background, again and again, to find
  * damage while other nodes still have the data.
  *
- * It reads 64 pages per second (256 KB with SQLite's default page size), and pauses for an hour
- * after each pass, because a disk degrades over weeks. Damage is logged and repaired (repair.c). */
+ * The steps of a pass are spread over the time that is left of -scrub-interval. A small database
+ * gets a step every second, and a pause after each pass. Damage is logged and repaired. */
 #include "node_int.h"
 
-enum { SCRUB_MS = 1000, SCRUB_PAGES = 64, SCRUB_PAUSE_S = 3600 };
+enum { STEP_PAGES = 64, STEP_PAGES_MAX = 1024, STEP_MIN_MS = 10, PAUSE_MAX_S = 3600 };
 
-static uint64_t pages_of(const struct node *n)
+static uint64_t lower(uint64_t a, uint64_t b)
 {
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.store);
-    return (uint64_t)m->set[0].page_count + m->set[1].page_count;
+    return a < b ? a : b;
 }
 
 static void scrub_run(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
     struct snapshot_store *store = t->node->snapshot.stored.store;
-    uint64_t left = pages_of(t->node) > s->at ? pages_of(t->node) - s->at : 0;
+    const struct snapshot_metadata *m = snapshot_store_now(store);
+    const uint64_t main_pages = m->set[SNAPSHOT_MAIN].page_count,
+                   all = main_pages + m->set[SNAPSHOT_KEYS].page_count;
+    const uint64_t began_ns = env_now_ns(t->node->env);
+    uint8_t page[WIRE_PAGE_BYTES];
 
-    s->count = left < SCRUB_PAGES ? (uint32_t)left : SCRUB_PAGES;
-    enum snapshot_set set = s->set;
-    uint32_t number = s->number;
-    if (s->count)
-        t->rc = snapshot_store_scrub(store, &s->set, &s->number, s->count, &t->why);
-    if (t->rc == ERR_BUSY) { /* a snapshot is being written: read the same pages next time */
-        s->set = set;
-        s->number = number;
+    for (s->count = 0; t->rc == 0 && s->count < s->step_pages && s->at < all; s->count++, s->at++) {
+        const bool in_main = s->at < main_pages;
+        ASSERT(m->set[in_main ? SNAPSHOT_MAIN : SNAPSHOT_KEYS].page_bytes == sizeof(page));
+        t->rc =
+            snapshot_page_read(store, in_main ? SNAPSHOT_MAIN : SNAPSHOT_KEYS,
+                               (uint32_t)(in_main ? s->at : s->at - main_pages) + 1, page, &t->why);
+        if (t->rc == ERR_BUSY) /* a snapshot is being written */
+            break;
     }
+    s->left = all > s->at ? all - s->at : 0;
+    s->run_ns = env_now_ns(t->node->env) - began_ns;
     /* A page that cannot be read is treated like a changed one. */
     if (t->rc == ERR_IO)
         t->rc = ERR_CORRUPT;
@@ -37,28 +42,27 @@ static void scrubbed(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
     struct node *n = t->node;
-    uint64_t next_ns =
-        (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) * ENV_MS_NS;
+    const uint64_t now_ns = env_now_ns(n->env), min_ns = STEP_MIN_MS * ENV_MS_NS;
+    const uint64_t left_ns = s->end_ns > now_ns ? s->end_ns - now_ns : 0;
+    uint64_t pause_ns = lower(left_ns / (s->left / STEP_PAGES + 2), ENV_S_NS);
 
     ASSERT(!env_timer_armed(&s->timer));
     if (n->phase != NODE_OPEN)
         return;
+    s->pages += s->count;
     if (t->rc == ERR_CORRUPT) {
         s->damaged++;
         repair_on_damage(n, t->why.text);
-    } else if (t->rc == 0) {
-        s->at += s->count;
-        s->pages += s->count;
     }
-    if (s->count < SCRUB_PAGES) {
+    if (s->left == 0) {
         s->passes += s->at > 0;
-        s->at = 0;
-        s->set = SNAPSHOT_MAIN;
-        s->number = 1;
-        if (!n->config.snapshot.scrub_ms)
-            next_ns = SCRUB_PAUSE_S * ENV_S_NS;
+        s->at = s->end_ns = 0;
+        pause_ns = lower(left_ns, PAUSE_MAX_S * ENV_S_NS);
     }
-    env_timer_arm(&s->timer, next_ns);
+    s->step_pages = pause_ns < min_ns ? STEP_PAGES_MAX : STEP_PAGES;
+    pause_ns =
+        pause_ns > s->run_ns ? pause_ns : s->run_ns; /* others get the disk at least as long */
+    env_timer_arm(&s->timer, pause_ns > min_ns ? pause_ns : min_ns);
 }
 
 static void scrub_due(struct env_timer *timer)
@@ -69,6 +73,8 @@ static void scrub_due(struct env_timer *timer)
     ASSERT(!s->task.queued);
     if (n->phase != NODE_OPEN)
         return;
+    if (s->end_ns == 0)
+        s->end_ns = env_now_ns(n->env) + n->config.snapshot.scrub_ms * ENV_MS_NS;
     if (n->snapshot.repair.active || !database_access_allows(n, USE_SCRUB))
         env_timer_arm(timer, ENV_S_NS);
     else
@@ -81,12 +87,10 @@ void scrub_start(struct node *n)
 
     ASSERT(!s->task.node);
     s->task.node = n;
-    s->set = SNAPSHOT_MAIN;
-    s->number = 1;
+    s->step_pages = STEP_PAGES;
     env_timer_init(&s->timer, n->env, scrub_due, s);
-    env_timer_arm(&s->timer,
-                  (n->config.snapshot.scrub_ms ? n->config.snapshot.scrub_ms : SCRUB_MS) *
-                      ENV_MS_NS);
+    if (n->config.snapshot.scrub_ms)
+        env_timer_arm(&s->timer, ENV_S_NS);
 }
 
 void scrub_stop(struct node *n)

@@ -339,6 +339,27 @@ void main_file_replace_begin(struct node *n);
 void main_file_replace_progress(struct node *n);
 void main_file_replace_stop(struct node *n);
 
+/* ---- page_repair.c --------------------------------------------------------------------------- */
+
+struct page_repair {
+    atomic_bool possible; /* another node may answer */
+    atomic_int state;
+    _Atomic uint64_t wanted_id;
+    /* These two belong to the job or to the LOOP, according to the state. */
+    uint64_t found_id;
+    uint8_t page[WIRE_PAGE_BYTES];
+    /* LOOP */
+    uint64_t asked_id;
+    uint32_t stream, unanswered;
+    uint64_t period_end_ns, period_count; /* for LIMIT_PAGE_REPAIRS */
+    uint32_t lookups;                     /* running jobs for other members */
+};
+
+bool page_repair_fetch(void *node, struct db_page_id page, void *dst); /* see struct db_repairer */
+void page_repair_check(struct node *n); /* asks the members for the page that a job waits for */
+void page_repair_on_frame(struct node *n, const struct peer_conns_entry *from,
+                          const struct wire_frame *f);
+
 /* ---- repair.c, scrub.c ----------------------------------------------------------------------- */
 
 struct repair {
@@ -353,10 +374,11 @@ struct repair {
 struct scrub {
     struct snapshot_task task;
     struct env_timer timer;
-    enum snapshot_set set; /* with `number` the next page; written by the job */
-    uint32_t number;
-    uint32_t count;                  /* pages of the current job */
-    uint64_t at;                     /* pages of the current pass */
+    uint32_t step_pages;
+    uint64_t end_ns; /* of the current pass; 0: none has begun */
+    /* Written by the job: */
+    uint64_t count, run_ns;          /* its pages and its duration */
+    uint64_t at, left;               /* pages of the current pass */
     uint64_t pages, passes, damaged; /* totals since the start */
 };
 
@@ -404,6 +426,7 @@ struct snapshot_module {
     struct snapshot_install install;
     struct main_file_replace replace;
     struct repair repair;
+    struct page_repair pages;
     struct scrub scrub;
     struct node_export exported;         /* the snapshot for the archive, and what the log keeps */
     struct node_export segment, history; /* entries for the archive, and for the history */

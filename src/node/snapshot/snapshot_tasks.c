@@ -145,11 +145,19 @@ static int live_settle(void *ctx, uint64_t size)
     return db_main_finalize(ctx, size);
 }
 
+static int live_repair(void *ctx, uint32_t number, uint32_t crc, void *dst)
+{
+    return db_main_repair(ctx, number, crc, dst);
+}
+
 /* From now on the stored snapshot accesses the pages of the main file through the database. */
 static void live_begin(struct node *n)
 {
-    const struct snapshot_live live = {
-        .read = live_read, .write = live_write, .finalize = live_settle, .ctx = n->db};
+    const struct snapshot_live live = {.read = live_read,
+                                       .write = live_write,
+                                       .finalize = live_settle,
+                                       .repair = live_repair,
+                                       .ctx = n->db};
 
     if (n->live)
         snapshot_live_begin(n->snapshot.stored.store, &live);
@@ -274,6 +282,8 @@ static int open_from(struct node *n, struct err_text *why)
                                        .replace = replace,
                                        .repeats = snapshot_tasks_await_space};
     config.replacer = &r->replacer;
+    if (!config.repairer.fetch)
+        config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = n};
 
     config.file_operations = &n->request.apply.file_operations;
     if (snapshot_store_now(n->snapshot.stored.store)->index == 0)

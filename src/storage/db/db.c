@@ -49,6 +49,7 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     int len = snprintf(f->path, sizeof(f->path), "%s%s", d->config.path, suffix);
 
     f->env = d->env;
+    f->repairer = d->config.repairer;
     f->on_disk = d->config.on_disk;
     f->operations = d->config.on_disk ? d->config.file_operations : NULL;
     f->dirty.all = true;
@@ -130,6 +131,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     if (rc == 0 && d->config.shared)
         rc = db_shared_open(&d->files, !in_place, why);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
+        db_files_of(d, i)->set = i;
         rc = db_wal_init(db_files_of(d, i));
         rc = rc ? rc : db_retained_init(db_files_of(d, i), &d->temp, &d->config);
     }

@@ -230,6 +230,8 @@ struct db_files {
     bool on_disk;
     bool live;               /* see db_config.live */
     atomic_uint *operations; /* db_config.file_operations */
+    unsigned set;            /* of a replicated file */
+    struct db_repairer repairer;
     struct db_shared shared;
     char path[DB_PATH_MAX];
     /* Each is held while the size or the content of its file changes. Readers do not use them. NULL: the file is not replicated. */
@@ -269,6 +271,9 @@ int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, s
 int db_files_write(struct db_files *f, enum db_slot slot, const void *src, size_t len,
                    uint64_t offset);
 int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size);
+/* Writes, or truncates at the offset if src is NULL. The caller holds f->writing[slot]. */
+int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
+                    uint64_t offset);
 /* Shortens the WAL to this size, or to the end of its frames if that is more. */
 int db_files_wal_shorten(struct db_files *f, uint64_t size);
 

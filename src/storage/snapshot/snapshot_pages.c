@@ -37,6 +37,14 @@ static void place_name(const struct snapshot_store *store, enum snapshot_set set
         (void)snprintf(out, out_size, "%s/%s", store->dir, name);
 }
 
+static bool page_repair(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
+                        void *dst)
+{
+    return is_borrowed(store, set) && store->database.repair &&
+           store->database.repair(store->database.ctx, number, store->set[set].sums[number - 1],
+                                  dst) == 0;
+}
+
 int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                        void *dst, struct err_text *why)
 {
@@ -53,7 +61,8 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
     place_name(store, set, name, sizeof(name));
     if (pages_read(store, set, dst, bytes, offset, &got))
         return err_set(why, ERR_IO, "%s: cannot be read", name);
-    if (got != bytes || crc32c(0, dst, bytes) != store->set[set].sums[number - 1])
+    if ((got != bytes || crc32c(0, dst, bytes) != store->set[set].sums[number - 1]) &&
+        !page_repair(store, set, number, dst))
         return err_set(why, ERR_CORRUPT, "%s: offset %llu: page %u is damaged", name,
                        (unsigned long long)offset, number);
     return 0;

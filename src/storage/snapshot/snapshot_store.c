@@ -312,23 +312,3 @@ const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *
 }
 
 /* ---- pages ----------------------------------------------------------------------------------- */
-
-int snapshot_store_scrub(struct snapshot_store *store, enum snapshot_set *set, uint32_t *number,
-                         uint32_t count, struct err_text *why)
-{
-    uint8_t *page = mem_must_alloc(SNAPSHOT_PAGE_MAX);
-    int rc = 0;
-
-    ASSERT(*number >= 1);
-    ASSERT(*set < SNAPSHOT_SET_COUNT);
-    for (; rc == 0 && count > 0; count--) {
-        if (*number > store->now.metadata.set[*set].page_count) {
-            *set = (enum snapshot_set)((*set + 1) % SNAPSHOT_SET_COUNT);
-            *number = 1;
-            continue;
-        }
-        rc = snapshot_page_read(store, *set, (*number)++, page, why);
-    }
-    mem_free(page);
-    return rc;
-}

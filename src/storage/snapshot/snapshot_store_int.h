@@ -1,7 +1,7 @@
 /* snapshot_store_int.h — private state and functions of the stored snapshot. A file calls only
  * files below it:
  *
- *   snapshot_store.c          open, close, recovery, scrub
+ *   snapshot_store.c          open, close, recovery
  *   snapshot_sink_install.c   makes a received snapshot the stored one
  *   snapshot_source.c
  *   snapshot_sink.c

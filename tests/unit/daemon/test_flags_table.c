@@ -61,6 +61,7 @@
     X("raft-non-voter", BOOL, "false")                                                             \
     X("raft-snap", UINT, "8192")                                                                   \
     X("raft-snap-wal-size", UINT, "4194304")                                                       \
+    X("scrub-interval", TIME, "24h0m0s")                                                           \
     X("raft-snap-int", TIME, "10s")                                                                \
     X("raft-leader-lease-timeout", TIME, "0s")                                                     \
     X("raft-heartbeat-timeout", TIME, "1s")                                                        \

@@ -170,7 +170,6 @@ static void server_init(struct server *s, const char *name, bool first)
         .segment_bytes = t.segment_bytes,
         .reader_count = 2,
         .snapshot.entries = 1000000,
-        .snapshot.scrub_ms = 1000000,
         .snapshot_chunk_bytes = CHUNK_BYTES,
         .compress_snapshots = t.compress,
     };

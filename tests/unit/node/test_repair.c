@@ -9,9 +9,20 @@
 #define LIVE "data/db.sqlite"
 #define UNCHANGED "SELECT count(*) FROM t WHERE v GLOB 'changed by hand*'"
 
+static bool single_pages; /* else no member has the version of a damaged page */
+
+static bool page_is_missing(void *ctx, struct db_page_id page, void *dst)
+{
+    (void)ctx;
+    (void)page;
+    (void)dst;
+    return false;
+}
+
 static void join(struct server *s)
 {
     server_init(s, s == &t.b ? "n2" : "n3", false);
+    s->config.db.repairer.fetch = single_pages ? NULL : page_is_missing;
     host_start(s->host, boot, s);
     run_ms(500);
     assert_true(host_call(s->host, join_now, s));
@@ -37,10 +48,12 @@ static void begin(bool on_disk)
     t.on_disk = on_disk;
     world_begin();
     server_init(&t.a, "n1", true);
+    t.a.config.db.repairer.fetch = single_pages ? NULL : page_is_missing;
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     join(&t.b);
     join(&t.c);
+    single_pages = false;
     execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)");
     execute("INSERT INTO t(v) VALUES('changed by hand')");
     for (int i = 0; i < 20; i++)
@@ -424,6 +437,49 @@ static void test_a_damaged_leader_passes_no_snapshot_on(void **state)
     }
 }
 
+/* A write, a query and a backup, on the leader and on a follower, in memory and on disk. */
+static void test_a_single_page_is_fetched_while_the_request_waits(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 12; i++) {
+        struct call call = {.is_query = i >= 4, .is_backup = i >= 8};
+        struct server *damaged = i % 4 < 2 ? &t.a : &t.c;
+        single_pages = true;
+        begin(i % 2);
+        row_damage(damaged);
+        submit(&call, damaged, i >= 4 ? UNCHANGED : "UPDATE t SET v = v || '!' WHERE id = 1");
+        run_ms(500);
+        assert_true(answered(&call));
+        assert_int_equal(call.reply.rc, 0);
+        assert_int_equal(damaged->node->counters.repaired_pages, 1);
+        t.log[t.log_len = 0] = '\0';
+        expect_everywhere(UNCHANGED, 1);
+        assert_false(was_logged("is damaged"));
+        assert_int_equal(repairs_begun(), 0);
+        end();
+    }
+}
+
+static void test_the_scrub_ends_in_time_and_fetches_single_pages(void **state)
+{
+    (void)state;
+    single_pages = true;
+    begin(true);
+    execute("INSERT INTO t(v) VALUES(zeroblob(4096 * 1500))");
+    run_ms(3000);
+    assert_true(host_call(t.c.host, snapshot_of_c, NULL));
+    run_ms(10000);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    t.c.config.snapshot.scrub_ms = 4000;
+    restart();
+    assert_int_equal(t.c.node->snapshot.scrub.passes, 2);
+    flip(LIVE, 1400 * 4096);
+    run_ms(4500);
+    assert_int_equal(t.c.node->counters.repaired_pages, 1);
+    assert_int_equal(repairs_begun(), 0);
+    end();
+}
+
 static void damage_report(struct env *e, void *ctx)
 {
     (void)e;
@@ -553,6 +609,8 @@ int main(void)
         cmocka_unit_test(test_a_node_is_repaired_before_any_node_has_a_snapshot),
         cmocka_unit_test(test_nodes_that_start_with_different_damaged_pages_repair_each_other),
         cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
+        cmocka_unit_test(test_a_single_page_is_fetched_while_the_request_waits),
+        cmocka_unit_test(test_the_scrub_ends_in_time_and_fetches_single_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -197,8 +197,6 @@ static void test_a_damaged_page_is_reported_and_not_returned(void **state)
     struct field f;
     struct model m = {.state_bytes = 100};
     uint8_t page[512];
-    enum snapshot_set set = SNAPSHOT_MAIN;
-    uint32_t number = 1;
     field_init(&f, 6);
     update(&f, &m, 1, 20, 5, 1);
     snapshot_store_close(f.stored);
@@ -207,11 +205,6 @@ static void test_a_damaged_page_is_reported_and_not_returned(void **state)
     assert_int_equal(snapshot_page_read(f.stored, SNAPSHOT_MAIN, 8, page, &f.why), ERR_CORRUPT);
     assert_non_null(strstr(f.why.text, "0000000000000001.main: offset 3584: page 8"));
     assert_int_equal(snapshot_page_read(f.stored, SNAPSHOT_MAIN, 9, page, &f.why), 0);
-    assert_int_equal(snapshot_store_scrub(f.stored, &set, &number, 100, &f.why), ERR_CORRUPT);
-    assert_int_equal(number, 9);
-    assert_int_equal(snapshot_store_scrub(f.stored, &set, &number, 17, &f.why),
-                     0); /* 12 and 5 pages */
-    assert_int_equal(set, SNAPSHOT_KEYS);
     field_fini(&f);
 }
 

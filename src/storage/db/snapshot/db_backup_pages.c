@@ -1,4 +1,4 @@
-/* db_backup_pages.c — returns all pages of the database under a read transaction (db_pages.c), in
+/* db_backup_pages.c — returns all pages of the database as a pin sees them (db_pin.c), in
  * order, as one file. Called by db_backup.c. */
 #include "db_int.h"
 

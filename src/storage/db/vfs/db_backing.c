@@ -209,9 +209,8 @@ int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, s
     return rc;
 }
 
-/* Writes, or truncates at the offset if src is NULL. The caller holds f->writing[slot]. */
-static int store_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
-                        uint64_t offset)
+int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
+                    uint64_t offset)
 {
     sqlite3_mutex_enter(f->mutex);
     struct db_backing copy = f->stores[slot], *s = copy.file ? &copy : &f->stores[slot];
@@ -233,7 +232,7 @@ int db_files_write(struct db_files *f, enum db_slot slot, const void *src, size_
                    uint64_t offset)
 {
     sqlite3_mutex_enter(f->writing[slot]);
-    int rc = store_change(f, slot, src, len, offset);
+    int rc = db_files_change(f, slot, src, len, offset);
     sqlite3_mutex_leave(f->writing[slot]);
     return rc;
 }
@@ -250,7 +249,7 @@ int db_files_wal_shorten(struct db_files *f, uint64_t size)
     size = size > f->wal_end ? size : f->wal_end;
     const bool longer = f->stores[DB_SLOT_WAL].size > size;
     sqlite3_mutex_leave(f->mutex);
-    int rc = longer ? store_change(f, DB_SLOT_WAL, NULL, 0, size) : 0;
+    int rc = longer ? db_files_change(f, DB_SLOT_WAL, NULL, 0, size) : 0;
     sqlite3_mutex_leave(f->writing[DB_SLOT_WAL]);
     return rc;
 }

@@ -86,6 +86,8 @@ static int place_read_and_unlock(struct db_files *f, const struct db_page_place 
                : ERR_CORRUPT;
 }
 
+/* ---- damage ---------------------------------------------------------------------------------- */
+
 static void damage_log(const struct db_files *f, uint32_t number, const struct db_page_place *place,
                        const char *more)
 {
@@ -94,6 +96,55 @@ static void damage_log(const struct db_files *f, uint32_t number, const struct d
     env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged%s", f->path,
               in_wal ? "-wal" : "", (unsigned long long)place->offset, in_wal ? "frame" : "page",
               in_wal ? db_frame_at(place->offset) : number, more);
+}
+
+/* Fetches the page, and writes it to its place. p: the pin that has led there; NULL: the version cannot
+ * move. A short read must not wait; it is repeated as an ordinary one. */
+static int place_repair(struct db_files *f, const struct db_pin *p, uint32_t number,
+                        const struct db_page_place *place, uint8_t *page)
+{
+    const struct db_page_id id = {.set = f->set, .number = number, .crc = place->crc};
+
+    ASSERT(place->slot <= DB_SLOT_WAL);
+    if (db_exec_context()->page_reads_max)
+        return ERR_CORRUPT;
+    damage_log(f, number, place, "");
+    if (!f->repairer.fetch || !f->repairer.fetch(f->repairer.ctx, id, page))
+        return ERR_CORRUPT;
+    sqlite3_mutex_enter(f->writing[place->slot]);
+    int rc = p && has_moved(p, number, place)
+                 ? 0
+                 : db_files_change(f, place->slot, page, DB_PAGE_BYTES, place->offset);
+    sqlite3_mutex_leave(f->writing[place->slot]);
+    if (rc == 0)
+        env_log(f->env, "repair", "repaired page %u of %s from another node", number, f->path);
+    return rc == 0 || rc == ERR_IO ? rc : ERR_CORRUPT;
+}
+
+int db_main_repair(struct db *d, uint32_t number, uint32_t crc, void *dst)
+{
+    const struct db_page_place place = {DB_SLOT_MAIN, db_page_offset(number, 0), crc};
+
+    ASSERT(d->files.live);
+    return place_repair(&d->files, NULL, number, &place, dst);
+}
+
+/* It needs no pin: any bytes with that checksum will do. */
+bool db_page_find(struct db *d, struct db_page_id page, void *dst)
+{
+    struct db_files *f = db_files_of(d, page.set);
+    uint32_t frame = 0, crc = 0;
+
+    if (page.number == 0)
+        return false;
+    sqlite3_mutex_enter(f->mutex);
+    for (uint32_t last = f->wal.sums.frame_count;
+         db_page_sums_find(&f->wal.sums, last, page.number, &frame, &crc) && frame &&
+         crc != page.crc;)
+        last = frame - 1;
+    const struct db_page_place place = {frame ? DB_SLOT_WAL : DB_SLOT_MAIN,
+                                        db_page_offset(page.number, frame), page.crc};
+    return place_read_and_unlock(f, &place, dst) == 0;
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -124,10 +175,8 @@ int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t
         db_exec_context()->uncached_page = number;
     if (rc != ERR_CORRUPT)
         return rc;
-    if (place.slot >= DB_SLOT_RETAINED)
-        return db_retained_damaged(f);
-    damage_log(f, number, &place, "");
-    return rc;
+    return place.slot >= DB_SLOT_RETAINED ? db_retained_damaged(f)
+                                          : place_repair(f, p, number, &place, page);
 }
 
 int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
@@ -146,8 +195,9 @@ int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t fr
         *crc = place.crc;
     if (rc != ERR_CORRUPT)
         return rc;
-    damage_log(f, number, &place,
-               version == frame ? "" : ", or the WAL index has led to a wrong version");
+    if (version == frame)
+        return place_repair(f, NULL, number, &place, page);
+    damage_log(f, number, &place, ", or the WAL index has led to a wrong version");
     return rc;
 }
 

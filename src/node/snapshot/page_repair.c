@@ -1,0 +1,191 @@
+/* page_repair.c — fetches a damaged page from the other members, while the node keeps serving
+ * (docs/decisions/0053). The job that has found the damage waits for the page. If no member has that
+ * version, the job fails as without this module, and repair.c takes over.
+ *
+ *   job:   FREE ─► CLAIMED ─► WANTED                      FOUND, MISSING ─► FREE
+ *   LOOP:                     WANTED ─► ASKED ─► FILLING ─► FOUND, MISSING
+ *
+ * After its timeout the job also frees WANTED and ASKED. A job cannot wake the LOOP, so the LOOP
+ * looks after each step of Raft, which is at least once per heartbeat. */
+#include "node_int.h"
+
+#include <rq/util/crc.h>
+#include <rq/util/endian.h>
+
+enum { FREE, CLAIMED, WANTED, ASKED, FILLING, FOUND, MISSING };
+enum { ID_BYTES = 8, POLL_MS = 2, BUDGET_PERIOD_S = 60 };
+
+static bool move(struct page_repair *r, int from, int to)
+{
+    return atomic_compare_exchange_strong(&r->state, &from, to);
+}
+
+static uint64_t id_of(struct db_page_id page)
+{
+    ASSERT(page.set < DB_SET_LOAD);
+    return (uint64_t)page.crc << 32 | page.number << 1 | page.set;
+}
+
+static struct db_page_id page_of(uint64_t id)
+{
+    return (struct db_page_id){
+        .set = id & 1, .number = (uint32_t)id >> 1, .crc = (uint32_t)(id >> 32)};
+}
+
+/* ---- the damaged node ------------------------------------------------------------------------ */
+
+static bool waits_longer(struct node *n, uint64_t until_ns)
+{
+    return env_job_sleep(n->env, POLL_MS * ENV_MS_NS, &n->snapshot.stored.stopping) &&
+           env_now_ns(n->env) < until_ns;
+}
+
+bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
+{
+    struct node *n = node;
+    struct page_repair *r = &n->snapshot.pages;
+    const uint64_t until_ns = env_now_ns(n->env) + n->config.heartbeat_timeout_ms * ENV_MS_NS;
+    int state;
+
+    if (!atomic_load(&r->possible))
+        return false;
+    while (!move(r, FREE, CLAIMED))
+        if (!waits_longer(n, until_ns))
+            return false;
+    /* Many jobs can wait for the same page. */
+    const bool known =
+        r->found_id == id_of(page) && crc32c(0, r->page, sizeof(r->page)) == page.crc;
+    atomic_store(&r->wanted_id, id_of(page));
+    atomic_store(&r->state, known ? FOUND : WANTED);
+    while ((state = atomic_load(&r->state)) < FOUND)
+        if (!waits_longer(n, until_ns) && (move(r, WANTED, FREE) || move(r, ASKED, FREE)))
+            return false;
+    if (state == FOUND)
+        memcpy(dst, r->page, sizeof(r->page));
+    atomic_store(&r->state, FREE);
+    return state == FOUND;
+}
+
+/* For much damage, one transfer is faster than single pages. */
+static bool budget_take(struct node *n)
+{
+    struct page_repair *r = &n->snapshot.pages;
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    if (now_ns >= r->period_end_ns) {
+        r->period_end_ns = now_ns + BUDGET_PERIOD_S * ENV_S_NS;
+        r->period_count = 0;
+    }
+    return r->period_count++ < LIMIT_PAGE_REPAIRS;
+}
+
+void page_repair_check(struct node *n)
+{
+    struct page_repair *r = &n->snapshot.pages;
+    uint8_t body[ID_BYTES];
+
+    atomic_store_explicit(&r->possible,
+                          n->replication.conn_count > 0 && !n->snapshot.repair.exclusive,
+                          memory_order_relaxed);
+    if (atomic_load(&r->state) != WANTED || !move(r, WANTED, ASKED))
+        return;
+    const struct wire_conf *conf = budget_take(n) ? node_conf(n) : NULL;
+    r->asked_id = atomic_load(&r->wanted_id);
+    r->unanswered = 0;
+    r->stream++;
+    put_u64(body, r->asked_id);
+    for (uint32_t i = 0; conf && i < conf->count; i++) {
+        const peer_conn c =
+            conf->members[i].id != n->id ? peer_conns_to(n, conf->members[i].id) : 0;
+        r->unanswered += c && peer_send(n->peers, c, WIRE_PAGE_REQ, r->stream,
+                                        slice_of(body, sizeof(body))) == 0;
+    }
+    if (r->unanswered == 0)
+        (void)move(r, ASKED, MISSING);
+}
+
+static void on_reply(struct node *n, const struct wire_frame *f)
+{
+    struct page_repair *r = &n->snapshot.pages;
+    const bool right = f->body.len == sizeof(r->page) &&
+                       crc32c(0, f->body.data, f->body.len) == page_of(r->asked_id).crc;
+
+    if (f->stream != r->stream || r->unanswered == 0)
+        return;
+    r->unanswered--;
+    if (right && move(r, ASKED, FILLING)) {
+        memcpy(r->page, f->body.data, sizeof(r->page));
+        r->found_id = r->asked_id;
+        n->counters.repaired_pages++;
+        PROBE(PAGE_FETCHED, true);
+        atomic_store(&r->state, FOUND);
+    } else if (r->unanswered == 0) {
+        (void)move(r, ASKED, MISSING);
+    }
+}
+
+/* ---- the other members ----------------------------------------------------------------------- */
+
+struct lookup {
+    struct env_job job;
+    struct node *node;
+    peer_conn conn;
+    uint32_t stream;
+    struct db_page_id wanted;
+    bool found;
+    uint8_t page[WIRE_PAGE_BYTES];
+};
+
+static void lookup_run(struct env_job *job)
+{
+    struct lookup *l = LIST_ENTRY(job, struct lookup, job);
+
+    l->found = db_page_find(l->node->db, l->wanted, l->page);
+}
+
+static void lookup_done(struct env_job *job)
+{
+    struct lookup *l = LIST_ENTRY(job, struct lookup, job);
+    struct node *n = l->node;
+
+    ASSERT(n->snapshot.pages.lookups > 0);
+    if (n->phase == NODE_OPEN)
+        (void)!peer_send(n->peers, l->conn, WIRE_PAGE_RES, l->stream,
+                         slice_of(l->page, l->found ? sizeof(l->page) : 0));
+    mem_free(l);
+    n->snapshot.pages.lookups--;
+    n->request.readers_busy--;
+    n->events->job_ended(n);
+}
+
+static void on_request(struct node *n, peer_conn c, const struct wire_frame *f)
+{
+    const bool possible = f->body.len == ID_BYTES && n->snapshot.pages.lookups < RAFT_NODES_MAX &&
+                          database_access_allows(n, USE_READ_START);
+    struct lookup *l = possible ? mem_alloc(sizeof(*l)) : NULL;
+
+    if (!l) {
+        (void)!peer_send(n->peers, c, WIRE_PAGE_RES, f->stream, slice_str(""));
+        return;
+    }
+    ASSERT(n->db);
+    *l = (struct lookup){.job = {.run = lookup_run, .done = lookup_done},
+                         .node = n,
+                         .conn = c,
+                         .stream = f->stream,
+                         .wanted = page_of(get_u64(f->body.data))};
+    n->snapshot.pages.lookups++;
+    n->request.readers_busy++; /* the database stays open */
+    env_job_submit(n->env, ENV_LANE_READ, &l->job);
+}
+
+void page_repair_on_frame(struct node *n, const struct peer_conns_entry *from,
+                          const struct wire_frame *f)
+{
+    if (!node_member(n, from->id) || peer_conns_is_another(n, from))
+        return;
+    if (f->kind == WIRE_PAGE_REQ)
+        on_request(n, from->conn, f);
+    else
+        on_reply(n, f);
+}
