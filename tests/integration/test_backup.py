@@ -108,8 +108,8 @@ def make_tables(leader):
 
 
 def check_point_in_time(cluster, leader, nodes, rounds):
-    """O10.5"""
-    writers = Writers(nodes[:2], transfer, count=2, path="/db/execute?transaction", timeout_s=30)
+    """O10.5. Without a fixed rate, each check would let the database grow by a factor for the next one."""
+    writers = Writers(nodes[:2], transfer, count=2, rate=1000, path="/db/execute?transaction", timeout_s=30)
     taken = 0
     for _ in range(rounds):
         for node in nodes:

@@ -119,7 +119,7 @@ def test_writes_beyond_rlimit_data_are_refused(cluster):
     too_little_memory(cluster, ["sh", "-c", f'ulimit -d {MEMORY_MB * 1024}; exec "$@"', "sh"], TOO_LARGE)
 
 
-def test_memory_reserve_holds_with_transactions_and_a_long_wal(cluster):
+def test_memory_reserve_holds_with_transactions_and_an_old_reader(cluster):
     skip_with_sanitizers(cluster)
     node = cluster.start("1", wrapper=["sh", "-c", f'ulimit -d {4 * MEMORY_MB * 1024}; exec "$@"', "sh"])
     node.execute("CREATE TABLE t(v)")
@@ -132,12 +132,13 @@ def test_memory_reserve_holds_with_transactions_and_a_long_wal(cluster):
     node.execute("DELETE FROM t WHERE rowid <= 10")
     reader = node.request("POST", "/db/transaction?mode=read").json()["transaction"]
     node.request("POST", f"/db/transaction/{reader}", ["SELECT count(*) FROM t"])
-    assert "memory" in fill(), "writes while a reader keeps the WAL"
+    assert "memory" in fill(), "writes while a reader keeps older pages"
     path = begin_transaction(node)
     node.request("POST", path, ["DELETE FROM t WHERE 0"])
     assert "memory" in (failure_text(node, path, insert) or "success"), "a later step of a transaction"
-    node.request("POST", f"/db/transaction/{reader}/commit")
-    until(lambda: not failure_text(node, "/db/execute", ["INSERT INTO t VALUES(1)"]), lambda: "a write after the reader has ended")
+    assert node.request("POST", f"/db/transaction/{reader}/commit").status == 200
+    node.execute("DELETE FROM t WHERE rowid <= 20")
+    until(lambda: not failure_text(node, "/db/execute", ["INSERT INTO t VALUES(1)"]), lambda: "a write after a DELETE")
 
 
 @pytest.mark.real_disk
