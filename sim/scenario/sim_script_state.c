@@ -219,8 +219,9 @@ static void play_overlapping(struct sim_script *g, struct sim_server *leader)
     }
     /* Each further reader needs other versions of many pages, so the limit is reached. */
     for (int i = 0; i < OVERLAPPING; i++) {
-        sim_require_post(g, leader, "/db/execute", "[\"UPDATE child SET note=randomblob(3000)\"]",
-                         DONE, "a write of all rows");
+        sim_require_post(g, leader, "/db/execute",
+                         "[\"UPDATE child SET note=randomblob(3000) WHERE id>0\"]", DONE,
+                         "a write of all rows");
         reader_begin(g, leader, targets[i]);
     }
     sim_require_post(g, leader, targets[0], CHILDREN, "open for too long", "the oldest reader");

@@ -446,6 +446,7 @@ static void test_a_single_page_is_fetched_while_the_request_waits(void **state)
         struct server *damaged = i % 4 < 2 ? &t.a : &t.c;
         single_pages = true;
         begin(i % 2);
+        t.statements_may_fail = true;
         row_damage(damaged);
         submit(&call, damaged, i >= 4 ? UNCHANGED : "UPDATE t SET v = v || '!' WHERE id = 1");
         run_ms(500);
