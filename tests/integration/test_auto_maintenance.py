@@ -87,10 +87,11 @@ def test_a_large_vacuum_replaces_the_file(cluster):
         assert not any("error" in result for result in results), results
         return node.log().count("a vacuumed file of")
 
-    assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 0, "this key must be stored"
-    assert keyed("second", "VACUUM;") == 1, "the shell always sends a key"
+    assert keyed("earliest", "VACUUM") == 1, "the file of the keys is still empty"
+    assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 1, "this key must be stored"
+    assert keyed("second", "VACUUM;") == 2, "the shell always sends a key"
     node.kill()
     node.start()
     node.wait_ready()
-    assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 1
+    assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 2
     assert node.rows("SELECT count(*) FROM t", "strong") == [[11]]

@@ -258,6 +258,9 @@ static int file_put(struct db *d, struct buf *out)
     struct db_writer *writer = &d->writer;
 
     buf_truncate(&writer->keys, 0); /* see file_prepare in db_batch.c */
+    /* The lookup of the first key creates the schema of its file, but this entry has no pages. */
+    db_idempotency_keys_close(&d->keys);
+    db_wal_rewind(&d->keys.files, writer->base.at[DB_SET_KEYS]);
     int rc = writer->next_entry == DB_ENTRY_FIRST ? file_begin(d, DB_SET_MAIN) : 0;
     db_changed_reset(&writer->changed);
     if (rc || writer->file.pages < db_wal_tip(&d->files).page_count)
