@@ -282,6 +282,10 @@ static int update_snapshot(struct node *n)
     int rc = offering && snapshot_store_now(n->stored)->index == 4 ? file_offer(n) : 0;
     rc = rc ? rc : snapshot_to_store(n->stored, n->db, &c);
     if (rc == 0 && live_mode)
+        rc = db_snapshot_wait_readers(c);
+    for (bool copied = !live_mode; rc == 0 && !copied;)
+        rc = snapshot_update_write(n->stored, UINT64_MAX, &copied);
+    if (rc == 0 && live_mode)
         rc = db_snapshot_copy(c);
     if (c)
         db_snapshot_end(c, rc == 0);
