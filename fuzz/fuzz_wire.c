@@ -99,7 +99,12 @@ static void fuzz_cmd(struct slice in, struct buf *out)
         return;
     if (wire_cmd_loads(&c)) {
         ASSERT(wire_cmd_load(out, c.kind, &c.load) == 0);
-        same_cmd(out, in);
+        struct wire_cmd again;
+        ASSERT(wire_cmd_open(buf_slice(out), false, &again) == 0);
+        ASSERT(wire_load_chunk_bytes(&again.load) == wire_load_chunk_bytes(&c.load));
+        /* A chunk may contain pages of zeros, which the encoder omits. */
+        if (c.load.zero_pages || !again.load.zero_pages)
+            same_cmd(out, in);
         return;
     }
     wire_cmd_begin(out, c.kind, (uint16_t)(c.flags & given), c.idempotency_key);

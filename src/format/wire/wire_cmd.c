@@ -246,16 +246,17 @@ static uint64_t zero_pages_find(struct slice chunk)
     return pages;
 }
 
-static void chunk_give(struct buf *b, struct slice chunk, uint64_t zero_pages)
+static void chunk_give(struct buf *b, const struct wire_load *chunk, uint64_t zero_pages)
 {
-    if (zero_pages == 0) {
-        (void)buf_append_slice(b, chunk);
+    if (zero_pages)
+        wire_give_u64(b, zero_pages);
+    if (zero_pages == chunk->zero_pages) { /* none, or a decoded chunk, which lacks them already */
+        (void)buf_append_slice(b, chunk->bytes);
         return;
     }
-    wire_give_u64(b, zero_pages);
-    for (size_t at = 0; at < chunk.len; at += WIRE_PAGE_BYTES, zero_pages >>= 1)
+    for (size_t at = 0; at < chunk->bytes.len; at += WIRE_PAGE_BYTES, zero_pages >>= 1)
         if (!(zero_pages & 1))
-            (void)buf_append(b, chunk.data + at, WIRE_PAGE_BYTES);
+            (void)buf_append(b, chunk->bytes.data + at, WIRE_PAGE_BYTES);
 }
 
 size_t wire_load_chunk_bytes(const struct wire_load *chunk)
@@ -272,7 +273,9 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_AWAIT);
     ASSERT(l->id != 0);
     ASSERT((l->origin == 0 && l->if_index == 0) || kind == WIRE_CMD_LOAD_INSTALL);
-    const uint64_t zero_pages = kind == WIRE_CMD_LOAD_CHUNK ? zero_pages_find(l->bytes) : 0;
+    const uint64_t zero_pages = kind != WIRE_CMD_LOAD_CHUNK ? 0
+                                : l->zero_pages             ? l->zero_pages
+                                                            : zero_pages_find(l->bytes);
     wire_cmd_head(b, kind,
                   (zero_pages ? WIRE_CMD_SPARSE : 0) | (l->origin ? WIRE_CMD_RESTORE : 0) |
                       (l->if_index ? WIRE_CMD_IF_INDEX : 0),
@@ -289,7 +292,7 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     if (l->if_index)
         wire_give_u64(b, l->if_index);
     if (kind == WIRE_CMD_LOAD_CHUNK)
-        chunk_give(b, l->bytes, zero_pages);
+        chunk_give(b, l, zero_pages);
     wire_give_u32(b, 0); /* checksum, set by wire_cmd_seal */
     return b->failed;
 }
