@@ -168,11 +168,12 @@ static void file_shrink(struct db_files *f)
 }
 
 /* Frees the versions that no pin sees. The lowest free slots are used first, so the end of the
- * content becomes free. */
-static void sweep(struct db_files *f)
+ * content becomes free. Returns the number of versions that stay. */
+static uint32_t sweep(struct db_files *f)
 {
     struct db_retained *r = &f->wal.retained;
     struct db_backing *memory = &f->stores[DB_SLOT_RETAINED];
+    uint32_t kept = 0;
 
     sqlite3_mutex_enter(f->mutex);
     r->count = oldest_pin(f) ? r->count : 0;
@@ -180,6 +181,7 @@ static void sweep(struct db_files *f)
         const struct db_retained_page *p = &r->pages[i];
         if (p->number && p->check == check_of(p) && !pin_of(f, p))
             bucket_remove(r, i);
+        kept += p->number != 0;
         r->count -= p->number == 0 && i + 1 == r->count;
         if (i % SWEEP_STEP == SWEEP_STEP - 1) {
             sqlite3_mutex_leave(f->mutex);
@@ -196,6 +198,7 @@ static void sweep(struct db_files *f)
         (void)db_backing_truncate(memory, (uint64_t)r->count * DB_PAGE_BYTES);
     sqlite3_mutex_leave(f->mutex);
     file_shrink(f);
+    return kept;
 }
 
 static int file_prepare(struct db_files *f, uint64_t offset)
@@ -291,7 +294,9 @@ static int version_retain(struct db_files *f, uint32_t number, uint32_t last, ui
         needed = oldest_expire(f, &version, false, rc);
     for (bool swept = false; needed && (rc = version_store(f, version, page)) != 0; swept = true) {
         needed = !swept || oldest_expire(f, &version, true, rc);
-        sweep(f);
+        const uint32_t full = r->count, freed = full - sweep(f);
+        if (needed && freed > 0 && freed < full / SWEEP_STEP) /* or each page would need a sweep */
+            needed = oldest_expire(f, &version, true, rc);
     }
     return rc == ERR_IO ? rc : 0;
 }
@@ -326,7 +331,7 @@ int db_retained_advance(struct db_files *f, struct db_position to)
     const bool pinned = oldest_pin(f) != NULL;
     sqlite3_mutex_leave(f->mutex);
     if (r->cap > 0 && (!pinned || r->added > r->count / 8))
-        sweep(f);
+        (void)sweep(f);
     uint32_t highest = from.page_count;
     for (uint64_t at = from.frames + 1; pinned && rc == 0 && at <= to.frames; at++) {
         uint32_t previous, number = frame_get(f, (uint32_t)(at - dropped), &previous);
@@ -349,7 +354,7 @@ void db_retained_trim(struct db_files *f)
     const bool unused = (r->cap > 0 || f->stores[DB_SLOT_RETAINED_FILE].file) && !oldest_pin(f);
     sqlite3_mutex_leave(f->mutex);
     if (unused)
-        sweep(f);
+        (void)sweep(f);
     sqlite3_mutex_leave(r->changing);
 }
 
