@@ -148,10 +148,6 @@ int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t off
 int env_file_sync(struct env_file *f) MUST_USE;
 int env_file_truncate(struct env_file *f, uint64_t size) MUST_USE; /* 0, ERR_IO, ERR_NOSPC */
 int env_file_size(struct env_file *f, uint64_t *out) MUST_USE;
-/* Release the disk space of a range within the file; it then reads as zeros (fallocate(2),
- * FALLOC_FL_PUNCH_HOLE). Returns 0; ERR_NOT_SUPPORTED: not possible on this file system, nothing
- * changed; ERR_IO, ERR_NOSPC: any part of the range may have changed. */
-int env_file_punch(struct env_file *f, uint64_t offset, uint64_t len) MUST_USE;
 /* Changes of names are durable only after env_dir_sync of the directories concerned. */
 int env_file_rename(struct env *e, const char *from, const char *to) MUST_USE; /* replaces `to` */
 /* Add a name to a file that is not open. ERR_EXISTS, ERR_NOT_FOUND; ERR_NOT_SUPPORTED: not possible

@@ -77,8 +77,6 @@ int platform_file_sync(int fd);
 int platform_file_write_back(int fd);
 /* Reads all len bytes without waiting for the disk. EAGAIN: not now. EOPNOTSUPP or ENOSYS: not supported. */
 int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset);
-/* Frees the disk space of a range, and keeps the size. EOPNOTSUPP or ENOSYS: not supported. */
-int platform_file_punch(int fd, uint64_t offset, uint64_t len);
 /* Like fcntl with F_SETLK. Where the system can do that, the lock stays when the process closes
  * another descriptor of the file. */
 int platform_file_lock(int fd, struct flock *range);

@@ -150,16 +150,6 @@ int env_files_truncate(struct env_file *file, uint64_t size)
     return report_result(e, disk_truncate(e->disk, f->inode, size), 0);
 }
 
-int env_files_punch(struct env_file *file, uint64_t offset, uint64_t len)
-{
-    struct sim_env *e = env_of(file->env);
-    struct sim_file *f = file_of(file);
-
-    ASSERT(!f->readonly && offset + len <= f->inode->cache.size);
-    report_call(e, "punch", disk_path_of(e->disk, f->inode), offset, len);
-    return report_result(e, disk_punch(e->disk, f->inode, offset, len), 0);
-}
-
 int env_files_size(struct env_file *file, uint64_t *out)
 {
     struct sim_env *e = env_of(file->env);

@@ -38,7 +38,6 @@ int env_files_read_cached(struct env_file *f, void *dst, size_t len, uint64_t of
 int env_files_write(struct env_file *f, const void *src, size_t len, uint64_t offset);
 int env_files_sync(struct env_file *f);
 int env_files_truncate(struct env_file *f, uint64_t size);
-int env_files_punch(struct env_file *f, uint64_t offset, uint64_t len);
 int env_files_size(struct env_file *f, uint64_t *out);
 int env_files_rename(struct env *e, const char *from, const char *to);
 int env_files_link(struct env *e, const char *from, const char *to);
@@ -65,12 +64,12 @@ int env_files_disk_size(struct env *e, const char *path, uint64_t *out);
     .file_read = env_files_read, .file_read_cached = env_files_read_cached,                        \
     .file_write = env_files_write, .file_sync = env_files_sync,                                    \
     .file_truncate = env_files_truncate, .file_size = env_files_size,                              \
-    .file_punch = env_files_punch, .file_rename = env_files_rename, .file_link = env_files_link,   \
-    .file_stat = env_files_stat, .file_protect = env_files_protect,                                \
-    .sharing.copy_mode = env_files_copy_mode, .sharing.lock = env_files_range_lock,                \
-    .sharing.map = env_files_map, .file_remove = env_files_remove,                                 \
-    .dir_create = env_files_dir_create, .dir_sync = env_files_dir_sync,                            \
-    .dir_list = env_files_dir_list, .lock_take = env_files_lock, .lock_release = env_files_unlock, \
-    .disk_free = env_files_disk_free, .disk_size = env_files_disk_size
+    .file_rename = env_files_rename, .file_link = env_files_link, .file_stat = env_files_stat,     \
+    .file_protect = env_files_protect, .sharing.copy_mode = env_files_copy_mode,                   \
+    .sharing.lock = env_files_range_lock, .sharing.map = env_files_map,                            \
+    .file_remove = env_files_remove, .dir_create = env_files_dir_create,                           \
+    .dir_sync = env_files_dir_sync, .dir_list = env_files_dir_list, .lock_take = env_files_lock,   \
+    .lock_release = env_files_unlock, .disk_free = env_files_disk_free,                            \
+    .disk_size = env_files_disk_size
 
 #endif

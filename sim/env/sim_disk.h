@@ -71,7 +71,6 @@ struct sim_disk_config {
     /* Cost of operations; the real cost is 50–150 % of these. */
     uint64_t read_ns, write_ns, sync_ns, ns_per_kib;
     uint32_t writeback_sectors; /* per file */
-    bool no_holes;              /* the file system does not support punching holes */
     bool unsafe_overwrite; /* garbage (WEIRD) also changes synced bytes in the same sector as a torn
                             * write */
     struct sim_disk_faults faults;

@@ -55,7 +55,6 @@ struct sim_inode {
     bool protected;  /* by env_file_protect; durable at once. The process is not root */
     struct sim_mapping *mappings;
     uint64_t changed; /* number of the disk operation that changed its content last */
-    uint64_t punched; /* bytes in holes; 0 after any other change, then all space counts as used */
     struct sim_content cache, durable_copy;
     struct list pending; /* of sim_item.in_inode, in order */
 };
@@ -157,7 +156,6 @@ int disk_write(struct sim_disk *d, struct sim_inode *n, const void *src, size_t 
                uint64_t offset) MUST_USE;
 int disk_sync(struct sim_disk *d, struct sim_inode *n) MUST_USE;
 int disk_truncate(struct sim_disk *d, struct sim_inode *n, uint64_t size) MUST_USE;
-int disk_punch(struct sim_disk *d, struct sim_inode *n, uint64_t offset, uint64_t len) MUST_USE;
 int disk_rename(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_link(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_stat(struct sim_disk *d, const char *path, struct env_file_facts *out) MUST_USE;

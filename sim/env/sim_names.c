@@ -174,8 +174,7 @@ uint64_t sim_disk_used_bytes(const struct sim_disk *d)
     for (size_t i = 0; i < d->entry_count; i++) {
         const struct sim_inode *n = d->entries[i].cache;
         if (n && !is_second_name(d, i))
-            used +=
-                (n->cache.size + SIM_PAGE_BYTES - 1) / SIM_PAGE_BYTES * SIM_PAGE_BYTES - n->punched;
+            used += (n->cache.size + SIM_PAGE_BYTES - 1) / SIM_PAGE_BYTES * SIM_PAGE_BYTES;
     }
     return used;
 }

@@ -20,7 +20,6 @@
     X(fdatasync, (int fd), (fd))                                                                   \
     X(fsync, (int fd), (fd))                                                                       \
     X(ftruncate, (int fd, off_t size), (fd, size))                                                 \
-    X(fallocate, (int fd, int mode, off_t at, off_t len), (fd, mode, at, len))                     \
     X(flock, (int fd, int how), (fd, how))                                                         \
     X(rename, (const char *from, const char *to), (from, to))                                      \
     X(link, (const char *from, const char *to), (from, to))                                        \
@@ -145,8 +144,7 @@ bool contract_syscall_faults_end(void)
 
     enabled = false;
     for (int i = 0; i < CALL_COUNT; i++) {
-        bool is_used =
-            !RQ_PORTABLE || (i != CALL_fdatasync && i != CALL_fallocate && i != CALL_fcntl);
+        bool is_used = !RQ_PORTABLE || (i != CALL_fdatasync && i != CALL_fcntl);
         if (is_used && counts[i] <= FAULT_SHORT) {
             (void)fprintf(stderr, "%s() had too few calls for its faults\n", names[i]);
             all = false;

@@ -1,7 +1,7 @@
 /* platform.c — the only file that depends on the operating system. Its first half is for Linux.
  * Its second half uses libuv and POSIX; the CMake option RQ_PORTABLE selects it on Linux too, so
  * that tests can run it. */
-#define _GNU_SOURCE /* fallocate, F_OFD_SETLK, liburing.h */
+#define _GNU_SOURCE /* preadv2, F_OFD_SETLK, liburing.h */
 #include <rq/platform.h>
 
 #include <rq/util/assert.h>
@@ -230,12 +230,6 @@ int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset)
     return got == (long)len ? 0 : -1;
 }
 
-int platform_file_punch(int fd, uint64_t offset, uint64_t len)
-{
-    return (int)PLATFORM_RETRY(
-        fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)offset, (off_t)len));
-}
-
 const uint8_t *platform_hardware_address(const struct sockaddr *a)
 {
     const struct sockaddr_ll *link = (const void *)a;
@@ -447,15 +441,6 @@ int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset)
     (void)dst;
     (void)len;
     (void)offset;
-    errno = EOPNOTSUPP;
-    return -1;
-}
-
-int platform_file_punch(int fd, uint64_t offset, uint64_t len)
-{
-    (void)fd;
-    (void)offset;
-    (void)len;
     errno = EOPNOTSUPP;
     return -1;
 }

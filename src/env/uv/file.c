@@ -233,16 +233,6 @@ int uv_env_file_size(struct env_file *f, uint64_t *out)
     return 0;
 }
 
-int uv_env_file_punch(struct env_file *f, uint64_t offset, uint64_t len)
-{
-    check_may_block(f->env);
-    if (platform_file_punch(fd_of(f), offset, len) == 0)
-        return 0;
-    if (errno == EOPNOTSUPP || errno == ENOSYS)
-        return ERR_NOT_SUPPORTED;
-    return growth_failed(f, "fallocate");
-}
-
 int uv_env_file_rename(struct env *e, const char *from, const char *to)
 {
     check_may_block(e);
