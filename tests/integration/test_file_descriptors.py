@@ -30,6 +30,8 @@ def test_idle_clients_leave_descriptors_for_snapshots(cluster):
         time.sleep(1.1)  # after this time the node closes the longest idle connections to accept new ones
         for value in range(400):
             node.execute("INSERT INTO t VALUES(?)", value)
+            if value % 200 == 199:  # all inserts together can take less time than two intervals
+                until(lambda n=node, v=value: n.counter("store.num_snapshots") > v // 200, f"{name}: a snapshot")
         status = node.status()
         counters = node.request("GET", "/debug/vars").json()["store"]
         assert node.rows("SELECT count(*) FROM t") == [[400]], f"{name}: rows"

@@ -286,6 +286,7 @@ def test_no_leader(c):
         given = alone.request(method, path, body)
         assert (given.status, given.text) == (503, "leader not found\n"), f"{path}: {given}"
     assert alone.counter("http.leader_not_found") == before + 11
+    time.sleep(0.1)  # the replica got heartbeats until the leader stepped down
     for node in (alone, c.replica):
         assert query(node, "none", "SELECT 1").rows() == [[1]], "none without a leader"
         assert query(node, "none", "SELECT 1", "&freshness=10ms").text == STALE, "freshness without a leader"
