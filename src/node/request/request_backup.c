@@ -5,10 +5,10 @@
  *   start (APPLY: fixes the point in time) ─► part (READ) ⇄ PAUSED: the client reads it ─► end
  *                                               └── the rest is not needed: end (READ) ────┘
  *
- * The read transaction is open until the end, so SQLite's WAL grows. Therefore a node creates at
- * most LIMIT_BACKUPS at the same time, one of them vacuumed. The client must read each part within
- * LIMIT_PARTS_STALL_MS, and all of them within LIMIT_BACKUP_TOTAL_MS. A backup that is slower than
- * the database changes is canceled (db_retained.c). */
+ * A node creates at most LIMIT_BACKUPS at the same time, one of them vacuumed. The client must read
+ * each part within LIMIT_PARTS_STALL_MS, and all of them within LIMIT_BACKUP_TOTAL_MS plus
+ * LIMIT_BACKUP_NS_PER_BYTE. Pages that change meanwhile are retained; at their limit the oldest
+ * reader, which can be a backup, is canceled (db_retained.c). */
 #include "node_int.h"
 #include <rq/util/gzip.h>
 

@@ -455,6 +455,8 @@ static void job_interrupt(struct writer *writer)
         atomic_store_explicit(&writer->requests[i]->canceled, true, memory_order_relaxed);
 }
 
+/* Ends the open transaction. Requests without a proposed entry have changed nothing, and are
+ * dispatched again; the next leader does not know the transaction, and so refuses its steps. */
 void writer_on_step_down(struct node *n)
 {
     struct writer *writer = &n->request.writer;

@@ -12,7 +12,7 @@
  * clients would wait for the disk. There is no pause if SQLite's WAL becomes long during the
  * snapshot, or if the node is about to stop.
  *
- * Restarting the WAL: SQLite restarts the WAL of a live database only if all its pages are in the
+ * Restarting the WAL: the WAL of a live database can restart only if all its pages are in the
  * main file. Under constant writes this never happens. So when the WAL has become long, a second
  * snapshot follows at once; if little was written since, no entries are applied from its start to
  * its end.

@@ -3,9 +3,10 @@
  *
  *   pages[7].last ─► frames[9] ─► frames[4] ─► 0: pages[7].crc, the version before the WAL
  *
- * Readers find a page through these tables, whose links have a parity bit. The writer finds it through the WAL index, and
- * the tables tell independently which checksum it must have. So a read fails if the page, the WAL index or the tables are damaged, even if it finds an
- * intact older version. Checkpoints do not change the tables, so their mistakes are found too.
+ * Readers find a page through these tables, whose links have a parity bit. The writer finds it
+ * through the WAL index, and the tables tell independently which checksum it must have. So a read
+ * fails if the page, the WAL index or the tables are damaged, even if it finds an intact older
+ * version. Checkpoints do not change the tables, so their mistakes are found too.
  *
  * The checksum of a whole file is the sum of db_page_share() over its pages. Each entry of the log
  * contains it. */
