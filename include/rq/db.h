@@ -6,7 +6,8 @@
  * APPLY. The published view contains the applied entries; readers, backups, snapshots and other
  * processes see it. Each reader is a separate connection, used by one READ job at a time. All
  * SQLite files use the VFS of this module: pages in memory, or files of env.h. Every page is
- * compared with its checksum when it is read; a damaged one gives ERR_CORRUPT. */
+ * compared with its checksum when it is read; a damaged one is fetched (struct db_repairer), or
+ * gives ERR_CORRUPT. */
 #ifndef RQ_DB_H
 #define RQ_DB_H
 
@@ -677,9 +678,11 @@ bool db_short_is_current(const struct db_short *s);
 /* Try a query. Of q only these are used: payload (at most LIMIT_SHORT_REQUEST_BYTES), sink,
  * qualify_columns, and pause, which ends the attempt. Returns the number of SQL texts if all have
  * succeeded; the sink then has the results of db_query. Returns 0 after any error or limit: discard
- * the output of the sink, and use db_query; or, if *uncached is not 0, pass that page to db_short_prefetch and try again. READ; also LOOP unless db_short_may_block. */
+ * the output of the sink, and use db_query; or, if *uncached is not 0, pass that page to
+ * db_short_prefetch and try again. READ; also LOOP unless db_short_may_block. */
 uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *uncached) MUST_USE;
-/* Returns true if queries wait for the disk, because its file system does not tell which pages are cached. LOOP or READ. */
+/* Returns true if queries wait for the disk, because its file system does not tell which pages
+ * are cached. LOOP or READ. */
 bool db_short_may_block(const struct db_short *s);
 /* Read a page, so that the operating system caches it. Errors are ignored. run() of READ. */
 void db_short_prefetch(struct db *d, uint32_t number);

@@ -1,5 +1,6 @@
-/* limits.h — all limits: meaning, the flag that changes each one, and the response to a client
- * beyond it. Sizes are in bytes unless the name contains another unit. */
+/* limits.h — the main limits: meaning, the flag that changes each one, and the response to a client
+ * beyond it. Sizes are in bytes unless the name contains another unit. Other limits are defaults of
+ * flags (rq/daemon/flags.h), or constants of the file that enforces them. */
 #ifndef RQ_LIMITS_H
 #define RQ_LIMITS_H
 
@@ -43,7 +44,7 @@ enum {
     LIMIT_RESULT_BYTES = 256 * 1024 * 1024,
     /* A read pauses after it has encoded this much, until the client has received it. */
     LIMIT_PART_BYTES = 256 * 1024,
-    /* A paused read keeps its SQLite snapshot open, so the WAL grows. The client must receive each
+    /* A paused read keeps a connection and its retained pages. The client must receive each
      * part within the first time, all parts within the second. Beyond: the connection is closed. */
     LIMIT_PARTS_STALL_MS = 60 * 1000,
     LIMIT_PARTS_TOTAL_MS = 15 * 60 * 1000,
@@ -121,7 +122,8 @@ enum {
     /* Transactions over several requests (docs/use/transactions.md): open ones (-tx-max-open);
      * beyond: 503. */
     LIMIT_TRANSACTIONS = 1024,
-    /* Time without a request. For libSQL clients: LIMIT_STREAM_IDLE_MS. */
+    /* Time without a request (-tx-idle-timeout; for libSQL over HTTP: LIMIT_STREAM_IDLE_MS), and in
+     * total (-tx-timeout). Beyond: the transaction is rolled back. */
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
     LIMIT_TRANSACTION_MS = 5 * 60 * 1000,
     /* While other writes wait, a transaction that holds the writer is rolled back after this time

@@ -32,7 +32,7 @@ struct node_codec {
     /* Returns the error text of a completed response if the complete request failed; else len 0,
      * also if only its results could not be encoded. Borrowed like body. */
     struct slice (*error_of)(struct slice body);
-    uint32_t qualify_columns_option; /* option that requests DB_QUALIFY_COLUMNS */
+    uint32_t qualify_columns_option; /* option that sets db_query.qualify_columns */
     uint32_t describe_option; /* Option of a QUERY: its statements are described, not executed. */
     uint32_t phases_option;   /* option that requests the phases of node_answer */
 };

@@ -14,7 +14,8 @@
  *                                 └── from here on the update will be completed, also after a crash
  *
  * So an update writes each changed page twice, and recovery does not need SQLite's WAL. There are
- * two ways to replace more: a received snapshot that differs in most pages gets new files, which the record selects; and snapshot_replace replaces the main set by the pages of a load.
+ * two ways to replace more: a received snapshot that differs in most pages gets new files, which
+ * the record selects; and snapshot_replace replaces the main set by the pages of a load.
  *
  * The pages of SNAPSHOT_MAIN are in a file of the stored snapshot, or they are "live": in the file
  * that the database has open. Only updates write to a live file, through functions of the database
