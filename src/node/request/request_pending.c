@@ -56,6 +56,27 @@ const char *request_pending_leader_text(const struct node *n, const char *before
     return t->text;
 }
 
+/* See load_pace_awaits_member. */
+static bool chunks_are_delayed(const struct node *n)
+{
+    const uint64_t since_ns = n->request.space.pace.member_ns;
+
+    return since_ns && env_now_ns(n->env) - since_ns < n->config.heartbeat_timeout_ms * ENV_MS_NS;
+}
+
+/* The timer also fires for -tx-busy-timeout, which must not shorten other waits. */
+static int idle_writer_wait(struct request_pending *req, struct err_text *t)
+{
+    uint64_t at_ns = req->submitted_ns + req->node->config.apply_timeout_ms * ENV_MS_NS;
+
+    if (req->args.forwarded && req->until_ns < at_ns)
+        at_ns = req->until_ns;
+    if (at_ns <= env_now_ns(req->node->env))
+        return err_set(t, ERR_TIMEOUT, "timed out enqueuing operation");
+    request_pending_set_timeout(req, at_ns);
+    return 0;
+}
+
 /* A write waits as long as the writer works for others, because each of them has a limit. Returns 0
  * if it continues to wait, or the error. */
 static int writer_wait(struct request_pending *req, struct err_text *t)
@@ -67,7 +88,8 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
                  n->applied_index < writer->barrier_index ||
-                 n->applied_index < n->view.term_start_index || writer->pause_ms > 0;
+                 n->applied_index < n->view.term_start_index || writer->pause_ms > 0 ||
+                 chunks_are_delayed(n);
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     bool locked = req->args.f.step
                       ? transactions
@@ -79,7 +101,7 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
                        "too long (-tx-busy-timeout)");
     if (n->view.role != RAFT_LEADER || n->view.transferring || !works ||
         now_ns - req->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
-        return err_set(t, ERR_TIMEOUT, "timed out enqueuing operation");
+        return idle_writer_wait(req, t);
     request_pending_wait_for_writer(req);
     return 0;
 }

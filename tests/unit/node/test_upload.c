@@ -450,6 +450,7 @@ static void test_a_slow_follower_needs_no_snapshot(void **state)
     (void)state;
     cluster_start();
     sim_disk_config(host_disk(t.c.host))->ns_per_kib = ENV_MS_NS / 16;
+    t.a.node->config.apply_timeout_ms = 1; /* the leader delays chunks for longer */
     upload_start(file_large, true);
     costs_measure();
     assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
