@@ -41,11 +41,21 @@ static char *request_repeat(struct sim *s, const char *target, const char *body,
 /* A node that says it is ready has the data of the backup. */
 static void restore_check(struct sim *s)
 {
+    struct sim_server *v = sim_leader(s); /* a later leader may not be ready yet */
+    char *answer = NULL;
     int status = 0;
 
-    if (!sim_service_wait_ready(s, sim_leader(s)))
-        return;
-    char *answer = request_repeat(s, "/db/query", "[\"SELECT count(*) FROM pick\"]", &status);
+    for (int i = 0; i < (s->disturbed ? 10 : 1) && sim_go(s, 120 * ENV_S_NS, formed); i++) {
+        free(answer);
+        if (!sim_service_wait_ready(s, v))
+            return;
+        answer = sim_single_request(s, v, "POST", "/db/query", "[\"SELECT count(*) FROM pick\"]",
+                                    30 * ENV_S_NS, &status);
+        if (answer && status == 200 && !strstr(answer, "leader") && !strstr(answer, " tcp "))
+            break;
+        if (v != sim_leader(s)) /* it may not know the new leader yet */
+            (void)sim_go(s, 500 * ENV_MS_NS, NULL);
+    }
     sim_evaluated(s, SIM_B2);
     if (!answer || !strstr(answer, "[[60]]"))
         sim_violate(s, SIM_B2, "the cluster is ready without its backup: %.200s",

@@ -396,6 +396,8 @@ void request_retry_init(struct node *n);
 /* The leader was not reachable: dispatches the request again later, or fails it with rc and text,
  * which may be NULL. */
 void request_retry(struct request_pending *req, int rc, const char *text);
+/* The same for an obstacle on this node. It uses none of the attempts. */
+void request_retry_until_timeout(struct request_pending *req, int rc, const char *text);
 void request_retry_leaderless(struct request_pending *req);
 /* There is a new connection, or another leader. */
 void request_retry_now(struct node *n);

@@ -21,6 +21,18 @@ void request_retry_init(struct node *n)
     env_timer_init(&n->request.retry_timer, n->env, retry_timer_fired, n);
 }
 
+static void pause_begin(struct request_pending *req)
+{
+    struct node *n = req->node;
+
+    if (list_empty(&n->request.retrying))
+        env_timer_arm(&n->request.retry_timer, RETRY_PAUSE_MS * ENV_MS_NS);
+    req->state = REQUEST_RETRY;
+    req->forward.retry_at_ns = env_now_ns(n->env) + RETRY_PAUSE_MS * ENV_MS_NS;
+    list_remove(&req->link);
+    list_push_back(&n->request.retrying, &req->link);
+}
+
 void request_retry(struct request_pending *req, int rc, const char *text)
 {
     struct node *n = req->node;
@@ -38,12 +50,16 @@ void request_retry(struct request_pending *req, int rc, const char *text)
     n->counters.retried.queries += req->args.f.kind == WIRE_QUERY;
     n->counters.retried.requests += req->args.f.kind == WIRE_REQUEST;
     n->counters.retried.loads += req->args.f.kind == WIRE_LOAD && !req->args.f.further;
-    if (list_empty(&n->request.retrying))
-        env_timer_arm(&n->request.retry_timer, RETRY_PAUSE_MS * ENV_MS_NS);
-    req->state = REQUEST_RETRY;
-    req->forward.retry_at_ns = env_now_ns(n->env) + RETRY_PAUSE_MS * ENV_MS_NS;
-    list_remove(&req->link);
-    list_push_back(&n->request.retrying, &req->link);
+    pause_begin(req);
+}
+
+void request_retry_until_timeout(struct request_pending *req, int rc, const char *text)
+{
+    /* The reply must reach a forwarding node before its own timeout. */
+    if (env_now_ns(req->node->env) + 3 * RETRY_PAUSE_MS * ENV_MS_NS < req->until_ns)
+        pause_begin(req);
+    else
+        request_pending_fail(req, rc, text);
 }
 
 void request_retry_leaderless(struct request_pending *req)

@@ -165,6 +165,20 @@ static bool is_part_of_file(const struct request_pending *req)
            wire_cmd_loads(&cmd);
 }
 
+/* A follower can install the backup before its leader does. It is ready then, so its requests wait. */
+static void dispatch_before_restore(struct request_pending *req)
+{
+    const struct node *n = req->node;
+    const bool may_be_committed = n->request.apply.state.changed_index > 0 ||
+                                  n->applied_index < n->request.apply.target ||
+                                  n->applied_index < n->view.term_start_index;
+
+    if (req->args.forwarded && may_be_committed)
+        request_retry_until_timeout(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+    else
+        request_pending_fail(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+}
+
 void request_route_dispatch(struct request_pending *req)
 {
     bool leader = req->node->view.role == RAFT_LEADER;
@@ -181,7 +195,7 @@ void request_route_dispatch(struct request_pending *req)
     }
     /* The restore would overwrite a write. */
     if (node_awaits_restore(req->node) && !is_part_of_file(req)) {
-        request_pending_fail(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+        dispatch_before_restore(req);
         return;
     }
     if (req->args.f.kind == WIRE_BACKUP) {

@@ -99,12 +99,47 @@ static void test_a_read_is_not_repeated_after_its_first_part(void **state)
     world_destroy(t.world);
 }
 
+static void test_a_ready_node_is_not_refused_by_a_leader_that_ends_its_restore(void **state)
+{
+    struct call forwarded = {0}, direct = {0};
+
+    (void)state;
+    t.a.node->config.awaits_restore = true;
+    submit(&forwarded, &t.b, "DELETE FROM t");
+    assert_int_equal(await(&forwarded), ERR_NOT_READY); /* before its timeout */
+    submit(&forwarded, &t.b, "DELETE FROM t");
+    submit(&direct, &t.a, "DELETE FROM t");
+    assert_int_equal(await(&direct), ERR_NOT_READY);
+    run_ms(1000);
+    node_restored(t.a.node);
+    assert_int_equal(await(&forwarded), 0);
+    world_destroy(t.world);
+}
+
+static void test_the_busy_timeout_applies_only_to_transactions(void **state)
+{
+    struct call c = {0};
+
+    (void)state;
+    t.a.node->config.transaction.wait_ms = 1;
+    t.a.node->request.writer.stopping = true; /* it is idle, but starts nothing */
+    submit(&c, &t.b, "DELETE FROM t");
+    run_ms(t.a.node->config.apply_timeout_ms - 100);
+    assert_false(answered(&c));
+    run_ms(200);
+    assert_string_equal(c.reply.text, "timed out enqueuing operation");
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_replies_wait_for_a_full_connection, set_up),
         cmocka_unit_test_setup(test_a_large_reply_is_sent_in_several_frames, set_up),
         cmocka_unit_test_setup(test_a_read_is_not_repeated_after_its_first_part, set_up),
+        cmocka_unit_test_setup(test_a_ready_node_is_not_refused_by_a_leader_that_ends_its_restore,
+                               set_up),
+        cmocka_unit_test_setup(test_the_busy_timeout_applies_only_to_transactions, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
