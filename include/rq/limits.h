@@ -70,6 +70,9 @@ enum {
      * if that is more. An eighth of this value is in memory, the rest in a temporary file. Beyond: the
      * oldest read or backup ends with an error. */
     LIMIT_RETAINED_BYTES = 256 * 1024 * 1024,
+    /* The WAL, or twice -raft-snap-wal-size if that is more. At half of it a snapshot starts at once.
+     * Beyond: writes get half the speed of the snapshots, so the WAL restarts before it has doubled. */
+    LIMIT_WAL_BYTES = 512 * 1024 * 1024,
     /* What a snapshot, or its transfer, writes between two syncs; on a slow disk an eighth of it.
      * Beyond: the work pauses, so that the log can use the disk. */
     LIMIT_IO_CHUNK_BYTES = 1024 * 1024,
@@ -242,6 +245,7 @@ enum {
     X(result_bytes, LIMIT_RESULT_BYTES)                                                            \
     X(backups, LIMIT_BACKUPS)                                                                      \
     X(retained_bytes, LIMIT_RETAINED_BYTES)                                                        \
+    X(wal_bytes, LIMIT_WAL_BYTES)                                                                  \
     X(io_chunk_bytes, LIMIT_IO_CHUNK_BYTES)                                                        \
     X(peer_output_bytes, LIMIT_PEER_OUTPUT_BYTES)                                                  \
     X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES)                                                \

@@ -38,6 +38,7 @@ static void limits_draw(struct limits *l, struct prng *r)
     l->load_ahead_bytes = l->load_bytes_since_snapshot ? small(r, 20000, 40000) : 0;
     l->temp_memory_bytes = small(r, 1, 20000);
     l->io_chunk_bytes = small(r, 4096, 65536);
+    l->wal_bytes = small(r, 32768, 262144);
 }
 
 /* The storage cases need responses to their requests, so they keep the defaults. */

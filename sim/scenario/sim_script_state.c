@@ -200,7 +200,7 @@ static void wal_check(struct env *e, void *ctx)
     (void)e;
     node_status_get(v->node, &status);
     if (status.db.wal_used_bytes > 8 * WAL_LIMIT_BYTES)
-        sim_violate(v->sim, SIM_L1, "overlapping readers keep the WAL from restarting");
+        sim_violate(v->sim, SIM_L1, "the WAL does not restart");
 }
 
 static void play_overlapping(struct sim_script *g, struct sim_server *leader)
@@ -235,6 +235,42 @@ static const struct sim_scenario overlapping = {
     .nodes = 1,
     .plan = plan_short_wal,
     .play = play_overlapping,
+};
+
+static void plan_small_chunks(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->limits = (struct limits){.wal_bytes = 2 * WAL_LIMIT_BYTES, .io_chunk_bytes = 4096};
+    for (uint32_t i = 0; i < p->node_count; i++) {
+        p->nodes[i].on_disk = true;
+        p->nodes[i].snapshot_wal_bytes = p->nodes[i].wal_limit_bytes = WAL_LIMIT_BYTES;
+    }
+}
+
+/* A write needs one sync, and its snapshot one for each few pages. */
+static void play_fast_writes(struct sim_script *g, struct sim_server *leader)
+{
+    enum { WRITES = 60, SYNC_MS = 5 };
+    struct sim_server *both[] = {leader, sim_script_other(g, leader, 0)};
+
+    for (int k = 0; k < 2; k++)
+        sim_disk_config(host_disk(both[k]->host))->sync_ns = SYNC_MS * ENV_MS_NS;
+    for (int i = 0; i < WRITES && leader->node; i++) {
+        sim_require_post(g, leader, "/db/execute",
+                         "[\"INSERT INTO child(note) VALUES(zeroblob(9000))\"]", DONE,
+                         "a write beside snapshots");
+        (void)host_call(leader->host, wal_check, leader);
+    }
+    sim_script_met(g);
+}
+
+static const struct sim_scenario fast_writes = {
+    .name = "writes_faster_than_snapshots",
+    .text = "a client writes without a pause on a slow disk: it is slowed down, and the WAL stays "
+            "short",
+    .nodes = 2,
+    .plan = plan_small_chunks,
+    .play = play_fast_writes,
 };
 
 static void play_reserve(struct sim_script *g, struct sim_server *leader)
@@ -347,4 +383,4 @@ static const struct sim_scenario files = {
 };
 
 const struct sim_scenario *const sim_scripts_of_state[] = {
-    &writer, &readers, &read_index, &overlapping, &reserve, &quota, &files, NULL};
+    &writer, &readers, &read_index, &overlapping, &fast_writes, &reserve, &quota, &files, NULL};

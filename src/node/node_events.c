@@ -107,6 +107,7 @@ static void tick(struct node *n)
 /* A job of a lane has ended: continues everything that waits for this. */
 static void job_ended(struct node *n)
 {
+    wal_pace_update(n);
     request_write_resume(n);
     snapshot_policy_check(n);
     wal_truncate_check(n);

@@ -79,11 +79,22 @@ static void entries_usage(const struct node *n, limit_usage_fn *visit, void *ctx
     visit(ctx, "counted unpublished bytes", x->unpublished_bytes, own_bytes);
 }
 
+static void wal_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
+{
+    enum { WRITES_UNDER_WAY = 16 };
+    const struct wal_pace *p = &n->request.wal_pace;
+
+    if (p->start_bytes)
+        visit(ctx, "bytes of the WAL", n->request.apply.state.wal_used_bytes,
+              2 * p->start_bytes + WRITES_UNDER_WAY * p->growth_bytes);
+}
+
 void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
     if (n->phase != NODE_OPEN)
         return;
     requests_usage(n, visit, ctx);
     entries_usage(n, visit, ctx);
+    wal_usage(n, visit, ctx);
     peer_set_usage(n->peers, visit, ctx);
 }

@@ -52,6 +52,7 @@
     X(LOAD_ADOPTED, "snapshot: the received file of a load becomes its page file")                 \
     X(VACUUM_INSTALLED, "db: the result of a VACUUM replaces the main file")                       \
     X(PAGE_FETCHED, "repair: a damaged page is fetched from another member")                       \
+    X(WAL_DELAYS_WRITES, "node: writes wait for a snapshot, because the WAL exceeds its limit")    \
     X(PAGE_RETAINED, "db: a checkpoint keeps the older version of a page for a reader")            \
     X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \
     X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \

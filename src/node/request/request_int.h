@@ -454,6 +454,7 @@ void request_running_log_slow(const struct request_pending *req, const char *kin
 struct request_module {
     struct env_log_limit slow_log;
     struct request_table table;
+    struct wal_pace wal_pace;
     /* Queues of struct request_pending, by state. */
     struct list submitted, write_queue, entry_queue, proposed, confirming, read_queue, paused,
         forwarding, retrying;

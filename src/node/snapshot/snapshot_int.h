@@ -133,7 +133,7 @@ struct snapshot_take {
     /* Written by the jobs. */
     struct db_snapshot *pinned; /* from CAPTURE to RELEASE; else NULL */
     enum snapshot_journal journal;
-    uint64_t chunk_bytes; /* written so far by the current job */
+    uint64_t chunk_bytes; /* written by the current or last job of WRITE or COPY */
     struct db_state released_state;
 };
 

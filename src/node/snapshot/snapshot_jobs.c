@@ -105,6 +105,7 @@ static int copy_chunk(struct snapshot_take *take)
     ASSERT(take->journal == JOURNAL_SEALED);
     ASSERT((take->pinned != NULL) == n->live);
     int rc = snapshot_update_write(n->snapshot.stored.store, bytes, &complete);
+    take->chunk_bytes = complete || rc ? 0 : bytes;
     if (complete)
         take->journal = JOURNAL_COPIED;
     return rc ? rc : chunk_flush(take, started_ns);

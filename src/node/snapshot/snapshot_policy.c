@@ -75,7 +75,7 @@ static void check_now(struct node *n)
 {
     if (!may_begin(n))
         return;
-    bool due = n->snapshot.policy.wanted || due_by_load(n) ||
+    bool due = n->snapshot.policy.wanted || wal_pace_is_exceeded(n) || due_by_load(n) ||
                ((due_by_bytes(n) || due_by_entries(n)) && !waits_for_receiver(n));
     if (!due)
         return;
@@ -99,7 +99,11 @@ void snapshot_policy_check(struct node *n)
     snapshot_take_resume(n);
     if (!may_begin(n))
         return;
-    if (interval_ms == 0 || n->snapshot.policy.wanted || due_by_load(n))
+    const bool soon_full = n->live && n->snapshot.take.index <= n->snapshot.stored.index &&
+                           !n->snapshot.policy.late_receiver && due_by_bytes(n) &&
+                           n->request.apply.state.bytes_since_snapshot > wal_pace_limit(n) / 2;
+    if (interval_ms == 0 || soon_full || wal_pace_is_exceeded(n) || n->snapshot.policy.wanted ||
+        due_by_load(n))
         check_now(n);
     else if (!env_timer_armed(timer))
         env_timer_arm(timer, (interval_ms + env_random_u64(n->env) % interval_ms) * ENV_MS_NS);

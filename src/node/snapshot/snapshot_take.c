@@ -15,7 +15,7 @@
  * Restarting the WAL: the WAL of a live database can restart only if all its pages are in the
  * main file. Under constant writes this never happens. So when the WAL has become long, a second
  * snapshot follows at once; if little was written since, no entries are applied from its start to
- * its end.
+ * its end. If the writes are too fast for that, wal_pace.c slows them down.
  *
  * Apart from that, writes continue during a snapshot. The log is compacted only when the snapshot
  * is durable. If a snapshot fails for lack of disk space, nothing changes, and the next attempt
@@ -24,10 +24,10 @@
 
 enum {
     BLOCKED_POLL_MS = 20,
-    PAUSED_BYTES_MAX = 1024 * 1024,         /* size of a snapshot that may pause applying */
     URGENT_WAL_BYTES = 64 * 1024 * 1024,    /* written since the snapshot started */
     URGENT_REPEAT_BYTES = 16 * 1024 * 1024, /* size of one that directly follows another */
     THROTTLED_REPEATS = 2,
+    BEHIND_CHUNKS = 2,
 };
 
 /* ---- steps ----------------------------------------------------------------------------------- */
@@ -90,9 +90,16 @@ static bool is_urgent(const struct snapshot_take *take)
 
 static void step_start_throttled(struct snapshot_take *take, enum snapshot_step step)
 {
+    const struct node *n = take->task.node;
+    const bool is_behind = n->request.apply.state.wal_used_bytes > wal_pace_limit(n) / 2 &&
+                           (take->repeats > 0 || wal_pace_is_exceeded(n));
+
     ASSERT(steps[step].lane == ENV_LANE_READ);
     move(take, step);
-    io_throttle_submit(&take->throttle, is_urgent(take), snapshot_jobs_run, step_done);
+    /* With small chunks, a disk whose syncs are slow would reach only a part of its speed. */
+    if (is_behind)
+        take->throttle.chunk_bytes = BEHIND_CHUNKS * n->config.limits.io_chunk_bytes;
+    io_throttle_submit(&take->throttle, is_behind || is_urgent(take), snapshot_jobs_run, step_done);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
@@ -302,7 +309,7 @@ static void captured(struct snapshot_take *take)
     if (take->index == n->snapshot.stored.index && !take->rewrite_all && !n->snapshot.policy.wanted)
         take->result = SNAPSHOT_NOTHING_NEW;
     take->new_bytes = db_snapshot_new_bytes(take->pinned);
-    if (take->new_bytes > PAUSED_BYTES_MAX) {
+    if (take->new_bytes > n->config.limits.io_chunk_bytes) {
         /* Restarting the WAL would take too long; the next snapshot has less to copy. */
         apply_resume(n);
         take->restart_wal = false;
@@ -387,8 +394,11 @@ static void finished(struct snapshot_take *take)
 static void step_done(struct snapshot_task *t)
 {
     struct snapshot_take *take = LIST_ENTRY(t, struct snapshot_take, task);
+    const bool delayed = wal_pace_delays_writes(t->node);
 
     ASSERT(t->lane == steps[take->step].lane);
+    if (take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY)
+        wal_pace_on_progress(t->node, take->chunk_bytes);
     switch (take->step) {
     case SNAPSHOT_CAPTURE:
         captured(take);
@@ -414,6 +424,12 @@ static void step_done(struct snapshot_task *t)
         break;
     case SNAPSHOT_IDLE:
         UNREACHABLE();
+    }
+    wal_pace_update(t->node);
+    PROBE(WAL_DELAYS_WRITES, delayed);
+    if (delayed && t->node->phase == NODE_OPEN) {
+        log_apply_start_next(t->node);
+        request_write_resume(t->node);
     }
 }
 

@@ -1,0 +1,71 @@
+/* wal_pace.c — bounds the WAL when clients write faster than snapshots do (docs/decisions/0050).
+ *
+ * The WAL restarts only after a snapshot during which little was written. On a slow disk that never
+ * happens by itself. So once the WAL has exceeded its limit, it may grow by only half of what
+ * snapshots store. Each snapshot is then half as large as the one before, and the WAL restarts before
+ * it has doubled, apart from the writes that were under way.
+ *
+ * A leader delays new writes, and any other node the applying of entries. Nothing waits for a
+ * snapshot that cannot proceed. */
+#include "node_int.h"
+
+enum { PROGRESS_SHARE = 4 }; /* half, and a snapshot writes each page twice */
+
+uint64_t wal_pace_limit(const struct node *n)
+{
+    const uint64_t configured = 2 * n->config.db.wal_limit_bytes;
+
+    return configured > n->config.limits.wal_bytes ? configured : n->config.limits.wal_bytes;
+}
+
+/* Returns true if waiting helps. In memory, only a snapshot that reads the WAL keeps it from
+ * restarting. */
+static bool snapshots_proceed(const struct node *n)
+{
+    const struct snapshot_take *take = &n->snapshot.take;
+
+    if (!n->live)
+        return take->step == SNAPSHOT_WRITE;
+    if (take->obstacle.text[0])
+        return false;
+    if (take->step == SNAPSHOT_IDLE)
+        return database_access_allows(n, USE_SNAPSHOT) && take->index <= n->snapshot.stored.index;
+    return take->step != SNAPSHOT_WAIT_READERS || take->blocked_ns == 0;
+}
+
+void wal_pace_update(struct node *n)
+{
+    struct wal_pace *p = &n->request.wal_pace;
+    const uint64_t bytes = n->request.apply.state.wal_used_bytes;
+
+    if (bytes <= wal_pace_limit(n) || !snapshots_proceed(n))
+        p->start_bytes = 0;
+    else if (p->start_bytes == 0 || bytes < p->last_bytes)
+        p->start_bytes = p->allowed_bytes = bytes;
+    if (bytes > p->last_bytes + p->growth_bytes)
+        p->growth_bytes = bytes - p->last_bytes;
+    p->last_bytes = bytes;
+}
+
+void wal_pace_on_progress(struct node *n, uint64_t bytes)
+{
+    struct wal_pace *p = &n->request.wal_pace;
+
+    ASSERT(p->start_bytes <= p->allowed_bytes);
+    p->allowed_bytes += bytes / PROGRESS_SHARE;
+    if (p->allowed_bytes > 2 * p->start_bytes) /* a snapshot also has pages of other files */
+        p->allowed_bytes = 2 * p->start_bytes;
+}
+
+bool wal_pace_is_exceeded(const struct node *n)
+{
+    const struct wal_pace *p = &n->request.wal_pace;
+
+    return p->start_bytes && n->request.apply.state.wal_used_bytes > p->allowed_bytes &&
+           snapshots_proceed(n);
+}
+
+bool wal_pace_delays_writes(const struct node *n)
+{
+    return wal_pace_is_exceeded(n) && n->snapshot.take.step != SNAPSHOT_IDLE;
+}
