@@ -2,7 +2,10 @@
  * damage while other nodes still have the data.
  *
  * The steps of a pass are spread over the time that is left of -scrub-interval. A small database
- * gets a step every second, and a pause after each pass. Damage is logged and repaired. */
+ * gets a step every second, and a pause after each pass. Damage is logged and repaired.
+ *
+ * After a start, the time of day determines the first page. So a node that is restarted more often
+ * than a pass takes still reads all pages. */
 #include "node_int.h"
 
 enum { STEP_PAGES = 64, STEP_PAGES_MAX = 1024, STEP_MIN_MS = 10, PAUSE_MAX_S = 3600 };
@@ -55,14 +58,28 @@ static void scrubbed(struct snapshot_task *t)
         repair_on_damage(n, t->why.text);
     }
     if (s->left == 0) {
-        s->passes += s->at > 0;
+        s->passes += s->at > 0 && !s->is_partial;
         s->at = s->end_ns = 0;
-        pause_ns = lower(left_ns, PAUSE_MAX_S * ENV_S_NS);
+        pause_ns = lower(left_ns, (s->is_partial ? 1 : PAUSE_MAX_S) * ENV_S_NS);
+        s->is_partial = false;
     }
     s->step_pages = pause_ns < min_ns ? STEP_PAGES_MAX : STEP_PAGES;
     pause_ns =
         pause_ns > s->run_ns ? pause_ns : s->run_ns; /* others get the disk at least as long */
     env_timer_arm(&s->timer, pause_ns > min_ns ? pause_ns : min_ns);
+}
+
+/* A small database begins at its first page. */
+static void first_pass_begin(struct scrub *s, uint64_t interval_ms)
+{
+    struct node *n = s->task.node;
+    const uint64_t passed_ms = (uint64_t)env_wall_ns(n->env) / ENV_MS_NS % interval_ms;
+    const uint64_t steps = n->request.apply.state.page_count / STEP_PAGES_MAX;
+
+    ASSERT(s->at == 0);
+    s->at = (uint64_t)((double)passed_ms / (double)interval_ms * (double)steps) * STEP_PAGES_MAX;
+    s->is_partial = s->at > 0;
+    s->end_ns -= s->is_partial ? passed_ms * ENV_MS_NS : 0;
 }
 
 static void scrub_due(struct env_timer *timer)
@@ -73,8 +90,11 @@ static void scrub_due(struct env_timer *timer)
     ASSERT(!s->task.queued);
     if (n->phase != NODE_OPEN)
         return;
-    if (s->end_ns == 0)
+    if (s->end_ns == 0) {
         s->end_ns = env_now_ns(n->env) + n->config.snapshot.scrub_ms * ENV_MS_NS;
+        if (s->pages == 0)
+            first_pass_begin(s, n->config.snapshot.scrub_ms);
+    }
     if (n->snapshot.repair.active || !database_access_allows(n, USE_SCRUB))
         env_timer_arm(timer, ENV_S_NS);
     else

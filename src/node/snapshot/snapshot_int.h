@@ -376,6 +376,7 @@ struct scrub {
     struct env_timer timer;
     uint32_t step_pages;
     uint64_t end_ns; /* of the current pass; 0: none has begun */
+    bool is_partial; /* it has not begun at the first page */
     /* Written by the job: */
     uint64_t count, run_ns;          /* its pages and its duration */
     uint64_t at, left;               /* pages of the current pass */

@@ -481,6 +481,26 @@ static void test_the_scrub_ends_in_time_and_fetches_single_pages(void **state)
     end();
 }
 
+static void test_the_scrub_reaches_the_last_pages_despite_restarts(void **state)
+{
+    (void)state;
+    single_pages = true;
+    begin(true);
+    execute("INSERT INTO t(v) VALUES(zeroblob(4096 * 2100))");
+    run_ms(3000);
+    assert_true(host_call(t.c.host, snapshot_of_c, NULL));
+    run_ms(10000);
+    flip(LIVE, 2000 * 4096);
+    t.c.config.snapshot.scrub_ms = 28 * 1000;
+    for (int i = 0; i < 8 && t.c.node->counters.repaired_pages == 0; i++) {
+        host_crash(t.c.host, HOST_CRASH_PROCESS);
+        restart();
+        assert_int_equal(t.c.node->snapshot.scrub.passes, 0);
+    }
+    assert_int_equal(t.c.node->counters.repaired_pages, 1);
+    end();
+}
+
 static void damage_report(struct env *e, void *ctx)
 {
     (void)e;
@@ -611,6 +631,7 @@ int main(void)
         cmocka_unit_test(test_nodes_that_start_with_different_damaged_pages_repair_each_other),
         cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
         cmocka_unit_test(test_a_single_page_is_fetched_while_the_request_waits),
+        cmocka_unit_test(test_the_scrub_reaches_the_last_pages_despite_restarts),
         cmocka_unit_test(test_the_scrub_ends_in_time_and_fetches_single_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
