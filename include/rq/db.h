@@ -635,6 +635,9 @@ struct db_query {
     /* Set by any thread: the running statement is interrupted, and the call returns ERR_CANCELED.
      * NULL: not possible. Borrowed until the query has ended. */
     const atomic_bool *canceled;
+    /* Incremented before and after each read of a page that the operating system has not cached, so
+     * it is odd while the query waits for the disk. May be NULL. Borrowed until the query has ended. */
+    atomic_uint *disk_waits;
 };
 /* Execute read-only statements. Afterwards the connection has its initial state: autocommit mode,
  * nothing attached, no PRAGMA set. If a rollback is not sufficient, it is opened again. Returns 0,

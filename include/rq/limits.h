@@ -55,6 +55,8 @@ enum {
     LIMIT_READ_SHORT_MS = 100,
     /* Pages that short reads fetch from the disk in parallel. Beyond: they wait. */
     LIMIT_PREFETCH_JOBS = 32,
+    /* Other reads that wait for the disk without counting as running. Beyond: further reads wait. */
+    LIMIT_READS_AT_DISK = 32,
     /* Damaged pages that a node fetches singly in one minute. Beyond: it repairs its whole database. */
     LIMIT_PAGE_REPAIRS = 256,
     /* A reader in another process cannot be ended. After this time, requests that wait for the

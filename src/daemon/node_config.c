@@ -53,7 +53,7 @@ unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
                        (f->otlp_endpoint[0] != '\0');
 
     return short_read_jobs(cpu_count) + long_read_jobs(cpu_count) + LIMIT_DECODE_JOBS +
-           LIMIT_PREFETCH_JOBS + OTHER_READ_JOBS + transfers + clients;
+           LIMIT_PREFETCH_JOBS + LIMIT_READS_AT_DISK + OTHER_READ_JOBS + transfers + clients;
 }
 
 static uint32_t reader_count(int64_t flag)

@@ -100,9 +100,10 @@ class Bench:
         self.cluster.callback(process.kill)
         return process
 
-    def point_load(self, node, rows, seconds):
+    def point_load(self, node, rows, seconds, options=""):
         body = json.dumps([["SELECT id FROM fill WHERE id=?", 0]]).replace("0", "#" * len(str(rows)))
-        return self.spawn(f"{self.args.tools}/point_load", node.http, 32, seconds, rows, "POST /db/query?level=none HTTP/1.1\r\nHost: h\r\n"
+        return self.spawn(f"{self.args.tools}/point_load", node.http, 32, seconds, rows,
+                          f"POST /db/query?level=none{options} HTTP/1.1\r\nHost: h\r\n"
                           f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}")
 
     def rqbench(self, node, entry, seconds, *flags):
@@ -167,8 +168,8 @@ def cold(b):
         f.truncate(len(leaves))
         pages = mmap.mmap(f.fileno(), 0)
 
-    def cold_rate():
-        process, delayed = b.point_load(node, b.rows, seconds), False
+    def cold_rate(options=""):
+        process, delayed = b.point_load(node, b.rows, seconds, options), False
         while process.poll() is None:  # otherwise a fast program would soon have cached a small database
             pages[:] = leaves
             time.sleep(0.25)
@@ -186,7 +187,9 @@ def cold(b):
 
     with b.restarted(node, node.flags, {"LD_PRELOAD": f"{b.args.tools}/slow_reads", "SLOW_READS_MAP": f.name}):
         rate, alone, beside = cold_rate(), cached_p99(lambda: None), cached_p99(cold_rate)
-    return f"{rate:.0f} reads/s; p99 of cached reads {beside:.2f} ms, alone {alone:.2f} ms: {beside / alone:.1f} ×", rate
+        pooled = cold_rate("&db_timeout=99ms")  # takes the path of larger queries and of reads in transactions
+    return (f"{rate:.0f} reads/s, {pooled:.0f} with a connection each; p99 of cached reads {beside:.2f} ms, alone {alone:.2f} ms: "
+            f"{beside / alone:.1f} ×"), rate
 
 
 def warm(b):

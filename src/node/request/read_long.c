@@ -9,9 +9,13 @@
  *
  * Places: config.reader_jobs for short reads, config.reader_long_jobs for long ones, and one for
  * health checks. SQLite cannot suspend a statement while it computes, so the statement is
- * interrupted and repeated. See docs/decisions/0012-long-reads.md. */
+ * interrupted and repeated. See docs/decisions/0012-long-reads.md.
+ *
+ * The places limit the use of processors. So while a short read waits for the disk, another one may
+ * start. */
 #include "node_int.h"
 
+enum { DISK_POLL_MS = 1 };
 static const char stopping_text[] = "the node is stopping";
 
 static uint64_t short_ns(const struct node *n)
@@ -42,6 +46,7 @@ static bool has_place(const struct request_pending *req)
 static void too_long(struct request_pending *req)
 {
     struct node *n = req->node;
+    const unsigned disk_waits = atomic_load(&req->read.disk_waits);
 
     ASSERT(req->in_lane && req->read.place == PLACE_SHORT);
     if (req->client == CLIENT_GONE)
@@ -52,6 +57,13 @@ static void too_long(struct request_pending *req)
         req->read.place = PLACE_LONG;
         n->request.reads_running--;
         n->request.reading.long_count++;
+    } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
+               (disk_waits % 2 || disk_waits != req->read.disk_waits_seen)) {
+        /* It may be slow only because it shares the disk with so many others. */
+        req->read.extensions++;
+        req->read.disk_waits_seen = disk_waits;
+        req->read.job_submitted_ns = env_now_ns(n->env);
+        list_push_back(&n->request.reading.running, &req->link);
     } else if (is_bound(req)) {
         request_pending_fail(req, ERR_FULL, "too many long queries are running, try again later");
     } else {
@@ -64,6 +76,7 @@ void read_long_check(struct node *n)
 {
     uint64_t now_ns = env_now_ns(n->env);
 
+    n->request.reading.polls = false;
     while (!list_empty(&n->request.reading.running)) {
         struct request_pending *req =
             LIST_ENTRY(n->request.reading.running.next, struct request_pending, link);
@@ -89,23 +102,50 @@ void read_long_stop(struct node *n)
     }
 }
 
+/* Returns the number of further places that reads at the disk can give. One connection stays free
+ * for a health check. */
+static uint32_t disk_places_max(const struct node *n)
+{
+    const uint32_t spare = n->config.reader_count - places(n) - 1 - n->request.parts_count;
+
+    ASSERT(spare < n->config.reader_count);
+    return !n->config.db.on_disk ? 0 : spare < LIMIT_READS_AT_DISK ? spare : LIMIT_READS_AT_DISK;
+}
+
+static uint32_t disk_places(const struct node *n)
+{
+    const struct list *running = &n->request.reading.running;
+    uint32_t count = 0, max = disk_places_max(n);
+
+    for (struct list *l = running->next; l != running && count < max; l = l->next)
+        count += atomic_load(&LIST_ENTRY(l, struct request_pending, link)->read.disk_waits) % 2;
+    return count;
+}
+
 struct request_pending *read_long_start_next(struct node *n)
 {
     struct read_long *r = &n->request.reading;
-    uint32_t at_work = n->request.reads_running + r->long_count;
+    uint32_t at_work = n->request.reads_running + r->long_count, more = disk_places(n);
 
     if (!list_empty(&r->waiting) && r->long_count < n->config.reader_long_jobs &&
-        at_work < places(n))
+        at_work < places(n) + more)
         return LIST_ENTRY(list_pop_front(&r->waiting), struct request_pending, link);
     if (list_empty(&n->request.read_queue))
         return NULL;
     struct request_pending *req =
         LIST_ENTRY(n->request.read_queue.next, struct request_pending, link);
-    uint32_t own = req->args.health; /* one additional place for a health check */
-    if (n->request.reads_running >= n->config.reader_jobs + own || at_work >= places(n) + own)
-        return NULL;
-    list_remove(&req->link);
-    return req;
+    if (req->args.health) /* one additional place */
+        more = disk_places_max(n) + 1;
+    if (n->request.reads_running < n->config.reader_jobs + more && at_work < places(n) + more) {
+        list_remove(&req->link);
+        return req;
+    }
+    /* No event tells that a read has begun to wait for the disk. */
+    if (more < disk_places_max(n) && !list_empty(&r->running) && !r->polls) {
+        r->polls = true;
+        env_timer_arm(&r->timer, DISK_POLL_MS * ENV_MS_NS);
+    }
+    return NULL;
 }
 
 void read_long_job_started(struct request_pending *req)

@@ -85,6 +85,9 @@ struct request_read {
     uint64_t queued_ns;                 /* waits for a read connection since; 0: it does not */
     uint32_t short_statements;          /* result of db_short_query */
     uint32_t uncached_page, prefetches; /* for which it has failed; how often */
+    atomic_uint disk_waits;             /* of struct db_query */
+    unsigned disk_waits_seen,
+        extensions; /* its value when the read last got more time; how often */
     uint64_t job_submitted_ns;
     uint64_t run_started_ns, run_ns; /* start of the first job; duration of all */
 };
@@ -255,6 +258,7 @@ struct read_long {
     struct list waiting; /* long reads without a place */
     uint32_t long_count; /* long reads in a job */
     struct env_timer timer;
+    bool polls; /* the timer is armed to look for reads that wait for the disk */
 };
 
 void request_read_init(struct node *n);

@@ -104,6 +104,7 @@ static void read_query(struct request_pending *req)
         .pause = req->args.f.in_parts ? part_full : NULL,
         .pause_ctx = req,
         .canceled = &req->canceled,
+        .disk_waits = &req->read.disk_waits,
     };
     req->rc = db_query_begin(req->reader->reader, &q, &req->why);
     read_stepped(req);

@@ -39,10 +39,11 @@ struct db_exec_context {
     struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */
     /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
     uint32_t page_reads_max, page_reads;
-    bool cached_only;       /* a read that would wait for the disk fails with ERR_BUSY */
-    uint32_t uncached_page; /* of that read */
-    uint32_t fetched_page;  /* the page that SQLite has last asked its cache for */
-    struct env *lock_env;   /* of the last lock request, for the sleep before the next; or NULL */
+    bool cached_only;        /* a read that would wait for the disk fails with ERR_BUSY */
+    uint32_t uncached_page;  /* of that read */
+    atomic_uint *disk_waits; /* of struct db_query */
+    uint32_t fetched_page;   /* the page that SQLite has last asked its cache for */
+    struct env *lock_env;    /* of the last lock request, for the sleep before the next; or NULL */
 };
 struct db_exec_context *db_exec_context(void);
 void db_context_query(int64_t wall_ns); /* before a job uses SQLite */

@@ -44,6 +44,12 @@ static int on_row(struct db_sink *s, const struct db_value *v, uint32_t count)
 {
     struct lines *l = (struct lines *)(void *)s;
     (void)count;
+    if (v[0].integer < 0) { /* stands for a page that the disk delivers after so many ms */
+        atomic_uint *waits = &LIST_ENTRY(l->out, struct request_pending, out)->read.disk_waits;
+        atomic_fetch_add(waits, 1);
+        (void)env_job_sleep(t.node.env, (uint64_t)-v[0].integer * ENV_MS_NS, NULL);
+        atomic_fetch_add(waits, 1);
+    }
     return buf_printf(l->out, "%lld\n", (long long)v[0].integer);
 }
 static void on_columns(struct db_sink *s, const struct db_columns *c)
@@ -621,6 +627,23 @@ static void test_a_read_has_a_time_limit(void **state)
     expect_text(k, "");
 }
 
+static void test_a_read_that_waits_for_the_disk_lends_its_slot(void **state)
+{
+    (void)state;
+    t.node.config.db.on_disk = true;
+    submit(&t.requesters[0], "SELECT -80");
+    submit(&t.requesters[1], "SELECT -80");
+    submit(&t.requesters[2], "SELECT 7");
+    run_ms(40);
+    expect_text(&t.requesters[2], "7\n");
+    submit(&t.requesters[3], "SELECT -80");
+    submit(&t.requesters[4], "SELECT 8"); /* no spare connection is left */
+    run_ms(20);
+    assert_int_equal(t.requesters[0].ends + t.requesters[4].ends, 0);
+    run_ms(200);
+    expect_text(&t.requesters[4], "8\n");
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -642,6 +665,7 @@ int main(void)
         ONE_THREAD(test_a_long_read_without_a_slot_starts_again),
         ONE_THREAD(test_a_canceled_read_does_not_run_to_its_end),
         CASE(test_a_read_has_a_time_limit),
+        CASE(test_a_read_that_waits_for_the_disk_lends_its_slot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

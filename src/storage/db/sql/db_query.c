@@ -241,6 +241,9 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
     }
     const char *reason = rc ? db_context_error_text(rc) : NULL;
     const bool expired = rc == ERR_ABORTED && db_exec_context()->machine_rc == rc;
+    /* Many connections can wait for the disk at once, and each has a cache. */
+    if (r->conn && r->query.disk_waits && atomic_load(r->query.disk_waits) > 0)
+        (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
     if (expired && r->query.seen)
@@ -271,6 +274,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         return 0;
     }
     db_context_query(env_wall_ns(e));
+    db_exec_context()->disk_waits = q->disk_waits;
     ASSERT(q->seen ? !q->pause : !r->holds);
     if (r->conn && !r->holds && r->plans != atomic_load(&r->db->plans))
         /* ANALYZE does not change the schema version, so SQLite would keep using the old

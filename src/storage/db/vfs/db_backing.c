@@ -93,6 +93,26 @@ static void store_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_
     }
 }
 
+static int file_read(struct env_file *file, void *dst, size_t len, uint64_t offset, size_t *got)
+{
+    struct db_exec_context *c = db_exec_context();
+    int rc = c->cached_only || c->disk_waits ? env_file_read_cached(file, dst, len, offset)
+                                             : ERR_NOT_SUPPORTED;
+
+    *got = len;
+    if (rc == 0 || c->cached_only)
+        return rc;
+    if (rc == ERR_NOT_SUPPORTED) {
+        c->disk_waits = NULL;
+        return env_file_read(file, dst, len, offset, got);
+    }
+    atomic_uint *waits = c->disk_waits;
+    atomic_fetch_add(waits, 1);
+    rc = env_file_read(file, dst, len, offset, got);
+    atomic_fetch_add(waits, 1);
+    return rc;
+}
+
 int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset, size_t *got)
 {
     ASSERT(s->exists);
@@ -102,9 +122,7 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
         return *got ? s->read(s->read_ctx, dst, *got, offset) : 0;
     }
     if (s->file) {
-        *got = len;
-        int rc = db_exec_context()->cached_only ? env_file_read_cached(s->file, dst, len, offset)
-                                                : env_file_read(s->file, dst, len, offset, got);
+        int rc = file_read(s->file, dst, len, offset, got);
         if (rc == 0 && s->tag && offset == 0 && *got >= TAG_END)
             put_u64((uint8_t *)dst + TAG_AT, s->untagged);
         return rc;

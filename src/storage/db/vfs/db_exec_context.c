@@ -47,6 +47,7 @@ void db_context_idle(void)
     n->lock_env = NULL;
     n->page_reads_max = n->page_reads = n->uncached_page = 0;
     n->cached_only = false;
+    n->disk_waits = NULL;
     db_context_query(0);
     n->running = (struct db_running){.sql.len = 0};
     n->stack_top = 0;
