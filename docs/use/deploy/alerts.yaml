@@ -56,6 +56,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The database of {{ $labels.instance }} is damaged. See store.snapshot in /status."
+      - alert: RqlitedDatabaseRepaired
+        expr: increase(rqlited_db_repairs_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired damaged pages. Check its disk."
       - alert: RqlitedDiskLow
         # The space for a VACUUM on the leader. The second reserve is for its log.
         expr: rqlited_disk_free_bytes < 2 * rqlited_disk_reserve_bytes + 2 * rqlited_db_bytes or rqlited_disk_free_bytes < 0.1 * rqlited_disk_size_bytes

@@ -243,6 +243,8 @@ static void metrics_disk(const struct metrics *m)
     struct api_disk d = {.size_bytes = 0};
     GAUGE("snapshot_index", "Last entry in the stored snapshot; 0: none.", m->s.snapshot_index);
     COUNTER("snapshots_failed_total", "Snapshots that failed.", m->c.snapshots_failed);
+    COUNTER("db_repairs_total", "Repairs of single pages or of the whole database.",
+            m->c.repaired_pages + m->c.repairs);
     GAUGE("db_damaged", "1 while the database is damaged.", m->s.repair.state != NODE_WHOLE);
     if (m->a->monitor.disk)
         m->a->monitor.disk(m->a->monitor.ctx, &d);

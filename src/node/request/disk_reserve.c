@@ -40,7 +40,7 @@ static void became_low(struct node *n)
     env_error(
         n->env, "store",
         "%llu MB are free on the disk of %s, less than the reserve of %llu MB and what the next "
-        "snapshot needs: while this node leads, writes are refused, but for DELETE and DROP",
+        "snapshot needs: while this node leads, writes are refused, except DELETE and DROP",
         (unsigned long long)s->free_bytes >> 20, n->dir,
         (unsigned long long)s->reserve_bytes >> 20);
 }

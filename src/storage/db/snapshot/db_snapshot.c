@@ -216,6 +216,7 @@ void db_snapshot_end(struct db_snapshot *c, bool kept)
 {
     db_context_query(0);
     sqlite3_mutex_enter(c->db->view.mutex);
+    c->db->counters.checkpoints += kept && c->db->config.live;
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         file_release(&c->files[i], kept);
