@@ -143,6 +143,12 @@ int env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t off
 /* Write len bytes at offset. ERR_NOSPC, ERR_IO: any part of the range may have been written.
  * Durable only after env_file_sync. The file grows if necessary; gaps read as zeros. */
 int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset) MUST_USE;
+/* The same for large amounts that nobody reads soon. If src, len and offset are multiples of
+ * ENV_DIRECT_ALIGN, they may bypass the cache of the operating system. No other thread may use f
+ * meanwhile. */
+enum { ENV_DIRECT_ALIGN = 4096 };
+int env_file_write_direct(struct env_file *f, const void *src, size_t len,
+                          uint64_t offset) MUST_USE;
 /* Make all written data and the size durable. After ERR_IO, data written since the last successful
  * sync is not trusted: the node must stop, and never repeat the sync. */
 int env_file_sync(struct env_file *f) MUST_USE;

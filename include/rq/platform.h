@@ -75,6 +75,8 @@ int platform_file_sync(int fd);
 /* Waits for the data that the previous call has sent to the disk, and sends what was written since.
  * It promises no durability. A later sync does not report its failure again. */
 int platform_file_write_back(int fd);
+/* Like pwrite, without the cache. Returns 0 if the system or the alignment does not allow that. */
+long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset);
 /* Reads all len bytes without waiting for the disk. EAGAIN: not now. EOPNOTSUPP or ENOSYS: not supported. */
 int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset);
 /* Like fcntl with F_SETLK. Where the system can do that, the lock stays when the process closes

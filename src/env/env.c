@@ -166,6 +166,14 @@ int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t off
     return ops_of(f->env)->file_write(f, src, len, offset);
 }
 
+int env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
+{
+    check_range(len, offset);
+    return ops_of(f->env)->file_write_direct
+               ? ops_of(f->env)->file_write_direct(f, src, len, offset)
+               : env_file_write(f, src, len, offset);
+}
+
 int env_file_sync(struct env_file *f)
 {
     return ops_of(f->env)->file_sync(f);

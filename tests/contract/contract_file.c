@@ -59,6 +59,11 @@ static void job_write_read(struct contract *c)
     CHECK(env_file_size(f, &size) == 0 && size == 0);
     CHECK(env_file_read(f, bytes, 4, 0, &got) == 0 && got == 0);
     CHECK(env_file_write(f, "hello", 5, 0) == 0);
+    static _Alignas(ENV_DIRECT_ALIGN) uint8_t block[ENV_DIRECT_ALIGN] = "hallo";
+    CHECK(env_file_write_direct(f, block, sizeof(block), 0) == 0); /* over cached bytes */
+    CHECK(env_file_read(f, bytes, 5, 0, &got) == 0 && memcmp(bytes, "hallo", 5) == 0);
+    CHECK(env_file_write_direct(f, "e", 1, 1) == 0); /* not aligned */
+    CHECK(env_file_truncate(f, 5) == 0);
     CHECK(env_file_write(f, "J", 1, 0) == 0); /* in place */
     CHECK(env_file_read(f, bytes, 5, 0, &got) == 0 && got == 5);
     CHECK(memcmp(bytes, "Jello", 5) == 0);

@@ -220,6 +220,20 @@ int platform_file_write_back(int fd)
     return rc != 0 && (errno == ENOSYS || errno == EPERM) ? platform_file_sync(fd) : rc;
 }
 
+long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset)
+{
+    const int flags = fcntl(fd, F_GETFL);
+
+    if (flags < 0 || fcntl(fd, F_SETFL, flags | O_DIRECT) != 0)
+        return 0;
+    const long written = PLATFORM_RETRY(pwrite(fd, src, len, (off_t)offset));
+    const int error = errno;
+    if (fcntl(fd, F_SETFL, flags) != 0)
+        return -1;
+    errno = error;
+    return written < 0 && error == EINVAL ? 0 : written;
+}
+
 int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset)
 {
     const struct iovec part = {.iov_base = dst, .iov_len = len};
@@ -433,6 +447,15 @@ int platform_file_sync(int fd)
 int platform_file_write_back(int fd)
 {
     return (int)PLATFORM_RETRY(fsync(fd));
+}
+
+long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset)
+{
+    (void)fd;
+    (void)src;
+    (void)len;
+    (void)offset;
+    return 0;
 }
 
 int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset)

@@ -208,6 +208,15 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
     return platform_file_write_back(fd_of(f)) == 0 ? 0 : file_failed(f, "write back");
 }
 
+int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
+{
+    check_may_block(f->env);
+    long n = platform_file_write_direct(fd_of(f), src, len, offset);
+    if (n < 0)
+        return growth_failed(f, "write");
+    return uv_env_file_write(f, (const uint8_t *)src + n, len - (size_t)n, offset + (size_t)n);
+}
+
 int uv_env_file_sync(struct env_file *f)
 {
     check_may_block(f->env);

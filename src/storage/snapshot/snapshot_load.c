@@ -10,7 +10,11 @@
 #include "snapshot_store_int.h"
 #include <stdio.h>
 
-enum { PATH_BYTES = 4096 + SNAPSHOT_NAME_MAX };
+enum {
+    PATH_BYTES = 4096 + SNAPSHOT_NAME_MAX,
+    RUN_BYTES = 1024 * 1024,
+    CACHED_BYTES = 32 * RUN_BYTES
+};
 
 /* It has the name of another generation, so an open removes it. */
 void snapshot_load_offer_path(const char *dir, uint64_t load_id, char *out, size_t cap)
@@ -46,13 +50,26 @@ static int size_set(struct snapshot_store *store, const struct snapshot_metadata
                                  m->set[SNAPSHOT_LOAD].page_bytes);
 }
 
+static uint8_t *run_of(const struct snapshot_load *l)
+{
+    return l->run + -(uintptr_t)l->run % ENV_DIRECT_ALIGN;
+}
+
+/* Filling the cache takes several times the CPU of a direct write, and displaces the database that
+ * still serves reads. It pays off for a database in memory, which reads the whole file next, and
+ * for a VACUUM (an even id), whose clients expect the same speed afterwards. */
 static int run_write(struct snapshot_store *store)
 {
     struct snapshot_load *l = &store->update.load;
     const size_t len = l->run_bytes;
+    const bool direct =
+        len == RUN_BYTES && l->run_at >= CACHED_BYTES && store->database.read && l->id % 2 == 1;
 
     l->run_bytes = 0;
-    return len ? env_file_write(store->set[SNAPSHOT_LOAD].pages, l->run, len, l->run_at) : 0;
+    if (len == 0)
+        return 0;
+    return (direct ? env_file_write_direct : env_file_write)(store->set[SNAPSHOT_LOAD].pages,
+                                                             run_of(l), len, l->run_at);
 }
 
 static int run_add(struct snapshot_store *store, uint64_t at, struct slice page)
@@ -62,17 +79,17 @@ static int run_add(struct snapshot_store *store, uint64_t at, struct slice page)
 
     if (!l->run) {
         PROBE(LOAD_APPENDED, true);
-        l->run = mem_must_alloc(SNAPSHOT_BUF_BYTES);
+        l->run = mem_must_alloc(RUN_BYTES + ENV_DIRECT_ALIGN);
         /* An interrupted update may have left bytes where this one needs holes. */
         rc = size_set(store, &store->now.metadata);
     }
     if (rc || slice_is_zeros(page))
         return rc;
-    if (at != l->run_at + l->run_bytes || l->run_bytes + page.len > SNAPSHOT_BUF_BYTES) {
+    if (at != l->run_at + l->run_bytes || l->run_bytes + page.len > RUN_BYTES) {
         rc = run_write(store);
         l->run_at = at;
     }
-    memcpy(l->run + l->run_bytes, page.data, page.len);
+    memcpy(run_of(l) + l->run_bytes, page.data, page.len);
     l->run_bytes += page.len;
     return rc;
 }

@@ -63,7 +63,7 @@ struct snapshot_update {
         uint64_t id;   /* see snapshot_update_load */
         bool adopts;   /* an offered file replaces the page file after the seal */
         bool appended; /* pages have bypassed the journal */
-        uint8_t *run;  /* SNAPSHOT_BUF_BYTES for adjacent pages that are not written yet */
+        uint8_t *run;  /* memory for adjacent pages that are not written yet */
         uint64_t run_at;
         size_t run_bytes;
     } load;
