@@ -331,6 +331,11 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;
  *            begun, the next entry of a batch ends it without effect.
  *   lane     APPLY */
 int db_write_entry(struct db *d, struct buf *out, struct err_text *why) MUST_USE;
+/* For a batch with as_file, before its last entry. APPLY. */
+uint64_t db_write_file_left(const struct db *d); /* bytes of the file that no entry has yet */
+/* The further entries are an ordinary series. The earlier ones must be applied; they have no effect. */
+void db_write_file_to_series(struct db *d);
+void db_write_file_undo(struct db *d); /* like a failure of db_write_entry */
 /* Returns the checksum of the database at the tip. Call it after the last entry of a batch. APPLY.
  */
 uint64_t db_write_sum(const struct db *d);

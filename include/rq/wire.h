@@ -231,6 +231,7 @@ struct wire_usage {
 struct wire_meta {
     uint64_t commit_index, applied_index, term;
     bool leader, ready;
+    bool reading; /* a backup, a read transaction or a long read is open */
     struct slice api_url, version;
     struct wire_usage usage;
     uint64_t

@@ -265,7 +265,7 @@ static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
     if (!out)
         return;
     peer_rpc_fill_member_info(n, &m);
-    m.spare_bytes = disk_reserve_spare(n);
+    member_survey_fill(n, &m);
     (void)wire_meta_put(out, &m);
     (void)peer_frame_send(n->peers, c);
     n->counters.served.meta_replies++;

@@ -136,53 +136,38 @@ static void job_submit(struct node_upload *u, void (*run)(struct env_job *job))
 
 /* ---- disk space of the other members --------------------------------------------------------- */
 
-static void member_answered(void *ctx, int rc, const struct wire_meta *meta, const char *why)
+static void member_answered(struct member_survey *s)
 {
-    enum { ATTEMPTS = 25 };
-    struct node_upload *u = ctx;
-    struct upload_members *m = &u->members;
+    struct node_upload *u = LIST_ENTRY(s, struct node_upload, members);
 
-    (void)why;
     u->in_flight--;
-    if (rc == 0 && meta->spare_bytes == 0 && !u->over && ++m->attempts < ATTEMPTS) {
-        env_timer_arm(&u->timer, POLL_MS * ENV_MS_NS);
-        return;
+    env_timer_arm_at(&u->timer, s->again_ns);
+}
+
+/* Returns false while they are asked, or if the load has failed. A small file fits into the reserve. */
+static bool members_have_space(struct node_upload *u, uint64_t bytes)
+{
+    struct member_survey *s = &u->members;
+
+    ASSERT(u->in_flight == 0);
+    if (bytes <= u->members_bytes || bytes < u->node->config.limits.load_bytes_since_snapshot)
+        return true;
+    s->answered = member_answered;
+    if (!member_survey_step(u->node, s)) {
+        u->in_flight++;
+        return false;
     }
-    if (rc == 0 && meta->spare_bytes != 0 && meta->spare_bytes < m->bytes) {
+    if (s->spare_bytes != 0 && s->spare_bytes < bytes) {
         (void)err_set(
             &u->why, ERR_NOSPC,
             "loading needs %llu MB of free disk space beyond the reserve, node %s has %llu",
-            (unsigned long long)(m->bytes >> 20), m->name,
-            (unsigned long long)(meta->spare_bytes >> 20));
+            (unsigned long long)(bytes >> 20), s->fullest,
+            (unsigned long long)(s->spare_bytes >> 20));
         upload_fail(u, ERR_NOSPC, u->why.text);
+        return false;
     }
-    m->next++;
-    m->attempts = 0;
-    env_turn_schedule(&u->turn);
-}
-
-/* Asks one member after the other, and returns true after the last one. A member that does not respond
- * prevents no load. A small file fits into the reserve. */
-static bool members_have_space(struct node_upload *u, uint64_t bytes)
-{
-    struct node *n = u->node;
-    const struct wire_conf *conf = node_conf(n);
-    struct upload_members *m = &u->members;
-
-    ASSERT(u->in_flight == 0);
-    if (bytes <= m->checked_bytes || bytes < n->config.limits.load_bytes_since_snapshot)
-        return true;
-    m->bytes = bytes;
-    for (; conf && m->next < conf->count; m->next++) {
-        (void)snprintf(m->name, sizeof(m->name), "%s", conf->members[m->next].name);
-        if (conf->members[m->next].id != n->id &&
-            node_meta(n, slice_str(m->name), n->config.heartbeat_timeout_ms, member_answered, u) ==
-                0) {
-            u->in_flight++;
-            return false;
-        }
-    }
-    *m = (struct upload_members){.checked_bytes = bytes};
+    *s = (struct member_survey){0};
+    u->members_bytes = bytes;
     return true;
 }
 

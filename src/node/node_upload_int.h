@@ -60,11 +60,8 @@ struct node_upload {
     struct env_turn turn;   /* calls done() outside of the caller's functions */
     struct env_timer timer; /* continues after a wait for a snapshot or for other members */
     uint64_t logged_ns;     /* the start, or the last line about the progress */
-    struct upload_members { /* the check of their disk space */
-        uint32_t next, attempts;
-        char name[WIRE_NAME_MAX + 1];
-        uint64_t bytes, checked_bytes; /* of this check; of the last complete one */
-    } members;
+    struct member_survey members;
+    uint64_t members_bytes; /* they have space for so many */
 };
 
 /* The paths of the received file, and of the database that is made from it. */

@@ -32,7 +32,14 @@
 #include <rq/wire.h>
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
-enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_PROBLEM = 8, FLAG_SPARE = 16 };
+enum {
+    FLAG_LEADER = 1,
+    FLAG_READY = 2,
+    FLAG_USAGE = 4,
+    FLAG_PROBLEM = 8,
+    FLAG_SPARE = 16,
+    FLAG_READING = 32
+};
 enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
@@ -207,7 +214,7 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
     wire_give_u8(out,
                  (uint8_t)((m->leader ? FLAG_LEADER : 0) | (m->ready ? FLAG_READY : 0) |
                            (m->usage.known ? FLAG_USAGE : 0) | (m->problem.len ? FLAG_PROBLEM : 0) |
-                           (m->spare_bytes ? FLAG_SPARE : 0)));
+                           (m->spare_bytes ? FLAG_SPARE : 0) | (m->reading ? FLAG_READING : 0)));
     wire_give_text(out, m->api_url, WIRE_ADDR_MAX);
     wire_give_text(out, m->version, WIRE_TEXT_MAX);
     if (m->usage.known) {
@@ -253,8 +260,9 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
     m->commit_index = wire_take_u64(&r);
     m->applied_index = wire_take_u64(&r);
     m->term = wire_take_u64(&r);
-    uint8_t flags =
-        wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_PROBLEM | FLAG_SPARE);
+    uint8_t flags = wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_PROBLEM |
+                                            FLAG_SPARE | FLAG_READING);
+    m->reading = (flags & FLAG_READING) != 0;
     m->leader = (flags & FLAG_LEADER) != 0;
     m->ready = (flags & FLAG_READY) != 0;
     m->api_url = wire_take_text(&r, WIRE_ADDR_MAX);

@@ -39,6 +39,8 @@ static void answered(void *ctx, const struct node_answer *a)
     struct node *n = ctx;
 
     n->request.maintenance.busy = false;
+    if (a->rc == ERR_NOSPC) /* each attempt holds the writer */
+        n->request.maintenance.not_before_ns = env_now_ns(n->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
         env_log(n->env, "store", "automatic maintenance: %s",
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));

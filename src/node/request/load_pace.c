@@ -1,9 +1,18 @@
 /* load_pace.c — delays the chunks of a load or a VACUUM, so that snapshots and followers keep up with
  * them. Otherwise chunks would accumulate in memory and in the log, and a follower would need entries
- * that are already deleted. Each wait is limited, so no failure of others stops a load. */
+ * that are already deleted. Each wait is limited, so no failure of others stops a load.
+ *
+ * A VACUUM also asks the members before its first chunk and before its last entry. If the switch of
+ * files would end a reader, it becomes a series. If space is lacking, it is refused. */
 #include "node_int.h"
 
-enum { POLL_MS = 5 };
+enum { POLL_MS = 5, MEASURE_POLLS = 100 };
+
+static void poll_arm(struct node *n)
+{
+    if (n->phase == NODE_OPEN && !env_timer_armed(&n->request.space.pace.timer))
+        env_timer_arm(&n->request.space.pace.timer, POLL_MS * ENV_MS_NS);
+}
 
 static bool waits(struct node *n, bool ahead, uint64_t *since_ns, uint64_t limit_ms)
 {
@@ -13,8 +22,7 @@ static bool waits(struct node *n, bool ahead, uint64_t *since_ns, uint64_t limit
         *since_ns = ahead ? now_ns : 0;
     if (!ahead || now_ns - *since_ns >= limit_ms * ENV_MS_NS)
         return false;
-    if (n->phase == NODE_OPEN && !env_timer_armed(&n->request.space.pace.timer))
-        env_timer_arm(&n->request.space.pace.timer, POLL_MS * ENV_MS_NS);
+    poll_arm(n);
     return true;
 }
 
@@ -58,6 +66,67 @@ bool load_pace_awaits_member(struct node *n)
         return true;
     pace->member_ns = 0; /* the next chunk waits again */
     return false;
+}
+
+/* A small amount fits into the reserve. */
+static void vacuum_space_check(struct node *n, const char *name, uint64_t spare, uint64_t bytes,
+                               bool reading)
+{
+    if (spare == 0 || spare >= bytes || bytes < n->config.limits.load_bytes_since_snapshot)
+        return;
+    n->request.writer.vacuum.choice = VACUUM_REFUSED;
+    (void)err_set(
+        &n->request.writer.why, ERR_NOSPC,
+        "no space left for VACUUM: it needs %llu MB beyond the reserve, node %s has %llu%s",
+        (unsigned long long)(bytes >> 20), name, (unsigned long long)(spare >> 20),
+        reading ? "; it needs less while no backup, read transaction or long read is open" : "");
+}
+
+/* Returns false while the members are asked. */
+static bool vacuum_choose(struct node *n)
+{
+    enum { SERIES_COPIES = 4 }; /* log, WAL, journal, and the pages that readers retain */
+    struct writer_vacuum *v = &n->request.writer.vacuum;
+    struct member_survey *s = &v->survey;
+    struct wire_meta own;
+
+    if (s->asking || env_now_ns(n->env) < s->again_ns || n->request.writer.unpublished_count > 0)
+        return false;
+    if (!v->surveys)
+        *s = (struct member_survey){0};
+    v->surveys = true;
+    member_survey_fill(n, &own);
+    if (!member_survey_step(n, s))
+        return false;
+    if (own.spare_bytes == 0 && n->request.space.in_lane && ++s->attempts < MEASURE_POLLS) {
+        s->again_ns = env_now_ns(n->env) + POLL_MS * ENV_MS_NS;
+        return false;
+    }
+    if (!s->reading && !own.reading) {
+        vacuum_space_check(n, s->fullest, s->spare_bytes, v->left_bytes, false);
+        return true;
+    }
+    v->choice = VACUUM_SERIES;
+    vacuum_space_check(n, s->fullest, s->spare_bytes, SERIES_COPIES * v->bytes, true);
+    /* This node has written its WAL. */
+    vacuum_space_check(n, n->name, own.spare_bytes, (SERIES_COPIES - 1) * v->bytes, true);
+    if (v->choice == VACUUM_SERIES)
+        env_log(n->env, "store", "VACUUM changes the database in place, because a reader is open");
+    return true;
+}
+
+bool load_pace_vacuum_waits(struct node *n)
+{
+    struct writer_vacuum *v = &n->request.writer.vacuum;
+
+    ASSERT(n->request.writer.state == WRITER_SERIES && n->request.writer.batch.as_file);
+    v->choice = VACUUM_FILE;
+    if (v->left_bytes > 0 && v->left_bytes < v->bytes)
+        return load_pace_awaits_snapshot(n) || load_pace_awaits_member(n);
+    if (vacuum_choose(n))
+        return false;
+    poll_arm(n);
+    return true;
 }
 
 static void timer_fired(struct env_timer *t)

@@ -82,6 +82,34 @@ void log_apply_abandon(struct node *n, int rc, const char *why);
 
 /* ---- writer.c ------------------------------------------------------------------------------- */
 
+/* member_survey.c. Zeros begin a survey. It must stay unchanged while `asking`. */
+struct member_survey {
+    struct node *node;
+    void (*answered)(struct member_survey *s); /* `asking` has ended; may be NULL */
+    bool asking;
+    uint32_t next, attempts;
+    uint64_t again_ns; /* the next step is useless before this time */
+    char name[WIRE_NAME_MAX + 1];
+    /* Results. */
+    bool reading;         /* wire_meta.reading of any member */
+    uint64_t spare_bytes; /* the lowest wire_meta.spare_bytes; 0: none is known */
+    char fullest[WIRE_NAME_MAX + 1];
+};
+/* Returns true after the last of the other members. */
+bool member_survey_step(struct node *n, struct member_survey *s);
+void member_survey_fill(struct node *n, struct wire_meta *m); /* the answer of this node */
+
+/* Of a batch with as_file. */
+struct writer_vacuum {
+    uint64_t bytes, left_bytes; /* of the new file; of those, not in an entry yet */
+    enum { VACUUM_FILE, VACUUM_SERIES, VACUUM_REFUSED } choice; /* for the next job */
+    bool surveys;
+    struct member_survey survey;
+};
+/* load_pace.c. Returns true if its next job must wait; a timer then resumes the writer. Otherwise it
+ * has set the choice, and writer.why for a refusal. */
+bool load_pace_vacuum_waits(struct node *n);
+
 enum { WRITER_BATCH_MAX = 256 };
 enum writer_state {
     WRITER_IDLE,
@@ -110,6 +138,7 @@ struct writer {
     struct env_job job;
     struct db *db;
     struct db_batch batch;
+    struct writer_vacuum vacuum;
     struct db_write writes[WRITER_BATCH_MAX];
     struct buf entry;
     uint64_t sum; /* checksum of the database after the entry */

@@ -27,6 +27,24 @@ static void give_back(struct writer *writer, uint32_t first)
 
 /* ---- in the APPLY lane ----------------------------------------------------------------------- */
 
+/* Returns false if the job makes no entry. The first one waits for load_pace_vacuum_waits. */
+static bool vacuum_continues(struct writer *writer)
+{
+    struct writer_vacuum *v = &writer->vacuum;
+
+    if (writer->executes) {
+        v->bytes = v->left_bytes = db_write_file_left(writer->db);
+        writer->rc = DB_MORE;
+    } else if (v->choice == VACUUM_REFUSED) {
+        db_write_file_undo(writer->db);
+        writer->rc = ERR_NOSPC;
+    } else if (v->choice == VACUUM_SERIES) {
+        db_write_file_to_series(writer->db);
+        writer->batch.as_file = false;
+    }
+    return writer->rc == 0;
+}
+
 static void job_run(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
@@ -37,10 +55,13 @@ static void job_run(struct env_job *job)
          writer->executes && writer->rc == 0 && i < writer->batch.done && i < writer->count; i++)
         if (writer->writes[i].sink)
             writer->requests[i]->node->config.codec->sink_finish(writer->writes[i].sink);
-    if (writer->rc != 0 || !writer->batch.has_entry)
+    if (writer->rc != 0 || !writer->batch.has_entry ||
+        (writer->batch.as_file && !vacuum_continues(writer)))
         return;
     writer->rc = db_write_entry(writer->db, &writer->entry, &writer->why);
     writer->sum = db_write_sum(writer->db);
+    if (writer->batch.as_file && writer->rc == DB_MORE)
+        writer->vacuum.left_bytes = db_write_file_left(writer->db);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */
@@ -212,7 +233,9 @@ static void job_done(struct env_job *job)
         give_back(writer, writer->lost ? 0 : writer->batch.done);
     if (holder->transaction && !writer->batch.in_transaction)
         writer_holder_end(n);
-    if (made)
+    if (made && buf_len(&writer->entry) == 0)
+        writer->state = WRITER_SERIES;
+    else if (made)
         entry_propose(n);
     else
         buf_reset(&writer->entry, ENTRY_KEEP_BYTES);
@@ -231,7 +254,7 @@ static void job_submit(struct node *n, bool executes)
     ASSERT(writer->state == (executes ? WRITER_IDLE : WRITER_SERIES));
     ASSERT(n->db);
     writer->executes = executes;
-    writer->lost = false;
+    writer->lost = writer->vacuum.surveys = false;
     writer->db = n->db;
     writer->started_ns = executes ? env_now_ns(n->env) : writer->started_ns;
     writer->state = WRITER_RUNNING;
@@ -399,7 +422,7 @@ static void start_next(struct node *n)
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
     if (writer->state == WRITER_SERIES && may_make_entry(n) &&
-        !(writer->batch.as_file && (load_pace_awaits_snapshot(n) || load_pace_awaits_member(n))))
+        !(writer->batch.as_file && load_pace_vacuum_waits(n)))
         job_submit(n, false);
     else if (writer->state == WRITER_IDLE && n->request.holder.transaction)
         holder_continue(n);

@@ -215,7 +215,11 @@ static int delta_put(struct db *d, struct buf *out)
     uint8_t flags = d->writer.next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
 
     wire_delta_begin(out);
-    int rc = flags ? file_begin(d, DB_SET_MAIN) : 0;
+    int rc = 0;
+    if (flags && d->writer.file.pages > 0) /* file_put has begun the file */
+        rc = frames_list(&d->files, d->writer.base.at[DB_SET_MAIN], &d->writer.changed);
+    else if (flags)
+        rc = file_begin(d, DB_SET_MAIN);
     if (rc == 0)
         rc = pages_put(d, DB_SET_MAIN, d->config.delta_bytes, out);
     if (rc != DB_MORE)
@@ -257,14 +261,14 @@ static int file_put(struct db *d, struct buf *out)
 {
     struct db_writer *writer = &d->writer;
 
-    buf_truncate(&writer->keys, 0); /* see file_prepare in db_batch.c */
-    /* The lookup of the first key creates the schema of its file, but this entry has no pages. */
-    db_idempotency_keys_close(&d->keys);
-    db_wal_rewind(&d->keys.files, writer->base.at[DB_SET_KEYS]);
     int rc = writer->next_entry == DB_ENTRY_FIRST ? file_begin(d, DB_SET_MAIN) : 0;
     db_changed_reset(&writer->changed);
     if (rc || writer->file.pages < db_wal_tip(&d->files).page_count)
         return rc ? rc : chunk_put(d, out);
+    buf_truncate(&writer->keys, 0); /* see file_prepare in db_batch.c */
+    /* The lookup of the first key creates the schema of its file, but this entry has no pages. */
+    db_idempotency_keys_close(&d->keys);
+    db_wal_rewind(&d->keys.files, writer->base.at[DB_SET_KEYS]);
     writer->changed.differs = true;
     writer->state.files[DB_SET_MAIN].sum = writer->file.sum;
     wire_delta_begin(out);
@@ -276,6 +280,30 @@ static void file_end(struct db *d)
     d->writer.base.counters = d->counters;
     db_undo_restore(d, &d->writer.base);
     db_writer_entry_reset(d);
+}
+
+uint64_t db_write_file_left(const struct db *d)
+{
+    ASSERT(d->writer.file.on);
+    return (uint64_t)(db_wal_tip(&d->files).page_count - d->writer.file.pages) * DB_PAGE_BYTES;
+}
+
+void db_write_file_to_series(struct db *d)
+{
+    ASSERT(d->writer.file.on);
+    d->writer.file.on = false;
+    d->writer.next_entry = DB_ENTRY_FIRST;
+}
+
+void db_write_file_undo(struct db *d)
+{
+    ASSERT(d->writer.file.on);
+    db_context_query(d->writer.wall_ns);
+    db_exec_context()->writer = true;
+    db_undo_restore(d, &d->writer.base);
+    db_writer_entry_reset(d);
+    db_limit_wal_release(d);
+    db_context_idle();
 }
 
 /* ---- the next entry -------------------------------------------------------------------------- */

@@ -1,0 +1,55 @@
+/* member_survey.c — asks the other members, one after the other, for their disk space and their
+ * readers, before a file replaces the database. A member that does not respond is left out after the
+ * heartbeat timeout, so it prevents nothing. */
+#include "node_int.h"
+
+enum { ATTEMPTS = 25, AGAIN_MS = 20 }; /* while a member measures its space */
+
+void member_survey_fill(struct node *n, struct wire_meta *m)
+{
+    const struct request_module *r = &n->request;
+
+    m->spare_bytes = disk_reserve_spare(n);
+    m->reading = r->backup_count > 0 || r->parts_count > 0 || r->reading.long_count > 0;
+}
+
+static void answered(void *ctx, int rc, const struct wire_meta *meta, const char *why)
+{
+    struct member_survey *s = ctx;
+    const uint64_t spare = rc == 0 ? meta->spare_bytes : 0;
+
+    (void)why;
+    ASSERT(s->asking);
+    s->asking = false;
+    s->again_ns = env_now_ns(s->node->env);
+    if (rc == 0 && spare == 0 && ++s->attempts < ATTEMPTS) {
+        s->again_ns += AGAIN_MS * ENV_MS_NS;
+    } else {
+        s->reading |= rc == 0 && meta->reading;
+        s->next++;
+        s->attempts = 0;
+    }
+    if (spare && (s->spare_bytes == 0 || spare < s->spare_bytes)) {
+        s->spare_bytes = spare;
+        memcpy(s->fullest, s->name, sizeof(s->name));
+    }
+    if (s->answered)
+        s->answered(s);
+}
+
+bool member_survey_step(struct node *n, struct member_survey *s)
+{
+    const struct wire_conf *conf = node_conf(n);
+
+    ASSERT(!s->asking);
+    s->node = n;
+    for (; conf && s->next < conf->count; s->next++) {
+        (void)snprintf(s->name, sizeof(s->name), "%s", conf->members[s->next].name);
+        s->asking =
+            conf->members[s->next].id != n->id &&
+            node_meta(n, slice_str(s->name), n->config.heartbeat_timeout_ms, answered, s) == 0;
+        if (s->asking)
+            return false;
+    }
+    return true;
+}

@@ -1,0 +1,169 @@
+/* test_vacuum.c — tests that a large VACUUM ends no reader and fills no disk, on any member. */
+#include "node_client.h"
+
+static void configure(struct node_config *c)
+{
+    c->db.delta_bytes = 16 * 1024;
+    c->unpublished_bytes = 64 * 1024;
+    c->db.limits = c->limits = (struct limits){.load_bytes_since_snapshot = 128 * 1024,
+                                               .retained_bytes = 128 * 1024,
+                                               .vacuum_file_bytes = 512 * 1024};
+}
+
+/* The result of a VACUUM has 1 MB. */
+static void begin(bool on_disk)
+{
+    cluster_begin(3, on_disk, configure);
+    execute_at(&t.a, ENDLESS "INSERT INTO t SELECT i, randomblob(4000) FROM c LIMIT 300");
+    execute_at(&t.a, "DELETE FROM t WHERE id <= 50");
+    run_ms(2000);
+}
+
+static void end(bool vacuumed, bool as_file)
+{
+    execute_at(&t.a, "INSERT INTO t VALUES(1, 1)");
+    expect_everywhere("SELECT count(*) FROM t WHERE (SELECT * FROM pragma_integrity_check)='ok'",
+                      251);
+    run_ms(5000);
+    const struct node *n = t.c.node;
+    assert_int_equal(n->request.apply.state.page_count < 300, vacuumed);
+    assert_int_equal(n->snapshot.replace.index != 0, as_file);
+    assert_int_equal(snapshot_store_now(n->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count,
+                     0);
+    assert_int_equal(repairs_begun(), 0);
+    world_destroy(t.world);
+}
+
+static void backup_replied(void *ctx, const struct node_answer *a)
+{
+    if (!a->more)
+        call_replied(ctx, a);
+}
+
+static void part_request(struct env *e, void *ctx)
+{
+    const struct call *c = ctx;
+
+    (void)e;
+    if (!answered(c) && request_pending_find(c->at->node, c->ticket)->client == CLIENT_READING_PART)
+        node_request_next_part(c->at->node, c->ticket);
+}
+
+/* Returns the result of a VACUUM, during which a reader stays open. late: it begins between the chunks. */
+static int vacuum_beside_reader(struct server *at, bool is_backup, bool late)
+{
+    struct call vacuum = {.key = "k"}, reader = {.is_backup = true};
+
+    if (late) {
+        submit(&vacuum, &t.a, "VACUUM");
+        RUN_UNTIL(t.b.node->request.apply.state.load_bytes_since_snapshot > 0);
+    }
+    if (!is_backup)
+        reader = (struct call){.is_query = true, .step = WIRE_STEP_SNAPSHOT, .transaction = 7};
+    submit(&reader, at, "SELECT 1 FROM t LIMIT 1");
+    request_pending_find(at->node, reader.ticket)->reply = backup_replied;
+    if (!late)
+        submit(&vacuum, &t.a, "VACUUM");
+    const int rc = await(&vacuum);
+    run_ms(3000);
+    if (!is_backup) {
+        reader.step = WIRE_STEP_READ;
+        submit(&reader, at, "SELECT count(*) FROM t");
+        assert_int_equal(await(&reader), 0);
+        assert_int_equal(reader.reply.value, 250);
+    }
+    for (; !answered(&reader); run_ms(10))
+        assert_true(host_call(at->host, part_request, &reader));
+    assert_int_equal(reader.reply.rc, 0);
+    return rc;
+}
+
+static void test_readers_continue(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 8; i++) {
+        begin(i % 3 != 0);
+        assert_int_equal(vacuum_beside_reader(i & 2 ? &t.a : &t.c, i & 4, i & 1), 0);
+        end(true, false);
+    }
+}
+
+static void spare_set(struct server *s, uint64_t bytes)
+{
+    struct sim_disk *disk = host_disk(s->host);
+    const uint64_t size = sim_disk_used_bytes(disk) + bytes;
+
+    sim_disk_config(disk)->quota_bytes = size;
+    for (int i = 0; i < 10; i++) /* the reserve depends on the size */
+        sim_disk_config(disk)->quota_bytes =
+            size + limit_disk_reserve(sim_disk_config(disk)->quota_bytes);
+    run_ms(2000);
+}
+
+static void test_a_follower_without_space_refuses_it_before_the_first_entry(void **state)
+{
+    struct call c = {0};
+
+    (void)state;
+    begin(true);
+    spare_set(&t.c, 300000);
+    const uint64_t index = t.a.node->view.last_index;
+    submit(&c, &t.a, "VACUUM");
+    assert_int_equal(await(&c), ERR_NOSPC);
+    assert_non_null(strstr(c.reply.text, "node c has"));
+    assert_int_equal(t.a.node->view.last_index, index);
+    sim_disk_config(host_disk(t.c.host))->quota_bytes = 0;
+    end(false, false);
+}
+
+static void test_without_space_for_a_series_it_succeeds_only_after_the_backup(void **state)
+{
+    (void)state;
+    for (int late = 0; late < 2; late++) {
+        begin(true);
+        spare_set(&t.c, 3500000);
+        assert_int_equal(vacuum_beside_reader(&t.b, true, late), ERR_NOSPC);
+        assert_int_equal(
+            snapshot_store_now(t.c.node->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
+        spare_set(&t.c, 3500000); /* the log has grown */
+        execute_at(&t.a, "VACUUM");
+        end(true, true);
+    }
+}
+
+static void test_a_silent_member_prevents_nothing(void **state)
+{
+    (void)state;
+    begin(true);
+    links_set(&t.b, false);
+    execute_at(&t.a, "VACUUM");
+    links_set(&t.b, true);
+    end(true, true);
+}
+
+static void test_the_leader_stops_while_it_asks(void **state)
+{
+    struct call c = {0};
+
+    (void)state;
+    begin(true);
+    links_set(&t.b, false);
+    submit(&c, &t.a, "VACUUM");
+    RUN_UNTIL(t.a.node->request.writer.vacuum.survey.asking);
+    t.statements_may_fail = true; /* the next leader executes it, and is interrupted */
+    stop_a();
+    assert_true(answered(&c));
+    world_destroy(t.world);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_readers_continue),
+        cmocka_unit_test(test_a_follower_without_space_refuses_it_before_the_first_entry),
+        cmocka_unit_test(test_without_space_for_a_series_it_succeeds_only_after_the_backup),
+        cmocka_unit_test(test_a_silent_member_prevents_nothing),
+        cmocka_unit_test(test_the_leader_stops_while_it_asks),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
