@@ -24,6 +24,9 @@ struct age_keys {
  * with '#' are ignored. Returns 0, or ERR_INVALID with a reason that quotes nothing of the text. */
 int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *out,
                    struct err_text *why) MUST_USE;
+/* Returns a hash of the recipients that does not depend on their order; 0: there are none. It is
+ * stored with objects, because the header of a file does not show its recipients. Any thread. */
+uint32_t age_keys_tag(const struct age_keys *recipients);
 
 struct age_random {
     uint64_t (*next)(struct env *e); /* env_random_u64, except where a test has no env */

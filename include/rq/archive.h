@@ -58,10 +58,11 @@ struct archive_search {
     uint64_t before, until_ms; /* only entries before that index and up to that time are needed */
     archive_entry_fn *visit;
     void *ctx;
+    struct err_text *unreadable; /* receives the reason if the keys do not match the segment */
 };
 /* Downloads the newest segment that can have such an entry, and visits all its entries in order.
  * *first: the index of its first entry; 0: there is no such segment, no archive is configured, or
- * the segment is encrypted and there is no identity, or the reverse.
+ * it is unreadable.
  * Returns 0, ERR_CORRUPT, or an error of the store or of files. run(), one job at a time. */
 int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
                            uint64_t *first, const atomic_bool *cancel,
@@ -94,7 +95,8 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
 
 struct archive_restore_config { /* all borrowed */
     struct objstore *store;
-    struct age_keys identities; /* count 0: the objects must not be encrypted; else they must be */
+    struct age_keys identities; /* for encrypted objects */
+    bool allow_plaintext;       /* else plain objects are refused if there are identities */
     struct archive_target target;
     const char *dir;    /* for temporary files */
     const char *path;   /* the SQLite file to create; it must not exist, and is not synced */

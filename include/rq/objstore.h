@@ -33,7 +33,8 @@ struct objstore_config {
     /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
      * identities are read only for the uses that download. */
     struct age_keys recipients, identities;
-    struct err_text unused; /* a warning about keys without an effect; "": none */
+    bool archive_allow_plaintext; /* plain objects are read although there are identities */
+    struct err_text unused;       /* a warning about keys without an effect; "": none */
 };
 
 /* The object, and its server or directory. */
@@ -56,9 +57,12 @@ void objstore_free(struct objstore *s); /* may be NULL */
  * with different data. */
 enum { OBJSTORE_DESTINATION_MAX = 2048, OBJSTORE_ID_MAX = 64 };
 struct objstore_mark {
-    char id[OBJSTORE_ID_MAX];      /* id of the backup */
+    char id[OBJSTORE_ID_MAX];      /* id of the backup; see objstore_mark_of */
     char cluster[OBJSTORE_ID_MAX]; /* cluster of the backup; "": unknown, as in backups of rqlite */
 };
+
+/* keys: age_keys_tag of the backup. The id is "INDEX", or "INDEX-KEYS" if it is encrypted. Pure. */
+struct objstore_mark objstore_mark_of(uint64_t cluster_id, uint64_t index, uint32_t keys);
 
 static inline bool objstore_mark_equal(const struct objstore_mark *a, const struct objstore_mark *b)
 {

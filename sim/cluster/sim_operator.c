@@ -290,12 +290,12 @@ static void account_file(struct sim_process *p)
     text_add(p, "\"}");
 }
 
-/* One file serves -auto-backup and -auto-restore. */
-static void store_files(const struct sim_services *x, struct sim_process *p)
+/* One file serves -auto-backup and -auto-restore. Each start of a node changes its key. */
+static void store_files(const struct sim_services *x, uint64_t incarnation, struct sim_process *p)
 {
     if (x->encrypts) {
-        file(p, "/etc/age.pub", SIM_AGE_RECIPIENT);
-        file(p, "/etc/age.key", SIM_AGE_IDENTITY);
+        file(p, "/etc/age.pub", incarnation % 2 ? SIM_AGE_RECIPIENT : SIM_AGE_OTHER_RECIPIENT);
+        file(p, "/etc/age.key", SIM_AGE_IDENTITIES);
     }
     file(p, "/etc/backup.json", "{\"version\":1,");
     if (x->encrypts)
@@ -378,7 +378,7 @@ void sim_operator_configure(struct sim_server *v)
     if (x->auth)
         auth_flags(v, p);
     if (x->store != SIM_STORE_NONE)
-        store_files(x, p);
+        store_files(x, host_incarnation(v->host), p);
     if (v->role == SIM_ROLE_MEMBER)
         member_flags(v, p);
     if (v->role == SIM_ROLE_INTRUDER) {

@@ -40,8 +40,10 @@ enum sim_stored {
 enum sim_sink { SIM_SINK_WEBHOOK, SIM_SINK_STDOUT, SIM_SINK_STREAM_ONLY };
 
 #define SIM_AGE_RECIPIENT "age1mfnwunwr9pxm0yhd0ln22jey96ud8r73k3rvus4qc8d02wk2u3rs20ugx8"
-#define SIM_AGE_IDENTITY                                                                           \
-    "AGE-SECRET-KEY-1A29JHEH32Y0XT9F5N66FN4PFV6W48J92704HX4X32JJ53J4358UQ5C9JKD"
+#define SIM_AGE_OTHER_RECIPIENT "age1k4f90453fvte95zaf5xu7jjcxhp7x36yg8hydpvnugqttg9u3u4q74h87y"
+#define SIM_AGE_IDENTITIES                                                                         \
+    "AGE-SECRET-KEY-1A29JHEH32Y0XT9F5N66FN4PFV6W48J92704HX4X32JJ53J4358UQ5C9JKD\n"                 \
+    "AGE-SECRET-KEY-1Z90WCVPJHF0M28YH93WDM5E9M57MDWR9HNUFK5MMFA4Y4QD8LDJSCV5CTJ"
 
 struct sim_services {
     enum sim_start start;

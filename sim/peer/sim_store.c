@@ -66,7 +66,7 @@ static uint64_t content_check(struct sim *s, struct sim_copy *copy, struct slice
     if (s->plan.services.encrypts) {
         plain = malloc(bytes.len + 1);
         ASSERT(plain);
-        rc = age_keys_parse(slice_str(SIM_AGE_IDENTITY), AGE_IDENTITIES, &keys, &why);
+        rc = age_keys_parse(slice_str(SIM_AGE_IDENTITIES), AGE_IDENTITIES, &keys, &why);
         rc = rc ? rc : age_reader_open((struct age_source){.bytes = bytes}, &keys, &r, &why);
         rc = rc ? rc : age_read(r, plain, bytes.len, 0, &bytes.len, &why);
         age_reader_close(r);

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import eventually, stores
+from harness import eventually, program, stores, wait_leader
 
 VALUE = os.urandom(150_000).hex()  # several chunks, also when it is compressed
 ARCHIVE = {"interval": "1h", "archive": True, "archive_interval": "100ms", "archive_retention": "1h"}
@@ -109,3 +109,93 @@ def test_an_archive_that_began_without_encryption(cluster):
         path.with_suffix("").write_bytes(other.decrypt(path))
         path.unlink()
     assert values(restoring(cluster, *latest)) == ["before", VALUE]
+
+
+def restarted(cluster, node, key, **keys):
+    node.terminate()
+    node.flags = ["-auto-backup", config(cluster, **keys, **({"age_recipients_file": key.public} if key else {}))]
+    node.start().wait_ready()
+
+
+def test_each_index_can_be_restored_after_changes_of_the_key(cluster):
+    a, b, folder = Key(cluster, "a"), Key(cluster, "b"), pathlib.Path(cluster.root, "store/db.archive")
+    node, written = cluster.start(), []
+    stores.fill(node)
+    for number, key in enumerate([None, a, b, None]):
+        restarted(cluster, node, None, interval="1h")  # adds an entry that precedes the next snapshot
+        restarted(cluster, node, key, **ARCHIVE)
+        eventually(lambda: len([*folder.glob("*.snapshot"), *folder.glob("*.snapshot.age")]) > number, node.tail)
+        node.execute("INSERT INTO t VALUES(?)", number)
+        written.append(node.status("store.db_applied_index"))
+        archived(node)
+    listed, = node.status("auto_backups.archive")["ranges"]
+    node.kill()
+    both = joined(a.secret, b.secret)
+    snapshots = sorted(int(path.name.split("-")[1]) for path in folder.glob("*.snapshot*"))
+    for index in range(listed["first_index"], listed["last_index"] + 1):
+        past = restoring(cluster, f"-restore-index={index}", age_identity_file=both, archive_allow_plaintext=True)
+        assert values(past) == [number for number, at in enumerate(written) if at <= index]
+        if index in written:
+            assert ("is not encrypted" in past.log()) == (index in (written[0], written[3]))
+        past.kill()
+    assert values(restoring(cluster, f"-restore-index={written[2]}", age_identity_file=b.secret)) == [0, 1, 2]
+    refused(restoring(cluster, f"-restore-index={written[1]}", age_identity_file=b.secret),
+            f"another key; the next snapshot with other keys is at index {snapshots[2]}")
+    for index in snapshots[1] - 1, snapshots[3] - 1:  # a plain snapshot, and a plain segment
+        refused(restoring(cluster, f"-restore-index={index}", age_identity_file=both), "archive_allow_plaintext")
+
+
+def test_an_idle_backup_follows_the_key(cluster):
+    node, stored = cluster.start(), pathlib.Path(cluster.root, "store/db")
+    stores.fill(node, 1)
+    for key in None, Key(cluster, "a"), Key(cluster, "b"), None:
+        for expected in (1, 0):
+            restarted(cluster, node, key, interval="50ms")
+            eventually(lambda: node.counter("uploader.num_uploads_ok") + node.counter("uploader.num_uploads_skipped_id"), node.tail)
+            assert node.counter("uploader.num_uploads_ok") == expected
+        assert stores.rows_of(key.decrypt(stored) if key else stored.read_bytes()) == [1]
+
+
+def test_a_leader_that_returns_encrypts_the_backup_again(cluster):
+    """As in a rolling restart, where a node with the former configuration leads in between."""
+    nodes, stored = cluster.three(["-auto-backup", config(cluster, interval="50ms")]), pathlib.Path(cluster.root, "store/db")
+    stores.fill(wait_leader(nodes), 1)
+    restarted(cluster, nodes[0], Key(cluster, "a"), interval="50ms")
+
+    def has_uploaded(node):
+        if (leader := wait_leader(nodes)) is not node:
+            leader.request("POST", "/leader?wait=true", {"id": node.name})
+        return leader is node and stored.exists() and stored.read_bytes().startswith(b"age-") == (node is nodes[0])
+    for node in nodes[0], nodes[1], nodes[0]:
+        eventually(lambda: has_uploaded(node), node.tail)
+
+
+def test_the_history_names_the_segment_that_it_cannot_read(cluster):
+    a, b, node = Key(cluster, "a"), Key(cluster, "b"), cluster.start()
+    for number, key in enumerate([None, a, b]):
+        restarted(cluster, node, key, **ARCHIVE)
+        archived(node)
+        node.execute(f"CREATE TABLE t{number}(v)")
+        archived(node)
+
+    def search():
+        page, count = {"next": 1 << 60}, 0
+        while "next" in page:
+            page = node.request("GET", f"/db/history?match=TABLE+t&before={page['next']}").json()
+            count += len(page["commands"])
+        return count, page.get("unreadable", "")
+
+    def is_compacted():
+        node.request("POST", "/db/execute", ["DROP TABLE IF EXISTS f", "CREATE TABLE f AS SELECT randomblob(3000000)"]).result()
+        archived(node)
+        node.request("POST", "/snapshot?trailing_logs=1")
+        return search()[0] == 0
+    eventually(is_compacted, node.tail, 60)
+    assert search()[1].endswith(".log.age: it is encrypted: set age_identity_file")
+    shell = subprocess.run([program("rqlite"), "-p", str(node.http), "-e", ".commits t0"], capture_output=True, text=True, check=True)
+    assert "set age_identity_file" in shell.stderr
+    both = joined(a.secret, b.secret)
+    for identities, plain, count, reason in (b.secret, False, 1, "another key"), (both, False, 2, "not encrypted"), (both, True, 3, ""):
+        restarted(cluster, node, b, age_identity_file=identities, archive_allow_plaintext=plain, **ARCHIVE)
+        found, unreadable = search()
+        assert found == count and reason in unreadable and bool(reason) == bool(unreadable)

@@ -66,6 +66,10 @@ static void page_print(struct session *session, const struct json_value *page, s
     session_write(session);
     s->before = json_member_u64(page, "next");
     s->first_index = json_member_u64(page, "first_index");
+    const struct slice unreadable = json_member_text(page, "unreadable");
+    if (unreadable.len > 0)
+        (void)fprintf(stderr, "older commands cannot be read: %.*s\n", (int)unreadable.len,
+                      (const char *)unreadable.data);
 }
 
 static bool page_fetch(struct session *session, struct search *s)

@@ -11,7 +11,8 @@
  * database *before* the copy is created: a change in the meantime causes another upload, and never
  * a missing one. A failure is logged and counted; the next interval tries again.
  *
- * With encryption, the last of the two files is encrypted while it is written.
+ * With encryption, the last of the two files is encrypted while it is written. The identifier
+ * includes the keys, so a change of them causes an upload too.
  *
  * Requests of clients have priority: after each step of a copy, the service pauses for as long as
  * the step took. */
@@ -91,9 +92,9 @@ struct auto_backup {
     struct objstore_found stored;
     uint64_t accepted_term; /* in which the stored object was found to be replaceable */
 
-    struct backup_source source; /* of the current backup; the job reads it */
-    uint64_t last_index;         /* of the last upload; 0: none by this process */
-    uint64_t ticket;             /* of the request that creates the copy; 0: none */
+    struct backup_source source;    /* of the current backup; the job reads it */
+    uint64_t last_index, last_term; /* of the last upload; 0: none by this process */
+    uint64_t ticket;                /* of the request that creates the copy; 0: none */
     int copy_rc; /* error of the request, received while a part was being written; 0: none */
     struct err_text copy_why;
     bool last_part;
@@ -152,7 +153,7 @@ static bool is_newer(struct auto_backup *b, uint64_t index)
     const struct backup_source *s = &b->source;
     bool conflict = index > s->index ? index < s->term_start_index || s->alone
                                      : index >= s->term_start_index && b->accepted_term != s->term;
-    if (conflict)
+    if (conflict && index != s->index) /* else a later leader may have written it for other keys */
         objstore_conflict_record(b->env, b->config.dir, b->stored.fingerprint);
     return conflict || index > s->index ||
            objstore_conflict_is_recorded(b->env, b->config.dir, b->stored.fingerprint);
@@ -464,9 +465,7 @@ static void source_note(struct auto_backup *b)
                                 .alone = status.member_count == 1,
                                 .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
     memcpy(s->former, position.former, sizeof(s->former));
-    (void)snprintf(s->mark.id, sizeof(s->mark.id), "%llu", (unsigned long long)s->index);
-    (void)snprintf(s->mark.cluster, sizeof(s->mark.cluster), "%016llx",
-                   (unsigned long long)status.cluster_id);
+    s->mark = objstore_mark_of(status.cluster_id, s->index, age_keys_tag(&b->settings.recipients));
 }
 
 static void check(void *ctx)
@@ -475,7 +474,9 @@ static void check(void *ctx)
     bool leader = is_leader(b);
     source_note(b);
     b->health.check_ns = env_now_ns(b->env);
-    if (leader && b->source.index > b->last_index) {
+    /* A leader in between may have replaced the backup by one for other keys. */
+    const bool reelected = b->last_index > 0 && b->last_term != b->source.term;
+    if (leader && (b->source.index > b->last_index || reelected)) {
         submit(b, compare_run, compared);
         return;
     }
@@ -555,6 +556,7 @@ static void uploaded(void *ctx)
         upload_failed(b);
     } else {
         b->last_index = b->source.index;
+        b->last_term = b->source.term;
         b->last_ns = env_now_ns(b->env) - b->began_ns;
         b->counters.uploads++;
         mark_current(b);

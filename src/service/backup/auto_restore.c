@@ -232,6 +232,8 @@ static int replay(struct auto_restore *r, struct objstore *store, struct err_tex
 {
     const struct archive_restore_config config = {.store = store,
                                                   .identities = r->settings.identities,
+                                                  .allow_plaintext =
+                                                      r->settings.archive_allow_plaintext,
                                                   .target = r->config.target,
                                                   .dir = r->config.dir,
                                                   .path = r->download_path,

@@ -40,6 +40,7 @@ struct history {
     uint64_t until_ms, end_ns, cluster_id;
     uint64_t before; /* all entries from this index on were searched */
     bool in_archive, exhausted;
+    struct err_text unreadable; /* why it is exhausted although the archive has more */
 
     uint64_t first, at; /* of the section; the next entry of a window */
     struct row *ring;
@@ -131,6 +132,8 @@ static void query_end(struct history *h, int rc, const char *why)
 
     json_array_end(&h->writer);
     json_put_u64(&h->writer, h->exhausted ? "first_index" : "next", h->before);
+    if (h->exhausted && h->unreadable.text[0] != '\0')
+        json_put_text(&h->writer, "unreadable", h->unreadable.text);
     json_object_end(&h->writer);
     h->done = NULL;
     rc = rc ? rc : h->result.failed;
@@ -188,7 +191,8 @@ static int segment_run(void *ctx)
                                           .before = h->before,
                                           .until_ms = h->until_ms,
                                           .visit = entry_take,
-                                          .ctx = h};
+                                          .ctx = h,
+                                          .unreadable = &h->unreadable};
 
     return archive_reader_segment(h->archive, &search, &h->first, &h->task.cancel, &h->task.why);
 }
@@ -252,6 +256,7 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
     h->before = q->before > position.index ? position.index + 1 : q->before;
     h->end_ns = env_now_ns(h->env) + QUERY_MS * ENV_MS_NS;
     h->in_archive = h->exhausted = false;
+    h->unreadable.text[0] = '\0';
     json_writer_init(&h->writer, &h->result, q->pretty, 0);
     json_object_begin(&h->writer);
     json_key_str(&h->writer, "commands");

@@ -44,6 +44,7 @@ export class HistoryView {
         found += page.commands.length;
         if (!page.next) {
           this.state.textContent = page.first_index > 1 ? `The history of this node begins at index ${count(page.first_index)}. A log archive keeps more.` : 'There are no older commands.';
+          if (page.unreadable) this.state.textContent = `Older commands cannot be read: ${page.unreadable}`;
           return;
         }
         query.set('before', page.next);

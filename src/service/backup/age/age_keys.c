@@ -1,6 +1,7 @@
 /* age_keys.c — parses files of keys. A key is in Bech32 (BIP 173), whose checksum keeps a mistyped
  * recipient from getting backups that nobody can decrypt. */
 #include <rq/age.h>
+#include <rq/util/prng.h>
 #include <rq/util/text.h>
 
 enum { KEY_DIGITS = 52, CHECK_DIGITS = 6, RADIX = 32 };
@@ -68,4 +69,13 @@ int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *o
                            number, forms[kind].prefix);
     }
     return out->count > 0 ? 0 : err_set(why, ERR_INVALID, "it has no key");
+}
+
+uint32_t age_keys_tag(const struct age_keys *recipients)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < recipients->count; i++)
+        sum += prng_hash(0, recipients->at[i], AGE_KEY_BYTES);
+    return recipients->count > 0 ? (uint32_t)(sum % UINT32_MAX) + 1 : 0;
 }

@@ -9,9 +9,12 @@ enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
 
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
+    char keys[sizeof("-12345678")] = "";
+    if (o->keys != 0)
+        (void)snprintf(keys, sizeof(keys), "-%08" PRIx32, o->keys);
     (void)snprintf(out, ARCHIVE_NAME_MAX,
-                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 ".%s%s",
-                   o->cluster_id, o->base, o->last, o->ms, o->term,
+                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "%s.%s%s",
+                   o->cluster_id, o->base, o->last, o->ms, o->term, keys,
                    o->idle                  ? "idle"
                    : archive_is_snapshot(o) ? "snapshot"
                                             : "log",
@@ -21,6 +24,7 @@ const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE
 
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX])
 {
+    o.keys = 0;
     o.encrypted = false;
     return archive_object_name(&o, out);
 }
@@ -38,6 +42,7 @@ static bool name_parse(struct slice name, struct archive_object *o)
             return false;
         *fields[i] = strtoull(at + 1, &at, 10);
     }
+    o->keys = *at == '-' ? (uint32_t)strtoull(at + 1, &at, 16) : 0;
     o->idle = o->base == o->last && strstr(at, ".idle") != NULL;
     o->encrypted = strstr(at, ".age") != NULL;
     return o->cluster_id != 0 && o->base > 0 && o->base <= o->last &&
@@ -57,6 +62,8 @@ static int compare(const void *left, const void *right)
         return a->idle ? 1 : -1;
     if (a->ms != b->ms)
         return a->ms < b->ms ? -1 : 1;
+    if (a->keys != b->keys)
+        return a->keys < b->keys ? -1 : 1;
     return a->encrypted - b->encrypted;
 }
 

@@ -66,13 +66,26 @@ int archive_file_put(struct archive_file *f, enum archive_record kind, struct sl
     return rc;
 }
 
-int archive_file_rewind(struct archive_file *f, const struct age_keys *identities,
-                        struct err_text *why)
+/* Anyone who can write to the store can create a plain object. */
+int archive_file_check(const struct archive_object *o, const struct age_keys *identities,
+                       bool allow_plaintext, struct err_text *why)
+{
+    if (o->encrypted && identities->count == 0)
+        return err_set(why, ERR_DENIED, "it is encrypted: set age_identity_file");
+    if (!o->encrypted && identities->count > 0 && !allow_plaintext)
+        return err_set(why, ERR_DENIED,
+                       "it is not encrypted: if encryption was off at that time, set "
+                       "\"archive_allow_plaintext\": true");
+    return 0;
+}
+
+int archive_file_rewind(struct archive_file *f, const struct archive_object *o,
+                        const struct age_keys *identities, struct err_text *why)
 {
     const struct age_source source = {.file = f->file};
     age_reader_close(f->reader);
     *f = (struct archive_file){.file = source.file};
-    return identities->count > 0 ? age_reader_open(source, identities, &f->reader, why) : 0;
+    return o->encrypted ? age_reader_open(source, identities, &f->reader, why) : 0;
 }
 
 static int read_all(struct archive_file *f, void *dst, size_t len, struct err_text *why)

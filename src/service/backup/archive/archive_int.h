@@ -34,6 +34,7 @@ struct archive_object {
     uint64_t cluster_id, base, last;
     uint64_t ms;   /* upper bound of the times of its entries; 0: they have none */
     uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
+    uint32_t keys; /* age_keys_tag of that leader */
     bool idle, encrypted;
 };
 static inline bool archive_is_snapshot(const struct archive_object *o)
@@ -41,7 +42,8 @@ static inline bool archive_is_snapshot(const struct archive_object *o)
     return o->base == o->last && !o->idle;
 }
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
-/* The name in its last record. It has no ".age", so that the program age can convert objects. */
+/* The name in its last record. It has no keys and no ".age", so that the program age can convert
+ * objects. */
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
 
 /* The objects of a store, sorted by cluster, base and last. Zeroed at first. */
@@ -91,9 +93,12 @@ struct archive_file {
 int archive_file_create(struct archive_file *f, struct env *e, const char *path,
                         const struct age_keys *recipients) MUST_USE;
 int archive_file_put(struct archive_file *f, enum archive_record kind, struct slice bytes) MUST_USE;
-/* Begin to read the object that f->file has now; it is decrypted if there are identities. */
-int archive_file_rewind(struct archive_file *f, const struct age_keys *identities,
-                        struct err_text *why) MUST_USE;
+/* Returns ERR_DENIED if the name of an object shows that it cannot or must not be read. Pure. */
+int archive_file_check(const struct archive_object *o, const struct age_keys *identities,
+                       bool allow_plaintext, struct err_text *why) MUST_USE;
+/* Begin to read the object that f->file has now. Errors as of age_reader_open. */
+int archive_file_rewind(struct archive_file *f, const struct archive_object *o,
+                        const struct age_keys *identities, struct err_text *why) MUST_USE;
 /* Replace the content of out by the next record. ERR_CORRUPT: it is damaged or missing. */
 int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out,
                      struct err_text *why) MUST_USE;

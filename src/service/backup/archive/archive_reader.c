@@ -67,14 +67,27 @@ static int catalog_refresh(struct archive_reader *r, const struct archive_search
     return rc;
 }
 
-static int records_visit(struct archive_reader *r, const char *name, struct archive_file *file,
-                         const struct archive_search *s, struct err_text *why)
+/* It is no error, so that the caller can use the entries that it has already found. */
+static int unreadable(const struct archive_search *s, const struct archive_object *o,
+                      const char *reason)
 {
+    char name[ARCHIVE_NAME_MAX];
+
+    return err_set(s->unreadable, 0, "%s: %s", archive_object_name(o, name), reason);
+}
+
+static int records_visit(struct archive_reader *r, const struct archive_object *o,
+                         struct archive_file *file, const struct archive_search *s,
+                         struct err_text *why)
+{
+    char name[ARCHIVE_NAME_MAX];
     enum archive_record kind = ARCHIVE_RECORD_PART;
     struct buf record;
     struct err_text reason = {""};
-    int rc = archive_file_rewind(file, &r->settings.identities, &reason);
+    int rc = archive_file_rewind(file, o, &r->settings.identities, &reason);
 
+    if (rc == ERR_DENIED)
+        return unreadable(s, o, reason.text);
     buf_init(&record, NODE_EXPORT_PART_MAX);
     while (rc == 0 && kind != ARCHIVE_RECORD_END) {
         rc = archive_file_get(file, &kind, &record, &reason);
@@ -82,7 +95,9 @@ static int records_visit(struct archive_reader *r, const char *name, struct arch
             rc = archive_entries_visit(buf_slice(&record), s->visit, s->ctx);
     }
     buf_fini(&record);
-    return rc ? err_set(why, rc, "%s: %s", name, text_or(reason.text, err_text_of(rc))) : 0;
+    return rc ? err_set(why, rc, "%s: %s", archive_object_name(o, name),
+                        text_or(reason.text, err_text_of(rc)))
+              : 0;
 }
 
 int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
@@ -95,21 +110,25 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
                                       &r->store, why);
 
     *first = 0;
+    s->unreadable->text[0] = '\0';
     if (rc != 0 || !r->settings.archive)
         return rc;
     rc = catalog_refresh(r, s, cancel, why);
     const struct archive_object *o = segment_find(&r->catalog, s);
-    if (rc != 0 || !o || o->encrypted != (r->settings.identities.count > 0))
+    if (rc != 0 || !o)
         return rc;
+    if (archive_file_check(o, &r->settings.identities, r->settings.archive_allow_plaintext, why) !=
+        0)
+        return unreadable(s, o, why->text);
     rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &file.file);
     rc = rc ? rc
             : objstore_archive_get(r->store, archive_object_name(o, name), file.file,
                                    DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS, cancel, why);
-    rc = rc ? rc : records_visit(r, name, &file, s, why);
+    rc = rc ? rc : records_visit(r, o, &file, s, why);
     archive_file_close(&file);
     (void)!env_file_remove(r->env, r->path);
     if (rc != 0) /* the leader may have pruned the segment */
         r->listed_until_ns = 0;
-    *first = o->base + 1;
+    *first = s->unreadable->text[0] != '\0' ? 0 : o->base + 1;
     return rc;
 }

@@ -24,7 +24,7 @@ struct restore {
     struct archive_file file;
     struct buf record;
     struct snapshot_sink *receive;
-    bool received;
+    bool received, plaintext_reported;
     uint64_t replayed_bytes, progress_ns;
 
     struct archive_db db;
@@ -118,19 +118,35 @@ static const struct archive_object *snapshot_find(const struct restore *r)
 
 /* ---- objects --------------------------------------------------------------------------------- */
 
+/* Tells an operator who has lost a key where another one may be enough. */
+static int key_missing(struct restore *r, const struct archive_object *o)
+{
+    const struct err_text reason = *r->why;
+    for (const struct archive_object *s = o; s < r->catalog.at + r->catalog.count; s++)
+        if (s->cluster_id == o->cluster_id && archive_is_snapshot(s) && s->keys != o->keys)
+            return err_set(r->why, ERR_DENIED,
+                           "%s; the next snapshot with other keys is at index %" PRIu64,
+                           reason.text, s->last);
+    return ERR_DENIED;
+}
+
 static int object_download(struct restore *r, const struct archive_object *o)
 {
     const struct archive_restore_config *c = r->config;
     const char *name = archive_object_name(o, r->name);
-    if (o->encrypted != (c->identities.count > 0))
-        return err_set(r->why, ERR_DENIED, "%s",
-                       o->encrypted ? "it is encrypted: set age_identity_file"
-                                    : "it is not encrypted, but age_identity_file is set");
-    int rc = objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
+    int rc = archive_file_check(o, &c->identities, c->allow_plaintext, r->why);
+    rc = rc ? rc
+            : objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
     if (rc != 0)
         return rc;
+    const bool is_exception = !o->encrypted && c->identities.count > 0;
+    if (is_exception && !r->plaintext_reported)
+        env_warn(r->env, "archive",
+                 "%s is not encrypted, and is used because of archive_allow_plaintext", name);
+    r->plaintext_reported = is_exception;
     r->why->text[0] = '\0'; /* an attempt may have failed */
-    return archive_file_rewind(&r->file, &c->identities, r->why);
+    rc = archive_file_rewind(&r->file, o, &c->identities, r->why);
+    return rc == ERR_DENIED ? key_missing(r, o) : rc;
 }
 
 /* Downloads an object and calls part() for each of its parts. */

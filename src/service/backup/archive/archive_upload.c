@@ -180,6 +180,7 @@ void archive_upload_begin(struct archive_upload *u, struct objstore *store,
                                         .last = base,
                                         .ms = idle_ms,
                                         .term = at->term,
+                                        .keys = age_keys_tag(u->config.recipients),
                                         .idle = idle_ms != 0,
                                         .encrypted = u->config.recipients->count > 0};
     if (u->object.idle)

@@ -31,7 +31,7 @@ struct summary {
     uint64_t index; /* the next segment continues after it; 0: there is no object */
     uint64_t restorable, restorable_ms; /* end of the last range */
     uint64_t gaps;
-    uint64_t mismatched; /* last index in an object whose encryption is not as configured */
+    uint64_t mismatched;            /* last index in an object whose keys are not as configured */
     struct archive_object snapshot; /* the newest; last 0: none */
     uint64_t ms;                    /* time of the last listing or upload */
     uint32_t range_count;
@@ -86,6 +86,7 @@ static void summarize(struct archive *a)
 {
     struct summary *s = &a->found;
     struct archive_range g;
+    const uint32_t keys = age_keys_tag(&a->settings.recipients);
     *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env))};
     for (size_t i = 0; i < a->catalog.count; i++) {
         const struct archive_object *o = &a->catalog.at[i];
@@ -97,7 +98,7 @@ static void summarize(struct archive *a)
             s->index = o->last;
         if (archive_is_snapshot(o))
             s->snapshot = *o;
-        if (o->encrypted != (a->settings.recipients.count > 0) && o->last > s->mismatched)
+        if ((o->keys != keys || o->encrypted != (keys != 0)) && o->last > s->mismatched)
             s->mismatched = o->last;
     }
     for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);) {

@@ -72,6 +72,7 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
     c->no_compress = json_field_bool(f, root, "no_compress");
     c->timestamp = json_field_bool(f, root, "timestamp");
     c->archive = json_field_bool(f, root, "archive");
+    c->archive_allow_plaintext = json_field_bool(f, root, "archive_allow_plaintext");
     c->continue_on_failure = json_field_bool(f, root, "continue_on_failure");
     int rc = f->rc ? f->rc : duration_get(root, "interval", &c->interval_ns, f->why);
     rc = rc ? rc : duration_get(root, "timeout", &c->timeout_ns, f->why);
@@ -149,7 +150,8 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     /* One file may serve backup and restore, so the keys of both are known. */
     (void)snprintf(known, sizeof(known),
                    "version type interval timeout vacuum no_compress timestamp replace "
-                   "continue_on_failure age_recipients_file age_identity_file archive %s sub %s",
+                   "continue_on_failure age_recipients_file age_identity_file archive "
+                   "archive_allow_plaintext %s sub %s",
                    config->archive ? "archive_interval archive_snapshot_interval archive_retention"
                                    : "",
                    s->kind->keys);
@@ -335,7 +337,7 @@ static int put_marked(struct objstore *s, struct objstore_put *p,
                       struct err_text *why)
 {
     struct buf old;
-    buf_init(&old, OBJSTORE_ANSWER_MAX);
+    buf_init(&old, OBJSTORE_MARKS_BYTES_MAX);
     int rc = has_marks(s, p->name) ? objstore_marks_add(s, p, &old, l, why) : 0;
     rc = rc ? rc : put_expected(s, p, expected, l, why);
     if (rc == 0)

@@ -222,6 +222,7 @@ int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *t
  */
 
 enum { OBJSTORE_MARKS_NAME_MAX = 2 * OBJSTORE_DESTINATION_MAX };
+enum { OBJSTORE_MARKS_BYTES_MAX = 2 * 1024 * 1024 }; /* of all listed marks in memory */
 /* Returns out: the full name of an object in the folder of the marks. */
 const char *objstore_marks_name(const struct objstore *s, const char *name,
                                 char out[OBJSTORE_MARKS_NAME_MAX]);

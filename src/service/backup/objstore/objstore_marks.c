@@ -17,7 +17,18 @@ enum { LISTED_NAME_MAX = 192, TOKEN_MAX = 4096, PAGES_MAX = 8 };
 struct listed {
     char name[LISTED_NAME_MAX];
     uint64_t bytes, sum, cluster, id;
+    struct objstore_mark mark;
 };
+
+struct objstore_mark objstore_mark_of(uint64_t cluster_id, uint64_t index, uint32_t keys)
+{
+    struct objstore_mark m = {"", ""};
+    (void)snprintf(m.cluster, sizeof(m.cluster), "%016" PRIx64, cluster_id);
+    const size_t len = (size_t)snprintf(m.id, sizeof(m.id), "%" PRIu64, index);
+    if (keys != 0)
+        (void)snprintf(m.id + len, sizeof(m.id) - len, "-%08" PRIx32, keys);
+    return m;
+}
 
 const char *objstore_marks_name(const struct objstore *s, const char *name,
                                 char out[OBJSTORE_MARKS_NAME_MAX])
@@ -30,8 +41,8 @@ const char *objstore_marks_name(const struct objstore *s, const char *name,
 
 static void listed_name(struct listed *m)
 {
-    (void)snprintf(m->name, sizeof(m->name), "%" PRIu64 "x%08" PRIx64 "-%016" PRIx64 "-%" PRIu64,
-                   m->bytes, m->sum, m->cluster, m->id);
+    (void)snprintf(m->name, sizeof(m->name), "%" PRIu64 "x%08" PRIx64 "-%016" PRIx64 "-%s",
+                   m->bytes, m->sum, m->cluster, m->mark.id);
 }
 
 static uint64_t number_take(char **at, int base)
@@ -52,6 +63,7 @@ static void listed_add(void *marks, struct slice key)
     m.sum = number_take(&at, 16);
     m.cluster = number_take(&at, 16);
     m.id = number_take(&at, 10);
+    m.mark = objstore_mark_of(m.cluster, m.id, (uint32_t)number_take(&at, 16));
     listed_name(&m);
     if (strcmp(m.name, name) == 0)
         (void)buf_append(marks, &m, sizeof(m));
@@ -74,7 +86,7 @@ static int marks_list(struct objstore *s, struct buf *marks, const struct objsto
     struct buf token;
     int rc = 0;
     buf_init(&token, TOKEN_MAX);
-    buf_init(marks, OBJSTORE_ANSWER_MAX);
+    buf_init(marks, OBJSTORE_MARKS_BYTES_MAX);
     for (int page = 0; rc == 0 && page < PAGES_MAX && (page == 0 || buf_len(&token) > 0); page++)
         rc = s->kind->list(s, objstore_marks_name(s, "", folder), &token,
                            (struct objstore_visitor){listed_add, marks}, l, why);
@@ -99,7 +111,8 @@ int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct 
     struct listed m, own = {.bytes = p->bytes,
                             .sum = sum,
                             .cluster = strtoull(p->mark->cluster, NULL, 16),
-                            .id = strtoull(p->mark->id, NULL, 10)};
+                            .id = strtoull(p->mark->id, NULL, 10),
+                            .mark = *p->mark};
     listed_name(&own);
     for (struct slice rest = buf_slice(&marks); listed_take(&rest, &m);)
         if (m.cluster != own.cluster || m.id < own.id) /* others may be of the next leader */
@@ -151,10 +164,8 @@ int objstore_marks_find(struct objstore *s, struct objstore_found *backup,
         if (m.bytes != backup->bytes || m.id < strtoull(backup->mark.id, NULL, 10))
             continue;
         rc = sum_update(s, backup, l, why);
-        if (rc != 0 || m.sum != s->s3.sum)
-            continue;
-        (void)snprintf(backup->mark.id, OBJSTORE_ID_MAX, "%" PRIu64, m.id);
-        (void)snprintf(backup->mark.cluster, OBJSTORE_ID_MAX, "%016" PRIx64, m.cluster);
+        if (rc == 0 && m.sum == s->s3.sum)
+            backup->mark = m.mark;
     }
     buf_fini(&marks);
     return rc;
