@@ -320,9 +320,11 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
                      : "");
         s3_keys(x->keys, p);
     } else if (x->store == SIM_STORE_GCS) {
-        text_add(p, "\"type\":\"gcs\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL
-                    "/\",\"bucket\":\"b\",\"name\":\"" SIM_BACKUP_PATH
-                    "\",\"credentials_path\":\"/etc/account.json\"}}");
+        text_add(p,
+                 "\"type\":\"gcs\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL
+                 "/\",\"bucket\":\"b\",\"name\":\"" SIM_BACKUP_PATH
+                 "\",\"credentials_path\":\"/etc/account.json\",\"part_size\":%u}}",
+                 x->part_bytes);
         account_file(p);
     } else {
         text_add(p, "\"type\":\"file\",\"sub\":{\"dir\":\"/backups\",\"name\":\"" SIM_BACKUP_NAME

@@ -28,9 +28,10 @@ struct sim_object {
 };
 
 enum { SIM_UPLOAD_PARTS_MAX = 128 };
-struct sim_upload { /* to S3, in parts */
+struct sim_upload { /* in parts; GCS appends all to the first one */
     struct sim_object object;
     struct buf parts[SIM_UPLOAD_PARTS_MAX];
+    uint64_t generation; /* GCS: the condition; UINT64_MAX: none */
     bool open;
 };
 

@@ -136,18 +136,24 @@ static int s3_write(struct call *c, const struct sim_object *head, struct slice 
     return 200;
 }
 
-static int s3_upload_begin(struct call *c)
+static struct sim_upload *upload_add(struct call *c)
 {
     struct sim_store *store = c->store;
 
     store->uploads = realloc(store->uploads, (store->upload_count + 1) * sizeof(*store->uploads));
     ASSERT(store->uploads);
-    struct sim_upload *u = &store->uploads[store->upload_count];
+    struct sim_upload *u = &store->uploads[store->upload_count++];
     *u = (struct sim_upload){.object = c->object, .open = true};
     for (size_t i = 0; i < SIM_UPLOAD_PARTS_MAX; i++)
         buf_init(&u->parts[i], SIZE_MAX);
+    return u;
+}
+
+static int s3_upload_begin(struct call *c)
+{
     (void)buf_printf(&c->out->body, "<Result><UploadId>%zu</UploadId></Result>",
-                     store->upload_count++);
+                     c->store->upload_count);
+    (void)upload_add(c);
     return 200;
 }
 
@@ -312,42 +318,94 @@ static void text_get(char *out, size_t cap, const cJSON *object, const char *key
     (void)snprintf(out, cap, "%s", text ? text : "");
 }
 
-/* The body is multipart/related (RFC 2387): the metadata as JSON, then the content. */
-static int gcs_write(struct call *c)
+/* Reads the metadata into c->object. Returns the condition, as in struct sim_upload. */
+static uint64_t gcs_head_read(struct call *c, struct slice text)
 {
-    const char *boundary = strstr(sim_peer_header(c->request, "content-type"), "boundary=");
     const char *generation = param(c, "ifGenerationMatch");
     struct sim_object *head = &c->object;
-    struct slice rest = c->request->body;
+    cJSON *json = json_tree_parse(text);
 
-    if (!boundary || !skip_past(&rest, "\r\n\r\n"))
-        return 400;
-    cJSON *json = json_tree_parse(rest);
     text_get(head->name, sizeof(head->name), json, "name");
     text_get(head->id, sizeof(head->id), cJSON_GetObjectItem(json, "metadata"),
              "rqlite-auto-backup-id");
     text_get(head->cluster, sizeof(head->cluster), cJSON_GetObjectItem(json, "metadata"),
              "rqlite-auto-backup-cluster");
     cJSON_Delete(json);
+    return generation ? strtoull(generation, NULL, 10) : UINT64_MAX;
+}
+
+static int gcs_store(struct call *c, const struct sim_object *head, uint64_t generation,
+                     struct slice bytes)
+{
+    const struct sim_object *old = sim_store_find(c->store, head->name);
+
+    if (generation != UINT64_MAX && generation != (old ? old->version : 0))
+        return 412;
+    (void)sim_store_put(c->sim, head, bytes);
+    (void)buf_append_str(&c->out->body, "{}");
+    return 200;
+}
+
+/* The body is multipart/related (RFC 2387): the metadata as JSON, then the content. */
+static int gcs_write(struct call *c)
+{
+    const char *boundary = strstr(sim_peer_header(c->request, "content-type"), "boundary=");
+    struct slice rest = c->request->body;
+
+    if (!boundary || !skip_past(&rest, "\r\n\r\n"))
+        return 400;
+    const uint64_t generation = gcs_head_read(c, rest);
     size_t end_len = strlen("\r\n----\r\n") + strlen(boundary + strlen("boundary="));
     if (!skip_past(&rest, "\r\n\r\n") || rest.len < end_len)
         return 400;
-    const struct sim_object *old = sim_store_find(c->store, head->name);
-    if (generation && strtoull(generation, NULL, 10) != (old ? old->version : 0))
-        return 412;
-    (void)sim_store_put(c->sim, head, slice_of(rest.data, rest.len - end_len));
-    (void)buf_append_str(&c->out->body, "{}");
+    return gcs_store(c, &c->object, generation, slice_of(rest.data, rest.len - end_len));
+}
+
+static int gcs_session_begin(struct call *c)
+{
+    const uint64_t generation = gcs_head_read(c, c->request->body);
+
+    (void)buf_printf(&c->out->headers, "location: " SIM_STORE_URL "/session?upload_id=%zu\n",
+                     c->store->upload_count);
+    upload_add(c)->generation = generation;
     return 200;
+}
+
+/* Sometimes only half of a part is stored. A part that arrives late is ignored. */
+static int gcs_session(struct call *c, size_t id)
+{
+    const char *range = sim_peer_header(c->request, "content-range"), *total = strchr(range, '/');
+    const struct slice part = c->request->body;
+
+    if (id >= c->store->upload_count || !total)
+        return 400;
+    struct sim_upload *u = &c->store->uploads[id];
+    struct buf *bytes = &u->parts[0];
+    if (!u->open)
+        return 200;
+    if (part.len > 0 && strtoull(range + strlen("bytes "), NULL, 10) == buf_len(bytes))
+        (void)buf_append(bytes, part.data,
+                         prng_chance_ppm(&c->sim->peers->rng, 200000) ? (part.len + 1) / 2
+                                                                      : part.len);
+    if (buf_len(bytes) > 0)
+        (void)buf_printf(&c->out->headers, "range: bytes=0-%zu\n", buf_len(bytes) - 1);
+    const int status = buf_len(bytes) < strtoull(total + 1, NULL, 10)
+                           ? 308
+                           : gcs_store(c, &u->object, u->generation, buf_slice(bytes));
+    u->open = status != 200;
+    return status;
 }
 
 static int gcs_answer(struct call *c)
 {
     const struct sim_object *o = sim_store_find(c->store, c->object.name);
 
+    if (param(c, "upload_id"))
+        return gcs_session(c, strtoul(param(c, "upload_id"), NULL, 10));
     if (strcmp(sim_peer_header(c->request, "authorization"), "Bearer " SIM_TOKEN) != 0)
         return 401;
     if (is_method(c, "POST"))
-        return gcs_write(c);
+        return strstr(c->request->query, "=resumable") ? gcs_session_begin(c) : gcs_write(c);
     if (param(c, "prefix"))
         return gcs_list(c);
     if (!o)

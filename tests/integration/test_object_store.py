@@ -434,6 +434,20 @@ def test_backup_without_metadata_is_recognized_by_its_content(cluster, kind):
 # ---- Google Cloud Storage ----------------------------------------------------------------------------------------------------
 
 
+def test_gcs_in_parts(cluster):
+    sub, value = dict(gcs(cluster)[1], part_size=256 << 10), os.urandom(700_000).hex()
+    path = config(cluster, "b", type="gcs", interval="100ms", sub=sub)
+    node = cluster.start(flags=["-auto-backup", path])
+    node.execute("CREATE TABLE t AS SELECT ? AS v", value)
+    wait_count(node, "num_uploads_ok", 1)
+    node.terminate()
+    node.start().wait_ready()
+    wait_count(node, "num_uploads_skipped_id", 1)
+    again = started(cluster, "2", "-auto-restore", path)
+    again.wait_ready()
+    assert again.rows("SELECT v FROM t") == [[value]]
+
+
 def test_gcs(cluster):
     """Token, upload with identifier, skipped upload after a restart, restore; then only the restored cluster uploads"""
     _, sub = gcs(cluster)

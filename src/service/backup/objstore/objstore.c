@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 enum { RESTORE_TIMEOUT_S = 30, CONDITIONS_TEST_S = 5, FINGERPRINT_DIGITS = 16 };
+enum { PART_BYTES = 16 * 1024 * 1024 };
 static const char *const key_files[] = {
     [AGE_RECIPIENTS] = "age_recipients_file", [AGE_IDENTITIES] = "age_identity_file"};
 
@@ -121,6 +122,16 @@ static int encryption_read(struct env *e, struct json_fields *f, const struct js
     return keys_read(e, f, root, AGE_RECIPIENTS, &c->recipients);
 }
 
+static int part_size_read(struct objstore *s, const struct json_value *sub, struct err_text *why)
+{
+    const struct json_value *part = json_field(sub, "part_size");
+    int64_t bytes = 0;
+    if (part && (!json_value_i64(part, &bytes) || bytes < 0))
+        return err_set(why, ERR_INVALID, "part_size is not a number of bytes");
+    s->part_bytes = bytes > 0 ? (uint64_t)bytes : PART_BYTES;
+    return 0;
+}
+
 static int root_read(struct objstore *s, struct slice text, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
@@ -156,7 +167,8 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
                                    : "",
                    s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
-    return s->kind->open(s, sub, use, why);
+    rc = part_size_read(s, sub, why);
+    return rc ? rc : s->kind->open(s, sub, use, why);
 }
 
 int objstore_parse(struct env *e, struct slice text, enum objstore_use use,

@@ -3,9 +3,15 @@
  *
  *   signed statement (JWT, RS256) ─► token URL ─► access token, valid for an hour ─► requests
  *
- * The token URL is from the key file. It is Google's, except in tests. */
+ * The token URL is from the key file. It is Google's, except in tests.
+ *
+ *   up to part_size    POST ?uploadType=multipart
+ *   larger             POST ?uploadType=resumable ─► URL of a session ─► PUT for each part
+ *
+ * An object becomes visible with its last byte. The server discards an abandoned session. */
 #include "objstore_int.h"
 
+#include <inttypes.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <rq/json.h>
@@ -21,7 +27,9 @@ enum {
 };
 static const char token_url[] = "https://oauth2.googleapis.com/token";
 static const char scope[] = "https://www.googleapis.com/auth/devstorage.read_write";
-static const char boundary[] = "rqlited-3c9d1f7a5e8b2046";
+#define BOUNDARY "rqlited-3c9d1f7a5e8b2046"
+#define JSON_TYPE "application/json; charset=UTF-8"
+#define OBJECT_TYPE "application/octet-stream"
 
 /* ---- access token ---------------------------------------------------------------------------- */
 
@@ -164,6 +172,8 @@ struct call {
     struct err_text *why;
     struct objstore_exchange x;
     struct buf url;
+    const char *content_type; /* NULL: no body */
+    char upload_bytes[24];    /* of the session that the request begins; "": none */
 };
 
 /* Begins the URL with that of an object, or with that of all objects if name is NULL. */
@@ -198,9 +208,10 @@ static int call_once(void *ctx)
     const char *range = objstore_download_range(c->x.download);
     if (range)
         objstore_header_add(&c->x, "range", range);
-    if (c->x.body.head.len > 0)
-        objstore_header_add(&c->x, "content-type",
-                            "multipart/related; boundary=rqlited-3c9d1f7a5e8b2046");
+    if (c->content_type)
+        objstore_header_add(&c->x, "content-type", c->content_type);
+    if (c->upload_bytes[0] != '\0')
+        objstore_header_add(&c->x, "x-upload-content-length", c->upload_bytes);
     objstore_header_add(&c->x, "authorization", c->s->gcs.token);
     rc = objstore_http(&c->x, c->l, c->why);
     if (rc == 0 && c->x.status == STATUS_UNAUTHORIZED)
@@ -217,14 +228,11 @@ static int call_run(struct call *c)
     return rc == 0 && c->x.status != STATUS_OK ? refused(&c->x, c->why) : rc;
 }
 
-/* ---- the object ------------------------------------------------------------------------------ */
+/* ---- uploads --------------------------------------------------------------------------------- */
 
-/* The first part of multipart/related, and the head of the second. */
-static int head_make(const struct objstore_put *p, struct buf *out)
+static void metadata_put(const struct objstore_put *p, struct buf *out)
 {
     struct json_writer w;
-    (void)buf_printf(out, "--%s\r\nContent-Type: application/json; charset=UTF-8\r\n\r\n",
-                     boundary);
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
     json_put_text(&w, "name", p->name);
@@ -234,35 +242,128 @@ static int head_make(const struct objstore_put *p, struct buf *out)
     json_put_text(&w, "rqlite-auto-backup-cluster", p->mark->cluster);
     json_object_end(&w);
     json_object_end(&w);
-    (void)buf_printf(out, "\r\n--%s\r\nContent-Type: application/octet-stream\r\n\r\n", boundary);
-    return out->failed;
+}
+
+static int put_whole(struct call *c, const struct objstore_put *p, struct buf *head)
+{
+    (void)buf_append_str(head, "--" BOUNDARY "\r\nContent-Type: " JSON_TYPE "\r\n\r\n");
+    metadata_put(p, head);
+    (void)buf_append_str(head, "\r\n--" BOUNDARY "\r\nContent-Type: " OBJECT_TYPE "\r\n\r\n");
+    c->content_type = "multipart/related; boundary=" BOUNDARY;
+    c->x.body = (struct env_fetch_body){.head = buf_slice(head),
+                                        .file = p->file,
+                                        .len = p->bytes,
+                                        .tail = slice_str("\r\n--" BOUNDARY "--\r\n")};
+    return head->failed ? head->failed : call_run(c);
+}
+
+struct session {
+    struct call *call;
+    const struct objstore_put *p;
+    uint64_t stored; /* bytes that the server has confirmed */
+    uint64_t sent;   /* end of the last part */
+    bool unsure;     /* the server may have more than `stored` */
+    char range[80];
+};
+
+/* Sends the next part, or after a failure asks what has arrived. The URL is the authorization. */
+static int part_once(void *ctx)
+{
+    struct session *u = ctx;
+    struct call *c = u->call;
+    const uint64_t left = u->unsure ? 0 : u->p->bytes - u->stored;
+    const uint64_t len = left < c->s->part_bytes ? left : c->s->part_bytes;
+    if (len == 0) {
+        (void)snprintf(u->range, sizeof(u->range), "bytes */%" PRIu64, u->p->bytes);
+    } else {
+        u->sent = u->stored + len;
+        (void)snprintf(u->range, sizeof(u->range), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64,
+                       u->stored, u->sent - 1, u->p->bytes);
+    }
+    u->unsure = true;
+    c->x.body = (struct env_fetch_body){.file = u->p->file, .offset = u->stored, .len = len};
+    c->x.header_count = 0;
+    objstore_header_add(&c->x, "content-range", u->range);
+    objstore_header_add(&c->x, "content-type", OBJECT_TYPE);
+    return objstore_http(&c->x, c->l, c->why);
+}
+
+/* The header Range is missing until the server has a byte. */
+static bool stored_update(struct session *u, struct slice range)
+{
+    uint64_t last = 0;
+    u->unsure = false;
+    if (range.len == 0)
+        return u->stored == 0;
+    if (!text_take(&range, "bytes=0-") || !text_number(range, INT64_MAX, &last) ||
+        last >= u->sent || last + 1 < u->stored)
+        return false;
+    u->stored = last + 1;
+    return true;
+}
+
+static int parts_send(struct session *u)
+{
+    struct call *c = u->call;
+    for (uint64_t fruitless = 0; fruitless < objstore_attempts(&c->x);) {
+        const uint64_t before = u->stored;
+        int rc = objstore_http_repeat(part_once, u, &c->x, c->l);
+        if (rc != 0 ||
+            (u->sent == u->p->bytes && (c->x.status == STATUS_OK || c->x.status == STATUS_CREATED)))
+            return rc;
+        if (c->x.status != STATUS_RESUME_INCOMPLETE)
+            return refused(&c->x, c->why);
+        if (!stored_update(u, slice_str(c->x.range)))
+            return err_set(c->why, ERR_PROTOCOL, "the server has confirmed a wrong range of bytes");
+        c->x.parts_done = u->stored / c->s->part_bytes;
+        fruitless = u->stored > before ? 0 : fruitless + 1;
+    }
+    return err_set(c->why, ERR_TIMEOUT, "the upload makes no progress after %" PRIu64 " bytes",
+                   u->stored);
+}
+
+static int put_parts(struct call *c, const struct objstore_put *p, struct buf *head)
+{
+    struct session u = {.call = c, .p = p};
+    struct buf url;
+    buf_init(&url, TEXT_MAX);
+    metadata_put(p, head);
+    (void)snprintf(c->upload_bytes, sizeof(c->upload_bytes), "%" PRIu64, p->bytes);
+    c->content_type = JSON_TYPE;
+    c->x.body.head = buf_slice(head);
+    c->x.location = &url;
+    int rc = head->failed ? head->failed : call_run(c);
+    c->x.location = NULL;
+    c->x.method = "PUT";
+    c->x.url = text_terminate(&url);
+    rc = rc ? rc : url.failed;
+    if (rc == 0 && c->x.url[0] == '\0')
+        rc = err_set(c->why, ERR_PROTOCOL, "the server began an upload without a Location");
+    rc = rc ? rc : parts_send(&u);
+    buf_fini(&url);
+    return rc;
 }
 
 static int gcs_put(struct objstore *s, const struct objstore_put *p,
                    const struct objstore_limits *l, struct err_text *why)
 {
+    const bool whole = p->bytes <= s->part_bytes;
     struct call c;
     struct buf head;
-    char tail[64];
-    (void)snprintf(tail, sizeof(tail), "\r\n--%s--\r\n", boundary);
     buf_init(&head, TEXT_MAX);
     call_init(&c, s, "POST", NULL, l, why);
-    int rc = head_make(p, &head);
-    (void)buf_append_str(&c.url, "?uploadType=multipart");
+    (void)buf_printf(&c.url, "?uploadType=%s", whole ? "multipart" : "resumable");
     if (p->expected) { /* generation 0: there is no object */
         (void)buf_append_str(&c.url, "&ifGenerationMatch=");
         http_percent_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
                             false);
     }
-    c.x.body.head = buf_slice(&head);
-    c.x.body.file = p->file;
-    c.x.body.len = p->bytes;
-    c.x.body.tail = slice_str(tail);
-    if (rc == 0)
-        rc = call_run(&c);
+    int rc = whole ? put_whole(&c, p, &head) : put_parts(&c, p, &head);
     buf_fini(&head);
     return call_end(&c, rc);
 }
+
+/* ---- other requests -------------------------------------------------------------------------- */
 
 static int found_read(struct slice json, struct objstore_found *out, struct err_text *why)
 {
@@ -392,7 +493,7 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
 }
 
 const struct objstore_kind objstore_gcs = {
-    "gcs",      "sub.bucket sub.name sub.endpoint sub.credentials_path",
+    "gcs",      "sub.bucket sub.name sub.endpoint sub.credentials_path sub.part_size",
     gcs_open,   gcs_put,
     gcs_stat,   gcs_get,
     gcs_remove, gcs_list};

@@ -10,6 +10,8 @@ enum {
     STALL_MS = 60 * 1000,
     PAUSE_MS = 500, /* before the second attempt; doubled each time */
     PAUSE_MAX_MS = 4000,
+    ATTEMPTS = 4,
+    ATTEMPTS_MAX = 100, /* their pauses take about ten minutes */
 };
 
 void objstore_header_add(struct objstore_exchange *x, const char *name, const char *value)
@@ -33,6 +35,12 @@ static void on_header(void *ctx, struct slice name, struct slice value)
         value_keep(value, x->length, sizeof(x->length));
     if (slice_equal_str(name, "content-range"))
         value_keep(value, x->content_range, sizeof(x->content_range));
+    if (slice_equal_str(name, "range"))
+        value_keep(value, x->range, sizeof(x->range));
+    if (x->location && slice_equal_str(name, "location")) {
+        buf_truncate(x->location, 0);
+        (void)buf_append_slice(x->location, value);
+    }
     if (slice_equal_str(name, "etag"))
         value_keep(value, x->etag, sizeof(x->etag));
     if (slice_equal_str(name, "x-amz-meta-x-rqlite-auto-backup-id"))
@@ -64,7 +72,7 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
         .tls = {.ca_file = env_variable(l->env, "AWS_CA_BUNDLE"), .system_ca_dir = true},
         .timeout_ms = l->deadline_ns > now_ns ? (l->deadline_ns - now_ns) / ENV_MS_NS + 1 : 0,
         .connect_ms = CONNECT_MS,
-        .stall_ms = STALL_MS,
+        .stall_ms = STALL_MS + x->work_ms,
         .http1 = true,
         .on_header = on_header,
         .ctx = x,
@@ -73,7 +81,7 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
     };
     if (x->download)
         download_limit(&f, l);
-    x->content_range[0] = x->etag[0] = x->length[0] = '\0';
+    x->content_range[0] = x->range[0] = x->etag[0] = x->length[0] = '\0';
     memset(&x->mark, 0, sizeof(x->mark));
     buf_reset(&x->answer, OBJSTORE_ANSWER_MAX);
     int rc = l->deadline_ns != 0 && now_ns >= l->deadline_ns
@@ -107,6 +115,12 @@ bool objstore_pause(uint64_t ms, const struct objstore_limits *l)
     return false;
 }
 
+/* The more of an upload a failure would discard, the longer an outage it waits for. */
+uint64_t objstore_attempts(const struct objstore_exchange *x)
+{
+    return x->parts_done < ATTEMPTS_MAX - ATTEMPTS ? ATTEMPTS + x->parts_done : ATTEMPTS_MAX;
+}
+
 int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exchange *x,
                          const struct objstore_limits *l)
 {
@@ -121,7 +135,7 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
             env_warn(l->env, "restore", "the download was interrupted after %llu bytes",
                      (unsigned long long)received);
         }
-        if ((attempt >= OBJSTORE_ATTEMPTS && received == 0) ||
+        if ((attempt >= objstore_attempts(x) && received == 0) ||
             !objstore_pause(pause_ms + env_random_u64(l->env) % pause_ms, l))
             return rc;
         pause_ms = pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : pause_ms;

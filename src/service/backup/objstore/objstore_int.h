@@ -24,8 +24,10 @@ enum { OBJSTORE_CONFIG_MAX = 1024 * 1024, OBJSTORE_ANSWER_MAX = 1024 * 1024 };
 /* RFC 9110 §15 */
 enum {
     STATUS_OK = 200,
+    STATUS_CREATED = 201,
     STATUS_NO_CONTENT = 204,
     STATUS_PARTIAL_CONTENT = 206,
+    STATUS_RESUME_INCOMPLETE = 308, /* its meaning in Google Cloud Storage */
     STATUS_UNAUTHORIZED = 401,
     STATUS_FORBIDDEN = 403,
     STATUS_NOT_FOUND = 404,
@@ -109,12 +111,15 @@ struct objstore_exchange {
     struct env_fetch_header headers[OBJSTORE_HEADERS_MAX];
     size_t header_count;
     struct env_fetch_body body;
+    uint64_t parts_done; /* of the upload that this request continues */
+    uint64_t work_ms;    /* the server may be silent for so much longer than usual */
     /* response */
     long status;
     /* At most OBJSTORE_ANSWER_MAX bytes; the caller calls buf_init and buf_fini. */
     struct buf answer;
     struct objstore_download *download; /* gets the object; NULL: it is stored in `answer` */
-    char content_range[80];
+    struct buf *location;               /* receives that header; may be NULL */
+    char content_range[80], range[48];
     char etag[OBJSTORE_VERSION_MAX];
     char length[24];           /* Content-Length */
     struct objstore_mark mark; /* x-amz-meta-x-rqlite-auto-backup-id, …-cluster */
@@ -129,10 +134,10 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
 bool objstore_http_is_passing(int rc, long status);
 /* Wait in a job. false: the time is up, or the work was canceled. */
 bool objstore_pause(uint64_t ms, const struct objstore_limits *l);
+uint64_t objstore_attempts(const struct objstore_exchange *x);
 /* Send until the result is not a temporary failure of the network or the server, at most
- * OBJSTORE_ATTEMPTS times; a download that has begun, until its deadline. once: one attempt; it
+ * objstore_attempts() times; a download that has begun, until its deadline. once: one attempt; it
  * calls objstore_http. Returns the last result of once. */
-enum { OBJSTORE_ATTEMPTS = 4 };
 int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exchange *x,
                          const struct objstore_limits *l) MUST_USE;
 
@@ -246,12 +251,12 @@ struct objstore {
     struct arena arena; /* texts of the configuration */
     const char *name;   /* of the backup */
     char destination[OBJSTORE_DESTINATION_MAX];
+    uint64_t part_bytes; /* a larger object is sent to a server in parts */
     bool conditions_tested;
     bool unconditional; /* the server has refused a condition that was met */
     struct {            /* as configured */
         const char *id, *secret, *region, *bucket, *path, *endpoint;
         bool path_style;
-        uint64_t part_bytes;
         struct objstore_key_cache keys;
         struct objstore_found summed; /* the last object whose checksum was computed */
         uint32_t sum;

@@ -17,11 +17,11 @@
 #include <sys/socket.h>
 
 enum {
-    PART_BYTES = 16 * 1024 * 1024,
     RANGE_BYTES = 4 * 1024 * 1024,
     PARTS_MAX = 10000, /* of the protocol */
     URL_MAX = 16 * 1024,
     ABORT_LIMIT_S = 2,
+    JOIN_PART_MS = 100, /* a server can need minutes to join the parts */
 };
 
 /* ---- address --------------------------------------------------------------------------------- */
@@ -154,6 +154,19 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
     return rc;
 }
 
+/* S3 reports a stalled body with status 400, and a failure to join parts with status 200. */
+static void status_correct(struct objstore_exchange *x)
+{
+    const struct slice answer = buf_slice(&x->answer);
+    if (strcmp(x->method, "GET") == 0) /* the answer may be a part of an object */
+        return;
+    if (text_contains(answer, "<Code>RequestTimeout<"))
+        x->status = STATUS_REQUEST_TIMEOUT;
+    if (x->status == STATUS_OK &&
+        (text_contains(answer, "<Code>InternalError<") || text_contains(answer, "<Code>SlowDown<")))
+        x->status = STATUS_SERVER_ERROR;
+}
+
 static int call_once(void *ctx)
 {
     struct call *c = ctx;
@@ -169,6 +182,8 @@ static int call_once(void *ctx)
         rc = sign_and_send(c, &a, &keys);
     buf_fini(&a.url);
     buf_fini(&a.host);
+    if (rc == 0)
+        status_correct(&c->x);
     if (rc == 0 && (c->x.status == STATUS_UNAUTHORIZED || c->x.status == STATUS_FORBIDDEN))
         s->s3.keys.known = false; /* they may have been replaced */
     return rc;
@@ -294,6 +309,7 @@ static int part_put(struct parts *m, uint32_t number, uint64_t offset, uint64_t 
 
     (void)buf_printf(&c.query, "partNumber=%u&", number);
     (void)buf_append_slice(&c.query, buf_slice(&m->upload));
+    c.x.parts_done = number - 1;
     int rc = put_range(&c, m->p->file, offset, len);
     if (rc == 0)
         rc = buf_printf(&m->list, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", number,
@@ -303,7 +319,7 @@ static int part_put(struct parts *m, uint32_t number, uint64_t offset, uint64_t 
 
 /* The response can be an error with status 200. If an earlier response was lost, the server does
  * not know the upload any more. So check the object. */
-static int parts_end(struct parts *m)
+static int parts_end(struct parts *m, uint64_t count)
 {
     (void)buf_append_str(&m->list, "</CompleteMultipartUpload>");
     if (m->list.failed)
@@ -311,6 +327,8 @@ static int parts_end(struct parts *m)
     struct call c = call_of(m->s, "POST", m->p->name, m->l, m->why);
     (void)buf_append_slice(&c.query, buf_slice(&m->upload));
     c.expected = m->p->expected;
+    c.x.parts_done = count;
+    c.x.work_ms = count * JOIN_PART_MS;
     c.x.body.head = buf_slice(&m->list);
     objstore_hash(c.x.body.head, c.hash);
     int rc = call_run(&c);
@@ -348,7 +366,7 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
 {
     struct parts m = {.s = s, .p = p, .l = l, .why = why};
     uint64_t least = (p->bytes + PARTS_MAX - 1) / PARTS_MAX;
-    uint64_t part = least > s->s3.part_bytes ? least : s->s3.part_bytes;
+    uint64_t part = least > s->part_bytes ? least : s->part_bytes;
     uint32_t number = 0;
     buf_init(&m.upload, URL_MAX / 2);
     buf_init(&m.list, 8 * 1024 * 1024);
@@ -359,7 +377,7 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
     for (uint64_t at = 0; rc == 0 && at < p->bytes; at += part)
         rc = part_put(&m, ++number, at, p->bytes - at < part ? p->bytes - at : part);
     if (rc == 0)
-        rc = parts_end(&m);
+        rc = parts_end(&m, number);
     if (rc != 0 && begun)
         parts_drop(&m);
     buf_fini(&m.upload);
@@ -370,7 +388,7 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
 static int s3_put(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
                   struct err_text *why)
 {
-    return p->bytes <= s->s3.part_bytes ? put_whole(s, p, l, why) : put_parts(s, p, l, why);
+    return p->bytes <= s->part_bytes ? put_whole(s, p, l, why) : put_parts(s, p, l, why);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -489,8 +507,6 @@ static int s3_open(struct objstore *s, const struct json_value *sub, enum objsto
                    struct err_text *why)
 {
     struct json_fields f = {.arena = &s->arena, .why = why};
-    const struct json_value *part = json_field(sub, "part_size");
-    int64_t part_bytes = 0;
     (void)use;
     s->s3.id = json_field_text(&f, sub, "access_key_id");
     s->s3.secret = json_field_text(&f, sub, "secret_access_key");
@@ -501,9 +517,6 @@ static int s3_open(struct objstore *s, const struct json_value *sub, enum objsto
     s->s3.path_style = json_field_bool(&f, sub, "force_path_style");
     if (f.rc != 0)
         return f.rc;
-    if (part && (!json_value_i64(part, &part_bytes) || part_bytes < 0))
-        return err_set(why, ERR_INVALID, "part_size is not a number of bytes");
-    s->s3.part_bytes = part_bytes > 0 ? (uint64_t)part_bytes : PART_BYTES;
     if (s->s3.bucket[0] == '\0' || s->s3.path[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and path are required");
     if (s->s3.region[0] == '\0')
