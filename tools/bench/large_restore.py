@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """large_restore — restores a very large database into one -on-disk node, reads and changes its last page, and restarts the node.
 
-    tools/bench/large_restore.py build/release/rqlited [--size 65600] [--by load|boot|auto-restore]
+    tools/bench/large_restore.py build/release/rqlited [--size 65600] [--by load|boot|auto-restore] [--chunked]
 
 The source is a sparse file: free pages, and a table in the last page. It needs 0.1 % of its size on the disk. The node needs the whole
-size, and twice that with auto-restore."""
+size, and twice that with auto-restore. With --chunked, load and boot do not announce the size; the node then needs space only for the
+pages that are not zeros."""
 import argparse
 import contextlib
 import os
@@ -41,6 +42,7 @@ def main():
     p.add_argument("--size", type=int, default=65600, help="MB")
     p.add_argument("--by", choices=["load", "boot", "auto-restore"], default="load")
     p.add_argument("--folder", help="where the node's folder is made")
+    p.add_argument("--chunked", action="store_true", help="send no Content-Length")
     args = p.parse_args()
     size, limit_s = args.size * MB, 60 + args.size // 10
     with tempfile.TemporaryDirectory(dir=args.folder) as folder, Cluster(args.program) as cluster:
@@ -53,7 +55,8 @@ def main():
             node.wait_ready(limit_s)
             if args.by != "auto-restore":
                 with open(f"{folder}/source", "rb") as f:
-                    status, _, body = lib.stream(node, "POST", "/boot" if args.by == "boot" else "/db/load", f, size, limit_s)
+                    status, _, body = lib.stream(node, "POST", "/boot" if args.by == "boot" else "/db/load", f,
+                                                 None if args.chunked else size, limit_s)
                 assert status == 200 and b"error" not in body, f"{status} {body}"
         print(f"{args.size} MB in {time.monotonic() - began:.0f} s, CPU {node.cpu_seconds():.0f} s; peak memory {watch.memory_most / MB:.0f} MB, "
               f"peak disk {watch.disk_most / size:.2f} ×", flush=True)

@@ -271,6 +271,9 @@ def stream(node, method, path, body=None, length=0, limit_s=1800):
     try:
         if body is None:
             c.request(method, path)
+        elif length is None:  # chunked
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                c.request(method, path, iter(lambda: body.read(MB), b""), {"Content-Type": "application/octet-stream"})
         else:
             c.putrequest(method, path)
             c.putheader("Content-Type", "application/octet-stream")
