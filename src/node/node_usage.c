@@ -82,7 +82,7 @@ static void entries_usage(const struct node *n, limit_usage_fn *visit, void *ctx
 static void wal_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
     enum { WRITES_UNDER_WAY = 16 };
-    const struct wal_pace *p = &n->request.wal_pace;
+    const struct wal_pace *p = &n->snapshot.wal_pace;
 
     if (p->start_bytes)
         visit(ctx, "bytes of the WAL", n->request.apply.state.wal_used_bytes,

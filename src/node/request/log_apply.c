@@ -237,7 +237,7 @@ static bool may_start(const struct node *n)
     const struct log_apply *a = &n->request.apply;
 
     /* Within a series, the WAL could not restart. */
-    if ((n->request.space.reclaim != RECLAIM_IDLE || wal_pace_delays_writes(n)) &&
+    if ((n->request.space.reclaim != RECLAIM_IDLE || n->request.wal_is_full) &&
         n->view.role != RAFT_LEADER && a->state.complete_index == n->applied_index)
         return false;
     return n->phase == NODE_OPEN && n->applied_index < a->target && !a->busy && !a->load.busy &&

@@ -255,22 +255,4 @@ bool disk_reserve_is_near(const struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req);
 
-/* ---- wal_pace.c ------------------------------------------------------------------------------ */
-
-struct wal_pace {
-    uint64_t start_bytes;   /* of the WAL when it had exceeded its limit; 0: it is within it */
-    uint64_t allowed_bytes; /* to which it may grow now */
-    /* For node_usage: its last size, and the most that it has grown at once. */
-    uint64_t last_bytes, growth_bytes;
-};
-
-uint64_t wal_pace_limit(const struct node *n);
-void wal_pace_update(struct node *n); /* the size of the WAL may have changed */
-/* A snapshot has written so many bytes, to the journal or to the files. */
-void wal_pace_on_progress(struct node *n, uint64_t bytes);
-/* Returns true if the WAL may only grow after further progress of a snapshot. */
-bool wal_pace_is_exceeded(const struct node *n);
-/* Returns true if writes must wait for the snapshot in progress. */
-bool wal_pace_delays_writes(const struct node *n);
-
 #endif

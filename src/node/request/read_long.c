@@ -106,10 +106,11 @@ void read_long_stop(struct node *n)
  * for a health check. */
 static uint32_t disk_places_max(const struct node *n)
 {
-    const uint32_t spare = n->config.reader_count - places(n) - 1 - n->request.parts_count;
+    const uint32_t used = places(n) + 1 + n->request.parts_count, all = n->config.reader_count;
 
-    ASSERT(spare < n->config.reader_count);
-    return !n->config.db.on_disk ? 0 : spare < LIMIT_READS_AT_DISK ? spare : LIMIT_READS_AT_DISK;
+    if (!n->config.db.on_disk || used >= all)
+        return 0;
+    return all - used < LIMIT_READS_AT_DISK ? all - used : LIMIT_READS_AT_DISK;
 }
 
 static uint32_t disk_places(const struct node *n)

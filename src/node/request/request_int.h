@@ -458,13 +458,13 @@ void request_running_log_slow(const struct request_pending *req, const char *kin
 struct request_module {
     struct env_log_limit slow_log;
     struct request_table table;
-    struct wal_pace wal_pace;
     /* Queues of struct request_pending, by state. */
     struct list submitted, write_queue, entry_queue, proposed, confirming, read_queue, paused,
         forwarding, retrying;
     struct env_turn turn; /* request_route_end_of_turn */
 
     /* Set by the module snapshot. */
+    bool wal_is_full; /* writes wait for the snapshot in progress (wal_pace.c) */
     enum database_access access;
     const char *write_refusal; /* the response to writes while `access` does not allow them */
 

@@ -89,7 +89,7 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
                  n->applied_index < writer->barrier_index ||
                  n->applied_index < n->view.term_start_index || writer->pause_ms > 0 ||
-                 chunks_are_delayed(n) || wal_pace_delays_writes(n);
+                 chunks_are_delayed(n) || n->request.wal_is_full;
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     bool locked = req->args.f.step
                       ? transactions

@@ -390,7 +390,7 @@ static bool may_make_entry(const struct node *n)
 static bool may_execute(const struct node *n)
 {
     return may_make_entry(n) && !n->request.writer.stopping && !n->request.apply.paused &&
-           !wal_pace_delays_writes(n) && n->request.space.reclaim == RECLAIM_IDLE &&
+           !n->request.wal_is_full && n->request.space.reclaim == RECLAIM_IDLE &&
            n->applied_index >= n->view.term_start_index &&
            n->applied_index >= n->request.writer.barrier_index;
 }

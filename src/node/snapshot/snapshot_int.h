@@ -206,6 +206,23 @@ struct catch_up {
 void catch_up_compact(struct node *n, uint64_t index);
 void catch_up_tick(struct node *n);
 
+/* ---- wal_pace.c ------------------------------------------------------------------------------ */
+
+struct wal_pace {
+    uint64_t start_bytes;   /* of the WAL when it had exceeded its limit; 0: it is within it */
+    uint64_t allowed_bytes; /* to which it may grow now */
+    /* For node_usage: its last size, and the most that it has grown at once. */
+    uint64_t last_bytes, growth_bytes;
+};
+
+uint64_t wal_pace_limit(const struct node *n);
+/* The size of the WAL or the step of the snapshot may have changed. Sets request.wal_is_full. */
+void wal_pace_update(struct node *n);
+/* A snapshot has written so many bytes, to the journal or to the files. */
+void wal_pace_on_progress(struct node *n, uint64_t bytes);
+/* Returns true if the WAL may only grow after further progress of a snapshot. */
+bool wal_pace_is_exceeded(const struct node *n);
+
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 
 struct wal_truncate {
@@ -420,6 +437,7 @@ struct snapshot_module {
     struct snapshot_take take;
     struct snapshot_policy policy;
     struct catch_up catch_up;
+    struct wal_pace wal_pace;
     struct wal_truncate wal_truncate;
     struct list senders; /* transfers to other nodes */
     uint32_t sender_count;

@@ -139,6 +139,7 @@ void snapshot_take_begin(struct node *n)
     take->manual.started = take->manual.done != NULL;
     n->request.apply.paused = take->restart_wal = wal_is_long(n);
     step_start(take, SNAPSHOT_CAPTURE);
+    wal_pace_update(n);
 }
 
 static void manual_reply(struct snapshot_take *take, int rc, const char *why)
@@ -394,7 +395,6 @@ static void finished(struct snapshot_take *take)
 static void step_done(struct snapshot_task *t)
 {
     struct snapshot_take *take = LIST_ENTRY(t, struct snapshot_take, task);
-    const bool delayed = wal_pace_delays_writes(t->node);
 
     ASSERT(t->lane == steps[take->step].lane);
     if (take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY)
@@ -426,11 +426,6 @@ static void step_done(struct snapshot_task *t)
         UNREACHABLE();
     }
     wal_pace_update(t->node);
-    PROBE(WAL_DELAYS_WRITES, delayed);
-    if (delayed && t->node->phase == NODE_OPEN) {
-        log_apply_start_next(t->node);
-        request_write_resume(t->node);
-    }
 }
 
 /* ---- requests for a snapshot ----------------------------------------------------------------- */

@@ -35,7 +35,7 @@ static bool snapshots_proceed(const struct node *n)
 
 void wal_pace_update(struct node *n)
 {
-    struct wal_pace *p = &n->request.wal_pace;
+    struct wal_pace *p = &n->snapshot.wal_pace;
     const uint64_t bytes = n->request.apply.state.wal_used_bytes;
 
     if (bytes <= wal_pace_limit(n) || !snapshots_proceed(n))
@@ -45,11 +45,18 @@ void wal_pace_update(struct node *n)
     if (bytes > p->last_bytes + p->growth_bytes)
         p->growth_bytes = bytes - p->last_bytes;
     p->last_bytes = bytes;
+    const bool was_full = n->request.wal_is_full;
+    n->request.wal_is_full = wal_pace_is_exceeded(n) && n->snapshot.take.step != SNAPSHOT_IDLE;
+    PROBE(WAL_DELAYS_WRITES, n->request.wal_is_full);
+    if (was_full && !n->request.wal_is_full && n->phase == NODE_OPEN) {
+        log_apply_start_next(n);
+        request_write_resume(n);
+    }
 }
 
 void wal_pace_on_progress(struct node *n, uint64_t bytes)
 {
-    struct wal_pace *p = &n->request.wal_pace;
+    struct wal_pace *p = &n->snapshot.wal_pace;
 
     ASSERT(p->start_bytes <= p->allowed_bytes);
     p->allowed_bytes += bytes / PROGRESS_SHARE;
@@ -59,13 +66,8 @@ void wal_pace_on_progress(struct node *n, uint64_t bytes)
 
 bool wal_pace_is_exceeded(const struct node *n)
 {
-    const struct wal_pace *p = &n->request.wal_pace;
+    const struct wal_pace *p = &n->snapshot.wal_pace;
 
     return p->start_bytes && n->request.apply.state.wal_used_bytes > p->allowed_bytes &&
            snapshots_proceed(n);
-}
-
-bool wal_pace_delays_writes(const struct node *n)
-{
-    return wal_pace_is_exceeded(n) && n->snapshot.take.step != SNAPSHOT_IDLE;
 }
