@@ -40,13 +40,14 @@ __attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, con
  * Computation for iSCSI Polynomial Using CRC32 Instruction", 2011). */
 enum { BLOCK_BYTES = 1360, BLOCKS_BYTES = 3 * BLOCK_BYTES };
 
-__attribute__((target("sse4.2,crc32,pclmul"))) static uint32_t crc_blocks(uint32_t crc,
-                                                                          const uint8_t *p)
+__attribute__((target("sse4.2,crc32,pclmul"))) static uint32_t
+crc_blocks(uint32_t crc, const uint8_t *p, const uint8_t *next)
 {
     const __m128i factors = _mm_set_epi64x(0x3f70cc6fLL, 0x5aa1f3cfLL); /* one block, two blocks */
     uint64_t c[3] = {crc, 0, 0}, word;
 
     for (size_t at = 0; at < BLOCK_BYTES; at += sizeof(word)) {
+        __builtin_prefetch(next + 3 * at); /* the CPU does not predict three short streams */
         memcpy(&word, p + at, sizeof(word));
         c[0] = __builtin_ia32_crc32di(c[0], word);
         memcpy(&word, p + at + BLOCK_BYTES, sizeof(word));
@@ -101,7 +102,7 @@ uint32_t crc32c(uint32_t seed, const void *data, size_t len)
     for (; len >= BLOCKS_BYTES && __builtin_cpu_supports("pclmul") &&
            __builtin_cpu_supports("sse4.2");
          p += BLOCKS_BYTES, len -= BLOCKS_BYTES)
-        crc = crc_blocks(crc, p);
+        crc = crc_blocks(crc, p, len >= 2 * (size_t)BLOCKS_BYTES ? p + BLOCKS_BYTES : p);
     if (__builtin_cpu_supports("sse4.2"))
         return ~crc_hw(crc, p, len);
 #elif defined(__ARM_FEATURE_CRC32)
