@@ -68,8 +68,9 @@ static bool is_replicated(const struct db_file *f, enum db_slot slot)
     return f->files && f->files->wal.tip && f->store == &f->files->stores[slot];
 }
 
-/* SQLite also reads headers alone: that of the main file, which it reads again with the first page,
- * and those of frames, for checksums that nothing uses. */
+/* SQLite also reads headers alone, which cannot be verified. Those of frames have checksums that
+ * nothing uses. That of the main file is read again with the first page, but in the page size that
+ * it states. So it gets only the right size. */
 static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
 {
     if (!f->files)
@@ -78,6 +79,14 @@ static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset,
         int rc = db_wal_sqlite_read(f, dst, offset);
         *got = rc ? 0 : len;
         return rc == ERR_EOF ? 0 : rc;
+    }
+    if (offset == 0 && is_replicated(f, DB_SLOT_MAIN)) {
+        static const uint8_t header[100] = {[16] = DB_PAGE_BYTES >> 8};
+        if (len != sizeof(header))
+            return ERR_CORRUPT;
+        memcpy(dst, header, len);
+        *got = len;
+        return 0;
     }
     sqlite3_mutex_enter(f->files->mutex);
     return db_files_read_and_unlock(f->files, slot_of(f), dst, len, offset, got);
