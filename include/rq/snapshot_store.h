@@ -103,7 +103,7 @@ void snapshot_store_close(
 const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *store);
 
 /* Read and verify one page. number: from 1. dst: set[].page_bytes. Returns 0; ERR_CORRUPT: wrong
- * checksum (why names file, offset, page); ERR_IO; neither poisons the stored snapshot, because
+ * checksum or unreadable (why names file, offset, page); that poisons nothing, because
  * another node may have the page; ERR_BUSY: an update is being applied, try again. */
 int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                        void *dst, struct err_text *why) MUST_USE;

@@ -1,7 +1,10 @@
 """Pages of running nodes are damaged or unreadable. Results stay right, and the nodes repair each other."""
 import os
+import pathlib
+import subprocess
 
 from common import leader_first, series, wait_applied
+from harness import until
 
 PAGE, ROWS = 4096, 500  # one row in each page
 ON_DISK = ["-on-disk", "-scrub-interval", "0"]
@@ -32,4 +35,24 @@ def test_a_damaged_page_size_is_not_used(cluster):
     node.kill()
     node.start().wait_ready()
     overwrite(f"{node.folder}/db.sqlite", 16, (2 * PAGE).to_bytes(2, "big"))
+    check_rows(node)
+
+
+def test_a_bad_sector_is_repaired(cluster):
+    library, bad = f"{cluster.root}/bad_sector.so", pathlib.Path(cluster.root, "bad")
+    subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, pathlib.Path(__file__).with_name("bad_sector.c")], check=True)
+    node = filled(cluster, ON_DISK)[1]
+    sector = f"{os.stat(f'{node.folder}/db.sqlite').st_ino} {30 * PAGE}"
+    node.kill()
+    node.env = {"LD_PRELOAD": library, "BAD_SECTOR": str(bad), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    node.start().wait_ready()
+    bad.write_text(sector)
+    check_rows(node)
+    assert not bad.exists() and node.status("store.snapshot.repaired_pages") == 1
+
+    node.kill()
+    node.flags.remove("-on-disk")  # now the start reads all pages of that file
+    bad.write_text(sector)
+    node.start()
+    until(lambda: "repaired: the database" in node.log_since_start(), node.tail)
     check_rows(node)

@@ -36,9 +36,6 @@ static void scrub_run(struct snapshot_task *t)
     }
     s->left = all > s->at ? all - s->at : 0;
     s->run_ns = env_now_ns(t->node->env) - began_ns;
-    /* A page that cannot be read is treated like a changed one. */
-    if (t->rc == ERR_IO)
-        t->rc = ERR_CORRUPT;
 }
 
 static void scrubbed(struct snapshot_task *t)

@@ -60,7 +60,7 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
         return ERR_BUSY;
     place_name(store, set, name, sizeof(name));
     if (pages_read(store, set, dst, bytes, offset, &got))
-        return err_set(why, ERR_IO, "%s: cannot be read", name);
+        got = 0;
     if ((got != bytes || crc32c(0, dst, bytes) != store->set[set].sums[number - 1]) &&
         !page_repair(store, set, number, dst))
         return err_set(why, ERR_CORRUPT, "%s: offset %llu: page %u is damaged", name,

@@ -74,13 +74,16 @@ static bool has_moved(const struct db_pin *p, uint32_t number, const struct db_p
     return rc || now.slot != from->slot || now.offset != from->offset;
 }
 
-/* Releases the mutex of the files. Returns ERR_CORRUPT if the page lacks its checksum. */
+/* Releases the mutex of the files. Returns ERR_CORRUPT if the page lacks its checksum, or if it
+ * is unreadable and may be repaired: a disk replaces a bad sector when it is written. */
 static int place_read_and_unlock(struct db_files *f, const struct db_page_place *place,
                                  uint8_t *page)
 {
     size_t got = 0;
 
     int rc = db_files_read_and_unlock(f, place->slot, page, DB_PAGE_BYTES, place->offset, &got);
+    if (rc == ERR_IO && f->repairer.fetch)
+        return ERR_CORRUPT;
     return rc || (got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == place->crc)
                ? rc
                : ERR_CORRUPT;
