@@ -6,14 +6,15 @@
  *   LOOP:                     WANTED ─► ASKED ─► FILLING ─► FOUND, MISSING
  *
  * After its timeout the job also frees WANTED and ASKED. A job cannot wake the LOOP, so the LOOP
- * looks after each step of Raft, which is at least once per heartbeat. */
+ * looks after each step of Raft, which is at least once per heartbeat. After a page has arrived
+ * it polls for a while, because damage often covers several pages. */
 #include "node_int.h"
 
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
 enum { FREE, CLAIMED, WANTED, ASKED, FILLING, FOUND, MISSING };
-enum { ID_BYTES = 8, POLL_MS = 2, BUDGET_PERIOD_S = 60 };
+enum { ID_BYTES = 8, POLL_MS = 2, POLL_FOR_MS = 100, BUDGET_PERIOD_S = 60 };
 
 static bool move(struct page_repair *r, int from, int to)
 {
@@ -34,23 +35,27 @@ static struct db_page_id page_of(uint64_t id)
 
 /* ---- the damaged node ------------------------------------------------------------------------ */
 
-static bool waits_longer(struct node *n, uint64_t until_ns)
+/* The time does not run out while the pages of other jobs arrive. */
+static bool waits_longer(struct node *n, uint64_t began_ns)
 {
+    const uint64_t found_ns = atomic_load(&n->snapshot.pages.found_ns);
+
     return env_job_sleep(n->env, POLL_MS * ENV_MS_NS, &n->snapshot.stored.stopping) &&
-           env_now_ns(n->env) < until_ns;
+           env_now_ns(n->env) < (found_ns > began_ns ? found_ns : began_ns) +
+                                    n->config.heartbeat_timeout_ms * ENV_MS_NS;
 }
 
 bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
 {
     struct node *n = node;
     struct page_repair *r = &n->snapshot.pages;
-    const uint64_t until_ns = env_now_ns(n->env) + n->config.heartbeat_timeout_ms * ENV_MS_NS;
+    const uint64_t began_ns = env_now_ns(n->env);
     int state;
 
     if (!atomic_load(&r->possible))
         return false;
     while (!move(r, FREE, CLAIMED))
-        if (!waits_longer(n, until_ns))
+        if (!waits_longer(n, began_ns))
             return false;
     /* Many jobs can wait for the same page. */
     const bool known =
@@ -58,7 +63,7 @@ bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
     atomic_store(&r->wanted_id, id_of(page));
     atomic_store(&r->state, known ? FOUND : WANTED);
     while ((state = atomic_load(&r->state)) < FOUND)
-        if (!waits_longer(n, until_ns) && (move(r, WANTED, FREE) || move(r, ASKED, FREE)))
+        if (!waits_longer(n, began_ns) && (move(r, WANTED, FREE) || move(r, ASKED, FREE)))
             return false;
     if (state == FOUND)
         memcpy(dst, r->page, sizeof(r->page));
@@ -66,7 +71,8 @@ bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
     return state == FOUND;
 }
 
-/* For much damage, one transfer is faster than single pages. */
+/* For much damage, one transfer is faster than single pages. But it needs a sender that still
+ * serves, so there is no limit while another member is damaged too. */
 static bool budget_take(struct node *n)
 {
     struct page_repair *r = &n->snapshot.pages;
@@ -76,7 +82,8 @@ static bool budget_take(struct node *n)
         r->period_end_ns = now_ns + BUDGET_PERIOD_S * ENV_S_NS;
         r->period_count = 0;
     }
-    return r->period_count++ < LIMIT_PAGE_REPAIRS;
+    return r->period_count++ < LIMIT_PAGE_REPAIRS ||
+           (r->other_damaged_ns && now_ns < r->other_damaged_ns + BUDGET_PERIOD_S * ENV_S_NS);
 }
 
 void page_repair_check(struct node *n)
@@ -104,6 +111,20 @@ void page_repair_check(struct node *n)
         (void)move(r, ASKED, MISSING);
 }
 
+static void polled(struct env_timer *timer)
+{
+    struct node *n = timer->ctx;
+
+    page_repair_check(n);
+    if (env_now_ns(n->env) < atomic_load(&n->snapshot.pages.found_ns) + POLL_FOR_MS * ENV_MS_NS)
+        env_timer_arm(timer, POLL_MS * ENV_MS_NS);
+}
+
+void page_repair_init(struct node *n)
+{
+    env_timer_init(&n->snapshot.pages.poll, n->env, polled, n);
+}
+
 static void on_reply(struct node *n, const struct wire_frame *f)
 {
     struct page_repair *r = &n->snapshot.pages;
@@ -118,7 +139,10 @@ static void on_reply(struct node *n, const struct wire_frame *f)
         r->found_id = r->asked_id;
         n->counters.repaired_pages++;
         PROBE(PAGE_FETCHED, true);
+        atomic_store(&r->found_ns, env_now_ns(n->env));
         atomic_store(&r->state, FOUND);
+        if (n->phase == NODE_OPEN)
+            env_timer_arm(&r->poll, POLL_MS * ENV_MS_NS);
     } else if (r->unanswered == 0) {
         (void)move(r, ASKED, MISSING);
     }
@@ -158,12 +182,21 @@ static void lookup_done(struct env_job *job)
     n->events->job_ended(n);
 }
 
+/* A node that awaits its own repair may have the only intact copy of another page. */
+static bool has_pages(const struct node *n)
+{
+    return database_access_allows(n, USE_READ_START) ||
+           (n->request.access == ACCESS_REPAIRING && n->snapshot.replace.step == REPLACE_IDLE &&
+            n->db);
+}
+
 static void on_request(struct node *n, peer_conn c, const struct wire_frame *f)
 {
-    const bool possible = f->body.len == ID_BYTES && n->snapshot.pages.lookups < RAFT_NODES_MAX &&
-                          database_access_allows(n, USE_READ_START);
+    const bool possible =
+        f->body.len == ID_BYTES && n->snapshot.pages.lookups < RAFT_NODES_MAX && has_pages(n);
     struct lookup *l = possible ? mem_alloc(sizeof(*l)) : NULL;
 
+    n->snapshot.pages.other_damaged_ns = env_now_ns(n->env);
     if (!l) {
         (void)!peer_send(n->peers, c, WIRE_PAGE_RES, f->stream, slice_str(""));
         return;

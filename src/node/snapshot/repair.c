@@ -145,9 +145,11 @@ void repair_finish(struct node *n)
 void repair_init(struct node *n)
 {
     env_timer_init(&n->snapshot.repair.timer, n->env, tried, n);
+    page_repair_init(n);
 }
 
 void repair_stop(struct node *n)
 {
     env_timer_disarm(&n->snapshot.repair.timer);
+    env_timer_disarm(&n->snapshot.pages.poll);
 }

@@ -362,6 +362,7 @@ struct page_repair {
     atomic_bool possible; /* another node may answer */
     atomic_int state;
     _Atomic uint64_t wanted_id;
+    _Atomic uint64_t found_ns; /* when the last page arrived */
     /* These two belong to the job or to the LOOP, according to the state. */
     uint64_t found_id;
     uint8_t page[WIRE_PAGE_BYTES];
@@ -370,10 +371,13 @@ struct page_repair {
     uint32_t stream, unanswered;
     uint64_t period_end_ns, period_count; /* for LIMIT_PAGE_REPAIRS */
     uint32_t lookups;                     /* running jobs for other members */
+    uint64_t other_damaged_ns;            /* when another member last needed a repair; 0: never */
+    struct env_timer poll;
 };
 
 bool page_repair_fetch(void *node, struct db_page_id page, void *dst); /* see struct db_repairer */
 void page_repair_check(struct node *n); /* asks the members for the page that a job waits for */
+void page_repair_init(struct node *n);
 void page_repair_on_frame(struct node *n, const struct peer_conns_entry *from,
                           const struct wire_frame *f);
 

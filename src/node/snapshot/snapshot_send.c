@@ -301,6 +301,8 @@ void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_fra
 
     if (!from || wire_snapshot_req_get(frame->body, &q))
         return;
+    if (q.last_resort)
+        n->snapshot.pages.other_damaged_ns = env_now_ns(n->env);
     struct snapshot_sender *sender = q.transfer ? sender_find(n, from->id, q.transfer)
                                                 : sender_begin(n, from, frame->stream, &q);
     if (!sender) {

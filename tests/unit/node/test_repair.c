@@ -587,6 +587,60 @@ static void test_nodes_that_start_with_different_damaged_pages_repair_each_other
     end();
 }
 
+/* Each node has a snapshot of so many pages, and has applied an entry after it. */
+static void begin_with_pages(struct server *const all[3], int count)
+{
+    char sql[64];
+
+    single_pages = true;
+    begin(true);
+    (void)snprintf(sql, sizeof(sql), "INSERT INTO t(v) VALUES(zeroblob(4096 * %d))", count);
+    execute(sql);
+    run_ms(5000);
+    execute("CREATE TABLE u(x)");
+    run_ms(2000);
+    for (int i = 0; i < 3; i++)
+        assert_true(host_call(all[i]->host, snapshot_of, all[i]));
+    run_ms(10000);
+    for (int i = 0; i < 3; i++) {
+        host_crash(all[i]->host, HOST_CRASH_PROCESS);
+        all[i]->config.snapshot.scrub_ms = 2000;
+        host_start(all[i]->host, boot, all[i]);
+    }
+    run_ms(5000);
+}
+
+static void test_three_nodes_with_many_damaged_pages_keep_serving(void **state)
+{
+    enum { EACH = LIMIT_PAGE_REPAIRS + 10 };
+    struct server *const all[] = {&t.a, &t.b, &t.c};
+
+    (void)state;
+    begin_with_pages(all, 3 * EACH + 20);
+    for (uint64_t i = 0; i / 3 < EACH; i++)
+        assert_int_equal(sim_disk_flip(host_disk(all[i % 3]->host), LIVE, (20 + i) * 4096, 5), 0);
+    run_ms(10000);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(all[i]->node->counters.repaired_pages, EACH);
+    assert_int_equal(repairs_begun(), 0);
+    end();
+}
+
+static void test_nodes_that_await_a_repair_supply_pages(void **state)
+{
+    struct server *const all[] = {&t.a, &t.b, &t.c};
+
+    (void)state;
+    begin_with_pages(all, 30);
+    flip(LIVE, 20 * 4096);
+    assert_true(host_call(t.a.host, damage_report, &t.a));
+    assert_true(host_call(t.b.host, damage_report, &t.b));
+    run_ms(60000);
+    assert_int_equal(t.c.node->counters.repairs_begun, 0);
+    expect_everywhere(UNCHANGED, 1);
+    end();
+}
+
 static void receive_now(struct env *e, void *ctx)
 {
     (void)e;
@@ -629,6 +683,8 @@ int main(void)
         cmocka_unit_test(test_a_damaged_leader_passes_no_snapshot_on),
         cmocka_unit_test(test_a_node_is_repaired_before_any_node_has_a_snapshot),
         cmocka_unit_test(test_nodes_that_start_with_different_damaged_pages_repair_each_other),
+        cmocka_unit_test(test_three_nodes_with_many_damaged_pages_keep_serving),
+        cmocka_unit_test(test_nodes_that_await_a_repair_supply_pages),
         cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
         cmocka_unit_test(test_a_single_page_is_fetched_while_the_request_waits),
         cmocka_unit_test(test_the_scrub_reaches_the_last_pages_despite_restarts),

@@ -138,7 +138,7 @@ bool db_page_find(struct db *d, struct db_page_id page, void *dst)
     struct db_files *f = db_files_of(d, page.set);
     uint32_t frame = 0, crc = 0;
 
-    if (page.number == 0)
+    if (page.number == 0 || !f->stores[DB_SLOT_WAL].exists) /* closed by a load that failed */
         return false;
     sqlite3_mutex_enter(f->mutex);
     for (uint32_t last = f->wal.sums.frame_count;
