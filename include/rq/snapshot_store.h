@@ -70,6 +70,10 @@ struct snapshot_place {
     const char *main_path; /* path of the live database; copied */
     bool live;             /* true: the main set is live from now on */
     bool keeps; /* snapshot_file_keep is called before the open replaces a file at main_path */
+    /* Writes the page with that checksum to dst, or returns false. For damage in the main set or
+     * the keys, outside the live file. May be NULL. */
+    bool (*fetch)(void *ctx, enum snapshot_set set, uint32_t number, uint32_t crc, void *dst);
+    void *fetch_ctx;
 };
 /* Give a database file that is about to be replaced, and that may be a user's, the further name
  * <path>.kept-<number>, and log that. The same for its WAL. The old names may be lost. No effect if

@@ -108,6 +108,15 @@ static int bootstrap(struct node *n)
     return rc;
 }
 
+/* A database in memory writes its stored snapshot again instead (repair.c). */
+static bool page_fetch(void *node, enum snapshot_set set, uint32_t number, uint32_t crc, void *dst)
+{
+    struct node *n = node;
+
+    return n->config.db.on_disk &&
+           page_repair_fetch(n, (struct db_page_id){.set = set, .number = number, .crc = crc}, dst);
+}
+
 static int open_snapshot(struct node *n)
 {
     char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
@@ -119,8 +128,11 @@ static int open_snapshot(struct node *n)
     ASSERT(n->replication.confs.count == 0);
     (void)snprintf(path, sizeof(path), "%s/snapshot", n->dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", n->dir);
-    struct snapshot_place place = {
-        .main_path = main_path, .live = n->live, .keeps = n->config.db.shared};
+    struct snapshot_place place = {.main_path = main_path,
+                                   .live = n->live,
+                                   .keeps = n->config.db.shared,
+                                   .fetch = page_fetch,
+                                   .fetch_ctx = n};
     int rc =
         snapshot_store_open_placed(n->env, path, &place, &n->snapshot.stored.store, &n->start.why);
     /* The record of the snapshot is valid, so index and members are known. */

@@ -37,12 +37,23 @@ static void place_name(const struct snapshot_store *store, enum snapshot_set set
         (void)snprintf(out, out_size, "%s/%s", store->dir, name);
 }
 
+/* The page is not synced: a crash can only bring the damage back. */
 static bool page_repair(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                         void *dst)
 {
-    return is_borrowed(store, set) && store->database.repair &&
-           store->database.repair(store->database.ctx, number, store->set[set].sums[number - 1],
-                                  dst) == 0;
+    const uint32_t crc = store->set[set].sums[number - 1];
+    const size_t bytes = store->now.metadata.set[set].page_bytes;
+
+    if (is_borrowed(store, set))
+        return store->database.repair &&
+               store->database.repair(store->database.ctx, number, crc, dst) == 0;
+    if (set == SNAPSHOT_LOAD || !store->fetch ||
+        !store->fetch(store->fetch_ctx, set, number, crc, dst) ||
+        env_file_write(store->set[set].pages, dst, bytes, (uint64_t)(number - 1) * bytes))
+        return false;
+    env_warn(store->env, "repair", "repaired page %u in %s from another node: it was damaged",
+             number, store->dir);
+    return true;
 }
 
 int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint32_t number,

@@ -278,6 +278,8 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
         store->set[SNAPSHOT_MAIN].pages = NULL;
     }
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    store->fetch = place->fetch; /* the open repairs no page */
+    store->fetch_ctx = place->fetch_ctx;
     *out = store;
     return rc;
 }

@@ -103,6 +103,8 @@ struct snapshot_store {
     struct env *env;
     char *dir, *main_path; /* main_path NULL: never live */
     bool keeps;            /* see struct snapshot_place */
+    bool (*fetch)(void *ctx, enum snapshot_set set, uint32_t number, uint32_t crc, void *dst);
+    void *fetch_ctx;
     bool live;
     struct snapshot_live database; /* .read NULL: the database does not have the live file open */
     uint64_t live_inode;           /* of the file that the database has opened; 0: none */

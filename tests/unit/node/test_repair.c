@@ -641,6 +641,20 @@ static void test_nodes_that_await_a_repair_supply_pages(void **state)
     end();
 }
 
+static void test_a_page_outside_the_live_file_is_fetched(void **state)
+{
+    (void)state;
+    begin_with_pages((struct server *const[]){&t.a, &t.b, &t.c}, 1);
+    flip("data/snapshot/0000000000000001.keys", 200);
+    run_ms(5000);
+    assert_int_equal(t.c.node->counters.repaired_pages, 1);
+    assert_int_equal(repairs_begun(), 0);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    restart();
+    assert_int_equal(repairs_begun(), 0);
+    end();
+}
+
 static void receive_now(struct env *e, void *ctx)
 {
     (void)e;
@@ -685,6 +699,7 @@ int main(void)
         cmocka_unit_test(test_nodes_that_start_with_different_damaged_pages_repair_each_other),
         cmocka_unit_test(test_three_nodes_with_many_damaged_pages_keep_serving),
         cmocka_unit_test(test_nodes_that_await_a_repair_supply_pages),
+        cmocka_unit_test(test_a_page_outside_the_live_file_is_fetched),
         cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
         cmocka_unit_test(test_a_single_page_is_fetched_while_the_request_waits),
         cmocka_unit_test(test_the_scrub_reaches_the_last_pages_despite_restarts),
