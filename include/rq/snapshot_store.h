@@ -211,6 +211,10 @@ int snapshot_sink_describe(struct snapshot_sink *sink, size_t bytes_max, struct 
  * snapshot_sink_end. */
 int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *complete,
                         struct err_text *why) MUST_USE;
+/* Give up the sender's snapshot, and complete the sink as a copy of the stored one, with received
+ * pages in place of its damaged ones. Also allowed after ERR_PROTOCOL. Returns false if a page is
+ * still missing: then end or suspend the sink. */
+bool snapshot_sink_revert(struct snapshot_sink *sink) MUST_USE;
 /* Sync the received pages; see snapshot_update_flush. Returns 0 or ERR_IO. */
 int snapshot_sink_flush(struct snapshot_sink *sink) MUST_USE;
 /* Returns the metadata of the received snapshot; only when complete. Borrowed until

@@ -34,7 +34,7 @@ static raft_id source_choose(struct node *n)
     return 0;
 }
 
-/* If all nodes are damaged, in different pages, the one with the oldest snapshot can complete that
+/* If all nodes are damaged, in different pages, each tries to complete its own snapshot or that
  * of another. Only a CRC-32C identifies a page that its sender cannot read, so this comes last. */
 bool repair_is_last_resort(const struct node *n)
 {
@@ -54,6 +54,7 @@ static void tried(struct env_timer *timer)
         n->snapshot.repair.tries++;
         snapshot_take_rewrite_all(n);
     } else if (n->view.role == RAFT_LEADER) {
+        env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
         if (!n->view.transferring && raft_driver_step(n, &in) == 0)
             env_warn(n->env, "repair",
                      "transferring leadership: the database of this node is unusable");

@@ -249,6 +249,7 @@ struct snapshot_receiver {
     bool over;              /* it has failed, and waits for its job */
     bool storing;           /* the task processes chunk `next` */
     bool last_resort;       /* see struct wire_snapshot_req */
+    bool may_revert;        /* the stored snapshot would be recent enough, if it were intact */
     bool needs_new_files;   /* another process has prevented a patch */
     bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
     uint64_t repairs_begun; /* the counter of the node, before the first page was described */

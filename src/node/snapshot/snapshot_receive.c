@@ -123,7 +123,7 @@ static void request_send(struct node *n)
     struct buf *out =
         peer_frame_begin(n->peers, receiver->conn, WIRE_SNAPSHOT_REQ, receiver->stream);
     struct wire_snapshot_req q = {.transfer = receiver->transfer,
-                                  .index = receiver->index,
+                                  .index = receiver->may_revert ? 0 : receiver->index,
                                   .next = receiver->next,
                                   .window = NODE_SNAPSHOT_WINDOW,
                                   .zstd = true,
@@ -153,6 +153,20 @@ static void describe_run(struct snapshot_task *t)
             summary);
 }
 
+/* A snapshot that is incomplete or too old may still have the pages that are damaged here. */
+static void revert_if_unusable(struct snapshot_task *t)
+{
+    struct snapshot_receiver *receiver = receiver_of(t);
+
+    if (t->rc == 0 && receiver->complete &&
+        snapshot_sink_metadata(receiver->receive)->index < receiver->index)
+        t->rc = err_set(&t->why, ERR_PROTOCOL, "it is older than the stored snapshot");
+    if (t->rc == ERR_PROTOCOL && snapshot_sink_revert(receiver->receive)) {
+        t->rc = 0;
+        receiver->complete = true;
+    }
+}
+
 static void chunk_run(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
@@ -167,6 +181,8 @@ static void chunk_run(struct snapshot_task *t)
     }
     if (t->rc == 0)
         t->rc = snapshot_sink_chunk(receiver->receive, chunk, &receiver->complete, &t->why);
+    if (receiver->may_revert)
+        revert_if_unusable(t);
     receiver->chunk_bytes += chunk.len;
     if (t->rc == 0 && receiver->chunk_bytes >= receiver->throttle.chunk_bytes) {
         receiver->chunk_bytes = 0;
@@ -417,6 +433,7 @@ void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
     receiver->active = true;
     receiver->complete = receiver->over = receiver->storing = receiver->described = false;
     receiver->last_resort = repair_is_last_resort(n);
+    receiver->may_revert = receiver->last_resort && index == n->snapshot.stored.index;
     receiver->repairs_begun = n->counters.repairs_begun;
     receiver->from = from;
     receiver->index = index;

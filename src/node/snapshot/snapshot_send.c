@@ -278,6 +278,8 @@ static struct snapshot_sender *sender_begin(struct node *n, const struct peer_co
                "the stored snapshot is older than what is asked for");
         return NULL;
     }
+    if (q->last_resort && q->index == 0) /* an old snapshot may help, but a new one is sure to */
+        snapshot_take_request(n);
     if ((sender = sender_find(n, from->id, 0))) /* the receiver starts again */
         sender_end(sender);
     sender = sender_new(n, from->id);

@@ -402,6 +402,44 @@ int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *co
     return 0;
 }
 
+static bool set_revert(struct snapshot_sink *sink, unsigned i)
+{
+    struct snapshot_store *store = sink->store;
+
+    for (uint32_t n = 0; n < store->now.metadata.set[i].page_count; n++) {
+        if (n >= sink->got[i].high ||
+            sink->got[i].page_bytes != store->now.metadata.set[i].page_bytes)
+            return false;
+        if (sink->got[i].have[n] != SNAPSHOT_MISSING &&
+            sink->set[i].sums[n] == store->set[i].sums[n])
+            continue;
+        if (!snapshot_page_salvage(store, (enum snapshot_set)i, n + 1, sink->page))
+            return false;
+        sink->got[i].have[n] = SNAPSHOT_IN_STORE;
+        sink->set[i].sums[n] = store->set[i].sums[n];
+    }
+    return true;
+}
+
+bool snapshot_sink_revert(struct snapshot_sink *sink)
+{
+    const struct snapshot_store *store = sink->store;
+
+    ASSERT(!sink->settled);
+    sink->complete = store->now.number != 0 && (!store->damaged || store->tables_valid) &&
+                     store->update.phase == SNAPSHOT_STORE_IDLE;
+    for (unsigned i = 0; sink->complete && i < SNAPSHOT_SET_COUNT; i++)
+        sink->complete = set_revert(sink, i);
+    if (!sink->complete)
+        return false;
+    sink->head = store->now;
+    mem_free(sink->state);
+    sink->state = mem_must_alloc(sink->head.metadata.state.len);
+    memcpy(sink->state, store->state, sink->head.metadata.state.len);
+    sink->head.metadata.state.data = sink->state;
+    return true;
+}
+
 int snapshot_sink_flush(struct snapshot_sink *sink)
 {
     int rc = sink->store->poisoned ? ERR_IO : 0;

@@ -655,6 +655,34 @@ static void test_a_page_outside_the_live_file_is_fetched(void **state)
     end();
 }
 
+/* Each of the three snapshots has another version of page 3. It is intact in only one of them. */
+static void test_a_node_completes_its_own_snapshot_from_a_damaged_one(void **state)
+{
+    struct server *const all[] = {&t.c, &t.a, &t.b};
+
+    (void)state;
+    for (int intact = 0; intact < 3; intact++) {
+        begin(false);
+        for (int i = 1; i < 3; i++) {
+            execute("UPDATE t SET v = v || '.' WHERE id = 1");
+            run_ms(2000);
+            assert_true(host_call(all[i]->host, snapshot_of, all[i]));
+            run_ms(2000);
+        }
+        for (int i = 0; i < 3; i++) {
+            const uint64_t at = (i == intact ? 4 : 2) * 4096 + 100;
+            host_crash(all[i]->host, HOST_CRASH_PROCESS);
+            assert_int_equal(sim_disk_flip(host_disk(all[i]->host), MAIN, at, 5), 0);
+            host_start(all[i]->host, boot, all[i]);
+        }
+        run_ms(120000);
+        for (int i = 0; i < 3; i++)
+            assert_false(all[i]->node->snapshot.repair.active);
+        expect_everywhere("SELECT count(*) FROM t WHERE v = 'changed by hand..'", 1);
+        end();
+    }
+}
+
 static void receive_now(struct env *e, void *ctx)
 {
     (void)e;
@@ -700,6 +728,7 @@ int main(void)
         cmocka_unit_test(test_three_nodes_with_many_damaged_pages_keep_serving),
         cmocka_unit_test(test_nodes_that_await_a_repair_supply_pages),
         cmocka_unit_test(test_a_page_outside_the_live_file_is_fetched),
+        cmocka_unit_test(test_a_node_completes_its_own_snapshot_from_a_damaged_one),
         cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
         cmocka_unit_test(test_a_single_page_is_fetched_while_the_request_waits),
         cmocka_unit_test(test_the_scrub_reaches_the_last_pages_despite_restarts),
