@@ -366,7 +366,6 @@ static void check_stop(struct sim *s)
 
 void sim_final_check_final(struct sim *s)
 {
-    sim_service_check_prepare(s);
     check_liveness(s);
     if (s->result->violated)
         return;

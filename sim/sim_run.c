@@ -141,6 +141,7 @@ static void phase_heal(struct sim *s)
     if (s->plan.half_partitioned)
         sim_final_check_half_partitioned(s);
     sim_storage_case_busy(s);
+    sim_service_check_prepare(s);
     (void)sim_go(s, 3 * ENV_S_NS, NULL);
     s->stop_clients = true;
     /* every operation has ended by then */
