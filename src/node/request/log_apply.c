@@ -196,10 +196,20 @@ static struct log_entry *entry_find(struct node *n, uint64_t index)
     return e ? entry_cache_ref(e) : NULL;
 }
 
+/* The WAL is limited only between batches (wal_pace.c), and a few bytes of an entry can change a
+ * whole page. It restarts only between series, so a batch that ends one must not begin the next. */
+static uint64_t delta_bytes_max(const struct node *n)
+{
+    enum { WAL_SHARE = 1024 };
+    const bool in_series = n->request.apply.state.complete_index != n->applied_index;
+
+    return in_series ? 0 : n->config.limits.wal_bytes / WAL_SHARE;
+}
+
 static void batch_fill(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
-    uint64_t index = n->applied_index + 1;
+    uint64_t index = n->applied_index + 1, delta_bytes = 0;
     /* The pages of small entries are many times larger than the entries. */
     size_t bytes = 0,
            bytes_max = disk_reserve_is_near(n) ? APPLY_NEAR_RESERVE_BYTES : APPLY_BYTES_MAX;
@@ -218,6 +228,11 @@ static void batch_fill(struct node *n)
                                                    .term = e->term,
                                                    .kind = e->kind,
                                                    .payload = slice_of(e->payload, e->len)};
+        if (!e->of_writer && e->kind == RAFT_ENTRY_NORMAL &&
+            wire_cmd_kind_of(slice_of(e->payload, e->len)) == WIRE_CMD_DELTA)
+            delta_bytes += e->len;
+        if (delta_bytes > delta_bytes_max(n))
+            break;
     }
 }
 

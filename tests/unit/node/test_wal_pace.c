@@ -1,0 +1,97 @@
+/* test_wal_pace.c — tests that the WAL stays bounded when snapshots are slower than the writes. */
+#include "node_client.h"
+
+enum { WAL_BYTES = 512 * 1024, ROWS = 16, WRITES = 100 };
+
+static uint64_t longest_bytes;
+
+static void configure(struct node_config *c)
+{
+    c->db.delta_bytes = 16 * 1024;
+    c->db.wal_limit_bytes = c->snapshot.wal_bytes = WAL_BYTES / 4;
+    c->snapshot.trailing = 10000;
+    c->db.limits = c->limits = (struct limits){.wal_bytes = WAL_BYTES, .io_chunk_bytes = 8192};
+}
+
+/* Each row has its own page. */
+static void begin(void)
+{
+    cluster_begin(3, true, configure);
+    execute_at(&t.a, "CREATE TABLE u(n, x)");
+    execute_at(&t.a, ENDLESS "INSERT INTO u SELECT 2, zeroblob(3900) FROM c LIMIT 16");
+    run_ms(2000);
+    longest_bytes = 0;
+}
+
+static void end(void)
+{
+    assert_in_range(longest_bytes, 1, 3 * WAL_BYTES);
+    expect_everywhere("SELECT sum(n - 2) FROM u", ROWS * WRITES);
+    world_destroy(t.world);
+}
+
+/* Notes the size of the WAL, and returns `done`. */
+static bool measure(const struct server *s, bool done)
+{
+    if (s->node->request.apply.state.wal_used_bytes > longest_bytes)
+        longest_bytes = s->node->request.apply.state.wal_used_bytes;
+    return done;
+}
+
+static void catch_up_with(const char *sql)
+{
+    begin();
+    links_set(&t.c, false);
+    for (int i = 0; i < WRITES; i++)
+        execute_at(&t.a, sql);
+    sim_disk_config(host_disk(t.c.host))->sync_ns = 20 * ENV_MS_NS;
+    links_set(&t.c, true);
+    RUN_UNTIL(measure(&t.c, caught_up(&t.c)));
+    assert_int_equal(t.c.node->snapshot.replace.index, 0); /* it has used the log */
+    end();
+}
+
+static void test_a_follower_catches_up_with_series(void **state)
+{
+    (void)state;
+    catch_up_with("UPDATE u SET n = n + 1, x = randomblob(3900)");
+}
+
+static void test_a_follower_catches_up_with_small_entries_of_many_pages(void **state)
+{
+    (void)state;
+    catch_up_with("UPDATE u SET n = n + 1");
+}
+
+static void test_the_next_transaction_always_waits_for_the_writer(void **state)
+{
+    struct call calls[2];
+
+    (void)state;
+    begin();
+    sim_disk_config(host_disk(t.a.host))->sync_ns = 5 * ENV_MS_NS;
+    for (unsigned i = 0; i <= WRITES; i++) {
+        struct call *next = &calls[i % 2], *holder = &calls[1 - i % 2];
+        *next = (struct call){.step = WIRE_STEP_BEGIN, .transaction = i + 1};
+        if (i < WRITES)
+            submit(next, &t.a, "UPDATE u SET n = n + 1");
+        if (i == 0)
+            continue;
+        assert_int_equal(await(holder), 0);
+        run_ms(i % 4 * i);
+        holder->step = WIRE_STEP_COMMIT;
+        submit(holder, &t.a, NULL);
+        RUN_UNTIL(measure(&t.a, answered(holder)));
+    }
+    end();
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_the_next_transaction_always_waits_for_the_writer),
+        cmocka_unit_test(test_a_follower_catches_up_with_series),
+        cmocka_unit_test(test_a_follower_catches_up_with_small_entries_of_many_pages),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
