@@ -43,6 +43,12 @@ static bool has_place(const struct request_pending *req)
     return n->request.reading.long_count < n->config.reader_long_jobs + borrowed;
 }
 
+/* Reads that have lent their places continue beside those that took them. */
+static bool is_crowded(const struct node *n)
+{
+    return n->request.reads_running + n->request.reading.long_count > places(n);
+}
+
 static void too_long(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -58,8 +64,9 @@ static void too_long(struct request_pending *req)
         n->request.reads_running--;
         n->request.reading.long_count++;
     } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
-               (disk_waits % 2 || disk_waits != req->read.disk_waits_seen)) {
-        /* It may be slow only because it shares the disk with so many others. */
+               (disk_waits % 2 || disk_waits != req->read.disk_waits_seen || is_crowded(n) ||
+                n->request.reading.crowded_ns > req->read.job_submitted_ns)) {
+        /* It may be slow only because it shares the disk or the processors with so many others. */
         req->read.extensions++;
         req->read.disk_waits_seen = disk_waits;
         req->read.job_submitted_ns = env_now_ns(n->env);
@@ -171,6 +178,8 @@ void read_long_job_ended(struct request_pending *req)
 
     ASSERT(req->read.place == PLACE_LONG ? n->request.reading.long_count > 0
                                          : n->request.reads_running > 0);
+    if (is_crowded(n) && atomic_load(&req->read.disk_waits) > 0)
+        n->request.reading.crowded_ns = env_now_ns(n->env);
     list_remove(&req->link);
     if (req->read.place == PLACE_LONG)
         n->request.reading.long_count--;

@@ -257,6 +257,7 @@ struct read_long {
     struct list running; /* short reads in a job, oldest first */
     struct list waiting; /* long reads without a place */
     uint32_t long_count; /* long reads in a job */
+    uint64_t crowded_ns; /* when more reads than places were last running because of the disk */
     struct env_timer timer;
     bool polls; /* the timer is armed to look for reads that wait for the disk */
 };

@@ -644,6 +644,25 @@ static void test_a_read_that_waits_for_the_disk_lends_its_slot(void **state)
     expect_text(&t.requesters[4], "8\n");
 }
 
+static void test_a_read_is_not_refused_for_the_time_that_it_shared_its_slot(void **state)
+{
+    struct requester *k = &t.requesters[1];
+
+    (void)state;
+    t.node.config.db.on_disk = t.interrupts = true;
+    submit(&t.requesters[0], seconds_sql(3)); /* has the slot for long reads */
+    /* After the first part it cannot start again. Then it waits for 50 ms, and computes for 200. */
+    ask(k, "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<1000) "
+           "SELECT iif(i=40, -50, i) FROM n WHERE i<=40");
+    assert_true(host_call(t.host, pull_now, k));
+    run_ms(40);
+    submit(&t.requesters[2], "SELECT -80");
+    submit(&t.requesters[3], "SELECT 7");
+    run_ms(5000);
+    assert_int_equal(k->ends, 1);
+    assert_int_equal(k->rc, 0);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -666,6 +685,7 @@ int main(void)
         ONE_THREAD(test_a_canceled_read_does_not_run_to_its_end),
         CASE(test_a_read_has_a_time_limit),
         CASE(test_a_read_that_waits_for_the_disk_lends_its_slot),
+        CASE(test_a_read_is_not_refused_for_the_time_that_it_shared_its_slot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
