@@ -80,7 +80,8 @@ def test_a_file_that_cannot_be_patched_is_built_from_local_pages(cluster, case):
     for node in others:
         node.kill()
     away.start()
-    until(lambda: " preexisting snapshots" in away.log_since_start() and away.rows("SELECT 1") == [[1]], "the start", 30)
+    until(lambda: " preexisting snapshots" in away.log_since_start() and "[[1]]" in away.request("POST", "/db/query?level=none", ["SELECT 1"]).text,
+          "the start", 30)
     path, foreign = main_file(away), pathlib.Path(cluster.root, "foreign")
     foreign.write_bytes(b"of a user" * PAGE)
     with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as reader:
