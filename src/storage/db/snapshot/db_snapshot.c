@@ -154,6 +154,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
     int rc = d->view.damaged ? ERR_CORRUPT : db_load_staging_snapshot_begin(d);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
         rc = file_pin(&c->files[i], db_files_of(d, i), why);
+    ASSERT(c->metadata.index == d->view.complete_index); /* the pins have that state */
     sqlite3_mutex_leave(d->view.mutex);
     db_context_idle();
     if (rc) {
