@@ -402,7 +402,8 @@ struct wire_snapshot_req {
 int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q);
 int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q) MUST_USE;
 struct wire_snapshot_res {
-    int32_t rc; /* not 0: the transfer has ended; text contains the reason */
+    /* ERR_NOT_READY: the next chunk is late. Any other error ends the transfer; text has the reason. */
+    int32_t rc;
     uint64_t transfer;
     uint32_t seq;
     bool packed;              /* chunk is one zstd frame */

@@ -1,23 +1,30 @@
 /* io_throttle.c — limits how much background work uses the disk. The log is on the same disk, and
  * its syncs wait for those of others. So background work is done in chunks that the disk writes
  * within some milliseconds, with a pause after each. The size of a chunk is adapted to the speed of
- * the last ones. */
+ * the last ones. If even the smallest chunk takes long, the time is that of the sync itself, which
+ * the log needs too. Then a chunk may take twice that time, so that the work still advances. */
 #include "node_int.h"
 
 enum { PAUSE_FACTOR = 2 }; /* background work uses at most a third of the disk's time */
+enum { SIZE_RANGE = 8 };   /* chunks differ from io_chunk_bytes by at most this factor */
 #define CHUNK_TARGET_NS (4 * ENV_MS_NS)
 /* Limits the pause after a slow chunk, so that the work ends. */
 #define PAUSE_MAX_NS (50 * ENV_MS_NS)
 
 void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
 {
-    const uint64_t most = throttle->task->node->config.limits.io_chunk_bytes, least = most / 8;
+    const uint64_t usual = throttle->task->node->config.limits.io_chunk_bytes,
+                   least = usual / SIZE_RANGE;
     uint64_t bytes = throttle->chunk_bytes;
 
     ASSERT(throttle->task->queued); /* only the task's lane writes these fields */
-    if (took_ns > CHUNK_TARGET_NS)
+    if (bytes <= least || took_ns < throttle->sync_ns)
+        throttle->sync_ns = took_ns;
+    const uint64_t sync_ns = throttle->sync_ns, factor = 1 + sync_ns / CHUNK_TARGET_NS;
+    const uint64_t most = usual * (factor < SIZE_RANGE ? factor : SIZE_RANGE);
+    if (took_ns > CHUNK_TARGET_NS && took_ns > 2 * sync_ns)
         bytes /= 2;
-    else if (took_ns < CHUNK_TARGET_NS / 2)
+    else if (took_ns < CHUNK_TARGET_NS / 2 || took_ns < sync_ns + sync_ns / 2)
         bytes *= 2;
     throttle->chunk_bytes = bytes < least ? least : bytes > most ? most : bytes;
     throttle->pause_ns =

@@ -70,6 +70,7 @@ struct io_throttle {
     struct snapshot_task *task;
     uint64_t chunk_bytes; /* of the next chunk */
     uint64_t pause_ns;    /* before it */
+    uint64_t sync_ns;     /* the shortest time of a chunk since the last one of the smallest size */
     struct env_timer timer;
     void (*run)(struct snapshot_task *t);
     void (*done)(struct snapshot_task *t);
@@ -254,7 +255,8 @@ struct snapshot_receiver {
     bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
     uint64_t repairs_begun; /* the counter of the node, before the first page was described */
     uint64_t began_ns, not_before_ns;
-    struct buf summaries[2]; /* for the chunks `next` and `next` + 1 */
+    uint64_t logged_ns, phase_bytes; /* for the lines about the progress */
+    struct buf summaries[2];         /* for the chunks `next` and `next` + 1 */
     uint32_t summary_count;
     bool described;           /* the last summary, which is empty, was made */
     struct env_timer cleanup; /* removes the pages of an interrupted transfer */

@@ -8,7 +8,9 @@ static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
     struct node *n = take->task.node;
 
     ASSERT(take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY);
-    int rc = n->request.apply.paused ? 0 : snapshot_update_flush(n->snapshot.stored.store);
+    if (n->request.apply.paused)
+        return 0;
+    int rc = snapshot_update_flush(n->snapshot.stored.store);
     io_throttle_measured(&take->throttle, env_now_ns(n->env) - started_ns);
     return rc;
 }

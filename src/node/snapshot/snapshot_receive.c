@@ -12,7 +12,7 @@
 #include "node_int.h"
 #include <rq/wire/delta.h>
 
-enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000, CLEANUP_MS = 10 * 1000 };
+enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000, CLEANUP_MS = 10 * 1000, LOG_MS = 10 * 1000 };
 enum { SUMMARY_CHUNKS = 32 }; /* a summary describes the pages of so many chunks */
 
 static struct snapshot_receiver *receiver_of(struct snapshot_task *t)
@@ -222,6 +222,25 @@ static bool job_succeeded(struct snapshot_task *t)
     return !receiver->over;
 }
 
+/* Pauses only help a node that serves and appends to its log meanwhile. */
+static bool is_urgent(const struct node *n)
+{
+    return !n->snapshot.repair.active || n->snapshot.repair.exclusive;
+}
+
+static void progress_log(struct node *n, const char *phase, uint64_t bytes)
+{
+    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    receiver->phase_bytes += bytes;
+    if (now_ns - receiver->logged_ns < LOG_MS * ENV_MS_NS)
+        return;
+    receiver->logged_ns = now_ns;
+    env_log(n->env, "snapshot", "%s: %llu MB so far", phase,
+            (unsigned long long)(receiver->phase_bytes >> 20));
+}
+
 static void describe_done(struct snapshot_task *t);
 static void chunk_done(struct snapshot_task *t);
 
@@ -237,7 +256,7 @@ static void job_start_next(struct node *n)
         snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, describe_run, describe_done);
     } else if (receiver->next < receiver->arrived) {
         receiver->storing = true;
-        io_throttle_submit(&receiver->throttle, false, chunk_run, chunk_done);
+        io_throttle_submit(&receiver->throttle, is_urgent(n), chunk_run, chunk_done);
     }
 }
 
@@ -263,7 +282,8 @@ static void fill_done(struct snapshot_task *t)
     if (!job_succeeded(t))
         return;
     if (!receiver->ready) {
-        io_throttle_submit(&receiver->throttle, false, fill_run, fill_done);
+        progress_log(t->node, "copying the pages that are equal", receiver->throttle.chunk_bytes);
+        io_throttle_submit(&receiver->throttle, is_urgent(t->node), fill_run, fill_done);
         return;
     }
     receiver->receive = NULL;
@@ -282,7 +302,15 @@ static void chunk_done(struct snapshot_task *t)
     PROBE(CHUNK_STORED, !receiver->complete);
     ASSERT(receiver->next < receiver->arrived);
     const struct snapshot_chunk *c = &receiver->ring[receiver->next++ % NODE_SNAPSHOT_WINDOW];
-    n->counters.snapshot_receive.stored_bytes += buf_len(c->packed ? &receiver->raw : &c->bytes);
+    const uint64_t bytes = buf_len(c->packed ? &receiver->raw : &c->bytes);
+    n->counters.snapshot_receive.stored_bytes += bytes;
+    if (receiver->complete || (receiver->described && receiver->next == receiver->summary_count))
+        receiver->phase_bytes = 0;
+    else if (receiver->next > receiver->summary_count)
+        progress_log(n, "receiving the pages that differ", bytes);
+    else
+        progress_log(n, "comparing pages",
+                     (uint64_t)SUMMARY_CHUNKS * n->config.snapshot_chunk_bytes);
     if (receiver->connected)
         request_send(n);
     if (receiver->complete) {
@@ -304,6 +332,8 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
         return;
     receiver->contact_ns = env_now_ns(n->env);
     int rc = wire_snapshot_res_get(frame->body, &res);
+    if (rc == 0 && res.rc == ERR_NOT_READY)
+        return;
     if (rc == 0 && res.rc) {
         char text[WIRE_TEXT_MAX + 1];
         (void)snprintf(text, sizeof(text), "%.*s", (int)res.text.len, (const char *)res.text.data);
@@ -437,9 +467,9 @@ void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
     receiver->repairs_begun = n->counters.repairs_begun;
     receiver->from = from;
     receiver->index = index;
-    receiver->transfer = 0;
+    receiver->transfer = receiver->phase_bytes = 0;
     receiver->next = receiver->arrived = receiver->summary_count = 0;
-    receiver->began_ns = receiver->contact_ns = env_now_ns(n->env);
+    receiver->began_ns = receiver->logged_ns = receiver->contact_ns = env_now_ns(n->env);
     env_timer_arm(&receiver->timer, POLL_MS * ENV_MS_NS);
     receiver_dial(n);
     job_start_next(n);

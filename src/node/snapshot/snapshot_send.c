@@ -11,7 +11,7 @@
  * slower than the pages change. */
 #include "node_int.h"
 
-enum { SENDERS_MAX = 4, ACK_TIMEOUT_MS = 20 * 1000, PAUSE_MS = 20 };
+enum { SENDERS_MAX = 4, ACK_TIMEOUT_MS = 20 * 1000, PAUSE_MS = 20, LATE_MS = 5 * 1000 };
 
 struct snapshot_sent_chunk {
     struct buf bytes;
@@ -37,6 +37,8 @@ struct snapshot_sender {
     struct snapshot_sent_chunk ring[NODE_SNAPSHOT_WINDOW]; /* chunks acked .. made - 1 */
     struct buf raw;
     struct env_timer timeout, pause;
+    uint32_t silent_ms; /* since the last request */
+    bool has_paused;    /* since the timeout last fired */
 };
 
 static struct snapshot_sender *sender_of(struct snapshot_task *t)
@@ -118,14 +120,24 @@ static void sender_fail(struct snapshot_sender *sender, int rc, const char *text
     sender_end(sender);
 }
 
+/* No chunk can be made while a snapshot writes to the files, or while its task waits behind a long
+ * write. The receiver is told, because it would begin again and compare all pages. */
 static void timed_out(struct env_timer *timer)
 {
     struct snapshot_sender *sender = timer->ctx;
+    struct node *n = sender->task.node;
+    const bool is_late = sender->conn && sender->sent == sender->acked;
+    const bool is_working =
+        (sender->has_paused && !snapshot_take_stalled(n)) ||
+        (n->view.role == RAFT_LEADER && n->request.writer.state == WRITER_RUNNING);
 
-    if (sender->conn && sender->sent == sender->acked) /* the delay is caused by this node */
-        env_timer_arm(timer, ACK_TIMEOUT_MS * ENV_MS_NS);
-    else
+    sender->has_paused = false;
+    sender->silent_ms = is_late ? 0 : sender->silent_ms + LATE_MS;
+    env_timer_arm(timer, LATE_MS * ENV_MS_NS);
+    if (sender->silent_ms >= ACK_TIMEOUT_MS)
         sender_fail(sender, ERR_TIMEOUT, "the receiver acknowledged no chunk for 20 seconds");
+    else if (is_late && is_working)
+        refuse(n, sender->conn, sender->stream, ERR_NOT_READY, "the next chunk is late");
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
@@ -174,6 +186,7 @@ static void made(struct snapshot_task *t)
     } else if (t->rc) {
         sender_fail(sender, t->rc, t->why.text[0] ? t->why.text : err_text_of(t->rc));
     } else if (sender->nothing) { /* the stored snapshot is being updated */
+        sender->has_paused = true;
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
         n->snapshot.catch_up.sent_index = n->snapshot.stored.index;
@@ -332,7 +345,8 @@ void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_fra
         sender->stream = frame->stream;
         sender->sent = q.next;
     }
-    env_timer_arm(&sender->timeout, ACK_TIMEOUT_MS * ENV_MS_NS);
+    sender->silent_ms = 0;
+    env_timer_arm(&sender->timeout, LATE_MS * ENV_MS_NS);
     /* While the task is queued, `last` belongs to its lane. */
     if (!sender->task.queued && sender->last && sender->acked == sender->made)
         sender_end(sender);

@@ -79,6 +79,8 @@ static bool is_urgent(const struct snapshot_take *take)
         n->snapshot.install.step != INSTALL_IDLE || n->request.space.reclaim != RECLAIM_IDLE ||
         n->request.apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
         return true;
+    if (take->step == SNAPSHOT_COPY && n->snapshot.sender_count > 0) /* transfers wait for it */
+        return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
     if (n->request.apply.state.load_bytes_since_snapshot >=
@@ -96,8 +98,8 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
 
     ASSERT(steps[step].lane == ENV_LANE_READ);
     move(take, step);
-    /* With small chunks, a disk whose syncs are slow would reach only a part of its speed. */
-    if (is_behind)
+    /* Now the speed of the snapshot matters more than the latency of the log. */
+    if (is_behind && take->throttle.chunk_bytes < BEHIND_CHUNKS * n->config.limits.io_chunk_bytes)
         take->throttle.chunk_bytes = BEHIND_CHUNKS * n->config.limits.io_chunk_bytes;
     io_throttle_submit(&take->throttle, is_behind || is_urgent(take), snapshot_jobs_run, step_done);
 }

@@ -596,7 +596,8 @@ static void written(void *ctx)
         copy_failed(b, b->copy_rc, b->copy_why.text);
     } else if (!b->last_part) {
         step_later(b, part_request);
-    } else if (!is_leader(b)) { /* the new leader uploads the next backup */
+    } else if (!is_leader(b)) {
+        env_log(b->env, "uploader", "backup dropped: the new leader uploads the next one");
         submit(b, drop_run, closed);
     } else if (b->settings.no_compress) {
         upload(b);

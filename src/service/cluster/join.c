@@ -85,6 +85,14 @@ static void join_log_waiting(const struct join *j, int rc, const char *addr, con
         env_log(j->env, "cluster-bootstrap", "waiting for the node at %s: %s", addr, why);
 }
 
+static bool is_receiving(const struct join *j)
+{
+    struct node_status status;
+
+    node_status_get(j->node, &status);
+    return status.transfers.receiving;
+}
+
 static void join_failed(struct join *j, int rc, const char *why)
 {
     const char *addr = j->config.addrs[j->at];
@@ -95,6 +103,9 @@ static void join_failed(struct join *j, int rc, const char *why)
     why = text_or(why, err_text_of(rc));
     if (j->config.creating && !is_refusal(rc))
         join_log_waiting(j, rc, addr, why);
+    else if (j->config.purpose == JOIN_MEMBER && rc == ERR_TIMEOUT && is_receiving(j))
+        env_log(j->env, "cluster-join",
+                "still joining via node at %s: the database is being received", addr);
     else if (j->config.purpose == JOIN_MEMBER)
         env_warn(j->env, "cluster-join", "failed to join via node at %s: %s%s", addr, why,
                  j->config.anonymous && rc == ERR_DENIED ? " (did you forget to set -join-as?)"

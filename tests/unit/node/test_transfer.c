@@ -155,11 +155,55 @@ static void test_chunks_are_compressed_if_the_sender_is_configured_to(void **sta
     world_destroy(t.world);
 }
 
+static void slow_syncs(struct server *s, uint64_t ms)
+{
+    sim_disk_config(host_disk(s->host))->sync_ns = ms * ENV_MS_NS;
+}
+
+static void test_slow_syncs_do_not_shrink_the_chunks_of_a_snapshot(void **state)
+{
+    (void)state;
+    begin(false);
+    expect_equal();
+    slow_syncs(&t.a, 20);
+    execute("INSERT INTO t(v) VALUES(zeroblob(12000000))");
+    t.snapshot_taken = false;
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    run_ms(4000); /* chunks of 128 KB would take 11 s */
+    assert_true(t.snapshot_taken);
+    world_destroy(t.world);
+}
+
+static void test_a_transfer_outlasts_a_long_snapshot_of_the_sender(void **state)
+{
+    (void)state;
+    begin(false);
+    run_to_chunk(2);
+    host_pause(t.b.host);
+    t.a.node->config.limits.io_chunk_bytes = t.a.node->snapshot.take.throttle.chunk_bytes = 512;
+    execute("INSERT INTO t(v) VALUES(zeroblob(1200000))");
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    for (int i = 0; i < 10000 && t.a.node->snapshot.take.step != SNAPSHOT_COPY; i++)
+        run_ms(1);
+    slow_syncs(&t.a, 200);
+    run_ms(500);
+    host_resume(t.b.host);
+    run_ms(30000);
+    assert_int_equal(t.a.node->snapshot.take.step, SNAPSHOT_COPY);
+    assert_int_equal(t.b.node->counters.snapshot_receive.failed, 0);
+    slow_syncs(&t.a, 1);
+    expect_equal();
+    assert_true(was_logged("receiving the pages that differ"));
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_undisturbed_transfer_sends_each_chunk_once),
         cmocka_unit_test(test_an_interrupted_transfer_resumes),
+        cmocka_unit_test(test_slow_syncs_do_not_shrink_the_chunks_of_a_snapshot),
+        cmocka_unit_test(test_a_transfer_outlasts_a_long_snapshot_of_the_sender),
         cmocka_unit_test(test_a_chunk_out_of_sequence_ends_the_transfer),
         cmocka_unit_test(test_a_transfer_continues_after_a_restart_of_either_node),
         cmocka_unit_test(test_chunks_are_compressed_if_the_sender_is_configured_to),
