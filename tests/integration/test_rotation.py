@@ -33,6 +33,12 @@ def change_files(nodes, change, message, hangup=False):
     eventually(lambda: all(n.log().count(message) > count for n, count in zip(nodes, before)), message)
 
 
+def finish_current_writes(writers):
+    """A write that has begun still uses the old password or certificate."""
+    seen = len(writers.writes)
+    eventually(lambda: len({w.thread for w in writers.writes[seen:]}) == len(writers.threads), "a write of each thread")
+
+
 def test_password(cluster):
     nodes = cluster.three(cluster.credentials("users.json", READY, user("old")))
     assert write_as(nodes[0], "old") == 200 and write_as(nodes[1], "new") == 401
@@ -45,6 +51,7 @@ def test_password(cluster):
     with Writers(nodes, send=send, count=3, pause_s=0.005) as writers:
         change_files(nodes, lambda: cluster.credentials("users.json", READY, user("old"), user("new")), "reloaded ")
         current[0] = "new"
+        finish_current_writes(writers)
         change_files(nodes, lambda: pathlib.Path(cluster.root, "users.json").write_text("[{"), "previous content stays in use", hangup=True)
         change_files(nodes, lambda: cluster.credentials("users.json", READY, user("new")), "reloaded ", hangup=True)
         assert [write_as(n, "old") for n in nodes] == [401] * 3
@@ -98,6 +105,7 @@ def test_ca(cluster):
         change_files(nodes, lambda: trust(made.ca, made.strange), "reloading CA certificates", hangup=True)
         change_files(nodes, lambda: present(new), "reloading certificate", hangup=True)
         clients_present(new)
+        finish_current_writes(writers)
         change_files(nodes, lambda: trust(made.strange), "reloading CA certificates", hangup=True)
     assert writers.acknowledged() and not writers.failed()
     follower = next(n for n in nodes if n is not wait_leader(nodes))
