@@ -127,16 +127,15 @@ static void timed_out(struct env_timer *timer)
     struct snapshot_sender *sender = timer->ctx;
     struct node *n = sender->task.node;
     const bool is_late = sender->conn && sender->sent == sender->acked;
-    const bool is_working =
-        (sender->has_paused && !snapshot_take_stalled(n)) ||
-        (n->view.role == RAFT_LEADER && n->request.writer.state == WRITER_RUNNING);
+    const bool is_working = sender->has_paused || (n->view.role == RAFT_LEADER &&
+                                                   n->request.writer.state == WRITER_RUNNING);
 
     sender->has_paused = false;
     sender->silent_ms = is_late ? 0 : sender->silent_ms + LATE_MS;
     env_timer_arm(timer, LATE_MS * ENV_MS_NS);
     if (sender->silent_ms >= ACK_TIMEOUT_MS)
         sender_fail(sender, ERR_TIMEOUT, "the receiver acknowledged no chunk for 20 seconds");
-    else if (is_late && is_working)
+    else if (is_late && is_working && !snapshot_take_stalled(n))
         refuse(n, sender->conn, sender->stream, ERR_NOT_READY, "the next chunk is late");
 }
 
