@@ -21,6 +21,7 @@ static struct server {
     const char *body, *range;
     bool fails_at_end; /* once */
     bool discards;     /* all parts */
+    bool has_other;    /* an object of another node; the server ignores conditions */
 
     uint64_t total, stored, sent, paused_ns;
     unsigned requests, parts;
@@ -47,7 +48,7 @@ static int s3_serve(struct env_fetch *f)
         return reply(f, 200, NULL, NULL);
     }
     if (strcmp(f->method, "POST") != 0)
-        return reply(f, 404, NULL, NULL);
+        return reply(f, t.has_other ? 200 : 404, NULL, NULL);
     if (f->stall_ms < 5 * 60 * 1000) /* the time that this server needs to join the parts */
         return ERR_TIMEOUT;
     t.complete = !t.fails_at_end;
@@ -130,7 +131,8 @@ static int upload(const struct objstore_kind *kind, struct server server)
         .s3 = {.id = "k", .secret = "s", .region = "r", .bucket = "b", .endpoint = "http://store"},
         .gcs = {
             .bucket = "b", .endpoint = "http://store", .token = token, .token_until_s = INT64_MAX}};
-    struct objstore_put p = {.name = "db", .bytes = t.total, .mark = &mark, .expected = &absent};
+    struct objstore_put p = {
+        .name = "db", .bytes = t.total, .mark = &mark, .expected = &absent, .compared = &absent};
     assert_int_equal(env_file_open(env, "/from", ENV_FILE_CREATE, &p.file), 0);
     assert_int_equal(env_file_truncate(p.file, SMALL_BYTES), 0);
     int rc = kind->put(&s, &p, &(struct objstore_limits){.env = env, .cancel = &cancel}, &t.why);
@@ -182,6 +184,14 @@ static void test_an_upload_without_progress_ends(void **state)
         assert_int_equal(upload(&objstore_gcs, server), ERR_PROTOCOL);
     }
     assert_int_equal(upload(&objstore_gcs, (struct server){.discards = true}), ERR_TIMEOUT);
+    assert_true(t.paused_ns > 10 * ENV_S_NS);
+}
+
+static void test_s3_keeps_an_object_that_was_written_during_the_upload(void **state)
+{
+    (void)state;
+    assert_int_equal(upload(&objstore_s3, (struct server){.has_other = true}), ERR_STALE);
+    assert_true(t.aborted);
 }
 
 int main(void)
@@ -189,6 +199,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_s3_continues_after_an_outage),
         cmocka_unit_test(test_gcs_continues_after_an_outage),
+        cmocka_unit_test(test_s3_keeps_an_object_that_was_written_during_the_upload),
         cmocka_unit_test(test_an_upload_without_progress_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

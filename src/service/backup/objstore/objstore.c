@@ -325,6 +325,7 @@ static int put_expected(struct objstore *s, struct objstore_put *p,
     int rc = stat_named(s, p->name, &now, l, why);
     if (rc != 0 || !objstore_is_unchanged(&now, expected))
         return rc ? rc : changed(why);
+    p->compared = expected;
     p->expected = s->unconditional ? NULL : expected;
     int refusal = s->kind->put(s, p, l, why);
     if (refusal != ERR_STALE && refusal != ERR_NOT_SUPPORTED)

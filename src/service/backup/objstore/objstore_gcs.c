@@ -304,6 +304,7 @@ static bool stored_update(struct session *u, struct slice range)
 
 static int parts_send(struct session *u)
 {
+    enum { FRUITLESS_PAUSE_MS = 5000 };
     struct call *c = u->call;
     for (uint64_t fruitless = 0; fruitless < objstore_attempts(&c->x);) {
         const uint64_t before = u->stored;
@@ -317,6 +318,9 @@ static int parts_send(struct session *u)
             return err_set(c->why, ERR_PROTOCOL, "the server has confirmed a wrong range of bytes");
         c->x.parts_done = u->stored / c->s->part_bytes;
         fruitless = u->stored > before ? 0 : fruitless + 1;
+        /* An overloaded server refuses the parts, but answers the questions between them. */
+        if (fruitless > 1 && !objstore_pause(FRUITLESS_PAUSE_MS, c->l))
+            break;
     }
     return err_set(c->why, ERR_TIMEOUT, "the upload makes no progress after %" PRIu64 " bytes",
                    u->stored);

@@ -186,6 +186,8 @@ struct objstore_put {
     /* NULL: no condition. If the object is different, put() returns ERR_STALE, or ERR_NOT_SUPPORTED
      * if the server refuses conditions. */
     const struct objstore_found *expected;
+    const struct objstore_found
+        *compared; /* the same, but also set if the server lacks conditions */
 };
 static inline bool objstore_is_unchanged(const struct objstore_found *a,
                                          const struct objstore_found *b)

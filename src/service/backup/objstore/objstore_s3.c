@@ -376,6 +376,11 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
     bool begun = rc == 0;
     for (uint64_t at = 0; rc == 0 && at < p->bytes; at += part)
         rc = part_put(&m, ++number, at, p->bytes - at < part ? p->bytes - at : part);
+    /* The parts can take hours, and some servers ignore the condition of the last request. */
+    struct objstore_found now = {.exists = false};
+    if (rc == 0 && p->compared && s3_stat(s, p->name, &now, l, why) == 0 &&
+        !objstore_is_unchanged(&now, p->compared))
+        rc = err_set(why, ERR_STALE, "the object has changed during the upload");
     if (rc == 0)
         rc = parts_end(&m, number);
     if (rc != 0 && begun)
