@@ -59,6 +59,7 @@ static bool page_repair(struct snapshot_store *store, enum snapshot_set set, uin
 int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                        void *dst, struct err_text *why)
 {
+    enum { READ_ATTEMPTS = 2 }; /* a passing fault is no damage */
     uint32_t bytes = store->now.metadata.set[set].page_bytes;
     uint64_t offset = (uint64_t)(number - 1) * bytes;
     char name[192];
@@ -70,7 +71,7 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
     if (snapshot_is_applying(store) || (is_borrowed(store, set) && !store->database.read))
         return ERR_BUSY;
     place_name(store, set, name, sizeof(name));
-    if (pages_read(store, set, dst, bytes, offset, &got))
+    for (int i = 0; i < READ_ATTEMPTS && pages_read(store, set, dst, bytes, offset, &got); i++)
         got = 0;
     if ((got != bytes || crc32c(0, dst, bytes) != store->set[set].sums[number - 1]) &&
         !page_repair(store, set, number, dst))

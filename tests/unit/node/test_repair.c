@@ -501,6 +501,18 @@ static void test_the_scrub_reaches_the_last_pages_despite_restarts(void **state)
     end();
 }
 
+static void test_a_passing_read_error_starts_no_repair(void **state)
+{
+    (void)state;
+    begin(true);
+    sim_disk_fail_once(host_disk(t.c.host), SIM_ONCE_READ_EIO, 0);
+    execute("INSERT INTO t(v) VALUES(1)");
+    run_ms(3000);
+    assert_true(was_logged("is damaged"));
+    assert_int_equal(repairs_begun(), 0);
+    end();
+}
+
 static void damage_report(struct env *e, void *ctx)
 {
     (void)e;
@@ -732,6 +744,7 @@ int main(void)
         cmocka_unit_test(test_a_repair_does_not_rely_on_an_earlier_comparison),
         cmocka_unit_test(test_a_single_page_is_fetched_while_the_request_waits),
         cmocka_unit_test(test_the_scrub_reaches_the_last_pages_despite_restarts),
+        cmocka_unit_test(test_a_passing_read_error_starts_no_repair),
         cmocka_unit_test(test_the_scrub_ends_in_time_and_fetches_single_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -112,8 +112,13 @@ static int place_repair(struct db_files *f, const struct db_pin *p, uint32_t num
     if (db_exec_context()->page_reads_max)
         return ERR_CORRUPT;
     damage_log(f, number, place, "");
-    if (!f->repairer.fetch || !f->repairer.fetch(f->repairer.ctx, id, page))
+    if (!f->repairer.fetch)
         return ERR_CORRUPT;
+    if (!f->repairer.fetch(f->repairer.ctx, id, page)) {
+        /* A passing fault of shared storage must not make all nodes wait for a repair. */
+        sqlite3_mutex_enter(f->mutex);
+        return place_read_and_unlock(f, place, page);
+    }
     sqlite3_mutex_enter(f->writing[place->slot]);
     int rc = p && has_moved(p, number, place)
                  ? 0
