@@ -348,6 +348,15 @@ static uint64_t disturbances(const struct sim_storage_case *x)
     return view.hard.term + from.snapshots + to.snapshots + to.snapshot_receive.failed;
 }
 
+/* A page that the sender cannot read for the comparison is sent too. */
+static uint64_t unreadable_bytes(const struct sim_storage_case *x)
+{
+    struct sim_disk_stat stat;
+
+    sim_disk_stat(host_disk(x->leader->host), &stat);
+    return stat.count[SIM_DISK_EIO_READ] * SIM_PAGE_BYTES;
+}
+
 static void storage_case_trickle(struct sim *s)
 {
     struct sim_storage_case *x = s->storage_case;
@@ -359,6 +368,7 @@ static void storage_case_trickle(struct sim *s)
     if (!nodes_ready(s, 3) || !make_outdated(s))
         return;
     const uint64_t bytes_max = transfer_bytes_max(x), disturbed = disturbances(x);
+    const uint64_t unreadable = unreadable_bytes(x);
     const bool comparable = status_of(s, x->victim)->snapshot_index > 0 &&
                             !page_file_find(x->victim, "data/snapshot/incoming.*").path[0];
     node_counters_get(x->victim->node, &before);
@@ -380,7 +390,7 @@ static void storage_case_trickle(struct sim *s)
     const uint64_t bytes =
         after.snapshot_receive.stored_bytes - before.snapshot_receive.stored_bytes;
     if (!s->result->violated && comparable && !x->victim->corrupted &&
-        disturbances(x) == disturbed && bytes > bytes_max)
+        disturbances(x) == disturbed && bytes > bytes_max + unreadable_bytes(x) - unreadable)
         sim_violate(s, SIM_L3,
                     "%s received %llu bytes, but the pages that it lacked need only %llu",
                     x->victim->name, (unsigned long long)bytes, (unsigned long long)bytes_max);
