@@ -125,7 +125,8 @@ struct snapshot_take {
     bool final;               /* the node stops after it */
     bool restart_wal;         /* this snapshot tries to restart SQLite's WAL */
     uint32_t repeats;         /* snapshots directly before this one */
-    uint64_t index, term;     /* of the last CAPTURE */
+    uint64_t index, term;     /* of the last CAPTURE; the index also if it has failed */
+    uint64_t failed_ns;       /* when a snapshot last failed; 0: none since the last success */
     uint64_t new_bytes;       /* part of SQLite's WAL that the stored snapshot does not contain */
     struct env_timer retry;   /* repeats a step that has no disk space, or that readers block */
     uint64_t blocked_ns;      /* blocked since; 0: not blocked */

@@ -4,7 +4,14 @@
  * node. */
 #include "node_int.h"
 
-enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000 };
+enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000, FAILURE_PAUSE_MS = 1000 };
+
+static bool has_just_failed(const struct node *n)
+{
+    const uint64_t failed_ns = n->snapshot.take.failed_ns;
+
+    return failed_ns && env_now_ns(n->env) - failed_ns < FAILURE_PAUSE_MS * ENV_MS_NS;
+}
 
 /* After a failed snapshot only newer entries count. Otherwise a full disk would cause an attempt at
  * every check. */
@@ -75,6 +82,10 @@ static void check_now(struct node *n)
 {
     if (!may_begin(n))
         return;
+    if (n->snapshot.policy.wanted && has_just_failed(n)) { /* it stays due without new entries */
+        env_timer_arm(&n->snapshot.policy.timer, FAILURE_PAUSE_MS * ENV_MS_NS);
+        return;
+    }
     bool due = n->snapshot.policy.wanted || wal_pace_is_exceeded(n) || due_by_load(n) ||
                ((due_by_bytes(n) || due_by_entries(n)) && !waits_for_receiver(n));
     if (!due)
@@ -125,6 +136,8 @@ static bool is_hindered(const struct node *n, uint64_t now_ns)
 {
     const struct snapshot_take *take = &n->snapshot.take;
 
+    if (has_just_failed(n)) /* the next attempt may be running already */
+        return true;
     if (take->step == SNAPSHOT_IDLE)
         return take->result == SNAPSHOT_FAILED && n->snapshot.policy.running_ns &&
                now_ns - n->snapshot.policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;

@@ -161,6 +161,7 @@ static void log_failure(struct snapshot_take *take)
     ASSERT(take->task.rc != 0);
     env_error(n->env, "snapshot", "%s", take->task.why.text);
     take->obstacle = take->task.why;
+    take->failed_ns = env_now_ns(n->env);
     if (take->task.rc == ERR_CORRUPT)
         (void)n->events->damaged(n, take->task.why.text);
     n->counters.snapshots_failed++;
@@ -284,7 +285,7 @@ static void timer_fired(struct env_timer *timer)
  * applied. There is none if the log starts with configurations of a former cluster, which are
  * ignored (peers_recovery.c), and the first one of this cluster was not applied yet. The snapshot
  * then has no members, as on a node without a configuration. */
-static bool state_make(struct node *n, uint64_t index, struct slice db_state)
+static int state_make(struct node *n, uint64_t index, struct slice db_state)
 {
     const struct conf_list *confs = &n->replication.confs;
     const struct wire_conf empty = {.cluster_id = n->cluster_id};
@@ -293,7 +294,7 @@ static bool state_make(struct node *n, uint64_t index, struct slice db_state)
     while (i > 0 && confs->at[i - 1].index > index)
         i--;
     return snapshot_tasks_encode_state(&n->snapshot.stored.state, i ? confs->at[i - 1].index : 0,
-                                       i ? &confs->at[i - 1].conf : &empty, db_state) == 0;
+                                       i ? &confs->at[i - 1].conf : &empty, db_state);
 }
 
 static void captured(struct snapshot_take *take)
@@ -302,6 +303,7 @@ static void captured(struct snapshot_take *take)
 
     ASSERT((take->task.rc == 0) == (take->pinned != NULL));
     if (take->task.rc) {
+        take->index = n->request.apply.state.complete_index;
         log_failure(take);
         end(take);
         return;
@@ -318,8 +320,14 @@ static void captured(struct snapshot_take *take)
         take->restart_wal = false;
     }
     bool useful = n->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
-                  m->index >= n->snapshot.stored.index && state_make(n, m->index, m->state);
-    step_start(take, useful ? SNAPSHOT_WRITE : SNAPSHOT_RELEASE);
+                  m->index >= n->snapshot.stored.index;
+    int rc = useful ? state_make(n, m->index, m->state) : 0;
+    if (rc) {
+        take->task.rc = err_set(&take->task.why, rc, "a snapshot at index %llu failed: %s",
+                                (unsigned long long)m->index, err_text_of(rc));
+        log_failure(take);
+    }
+    step_start(take, useful && rc == 0 ? SNAPSHOT_WRITE : SNAPSHOT_RELEASE);
 }
 
 static void written(struct snapshot_take *take)
@@ -378,6 +386,7 @@ static void finished(struct snapshot_take *take)
     ASSERT(!take->pinned);
     ASSERT(take->index >= n->snapshot.stored.index);
     take->result = SNAPSHOT_DONE;
+    take->failed_ns = 0;
     n->snapshot.stored.index = take->index;
     n->snapshot.stored.term = take->term;
     n->snapshot.policy.wanted = false;
