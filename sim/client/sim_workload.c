@@ -18,6 +18,7 @@ enum {
     ATTEMPTS_MAX = 6,
     BURST_MAX = 3,
     WAIT_SLACK_MS = 700, /* for network, disks, snapshots and loads */
+    WAIT_VACUUM_MS = 700,
     PROCESS_STRIDE = SIM_CLIENTS_MAX + SIM_SCRIPTED_CLIENTS + 1
 };
 
@@ -155,12 +156,14 @@ int64_t sim_clients_value(struct sim *s)
 }
 
 /* The queue is fair, so each transaction client can hold the writer once before this request, and
- * once more with a transaction that it has abandoned. */
+ * once more with a transaction that it has abandoned. A VACUUM that is sent as a file is
+ * another holder: it keeps the writer while its chunks are replicated and stored by snapshots. */
 void sim_clients_check_wait(struct sim *s, uint64_t sent_ns)
 {
     uint64_t waited_ms = (world_now_ns(s->world) - sent_ns) / ENV_MS_NS;
     uint64_t holders = s->plan.transaction_client_count + s->plan.generates_sql;
-    uint64_t limit_ms = 2 * holders * s->plan.holder_ms + WAIT_SLACK_MS;
+    uint64_t limit_ms = 2 * holders * s->plan.holder_ms + WAIT_SLACK_MS +
+                        (s->vacuumed_ns > sent_ns ? WAIT_VACUUM_MS : 0);
 
     if (s->disturbed)
         return;

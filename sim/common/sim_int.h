@@ -234,6 +234,7 @@ struct sim {
     struct sim_result *result;
     struct sim_callbacks on;
     struct sim_server *watched; /* by the script of a scenario */
+    uint64_t vacuumed_ns;       /* the last step of a VACUUM whose result is sent as a file */
     bool disturbed; /* a fault was injected, or a script or the final check may inject one */
     bool forming;   /* the cluster is not complete yet */
     bool faults_over;

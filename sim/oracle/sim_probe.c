@@ -50,6 +50,8 @@ void probe_hit(enum probe_id p)
     x->in_recovery[v->at] |= p == PROBE_LOG_RECOVERY;
     if (p == PROBE_CHECKPOINT_BEGUN || p == PROBE_CHECKPOINT_ENDED)
         x->in_checkpoint[v->at] = p == PROBE_CHECKPOINT_BEGUN;
+    if (p == PROBE_VACUUM_CONTINUES || p == PROBE_VACUUM_INSTALLED)
+        s->vacuumed_ns = world_now_ns(s->world);
     sim_probe_action *action = x->actions[p];
     x->actions[p] = NULL;
     if (action && !s->faults_over)

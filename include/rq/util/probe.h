@@ -50,6 +50,7 @@
     X(CHECKPOINT_ENDED, "db: such a checkpoint ends")                                              \
     X(LOAD_APPENDED, "snapshot: pages of a load bypass the journal")                               \
     X(LOAD_ADOPTED, "snapshot: the received file of a load becomes its page file")                 \
+    X(VACUUM_CONTINUES, "node: a VACUUM holds the writer to send its result as a file")            \
     X(VACUUM_INSTALLED, "db: the result of a VACUUM replaces the main file")                       \
     X(PAGE_FETCHED, "repair: a damaged page is fetched from another member")                       \
     X(WAL_DELAYS_WRITES, "node: writes wait for a snapshot, because the WAL exceeds its limit")    \

@@ -32,6 +32,7 @@ static bool vacuum_continues(struct writer *writer)
 {
     struct writer_vacuum *v = &writer->vacuum;
 
+    PROBE(VACUUM_CONTINUES, true);
     if (writer->executes) {
         v->bytes = v->left_bytes = db_write_file_left(writer->db);
         writer->rc = DB_MORE;
