@@ -16,6 +16,7 @@
  * If another snapshot is about to be installed, or the database is damaged, the entries are
  * returned: the new snapshot contains them, or they are applied afterwards. */
 #include "node_int.h"
+#include <rq/db/space.h>
 
 enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000, TRANSFER_PAUSE_MS = 10000 };
 
@@ -41,22 +42,29 @@ static bool given_back(struct node *n, const char *why)
     return other;
 }
 
-/* Writes a file to find out, because a quota does not show in the free space. */
-static void space_probe(struct snapshot_task *t)
+/* Writes a file to find out whether there is space, because a quota does not show in the free space.
+ * Returns 0 or ERR_NOSPC. */
+static int spare_create(struct node *n)
 {
     enum { PAGES = 16 };
     static const uint8_t page[WIRE_PAGE_BYTES];
-    struct node *n = t->node;
     struct env_file *f = NULL;
     char path[DB_PATH_MAX + 32];
 
-    (void)snprintf(path, sizeof(path), "%s/rqlite-temp-probe", n->dir);
+    (void)snprintf(path, sizeof(path), "%s/" DB_SPARE_NAME, n->dir);
     int rc = env_file_open(n->env, path, ENV_FILE_CREATE, &f);
     for (uint64_t i = 0; rc == 0 && i < PAGES; i++)
         rc = env_file_write(f, page, sizeof(page), i * sizeof(page));
     env_file_close(f);
-    (void)!env_file_remove(n->env, path); /* or the next start does */
-    t->rc = rc == ERR_NOSPC ? rc : 0;
+    if (rc)
+        (void)snapshot_tasks_remove_spare(n);
+    return rc == ERR_NOSPC ? rc : 0;
+}
+
+static void space_probe(struct snapshot_task *t)
+{
+    t->rc = spare_create(t->node);
+    (void)snapshot_tasks_remove_spare(t->node);
 }
 
 static void space_probed(struct snapshot_task *t)
@@ -97,13 +105,14 @@ static void replace_run(struct snapshot_task *t)
 
     ASSERT(n->request.readers_busy == 0);
     ASSERT(n->request.backup_count == 0);
-    space_probe(t);
+    t->rc = spare_create(n);
     if (t->rc)
         return;
     n->request.apply.entries[0].prepared = true;
     n->snapshot.replace.done =
         false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
     log_apply_run(n);
+    (void)snapshot_tasks_remove_spare(n);
     if (n->snapshot.replace.done && n->request.apply.run_state.applied_index != 0)
         db_settings(n->db, &n->snapshot.replace.settings);
 }

@@ -50,6 +50,8 @@ struct snapshot_tasks {
 /* In a task that has closed the old database and cannot go back: pauses and returns true if rc is
  * ERR_NOSPC, so that the caller repeats its step. Returns false once the node stops. */
 bool snapshot_tasks_await_space(void *node, int rc);
+/* In a task: returns true if it has removed the file DB_SPARE_NAME. */
+bool snapshot_tasks_remove_spare(struct node *n);
 void snapshot_tasks_init(struct node *n);
 void snapshot_tasks_fini(struct node *n);
 void snapshot_tasks_start_next(struct node *n);

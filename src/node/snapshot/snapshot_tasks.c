@@ -5,6 +5,7 @@
  *   | 'RQS1' | conf index | conf bytes | conf … | db state … |
  *     u32      u64          u32 */
 #include "node_int.h"
+#include <rq/db/space.h>
 #include <rq/util/endian.h>
 
 enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16 };
@@ -67,12 +68,22 @@ void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lan
     snapshot_tasks_start_next(n);
 }
 
+bool snapshot_tasks_remove_spare(struct node *n)
+{
+    char path[DB_PATH_MAX + 32];
+
+    (void)snprintf(path, sizeof(path), "%s/" DB_SPARE_NAME, n->dir);
+    return env_file_remove(n->env, path) == 0; /* or the next start does */
+}
+
 bool snapshot_tasks_await_space(void *node, int rc)
 {
     struct node *n = node;
 
     if (rc != ERR_NOSPC)
         return false;
+    if (snapshot_tasks_remove_spare(n))
+        return true;
     env_error(n->env, "store", "no space left in %s to open the new database: free some", n->dir);
     return env_job_sleep(n->env, ENV_S_NS, &n->snapshot.stored.stopping);
 }

@@ -122,6 +122,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     ASSERT(!d->writer.conn);
     ASSERT(!d->config.live || d->config.on_disk);
     ASSERT(!d->series.on);
+    d->keys.files.on_disk = d->config.on_disk;
     d->files.live = d->config.live;
     d->files.shared.on = d->config.shared;
     d->files.stores[DB_SLOT_MAIN].tag = d->config.tag;

@@ -1,6 +1,9 @@
 /* test_vacuum.c — tests that a large VACUUM ends no reader and fills no disk, on any member. */
 #include "node_client.h"
 
+#include <env/world_int.h>
+#include <rq/db/space.h>
+
 static void configure(struct node_config *c)
 {
     c->db.delta_bytes = 16 * 1024;
@@ -156,6 +159,62 @@ static void test_the_leader_stops_while_it_asks(void **state)
     world_destroy(t.world);
 }
 
+static void configure_shared(struct node_config *c)
+{
+    configure(c);
+    c->db.shared = true;
+}
+
+/* Another process fills the disk at the switch. again: it also takes each block that the node frees,
+ * but empty files can be created. */
+static void switch_on_a_full_disk(bool again)
+{
+    struct call keyed = {.key = "k"}, vacuum = {0};
+    uint64_t size;
+
+    cluster_begin(1, true, configure_shared);
+    struct sim_disk *disk = host_disk(t.a.host);
+    submit(&keyed, &t.a, ENDLESS "INSERT INTO t(x) SELECT randomblob(4000) FROM c LIMIT 200");
+    assert_int_equal(await(&keyed), 0);
+    submit(&vacuum, &t.a, "VACUUM");
+    RUN_UNTIL(t.a.node->snapshot.replace.step == REPLACE_APPLY);
+    t.world->config.switch_every = 1;
+    RUN_UNTIL(was_logged("replaces the database"));
+    while (t.a.node->snapshot.replace.step != REPLACE_IDLE) {
+        if (again || sim_disk_cache_size(disk, "data/" DB_SPARE_NAME, &size) == 0)
+            sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + again;
+        assert_true(world_step(t.world));
+        assert_false(was_logged("to open the new database"));
+    }
+    t.world->config.switch_every = 0;
+    assert_int_equal(was_logged("stays in memory"), again);
+    assert_int_equal(number(&t.a, "SELECT count(*) FROM t"), 200);
+
+    sim_disk_config(disk)->quota_bytes = 0;
+    run_ms(3000);
+    struct call later = {.key = "l", .sql = "INSERT INTO t(x) VALUES(1)"};
+    for (int i = 0; i < 2; i++) { /* both keys are known after a restart */
+        submit(&keyed, &t.a, keyed.sql);
+        submit(&later, &t.a, later.sql);
+        assert_int_equal(await(&keyed), 0);
+        assert_int_equal(await(&later), 0);
+        assert_int_equal(number(&t.a, "SELECT count(*) FROM t"), 201);
+        assert_true(host_call(t.a.host, snapshot_now, NULL));
+        run_ms(3000);
+        host_crash(t.a.host, HOST_CRASH_POWER);
+        host_start(t.a.host, boot, &t.a);
+        run_ms(3000);
+    }
+    world_destroy(t.world);
+}
+
+static void test_the_new_file_opens_on_a_full_disk(void **state)
+{
+    (void)state;
+    switch_on_a_full_disk(true);
+    switch_on_a_full_disk(false);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -164,6 +223,7 @@ int main(void)
         cmocka_unit_test(test_without_space_for_a_series_it_succeeds_only_after_the_backup),
         cmocka_unit_test(test_a_silent_member_prevents_nothing),
         cmocka_unit_test(test_the_leader_stops_while_it_asks),
+        cmocka_unit_test(test_the_new_file_opens_on_a_full_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

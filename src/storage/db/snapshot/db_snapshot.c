@@ -300,7 +300,6 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     uint8_t page[DB_PAGE_BYTES];
     bool adopts = set == DB_SET_MAIN && source->main_sums;
 
-    ASSERT(f->wal.sums.page_cap == 0);
     int rc = adopts ? db_live_adopt(f, count) : db_backing_open(f, store, f->path);
     *sum = 0;
     for (uint32_t number = 1; rc == 0 && number <= count; number++) {
@@ -314,7 +313,20 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
         *sum += db_page_share(number, crc);
         rc = db_page_sums_set(&f->wal.sums, number, crc);
     }
-    return rc ? rc : db_wal_open(f, count);
+    return rc;
+}
+
+/* The file of the keys is only a copy of limited size (LIMIT_KEYS_BYTES), so a full disk need not
+ * keep the database closed. The next db_connect tries the disk again. */
+static int keys_fill_in_memory(struct db_files *f, const struct db_source *source, uint64_t *sum)
+{
+    db_backing_drop(&f->stores[DB_SLOT_MAIN]);
+    int rc = env_file_remove(f->env, f->path);
+    if (rc && rc != ERR_NOT_FOUND)
+        return rc;
+    env_warn(f->env, "store", "no space left for %s: its content stays in memory", f->path);
+    f->on_disk = false;
+    return file_fill(f, source, DB_SET_KEYS, sum);
 }
 
 int db_source_fill(struct db *d, const struct db_source *source, struct err_text *why)
@@ -329,7 +341,11 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);
         uint64_t sum;
+        ASSERT(f->wal.sums.page_cap == 0);
         rc = file_fill(f, source ? source : &empty, i, &sum);
+        if (rc == ERR_NOSPC && i == DB_SET_KEYS && source && f->on_disk)
+            rc = keys_fill_in_memory(f, source, &sum);
+        rc = rc ? rc : db_wal_open(f, m->page_count[i]);
         if (rc)
             return err_set(why, rc, "%s cannot be filled: %s", f->path, err_text_of(rc));
         if (source && sum != v->state.files[i].sum)

@@ -23,6 +23,7 @@
  * empty WAL, and the database as of the last snapshot. If the crash interrupted the copy of a
  * snapshot into the main file, it can find a malformed database until this node starts again. */
 #include "db_int.h"
+#include <rq/db/space.h>
 
 enum {
     /* In the main file (https://sqlite.org/fileformat2.html §1.4): the bytes PENDING and RESERVED,
@@ -140,6 +141,35 @@ static int sidecar_create(struct db_files *f, const char *suffix, struct env_fil
     return rc ? rc : env_file_copy_mode(*out, f->stores[DB_SLOT_MAIN].file);
 }
 
+static int index_begin(struct db_files *f)
+{
+    int rc = env_file_lock(f->shared.index, ENV_LOCKED_SHARED, DEAD_MAN_SWITCH_AT, 1);
+
+    if (rc == 0)
+        rc = env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE, LOCKS_AT, LOCK_PERMANENT_COUNT);
+    return rc ? rc : db_shared_map(f, 0, &f->shm[0]);
+}
+
+/* The spare file is renamed, because another process could take the space that its removal frees. */
+static int index_from_spare(struct db_files *f)
+{
+    char spare[DB_PATH_MAX + sizeof(DB_SPARE_NAME)], path[DB_PATH_MAX + 8];
+    const char *slash = strrchr(f->path, '/');
+
+    (void)snprintf(spare, sizeof(spare), "%.*s" DB_SPARE_NAME,
+                   slash ? (int)(slash + 1 - f->path) : 0, f->path);
+    (void)snprintf(path, sizeof(path), "%s-shm", f->path);
+    int rc = env_file_rename(f->env, spare, path);
+    if (rc)
+        return rc == ERR_NOT_FOUND ? ERR_NOSPC : rc;
+    env_file_close(f->shared.index);
+    f->shared.index = NULL;
+    rc = env_file_open(f->env, path, 0, &f->shared.index);
+    if (rc == 0)
+        rc = env_file_copy_mode(f->shared.index, f->stores[DB_SLOT_MAIN].file);
+    return rc ? rc : index_begin(f);
+}
+
 /* No other process has the main file open, so none uses the former files. */
 static int sidecars_create(struct db_files *f)
 {
@@ -147,13 +177,11 @@ static int sidecars_create(struct db_files *f)
     int rc = sidecar_create(f, "-wal", &wal->file);
 
     wal->exists = wal->file != NULL;
-    if (rc == 0)
-        rc = sidecar_create(f, "-shm", &f->shared.index);
-    if (rc == 0)
-        rc = env_file_lock(f->shared.index, ENV_LOCKED_SHARED, DEAD_MAN_SWITCH_AT, 1);
-    if (rc == 0)
-        rc = env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE, LOCKS_AT, LOCK_PERMANENT_COUNT);
-    return rc ? rc : db_shared_map(f, 0, &f->shm[0]);
+    if (rc)
+        return rc;
+    rc = sidecar_create(f, "-shm", &f->shared.index);
+    rc = rc ? rc : index_begin(f);
+    return rc == ERR_NOSPC ? index_from_spare(f) : rc;
 }
 
 int db_shared_open(struct db_files *f, bool create, struct err_text *why)
