@@ -346,6 +346,18 @@ static int put(struct objstore *s, const char *path, struct objstore_mark mark, 
     return objstore_put(s, &upload, &cancel, &why);
 }
 
+static void test_a_part_size_that_google_refuses_is_invalid(void **state)
+{
+    static const char json[] = "{\"interval\":\"1s\",\"type\":\"gcs\",\"sub\":{\"bucket\":\"b\","
+                               "\"name\":\"n\",\"part_size\":1000000}}";
+    struct objstore_config c;
+    struct objstore *s;
+    (void)state;
+    assert_int_equal(objstore_parse(env, slice_str(json), OBJSTORE_BACKUP, &c, &s, &why),
+                     ERR_INVALID);
+    assert_non_null(strstr(why.text, "part_size must be"));
+}
+
 static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
 {
     const int64_t wall_ns = INT64_C(1769903999) * (int64_t)ENV_S_NS;
@@ -395,6 +407,7 @@ static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_part_size_that_google_refuses_is_invalid),
         cmocka_unit_test(test_variables_are_replaced),
         cmocka_unit_test(test_the_time_is_put_before_the_last_element),
         cmocka_unit_test(test_urls_xml_and_times),

@@ -131,8 +131,7 @@ static int upload(const struct objstore_kind *kind, struct server server)
         .s3 = {.id = "k", .secret = "s", .region = "r", .bucket = "b", .endpoint = "http://store"},
         .gcs = {
             .bucket = "b", .endpoint = "http://store", .token = token, .token_until_s = INT64_MAX}};
-    struct objstore_put p = {
-        .name = "db", .bytes = t.total, .mark = &mark, .expected = &absent, .compared = &absent};
+    struct objstore_put p = {.name = "db", .bytes = t.total, .mark = &mark, .expected = &absent};
     assert_int_equal(env_file_open(env, "/from", ENV_FILE_CREATE, &p.file), 0);
     assert_int_equal(env_file_truncate(p.file, SMALL_BYTES), 0);
     int rc = kind->put(&s, &p, &(struct objstore_limits){.env = env, .cancel = &cancel}, &t.why);

@@ -317,16 +317,13 @@ static int changed(struct err_text *why)
 }
 
 /* The object is also compared before the upload, because some servers ignore conditions. */
-static int put_expected(struct objstore *s, struct objstore_put *p,
-                        const struct objstore_found *expected, const struct objstore_limits *l,
-                        struct err_text *why)
+static int put_expected(struct objstore *s, const struct objstore_put *p,
+                        const struct objstore_limits *l, struct err_text *why)
 {
     struct objstore_found now;
     int rc = stat_named(s, p->name, &now, l, why);
-    if (rc != 0 || !objstore_is_unchanged(&now, expected))
+    if (rc != 0 || !objstore_is_unchanged(&now, p->expected))
         return rc ? rc : changed(why);
-    p->compared = expected;
-    p->expected = s->unconditional ? NULL : expected;
     int refusal = s->kind->put(s, p, l, why);
     if (refusal != ERR_STALE && refusal != ERR_NOT_SUPPORTED)
         return refusal;
@@ -337,22 +334,20 @@ static int put_expected(struct objstore *s, struct objstore_put *p,
         return err_set(why, ERR_DENIED,
                        "the account may not read the backup, so its cluster is unknown and it is "
                        "not replaced; allow reading, or set \"timestamp\": true");
-    if (!objstore_is_unchanged(&now, expected) || s->kind != &objstore_s3 || s->unconditional)
+    if (!objstore_is_unchanged(&now, p->expected) || s->kind != &objstore_s3 || s->unconditional)
         return changed(why);
     conditions_warn(s, "does not support");
-    s->unconditional = true;
-    p->expected = NULL;
+    s->unconditional = s->conditions_tested = true;
     return s->kind->put(s, p, l, why);
 }
 
-static int put_marked(struct objstore *s, struct objstore_put *p,
-                      const struct objstore_found *expected, const struct objstore_limits *l,
-                      struct err_text *why)
+static int put_marked(struct objstore *s, const struct objstore_put *p,
+                      const struct objstore_limits *l, struct err_text *why)
 {
     struct buf old;
     buf_init(&old, OBJSTORE_MARKS_BYTES_MAX);
     int rc = has_marks(s, p->name) ? objstore_marks_add(s, p, &old, l, why) : 0;
-    rc = rc ? rc : put_expected(s, p, expected, l, why);
+    rc = rc ? rc : put_expected(s, p, l, why);
     if (rc == 0)
         objstore_marks_remove(s, buf_slice(&old), l);
     buf_fini(&old);
@@ -364,14 +359,16 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
 {
     const struct objstore_limits l = {.env = s->env, .cancel = cancel};
     struct buf b;
-    struct objstore_put p = {.name = name_make(s, upload->wall_ns, &b), .mark = upload->mark};
+    struct objstore_put p = {.name = name_make(s, upload->wall_ns, &b),
+                             .mark = upload->mark,
+                             .expected = upload->expected};
     int rc = b.failed ? b.failed : env_file_open(s->env, upload->path, ENV_FILE_READONLY, &p.file);
     if (rc == 0)
         rc = env_file_size(p.file, &p.bytes);
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", upload->path, err_text_of(rc));
     else
-        rc = put_marked(s, &p, upload->expected, &l, why);
+        rc = put_marked(s, &p, &l, why);
     env_file_close(p.file);
     buf_fini(&b);
     return rc;

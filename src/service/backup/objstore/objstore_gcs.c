@@ -475,7 +475,6 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
 {
     struct json_fields f = {.arena = &s->arena, .why = why};
 
-    (void)use;
     s->gcs.bucket = json_field_text(&f, sub, "bucket");
     s->gcs.name = json_field_text(&f, sub, "name");
     s->gcs.endpoint =
@@ -485,6 +484,10 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
         return f.rc;
     if (s->gcs.bucket[0] == '\0' || s->gcs.name[0] == '\0')
         return err_set(why, ERR_INVALID, "bucket and name are required");
+    /* Google would refuse only the first large upload. Other servers have their own rules. */
+    if (use == OBJSTORE_BACKUP && strstr(s->gcs.endpoint, ".googleapis.com") &&
+        s->part_bytes % (UINT64_C(256) * 1024) != 0)
+        return err_set(why, ERR_INVALID, "part_size must be a multiple of 262144 (256 KiB)");
     size_t len = strlen(s->gcs.endpoint);
     if (s->gcs.endpoint[len - 1] == '/')
         s->gcs.endpoint = arena_dup(&s->arena, s->gcs.endpoint, len - 1);

@@ -184,10 +184,8 @@ struct objstore_put {
     uint64_t bytes;
     const struct objstore_mark *mark;
     /* NULL: no condition. If the object is different, put() returns ERR_STALE, or ERR_NOT_SUPPORTED
-     * if the server refuses conditions. */
+     * if the server refuses conditions. With objstore.unconditional only the client compares. */
     const struct objstore_found *expected;
-    const struct objstore_found
-        *compared; /* the same, but also set if the server lacks conditions */
 };
 static inline bool objstore_is_unchanged(const struct objstore_found *a,
                                          const struct objstore_found *b)

@@ -275,7 +275,7 @@ static int put_whole(struct objstore *s, const struct objstore_put *p,
 {
     struct call c = call_of(s, "PUT", p->name, l, why);
     c.mark = p->mark;
-    c.expected = p->expected;
+    c.expected = s->unconditional ? NULL : p->expected;
     return call_end(&c, put_range(&c, p->file, 0, p->bytes));
 }
 
@@ -326,7 +326,7 @@ static int parts_end(struct parts *m, uint64_t count)
         return m->list.failed;
     struct call c = call_of(m->s, "POST", m->p->name, m->l, m->why);
     (void)buf_append_slice(&c.query, buf_slice(&m->upload));
-    c.expected = m->p->expected;
+    c.expected = m->s->unconditional ? NULL : m->p->expected;
     c.x.parts_done = count;
     c.x.work_ms = count * JOIN_PART_MS;
     c.x.body.head = buf_slice(&m->list);
@@ -378,8 +378,8 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
         rc = part_put(&m, ++number, at, p->bytes - at < part ? p->bytes - at : part);
     /* The parts can take hours, and some servers ignore the condition of the last request. */
     struct objstore_found now = {.exists = false};
-    if (rc == 0 && p->compared && s3_stat(s, p->name, &now, l, why) == 0 &&
-        !objstore_is_unchanged(&now, p->compared))
+    if (rc == 0 && p->expected && s3_stat(s, p->name, &now, l, why) == 0 &&
+        !objstore_is_unchanged(&now, p->expected))
         rc = err_set(why, ERR_STALE, "the object has changed during the upload");
     if (rc == 0)
         rc = parts_end(&m, number);
