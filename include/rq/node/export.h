@@ -27,6 +27,7 @@ struct node_export_position {
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
     uint64_t index, checksum; /* last applied entry, and db_state.checksum after it */
+    uint64_t proposed_bytes;  /* of all entries of requests that this process has proposed */
     struct node_idle idle;
 };
 struct node_export_position node_export_position(const struct node *n);
@@ -69,6 +70,12 @@ uint64_t node_export_first_index(const struct node *n);
 
 /* Compaction keeps the entries after index on disk, but only the newest of about bytes_max. */
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max);
+
+/* Slow loads down, so that the entries that are not archived stay well below that limit.
+ *   archived_bytes  proposed_bytes of the last position that the archive has reached
+ *   hurry           called repeatedly while an upload should begin; it must not change the node.
+ *                   If it returns false or is NULL, loads do not wait */
+void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(void *ctx), void *ctx);
 
 /* Find the state of db in the state of an exported snapshot. 0 or ERR_CORRUPT. Any thread. */
 int node_export_db_state(struct slice state, struct slice *db_state);

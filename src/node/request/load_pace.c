@@ -1,6 +1,7 @@
-/* load_pace.c — delays the chunks of a load or a VACUUM, so that snapshots and followers keep up with
- * them. Otherwise chunks would accumulate in memory and in the log, and a follower would need entries
- * that are already deleted. Each wait is limited, so no failure of others stops a load.
+/* load_pace.c — delays the chunks of a load or a VACUUM, so that snapshots, followers and the log
+ * archive keep up with them. Otherwise chunks would accumulate in memory and in the log, and others
+ * would need entries that are already deleted. Each wait is limited, so no failure of others
+ * stops a load.
  *
  * A VACUUM also asks the members before its first chunk and before its last entry. If the switch of
  * files would end a reader, it becomes a series. If space is lacking, it is refused. */
@@ -52,6 +53,23 @@ static bool is_behind(const struct node *n, const struct raft_peer_view *p)
     return false;
 }
 
+/* Returns how long chunks wait for the archive: not at all up to an eighth of what the log keeps for
+ * it, and 41 s at one half. The wait grows in steps, because a single one for a whole upload could
+ * exceed the timeout of the client. */
+static uint64_t archive_wait_ms(struct node *n)
+{
+    enum { FIRST_MS = 10, STEPS = 32, HURRY_STEP = 2, WAIT_STEP = 4, LAST_STEP = 16 };
+    const struct load_pace *pace = &n->request.space.pace;
+    const uint64_t kept = pace->keep_bytes / STEPS;
+    const uint64_t most = n->config.limits.load_bytes_since_snapshot;
+    const uint64_t step =
+        (pace->proposed_bytes - pace->archived_bytes) / (1 + (kept < most ? kept : most));
+
+    if (!pace->hurry || step < HURRY_STEP || !pace->hurry(pace->hurry_ctx) || step < WAIT_STEP)
+        return 0;
+    return (uint64_t)FIRST_MS << ((step < LAST_STEP ? step : LAST_STEP) - WAIT_STEP);
+}
+
 bool load_pace_awaits_member(struct node *n)
 {
     struct load_pace *pace = &n->request.space.pace;
@@ -62,7 +80,10 @@ bool load_pace_awaits_member(struct node *n)
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; !ahead && i < n->view.peer_count; i++)
         ahead = (n->view.peers[i].voter || !blocks_writes) && is_behind(n, &n->view.peers[i]);
-    if (waits(n, ahead, &pace->member_ns, n->config.heartbeat_timeout_ms / 10))
+    const uint64_t archive_ms = archive_wait_ms(n);
+    pace->archive_ms = blocks_writes ? 0 : archive_ms; /* a VACUUM only starts uploads */
+    const uint64_t limit_ms = pace->archive_ms + (ahead ? n->config.heartbeat_timeout_ms / 10 : 0);
+    if (waits(n, limit_ms > 0, &pace->member_ns, limit_ms))
         return true;
     pace->member_ns = 0; /* the next chunk waits again */
     return false;

@@ -229,6 +229,11 @@ struct disk_reserve {
     struct load_pace {
         struct env_timer timer;
         uint64_t snapshot_ns, member_ns; /* since when a chunk waits for them; 0: it does not */
+        uint64_t archive_ms;             /* how long the present chunks wait for the archive */
+        uint64_t proposed_bytes, archived_bytes,
+            keep_bytes; /* from here on: see node_export_pace */
+        bool (*hurry)(void *ctx);
+        void *hurry_ctx;
     } pace;
 
     /* Results of the running job. */

@@ -60,8 +60,9 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 static bool chunks_are_delayed(const struct node *n)
 {
     const uint64_t since_ns = n->request.space.pace.member_ns;
+    const uint64_t limit_ms = n->config.heartbeat_timeout_ms + n->request.space.pace.archive_ms;
 
-    return since_ns && env_now_ns(n->env) - since_ns < n->config.heartbeat_timeout_ms * ENV_MS_NS;
+    return since_ns && env_now_ns(n->env) - since_ns < limit_ms * ENV_MS_NS;
 }
 
 /* The timer also fires for -tx-busy-timeout, which must not shorten other waits. */

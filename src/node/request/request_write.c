@@ -177,6 +177,7 @@ void request_write_proposed(struct request_pending *req, uint64_t index)
 void request_write_cache(struct node *n, struct log_entry *e)
 {
     e->term = n->view.hard.term;
+    n->request.space.pace.proposed_bytes += e->len;
     entry_cache_push(&n->replication.cache, e);
     n->counters.command_bytes_proposed += e->len;
 }

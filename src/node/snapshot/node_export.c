@@ -14,6 +14,7 @@ struct node_export_position node_export_position(const struct node *n)
                  !node_former_is_pending(n) && !node_awaits_restore(n) &&
                  !db_state_is_only_restored(&n->request.apply.state),
         .term_start_index = n->view.term_start_index,
+        .proposed_bytes = n->request.space.pace.proposed_bytes,
         .cluster_id = n->cluster_id,
         .idle = n->request.read_index.idle,
         .term = n->view.hard.term,
@@ -144,6 +145,17 @@ uint64_t node_export_first_index(const struct node *n)
     return stored > 0 && stored <= n->view.snapshot_index ? stored : n->view.snapshot_index + 1;
 }
 
+void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(void *ctx), void *ctx)
+{
+    struct load_pace *pace = &n->request.space.pace;
+
+    ASSERT(archived_bytes <= pace->proposed_bytes);
+    pace->archived_bytes = archived_bytes;
+    pace->keep_bytes = n->snapshot.exported.keep_bytes;
+    pace->hurry = hurry;
+    pace->hurry_ctx = ctx;
+}
+
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
 {
     n->snapshot.exported.keep_index = index;
@@ -213,6 +225,7 @@ int node_export_db_state(struct slice state, struct slice *db_state)
 void node_export_cancel(struct node *n)
 {
     n->snapshot.exported.done = n->snapshot.segment.done = NULL;
+    node_export_pace(n, 0, NULL, NULL);
 }
 
 void node_export_close(struct node *n)

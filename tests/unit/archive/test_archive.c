@@ -32,6 +32,7 @@ static const char schema[] = "CREATE TABLE IF NOT EXISTS t AS SELECT 0 AS v, 0 A
 static uint64_t restores = RESTORES_PER_SEED, first_seed = 1;
 static const char *build; /* of the nodes; NULL: the real one */
 static enum { SNAPSHOTS_PASS, SNAPSHOTS_WAIT, SNAPSHOTS_FAIL } snapshots; /* at their upload */
+static uint64_t interval_ms = 200, chunk_bytes; /* of rounds; of loads, 0: default */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
 
@@ -57,6 +58,8 @@ static struct {
     } objects[OBJECTS_MAX];
     size_t object_count;
     unsigned failure_percent;
+    uint64_t ns_per_byte; /* of uploads */
+    unsigned loads;       /* that have succeeded */
     int64_t retention_s, snapshot_s;
 
     uint64_t last; /* of the model */
@@ -85,7 +88,7 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
     *config = (struct objstore_config){.archive = true,
-                                       .archive_interval_ns = 200 * ENV_MS_NS,
+                                       .archive_interval_ns = (int64_t)(interval_ms * ENV_MS_NS),
                                        .archive_snapshot_ns = t.snapshot_s * (int64_t)ENV_S_NS,
                                        .archive_retention_ns = t.retention_s * (int64_t)ENV_S_NS};
     *out = (struct objstore *)e;
@@ -112,13 +115,15 @@ static struct object *object_find(const char *name)
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
-    static uint8_t copies[2][1 << 20]; /* two jobs upload at the same time */
+    static uint8_t copies[2][1 << 22]; /* two jobs upload at the same time */
     uint8_t *copy = copies[strstr(name, ".snapshot") != NULL];
     size_t len;
     while (snapshots == SNAPSHOTS_WAIT && strstr(name, ".snapshot"))
         (void)env_job_sleep((struct env *)s, 50 * ENV_MS_NS, cancel);
     if (snapshots == SNAPSHOTS_FAIL && strstr(name, ".snapshot"))
         return ERR_REFUSED;
+    if (t.ns_per_byte)
+        (void)env_job_sleep((struct env *)s, bytes * t.ns_per_byte, cancel);
     assert_true(bytes < sizeof(copies[0]) && t.object_count < OBJECTS_MAX);
     if (chance(t.failure_percent) || env_file_read(from, copy, bytes, 0, &len) != 0)
         return ERR_REFUSED;
@@ -237,6 +242,7 @@ static void load_taken(void *ctx)
 static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
                       const char *served_by)
 {
+    t.loads += rc == 0;
 }
 
 static void joined(void *ctx, int rc, const char *why)
@@ -244,22 +250,28 @@ static void joined(void *ctx, int rc, const char *why)
     ((struct member *)ctx)->joined = rc == 0;
 }
 
-static void tick(struct env_timer *timer)
+static void load_begin(struct env *e, void *ctx)
 {
-    struct member *m = timer->ctx;
+    struct member *m = ctx;
     const struct node_upload_config load = {.bytes = (uint64_t)load_size,
                                             .timeout_ms = 1000,
                                             .taken = load_taken,
                                             .done = load_done,
                                             .ctx = m->node};
     struct node_upload *upload;
+    (void)!node_upload_begin(m->node, &load, &upload);
+}
+
+static void tick(struct env_timer *timer)
+{
+    struct member *m = timer->ctx;
     env_timer_arm(timer, 50 * ENV_MS_NS);
     if (!m->joined)
         m->joined = node_join(m->node, "a:4002", 1000, joined, m) == 0;
     if (!t.writes || m->node->view.role != RAFT_LEADER)
         return;
     if (chance(2))
-        (void)!node_upload_begin(m->node, &load, &upload);
+        load_begin(NULL, m);
     write_one(m);
 }
 
@@ -293,6 +305,7 @@ static void boot(struct env *e, void *ctx)
                .wal_limit_bytes = 1 << 20},
         .snapshot = {.entries = 25, .trailing = t.trailing},
         .limits.vacuum_file_bytes = world_seed(t.world) % 3, /* 0: VACUUM is a series */
+        .load.chunk_bytes = (uint32_t)chunk_bytes,
         .entry_cache_bytes = 1024,
         .segment_bytes = 4096,
         .heartbeat_timeout_ms = 400,
@@ -324,7 +337,7 @@ static void begin(uint64_t seed, int64_t retention_s, uint64_t trailing)
     struct world_config config;
     memset(&t, 0, sizeof(t));
     t.retention_s = retention_s;
-    t.snapshot_s = build ? 3600 : 3;
+    t.snapshot_s = build || chunk_bytes ? 3600 : 3;
     t.trailing = trailing;
     world_config_default(&config, seed);
     t.world = world_create(&config);
@@ -426,7 +439,7 @@ static struct archive_target at_index(uint64_t index)
 
 static void check_restore(struct archive_target target, uint64_t index)
 {
-    static unsigned char bytes[1 << 16];
+    static unsigned char bytes[1 << 22];
     size_t len;
     sqlite3 *db;
     sqlite3_stmt *s = NULL;
@@ -553,6 +566,59 @@ static void test_segments_do_not_hide_the_error_of_a_snapshot(void **state)
     run_ms(3000);
     assert_string_equal(archive_error(leader()->archive), "");
     (void)settle(1);
+    end();
+}
+
+static void load_make(unsigned filler_bytes)
+{
+    sqlite3 *db;
+    char sql[160];
+    (void)snprintf(sql, sizeof(sql), "CREATE TABLE t AS SELECT 7 AS v, hex(zeroblob(%u)) AS other",
+                   filler_bytes / 2);
+    assert_int_equal(sqlite3_open(":memory:", &db), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
+    sqlite3_free(load_bytes);
+    load_bytes = sqlite3_serialize(db, "main", &load_size, 0);
+    assert_int_equal(sqlite3_close(db), SQLITE_OK);
+}
+
+/* The file has four times the size that the log keeps for the archive. */
+static void load_large(uint64_t ns_per_byte, unsigned failure_percent, uint64_t limit_s)
+{
+    enum { KEEP_BYTES = 256 * 1024 };
+    chunk_bytes = 4096;
+    begin(1, 3600, 10);
+    t.writes = false;
+    run_ms(2 * interval_ms);
+    load_make(4 * KEEP_BYTES);
+    t.ns_per_byte = ns_per_byte;
+    t.failure_percent = failure_percent;
+    t.loads = 0;
+    struct member *m = leader();
+    (void)host_call(m->host, load_begin, m);
+    for (uint64_t ms = 0; ms < 1000 * limit_s && t.loads == 0; ms++) {
+        m->node->snapshot.exported.keep_bytes = m->node->request.space.pace.keep_bytes = KEEP_BYTES;
+        run_ms(1);
+    }
+    assert_int_equal(t.loads, 1);
+    t.ns_per_byte = chunk_bytes = 0;
+    run_ms(5000 + interval_ms);
+    load_make(0);
+}
+
+static void test_a_load_waits_for_a_slow_store_but_not_for_the_interval(void **state)
+{
+    interval_ms = 20000;
+    load_large(40000, 0, 70); /* the store needs 42 s */
+    interval_ms = 200;
+    (void)settle(1);
+    check_restore(at_index(t.last), t.last);
+    end();
+}
+
+static void test_a_load_does_not_wait_for_a_store_that_fails(void **state)
+{
+    load_large(0, 100, 20);
     end();
 }
 
@@ -690,14 +756,9 @@ static void test_targets(void **state)
 
 static int group_set_up(void **state)
 {
-    sqlite3 *db;
     assert_int_equal(db_library_init(true), 0);
-    assert_int_equal(sqlite3_open(":memory:", &db), SQLITE_OK);
-    assert_int_equal(
-        sqlite3_exec(db, "CREATE TABLE t AS SELECT 7 AS v, 0 AS other", NULL, NULL, NULL),
-        SQLITE_OK);
-    load_bytes = sqlite3_serialize(db, "main", &load_size, 0);
-    return sqlite3_close(db);
+    load_make(0);
+    return 0;
 }
 
 int main(int argc, char **argv)
@@ -713,6 +774,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_time_after_the_last_write_is_restored),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_entries_of_another_sqlite_are_restored),
+        cmocka_unit_test(test_a_load_waits_for_a_slow_store_but_not_for_the_interval),
+        cmocka_unit_test(test_a_load_does_not_wait_for_a_store_that_fails),
     };
     if (argc > 1)
         restores = strtoull(argv[1], NULL, 10);

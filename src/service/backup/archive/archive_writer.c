@@ -4,7 +4,8 @@
  *   refresh the catalog ─► segment, if entries are new ─► begin a snapshot, if one is due
  *                       ─► idle marker, if nothing was written lately ─► prune
  *
- * A snapshot can take hours, so it is uploaded beside the following rounds.
+ * A snapshot can take hours, so it is uploaded beside the following rounds. A load starts rounds
+ * early, and waits for them unless they fail.
  *
  * The store is the only durable state: a new leader continues after the last listed segment. Only
  * applied entries are read, so an upload of a former leader is still correct. Followers only list
@@ -18,7 +19,9 @@
 enum {
     LIST_ROUNDS = 60, /* between two listings, unless a round fails or the node becomes leader */
     RANGES_MAX = 64,
-    BACKOFF_MAX = 6, /* intervals */
+    BACKOFF_MAX = 6,    /* intervals */
+    HURRY_MS = 100,     /* between rounds while a load waits */
+    HURRY_FAILURES = 3, /* after so many in a row, it no longer waits */
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
 
@@ -58,6 +61,7 @@ struct archive {
     void (*then)(struct archive *a); /* follows the job if it succeeds */
     struct summary summary;          /* copy of `found` for the LOOP thread */
     bool resting;                    /* between two rounds */
+    uint64_t archived_bytes;         /* see node_export_pace */
     uint64_t failures, failures_in_row, success_ms;
     struct err_text error; /* of the last round */
 
@@ -257,6 +261,19 @@ static bool round_is_urgent(const struct archive *a)
     return a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED;
 }
 
+static bool hurry(void *ctx)
+{
+    struct archive *a = ctx;
+    const bool needs_snapshot = a->summary.index == 0 || a->segment.outcome == ARCHIVE_COMPACTED;
+    if (!node_export_position(a->node).leads || a->failures_in_row >= HURRY_FAILURES ||
+        (needs_snapshot && a->snapshot_failures_in_row > 0))
+        return false;
+    if (a->resting)
+        env_task_after(&a->task, HURRY_MS * ENV_MS_NS, round_begin);
+    a->resting = false;
+    return true;
+}
+
 static void rest(struct archive *a)
 {
     a->resting = true;
@@ -449,6 +466,9 @@ static void job_done(void *ctx)
     a->summary = a->found;
     node_export_keep(a->node, a->summary.index,
                      a->spare_bytes / 4 < KEEP_BYTES_MAX ? a->spare_bytes / 4 : KEEP_BYTES_MAX);
+    if (a->summary.index >= a->position.index)
+        a->archived_bytes = a->position.proposed_bytes;
+    node_export_pace(a->node, a->archived_bytes, hurry, a);
     if (a->task.rc != 0)
         fail(a, text_or(a->task.why.text, err_text_of(a->task.rc)));
     else
@@ -480,6 +500,7 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     env_task_init(&a->task, e, a);
     env_task_after(&a->task, 0, round_begin);
     node_export_keep(n, 0, KEEP_BYTES_MAX);
+    node_export_pace(n, 0, hurry, a);
     *out = a;
     return 0;
 }
