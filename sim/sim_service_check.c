@@ -115,6 +115,30 @@ static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], ch
     return index;
 }
 
+/* Ends the process after its download has broken; its file may then be torn or damaged. Returns true
+ * if the next process must continue that download. */
+static bool download_interrupt(struct sim *s, struct sim_server *v, struct prng *rng)
+{
+    static const char path[] = "data/rqlite-restore-download";
+    struct sim_store *store = &s->peers->store;
+    enum { KILL, POWER, DAMAGE, KINDS };
+    const uint64_t kind = prng_below(rng, KINDS);
+    uint64_t size = 0;
+
+    for (int i = 0; i < RESTORE_S * 100 && (store->broken_len == 0 || size <= store->broken_len);
+         i++) {
+        (void)sim_go(s, 10 * ENV_MS_NS, NULL);
+        (void)!sim_disk_cache_size(host_disk(v->host), path, &size);
+    }
+    if (host_up(v->host))
+        host_crash(v->host, kind == POWER ? HOST_CRASH_POWER : HOST_CRASH_PROCESS);
+    if (kind == DAMAGE && size > 0)
+        (void)!sim_disk_flip_cached(host_disk(v->host), path, prng_below(rng, size), 0);
+    store->broken_downloads = store->continued_downloads = 0;
+    sim_server_start(v);
+    return kind == KILL;
+}
+
 static void check_restore(struct sim *s)
 {
     const struct sim_services *x = &s->plan.services;
@@ -140,7 +164,8 @@ static void check_restore(struct sim *s)
     }
     s->peers->store.broken_downloads = (uint32_t)(s->plan.seed % 3);
     sim_server_start(v);
-    if (prng_chance_ppm(&rng, 500000))
+    const bool continues = s->plan.seed % 3 == 1 && download_interrupt(s, v, &rng);
+    if (!continues && prng_chance_ppm(&rng, 500000))
         host_crash_at_call(v->host, HOST_CRASH_POWER, prng_range(&rng, 1, 1500));
     char *file = NULL;
     for (int i = 0; i < 2 && status != 200 && sim_service_wait_ready(s, v);
@@ -154,6 +179,8 @@ static void check_restore(struct sim *s)
         sim_violate(s, SIM_B2,
                     "the restored node has row %" PRIu64 " (status %d), the backup row %" PRIu64,
                     row, status, s->peers->store.last_row);
+    if (continues && s->peers->store.continued_downloads == 0)
+        sim_violate(s, SIM_B2, "%s has not continued its download after a restart", v->name);
     free(file);
     v->more_flags = NULL;
 }

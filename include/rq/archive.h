@@ -98,8 +98,10 @@ struct archive_restore_config { /* all borrowed */
     struct age_keys identities; /* for encrypted objects */
     bool allow_plaintext;       /* else plain objects are refused if there are identities */
     struct archive_target target;
-    const char *dir;    /* for temporary files */
-    const char *path;   /* the SQLite file to create; it must not exist, and is not synced */
+    const char *dir;  /* for temporary files */
+    const char *path; /* the SQLite file to create; it must not exist, and is not synced */
+    /* For each object in turn. An incomplete snapshot remains there, for the next call. */
+    const char *download_path;
     int64_t timeout_ns; /* as for objstore_get */
     const atomic_bool *cancel;
 };

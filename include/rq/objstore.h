@@ -118,7 +118,8 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
 void objstore_conflict_record(struct env *e, const char *dir, uint64_t fingerprint);
 bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fingerprint);
 
-/* Copy the object into a new file at path, which is not synced.
+/* Copy the object into the file at path, which is not synced. If an interrupted call has left an
+ * intact part of the same version there, a server sends only the rest. Other content is replaced.
  *   timeout_ns  limit for a time without progress; a broken download continues until then
  *   bytes       size of the object
  *   returns     0; else why, and there may be a part of the file. run() */

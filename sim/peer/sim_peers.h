@@ -46,6 +46,8 @@ struct sim_store {
     bool delays_upload;        /* the next upload of a backup arrives late */
     bool is_read_only;         /* a request with a body gets status 403 */
     uint32_t broken_downloads; /* the next ones end early */
+    size_t broken_len;         /* of the object of the last such download */
+    uint32_t continued_downloads;
 };
 
 struct sim_peers {

@@ -228,8 +228,10 @@ static int object_send(struct call *c, const struct sim_object *o)
         (void)buf_append(&c->out->body, o->bytes + from, o->len - from);
     if (c->store->broken_downloads > 0 && !range[0] && buf_len(&c->out->body) > 1) {
         c->store->broken_downloads--;
+        c->store->broken_len = o->len;
         buf_truncate(&c->out->body, prng_range(&c->sim->peers->rng, 1, o->len - 1));
     }
+    c->store->continued_downloads += from > 0;
     return from > 0 ? 206 : 200;
 }
 

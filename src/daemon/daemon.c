@@ -520,7 +520,7 @@ static void state_run(struct env_job *job)
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
     if (data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error) != 0)
         return;
-    auto_restore_remove_leftovers(d->env, d->dir);
+    auto_restore_remove_leftovers(d->env, d->dir, d->flags->auto_restore[0] != '\0');
     if (d->found.owns_extensions)
         (void)!extensions_open(d->env, d->flags->extensions_path, d->dir, &d->extensions,
                                &d->state_error);

@@ -228,6 +228,37 @@ def test_files_restore_timeout(cluster):
     assert 1 <= time.monotonic() - began < 4, f"after {time.monotonic() - began:.1f} s"
 
 
+def test_a_download_continues_after_a_stop_and_a_kill(cluster):
+    body, starts, allowed = b"CREATE TABLE t(v); INSERT INTO t VALUES('restored');", [], [0]
+
+    class Partial(Recorder):
+        def do_GET(self):
+            start = int(self.headers.get("Range", "bytes=0-")[6:-1])
+            starts.append(start)
+            self.send_response(206 if start else 200)
+            self.send_header("ETag", '"1"')
+            self.send_header("Content-Length", str(len(body) - start))
+            self.send_header("Content-Range", f"bytes {start}-{len(body) - 1}/{len(body)}")
+            self.end_headers()
+            self.wfile.write(body[start:allowed[0]])
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Partial)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    path = config(cluster, "r", type="s3", sub={
+        "endpoint": f"http://127.0.0.1:{server.server_address[1]}", "bucket": "b", "path": "p", "access_key_id": "k",
+        "secret_access_key": "s"})
+    allowed[0] = 10
+    node = started(cluster, "1", "-auto-restore", path)
+    for end, size in ((node.terminate, 20), (node.kill, len(body))):
+        eventually(lambda: allowed[0] in starts, node.tail)
+        end()
+        allowed[0] = size
+        node.start()
+    node.wait_ready()
+    assert starts.count(0) == 1 and count(node, "num_downloads_ok", "downloader") == 1, starts
+    server.shutdown()
+
+
 class Recorder(http.server.BaseHTTPRequestHandler):
     """Stores nothing, records requests."""
     seen = []

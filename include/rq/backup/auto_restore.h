@@ -50,7 +50,8 @@ void auto_restore_destroy(struct auto_restore *r); /* may be NULL */
 /* Sets the counters of downloads and restores. */
 void auto_restore_counters(const struct auto_restore *r, struct api_transfers *out);
 
-/* Removes files that a crashed process left. Runs in a job. */
-void auto_restore_remove_leftovers(struct env *e, const char *dir);
+/* Removes files that a crashed process left. keeps_download: a restore may continue it.
+ * Runs in a job. */
+void auto_restore_remove_leftovers(struct env *e, const char *dir, bool keeps_download);
 
 #endif

@@ -44,6 +44,7 @@ struct auto_restore {
     char path[PATH_BYTES];          /* the uncompressed database */
     struct objstore_config settings;
     enum outcome outcome;
+    bool keeps_download; /* it may be incomplete, and the next start may need it */
     struct env_file *file;
     struct buf part;
     /* Size of the database; number of bytes that were passed to the node. */
@@ -77,12 +78,13 @@ static void paths_make(const char *dir, char download_path[PATH_BYTES], char pat
     (void)snprintf(path, PATH_BYTES, "%s/rqlite-restore-database", dir);
 }
 
-void auto_restore_remove_leftovers(struct env *e, const char *dir)
+void auto_restore_remove_leftovers(struct env *e, const char *dir, bool keeps_download)
 {
     char download_path[PATH_BYTES], path[PATH_BYTES];
     paths_make(dir, download_path, path);
-    (void)!env_file_remove(e, download_path); /* usually the files do not exist */
-    (void)!env_file_remove(e, path);
+    if (!keeps_download)
+        (void)!env_file_remove(e, download_path);
+    (void)!env_file_remove(e, path); /* usually the files do not exist */
     archive_restore_remove_leftovers(e, dir);
 }
 
@@ -105,7 +107,7 @@ static int download_open(struct auto_restore *r, struct download *d)
     uint8_t bytes[sizeof(AGE_MAGIC)];
     struct slice first = {bytes, 0};
     int rc = env_file_open(r->env, r->download_path, ENV_FILE_READONLY, &d->file);
-    if (rc == 0 && r->settings.identities.count > 0 && !uses_archive(r))
+    if (rc == 0 && r->settings.identities.count > 0)
         rc = age_reader_open((struct age_source){.file = d->file}, &r->settings.identities, &d->age,
                              d->why);
     rc = rc ? rc : download_read(d, bytes, sizeof(bytes), 0, &first.len);
@@ -197,7 +199,7 @@ static int examine(struct auto_restore *r)
     struct env_file_facts file = {.size = 0};
     struct db_import facts;
     struct err_text reason = {""}, cause = {""};
-    int rc = unpack(r, &cause);
+    int rc = uses_archive(r) ? 0 : unpack(r, &cause);
     rc = rc ? rc : env_file_stat(r->env, r->path, &file);
     if (rc != 0)
         (void)err_set(&reason, rc, "%s: %s", r->download_path,
@@ -236,7 +238,8 @@ static int replay(struct auto_restore *r, struct objstore *store, struct err_tex
                                                       r->settings.archive_allow_plaintext,
                                                   .target = r->config.target,
                                                   .dir = r->config.dir,
-                                                  .path = r->download_path,
+                                                  .path = r->path,
+                                                  .download_path = r->download_path,
                                                   .timeout_ns = r->settings.timeout_ns,
                                                   .cancel = &r->task.cancel};
     return archive_restore(r->env, &config, why);
@@ -248,7 +251,8 @@ static int fetch_run(void *ctx)
     struct objstore *store = NULL;
     struct err_text reason = {""};
     r->outcome = CANNOT_START;
-    auto_restore_remove_leftovers(r->env, r->config.dir);
+    r->keeps_download = true;
+    auto_restore_remove_leftovers(r->env, r->config.dir, true);
     int rc = env_dir_create(r->env, r->config.dir);
     if (rc == 0)
         rc = objstore_open(r->env, r->config.path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
@@ -269,6 +273,7 @@ static int fetch_run(void *ctx)
                       text_or(reason.text, err_text_of(rc)));
         return rc;
     }
+    r->keeps_download = false;
     rc = examine(r);
     r->outcome = rc == 0 ? DONE : CANNOT_START;
     return rc;
@@ -298,7 +303,7 @@ static int clean_run(void *ctx)
     env_file_close(r->file);
     r->file = NULL;
     if (r->config.path[0] != '\0')
-        auto_restore_remove_leftovers(r->env, r->config.dir);
+        auto_restore_remove_leftovers(r->env, r->config.dir, r->keeps_download);
     return 0;
 }
 
@@ -436,6 +441,7 @@ static void finish(struct auto_restore *r, const struct node_status *status)
         r->counters.restores_skipped++;
         env_log(r->env, "store", "different node became leader, not performing auto-restore");
     }
+    r->keeps_download = false;
     env_task_run(&r->task, ENV_LANE_READ, clean_run, release);
 }
 
@@ -523,7 +529,7 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
     buf_init(&r->part, 2 * STEP_BYTES);
     env_task_init(&r->task, e, r);
     *out = r;
-    r->wanted = config->path[0] != '\0';
+    r->wanted = r->keeps_download = config->path[0] != '\0';
     if (config->state_found || !r->wanted)
         env_task_after(&r->task, 0, prepared);
     else

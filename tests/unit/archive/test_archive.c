@@ -400,8 +400,11 @@ static void end(void)
 static void restore_run(struct env_job *job)
 {
     static const atomic_bool cancel = false;
-    const struct archive_restore_config config = {
-        .target = t.target, .dir = "data", .path = "data/out", .cancel = &cancel};
+    const struct archive_restore_config config = {.target = t.target,
+                                                  .dir = "data",
+                                                  .path = "data/out",
+                                                  .download_path = "data/object",
+                                                  .cancel = &cancel};
     (void)!env_file_remove(host_env(t.restorer), config.path);
     t.rc = archive_restore(host_env(t.restorer), &config, &t.why);
 }

@@ -24,6 +24,7 @@ struct restore {
     struct archive_file file;
     struct buf record;
     struct snapshot_sink *receive;
+    bool downloaded; /* the snapshot; nothing later is of use to the next process */
     bool received, plaintext_reported;
     uint64_t replayed_bytes, progress_ns;
 
@@ -137,6 +138,7 @@ static int object_download(struct restore *r, const struct archive_object *o)
     int rc = archive_file_check(o, &c->identities, c->allow_plaintext, r->why);
     rc = rc ? rc
             : objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
+    r->downloaded |= rc == 0;
     if (rc != 0)
         return rc;
     const bool is_exception = !o->encrypted && c->identities.count > 0;
@@ -258,12 +260,10 @@ static int segment_apply(struct restore *r, const struct archive_object *o)
 
 static int replay(struct restore *r)
 {
-    char path[PATH_BYTES];
     const struct archive_object *snapshot = snapshot_find(r);
     env_log(r->env, "archive", "restoring from the snapshot at index %" PRIu64, snapshot->last);
-    (void)snprintf(path, sizeof(path), "%s/object", r->dir);
     int rc = snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
-    rc = rc ? rc : env_file_open(r->env, path, ENV_FILE_CREATE, &r->file.file);
+    rc = rc ? rc : env_file_open(r->env, r->config->download_path, ENV_FILE_CREATE, &r->file.file);
     rc = rc ? rc : snapshot_open(r, snapshot);
     for (size_t i = 0; rc == 0 && i < r->catalog.count; i++) {
         const struct archive_object *o = &r->catalog.at[i];
@@ -312,6 +312,8 @@ int archive_restore(struct env *e, const struct archive_restore_config *config,
     rc = rc ? rc : replay(&r);
     archive_db_close(&r.db);
     archive_file_close(&r.file);
+    if (r.downloaded)
+        (void)!env_file_remove(e, config->download_path);
     buf_fini(&r.record);
     mem_free(r.catalog.at);
     archive_restore_remove_leftovers(e, config->dir);

@@ -378,12 +378,11 @@ int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why)
 {
     struct objstore_download d = {
+        .path = path,
         .limits = {.env = s->env, .cancel = cancel, .timeout_ns = (uint64_t)timeout_ns}};
-    int rc = env_file_open(s->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &d.file);
+    int rc = env_file_open(s->env, path, ENV_FILE_CREATE, &d.file);
     if (rc != 0)
         return err_set(why, rc, "%s: %s", path, err_text_of(rc));
-    if (env_disk_free(s->env, path, &d.room) != 0)
-        d.room = 0;
     rc = objstore_download_run(s, s->name, &d, why);
     *bytes = d.bytes;
     env_file_close(d.file);

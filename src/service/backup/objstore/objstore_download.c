@@ -1,13 +1,101 @@
-/* objstore_download.c — writes a download to its file, and continues it after a broken connection.
+/* objstore_download.c — writes a download to its file, and continues it after a broken connection
+ * or a restart.
  *
  * The file never has bytes of two versions of an object: a partial response is used only if it has
  * the strong ETag of the first response (RFC 9110 §15.3.7.3). Otherwise the download begins again.
- * The client compares them, because not all servers check If-Range or If-Match. */
+ * The client compares them, because not all servers check If-Range or If-Match.
+ *
+ * An incomplete file ends with a trailer, at the offset where the object will end:
+ *
+ *   | received bytes | hole | check u32 | CRC32C of the received bytes u32 | their count u64 | ETag |
+ *
+ * `check` also covers the name and size of the object. Unless both sums match, the file is emptied. */
 #include "objstore_int.h"
 
 #include <inttypes.h>
+#include <rq/util/crc.h>
+#include <rq/util/endian.h>
 #include <rq/util/text.h>
 #include <stdio.h>
+
+enum { SUM_AT = 4, COUNT_AT = 8, ETAG_AT = 16, TRAILER_BYTES = ETAG_AT + OBJSTORE_VERSION_MAX };
+enum { STEP_BYTES = 1024 * 1024, SAVE_BYTES = 16 * STEP_BYTES };
+
+static bool can_continue(const struct objstore_download *d)
+{
+    return d->etag[0] != '\0' && strncmp(d->etag, "W/", 2) != 0 && d->bytes > 0 &&
+           d->bytes < d->total;
+}
+
+static uint32_t trailer_check(const struct objstore_download *d, const uint8_t *trailer)
+{
+    uint8_t total[8];
+    put_u64(total, d->total);
+    return crc32c(crc32c(d->name_sum, total, sizeof(total)), trailer + SUM_AT,
+                  TRAILER_BYTES - SUM_AT);
+}
+
+/* After a power failure the previous trailer is as valid as this one, so only the data is synced. */
+int objstore_download_save(struct objstore_download *d)
+{
+    uint8_t trailer[TRAILER_BYTES] = {0};
+    if (!d->accepted || !can_continue(d))
+        return 0;
+    put_u32(trailer + SUM_AT, d->sum);
+    put_u64(trailer + COUNT_AT, d->bytes);
+    memcpy(trailer + ETAG_AT, d->etag, strlen(d->etag) + 1);
+    put_u32(trailer, trailer_check(d, trailer));
+    int rc = env_file_sync(d->file);
+    return rc ? rc : env_file_write(d->file, trailer, sizeof(trailer), d->total);
+}
+
+/* Sets d to the state that its file has saved. Returns 0, ERR_CORRUPT if there is none, ERR_CANCELED,
+ * or an error of the machine. */
+static int saved_read(struct objstore_download *d, uint64_t size)
+{
+    uint8_t trailer[TRAILER_BYTES] = {0};
+    size_t got = 0;
+    if (size <= TRAILER_BYTES)
+        return ERR_CORRUPT;
+    d->total = size - TRAILER_BYTES;
+    int rc = env_file_read(d->file, trailer, sizeof(trailer), d->total, &got);
+    const uint64_t count = get_u64(trailer + COUNT_AT);
+    if (rc != 0 || get_u32(trailer) != trailer_check(d, trailer) || count >= d->total)
+        return ERR_CORRUPT;
+    memcpy(d->etag, trailer + ETAG_AT, sizeof(d->etag) - 1);
+    uint8_t *step = mem_alloc(STEP_BYTES);
+    for (rc = step ? 0 : ERR_NOMEM; rc == 0 && d->bytes < count; d->bytes += got) {
+        const size_t len = count - d->bytes < STEP_BYTES ? (size_t)(count - d->bytes) : STEP_BYTES;
+        if (atomic_load(d->limits.cancel))
+            rc = ERR_CANCELED;
+        else if (env_file_read(d->file, step, len, d->bytes, &got) != 0 || got != len)
+            rc = ERR_CORRUPT;
+        else
+            d->sum = crc32c(d->sum, step, len);
+        objstore_progress(d->limits.env, &d->progress_ns, "verified", d->bytes, count);
+    }
+    mem_free(step);
+    return rc == 0 && d->sum != get_u32(trailer + SUM_AT) ? ERR_CORRUPT : rc;
+}
+
+static int discard(struct objstore_download *d)
+{
+    d->bytes = d->total = d->sum = 0;
+    d->etag[0] = '\0';
+    return env_file_truncate(d->file, 0);
+}
+
+static int resume(const struct objstore *s, const char *name, struct objstore_download *d)
+{
+    uint64_t size = 0;
+    d->name_sum = crc32c(crc32c(0, s->destination, strlen(s->destination)), name, strlen(name));
+    int rc = env_file_size(d->file, &size);
+    rc = rc ? rc : saved_read(d, size);
+    if (rc == 0)
+        env_log(s->env, "restore", "an earlier download has left %" PRIu64 " of %" PRIu64 " bytes",
+                d->bytes, d->total);
+    return rc == ERR_CORRUPT ? discard(d) : rc;
+}
 
 static bool lacks_room(const struct objstore_download *d)
 {
@@ -17,13 +105,19 @@ static bool lacks_room(const struct objstore_download *d)
 int objstore_download_run(struct objstore *s, const char *name, struct objstore_download *d,
                           struct err_text *why)
 {
+    uint64_t free_bytes = 0;
+    int rc = resume(s, name, d);
+    if (rc != 0)
+        return err_set(why, rc, "the file for the download: %s", err_text_of(rc));
+    if (d->path && env_disk_free(s->env, d->path, &free_bytes) == 0)
+        d->room = free_bytes + d->bytes;
     objstore_limits_renew(&d->limits);
-    int rc = s->kind->get(s, name, d, why);
+    rc = s->kind->get(s, name, d, why);
     if (lacks_room(d))
         return err_set(why, ERR_NOSPC,
                        "no space: the object has %" PRIu64 " bytes, but only %" PRIu64 " are free",
                        d->total, d->room);
-    return rc ? rc : env_file_truncate(d->file, d->bytes); /* it may have been longer */
+    return rc ? rc : env_file_truncate(d->file, d->bytes); /* removes the trailer */
 }
 
 int objstore_download_write(struct objstore_download *d, struct slice bytes)
@@ -34,12 +128,14 @@ int objstore_download_write(struct objstore_download *d, struct slice bytes)
     if (rc != 0)
         return rc;
     d->bytes += bytes.len;
+    if (bytes.len > 0)
+        d->sum = crc32c(d->sum, bytes.data, bytes.len);
     if (d->bytes > d->most) {
         d->most = d->bytes;
         objstore_limits_renew(&d->limits);
     }
     objstore_progress(d->limits.env, &d->progress_ns, "downloaded", d->bytes, d->total);
-    return 0;
+    return d->bytes % SAVE_BYTES < bytes.len ? objstore_download_save(d) : 0;
 }
 
 const char *objstore_download_range(struct objstore_download *d)
@@ -47,10 +143,10 @@ const char *objstore_download_range(struct objstore_download *d)
     if (!d)
         return NULL;
     d->accepted = false;
-    if (d->etag[0] == '\0' || strncmp(d->etag, "W/", 2) == 0 || d->bytes >= d->total)
-        d->bytes = 0;
-    if (d->bytes == 0)
+    if (!can_continue(d)) {
+        d->bytes = d->sum = 0;
         return NULL;
+    }
     (void)snprintf(d->range, sizeof(d->range), "bytes=%" PRIu64 "-", d->bytes);
     return d->range;
 }
@@ -70,7 +166,9 @@ int objstore_download_receive(void *exchange, int status, struct slice bytes)
     if (status != STATUS_OK && status != STATUS_PARTIAL_CONTENT && status != STATUS_BAD_RANGE)
         return buf_append_slice(&x->answer, bytes);
     if (!d->accepted && status == STATUS_OK) {
-        d->bytes = 0;
+        int rc = discard(d);
+        if (rc != 0)
+            return rc;
         memcpy(d->etag, x->etag, sizeof(d->etag));
         if (!text_number(slice_str(x->length), INT64_MAX, &d->total))
             d->total = 0;

@@ -89,6 +89,10 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
                  : env_fetch(l->env, &f, l->cancel, &reason);
     if (rc == 0 && x->download)
         rc = objstore_download_end(x, &f.status, &reason);
+    if (x->download && (rc == ERR_CANCELED || objstore_http_is_passing(rc, 0))) {
+        const int failed = objstore_download_save(x->download);
+        rc = failed ? err_set(&reason, failed, "%s", err_text_of(failed)) : rc;
+    }
     x->status = rc ? 0 : f.status;
     return rc ? err_set(why, rc, "%s %.*s: %s", x->method, (int)strcspn(x->url, "?"), x->url,
                         reason.text)

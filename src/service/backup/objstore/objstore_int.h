@@ -93,13 +93,15 @@ static inline void objstore_limits_renew(struct objstore_limits *l)
         l->deadline_ns = env_now_ns(l->env) + l->timeout_ns;
 }
 
-struct objstore_download { /* zeroed at first, except for file, limits and room */
+struct objstore_download { /* zeroed at first, except for file, path and limits */
     struct env_file *file;
+    const char *path; /* of the file; NULL: free space is not checked */
     struct objstore_limits limits;
     uint64_t bytes, total; /* in the file; of the object, or 0 if that is unknown */
     uint64_t most;         /* bytes after the best attempt; only more than that is progress */
     uint64_t room;         /* a larger object is refused with ERR_NOSPC; 0: unknown */
     uint64_t progress_ns;
+    uint32_t sum, name_sum; /* CRC32C of `bytes`; of store and name */
     char etag[OBJSTORE_VERSION_MAX], range[32];
     bool accepted; /* the body of the current response goes to the file */
 };
@@ -143,10 +145,12 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
 
 /* ---- downloads; all run() -------------------------------------------------------------------- */
 
-/* Replace the content of d->file by an object. */
+/* Replace the content of d->file by an object, or complete a saved part of it. */
 int objstore_download_run(struct objstore *s, const char *name, struct objstore_download *d,
                           struct err_text *why) MUST_USE;
 int objstore_download_write(struct objstore_download *d, struct slice bytes) MUST_USE;
+/* Record the progress in the file, for a later process. */
+int objstore_download_save(struct objstore_download *d) MUST_USE;
 /* Before each attempt. Returns the value of its header Range; NULL: none. d may be NULL. */
 const char *objstore_download_range(struct objstore_download *d);
 /* For objstore_http: a part of the response, and its end, which sets *status to 200 if the file is

@@ -1,0 +1,147 @@
+/* Downloads that a later process continues. */
+#include "objstore_int.h"
+
+#include "env/env_sim.h"
+#include <rq/env_impl.h>
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+enum { SMALL = 300, PART = 100, MIB = 1024 * 1024 };
+
+static struct {
+    struct sim_disk *disk;
+    struct env *env;
+    struct env_ops ops;
+    const char *etag;            /* its first character determines the content */
+    size_t total, stop_at, from; /* from: start of the last response */
+    int stop_rc;
+    uint8_t object[18 * MIB], file[18 * MIB];
+} t;
+
+static int fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
+                 struct err_text *why)
+{
+    char text[80];
+    int rc = err_set(why, 0, "stopped");
+    (void)e;
+    (void)cancel;
+    t.from = 0;
+    for (size_t i = 0; i < f->header_count; i++)
+        if (strcmp(f->headers[i].name, "range") == 0)
+            t.from = strtoul(f->headers[i].value + strlen("bytes="), NULL, 10);
+    f->status = t.from >= t.total ? 416 : t.from ? 206 : 200;
+    f->on_header(f->ctx, slice_str("etag"), slice_str(t.etag));
+    (void)snprintf(text, sizeof(text), "%zu", t.total - t.from);
+    f->on_header(f->ctx, slice_str("content-length"), slice_str(text));
+    (void)snprintf(text, sizeof(text), "bytes %zu-%zu/%zu", t.from, t.total - 1, t.total);
+    f->on_header(f->ctx, slice_str("content-range"), slice_str(text));
+    for (size_t at = t.from; rc == 0 && at < t.stop_at; at += MIB)
+        rc = f->on_body(f->ctx, f->status,
+                        slice_of(t.object + at, t.stop_at - at < MIB ? t.stop_at - at : MIB));
+    return rc == 0 && f->status != 416 && t.stop_at < t.total ? t.stop_rc : rc;
+}
+
+static bool job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
+{
+    (void)e;
+    (void)ns;
+    (void)cancel;
+    return true;
+}
+
+/* Returns the number of bytes that were taken from the existing file. */
+static size_t get(const char *name, const char *etag, size_t total, size_t stop_at)
+{
+    static const atomic_bool cancel = false;
+    struct objstore s = {
+        .env = t.env,
+        .kind = &objstore_s3,
+        .name = name,
+        .s3 = {.id = "k", .secret = "s", .region = "r", .bucket = "b", .endpoint = "http://store"}};
+    struct err_text why;
+    uint64_t bytes;
+    size_t got;
+
+    t.etag = etag;
+    t.total = total;
+    t.stop_at = stop_at;
+    for (size_t i = 0; i < total; i++)
+        t.object[i] = (uint8_t)(i % 251 + (uint8_t)etag[0]);
+    assert_int_equal(objstore_get(&s, "/to", 60 * ENV_S_NS, &cancel, &bytes, &why),
+                     stop_at < total ? t.stop_rc : 0);
+    if (stop_at == total) {
+        assert_int_equal(sim_disk_cache_read(t.disk, "/to", t.file, sizeof(t.file), 0, &got), 0);
+        assert_int_equal(got, total);
+        assert_true(memcmp(t.file, t.object, total) == 0);
+    }
+    return t.from;
+}
+
+static void test_each_process_continues(void **state)
+{
+    (void)state;
+    for (size_t at = 0; at < SMALL; at += PART)
+        assert_int_equal(get("db", "a", SMALL, at + PART), at);
+}
+
+static void test_a_part_of_another_object_is_not_used(void **state)
+{
+    (void)state;
+    (void)get("db", "a", SMALL, PART);
+    assert_int_equal(get("db", "b", SMALL, SMALL), 0);
+    (void)get("db", "a", SMALL, PART);
+    assert_int_equal(get("other", "a", SMALL, SMALL), 0);
+    (void)get("db", "W/a", SMALL, PART);
+    assert_int_equal(get("db", "W/a", SMALL, SMALL), 0);
+    (void)get("db", "a", SMALL, PART);
+    assert_int_equal(get("db", "b", PART, 1), 0);
+    assert_int_equal(get("db", "b", PART, PART), 1);
+}
+
+static void test_a_damaged_part_is_not_used(void **state)
+{
+    (void)state;
+    for (uint64_t at = 0, size = 1; at < size; at += 3) {
+        (void)get("db", "a", SMALL, PART);
+        assert_int_equal(sim_disk_cache_size(t.disk, "/to", &size), 0);
+        assert_int_equal(sim_disk_flip_cached(t.disk, "/to", at, 0), 0);
+        assert_int_equal(get("db", "a", SMALL, SMALL), at >= PART && at < SMALL ? PART : 0);
+    }
+}
+
+static void test_progress_is_saved_during_a_response(void **state)
+{
+    (void)state;
+    t.stop_rc = ERR_IO; /* nothing is saved after it, as after a kill */
+    (void)get("db", "a", 17 * MIB + 1, 17 * MIB);
+    assert_int_equal(get("db", "a", 17 * MIB + 1, 17 * MIB + 1), 16 * MIB);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_each_process_continues),
+        cmocka_unit_test(test_a_part_of_another_object_is_not_used),
+        cmocka_unit_test(test_a_damaged_part_is_not_used),
+        cmocka_unit_test(test_progress_is_saved_during_a_response),
+    };
+    struct sim_disk_config config;
+
+    sim_disk_config_default(&config, 1);
+    t.disk = sim_disk_create(&config);
+    t.env = env_sim_create(t.disk, 1);
+    t.ops = *t.env->ops;
+    t.ops.fetch = fetch;
+    t.ops.job_sleep = job_sleep;
+    t.env->ops = &t.ops;
+    t.stop_rc = ERR_CANCELED;
+    int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    env_sim_destroy(t.env);
+    sim_disk_destroy(t.disk);
+    return failed;
+}
