@@ -54,6 +54,9 @@ static bool converged(struct sim *s)
 {
     uint64_t applied = 0;
 
+    /* A load may take longer than other requests, and the log can be idle between its chunks. */
+    if (sim_loader_is_busy(s))
+        return false;
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct sim_server *v = &s->servers[i];
         struct raft_view view;
