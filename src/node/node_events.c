@@ -28,8 +28,10 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         request_retry_now(n);
         request_write_resume(n);
     }
-    if (n->view.role == RAFT_LEADER && !was_leader)
+    if (n->view.role == RAFT_LEADER && !was_leader) {
         env_log(n->env, "store", "this node (ID=%s, addr=%s) is now Leader", n->name, n->raft_addr);
+        repair_on_elected(n);
+    }
     if (n->view.conf_committed)
         peer_rpc_on_conf_committed(n);
     member_reap_check_own_removal(n);

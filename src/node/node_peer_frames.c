@@ -216,6 +216,14 @@ static bool is_leaders(enum raft_msg_kind kind)
     return kind == RAFT_MSG_APPEND_REQ || kind == RAFT_MSG_SNAPSHOT_REQ;
 }
 
+/* For Raft, such a message is lost. */
+static bool is_ignored(const struct node *n, const struct raft_msg *m)
+{
+    if (m->kind == RAFT_MSG_APPEND_REQ)
+        return n->snapshot.install.step == INSTALL_RESET_LOG;
+    return m->kind == RAFT_MSG_TIMEOUT_NOW && repair_refuses_leadership(n);
+}
+
 static void raft_frame(struct node *n, const struct peer_conns_entry *from, struct slice body)
 {
     struct raft_msg m;
@@ -224,7 +232,7 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
     memset(&m, 0, sizeof(m));
     ASSERT(n->replication.incoming.count == 0);
     int rc = wire_raft_get(body, &m, incoming_visit, n);
-    bool frozen = n->snapshot.install.step == INSTALL_RESET_LOG && m.kind == RAFT_MSG_APPEND_REQ;
+    bool frozen = is_ignored(n, &m);
     if (rc == 0)
         raft_logging_line(n, NODE_RAFT_LOG_TRACE, "message: kind=%s from=%s term=%llu index=%llu",
                           raft_msg_name(m.kind), from->raft_addr, (unsigned long long)m.term,

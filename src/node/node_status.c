@@ -56,6 +56,8 @@ static int obstacle_of(const struct node *n, struct err_text *why)
     if (n->snapshot.repair.exclusive)
         return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
                        n->snapshot.repair.text.text);
+    if (n->applied_index < n->request.apply.former_index)
+        return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
     if (n->request.apply.obstacle.text[0])
         return err_set(why, ERR_NOT_READY, "%s", n->request.apply.obstacle.text);
     if (n->view.leader == 0)

@@ -19,6 +19,9 @@ static const struct {
 
 bool database_access_allows(const struct node *n, enum database_use use)
 {
+    if (n->applied_index < n->request.apply.former_index &&
+        (use & (USE_READ_QUEUE | USE_READ_START | USE_BACKUP)) != 0)
+        return false;
     return (states[n->request.access].uses & use) != 0;
 }
 

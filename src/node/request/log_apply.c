@@ -93,7 +93,7 @@ static void batch_applied(struct node *n, uint32_t done)
             writer->unpublished_bytes -= a->refs[i]->len;
         }
     }
-    if (n->on_applied)
+    if (n->on_applied && n->applied_index > a->former_index)
         n->on_applied(n->on_applied_ctx, n->applied_index, a->state.checksum);
     request_write_on_applied(n, a->entries, done);
     batch_drop(a, done);

@@ -41,9 +41,10 @@ const char *database_access_name(const struct node *n); /* for /status */
 
 struct log_apply {
     struct env_job job;
-    bool busy;       /* a job applies entries */
-    bool paused;     /* by a snapshot that restarts SQLite's WAL */
-    uint64_t target; /* last committed entry */
+    bool busy;             /* a job applies entries */
+    bool paused;           /* by a snapshot that restarts SQLite's WAL */
+    uint64_t target;       /* last committed entry */
+    uint64_t former_index; /* applied before a repair; reads must not see an older state */
     uint64_t started_ns;
     struct env_timer retry;      /* armed: the next batch waits */
     struct err_text obstacle;    /* memory or disk space is short; "": no */

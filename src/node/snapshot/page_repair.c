@@ -185,7 +185,7 @@ static void lookup_done(struct env_job *job)
 /* A node that awaits its own repair may have the only intact copy of another page. */
 static bool has_pages(const struct node *n)
 {
-    return database_access_allows(n, USE_READ_START) ||
+    return database_access_allows(n, USE_SNAPSHOT) ||
            (n->request.access == ACCESS_REPAIRING && n->snapshot.replace.step == REPLACE_IDLE &&
             n->db);
 }

@@ -8,10 +8,12 @@
  *
  * Log and hard state are not affected. So the node still votes and stores entries, and applies them
  * when it has a valid database. The received snapshot must therefore include all entries that were
- * applied on this node. */
+ * applied on this node. But a damaged node cannot take such a snapshot. If the sender is damaged too,
+ * this node returns to an older one and applies its log again, as after a restart. It serves no read
+ * until it has reached its former index. */
 #include "node_int.h"
 
-enum { REPAIR_TRY_MS = 500, LEADER_TRIES = 3 };
+enum { REPAIR_TRY_MS = 500, LEADER_TRIES = 3, FOLLOWER_TRIES = 6 };
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
@@ -41,10 +43,47 @@ bool repair_is_last_resort(const struct node *n)
     return n->snapshot.repair.exclusive && n->snapshot.repair.tries > LEADER_TRIES;
 }
 
+/* ---- leadership ------------------------------------------------------------------------------ */
+
+/* A leader cannot install a snapshot. If this node fails to repair itself, the leader may be the
+ * only node that can, so they change places. */
+bool repair_refuses_leadership(const struct node *n)
+{
+    const struct repair *r = &n->snapshot.repair;
+
+    return r->exclusive &&
+           (r->tries < r->led_tries + FOLLOWER_TRIES || n->snapshot.receiver.active ||
+            n->snapshot.install.step != INSTALL_IDLE);
+}
+
+void repair_on_elected(struct node *n)
+{
+    n->snapshot.repair.offers = 0;
+    if (n->snapshot.repair.exclusive)
+        env_timer_arm(&n->snapshot.repair.timer, REPAIR_TRY_MS * ENV_MS_NS);
+}
+
+/* Raft chooses first. That voter may be damaged too, so then each one is asked in turn. */
+static void leadership_offer(struct node *n)
+{
+    struct repair *r = &n->snapshot.repair;
+
+    r->led_tries = r->tries;
+    for (uint32_t i = 0; i < n->view.peer_count && !n->view.transferring; i++) {
+        const raft_id to = r->offers ? n->view.peers[r->offers % n->view.peer_count].id : 0;
+        struct raft_in in = {.kind = RAFT_IN_TRANSFER, .u.transfer_to = to};
+        r->offers++;
+        if (raft_driver_step(n, &in) == 0 && to == 0)
+            env_warn(n->env, "repair",
+                     "transferring leadership: the database of this node is unusable");
+    }
+}
+
+/* ---- attempts -------------------------------------------------------------------------------- */
+
 static void tried(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
-    struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint32_t slower = n->snapshot.repair.tries < 6 ? n->snapshot.repair.tries : 6;
 
     ASSERT(n->snapshot.repair.active);
@@ -55,15 +94,18 @@ static void tried(struct env_timer *timer)
         snapshot_take_rewrite_all(n);
     } else if (n->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
-        if (!n->view.transferring && raft_driver_step(n, &in) == 0)
-            env_warn(n->env, "repair",
-                     "transferring leadership: the database of this node is unusable");
+        leadership_offer(n);
     } else if (!n->snapshot.receiver.active && n->snapshot.install.step == INSTALL_IDLE) {
         raft_id from = source_choose(n);
         if (from == 0)
             return;
         n->snapshot.repair.tries++;
-        snapshot_receive_start(n, from, n->applied_index);
+        const bool goes_back = repair_is_last_resort(n) && n->snapshot.repair.sender_damaged;
+        if (goes_back && n->snapshot.stored.index == 0)
+            snapshot_install_empty(n);
+        else
+            snapshot_receive_start(n, from,
+                                   goes_back ? n->snapshot.stored.index : n->applied_index);
     }
 }
 
@@ -81,7 +123,8 @@ static void repair_begin(struct node *n, bool exclusive, const char *text)
     r->active = true;
     r->exclusive = exclusive;
     access_state_update(n);
-    r->tries = 0;
+    r->tries = r->led_tries = r->offers = 0;
+    r->sender_damaged = false;
     r->since_ns = env_wall_ns(n->env);
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
     env_error(n->env, "repair", "%s", text);

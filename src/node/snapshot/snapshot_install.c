@@ -44,6 +44,8 @@ static void notify_raft(struct node *n)
     ASSERT(!n->request.apply.busy);
     ASSERT(!install->receive);
     uint64_t before = n->applied_index;
+    if (n->snapshot.repair.exclusive && before > n->request.apply.former_index)
+        n->request.apply.former_index = before;
     wire_conf_to_raft(&install->conf, n->id, n->store_id, &conf);
     in.u.snapshot.conf = &conf;
     n->applied_index = install->index;
@@ -53,13 +55,13 @@ static void notify_raft(struct node *n)
     n->db_settings = install->settings;
     n->snapshot.stored.index = install->index;
     n->snapshot.stored.term = install->term;
-    n->snapshot.policy.wanted = false;
+    n->snapshot.policy.wanted &= install->index == 0;
     n->counters.installs++;
     n->counters.snapshot_receive.in_place += install->in_place;
-    int rc = raft_driver_step(n, &in);
+    int rc = install->index ? raft_driver_step(n, &in) : 0;
     if (rc)
         env_halt(n->env, "the snapshot that was received contradicts the log");
-    if (n->on_applied && install->index > before)
+    if (n->on_applied && install->index > before && install->index > n->request.apply.former_index)
         n->on_applied(n->on_applied_ctx, install->index, install->state.checksum);
     n->request.apply.captured_index = install->index;
     n->request.apply.obstacle.text[0] = '\0';
@@ -182,16 +184,21 @@ static int files_switch(struct node *n, struct err_text *why)
 static void switch_run(struct snapshot_task *t)
 {
     struct node *n = t->node;
+    const bool is_empty = !n->snapshot.install.receive;
 
-    ASSERT(n->snapshot.install.receive);
+    ASSERT(!is_empty || snapshot_store_now(n->snapshot.stored.store)->index == 0);
     ASSERT(n->request.readers_busy == 0);
     ASSERT(n->request.backup_count == 0);
     PROBE(INSTALL_BEGUN, true);
-    t->rc = files_switch(n, &t->why);
+    if (is_empty)
+        snapshot_tasks_close_database(n);
+    else
+        t->rc = files_switch(n, &t->why);
     if (t->rc)
         return;
     do {
-        t->rc = n->live ? snapshot_place_finalize(n->snapshot.stored.store, &t->why) : 0;
+        t->rc =
+            n->live && !is_empty ? snapshot_place_finalize(n->snapshot.stored.store, &t->why) : 0;
         if (t->rc == 0)
             t->rc = snapshot_tasks_open_database(n, &t->why);
     } while (repeats(n, t->rc));
@@ -214,13 +221,19 @@ static void readers_close(struct snapshot_task *t)
 
 /* ---- start ----------------------------------------------------------------------------------- */
 
+/* Returns the index of the oldest snapshot that may replace a damaged database (repair.c). */
+static uint64_t repair_index_min(const struct node *n)
+{
+    return n->snapshot.repair.sender_damaged ? n->snapshot.stored.index : n->applied_index;
+}
+
 /* Continues when nothing uses the old database. If a snapshot of this node is stalled, the received
  * one is dropped, so that reads continue. */
 void snapshot_install_progress(struct node *n)
 {
     struct snapshot_install *install = &n->snapshot.install;
     bool stalled = snapshot_take_stalled(n);
-    bool late = n->snapshot.repair.exclusive ? install->index < n->applied_index
+    bool late = n->snapshot.repair.exclusive ? install->index < repair_index_min(n)
                                              : install->index <= n->applied_index;
     /* The sender follows a leader that this node has not had contact with. It will send again
      * afterwards. A log must not start with a term that is newer than the hard state on disk. */
@@ -235,7 +248,7 @@ void snapshot_install_progress(struct node *n)
         n->request.writer.state == WRITER_RUNNING || n->request.readers_busy ||
         n->request.backup_count || (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
-    ASSERT(install->receive);
+    ASSERT(install->receive || install->index == 0);
     step_set(n, INSTALL_SWITCH);
     PROBE(INSTALL_TOO_LATE, late);
     if (early && !late)
@@ -243,8 +256,8 @@ void snapshot_install_progress(struct node *n)
             n->env, "snapshot",
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
             (unsigned long long)install->index);
-    if (install->index == 0 || late || early || n->view.role == RAFT_LEADER || stalled ||
-        unverified)
+    if ((install->receive && install->index == 0) || late || early || n->view.role == RAFT_LEADER ||
+        stalled || unverified)
         snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, drop_run, dropped);
     else
         snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, readers_close, readers_closed);
@@ -293,6 +306,20 @@ void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
     }
     request_read_cancel_all(n, false);
     env_timer_arm(&install->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
+    snapshot_install_progress(n);
+}
+
+void snapshot_install_empty(struct node *n)
+{
+    struct snapshot_install *install = &n->snapshot.install;
+
+    ASSERT(n->snapshot.repair.exclusive); /* so the reads are canceled */
+    ASSERT(!install->receive);
+    ASSERT(n->view.snapshot_index == 0);
+    step_set(n, INSTALL_WAIT);
+    install->in_place = false;
+    install->index = install->term = 0;
+    install->conf = (struct wire_conf){.cluster_id = n->cluster_id};
     snapshot_install_progress(n);
 }
 

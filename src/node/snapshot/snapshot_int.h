@@ -7,7 +7,7 @@
  *   - Log entries are deleted only after a snapshot that contains them is durable.
  *   - One task at a time uses the stored snapshot (snapshot_tasks.c), so it needs no lock.
  *   - A received snapshot is verified before it replaces anything, and is not installed over
- *     newer data.
+ *     newer data, unless that is damaged.
  *   - The database is closed only when no read, backup or write uses it.
  *
  * Taking a snapshot, installing one and loading a file each have their own states: enum
@@ -328,6 +328,8 @@ void snapshot_install_init(struct node *n);
 void snapshot_install_stop(struct node *n);
 /* receive: transferred. */
 void snapshot_install_start(struct node *n, struct snapshot_sink *receive);
+/* For the repair of a node without a stored snapshot: returns to the empty database. */
+void snapshot_install_empty(struct node *n);
 void snapshot_install_progress(struct node *n);
 void snapshot_install_on_log_reset(struct node *n);
 
@@ -395,6 +397,9 @@ struct repair {
     struct err_text text; /* the damage; if not active: damage that cannot be repaired */
     int64_t since_ns;     /* wall clock */
     uint32_t tries;
+    uint32_t led_tries;  /* `tries` when this node was last the leader */
+    uint32_t offers;     /* of its leadership, in this term */
+    bool sender_damaged; /* a transfer has failed for that reason */
     struct env_timer timer;
 };
 
@@ -419,6 +424,9 @@ bool repair_on_damaged_database(struct node *n, const char *text);
 bool repair_possible(const struct node *n);
 /* Returns true if a transfer may come from a node that is damaged too. */
 bool repair_is_last_resort(const struct node *n);
+/* Returns true if a transfer of leadership to this node is to be ignored. */
+bool repair_refuses_leadership(const struct node *n);
+void repair_on_elected(struct node *n);
 void repair_finish(struct node *n);
 void repair_stop(struct node *n);
 void scrub_start(struct node *n);

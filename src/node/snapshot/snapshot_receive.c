@@ -337,6 +337,7 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
     if (rc == 0 && res.rc) {
         char text[WIRE_TEXT_MAX + 1];
         (void)snprintf(text, sizeof(text), "%.*s", (int)res.text.len, (const char *)res.text.data);
+        n->snapshot.repair.sender_damaged |= res.rc == ERR_CORRUPT;
         receiver_end(n, text);
         return;
     }

@@ -286,7 +286,7 @@ static struct snapshot_sender *sender_begin(struct node *n, const struct peer_co
     if (n->snapshot.stored.index == 0 || n->snapshot.stored.index < q->index ||
         n->snapshot.policy.wanted) {
         snapshot_take_request(n);
-        refuse(n, from->conn, stream, ERR_BUSY,
+        refuse(n, from->conn, stream, n->snapshot.repair.exclusive ? ERR_CORRUPT : ERR_BUSY,
                "the stored snapshot is older than what is asked for");
         return NULL;
     }

@@ -719,6 +719,69 @@ static void test_a_repair_does_not_rely_on_an_earlier_comparison(void **state)
     end();
 }
 
+/* The first `count` nodes have a snapshot. None of them has the last entry that was applied. */
+static void all_await_a_repair(bool on_disk, int count)
+{
+    struct server *const all[] = {&t.a, &t.b, &t.c};
+
+    cluster_begin(3, on_disk, NULL);
+    execute("INSERT INTO t(x) VALUES(zeroblob(40000))");
+    for (int i = 0; i < 3; i++) {
+        run_ms(1000);
+        assert_true(i >= count || host_call(all[i]->host, snapshot_of, all[i]));
+        run_ms(1000);
+        execute("CREATE TABLE IF NOT EXISTS u(x); INSERT INTO u VALUES(1)");
+    }
+    run_ms(1000);
+    for (unsigned i = 0; i < 3; i++) {
+        if (count == 3)
+            assert_int_equal(
+                sim_disk_flip(host_disk(all[i]->host), on_disk ? LIVE : MAIN, (4 + i) * 4096, 5),
+                0);
+        assert_true(host_call(all[i]->host, damage_report, all[i]));
+    }
+}
+
+static void test_running_nodes_that_all_await_a_repair_apply_their_log_again(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 8; i++) {
+        struct call read = {.is_query = true};
+        all_await_a_repair(i % 2, i / 2);
+        const uint64_t term = t.a.node->view.hard.term, applied = t.b.node->applied_index;
+        RUN_UNTIL(t.b.node->applied_index < applied || t.c.node->applied_index < applied);
+        struct server *first = t.b.node->applied_index < applied ? &t.b : &t.c;
+        assert_false(node_is_ready(first->node));
+        first->node->request.apply.paused = true;
+        submit(&read, first, "SELECT count(*) FROM u");
+        assert_true(await(&read) == ERR_NOT_READY || read.reply.value == 3);
+        first->node->request.apply.paused = false;
+        expect_everywhere("SELECT count(*) FROM u", 3);
+        assert_int_equal(t.a.node->view.hard.term, term + 1);
+        assert_int_equal(repairs_begun(), 3);
+        execute_at(&t.a, "INSERT INTO u VALUES(1)");
+        expect_everywhere("SELECT count(*) FROM u", 4);
+        end();
+    }
+}
+
+static void test_leadership_goes_to_the_only_intact_node(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        struct server *damaged = i ? &t.b : &t.c, *intact = i ? &t.c : &t.b;
+        cluster_begin(3, true, NULL);
+        run_ms(1000);
+        const uint64_t term = t.a.node->view.hard.term;
+        assert_true(host_call(damaged->host, damage_report, damaged));
+        assert_true(host_call(t.a.host, damage_report, &t.a));
+        assert_ptr_equal(successor(), intact);
+        expect_everywhere("SELECT count(*) FROM t", 0);
+        assert_int_equal(t.a.node->view.hard.term, term + 1);
+        end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -746,6 +809,8 @@ int main(void)
         cmocka_unit_test(test_the_scrub_reaches_the_last_pages_despite_restarts),
         cmocka_unit_test(test_a_passing_read_error_starts_no_repair),
         cmocka_unit_test(test_the_scrub_ends_in_time_and_fetches_single_pages),
+        cmocka_unit_test(test_running_nodes_that_all_await_a_repair_apply_their_log_again),
+        cmocka_unit_test(test_leadership_goes_to_the_only_intact_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
