@@ -220,7 +220,8 @@ static bool is_leaders(enum raft_msg_kind kind)
 static bool is_ignored(const struct node *n, const struct raft_msg *m)
 {
     if (m->kind == RAFT_MSG_APPEND_REQ)
-        return n->snapshot.install.step == INSTALL_RESET_LOG;
+        return n->snapshot.install.step == INSTALL_RESET_LOG ||
+               (m->span.count > 0 && wal_pace_refuses_entries(n));
     return m->kind == RAFT_MSG_TIMEOUT_NOW && repair_refuses_leadership(n);
 }
 

@@ -48,7 +48,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     visit(ctx, "forwarded requests", running, count);
 }
 
-/* An entry may exceed the limit of unpublished bytes. Entries stay until they are applied and
+/* An entry may exceed the limit of unpublished bytes. Entries stay until they are committed and
  * stored. */
 static void entries_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {

@@ -74,6 +74,16 @@ uint64_t log_writer_replicated_index(const struct node *n)
     return index;
 }
 
+/* Entries that wait to be applied leave only a full cache. A leader needs its own to publish them. */
+static void cache_evict(struct node *n)
+{
+    const uint64_t last = n->view.role == RAFT_LEADER ? n->applied_index : n->view.commit_index;
+    const uint64_t durable = n->view.durable_index, replicated = log_writer_replicated_index(n);
+
+    entry_cache_evict(&n->replication.cache, durable < last ? durable : last,
+                      replicated < n->applied_index ? replicated : n->applied_index);
+}
+
 static void log_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, replication.log.job);
@@ -110,10 +120,7 @@ static void log_done(struct env_job *job)
         int rc = raft_driver_step(n, &in);
         ASSERT(rc == 0);
     }
-    uint64_t durable = n->view.durable_index;
-    entry_cache_evict(&n->replication.cache,
-                      durable < n->applied_index ? durable : n->applied_index,
-                      log_writer_replicated_index(n));
+    cache_evict(n);
     log_writer_start_next(n);
     n->events->job_ended(n);
 }

@@ -250,10 +250,14 @@ static bool is_paused(const struct node *n)
 static bool may_start(const struct node *n)
 {
     const struct log_apply *a = &n->request.apply;
+    /* The entries of a leader's own term are already in its WAL. */
+    const bool awaits_snapshot =
+        n->view.role == RAFT_LEADER
+            ? n->request.wal_is_full && n->applied_index + 1 < n->view.term_start_index
+            : n->request.wal_is_full || n->request.space.reclaim != RECLAIM_IDLE;
 
     /* Within a series, the WAL could not restart. */
-    if ((n->request.space.reclaim != RECLAIM_IDLE || n->request.wal_is_full) &&
-        n->view.role != RAFT_LEADER && a->state.complete_index == n->applied_index)
+    if (awaits_snapshot && a->state.complete_index == n->applied_index)
         return false;
     return n->phase == NODE_OPEN && n->applied_index < a->target && !a->busy && !a->load.busy &&
            a->count == 0 && !is_paused(n) && !env_timer_armed(&a->retry) &&
@@ -288,11 +292,13 @@ static bool batch_publish(struct node *n)
 static void batch_start(struct node *n)
 {
     struct log_apply *a = &n->request.apply;
-    uint64_t missing = a->target - n->applied_index;
 
     ASSERT(!a->busy && n->applied_index < a->target);
     batch_fill(n);
     if (a->count == 0) {
+        /* In place of a cached entry, the disk may still have the one that it replaces. */
+        const uint64_t evicted = n->replication.cache.first - 1;
+        const uint64_t missing = (a->target < evicted ? a->target : evicted) - n->applied_index;
         log_reader_free(&a->load);
         log_reader_start(&a->load, n, n->applied_index + 1,
                          missing < APPLY_COUNT_MAX ? (uint32_t)missing : APPLY_COUNT_MAX,

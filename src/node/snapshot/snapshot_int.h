@@ -226,6 +226,8 @@ void wal_pace_update(struct node *n);
 void wal_pace_on_progress(struct node *n, uint64_t bytes);
 /* Returns true if the WAL may only grow after further progress of a snapshot. */
 bool wal_pace_is_exceeded(const struct node *n);
+/* Returns true if this follower must apply some of its entries before it accepts more. */
+bool wal_pace_refuses_entries(const struct node *n);
 
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 

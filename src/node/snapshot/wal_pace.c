@@ -5,8 +5,9 @@
  * snapshots store. Each snapshot is then half as large as the one before, and the WAL restarts before
  * it has doubled, apart from the writes that were under way.
  *
- * A leader delays new writes, and any other node the applying of entries. Nothing waits for a
- * snapshot that cannot proceed. */
+ * A leader delays new writes, and every node the applying of entries of other leaders. Nothing waits
+ * for a snapshot that cannot proceed. A follower that falls far behind in this way stops accepting
+ * entries, or its log would grow instead. */
 #include "node_int.h"
 
 enum { PROGRESS_SHARE = 4 }; /* half, and a snapshot writes each page twice */
@@ -70,4 +71,17 @@ bool wal_pace_is_exceeded(const struct node *n)
 
     return p->start_bytes && n->request.apply.state.wal_used_bytes > p->allowed_bytes &&
            snapshots_proceed(n);
+}
+
+/* The size of the entries is estimated by the average. A node that cannot apply any still stores them,
+ * because a quorum may need it. */
+bool wal_pace_refuses_entries(const struct node *n)
+{
+    const struct log_store_stat *s = &n->replication.log.stat;
+    const uint64_t waiting = n->request.apply.target - n->applied_index;
+
+    if (n->applied_index + 1 >= n->replication.cache.first || n->view.role != RAFT_FOLLOWER ||
+        !database_access_allows(n, USE_WRITER) || n->request.apply.obstacle.text[0])
+        return false;
+    return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > wal_pace_limit(n);
 }

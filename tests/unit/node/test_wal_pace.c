@@ -9,6 +9,7 @@ static void configure(struct node_config *c)
 {
     c->db.delta_bytes = 16 * 1024;
     c->db.wal_limit_bytes = c->snapshot.wal_bytes = WAL_BYTES / 4;
+    c->segment_bytes = 64 * 1024;
     c->snapshot.trailing = 10000;
     c->db.limits = c->limits = (struct limits){.wal_bytes = WAL_BYTES, .io_chunk_bytes = 8192};
 }
@@ -86,12 +87,47 @@ static void test_the_next_transaction_always_waits_for_the_writer(void **state)
     end();
 }
 
+static void test_a_new_leader_applies_its_backlog(void **state)
+{
+    (void)state;
+    begin();
+    t.c.node->request.apply.paused = true;
+    for (int i = 0; i < WRITES; i++)
+        execute_at(&t.a, "UPDATE u SET n = n + 1");
+    leadership_transfer(&t.a, &t.c);
+    sim_disk_config(host_disk(t.c.host))->sync_ns = 20 * ENV_MS_NS;
+    t.c.node->request.apply.paused = false;
+    RUN_UNTIL(measure(&t.c, caught_up(&t.c)));
+    end();
+}
+
+/* The entries have twelve times WAL_BYTES. */
+static void test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log(void **state)
+{
+    (void)state;
+    begin();
+    struct node *n = t.c.node;
+    n->replication.cache.bytes_max = WAL_BYTES / 4;
+    n->request.apply.paused = true;
+    for (int i = 0; i < WRITES; i++)
+        execute_at(&t.a, "UPDATE u SET n = n + 1, x = randomblob(3900)");
+    run_ms(5000);
+    assert_in_range(n->replication.cache.bytes, 0, WAL_BYTES / 2);
+    assert_in_range(n->view.last_index, 0, t.a.node->view.last_index / 2);
+    assert_int_equal(n->view.leader, t.a.node->id);
+    n->request.apply.paused = false;
+    RUN_UNTIL(measure(&t.c, caught_up(&t.c)));
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_next_transaction_always_waits_for_the_writer),
         cmocka_unit_test(test_a_follower_catches_up_with_series),
         cmocka_unit_test(test_a_follower_catches_up_with_small_entries_of_many_pages),
+        cmocka_unit_test(test_a_new_leader_applies_its_backlog),
+        cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
