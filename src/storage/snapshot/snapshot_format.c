@@ -151,7 +151,8 @@ uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes)
     (void)SHA256_Update(&hash, prefix, sizeof(prefix));
     (void)SHA256_Update(&hash, page, bytes);
     (void)SHA256_Final(digest, &hash);
-    return get_u64(digest) ? get_u64(digest) : 1;
+    const uint64_t bits = get_u64(digest) & ~(uint64_t)SNAPSHOT_HASH_INCOMING;
+    return bits ? bits : 2;
 }
 
 void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,

@@ -101,7 +101,8 @@ int snapshot_frame_append(struct buf *out, uint32_t *chain, struct snapshot_fram
                           const void *payload);
 /* Remove the first frame from *rest. Returns its payload; NULL: it is malformed or damaged. */
 const uint8_t *snapshot_frame_take(struct slice *rest, uint32_t *chain, struct snapshot_frame *f);
-/* Returns 64 bits of the SHA-256 of salt and page; never 0. Each transfer has a random salt, so a
+enum { SNAPSHOT_HASH_INCOMING = 1 }; /* added to the hash of a page from an earlier transfer */
+/* Returns 63 bits of the SHA-256 of salt and page; never 0. Each transfer has a random salt, so a
  * client cannot prepare pages with equal hashes. */
 uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes);
 

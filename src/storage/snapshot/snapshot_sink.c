@@ -190,7 +190,9 @@ static int page_describe(struct snapshot_sink *sink, unsigned i, uint8_t hash[SN
         return 0;
     }
     sink->set[i].sums[number - 1] = crc32c(0, page, bytes);
-    put_u64(hash, snapshot_page_hash(sink->salt, page, bytes));
+    put_u64(hash,
+            snapshot_page_hash(sink->salt, page, bytes) |
+                (sink->got[i].have[number - 1] == SNAPSHOT_INCOMING ? SNAPSHOT_HASH_INCOMING : 0));
     return rc;
 }
 
@@ -255,10 +257,10 @@ bool snapshot_sink_is_patch(const struct snapshot_sink *sink)
     return patches(sink, sink->incoming_bytes, snapshot_total_bytes(&sink->head.metadata));
 }
 
-static int plan_take(const struct snapshot_sink *sink, uint64_t sent_bytes, uint64_t total_bytes,
+static int plan_take(const struct snapshot_sink *sink, uint64_t added_bytes, uint64_t total_bytes,
                      struct err_text *why)
 {
-    uint64_t incoming = sink->incoming_bytes + sent_bytes, free_bytes = 0;
+    uint64_t incoming = sink->incoming_bytes + added_bytes, free_bytes = 0;
     uint64_t peak = patches(sink, incoming, total_bytes) ? 2 * incoming : total_bytes;
 
     if (peak <= sink->incoming_bytes ||

@@ -13,6 +13,7 @@
  *   | head of a frame: type 5, number: of the first page | salt u64 | hash u64 … |
  *
  * The answer is one frame. It has number 0 and size 0, except in the answer to the empty summary.
+ * The number omits pages that overwrite those of an earlier transfer, because they need no space.
  *
  *   | head of a frame: type 6, number: bytes of pages to be sent | size of the snapshot u64 | */
 #include "snapshot_store_int.h"
@@ -28,10 +29,11 @@ struct snapshot_source {
     uint8_t *wanted[SNAPSHOT_SET_COUNT];
     uint32_t count[SNAPSHOT_SET_COUNT];
     uint64_t left, total;
-    uint32_t may_omit; /* further damaged pages */
-    uint64_t sent;     /* pages sent, including repeated ones */
-    unsigned set;      /* position of the search for the next page … */
-    uint32_t number;   /* … and its page number, from 0 */
+    uint64_t overwritten_bytes; /* of wanted pages for which the receiver has allocated space */
+    uint32_t may_omit;          /* further damaged pages */
+    uint64_t sent;              /* pages sent, including repeated ones */
+    unsigned set;               /* position of the search for the next page … */
+    uint32_t number;            /* … and its page number, from 0 */
 };
 
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
@@ -116,13 +118,15 @@ static void hashes_compare(struct snapshot_source *s, const struct snapshot_fram
     ASSERT(s->sent == 0);
     for (size_t at = sizeof(salt); at < f->length && number <= s->count[f->set];
          at += SNAPSHOT_HASH_BYTES, number++) {
-        uint64_t hash = get_u64(payload + at);
+        uint64_t hash = get_u64(payload + at) & ~(uint64_t)SNAPSHOT_HASH_INCOMING;
         if (hash && s->wanted[f->set][number - 1] &&
             snapshot_page_salvage(s->store, f->set, (uint32_t)number, page) &&
             snapshot_page_hash(salt, page, bytes) == hash) {
             s->wanted[f->set][number - 1] = 0;
             s->left--;
         }
+        if (s->wanted[f->set][number - 1] && (get_u64(payload + at) & SNAPSHOT_HASH_INCOMING))
+            s->overwritten_bytes += bytes;
     }
     mem_free(page);
 }
@@ -137,6 +141,7 @@ static int plan_put(const struct snapshot_source *s, bool known, struct buf *out
     for (unsigned i = 0; known && i < SNAPSHOT_SET_COUNT; i++)
         for (uint32_t n = 0; n < s->count[i]; n++)
             f.number += s->wanted[i][n] ? m->set[i].page_bytes : 0;
+    f.number -= s->overwritten_bytes < f.number ? s->overwritten_bytes : f.number;
     put_u64(total, known ? snapshot_total_bytes(m) : 0);
     return snapshot_frame_append(out, &chain, &f, total);
 }

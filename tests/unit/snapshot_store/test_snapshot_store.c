@@ -881,6 +881,24 @@ static void test_a_damaged_summary_is_refused(void **state)
     pair_fini(&x.old);
 }
 
+static void test_pages_that_arrive_again_need_no_more_space(void **state)
+{
+    (void)state;
+    pair_init(4);
+    assert_int_equal(pair_compare(true), 0);
+    assert_int_equal(pair_send(40), 0);
+    pair_interrupt();
+    update(&x.a, &x.new, 14, 200, 0, 4);
+    sim_disk_config(x.b.disk)->quota_bytes = sim_disk_used_bytes(x.b.disk) + 4096;
+    assert_int_equal(pair_compare(true), ERR_NOSPC);
+    /* 10 further pages, and 50 in the journal. */
+    assert_non_null(strstr(x.b.why.text, "needs 30720 bytes"));
+    pair_interrupt();
+    sim_disk_config(x.b.disk)->quota_bytes = 0;
+    pair_transfer(true, 50);
+    pair_fini(&x.new);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -912,6 +930,7 @@ int main(void)
         cmocka_unit_test(test_lack_of_space_is_reported_before_the_first_page),
         cmocka_unit_test(test_a_damaged_sender_helps_only_if_its_damaged_page_is_not_needed),
         cmocka_unit_test(test_a_damaged_summary_is_refused),
+        cmocka_unit_test(test_pages_that_arrive_again_need_no_more_space),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
