@@ -22,6 +22,7 @@ static struct server {
     bool fails_at_end; /* once */
     bool discards;     /* all parts */
     bool has_other;    /* an object of another node; the server ignores conditions */
+    unsigned lost_heads;
 
     uint64_t total, stored, sent, paused_ns;
     unsigned requests, parts;
@@ -46,6 +47,10 @@ static int s3_serve(struct env_fetch *f)
         assert_true(++t.parts <= 10000);
         t.stored += f->body.len;
         return reply(f, 200, NULL, NULL);
+    }
+    if (strcmp(f->method, "HEAD") == 0 && t.lost_heads > 0) {
+        t.lost_heads--;
+        return reply(f, 0, NULL, NULL);
     }
     if (strcmp(f->method, "POST") != 0)
         return reply(f, t.has_other ? 200 : 404, NULL, NULL);
@@ -193,6 +198,14 @@ static void test_s3_keeps_an_object_that_was_written_during_the_upload(void **st
     assert_true(t.aborted);
 }
 
+static void test_s3_joins_no_parts_without_a_comparison(void **state)
+{
+    (void)state;
+    assert_int_not_equal(upload(&objstore_s3, (struct server){.lost_heads = 1000}), 0);
+    assert_false(t.complete);
+    assert_int_equal(upload(&objstore_s3, (struct server){.lost_heads = 6}), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -200,6 +213,7 @@ int main(void)
         cmocka_unit_test(test_gcs_continues_after_an_outage),
         cmocka_unit_test(test_s3_keeps_an_object_that_was_written_during_the_upload),
         cmocka_unit_test(test_an_upload_without_progress_ends),
+        cmocka_unit_test(test_s3_joins_no_parts_without_a_comparison),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

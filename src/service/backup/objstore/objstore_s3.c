@@ -245,18 +245,23 @@ static int call_run(struct call *c)
 }
 
 /* S3 also returns 403 for a missing object, if the account may not list the bucket. */
+static int stat_run(struct call *c, struct objstore_found *out)
+{
+    int rc = call_run(c);
+    *out = (struct objstore_found){.exists = rc == 0, .hidden = c->x.status == STATUS_FORBIDDEN};
+    if (out->exists) {
+        out->mark = c->x.mark;
+        out->bytes = strtoull(c->x.length, NULL, 10);
+        memcpy(out->version, c->x.etag, sizeof(out->version));
+    }
+    return call_end(c, out->hidden || c->x.status == STATUS_NOT_FOUND ? 0 : rc);
+}
+
 static int s3_stat(struct objstore *s, const char *name, struct objstore_found *out,
                    const struct objstore_limits *l, struct err_text *why)
 {
     struct call c = call_of(s, "HEAD", name, l, why);
-    int rc = call_run(&c);
-    *out = (struct objstore_found){.exists = rc == 0, .hidden = c.x.status == STATUS_FORBIDDEN};
-    if (out->exists) {
-        out->mark = c.x.mark;
-        out->bytes = strtoull(c.x.length, NULL, 10);
-        memcpy(out->version, c.x.etag, sizeof(out->version));
-    }
-    return call_end(&c, out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc);
+    return stat_run(&c, out);
 }
 
 /* ---- uploads --------------------------------------------------------------------------------- */
@@ -346,6 +351,19 @@ static int parts_end(struct parts *m, uint64_t count)
     return done ? 0 : rc;
 }
 
+/* The parts can take hours, and some servers ignore the condition of the last request. */
+static int object_compare(const struct parts *m, uint64_t count)
+{
+    struct call c = call_of(m->s, "HEAD", m->p->name, m->l, m->why);
+    struct objstore_found now;
+
+    c.x.parts_done = count;
+    int rc = stat_run(&c, &now);
+    if (rc == 0 && !objstore_is_unchanged(&now, m->p->expected))
+        return err_set(m->why, ERR_STALE, "the object has changed during the upload");
+    return rc;
+}
+
 /* Delete uploaded parts, which would cost money. Also done when the node stops. */
 static void parts_drop(struct parts *m)
 {
@@ -376,11 +394,8 @@ static int put_parts(struct objstore *s, const struct objstore_put *p,
     bool begun = rc == 0;
     for (uint64_t at = 0; rc == 0 && at < p->bytes; at += part)
         rc = part_put(&m, ++number, at, p->bytes - at < part ? p->bytes - at : part);
-    /* The parts can take hours, and some servers ignore the condition of the last request. */
-    struct objstore_found now = {.exists = false};
-    if (rc == 0 && p->expected && s3_stat(s, p->name, &now, l, why) == 0 &&
-        !objstore_is_unchanged(&now, p->expected))
-        rc = err_set(why, ERR_STALE, "the object has changed during the upload");
+    if (rc == 0 && p->expected)
+        rc = object_compare(&m, number);
     if (rc == 0)
         rc = parts_end(&m, number);
     if (rc != 0 && begun)
