@@ -226,9 +226,35 @@ static void test_no_flipped_bit_leads_to_another_version(void **state)
     finish();
 }
 
+static bool fetch_in_vain(void *ctx, struct db_page_id page, void *dst)
+{
+    (void)page;
+    (void)dst;
+    ++*(int *)ctx;
+    for (int i = 0; i < 3; i++)
+        apply(&node, 'e', REWRITE);
+    return false;
+}
+
+static void test_a_page_that_moves_after_a_read_error_is_not_damaged(void **state)
+{
+    uint8_t page[DB_PAGE_BYTES];
+    int fetches = 0;
+
+    (void)state;
+    start(true, 1000);
+    hold(held);
+    node.db->files.repairer = (struct db_repairer){.fetch = fetch_in_vain, .ctx = &fetches};
+    sim_disk_fail_once(node.disk, SIM_ONCE_READ_EIO, 0);
+    assert_int_equal(db_pin_read(&held->pin, 10, page, NULL), 0);
+    assert_int_equal(fetches, 1);
+    finish();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_page_that_moves_after_a_read_error_is_not_damaged),
         cmocka_unit_test(test_overlapping_readers_keep_their_states_and_the_wal_stays_short),
         cmocka_unit_test(test_one_reader_needs_one_copy_of_each_page),
         cmocka_unit_test(test_only_the_oldest_readers_end_at_the_limit),

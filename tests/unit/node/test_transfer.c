@@ -1,6 +1,6 @@
 /* test_transfer.c — tests the transfer of a snapshot to a joining node: interrupted, compressed,
  * and with a sender that crashes. */
-#include "node_fixture.h"
+#include "node_client.h"
 
 enum { ROWS = 60, ROW_BYTES = 4000 };
 
@@ -197,6 +197,28 @@ static void test_a_transfer_outlasts_a_long_snapshot_of_the_sender(void **state)
     world_destroy(t.world);
 }
 
+static void test_a_receiver_gives_up_a_sender_whose_snapshot_is_stalled(void **state)
+{
+    (void)state;
+    begin(false);
+    run_to_chunk(2);
+    host_pause(t.b.host);
+    execute("INSERT INTO t(v) VALUES(zeroblob(1200000))");
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    RUN_UNTIL(t.a.node->snapshot.take.step == SNAPSHOT_COPY);
+    t.a.node->snapshot.take.manual.done = NULL; /* the fixture expects no error */
+    sim_disk_config(host_disk(t.a.host))->quota_bytes = 1;
+    RUN_UNTIL(snapshot_take_stalled(t.a.node));
+    host_resume(t.b.host);
+    run_ms(27000);
+    assert_true(was_logged("no answer came in time"));
+    run_ms(100000);
+    assert_in_range(t.a.node->snapshot.sender_count, 0, 2);
+    sim_disk_config(host_disk(t.a.host))->quota_bytes = 0;
+    expect_equal();
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -207,6 +229,7 @@ int main(void)
         cmocka_unit_test(test_a_chunk_out_of_sequence_ends_the_transfer),
         cmocka_unit_test(test_a_transfer_continues_after_a_restart_of_either_node),
         cmocka_unit_test(test_chunks_are_compressed_if_the_sender_is_configured_to),
+        cmocka_unit_test(test_a_receiver_gives_up_a_sender_whose_snapshot_is_stalled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

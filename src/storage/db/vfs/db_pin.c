@@ -176,15 +176,16 @@ int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t
         const bool on_disk = f->stores[place.slot].file != NULL;
         rc = place_read_and_unlock(f, &place, page);
         again = on_disk && rc != ERR_IO && has_moved(p, number, &place);
+        if (!again && rc == ERR_CORRUPT && place.slot < DB_SLOT_RETAINED) {
+            rc = place_repair(f, p, number, &place, page);
+            again = rc == ERR_CORRUPT && has_moved(p, number, &place); /* during the wait */
+        }
     }
     if (crc)
         *crc = place.crc;
     if (rc == ERR_BUSY)
         db_exec_context()->uncached_page = number;
-    if (rc != ERR_CORRUPT)
-        return rc;
-    return place.slot >= DB_SLOT_RETAINED ? db_retained_damaged(f)
-                                          : place_repair(f, p, number, &place, page);
+    return rc == ERR_CORRUPT && place.slot >= DB_SLOT_RETAINED ? db_retained_damaged(f) : rc;
 }
 
 int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
