@@ -251,9 +251,38 @@ static void test_a_page_that_moves_after_a_read_error_is_not_damaged(void **stat
     finish();
 }
 
+static void test_a_read_transaction_keeps_no_large_cache(void **state)
+{
+    const char *sql = "SELECT sum(length(hex(y))) FROM t";
+    struct payload p = payload_make('q', &sql, 1);
+    struct wire_results seen = {0};
+    struct db_query q = {
+        .payload = slice_of(p.bytes, p.len), .seen = &seen, .sink = &node.last.sink};
+    struct db_reader *r;
+    int bytes, most;
+
+    (void)state;
+    start(true, 1000);
+    for (int i = 0; i < 20; i++)
+        apply(&node, 'e', ROWS);
+    assert_int_equal(db_reader_open(node.db, &r, &node.why), 0);
+    for (int i = 0; i < 2; i++) {
+        on_reset(q.sink);
+        assert_int_equal(db_query(r, &q, &node.why), 0);
+        assert_non_null(strstr(node.last.text, "row 2520000\n"));
+        (void)sqlite3_db_status(r->conn, SQLITE_DBSTATUS_CACHE_USED, &bytes, &most, 0);
+        assert_in_range(bytes, 0, 1024 * 1024);
+        apply(&node, 'e', ROWS);
+    }
+    db_reader_close(r);
+    free(p.bytes);
+    finish();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_read_transaction_keeps_no_large_cache),
         cmocka_unit_test(test_a_page_that_moves_after_a_read_error_is_not_damaged),
         cmocka_unit_test(test_overlapping_readers_keep_their_states_and_the_wal_stays_short),
         cmocka_unit_test(test_one_reader_needs_one_copy_of_each_page),

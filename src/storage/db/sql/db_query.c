@@ -225,6 +225,15 @@ static void query_over(struct db_reader *r)
     db_context_idle();
 }
 
+static bool cache_is_large(const struct db_reader *r)
+{
+    enum { KEPT_BYTES = 1024 * 1024 };
+    int bytes = 0, most = 0;
+
+    (void)sqlite3_db_status(r->conn, SQLITE_DBSTATUS_CACHE_USED, &bytes, &most, 0);
+    return bytes > KEPT_BYTES;
+}
+
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
 {
     ASSERT(r->under_way);
@@ -241,8 +250,9 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
     }
     const char *reason = rc ? db_context_error_text(rc) : NULL;
     const bool expired = rc == ERR_ABORTED && db_exec_context()->machine_rc == rc;
-    /* Many connections can wait for the disk at once, and each has a cache. */
-    if (r->conn && r->query.disk_waits && atomic_load(r->query.disk_waits) > 0)
+    /* Many connections can wait for the disk or hold a transaction at once, and each has a cache. */
+    if (r->conn && ((r->query.disk_waits && atomic_load(r->query.disk_waits) > 0) ||
+                    (r->holds && cache_is_large(r))))
         (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
