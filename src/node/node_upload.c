@@ -12,13 +12,14 @@
  * one log entry each. Up to LIMIT_LOAD_WINDOW of them are pending at a time, so other writes are
  * proposed between them. The file itself becomes part of the stored snapshot of this node (snapshot_load.c). The first chunk is proposed alone, with
  * the client's credentials. If this node is not the leader, chunks are forwarded like all writes.
- * If the outcome of a chunk is unknown, the load fails, and nothing was installed. Only if the
+ * If the leader is lost, the unconfirmed chunks are repeated. Only if the
  * outcome of the installation is unknown, the client does not know if the database was replaced.
  *
  * The jobs are in node_upload_file.c. */
 #include "node_upload_int.h"
 
 enum { INSTALL_BYTES_PER_MS = 10 * 1024, POLL_MS = 20, PROGRESS_S = 10 };
+enum { AGAIN_MS = 100, INTERRUPTION_MS = 15 * 60 * 1000 };
 
 static void upload_progress(struct node_upload *u);
 
@@ -30,10 +31,11 @@ static void upload_notify(struct node_upload *u)
     if (u->notified)
         return;
     u->notified = true;
-    if (u->final_rc == 0 && u->pass_text)
+    if (u->result.rc == 0 && u->pass_text)
         u->config.text(u->config.ctx, buf_slice(&u->bytes));
     else
-        u->config.done(u->config.ctx, u->final_rc, u->outcome, u->message, u->served_by);
+        u->config.done(u->config.ctx, u->result.rc, u->result.outcome, u->result.message,
+                       u->result.served_by);
 }
 
 /* Sets the outcome; only the first one counts. done() is called when the next load may start, or at
@@ -44,9 +46,9 @@ static void upload_over(struct node_upload *u, int rc, enum wire_outcome outcome
         return;
     u->over = true;
     atomic_store(&u->canceled, true);
-    u->final_rc = rc;
-    u->outcome = outcome;
-    (void)snprintf(u->message, sizeof(u->message), "%s",
+    u->result.rc = rc;
+    u->result.outcome = outcome;
+    (void)snprintf(u->result.message, sizeof(u->result.message), "%s",
                    why && why[0] != '\0' ? why : err_text_of(rc));
     if (u->in_flight > 0)
         upload_notify(u);
@@ -94,7 +96,8 @@ static void upload_free(struct node_upload *u)
     ASSERT(u->copy_ticket == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
-    if (u->proposed && u->final_rc && wire_changed_nothing(u->outcome) && n->phase == NODE_OPEN)
+    if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
+        n->phase == NODE_OPEN)
         chunks_drop(u);
     n->upload = NULL;
     upload_notify(u);
@@ -192,6 +195,44 @@ static void leader_lost(struct node_upload *u)
     upload_fail(u, ERR_NOT_READY, why.text);
 }
 
+/* Returns how long an interruption of the load may last. */
+static uint64_t interruption_ns(const struct node_upload *u)
+{
+    const bool shorter = !u->config.waits_while_connected && u->config.timeout_ms < INTERRUPTION_MS;
+
+    return (shorter ? u->config.timeout_ms : INTERRUPTION_MS) * ENV_MS_NS;
+}
+
+/* Returns true if a proposal that has failed or was refused is sent again. */
+static bool is_repeated(const struct node_upload *u, const struct node_answer *a)
+{
+    /* The next leader begins its own automatic restore. */
+    if (u->notified || u->config.origin ||
+        env_now_ns(u->node->env) - u->confirmed.ns >= interruption_ns(u))
+        return false;
+    if (a->rc == 0)
+        return u->flow != UPLOAD_ALONE;
+    /* A second first chunk could revive a load after another one has overwritten its file. */
+    if ((u->confirmed.bytes == 0 || u->state == UPLOAD_INSTALLING) &&
+        !wire_changed_nothing(a->outcome))
+        return false;
+    return a->rc == ERR_NO_LEADER || a->rc == ERR_NOT_LEADER || a->rc == ERR_LEADERSHIP_LOST ||
+           a->rc == ERR_RESET || a->rc == ERR_UNREACHABLE || a->rc == ERR_REFUSED ||
+           a->rc == ERR_TIMEOUT || a->rc == ERR_CANCELED;
+}
+
+/* Chunks are accepted without gaps, so it does not matter which of the pending ones this was. */
+static void proposal_confirmed(struct node_upload *u)
+{
+    const uint64_t next = u->confirmed.bytes + u->node->config.load.chunk_bytes;
+
+    u->confirmed.bytes = next < u->total ? next : u->total;
+    u->confirmed.ns = env_now_ns(u->node->env);
+    ASSERT(u->confirmed.bytes <= u->sent);
+    if (u->flow == UPLOAD_ALONE)
+        u->flow = UPLOAD_PIPELINED;
+}
+
 static void proposal_answered(void *ctx, const struct node_answer *a)
 {
     struct node_upload *u = ctx;
@@ -202,18 +243,24 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
     ASSERT(u->state == UPLOAD_SENDING || u->state == UPLOAD_INSTALLING);
     u->in_flight--;
     if (a->served_by) {
-        (void)snprintf(u->served_text, sizeof(u->served_text), "%s", a->served_by);
-        u->served_by = u->served_text;
+        (void)snprintf(u->result.served_text, sizeof(u->result.served_text), "%s", a->served_by);
+        u->result.served_by = u->result.served_text;
     }
     if (error.len > 0)
         (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
-    if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
+    if (a->rc == 0 && error.len == 0) {
+        proposal_confirmed(u);
+    } else if (is_repeated(u, a)) {
+        u->state = UPLOAD_SENDING;
+        u->flow = UPLOAD_REWINDING;
+        u->again_ns = env_now_ns(u->node->env) + AGAIN_MS * ENV_MS_NS;
+    } else if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
         upload_over(u, a->rc, a->outcome, a->text);
     } else if (a->rc == ERR_NO_LEADER || a->rc == ERR_LEADERSHIP_LOST) {
         leader_lost(u);
     } else if (a->rc) {
         upload_fail(u, a->rc, a->text);
-    } else if (error.len > 0) {
+    } else {
         upload_fail(u, ERR_INVALID, message);
     }
     /* In a later turn: this function can run while other requests are being failed. */
@@ -237,7 +284,7 @@ static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct
 
     ASSERT(!u->over);
     ASSERT(u->in_flight < LIMIT_LOAD_WINDOW);
-    ASSERT(u->checksum.bytes == u->sent);
+    ASSERT(u->checksum.bytes >= u->sent);
     if (kind == WIRE_CMD_LOAD_INSTALL)
         r.f.timeout_ms += u->total / INSTALL_BYTES_PER_MS;
     buf_init(&payload, LIMIT_LOAD_CHUNK_BYTES + 1024);
@@ -274,19 +321,38 @@ static bool is_ahead(struct node_upload *u)
     return ahead;
 }
 
+/* Returns false while it is too early. */
+static bool upload_rewind(struct node_upload *u)
+{
+    if (u->in_flight > 0)
+        return false;
+    if (env_now_ns(u->node->env) < u->again_ns) {
+        env_timer_arm_at(&u->timer, u->again_ns);
+        return false;
+    }
+    u->flow = UPLOAD_ALONE;
+    u->sent = u->confirmed.bytes;
+    buf_truncate(&u->bytes, 0);
+    return true;
+}
+
 static void upload_send(struct node_upload *u)
 {
-    uint32_t window = u->sent <= u->node->config.load.chunk_bytes ? 1 : LIMIT_LOAD_WINDOW;
+    const uint32_t window = u->flow == UPLOAD_PIPELINED ? LIMIT_LOAD_WINDOW : 1;
 
     ASSERT(!u->job_out);
     ASSERT(u->sent <= u->total);
+    if (u->flow == UPLOAD_REWINDING && !upload_rewind(u))
+        return;
     if (buf_len(&u->bytes) > 0 && u->in_flight < window && !is_ahead(u))
         chunk_send(u);
     if (u->over)
         return;
-    if (buf_len(&u->bytes) == 0 && u->sent < u->total) {
+    if (buf_len(&u->bytes) == 0 && (u->sent < u->total || (u->in_flight == 0 && u->file))) {
         job_submit(u, node_upload_read_run);
     } else if (u->sent == u->total && u->in_flight == 0) {
+        ASSERT(u->confirmed.bytes == u->total);
+        u->flow = UPLOAD_ALONE;
         const struct wire_load load = {.id = u->id,
                                        .origin = u->config.origin,
                                        .at = u->total,
@@ -461,6 +527,7 @@ static void upload_offered(struct node_upload *u)
                             u->total - (u->is_text || u->file_facts.rewrite ? 0 : u->hole_bytes)))
         return;
     u->state = UPLOAD_SENDING;
+    u->confirmed.ns = env_now_ns(u->node->env);
     buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
     upload_send(u);
 }

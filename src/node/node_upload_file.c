@@ -275,15 +275,15 @@ void node_upload_read_run(struct env_job *job)
     uint64_t left = u->total - u->sent;
     size_t max = u->node->config.load.chunk_bytes, len = left < max ? (size_t)left : max;
 
-    ASSERT(u->sent < u->total);
-    ASSERT(u->checksum.bytes == u->sent); /* each chunk is read once, in order */
+    ASSERT(u->sent <= u->checksum.bytes);
+    if (len == 0) { /* the database will lock this file */
+        env_file_close(u->file);
+        u->file = NULL;
+        return;
+    }
     file_read(u, u->sent, len);
-    if (u->rc)
+    if (u->rc || u->sent < u->checksum.bytes) /* a repeated chunk is counted already */
         return;
     u->digest = crc32c(u->digest, buf_slice(&u->bytes).data, len);
     db_checksum_add(&u->checksum, buf_slice(&u->bytes));
-    if (len == left) { /* the database will lock this file */
-        env_file_close(u->file);
-        u->file = NULL;
-    }
 }

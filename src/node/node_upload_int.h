@@ -27,13 +27,15 @@ struct node_upload {
     uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
     bool notified; /* done() was called or is not wanted */
     bool over;     /* the outcome below is final: nothing more is proposed */
-    int final_rc;
-    enum wire_outcome outcome;
-    char message[WIRE_TEXT_MAX + 1];
+    struct {
+        int rc;
+        enum wire_outcome outcome;
+        char message[WIRE_TEXT_MAX + 1];
+        const char *served_by;
+        char served_text[WIRE_ADDR_MAX + 1];
+    } result;
     enum upload_state state;
     char body_path[DB_PATH_MAX + 32], pages_path[DB_PATH_MAX + 32];
-    const char *served_by;
-    char served_text[WIRE_ADDR_MAX + 1];
 
     struct env_job job;
     bool job_out;
@@ -54,6 +56,16 @@ struct node_upload {
     struct err_text why;
 
     uint64_t id, total, sent;
+    struct {
+        uint64_t bytes; /* at least so many are committed */
+        uint64_t ns;    /* since when */
+    } confirmed;
+    enum {
+        UPLOAD_ALONE,     /* one proposal at a time, so a refusal is not caused by an earlier one */
+        UPLOAD_PIPELINED, /* after a success */
+        UPLOAD_REWINDING, /* after a failure: continues at `confirmed` when nothing is pending */
+    } flow;
+    uint64_t again_ns; /* REWINDING: not before */
     uint32_t digest, in_flight;
     struct db_checksum checksum;
     bool proposed;          /* a chunk was proposed */
@@ -76,7 +88,7 @@ void node_upload_copy_run(struct env_job *job);    /* appends `bytes` to the cop
 void node_upload_execute_run(struct env_job *job); /* executes the SQL text on that copy */
 void node_upload_offer_run(
     struct env_job *job); /* opens the database, and offers it to the stored snapshot */
-void node_upload_read_run(struct env_job *job);  /* reads the next chunk into `bytes` */
+void node_upload_read_run(struct env_job *job);  /* the next chunk into `bytes`; none: closes */
 void node_upload_close_run(struct env_job *job); /* removes the files */
 
 #endif

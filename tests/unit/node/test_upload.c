@@ -339,8 +339,8 @@ static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
     start_and_join(&t.b);
     upload_start(file_large, true);
     (void)world_run_while(t.world, 10 * ENV_S_NS, before_chunks, NULL);
-    sim_disk_config(host_disk(t.a.host))->sync_ns = 5 * ENV_S_NS;
-    run_ms(25000);
+    sim_disk_config(host_disk(t.a.host))->sync_ns = 50 * ENV_S_NS;
+    run_ms(200000);
     assert_int_equal(up.rc, ERR_NOT_READY);
     assert_non_null(strstr(up.why, "for one sync"));
     world_destroy(t.world);
@@ -456,6 +456,34 @@ static void test_a_slow_follower_needs_no_snapshot(void **state)
     assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
     costs_measure();
     world_destroy(t.world);
+}
+
+static bool before_index(void *index)
+{
+    return t.a.node->applied_index < *(uint64_t *)index;
+}
+
+static void test_a_load_continues_after_a_loss_of_the_quorum(void **state)
+{
+    (void)state;
+    for (uint64_t part = 0; part <= 2; part++) {
+        cluster_start();
+        const uint64_t first = t.a.node->applied_index, chunks = file_small.len / PIECE_BYTES;
+        uint64_t index = first + 2 + (chunks - 8) * part / 2;
+        upload_start(file_small, true);
+        (void)world_run_while(t.world, 10 * ENV_S_NS, before_index, &index);
+        host_crash(t.b.host, HOST_CRASH_PROCESS);
+        host_crash(t.c.host, HOST_CRASH_PROCESS);
+        run_ms(10000);
+        assert_int_not_equal(t.a.node->view.role, RAFT_LEADER);
+        assert_int_equal(up.done, 0);
+        host_start(t.b.host, boot, &t.b);
+        upload_wait();
+        assert_int_equal(up.rc, 0);
+        assert_in_range(t.a.node->applied_index - first, chunks, chunks + 3 * LIMIT_LOAD_WINDOW);
+        expect_table();
+        world_destroy(t.world);
+    }
 }
 
 static void test_pages_of_zeros_are_not_written(void **state)
@@ -699,6 +727,7 @@ int main(void)
         cmocka_unit_test(test_a_load_that_loses_its_leader_names_a_slow_disk),
         cmocka_unit_test(test_a_load_is_written_twice_and_a_vacuum_needs_one_more_file),
         cmocka_unit_test(test_a_slow_follower_needs_no_snapshot),
+        cmocka_unit_test(test_a_load_continues_after_a_loss_of_the_quorum),
         cmocka_unit_test(test_pages_of_zeros_are_not_written),
         cmocka_unit_test(test_a_follower_without_space_refuses_a_load),
         cmocka_unit_test(test_an_interrupted_vacuum_frees_its_space),

@@ -2,7 +2,7 @@
  * an entry installs the file (db_load_entry.c).
  *
  * The log alone determines which chunks exist. They arrive in order and without gaps. The first
- * chunk of another load replaces the previous load. A load that receives no chunk for
+ * chunk of another load replaces the previous load. Any other chunk may be repeated, without effect. A load that receives no chunk for
  * LIMIT_LOAD_IDLE_ENTRIES entries is dropped. These facts are part of the replicated state
  * (db_snapshot.c).
  *
@@ -220,6 +220,10 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
 {
     struct db_load_staging_state *s = &d->stage.now;
 
+    /* Its sender did not learn the outcome. The digest of the file covers the stored bytes. */
+    *refused = NULL;
+    if (s->id == chunk->id && chunk->at > 0 && chunk->at < s->bytes)
+        return 0;
     *refused = chunk->at ? chunk_refused(s, chunk) : NULL;
     if (*refused)
         return 0;
