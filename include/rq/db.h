@@ -198,8 +198,9 @@ enum { DB_SET_MAIN, DB_SET_KEYS, DB_SET_LOAD, DB_SET_COUNT };
 struct db_snapshot_metadata {
     uint64_t index, term; /* last applied entry */
     uint32_t page_bytes[DB_SET_COUNT], page_count[DB_SET_COUNT];
-    struct slice state; /* other replicated state: checksums, counters, settings; opaque */
-    uint64_t load_id;   /* of the pages of DB_SET_LOAD; 0: none. Not needed for db_open */
+    struct slice state;  /* other replicated state: checksums, counters, settings; opaque */
+    uint64_t load_id;    /* of the pages of DB_SET_LOAD; 0: none. Not needed for db_open */
+    bool load_is_vacuum; /* they are the result of a VACUUM; likewise */
 };
 /* A snapshot to open. */
 struct db_source {

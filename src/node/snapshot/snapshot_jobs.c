@@ -85,7 +85,7 @@ static int write_journal(struct snapshot_take *take)
     }
     int rc = take->journal == JOURNAL_OPEN ? 0 : snapshot_update_begin(store, &next);
     if (rc == 0) {
-        snapshot_update_load(store, m->load_id);
+        snapshot_update_load(store, m->load_id, m->load_is_vacuum);
         rc = write_chunk(take, known);
         if (rc && rc != ERR_IO && rc != DB_MORE)
             snapshot_update_drop(store);

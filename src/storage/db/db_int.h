@@ -84,6 +84,10 @@ static inline uint64_t db_vacuum_load_id(uint64_t term)
 {
     return UINT64_C(1) << 63 | term << 1;
 }
+static inline bool db_load_is_vacuum(const struct db_load_staging_state *s)
+{
+    return s->id == db_vacuum_load_id(s->id >> 1);
+}
 /* Returns true if the chunks are those of a VACUUM that can no longer be completed. */
 bool db_load_staging_is_abandoned(const struct db *d);
 /* Returns true if a client's load has received a chunk lately. */

@@ -25,10 +25,11 @@ void snapshot_load_offer_path(const char *dir, uint64_t load_id, char *out, size
     (void)snprintf(out, cap, "%s/%s", dir, name);
 }
 
-void snapshot_update_load(struct snapshot_store *store, uint64_t load_id)
+void snapshot_update_load(struct snapshot_store *store, uint64_t load_id, bool is_vacuum)
 {
     ASSERT(store->update.phase == SNAPSHOT_UPDATING);
     store->update.load.id = load_id;
+    store->update.load.is_vacuum = is_vacuum;
 }
 
 static bool is_offered(const struct snapshot_store *store)
@@ -57,13 +58,13 @@ static uint8_t *run_of(const struct snapshot_load *l)
 
 /* Filling the cache takes several times the CPU of a direct write, and displaces the database that
  * still serves reads. It pays off for a database in memory, which reads the whole file next, and
- * for a VACUUM (an even id), whose clients expect the same speed afterwards. */
+ * for a VACUUM, whose clients expect the same speed afterwards. */
 static int run_write(struct snapshot_store *store)
 {
     struct snapshot_load *l = &store->update.load;
     const size_t len = l->run_bytes;
     const bool direct =
-        len == RUN_BYTES && l->run_at >= CACHED_BYTES && store->database.read && l->id % 2 == 1;
+        len == RUN_BYTES && l->run_at >= CACHED_BYTES && store->database.read && !l->is_vacuum;
 
     l->run_bytes = 0;
     if (len == 0)

@@ -60,7 +60,8 @@ struct snapshot_update {
     uint64_t frames; /* number of frames written or applied */
     bool frames_done;
     struct snapshot_load {
-        uint64_t id;   /* see snapshot_update_load */
+        uint64_t id; /* see snapshot_update_load */
+        bool is_vacuum;
         bool adopts;   /* an offered file replaces the page file after the seal */
         bool appended; /* pages have bypassed the journal */
         uint8_t *run;  /* memory for adjacent pages that are not written yet */

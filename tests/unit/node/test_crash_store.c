@@ -103,7 +103,7 @@ static int snapshot_to_store(struct snapshot_store *store, struct db *d, struct 
     }
     rc = snapshot_update_begin(store, &next);
     if (rc == 0)
-        snapshot_update_load(store, m->load_id);
+        snapshot_update_load(store, m->load_id, m->load_is_vacuum);
     rc = rc ? rc : db_snapshot_pages(*out, known, page_give, store);
     return rc ? rc : snapshot_update_seal(store);
 }

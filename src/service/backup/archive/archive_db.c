@@ -79,7 +79,7 @@ static int snapshot_take(struct archive_db *d, struct err_text *why)
     }
     rc = snapshot_update_begin(d->stored, &next);
     if (rc == 0)
-        snapshot_update_load(d->stored, m->load_id);
+        snapshot_update_load(d->stored, m->load_id, m->load_is_vacuum);
     rc = rc ? rc : db_snapshot_pages(s, known, update_page, d->stored);
     rc = rc ? rc : snapshot_update_seal(d->stored);
     db_snapshot_end(s, rc == 0);

@@ -145,17 +145,12 @@ void db_load_staging_drop(struct db *d)
         part_drop(d, &s->older);
 }
 
-static bool is_of_vacuum(const struct db_load_staging_state *s)
-{
-    return s->id == db_vacuum_load_id(s->id >> 1);
-}
-
 bool db_load_staging_is_abandoned(const struct db *d)
 {
     const struct db_load_staging_state *s = &d->stage.now;
 
-    return is_of_vacuum(s) && (s->id != db_vacuum_load_id(d->view.complete_term) ||
-                               d->view.state.last_index > s->touched);
+    return db_load_is_vacuum(s) && (s->id != db_vacuum_load_id(d->view.complete_term) ||
+                                    d->view.state.last_index > s->touched);
 }
 
 bool db_load_staging_is_active(const struct db *d)
@@ -163,7 +158,7 @@ bool db_load_staging_is_active(const struct db *d)
     enum { ACTIVE_S = 60 };
     const struct db_load_staging *s = &d->stage;
 
-    return s->now.id && !is_of_vacuum(&s->now) && s->touched_ns &&
+    return s->now.id && !db_load_is_vacuum(&s->now) && s->touched_ns &&
            env_now_ns(d->env) - s->touched_ns < ACTIVE_S * ENV_S_NS;
 }
 
@@ -171,8 +166,8 @@ void db_load_staging_age(struct db *d, uint64_t index)
 {
     const struct db_load_staging_state *s = &d->stage.now;
 
-    if (is_of_vacuum(s) ? db_load_staging_is_abandoned(d)
-                        : s->id && index - s->touched > LIMIT_LOAD_IDLE_ENTRIES)
+    if (db_load_is_vacuum(s) ? db_load_staging_is_abandoned(d)
+                             : s->id && index - s->touched > LIMIT_LOAD_IDLE_ENTRIES)
         db_load_staging_drop(d);
 }
 

@@ -166,6 +166,7 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
         c->metadata.page_count[i] = c->files[i].pin.at.page_count;
     }
     c->metadata.load_id = d->stage.now.id;
+    c->metadata.load_is_vacuum = db_load_is_vacuum(&d->stage.now);
     c->metadata.page_count[DB_SET_LOAD] = db_load_staging_pages(d);
     c->metadata.page_bytes[DB_SET_LOAD] = db_load_staging_pages(d) ? DB_PAGE_BYTES : 0;
     *out = c;
