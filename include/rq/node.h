@@ -326,15 +326,21 @@ void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_str
  *
  * done() is called exactly once, at any time, unless canceled. From then on u must not be used. */
 struct node_upload;
+enum { NODE_UPLOAD_SHA256_BYTES = 32 };
 struct node_upload_config {
     bool boot;           /* this node is the complete cluster: a snapshot follows immediately */
-    uint64_t bytes;      /* announced size; 0: unknown */
+    uint64_t bytes;      /* announced size; 0: unknown, unless `empty` */
     uint64_t origin;     /* as in struct wire_load; 0: this is not a restore */
     uint64_t timeout_ms; /* for each request to the leader */
     bool waits_while_connected; /* as in struct node_request */
     uint32_t retries;
     struct slice user, password; /* as in struct wire_forward; copied */
-    void (*taken)(void *ctx);    /* the next chunk can be passed */
+    bool empty;                  /* no bytes will be passed */
+    bool resumable; /* the complete file must have this digest, which also identifies the load */
+    uint8_t sha256[NODE_UPLOAD_SHA256_BYTES];
+    /* Not 0: continues a suspended load, and `bytes` is the rest. Of its config only ctx changes. */
+    uint64_t offset;
+    void (*taken)(void *ctx); /* the next chunk can be passed */
     /* rc: 0; ERR_INVALID (the file cannot be loaded, or the entry was refused: nothing changed),
      * ERR_SQL (a statement of SQL text failed: nothing changed), ERR_NOSPC, ERR_NO_LEADER,
      * ERR_DENIED, … as of node_submit. outcome: of its installation, if rc != 0. why: error
@@ -347,14 +353,18 @@ struct node_upload_config {
     void (*text)(void *ctx, struct slice sql);
     void *ctx;
 };
-/* Returns 0: taken() or done() follows. ERR_BUSY: another load is running; ERR_TOO_BIG,
+/* Returns 0: taken() or done() follows. ERR_BUSY: another load is running (a suspended one is dropped instead); ERR_NOT_FOUND: no suspended load has this user, digest, offset and size; ERR_TOO_BIG,
  * ERR_NOT_READY, ERR_NOMEM. ask: copied. */
 int node_upload_begin(struct node *n, const struct node_upload_config *ask,
                       struct node_upload **out) MUST_USE;
 /* Pass the next chunk after taken(). bytes: copied; may be empty. last: the file is complete. */
 void node_upload_give(struct node_upload *u, struct slice bytes, bool last);
-/* The client has disconnected: stop as far as possible; done() is not called. */
+/* The client has disconnected: stop as far as possible; done() is not called. A resumable load is
+ * only suspended, for a limited time (http-api.md §13.3). */
 void node_upload_cancel(struct node_upload *u);
+/* Returns the offset at which the load with ask's user and digest can be continued; 0: it cannot.
+ * If it still has a client, it is suspended, and done() is called at once with ERR_BUSY. */
+uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask);
 
 /* Clears node_config.awaits_restore. */
 void node_restored(struct node *n);

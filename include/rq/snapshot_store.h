@@ -120,7 +120,8 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
  * unchanged. */
 int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m) MUST_USE;
 /* Optional, directly after the begin: the pages of SNAPSHOT_LOAD belong to this load (0: none), and
- * will be passed in ascending order up to the last one. New ones then bypass the journal. */
+ * will be passed in ascending order up to the last one. New ones then bypass the journal, and may bypass
+ * the page cache unless is_vacuum. */
 void snapshot_update_load(struct snapshot_store *store, uint64_t load_id, bool is_vacuum);
 /* Returns the path in `dir` at which a complete, durable file of a load can be offered before its first
  * page is passed. That file then becomes the page file, so its pages are not written again. Its lock

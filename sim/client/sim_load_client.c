@@ -8,13 +8,19 @@
  * size, some are marked as WAL databases, and some are truncated or corrupt: the node must
  * refuse the last two. Some are compressed.
  *
+ * Some connections break within the request or soon after it. The client then asks for the offset
+ * and sends the rest. Sometimes it alters a byte or the offset, which the node must refuse.
+ *
  * Other requests are SQL text that only adds a table of its own. The node executes it on a copy of
  * the database, so the other checks notice if the installation of that copy loses a write. */
 #include "sim_actor.h"
 #include "sim_epoch.h"
 #include "sim_refusal.h"
+#include <openssl/sha.h>
 #include <rq/util/assert.h>
+#include <rq/util/base64.h>
 #include <rq/util/gzip.h>
+#include <rq/util/text.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,6 +36,10 @@ struct sim_load_client {
     size_t history_at[SIM_KEYS_MAX];
     struct sim_client_op client_op; /* the load as an operation of the order check */
     size_t client_op_at;
+    enum { STEP_LAST, STEP_BREAKS, STEP_ASKS, STEP_CONTINUES } step;
+    struct sim_text body, digest; /* of a resumable load; its header line */
+    uint64_t offset;
+    struct sim_server *server; /* has the bytes before it */
 };
 
 /* ---- the database file ----------------------------------------------------------------------- */
@@ -91,6 +101,41 @@ static bool file_corrupt(struct sim_load_client *l, uint8_t *file, size_t *len)
     return true;
 }
 
+static void resumable_build(struct sim_load_client *l, struct slice body)
+{
+    uint8_t hash[SHA256_DIGEST_LENGTH];
+    struct buf text;
+
+    buf_init(&text, 100);
+    (void)base64_append(&text, slice_of(SHA256(body.data, body.len, hash), sizeof(hash)));
+    sim_text_truncate(&l->digest, 0);
+    sim_text_add(&l->digest, "Repr-Digest: sha-256=:%s:\r\n", text_terminate(&text));
+    buf_fini(&text);
+    sim_text_truncate(&l->body, 0);
+    sim_text_put(&l->body, body);
+    sim_actor_build(&l->actor, "POST", "/db/load?timeout=5s", l->digest.data, body);
+    if (sim_actor_chance(&l->actor, 50))
+        sim_text_truncate(&l->actor.request,
+                          l->actor.request.len - prng_range(&l->actor.rng, 1, body.len));
+    l->step = STEP_BREAKS;
+    l->actor.timeout_ns = ENV_MS_NS << prng_below(&l->actor.rng, 8);
+}
+
+static void continuation_build(struct sim_load_client *l)
+{
+    char header[200];
+    const bool alters = l->offset < l->body.len && sim_actor_chance(&l->actor, 15);
+    const bool shifts = sim_actor_chance(&l->actor, 10);
+
+    if (alters)
+        l->body.data[prng_range(&l->actor.rng, l->offset, l->body.len - 1)] ^= 1;
+    l->bad = l->bad || alters || shifts;
+    (void)snprintf(header, sizeof(header), "%sUpload-Offset: %llu\r\n", l->digest.data,
+                   (unsigned long long)l->offset + shifts);
+    sim_actor_build(&l->actor, "POST", "/db/load?timeout=5s", header,
+                    slice_of(l->body.data + l->offset, l->body.len - l->offset));
+}
+
 static void request_build(struct sim_load_client *l, struct slice body, bool compress)
 {
     struct buf packed;
@@ -106,7 +151,10 @@ static void request_build(struct sim_load_client *l, struct slice body, bool com
     }
     (void)snprintf(target, sizeof(target), "%s?timeout=%ums", l->boot ? "/boot" : "/db/load",
                    l->actor.sim->plan.answer_ms);
-    sim_actor_build(&l->actor, "POST", target, "", body);
+    if (!l->boot && sim_actor_chance(&l->actor, 30))
+        resumable_build(l, body);
+    else
+        sim_actor_build(&l->actor, "POST", target, "", body);
     buf_fini(&packed);
 }
 
@@ -183,15 +231,45 @@ static enum sim_op_end outcome_of(const struct sim_load_client *l, const struct 
     }
     if (strstr(a->body, "may have been loaded") || strstr(a->body, "is committed"))
         return SIM_END_INFO;
-    if (l->adds || a->status == 500 || a->status == 503)
+    if (l->adds || (a->status == 409 && l->step == STEP_CONTINUES) || a->status == 500 ||
+        a->status == 503)
         return SIM_END_FAIL;
     return sim_refusal_end(l->actor.sim, a->status, a->body);
+}
+
+/* Returns true if another request of this load follows. */
+static bool goes_on(struct sim_load_client *l, const struct sim_answer *a)
+{
+    if (l->step == STEP_BREAKS && !a && l->actor.http.sent) {
+        l->step = STEP_ASKS;
+        l->server = l->actor.server;
+        sim_actor_build(&l->actor, "POST", "/db/load", l->digest.data, slice_str(""));
+        return true;
+    }
+    if (l->step != STEP_ASKS || !a ||
+        !text_number(http_header_value(a->message, "Upload-Offset"), UINT64_MAX, &l->offset) ||
+        l->offset == 0)
+        return false;
+    if (l->offset > l->body.len) {
+        sim_violate(l->actor.sim, SIM_C8, "the offset of a load is beyond its file");
+        return false;
+    }
+    l->step = STEP_CONTINUES;
+    continuation_build(l);
+    return true;
 }
 
 static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 {
     struct sim_load_client *l = (struct sim_load_client *)actor;
 
+    actor->timeout_ns = TIMEOUT_MS * ENV_MS_NS;
+    if (goes_on(l, a))
+        return ENV_MS_NS << prng_below(&actor->rng, 8);
+    if (l->step == STEP_ASKS) { /* the first request may have reached its last step */
+        load_end(l, SIM_END_INFO);
+        return THINK_MS * ENV_MS_NS;
+    }
     if (a)
         sim_evaluated(actor->sim, SIM_C8);
     if (a && l->bad && a->status == 200 && !strstr(a->body, "\"error\""))
@@ -236,7 +314,12 @@ static void next(struct sim_actor *a)
 {
     struct sim_load_client *l = (struct sim_load_client *)a;
 
+    if (l->busy) {
+        sim_actor_send(a, l->server);
+        return;
+    }
     l->busy = true;
+    l->step = STEP_LAST;
     l->bad = l->boot = false;
     l->adds = prng_chance_ppm(&l->actor.rng, 250000);
     if (l->adds)
@@ -263,12 +346,17 @@ void sim_loader_create(struct sim *s)
 
 void sim_loader_destroy(struct sim *s)
 {
-    if (s->loader)
-        sim_actor_fini(&s->loader->actor);
+    if (!s->loader)
+        return;
+    sim_actor_fini(&s->loader->actor);
+    sim_text_free(&s->loader->body);
+    sim_text_free(&s->loader->digest);
     free(s->loader);
 }
 
 bool sim_loader_is_busy(const struct sim *s)
 {
-    return s->loader && s->loader->busy;
+    /* A stopped client does not continue its load. */
+    return s->loader && s->loader->busy &&
+           (!s->stop_clients || env_timer_armed(&s->loader->actor.timeout));
 }

@@ -15,6 +15,9 @@
  * If the leader is lost, the unconfirmed chunks are repeated. Only if the
  * outcome of the installation is unknown, the client does not know if the database was replaced.
  *
+ * A resumable load that loses its client before INSTALLING is suspended. It keeps its state and
+ * proposes nothing until a client continues it, so it cannot replace later writes by itself.
+ *
  * The jobs are in node_upload_file.c. */
 #include "node_upload_int.h"
 
@@ -22,6 +25,7 @@ enum { INSTALL_BYTES_PER_MS = 10 * 1024, POLL_MS = 20, PROGRESS_S = 10 };
 enum { AGAIN_MS = 100, INTERRUPTION_MS = 15 * 60 * 1000 };
 
 static void upload_progress(struct node_upload *u);
+static void upload_start(struct node_upload *u);
 
 /* ---- end of a load --------------------------------------------------------------------------- */
 
@@ -96,10 +100,13 @@ static void upload_free(struct node_upload *u)
     ASSERT(u->copy_ticket == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
+    env_timer_disarm(&u->client.timer);
     if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
         n->phase == NODE_OPEN)
         chunks_drop(u);
     n->upload = NULL;
+    if (u->next)
+        upload_start(u->next);
     upload_notify(u);
     buf_fini(&u->bytes);
     gunzip_free(u->gunzip);
@@ -207,7 +214,7 @@ static uint64_t interruption_ns(const struct node_upload *u)
 static bool is_repeated(const struct node_upload *u, const struct node_answer *a)
 {
     /* The next leader begins its own automatic restore. */
-    if (u->notified || u->config.origin ||
+    if ((u->notified && !u->client.suspended) || u->config.origin ||
         env_now_ns(u->node->env) - u->confirmed.ns >= interruption_ns(u))
         return false;
     if (a->rc == 0)
@@ -549,6 +556,10 @@ static void progress_log(struct node_upload *u)
 /* Continues after an event that the current state waited for. */
 static void upload_step(struct node_upload *u)
 {
+    /* The backup for a copy would time out. */
+    u->client.step_due = u->client.suspended && u->last && u->state != UPLOAD_COPYING;
+    if (u->client.step_due)
+        return;
     progress_log(u);
     switch (u->state) {
     case UPLOAD_OPENING:
@@ -595,8 +606,8 @@ static void upload_step(struct node_upload *u)
 
 static void upload_progress(struct node_upload *u)
 {
-    ASSERT(u->node->upload == u);
-    if (u->state == UPLOAD_CLOSING)
+    ASSERT(u->node->upload == u || u->node->upload->next == u);
+    if (u->state == UPLOAD_CLOSING || u->node->upload != u)
         return;
     /* Otherwise done() of the job calls this function. */
     if (!u->over && !u->job_out)
@@ -615,6 +626,78 @@ static void upload_poll(struct env_timer *t)
     upload_progress(t->ctx);
 }
 
+static void upload_start(struct node_upload *u)
+{
+    ASSERT(!u->node->upload);
+    u->node->upload = u;
+    if (u->node->phase != NODE_OPEN)
+        upload_fail(u, ERR_CANCELED, "the node is stopping");
+    if (node_awaits_restore(u->node) && u->config.origin == 0)
+        upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+    job_submit(u, node_upload_open_run);
+}
+
+/* ---- suspended loads ------------------------------------------------------------------------- */
+
+static void upload_drop(struct node_upload *u)
+{
+    ASSERT(u->notified);
+    upload_fail(u, ERR_CANCELED, NULL);
+    env_turn_schedule(&u->turn);
+}
+
+static void client_timer_fired(struct env_timer *t)
+{
+    struct node_upload *u = t->ctx;
+
+    ASSERT(u->client.suspended);
+    if (u->notified)
+        upload_drop(u);
+    else if (!u->over)
+        u->config.taken(u->config.ctx);
+}
+
+static bool is_resumable_by(const struct node_upload *u, const struct node_upload_config *ask)
+{
+    return u && u->config.resumable && ask->resumable && u->client.received > 0 && !u->over &&
+           u->state < UPLOAD_INSTALLING && slice_equal(u->config.user, ask->user) &&
+           memcmp(u->config.sha256, ask->sha256, sizeof(ask->sha256)) == 0;
+}
+
+static int upload_resume(struct node_upload *u, const struct node_upload_config *ask,
+                         struct node_upload **out)
+{
+    if (!is_resumable_by(u, ask) || !u->notified || ask->offset != u->client.received)
+        return ERR_NOT_FOUND;
+    if ((ask->bytes || ask->empty) && u->config.bytes &&
+        ask->bytes != u->config.bytes - u->client.received)
+        return ERR_NOT_FOUND;
+    ASSERT(u->client.suspended);
+    env_log(u->node->env, "load", "continued at byte %llu", (unsigned long long)u->client.received);
+    u->notified = false;
+    u->config.ctx = ask->ctx;
+    u->confirmed.ns = env_now_ns(u->node->env);
+    env_timer_disarm(&u->client.timer);
+    if (u->state == UPLOAD_WAITING || u->last) /* otherwise taken() follows the running job */
+        env_timer_arm(&u->client.timer, 0);
+    *out = u;
+    return 0;
+}
+
+uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask)
+{
+    struct node_upload *u = n->upload;
+
+    if (!is_resumable_by(u, ask))
+        return 0;
+    if (!u->notified) { /* this node has not noticed that the connection is broken */
+        node_upload_cancel(u);
+        u->config.done(u->config.ctx, ERR_BUSY, WIRE_OUTCOME_NOT_EXECUTED,
+                       "another request has taken over this load", NULL);
+    }
+    return u->client.received;
+}
+
 /* ---- functions for the client's request ------------------------------------------------------ */
 
 int node_upload_begin(struct node *n, const struct node_upload_config *config,
@@ -622,7 +705,9 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
 {
     if (n->phase != NODE_OPEN)
         return ERR_NOT_READY;
-    if (n->upload)
+    if (config->offset)
+        return upload_resume(n->upload, config, out);
+    if (n->upload && (!n->upload->client.suspended || !n->upload->notified || n->upload->next))
         return ERR_BUSY;
     if (config->bytes > LIMIT_LOAD_BYTES)
         return ERR_TOO_BIG;
@@ -646,11 +731,14 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
     env_turn_init(&u->turn, n->env, upload_turn, u);
     env_timer_init(&u->timer, n->env, upload_poll, u);
     node_upload_paths(n, u->body_path, u->pages_path, sizeof(u->body_path));
-    n->upload = u;
+    env_timer_init(&u->client.timer, n->env, client_timer_fired, u);
     *out = u;
-    if (node_awaits_restore(n) && config->origin == 0)
-        upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
-    job_submit(u, node_upload_open_run);
+    if (n->upload) {
+        n->upload->next = u;
+        upload_drop(n->upload);
+    } else {
+        upload_start(u);
+    }
     return 0;
 }
 
@@ -658,8 +746,18 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
 {
     if (u->over)
         return; /* done() will be called */
-    ASSERT(u->state == UPLOAD_WAITING);
     ASSERT(!u->notified);
+    ASSERT(u->client.suspended || !u->last);
+    u->client.suspended = false;
+    if (u->last) { /* it was suspended with the complete file */
+        if (bytes.len > 0 || !last)
+            upload_fail(u, ERR_INVALID, "the body continues after the end of the file");
+        if (u->over || u->client.step_due)
+            env_turn_schedule(&u->turn);
+        return;
+    }
+    ASSERT(u->state == UPLOAD_WAITING);
+    u->client.received += bytes.len;
     u->last = last;
     if (buf_append_slice(&u->bytes, bytes)) {
         upload_fail(u, u->bytes.failed, NULL);
@@ -675,8 +773,12 @@ void node_upload_cancel(struct node_upload *u)
     u->notified = true;
     if (u->state == UPLOAD_INSTALLING || u->state == UPLOAD_SNAPSHOT)
         return;
-    upload_fail(u, ERR_CANCELED, NULL);
-    env_turn_schedule(&u->turn);
+    if (is_resumable_by(u, &u->config)) {
+        u->client.suspended = true;
+        env_timer_arm(&u->client.timer, interruption_ns(u));
+    } else {
+        upload_drop(u);
+    }
 }
 
 void node_upload_stop(struct node *n)

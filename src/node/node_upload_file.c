@@ -66,6 +66,7 @@ void node_upload_open_run(struct env_job *job)
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
     ASSERT(!u->file);
+    (void)SHA256_Init(&u->client.sha256);
     node_upload_remove_leftovers(u->node);
     u->rc =
         env_file_open(u->node->env, u->body_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &u->file);
@@ -136,13 +137,25 @@ static void decompress(struct node_upload *u, struct slice bytes)
         u->rc = err_set(&u->why, ERR_INVALID, "the compressed file is incomplete");
 }
 
+/* Returns false if these are the last bytes, and the file is not the announced one. */
+static bool digest_add(struct node_upload *u, struct slice bytes)
+{
+    uint8_t digest[NODE_UPLOAD_SHA256_BYTES];
+
+    (void)SHA256_Update(&u->client.sha256, bytes.data, bytes.len);
+    return !u->last || (SHA256_Final(digest, &u->client.sha256) == 1 &&
+                        memcmp(digest, u->config.sha256, sizeof(digest)) == 0);
+}
+
 void node_upload_write_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
     struct slice bytes = buf_slice(&u->bytes);
 
     ASSERT(u->file);
-    if (u->written == 0 && !u->gunzip && gzip_is_start(bytes) && !(u->gunzip = gunzip_new()))
+    if (u->config.resumable && !digest_add(u, bytes))
+        u->rc = err_set(&u->why, ERR_INVALID, "the received file does not match its Repr-Digest");
+    else if (u->written == 0 && !u->gunzip && gzip_is_start(bytes) && !(u->gunzip = gunzip_new()))
         u->rc = ERR_NOMEM;
     else if (u->gunzip)
         decompress(u, bytes);

@@ -6,6 +6,9 @@
 #include "node_int.h"
 #include <rq/util/gzip.h>
 
+#define OPENSSL_SUPPRESS_DEPRECATED /* SHA256_CTX allocates nothing */
+#include <openssl/sha.h>
+
 enum upload_state {
     UPLOAD_OPENING,
     UPLOAD_WAITING, /* waits for the next bytes of the client */
@@ -36,6 +39,15 @@ struct node_upload {
     } result;
     enum upload_state state;
     char body_path[DB_PATH_MAX + 32], pages_path[DB_PATH_MAX + 32];
+
+    struct {
+        uint64_t received; /* bytes of the client, before decompression */
+        SHA256_CTX sha256; /* of them, if the load is resumable; used by jobs */
+        bool suspended;    /* from the loss of a client to the first node_upload_give of the next */
+        bool step_due;     /* a step was omitted meanwhile */
+        struct env_timer timer; /* ends the wait for a client, or calls taken() of a new one */
+    } client;
+    struct node_upload *next; /* replaces this load, and starts when its files are removed */
 
     struct env_job job;
     bool job_out;

@@ -4,7 +4,10 @@
  * fits into one write is handled in api_db.c. */
 #include "api_int.h"
 #include <rq/sql.h>
+#include <rq/util/base64.h>
 #include <rq/util/gzip.h>
+#include <rq/util/text.h>
+#include <stdio.h>
 
 struct load_op {
     struct api_op op; /* must be the first field */
@@ -167,14 +170,40 @@ static bool is_dump(struct slice start)
            (sql_classify(start) == SQL_CLASS_EMPTY && !memchr(start.data, 0, start.len));
 }
 
-static void upload_begin(struct api_request *r, bool boot)
+/* Reads Repr-Digest (RFC 9530 §3) and Upload-Offset. Returns false if they are invalid. */
+static bool resumption_read(const struct api_request *r, struct node_upload_config *ask)
 {
-    struct load_op *op = api_op_begin(r, sizeof(*op));
-    if (!op)
-        return;
-    const struct node_upload_config ask = {
+    const struct http_header *offset = http_header_find(r->message, "Upload-Offset");
+    size_t len;
+
+    for (struct slice rest = http_header_value(r->message, "Repr-Digest"); rest.len > 0;) {
+        struct slice member = slice_trim(text_cut(&rest, ','));
+        if (!text_take(&member, "sha-256="))
+            continue;
+        if (!text_take(&member, ":") ||
+            !base64_decode(text_cut(&member, ':'), ask->sha256, sizeof(ask->sha256), &len) ||
+            len != sizeof(ask->sha256))
+            return false;
+        ask->resumable = true;
+    }
+    return !offset || (ask->resumable && text_number(offset->value, UINT64_MAX, &ask->offset));
+}
+
+static void offset_reply(struct api_request *r, const struct node_upload_config *ask)
+{
+    char line[48];
+
+    (void)snprintf(line, sizeof(line), "Upload-Offset: %llu\r\n",
+                   (unsigned long long)node_upload_suspend(r->conn->api->node, ask));
+    api_reply(r, &(struct api_reply){.status = 200, .headers = slice_str(line)});
+}
+
+static struct node_upload_config config_of(const struct api_request *r, bool boot)
+{
+    return (struct node_upload_config){
         .boot = boot,
         .bytes = api_body_announced_bytes(r->message),
+        .empty = r->message->body.len == 0 && !r->body_open,
         .timeout_ms = api_params_timeout_ms(&r->params),
         .waits_while_connected = !r->params.has_timeout,
         .retries = api_params_retries(&r->params),
@@ -183,11 +212,24 @@ static void upload_begin(struct api_request *r, bool boot)
         .taken = load_taken,
         .done = load_done,
         .text = boot ? NULL : text_received,
-        .ctx = op,
     };
-    op->boot = boot;
-    op->text = is_text(r->message->body);
+}
+
+static void upload_begin(struct api_request *r, struct node_upload_config ask)
+{
+    struct load_op *op = api_op_begin(r, sizeof(*op));
+    if (!op)
+        return;
+    ask.ctx = op;
+    op->boot = ask.boot;
+    op->text = ask.offset == 0 && is_text(r->message->body);
     int rc = node_upload_begin(r->conn->api->node, &ask, &op->upload);
+    if (rc == ERR_NOT_FOUND) {
+        api_reply_text(api_op_end(&op->op), 409,
+                       "this node has no interrupted load with this user, digest, offset and size");
+        mem_free(op);
+        return;
+    }
     if (rc != 0) {
         load_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
                   rc == ERR_BUSY ? "another load is in progress" : err_text_of(rc), NULL);
@@ -200,17 +242,25 @@ static void upload_begin(struct api_request *r, bool boot)
 void api_load(struct api_request *r)
 {
     struct node_status status;
-    const char *form = api_form_not_database(r->message);
-    if (form)
+    struct node_upload_config ask = config_of(r, false);
+    const bool open = api_node_status(r->conn->api, &status), valid = resumption_read(r, &ask);
+    const bool begins = ask.offset == 0;
+    const char *form = begins ? api_form_not_database(r->message) : NULL;
+    if (!valid)
+        api_reply_text(r, 400,
+                       "expected Repr-Digest: sha-256=:BASE64:, and a number in Upload-Offset");
+    else if (form)
         api_reply_text(r, 400, form);
-    else if (is_text(r->message->body) && !r->body_open)
+    else if (!ask.resumable && is_text(r->message->body) && !r->body_open)
         api_db_load_text(r, r->message->body, text_refused);
-    else if (!api_node_status(r->conn->api, &status) || !status.has_leader)
+    else if (open && begins && ask.empty)
+        offset_reply(r, &ask);
+    else if (!open || (begins && !status.has_leader))
         api_reply_text(r, 500, "store not ready");
-    else if (status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
+    else if (begins && status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
         api_redirect_leader(r);
     else
-        upload_begin(r, false);
+        upload_begin(r, ask);
 }
 
 void api_boot(struct api_request *r)
@@ -232,5 +282,5 @@ void api_boot(struct api_request *r)
     else if (status.member_count != 1)
         api_reply_text(r, 503, "not single-node");
     else
-        upload_begin(r, true);
+        upload_begin(r, config_of(r, true));
 }

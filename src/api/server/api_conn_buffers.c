@@ -44,7 +44,7 @@ bool api_body_streams(const struct http_message *m, struct slice start)
         return false;
     uint64_t bytes = api_body_announced_bytes(m);
     return start.len == 0 || !loads || api_body_is_sqlite(start) || gzip_is_start(start) ||
-           bytes == 0 || bytes > LIMIT_LOAD_TEXT_BYTES;
+           bytes == 0 || bytes > LIMIT_LOAD_TEXT_BYTES || http_header_find(m, "Upload-Offset");
 }
 
 static void store_free(struct api_conn_buffers *s)

@@ -159,7 +159,8 @@ static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
         return 0;
     }
     const size_t wanted = cap < x->upload_bytes - at ? cap : (size_t)(x->upload_bytes - at);
-    const ssize_t len = pread(fileno(x->request->upload), dst, wanted, (off_t)at);
+    const ssize_t len =
+        pread(fileno(x->request->upload), dst, wanted, (off_t)(x->request->upload_offset + at));
     x->io_error = len < 0 ? errno : EIO; /* or the file has become shorter */
     *got = len > 0 ? (size_t)len : 0;
     return len > 0 ? 0 : ERR_IO;
@@ -191,6 +192,9 @@ static void on_header(void *ctx, struct slice name, struct slice value)
 
     if (slice_equal_str(name, "x-rqlite-version"))
         (void)text_copy(c->reply.version, x->versions++ ? 1 : sizeof(c->reply.version), value);
+    if (slice_equal_str(name, "upload-offset") &&
+        !text_number(value, INT64_MAX, &c->reply.upload_offset))
+        c->reply.upload_offset = 0;
     if (slice_equal_str(name, "location") && buf_len(&c->location) == 0)
         (void)buf_append_slice(&c->location, value);
 }
@@ -234,10 +238,18 @@ static int exchange(struct client *c, const struct client_request *r, struct err
 
     if (r->upload && fstat(fileno(r->upload), &upload) != 0)
         return err_set(why, ERR_IO, "read: %s", reason_of(errno));
+    if (r->upload_offset > (uint64_t)upload.st_size)
+        return err_set(why, ERR_IO, "read: the file has become shorter");
+    upload.st_size -= (off_t)r->upload_offset;
+    char offset[24] = "";
+    if (r->upload_offset)
+        (void)snprintf(offset, sizeof(offset), "%llu", (unsigned long long)r->upload_offset);
     /* For a body of length 0, libcurl would omit the last chunk, and the node would wait for it. */
     const char *encoding = r->chunked && upload.st_size > 0 ? "chunked" : "";
     const struct env_fetch_header headers[] = {{"Content-Type", text_or(r->content_type, "")},
                                                {"Idempotency-Key", text_or(r->key, "")},
+                                               {"Repr-Digest", text_or(r->digest, "")},
+                                               {"Upload-Offset", offset},
                                                {"Transfer-Encoding", encoding}};
     struct exchange x = {.client = c, .request = r, .upload_bytes = (uint64_t)upload.st_size};
     struct fetch_stream stream = {.read = r->upload ? body_read : NULL,
@@ -325,7 +337,7 @@ static int ask_node(struct client *c, const struct client_request *r, const char
     return err_set(why, ERR_UNREACHABLE, "too many redirects from %s", address);
 }
 
-int client_send(struct client *c, const struct client_request *r, struct err_text *why)
+static int ask_nodes(struct client *c, const struct client_request *r, struct err_text *why)
 {
     /* A single node may be restarting, so there are two attempts. */
     size_t tries = c->host_count + (c->host_count == 1 && r->key ? 1 : 0);
@@ -353,6 +365,46 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
     if (r->once && lost.text[0])
         return err_set(why, ERR_RESET, "%s", lost.text);
     return err_set(why, ERR_UNREACHABLE, "no host available to perform the request");
+}
+
+/* Returns how much of the upload the current node has; 0 if it does not tell within wait_ms. */
+static uint64_t upload_offset(struct client *c, const struct client_request *r, int64_t wait_ms)
+{
+    const struct client_request ask = {.method = r->method, .path = r->path, .digest = r->digest};
+    const int64_t until_ms = progress_clock_ms() + wait_ms;
+    struct err_text why;
+    int rc;
+
+    while (
+        ((rc = ask_node(c, &ask, client_address(c), &why)) == ERR_UNREACHABLE || rc == ERR_RESET) &&
+        progress_clock_ms() < until_ms)
+        (void)poll(NULL, 0, AGAIN_MS);
+    return rc ? 0 : c->reply.upload_offset;
+}
+
+int client_send(struct client *c, const struct client_request *r, struct err_text *why)
+{
+    enum { RECONNECT_MS = 60 * 1000, WITHOUT_PROGRESS_MAX = 100 };
+    struct client_request rest = *r;
+
+    if (!r->digest)
+        return ask_nodes(c, r, why);
+    rest.upload_offset = upload_offset(c, r, 0);
+    for (int idle = 0;;) {
+        const uint64_t before = rest.upload_offset;
+        if (before)
+            log_line("continuing the interrupted upload to '", client_host(c), "'");
+        int rc = before ? ask_node(c, &rest, client_address(c), why) : ask_nodes(c, &rest, why);
+        if (rc != ERR_RESET && (rc != ERR_UNREACHABLE || before == 0))
+            return rc;
+        rest.upload_offset = upload_offset(c, r, RECONNECT_MS);
+        idle = rest.upload_offset > before ? 0 : idle + 1;
+        if (interrupt_pending())
+            return err_set(why, ERR_CANCELED, "interrupted");
+        /* A load that the node no longer has may be installed, so it does not begin again. */
+        if (rest.upload_offset == 0 || idle == WITHOUT_PROGRESS_MAX)
+            return rc;
+    }
 }
 
 const struct client_reply *client_reply(const struct client *c)

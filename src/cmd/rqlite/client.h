@@ -46,9 +46,11 @@ struct client_request {
     const char *content_type; /* NULL: no such header */
     const char *key;          /* Idempotency-Key; NULL: none */
     bool once;                /* without a key: never repeated after a part of it was sent */
-    FILE *upload;             /* sent before body, from its first byte; NULL: none */
-    bool accepts_204;         /* as a success, for session_fetch */
-    bool chunked;             /* send the upload without a Content-Length */
+    FILE *upload;             /* sent before body, from upload_offset; NULL: none */
+    uint64_t upload_offset;
+    const char *digest; /* Repr-Digest: an interrupted upload is continued; NULL: none */
+    bool accepts_204;   /* as a success, for session_fetch */
+    bool chunked;       /* send the upload without a Content-Length */
     FILE *download;    /* receives the body of a response with status 200; NULL: reply->body does */
     const char *label; /* of a progress line; NULL: none */
 };
@@ -59,9 +61,10 @@ struct client_download {
     uint8_t last[16];
 };
 struct client_reply {
-    int status;           /* 200, … */
-    char status_text[80]; /* "200 OK" */
-    char version[80];     /* X-Rqlite-Version; "" if the header is absent or given twice */
+    int status;             /* 200, … */
+    char status_text[80];   /* "200 OK" */
+    char version[80];       /* X-Rqlite-Version; "" if the header is absent or given twice */
+    uint64_t upload_offset; /* Upload-Offset; 0 if the header is absent */
     struct buf body;
     const struct json_value *json;   /* of the body; NULL: it is not JSON */
     struct client_download download; /* only for a request with `download` */

@@ -1,16 +1,20 @@
 /* command_file.c — dot-commands that copy the database from or to a file. */
 #include "command.h"
 
+#include "interrupt.h"
+#include "progress.h"
 #include "reason.h"
 #include "target.h"
 
 #include <rq/http.h>
 #include <rq/json/value.h>
+#include <rq/limits.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 
 #include <errno.h>
+#include <openssl/evp.h>
 #include <sys/stat.h>
 
 static const char magic[] = "SQLite format"; /* 3\0 follows */
@@ -172,10 +176,44 @@ static void say_restored(struct session *s, const struct json_value *root, enum 
     }
 }
 
+enum { DIGEST_TEXT_MAX = 64 };
+
+/* Writes the value of Repr-Digest. Returns false for a small file, and after an error or Ctrl-C,
+ * which the upload then reports. */
+static bool digest_make(FILE *f, enum source kind, char out[DIGEST_TEXT_MAX])
+{
+    enum { SMALL_BYTES = 1 << 20 };
+    static uint8_t bytes[1 << 16];
+    uint8_t digest[32], text[45];
+    struct progress progress;
+    struct stat facts;
+
+    if (fstat(fileno(f), &facts) != 0 ||
+        facts.st_size <= (kind == SOURCE_TEXT ? (off_t)LIMIT_LOAD_TEXT_BYTES : (off_t)SMALL_BYTES))
+        return false;
+    EVP_MD_CTX *md = EVP_MD_CTX_new();
+    bool ok = md && EVP_DigestInit(md, EVP_sha256()) == 1 && fseeko(f, 0, SEEK_SET) == 0;
+    progress_begin(&progress, "checksum", (uint64_t)facts.st_size);
+    for (uint64_t done = 0; ok && !feof(f);) {
+        const size_t len = fread(bytes, 1, sizeof(bytes), f);
+        ok = !ferror(f) && !interrupt_pending() && EVP_DigestUpdate(md, bytes, len) == 1;
+        done += len;
+        progress_at(&progress, done);
+    }
+    progress_end(&progress);
+    ok = ok && EVP_DigestFinal(md, digest, NULL) == 1 &&
+         EVP_EncodeBlock(text, digest, sizeof(digest)) > 0;
+    EVP_MD_CTX_free(md);
+    if (ok)
+        (void)snprintf(out, DIGEST_TEXT_MAX, "sha-256=:%s:", (const char *)text);
+    return ok;
+}
+
 bool command_file_load(struct session *s, const char *file)
 {
     const unsigned failures = s->failures;
     enum source kind = SOURCE_TEXT;
+    char digest[DIGEST_TEXT_MAX];
 
     FILE *f = status_check(s) ? source_open(s, file, &kind) : NULL;
     if (!f)
@@ -184,6 +222,8 @@ bool command_file_load(struct session *s, const char *file)
         .method = "POST",
         .path = "db/load",
         .upload = f,
+        /* A server without idempotency keys is rqlite, which cannot continue a load. */
+        .digest = s->keys && digest_make(f, kind, digest) ? digest : NULL,
         .body = slice_str(kind == SOURCE_TEXT ? s->load_tail : ""),
         .content_type = kind == SOURCE_TEXT ? "text/plain" : "application/octet-stream",
         .once = true,

@@ -309,6 +309,12 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
     fake.upload_gives++;
     fake.upload_last = last;
 }
+uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask)
+{
+    (void)n;
+    (void)ask;
+    return 0;
+}
 void node_upload_cancel(struct node_upload *u)
 {
     (void)u;

@@ -1,6 +1,7 @@
 /* test_upload.c — tests the upload of a client's file into the log: its disk usage, and the cleanup
  * after a refusal, a cancel or a shutdown. */
 #include "node_fixture.h"
+#include <openssl/sha.h>
 #include <sqlite3.h>
 
 enum {
@@ -339,8 +340,9 @@ static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
     start_and_join(&t.b);
     upload_start(file_large, true);
     (void)world_run_while(t.world, 10 * ENV_S_NS, before_chunks, NULL);
-    sim_disk_config(host_disk(t.a.host))->sync_ns = 50 * ENV_S_NS;
-    run_ms(200000);
+    sim_disk_config(host_disk(t.a.host))->sync_ns = 5 * ENV_S_NS;
+    host_crash(t.b.host, HOST_CRASH_PROCESS); /* otherwise the load would continue */
+    run_ms(60000);
     assert_int_equal(up.rc, ERR_NOT_READY);
     assert_non_null(strstr(up.why, "for one sync"));
     world_destroy(t.world);
@@ -717,6 +719,88 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
     world_destroy(t.world);
 }
 
+/* ---- suspended loads ------------------------------------------------------------------------- */
+
+static struct node_upload_config resumable;
+
+static void resumable_now(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    up.done = 0;
+    up.given = resumable.offset;
+    resumable.bytes = up.file.len - up.given;
+    assert_int_equal(node_upload_begin(t.a.node, &resumable, &up.upload), 0);
+}
+
+static void suspend_now(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    resumable.offset = node_upload_suspend(t.a.node, &resumable);
+    resumable.bytes = 0;
+    if (resumable.offset == 0)
+        return;
+    assert_int_equal(resumable.offset, up.given);
+    assert_int_equal(up.rc, ERR_BUSY);
+    struct node_upload_config wrong[] = {resumable, resumable, resumable, resumable};
+    wrong[0].user = slice_str("other");
+    wrong[1].sha256[31] ^= 1;
+    wrong[2].offset--;
+    wrong[3].bytes = up.file.len;
+    for (int i = 0; i < 4; i++)
+        assert_int_equal(node_upload_begin(t.a.node, &wrong[i], &up.upload), ERR_NOT_FOUND);
+    assert_int_equal(node_upload_suspend(t.a.node, &wrong[0]), 0);
+}
+
+/* Returns false if that was too early or too late; the load has then ended. */
+static bool suspend_after(struct slice file, uint64_t ns)
+{
+    up.file = file;
+    resumable = (struct node_upload_config){.resumable = true,
+                                            .timeout_ms = 3000,
+                                            .taken = upload_taken,
+                                            .done = upload_done,
+                                            .text = upload_text};
+    (void)SHA256(file.data, file.len, resumable.sha256);
+    assert_true(host_call(t.a.host, resumable_now, NULL));
+    (void)world_run_for(t.world, ns);
+    assert_true(host_call(t.a.host, suspend_now, NULL));
+    if (resumable.offset == 0)
+        upload_wait();
+    return resumable.offset > 0;
+}
+
+static void test_a_suspended_load_continues_or_is_replaced_or_expires(void **state)
+{
+    uint32_t turn = 0, partial = 0, complete = 0;
+
+    (void)state;
+    node_start(true);
+    for (uint64_t ns = 20000; ns < 200 * ENV_MS_NS; ns += ns / 8, turn++) {
+        const uint64_t before = loads();
+        if (!suspend_after(turn % 3 ? file_odd : slice_str("CREATE TABLE IF NOT EXISTS t(b);"), ns))
+            continue;
+        ++*(resumable.offset < up.file.len ? &partial : &complete);
+        if (turn % 4 < 2)
+            run_ms(turn % 4 ? 2000 : 4000);
+        assert_int_equal(loads(), before);
+        if (turn % 4 == 0) {
+            assert_null(t.a.node->upload);
+        } else {
+            resumable.offset = turn % 4 == 3 ? 0 : resumable.offset;
+            assert_true(host_call(t.a.host, resumable_now, NULL));
+            upload_wait();
+            assert_int_equal(up.rc, 0);
+            assert_int_equal(loads(), before + 1);
+        }
+        expect_nothing_left();
+    }
+    assert_in_range(partial, 4, turn);
+    assert_in_range(complete, 12, turn);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -733,6 +817,7 @@ int main(void)
         cmocka_unit_test(test_an_interrupted_vacuum_frees_its_space),
         cmocka_unit_test(test_a_file_that_is_no_database_is_refused),
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
+        cmocka_unit_test(test_a_suspended_load_continues_or_is_replaced_or_expires),
         cmocka_unit_test(test_a_node_that_stops_ends_it),
         cmocka_unit_test(test_a_large_text_is_executed_on_a_copy),
         cmocka_unit_test(test_a_text_canceled_at_any_time_leaves_nothing),
