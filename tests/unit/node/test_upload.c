@@ -588,6 +588,22 @@ static void test_a_file_that_is_no_database_is_refused(void **state)
     world_destroy(t.world);
 }
 
+/* Another node may have data that this one lacks. */
+static void test_only_a_leader_knows_that_the_database_is_empty(void **state)
+{
+    static uint8_t page[4096];
+
+    (void)state;
+    cluster_start();
+    host_crash(t.b.host, HOST_CRASH_PROCESS);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    run_ms(10000);
+    unused_make(page);
+    upload_file(slice_of(page, sizeof(page)), false);
+    expect_refused(ERR_INVALID, "VACUUM INTO");
+    world_destroy(t.world);
+}
+
 /* ---- the end, at any time -------------------------------------------------------------------- */
 
 static void test_canceled_at_any_time_it_leaves_nothing(void **state)
@@ -816,6 +832,7 @@ int main(void)
         cmocka_unit_test(test_a_follower_without_space_refuses_a_load),
         cmocka_unit_test(test_an_interrupted_vacuum_frees_its_space),
         cmocka_unit_test(test_a_file_that_is_no_database_is_refused),
+        cmocka_unit_test(test_only_a_leader_knows_that_the_database_is_empty),
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
         cmocka_unit_test(test_a_suspended_load_continues_or_is_replaced_or_expires),
         cmocka_unit_test(test_a_node_that_stops_ends_it),
