@@ -190,6 +190,9 @@ int env_file_remove(struct env *e, const char *path) MUST_USE;
 /* Create a directory and its missing parents (mode 0755), and sync the parents. Returns 0 also if
  * it exists. */
 int env_dir_create(struct env *e, const char *path) MUST_USE;
+/* Remove an empty directory. It may exist again after a power failure, also with its former files.
+ * Returns 0, ERR_NOT_FOUND, ERR_EXISTS (it is not empty), ERR_IO. */
+int env_dir_remove(struct env *e, const char *path) MUST_USE;
 int env_dir_sync(struct env *e, const char *path) MUST_USE;
 /* Call entry() for each regular file, in unspecified order (shuffled in the simulator). name:
  * borrowed. */

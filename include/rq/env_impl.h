@@ -67,6 +67,7 @@ struct env_ops {
         int (*map)(struct env_file *, uint64_t, size_t, void **);
     } sharing;
     int (*file_remove)(struct env *, const char *);
+    int (*dir_remove)(struct env *, const char *);
     int (*dir_create)(struct env *, const char *);
     int (*dir_sync)(struct env *, const char *);
     int (*dir_list)(struct env *, const char *, void (*)(void *, const char *), void *);

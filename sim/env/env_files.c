@@ -242,6 +242,14 @@ int env_files_dir_create(struct env *env, const char *path)
     return report_result(e, disk_mkdir(e->disk, path), 0);
 }
 
+int env_files_dir_remove(struct env *env, const char *path)
+{
+    struct sim_env *e = env_of(env);
+
+    report_call(e, "rmdir", path, 0, 0);
+    return report_result(e, disk_rmdir(e->disk, path), 0);
+}
+
 int env_files_dir_sync(struct env *env, const char *path)
 {
     struct sim_env *e = env_of(env);

@@ -302,6 +302,27 @@ int disk_mkdir(struct sim_disk *d, const char *path)
     return 0;
 }
 
+/* Directories change durably at once, so the removal of their files must be durable first. */
+int disk_rmdir(struct sim_disk *d, const char *path)
+{
+    char p[SIM_PATH_MAX];
+    int rc = disk_sync_dir(d, path);
+
+    disk_path(path, p);
+    for (size_t i = 0; rc == 0 && i < d->entry_count; i++)
+        rc = d->entries[i].cache && disk_path_in(d->entries[i].path, p) ? ERR_EXISTS : 0;
+    for (size_t i = 0; rc == 0 && i < d->dir_count; i++)
+        rc = disk_path_in(d->dirs[i], p) ? ERR_EXISTS : 0;
+    for (size_t i = 0; rc == 0 && i < d->dir_count; i++) {
+        if (strcmp(d->dirs[i], p) == 0) {
+            free(d->dirs[i]);
+            d->dirs[i] = d->dirs[--d->dir_count];
+            break;
+        }
+    }
+    return rc;
+}
+
 static struct sim_listing *listing_make(struct sim_disk *d, const char *dir, bool with_dirs)
 {
     struct sim_listing *l =

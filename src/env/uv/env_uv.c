@@ -98,6 +98,7 @@ static const struct env_ops uv_ops = {
     .sharing.lock = uv_env_file_lock,
     .sharing.map = uv_env_file_map,
     .file_remove = uv_env_file_remove,
+    .dir_remove = uv_env_dir_remove,
     .dir_create = uv_env_dir_create,
     .dir_sync = uv_env_dir_sync,
     .dir_list = uv_env_dir_list,

@@ -293,6 +293,14 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
     return PLATFORM_RETRY(chmod(path, mode)) == 0 ? 0 : path_failed(e, "chmod", path);
 }
 
+int uv_env_dir_remove(struct env *e, const char *path)
+{
+    check_may_block(e);
+    if (PLATFORM_RETRY(rmdir(path)) == 0)
+        return 0;
+    return errno == ENOTEMPTY ? ERR_EXISTS : path_failed(e, "remove", path);
+}
+
 int uv_env_file_remove(struct env *e, const char *path)
 {
     check_may_block(e);
