@@ -31,7 +31,8 @@
     X(JOIN, "join")                                                                                \
     X(JOIN_READ_ONLY, "join-read-only")                                                            \
     X(JOIN_READ_REPLICA, "join-read-replica")                                                      \
-    X(PAGES, "pages")
+    X(PAGES, "pages")                                                                              \
+    X(DATABASES, "databases")
 
 enum auth_perm_bit {
 #define AUTH_PERM_BIT_(name, text) AUTH_PERM_BIT_##name,

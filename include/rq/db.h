@@ -60,6 +60,7 @@ struct db_repairer {
 };
 
 struct db_config {
+    uint64_t id;      /* of the database, for its entries; 0: `default` */
     const char *path; /* Copied. On disk: path of the main file. In memory: a name for /status. */
     bool on_disk;     /* false: pages and WAL are in memory */
     /* Memory limit of the process; reads get a part of it. 0: unknown, no limits. */
@@ -353,8 +354,9 @@ struct db_entry {
     bool prepared;
     const char *refused; /* result of a load entry: NULL, or why it had no effect; static text */
 };
-/* Apply consecutive entries, starting with applied_index + 1, and publish each complete
- * transaction. An entry of a newer term first takes back all that is unpublished.
+/* Apply the next entries of this database, and publish each complete transaction. Their indexes
+ * ascend, with gaps for the entries of other databases; a NOOP can stand for those.
+ * An entry of a newer term first takes back all that is unpublished.
  *   returns 0
  *           DB_PREPARE  The entries up to applied_index are applied. The next one replaces the main
  *                       file: call again with it, and with `prepared` set.

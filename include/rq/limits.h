@@ -214,6 +214,15 @@ enum {
 
     LIMIT_PEM_BYTES = 1024 * 1024, /* of a file with certificates, a key or a token */
 
+    /* Databases other than `default`; beyond: 413. All members must have the same value. */
+    LIMIT_DATABASES = 100 * 1000,
+    /* Those that a node keeps open. For a further one, the one that was idle longest is closed. Any is
+     * closed after the second value without use. */
+    LIMIT_OPEN_DATABASES = 1024,
+    LIMIT_DATABASE_IDLE_MS = 30 * 1000,
+    /* Their log entries; after this size all of them take a snapshot, so that the log is compacted. */
+    LIMIT_DATABASES_LOG_BYTES = 256 * 1024 * 1024,
+
     /* Connections between nodes. */
     LIMIT_PEER_FRAME_BYTES = LIMIT_ENTRY_BYTES + 64 * 1024,
     LIMIT_PEER_OUTPUT_BYTES =
@@ -255,6 +264,9 @@ enum {
     X(load_bytes_since_snapshot, LIMIT_LOAD_BYTES_SINCE_SNAPSHOT)                                  \
     X(load_ahead_bytes, LIMIT_LOAD_AHEAD_BYTES)                                                    \
     X(vacuum_file_bytes, LIMIT_VACUUM_FILE_BYTES)                                                  \
+    X(open_databases, LIMIT_OPEN_DATABASES)                                                        \
+    X(database_idle_ms, LIMIT_DATABASE_IDLE_MS)                                                    \
+    X(databases_log_bytes, LIMIT_DATABASES_LOG_BYTES)                                              \
     X(former_pages, LIMIT_FORMER_PAGES)                                                            \
     X(keys_count, LIMIT_KEYS_COUNT)                                                                \
     X(temp_memory_bytes, LIMIT_TEMP_MEMORY_BYTES)

@@ -3,6 +3,7 @@
 #ifndef RQ_NODE_H
 #define RQ_NODE_H
 
+#include <rq/catalog.h>
 #include <rq/db.h>
 #include <rq/env.h>
 #include <rq/limits.h>
@@ -185,7 +186,7 @@ struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 struct node_request {
-    /* The request. f.payload: borrowed for the call, copied. f.in_parts: replies may have
+    /* The request. f.payload, f.database: borrowed for the call, copied. f.in_parts: replies may have
      * `more`. */
     struct wire_forward f;
     bool forwarded;   /* from another node: do not forward it again (ERR_NOT_LEADER) */
@@ -199,6 +200,9 @@ struct node_request {
     /* The reply to a forwarded write may take as long as the leader is connected, not only
      * f.timeout_ms, as if the client was connected to the leader. */
     bool waits_while_connected;
+    /* QUERY of level none or linearizable: nothing is executed or opened. The reply has the id of the
+     * database, and node_catalog is then as recent as the level demands. */
+    bool finds;
     bool health; /* QUERY of a health check, level none: it does not wait for other reads */
     /* f.step SNAPSHOT and READ: the results of the earlier reads, as the last reply returned them.
      * SNAPSHOT: count and digest are 0. */
@@ -219,6 +223,7 @@ struct node_answer {
     /* Borrowed: output of the codec's sink since the last part; empty unless rc is 0. */
     struct slice body;
     uint64_t raft_index;   /* 0: did not go through the log */
+    uint64_t database_id;  /* of the database that has executed it; 0: `default`, or none */
     const char *served_by; /* borrowed: Raft address of the leader; NULL: this node */
     /* Duration of the phases if rc is 0 (sync_ns only if requested with the codec's phases_option),
      * measured by the node that executed the request. forward_ns: until the reply of that node; 0:
@@ -302,6 +307,15 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
 int node_running_end(struct node *n, uint64_t id, struct err_text *why) MUST_USE;
 /* The same for a ticket of node_submit. It has no effect where node_running_end fails. */
 void node_interrupt(struct node *n, uint64_t ticket);
+
+/* ---- databases -------------------------------------------------------------------------------
+ *
+ * A request for a database that does not exist, or is dropped meanwhile, ends with ERR_NO_DATABASE.
+ * To change the catalog, submit an EXECUTE with a payload of wire_cmd_catalog. Its reply has no body,
+ * and the rc of catalog_apply; raft_index is the id of a new database. */
+
+/* Returns the catalog of this node, borrowed for this turn; empty until the node is open. */
+const struct catalog *node_catalog(const struct node *n);
 
 /* ---- HTTP requests for another member ---------------------------------------------------------
  *
@@ -551,6 +565,9 @@ struct node_counters {
         uint64_t executions, queries, requests, loads, backups, removals, stepdowns;
         uint64_t joins, notifies, metas, meta_replies;
     } served;
+    struct node_database_counters {
+        uint64_t opened, closed;
+    } databases;             /* other than `default` */
     uint64_t self_metas;     /* requests of this node about itself */
     uint64_t asks_timed_out; /* requests of this node that timed out */
     /* as leader */

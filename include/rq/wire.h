@@ -21,7 +21,7 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 7, WIRE_PROTOCOL_MAX = 7 };
+enum { WIRE_PROTOCOL_MIN = 8, WIRE_PROTOCOL_MAX = 8 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -57,8 +57,10 @@ enum wire_kind {
     WIRE_CDC,
     /* Before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c). */
     WIRE_CHALLENGE = 28, /* the same in all versions */
-    WIRE_PAGE_REQ,       /* a damaged page: u32 number << 1 | page set, u32 its crc32c */
-    WIRE_PAGE_RES,       /* that page; empty: the member does not have it */
+    WIRE_PAGE_REQ, /* a damaged page: u32 number << 1 | page set, u32 its crc32c; u64 database, unless 0 */
+    WIRE_PAGE_RES,    /* that page; empty: the member does not have it */
+    WIRE_CATALOG_REQ, /* u64 index of the requester's catalog */
+    WIRE_CATALOG_RES, /* the result of catalog_encode (rq/catalog.h) */
     WIRE_KIND_MAX_
 };
 
@@ -89,6 +91,7 @@ enum {
     WIRE_ADDR_MAX = 255,
     WIRE_TEXT_MAX = 511,
     WIRE_USER_MAX = 255,
+    WIRE_DATABASE_MAX = 63,
     WIRE_PASSWORD_MAX = 8192, /* it may be a signed token */
 };
 
@@ -302,6 +305,10 @@ enum wire_step {
 };
 struct wire_forward {
     enum wire_request_kind kind;
+    struct slice database; /* a valid name (rq/wire/catalog.h); empty: `default` */
+    /* Not 0: the request fails unless the name still has this id. For a request that continues an
+     * earlier one. */
+    uint64_t database_id;
     enum wire_level level;
     /* Options for encoding the results as JSON; only the api module uses them. */
     uint32_t encode_options;
@@ -350,6 +357,7 @@ struct wire_forward_answer {
     /* Rc is 0 and body is a part; the next part follows after a wire_forward_pull. */
     bool more;
     uint64_t raft_index; /* 0: not a log entry */
+    uint64_t database_id;
     struct wire_phases phases;
     struct wire_session session; /* after the request */
     bool in_transaction;         /* the transaction of the request is still open */
@@ -398,6 +406,7 @@ struct wire_snapshot_req {
     bool last_resort; /* a sender that awaits its own repair may omit its damaged pages */
     /* Of snapshot_sink_describe; borrowed. Chunk `next` answers it. Pages follow the answer to the first empty one. */
     struct slice summary;
+    uint64_t database_id;
 };
 int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q);
 int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q) MUST_USE;
@@ -419,8 +428,8 @@ int wire_snapshot_res_get(struct slice body, struct wire_snapshot_res *r) MUST_U
  * proposes a DELTA (rq/wire/delta.h).
  *
  *   0     1      2       4       8         16      24      28          30      32
- *   | ver | kind | flags | zeros | wall ns | zeros | count | key bytes | build |
- *     u8    u8     u16             i64               u32     u16         u16
+ *   | ver | kind | flags | zeros | wall ns | db id | count | key bytes | build |
+ *     u8    u8     u16             i64       u64     u32     u16         u16
  *   32
  *   | key … condition … statements … crc32c |
  *
@@ -451,7 +460,8 @@ enum wire_cmd_kind {
     WIRE_CMD_LOAD_DROP,
     /* The cluster is created to restore a backup (docs/decisions/0024). */
     WIRE_CMD_LOAD_AWAIT,
-    WIRE_CMD_DELTA, /* only in the log */
+    WIRE_CMD_DELTA,   /* only in the log */
+    WIRE_CMD_CATALOG, /* rq/wire/catalog.h; its request has the kind WIRE_EXECUTE */
 };
 enum { /* flags */
        WIRE_CMD_TRANSACTION = 1,
@@ -520,6 +530,10 @@ void wire_cmd_make_query(uint8_t *payload, size_t len);
 /* Set wall clock, SQLite build (db_build_id) and checksum in place. len: size of the finished
  * payload. */
 void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build);
+
+/* The id of the database to which an entry belongs. It is set on a finished payload, before the seal. */
+void wire_cmd_set_database(uint8_t *payload, uint64_t id);
+uint64_t wire_cmd_database(struct slice payload); /* that wire_cmd_open has accepted */
 
 /* Reads only the head. Returns 0 if there is none. */
 enum wire_cmd_kind wire_cmd_kind_of(struct slice payload);

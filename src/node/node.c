@@ -47,11 +47,9 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
         return rc;
     if (config->initial_members)
         n->initial_members = *config->initial_members;
-    if (config->db.path)
-        rc = copy_text(n->db_path, sizeof(n->db_path), config->db.path, "database path", why);
-    else
-        (void)snprintf(n->db_path, sizeof(n->db_path), "%s/db.sqlite", n->dir);
-    n->live = config->db.on_disk && !config->db.path;
+    if (config->db.path && (!config->db.path[0] || strlen(config->db.path) >= DB_PATH_MAX))
+        return err_set(why, ERR_INVALID, "database path is missing or longer than %d bytes",
+                       DB_PATH_MAX - 1);
     struct node_config *c = &n->config;
     c->db.limits = c->limits = limits_complete(c->limits);
     DEFAULT_TO(c->replication.append_count_max, DEFAULT_APPEND_COUNT);
@@ -118,37 +116,23 @@ static int create_peers(struct node *n)
 static void init_state(struct node *n)
 {
     list_init(&n->request.submitted);
-    list_init(&n->request.write_queue);
-    list_init(&n->request.proposed);
     list_init(&n->request.confirming);
+    list_init(&n->request.changes);
+    list_init(&n->request.due);
+    log_route_init(n);
+    database_pool_init(n);
     request_read_init(n);
-    read_short_init(n);
     list_init(&n->request.forwarded_replies);
     list_init(&n->request.forwarding);
     read_index_init(n);
     request_retry_init(n);
-    list_init(&n->request.entry_queue);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
     list_init(&n->request.http.running);
     list_init(&n->request.authorizing);
     log_writer_init(n);
-    log_apply_init(n);
-    writer_init(n);
-    writer_holder_init(n);
-    snapshot_tasks_init(n);
-    wal_truncate_init(n);
-    snapshot_take_init(n);
-    snapshot_policy_init(n);
-    auto_maintenance_init(n);
     disk_reserve_init(n);
-    load_pace_init(n);
-    snapshot_receive_init(n);
-    list_init(&n->snapshot.senders);
-    snapshot_install_init(n);
-    main_file_replace_init(n);
     sqlite_build_init(n);
-    repair_init(n);
     cluster_conflict_init(n);
     member_change_init(n);
     n->id = wire_member_id(slice_str(n->name));
@@ -178,15 +162,18 @@ int node_create(struct env *e, const struct node_config *config,
         return rc;
     }
     init_state(n);
-    n->request.readers = mem_zalloc(n->config.reader_count * sizeof(*n->request.readers));
+    struct database_slot *slot = database_slot_new(n, NULL);
+    n->default_db = database_new(slot);
     n->request.propose_bytes = mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->request.propose_bytes));
     n->replication.incoming.confs =
         mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->replication.incoming.confs));
-    rc = n->request.readers && n->request.propose_bytes && n->replication.incoming.confs
+    rc = n->default_db && n->request.propose_bytes && n->replication.incoming.confs
              ? create_peers(n)
              : ERR_NOMEM;
     if (rc) {
-        mem_free(n->request.readers);
+        if (n->default_db)
+            database_free(n->default_db);
+        database_slot_free(slot);
         mem_free(n->request.propose_bytes);
         mem_free(n->replication.incoming.confs);
         mem_free(n);
@@ -206,13 +193,10 @@ void node_destroy(struct node *n)
     ASSERT(!env_timer_armed(&n->replication.tick));
     message_send_fini(n);
     forwarded_reply_fini(n);
-    writer_fini(n);
-    log_apply_fini(n);
-    if (n->capture.cdc)
-        cdc_destroy(n->capture.cdc);
-    snapshot_receive_fini(n);
-    snapshot_send_fini(n);
-    snapshot_tasks_fini(n);
+    struct database_slot *slot = n->default_db->slot;
+    database_free(n->default_db);
+    database_slot_free(slot);
+    database_pool_fini(n);
     log_writer_fini(n);
     entry_cache_fini(&n->replication.cache);
     ASSERT(n->request.table.live_count == 0);
@@ -221,7 +205,6 @@ void node_destroy(struct node *n)
         raft_destroy(n->replication.raft);
     peer_set_destroy(n->peers);
     mem_free(n->replication.conns);
-    mem_free(n->request.readers);
     mem_free(n->request.propose_bytes);
     mem_free(n->replication.incoming.entries);
     mem_free(n->replication.incoming.meta);
@@ -241,7 +224,7 @@ const char *node_bound_addr(const struct node *n)
 
 struct db *node_database(const struct node *n)
 {
-    return n->db;
+    return n->default_db->db;
 }
 
 const struct raft *node_raft(const struct node *n)
@@ -256,27 +239,44 @@ void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint6
     n->on_applied_ctx = ctx;
 }
 
+const struct catalog *node_catalog(const struct node *n)
+{
+    static const struct catalog empty;
+
+    return n->replication.raft ? &n->catalog : &empty;
+}
+
+static void database_check(const struct database *d)
+{
+    const struct list *proposed = &d->request.proposed;
+    uint64_t index = 0;
+
+    ASSERT(!d->snapshot.receiver.active || d->snapshot.install.step == INSTALL_IDLE);
+    ASSERT(list_empty(&d->snapshot.senders) == (d->snapshot.sender_count == 0));
+    ASSERT(d->request.access == access_state(d));
+    ASSERT(d->node->view.role == RAFT_LEADER || d->request.holder.transaction == 0);
+    for (const struct list *l = proposed->next; l != proposed; l = l->next) {
+        const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
+        ASSERT(w->index >= index && w->term != 0 && w->database == d);
+        index = w->index;
+    }
+    read_index_check(d);
+}
+
 void node_check(const struct node *n)
 {
     if (!n->replication.raft)
         return;
     raft_check(n->replication.raft);
-    ASSERT(!n->snapshot.receiver.active || n->snapshot.install.step == INSTALL_IDLE);
     ASSERT(n->membership.joining == (n->cluster_id == 0));
     ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
-    ASSERT(list_empty(&n->snapshot.senders) == (n->snapshot.sender_count == 0));
     ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
-    ASSERT(n->applied_index <= n->request.apply.target);
-    ASSERT(n->request.apply.target <= n->view.commit_index);
+    ASSERT(n->default_db->applied_index <= n->request.route.target);
+    ASSERT(n->routed_index <= n->request.route.target && n->routed_index <= n->catalog.index);
+    ASSERT(n->request.route.target <= n->view.commit_index);
     ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);
     ASSERT(n->request.table.live_count + n->request.table.free_count == n->request.table.cap);
-    ASSERT(n->request.access == access_state(n));
-    ASSERT(n->view.role == RAFT_LEADER || n->request.holder.transaction == 0);
-    read_index_check(n);
-    uint64_t index = 0;
-    for (const struct list *l = n->request.proposed.next; l != &n->request.proposed; l = l->next) {
-        const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        ASSERT(w->index >= index && w->term != 0);
-        index = w->index;
-    }
+
+    EACH_DATABASE (n, d)
+        database_check(d);
 }

@@ -12,33 +12,42 @@ static void log_leader(const struct node *n)
         env_log(n->env, "store", "node %s at %s is now Leader", m->name, m->addr);
 }
 
+static void writes_resume(struct node *n)
+{
+    EACH_DATABASE (n, d)
+        request_write_resume(d);
+}
+
 static void view_updated(struct node *n, const struct raft_driver_previous *was,
                          const struct raft_out *out)
 {
     bool was_leader = was->role == RAFT_LEADER;
 
     if (was_leader && n->view.role != RAFT_LEADER) {
-        writer_on_step_down(n);
-        request_write_on_step_down(n);
+        EACH_DATABASE (n, d) {
+            writer_on_step_down(d);
+            request_write_on_step_down(n, &d->request.proposed);
+        }
+        request_write_on_step_down(n, &n->request.changes);
         member_change_on_step_down(n);
     }
     leader_transfer_progress(n);
     if (out->role_changed) {
         read_index_on_leader_changed(n);
         request_retry_now(n);
-        request_write_resume(n);
+        writes_resume(n);
     }
     if (n->view.role == RAFT_LEADER && !was_leader) {
         env_log(n->env, "store", "this node (ID=%s, addr=%s) is now Leader", n->name, n->raft_addr);
-        repair_on_elected(n);
+        repair_on_elected(n->default_db);
     }
     if (n->view.conf_committed)
         peer_rpc_on_conf_committed(n);
     member_reap_check_own_removal(n);
     cluster_conflict_stepped(n);
-    node_capture_update(n);
+    node_capture_update(n->default_db);
     if (n->request.space.awaits_member)
-        request_write_resume(n);
+        writes_resume(n);
     if (n->view.leader != was->leader) {
         log_leader(n);
         cluster_conflict_leader_changed(n);
@@ -48,15 +57,15 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
 
 /* Returns how long the current file operation of the database's writer has lasted; 0: none is
  * running. The duration of a statement does not matter: another leader would need as long. */
-static uint64_t file_operation_ns(struct node *n, uint64_t now_ns)
+static uint64_t file_operation_ns(struct database *d, uint64_t now_ns)
 {
-    struct log_apply *a = &n->request.apply;
+    struct log_apply *a = &d->request.apply;
     unsigned operation = atomic_load_explicit(&a->file_operations, memory_order_relaxed);
 
     if (operation != a->operation || operation % 2 == 0)
         a->operation_ns = now_ns;
     a->operation = operation;
-    return a->busy || n->request.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
+    return a->busy || d->request.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
 }
 
 /* Transfers leadership if a disk does not respond for an election timeout while there is work. */
@@ -66,7 +75,8 @@ static void watch_lanes(struct node *n)
     uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
     bool log_stuck = n->replication.log.full ||
                      (n->replication.log.busy && now - n->replication.log.started_ns > limit_ns);
-    bool apply_stuck = file_operation_ns(n, now) > limit_ns || n->request.apply.obstacle.text[0];
+    bool apply_stuck = file_operation_ns(n->default_db, now) > limit_ns ||
+                       n->default_db->request.apply.obstacle.text[0];
 
     if (n->view.role != RAFT_LEADER || !(log_stuck || apply_stuck) || n->view.transferring)
         return;
@@ -81,14 +91,15 @@ static void watch_lanes(struct node *n)
 static void record_former(struct node *n)
 {
     if (node_former_is_pending(n) && n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
-        n->applied_index >= n->view.term_start_index && !n->snapshot.repair.active)
-        member_change_record_former(n, n->request.apply.state.changed_index);
+        n->default_db->applied_index >= n->view.term_start_index &&
+        !n->default_db->snapshot.repair.active)
+        member_change_record_former(n, n->default_db->request.apply.state.changed_index);
 }
 
 static void step_ended(struct node *n)
 {
-    log_apply_start_next(n);
-    page_repair_check(n);
+    log_route_start_next(n);
+    page_repair_check(n->default_db);
 }
 
 static void tick(struct node *n)
@@ -102,55 +113,83 @@ static void tick(struct node *n)
     cluster_conflict_check(n);
     member_lag_check(n);
     catch_up_tick(n);
-    request_write_resume(n); /* a leadership transfer may have failed */
+    request_write_resume(n->default_db); /* a leadership transfer may have failed */
     member_advice_check(n);
 }
 
 /* A job of a lane has ended: continues everything that waits for this. */
-static void job_ended(struct node *n)
+static void database_job_ended(struct database *d)
 {
-    wal_pace_update(n);
-    request_write_resume(n);
-    snapshot_policy_check(n);
-    wal_truncate_check(n);
+    struct node *n = d->node;
+
+    catalog_save_note(d);
+    disk_reserve_count(d);
+    wal_pace_update(d);
+    request_write_resume(d);
+    snapshot_policy_check(d);
+    wal_truncate_check(d);
     snapshot_policy_reclaim(n);
     disk_reserve_check(n);
-    main_file_replace_progress(n);
-    snapshot_install_progress(n);
+    main_file_replace_progress(d);
+    snapshot_install_progress(d);
+    if (n->request.route.paused_ns && n->phase == NODE_OPEN)
+        env_turn_schedule(&n->request.turn);
+    database_pool_close_if_stopped(d);
     node_stop_progress(n);
+}
+
+static void job_ended(struct node *n)
+{
+    database_job_ended(n->default_db);
+}
+
+static void snapshot_offered(struct node *n, raft_id from, uint64_t index)
+{
+    snapshot_receive_request(n->default_db, from, index);
+}
+
+static void log_reset(struct node *n)
+{
+    snapshot_install_on_log_reset(n->default_db);
 }
 
 static void space_checked(struct node *n)
 {
     log_compact_for_space(n);
-    log_apply_start_next(n);
+    log_apply_start_next(n->default_db);
 }
 
 static uint64_t database_disk_bytes(const struct node *n)
 {
-    const struct db_state *db = &n->request.apply.state;
+    const struct db_state *db = &n->default_db->request.apply.state;
 
     return n->config.db.on_disk ? db->main_bytes + db->wal_bytes : 0;
 }
 
 static void appended(struct node *n, uint64_t first, uint32_t count)
 {
-    if (n->request.writer.proposal)
-        writer_on_appended(n);
+    struct database *d = n->request.proposer;
+
+    if (!d)
+        request_database_on_appended(n);
+    else if (d->request.writer.proposal)
+        writer_on_appended(d);
     else
-        request_write_on_appended(n, first, count);
+        request_write_on_appended(d, first, count);
 }
 
 const struct node_events node_events_table = {
     .job_ended = job_ended,
+    .database_job_ended = database_job_ended,
+    .databases_changed = database_pool_wake,
     .appended = appended,
-    .committed = log_apply_on_committed,
+    .committed = log_route_on_committed,
     .view_updated = view_updated,
     .read_confirmed = read_index_on_confirmed,
-    .snapshot_offered = snapshot_receive_request,
+    .snapshot_offered = snapshot_offered,
     .step_ended = step_ended,
     .tick = tick,
-    .log_reset = snapshot_install_on_log_reset,
+    .log_reset = log_reset,
     .dispatch = request_route_dispatch,
     .space_checked = space_checked,
     .captured = node_capture_update,

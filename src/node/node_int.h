@@ -1,7 +1,7 @@
 /* node_int.h — one node of the cluster: Raft, its log, the database, the stored snapshot and the
  * other members.
  *
- * The subdirectories are modules. Each has one struct in struct node, and one header. A module uses
+ * The subdirectories are modules. Each has one header, and its own struct in struct node and struct database. A module uses
  * functions and fields only of those to its right; tools/layers.py checks that.
  *
  *   src/node  →  snapshot  →  request  →  membership  →  replication
@@ -9,6 +9,7 @@
  *   node.c              create, destroy
  *   node_open.c         start: lock, snapshot files, log, database, Raft
  *   node_stop.c         shutdown in a fixed order
+ *   database.c          opens and closes one database; database_pool.c decides which are open
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
  *   node_capture.c      connects change capture to the database and to the other members
@@ -44,6 +45,9 @@ enum node_phase { NODE_OPENING, NODE_OPEN, NODE_STOPPING, NODE_STOPPED };
 struct node_events {
     /* A job of any lane has ended. */
     void (*job_ended)(struct node *n);
+    void (*database_job_ended)(struct database *d); /* the same, for one that has used d */
+    /* The catalog has changed, or there is work for database_pool.c. Only a drop causes replies. */
+    void (*databases_changed)(struct node *n);
 
     /* Outputs of a Raft step, in this order. The reactions must not start another step. */
     /* A proposal was accepted: the reaction adds its entries to the cache. */
@@ -64,15 +68,15 @@ struct node_events {
     /* The condition that the request waited for is met. */
     void (*dispatch)(struct request_pending *w);
     /* The store of captured rows has received further entries. */
-    void (*captured)(struct node *n);
+    void (*captured)(struct database *d);
     void (*space_checked)(struct node *n); /* the free disk space was read */
     /* The next committed entry replaces the main file of the database. */
-    void (*needs_main_file)(struct node *n);
+    void (*needs_main_file)(struct database *d);
     /* The database is damaged. Returns false if no member can replace it: the node must stop. */
-    bool (*damaged)(struct node *n, const char *text);
+    bool (*damaged)(struct database *d, const char *text);
 
     /* The snapshot or the database was replaced by a valid one. */
-    void (*repaired)(struct node *n);
+    void (*repaired)(struct database *d);
 
     /* Returns the disk space of the database; 0 if it is in memory. */
     uint64_t (*database_disk_bytes)(const struct node *n);
@@ -86,7 +90,6 @@ struct node_start {
     bool busy;
     int rc;
     struct err_text why;
-    struct err_text damage;               /* of the stored snapshot; "": none */
     struct log_store_recovered recovered; /* read from the log's files */
     bool restore_logged;                  /* the log has the LOAD_AWAIT entry */
     bool bootstrapped;                    /* this start has created the cluster */
@@ -104,6 +107,7 @@ struct node_stop {
     struct env_job job;
     struct env_timer timer; /* starts the next step */
     bool peers_done;        /* all connections are closed */
+    bool saving;            /* the databases other than `default` take their snapshots */
     bool closing;           /* the jobs that close database and log have started */
     void (*done)(void *ctx);
     void *ctx;
@@ -116,6 +120,58 @@ struct node_capture {
     struct db_capture_sink sink;
 };
 
+/* database.c. Its job opens and closes a database other than `default`. */
+struct database_opening {
+    struct env_job job;
+    uint64_t least_index; /* that its stored snapshot must have */
+    bool may_repair;
+    int rc;
+    struct err_text why;
+    struct err_text damage; /* of the stored snapshot; "": none */
+};
+
+/* One open database. */
+struct database {
+    struct list link, idle_link, due_link; /* in databases.all, databases.by_use, request.due */
+    struct node *node;
+    struct env *env;
+    const struct node_events *events;
+    struct database_slot *slot;
+    uint64_t id; /* 0: `default` */
+    enum node_phase phase;
+    uint32_t users; /* requests and others that keep it open; not counted for `default` */
+    uint64_t used_ns;
+
+    bool live; /* SQLite's main file is the page file of the stored snapshot */
+    struct db *db;
+    uint64_t applied_index; /* of db; see database_current_index */
+    uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
+
+    struct database_requests request;
+    struct database_snapshots snapshot;
+    struct node_capture capture;
+    struct database_opening opening;
+    struct db_settings db_settings; /* only of `default` */
+    char dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
+};
+
+/* database_pool.c */
+struct database_pool {
+    struct list all;         /* every struct database; `default` is the first */
+    struct list by_use;      /* the other open ones, longest idle first */
+    uint32_t count, opening; /* without `default`; those of them whose first job runs */
+    uint64_t had_place_ns;   /* when no database last waited for a place */
+    bool has_dropped;        /* an open database must be stopped */
+    struct list frames;      /* requests of other members that wait for a database */
+    struct env_timer soon, check;
+    struct env_log_limit log;
+};
+
+/* A database is freed only by the end of a job, so the body may do anything. */
+// NOLINTBEGIN(bugprone-macro-parentheses): d is the name of a variable
+#define EACH_DATABASE(n, d) for (struct database *d = (n)->default_db; d; d = database_next(d))
+// NOLINTEND(bugprone-macro-parentheses)
+
 struct node {
     struct env *env;
     const struct node_events *events;
@@ -124,18 +180,20 @@ struct node {
     /* Configuration, copied. */
     struct node_config config;
     char name[WIRE_NAME_MAX + 1], raft_bind[WIRE_ADDR_MAX + 1], raft_addr[WIRE_ADDR_MAX + 1];
-    char api_url[WIRE_ADDR_MAX + 1], version[64], dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
+    char api_url[WIRE_ADDR_MAX + 1], version[64], dir[DB_PATH_MAX];
     struct wire_conf initial_members; /* of a new cluster; count 0: only this node */
-    bool live; /* SQLite's main file is the page file of the stored snapshot */
 
     /* Values that all modules read. */
     raft_id id;
     uint64_t cluster_id, store_id;
-    struct raft_view view;  /* after the last Raft step */
-    uint64_t applied_index; /* the database contains the entries up to here */
+    struct raft_view view; /* after the last Raft step */
+    uint64_t routed_index; /* the entries up to here were passed to their databases */
     struct peer_set *peers;
-    struct db *db;
-    struct db_settings db_settings;
+    struct database *default_db;
+    struct catalog catalog;
+    /* catalog.first_index, also if only a snapshot of `default` has told it. Jobs read it. */
+    _Atomic uint64_t first_database_index;
+    struct database_pool databases;
     struct node_counters counters;
 
     struct replication_module replication;
@@ -146,11 +204,25 @@ struct node {
     struct env_lock *lock; /* of the data directory */
     struct node_start start;
     struct node_stop stop;
-    struct node_capture capture;
     struct node_upload *upload; /* NULL: none */
     void (*on_applied)(void *ctx, uint64_t index, uint64_t checksum);
     void *on_applied_ctx;
 };
+
+static inline struct database *database_next(const struct database *d)
+{
+    return d->link.next == &d->node->databases.all
+               ? NULL
+               : LIST_ENTRY(d->link.next, struct database, link);
+}
+
+/* Returns the index up to which the databases other than `default` do not need the log. */
+static inline uint64_t node_saved_index(const struct node *n)
+{
+    const uint64_t first = atomic_load(&n->first_database_index),
+                   saved = n->request.route.saved_index;
+    return first == 0 ? UINT64_MAX : saved >= first ? saved : first - 1;
+}
 
 static inline uint64_t node_now_ms(const struct node *n)
 {
@@ -182,8 +254,9 @@ enum { NODE_AWAIT_INDEX = 2 };
 /* Returns true if requests are refused, because a backup will replace the database. */
 static inline bool node_awaits_restore(const struct node *n)
 {
-    return n->config.awaits_restore || db_state_awaits_restore(&n->request.apply.state) ||
-           (n->start.restore_logged && n->applied_index < NODE_AWAIT_INDEX);
+    return n->config.awaits_restore ||
+           db_state_awaits_restore(&n->default_db->request.apply.state) ||
+           (n->start.restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
 }
 
 /* Members are dialled repeatedly, so a slow attempt is replaced by a new one. */
@@ -197,8 +270,27 @@ static inline uint64_t node_member_dial_ms(const struct node *n)
 extern const struct node_events node_events_table;
 extern const struct peer_events node_peer_events;
 
-void node_capture_update(struct node *n);
-void node_capture_on_message(struct node *n, raft_id from, struct slice body);
+struct database *database_new(struct database_slot *s); /* NULL: memory is short */
+void database_free(struct database *d);
+/* In a job, in this order. Damage that can be repaired is no error: opening.damage has it. */
+int database_open_snapshot(struct database *d, struct err_text *why);
+int database_open_files(struct database *d, struct err_text *why);
+void database_start(struct database *d);
+void database_stop(struct database *d);
+bool database_has_jobs(const struct database *d);
+void database_close_files(struct database *d); /* APPLY */
+
+void database_pool_init(struct node *n);
+void database_pool_stop(struct node *n); /* also stops `default` */
+void database_pool_fini(struct node *n);
+void database_pool_wake(struct node *n);
+void database_pool_close_if_stopped(struct database *d);
+/* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
+void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
+
+void node_counters_add(const struct database *d, struct node_counters *out);
+void node_capture_update(struct database *d);
+void node_capture_on_message(struct database *d, raft_id from, struct slice body);
 bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
 void node_stop_progress(struct node *n);

@@ -20,8 +20,8 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (index <= n->snapshot.stored.index) { /* the snapshot contains it */
-        if (index == n->snapshot.stored.index)
+    if (index <= n->default_db->snapshot.stored.index) { /* the snapshot contains it */
+        if (index == n->default_db->snapshot.stored.index)
             n->start.stored_term = e->term;
         return 0;
     }
@@ -108,55 +108,46 @@ static int bootstrap(struct node *n)
     return rc;
 }
 
-/* A database in memory writes its stored snapshot again instead (repair.c). */
-static bool page_fetch(void *node, enum snapshot_set set, uint32_t number, uint32_t crc, void *dst)
-{
-    struct node *n = node;
-
-    return n->config.db.on_disk &&
-           page_repair_fetch(n, (struct db_page_id){.set = set, .number = number, .crc = crc}, dst);
-}
-
 static int open_snapshot(struct node *n)
 {
-    char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
+    struct database *d = n->default_db;
     struct wire_conf conf;
     struct slice db_state;
     uint64_t conf_index;
 
     ASSERT(n->lock);
     ASSERT(n->replication.confs.count == 0);
-    (void)snprintf(path, sizeof(path), "%s/snapshot", n->dir);
-    (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", n->dir);
-    struct snapshot_place place = {.main_path = main_path,
-                                   .live = n->live,
-                                   .keeps = n->config.db.shared,
-                                   .fetch = page_fetch,
-                                   .fetch_ctx = n};
-    int rc =
-        snapshot_store_open_placed(n->env, path, &place, &n->snapshot.stored.store, &n->start.why);
-    /* The record of the snapshot is valid, so index and members are known. */
-    if (rc == ERR_CORRUPT && n->snapshot.stored.store) {
-        n->start.damage = n->start.why;
-        rc = 0;
-    }
-    if (rc || snapshot_store_now(n->snapshot.stored.store)->index == 0)
+    int rc = database_open_snapshot(d, &n->start.why);
+    if (rc || d->snapshot.stored.index == 0)
         return rc;
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.store);
-    if (snapshot_tasks_decode_state(m->state, &conf_index, &conf, &db_state))
-        return err_set(&n->start.why, ERR_CORRUPT, "%s: the state beside the pages is malformed",
-                       path);
-    n->snapshot.stored.index = m->index;
-    n->snapshot.stored.term = m->term;
+    const struct slice state = snapshot_store_now(d->snapshot.stored.store)->state;
+    if (snapshot_tasks_decode_state(state, &conf_index, &conf, &db_state))
+        return err_set(&n->start.why, ERR_CORRUPT,
+                       "%s/snapshot: the state beside the pages is malformed", n->dir);
+    atomic_store(&n->first_database_index, snapshot_tasks_first_database(state));
     conf_list_push(&n->replication.confs, conf_index, &conf);
     return 0;
+}
+
+static int open_catalog(struct node *n)
+{
+    struct catalog_save *s = &n->snapshot.catalog;
+
+    s->files = (struct catalog_files){.env = n->env, .data_dir = n->dir};
+    s->has_dropped = true;
+    int rc =
+        catalog_files_load(&s->files, &n->catalog, &n->request.route.saved_index, &n->start.why);
+    if (n->catalog.first_index)
+        atomic_store(&n->first_database_index, n->catalog.first_index);
+    return rc;
 }
 
 /* The log must continue where the snapshot ends. */
 static int fit_log(struct node *n)
 {
     struct log_store_recovered *recovered = &n->start.recovered;
-    uint64_t index = n->snapshot.stored.index, term = n->snapshot.stored.term;
+    uint64_t index = n->default_db->snapshot.stored.index,
+             term = n->default_db->snapshot.stored.term;
 
     if (recovered->compacted_index > index)
         return err_set(&n->start.why, ERR_CORRUPT,
@@ -165,6 +156,11 @@ static int fit_log(struct node *n)
                        (unsigned long long)index);
     bool agrees = recovered->compacted_index == index ? recovered->compacted_term == term
                                                       : n->start.stored_term == term;
+    if (node_saved_index(n) < (agrees ? recovered->compacted_index : index))
+        return err_set(&n->start.why, ERR_CORRUPT,
+                       "%.300s/databases: the catalog is missing, or older than the log. Put it "
+                       "back; or empty the data directory and join the cluster again",
+                       n->dir);
     PROBE(INSTALL_INTERRUPTED, !agrees);
     /* The node knew this term, but crashed before it was durable. So it has sent no vote in it. */
     if (term > recovered->hard.term) {
@@ -199,7 +195,7 @@ static int recover(struct node *n, const char *log_dir)
                                .last_index = n->start.recovered.last_index,
                                .hard = n->start.recovered.hard};
 
-    ASSERT(n->start.recovered.compacted_index == n->snapshot.stored.index);
+    ASSERT(n->start.recovered.compacted_index == n->default_db->snapshot.stored.index);
     int rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
     if (rc)
         return rc;
@@ -207,11 +203,11 @@ static int recover(struct node *n, const char *log_dir)
     n->start.recovered.hard = r.hard;
     n->start.peers_recovered = r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
-    if (peers_recovery_confs(&r, &n->replication.confs, n->snapshot.stored.index,
-                             &n->snapshot.policy.wanted))
+    if (peers_recovery_confs(&r, &n->replication.confs, n->default_db->snapshot.stored.index,
+                             &n->default_db->snapshot.policy.wanted))
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%s/forced: missing: the stored snapshot is of a former cluster", log_dir);
-    if (r.forced_exists && !n->snapshot.policy.wanted)
+    if (r.forced_exists && !n->default_db->snapshot.policy.wanted)
         peers_recovery_remove_file(&r);
     return 0;
 }
@@ -254,8 +250,8 @@ static int open_log(struct node *n)
     if (rc)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_upload_remove_leftovers(n);
-    request_backup_remove_leftovers(n);
     rc = open_snapshot(n);
+    rc = rc ? rc : open_catalog(n);
     if (rc)
         return rc;
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
@@ -287,11 +283,13 @@ static int open_log(struct node *n)
 static int main_file_keep(struct node *n)
 {
     char path[DB_PATH_MAX + 32];
-    bool damaged = n->start.damage.text[0] != '\0';
+    bool damaged = n->default_db->opening.damage.text[0] != '\0';
 
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", n->dir);
-    bool replaced = damaged ? repair_possible(n) : !n->live || n->snapshot.stored.index == 0;
-    return replaced && n->config.db.on_disk && n->config.db.shared && strcmp(path, n->db_path) == 0
+    bool replaced = damaged ? repair_possible(n)
+                            : !n->default_db->live || n->default_db->snapshot.stored.index == 0;
+    return replaced && n->config.db.on_disk && n->config.db.shared &&
+                   strcmp(path, n->default_db->db_path) == 0
                ? snapshot_file_keep(n->env, path, &n->start.why)
                : 0;
 }
@@ -310,27 +308,20 @@ static void open_db_run(struct env_job *job)
 
     ASSERT(n->lock);
     ASSERT(n->replication.log_store);
-    ASSERT(!n->db);
-    if (n->capture.cdc) {
-        n->start.rc = cdc_open(n->capture.cdc, n->store_id, &n->start.why);
-        if (n->start.rc)
-            return;
-    }
-    if (!n->start.damage.text[0]) {
-        n->start.rc = snapshot_tasks_open_database(n, &n->start.why);
-        if (n->start.rc == ERR_CORRUPT && n->snapshot.stored.index)
-            n->start.damage = n->start.why;
-    }
-    /* Other nodes may have valid data (repair.c). */
-    if (n->start.damage.text[0]) {
-        n->start.rc = repair_possible(n) ? 0 : ERR_CORRUPT;
-        n->start.why = n->start.damage;
-        n->request.apply.run_state = (struct db_state){.applied_index = n->snapshot.stored.index,
-                                                       .complete_index = n->snapshot.stored.index};
-    } else if (n->start.rc == 0) {
-        db_settings(n->db, &n->db_settings);
-        db_state(n->db, &n->request.apply.run_state);
-    }
+    n->default_db->opening.may_repair = repair_possible(n);
+    n->start.rc = database_open_files(n->default_db, &n->start.why);
+}
+
+/* The other databases may need entries that the snapshot of `default` has passed. */
+static void route_begin(struct node *n)
+{
+    const struct snapshot_tasks *stored = &n->default_db->snapshot.stored;
+
+    n->request.route.target = stored->index;
+    n->routed_index = node_saved_index(n) < stored->index ? node_saved_index(n) : stored->index;
+    n->request.route.term = n->routed_index == stored->index ? stored->term : 0;
+    if (n->catalog.index < n->routed_index)
+        n->catalog.index = n->routed_index;
 }
 
 static int create_raft(struct node *n)
@@ -361,14 +352,14 @@ static int create_raft(struct node *n)
         .runs = n->start.runs,
         .run_count = n->start.run_count,
         .confs = confs,
-        .applied_index = n->snapshot.stored.index,
+        .applied_index = n->default_db->snapshot.stored.index,
     };
 
     for (uint32_t i = 0; i < n->replication.confs.count; i++) {
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
         wire_conf_to_raft(&n->replication.confs.at[i].conf, n->id, n->store_id, &at->conf);
-        if (at->index <= n->snapshot.stored.index)
+        if (at->index <= n->default_db->snapshot.stored.index)
             restore.snapshot_conf = at->conf;
         else
             restore.conf_count++;
@@ -380,13 +371,11 @@ static int start_running(struct node *n)
 {
     ASSERT(n->phase == NODE_OPENING);
     ASSERT(!n->replication.raft);
-    ASSERT(n->db || n->start.damage.text[0]);
+
     int rc = create_raft(n);
     if (rc)
         return rc;
-    n->request.apply.state = n->request.apply.run_state;
-    n->applied_index = n->request.apply.target = n->snapshot.stored.index;
-    n->request.apply.captured_index = n->applied_index;
+    route_begin(n);
     entry_cache_init(&n->replication.cache, n->start.recovered.last_index + 1,
                      n->config.entry_cache_bytes);
     n->membership.joining = n->cluster_id == 0;
@@ -395,14 +384,11 @@ static int start_running(struct node *n)
     if (rc)
         return rc;
     n->phase = NODE_OPEN;
-    if (n->start.damage.text[0])
-        (void)repair_on_damaged_database(n, n->start.damage.text);
-    scrub_start(n);
-    snapshot_receive_clean_later(n);
+    database_start(n->default_db);
+    database_pool_wake(n);
     message_send_set_members(n);
     env_turn_init(&n->request.turn, n->env, request_route_end_of_turn, n);
     raft_driver_start(n);
-    auto_maintenance_start(n);
     if (n->start.bootstrapped && n->initial_members.count > 1)
         bootstrap_start_election(n);
     return 0;
@@ -440,7 +426,8 @@ static void open_log_done(struct env_job *job)
         return;
     }
     ASSERT(n->phase == NODE_OPENING);
-    env_log(n->env, "store", "%d preexisting snapshots present", n->snapshot.stored.index ? 1 : 0);
+    env_log(n->env, "store", "%d preexisting snapshots present",
+            n->default_db->snapshot.stored.index ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
         env_warn(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)

@@ -83,7 +83,8 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     memcpy(k->raft_addr, h->raft_addr.data, h->raft_addr.len);
     sqlite_build_on_handshake(n, h);
     peer_rpc_on_connect(n, c);
-    snapshot_receive_on_connect(n, c);
+    EACH_DATABASE (n, d)
+        snapshot_receive_on_connect(d, c);
     raft_logging_peer(n, peer_conns_find(n, c), false);
     if (dialled)
         request_retry_now(n);
@@ -106,8 +107,10 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
         *k = n->replication.conns[--n->replication.conn_count];
     }
     forwarded_reply_on_disconnect(n, c);
-    snapshot_receive_on_disconnect(n, c);
-    snapshot_send_on_disconnect(n, c);
+    EACH_DATABASE (n, d) {
+        snapshot_receive_on_disconnect(d, c);
+        snapshot_send_on_disconnect(d, c);
+    }
     peer_rpc_on_disconnect(n, c);
 }
 
@@ -129,8 +132,12 @@ static void on_refused(void *ctx, raft_id member)
 
 static void on_drained(void *ctx, peer_conn c)
 {
-    forwarded_reply_on_drained(ctx, c);
-    snapshot_send_on_drained(ctx, c);
+    struct node *n = ctx;
+
+    forwarded_reply_on_drained(n, c);
+    EACH_DATABASE (n, d)
+        if (d->phase == NODE_OPEN)
+            snapshot_send_on_drained(d, c);
 }
 
 /* ---- raft messages --------------------------------------------------------------------------- */
@@ -220,9 +227,9 @@ static bool is_leaders(enum raft_msg_kind kind)
 static bool is_ignored(const struct node *n, const struct raft_msg *m)
 {
     if (m->kind == RAFT_MSG_APPEND_REQ)
-        return n->snapshot.install.step == INSTALL_RESET_LOG ||
-               (m->span.count > 0 && wal_pace_refuses_entries(n));
-    return m->kind == RAFT_MSG_TIMEOUT_NOW && repair_refuses_leadership(n);
+        return n->default_db->snapshot.install.step == INSTALL_RESET_LOG ||
+               (m->span.count > 0 && wal_pace_refuses_entries(n->default_db));
+    return m->kind == RAFT_MSG_TIMEOUT_NOW && repair_refuses_leadership(n->default_db);
 }
 
 static void raft_frame(struct node *n, const struct peer_conns_entry *from, struct slice body)
@@ -280,6 +287,20 @@ static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
     n->counters.served.meta_replies++;
 }
 
+/* The database that has asked recognizes the stream. */
+static void pages_frame(struct node *n, const struct peer_conns_entry *from,
+                        const struct wire_frame *f)
+{
+    const peer_conn c = from->conn;
+
+    EACH_DATABASE (n, d) {
+        if (f->kind == WIRE_PAGE_RES)
+            page_repair_on_reply(d, from, f);
+        else
+            snapshot_receive_on_reply(d, c, f);
+    }
+}
+
 static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
 {
     struct node *n = ctx;
@@ -295,18 +316,20 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
             adopt_start(n, from->cluster_id);
         return;
     case WIRE_SNAPSHOT_REQ:
-        snapshot_send_on_request(n, c, f);
+    case WIRE_PAGE_REQ:
+        database_pool_on_request(n, c, f);
         return;
     case WIRE_SNAPSHOT_RES:
-        snapshot_receive_on_reply(n, c, f);
-        return;
-    case WIRE_PAGE_REQ:
     case WIRE_PAGE_RES:
-        page_repair_on_frame(n, from, f);
+        pages_frame(n, from, f);
+        return;
+    case WIRE_CATALOG_REQ:
+    case WIRE_CATALOG_RES:
+        catalog_fetch_on_frame(n, from, f);
         return;
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
-            node_capture_on_message(n, from->id, f->body);
+            node_capture_on_message(n->default_db, from->id, f->body);
         return;
     case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:

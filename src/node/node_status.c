@@ -53,24 +53,25 @@ static int obstacle_of(const struct node *n, struct err_text *why)
         return err_set(why, ERR_NOT_READY, "the log and the database are not open");
     if (n->membership.conflict.kind != NODE_CONFLICT_NONE)
         return err_set(why, ERR_NOT_READY, "%s", n->membership.conflict.text.text);
-    if (n->snapshot.repair.exclusive)
+    if (n->default_db->snapshot.repair.exclusive)
         return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
-                       n->snapshot.repair.text.text);
-    if (n->applied_index < n->request.apply.former_index)
+                       n->default_db->snapshot.repair.text.text);
+    if (n->default_db->applied_index < n->default_db->request.apply.former_index)
         return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
-    if (n->request.apply.obstacle.text[0])
-        return err_set(why, ERR_NOT_READY, "%s", n->request.apply.obstacle.text);
+    if (n->default_db->request.apply.obstacle.text[0])
+        return err_set(why, ERR_NOT_READY, "%s", n->default_db->request.apply.obstacle.text);
     if (n->view.leader == 0)
         return err_set(why, ERR_NO_LEADER, "no leader is known");
-    if (n->snapshot.receiver.active || n->snapshot.install.step != INSTALL_IDLE)
+    if (n->default_db->snapshot.receiver.active ||
+        n->default_db->snapshot.install.step != INSTALL_IDLE)
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
-    if (n->applied_index < n->start.recovered.last_index &&
-        n->applied_index < n->view.last_index) /* a leader may have removed entries */
+    if (n->default_db->applied_index < n->start.recovered.last_index &&
+        n->default_db->applied_index < n->view.last_index) /* a leader may have removed entries */
         return err_set(why, ERR_NOT_READY,
                        "entries of the log from before the start are being applied: %llu of %llu",
-                       (unsigned long long)n->applied_index,
+                       (unsigned long long)n->default_db->applied_index,
                        (unsigned long long)n->start.recovered.last_index);
-    if (n->applied_index < NODE_AWAIT_INDEX)
+    if (n->default_db->applied_index < NODE_AWAIT_INDEX)
         return err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
     if (!self || !(self->voter || self->replica))
         return err_set(why, ERR_NOT_READY, "this node is joining or leaving, and does not vote");
@@ -112,17 +113,23 @@ static int64_t status_contact_ns(const struct node *n)
     return (int64_t)((ms ? ms : 1) * ENV_MS_NS); /* 0 would mean the leader */
 }
 
+void node_counters_add(const struct database *d, struct node_counters *out)
+{
+    out->scrubbed_pages += d->snapshot.scrub.pages;
+    out->scrub_passes += d->snapshot.scrub.passes;
+    out->scrub_damaged += d->snapshot.scrub.damaged;
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
+        out->queries.statements += d->request.readers[i].counts.statements;
+        out->queries.errors += d->request.readers[i].counts.errors;
+        out->queries.transactions += d->request.readers[i].counts.transactions;
+    }
+}
+
 void node_counters_get(const struct node *n, struct node_counters *out)
 {
     *out = n->counters;
-    out->scrubbed_pages = n->snapshot.scrub.pages;
-    out->scrub_passes = n->snapshot.scrub.passes;
-    out->scrub_damaged = n->snapshot.scrub.damaged;
-    for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        out->queries.statements += n->request.readers[i].counts.statements;
-        out->queries.errors += n->request.readers[i].counts.errors;
-        out->queries.transactions += n->request.readers[i].counts.transactions;
-    }
+    EACH_DATABASE (n, d)
+        node_counters_add(d, out);
     peer_counters_get(n->peers, &out->peers);
 }
 
@@ -148,10 +155,10 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->voter = v->am_voter;
     out->log.recovered = n->membership.conflict.recovered;
     out->term = v->hard.term;
-    out->snapshot_index = n->snapshot.stored.index;
-    out->snapshot_term = n->snapshot.stored.term;
+    out->snapshot_index = n->default_db->snapshot.stored.index;
+    out->snapshot_term = n->default_db->snapshot.stored.term;
     out->commit_index = v->commit_index;
-    out->applied_index = n->applied_index;
+    out->applied_index = n->default_db->applied_index;
     out->last_log_index = v->last_index;
     out->last_log_term = v->last_term;
     out->conf_index = v->conf_index;
@@ -164,8 +171,8 @@ void node_status_get(const struct node *n, struct node_status *out)
         if (out->awaits_restore)
             (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     }
-    out->db = n->request.apply.state;
-    out->db_settings = n->db_settings;
+    out->db = n->default_db->request.apply.state;
+    out->db_settings = n->default_db->db_settings;
     out->log.first_index = n->replication.log.stat.first_index;
     out->log.last_index = n->replication.log.stat.last_index;
     out->log.durable_index = v->durable_index;
@@ -173,34 +180,36 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->log.sync_count = n->replication.log.stat.sync_count;
     out->pending_writes = n->request.table.live_count;
     out->pending_bytes = n->request.table.live_bytes;
-    out->applied_wall_ns = n->request.apply.wall_ns;
-    out->writer_busy = n->request.apply.busy || n->request.writer.state != WRITER_IDLE ||
-                       n->request.holder.transaction != 0;
-    out->writers_waiting =
-        list_length(&n->request.write_queue) + list_length(&n->request.holder.waiting);
+    out->applied_wall_ns = n->default_db->request.apply.wall_ns;
+    out->writer_busy = n->default_db->request.apply.busy ||
+                       n->default_db->request.writer.state != WRITER_IDLE ||
+                       n->default_db->request.holder.transaction != 0;
+    out->writers_waiting = list_length(&n->default_db->request.write_queue) +
+                           list_length(&n->default_db->request.holder.waiting);
     out->cache_bytes = n->replication.cache.bytes;
     out->disk.free_bytes = n->request.space.free_bytes;
     out->disk.reserve_bytes = n->request.space.reserve_bytes;
     out->disk.low = n->request.space.low;
 
-    const struct repair *r = &n->snapshot.repair;
+    const struct repair *r = &n->default_db->snapshot.repair;
     out->repair.state = r->text.text[0] ? NODE_DAMAGED : NODE_WHOLE;
     out->repair.held = r->exclusive;
     out->repair.text = r->text.text;
     out->repair.since_ns = r->since_ns;
-    out->database_access = database_access_name(n);
-    out->snapshot_step = snapshot_take_step_name(n);
-    out->transfers.write_pause_ms = n->request.writer.pause_ms;
-    out->transfers.receiving = n->snapshot.receiver.active;
-    out->transfers.sending = n->snapshot.sender_count;
+    out->database_access = database_access_name(n->default_db);
+    out->snapshot_step = snapshot_take_step_name(n->default_db);
+    out->transfers.write_pause_ms = n->default_db->request.writer.pause_ms;
+    out->transfers.receiving = n->default_db->snapshot.receiver.active;
+    out->transfers.sending = n->default_db->snapshot.sender_count;
 
     out->readers.max = n->config.reader_count;
     for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        out->readers.open += n->request.readers[i].open;
-        out->readers.busy += n->request.readers[i].busy;
+        out->readers.open += n->default_db->request.readers[i].open;
+        out->readers.busy += n->default_db->request.readers[i].busy;
     }
-    out->pending_reads =
-        list_length(&n->request.read_queue) + list_length(&n->request.reading.waiting);
+    out->pending_reads = list_length(&n->default_db->request.blocked_reads) +
+                         list_length(&n->request.read_queue) +
+                         list_length(&n->request.reading.waiting);
 
     status_leader(n, out);
     status_members(n, out);

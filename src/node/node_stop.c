@@ -9,26 +9,24 @@ enum { STOP_SNAPSHOT_MS = 20 * 1000 };
 
 static bool lanes_idle(const struct node *n)
 {
-    if (n->start.busy || n->replication.log.busy || n->request.apply.busy ||
-        n->request.apply.capture_busy || n->request.writer.state == WRITER_RUNNING ||
-        n->request.apply.load.busy || n->membership.adopt_id || n->request.readers_busy ||
-        n->request.backup_count || n->request.maintenance.in_lane || n->request.space.in_lane ||
-        n->snapshot.stored.running || n->upload || n->membership.address_check_count)
+    if (n->start.busy || n->replication.log.busy || n->request.route.reader.busy ||
+        n->snapshot.catalog.busy || n->membership.adopt_id || n->request.space.in_lane ||
+        n->upload || n->membership.address_check_count)
         return false;
     if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;
     for (uint32_t i = 0; i < n->replication.link_count; i++)
         if (n->replication.links[i].load.busy)
             return false;
-    return !n->capture.cdc || cdc_idle(n->capture.cdc);
+    return n->databases.count == 0 && !database_has_jobs(n->default_db);
 }
 
 static void close_log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    ASSERT(!n->db);
-    ASSERT(!n->snapshot.stored.store);
+    ASSERT(!n->default_db->db);
+    ASSERT(!n->default_db->snapshot.stored.store);
     ASSERT(!n->replication.log.busy);
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
@@ -51,20 +49,8 @@ static void close_db_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    ASSERT(!n->snapshot.stored.running);
-    ASSERT(n->request.readers_busy == 0);
-    ASSERT(n->request.backup_count == 0);
-    if (n->snapshot.take.pinned)
-        db_snapshot_end(n->snapshot.take.pinned, false);
-    n->snapshot.take.pinned = NULL;
-    snapshot_tasks_close_database(n);
-    if (n->capture.cdc)
-        cdc_close(n->capture.cdc);
-    snapshot_receive_close(n);
-    snapshot_send_close(n);
     node_export_close(n);
-    snapshot_store_close(n->snapshot.stored.store);
-    n->snapshot.stored.store = NULL;
+    database_close_files(n->default_db);
 }
 
 static void close_db_done(struct env_job *job)
@@ -76,33 +62,23 @@ static void close_db_done(struct env_job *job)
     env_job_submit(n->env, ENV_LANE_LOG, &n->stop.job);
 }
 
-static void close_readers_run(struct env_job *job)
-{
-    struct node *n = LIST_ENTRY(job, struct node, stop.job);
-
-    request_read_close_connections(n);
-}
-
-static void close_readers_done(struct env_job *job)
-{
-    struct node *n = LIST_ENTRY(job, struct node, stop.job);
-
-    ASSERT(n->stop.closing);
-    n->stop.job.run = close_db_run;
-    n->stop.job.done = close_db_done;
-    env_job_submit(n->env, ENV_LANE_APPLY, &n->stop.job);
-}
+static void default_snapshot(struct node *n);
 
 void node_stop_progress(struct node *n)
 {
+    if (n->stop.saving && !catalog_save_is_pending(n))
+        default_snapshot(n);
+    if (n->phase == NODE_STOPPING)
+        EACH_DATABASE (n, d)
+            database_pool_close_if_stopped(d);
     if (n->phase != NODE_STOPPING || !n->stop.peers_done || n->stop.closing || !lanes_idle(n))
         return;
     n->stop.closing = true;
     env_timer_disarm(&n->replication.log.retry);
     env_timer_disarm(&n->request.reading.timer);
-    n->stop.job.run = close_readers_run;
-    n->stop.job.done = close_readers_done;
-    env_job_submit(n->env, ENV_LANE_READ, &n->stop.job);
+    n->stop.job.run = close_db_run;
+    n->stop.job.done = close_db_done;
+    env_job_submit(n->env, ENV_LANE_APPLY, &n->stop.job);
 }
 
 static void peers_stopped(void *ctx)
@@ -114,13 +90,6 @@ static void peers_stopped(void *ctx)
     node_stop_progress(n);
 }
 
-static void fail_all(struct list *queue)
-{
-    for (struct list *l; (l = list_pop_front(queue));)
-        request_pending_fail(LIST_ENTRY(l, struct request_pending, link), ERR_CANCELED,
-                             "the node is stopping");
-}
-
 static void stop_now(struct node *n)
 {
     ASSERT(!n->stop.closing);
@@ -129,48 +98,29 @@ static void stop_now(struct node *n)
     env_timer_disarm(&n->replication.tick);
     env_timer_disarm(&n->membership.change_timer);
     leader_transfer_cancel(n);
-    snapshot_policy_stop(n);
-    auto_maintenance_stop(n);
-    wal_truncate_stop(n);
-    snapshot_take_cancel(n);
-    snapshot_receive_stop(n);
+    n->stop.saving = false;
     node_upload_stop(n);
-    if (n->capture.cdc)
-        cdc_stop(n->capture.cdc);
-    snapshot_send_stop(n);
-    repair_stop(n);
-    scrub_stop(n);
+    database_pool_stop(n);
     cluster_conflict_stop(n);
-    atomic_store(&n->snapshot.stored.stopping, true);
-    snapshot_install_stop(n);
-    main_file_replace_stop(n);
     forwarded_request_cancel_all(n);
     env_timer_disarm(&n->request.retry_timer);
-    env_timer_disarm(&n->request.apply.retry);
-    env_timer_disarm(&n->request.space.pace.timer);
     address_check_cancel_all(n);
     member_change_on_step_down(n);
     bootstrap_cancel(n);
-    fail_all(&n->request.http.running);
+    request_pending_cancel_all(&n->request.http.running);
     peer_rpc_cancel_all(n);
-    writer_on_step_down(n);
-    fail_all(&n->request.submitted);
-    fail_all(&n->request.write_queue);
-    fail_all(&n->request.proposed);
-    fail_all(&n->request.confirming);
+    request_pending_cancel_all(&n->request.submitted);
+    request_pending_cancel_all(&n->request.confirming);
     read_long_stop(n);
-    fail_all(&n->request.short_reads.queue);
-    fail_all(&n->request.short_reads.uncached);
-    fail_all(&n->request.read_queue);
-    fail_all(&n->request.reading.waiting);
-    fail_all(&n->request.paused);
-    fail_all(&n->request.entry_queue);
-    fail_all(&n->request.holder.waiting);
-    fail_all(&n->request.forwarding);
-    fail_all(&n->request.read_index.unsent);
-    fail_all(&n->request.read_index.sent);
-    fail_all(&n->request.read_index.indexed);
-    fail_all(&n->request.retrying);
+    request_pending_cancel_all(&n->request.read_queue);
+    request_pending_cancel_all(&n->request.reading.waiting);
+    request_pending_cancel_all(&n->request.paused);
+    request_pending_cancel_all(&n->request.forwarding);
+    request_pending_cancel_all(&n->request.read_index.unsent);
+    request_pending_cancel_all(&n->request.read_index.sent);
+    request_pending_cancel_all(&n->request.read_index.unrouted);
+    request_pending_cancel_all(&n->request.changes);
+    request_pending_cancel_all(&n->request.retrying);
     env_turn_cancel(&n->request.turn);
     peer_set_stop(n->peers, peers_stopped, n);
 }
@@ -199,18 +149,27 @@ static void stop_snapshot_ended(void *ctx, int rc, const char *why)
         stop_next(n, stop_timer_fired);
 }
 
-/* Takes a snapshot, so that the next start has no entries to apply again. A full or slow disk does
+static void default_snapshot(struct node *n)
+{
+    n->stop.saving = false;
+    if (n->phase != NODE_OPEN || !snapshot_policy_final(n->default_db, stop_snapshot_ended, n))
+        env_timer_arm(&n->stop.timer, 0);
+}
+
+/* Takes snapshots, so that the next start has no entries to apply again. A full or slow disk does
  * not delay the shutdown. */
 static void stop_snapshot(struct env_timer *t)
 {
     struct node *n = t->ctx;
 
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
-    writer_stop(n); /* a snapshot needs its lane */
-    if (n->phase == NODE_OPEN && snapshot_policy_final(n, stop_snapshot_ended, n))
-        env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
-    else
-        env_timer_arm(&n->stop.timer, 0);
+    env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
+    EACH_DATABASE (n, d)
+        writer_stop(d); /* a snapshot needs its lane */
+    if (n->phase == NODE_OPEN)
+        catalog_save_demand(n);
+    n->stop.saving = true;
+    node_stop_progress(n);
 }
 
 static void stop_transferred(void *ctx, int rc, const char *why)

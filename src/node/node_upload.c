@@ -321,7 +321,7 @@ static void chunk_send(struct node_upload *u)
 
 static bool is_ahead(struct node_upload *u)
 {
-    bool ahead = load_pace_awaits_snapshot(u->node);
+    bool ahead = load_pace_awaits_snapshot(u->node->default_db);
 
     if (ahead && !env_timer_armed(&u->timer))
         env_timer_arm(&u->timer, POLL_MS * ENV_MS_NS);
@@ -380,14 +380,14 @@ static void execute_start(struct node_upload *u)
     ASSERT(u->is_text);
     ASSERT(u->copy_ticket == 0);
     u->state = UPLOAD_EXECUTING;
-    u->dump =
-        (struct db_import_dump){.text_path = u->body_path,
-                                .database_path = u->pages_path,
-                                .temp_dir = n->dir,
-                                .settings = u->config.text ? n->request.apply.state.settings : 0,
-                                .memory_bytes = n->config.db.memory_bytes / 2,
-                                .timeout_ns = n->config.write_timeout_ns,
-                                .canceled = &u->canceled};
+    u->dump = (struct db_import_dump){
+        .text_path = u->body_path,
+        .database_path = u->pages_path,
+        .temp_dir = n->dir,
+        .settings = u->config.text ? n->default_db->request.apply.state.settings : 0,
+        .memory_bytes = n->config.db.memory_bytes / 2,
+        .timeout_ns = n->config.write_timeout_ns,
+        .canceled = &u->canceled};
     job_submit(u, node_upload_execute_run);
 }
 
@@ -420,7 +420,7 @@ static void copy_start(struct node_upload *u)
 
     ASSERT(u->state == UPLOAD_CHECKING);
     u->state = UPLOAD_COPYING;
-    u->copy_index = u->node->applied_index ? u->node->applied_index : 1;
+    u->copy_index = u->node->default_db->applied_index ? u->node->default_db->applied_index : 1;
     buf_truncate(&u->bytes, 0);
     int rc = wire_backup_put(&u->bytes, &backup);
     r.f.payload = buf_slice(&u->bytes);
@@ -493,8 +493,9 @@ static void upload_opened(struct node_upload *u)
 /* Only a leader that has applied its log knows that the database of the cluster is empty. */
 static bool may_have_data(const struct node *n)
 {
-    return n->request.apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
-           n->applied_index < n->view.term_start_index || !database_access_allows(n, USE_WRITER);
+    return n->default_db->request.apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
+           n->default_db->applied_index < n->view.term_start_index ||
+           !database_access_allows(n->default_db, USE_WRITER);
 }
 
 static void upload_checked(struct node_upload *u)

@@ -10,7 +10,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     const struct request_module *r = &n->request;
     const struct node_config *c = &n->config;
     uint64_t count = 0, bytes = 0, readers = 0, kept = 0, backups = 0;
-    bool short_job = r->short_reads.batch.next != &r->short_reads.batch;
+    uint64_t busy = 0, jobs = 0;
 
     for (uint32_t i = 0; i < r->table.cap; i++) {
         const struct request_pending *w = r->table.slots[i];
@@ -32,9 +32,13 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     visit(ctx, "bytes that wait for a password check", r->authorizing_bytes,
           c->limits.pending_bytes);
     visit(ctx, "read connections in use", readers, c->reader_count);
-    visit(ctx, "counted read connections", r->readers_busy,
-          readers + short_job + r->short_reads.prefetch_jobs + n->snapshot.pages.lookups);
-    visit(ctx, "prefetches", r->short_reads.prefetch_jobs, LIMIT_PREFETCH_JOBS);
+    EACH_DATABASE (n, d) {
+        const struct read_short *s = &d->request.short_reads;
+        busy += d->request.readers_busy;
+        jobs += !list_empty(&s->batch) + s->prefetch_jobs + d->snapshot.pages.lookups;
+        visit(ctx, "prefetches", s->prefetch_jobs, LIMIT_PREFETCH_JOBS);
+    }
+    visit(ctx, "counted read connections", busy, readers + jobs);
     visit(ctx, "paused reads", kept, c->reader_count - c->reader_jobs - c->reader_long_jobs - 1);
     visit(ctx, "counted paused reads", r->parts_count, kept);
     visit(ctx, "counted running reads", r->reads_running + r->reading.long_count, readers);
@@ -48,44 +52,65 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     visit(ctx, "forwarded requests", running, count);
 }
 
-/* An entry may exceed the limit of unpublished bytes. Entries stay until they are committed and
- * stored. */
-static void entries_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
+/* Entries stay in the cache until they are committed and stored. */
+static void cache_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
     const struct entry_cache *c = &n->replication.cache;
-    const struct writer *x = &n->request.writer;
-    uint64_t bytes = 0, kept = 0, own_count = 0, own_bytes = 0, newest = 0;
-    uint64_t end = c->first + c->count;
-    uint64_t old = c->evictable_index < n->applied_index ? c->evictable_index : n->applied_index;
+    const uint64_t end = c->first + c->count;
     /* The old entries are many, and a wrong counter stays wrong, so they are seldom added up. */
-    bool all = old < c->first + RECOUNT_EVERY || end % RECOUNT_EVERY == 0;
+    const bool all = c->evictable_index < c->first + RECOUNT_EVERY || end % RECOUNT_EVERY == 0;
+    uint64_t bytes = 0, kept = 0;
 
-    for (uint64_t index = all ? c->first : old + 1; index < end; index++) {
+    for (uint64_t index = all ? c->first : c->evictable_index + 1; index < end; index++) {
         const struct log_entry *e = entry_cache_get(c, index);
         bytes += e->len;
         kept += index > c->evictable_index ? e->len : 0;
-        if (!e->of_writer || index <= n->applied_index || e->term != n->view.hard.term)
-            continue;
-        own_count++;
-        own_bytes += e->len;
-        newest = e->len;
     }
     if (all)
         visit(ctx, "counted bytes of cached entries", c->bytes, bytes);
     visit(ctx, "bytes of cached entries", (all ? bytes : c->bytes) - kept, c->bytes_max);
-    visit(ctx, "unpublished entries", own_count, DB_UNPUBLISHED_MAX);
-    visit(ctx, "counted unpublished entries", x->unpublished_count, own_count);
-    visit(ctx, "unpublished bytes", own_bytes - newest, n->config.unpublished_bytes);
-    visit(ctx, "counted unpublished bytes", x->unpublished_bytes, own_bytes);
 }
 
-static void wal_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
+struct unpublished {
+    uint64_t count, bytes, newest;
+};
+
+static void unpublished_add(struct unpublished *u, const struct database *d,
+                            const struct log_entry *e)
+{
+    if (!e || !e->of_writer || e->term != d->node->view.hard.term ||
+        wire_cmd_database(slice_of(e->payload, e->len)) != d->id)
+        return;
+    u->count++;
+    u->bytes += e->len;
+    u->newest = e->len;
+}
+
+/* An entry may exceed the limit of unpublished bytes. */
+static void writer_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
+{
+    const struct node *n = d->node;
+    struct unpublished u = {0};
+
+    if (d->request.writer.batch.term == n->view.hard.term) {
+        for (size_t i = d->slot->first; i < d->slot->end; i++)
+            unpublished_add(&u, d, d->slot->entries[i].entry);
+        for (uint64_t index = n->routed_index + 1; index <= n->view.last_index; index++)
+            unpublished_add(&u, d, entry_cache_get(&n->replication.cache, index));
+    }
+    visit(ctx, "unpublished entries", u.count, DB_UNPUBLISHED_MAX);
+    visit(ctx, "counted unpublished entries", d->request.writer.unpublished_count, u.count);
+    visit(ctx, "unpublished bytes", u.bytes - u.newest, n->config.unpublished_bytes);
+    visit(ctx, "counted unpublished bytes", d->request.writer.unpublished_bytes, u.bytes);
+}
+
+static void wal_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
 {
     enum { WRITES_UNDER_WAY = 16 };
-    const struct wal_pace *p = &n->snapshot.wal_pace;
+    const struct wal_pace *p = &d->snapshot.wal_pace;
 
     if (p->start_bytes)
-        visit(ctx, "bytes of the WAL", n->request.apply.state.wal_used_bytes,
+        visit(ctx, "bytes of the WAL", d->request.apply.state.wal_used_bytes,
               2 * p->start_bytes + WRITES_UNDER_WAY * p->growth_bytes);
 }
 
@@ -94,7 +119,10 @@ void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
     if (n->phase != NODE_OPEN)
         return;
     requests_usage(n, visit, ctx);
-    entries_usage(n, visit, ctx);
-    wal_usage(n, visit, ctx);
+    cache_usage(n, visit, ctx);
+    EACH_DATABASE (n, d) {
+        writer_usage(d, visit, ctx);
+        wal_usage(d, visit, ctx);
+    }
     peer_set_usage(n->peers, visit, ctx);
 }

@@ -54,7 +54,8 @@
     X(ERR_NAME_TOO_LONG, 500, "file name too long")                                                \
     X(ERR_LINK_LOOP, 500, "too many levels of symbolic links")                                     \
     X(ERR_OPEN_FILES, 503, "too many open files")                                                  \
-    X(ERR_ABORTED, 409, "the transaction was rolled back")
+    X(ERR_ABORTED, 409, "the transaction was rolled back")                                         \
+    X(ERR_NO_DATABASE, 404, "the database does not exist")
 
 enum err {
     ERR_OK = 0,

@@ -8,6 +8,7 @@
 #include <rq/limits.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
+#include <rq/wire/catalog.h>
 #include <rq/wire/delta.h>
 
 enum {
@@ -25,12 +26,13 @@ enum { /* offsets in the head */
        AT_FLAGS = 2,
        AT_ZEROS = 4,
        AT_WALL = 8,
+       AT_DATABASE = 16,
        AT_COUNT = 24,
        AT_KEY_LEN = 28,
        AT_BUILD = 30,
        /* During construction, the second field of zeros contains the offset of the last statement's
         * parameter count … */
-       AT_OPEN_COUNT = 16,
+       AT_OPEN_COUNT = AT_DATABASE,
        /* … and the wall clock field the offset of the condition's count. */
        AT_OPEN_IF = AT_WALL,
 };
@@ -304,6 +306,25 @@ void wire_cmd_make_query(uint8_t *payload, size_t len)
     payload[AT_KIND] = WIRE_CMD_QUERY;
 }
 
+int wire_cmd_catalog(struct buf *b, const struct wire_catalog_change *c)
+{
+    struct wire_cmd cmd;
+
+    if (c->name.len > WIRE_DATABASE_MAX || c->new_name.len > WIRE_DATABASE_MAX)
+        return ERR_INVALID;
+    wire_cmd_head(b, WIRE_CMD_CATALOG, 0, 0);
+    wire_catalog_change_put(b, c);
+    wire_give_u32(b, 0); /* checksum, set by wire_cmd_seal */
+    if (b->failed)
+        return b->failed;
+    return wire_cmd_open(buf_slice(b), false, &cmd) ? ERR_INVALID : 0;
+}
+
+void wire_cmd_set_database(uint8_t *payload, uint64_t id)
+{
+    put_u64(payload + AT_DATABASE, id);
+}
+
 void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build)
 {
     ASSERT(len >= WIRE_CMD_HEAD + CMD_CRC);
@@ -318,6 +339,12 @@ void wire_cmd_seal(uint8_t *payload, size_t len, int64_t wall_ns, uint16_t build
 enum wire_cmd_kind wire_cmd_kind_of(struct slice payload)
 {
     return (enum wire_cmd_kind)(payload.len < WIRE_CMD_HEAD ? 0 : payload.data[AT_KIND]);
+}
+
+uint64_t wire_cmd_database(struct slice payload)
+{
+    ASSERT(payload.len >= WIRE_CMD_HEAD);
+    return get_u64(payload.data + AT_DATABASE);
 }
 
 int64_t wire_cmd_wall_ns(struct slice payload)
@@ -412,7 +439,7 @@ static int head_check(const uint8_t *head, bool sealed)
 {
     uint16_t flags = get_u16(head + AT_FLAGS);
 
-    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_DELTA ||
+    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_CATALOG ||
         (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
@@ -500,6 +527,8 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
         c->if_index = 0;
         c->if_count = 0;
         c->rest = slice_of(NULL, 0);
+        if (c->kind == WIRE_CMD_CATALOG)
+            return wire_catalog_change_get(c->body, &(struct wire_catalog_change){0});
         return c->kind == WIRE_CMD_DELTA ? wire_delta_check(c->body) : load_open(c);
     }
     struct wire_reader r = wire_reader_of(c->body);

@@ -151,6 +151,10 @@ static inline void wire_give_text(struct buf *b, struct slice s, size_t max)
 
 /* wire_cmd.c: starts a payload on an empty buffer. */
 void wire_cmd_head(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_t key_len);
+/* wire_catalog.c: reads a text that is empty or a valid name of a database. */
+struct slice wire_take_database(struct wire_reader *r);
+struct wire_catalog_change;
+void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c);
 /* wire_delta.c: returns 0 if the body of a DELTA is valid, else ERR_PROTOCOL. */
 int wire_delta_check(struct slice body);
 enum { NEIGHBOR = 16 /* in the field of the file */, EDIT_HEAD = 4, EDIT_COPY = 0x8000 };

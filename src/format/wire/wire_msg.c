@@ -46,6 +46,9 @@ enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
 enum { FLAG_ZSTD = 1, FLAG_LAST_RESORT = 2 };
 enum { FLAG_PACKED = 1 };
+enum {
+    FLAG_DATABASE = 128
+}; /* the message ends with the name or the id of one other than `default` */
 
 /* u32 length and bytes. More bytes than a frame can contain are refused immediately. */
 static void give_bytes(struct buf *out, struct slice s)
@@ -354,9 +357,9 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     ASSERT(f->level <= WIRE_LEVEL_AUTO && f->wait_index <= INT64_MAX);
     wire_give_u8(out, (uint8_t)f->kind);
     wire_give_u8(out, (uint8_t)f->level);
-    wire_give_u8(out,
-                 (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
-                           (f->repeated ? FLAG_REPEATED : 0)));
+    wire_give_u8(
+        out, (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
+                       (f->repeated ? FLAG_REPEATED : 0) | (f->database.len ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
     wire_give_u64(out, f->timeout_ms);
@@ -370,6 +373,10 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_text(out, f->user, WIRE_USER_MAX);
     wire_give_text(out, f->password, WIRE_PASSWORD_MAX);
     give_bytes(out, f->payload);
+    if (f->database.len) {
+        wire_give_text(out, f->database, WIRE_DATABASE_MAX);
+        wire_give_u64(out, f->database_id);
+    }
     return out->failed;
 }
 
@@ -379,7 +386,8 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t kind = wire_take_u8(&r);
     uint8_t level = wire_take_u8(&r);
 
-    uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED);
+    uint8_t flags =
+        wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_DATABASE);
     f->repeated = (flags & FLAG_REPEATED) != 0;
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
@@ -395,6 +403,9 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     f->user = wire_take_text(&r, WIRE_USER_MAX);
     f->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
     f->payload = take_bytes(&r);
+    f->database = flags & FLAG_DATABASE ? wire_take_database(&r) : slice_of(NULL, 0);
+    f->database_id = f->database.len ? wire_take_u64(&r) : 0;
+    r.bad |= (flags & FLAG_DATABASE) && f->database.len == 0;
     if (kind < WIRE_EXECUTE || kind > WIRE_HTTP || level > WIRE_LEVEL_AUTO ||
         f->wait_index > INT64_MAX)
         return ERR_PROTOCOL;
@@ -407,12 +418,21 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     return wire_reader_end(&r);
 }
 
+static uint64_t take_database_id(struct wire_reader *r, unsigned flags)
+{
+    const uint64_t id = flags & FLAG_DATABASE ? wire_take_u64(r) : 0;
+
+    r->bad |= (flags & FLAG_DATABASE) && id == 0;
+    return id;
+}
+
 int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a)
 {
     ASSERT(a->rc == 0 || !a->more);
     wire_give_u16(out, wire_rc_put(a->rc));
-    wire_give_u8(
-        out, (uint8_t)((a->more ? FLAG_MORE : 0) | (a->in_transaction ? FLAG_IN_TRANSACTION : 0)));
+    wire_give_u8(out, (uint8_t)((a->more ? FLAG_MORE : 0) |
+                                (a->in_transaction ? FLAG_IN_TRANSACTION : 0) |
+                                (a->database_id ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)a->outcome);
     give_session(out, &a->session);
     wire_give_u64(out, a->raft_index);
@@ -424,6 +444,8 @@ int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a
     wire_give_u64(out, a->phases.run_ns);
     give_bytes(out, a->text);
     give_bytes(out, a->body);
+    if (a->database_id)
+        wire_give_u64(out, a->database_id);
     return out->failed;
 }
 
@@ -432,7 +454,7 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     struct wire_reader r = wire_reader_of(body);
 
     a->rc = take_rc(&r);
-    uint8_t flags = wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION);
+    uint8_t flags = wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION | FLAG_DATABASE);
     a->more = (flags & FLAG_MORE) != 0;
     a->in_transaction = (flags & FLAG_IN_TRANSACTION) != 0;
     a->outcome = (enum wire_outcome)wire_take_u8(&r);
@@ -446,6 +468,7 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     a->phases.run_ns = wire_take_u64(&r);
     a->text = take_bytes(&r);
     a->body = take_bytes(&r);
+    a->database_id = take_database_id(&r, flags);
     if ((a->rc != 0 && a->more) || a->outcome > WIRE_OUTCOME_COMMITTED)
         r.bad = true;
     return wire_reader_end(&r);
@@ -474,8 +497,11 @@ int wire_snapshot_req_put(struct buf *out, const struct wire_snapshot_req *q)
     wire_give_u64(out, q->index);
     wire_give_u32(out, q->next);
     wire_give_u8(out, q->window);
-    wire_give_u8(out, (q->zstd ? FLAG_ZSTD : 0) | (q->last_resort ? FLAG_LAST_RESORT : 0));
+    wire_give_u8(out, (q->zstd ? FLAG_ZSTD : 0) | (q->last_resort ? FLAG_LAST_RESORT : 0) |
+                          (q->database_id ? FLAG_DATABASE : 0));
     give_bytes(out, q->summary);
+    if (q->database_id)
+        wire_give_u64(out, q->database_id);
     return out->failed;
 }
 
@@ -487,10 +513,11 @@ int wire_snapshot_req_get(struct slice body, struct wire_snapshot_req *q)
     q->index = wire_take_u64(&r);
     q->next = wire_take_u32(&r);
     q->window = wire_take_u8(&r);
-    unsigned flags = wire_take_flags(&r, FLAG_ZSTD | FLAG_LAST_RESORT);
+    unsigned flags = wire_take_flags(&r, FLAG_ZSTD | FLAG_LAST_RESORT | FLAG_DATABASE);
     q->zstd = (flags & FLAG_ZSTD) != 0;
     q->last_resort = (flags & FLAG_LAST_RESORT) != 0;
     q->summary = take_bytes(&r);
+    q->database_id = take_database_id(&r, flags);
     if (q->window == 0 || (q->transfer == 0 && q->next != 0))
         r.bad = true;
     return wire_reader_end(&r);

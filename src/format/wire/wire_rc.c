@@ -43,6 +43,7 @@ static const int rc_of_number[] = {
     [34] = ERR_LINK_LOOP,
     [35] = ERR_OPEN_FILES,
     [36] = ERR_ABORTED,
+    [37] = ERR_NO_DATABASE,
 };
 
 enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };

@@ -64,6 +64,18 @@ void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint
     env_job_submit(n->env, ENV_LANE_LOG, &l->job);
 }
 
+/* In place of a cached entry, the disk may still have the one that it replaces. */
+void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last)
+{
+    enum { COUNT_MAX = 1024, BYTES_MAX = 16 * 1024 * 1024 };
+    const uint64_t cached = n->replication.cache.first,
+                   count = (last < cached ? last + 1 : cached) - first;
+
+    ASSERT(first <= last && first < cached);
+    log_reader_free(l);
+    log_reader_start(l, n, first, count < COUNT_MAX ? (uint32_t)count : COUNT_MAX, BYTES_MAX);
+}
+
 void log_reader_free(struct log_reader *l)
 {
     ASSERT(!l->busy);

@@ -74,14 +74,14 @@ uint64_t log_writer_replicated_index(const struct node *n)
     return index;
 }
 
-/* Entries that wait to be applied leave only a full cache. A leader needs its own to publish them. */
+/* Entries that wait to be routed leave only a full cache. A leader needs its own to publish them. */
 static void cache_evict(struct node *n)
 {
-    const uint64_t last = n->view.role == RAFT_LEADER ? n->applied_index : n->view.commit_index;
+    const uint64_t last = n->view.role == RAFT_LEADER ? n->routed_index : n->view.commit_index;
     const uint64_t durable = n->view.durable_index, replicated = log_writer_replicated_index(n);
 
     entry_cache_evict(&n->replication.cache, durable < last ? durable : last,
-                      replicated < n->applied_index ? replicated : n->applied_index);
+                      replicated < n->routed_index ? replicated : n->routed_index);
 }
 
 static void log_done(struct env_job *job)

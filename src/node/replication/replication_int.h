@@ -6,10 +6,10 @@
  * is sent only after the state that it reports is synced, and that Raft counts this node's copy
  * of an entry only after its sync.
  *
- *   an entry:  in the cache ─► in a job of log_writer.c ─► durable ─► applied ─► evicted
+ *   an entry:  in the cache ─► in a job of log_writer.c ─► durable ─► routed ─► evicted
  *
  * The cache always ends at Raft's last index. An entry that was committed through other members
- * can be applied before it is durable here, but it is evicted only when it is both. After that,
+ * can be routed before it is durable here, but it is evicted only when it is both. After that,
  * log_reader.c reads it from disk. If the disk is full, the writer keeps its work and tries
  * again; after any other error the node stops. */
 #ifndef RQ_REPLICATION_INT_H
@@ -183,7 +183,14 @@ struct log_reader {
 
 void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint32_t count_max,
                       size_t bytes_max);
+/* Replaces its entries by the first of these, as far as they have left the cache. */
+void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last);
 void log_reader_free(struct log_reader *l);
+/* Returns a borrowed entry of the last read, which has ended; or NULL. */
+static inline struct log_entry *log_reader_get(const struct log_reader *l, uint64_t index)
+{
+    return index >= l->first && index - l->first < l->count ? l->entries[index - l->first] : NULL;
+}
 
 /* ---- log_dir_files.c: LOG or APPLY ----------------------------------------------------------- */
 

@@ -16,17 +16,19 @@ enum {
     ENTRY_MS = 60 * 1000,
 };
 
-static bool may_check(const struct node *n)
+static bool may_check(const struct database *d)
 {
-    return n->phase == NODE_OPEN && n->view.role == RAFT_LEADER && !n->view.transferring &&
-           !n->request.maintenance.busy && !n->request.maintenance.in_lane;
+    return d->phase == NODE_OPEN && d->node->view.role == RAFT_LEADER &&
+           !d->node->view.transferring && !d->request.maintenance.busy &&
+           !d->request.maintenance.in_lane;
 }
 
-static bool due(const struct node *n, const struct db_maintenance_time *last, uint64_t interval_ms)
+static bool due(const struct database *d, const struct db_maintenance_time *last,
+                uint64_t interval_ms)
 {
-    const struct db_state *s = &n->request.apply.state;
+    const struct db_state *s = &d->request.apply.state;
     int64_t base = last->wall_ns ? last->wall_ns : s->maintenance.first_wall_ns;
-    int64_t now = env_wall_ns(n->env);
+    int64_t now = env_wall_ns(d->env);
 
     return interval_ms && base && s->changed_index > last->index && now > base &&
            (uint64_t)(now - base) / ENV_MS_NS >= interval_ms;
@@ -36,17 +38,17 @@ static bool due(const struct node *n, const struct db_maintenance_time *last, ui
 
 static void answered(void *ctx, const struct node_answer *a)
 {
-    struct node *n = ctx;
+    struct database *d = ctx;
 
-    n->request.maintenance.busy = false;
+    d->request.maintenance.busy = false;
     if (a->rc == ERR_NOSPC) /* each attempt holds the writer */
-        n->request.maintenance.not_before_ns = env_now_ns(n->env) + PUT_OFF_MS * ENV_MS_NS;
+        d->request.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
-        env_log(n->env, "store", "automatic maintenance: %s",
+        env_log(d->env, "store", "automatic maintenance: %s",
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));
 }
 
-static void submit(struct node *n, const char *sql)
+static void submit(struct database *d, const char *sql)
 {
     struct node_request r = {.forwarded = true}; /* no effect if this node is no longer leader */
     struct buf b;
@@ -56,13 +58,15 @@ static void submit(struct node *n, const char *sql)
     wire_cmd_statement(&b, slice_str(sql));
     int rc = wire_cmd_finish(&b);
     r.f.kind = WIRE_EXECUTE;
+    r.f.database = slice_str(database_name(d));
+    r.f.database_id = d->id;
     r.f.timeout_ms = ENTRY_MS;
     r.f.payload = buf_slice(&b);
-    n->request.maintenance.busy = true;
+    d->request.maintenance.busy = true;
     if (rc == 0)
-        rc = node_submit(n, &r, answered, n, NULL);
+        rc = node_submit(d->node, &r, answered, d, NULL);
     if (rc)
-        n->request.maintenance.busy = false; /* the next check tries again */
+        d->request.maintenance.busy = false; /* the next check tries again */
     buf_fini(&b);
 }
 
@@ -70,47 +74,47 @@ static void submit(struct node *n, const char *sql)
 
 static void space_run(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, request.maintenance.job);
+    struct database *d = LIST_ENTRY(job, struct database, request.maintenance.job);
 
     /* Unknown: a full disk is reported by the write itself. */
-    if (env_disk_free(n->env, n->dir, &n->request.maintenance.free_bytes))
-        n->request.maintenance.free_bytes = UINT64_MAX;
+    if (env_disk_free(d->env, d->dir, &d->request.maintenance.free_bytes))
+        d->request.maintenance.free_bytes = UINT64_MAX;
 }
 
 /* The temporary file takes the size of the database, and so does a WAL on disk. So do log and journal, up to a limit. */
-static uint64_t space_needed(const struct node *n)
+static uint64_t space_needed(const struct database *d)
 {
-    uint64_t bytes = n->request.apply.state.page_count * (uint64_t)n->db_settings.page_size;
-    uint64_t max = n->config.limits.vacuum_file_bytes;
+    uint64_t bytes = d->request.apply.state.page_count * WIRE_PAGE_BYTES;
+    uint64_t max = d->node->config.limits.vacuum_file_bytes;
 
-    return bytes * (n->config.db.on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
+    return bytes * (d->node->config.db.on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
 }
 
 static void space_known(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, request.maintenance.job);
-    struct auto_maintenance *u = &n->request.maintenance;
-    uint64_t needed = space_needed(n);
+    struct database *d = LIST_ENTRY(job, struct database, request.maintenance.job);
+    struct auto_maintenance *u = &d->request.maintenance;
+    uint64_t needed = space_needed(d);
 
     u->in_lane = false;
-    if (may_check(n) && u->free_bytes < needed) {
-        n->counters.vacuums_put_off++;
-        u->not_before_ns = env_now_ns(n->env) + PUT_OFF_MS * ENV_MS_NS;
-        env_warn(n->env, "store",
+    if (may_check(d) && u->free_bytes < needed) {
+        d->node->counters.vacuums_put_off++;
+        u->not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
+        env_warn(d->env, "store",
                  "automatic VACUUM put off: it needs %llu bytes of disk, %llu are free",
                  (unsigned long long)needed, (unsigned long long)u->free_bytes);
-    } else if (may_check(n)) {
-        submit(n, DB_MAINTENANCE_VACUUM);
+    } else if (may_check(d)) {
+        submit(d, DB_MAINTENANCE_VACUUM);
     }
-    n->events->job_ended(n);
+    d->events->database_job_ended(d);
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-static uint64_t check_every_ms(const struct node *n)
+static uint64_t check_every_ms(const struct database *d)
 {
-    uint64_t a = n->config.maintenance.vacuum_interval_ms,
-             b = n->config.maintenance.optimize_interval_ms;
+    uint64_t a = d->node->config.maintenance.vacuum_interval_ms,
+             b = d->node->config.maintenance.optimize_interval_ms;
     uint64_t least = a && (b == 0 || a < b) ? a : b;
 
     return least < CHECK_MIN_MS ? CHECK_MIN_MS : least > CHECK_MAX_MS ? CHECK_MAX_MS : least;
@@ -118,47 +122,48 @@ static uint64_t check_every_ms(const struct node *n)
 
 static void check_fired(struct env_timer *timer)
 {
-    struct node *n = timer->ctx;
-    struct auto_maintenance *u = &n->request.maintenance;
-    const struct db_maintenance *last = &n->request.apply.state.maintenance;
+    struct database *d = timer->ctx;
+    struct auto_maintenance *u = &d->request.maintenance;
+    const struct db_maintenance *last = &d->request.apply.state.maintenance;
 
-    env_timer_arm(timer, check_every_ms(n) * ENV_MS_NS);
-    if (!may_check(n))
+    env_timer_arm(timer, check_every_ms(d) * ENV_MS_NS);
+    if (!may_check(d))
         return;
-    if (env_now_ns(n->env) >= u->not_before_ns &&
-        due(n, &last->vacuum, n->config.maintenance.vacuum_interval_ms)) {
+    if (env_now_ns(d->env) >= u->not_before_ns &&
+        due(d, &last->vacuum, d->node->config.maintenance.vacuum_interval_ms)) {
         u->in_lane = true;
         u->job.run = space_run;
         u->job.done = space_known;
-        env_job_submit(n->env, ENV_LANE_READ, &u->job);
-    } else if (due(n, &last->optimize, n->config.maintenance.optimize_interval_ms)) {
-        submit(n, DB_MAINTENANCE_OPTIMIZE);
+        env_job_submit(d->env, ENV_LANE_READ, &u->job);
+    } else if (due(d, &last->optimize, d->node->config.maintenance.optimize_interval_ms)) {
+        submit(d, DB_MAINTENANCE_OPTIMIZE);
     }
 }
 
 /* A batch was applied. Logs if it contained a VACUUM. */
-void auto_maintenance_on_applied(struct node *n)
+void auto_maintenance_on_applied(struct database *d)
 {
-    const struct db_maintenance_counts *c = &n->request.apply.state.counters.vacuums;
+    const struct db_maintenance_counts *c = &d->request.apply.state.counters.vacuums;
 
-    if (c->done > n->request.maintenance.vacuums)
-        env_log(n->env, "store", "database vacuumed in %llu ms",
+    if (c->done > d->request.maintenance.vacuums)
+        env_log(d->env, "store", "database vacuumed in %llu ms",
                 (unsigned long long)(c->last_ns / ENV_MS_NS));
-    n->request.maintenance.vacuums = c->done;
+    d->request.maintenance.vacuums = c->done;
 }
 
-void auto_maintenance_start(struct node *n)
+void auto_maintenance_start(struct database *d)
 {
-    if (n->config.maintenance.vacuum_interval_ms || n->config.maintenance.optimize_interval_ms)
-        env_timer_arm(&n->request.maintenance.timer, check_every_ms(n) * ENV_MS_NS);
+    if (d->node->config.maintenance.vacuum_interval_ms ||
+        d->node->config.maintenance.optimize_interval_ms)
+        env_timer_arm(&d->request.maintenance.timer, check_every_ms(d) * ENV_MS_NS);
 }
 
-void auto_maintenance_stop(struct node *n)
+void auto_maintenance_stop(struct database *d)
 {
-    env_timer_disarm(&n->request.maintenance.timer);
+    env_timer_disarm(&d->request.maintenance.timer);
 }
 
-void auto_maintenance_init(struct node *n)
+void auto_maintenance_init(struct database *d)
 {
-    env_timer_init(&n->request.maintenance.timer, n->env, check_fired, n);
+    env_timer_init(&d->request.maintenance.timer, d->env, check_fired, d);
 }

@@ -15,17 +15,18 @@ static const struct {
     [ACCESS_INSTALLING] = {"installing", USE_READ_QUEUE | USE_PROPOSE},
     [ACCESS_REPAIRING] = {"repairing", 0},
     [ACCESS_REPAIR_INSTALLING] = {"repair_installing", 0},
+    [ACCESS_CLOSED] = {"closed", 0},
 };
 
-bool database_access_allows(const struct node *n, enum database_use use)
+bool database_access_allows(const struct database *d, enum database_use use)
 {
-    if (n->applied_index < n->request.apply.former_index &&
+    if (d->applied_index < d->request.apply.former_index &&
         (use & (USE_READ_QUEUE | USE_READ_START | USE_BACKUP)) != 0)
         return false;
-    return (states[n->request.access].uses & use) != 0;
+    return (states[d->request.access].uses & use) != 0;
 }
 
-const char *database_access_name(const struct node *n)
+const char *database_access_name(const struct database *d)
 {
-    return states[n->request.access].name;
+    return states[d->request.access].name;
 }

@@ -54,7 +54,7 @@ static void transfer_leadership(struct node *n)
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
     if (n->view.role != RAFT_LEADER || n->view.transferring ||
-        n->request.writer.state != WRITER_IDLE ||
+        n->default_db->request.writer.state != WRITER_IDLE ||
         (s->transfer_ns && s->transfer_term != term &&
          now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
         return;
@@ -63,25 +63,47 @@ static void transfer_leadership(struct node *n)
     (void)raft_driver_step(n, &in); /* refused if there is no other voter */
 }
 
-/* Pages that a DELETE has freed are not counted, because SQLite uses them again. */
-static bool memory_is_low(const struct node *n)
+/* Each changed page goes to the journal, and may extend the page file. Pages that a DELETE has freed
+ * are not counted as memory, because SQLite uses them again. */
+static struct disk_use use_of(const struct database *d)
 {
-    const struct db_state *s = &n->request.apply.state;
-    uint64_t used =
-        (s->page_count - s->freelist_count) * (uint64_t)n->db_settings.page_size + s->wal_bytes;
+    const struct db_state *db = &d->request.apply.state;
+    const uint64_t changed = db->bytes_since_snapshot + d->request.snapshot_bytes;
+    const uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
 
-    return !n->config.db.on_disk && n->config.db.memory_bytes &&
-           used > n->config.db.memory_bytes / 4 * 3;
+    return (struct disk_use){.changed = db->bytes_since_snapshot,
+                             .pending = 2 * (changed < all ? changed : all),
+                             .memory = (db->page_count - db->freelist_count) * WIRE_PAGE_BYTES +
+                                       db->wal_bytes};
 }
 
-/* Each changed page goes to the journal, and may extend the page file. */
+void disk_reserve_count(struct database *d)
+{
+    struct disk_use *sum = &d->node->request.space.others, *counted = &d->request.counted;
+    const struct disk_use now =
+        d->id != 0 && d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
+
+    sum->changed += now.changed - counted->changed;
+    sum->pending += now.pending - counted->pending;
+    sum->memory += now.memory - counted->memory;
+    *counted = now;
+}
+
+static uint64_t changed_bytes(const struct node *n)
+{
+    return use_of(n->default_db).changed + n->request.space.others.changed;
+}
+
+static bool memory_is_low(const struct node *n)
+{
+    return !n->config.db.on_disk && n->config.db.memory_bytes &&
+           use_of(n->default_db).memory + n->request.space.others.memory >
+               n->config.db.memory_bytes / 4 * 3;
+}
+
 uint64_t disk_reserve_pending(const struct node *n)
 {
-    const struct db_state *db = &n->request.apply.state;
-    uint64_t changed = db->bytes_since_snapshot + n->request.space.snapshot_bytes;
-    uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
-
-    return 2 * (changed < all ? changed : all);
+    return use_of(n->default_db).pending + n->request.space.others.pending;
 }
 
 /* The last check may not include the newest entries in log and WAL, so they count twice. */
@@ -125,7 +147,7 @@ bool disk_reserve_awaits_member(struct node *n)
 static bool disk_is_low(const struct node *n)
 {
     const struct disk_reserve *s = &n->request.space;
-    uint64_t unused = n->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
+    uint64_t unused = n->default_db->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
     uint64_t unused_max = s->reserve_bytes / 4 * 3;
 
     return s->free_bytes + (unused < unused_max ? unused : unused_max) <
@@ -155,7 +177,7 @@ static void check_done(struct env_job *job)
     s->for_write &= s->reclaim != RECLAIM_IDLE;
     /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
     if (n->view.role == RAFT_LEADER && memory_is_low(n))
-        n->request.writer.needs_entry = true;
+        n->default_db->request.writer.needs_entry = true;
     n->events->space_checked(n);
     n->events->job_ended(n);
 }
@@ -170,7 +192,7 @@ static void check_start(struct node *n)
     struct disk_reserve *s = &n->request.space;
 
     s->checked_ns = env_now_ns(n->env);
-    s->checked_bytes = n->request.apply.state.bytes_since_snapshot;
+    s->checked_bytes = changed_bytes(n);
     s->in_lane = true;
     if (s->reclaim == RECLAIM_ENDED)
         s->reclaim = RECLAIM_CHECKING;
@@ -194,12 +216,12 @@ static bool captured_rows_count(struct node *n)
 {
     struct disk_reserve *s = &n->request.space;
 
-    if (!n->capture.cdc)
+    if (!n->default_db->capture.cdc)
         return false;
-    uint64_t bytes = 2 * cdc_space_take_appended(n->capture.cdc);
+    uint64_t bytes = 2 * cdc_space_take_appended(n->default_db->capture.cdc);
     s->free_bytes -= bytes < s->free_bytes ? bytes : s->free_bytes;
     bool near = disk_reserve_is_near(n);
-    cdc_space_set_reserve(n->capture.cdc, near ? s->reserve_bytes : 0);
+    cdc_space_set_reserve(n->default_db->capture.cdc, near ? s->reserve_bytes : 0);
     return near && bytes > 0;
 }
 
@@ -207,14 +229,15 @@ void disk_reserve_check(struct node *n)
 {
     struct disk_reserve *s = &n->request.space;
     struct log_writer *log = &n->replication.log;
-    uint64_t bytes = n->request.apply.state.bytes_since_snapshot;
-    bool lacks = log->full || n->request.apply.obstacle.text[0] || disk_reserve_is_near(n);
+    uint64_t bytes = changed_bytes(n);
+    bool lacks =
+        log->full || n->default_db->request.apply.obstacle.text[0] || disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
     log->keep_free_bytes =
         n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8;
     if (bytes < s->checked_bytes)
-        s->checked_bytes = 0;
+        s->checked_bytes = s->others.changed;
     if (n->phase == NODE_OPEN && !s->in_lane &&
         (captured_rows_count(n) || s->reclaim == RECLAIM_ENDED ||
          bytes - s->checked_bytes > s->reserve_bytes / 32 || (lacks && is_old(n, s->checked_ns))))
@@ -286,7 +309,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if ((!disk && !memory) ||
         (req->args.f.kind == WIRE_PAGES ? !request_pages_grow(req) : is_allowed(e)))
         return NULL;
-    if (!memory && n->capture.cdc && n->capture.config->post)
+    if (!memory && n->default_db->capture.cdc && n->default_db->capture.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
                "cdc/ up to max_queue_bytes";

@@ -161,6 +161,7 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
         .rc = a->rc,
         .more = a->more,
         .raft_index = a->raft_index,
+        .database_id = a->database_id,
         .phases = a->phases,
         .session = a->session,
         .in_transaction = a->in_transaction,

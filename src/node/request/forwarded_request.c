@@ -225,6 +225,8 @@ static uint32_t forward_perms(const struct wire_forward *f)
                    : perms | AUTH_DELETED_DATA;
     if (f->kind > WIRE_BACKUP)
         return perms;
+    if (cmd == WIRE_CMD_CATALOG)
+        return AUTH_DATABASES;
     if (cmd > WIRE_CMD_QUERY)
         perms |= AUTH_LOAD;
     else if (cmd != WIRE_CMD_EXECUTE)

@@ -9,45 +9,47 @@
 
 enum { POLL_MS = 5, MEASURE_POLLS = 100 };
 
-static void poll_arm(struct node *n)
+static void poll_arm(struct database *d)
 {
-    if (n->phase == NODE_OPEN && !env_timer_armed(&n->request.space.pace.timer))
-        env_timer_arm(&n->request.space.pace.timer, POLL_MS * ENV_MS_NS);
+    if (d->phase == NODE_OPEN && !env_timer_armed(&d->request.pace.timer))
+        env_timer_arm(&d->request.pace.timer, POLL_MS * ENV_MS_NS);
 }
 
-static bool waits(struct node *n, bool ahead, uint64_t *since_ns, uint64_t limit_ms)
+static bool waits(struct database *d, bool ahead, uint64_t *since_ns, uint64_t limit_ms)
 {
-    uint64_t now_ns = env_now_ns(n->env);
+    uint64_t now_ns = env_now_ns(d->env);
 
     if (!ahead || *since_ns == 0)
         *since_ns = ahead ? now_ns : 0;
     if (!ahead || now_ns - *since_ns >= limit_ms * ENV_MS_NS)
         return false;
-    poll_arm(n);
+    poll_arm(d);
     return true;
 }
 
-bool load_pace_awaits_snapshot(struct node *n)
+bool load_pace_awaits_snapshot(struct database *d)
 {
-    return waits(
-        n, n->request.apply.state.load_bytes_since_snapshot > n->config.limits.load_ahead_bytes,
-        &n->request.space.pace.snapshot_ns, LIMIT_LOAD_AHEAD_MS);
+    return waits(d,
+                 d->request.apply.state.load_bytes_since_snapshot >
+                     d->node->config.limits.load_ahead_bytes,
+                 &d->request.pace.snapshot_ns, LIMIT_LOAD_AHEAD_MS);
 }
 
 /* Returns true if the member responds, and lacks a quarter of what a compaction would keep. */
-static bool is_behind(const struct node *n, const struct raft_peer_view *p)
+static bool is_behind(const struct database *d, const struct raft_peer_view *p)
 {
     uint64_t bytes = 0;
 
-    if (p->snapshotting || p->match < n->view.snapshot_index || p->last_reply_ms == 0 ||
-        node_now_ms(n) - p->last_reply_ms > 2 * n->config.heartbeat_timeout_ms)
+    if (p->snapshotting || p->match < d->node->view.snapshot_index || p->last_reply_ms == 0 ||
+        node_now_ms(d->node) - p->last_reply_ms > 2 * d->node->config.heartbeat_timeout_ms)
         return false;
-    for (uint64_t index = p->match + 1; index <= n->view.commit_index; index++) {
+    for (uint64_t index = p->match + 1; index <= d->node->view.commit_index; index++) {
         uint32_t size;
-        bytes += entry_cache_size(&n->replication.cache, index, &size) ? size
-                                                                       : n->config.load.chunk_bytes;
-        if (bytes > n->config.limits.log_trailing_bytes / 4 ||
-            index - p->match > n->config.snapshot.trailing / 4)
+        bytes += entry_cache_size(&d->node->replication.cache, index, &size)
+                     ? size
+                     : d->node->config.load.chunk_bytes;
+        if (bytes > d->node->config.limits.log_trailing_bytes / 4 ||
+            index - p->match > d->node->config.snapshot.trailing / 4)
             return true;
     }
     return false;
@@ -56,12 +58,12 @@ static bool is_behind(const struct node *n, const struct raft_peer_view *p)
 /* Returns how long chunks wait for the archive: not at all up to an eighth of what the log keeps for
  * it, and 41 s at one half. The wait grows in steps, because a single one for a whole upload could
  * exceed the timeout of the client. */
-static uint64_t archive_wait_ms(struct node *n)
+static uint64_t archive_wait_ms(struct database *d)
 {
     enum { FIRST_MS = 10, STEPS = 32, HURRY_STEP = 2, WAIT_STEP = 4, LAST_STEP = 16 };
-    const struct load_pace *pace = &n->request.space.pace;
+    const struct archive_pace *pace = &d->node->request.space.archive;
     const uint64_t kept = pace->keep_bytes / STEPS;
-    const uint64_t most = n->config.limits.load_bytes_since_snapshot;
+    const uint64_t most = d->node->config.limits.load_bytes_since_snapshot;
     const uint64_t step =
         (pace->proposed_bytes - pace->archived_bytes) / (1 + (kept < most ? kept : most));
 
@@ -70,83 +72,85 @@ static uint64_t archive_wait_ms(struct node *n)
     return (uint64_t)FIRST_MS << ((step < LAST_STEP ? step : LAST_STEP) - WAIT_STEP);
 }
 
-bool load_pace_awaits_member(struct node *n)
+bool load_pace_awaits_member(struct database *d)
 {
-    struct load_pace *pace = &n->request.space.pace;
+    struct load_pace *pace = &d->request.pace;
     /* A read replica on a slow link must not prolong a VACUUM. */
-    const bool blocks_writes = n->request.writer.state == WRITER_SERIES;
+    const bool blocks_writes = d->request.writer.state == WRITER_SERIES;
     bool ahead = false;
 
-    raft_view_get(n->replication.raft, &n->view);
-    for (uint32_t i = 0; !ahead && i < n->view.peer_count; i++)
-        ahead = (n->view.peers[i].voter || !blocks_writes) && is_behind(n, &n->view.peers[i]);
-    const uint64_t archive_ms = archive_wait_ms(n);
+    raft_view_get(d->node->replication.raft, &d->node->view);
+    for (uint32_t i = 0; !ahead && i < d->node->view.peer_count; i++)
+        ahead = (d->node->view.peers[i].voter || !blocks_writes) &&
+                is_behind(d, &d->node->view.peers[i]);
+    const uint64_t archive_ms = archive_wait_ms(d);
     pace->archive_ms = blocks_writes ? 0 : archive_ms; /* a VACUUM only starts uploads */
-    const uint64_t limit_ms = pace->archive_ms + (ahead ? n->config.heartbeat_timeout_ms / 10 : 0);
-    if (waits(n, limit_ms > 0, &pace->member_ns, limit_ms))
+    const uint64_t limit_ms =
+        pace->archive_ms + (ahead ? d->node->config.heartbeat_timeout_ms / 10 : 0);
+    if (waits(d, limit_ms > 0, &pace->member_ns, limit_ms))
         return true;
     pace->member_ns = 0; /* the next chunk waits again */
     return false;
 }
 
 /* A small amount fits into the reserve. */
-static void vacuum_space_check(struct node *n, const char *name, uint64_t spare, uint64_t bytes,
+static void vacuum_space_check(struct database *d, const char *name, uint64_t spare, uint64_t bytes,
                                bool reading)
 {
-    if (spare == 0 || spare >= bytes || bytes < n->config.limits.load_bytes_since_snapshot)
+    if (spare == 0 || spare >= bytes || bytes < d->node->config.limits.load_bytes_since_snapshot)
         return;
-    n->request.writer.vacuum.choice = VACUUM_REFUSED;
+    d->request.writer.vacuum.choice = VACUUM_REFUSED;
     (void)err_set(
-        &n->request.writer.why, ERR_NOSPC,
+        &d->request.writer.why, ERR_NOSPC,
         "no space left for VACUUM: it needs %llu MB beyond the reserve, node %s has %llu%s",
         (unsigned long long)(bytes >> 20), name, (unsigned long long)(spare >> 20),
         reading ? "; it needs less while no backup, read transaction or long read is open" : "");
 }
 
 /* Returns false while the members are asked. */
-static bool vacuum_choose(struct node *n)
+static bool vacuum_choose(struct database *d)
 {
     enum { SERIES_COPIES = 4 }; /* log, WAL, journal, and the pages that readers retain */
-    struct writer_vacuum *v = &n->request.writer.vacuum;
+    struct writer_vacuum *v = &d->request.writer.vacuum;
     struct member_survey *s = &v->survey;
     struct wire_meta own;
 
-    if (s->asking || env_now_ns(n->env) < s->again_ns || n->request.writer.unpublished_count > 0)
+    if (s->asking || env_now_ns(d->env) < s->again_ns || d->request.writer.unpublished_count > 0)
         return false;
     if (!v->surveys)
         *s = (struct member_survey){0};
     v->surveys = true;
-    member_survey_fill(n, &own);
-    if (!member_survey_step(n, s))
+    member_survey_fill(d->node, &own);
+    if (!member_survey_step(d->node, s))
         return false;
-    if (own.spare_bytes == 0 && n->request.space.in_lane && ++s->attempts < MEASURE_POLLS) {
-        s->again_ns = env_now_ns(n->env) + POLL_MS * ENV_MS_NS;
+    if (own.spare_bytes == 0 && d->node->request.space.in_lane && ++s->attempts < MEASURE_POLLS) {
+        s->again_ns = env_now_ns(d->env) + POLL_MS * ENV_MS_NS;
         return false;
     }
     if (!s->reading && !own.reading) {
-        vacuum_space_check(n, s->fullest, s->spare_bytes, v->left_bytes, false);
+        vacuum_space_check(d, s->fullest, s->spare_bytes, v->left_bytes, false);
         return true;
     }
     v->choice = VACUUM_SERIES;
-    vacuum_space_check(n, s->fullest, s->spare_bytes, SERIES_COPIES * v->bytes, true);
+    vacuum_space_check(d, s->fullest, s->spare_bytes, SERIES_COPIES * v->bytes, true);
     /* This node has written its WAL. */
-    vacuum_space_check(n, n->name, own.spare_bytes, (SERIES_COPIES - 1) * v->bytes, true);
+    vacuum_space_check(d, d->node->name, own.spare_bytes, (SERIES_COPIES - 1) * v->bytes, true);
     if (v->choice == VACUUM_SERIES)
-        env_log(n->env, "store", "VACUUM changes the database in place, because a reader is open");
+        env_log(d->env, "store", "VACUUM changes the database in place, because a reader is open");
     return true;
 }
 
-bool load_pace_vacuum_waits(struct node *n)
+bool load_pace_vacuum_waits(struct database *d)
 {
-    struct writer_vacuum *v = &n->request.writer.vacuum;
+    struct writer_vacuum *v = &d->request.writer.vacuum;
 
-    ASSERT(n->request.writer.state == WRITER_SERIES && n->request.writer.batch.as_file);
+    ASSERT(d->request.writer.state == WRITER_SERIES && d->request.writer.batch.as_file);
     v->choice = VACUUM_FILE;
     if (v->left_bytes > 0 && v->left_bytes < v->bytes)
-        return load_pace_awaits_snapshot(n) || load_pace_awaits_member(n);
-    if (vacuum_choose(n))
+        return load_pace_awaits_snapshot(d) || load_pace_awaits_member(d);
+    if (vacuum_choose(d))
         return false;
-    poll_arm(n);
+    poll_arm(d);
     return true;
 }
 
@@ -155,7 +159,7 @@ static void timer_fired(struct env_timer *t)
     request_write_resume(t->ctx);
 }
 
-void load_pace_init(struct node *n)
+void load_pace_init(struct database *d)
 {
-    env_timer_init(&n->request.space.pace.timer, n->env, timer_fired, n);
+    env_timer_init(&d->request.pace.timer, d->env, timer_fired, d);
 }

@@ -3,13 +3,11 @@
 #ifndef RQ_LOG_APPLY_INT_H
 #define RQ_LOG_APPLY_INT_H
 
-#include "replication_int.h"
+#include "database_int.h"
 #include <rq/db.h>
 #include <rq/sql.h>
 #include <rq/util/list.h>
 #include <stdatomic.h>
-
-struct request_pending;
 
 /* ---- database_access.c ----------------------------------------------------------------------- */
 
@@ -20,6 +18,7 @@ enum database_access {
     ACCESS_INSTALLING,        /* a received snapshot replaces the database */
     ACCESS_REPAIRING,         /* the database is damaged */
     ACCESS_REPAIR_INSTALLING, /* a received snapshot replaces such a database */
+    ACCESS_CLOSED,            /* it is not `default`, and has stopped */
 };
 
 enum database_use {
@@ -34,8 +33,8 @@ enum database_use {
     USE_SCRUB = 1 << 8,          /* check stored pages */
 };
 
-bool database_access_allows(const struct node *n, enum database_use use);
-const char *database_access_name(const struct node *n); /* for /status */
+bool database_access_allows(const struct database *d, enum database_use use);
+const char *database_access_name(const struct database *d); /* for /status */
 
 /* ---- log_apply.c ----------------------------------------------------------------------------- */
 
@@ -43,7 +42,6 @@ struct log_apply {
     struct env_job job;
     bool busy;             /* a job applies entries */
     bool paused;           /* by a snapshot that restarts SQLite's WAL */
-    uint64_t target;       /* last committed entry */
     uint64_t former_index; /* applied before a repair; reads must not see an older state */
     uint64_t started_ns;
     struct env_timer retry;      /* armed: the next batch waits */
@@ -69,17 +67,16 @@ struct log_apply {
     struct err_text why;
 };
 
-void log_apply_init(struct node *n);
-void log_apply_fini(struct node *n);
-void log_apply_on_committed(struct node *n, uint64_t first, uint64_t last);
-void log_apply_start_next(struct node *n);
-void log_apply_end_of_turn(struct node *n);
+void log_apply_init(struct database *d);
+void log_apply_fini(struct database *d);
+void log_apply_start_next(struct database *d);
+void log_apply_end_of_turn(struct database *d);
 /* Applies the remaining entries of the batch within a job of the caller: first in APPLY, then on
  * the LOOP thread. */
-void log_apply_run(struct node *n);
-void log_apply_finished(struct node *n);
+void log_apply_run(struct database *d);
+void log_apply_finished(struct database *d);
 /* Fails the requests of the batch. Its entries are applied later, or a snapshot contains them. */
-void log_apply_abandon(struct node *n, int rc, const char *why);
+void log_apply_abandon(struct database *d, int rc, const char *why);
 
 /* ---- writer.c ------------------------------------------------------------------------------- */
 
@@ -109,7 +106,7 @@ struct writer_vacuum {
 };
 /* load_pace.c. Returns true if its next job must wait; a timer then resumes the writer. Otherwise it
  * has set the choice, and writer.why for a refusal. */
-bool load_pace_vacuum_waits(struct node *n);
+bool load_pace_vacuum_waits(struct database *d);
 
 enum { WRITER_BATCH_MAX = 256 };
 enum writer_state {
@@ -148,15 +145,15 @@ struct writer {
     struct err_text why;
 };
 
-void writer_init(struct node *n);
-void writer_fini(struct node *n);
+void writer_init(struct database *d);
+void writer_fini(struct database *d);
 /* Proposes what waits, and starts the next job if possible. */
-void writer_end_of_turn(struct node *n);
+void writer_end_of_turn(struct database *d);
 /* Raft has appended writer.proposal. The same step may end the leadership. */
-void writer_on_appended(struct node *n);
-void writer_on_step_down(struct node *n); /* also when the node stops */
+void writer_on_appended(struct database *d);
+void writer_on_step_down(struct database *d); /* also when the node stops */
 /* Before the shutdown: interrupts the running job; no other write starts. */
-void writer_stop(struct node *n);
+void writer_stop(struct database *d);
 
 /* ---- writer_holder.c ------------------------------------------------------------------------ */
 
@@ -175,13 +172,15 @@ struct writer_holder {
     uint32_t ended_next;
 };
 
-void writer_holder_init(struct node *n);
+void writer_holder_init(struct database *d);
 /* On the leader: queues or answers a request with a step up to WIRE_STEP_ROLLBACK. */
 void writer_holder_dispatch(struct request_pending *req);
-void writer_holder_begin(struct node *n, uint64_t transaction);
-void writer_holder_end(struct node *n); /* frees the lock */
+void writer_holder_begin(struct database *d, uint64_t transaction);
+void writer_holder_end(struct database *d); /* frees the lock */
 /* Sets `ending` if the transaction has made others wait for too long. */
-void writer_holder_check(struct node *n);
+void writer_holder_check(struct database *d);
+/* The same for one that keeps its database from being closed, after the limit for any transaction. */
+void writer_holder_expire(struct database *d);
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
@@ -195,10 +194,10 @@ struct auto_maintenance {
     uint64_t vacuums;       /* number of them that were logged */
 };
 
-void auto_maintenance_init(struct node *n);
-void auto_maintenance_start(struct node *n);
-void auto_maintenance_stop(struct node *n);
-void auto_maintenance_on_applied(struct node *n);
+void auto_maintenance_init(struct database *d);
+void auto_maintenance_start(struct database *d);
+void auto_maintenance_stop(struct database *d);
+void auto_maintenance_on_applied(struct database *d);
 
 /* ---- disk_reserve.c -------------------------------------------------------------------------- */
 
@@ -208,6 +207,18 @@ enum reclaim_step {
     RECLAIM_RUNNING, /* a snapshot, then log and WAL are shortened (snapshot_policy.c) */
     RECLAIM_ENDED,
     RECLAIM_CHECKING, /* the free space is read again */
+};
+
+struct disk_use {
+    uint64_t changed; /* db_state.bytes_since_snapshot */
+    uint64_t pending; /* see disk_reserve_pending */
+    uint64_t memory;  /* if the database is in memory */
+};
+
+struct load_pace {
+    struct env_timer timer;
+    uint64_t snapshot_ns, member_ns; /* since when a chunk waits for them; 0: it does not */
+    uint64_t archive_ms;             /* how long the present chunks wait for the archive */
 };
 
 struct disk_reserve {
@@ -224,18 +235,14 @@ struct disk_reserve {
         member_ns;                 /* what the slowest member has, and since when it is awaited */
     uint64_t checked_ns, write_ns; /* the last job was submitted; the last for a write. 0: never */
     uint64_t checked_bytes;        /* db_state.bytes_since_snapshot at checked_ns */
-    uint64_t snapshot_bytes;       /* what the running snapshot stores */
+    struct disk_use others;        /* sums over the databases other than `default` */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
-    struct load_pace {
-        struct env_timer timer;
-        uint64_t snapshot_ns, member_ns; /* since when a chunk waits for them; 0: it does not */
-        uint64_t archive_ms;             /* how long the present chunks wait for the archive */
-        uint64_t proposed_bytes, archived_bytes,
-            keep_bytes; /* from here on: see node_export_pace */
+    struct archive_pace {                /* see node_export_pace */
+        uint64_t proposed_bytes, archived_bytes, keep_bytes;
         bool (*hurry)(void *ctx);
         void *hurry_ctx;
-    } pace;
+    } archive;
 
     /* Results of the running job. */
     bool run_known;
@@ -243,11 +250,12 @@ struct disk_reserve {
 };
 
 /* load_pace.c. Both return true if the next chunk must wait; a timer then resumes the writer. */
-bool load_pace_awaits_snapshot(struct node *n);
-bool load_pace_awaits_member(struct node *n); /* on the leader */
-void load_pace_init(struct node *n);
+bool load_pace_awaits_snapshot(struct database *d);
+bool load_pace_awaits_member(struct database *d); /* on the leader */
+void load_pace_init(struct database *d);
 
 void disk_reserve_init(struct node *n);
+void disk_reserve_count(struct database *d); /* its state may have changed */
 /* Returns wire_meta.spare_bytes. If that is 0, the space is being measured. */
 uint64_t disk_reserve_spare(struct node *n);
 /* A job has ended: reads the free space again if it may have changed much. */

@@ -28,10 +28,10 @@ bool read_freshness_check(const struct node *n, const struct request_pending *re
         .now_ns = env_now_ns(n->env),
         /* 0 if Raft has dropped the leader. */
         .contact_ns = n->view.leader_contact_ms ? n->request.freshness.contact_ns : 0,
-        .applied = n->applied_index,
+        .applied = req->database ? database_current_index(req->database) : n->routed_index,
         .announced = n->request.freshness.announced,
         .appended_wall_ns = n->request.freshness.appended_wall_ns,
-        .applied_wall_ns = n->request.apply.wall_ns,
+        .applied_wall_ns = n->default_db->request.apply.wall_ns,
     };
 
     if (req->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)

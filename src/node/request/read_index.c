@@ -24,7 +24,7 @@ void read_index_init(struct node *n)
 {
     list_init(&n->request.read_index.unsent);
     list_init(&n->request.read_index.sent);
-    list_init(&n->request.read_index.indexed);
+    list_init(&n->request.read_index.unrouted);
 }
 
 static void move(struct request_pending *req, struct list *to, enum request_state state)
@@ -53,12 +53,10 @@ static void dispatch_all(struct node *n, struct list *from)
 
 /* ---- waiting until the index is applied ------------------------------------------------------ */
 
-void read_index_wait(struct request_pending *req, uint64_t index)
+static void wait_in(struct list *queue, struct request_pending *req, uint64_t index)
 {
-    struct list *queue = &req->node->request.read_index.indexed;
     struct list *after = queue->prev;
 
-    ASSERT(index > req->node->applied_index);
     req->state = REQUEST_INDEX;
     req->read_index.awaited = index;
     list_remove(&req->link);
@@ -72,17 +70,40 @@ void read_index_wait(struct request_pending *req, uint64_t index)
     }
 }
 
-void read_index_on_applied(struct node *n)
+void read_index_wait(struct request_pending *req, uint64_t index)
 {
-    struct list *queue = &n->request.read_index.indexed;
+    ASSERT(index > database_current_index(req->database));
+    ASSERT(req->database->id == 0 || index <= req->node->routed_index);
+    wait_in(&req->database->request.indexed, req, index);
+}
+
+void read_index_wait_routed(struct request_pending *req, uint64_t index)
+{
+    ASSERT(index > req->node->routed_index);
+    if (!env_timer_armed(&req->timer))
+        request_pending_set_timeout(req, req->until_ns);
+    wait_in(&req->node->request.read_index.unrouted, req, index);
+}
+
+static void dispatch_through(struct node *n, struct list *queue, uint64_t index)
+{
     struct list ready;
 
     list_init(&ready);
     while (!list_empty(queue) &&
-           LIST_ENTRY(queue->next, struct request_pending, link)->read_index.awaited <=
-               n->applied_index)
+           LIST_ENTRY(queue->next, struct request_pending, link)->read_index.awaited <= index)
         list_push_back(&ready, list_pop_front(queue));
     dispatch_all(n, &ready);
+}
+
+void read_index_on_applied(struct database *d)
+{
+    dispatch_through(d->node, &d->request.indexed, database_current_index(d));
+}
+
+void read_index_on_routed(struct node *n)
+{
+    dispatch_through(n, &n->request.read_index.unrouted, n->routed_index);
 }
 
 /* ---- determining the index ------------------------------------------------------------------- */
@@ -356,10 +377,10 @@ void read_index_confirm_idle(struct node *n)
     struct node_idle *pending = &n->request.read_index.idle_unconfirmed;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
 
-    if (pending->index != 0 || n->request.writer.state != WRITER_IDLE ||
-        n->applied_index != n->view.last_index)
+    if (pending->index != 0 || n->default_db->request.writer.state != WRITER_IDLE ||
+        n->default_db->applied_index != n->view.last_index)
         return;
-    *pending = (struct node_idle){n->applied_index, env_wall_ns(n->env)};
+    *pending = (struct node_idle){n->default_db->applied_index, env_wall_ns(n->env)};
     if (raft_driver_step(n, &in) != 0)
         pending->index = 0;
 }
@@ -390,13 +411,13 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
     }
 }
 
-void read_index_check(const struct node *n)
+void read_index_check(const struct database *d)
 {
-    const struct read_index_state *reads = &n->request.read_index;
-    uint64_t index = n->applied_index;
+    const struct read_index_state *reads = &d->node->request.read_index;
+    uint64_t index = d->applied_index;
 
-    ASSERT(reads->in_flight || list_empty((struct list *)&reads->sent));
-    for (const struct list *l = reads->indexed.next; l != &reads->indexed; l = l->next) {
+    ASSERT(reads->in_flight || list_empty(&reads->sent));
+    for (const struct list *l = d->request.indexed.next; l != &d->request.indexed; l = l->next) {
         const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         ASSERT(req->state == REQUEST_INDEX && req->read_index.awaited >= index);
         index = req->read_index.awaited;

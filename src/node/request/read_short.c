@@ -50,21 +50,21 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, ui
 
 static void tried(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(!req->in_lane);
     if (req->client == CLIENT_GONE) {
         request_pending_free(req);
-    } else if (req->read.short_statements && database_access_allows(n, USE_READ_QUEUE)) {
-        n->counters.short_reads++;
-        n->counters.queries.statements += req->read.short_statements;
+    } else if (req->read.short_statements && database_access_allows(d, USE_READ_QUEUE)) {
+        d->node->counters.short_reads++;
+        d->node->counters.queries.statements += req->read.short_statements;
         request_read_reply(req);
-    } else if (n->phase != NODE_OPEN) {
+    } else if (d->phase != NODE_OPEN) {
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else if (req->read.uncached_page && req->read.prefetches++ < PREFETCHES_MAX) {
         buf_reset(&req->out, 0);
-        list_push_back(&n->request.short_reads.uncached, &req->link);
-        env_turn_schedule(&n->request.turn);
+        list_push_back(&d->request.short_reads.uncached, &req->link);
+        database_schedule(d);
     } else {
         buf_reset(&req->out, 0);
         request_read_start(req, false);
@@ -87,56 +87,56 @@ static void prefetch_run(struct env_job *job)
 {
     const struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
-    db_short_prefetch(req->node->db, req->read.uncached_page);
+    db_short_prefetch(req->database->db, req->read.uncached_page);
 }
 
 static void prefetch_done(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = req->node;
+    struct database *d = req->database;
 
-    ASSERT(req->in_lane && n->request.short_reads.prefetch_jobs > 0);
+    ASSERT(req->in_lane && d->request.short_reads.prefetch_jobs > 0);
     req->in_lane = false;
-    n->request.short_reads.prefetch_jobs--;
-    n->request.readers_busy--;
-    if (req->client == CLIENT_GONE || n->phase != NODE_OPEN)
+    d->request.short_reads.prefetch_jobs--;
+    d->request.readers_busy--;
+    if (req->client == CLIENT_GONE || d->phase != NODE_OPEN)
         tried(req);
     else
-        list_push_back(&n->request.short_reads.queue, &req->link);
-    if (n->phase == NODE_OPEN)
-        env_turn_schedule(&n->request.turn);
-    n->events->job_ended(n);
+        list_push_back(&d->request.short_reads.queue, &req->link);
+    if (d->phase == NODE_OPEN)
+        database_schedule(d);
+    d->events->database_job_ended(d);
 }
 
-static void prefetches_start(struct node *n)
+static void prefetches_start(struct database *d)
 {
-    struct read_short *s = &n->request.short_reads;
+    struct read_short *s = &d->request.short_reads;
 
     for (struct request_pending *req;
          s->prefetch_jobs < LIMIT_PREFETCH_JOBS && (req = take(&s->uncached));) {
-        if (!database_access_allows(n, USE_READ_START)) {
+        if (!database_access_allows(d, USE_READ_START)) {
             request_read_start(req, false);
             continue;
         }
         s->prefetch_jobs++;
-        n->request.readers_busy++;
+        d->request.readers_busy++;
         req->in_lane = true;
         req->job.run = prefetch_run;
         req->job.done = prefetch_done;
-        env_job_submit(n->env, ENV_LANE_READ, &req->job);
+        env_job_submit(d->env, ENV_LANE_READ, &req->job);
     }
 }
 
 static void batch_run(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, request.short_reads.job);
-    struct read_short *s = &n->request.short_reads;
+    struct database *d = LIST_ENTRY(job, struct database, request.short_reads.job);
+    struct read_short *s = &d->request.short_reads;
 
     if (!db_short_is_current(s->conn)) {
         db_short_close(s->conn);
-        s->conn = db_short_open(n->db);
+        s->conn = db_short_open(d->db);
     }
-    uint64_t now_ns = env_now_ns(n->env);
+    uint64_t now_ns = env_now_ns(d->env);
     if (s->conn && has_several(&s->batch))
         db_short_batch_begin(s->conn);
     for (struct list *l = s->batch.next; l != &s->batch; l = l->next)
@@ -147,23 +147,23 @@ static void batch_run(struct env_job *job)
 
 static void batch_done(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, request.short_reads.job);
-    struct read_short *s = &n->request.short_reads;
+    struct database *d = LIST_ENTRY(job, struct database, request.short_reads.job);
+    struct read_short *s = &d->request.short_reads;
 
-    ASSERT(n->request.readers_busy > 0);
+    ASSERT(d->request.readers_busy > 0);
     for (struct request_pending *req; (req = take(&s->batch));) {
         req->in_lane = false;
         tried(req);
     }
-    n->request.readers_busy--;
+    d->request.readers_busy--;
     if (!list_empty(&s->queue))
-        env_turn_schedule(&n->request.turn);
-    n->events->job_ended(n);
+        database_schedule(d);
+    d->events->database_job_ended(d);
 }
 
-static void batch_submit(struct node *n)
+static void batch_submit(struct database *d)
 {
-    struct read_short *s = &n->request.short_reads;
+    struct read_short *s = &d->request.short_reads;
     struct request_pending *req;
 
     ASSERT(list_empty(&s->batch));
@@ -171,14 +171,14 @@ static void batch_submit(struct node *n)
         req->in_lane = true;
         list_push_back(&s->batch, &req->link);
     }
-    n->request.readers_busy++;
-    env_job_submit(n->env, ENV_LANE_READ, &s->job);
+    d->request.readers_busy++;
+    env_job_submit(d->env, ENV_LANE_READ, &s->job);
 }
 
-static void run_on_loop(struct node *n)
+static void run_on_loop(struct database *d)
 {
-    struct read_short *s = &n->request.short_reads;
-    uint64_t now_ns = env_now_ns(n->env), end_ns = now_ns + LOOP_MS * ENV_MS_NS;
+    struct read_short *s = &d->request.short_reads;
+    uint64_t now_ns = env_now_ns(d->env), end_ns = now_ns + LOOP_MS * ENV_MS_NS;
     struct request_pending *req;
     struct list batch;
 
@@ -194,43 +194,43 @@ static void run_on_loop(struct node *n)
     while ((req = take(&batch)))
         tried(req);
     if (!list_empty(&s->queue))
-        env_turn_schedule(&n->request.turn);
+        database_schedule(d);
 }
 
-void read_short_end_of_turn(struct node *n)
+void read_short_end_of_turn(struct database *d)
 {
-    struct read_short *s = &n->request.short_reads;
+    struct read_short *s = &d->request.short_reads;
 
-    prefetches_start(n);
+    prefetches_start(d);
     if (list_empty(&s->queue) || !list_empty(&s->batch))
         return;
-    if (!database_access_allows(n, USE_READ_START)) {
+    if (!database_access_allows(d, USE_READ_START)) {
         for (struct request_pending *req; (req = take(&s->queue));)
             request_read_start(req, false);
     } else if (!db_short_is_current(s->conn) || db_short_may_block(s->conn)) {
-        batch_submit(n);
+        batch_submit(d);
     } else {
-        run_on_loop(n);
+        run_on_loop(d);
     }
 }
 
 void read_short_start(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
     const struct wire_forward *f = &req->args.f;
 
     ASSERT(req->args.f.step == WIRE_STEP_NONE && req->class != CLASS_WRITES);
-    ASSERT(req->strong_index <= n->applied_index && req->read_index.index <= n->applied_index);
+    ASSERT(req->strong_index <= d->applied_index && req->read_index.index <= d->applied_index);
     ASSERT(!req->in_lane && !req->reader);
     if (f->kind == WIRE_PAGES && request_pages_start(req)) {
         request_read_reply(req);
         return;
     }
     /* An extension can replace any function or collation, and no limit interrupts its code. */
-    if (db_extensions()->count > 0 || f->kind == WIRE_PAGES || n->phase != NODE_OPEN ||
+    if (db_extensions()->count > 0 || f->kind == WIRE_PAGES || d->phase != NODE_OPEN ||
         req->payload->len > LIMIT_SHORT_REQUEST_BYTES || req->args.health ||
         (req->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
-        (f->encode_options & n->config.codec->describe_option) ||
+        (f->encode_options & d->node->config.codec->describe_option) ||
         (f->db_timeout_ns && f->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS)) {
         request_read_start(req, false);
         return;
@@ -239,13 +239,13 @@ void read_short_start(struct request_pending *req)
         request_pending_set_timeout(req, req->until_ns);
     req->state = REQUEST_READ;
     list_remove(&req->link);
-    list_push_back(&n->request.short_reads.queue, &req->link);
-    env_turn_schedule(&n->request.turn);
+    list_push_back(&d->request.short_reads.queue, &req->link);
+    database_schedule(d);
 }
 
-void read_short_init(struct node *n)
+void read_short_init(struct database *d)
 {
-    struct read_short *s = &n->request.short_reads;
+    struct read_short *s = &d->request.short_reads;
 
     list_init(&s->queue);
     list_init(&s->batch);

@@ -48,6 +48,7 @@ static void backup_free(struct request_pending *req)
     struct node_backup *b = req->backup;
 
     ASSERT(!b->db);
+    req->database->request.backup_count--;
     req->node->request.backup_count--;
     req->node->request.vacuum_count -= b->format == DB_BACKUP_VACUUM;
     gzip_free(b->gzip);
@@ -61,7 +62,7 @@ static void backup_free(struct request_pending *req)
 /* The names of the tables are borrowed from the payload. */
 static int backup_new(struct request_pending *req, const struct wire_backup *want)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
     struct node_backup *b = mem_zalloc(sizeof(*b));
     struct slice rest = want->tables;
 
@@ -70,10 +71,11 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
         return ERR_NOMEM;
     req->backup = b;
     b->format = format_of(want->format);
-    n->request.backup_count++;
-    n->request.vacuum_count += b->format == DB_BACKUP_VACUUM;
+    d->request.backup_count++;
+    d->node->request.backup_count++;
+    d->node->request.vacuum_count += b->format == DB_BACKUP_VACUUM;
     buf_init(&b->raw, LIMIT_RESULT_BYTES);
-    (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", n->dir, copy_prefix,
+    (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", d->dir, copy_prefix,
                    (unsigned long long)request_pending_ticket(req));
     b->gzip = want->compress ? gzip_new() : NULL;
     b->tables = want->table_count ? mem_alloc(want->table_count * sizeof(*b->tables)) : NULL;
@@ -101,7 +103,7 @@ static void begin_run(struct env_job *job)
         .canceled = &req->canceled,
     };
 
-    req->rc = db_backup_begin(req->node->db, &config, &b->db, &req->why);
+    req->rc = db_backup_begin(req->database->db, &config, &b->db, &req->why);
 }
 
 static int compress(struct request_pending *req, size_t bytes)
@@ -155,18 +157,18 @@ static void backup_submit(struct request_pending *req, enum env_lane lane,
     req->in_lane = true;
     req->job.run = run;
     req->job.done = done;
-    env_job_submit(req->node->env, lane, &req->job);
+    database_job_submit(req->database, lane, &req->job);
 }
 
 static void ended(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     req->in_lane = false;
     backup_free(req);
     request_pending_free(req);
-    n->events->job_ended(n);
+    d->events->database_job_ended(d);
 }
 
 /* Ends a paused backup in a job, then frees the request. */
@@ -179,23 +181,23 @@ static void request_backup_end(struct request_pending *req)
 }
 
 /* Returns why the backup cannot continue, or NULL. */
-static const char *cancel_reason(const struct node *n)
+static const char *cancel_reason(const struct database *d)
 {
-    if (n->phase != NODE_OPEN)
+    if (d->phase != NODE_OPEN)
         return "the node is stopping";
-    return !database_access_allows(n, USE_BACKUP)
+    return !database_access_allows(d, USE_BACKUP)
                ? "the database was replaced while a backup was made"
                : NULL;
 }
 
 static void over(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
     struct node_answer a = {.rc = req->rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
 
     ASSERT(req->rc != DB_MORE && !req->in_lane);
-    n->counters.backups += req->rc == 0;
-    n->counters.backups_failed += req->rc != 0;
+    d->node->counters.backups += req->rc == 0;
+    d->node->counters.backups_failed += req->rc != 0;
     if (req->rc)
         a.reason = req->why.text;
     else
@@ -206,27 +208,27 @@ static void over(struct request_pending *req)
         request_pending_free(req);
     else
         request_pending_reply(req, &a);
-    n->events->job_ended(n);
+    d->events->database_job_ended(d);
 }
 
 static void paused(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
     struct node_answer a = {.more = true, .body = buf_slice(&req->out)};
 
     if (req->client == CLIENT_GONE) {
         request_backup_end(req);
         return;
     }
-    if (cancel_reason(n)) {
-        request_pending_fail(req, ERR_CANCELED, cancel_reason(n));
+    if (cancel_reason(d)) {
+        request_pending_fail(req, ERR_CANCELED, cancel_reason(d));
         return;
     }
     req->state = REQUEST_PAUSED;
-    list_push_back(&n->request.paused, &req->link);
+    list_push_back(&d->node->request.paused, &req->link);
     if (!request_pending_part(req, &a))
         return;
-    buf_reset(&req->out, 2 * n->config.part_bytes);
+    buf_reset(&req->out, 2 * d->node->config.part_bytes);
     if (req->client == CLIENT_WAITING)
         request_backup_next_part(req);
 }
@@ -234,12 +236,12 @@ static void paused(struct request_pending *req)
 static void part_done(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(req->in_lane);
     req->in_lane = false;
-    if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !n->events->damaged(n, req->why.text)))
-        env_halt(n->env, "the database cannot be read for a backup: the machine failed");
+    if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !d->events->damaged(d, req->why.text)))
+        env_halt(d->env, "the database cannot be read for a backup: the machine failed");
     if (req->rc == DB_MORE)
         paused(req);
     else
@@ -268,20 +270,20 @@ static void begun(struct env_job *job)
 
     req->in_lane = false;
     if (req->rc == ERR_CORRUPT)
-        (void)req->node->events->damaged(req->node, req->why.text);
+        (void)req->database->events->damaged(req->database, req->why.text);
     if (req->rc)
         over(req);
     else if (req->client == CLIENT_GONE)
         request_backup_end(req);
-    else if (cancel_reason(req->node))
-        request_pending_fail(req, ERR_CANCELED, cancel_reason(req->node));
+    else if (cancel_reason(req->database))
+        request_pending_fail(req, ERR_CANCELED, cancel_reason(req->database));
     else
         part_submit(req);
 }
 
 void request_backup_start(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
     struct wire_backup want;
 
     list_remove(&req->link);
@@ -290,12 +292,12 @@ void request_backup_start(struct request_pending *req)
         request_pending_fail(req, rc ? rc : ERR_PROTOCOL, NULL);
         return;
     }
-    if (n->request.backup_count >= n->config.limits.backups ||
-        (want.format == WIRE_BACKUP_VACUUM && n->request.vacuum_count > 0)) {
+    if (d->node->request.backup_count >= d->node->config.limits.backups ||
+        (want.format == WIRE_BACKUP_VACUUM && d->node->request.vacuum_count > 0)) {
         request_pending_fail(req, ERR_FULL, "too many backups are being made, try again");
         return;
     }
-    if (!database_access_allows(n, USE_BACKUP)) {
+    if (!database_access_allows(d, USE_BACKUP)) {
         request_pending_fail(req, ERR_FULL, "the database is being replaced, try again");
         return;
     }
@@ -313,7 +315,6 @@ void request_backup_start(struct request_pending *req)
 /* ---- files of a crashed process -------------------------------------------------------------- */
 
 struct leftovers {
-    struct node *node;
     struct buf names; /* separated by NUL */
 };
 
@@ -325,20 +326,20 @@ static void leftover_note(void *ctx, const char *name)
         (void)buf_append(&l->names, name, strlen(name) + 1);
 }
 
-void request_backup_remove_leftovers(struct node *n)
+void request_backup_remove_leftovers(struct database *d)
 {
-    struct leftovers l = {.node = n};
+    struct leftovers l;
     char path[DB_PATH_MAX + 300];
 
     buf_init(&l.names, 1024 * 1024);
-    if (env_dir_list(n->env, n->dir, leftover_note, &l))
-        env_warn(n->env, "store", "cannot search %s for leftover files", n->dir);
+    if (env_dir_list(d->env, d->dir, leftover_note, &l))
+        env_warn(d->env, "store", "cannot search %s for leftover files", d->dir);
     for (struct slice rest = buf_slice(&l.names); rest.len > 0;) {
         const char *name = (const char *)rest.data;
         size_t bytes = strlen(name) + 1;
-        (void)snprintf(path, sizeof(path), "%s/%s", n->dir, name);
-        if (env_file_remove(n->env, path))
-            env_warn(n->env, "store", "cannot remove %s", path);
+        (void)snprintf(path, sizeof(path), "%s/%s", d->dir, name);
+        if (env_file_remove(d->env, path))
+            env_warn(d->env, "store", "cannot remove %s", path);
         rest = slice_of(rest.data + bytes, rest.len - bytes);
     }
     buf_fini(&l.names);

@@ -89,6 +89,7 @@ void request_forward(struct request_pending *req)
     const struct wire_member *m = node_member(n, leader);
 
     list_remove(&req->link);
+    request_pending_unbind(req);
     if (req->args.forwarded || (req->args.redirect && m && leader != n->id)) {
         request_pending_fail(req, ERR_NOT_LEADER, NULL);
         return;
@@ -256,6 +257,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         .reason = text,
         .body = buf_len(&req->out) > 0 ? buf_slice(&req->out) : got.body,
         .raft_index = got.raft_index,
+        .database_id = got.database_id,
         .served_by = m ? m->addr : "",
         .phases = got.phases,
         .session = got.session,

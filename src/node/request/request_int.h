@@ -27,6 +27,7 @@
 enum request_state {
     REQUEST_FREE = 0,
     REQUEST_SUBMITTED,    /* dispatched at the end of this turn */
+    REQUEST_OPEN,         /* waits until its database is open */
     REQUEST_WRITE_QUEUED, /* waits for the writer, or to be proposed */
     REQUEST_EXECUTE,      /* the writer executes it, or makes its entries */
     REQUEST_PROPOSED,     /* has a log index */
@@ -95,6 +96,7 @@ struct request_read {
 struct request_pending {
     struct list link; /* in the queue of its state, by arrival (PROPOSED: by index) */
     struct node *node;
+    struct database *database; /* NULL: it has a name that is not resolved (request_database.c) */
     uint32_t slot, generation;
     enum request_state state;
     enum request_class class;
@@ -138,7 +140,8 @@ struct request_pending {
     int cancel_rc;           /* not 0: the request fails with this error after the job */
     const char *cancel_text; /* static */
     int rc;                  /* result of the job */
-    struct err_text why;     /* last: only its first byte is cleared */
+    struct err_text why;     /* only its first byte is cleared, and nothing after it */
+    char database_name[WIRE_DATABASE_MAX + 1];
 };
 
 struct request_table {
@@ -184,6 +187,9 @@ void request_pending_fail(struct request_pending *req, int rc, const char *reaso
 void request_pending_abort(struct request_pending *req, int rc, const char *reason);
 void request_pending_discard(struct request_pending *req);
 void request_pending_free(struct request_pending *req);
+void request_pending_cancel_all(struct list *queue); /* the node or their database stops */
+/* A database other than `default` may be closed afterwards. */
+void request_pending_unbind(struct request_pending *req);
 /* Replies, but the request stays until it is failed or discarded, which the client may do in the
  * reply. Its timer is stopped. */
 void request_pending_reply_and_keep(struct request_pending *req, const struct node_answer *a);
@@ -223,25 +229,25 @@ void request_write_queue(struct request_pending *req, struct list *queue);
 /* Queues an executed request before all others, without its results. */
 void request_write_again(struct request_pending *req);
 /* Returns true if the next batch must run even without requests. */
-bool request_write_is_due(const struct node *n);
+bool request_write_is_due(const struct database *d);
 /* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
-void request_write_propose(struct node *n, bool loads);
+void request_write_propose(struct database *d, bool loads);
 /* The request, which is in no queue, waits until entry `index` is applied. */
-void request_write_proposed(struct request_pending *req, uint64_t index);
+void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed);
 /* Passes a proposal that Raft has appended to the entry cache, which takes a reference. */
 void request_write_cache(struct node *n, struct log_entry *e);
 /* Raft has appended the entries of request_write_propose. */
-void request_write_on_appended(struct node *n, uint64_t first, uint32_t count);
+void request_write_on_appended(struct database *d, uint64_t first, uint32_t count);
 /* Fails the writes that wait, or passes them to another leader (ERR_NOT_LEADER). text: may be NULL.
  */
-void request_write_refuse_all(struct node *n, int rc, const char *text);
-void request_write_on_step_down(struct node *n);
+void request_write_refuse_all(struct database *d, int rc, const char *text);
+void request_write_on_step_down(struct node *n, struct list *proposed);
 /* Proposals may be possible again. */
-void request_write_resume(struct node *n);
+void request_write_resume(struct database *d);
 /* Replies to the requests of applied entries. entries: the last ones; count 0 after a snapshot. */
-void request_write_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
+void request_write_on_applied(struct database *d, const struct db_entry *entries, uint32_t count);
 /* Fails the requests of the committed entries up to index. */
-void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text);
+void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text);
 
 /* ---- request_read.c, read_long.c ------------------------------------------------------------- */
 
@@ -266,15 +272,16 @@ void request_read_init(struct node *n);
 /* Queues the request for a read connection. */
 void request_read_start(struct request_pending *req, bool classify);
 void request_read_start_next(struct node *n);
+void request_read_resume(struct database *d); /* it allows USE_READ_START again */
 /* Starts a request of step SNAPSHOT or READ. */
 void request_read_step(struct request_pending *req);
 /* Replies with rc, why and out of a read that has ended. */
 void request_read_reply(struct request_pending *req);
 void request_read_next_part(struct request_pending *req);
 /* The database is being replaced: fails paused queries, and optionally interrupts running ones. */
-void request_read_cancel_all(struct node *n, bool running);
+void request_read_cancel_all(struct database *d, bool running);
 /* All connections must be idle. READ. */
-void request_read_close_connections(struct node *n);
+void request_read_close_connections(struct database *d);
 
 /* Finds running reads that have become long. Places may be free afterwards. */
 void read_long_check(struct node *n);
@@ -310,18 +317,18 @@ struct read_short {
     struct db_short *conn; /* NULL: not open */
 };
 
-void read_short_init(struct node *n);
+void read_short_init(struct database *d);
 /* Starts a request that only reads. It is passed to request_read_start if it is not short. */
 void read_short_start(struct request_pending *req);
-void read_short_end_of_turn(struct node *n);
+void read_short_end_of_turn(struct database *d);
 
 /* ---- read_index.c ---------------------------------------------------------------------------- */
 
 struct read_index_state {
     struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_idle; zeros: none */
-    struct list unsent;  /* LEADER_INDEX: arrived after the request in flight was sent */
-    struct list sent;    /* LEADER_INDEX: covered by it */
-    struct list indexed; /* INDEX, by the awaited index */
+    struct list unsent;   /* LEADER_INDEX: arrived after the request in flight was sent */
+    struct list sent;     /* LEADER_INDEX: covered by it */
+    struct list unrouted; /* INDEX, by the awaited index: those that wait for the catalog */
 
     /* On a follower: its request to the leader. */
     bool in_flight;
@@ -352,13 +359,16 @@ void read_index_wait(struct request_pending *req, uint64_t index);
 /* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
 void read_index_confirm_idle(struct node *n);
 void read_index_end_of_turn(struct node *n);
-void read_index_on_applied(struct node *n);
+void read_index_on_applied(struct database *d);
+/* The same as read_index_wait and read_index_on_applied, for node.routed_index. */
+void read_index_wait_routed(struct request_pending *req, uint64_t index);
+void read_index_on_routed(struct node *n);
 void read_index_on_confirmed(struct node *n, const struct raft_read *r);
 void read_index_on_leader_changed(struct node *n);
 void read_index_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void read_index_on_disconnect(struct node *n, peer_conn c);
-void read_index_check(const struct node *n);
+void read_index_check(const struct database *d);
 
 /* ---- read_freshness.c ------------------------------------------------------------------------ */
 
@@ -383,8 +393,8 @@ void read_freshness_on_applied(struct node *n, const struct db_entry *entries, u
 
 void request_backup_start(struct request_pending *req);
 void request_backup_next_part(struct request_pending *req);
-/* Removes files of a crashed process. LOG. */
-void request_backup_remove_leftovers(struct node *n);
+/* Removes files of a crashed process, in a job. */
+void request_backup_remove_leftovers(struct database *d);
 
 /* ---- request_forward.c, request_retry.c: on the node that the client uses -------------------- */
 
@@ -456,33 +466,52 @@ void request_running_log_slow(const struct request_pending *req, const char *kin
 
 /* ---- state of the module --------------------------------------------------------------------- */
 
-struct request_module {
-    struct env_log_limit slow_log;
-    struct request_table table;
-    /* Queues of struct request_pending, by state. */
-    struct list submitted, write_queue, entry_queue, proposed, confirming, read_queue, paused,
-        forwarding, retrying;
-    struct env_turn turn; /* request_route_end_of_turn */
+struct database_requests {
+    /* Queues of struct request_pending. indexed: state INDEX, by the awaited index. */
+    struct list write_queue, entry_queue, proposed, indexed;
+    struct list blocked_reads; /* that `access` keeps from starting */
+    struct database_lane lane;
 
     /* Set by the module snapshot. */
     bool wal_is_full; /* writes wait for the snapshot in progress (wal_pace.c) */
     enum database_access access;
     const char *write_refusal; /* the response to writes while `access` does not allow them */
-
-    /* Writes. */
-    uint32_t *propose_bytes; /* sizes of the entries of one proposal */
-    struct log_apply apply;
-    struct writer writer;
-    struct writer_holder holder;
-    struct auto_maintenance maintenance;
-    struct disk_reserve space;
+    uint64_t snapshot_bytes;   /* what the running snapshot stores */
 
     /* Reads. */
     struct read_connection *readers; /* config.reader_count */
     uint32_t readers_busy;           /* with a running or paused query */
-    uint32_t reads_running;          /* short reads in a job */
-    uint32_t parts_count;            /* reads that keep their connection between two jobs */
+    uint32_t backup_count;
     struct read_short short_reads;
+
+    /* Writes. */
+    struct disk_use counted; /* its part of space.others */
+    struct log_apply apply;
+    struct writer writer;
+    struct writer_holder holder;
+    struct auto_maintenance maintenance;
+    struct load_pace pace;
+};
+
+struct request_module {
+    struct env_log_limit slow_log;
+    struct request_table table;
+    /* Queues of struct request_pending, by state. changes: those of the catalog that are proposed. */
+    struct list submitted, changes, confirming, read_queue, paused, forwarding, retrying;
+    struct env_turn turn; /* request_route_end_of_turn */
+    struct list due;      /* the databases that have work in it */
+
+    /* Writes. */
+    uint32_t *propose_bytes; /* sizes of the entries of one proposal */
+    /* During the Raft step of a proposal, one of these two is its origin. */
+    struct database *proposer;
+    struct request_pending *change;
+    struct log_route route;
+    struct disk_reserve space;
+
+    /* Reads. */
+    uint32_t reads_running; /* short reads in a job */
+    uint32_t parts_count;   /* reads that keep their connection between two jobs */
     struct read_long reading;
     struct read_index_state read_index;
     struct read_freshness freshness;

@@ -15,26 +15,27 @@ static struct wire_pages_request decode(const struct request_pending *req)
 /* A SYNC usually needs only memory. */
 bool request_pages_start(struct request_pending *req)
 {
-    struct node *n = req->node;
-    const struct db_state *s = &n->request.apply.state;
+    struct database *d = req->database;
+    const struct db_state *s = &d->request.apply.state;
     const struct wire_pages_request q = decode(req);
 
     ASSERT(req->args.f.step == WIRE_STEP_NONE);
-    req->read.version = (struct wire_version){n->cluster_id, s->transaction_index, s->main_sum,
-                                              (uint32_t)s->page_count};
-    req->read.run_started_ns = env_now_ns(n->env);
-    return q.operation != WIRE_PAGES_READ && n->phase == NODE_OPEN &&
-           database_access_allows(n, USE_READ_START) &&
-           db_pages_sync(n->db, &q.version, &req->read.version, false, &req->out) == 0;
+    req->read.version = (struct wire_version){d->node->cluster_id, s->transaction_index,
+                                              s->main_sum, (uint32_t)s->page_count};
+    req->read.run_started_ns = env_now_ns(d->env);
+    return q.operation != WIRE_PAGES_READ && d->phase == NODE_OPEN &&
+           database_access_allows(d, USE_READ_START) &&
+           db_pages_sync(d->db, &q.version, &req->read.version, false, &req->out) == 0;
 }
 
 void request_pages_read(struct request_pending *req)
 {
     const struct wire_pages_request q = decode(req);
 
-    req->rc = q.operation == WIRE_PAGES_READ
-                  ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
-                  : db_pages_sync(req->node->db, &q.version, &req->read.version, true, &req->out);
+    req->rc =
+        q.operation == WIRE_PAGES_READ
+            ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
+            : db_pages_sync(req->database->db, &q.version, &req->read.version, true, &req->out);
 }
 
 void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,

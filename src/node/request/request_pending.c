@@ -57,12 +57,12 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 }
 
 /* See load_pace_awaits_member. */
-static bool chunks_are_delayed(const struct node *n)
+static bool chunks_are_delayed(const struct database *d)
 {
-    const uint64_t since_ns = n->request.space.pace.member_ns;
-    const uint64_t limit_ms = n->config.heartbeat_timeout_ms + n->request.space.pace.archive_ms;
+    const uint64_t since_ns = d->request.pace.member_ns;
+    const uint64_t limit_ms = d->node->config.heartbeat_timeout_ms + d->request.pace.archive_ms;
 
-    return since_ns && env_now_ns(n->env) - since_ns < limit_ms * ENV_MS_NS;
+    return since_ns && env_now_ns(d->env) - since_ns < limit_ms * ENV_MS_NS;
 }
 
 /* The timer also fires for -tx-busy-timeout, which must not shorten other waits. */
@@ -82,15 +82,17 @@ static int idle_writer_wait(struct request_pending *req, struct err_text *t)
  * if it continues to wait, or the error. */
 static int writer_wait(struct request_pending *req, struct err_text *t)
 {
-    const struct node *n = req->node;
-    const struct writer *writer = &n->request.writer;
-    const struct writer_holder *holder = &n->request.holder;
-    uint64_t now_ns = env_now_ns(n->env), limit_ns = n->config.transaction.wait_ms * ENV_MS_NS;
+    const struct database *d = req->database;
+    const struct writer *writer = &d->request.writer;
+    const struct writer_holder *holder = &d->request.holder;
+    uint64_t now_ns = env_now_ns(d->env),
+             limit_ns = d->node->config.transaction.wait_ms * ENV_MS_NS;
     bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
-                 n->applied_index < writer->barrier_index ||
-                 n->applied_index < n->view.term_start_index || writer->pause_ms > 0 ||
-                 chunks_are_delayed(n) || n->request.wal_is_full;
+                 d->applied_index < writer->barrier_index ||
+                 d->applied_index < d->node->view.term_start_index ||
+                 d->node->default_db->request.writer.pause_ms > 0 || chunks_are_delayed(d) ||
+                 d->request.wal_is_full;
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     bool locked = req->args.f.step
                       ? transactions
@@ -100,7 +102,7 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
         return err_set(t, ERR_BUSY,
                        "database is locked: other transactions have used the writer for "
                        "too long (-tx-busy-timeout)");
-    if (n->view.role != RAFT_LEADER || n->view.transferring || !works ||
+    if (d->node->view.role != RAFT_LEADER || d->node->view.transferring || !works ||
         now_ns - req->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
         return idle_writer_wait(req, t);
     request_pending_wait_for_writer(req);
@@ -150,6 +152,9 @@ static void timed_out(struct env_timer *timer)
         else
             (void)request_pending_leader_text(
                 n, req->state == REQUEST_LEADER_INDEX ? "read tcp" : "dial tcp", "i/o timeout", &t);
+        break;
+    case REQUEST_OPEN:
+        (void)err_set(&t, rc, "timed out waiting for the database to be opened");
         break;
     case REQUEST_FORWARD:
         req->node->counters.asks_timed_out++;
@@ -263,6 +268,22 @@ static int credentials_copy(struct request_pending *req, const struct wire_forwa
     return 0;
 }
 
+static void database_copy(struct request_pending *req)
+{
+    struct slice *name = &req->args.f.database;
+
+    if (name->len == 0 || slice_equal_str(*name, WIRE_DEFAULT_DATABASE) ||
+        request_command(req) == WIRE_CMD_CATALOG) {
+        *name = slice_of(NULL, 0);
+        req->args.f.database_id = 0;
+        req->database = req->node->default_db;
+        return;
+    }
+    ASSERT(wire_database_name_is_valid(*name));
+    name->data = memcpy(req->database_name, name->data, name->len);
+    req->database_name[name->len] = '\0';
+}
+
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc)
 {
@@ -287,6 +308,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     req->out.max_bytes = r->f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : n->config.limits.result_bytes;
     req->args = *r;
     req->args.f.payload.data = payload->payload;
+    database_copy(req);
     req->args.f.in_parts &= r->f.step == WIRE_STEP_NONE;
     /* One more attempt than the client requested: the first can fail on an old connection
      * (http-api.md §11.4). */
@@ -336,6 +358,15 @@ struct request_pending *request_pending_find(struct node *n, uint64_t ticket)
     return req->state != REQUEST_FREE && req->generation == ticket >> 32 ? req : NULL;
 }
 
+void request_pending_unbind(struct request_pending *req)
+{
+    if (!req->database || req->database->id == 0)
+        return;
+    ASSERT(req->database->users > 0 && !req->reader && !req->backup);
+    req->database->users--;
+    req->database = NULL;
+}
+
 void request_pending_free(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -346,6 +377,7 @@ void request_pending_free(struct request_pending *req)
     ASSERT(!req->in_lane);
     env_timer_disarm(&req->timer);
     list_remove(&req->link);
+    request_pending_unbind(req);
     if (req->sink)
         n->config.codec->sink_free(req->sink);
     req->sink = NULL;
@@ -377,6 +409,18 @@ static void release(struct request_pending *req)
     }
 }
 
+static void reply_call(struct request_pending *req, const struct node_answer *a)
+{
+    struct node_answer named;
+
+    if (req->database && req->database->id != 0) {
+        named = *a;
+        named.database_id = req->database->id;
+        a = &named;
+    }
+    req->reply(req->ctx, a);
+}
+
 /* The other outcomes add nothing, because clients of rqlite compare those texts. */
 NOINLINE static void error_reply(struct request_pending *req, struct node_answer a)
 {
@@ -387,12 +431,16 @@ NOINLINE static void error_reply(struct request_pending *req, struct node_answer
                                   : "; nothing was changed";
     struct err_text text;
 
+    if (req->database && database_slot_is_dropped(req->database->slot)) {
+        a.rc = ERR_NO_DATABASE;
+        a.reason = "the database was dropped";
+    }
     if (!a.reason || !a.reason[0])
         a.reason = err_text_of(a.rc);
     (void)err_set(&text, 0, "%.*s%s", (int)(sizeof(text.text) - 1 - strlen(consequence)), a.reason,
                   consequence);
     a.text = text.text;
-    req->reply(req->ctx, &a);
+    reply_call(req, &a);
 }
 
 void request_pending_reply(struct request_pending *req, const struct node_answer *a)
@@ -404,7 +452,7 @@ void request_pending_reply(struct request_pending *req, const struct node_answer
         if (a->rc)
             error_reply(req, *a);
         else
-            req->reply(req->ctx, a);
+            reply_call(req, a);
     }
     release(req);
 }
@@ -427,6 +475,13 @@ void request_pending_fail(struct request_pending *req, int rc, const char *reaso
                           &(struct node_answer){.rc = rc, .outcome = outcome, .reason = reason});
 }
 
+void request_pending_cancel_all(struct list *queue)
+{
+    for (struct list *l; (l = list_pop_front(queue));)
+        request_pending_fail(LIST_ENTRY(l, struct request_pending, link), ERR_CANCELED,
+                             "the node is stopping");
+}
+
 void request_pending_abort(struct request_pending *req, int rc, const char *reason)
 {
     ASSERT(rc != 0 && !may_take_effect(req));
@@ -442,7 +497,7 @@ void request_pending_reply_and_keep(struct request_pending *req, const struct no
     env_timer_disarm(&req->timer);
     req->client = CLIENT_ANSWERED;
     req->replying = true;
-    req->reply(req->ctx, a);
+    reply_call(req, a);
     req->replying = false;
     buf_reset(&req->out, 0);
     if (req->client == CLIENT_GONE)
@@ -490,7 +545,7 @@ bool request_pending_part(struct request_pending *req, const struct node_answer 
     arm_within(req, LIMIT_PARTS_STALL_MS);
     req->client = CLIENT_READING_PART;
     req->replying = true;
-    req->reply(req->ctx, a);
+    reply_call(req, a);
     req->replying = false;
     if (req->client == CLIENT_GONE)
         release(req);

@@ -19,13 +19,13 @@
 
 #include <rq/sql.h>
 
-static struct read_connection *reader_take(struct node *n)
+static struct read_connection *reader_take(struct database *d)
 {
-    for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        if (!n->request.readers[i].busy) {
-            n->request.readers[i].busy = true;
-            n->request.readers_busy++;
-            return &n->request.readers[i];
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
+        if (!d->request.readers[i].busy) {
+            d->request.readers[i].busy = true;
+            d->request.readers_busy++;
+            return &d->request.readers[i];
         }
     }
     UNREACHABLE(); /* the limits of running and paused reads are lower than reader_count */
@@ -33,17 +33,18 @@ static struct read_connection *reader_take(struct node *n)
 
 static void reader_give_back(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(req->reader && req->reader->busy && !req->in_lane);
-    ASSERT(n->request.readers_busy > 0 && n->request.parts_count >= req->read.keeps_connection);
+    ASSERT(d->request.readers_busy > 0 &&
+           d->node->request.parts_count >= req->read.keeps_connection);
     req->reader->busy = false;
     req->reader->open = req->reader->reader != NULL;
     req->reader->counts = req->reader->run_counts;
     req->reader = NULL;
     req->release = NULL;
-    n->request.readers_busy--;
-    n->request.parts_count -= req->read.keeps_connection;
+    d->request.readers_busy--;
+    d->node->request.parts_count -= req->read.keeps_connection;
     req->read.keeps_connection = false;
 }
 
@@ -150,11 +151,11 @@ static void read_run(struct env_job *job)
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
     struct read_connection *r = req->reader;
 
-    ASSERT(r && req->node->db);
+    ASSERT(r && req->database->db);
     req->rc = 0;
     req->read.run_started_ns = env_now_ns(req->node->env);
     if (!r->reader)
-        req->rc = db_reader_open(req->node->db, &r->reader, &req->why);
+        req->rc = db_reader_open(req->database->db, &r->reader, &req->why);
     if (req->rc == 0 && req->state == REQUEST_CLASSIFY) {
         bool read_only = req->args.f.step && only_selects(req);
         if (!read_only)
@@ -231,15 +232,15 @@ void request_read_reply(struct request_pending *req)
 static void read_ended(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(req->in_lane && req->client == CLIENT_GONE);
     read_long_job_ended(req);
     req->in_lane = false;
     reader_give_back(req);
     request_pending_free(req);
-    request_read_start_next(n);
-    n->events->job_ended(n);
+    request_read_start_next(d->node);
+    d->events->database_job_ended(d);
 }
 
 /* Ends a paused query in a job, then frees the request. */
@@ -267,24 +268,24 @@ static uint32_t parts_max(const struct node *n)
 /* The request keeps its connection after the job. Returns false if it has ended instead. */
 static bool read_keep(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(req->reader && !req->in_lane);
     if (req->client == CLIENT_GONE) {
         request_read_end(req);
-    } else if (n->phase != NODE_OPEN) {
+    } else if (d->phase != NODE_OPEN) {
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
-    } else if (req->cancel_rc || !database_access_allows(n, USE_READ_PAUSE)) {
+    } else if (req->cancel_rc || !database_access_allows(d, USE_READ_PAUSE)) {
         request_pending_fail(req, ERR_CANCELED, replaced_text);
-    } else if (!req->read.keeps_connection && n->request.parts_count >= parts_max(n)) {
+    } else if (!req->read.keeps_connection && d->node->request.parts_count >= parts_max(d->node)) {
         request_pending_fail(req, ERR_FULL,
                              req->args.f.step ? "too many transactions are reading, try again"
                                               : "too many large results are being read, try again");
     } else {
-        n->request.parts_count += !req->read.keeps_connection;
+        d->node->request.parts_count += !req->read.keeps_connection;
         req->read.keeps_connection = true;
         req->state = REQUEST_PAUSED;
-        list_push_back(&n->request.paused, &req->link);
+        list_push_back(&d->node->request.paused, &req->link);
         return true;
     }
     return false;
@@ -337,14 +338,14 @@ static void read_again(struct request_pending *req)
 static void read_done(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(req->in_lane && req->reader);
     read_long_job_ended(req);
     req->in_lane = false;
-    bool broken = req->rc == ERR_CORRUPT && n->events->damaged(n, req->why.text);
+    bool broken = req->rc == ERR_CORRUPT && d->events->damaged(d, req->why.text);
     if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !broken))
-        env_halt(n->env, "the database cannot be read: the machine failed");
+        env_halt(d->env, "the database cannot be read: the machine failed");
     if (read_long_yielded(req))
         read_again(req);
     else if (req->rc == DB_MORE)
@@ -353,8 +354,8 @@ static void read_done(struct env_job *job)
         read_over(req);
     else if (read_keep(req))
         request_read_reply(req);
-    request_read_start_next(n);
-    n->events->job_ended(n);
+    request_read_start_next(d->node);
+    d->events->database_job_ended(d);
 }
 
 static void long_timer_fired(struct env_timer *t)
@@ -375,11 +376,15 @@ void request_read_init(struct node *n)
 void request_read_start_next(struct node *n)
 {
     for (struct request_pending *req; n->phase == NODE_OPEN &&
-                                      database_access_allows(n, USE_READ_START) &&
+
                                       (req = read_long_start_next(n)) != NULL;) {
         bool begins = req->parts_end_ns == 0;
+        if (!database_access_allows(req->database, USE_READ_START)) {
+            list_push_back(&req->database->request.blocked_reads, &req->link);
+            continue;
+        }
         if (!req->reader) {
-            req->reader = reader_take(n);
+            req->reader = reader_take(req->database);
             req->release = request_read_end;
         }
         if (begins) {
@@ -399,6 +404,18 @@ void request_read_start_next(struct node *n)
         req->job.done = read_done;
         env_job_submit(n->env, ENV_LANE_READ, &req->job);
     }
+}
+
+void request_read_resume(struct database *d)
+{
+    struct request_module *r = &d->node->request;
+
+    for (struct list *l; (l = list_pop_front(&d->request.blocked_reads));)
+        list_push_back(LIST_ENTRY(l, struct request_pending, link)->read.place == PLACE_LONG
+                           ? &r->reading.waiting
+                           : &r->read_queue,
+                       l);
+    request_read_start_next(d->node);
 }
 
 static void read_enqueue(struct request_pending *req)
@@ -422,7 +439,7 @@ void request_read_start(struct request_pending *req, bool classify)
 {
     ASSERT(!req->in_lane);
     req->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
-    if (!database_access_allows(req->node, USE_READ_QUEUE)) {
+    if (!database_access_allows(req->database, USE_READ_QUEUE)) {
         request_pending_fail(req, ERR_NOT_READY, "the database of this node is being repaired");
         return;
     }
@@ -451,7 +468,7 @@ void request_read_step(struct request_pending *req)
     struct request_pending *last = first ? NULL : snapshot_find(n, req->args.f.transaction);
 
     ASSERT(req->args.f.step >= WIRE_STEP_SNAPSHOT && !req->reader);
-    if (!first && !last) {
+    if (!first && (!last || last->database != req->database)) {
         request_pending_abort(req, ERR_ABORTED,
                               "the snapshot of the transaction has ended: it was open for too long "
                               "while others wrote, or the database was replaced");
@@ -475,39 +492,44 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
         request_pending_discard(req);
 }
 
-void request_read_close_connections(struct node *n)
+void request_read_close_connections(struct database *d)
 {
-    ASSERT(n->request.readers_busy == 0);
-    db_short_close(n->request.short_reads.conn);
-    n->request.short_reads.conn = NULL;
-    for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        if (n->request.readers[i].reader)
-            db_reader_close(n->request.readers[i].reader);
-        n->request.readers[i].reader = NULL;
+    ASSERT(d->request.readers_busy == 0);
+    db_short_close(d->request.short_reads.conn);
+    d->request.short_reads.conn = NULL;
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
+        if (d->request.readers[i].reader)
+            db_reader_close(d->request.readers[i].reader);
+        d->request.readers[i].reader = NULL;
     }
 }
 
-/* Returns a paused query: its part is being read, or it is queued for the next one. */
-static struct request_pending *paused_find(struct node *n)
+/* Returns a paused query or backup: its part is being read, or it is queued for the next one. */
+static struct request_pending *paused_find(struct database *d)
 {
-    if (!list_empty(&n->request.paused))
-        return LIST_ENTRY(n->request.paused.next, struct request_pending, link);
-    for (struct list *l = n->request.read_queue.next; l != &n->request.read_queue; l = l->next)
-        if (LIST_ENTRY(l, struct request_pending, link)->reader)
-            return LIST_ENTRY(l, struct request_pending, link);
+    struct list *const queues[] = {&d->node->request.paused, &d->node->request.read_queue,
+                                   &d->request.blocked_reads};
+
+    for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++) {
+        for (struct list *l = queues[i]->next; l != queues[i]; l = l->next) {
+            struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+            if (req->database == d && (req->reader || req->backup))
+                return req;
+        }
+    }
     return NULL;
 }
 
-void request_read_cancel_all(struct node *n, bool running)
+void request_read_cancel_all(struct database *d, bool running)
 {
     /* A reply may end other requests. */
-    for (struct request_pending *req; (req = paused_find(n));) {
+    for (struct request_pending *req; (req = paused_find(d));) {
         list_remove(&req->link);
         request_pending_fail(req, ERR_CANCELED, replaced_text);
     }
-    for (uint32_t i = 0; running && i < n->request.table.cap; i++) {
-        struct request_pending *req = n->request.table.slots[i];
-        if (req && req->in_lane && req->reader && req->client != CLIENT_GONE)
+    for (uint32_t i = 0; running && i < d->node->request.table.cap; i++) {
+        struct request_pending *req = d->node->request.table.slots[i];
+        if (req && req->in_lane && req->database == d && req->reader && req->client != CLIENT_GONE)
             request_pending_interrupt(req, ERR_CANCELED, replaced_text);
     }
 }

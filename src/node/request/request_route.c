@@ -72,7 +72,7 @@ static void dispatch_linearizable(struct request_pending *req)
     ASSERT(!req->reader && !req->backup);
     if (req->read_index.index == 0 || outdated)
         read_index_request(req);
-    else if (req->read_index.index > n->applied_index)
+    else if (req->read_index.index > database_current_index(req->database))
         read_index_wait(req, req->read_index.index);
     else if (req->args.f.kind == WIRE_BACKUP)
         request_backup_start(req);
@@ -116,7 +116,7 @@ static void dispatch_reads(struct request_pending *req, bool leader)
     ASSERT(req->class != CLASS_WRITES);
     if (!answered_here(req, leader))
         request_forward(req);
-    else if (req->args.f.wait_index > req->node->applied_index)
+    else if (req->args.f.wait_index > database_current_index(req->database))
         read_index_wait(req, req->args.f.wait_index);
     else if (req->args.f.level == WIRE_LEVEL_NONE && !read_freshness_check(req->node, req))
         request_pending_fail(req, ERR_STALE, NULL);
@@ -169,14 +169,38 @@ static bool is_part_of_file(const struct request_pending *req)
 static void dispatch_before_restore(struct request_pending *req)
 {
     const struct node *n = req->node;
-    const bool may_be_committed = n->request.apply.state.changed_index > 0 ||
-                                  n->applied_index < n->request.apply.target ||
-                                  n->applied_index < n->view.term_start_index;
+    const bool may_be_committed = n->default_db->request.apply.state.changed_index > 0 ||
+                                  n->default_db->applied_index < n->request.route.target ||
+                                  n->default_db->applied_index < n->view.term_start_index;
 
     if (req->args.forwarded && may_be_committed)
         request_retry_until_timeout(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     else
         request_pending_fail(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+}
+
+static bool needs_log(const struct request_pending *req)
+{
+    return req->args.f.kind == WIRE_EXECUTE || req->args.f.kind == WIRE_LOAD ||
+           req->class == CLASS_WRITES || req->args.f.level == WIRE_LEVEL_STRONG ||
+           (request_command(req) && wire_cmd_must_log(req->args.f.payload));
+}
+
+/* Returns true if the request has its open database. A node does not open one for a request that it
+ * forwards. */
+static bool dispatch_named(struct request_pending *req, bool leader)
+{
+    const struct wire_forward *f = &req->args.f;
+    const bool writes =
+        f->step ? f->step < WIRE_STEP_SNAPSHOT : f->kind != WIRE_BACKUP && needs_log(req);
+    const bool reads_here = f->kind == WIRE_BACKUP ? f->level == WIRE_LEVEL_NONE
+                                                   : f->step || answered_here(req, leader);
+
+    request_pending_unbind(req);
+    if (leader || (!writes && reads_here))
+        return request_database_bind(req, writes);
+    request_forward(req);
+    return false;
 }
 
 void request_route_dispatch(struct request_pending *req)
@@ -198,6 +222,13 @@ void request_route_dispatch(struct request_pending *req)
         dispatch_before_restore(req);
         return;
     }
+    if (request_command(req) == WIRE_CMD_CATALOG) {
+        (leader ? request_database_change : request_forward)(req);
+        return;
+    }
+    if ((req->args.f.database.len > 0 || req->args.finds) && !req->strong_index &&
+        !dispatch_named(req, leader))
+        return;
     if (req->args.f.kind == WIRE_BACKUP) {
         dispatch_backup(req, leader);
         return;
@@ -215,11 +246,7 @@ void request_route_dispatch(struct request_pending *req)
         request_read_start(req, true);
         return;
     }
-    bool log = req->args.f.kind == WIRE_EXECUTE || req->args.f.kind == WIRE_LOAD ||
-               req->class == CLASS_WRITES || req->args.f.level == WIRE_LEVEL_STRONG ||
-               (request_command(req) && wire_cmd_must_log(req->args.f.payload));
-
-    if (!log)
+    if (!needs_log(req))
         dispatch_reads(req, leader);
     else if (leader)
         request_write_queue(req, NULL);
@@ -232,7 +259,8 @@ void request_route_end_of_turn(struct env_turn *t)
     struct node *n = t->ctx;
     struct list arrived;
 
-    log_apply_end_of_turn(n);
+    log_route_end_of_turn(n);
+    log_apply_end_of_turn(n->default_db);
     request_retry_end_of_turn(n);
     list_init(&arrived);
     for (struct list *l; (l = list_pop_front(&n->request.submitted));)
@@ -240,6 +268,14 @@ void request_route_end_of_turn(struct env_turn *t)
     for (struct list *l; (l = list_pop_front(&arrived));)
         request_route_dispatch(LIST_ENTRY(l, struct request_pending, link));
     read_index_end_of_turn(n);
-    writer_end_of_turn(n);
-    read_short_end_of_turn(n);
+    writer_end_of_turn(n->default_db);
+    read_short_end_of_turn(n->default_db);
+    for (struct list *l; (l = list_pop_front(&n->request.due));)
+        list_push_back(&arrived, l);
+    for (struct list *l; (l = list_pop_front(&arrived));) {
+        struct database *d = LIST_ENTRY(l, struct database, due_link);
+        log_apply_end_of_turn(d);
+        writer_end_of_turn(d);
+        read_short_end_of_turn(d);
+    }
 }

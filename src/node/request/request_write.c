@@ -65,35 +65,35 @@ static void enqueue(struct request_pending *req, struct list *queue)
 
 void request_write_queue(struct request_pending *req, struct list *queue)
 {
-    struct node *n = req->node;
-    const char *refusal = disk_reserve_refusal(n, req);
+    struct database *d = req->database;
+    const char *refusal = disk_reserve_refusal(d->node, req);
 
     ASSERT(!req->sink && !req->reader);
-    ASSERT(n->view.role == RAFT_LEADER && !req->in_lane);
-    if (!database_access_allows(n, USE_PROPOSE)) {
-        request_pending_fail(req, ERR_NOT_READY, n->request.write_refusal);
+    ASSERT(d->node->view.role == RAFT_LEADER && !req->in_lane);
+    if (!database_access_allows(d, USE_PROPOSE)) {
+        request_pending_fail(req, ERR_NOT_READY, d->request.write_refusal);
     } else if (refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
-    } else if (n->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
-        request_pending_fail(req, ERR_NOT_READY, n->membership.conflict.text.text);
+    } else if (d->node->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
+        request_pending_fail(req, ERR_NOT_READY, d->node->membership.conflict.text.text);
     } else if (!marker_make(req)) {
         request_pending_fail(req, ERR_NOMEM, NULL);
     } else {
         if (!queue)
-            queue = is_entry_itself(req) ? &n->request.entry_queue : &n->request.write_queue;
+            queue = is_entry_itself(req) ? &d->request.entry_queue : &d->request.write_queue;
         enqueue(req, queue);
         request_pending_wait_for_writer(req);
-        env_turn_schedule(&n->request.turn);
+        database_schedule(d);
     }
 }
 
 void request_write_again(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
 
     ASSERT(req->state == REQUEST_EXECUTE);
     if (req->sink)
-        n->config.codec->sink_free(req->sink);
+        d->node->config.codec->sink_free(req->sink);
     req->sink = NULL;
     req->in_lane = false;
     buf_reset(&req->out, 0);
@@ -102,21 +102,21 @@ void request_write_again(struct request_pending *req)
         request_pending_free(req);
     } else if (req->cancel_rc) {
         request_pending_abort(req, req->cancel_rc, req->cancel_text);
-    } else if (n->phase != NODE_OPEN) {
+    } else if (d->phase != NODE_OPEN) {
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else {
         /* The transaction of a step has ended, so it is dispatched again. */
-        list_push_front(req->args.f.step ? &n->request.submitted : &n->request.write_queue,
+        list_push_front(req->args.f.step ? &d->node->request.submitted : &d->request.write_queue,
                         &req->link);
         request_pending_wait_for_writer(req);
-        env_turn_schedule(&n->request.turn);
+        database_schedule(d);
     }
 }
 
-void request_write_refuse_all(struct node *n, int rc, const char *text)
+void request_write_refuse_all(struct database *d, int rc, const char *text)
 {
-    struct list *const queues[] = {&n->request.entry_queue, &n->request.write_queue,
-                                   &n->request.holder.waiting};
+    struct list *const queues[] = {&d->request.entry_queue, &d->request.write_queue,
+                                   &d->request.holder.waiting};
     struct list refused;
 
     list_init(&refused);
@@ -127,102 +127,105 @@ void request_write_refuse_all(struct node *n, int rc, const char *text)
         list_remove(&req->link);
         if (rc != ERR_NOT_LEADER)
             request_pending_fail(req, rc, text);
-        else if (n->view.leader == 0 && !req->args.forwarded && !req->args.redirect)
+        else if (d->node->view.leader == 0 && !req->args.forwarded && !req->args.redirect)
             request_retry(req, ERR_NO_LEADER, NULL); /* a new leader is expected soon */
         else
             request_forward(req);
     }
 }
 
-bool request_write_is_due(const struct node *n)
+bool request_write_is_due(const struct database *d)
 {
-    const struct writer *writer = &n->request.writer;
+    const struct writer *writer = &d->request.writer;
 
     return writer->needs_entry ||
-           (n->view.role == RAFT_LEADER && n->request.apply.state.needs_reindex &&
-            writer->batch.term != n->view.hard.term);
+           (d->node->view.role == RAFT_LEADER && d->request.apply.state.needs_reindex &&
+            writer->batch.term != d->node->view.hard.term);
 }
 
-void request_write_resume(struct node *n)
+void request_write_resume(struct database *d)
 {
-    const struct request_module *r = &n->request;
+    const struct database_requests *r = &d->request;
     bool has_work = first_of(&r->write_queue) || first_of(&r->holder.waiting) ||
                     first_of(&r->holder.steps) || r->holder.ending ||
-                    r->writer.state != WRITER_IDLE || request_write_is_due(n);
+                    r->writer.state != WRITER_IDLE || request_write_is_due(d);
 
-    if (n->phase == NODE_OPEN &&
+    if (d->phase == NODE_OPEN &&
         (first_of(&r->entry_queue) || (has_work && r->writer.state != WRITER_RUNNING)))
-        env_turn_schedule(&n->request.turn);
+        database_schedule(d);
 }
 
 /* ---- proposals ------------------------------------------------------------------------------- */
 
-void request_write_proposed(struct request_pending *req, uint64_t index)
+void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed)
 {
-    struct node *n = req->node;
-    uint64_t now_ns = env_now_ns(n->env);
+    struct database *d = req->database;
+    uint64_t now_ns = env_now_ns(d->env);
 
     ASSERT(!req->in_lane);
-    ASSERT(index > n->applied_index && index <= n->view.last_index);
+    ASSERT(index > d->applied_index && index <= d->node->view.last_index);
     req->index = index;
-    req->term = n->view.hard.term;
+    req->term = d->node->view.hard.term;
     req->proposed_ns = now_ns;
     req->state = REQUEST_PROPOSED;
     request_pending_clear_timeout(req);
-    histogram_add(&n->replication.latency.times.write_queue, now_ns - req->submitted_ns);
-    n->counters.commands_proposed++;
-    list_push_back(&n->request.proposed, &req->link);
+    histogram_add(&d->node->replication.latency.times.write_queue, now_ns - req->submitted_ns);
+    d->node->counters.commands_proposed++;
+    list_push_back(proposed, &req->link);
 }
 
 void request_write_cache(struct node *n, struct log_entry *e)
 {
     e->term = n->view.hard.term;
-    n->request.space.pace.proposed_bytes += e->len;
+    n->request.space.archive.proposed_bytes += e->len;
     entry_cache_push(&n->replication.cache, e);
     n->counters.command_bytes_proposed += e->len;
 }
 
 /* A strong read that passes a write must not have a later time than that write: a restore and a
  * search of the history end at the first entry that is later than their target. */
-static int64_t entry_wall_ns(const struct node *n)
+static int64_t entry_wall_ns(const struct database *d)
 {
-    const struct writer *writer = &n->request.writer;
+    const struct writer *writer = &d->request.writer;
 
-    return writer->state == WRITER_IDLE ? env_wall_ns(n->env) : writer->started_wall_ns;
+    return writer->state == WRITER_IDLE ? env_wall_ns(d->env) : writer->started_wall_ns;
 }
 
-void request_write_on_appended(struct node *n, uint64_t first, uint32_t count)
+void request_write_on_appended(struct database *d, uint64_t first, uint32_t count)
 {
-    ASSERT(first + count - 1 == n->view.last_index);
+    ASSERT(first + count - 1 == d->node->view.last_index);
     for (uint32_t i = 0; i < count; i++) {
-        struct request_pending *req = first_of(&n->request.entry_queue);
+        struct request_pending *req = first_of(&d->request.entry_queue);
         struct log_entry *e = entry_of(req);
         list_remove(&req->link);
-        wire_cmd_seal(e->payload, e->len, entry_wall_ns(n), n->replication.builds.own);
-        request_write_proposed(req, first + i);
-        request_write_cache(n, e);
+        wire_cmd_set_database(e->payload, d->id);
+        wire_cmd_seal(e->payload, e->len, entry_wall_ns(d), d->node->replication.builds.own);
+        request_write_proposed(req, first + i, &d->request.proposed);
+        request_write_cache(d->node, e);
     }
 }
 
-void request_write_propose(struct node *n, bool loads)
+void request_write_propose(struct database *d, bool loads)
 {
-    struct list *queue = &n->request.entry_queue;
+    struct list *queue = &d->request.entry_queue;
     uint32_t count = 0;
 
-    ASSERT(!n->request.writer.proposal);
+    ASSERT(!d->request.writer.proposal);
     for (struct list *l = queue->next; l != queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
         const struct log_entry *e = entry_of(LIST_ENTRY(l, struct request_pending, link));
         if (!loads && wire_cmd_kind_of(slice_of(e->payload, e->len)) != WIRE_CMD_QUERY)
             break;
-        n->request.propose_bytes[count++] = e->len;
+        d->node->request.propose_bytes[count++] = e->len;
     }
     struct raft_in in = {.kind = RAFT_IN_PROPOSE,
-                         .u.propose = {.count = count, .bytes = n->request.propose_bytes}};
-    int rc = count > 0 ? raft_driver_step(n, &in) : 0;
+                         .u.propose = {.count = count, .bytes = d->node->request.propose_bytes}};
+    d->node->request.proposer = d;
+    int rc = count > 0 ? raft_driver_step(d->node, &in) : 0;
+    d->node->request.proposer = NULL;
     if (rc)
-        request_write_refuse_all(n, rc, NULL);
+        request_write_refuse_all(d, rc, NULL);
     else if (count == RAFT_ENTRIES_PER_STEP)
-        env_turn_schedule(&n->request.turn);
+        database_schedule(d);
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
@@ -249,7 +252,7 @@ static void write_reply(struct request_pending *req, uint64_t now_ns)
 {
     struct node_answer a = {.raft_index = req->index, .session = req->args.f.session};
 
-    ASSERT(req->index <= req->node->applied_index);
+    ASSERT(req->index <= req->database->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED);
     histogram_add(&req->node->replication.latency.times.write_apply, now_ns - req->committed_ns);
     request_pending_phases(req, now_ns, &a.phases);
@@ -275,46 +278,48 @@ static void write_reply(struct request_pending *req, uint64_t now_ns)
  * so that no other entry waits for it. */
 static void read_continue(struct request_pending *req)
 {
-    struct node *n = req->node;
+    struct database *d = req->database;
 
-    ASSERT(req->index <= n->applied_index);
+    ASSERT(req->index <= d->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED && !req->sink);
-    n->request.strong_read_term = req->term;
+    d->node->request.strong_read_term = req->term;
     req->strong_index = req->index;
-    n->events->dispatch(req);
+    d->events->dispatch(req);
 }
 
-void request_write_on_applied(struct node *n, const struct db_entry *entries, uint32_t count)
+void request_write_on_applied(struct database *d, const struct db_entry *entries, uint32_t count)
 {
-    uint64_t now_ns = env_now_ns(n->env);
+    uint64_t now_ns = env_now_ns(d->env);
 
-    ASSERT(count == 0 || entries[count - 1].index == n->applied_index);
+    ASSERT(count == 0 || entries[count - 1].index == d->applied_index);
     for (struct request_pending *req;
-         (req = first_of(&n->request.proposed)) && req->index <= n->applied_index;) {
-        uint64_t committed_ns = latency_commit_ns(n, req->index);
+         (req = first_of(&d->request.proposed)) && req->index <= d->applied_index;) {
+        uint64_t committed_ns = latency_commit_ns(d->node, req->index);
         list_remove(&req->link);
         req->committed_ns = committed_ns > req->proposed_ns ? committed_ns : req->proposed_ns;
-        histogram_add(&n->replication.latency.times.write_quorum,
+        histogram_add(&d->node->replication.latency.times.write_quorum,
                       req->committed_ns - req->proposed_ns);
         if (is_strong_read(req)) {
             read_continue(req);
         } else if (request_command(req) < WIRE_CMD_LOAD_CHUNK) {
             write_reply(req, now_ns);
         } else if (count > 0 && req->index >= entries[0].index) {
-            load_result(req, &entries[req->index - entries[0].index]);
+            while (entries->index < req->index)
+                entries++;
+            load_result(req, entries);
             write_reply(req, now_ns);
         } else {
             request_pending_fail(req, ERR_LEADERSHIP_LOST, NULL);
         }
     }
-    (void)latency_commit_ns(n, n->applied_index);
+    (void)latency_commit_ns(d->node, d->applied_index);
 }
 
-void request_write_fail_through(struct node *n, uint64_t index, int rc, const char *text)
+void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text)
 {
-    ASSERT(index <= n->request.apply.target);
+    ASSERT(index <= d->node->request.route.target);
     for (struct request_pending *req;
-         (req = first_of(&n->request.proposed)) && req->index <= index;) {
+         (req = first_of(&d->request.proposed)) && req->index <= index;) {
         list_remove(&req->link);
         if (request_may_write(req) && req->rc == 0)
             request_pending_reply(
@@ -327,16 +332,16 @@ void request_write_fail_through(struct node *n, uint64_t index, int rc, const ch
 
 /* Committed entries will be applied, with a reply. The outcome of the others is unknown. The same
  * step may have replaced them by entries of the new leader. */
-void request_write_on_step_down(struct node *n)
+void request_write_on_step_down(struct node *n, struct list *proposed)
 {
     struct list lost;
 
     ASSERT(n->view.role != RAFT_LEADER);
     list_init(&lost);
-    for (struct list *l = n->request.proposed.next, *next; l != &n->request.proposed; l = next) {
+    for (struct list *l = proposed->next, *next; l != proposed; l = next) {
         const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
-        if (req->index > n->request.apply.target ||
+        if (req->index > n->request.route.target ||
             raft_term_at(n->replication.raft, req->index) != req->term) {
             list_remove(l);
             list_push_back(&lost, l);

@@ -67,9 +67,9 @@ static void job_run(struct env_job *job)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-void writer_on_appended(struct node *n)
+void writer_on_appended(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
     bool last = writer->rc != DB_MORE;
 
     ASSERT(writer->state == WRITER_MADE && writer->proposal);
@@ -77,9 +77,9 @@ void writer_on_appended(struct node *n)
     writer->unpublished_bytes += writer->proposal->len;
     writer->needs_entry = !last;
     if (last)
-        writer->proposed_index = n->view.last_index;
+        writer->proposed_index = d->node->view.last_index;
     if (last && writer->batch.as_file)
-        writer->barrier_index = n->view.last_index;
+        writer->barrier_index = d->node->view.last_index;
     buf_reset(&writer->entry, ENTRY_KEEP_BYTES);
     writer->state = last ? WRITER_IDLE : WRITER_SERIES;
     for (uint32_t i = 0; last && i < writer->count; i++) {
@@ -94,10 +94,10 @@ void writer_on_appended(struct node *n)
         if (req->client == CLIENT_GONE)
             request_pending_free(req);
         else
-            request_write_proposed(req, writer->proposed_index);
+            request_write_proposed(req, writer->proposed_index, &d->request.proposed);
     }
     writer->count = last ? 0 : writer->count;
-    request_write_cache(n, writer->proposal);
+    request_write_cache(d->node, writer->proposal);
 }
 
 /* Returns true if so many transactions wait that the next entry follows soon. One message and one
@@ -112,23 +112,25 @@ static bool many_wait(const struct writer_holder *holder)
 }
 
 /* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
-static void entry_propose(struct node *n)
+static void entry_propose(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
     struct log_entry *e =
-        n->view.transferring ? NULL : entry_cache_new_entry(buf_len(&writer->entry));
+        d->node->view.transferring ? NULL : entry_cache_new_entry(buf_len(&writer->entry));
 
     ASSERT(writer->state == WRITER_MADE && !writer->proposal);
-    ASSERT(n->view.role == RAFT_LEADER);
+    ASSERT(d->node->view.role == RAFT_LEADER);
     if (!e)
         return;
-    ASSERT(writer->batch.term == n->view.hard.term);
+    ASSERT(writer->batch.term == d->node->view.hard.term);
     memcpy(e->payload, buf_slice(&writer->entry).data, e->len);
     e->of_writer = true;
     struct raft_in in = {.kind = RAFT_IN_PROPOSE, .u.propose = {.count = 1, .bytes = &e->len}};
-    in.u.propose.more = many_wait(&n->request.holder);
+    in.u.propose.more = many_wait(&d->request.holder);
     writer->proposal = e;
-    (void)!raft_driver_step(n, &in); /* calls writer_on_appended, unless it fails */
+    d->node->request.proposer = d;
+    (void)!raft_driver_step(d->node, &in); /* calls writer_on_appended, unless it fails */
+    d->node->request.proposer = NULL;
     writer->proposal = NULL;
     entry_cache_unref(e);
 }
@@ -140,17 +142,17 @@ static bool may_succeed_later(int rc)
     return rc == ERR_NOSPC || rc == ERR_NOMEM || rc == ERR_ABORTED;
 }
 
-static void request_refuse(struct node *n, struct request_pending *req)
+static void request_refuse(struct database *d, struct request_pending *req)
 {
-    const struct writer *writer = &n->request.writer;
-    const char *ending = n->request.holder.ending;
+    const struct writer *writer = &d->request.writer;
+    const char *ending = d->request.holder.ending;
 
     ASSERT(req->state == REQUEST_EXECUTE);
     req->in_lane = false;
     if (writer->rc != ERR_ABORTED && !ending) {
-        n->counters.executions_refused++;
-        env_warn(n->env, "store", "a write was refused after %llu ms: %s",
-                 (unsigned long long)((env_now_ns(n->env) - writer->started_ns) / ENV_MS_NS),
+        d->node->counters.executions_refused++;
+        env_warn(d->env, "store", "a write was refused after %llu ms: %s",
+                 (unsigned long long)((env_now_ns(d->env) - writer->started_ns) / ENV_MS_NS),
                  writer->why.text);
     }
     if (req->client == CLIENT_GONE)
@@ -165,20 +167,20 @@ static void request_refuse(struct node *n, struct request_pending *req)
 }
 
 /* Nothing was changed. The first request has the blame, or all that were executed. */
-static void job_failed(struct node *n)
+static void job_failed(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
     ASSERT(writer->rc != 0 && writer->rc != DB_MORE);
     if (writer->rc == ERR_IO ||
-        (writer->rc == ERR_CORRUPT && !n->events->damaged(n, writer->why.text))) {
+        (writer->rc == ERR_CORRUPT && !d->events->damaged(d, writer->why.text))) {
         if (writer->rc != ERR_IO) /* env has logged the file and the cause */
-            env_error(n->env, "store", "%s", writer->why.text);
-        env_halt(n->env, "a write could not be executed because the machine failed");
+            env_error(d->env, "store", "%s", writer->why.text);
+        env_halt(d->env, "a write could not be executed because the machine failed");
     }
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
-    struct disk_reserve *space = &n->request.space;
+    struct disk_reserve *space = &d->node->request.space;
     space->repeats = writer->rc == ERR_NOSPC && !space->repeats && !interrupted &&
                      writer->count > 0 && !writer->batch.has_entry &&
                      writer->writes[0].step == WIRE_STEP_NONE;
@@ -188,7 +190,7 @@ static void job_failed(struct node *n)
                       : writer->batch.has_entry     ? writer->batch.done
                                                     : 1);
     while (writer->count > 0)
-        request_refuse(n, writer->requests[--writer->count]);
+        request_refuse(d, writer->requests[--writer->count]);
 }
 
 /* Within a transaction, a client may see changes that Raft has not committed yet: its COMMIT
@@ -216,84 +218,84 @@ static void step_reply(struct writer *writer)
 static void job_done(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
-    struct node *n = LIST_ENTRY(writer, struct node, request.writer);
-    struct writer_holder *holder = &n->request.holder;
+    struct database *d = LIST_ENTRY(writer, struct database, request.writer);
+    struct writer_holder *holder = &d->request.holder;
     bool ok = writer->rc == 0 || writer->rc == DB_MORE,
          made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
     writer->state = made ? WRITER_MADE : WRITER_IDLE;
-    holder->idle_ns = env_now_ns(n->env);
+    holder->idle_ns = env_now_ns(d->env);
     if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
         request_running_log_slow(writer->requests[0], "write",
                                  holder->idle_ns - writer->started_ns);
-    n->request.space.repeats &= writer->rc == ERR_NOSPC || writer->count == 0;
+    d->node->request.space.repeats &= writer->rc == ERR_NOSPC || writer->count == 0;
     if (!ok)
-        job_failed(n);
+        job_failed(d);
     else
         give_back(writer, writer->lost ? 0 : writer->batch.done);
     if (holder->transaction && !writer->batch.in_transaction)
-        writer_holder_end(n);
+        writer_holder_end(d);
     if (made && buf_len(&writer->entry) == 0)
         writer->state = WRITER_SERIES;
     else if (made)
-        entry_propose(n);
+        entry_propose(d);
     else
         buf_reset(&writer->entry, ENTRY_KEEP_BYTES);
     if (!made && writer->count > 0)
         step_reply(writer);
-    n->events->job_ended(n);
+    d->events->database_job_ended(d);
 }
 
 /* ---- start of a job -------------------------------------------------------------------------- */
 
-static void job_submit(struct node *n, bool executes)
+static void job_submit(struct database *d, bool executes)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
     ASSERT(buf_len(&writer->entry) == 0);
     ASSERT(writer->state == (executes ? WRITER_IDLE : WRITER_SERIES));
-    ASSERT(n->db);
+    ASSERT(d->db);
     writer->executes = executes;
     writer->lost = writer->vacuum.surveys = false;
-    writer->db = n->db;
-    writer->started_ns = executes ? env_now_ns(n->env) : writer->started_ns;
+    writer->db = d->db;
+    writer->started_ns = executes ? env_now_ns(d->env) : writer->started_ns;
     writer->state = WRITER_RUNNING;
-    env_job_submit(n->env, ENV_LANE_APPLY, &writer->job);
+    database_job_submit(d, ENV_LANE_APPLY, &writer->job);
 }
 
-static void batch_submit(struct node *n, uint32_t count)
+static void batch_submit(struct database *d, uint32_t count)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
-    ASSERT(n->view.role == RAFT_LEADER && n->applied_index >= n->view.term_start_index);
+    ASSERT(d->node->view.role == RAFT_LEADER && d->applied_index >= d->node->view.term_start_index);
     ASSERT(count <= WRITER_BATCH_MAX);
-    writer->batch =
-        (struct db_batch){.term = n->view.hard.term, .writes = writer->writes, .count = count};
-    writer->started_wall_ns = env_wall_ns(n->env);
+    writer->batch = (struct db_batch){
+        .term = d->node->view.hard.term, .writes = writer->writes, .count = count};
+    writer->started_wall_ns = env_wall_ns(d->env);
     writer->batch.proposed_index = writer->proposed_index;
-    writer->batch.reserve_bytes = n->request.space.reserve_bytes;
-    writer->batch.pending_bytes = disk_reserve_pending(n) + 3 * writer->unpublished_bytes;
-    db_space_estimate(n->db, n->request.space.free_bytes);
-    job_submit(n, true);
+    writer->batch.reserve_bytes = d->node->request.space.reserve_bytes;
+    writer->batch.pending_bytes = disk_reserve_pending(d->node) + 3 * writer->unpublished_bytes;
+    db_space_estimate(d->db, d->node->request.space.free_bytes);
+    job_submit(d, true);
 }
 
 /* Adds the first request of a queue to the batch. */
-static void take(struct node *n, struct list *queue)
+static void take(struct database *d, struct list *queue)
 {
     struct request_pending *req = LIST_ENTRY(list_pop_front(queue), struct request_pending, link);
-    const struct node_codec *codec = n->config.codec;
-    struct writer *writer = &n->request.writer;
+    const struct node_codec *codec = d->node->config.codec;
+    struct writer *writer = &d->request.writer;
 
     ASSERT(req->state == REQUEST_WRITE_QUEUED && !req->in_lane);
     ASSERT(writer->count < WRITER_BATCH_MAX);
-    const char *refusal = n->request.space.low ? disk_reserve_refusal(n, req) : NULL;
+    const char *refusal = d->node->request.space.low ? disk_reserve_refusal(d->node, req) : NULL;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     req->sink =
         refusal || of_program ? NULL : codec->sink_new(req->args.f.encode_options, &req->out);
     if (refusal || (!req->sink && !of_program)) {
         request_pending_fail(req, refusal ? ERR_NOSPC : ERR_NOMEM, refusal);
-        env_turn_schedule(&n->request.turn);
+        database_schedule(d);
         return;
     }
     req->state = REQUEST_EXECUTE;
@@ -321,79 +323,79 @@ static bool next_installs(const struct list *queue)
 }
 
 /* The end of a load replaces the pages that further writes would be based on. */
-static void install_propose(struct node *n)
+static void install_propose(struct database *d)
 {
-    ASSERT(n->request.writer.state == WRITER_IDLE && !n->request.writer.needs_entry);
-    list_push_front(&n->request.entry_queue, list_pop_front(&n->request.write_queue));
-    request_write_propose(n, true);
-    if (n->view.role == RAFT_LEADER)
-        n->request.writer.barrier_index = n->view.last_index;
+    ASSERT(d->request.writer.state == WRITER_IDLE && !d->request.writer.needs_entry);
+    list_push_front(&d->request.entry_queue, list_pop_front(&d->request.write_queue));
+    request_write_propose(d, true);
+    if (d->node->view.role == RAFT_LEADER)
+        d->request.writer.barrier_index = d->node->view.last_index;
 }
 
-static void requests_start(struct node *n)
+static void requests_start(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
-    struct list *queue = &n->request.write_queue;
+    struct writer *writer = &d->request.writer;
+    struct list *queue = &d->request.write_queue;
 
-    ASSERT(writer->count == 0 && n->request.holder.transaction == 0);
+    ASSERT(writer->count == 0 && d->request.holder.transaction == 0);
     writer->had_requests = true;
     if (next_installs(queue)) {
-        install_propose(n);
+        install_propose(d);
         return;
     }
     while (writer->count < WRITER_BATCH_MAX && !list_empty(queue) && !next_installs(queue))
-        take(n, queue);
+        take(d, queue);
     if (writer->count > 0)
-        batch_submit(n, writer->count);
+        batch_submit(d, writer->count);
 }
 
-static void transaction_start(struct node *n)
+static void transaction_start(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
-    ASSERT(writer->count == 0 && n->request.holder.transaction == 0);
+    ASSERT(writer->count == 0 && d->request.holder.transaction == 0);
     writer->had_requests = false;
-    take(n, &n->request.holder.waiting);
+    take(d, &d->request.holder.waiting);
     if (writer->count == 0)
         return;
     if (writer->writes[0].step == WIRE_STEP_BEGIN)
-        writer_holder_begin(n, writer->writes[0].transaction);
-    batch_submit(n, 1);
+        writer_holder_begin(d, writer->writes[0].transaction);
+    batch_submit(d, 1);
 }
 
-static void holder_continue(struct node *n)
+static void holder_continue(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
-    struct writer_holder *holder = &n->request.holder;
+    struct writer *writer = &d->request.writer;
+    struct writer_holder *holder = &d->request.holder;
 
     ASSERT(writer->count == 0 && holder->transaction != 0);
     if (holder->ending) {
         writer->writes[0] = (struct db_write){.step = WIRE_STEP_ROLLBACK};
-        batch_submit(n, 1);
+        batch_submit(d, 1);
         return;
     }
     if (!list_empty(&holder->steps))
-        take(n, &holder->steps);
+        take(d, &holder->steps);
     if (writer->count > 0)
-        batch_submit(n, 1);
+        batch_submit(d, 1);
 }
 
-static bool may_make_entry(const struct node *n)
+static bool may_make_entry(const struct database *d)
 {
-    const struct writer *writer = &n->request.writer;
+    const struct writer *writer = &d->request.writer;
 
-    return !n->view.transferring && writer->unpublished_count < DB_UNPUBLISHED_MAX &&
-           writer->unpublished_bytes < n->config.unpublished_bytes;
+    return !d->node->view.transferring && writer->unpublished_count < DB_UNPUBLISHED_MAX &&
+           writer->unpublished_bytes < d->node->config.unpublished_bytes;
 }
 
 /* The tip must contain all entries of earlier terms. While a snapshot pauses their publication, new
  * writes would keep it from restarting the WAL. */
-static bool may_execute(const struct node *n)
+static bool may_execute(const struct database *d)
 {
-    return may_make_entry(n) && !n->request.writer.stopping && !n->request.apply.paused &&
-           !n->request.wal_is_full && n->request.space.reclaim == RECLAIM_IDLE &&
-           n->applied_index >= n->view.term_start_index &&
-           n->applied_index >= n->request.writer.barrier_index;
+    return may_make_entry(d) && !d->request.writer.stopping && !d->request.apply.paused &&
+           !d->request.wal_is_full && d->node->request.space.reclaim == RECLAIM_IDLE &&
+           d->applied_index >= d->node->view.term_start_index &&
+           d->applied_index >= d->request.writer.barrier_index;
 }
 
 static void pause_ended(struct env_timer *timer)
@@ -401,74 +403,76 @@ static void pause_ended(struct env_timer *timer)
     request_write_resume(timer->ctx);
 }
 
-static bool pauses(struct node *n)
+static bool pauses(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
-    if (writer->pause_ms == 0)
+    const uint32_t pause_ms = d->node->default_db->request.writer.pause_ms;
+    if (pause_ms == 0)
         return false;
-    uint64_t due_ns = writer->started_ns + writer->pause_ms * ENV_MS_NS,
-             now_ns = env_now_ns(n->env);
+    uint64_t due_ns = writer->started_ns + pause_ms * ENV_MS_NS, now_ns = env_now_ns(d->env);
     if (now_ns < due_ns)
         env_timer_arm(&writer->pause, due_ns - now_ns);
     return now_ns < due_ns;
 }
 
-static void start_next(struct node *n)
+static void start_next(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
-    bool requests = !list_empty(&n->request.write_queue);
-    bool transactions = !list_empty(&n->request.holder.waiting);
+    struct writer *writer = &d->request.writer;
+    bool requests = !list_empty(&d->request.write_queue);
+    bool transactions = !list_empty(&d->request.holder.waiting);
 
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
-    if (writer->state == WRITER_SERIES && may_make_entry(n) &&
-        !(writer->batch.as_file && load_pace_vacuum_waits(n)))
-        job_submit(n, false);
-    else if (writer->state == WRITER_IDLE && n->request.holder.transaction)
-        holder_continue(n);
-    else if (writer->state != WRITER_IDLE || !may_execute(n) || disk_reserve_awaits_member(n) ||
-             pauses(n))
+    if (writer->state == WRITER_SERIES && may_make_entry(d) &&
+        !(writer->batch.as_file && load_pace_vacuum_waits(d)))
+        job_submit(d, false);
+    else if (writer->state == WRITER_IDLE && d->request.holder.transaction)
+        holder_continue(d);
+    else if (writer->state != WRITER_IDLE || !may_execute(d) ||
+             disk_reserve_awaits_member(d->node) || pauses(d))
         return;
-    else if (request_write_is_due(n))
-        batch_submit(n, 0);
+    else if (request_write_is_due(d))
+        batch_submit(d, 0);
     else if (transactions && (writer->had_requests || !requests))
-        transaction_start(n);
+        transaction_start(d);
     else if (requests)
-        requests_start(n);
+        requests_start(d);
 }
 
 /* Chunks are at the end of their queue. */
-static bool chunks_wait(struct node *n)
+static bool chunks_wait(struct database *d)
 {
-    const struct list *queue = &n->request.entry_queue;
+    const struct list *queue = &d->request.entry_queue;
 
     return queue->prev != queue &&
            request_command(LIST_ENTRY(queue->prev, struct request_pending, link)) ==
                WIRE_CMD_LOAD_CHUNK &&
-           load_pace_awaits_member(n);
+           load_pace_awaits_member(d);
 }
 
-void writer_end_of_turn(struct node *n)
+void writer_end_of_turn(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
-    if (n->phase != NODE_OPEN)
+    if (d->phase != NODE_OPEN)
         return;
-    if (n->view.role != RAFT_LEADER || n->replication.log.full)
-        request_write_refuse_all(n, n->view.role != RAFT_LEADER ? ERR_NOT_LEADER : ERR_NOSPC, NULL);
-    if (n->view.role != RAFT_LEADER || node_former_is_pending(n))
+    if (d->node->view.role != RAFT_LEADER || d->node->replication.log.full)
+        request_write_refuse_all(d, d->node->view.role != RAFT_LEADER ? ERR_NOT_LEADER : ERR_NOSPC,
+                                 NULL);
+    if (d->node->view.role != RAFT_LEADER || node_former_is_pending(d->node))
         return;
     if (writer->state == WRITER_MADE)
-        entry_propose(n);
+        entry_propose(d);
     /* A chunk of a load is applied by a job, which would wait for that of the writer, and delay
      * all later entries. It would also end a series. */
-    if (!n->view.transferring)
-        request_write_propose(n, writer->state == WRITER_IDLE && !writer->needs_entry &&
-                                     n->request.space.reclaim == RECLAIM_IDLE && !chunks_wait(n));
-    writer_holder_check(n);
-    if (n->view.role == RAFT_LEADER && database_access_allows(n, USE_WRITER))
-        start_next(n);
+    if (!d->node->view.transferring)
+        request_write_propose(d, writer->state == WRITER_IDLE && !writer->needs_entry &&
+                                     d->node->request.space.reclaim == RECLAIM_IDLE &&
+                                     !chunks_wait(d));
+    writer_holder_check(d);
+    if (d->node->view.role == RAFT_LEADER && database_access_allows(d, USE_WRITER))
+        start_next(d);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
@@ -481,19 +485,19 @@ static void job_interrupt(struct writer *writer)
 
 /* Ends the open transaction. Requests without a proposed entry have changed nothing, and are
  * dispatched again; the next leader does not know the transaction, and so refuses its steps. */
-void writer_on_step_down(struct node *n)
+void writer_on_step_down(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
-    ASSERT(n->view.role != RAFT_LEADER || n->phase != NODE_OPEN);
+    ASSERT(d->node->view.role != RAFT_LEADER || d->phase != NODE_OPEN);
     job_interrupt(writer);
     env_timer_disarm(&writer->pause);
     writer->pause_ms = 0;
     writer->lost = true;
-    n->request.space.repeats = false;
+    d->node->request.space.repeats = false;
     writer->needs_entry = false;
     writer->barrier_index = writer->unpublished_bytes = writer->unpublished_count = 0;
-    writer_holder_end(n);
+    writer_holder_end(d);
     if (writer->state == WRITER_RUNNING)
         return;
     writer->state = WRITER_IDLE;
@@ -501,24 +505,24 @@ void writer_on_step_down(struct node *n)
     give_back(writer, 0);
 }
 
-void writer_stop(struct node *n)
+void writer_stop(struct database *d)
 {
-    n->request.writer.stopping = true;
-    job_interrupt(&n->request.writer);
+    d->request.writer.stopping = true;
+    job_interrupt(&d->request.writer);
 }
 
-void writer_init(struct node *n)
+void writer_init(struct database *d)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
     buf_init(&writer->entry, LIMIT_ENTRY_BYTES);
-    env_timer_init(&writer->pause, n->env, pause_ended, n);
+    env_timer_init(&writer->pause, d->env, pause_ended, d);
     writer->job.run = job_run;
     writer->job.done = job_done;
 }
 
-void writer_fini(struct node *n)
+void writer_fini(struct database *d)
 {
-    ASSERT(n->request.writer.state == WRITER_IDLE);
-    buf_fini(&n->request.writer.entry);
+    ASSERT(d->request.writer.state == WRITER_IDLE);
+    buf_fini(&d->request.writer.entry);
 }

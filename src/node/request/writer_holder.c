@@ -23,28 +23,28 @@ static const char *end_reason(const struct writer_holder *holder, uint64_t trans
 }
 
 /* Makes the writer roll the transaction back. A COMMIT that is running completes. */
-static void ending_set(struct node *n, const char *reason)
+static void ending_set(struct database *d, const char *reason)
 {
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &d->request.writer;
 
-    ASSERT(n->request.holder.transaction != 0);
-    ASSERT(reason && !n->request.holder.ending);
-    n->request.holder.ending = reason;
+    ASSERT(d->request.holder.transaction != 0);
+    ASSERT(reason && !d->request.holder.ending);
+    d->request.holder.ending = reason;
     if (writer->state == WRITER_RUNNING && writer->count > 0)
         atomic_store_explicit(&writer->requests[0]->canceled, true, memory_order_relaxed);
-    env_turn_schedule(&n->request.turn);
+    database_schedule(d);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
 static void roll_back(struct request_pending *req)
 {
-    struct node *n = req->node;
-    struct writer_holder *holder = &n->request.holder;
+    struct database *d = req->database;
+    struct writer_holder *holder = &d->request.holder;
     const struct node_answer a = {.session = req->args.f.session};
 
     if (holder->transaction == req->args.f.transaction && !holder->ending)
-        ending_set(n, unknown_text);
+        ending_set(d, unknown_text);
     for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next) {
         struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
         /* A COMMIT that waits here asks for the outcome of an earlier one. */
@@ -59,13 +59,13 @@ static void roll_back(struct request_pending *req)
 
 void writer_holder_dispatch(struct request_pending *req)
 {
-    struct node *n = req->node;
-    struct writer_holder *holder = &n->request.holder;
+    struct database *d = req->database;
+    struct writer_holder *holder = &d->request.holder;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     enum wire_step step = req->args.f.step;
     bool holds = holder->transaction == req->args.f.transaction;
 
-    ASSERT(n->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
+    ASSERT(d->node->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
     if ((!of_program && request_command(req) != WIRE_CMD_REQUEST) ||
         (holds && step == WIRE_STEP_BEGIN)) {
         request_pending_fail(req, ERR_PROTOCOL, NULL);
@@ -86,83 +86,92 @@ void writer_holder_dispatch(struct request_pending *req)
 
 /* ---- the holder ------------------------------------------------------------------------------ */
 
-void writer_holder_begin(struct node *n, uint64_t transaction)
+void writer_holder_begin(struct database *d, uint64_t transaction)
 {
-    struct writer_holder *holder = &n->request.holder;
+    struct writer_holder *holder = &d->request.holder;
 
-    ASSERT(transaction != 0 && n->view.role == RAFT_LEADER);
+    ASSERT(transaction != 0 && d->node->view.role == RAFT_LEADER);
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
     holder->transaction = transaction;
-    holder->began_ns = holder->idle_ns = env_now_ns(n->env);
+    holder->began_ns = holder->idle_ns = env_now_ns(d->env);
 }
 
-void writer_holder_end(struct node *n)
+void writer_holder_end(struct database *d)
 {
-    struct writer_holder *holder = &n->request.holder;
+    struct writer_holder *holder = &d->request.holder;
 
     holder->transaction = 0;
     holder->ending = NULL;
     env_timer_disarm(&holder->timer);
     for (struct list *l; (l = list_pop_front(&holder->steps));) {
-        list_push_back(&n->request.submitted, l);
-        env_turn_schedule(&n->request.turn);
+        list_push_back(&d->node->request.submitted, l);
+        database_schedule(d);
     }
 }
 
 /* The connection of a node that has lost power or its network stays open for some seconds. Each
  * transaction that it has forwarded would hold the writer for the whole idle time. */
-static void unreachable_waiters_fail(struct node *n)
+static void unreachable_waiters_fail(struct database *d)
 {
-    struct list *waiting = &n->request.holder.waiting;
+    struct list *waiting = &d->request.holder.waiting;
 
     for (struct list *l = waiting->next, *next; l != waiting; l = next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
         if (req->args.f.step == WIRE_STEP_BEGIN && req->args.origin &&
-            !member_has_recent_contact(n, req->args.origin))
+            !member_has_recent_contact(d->node, req->args.origin))
             request_pending_abort(req, ERR_ABORTED, unreachable_text);
     }
 }
 
-void writer_holder_check(struct node *n)
+void writer_holder_check(struct database *d)
 {
-    struct writer_holder *holder = &n->request.holder;
+    struct writer_holder *holder = &d->request.holder;
 
     ASSERT(holder->transaction != 0 || (!holder->ending && list_empty(&holder->steps)));
     if (holder->transaction == 0 || holder->ending ||
-        (list_empty(&holder->waiting) && list_empty(&n->request.write_queue)))
+        (list_empty(&holder->waiting) && list_empty(&d->request.write_queue)))
         return;
-    bool idle = n->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
-    uint64_t long_ns = holder->began_ns + n->config.transaction.hold_ms * ENV_MS_NS;
+    bool idle = d->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
+    uint64_t long_ns = holder->began_ns + d->node->config.transaction.hold_ms * ENV_MS_NS;
     uint64_t idle_ns =
-        idle ? holder->idle_ns + n->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
-    uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(n->env);
+        idle ? holder->idle_ns + d->node->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
+    uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(d->env);
     if (now_ns < end_ns) {
         env_timer_arm_at(&holder->timer, end_ns);
         return;
     }
-    n->counters.transactions_aborted++;
-    env_warn(n->env, "store",
+    d->node->counters.transactions_aborted++;
+    env_warn(d->env, "store",
              "rolling back a transaction after %llu ms: %s while other writes waited",
              (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
              idle_ns < long_ns ? "it was idle" : "it stayed open");
-    ending_set(n, idle_ns < long_ns ? idle_text : long_text);
+    ending_set(d, idle_ns < long_ns ? idle_text : long_text);
     holder->ended[holder->ended_next].transaction = holder->transaction;
     holder->ended[holder->ended_next].reason = holder->ending;
     holder->ended_next = (holder->ended_next + 1) % HOLDER_ENDED_MAX;
-    unreachable_waiters_fail(n);
+    unreachable_waiters_fail(d);
+}
+
+void writer_holder_expire(struct database *d)
+{
+    const struct writer_holder *holder = &d->request.holder;
+
+    if (holder->transaction && !holder->ending && d->users == 0 &&
+        env_now_ns(d->env) - holder->idle_ns >= LIMIT_TRANSACTION_MS * ENV_MS_NS)
+        ending_set(d, unknown_text);
 }
 
 static void timer_fired(struct env_timer *t)
 {
-    struct node *n = t->ctx;
+    struct database *d = t->ctx;
 
-    env_turn_schedule(&n->request.turn); /* after the requests that have arrived in this turn */
+    database_schedule(d); /* after the requests that have arrived in this turn */
 }
 
-void writer_holder_init(struct node *n)
+void writer_holder_init(struct database *d)
 {
-    list_init(&n->request.holder.steps);
-    list_init(&n->request.holder.waiting);
-    env_timer_init(&n->request.holder.timer, n->env, timer_fired, n);
+    list_init(&d->request.holder.steps);
+    list_init(&d->request.holder.waiting);
+    env_timer_init(&d->request.holder.timer, d->env, timer_fired, d);
 }

@@ -2,26 +2,28 @@
  * that need it exclusively. They can overlap; the most restrictive one decides. */
 #include "node_int.h"
 
-enum database_access access_state(const struct node *n)
+enum database_access access_state(const struct database *d)
 {
-    bool installing = n->snapshot.install.step != INSTALL_IDLE;
+    bool installing = d->snapshot.install.step != INSTALL_IDLE;
 
-    ASSERT(!n->snapshot.repair.exclusive || n->snapshot.repair.active);
-    if (n->snapshot.repair.exclusive)
+    ASSERT(!d->snapshot.repair.exclusive || d->snapshot.repair.active);
+    if (d->id != 0 && d->phase > NODE_OPEN)
+        return ACCESS_CLOSED;
+    if (d->snapshot.repair.exclusive)
         return installing ? ACCESS_REPAIR_INSTALLING : ACCESS_REPAIRING;
     if (installing)
         return ACCESS_INSTALLING;
-    if (n->snapshot.replace.step == REPLACE_STALLED)
+    if (d->snapshot.replace.step == REPLACE_STALLED)
         return ACCESS_STALLED;
-    if (n->snapshot.replace.step != REPLACE_IDLE)
+    if (d->snapshot.replace.step != REPLACE_IDLE)
         return ACCESS_LOADING;
     return ACCESS_SERVING;
 }
 
-void access_state_update(struct node *n)
+void access_state_update(struct database *d)
 {
-    n->request.access = access_state(n);
-    n->request.write_refusal = n->request.access == ACCESS_STALLED
-                                   ? n->snapshot.replace.stall.text
+    d->request.access = access_state(d);
+    d->request.write_refusal = d->request.access == ACCESS_STALLED
+                                   ? d->snapshot.replace.stall.text
                                    : "the leader's database is being repaired";
 }

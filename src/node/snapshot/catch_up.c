@@ -33,14 +33,14 @@ static bool log_may_grow(const struct node *n)
 
     return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !n->replication.log.full &&
            (bytes < n->config.limits.snapshot_postponed_bytes ||
-            bytes < n->request.apply.state.page_count * WIRE_PAGE_BYTES);
+            bytes < n->default_db->request.apply.state.page_count * WIRE_PAGE_BYTES);
 }
 
 void catch_up_compact(struct node *n, uint64_t index)
 {
     struct catch_up *c = &n->snapshot.catch_up;
 
-    ASSERT(index <= n->snapshot.stored.index);
+    ASSERT(index <= n->default_db->snapshot.stored.index);
     c->compact_index = index;
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; log_may_grow(n) && i < n->view.peer_count; i++) {
@@ -48,7 +48,7 @@ void catch_up_compact(struct node *n, uint64_t index)
         uint64_t has = p->snapshotting ? c->sent_index : p->match;
         if (has < index && has >= n->view.snapshot_index && replies(n, p) &&
             (joins(n, p->id) ||
-             (p->id == n->snapshot.policy.last_receiver && peer_conns_to(n, p->id))))
+             (p->id == n->default_db->snapshot.policy.last_receiver && peer_conns_to(n, p->id))))
             index = has;
     }
     log_compact(n, index);
@@ -103,12 +103,13 @@ static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint3
 void catch_up_tick(struct node *n)
 {
     struct catch_up *c = &n->snapshot.catch_up;
-    struct writer *writer = &n->request.writer;
+    struct writer *writer = &n->default_db->request.writer;
 
     if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
         return;
     c->checked_ms = node_now_ms(n);
-    if (c->compact_index > n->view.snapshot_index && n->snapshot.install.step == INSTALL_IDLE)
+    if (c->compact_index > n->view.snapshot_index &&
+        n->default_db->snapshot.install.step == INSTALL_IDLE)
         catch_up_compact(n, c->compact_index);
     raft_view_get(n->replication.raft, &n->view);
     uint32_t pause_ms = pause_next(n, learner_find(n), writer->pause_ms);

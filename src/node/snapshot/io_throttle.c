@@ -13,7 +13,7 @@ enum { SIZE_RANGE = 8 };   /* chunks differ from io_chunk_bytes by at most this 
 
 void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
 {
-    const uint64_t usual = throttle->task->node->config.limits.io_chunk_bytes,
+    const uint64_t usual = throttle->task->database->node->config.limits.io_chunk_bytes,
                    least = usual / SIZE_RANGE;
     uint64_t bytes = throttle->chunk_bytes;
 
@@ -34,10 +34,10 @@ void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
 static void timer_fired(struct env_timer *timer)
 {
     struct io_throttle *throttle = timer->ctx;
-    struct node *n = throttle->task->node;
+    struct database *d = throttle->task->database;
 
-    if (n->phase == NODE_OPEN)
-        snapshot_tasks_submit(n, throttle->task, ENV_LANE_READ, throttle->run, throttle->done);
+    if (d->phase == NODE_OPEN)
+        snapshot_tasks_submit(d, throttle->task, ENV_LANE_READ, throttle->run, throttle->done);
 }
 
 void io_throttle_submit(struct io_throttle *throttle, bool hurry,
@@ -51,7 +51,7 @@ void io_throttle_submit(struct io_throttle *throttle, bool hurry,
     throttle->done = done;
     throttle->pause_ns = 0; /* after the task was submitted, its lane may write this field */
     if (pause_ns == 0)
-        snapshot_tasks_submit(throttle->task->node, throttle->task, ENV_LANE_READ, run, done);
+        snapshot_tasks_submit(throttle->task->database, throttle->task, ENV_LANE_READ, run, done);
     else
         env_timer_arm(&throttle->timer, pause_ns);
 }
@@ -61,11 +61,11 @@ void io_throttle_stop(struct io_throttle *throttle)
     env_timer_disarm(&throttle->timer);
 }
 
-void io_throttle_init(struct io_throttle *throttle, struct node *n, struct snapshot_task *task)
+void io_throttle_init(struct io_throttle *throttle, struct database *d, struct snapshot_task *task)
 {
-    task->node = n;
+    task->database = d;
     throttle->task = task;
-    throttle->chunk_bytes = n->config.limits.io_chunk_bytes / 2;
+    throttle->chunk_bytes = d->node->config.limits.io_chunk_bytes / 2;
     throttle->pause_ns = 0;
-    env_timer_init(&throttle->timer, n->env, timer_fired, throttle);
+    env_timer_init(&throttle->timer, d->env, timer_fired, throttle);
 }

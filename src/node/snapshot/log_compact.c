@@ -40,6 +40,11 @@ static uint64_t files_limit(const struct node *n, uint64_t index)
 
 void log_compact(struct node *n, uint64_t index)
 {
+    struct catalog_save *others = &n->snapshot.catalog;
+
+    others->compact_index = index > others->compact_index ? index : others->compact_index;
+    if (atomic_load(&n->first_database_index) && index > others->durable_index)
+        index = others->durable_index;
     if (index <= n->view.snapshot_index)
         return;
     uint64_t term = raft_term_at(n->replication.raft, index);
@@ -57,15 +62,15 @@ void log_compact(struct node *n, uint64_t index)
 void log_compact_for_space(struct node *n)
 {
     enum { PROGRESS_MS = 10000 };
-    struct snapshot_policy *p = &n->snapshot.policy;
+    struct snapshot_policy *p = &n->default_db->snapshot.policy;
 
     if (n->phase != NODE_OPEN || !disk_reserve_is_near(n) ||
-        !database_access_allows(n, USE_SNAPSHOT))
+        !database_access_allows(n->default_db, USE_SNAPSHOT))
         return;
     /* A node that cannot store or apply entries needs the space of the old ones. */
-    bool blocked = n->replication.log.full || n->request.apply.obstacle.text[0];
+    bool blocked = n->replication.log.full || n->default_db->request.apply.obstacle.text[0];
     uint64_t keep_bytes = blocked ? 0 : n->request.space.reserve_bytes / 2;
-    uint64_t index = trailing_start(n, n->snapshot.stored.index, keep_bytes);
+    uint64_t index = trailing_start(n, n->default_db->snapshot.stored.index, keep_bytes);
     uint64_t now_ns = env_now_ns(n->env);
     raft_view_get(n->replication.raft, &n->view);
     uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;

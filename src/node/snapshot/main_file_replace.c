@@ -20,247 +20,247 @@
 
 enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000, TRANSFER_PAUSE_MS = 10000 };
 
-static void step_set(struct node *n, enum replace_step step)
+static void step_set(struct database *d, enum replace_step step)
 {
-    ASSERT((step == REPLACE_WAIT_READERS) == (n->snapshot.replace.step == REPLACE_IDLE));
-    n->snapshot.replace.step = step;
-    access_state_update(n);
+    ASSERT((step == REPLACE_WAIT_READERS) == (d->snapshot.replace.step == REPLACE_IDLE));
+    d->snapshot.replace.step = step;
+    access_state_update(d);
 }
 
-static bool given_back(struct node *n, const char *why)
+static bool given_back(struct database *d, const char *why)
 {
-    struct main_file_replace *r = &n->snapshot.replace;
-    bool other = n->phase != NODE_OPEN || n->snapshot.repair.exclusive ||
-                 n->snapshot.install.step != INSTALL_IDLE;
+    struct main_file_replace *r = &d->snapshot.replace;
+    bool other = d->phase != NODE_OPEN || d->snapshot.repair.exclusive ||
+                 d->snapshot.install.step != INSTALL_IDLE;
 
     if (other) {
         env_timer_disarm(&r->timer);
-        step_set(n, REPLACE_IDLE);
-        log_apply_abandon(n, n->phase == NODE_OPEN ? ERR_LEADERSHIP_LOST : ERR_CANCELED, why);
-        n->events->job_ended(n);
+        step_set(d, REPLACE_IDLE);
+        log_apply_abandon(d, d->phase == NODE_OPEN ? ERR_LEADERSHIP_LOST : ERR_CANCELED, why);
+        d->events->database_job_ended(d);
     }
     return other;
 }
 
 /* Writes a file to find out whether there is space, because a quota does not show in the free space.
  * Returns 0 or ERR_NOSPC. */
-static int spare_create(struct node *n)
+static int spare_create(struct database *d)
 {
     enum { PAGES = 16 };
     static const uint8_t page[WIRE_PAGE_BYTES];
     struct env_file *f = NULL;
     char path[DB_PATH_MAX + 32];
 
-    (void)snprintf(path, sizeof(path), "%s/" DB_SPARE_NAME, n->dir);
-    int rc = env_file_open(n->env, path, ENV_FILE_CREATE, &f);
+    (void)snprintf(path, sizeof(path), "%s/" DB_SPARE_NAME, d->dir);
+    int rc = env_file_open(d->env, path, ENV_FILE_CREATE, &f);
     for (uint64_t i = 0; rc == 0 && i < PAGES; i++)
         rc = env_file_write(f, page, sizeof(page), i * sizeof(page));
     env_file_close(f);
     if (rc)
-        (void)snapshot_tasks_remove_spare(n);
+        (void)snapshot_tasks_remove_spare(d);
     return rc == ERR_NOSPC ? rc : 0;
 }
 
 static void space_probe(struct snapshot_task *t)
 {
-    t->rc = spare_create(t->node);
-    (void)snapshot_tasks_remove_spare(t->node);
+    t->rc = spare_create(t->database);
+    (void)snapshot_tasks_remove_spare(t->database);
 }
 
 static void space_probed(struct snapshot_task *t)
 {
-    t->node->snapshot.replace.lacks_space = t->rc != 0;
+    t->database->snapshot.replace.lacks_space = t->rc != 0;
 }
 
-static void stall(struct node *n);
+static void stall(struct database *d);
 
 /* The entry was applied, or the remaining entries need the same treatment. */
 static void replaced(struct snapshot_task *t)
 {
-    struct node *n = t->node;
-    struct main_file_replace *r = &n->snapshot.replace;
+    struct database *d = t->database;
+    struct main_file_replace *r = &d->snapshot.replace;
 
     ASSERT(r->step == REPLACE_APPLY);
     space_probed(t);
     if (r->lacks_space) {
-        if (!given_back(n, "the entry was not applied here yet"))
-            stall(n);
+        if (!given_back(d, "the entry was not applied here yet"))
+            stall(d);
         return;
     }
     if (r->done) {
-        ASSERT(r->index > n->snapshot.stored.index);
-        n->snapshot.stored.index = r->index;
-        n->snapshot.stored.term = r->term;
-        n->db_settings = r->settings;
+        ASSERT(r->index > d->snapshot.stored.index);
+        d->snapshot.stored.index = r->index;
+        d->snapshot.stored.term = r->term;
+        d->db_settings = r->settings;
     }
-    step_set(n, REPLACE_IDLE);
-    log_apply_finished(n);
-    log_apply_start_next(n);
-    request_read_start_next(n);
+    step_set(d, REPLACE_IDLE);
+    log_apply_finished(d);
+    log_apply_start_next(d);
+    request_read_resume(d);
 }
 
 static void replace_run(struct snapshot_task *t)
 {
-    struct node *n = t->node;
+    struct database *d = t->database;
 
-    ASSERT(n->request.readers_busy == 0);
-    ASSERT(n->request.backup_count == 0);
-    t->rc = spare_create(n);
+    ASSERT(d->request.readers_busy == 0);
+    ASSERT(d->request.backup_count == 0);
+    t->rc = spare_create(d);
     if (t->rc)
         return;
-    n->request.apply.entries[0].prepared = true;
-    n->snapshot.replace.done =
+    d->request.apply.entries[0].prepared = true;
+    d->snapshot.replace.done =
         false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
-    log_apply_run(n);
-    (void)snapshot_tasks_remove_spare(n);
-    if (n->snapshot.replace.done && n->request.apply.run_state.applied_index != 0)
-        db_settings(n->db, &n->snapshot.replace.settings);
+    log_apply_run(d);
+    (void)snapshot_tasks_remove_spare(d);
+    if (d->snapshot.replace.done && d->request.apply.run_state.applied_index != 0)
+        db_settings(d->db, &d->snapshot.replace.settings);
 }
 
 static void readers_closed(struct snapshot_task *t)
 {
-    struct node *n = t->node;
+    struct database *d = t->database;
 
-    ASSERT(n->snapshot.replace.step == REPLACE_APPLY);
-    if (!given_back(n, "the entry was not applied here yet"))
-        snapshot_tasks_submit(n, t, ENV_LANE_APPLY, replace_run, replaced);
+    ASSERT(d->snapshot.replace.step == REPLACE_APPLY);
+    if (!given_back(d, "the entry was not applied here yet"))
+        snapshot_tasks_submit(d, t, ENV_LANE_APPLY, replace_run, replaced);
 }
 
 static void readers_close(struct snapshot_task *t)
 {
-    request_read_close_connections(t->node);
+    request_read_close_connections(t->database);
 }
 
 /* The snapshot must have the index before the entry. Otherwise a crash would lose the entries
  * between them. */
-static bool snapshot_is_current(const struct node *n)
+static bool snapshot_is_current(const struct database *d)
 {
-    return n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.stored.index == n->applied_index;
+    return d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.stored.index == d->applied_index;
 }
 
-static void stall(struct node *n)
+static void stall(struct database *d)
 {
-    struct main_file_replace *r = &n->snapshot.replace;
-    const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : n->snapshot.take.obstacle.text;
+    struct main_file_replace *r = &d->snapshot.replace;
+    const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : d->snapshot.take.obstacle.text;
     struct err_text why;
 
     ASSERT(r->step != REPLACE_STALLED);
-    ASSERT(n->phase == NODE_OPEN);
+    ASSERT(d->phase == NODE_OPEN);
     ASSERT(!r->task.queued);
     (void)err_set(&r->stall, ERR_NOT_READY,
                   "writes are refused until a load has been applied, which needs a snapshot: %s",
                   obstacle);
-    env_error(n->env, "store", "%s", r->stall.text);
-    step_set(n, REPLACE_STALLED);
+    env_error(d->env, "store", "%s", r->stall.text);
+    step_set(d, REPLACE_STALLED);
     env_timer_arm(&r->timer, 0);
     (void)err_set(&why, ERR_TIMEOUT, "the entry is applied here after a snapshot: %s", obstacle);
-    log_apply_abandon(n, ERR_TIMEOUT, why.text);
-    request_write_refuse_all(n, ERR_NOT_READY, r->stall.text);
-    request_read_start_next(n);
+    log_apply_abandon(d, ERR_TIMEOUT, why.text);
+    request_write_refuse_all(d, ERR_NOT_READY, r->stall.text);
+    request_read_resume(d);
 }
 
 /* If all nodes are stalled, each transfers leadership at most once in TRANSFER_PAUSE_MS. */
-static void stalled_retry(struct node *n)
+static void stalled_retry(struct database *d)
 {
-    struct main_file_replace *r = &n->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot.replace;
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
-    uint64_t now_ns = env_now_ns(n->env);
+    uint64_t now_ns = env_now_ns(d->env);
 
     ASSERT(r->step == REPLACE_STALLED);
     env_timer_arm(&r->timer, AGAIN_MS * ENV_MS_NS);
-    snapshot_take_request(n);
+    snapshot_take_request(d);
     if (r->lacks_space && !r->task.queued)
-        snapshot_tasks_submit(n, &r->task, ENV_LANE_READ, space_probe, space_probed);
-    if (n->view.role == RAFT_LEADER && !n->view.transferring &&
+        snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, space_probe, space_probed);
+    if (d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
         (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
         r->transfer_ns = now_ns;
-        (void)raft_driver_step(n, &in); /* refused if there is no other voter */
+        (void)raft_driver_step(d->node, &in); /* refused if there is no other voter */
     }
 }
 
-void main_file_replace_progress(struct node *n)
+void main_file_replace_progress(struct database *d)
 {
-    struct main_file_replace *r = &n->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot.replace;
 
-    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || n->request.apply.busy ||
-        r->task.queued || given_back(n, "the database of this node is being replaced"))
+    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || d->request.apply.busy ||
+        r->task.queued || given_back(d, "the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
-        if (!snapshot_is_current(n) || r->lacks_space)
+        if (!snapshot_is_current(d) || r->lacks_space)
             return;
-        env_log(n->env, "store", "the snapshot has succeeded: writes are accepted");
+        env_log(d->env, "store", "the snapshot has succeeded: writes are accepted");
         env_timer_disarm(&r->timer);
-        step_set(n, REPLACE_IDLE);
-        log_apply_start_next(n);
+        step_set(d, REPLACE_IDLE);
+        log_apply_start_next(d);
         return;
     }
-    if (snapshot_take_stalled(n)) {
-        stall(n);
+    if (snapshot_take_stalled(d)) {
+        stall(d);
         return;
     }
-    if (n->request.readers_busy > 0 || n->request.backup_count > 0 ||
-        n->snapshot.take.step != SNAPSHOT_IDLE)
+    if (d->request.readers_busy > 0 || d->request.backup_count > 0 ||
+        d->snapshot.take.step != SNAPSHOT_IDLE)
         return;
     env_timer_disarm(&r->timer);
-    if (!snapshot_is_current(n)) {
+    if (!snapshot_is_current(d)) {
         if (r->step == REPLACE_WAIT_SNAPSHOT) { /* it has failed */
-            stall(n);
+            stall(d);
         } else {
-            step_set(n, REPLACE_WAIT_SNAPSHOT);
-            snapshot_take_begin(n);
+            step_set(d, REPLACE_WAIT_SNAPSHOT);
+            snapshot_take_begin(d);
         }
         return;
     }
-    step_set(n, REPLACE_APPLY);
-    ASSERT(n->request.apply.count > 0);
-    r->index = n->request.apply.entries[0].index;
-    r->term = n->request.apply.entries[0].term;
-    snapshot_tasks_submit(n, &r->task, ENV_LANE_READ, readers_close, readers_closed);
+    step_set(d, REPLACE_APPLY);
+    ASSERT(d->request.apply.count > 0);
+    r->index = d->request.apply.entries[0].index;
+    r->term = d->request.apply.entries[0].term;
+    snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
 static void timer_fired(struct env_timer *timer)
 {
-    struct node *n = timer->ctx;
+    struct database *d = timer->ctx;
 
-    if (n->snapshot.replace.step == REPLACE_WAIT_READERS)
-        request_read_cancel_all(n, true);
-    if (n->snapshot.replace.step == REPLACE_STALLED)
-        stalled_retry(n);
-    main_file_replace_progress(n);
+    if (d->snapshot.replace.step == REPLACE_WAIT_READERS)
+        request_read_cancel_all(d, true);
+    if (d->snapshot.replace.step == REPLACE_STALLED)
+        stalled_retry(d);
+    main_file_replace_progress(d);
 }
 
-void main_file_replace_begin(struct node *n)
+void main_file_replace_begin(struct database *d)
 {
-    struct main_file_replace *r = &n->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot.replace;
 
     ASSERT(r->step == REPLACE_IDLE);
-    ASSERT(!n->request.apply.busy);
-    ASSERT(n->request.apply.count > 0);
+    ASSERT(!d->request.apply.busy);
+    ASSERT(d->request.apply.count > 0);
     r->lacks_space = false;
-    step_set(n, REPLACE_WAIT_READERS);
-    request_read_cancel_all(n, false);
+    step_set(d, REPLACE_WAIT_READERS);
+    request_read_cancel_all(d, false);
     env_timer_arm(&r->timer, READS_TIMEOUT_MS * ENV_MS_NS);
-    main_file_replace_progress(n);
+    main_file_replace_progress(d);
 }
 
-void main_file_replace_stop(struct node *n)
+void main_file_replace_stop(struct database *d)
 {
-    struct main_file_replace *r = &n->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot.replace;
     /* The task will not be started any more. */
-    bool waits = r->task.queued && n->snapshot.stored.running != &r->task;
+    bool waits = r->task.queued && d->snapshot.stored.running != &r->task;
 
-    ASSERT(n->phase == NODE_STOPPING);
+    ASSERT(d->phase == NODE_STOPPING);
     env_timer_disarm(&r->timer);
     if (waits) {
         list_remove(&r->task.link);
         r->task.queued = false;
     }
     if (r->step != REPLACE_IDLE && (r->step != REPLACE_APPLY || waits))
-        (void)given_back(n, "the node is stopping");
+        (void)given_back(d, "the node is stopping");
 }
 
-void main_file_replace_init(struct node *n)
+void main_file_replace_init(struct database *d)
 {
-    n->snapshot.replace.task.node = n;
-    env_timer_init(&n->snapshot.replace.timer, n->env, timer_fired, n);
+    d->snapshot.replace.task.database = d;
+    env_timer_init(&d->snapshot.replace.timer, d->env, timer_fired, d);
 }

@@ -10,16 +10,17 @@ struct node_export_position node_export_position(const struct node *n)
 {
     struct node_export_position p = {
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
-                 n->applied_index >= n->view.term_start_index && !n->snapshot.repair.active &&
-                 !node_former_is_pending(n) && !node_awaits_restore(n) &&
-                 !db_state_is_only_restored(&n->request.apply.state),
+                 n->default_db->applied_index >= n->view.term_start_index &&
+                 !n->default_db->snapshot.repair.active && !node_former_is_pending(n) &&
+                 !node_awaits_restore(n) &&
+                 !db_state_is_only_restored(&n->default_db->request.apply.state),
         .term_start_index = n->view.term_start_index,
-        .proposed_bytes = n->request.space.pace.proposed_bytes,
+        .proposed_bytes = n->request.space.archive.proposed_bytes,
         .cluster_id = n->cluster_id,
         .idle = n->request.read_index.idle,
         .term = n->view.hard.term,
-        .index = n->applied_index,
-        .checksum = n->request.apply.state.checksum,
+        .index = n->default_db->applied_index,
+        .checksum = n->default_db->request.apply.state.checksum,
     };
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
@@ -99,7 +100,7 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
 
     ASSERT(first <= last);
     /* Until its reset, the log may have entries that a received snapshot has replaced. */
-    if (n->snapshot.install.step != INSTALL_IDLE) {
+    if (n->default_db->snapshot.install.step != INSTALL_IDLE) {
         part_end(x, ERR_NOT_FOUND);
         return;
     }
@@ -147,7 +148,7 @@ uint64_t node_export_first_index(const struct node *n)
 
 void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(void *ctx), void *ctx)
 {
-    struct load_pace *pace = &n->request.space.pace;
+    struct archive_pace *pace = &n->request.space.archive;
 
     ASSERT(archived_bytes <= pace->proposed_bytes);
     pace->archived_bytes = archived_bytes;
@@ -172,8 +173,8 @@ static void send_end(struct node_export *x)
 
 static void chunk_run(struct snapshot_task *t)
 {
-    struct node_export *x = &t->node->snapshot.exported;
-    struct snapshot_store *stored = t->node->snapshot.stored.store;
+    struct node_export *x = &t->database->node->snapshot.exported;
+    struct snapshot_store *stored = t->database->node->default_db->snapshot.stored.store;
 
     if (x->restart) {
         send_end(x);
@@ -188,13 +189,14 @@ static void chunk_run(struct snapshot_task *t)
 
 static void chunk_done(struct snapshot_task *t)
 {
-    struct node *n = t->node;
+    struct node *n = t->database->node;
     struct node_export *x = &n->snapshot.exported;
-    int64_t now_ns = env_wall_ns(n->env), entry_ns = n->request.apply.state.entry_wall_ns;
+    int64_t now_ns = env_wall_ns(n->env),
+            entry_ns = n->default_db->request.apply.state.entry_wall_ns;
 
     ASSERT(!x->part.last || !x->send);
     if (t->rc == ERR_CORRUPT && n->phase == NODE_OPEN)
-        repair_on_damage(n, t->why.text);
+        repair_on_damage(n->default_db, t->why.text);
     x->part.wall_ns = now_ns > entry_ns ? now_ns : entry_ns;
     part_end(x, t->rc == 0 && buf_len(&x->bytes) == 0 ? ERR_BUSY : t->rc);
 }
@@ -204,14 +206,15 @@ void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_exp
 {
     struct node_export *x = part_begin(&n->snapshot.exported, done, ctx);
 
-    if (n->snapshot.stored.index < index) {
-        bool failed = n->snapshot.take.step == SNAPSHOT_IDLE && n->snapshot.take.index >= index;
-        snapshot_take_request(n);
+    if (n->default_db->snapshot.stored.index < index) {
+        bool failed = n->default_db->snapshot.take.step == SNAPSHOT_IDLE &&
+                      n->default_db->snapshot.take.index >= index;
+        snapshot_take_request(n->default_db);
         part_end(x, failed ? ERR_NOT_READY : ERR_BUSY);
         return;
     }
     x->restart = restart;
-    snapshot_tasks_submit(n, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
+    snapshot_tasks_submit(n->default_db, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
 }
 
 int node_export_db_state(struct slice state, struct slice *db_state)

@@ -36,26 +36,26 @@ static struct db_page_id page_of(uint64_t id)
 /* ---- the damaged node ------------------------------------------------------------------------ */
 
 /* The time does not run out while the pages of other jobs arrive. */
-static bool waits_longer(struct node *n, uint64_t began_ns)
+static bool waits_longer(struct database *d, uint64_t began_ns)
 {
-    const uint64_t found_ns = atomic_load(&n->snapshot.pages.found_ns);
+    const uint64_t found_ns = atomic_load(&d->snapshot.pages.found_ns);
 
-    return env_job_sleep(n->env, POLL_MS * ENV_MS_NS, &n->snapshot.stored.stopping) &&
-           env_now_ns(n->env) < (found_ns > began_ns ? found_ns : began_ns) +
-                                    n->config.heartbeat_timeout_ms * ENV_MS_NS;
+    return env_job_sleep(d->env, POLL_MS * ENV_MS_NS, &d->snapshot.stored.stopping) &&
+           env_now_ns(d->env) < (found_ns > began_ns ? found_ns : began_ns) +
+                                    d->node->config.heartbeat_timeout_ms * ENV_MS_NS;
 }
 
-bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
+bool page_repair_fetch(void *database, struct db_page_id page, void *dst)
 {
-    struct node *n = node;
-    struct page_repair *r = &n->snapshot.pages;
-    const uint64_t began_ns = env_now_ns(n->env);
+    struct database *d = database;
+    struct page_repair *r = &d->snapshot.pages;
+    const uint64_t began_ns = env_now_ns(d->env);
     int state;
 
     if (!atomic_load(&r->possible))
         return false;
     while (!move(r, FREE, CLAIMED))
-        if (!waits_longer(n, began_ns))
+        if (!waits_longer(d, began_ns))
             return false;
     /* Many jobs can wait for the same page. */
     const bool known =
@@ -63,7 +63,7 @@ bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
     atomic_store(&r->wanted_id, id_of(page));
     atomic_store(&r->state, known ? FOUND : WANTED);
     while ((state = atomic_load(&r->state)) < FOUND)
-        if (!waits_longer(n, began_ns) && (move(r, WANTED, FREE) || move(r, ASKED, FREE)))
+        if (!waits_longer(d, began_ns) && (move(r, WANTED, FREE) || move(r, ASKED, FREE)))
             return false;
     if (state == FOUND)
         memcpy(dst, r->page, sizeof(r->page));
@@ -73,10 +73,10 @@ bool page_repair_fetch(void *node, struct db_page_id page, void *dst)
 
 /* For much damage, one transfer is faster than single pages. But it needs a sender that still
  * serves, so there is no limit while another member is damaged too. */
-static bool budget_take(struct node *n)
+static bool budget_take(struct database *d)
 {
-    struct page_repair *r = &n->snapshot.pages;
-    const uint64_t now_ns = env_now_ns(n->env);
+    struct page_repair *r = &d->snapshot.pages;
+    const uint64_t now_ns = env_now_ns(d->env);
 
     if (now_ns >= r->period_end_ns) {
         r->period_end_ns = now_ns + BUDGET_PERIOD_S * ENV_S_NS;
@@ -86,26 +86,27 @@ static bool budget_take(struct node *n)
            (r->other_damaged_ns && now_ns < r->other_damaged_ns + BUDGET_PERIOD_S * ENV_S_NS);
 }
 
-void page_repair_check(struct node *n)
+void page_repair_check(struct database *d)
 {
-    struct page_repair *r = &n->snapshot.pages;
-    uint8_t body[ID_BYTES];
+    struct page_repair *r = &d->snapshot.pages;
+    uint8_t body[2 * ID_BYTES];
 
     atomic_store_explicit(&r->possible,
-                          n->replication.conn_count > 0 && !n->snapshot.repair.exclusive,
+                          d->node->replication.conn_count > 0 && !d->snapshot.repair.exclusive,
                           memory_order_relaxed);
     if (atomic_load(&r->state) != WANTED || !move(r, WANTED, ASKED))
         return;
-    const struct wire_conf *conf = budget_take(n) ? node_conf(n) : NULL;
+    const struct wire_conf *conf = budget_take(d) ? node_conf(d->node) : NULL;
     r->asked_id = atomic_load(&r->wanted_id);
     r->unanswered = 0;
-    r->stream++;
+    r->stream = peer_next_stream(d->node->peers);
+    put_u64(body + ID_BYTES, d->id);
     put_u64(body, r->asked_id);
     for (uint32_t i = 0; conf && i < conf->count; i++) {
         const peer_conn c =
-            conf->members[i].id != n->id ? peer_conns_to(n, conf->members[i].id) : 0;
-        r->unanswered += c && peer_send(n->peers, c, WIRE_PAGE_REQ, r->stream,
-                                        slice_of(body, sizeof(body))) == 0;
+            conf->members[i].id != d->node->id ? peer_conns_to(d->node, conf->members[i].id) : 0;
+        r->unanswered += c && peer_send(d->node->peers, c, WIRE_PAGE_REQ, r->stream,
+                                        slice_of(body, d->id ? sizeof(body) : ID_BYTES)) == 0;
     }
     if (r->unanswered == 0)
         (void)move(r, ASKED, MISSING);
@@ -113,35 +114,41 @@ void page_repair_check(struct node *n)
 
 static void polled(struct env_timer *timer)
 {
-    struct node *n = timer->ctx;
+    struct database *d = timer->ctx;
 
-    page_repair_check(n);
-    if (env_now_ns(n->env) < atomic_load(&n->snapshot.pages.found_ns) + POLL_FOR_MS * ENV_MS_NS)
+    page_repair_check(d);
+    if (env_now_ns(d->env) < atomic_load(&d->snapshot.pages.found_ns) + POLL_FOR_MS * ENV_MS_NS)
         env_timer_arm(timer, POLL_MS * ENV_MS_NS);
 }
 
-void page_repair_init(struct node *n)
+void page_repair_init(struct database *d)
 {
-    env_timer_init(&n->snapshot.pages.poll, n->env, polled, n);
+    env_timer_init(&d->snapshot.pages.poll, d->env, polled, d);
 }
 
-static void on_reply(struct node *n, const struct wire_frame *f)
+static bool is_member(const struct node *n, const struct peer_conns_entry *from)
 {
-    struct page_repair *r = &n->snapshot.pages;
+    return node_member(n, from->id) && !peer_conns_is_another(n, from);
+}
+
+void page_repair_on_reply(struct database *d, const struct peer_conns_entry *from,
+                          const struct wire_frame *f)
+{
+    struct page_repair *r = &d->snapshot.pages;
+
+    if (f->stream != r->stream || r->unanswered == 0 || !is_member(d->node, from))
+        return;
     const bool right = f->body.len == sizeof(r->page) &&
                        crc32c(0, f->body.data, f->body.len) == page_of(r->asked_id).crc;
-
-    if (f->stream != r->stream || r->unanswered == 0)
-        return;
     r->unanswered--;
     if (right && move(r, ASKED, FILLING)) {
         memcpy(r->page, f->body.data, sizeof(r->page));
         r->found_id = r->asked_id;
-        n->counters.repaired_pages++;
+        d->node->counters.repaired_pages++;
         PROBE(PAGE_FETCHED, true);
-        atomic_store(&r->found_ns, env_now_ns(n->env));
+        atomic_store(&r->found_ns, env_now_ns(d->env));
         atomic_store(&r->state, FOUND);
-        if (n->phase == NODE_OPEN)
+        if (d->phase == NODE_OPEN)
             env_timer_arm(&r->poll, POLL_MS * ENV_MS_NS);
     } else if (r->unanswered == 0) {
         (void)move(r, ASKED, MISSING);
@@ -152,7 +159,7 @@ static void on_reply(struct node *n, const struct wire_frame *f)
 
 struct lookup {
     struct env_job job;
-    struct node *node;
+    struct database *database;
     peer_conn conn;
     uint32_t stream;
     struct db_page_id wanted;
@@ -164,61 +171,60 @@ static void lookup_run(struct env_job *job)
 {
     struct lookup *l = LIST_ENTRY(job, struct lookup, job);
 
-    l->found = db_page_find(l->node->db, l->wanted, l->page);
+    l->found = db_page_find(l->database->db, l->wanted, l->page);
 }
 
 static void lookup_done(struct env_job *job)
 {
     struct lookup *l = LIST_ENTRY(job, struct lookup, job);
-    struct node *n = l->node;
+    struct database *d = l->database;
 
-    ASSERT(n->snapshot.pages.lookups > 0);
-    if (n->phase == NODE_OPEN)
-        (void)!peer_send(n->peers, l->conn, WIRE_PAGE_RES, l->stream,
+    ASSERT(d->snapshot.pages.lookups > 0);
+    if (d->phase == NODE_OPEN)
+        (void)!peer_send(d->node->peers, l->conn, WIRE_PAGE_RES, l->stream,
                          slice_of(l->page, l->found ? sizeof(l->page) : 0));
     mem_free(l);
-    n->snapshot.pages.lookups--;
-    n->request.readers_busy--;
-    n->events->job_ended(n);
+    d->snapshot.pages.lookups--;
+    d->request.readers_busy--;
+    d->events->database_job_ended(d);
 }
 
 /* A node that awaits its own repair may have the only intact copy of another page. */
-static bool has_pages(const struct node *n)
+static bool has_pages(const struct database *d)
 {
-    return database_access_allows(n, USE_SNAPSHOT) ||
-           (n->request.access == ACCESS_REPAIRING && n->snapshot.replace.step == REPLACE_IDLE &&
-            n->db);
+    return database_access_allows(d, USE_SNAPSHOT) ||
+           (d->request.access == ACCESS_REPAIRING && d->snapshot.replace.step == REPLACE_IDLE &&
+            d->db);
 }
 
-static void on_request(struct node *n, peer_conn c, const struct wire_frame *f)
+uint64_t page_repair_database(const struct wire_frame *request)
 {
-    const bool possible =
-        f->body.len == ID_BYTES && n->snapshot.pages.lookups < RAFT_NODES_MAX && has_pages(n);
-    struct lookup *l = possible ? mem_alloc(sizeof(*l)) : NULL;
+    return request->body.len == (size_t)2 * ID_BYTES ? get_u64(request->body.data + ID_BYTES) : 0;
+}
 
-    n->snapshot.pages.other_damaged_ns = env_now_ns(n->env);
+void page_repair_on_request(struct node *n, struct database *d, const struct peer_conns_entry *from,
+                            const struct wire_frame *f)
+{
+    const peer_conn c = from->conn;
+
+    if (!is_member(n, from))
+        return;
+    const bool possible = d && (d->id != 0 || f->body.len == ID_BYTES) &&
+                          d->snapshot.pages.lookups < RAFT_NODES_MAX && has_pages(d);
+    struct lookup *l = possible ? mem_alloc(sizeof(*l)) : NULL;
+    if (d)
+        d->snapshot.pages.other_damaged_ns = env_now_ns(d->env);
     if (!l) {
         (void)!peer_send(n->peers, c, WIRE_PAGE_RES, f->stream, slice_str(""));
         return;
     }
-    ASSERT(n->db);
+    ASSERT(d->db);
     *l = (struct lookup){.job = {.run = lookup_run, .done = lookup_done},
-                         .node = n,
+                         .database = d,
                          .conn = c,
                          .stream = f->stream,
                          .wanted = page_of(get_u64(f->body.data))};
-    n->snapshot.pages.lookups++;
-    n->request.readers_busy++; /* the database stays open */
-    env_job_submit(n->env, ENV_LANE_READ, &l->job);
-}
-
-void page_repair_on_frame(struct node *n, const struct peer_conns_entry *from,
-                          const struct wire_frame *f)
-{
-    if (!node_member(n, from->id) || peer_conns_is_another(n, from))
-        return;
-    if (f->kind == WIRE_PAGE_REQ)
-        on_request(n, from->conn, f);
-    else
-        on_reply(n, f);
+    d->snapshot.pages.lookups++;
+    d->request.readers_busy++; /* the database stays open */
+    env_job_submit(d->env, ENV_LANE_READ, &l->job);
 }

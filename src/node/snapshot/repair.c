@@ -13,68 +13,62 @@
  * until it has reached its former index. */
 #include "node_int.h"
 
-enum { REPAIR_TRY_MS = 500, LEADER_TRIES = 3, FOLLOWER_TRIES = 6 };
+enum { REPAIR_TRY_MS = 500, FOLLOWER_TRIES = 6 };
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
 /* Returns the leader at first, then also each other node in turn; 0: none now. */
-static raft_id source_choose(struct node *n)
+static raft_id source_choose(struct database *d)
 {
-    struct repair *r = &n->snapshot.repair;
-    const struct wire_conf *conf = node_conf(n);
-    raft_id leader = n->view.leader;
+    struct repair *r = &d->snapshot.repair;
+    const struct wire_conf *conf = node_conf(d->node);
+    raft_id leader = d->node->view.leader;
 
     if (leader == 0 || !conf)
         return 0; /* without a leader the commit index is unknown */
-    if (leader != n->id && (r->tries < LEADER_TRIES || r->tries % 2 == 0))
+    if (leader != d->node->id && (r->tries < REPAIR_LEADER_TRIES || r->tries % 2 == 0))
         return leader;
     for (uint32_t i = 0; i < conf->count; i++) {
         raft_id id = conf->members[(r->tries / 2 + i) % conf->count].id;
-        if (id != n->id && peer_conns_to(n, id))
+        if (id != d->node->id && peer_conns_to(d->node, id))
             return id;
     }
     return 0;
-}
-
-/* If all nodes are damaged, in different pages, each tries to complete its own snapshot or that
- * of another. Only a CRC-32C identifies a page that its sender cannot read, so this comes last. */
-bool repair_is_last_resort(const struct node *n)
-{
-    return n->snapshot.repair.exclusive && n->snapshot.repair.tries > LEADER_TRIES;
 }
 
 /* ---- leadership ------------------------------------------------------------------------------ */
 
 /* A leader cannot install a snapshot. If this node fails to repair itself, the leader may be the
  * only node that can, so they change places. */
-bool repair_refuses_leadership(const struct node *n)
+bool repair_refuses_leadership(const struct database *d)
 {
-    const struct repair *r = &n->snapshot.repair;
+    const struct repair *r = &d->snapshot.repair;
 
     return r->exclusive &&
-           (r->tries < r->led_tries + FOLLOWER_TRIES || n->snapshot.receiver.active ||
-            n->snapshot.install.step != INSTALL_IDLE);
+           (r->tries < r->led_tries + FOLLOWER_TRIES || d->snapshot.receiver.active ||
+            d->snapshot.install.step != INSTALL_IDLE);
 }
 
-void repair_on_elected(struct node *n)
+void repair_on_elected(struct database *d)
 {
-    n->snapshot.repair.offers = 0;
-    if (n->snapshot.repair.exclusive)
-        env_timer_arm(&n->snapshot.repair.timer, REPAIR_TRY_MS * ENV_MS_NS);
+    d->snapshot.repair.offers = 0;
+    if (d->snapshot.repair.exclusive)
+        env_timer_arm(&d->snapshot.repair.timer, REPAIR_TRY_MS * ENV_MS_NS);
 }
 
 /* Raft chooses first. That voter may be damaged too, so then each one is asked in turn. */
-static void leadership_offer(struct node *n)
+static void leadership_offer(struct database *d)
 {
-    struct repair *r = &n->snapshot.repair;
+    struct repair *r = &d->snapshot.repair;
 
     r->led_tries = r->tries;
-    for (uint32_t i = 0; i < n->view.peer_count && !n->view.transferring; i++) {
-        const raft_id to = r->offers ? n->view.peers[r->offers % n->view.peer_count].id : 0;
+    for (uint32_t i = 0; i < d->node->view.peer_count && !d->node->view.transferring; i++) {
+        const raft_id to =
+            r->offers ? d->node->view.peers[r->offers % d->node->view.peer_count].id : 0;
         struct raft_in in = {.kind = RAFT_IN_TRANSFER, .u.transfer_to = to};
         r->offers++;
-        if (raft_driver_step(n, &in) == 0 && to == 0)
-            env_warn(n->env, "repair",
+        if (raft_driver_step(d->node, &in) == 0 && to == 0)
+            env_warn(d->env, "repair",
                      "transferring leadership: the database of this node is unusable");
     }
 }
@@ -83,58 +77,59 @@ static void leadership_offer(struct node *n)
 
 static void tried(struct env_timer *timer)
 {
-    struct node *n = timer->ctx;
-    uint32_t slower = n->snapshot.repair.tries < 6 ? n->snapshot.repair.tries : 6;
+    struct database *d = timer->ctx;
+    uint32_t slower = d->snapshot.repair.tries < 6 ? d->snapshot.repair.tries : 6;
 
-    ASSERT(n->snapshot.repair.active);
-    ASSERT(n->phase == NODE_OPEN);
+    ASSERT(d->snapshot.repair.active);
+    ASSERT(d->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
-    if (!n->snapshot.repair.exclusive) {
-        n->snapshot.repair.tries++;
-        snapshot_take_rewrite_all(n);
-    } else if (n->view.role == RAFT_LEADER) {
+    if (!d->snapshot.repair.exclusive) {
+        d->snapshot.repair.tries++;
+        snapshot_take_rewrite_all(d);
+    } else if (d->node->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
-        leadership_offer(n);
-    } else if (!n->snapshot.receiver.active && n->snapshot.install.step == INSTALL_IDLE) {
-        raft_id from = source_choose(n);
+        leadership_offer(d);
+    } else if (!d->snapshot.receiver.active && d->snapshot.install.step == INSTALL_IDLE) {
+        raft_id from = source_choose(d);
         if (from == 0)
             return;
-        n->snapshot.repair.tries++;
-        const bool goes_back = repair_is_last_resort(n) && n->snapshot.repair.sender_damaged;
-        if (goes_back && n->snapshot.stored.index == 0)
-            snapshot_install_empty(n);
+        d->snapshot.repair.tries++;
+        const bool goes_back =
+            repair_is_last_resort(&d->snapshot.repair) && d->snapshot.repair.sender_damaged;
+        if (goes_back && d->snapshot.stored.index == 0)
+            snapshot_install_empty(d);
         else
-            snapshot_receive_start(n, from,
-                                   goes_back ? n->snapshot.stored.index : n->applied_index);
+            snapshot_receive_start(d, from,
+                                   goes_back ? d->snapshot.stored.index : d->applied_index);
     }
 }
 
 /* ---- start and end of a repair --------------------------------------------------------------- */
 
-static void repair_begin(struct node *n, bool exclusive, const char *text)
+static void repair_begin(struct database *d, bool exclusive, const char *text)
 {
-    struct repair *r = &n->snapshot.repair;
+    struct repair *r = &d->snapshot.repair;
 
-    ASSERT(n->phase == NODE_OPEN);
-    ASSERT(exclusive || !n->config.db.on_disk);
-    ASSERT(!exclusive || repair_possible(n));
+    ASSERT(d->phase == NODE_OPEN);
+    ASSERT(exclusive || !d->node->config.db.on_disk);
+    ASSERT(!exclusive || d->id != 0 || repair_possible(d->node));
     if (r->active && (r->exclusive || !exclusive))
         return;
     r->active = true;
     r->exclusive = exclusive;
-    access_state_update(n);
+    access_state_update(d);
     r->tries = r->led_tries = r->offers = 0;
     r->sender_damaged = false;
-    r->since_ns = env_wall_ns(n->env);
+    r->since_ns = env_wall_ns(d->env);
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
-    env_error(n->env, "repair", "%s", text);
-    env_error(n->env, "repair", "%s",
+    env_error(d->env, "repair", "%s", text);
+    env_error(d->env, "repair", "%s",
               exclusive
                   ? "requests are refused until the database has been copied from another node"
                   : "the stored snapshot is written again from the database in memory");
-    n->counters.repairs_begun++;
+    d->node->counters.repairs_begun++;
     if (exclusive)
-        request_read_cancel_all(n, true);
+        request_read_cancel_all(d, true);
     env_timer_arm(&r->timer, 0);
 }
 
@@ -148,52 +143,53 @@ bool repair_possible(const struct node *n)
     return false;
 }
 
-void repair_on_damage(struct node *n, const char *text)
+void repair_on_damage(struct database *d, const char *text)
 {
-    if (n->snapshot.repair.active || n->phase != NODE_OPEN)
+    if (d->snapshot.repair.active || d->phase != NODE_OPEN)
         return;
-    if (n->config.db.on_disk && !repair_possible(n)) {
-        if (!n->snapshot.repair.text.text[0]) /* log it once */
-            env_error(n->env, "repair", "%s; there is no other node to fetch it from", text);
-        (void)err_set(&n->snapshot.repair.text, ERR_CORRUPT, "%s", text);
+    if (d->node->config.db.on_disk && !repair_possible(d->node)) {
+        if (!d->snapshot.repair.text.text[0]) /* log it once */
+            env_error(d->env, "repair", "%s; there is no other node to fetch it from", text);
+        (void)err_set(&d->snapshot.repair.text, ERR_CORRUPT, "%s", text);
         return;
     }
-    repair_begin(n, n->config.db.on_disk, text);
+    repair_begin(d, d->node->config.db.on_disk, text);
 }
 
-bool repair_on_damaged_database(struct node *n, const char *text)
+bool repair_on_damaged_database(struct database *d, const char *text)
 {
-    if (n->phase != NODE_OPEN || !repair_possible(n))
-        return false;
-    repair_begin(n, true, text[0] ? text : "the database is damaged");
-    return n->snapshot.repair.exclusive;
+    /* Only `default` stops the node. Any other refuses its requests, also if nobody can repair it. */
+    if (d->phase != NODE_OPEN || (d->id == 0 && !repair_possible(d->node)))
+        return d->id != 0;
+    repair_begin(d, true, text[0] ? text : "the database is damaged");
+    return d->snapshot.repair.exclusive;
 }
 
-void repair_finish(struct node *n)
+void repair_finish(struct database *d)
 {
-    struct repair *r = &n->snapshot.repair;
+    struct repair *r = &d->snapshot.repair;
 
     if (!r->active)
         return;
-    env_log(n->env, "repair", "repaired: the %s is valid again, at index %llu",
+    env_log(d->env, "repair", "repaired: the %s is valid again, at index %llu",
             r->exclusive ? "database" : "stored snapshot",
-            (unsigned long long)n->snapshot.stored.index);
-    n->counters.repairs++;
+            (unsigned long long)d->snapshot.stored.index);
+    d->node->counters.repairs++;
     env_timer_disarm(&r->timer);
     r->active = false;
     r->exclusive = false;
-    access_state_update(n);
+    access_state_update(d);
     r->text.text[0] = '\0';
 }
 
-void repair_init(struct node *n)
+void repair_init(struct database *d)
 {
-    env_timer_init(&n->snapshot.repair.timer, n->env, tried, n);
-    page_repair_init(n);
+    env_timer_init(&d->snapshot.repair.timer, d->env, tried, d);
+    page_repair_init(d);
 }
 
-void repair_stop(struct node *n)
+void repair_stop(struct database *d)
 {
-    env_timer_disarm(&n->snapshot.repair.timer);
-    env_timer_disarm(&n->snapshot.pages.poll);
+    env_timer_disarm(&d->snapshot.repair.timer);
+    env_timer_disarm(&d->snapshot.pages.poll);
 }

@@ -18,11 +18,11 @@ static uint64_t lower(uint64_t a, uint64_t b)
 static void scrub_run(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
-    struct snapshot_store *store = t->node->snapshot.stored.store;
+    struct snapshot_store *store = t->database->snapshot.stored.store;
     const struct snapshot_metadata *m = snapshot_store_now(store);
     const uint64_t main_pages = m->set[SNAPSHOT_MAIN].page_count,
                    all = main_pages + m->set[SNAPSHOT_KEYS].page_count;
-    const uint64_t began_ns = env_now_ns(t->node->env);
+    const uint64_t began_ns = env_now_ns(t->database->env);
     uint8_t page[WIRE_PAGE_BYTES];
 
     for (s->count = 0; t->rc == 0 && s->count < s->step_pages && s->at < all; s->count++, s->at++) {
@@ -35,24 +35,24 @@ static void scrub_run(struct snapshot_task *t)
             break;
     }
     s->left = all > s->at ? all - s->at : 0;
-    s->run_ns = env_now_ns(t->node->env) - began_ns;
+    s->run_ns = env_now_ns(t->database->env) - began_ns;
 }
 
 static void scrubbed(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
-    struct node *n = t->node;
-    const uint64_t now_ns = env_now_ns(n->env), min_ns = STEP_MIN_MS * ENV_MS_NS;
+    struct database *d = t->database;
+    const uint64_t now_ns = env_now_ns(d->env), min_ns = STEP_MIN_MS * ENV_MS_NS;
     const uint64_t left_ns = s->end_ns > now_ns ? s->end_ns - now_ns : 0;
     uint64_t pause_ns = lower(left_ns / (s->left / STEP_PAGES + 2), ENV_S_NS);
 
     ASSERT(!env_timer_armed(&s->timer));
-    if (n->phase != NODE_OPEN)
+    if (d->phase != NODE_OPEN)
         return;
     s->pages += s->count;
     if (t->rc == ERR_CORRUPT) {
         s->damaged++;
-        repair_on_damage(n, t->why.text);
+        repair_on_damage(d, t->why.text);
     }
     if (s->left == 0) {
         s->passes += s->at > 0 && !s->is_partial;
@@ -69,9 +69,9 @@ static void scrubbed(struct snapshot_task *t)
 /* A small database begins at its first page. */
 static void first_pass_begin(struct scrub *s, uint64_t interval_ms)
 {
-    struct node *n = s->task.node;
-    const uint64_t passed_ms = (uint64_t)env_wall_ns(n->env) / ENV_MS_NS % interval_ms;
-    const uint64_t steps = n->request.apply.state.page_count / STEP_PAGES_MAX;
+    struct database *d = s->task.database;
+    const uint64_t passed_ms = (uint64_t)env_wall_ns(d->env) / ENV_MS_NS % interval_ms;
+    const uint64_t steps = d->request.apply.state.page_count / STEP_PAGES_MAX;
 
     ASSERT(s->at == 0);
     s->at = (uint64_t)((double)passed_ms / (double)interval_ms * (double)steps) * STEP_PAGES_MAX;
@@ -82,36 +82,36 @@ static void first_pass_begin(struct scrub *s, uint64_t interval_ms)
 static void scrub_due(struct env_timer *timer)
 {
     struct scrub *s = timer->ctx;
-    struct node *n = s->task.node;
+    struct database *d = s->task.database;
 
     ASSERT(!s->task.queued);
-    if (n->phase != NODE_OPEN)
+    if (d->phase != NODE_OPEN)
         return;
     if (s->end_ns == 0) {
-        s->end_ns = env_now_ns(n->env) + n->config.snapshot.scrub_ms * ENV_MS_NS;
+        s->end_ns = env_now_ns(d->env) + d->node->config.snapshot.scrub_ms * ENV_MS_NS;
         if (s->pages == 0)
-            first_pass_begin(s, n->config.snapshot.scrub_ms);
+            first_pass_begin(s, d->node->config.snapshot.scrub_ms);
     }
-    if (n->snapshot.repair.active || !database_access_allows(n, USE_SCRUB))
+    if (d->snapshot.repair.active || !database_access_allows(d, USE_SCRUB))
         env_timer_arm(timer, ENV_S_NS);
     else
-        snapshot_tasks_submit(n, &s->task, ENV_LANE_READ, scrub_run, scrubbed);
+        snapshot_tasks_submit(d, &s->task, ENV_LANE_READ, scrub_run, scrubbed);
 }
 
-void scrub_start(struct node *n)
+void scrub_start(struct database *d)
 {
-    struct scrub *s = &n->snapshot.scrub;
+    struct scrub *s = &d->snapshot.scrub;
 
-    ASSERT(!s->task.node);
-    s->task.node = n;
+    ASSERT(!s->task.database);
+    s->task.database = d;
     s->step_pages = STEP_PAGES;
-    env_timer_init(&s->timer, n->env, scrub_due, s);
-    if (n->config.snapshot.scrub_ms)
+    env_timer_init(&s->timer, d->env, scrub_due, s);
+    if (d->node->config.snapshot.scrub_ms)
         env_timer_arm(&s->timer, ENV_S_NS);
 }
 
-void scrub_stop(struct node *n)
+void scrub_stop(struct database *d)
 {
-    if (n->snapshot.scrub.task.node)
-        env_timer_disarm(&n->snapshot.scrub.timer);
+    if (d->snapshot.scrub.task.database)
+        env_timer_disarm(&d->snapshot.scrub.timer);
 }

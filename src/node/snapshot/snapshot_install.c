@@ -11,171 +11,176 @@
 
 enum { READS_TIMEOUT_MS = 2000 };
 
-static void step_set(struct node *n, enum install_step step)
+static void step_set(struct database *d, enum install_step step)
 {
-    ASSERT((step == INSTALL_WAIT) == (n->snapshot.install.step == INSTALL_IDLE));
-    n->snapshot.install.step = step;
-    access_state_update(n);
+    ASSERT((step == INSTALL_WAIT) == (d->snapshot.install.step == INSTALL_IDLE));
+    d->snapshot.install.step = step;
+    access_state_update(d);
 }
 
-static void install_over(struct node *n)
+static void install_over(struct database *d)
 {
-    ASSERT(n->snapshot.install.step != INSTALL_IDLE);
-    ASSERT(!n->snapshot.install.receive);
-    ASSERT(!n->snapshot.install.task.queued);
-    env_timer_disarm(&n->snapshot.install.timeout);
-    step_set(n, INSTALL_IDLE);
-    log_apply_start_next(n);
-    request_read_start_next(n);
-    n->events->job_ended(n);
+    ASSERT(d->snapshot.install.step != INSTALL_IDLE);
+    ASSERT(!d->snapshot.install.receive);
+    ASSERT(!d->snapshot.install.task.queued);
+    env_timer_disarm(&d->snapshot.install.timeout);
+    step_set(d, INSTALL_IDLE);
+    log_route_start_next(d->node);
+    log_apply_start_next(d);
+    d->events->databases_changed(d->node);
+    request_read_resume(d);
+    d->events->database_job_ended(d);
 }
 
 /* ---- Raft and the cached log ----------------------------------------------------------------- */
 
-static void notify_raft(struct node *n)
+static void notify_raft(struct database *d)
 {
-    struct snapshot_install *install = &n->snapshot.install;
+    struct snapshot_install *install = &d->snapshot.install;
     struct raft_conf conf;
     struct raft_in in = {
         .kind = RAFT_IN_SNAPSHOT,
         .u.snapshot = {.index = install->index, .term = install->term, .installed = true}};
 
     ASSERT(install->step == INSTALL_SWITCH || install->step == INSTALL_RESET_LOG);
-    ASSERT(!n->request.apply.busy);
+    ASSERT(!d->request.apply.busy);
     ASSERT(!install->receive);
-    uint64_t before = n->applied_index;
-    if (n->snapshot.repair.exclusive && before > n->request.apply.former_index)
-        n->request.apply.former_index = before;
-    wire_conf_to_raft(&install->conf, n->id, n->store_id, &conf);
+    uint64_t before = d->applied_index;
+    if (d->snapshot.repair.exclusive && before > d->request.apply.former_index)
+        d->request.apply.former_index = before;
+    wire_conf_to_raft(&install->conf, d->node->id, d->node->store_id, &conf);
     in.u.snapshot.conf = &conf;
-    n->applied_index = install->index;
-    n->request.apply.target =
-        n->request.apply.target > install->index ? n->request.apply.target : install->index;
-    n->request.apply.state = install->state;
-    n->db_settings = install->settings;
-    n->snapshot.stored.index = install->index;
-    n->snapshot.stored.term = install->term;
-    n->snapshot.policy.wanted &= install->index == 0;
-    n->counters.installs++;
-    n->counters.snapshot_receive.in_place += install->in_place;
-    int rc = install->index ? raft_driver_step(n, &in) : 0;
-    if (rc)
-        env_halt(n->env, "the snapshot that was received contradicts the log");
-    if (n->on_applied && install->index > before && install->index > n->request.apply.former_index)
-        n->on_applied(n->on_applied_ctx, install->index, install->state.checksum);
-    n->request.apply.captured_index = install->index;
-    n->request.apply.obstacle.text[0] = '\0';
-    n->events->captured(n);
-    request_write_on_applied(n, NULL, 0);
-    read_index_on_applied(n);
-    env_log(n->env, "snapshot", "installed the snapshot of index %llu",
+    d->applied_index = install->index;
+    (install->index < before ? database_slot_rewind : database_slot_trim)(d->slot, install->index);
+    log_route_skip(d);
+    d->request.apply.state = install->state;
+    d->db_settings = install->settings;
+    d->snapshot.stored.index = install->index;
+    d->snapshot.stored.term = install->term;
+    d->snapshot.policy.wanted &= install->index == 0;
+    d->node->counters.installs++;
+    d->node->counters.snapshot_receive.in_place += install->in_place;
+    if (d->id == 0)
+        log_route_on_installed(d->node, install->index, install->term);
+    if (d->id == 0 && install->index && raft_driver_step(d->node, &in))
+        env_halt(d->env, "the snapshot that was received contradicts the log");
+    if (d->id == 0 && d->node->on_applied && install->index > before &&
+        install->index > d->request.apply.former_index)
+        d->node->on_applied(d->node->on_applied_ctx, install->index, install->state.checksum);
+    d->request.apply.captured_index = install->index;
+    d->request.apply.obstacle.text[0] = '\0';
+    d->events->captured(d);
+    request_write_on_applied(d, NULL, 0);
+    read_index_on_applied(d);
+    env_log(d->env, "snapshot", "installed the snapshot of index %llu",
             (unsigned long long)install->index);
-    n->events->repaired(n);
-    install_over(n);
+    d->events->repaired(d);
+    install_over(d);
 }
 
-void snapshot_install_on_log_reset(struct node *n)
+void snapshot_install_on_log_reset(struct database *d)
 {
-    struct snapshot_install *install = &n->snapshot.install;
+    struct snapshot_install *install = &d->snapshot.install;
 
     ASSERT(install->step == INSTALL_RESET_LOG);
-    entry_cache_reset(&n->replication.cache, install->index + 1);
-    n->replication.confs.count = 0;
-    conf_list_push(&n->replication.confs, install->conf_index, &install->conf);
-    notify_raft(n);
+    entry_cache_reset(&d->node->replication.cache, install->index + 1);
+    d->node->replication.confs.count = 0;
+    conf_list_push(&d->node->replication.confs, install->conf_index, &install->conf);
+    notify_raft(d);
 }
 
 /* Raft paper, figure 13: entries after an entry that log and snapshot have in common are kept. */
-static bool log_agrees(const struct node *n)
+static bool log_agrees(const struct database *d)
 {
-    const struct snapshot_install *install = &n->snapshot.install;
+    const struct snapshot_install *install = &d->snapshot.install;
 
-    return install->index >= n->view.snapshot_index && install->index <= n->view.last_index &&
-           raft_term_at(n->replication.raft, install->index) == install->term;
+    return install->index >= d->node->view.snapshot_index &&
+           install->index <= d->node->view.last_index &&
+           raft_term_at(d->node->replication.raft, install->index) == install->term;
 }
 
 static void drop_run(struct snapshot_task *t)
 {
-    snapshot_sink_suspend(t->node->snapshot.install.receive);
-    t->node->snapshot.install.receive = NULL;
+    snapshot_sink_suspend(t->database->snapshot.install.receive);
+    t->database->snapshot.install.receive = NULL;
 }
 
 static void discard_run(struct snapshot_task *t)
 {
     drop_run(t);
-    snapshot_incoming_remove(t->node->snapshot.stored.store);
+    snapshot_incoming_remove(t->database->snapshot.stored.store);
 }
 
 static void dropped(struct snapshot_task *t)
 {
-    ASSERT(t->node->snapshot.install.step == INSTALL_SWITCH);
-    install_over(t->node);
+    ASSERT(t->database->snapshot.install.step == INSTALL_SWITCH);
+    install_over(t->database);
 }
 
 static void switched(struct snapshot_task *t)
 {
-    struct node *n = t->node;
+    struct database *d = t->database;
 
-    ASSERT(n->snapshot.install.step == INSTALL_SWITCH);
-    if (n->snapshot.install.receive) { /* nothing has changed */
-        env_warn(n->env, "snapshot", "the received pages cannot be written in place: %s",
+    ASSERT(d->snapshot.install.step == INSTALL_SWITCH);
+    if (d->snapshot.install.receive) { /* nothing has changed */
+        env_warn(d->env, "snapshot", "the received pages cannot be written in place: %s",
                  t->why.text);
-        n->snapshot.receiver.needs_new_files = t->rc == ERR_BUSY;
-        if (n->phase == NODE_OPEN)
-            snapshot_tasks_submit(n, t, ENV_LANE_READ, t->rc == ERR_NOSPC ? discard_run : drop_run,
+        d->snapshot.receiver.needs_new_files = t->rc == ERR_BUSY;
+        if (d->phase == NODE_OPEN)
+            snapshot_tasks_submit(d, t, ENV_LANE_READ, t->rc == ERR_NOSPC ? discard_run : drop_run,
                                   dropped);
         return;
     }
-    if (t->rc) {
-        env_error(n->env, "snapshot", "%s", t->why.text);
-        env_halt(n->env, "the database cannot be opened from the snapshot that was received");
+    if (t->rc && !database_slot_is_dropped(d->slot)) {
+        env_error(d->env, "snapshot", "%s", t->why.text);
+        env_halt(d->env, "the database cannot be opened from the snapshot that was received");
     }
-    if (n->phase != NODE_OPEN)
+    if (d->phase != NODE_OPEN)
         return;
-    if (log_agrees(n)) {
-        notify_raft(n);
+    if (d->id != 0 || log_agrees(d)) {
+        notify_raft(d);
         return;
     }
-    step_set(n, INSTALL_RESET_LOG);
-    log_writer_reset(n, n->snapshot.install.index, n->snapshot.install.term);
+    step_set(d, INSTALL_RESET_LOG);
+    log_writer_reset(d->node, d->snapshot.install.index, d->snapshot.install.term);
 }
 
 /* ---- in the lanes ---------------------------------------------------------------------------- */
 
 /* Another process would keep the former WAL index, and so the database could not be opened again. */
-static int patch_seal(struct node *n, struct err_text *why)
+static int patch_seal(struct database *d, struct err_text *why)
 {
-    int rc = n->db ? db_main_exclude_others(n->db, true) : 0;
+    int rc = d->db ? db_main_exclude_others(d->db, true) : 0;
 
     if (rc)
-        return err_set(why, rc, "%s: %s", n->db_path,
+        return err_set(why, rc, "%s: %s", d->db_path,
                        rc == ERR_BUSY ? "it is open in another process" : err_text_of(rc));
-    rc = snapshot_sink_seal(n->snapshot.install.receive, why);
-    return rc && n->db && db_main_exclude_others(n->db, false) ? ERR_IO : rc;
+    rc = snapshot_sink_seal(d->snapshot.install.receive, why);
+    return rc && d->db && db_main_exclude_others(d->db, false) ? ERR_IO : rc;
 }
 
 /* The old database is closed, so a step can only be repeated. */
-static bool repeats(struct node *n, int rc)
+static bool repeats(struct database *d, int rc)
 {
     if (rc != ERR_BUSY)
-        return snapshot_tasks_await_space(n, rc);
-    env_error(n->env, "store", "%s is open in another process, which must end first", n->db_path);
-    return env_job_sleep(n->env, ENV_S_NS, &n->snapshot.stored.stopping);
+        return snapshot_tasks_await_space(d, rc);
+    env_error(d->env, "store", "%s is open in another process, which must end first", d->db_path);
+    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot.stored.stopping);
 }
 
-static int files_switch(struct node *n, struct err_text *why)
+static int files_switch(struct database *d, struct err_text *why)
 {
-    struct snapshot_install *install = &n->snapshot.install;
-    int rc = install->in_place ? patch_seal(n, why) : snapshot_sink_install(install->receive);
+    struct snapshot_install *install = &d->snapshot.install;
+    int rc = install->in_place ? patch_seal(d, why) : snapshot_sink_install(install->receive);
 
     if (rc && install->in_place)
         return rc;
     install->receive = NULL;
     if (rc == 0) {
-        snapshot_tasks_close_database(n);
+        snapshot_tasks_close_database(d);
         do
-            rc = install->in_place ? snapshot_patch_apply(n->snapshot.stored.store) : 0;
-        while (repeats(n, rc));
+            rc = install->in_place ? snapshot_patch_apply(d->snapshot.stored.store) : 0;
+        while (repeats(d, rc));
     }
     return rc ? err_set(why, rc, "the stored snapshot cannot be installed: %s", err_text_of(rc))
               : 0;
@@ -183,84 +188,84 @@ static int files_switch(struct node *n, struct err_text *why)
 
 static void switch_run(struct snapshot_task *t)
 {
-    struct node *n = t->node;
-    const bool is_empty = !n->snapshot.install.receive;
+    struct database *d = t->database;
+    const bool is_empty = !d->snapshot.install.receive;
 
-    ASSERT(!is_empty || snapshot_store_now(n->snapshot.stored.store)->index == 0);
-    ASSERT(n->request.readers_busy == 0);
-    ASSERT(n->request.backup_count == 0);
+    ASSERT(!is_empty || snapshot_store_now(d->snapshot.stored.store)->index == 0);
+    ASSERT(d->request.readers_busy == 0);
+    ASSERT(d->request.backup_count == 0);
     PROBE(INSTALL_BEGUN, true);
     if (is_empty)
-        snapshot_tasks_close_database(n);
+        snapshot_tasks_close_database(d);
     else
-        t->rc = files_switch(n, &t->why);
+        t->rc = files_switch(d, &t->why);
     if (t->rc)
         return;
     do {
         t->rc =
-            n->live && !is_empty ? snapshot_place_finalize(n->snapshot.stored.store, &t->why) : 0;
+            d->live && !is_empty ? snapshot_place_finalize(d->snapshot.stored.store, &t->why) : 0;
         if (t->rc == 0)
-            t->rc = snapshot_tasks_open_database(n, &t->why);
-    } while (repeats(n, t->rc));
+            t->rc = snapshot_tasks_open_database(d, &t->why);
+    } while (repeats(d, t->rc));
     if (t->rc == 0) {
-        db_state(n->db, &n->snapshot.install.state);
-        db_settings(n->db, &n->snapshot.install.settings);
+        db_state(d->db, &d->snapshot.install.state);
+        db_settings(d->db, &d->snapshot.install.settings);
     }
 }
 
 static void readers_closed(struct snapshot_task *t)
 {
-    ASSERT(t->node->snapshot.install.step == INSTALL_SWITCH);
-    snapshot_tasks_submit(t->node, t, ENV_LANE_APPLY, switch_run, switched);
+    ASSERT(t->database->snapshot.install.step == INSTALL_SWITCH);
+    snapshot_tasks_submit(t->database, t, ENV_LANE_APPLY, switch_run, switched);
 }
 
 static void readers_close(struct snapshot_task *t)
 {
-    request_read_close_connections(t->node);
+    request_read_close_connections(t->database);
 }
 
 /* ---- start ----------------------------------------------------------------------------------- */
 
 /* Returns the index of the oldest snapshot that may replace a damaged database (repair.c). */
-static uint64_t repair_index_min(const struct node *n)
+static uint64_t repair_index_min(const struct database *d)
 {
-    return n->snapshot.repair.sender_damaged ? n->snapshot.stored.index : n->applied_index;
+    return d->snapshot.repair.sender_damaged ? d->snapshot.stored.index : d->applied_index;
 }
 
 /* Continues when nothing uses the old database. If a snapshot of this node is stalled, the received
  * one is dropped, so that reads continue. */
-void snapshot_install_progress(struct node *n)
+void snapshot_install_progress(struct database *d)
 {
-    struct snapshot_install *install = &n->snapshot.install;
-    bool stalled = snapshot_take_stalled(n);
-    bool late = n->snapshot.repair.exclusive ? install->index < repair_index_min(n)
-                                             : install->index <= n->applied_index;
+    struct snapshot_install *install = &d->snapshot.install;
+    bool stalled = snapshot_take_stalled(d);
+    bool late = d->snapshot.repair.exclusive ? install->index < repair_index_min(d)
+                                             : install->index <= d->applied_index;
     /* The sender follows a leader that this node has not had contact with. It will send again
      * afterwards. A log must not start with a term that is newer than the hard state on disk. */
-    bool early = install->term > n->view.hard.term;
+    bool early = install->term > d->node->view.hard.term;
     /* The damage may be in a page that was intact when it was compared. */
     bool unverified =
-        install->in_place && n->snapshot.receiver.repairs_begun != n->counters.repairs_begun;
+        install->in_place && d->snapshot.receiver.repairs_begun != d->node->counters.repairs_begun;
 
-    if (install->step != INSTALL_WAIT || n->phase != NODE_OPEN ||
-        n->snapshot.replace.step != REPLACE_IDLE || n->request.apply.busy ||
-        n->request.apply.load.busy || n->request.apply.capture_busy ||
-        n->request.writer.state == WRITER_RUNNING || n->request.readers_busy ||
-        n->request.backup_count || (n->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
+    if (install->step != INSTALL_WAIT || d->phase != NODE_OPEN ||
+        d->snapshot.replace.step != REPLACE_IDLE || d->request.apply.busy ||
+        d->request.apply.load.busy || d->request.apply.capture_busy ||
+        d->request.writer.state == WRITER_RUNNING || d->request.readers_busy ||
+        d->request.backup_count || (d->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
     ASSERT(install->receive || install->index == 0);
-    step_set(n, INSTALL_SWITCH);
+    step_set(d, INSTALL_SWITCH);
     PROBE(INSTALL_TOO_LATE, late);
     if (early && !late)
         env_warn(
-            n->env, "snapshot",
+            d->env, "snapshot",
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
             (unsigned long long)install->index);
-    if ((install->receive && install->index == 0) || late || early || n->view.role == RAFT_LEADER ||
-        stalled || unverified)
-        snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, drop_run, dropped);
+    if ((install->receive && install->index == 0) || late || early ||
+        d->node->view.role == RAFT_LEADER || stalled || unverified)
+        snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, drop_run, dropped);
     else
-        snapshot_tasks_submit(n, &install->task, ENV_LANE_READ, readers_close, readers_closed);
+        snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
 static bool has_checksums_of_log(const struct snapshot_sink *receive, struct slice db_state)
@@ -277,50 +282,51 @@ static bool has_checksums_of_log(const struct snapshot_sink *receive, struct sli
     return db_snapshot_check(&pages, sums) == 0;
 }
 
-void snapshot_install_start(struct node *n, struct snapshot_sink *receive)
+void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
 {
-    struct snapshot_install *install = &n->snapshot.install;
+    struct snapshot_install *install = &d->snapshot.install;
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct slice db_state;
 
     ASSERT(install->step == INSTALL_IDLE);
     ASSERT(!install->task.queued);
     ASSERT(!install->receive);
-    ASSERT(!n->snapshot.receiver.active);
-    step_set(n, INSTALL_WAIT);
+    ASSERT(!d->snapshot.receiver.active);
+    step_set(d, INSTALL_WAIT);
     install->receive = receive;
     install->in_place = snapshot_sink_is_patch(receive);
     install->index = m->index;
     install->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
     if (snapshot_tasks_decode_state(m->state, &install->conf_index, &install->conf, &db_state) ||
-        install->conf.cluster_id != n->cluster_id) {
-        env_warn(n->env, "snapshot", "the state beside a received snapshot is malformed");
+        (d->id == 0 ? install->conf.cluster_id != d->node->cluster_id
+                    : install->conf_index != d->id)) {
+        env_warn(d->env, "snapshot", "the state beside a received snapshot is malformed");
         install->index = 0;
     } else if (!has_checksums_of_log(receive, db_state)) {
         env_error(
-            n->env, "snapshot",
+            d->env, "snapshot",
             "refusing the snapshot of index %llu: its pages do not have the checksums of the log",
             (unsigned long long)install->index);
         install->index = 0;
     }
-    request_read_cancel_all(n, false);
+    request_read_cancel_all(d, false);
     env_timer_arm(&install->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
-    snapshot_install_progress(n);
+    snapshot_install_progress(d);
 }
 
-void snapshot_install_empty(struct node *n)
+void snapshot_install_empty(struct database *d)
 {
-    struct snapshot_install *install = &n->snapshot.install;
+    struct snapshot_install *install = &d->snapshot.install;
 
-    ASSERT(n->snapshot.repair.exclusive); /* so the reads are canceled */
+    ASSERT(d->snapshot.repair.exclusive); /* so the reads are canceled */
     ASSERT(!install->receive);
-    ASSERT(n->view.snapshot_index == 0);
-    step_set(n, INSTALL_WAIT);
+    ASSERT(d->id != 0 || d->node->view.snapshot_index == 0);
+    step_set(d, INSTALL_WAIT);
     install->in_place = false;
     install->index = install->term = 0;
-    install->conf = (struct wire_conf){.cluster_id = n->cluster_id};
-    snapshot_install_progress(n);
+    install->conf = (struct wire_conf){.cluster_id = d->node->cluster_id};
+    snapshot_install_progress(d);
 }
 
 static void timed_out(struct env_timer *timer)
@@ -328,12 +334,12 @@ static void timed_out(struct env_timer *timer)
     request_read_cancel_all(timer->ctx, true);
 }
 
-void snapshot_install_init(struct node *n)
+void snapshot_install_init(struct database *d)
 {
-    env_timer_init(&n->snapshot.install.timeout, n->env, timed_out, n);
+    env_timer_init(&d->snapshot.install.timeout, d->env, timed_out, d);
 }
 
-void snapshot_install_stop(struct node *n)
+void snapshot_install_stop(struct database *d)
 {
-    env_timer_disarm(&n->snapshot.install.timeout);
+    env_timer_disarm(&d->snapshot.install.timeout);
 }

@@ -27,7 +27,7 @@
 /* A job that uses the stored snapshot: run() in a lane, then done() on the LOOP thread. */
 struct snapshot_task {
     struct list link;
-    struct node *node;
+    struct database *database;
     enum env_lane lane;
     bool queued; /* until done() is called */
     void (*run)(struct snapshot_task *t);
@@ -49,22 +49,25 @@ struct snapshot_tasks {
 
 /* In a task that has closed the old database and cannot go back: pauses and returns true if rc is
  * ERR_NOSPC, so that the caller repeats its step. Returns false once the node stops. */
-bool snapshot_tasks_await_space(void *node, int rc);
+bool snapshot_tasks_await_space(void *database, int rc);
 /* In a task: returns true if it has removed the file DB_SPARE_NAME. */
-bool snapshot_tasks_remove_spare(struct node *n);
-void snapshot_tasks_init(struct node *n);
-void snapshot_tasks_fini(struct node *n);
-void snapshot_tasks_start_next(struct node *n);
-void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lane lane,
+bool snapshot_tasks_remove_spare(struct database *d);
+void snapshot_tasks_init(struct database *d);
+void snapshot_tasks_fini(struct database *d);
+void snapshot_tasks_start_next(struct database *d);
+void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env_lane lane,
                            void (*run)(struct snapshot_task *t),
                            void (*done)(struct snapshot_task *t));
-int snapshot_tasks_encode_state(struct buf *out, uint64_t conf_index, const struct wire_conf *conf,
-                                struct slice db_state);
+/* Sets snapshot_tasks.state. Only `default` stores the configuration; the others have their id in
+ * place of its index. */
+int snapshot_tasks_encode_state(struct database *d, uint64_t conf_index,
+                                const struct wire_conf *conf, struct slice db_state);
+uint64_t snapshot_tasks_first_database(struct slice state); /* node.first_database_index */
 /* Returns 0 or ERR_CORRUPT. */
 int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
                                 struct slice *db_state);
-int snapshot_tasks_open_database(struct node *n, struct err_text *why); /* APPLY */
-void snapshot_tasks_close_database(struct node *n); /* APPLY; it may be closed */
+int snapshot_tasks_open_database(struct database *d, struct err_text *why); /* APPLY */
+void snapshot_tasks_close_database(struct database *d); /* APPLY; it may be closed */
 
 /* ---- io_throttle.c --------------------------------------------------------------------------- */
 
@@ -78,7 +81,7 @@ struct io_throttle {
     void (*done)(struct snapshot_task *t);
 };
 
-void io_throttle_init(struct io_throttle *throttle, struct node *n, struct snapshot_task *task);
+void io_throttle_init(struct io_throttle *throttle, struct database *d, struct snapshot_task *task);
 /* Submits the next chunk to the READ lane; after a pause, unless `hurry`. */
 void io_throttle_submit(struct io_throttle *throttle, bool hurry,
                         void (*run)(struct snapshot_task *t),
@@ -89,9 +92,9 @@ void io_throttle_stop(struct io_throttle *throttle);
 
 /* ---- access_state.c -------------------------------------------------------------------------- */
 
-enum database_access access_state(const struct node *n);
+enum database_access access_state(const struct database *d);
 /* Called after each change of install.step, replace.step or repair.exclusive. */
-void access_state_update(struct node *n);
+void access_state_update(struct database *d);
 
 /* ---- snapshot_take.c, snapshot_jobs.c, log_compact.c ----------------------------------------- */
 
@@ -141,21 +144,21 @@ struct snapshot_take {
     struct db_state released_state;
 };
 
-void snapshot_take_init(struct node *n);
+void snapshot_take_init(struct database *d);
 /* Returns true if none is in progress and the state of the database allows one. */
-bool snapshot_take_possible(const struct node *n);
+bool snapshot_take_possible(const struct database *d);
 /* The step must be IDLE. */
-void snapshot_take_begin(struct node *n);
+void snapshot_take_begin(struct database *d);
 /* These three start one only if it is possible: for a waiting call of node_snapshot; for another
  * node; with all pages, followed by the event `repaired`. */
-void snapshot_take_resume(struct node *n);
-void snapshot_take_request(struct node *n);
-void snapshot_take_rewrite_all(struct node *n);
-void snapshot_take_cancel(struct node *n);
+void snapshot_take_resume(struct database *d);
+void snapshot_take_request(struct database *d);
+void snapshot_take_rewrite_all(struct database *d);
+void snapshot_take_cancel(struct database *d);
 /* Returns true if the snapshot in progress waits for something that this node does not control:
  * disk space, or the end of a read in another process. `obstacle` then names it. */
-bool snapshot_take_stalled(const struct node *n);
-const char *snapshot_take_step_name(const struct node *n); /* for /status */
+bool snapshot_take_stalled(const struct database *d);
+const char *snapshot_take_step_name(const struct database *d); /* for /status */
 
 /* Executes the current step, in its lane. */
 void snapshot_jobs_run(struct snapshot_task *t);
@@ -178,18 +181,19 @@ struct snapshot_policy {
     raft_id last_receiver;  /* of the stored snapshot; 0: none */
     raft_id late_receiver;  /* snapshots are postponed until it has caught up; 0: none */
     uint64_t log_bytes_max; /* ends the postponement; 0: no snapshot is postponed */
+    uint64_t demand_ns;     /* see catalog_save_snapshot */
     uint64_t running_ns;    /* a snapshot was last seen running near the disk's reserve */
     uint64_t replicated_index, replicated_ns; /* what all members have, and since when */
 };
 
-void snapshot_policy_init(struct node *n);
+void snapshot_policy_init(struct database *d);
 /* Entries may have been applied. */
-void snapshot_policy_check(struct node *n);
+void snapshot_policy_check(struct database *d);
 /* A job has ended: starts or ends the reclaiming of disk space (enum reclaim_step). */
 void snapshot_policy_reclaim(struct node *n);
 /* Starts the snapshot of a shutdown. Returns true: done() will run; false: none is taken. */
-bool snapshot_policy_final(struct node *n, node_done_fn *done, void *ctx);
-void snapshot_policy_stop(struct node *n);
+bool snapshot_policy_final(struct database *d, node_done_fn *done, void *ctx);
+void snapshot_policy_stop(struct database *d);
 
 /* ---- catch_up.c ------------------------------------------------------------------------------ */
 
@@ -219,15 +223,15 @@ struct wal_pace {
     uint64_t last_bytes, growth_bytes;
 };
 
-uint64_t wal_pace_limit(const struct node *n);
+uint64_t wal_pace_limit(const struct database *d);
 /* The size of the WAL or the step of the snapshot may have changed. Sets request.wal_is_full. */
-void wal_pace_update(struct node *n);
+void wal_pace_update(struct database *d);
 /* A snapshot has written so many bytes, to the journal or to the files. */
-void wal_pace_on_progress(struct node *n, uint64_t bytes);
+void wal_pace_on_progress(struct database *d, uint64_t bytes);
 /* Returns true if the WAL may only grow after further progress of a snapshot. */
-bool wal_pace_is_exceeded(const struct node *n);
+bool wal_pace_is_exceeded(const struct database *d);
 /* Returns true if this follower must apply some of its entries before it accepts more. */
-bool wal_pace_refuses_entries(const struct node *n);
+bool wal_pace_refuses_entries(const struct database *d);
 
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 
@@ -238,9 +242,9 @@ struct wal_truncate {
     bool more; /* result of the job */
 };
 
-void wal_truncate_init(struct node *n);
-void wal_truncate_check(struct node *n); /* entries may have been applied */
-void wal_truncate_stop(struct node *n);
+void wal_truncate_init(struct database *d);
+void wal_truncate_check(struct database *d); /* entries may have been applied */
+void wal_truncate_stop(struct database *d);
 
 /* ---- snapshot_send.c, snapshot_receive.c ----------------------------------------------------- */
 
@@ -283,27 +287,29 @@ struct snapshot_receiver {
     struct env_timer timer;
 };
 
-void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
-void snapshot_send_on_drained(struct node *n, peer_conn c);
-void snapshot_send_on_disconnect(struct node *n, peer_conn c);
-bool snapshot_send_is_active(struct node *n, raft_id to);
-void snapshot_send_stop(struct node *n);
-void snapshot_send_close(struct node *n); /* APPLY */
-void snapshot_send_fini(struct node *n);
+void snapshot_send_on_request(struct database *d, peer_conn c, const struct wire_frame *f);
+void snapshot_send_refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const char *text);
+void snapshot_send_on_drained(struct database *d, peer_conn c);
+void snapshot_send_on_disconnect(struct database *d, peer_conn c);
+bool snapshot_send_is_active(struct database *d, raft_id to);
+void snapshot_send_stop(struct database *d);
+void snapshot_send_close(struct database *d); /* APPLY */
+void snapshot_send_fini(struct database *d);
 
-void snapshot_receive_init(struct node *n);
-void snapshot_receive_fini(struct node *n);
+void snapshot_receive_init(struct database *d);
+void snapshot_receive_fini(struct database *d);
 /* The leader offers a snapshot (thesis §5.1). */
-void snapshot_receive_request(struct node *n, raft_id from, uint64_t index);
+void snapshot_receive_request(struct database *d, raft_id from, uint64_t index);
 /* Requests a snapshot that includes the entry at index. No effect during another transfer. */
-void snapshot_receive_start(struct node *n, raft_id from, uint64_t index);
+void snapshot_receive_start(struct database *d, raft_id from, uint64_t index);
 /* Removes the pages of interrupted transfers, unless another transfer begins soon. */
-void snapshot_receive_clean_later(struct node *n);
-void snapshot_receive_on_connect(struct node *n, peer_conn c);
-void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
-void snapshot_receive_on_disconnect(struct node *n, peer_conn c);
-void snapshot_receive_stop(struct node *n);
-void snapshot_receive_close(struct node *n); /* APPLY */
+void snapshot_receive_clean_later(struct database *d);
+void snapshot_receive_complete(struct database *d); /* installs the received snapshot */
+void snapshot_receive_on_connect(struct database *d, peer_conn c);
+void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wire_frame *f);
+void snapshot_receive_on_disconnect(struct database *d, peer_conn c);
+void snapshot_receive_stop(struct database *d);
+void snapshot_receive_close(struct database *d); /* APPLY */
 
 /* ---- snapshot_install.c ---------------------------------------------------------------------- */
 
@@ -326,14 +332,14 @@ struct snapshot_install {
     struct db_settings settings;
 };
 
-void snapshot_install_init(struct node *n);
-void snapshot_install_stop(struct node *n);
+void snapshot_install_init(struct database *d);
+void snapshot_install_stop(struct database *d);
 /* receive: transferred. */
-void snapshot_install_start(struct node *n, struct snapshot_sink *receive);
+void snapshot_install_start(struct database *d, struct snapshot_sink *receive);
 /* For the repair of a node without a stored snapshot: returns to the empty database. */
-void snapshot_install_empty(struct node *n);
-void snapshot_install_progress(struct node *n);
-void snapshot_install_on_log_reset(struct node *n);
+void snapshot_install_empty(struct database *d);
+void snapshot_install_progress(struct database *d);
+void snapshot_install_on_log_reset(struct database *d);
 
 /* ---- main_file_replace.c --------------------------------------------------------------------- */
 
@@ -360,11 +366,11 @@ struct main_file_replace {
     struct db_settings settings;
 };
 
-void main_file_replace_init(struct node *n);
+void main_file_replace_init(struct database *d);
 /* The first entry of the current batch replaces the main file. */
-void main_file_replace_begin(struct node *n);
-void main_file_replace_progress(struct node *n);
-void main_file_replace_stop(struct node *n);
+void main_file_replace_begin(struct database *d);
+void main_file_replace_progress(struct database *d);
+void main_file_replace_stop(struct database *d);
 
 /* ---- page_repair.c --------------------------------------------------------------------------- */
 
@@ -385,10 +391,15 @@ struct page_repair {
     struct env_timer poll;
 };
 
-bool page_repair_fetch(void *node, struct db_page_id page, void *dst); /* see struct db_repairer */
-void page_repair_check(struct node *n); /* asks the members for the page that a job waits for */
-void page_repair_init(struct node *n);
-void page_repair_on_frame(struct node *n, const struct peer_conns_entry *from,
+bool page_repair_fetch(void *database, struct db_page_id page,
+                       void *dst);          /* see struct db_repairer */
+void page_repair_check(struct database *d); /* asks the members for the page that a job waits for */
+void page_repair_init(struct database *d);
+uint64_t page_repair_database(const struct wire_frame *request); /* returns its id */
+/* d NULL: it is not open. */
+void page_repair_on_request(struct node *n, struct database *d, const struct peer_conns_entry *from,
+                            const struct wire_frame *f);
+void page_repair_on_reply(struct database *d, const struct peer_conns_entry *from,
                           const struct wire_frame *f);
 
 /* ---- repair.c, scrub.c ----------------------------------------------------------------------- */
@@ -417,22 +428,27 @@ struct scrub {
     uint64_t pages, passes, damaged; /* totals since the start */
 };
 
-void repair_init(struct node *n);
+void repair_init(struct database *d);
 /* A page of the stored snapshot is damaged. */
-void repair_on_damage(struct node *n, const char *text);
+void repair_on_damage(struct database *d, const char *text);
 /* Returns false if no other member can replace the database. */
-bool repair_on_damaged_database(struct node *n, const char *text);
+bool repair_on_damaged_database(struct database *d, const char *text);
 /* Returns true if there is another voter. */
 bool repair_possible(const struct node *n);
-/* Returns true if a transfer may come from a node that is damaged too. */
-bool repair_is_last_resort(const struct node *n);
+/* Returns true if a transfer may come from a node that is damaged too. Only a CRC-32C
+ * identifies a page that its sender cannot read, so the leader is asked first. */
+enum { REPAIR_LEADER_TRIES = 3 };
+static inline bool repair_is_last_resort(const struct repair *r)
+{
+    return r->exclusive && r->tries > REPAIR_LEADER_TRIES;
+}
 /* Returns true if a transfer of leadership to this node is to be ignored. */
-bool repair_refuses_leadership(const struct node *n);
-void repair_on_elected(struct node *n);
-void repair_finish(struct node *n);
-void repair_stop(struct node *n);
-void scrub_start(struct node *n);
-void scrub_stop(struct node *n);
+bool repair_refuses_leadership(const struct database *d);
+void repair_on_elected(struct database *d);
+void repair_finish(struct database *d);
+void repair_stop(struct database *d);
+void scrub_start(struct database *d);
+void scrub_stop(struct database *d);
 
 /* ---- node_export.c --------------------------------------------------------------------------- */
 
@@ -450,13 +466,60 @@ struct node_export {
 
 void node_export_close(struct node *n); /* APPLY */
 
+/* ---- catalog_save.c, catalog_fetch.c --------------------------------------------------------- */
+
+enum {
+    NODE_PARALLEL_DATABASES = 8
+}; /* that are opened, closed, saved or fetched at the same time */
+
+struct catalog_save {
+    struct catalog_files files;
+    uint64_t durable_index;  /* the saved index that this process has stored; 0: none yet */
+    uint64_t demanded_index; /* it must reach this soon */
+    uint64_t default_index;  /* the same for the snapshot of `default` */
+    uint64_t compact_index;  /* the log is compacted up to here once it may be */
+    uint64_t stored_ns;      /* end of the last job */
+    bool has_dropped;        /* there may be files to remove */
+    struct env_log_limit log;
+    /* The job. */
+    struct env_job job;
+    bool busy;
+    struct buf encoded;
+    uint64_t run_saved_index;
+    uint64_t *ids, run_index; /* for catalog_files_prune; NULL: it is not called */
+    uint32_t id_count;
+    int rc, prune_rc;
+};
+
+void catalog_save_note(struct database *d); /* copies its state to its record */
+/* Makes the saved index reach the routed one. It is pending until that is durable. */
+void catalog_save_demand(struct node *n);
+bool catalog_save_is_pending(const struct node *n);
+/* Starts a snapshot, unless one has just failed. Returns true if one is likely to end soon. */
+bool catalog_save_snapshot(struct database *d);
+void catalog_save_progress(struct node *n);
+
+struct catalog_fetch {
+    uint64_t index, term; /* of the snapshot of `default` that waits; 0: none */
+    raft_id from;
+    uint64_t next_id;       /* the databases before it are up to date */
+    uint64_t fetched_index; /* all have their entries up to here */
+    uint64_t failures;      /* of transfers, when the catalog was last requested */
+    uint64_t ask_ns, logged_ns;
+};
+
+/* Returns true if this received snapshot of `default` must wait until catalog_fetch_progress returns true. */
+bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m);
+bool catalog_fetch_progress(struct node *n);
+void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
+                            const struct wire_frame *frame);
+
 /* ---- state of the module --------------------------------------------------------------------- */
 
-struct snapshot_module {
+struct database_snapshots {
     struct snapshot_tasks stored;
     struct snapshot_take take;
     struct snapshot_policy policy;
-    struct catch_up catch_up;
     struct wal_pace wal_pace;
     struct wal_truncate wal_truncate;
     struct list senders; /* transfers to other nodes */
@@ -467,6 +530,12 @@ struct snapshot_module {
     struct repair repair;
     struct page_repair pages;
     struct scrub scrub;
+};
+
+struct snapshot_module {
+    struct catch_up catch_up;
+    struct catalog_save catalog;
+    struct catalog_fetch fetch;
     struct node_export exported;         /* the snapshot for the archive, and what the log keeps */
     struct node_export segment, history; /* entries for the archive, and for the history */
 };

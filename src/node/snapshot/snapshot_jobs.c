@@ -5,21 +5,21 @@
 /* Syncs a chunk that was written, unless applying waits for this snapshot. */
 static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
 
     ASSERT(take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY);
-    if (n->request.apply.paused)
+    if (d->request.apply.paused)
         return 0;
-    int rc = snapshot_update_flush(n->snapshot.stored.store);
-    io_throttle_measured(&take->throttle, env_now_ns(n->env) - started_ns);
+    int rc = snapshot_update_flush(d->snapshot.stored.store);
+    io_throttle_measured(&take->throttle, env_now_ns(d->env) - started_ns);
     return rc;
 }
 
 static int write_page(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
     struct snapshot_take *take = ctx;
-    int rc = snapshot_update_page(take->task.node->snapshot.stored.store, (enum snapshot_set)set,
-                                  number, bytes);
+    int rc = snapshot_update_page(take->task.database->snapshot.stored.store,
+                                  (enum snapshot_set)set, number, bytes);
 
     /* A load is limited by the disk anyway, so it is written in larger steps. */
     take->chunk_bytes +=
@@ -31,16 +31,16 @@ static int write_page(void *ctx, unsigned set, uint32_t number, const void *byte
  * receive a snapshot nor start again. */
 static int growth_check(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
-    const struct snapshot_metadata *now = snapshot_store_now(n->snapshot.stored.store);
+    const struct snapshot_metadata *now = snapshot_store_now(d->snapshot.stored.store);
     uint64_t bytes = 0, free_bytes = 0;
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++) /* the file of a load has grown already */
         if (m->page_count[i] > now->set[i].page_count)
             bytes += (uint64_t)(m->page_count[i] - now->set[i].page_count) * m->page_bytes[i];
     /* The end of the journal is not written yet. */
-    return bytes && env_disk_free(n->env, n->dir, &free_bytes) == 0 &&
+    return bytes && env_disk_free(d->env, d->dir, &free_bytes) == 0 &&
                    free_bytes < bytes + bytes / 256 + take->chunk_bytes
                ? ERR_NOSPC
                : 0;
@@ -49,8 +49,8 @@ static int growth_check(struct snapshot_take *take)
 /* Writes one chunk of changed pages to the journal, and seals it after the last one. */
 static int write_chunk(struct snapshot_take *take, const uint32_t known[DB_SET_COUNT])
 {
-    struct node *n = take->task.node;
-    uint64_t started_ns = env_now_ns(n->env);
+    struct database *d = take->task.database;
+    uint64_t started_ns = env_now_ns(d->env);
 
     take->chunk_bytes = 0;
     int rc = db_snapshot_pages(take->pinned, known, write_page, take);
@@ -61,20 +61,20 @@ static int write_chunk(struct snapshot_take *take, const uint32_t known[DB_SET_C
     if (rc == 0)
         rc = growth_check(take);
     if (rc == 0)
-        rc = snapshot_update_seal(n->snapshot.stored.store);
-    io_throttle_measured(&take->throttle, env_now_ns(n->env) - started_ns);
+        rc = snapshot_update_seal(d->snapshot.stored.store);
+    io_throttle_measured(&take->throttle, env_now_ns(d->env) - started_ns);
     return rc;
 }
 
 static int write_journal(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
-    struct snapshot_store *store = n->snapshot.stored.store;
+    struct database *d = take->task.database;
+    struct snapshot_store *store = d->snapshot.stored.store;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     const struct snapshot_metadata *now = snapshot_store_now(store);
     uint32_t known[DB_SET_COUNT] = {0};
     struct snapshot_metadata next = {
-        .index = m->index, .term = m->term, .state = buf_slice(&n->snapshot.stored.state)};
+        .index = m->index, .term = m->term, .state = buf_slice(&d->snapshot.stored.state)};
 
     ASSERT(take->journal < JOURNAL_SEALED);
     ASSERT(m->index == take->index);
@@ -99,14 +99,14 @@ static int write_journal(struct snapshot_take *take)
 
 static int copy_chunk(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
-    uint64_t started_ns = env_now_ns(n->env);
-    uint64_t bytes = n->request.apply.paused ? UINT64_MAX : take->throttle.chunk_bytes;
+    struct database *d = take->task.database;
+    uint64_t started_ns = env_now_ns(d->env);
+    uint64_t bytes = d->request.apply.paused ? UINT64_MAX : take->throttle.chunk_bytes;
     bool complete = false;
 
     ASSERT(take->journal == JOURNAL_SEALED);
-    ASSERT((take->pinned != NULL) == n->live);
-    int rc = snapshot_update_write(n->snapshot.stored.store, bytes, &complete);
+    ASSERT((take->pinned != NULL) == d->live);
+    int rc = snapshot_update_write(d->snapshot.stored.store, bytes, &complete);
     take->chunk_bytes = complete || rc ? 0 : bytes;
     if (complete)
         take->journal = JOURNAL_COPIED;
@@ -115,43 +115,43 @@ static int copy_chunk(struct snapshot_take *take)
 
 static int release(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
     bool sealed = take->journal >= JOURNAL_SEALED;
     int rc = 0;
 
     ASSERT(take->pinned);
     db_snapshot_end(take->pinned, sealed);
     take->pinned = NULL;
-    if (n->request.apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
-        rc = db_wal_restart(n->db);
-    db_state(n->db, &take->released_state);
+    if (d->request.apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
+        rc = db_wal_restart(d->db);
+    db_state(d->db, &take->released_state);
     return rc;
 }
 
-static int finish(struct node *n)
+static int finish(struct database *d)
 {
     bool complete = false;
 
-    ASSERT(n->snapshot.take.journal == JOURNAL_COPIED);
-    int rc = snapshot_update_apply(n->snapshot.stored.store, UINT64_MAX, &complete);
+    ASSERT(d->snapshot.take.journal == JOURNAL_COPIED);
+    int rc = snapshot_update_apply(d->snapshot.stored.store, UINT64_MAX, &complete);
     ASSERT(rc || complete);
-    ASSERT(rc || snapshot_store_now(n->snapshot.stored.store)->index == n->snapshot.take.index);
+    ASSERT(rc || snapshot_store_now(d->snapshot.stored.store)->index == d->snapshot.take.index);
     return rc;
 }
 
 /* The entries of a snapshot are not applied again, so their captured changes must be durable. */
 static int pin(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
-    const struct db_capture_sink *sink = n->config.db.capture;
+    struct database *d = take->task.database;
+    const struct db_capture_sink *sink = d->capture.sink.sync ? &d->capture.sink : NULL;
 
-    ASSERT(n->db);
+    ASSERT(d->db);
     ASSERT(!take->pinned);
     ASSERT(take->journal == JOURNAL_NONE);
-    int rc = db_snapshot_begin(n->db, &take->pinned, &take->task.why);
+    int rc = db_snapshot_begin(d->db, &take->pinned, &take->task.why);
     if (rc || !sink)
         return rc;
-    rc = sink->sync(sink->ctx, db_capture_flush(n->db));
+    rc = sink->sync(sink->ctx, db_capture_flush(d->db));
     if (rc) {
         db_snapshot_end(take->pinned, false);
         take->pinned = NULL;
@@ -175,7 +175,7 @@ static int run_step(struct snapshot_take *take)
     case SNAPSHOT_RELEASE:
         return release(take);
     case SNAPSHOT_FINISH:
-        return finish(take->task.node);
+        return finish(take->task.database);
     case SNAPSHOT_IDLE:
         break;
     }

@@ -22,11 +22,11 @@ static struct snapshot_receiver *receiver_of(struct snapshot_task *t)
 
 /* ---- end of a transfer ----------------------------------------------------------------------- */
 
-static void disconnect(struct node *n)
+static void disconnect(struct database *d)
 {
-    if (n->snapshot.receiver.conn)
-        peer_conn_close(n->peers, n->snapshot.receiver.conn);
-    n->snapshot.receiver.conn = 0;
+    if (d->snapshot.receiver.conn)
+        peer_conn_close(d->node->peers, d->snapshot.receiver.conn);
+    d->snapshot.receiver.conn = 0;
 }
 
 static void drop_run(struct snapshot_task *t)
@@ -48,26 +48,26 @@ static void dropped(struct snapshot_task *t)
     receiver_of(t)->active = false;
 }
 
-static void receiver_drop(struct node *n)
+static void receiver_drop(struct database *d)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
     bool full = receiver->task.rc == ERR_NOSPC;
 
     ASSERT(receiver->over);
     ASSERT(receiver->conn == 0);
     if (full) { /* each attempt reads the whole database of both nodes */
-        uint64_t now_ns = env_now_ns(n->env);
+        uint64_t now_ns = env_now_ns(d->env);
         receiver->not_before_ns = now_ns + (now_ns - receiver->began_ns);
         receiver->needs_new_files = false;
     }
-    snapshot_receive_clean_later(n);
-    snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, full ? drop_run : suspend_run,
+    snapshot_receive_clean_later(d);
+    snapshot_tasks_submit(d, &receiver->task, ENV_LANE_READ, full ? drop_run : suspend_run,
                           dropped);
 }
 
 static void cleanup_run(struct snapshot_task *t)
 {
-    snapshot_incoming_remove(t->node->snapshot.stored.store);
+    snapshot_incoming_remove(t->database->snapshot.stored.store);
 }
 
 static void cleaned(struct snapshot_task *t)
@@ -78,51 +78,52 @@ static void cleaned(struct snapshot_task *t)
 /* A leader repeats its offer within a few heartbeats. Without an offer, its log is enough. */
 static void cleanup_due(struct env_timer *timer)
 {
-    struct node *n = timer->ctx;
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct database *d = timer->ctx;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
-    if (receiver->active || receiver->task.queued || n->snapshot.install.step != INSTALL_IDLE ||
-        n->snapshot.repair.active || n->view.leader == 0 || !receiver->had_leader) {
-        snapshot_receive_clean_later(n);
-        receiver->had_leader = n->view.leader != 0;
+    if (receiver->active || receiver->task.queued || d->snapshot.install.step != INSTALL_IDLE ||
+        d->snapshot.repair.active || d->node->view.leader == 0 || !receiver->had_leader) {
+        snapshot_receive_clean_later(d);
+        receiver->had_leader = d->node->view.leader != 0;
     } else {
-        snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, cleanup_run, cleaned);
+        snapshot_tasks_submit(d, &receiver->task, ENV_LANE_READ, cleanup_run, cleaned);
     }
 }
 
-void snapshot_receive_clean_later(struct node *n)
+void snapshot_receive_clean_later(struct database *d)
 {
-    n->snapshot.receiver.had_leader = false;
-    env_timer_arm(&n->snapshot.receiver.cleanup, CLEANUP_MS * ENV_MS_NS);
+    d->snapshot.receiver.had_leader = false;
+    env_timer_arm(&d->snapshot.receiver.cleanup, CLEANUP_MS * ENV_MS_NS);
 }
 
-static void receiver_end(struct node *n, const char *why)
+static void receiver_end(struct database *d, const char *why)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
     ASSERT(receiver->active);
     ASSERT(!receiver->over);
-    env_warn(n->env, "snapshot", "receiving a snapshot failed: %s", why);
-    n->counters.snapshot_receive.failed++;
+    env_warn(d->env, "snapshot", "receiving a snapshot failed: %s", why);
+    d->node->counters.snapshot_receive.failed++;
     env_timer_disarm(&receiver->timer);
-    disconnect(n);
+    disconnect(d);
     receiver->over = true;
     io_throttle_stop(&receiver->throttle);
     if (!receiver->task.queued) /* otherwise done() of the task does it */
-        receiver_drop(n);
+        receiver_drop(d);
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-static void request_send(struct node *n)
+static void request_send(struct database *d)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
     ASSERT(receiver->connected);
     ASSERT(!receiver->over);
     struct buf *out =
-        peer_frame_begin(n->peers, receiver->conn, WIRE_SNAPSHOT_REQ, receiver->stream);
-    struct wire_snapshot_req q = {.transfer = receiver->transfer,
+        peer_frame_begin(d->node->peers, receiver->conn, WIRE_SNAPSHOT_REQ, receiver->stream);
+    struct wire_snapshot_req q = {.database_id = d->id,
+                                  .transfer = receiver->transfer,
                                   .index = receiver->may_revert ? 0 : receiver->index,
                                   .next = receiver->next,
                                   .window = NODE_SNAPSHOT_WINDOW,
@@ -133,9 +134,9 @@ static void request_send(struct node *n)
     ASSERT(receiver->described || receiver->next < receiver->summary_count);
     if (receiver->next < receiver->summary_count)
         q.summary = buf_slice(&receiver->summaries[receiver->next % 2]);
-    n->counters.snapshot_receive.bytes += q.summary.len;
+    d->node->counters.snapshot_receive.bytes += q.summary.len;
     (void)wire_snapshot_req_put(out, &q);
-    (void)peer_frame_send(n->peers, receiver->conn);
+    (void)peer_frame_send(d->node->peers, receiver->conn);
 }
 
 static void describe_run(struct snapshot_task *t)
@@ -145,12 +146,12 @@ static void describe_run(struct snapshot_task *t)
 
     buf_reset(summary, NODE_CHUNK_MAX);
     if (!receiver->receive)
-        t->rc = snapshot_sink_resume(t->node->snapshot.stored.store, WIRE_PAGE_BYTES,
+        t->rc = snapshot_sink_resume(t->database->snapshot.stored.store, WIRE_PAGE_BYTES,
                                      !receiver->needs_new_files, &receiver->receive);
     if (t->rc == 0)
         t->rc = snapshot_sink_describe(
-            receiver->receive, (size_t)SUMMARY_CHUNKS * t->node->config.snapshot_chunk_bytes,
-            summary);
+            receiver->receive,
+            (size_t)SUMMARY_CHUNKS * t->database->node->config.snapshot_chunk_bytes, summary);
 }
 
 /* A snapshot that is incomplete or too old may still have the pages that are damaged here. */
@@ -172,7 +173,7 @@ static void chunk_run(struct snapshot_task *t)
     struct snapshot_receiver *receiver = receiver_of(t);
     struct snapshot_chunk *c = &receiver->ring[receiver->next % NODE_SNAPSHOT_WINDOW];
     struct slice chunk = buf_slice(&c->bytes);
-    uint64_t began_ns = env_now_ns(t->node->env);
+    uint64_t began_ns = env_now_ns(t->database->env);
 
     ASSERT(!receiver->complete);
     if (c->packed) {
@@ -187,7 +188,7 @@ static void chunk_run(struct snapshot_task *t)
     if (t->rc == 0 && receiver->chunk_bytes >= receiver->throttle.chunk_bytes) {
         receiver->chunk_bytes = 0;
         t->rc = snapshot_sink_flush(receiver->receive);
-        io_throttle_measured(&receiver->throttle, env_now_ns(t->node->env) - began_ns);
+        io_throttle_measured(&receiver->throttle, env_now_ns(t->database->env) - began_ns);
     }
     receiver->ready = t->rc == 0 && receiver->complete && snapshot_sink_is_patch(receiver->receive);
 }
@@ -195,14 +196,14 @@ static void chunk_run(struct snapshot_task *t)
 static void fill_run(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
-    uint64_t began_ns = env_now_ns(t->node->env);
+    uint64_t began_ns = env_now_ns(t->database->env);
 
     t->rc = snapshot_sink_fill(receiver->receive, receiver->throttle.chunk_bytes, &receiver->ready,
                                &t->why);
     if (t->rc == 0)
         t->rc = receiver->ready ? snapshot_sink_finalize(receiver->receive)
                                 : snapshot_sink_flush(receiver->receive);
-    io_throttle_measured(&receiver->throttle, env_now_ns(t->node->env) - began_ns);
+    io_throttle_measured(&receiver->throttle, env_now_ns(t->database->env) - began_ns);
 }
 
 /* Returns true if the transfer continues after this job. */
@@ -212,32 +213,32 @@ static bool job_succeeded(struct snapshot_task *t)
 
     ASSERT(receiver->active);
     receiver->storing = false;
-    if (t->node->phase != NODE_OPEN)
+    if (t->database->phase != NODE_OPEN)
         return false;
     if (receiver->over)
-        receiver_drop(t->node);
+        receiver_drop(t->database);
     else if (t->rc)
-        receiver_end(t->node, t->why.text[0] ? t->why.text : err_text_of(t->rc));
-    receiver->contact_ns = env_now_ns(t->node->env);
+        receiver_end(t->database, t->why.text[0] ? t->why.text : err_text_of(t->rc));
+    receiver->contact_ns = env_now_ns(t->database->env);
     return !receiver->over;
 }
 
 /* Pauses only help a node that serves and appends to its log meanwhile. */
-static bool is_urgent(const struct node *n)
+static bool is_urgent(const struct database *d)
 {
-    return !n->snapshot.repair.active || n->snapshot.repair.exclusive;
+    return !d->snapshot.repair.active || d->snapshot.repair.exclusive;
 }
 
-static void progress_log(struct node *n, const char *phase, uint64_t bytes)
+static void progress_log(struct database *d, const char *phase, uint64_t bytes)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
-    const uint64_t now_ns = env_now_ns(n->env);
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    const uint64_t now_ns = env_now_ns(d->env);
 
     receiver->phase_bytes += bytes;
     if (now_ns - receiver->logged_ns < LOG_MS * ENV_MS_NS)
         return;
     receiver->logged_ns = now_ns;
-    env_log(n->env, "snapshot", "%s: %llu MB so far", phase,
+    env_log(d->env, "snapshot", "%s: %llu MB so far", phase,
             (unsigned long long)(receiver->phase_bytes >> 20));
 }
 
@@ -245,18 +246,18 @@ static void describe_done(struct snapshot_task *t);
 static void chunk_done(struct snapshot_task *t);
 
 /* The next summary is made while the sender compares the previous one. */
-static void job_start_next(struct node *n)
+static void job_start_next(struct database *d)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
     ASSERT(receiver->arrived - receiver->next <= NODE_SNAPSHOT_WINDOW);
     if (receiver->task.queued || receiver->storing)
         return;
     if (!receiver->described && receiver->summary_count < receiver->next + 2) {
-        snapshot_tasks_submit(n, &receiver->task, ENV_LANE_READ, describe_run, describe_done);
+        snapshot_tasks_submit(d, &receiver->task, ENV_LANE_READ, describe_run, describe_done);
     } else if (receiver->next < receiver->arrived) {
         receiver->storing = true;
-        io_throttle_submit(&receiver->throttle, is_urgent(n), chunk_run, chunk_done);
+        io_throttle_submit(&receiver->throttle, is_urgent(d), chunk_run, chunk_done);
     }
 }
 
@@ -268,34 +269,45 @@ static void describe_done(struct snapshot_task *t)
         return;
     receiver->described = buf_len(&receiver->summaries[receiver->summary_count++ % 2]) == 0;
     if (receiver->summary_count == 1 && receiver->connected)
-        request_send(t->node);
-    job_start_next(t->node);
+        request_send(t->database);
+    job_start_next(t->database);
+}
+
+void snapshot_receive_complete(struct database *d)
+{
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_sink *receive = receiver->receive;
+
+    ASSERT(receiver->active && receiver->ready);
+    receiver->receive = NULL;
+    receiver->active = receiver->needs_new_files = false;
+    snapshot_receive_clean_later(d);
+    snapshot_install_start(d, receive);
 }
 
 /* Also after the last chunk. */
 static void fill_done(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
-    struct snapshot_sink *receive = receiver->receive;
 
     ASSERT(receiver->complete);
     if (!job_succeeded(t))
         return;
     if (!receiver->ready) {
-        progress_log(t->node, "copying the pages that are equal", receiver->throttle.chunk_bytes);
-        io_throttle_submit(&receiver->throttle, is_urgent(t->node), fill_run, fill_done);
+        progress_log(t->database, "copying the pages that are equal",
+                     receiver->throttle.chunk_bytes);
+        io_throttle_submit(&receiver->throttle, is_urgent(t->database), fill_run, fill_done);
         return;
     }
-    receiver->receive = NULL;
-    receiver->active = receiver->needs_new_files = false;
-    snapshot_receive_clean_later(t->node);
-    snapshot_install_start(t->node, receive);
+    if (t->database->id != 0 || !catalog_fetch_begin(t->database->node, receiver->from,
+                                                     snapshot_sink_metadata(receiver->receive)))
+        snapshot_receive_complete(t->database);
 }
 
 static void chunk_done(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
-    struct node *n = t->node;
+    struct database *d = t->database;
 
     if (!job_succeeded(t))
         return;
@@ -303,48 +315,50 @@ static void chunk_done(struct snapshot_task *t)
     ASSERT(receiver->next < receiver->arrived);
     const struct snapshot_chunk *c = &receiver->ring[receiver->next++ % NODE_SNAPSHOT_WINDOW];
     const uint64_t bytes = buf_len(c->packed ? &receiver->raw : &c->bytes);
-    n->counters.snapshot_receive.stored_bytes += bytes;
+    d->node->counters.snapshot_receive.stored_bytes += bytes;
     if (receiver->complete || (receiver->described && receiver->next == receiver->summary_count))
         receiver->phase_bytes = 0;
     else if (receiver->next > receiver->summary_count)
-        progress_log(n, "receiving the pages that differ", bytes);
+        progress_log(d, "receiving the pages that differ", bytes);
     else
-        progress_log(n, "comparing pages",
-                     (uint64_t)SUMMARY_CHUNKS * n->config.snapshot_chunk_bytes);
+        progress_log(d, "comparing pages",
+                     (uint64_t)SUMMARY_CHUNKS * d->node->config.snapshot_chunk_bytes);
     if (receiver->connected)
-        request_send(n);
+        request_send(d);
     if (receiver->complete) {
         env_timer_disarm(&receiver->timer);
-        disconnect(n);
+        disconnect(d);
         fill_done(t);
     } else {
-        job_start_next(n);
+        job_start_next(d);
     }
 }
 
-void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_frame *frame)
+void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wire_frame *frame)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
     struct wire_snapshot_res res;
 
     if (!receiver->active || receiver->over || c != receiver->conn ||
         frame->stream != receiver->stream)
         return;
-    receiver->contact_ns = env_now_ns(n->env);
+    receiver->contact_ns = env_now_ns(d->env);
     int rc = wire_snapshot_res_get(frame->body, &res);
     if (rc == 0 && res.rc == ERR_NOT_READY)
         return;
     if (rc == 0 && res.rc) {
         char text[WIRE_TEXT_MAX + 1];
         (void)snprintf(text, sizeof(text), "%.*s", (int)res.text.len, (const char *)res.text.data);
-        n->snapshot.repair.sender_damaged |= res.rc == ERR_CORRUPT;
-        receiver_end(n, text);
+        /* The log does not reach back to a stored snapshot that is older than it should be. */
+        d->snapshot.repair.sender_damaged |=
+            res.rc == ERR_CORRUPT && d->snapshot.stored.index >= d->opening.least_index;
+        receiver_end(d, text);
         return;
     }
     if (rc || res.seq != receiver->arrived ||
         receiver->arrived - receiver->next >= NODE_SNAPSHOT_WINDOW ||
         (receiver->transfer && res.transfer != receiver->transfer)) {
-        receiver_end(n, "the reply does not match the request");
+        receiver_end(d, "the reply does not match the request");
         return;
     }
     struct snapshot_chunk *chunk = &receiver->ring[receiver->arrived % NODE_SNAPSHOT_WINDOW];
@@ -352,13 +366,13 @@ void snapshot_receive_on_reply(struct node *n, peer_conn c, const struct wire_fr
     chunk->packed = res.packed;
     buf_reset(&chunk->bytes, NODE_CHUNK_MAX);
     if (buf_append_slice(&chunk->bytes, res.chunk)) {
-        receiver_end(n, err_text_of(chunk->bytes.failed));
+        receiver_end(d, err_text_of(chunk->bytes.failed));
         return;
     }
-    n->counters.snapshot_receive.chunks++;
-    n->counters.snapshot_receive.bytes += res.chunk.len;
+    d->node->counters.snapshot_receive.chunks++;
+    d->node->counters.snapshot_receive.bytes += res.chunk.len;
     receiver->arrived++;
-    job_start_next(n);
+    job_start_next(d);
 }
 
 /* ---- the connection -------------------------------------------------------------------------- */
@@ -376,46 +390,46 @@ static const char *addr_of(struct node *n, raft_id id)
     return m ? m->addr : NULL;
 }
 
-static void receiver_dial(struct node *n)
+static void receiver_dial(struct database *d)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
-    const char *addr = addr_of(n, receiver->from);
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    const char *addr = addr_of(d->node, receiver->from);
 
     ASSERT(receiver->active);
     ASSERT(receiver->conn == 0);
     receiver->connected = false;
-    receiver->stream = peer_next_stream(n->peers);
-    if (!addr || peer_dial(n->peers, addr, node_member_dial_ms(n), &receiver->conn))
+    receiver->stream = peer_next_stream(d->node->peers);
+    if (!addr || peer_dial(d->node->peers, addr, node_member_dial_ms(d->node), &receiver->conn))
         receiver->conn = 0;
 }
 
-void snapshot_receive_on_connect(struct node *n, peer_conn c)
+void snapshot_receive_on_connect(struct database *d, peer_conn c)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
     if (!receiver->active || receiver->over || c != receiver->conn)
         return;
     ASSERT(!receiver->connected);
     receiver->connected = true;
-    if (peer_conns_find(n, c)->id != receiver->from) {
-        receiver_end(n, "another node answers at the sender's address");
+    if (peer_conns_find(d->node, c)->id != receiver->from) {
+        receiver_end(d, "another node answers at the sender's address");
         return;
     }
     if (receiver->transfer) {
-        env_log(n->env, "snapshot", "resuming the snapshot transfer at chunk %u", receiver->next);
+        env_log(d->env, "snapshot", "resuming the snapshot transfer at chunk %u", receiver->next);
         PROBE(TRANSFER_RESUMED, true);
-        n->counters.snapshot_receive.resumed++;
+        d->node->counters.snapshot_receive.resumed++;
     }
     if (!receiver->storing && receiver->summary_count > 0) /* otherwise after the job */
-        request_send(n);
+        request_send(d);
 }
 
 /* Stored chunks are kept. Chunks that were received but not stored are sent again. */
-void snapshot_receive_on_disconnect(struct node *n, peer_conn c)
+void snapshot_receive_on_disconnect(struct database *d, peer_conn c)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
-    if (n->phase != NODE_OPEN || !receiver->active || receiver->over || receiver->conn != c)
+    if (d->phase != NODE_OPEN || !receiver->active || receiver->over || receiver->conn != c)
         return;
     receiver->conn = 0;
     receiver->connected = false;
@@ -424,104 +438,105 @@ void snapshot_receive_on_disconnect(struct node *n, peer_conn c)
 
 static void polled(struct env_timer *timer)
 {
-    struct node *n = timer->ctx;
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
-    uint64_t silent_ns = env_now_ns(n->env) - receiver->contact_ns;
+    struct database *d = timer->ctx;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    uint64_t silent_ns = env_now_ns(d->env) - receiver->contact_ns;
 
     ASSERT(receiver->active);
     ASSERT(!receiver->over);
     if (receiver->task.queued)
         silent_ns = 0; /* the delay is caused by this node */
     if (silent_ns > TIMEOUT_MS * ENV_MS_NS) {
-        receiver_end(n, "no answer came in time");
+        receiver_end(d, "no answer came in time");
         return;
     }
     env_timer_arm(timer, POLL_MS * ENV_MS_NS);
     if (receiver->conn == 0)
-        receiver_dial(n);
+        receiver_dial(d);
 }
 
 /* ---- starting a transfer --------------------------------------------------------------------- */
 
-void snapshot_receive_start(struct node *n, raft_id from, uint64_t index)
+void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
-    PROBE(OFFER_DURING_INSTALL, n->snapshot.install.step != INSTALL_IDLE);
+    PROBE(OFFER_DURING_INSTALL, d->snapshot.install.step != INSTALL_IDLE);
     if (env_timer_armed(&receiver->timer) && receiver->conn == 0 && receiver->from != from)
-        receiver_end(n, "another node is to send one");
-    if (n->phase == NODE_OPEN)
-        snapshot_receive_clean_later(n);
+        receiver_end(d, "another node is to send one");
+    if (d->phase == NODE_OPEN)
+        snapshot_receive_clean_later(d);
     /* Beside a stalled snapshot, the received one could not be installed. */
-    if (receiver->active || n->snapshot.install.step != INSTALL_IDLE || n->phase != NODE_OPEN ||
-        snapshot_take_stalled(n) || receiver->task.queued ||
-        env_now_ns(n->env) < receiver->not_before_ns)
+    if (receiver->active || d->snapshot.install.step != INSTALL_IDLE || d->phase != NODE_OPEN ||
+        snapshot_take_stalled(d) || receiver->task.queued ||
+        env_now_ns(d->env) < receiver->not_before_ns)
         return;
-    env_log(n->env, "snapshot", "requesting a snapshot of index %llu or later",
+    env_log(d->env, "snapshot", "requesting a snapshot of index %llu or later",
             (unsigned long long)index);
-    ASSERT(from != n->id);
+    ASSERT(from != d->node->id);
     ASSERT(!receiver->receive);
     receiver->active = true;
     receiver->complete = receiver->over = receiver->storing = receiver->described = false;
-    receiver->last_resort = repair_is_last_resort(n);
-    receiver->may_revert = receiver->last_resort && index == n->snapshot.stored.index;
-    receiver->repairs_begun = n->counters.repairs_begun;
+    receiver->last_resort = repair_is_last_resort(&d->snapshot.repair);
+    receiver->may_revert = receiver->last_resort && index == d->snapshot.stored.index;
+    receiver->repairs_begun = d->node->counters.repairs_begun;
     receiver->from = from;
     receiver->index = index;
     receiver->transfer = receiver->phase_bytes = 0;
     receiver->next = receiver->arrived = receiver->summary_count = 0;
-    receiver->began_ns = receiver->logged_ns = receiver->contact_ns = env_now_ns(n->env);
+    receiver->began_ns = receiver->logged_ns = receiver->contact_ns = env_now_ns(d->env);
     env_timer_arm(&receiver->timer, POLL_MS * ENV_MS_NS);
-    receiver_dial(n);
-    job_start_next(n);
+    receiver_dial(d);
+    job_start_next(d);
 }
 
-void snapshot_receive_request(struct node *n, raft_id from, uint64_t index)
+void snapshot_receive_request(struct database *d, raft_id from, uint64_t index)
 {
     /* Otherwise, or if no transfer can start now, the leader offers it again. */
-    if (index > n->applied_index)
-        snapshot_receive_start(n, from, index);
+    if (index > d->applied_index)
+        snapshot_receive_start(d, from, index);
 }
 
 /* ---- start and stop of the node -------------------------------------------------------------- */
 
-void snapshot_receive_init(struct node *n)
+void snapshot_receive_init(struct database *d)
 {
-    struct snapshot_receiver *receiver = &n->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
-    io_throttle_init(&receiver->throttle, n, &receiver->task);
+    io_throttle_init(&receiver->throttle, d, &receiver->task);
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_init(&receiver->ring[i].bytes, NODE_CHUNK_MAX);
     buf_init(&receiver->raw, NODE_CHUNK_MAX);
     buf_init(&receiver->summaries[0], NODE_CHUNK_MAX);
     buf_init(&receiver->summaries[1], NODE_CHUNK_MAX);
-    env_timer_init(&receiver->cleanup, n->env, cleanup_due, n);
-    env_timer_init(&receiver->timer, n->env, polled, n);
+    env_timer_init(&receiver->cleanup, d->env, cleanup_due, d);
+    env_timer_init(&receiver->timer, d->env, polled, d);
 }
 
 /* Stops the timers. */
-void snapshot_receive_stop(struct node *n)
+void snapshot_receive_stop(struct database *d)
 {
-    env_timer_disarm(&n->snapshot.receiver.timer);
-    env_timer_disarm(&n->snapshot.receiver.cleanup);
-    io_throttle_stop(&n->snapshot.receiver.throttle);
+    disconnect(d);
+    env_timer_disarm(&d->snapshot.receiver.timer);
+    env_timer_disarm(&d->snapshot.receiver.cleanup);
+    io_throttle_stop(&d->snapshot.receiver.throttle);
 }
 
 /* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
-void snapshot_receive_close(struct node *n)
+void snapshot_receive_close(struct database *d)
 {
-    snapshot_sink_suspend(n->snapshot.receiver.receive);
-    snapshot_sink_suspend(n->snapshot.install.receive);
-    n->snapshot.receiver.receive = n->snapshot.install.receive = NULL;
+    snapshot_sink_suspend(d->snapshot.receiver.receive);
+    snapshot_sink_suspend(d->snapshot.install.receive);
+    d->snapshot.receiver.receive = d->snapshot.install.receive = NULL;
 }
 
-void snapshot_receive_fini(struct node *n)
+void snapshot_receive_fini(struct database *d)
 {
-    ASSERT(!n->snapshot.receiver.receive);
-    ASSERT(!env_timer_armed(&n->snapshot.receiver.timer));
+    ASSERT(!d->snapshot.receiver.receive);
+    ASSERT(!env_timer_armed(&d->snapshot.receiver.timer));
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
-        buf_fini(&n->snapshot.receiver.ring[i].bytes);
-    buf_fini(&n->snapshot.receiver.raw);
-    buf_fini(&n->snapshot.receiver.summaries[0]);
-    buf_fini(&n->snapshot.receiver.summaries[1]);
+        buf_fini(&d->snapshot.receiver.ring[i].bytes);
+    buf_fini(&d->snapshot.receiver.raw);
+    buf_fini(&d->snapshot.receiver.summaries[0]);
+    buf_fini(&d->snapshot.receiver.summaries[1]);
 }

@@ -56,11 +56,11 @@ static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *sender, uint
 static void sender_free(struct snapshot_sender *sender)
 {
     ASSERT(!sender->send);
-    ASSERT(sender->task.node->snapshot.sender_count > 0);
+    ASSERT(sender->task.database->snapshot.sender_count > 0);
     env_timer_disarm(&sender->timeout);
     env_timer_disarm(&sender->pause);
     list_remove(&sender->link);
-    sender->task.node->snapshot.sender_count--;
+    sender->task.database->snapshot.sender_count--;
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&sender->ring[i].bytes);
     buf_fini(&sender->raw);
@@ -87,7 +87,7 @@ static void sender_end(struct snapshot_sender *sender)
     env_timer_disarm(&sender->timeout);
     env_timer_disarm(&sender->pause);
     if (!sender->task.queued) /* otherwise done() of the task calls this function again */
-        snapshot_tasks_submit(sender->task.node, &sender->task, ENV_LANE_READ, sender_end_run,
+        snapshot_tasks_submit(sender->task.database, &sender->task, ENV_LANE_READ, sender_end_run,
                               sender_end_done);
 }
 
@@ -102,7 +102,7 @@ static void res_send(struct node *n, peer_conn c, uint32_t stream,
     (void)peer_frame_send(n->peers, c);
 }
 
-static void refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const char *text)
+void snapshot_send_refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const char *text)
 {
     struct wire_snapshot_res res = {.rc = rc, .text = slice_str(text)};
     res_send(n, c, stream, &res);
@@ -111,12 +111,12 @@ static void refuse(struct node *n, peer_conn c, uint32_t stream, int rc, const c
 static void sender_fail(struct snapshot_sender *sender, int rc, const char *text)
 {
     ASSERT(!sender->over);
-    env_warn(sender->task.node->env, "snapshot", "sending a snapshot failed: %s", text);
+    env_warn(sender->task.database->env, "snapshot", "sending a snapshot failed: %s", text);
     if (rc == ERR_CORRUPT)
-        repair_on_damage(sender->task.node, text);
-    sender->task.node->counters.snapshot_send.failed++;
+        repair_on_damage(sender->task.database, text);
+    sender->task.database->node->counters.snapshot_send.failed++;
     if (sender->conn)
-        refuse(sender->task.node, sender->conn, sender->stream, rc, text);
+        snapshot_send_refuse(sender->task.database->node, sender->conn, sender->stream, rc, text);
     sender_end(sender);
 }
 
@@ -125,18 +125,19 @@ static void sender_fail(struct snapshot_sender *sender, int rc, const char *text
 static void timed_out(struct env_timer *timer)
 {
     struct snapshot_sender *sender = timer->ctx;
-    struct node *n = sender->task.node;
+    struct database *d = sender->task.database;
     const bool is_late = sender->conn && sender->sent == sender->acked;
-    const bool is_working = sender->has_paused || (n->view.role == RAFT_LEADER &&
-                                                   n->request.writer.state == WRITER_RUNNING);
+    const bool is_working = sender->has_paused || (d->node->view.role == RAFT_LEADER &&
+                                                   d->request.writer.state == WRITER_RUNNING);
 
     sender->has_paused = false;
     sender->silent_ms = is_late ? 0 : sender->silent_ms + LATE_MS;
     env_timer_arm(timer, LATE_MS * ENV_MS_NS);
     if (sender->silent_ms >= ACK_TIMEOUT_MS)
         sender_fail(sender, ERR_TIMEOUT, "the receiver acknowledged no chunk for 20 seconds");
-    else if (is_late && is_working && !snapshot_take_stalled(n))
-        refuse(n, sender->conn, sender->stream, ERR_NOT_READY, "the next chunk is late");
+    else if (is_late && is_working && !snapshot_take_stalled(d))
+        snapshot_send_refuse(d->node, sender->conn, sender->stream, ERR_NOT_READY,
+                             "the next chunk is late");
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
@@ -146,7 +147,7 @@ static void sender_progress(struct snapshot_sender *sender);
 static void make_run(struct snapshot_task *t)
 {
     struct snapshot_sender *sender = sender_of(t);
-    struct snapshot_store *store = t->node->snapshot.stored.store;
+    struct snapshot_store *store = t->database->snapshot.stored.store;
 
     ASSERT(!sender->last);
     if (!sender->send)
@@ -157,7 +158,7 @@ static void make_run(struct snapshot_task *t)
         t->rc = snapshot_source_compare(sender->send, buf_slice(&sender->summary), &sender->raw,
                                         &t->why);
     else if (t->rc == 0)
-        t->rc = snapshot_source_next(sender->send, t->node->config.snapshot_chunk_bytes,
+        t->rc = snapshot_source_next(sender->send, t->database->node->config.snapshot_chunk_bytes,
                                      &sender->raw, &sender->last, &t->why);
     sender->nothing = buf_len(&sender->raw) == 0;
     sender->repeats = t->rc == 0 && snapshot_source_repeats(sender->send);
@@ -176,9 +177,9 @@ static void make_run(struct snapshot_task *t)
 static void made(struct snapshot_task *t)
 {
     struct snapshot_sender *sender = sender_of(t);
-    struct node *n = t->node;
+    struct database *d = t->database;
 
-    if (n->phase != NODE_OPEN)
+    if (d->phase != NODE_OPEN)
         return;
     if (sender->over) {
         sender_end(sender);
@@ -188,11 +189,12 @@ static void made(struct snapshot_task *t)
         sender->has_paused = true;
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
-        n->snapshot.catch_up.sent_index = n->snapshot.stored.index;
-        n->snapshot.catch_up.learner.outrun |=
-            sender->repeats && sender->to == n->snapshot.catch_up.learner.id;
+        if (d->id == 0)
+            d->node->snapshot.catch_up.sent_index = d->snapshot.stored.index;
+        d->node->snapshot.catch_up.learner.outrun |=
+            sender->repeats && sender->to == d->node->snapshot.catch_up.learner.id;
         if (sender->repeats)
-            n->snapshot.policy.late_receiver = sender->to;
+            d->snapshot.policy.late_receiver = sender->to;
         ASSERT(sender->made - sender->acked < sender->window);
         sender->made++;
         sender->phase = buf_len(&sender->summary) ? AWAITS_SUMMARY : SENDS_PAGES;
@@ -209,61 +211,62 @@ static void pause_ended(struct env_timer *timer)
  * space. */
 static void sender_progress(struct snapshot_sender *sender)
 {
-    struct node *n = sender->task.node;
+    struct database *d = sender->task.database;
 
     ASSERT(!sender->over);
     ASSERT(sender->acked <= sender->sent);
     ASSERT(sender->sent <= sender->made);
     ASSERT(sender->window <= NODE_SNAPSHOT_WINDOW);
-    if (sender->conn && sender->sent < sender->made && peer_pending(n->peers, sender->conn) == 0) {
+    if (sender->conn && sender->sent < sender->made &&
+        peer_pending(d->node->peers, sender->conn) == 0) {
         const struct snapshot_sent_chunk *c = chunk_of(sender, sender->sent);
         struct wire_snapshot_res res = {.transfer = sender->transfer,
                                         .seq = sender->sent,
                                         .packed = c->packed,
                                         .chunk = buf_slice(&c->bytes)};
-        res_send(n, sender->conn, sender->stream, &res);
-        n->counters.snapshot_send.chunks++;
-        n->counters.snapshot_send.bytes += res.chunk.len;
+        res_send(d->node, sender->conn, sender->stream, &res);
+        d->node->counters.snapshot_send.chunks++;
+        d->node->counters.snapshot_send.bytes += res.chunk.len;
         sender->sent++;
     }
     if (sender->conn && sender->sent < sender->made)
-        peer_drained_want(n->peers, sender->conn);
+        peer_drained_want(d->node->peers, sender->conn);
     if (sender->task.queued || sender->last || sender->made - sender->acked >= sender->window ||
         sender->phase == AWAITS_SUMMARY || env_timer_armed(&sender->pause))
         return;
     buf_reset(&chunk_of(sender, sender->made)->bytes, NODE_CHUNK_MAX);
     chunk_of(sender, sender->made)->packed = false;
-    snapshot_tasks_submit(n, &sender->task, ENV_LANE_READ, make_run, made);
+    snapshot_tasks_submit(d, &sender->task, ENV_LANE_READ, make_run, made);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static struct snapshot_sender *sender_new(struct node *n, raft_id to)
+static struct snapshot_sender *sender_new(struct database *d, raft_id to)
 {
     struct snapshot_sender *sender =
-        n->snapshot.sender_count < SENDERS_MAX ? mem_zalloc(sizeof(*sender)) : NULL;
+        d->snapshot.sender_count < SENDERS_MAX ? mem_zalloc(sizeof(*sender)) : NULL;
 
     if (!sender)
         return NULL;
-    sender->task.node = n;
+    sender->task.database = d;
     sender->to = to;
     do
-        sender->transfer = env_random_u64(n->env);
+        sender->transfer = env_random_u64(d->env);
     while (sender->transfer == 0);
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_init(&sender->ring[i].bytes, NODE_CHUNK_MAX);
     buf_init(&sender->raw, NODE_CHUNK_MAX);
     buf_init(&sender->summary, NODE_CHUNK_MAX);
-    env_timer_init(&sender->timeout, n->env, timed_out, sender);
-    env_timer_init(&sender->pause, n->env, pause_ended, sender);
-    list_push_back(&n->snapshot.senders, &sender->link);
-    n->snapshot.sender_count++;
+    env_timer_init(&sender->timeout, d->env, timed_out, sender);
+    env_timer_init(&sender->pause, d->env, pause_ended, sender);
+    list_push_back(&d->snapshot.senders, &sender->link);
+    d->snapshot.sender_count++;
     return sender;
 }
 
-static struct snapshot_sender *sender_find(struct node *n, raft_id to, uint64_t transfer)
+static struct snapshot_sender *sender_find(struct database *d, raft_id to, uint64_t transfer)
 {
-    for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next) {
+    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next) {
         struct snapshot_sender *sender = LIST_ENTRY(at, struct snapshot_sender, link);
         if (!sender->over && sender->to == to && (transfer == 0 || sender->transfer == transfer))
             return sender;
@@ -271,64 +274,67 @@ static struct snapshot_sender *sender_find(struct node *n, raft_id to, uint64_t 
     return NULL;
 }
 
-bool snapshot_send_is_active(struct node *n, raft_id to)
+bool snapshot_send_is_active(struct database *d, raft_id to)
 {
-    return sender_find(n, to, 0) != NULL;
+    return sender_find(d, to, 0) != NULL;
 }
 
 /* Returns NULL if the request was refused; the receiver gets the reason. */
-static struct snapshot_sender *sender_begin(struct node *n, const struct peer_conns_entry *from,
+static struct snapshot_sender *sender_begin(struct database *d, const struct peer_conns_entry *from,
                                             uint32_t stream, const struct wire_snapshot_req *q)
 {
     struct snapshot_sender *sender;
 
     /* A wanted snapshot replaces one with the configuration of a former cluster. */
-    if (n->snapshot.stored.index == 0 || n->snapshot.stored.index < q->index ||
-        n->snapshot.policy.wanted) {
-        snapshot_take_request(n);
-        refuse(n, from->conn, stream, n->snapshot.repair.exclusive ? ERR_CORRUPT : ERR_BUSY,
-               "the stored snapshot is older than what is asked for");
+    if (d->snapshot.stored.index == 0 || d->snapshot.stored.index < q->index ||
+        d->snapshot.policy.wanted) {
+        snapshot_take_request(d);
+        snapshot_send_refuse(d->node, from->conn, stream,
+                             d->snapshot.repair.exclusive ? ERR_CORRUPT : ERR_BUSY,
+                             "the stored snapshot is older than what is asked for");
         return NULL;
     }
     if (q->last_resort && q->index == 0) /* an old snapshot may help, but a new one is sure to */
-        snapshot_take_request(n);
-    if ((sender = sender_find(n, from->id, 0))) /* the receiver starts again */
+        snapshot_take_request(d);
+    if ((sender = sender_find(d, from->id, 0))) /* the receiver starts again */
         sender_end(sender);
-    sender = sender_new(n, from->id);
+    sender = sender_new(d, from->id);
     if (!sender) {
-        refuse(n, from->conn, stream, ERR_FULL, "too many snapshots are being sent");
+        snapshot_send_refuse(d->node, from->conn, stream, ERR_FULL,
+                             "too many snapshots are being sent");
         return NULL;
     }
-    if (n->snapshot.policy.last_receiver == from->id) /* the last one may not have been enough */
-        n->snapshot.policy.late_receiver = from->id;
-    n->snapshot.policy.last_receiver = from->id;
-    sender->omits_damage = q->last_resort && n->snapshot.repair.exclusive;
-    sender->zstd = q->zstd && n->config.compress_snapshots;
+    if (d->snapshot.policy.last_receiver == from->id) /* the last one may not have been enough */
+        d->snapshot.policy.late_receiver = from->id;
+    d->snapshot.policy.last_receiver = from->id;
+    sender->omits_damage = q->last_resort && d->snapshot.repair.exclusive;
+    sender->zstd = q->zstd && d->node->config.compress_snapshots;
     sender->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
     return sender;
 }
 
-void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_frame *frame)
+void snapshot_send_on_request(struct database *d, peer_conn c, const struct wire_frame *frame)
 {
-    const struct peer_conns_entry *from = peer_conns_find(n, c);
+    const struct peer_conns_entry *from = peer_conns_find(d->node, c);
     struct wire_snapshot_req q;
 
     if (!from || wire_snapshot_req_get(frame->body, &q))
         return;
     if (q.last_resort)
-        n->snapshot.pages.other_damaged_ns = env_now_ns(n->env);
-    struct snapshot_sender *sender = q.transfer ? sender_find(n, from->id, q.transfer)
-                                                : sender_begin(n, from, frame->stream, &q);
+        d->snapshot.pages.other_damaged_ns = env_now_ns(d->env);
+    struct snapshot_sender *sender = q.transfer ? sender_find(d, from->id, q.transfer)
+                                                : sender_begin(d, from, frame->stream, &q);
     if (!sender) {
         if (q.transfer)
-            refuse(n, c, frame->stream, ERR_NOT_FOUND, "unknown snapshot transfer");
+            snapshot_send_refuse(d->node, c, frame->stream, ERR_NOT_FOUND,
+                                 "unknown snapshot transfer");
         return;
     }
     if (q.next < sender->acked || q.next > sender->sent) {
         sender_fail(sender, ERR_PROTOCOL, "the requested chunk is out of order");
         return;
     }
-    n->counters.snapshot_send.bytes += q.summary.len;
+    d->node->counters.snapshot_send.bytes += q.summary.len;
     if (sender->phase == AWAITS_SUMMARY && q.next == sender->made) {
         sender->phase = HAS_SUMMARY;
         buf_truncate(&sender->summary, 0);
@@ -339,7 +345,7 @@ void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_fra
     }
     sender->acked = q.next;
     if (c != sender->conn) {
-        n->counters.snapshot_send.resumed += q.transfer != 0;
+        d->node->counters.snapshot_send.resumed += q.transfer != 0;
         sender->conn = c;
         sender->stream = frame->stream;
         sender->sent = q.next;
@@ -353,16 +359,16 @@ void snapshot_send_on_request(struct node *n, peer_conn c, const struct wire_fra
         sender_progress(sender);
 }
 
-void snapshot_send_on_drained(struct node *n, peer_conn c)
+void snapshot_send_on_drained(struct database *d, peer_conn c)
 {
-    for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next)
+    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next)
         if (LIST_ENTRY(at, struct snapshot_sender, link)->conn == c)
             sender_progress(LIST_ENTRY(at, struct snapshot_sender, link));
 }
 
-void snapshot_send_on_disconnect(struct node *n, peer_conn c)
+void snapshot_send_on_disconnect(struct database *d, peer_conn c)
 {
-    for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next)
+    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next)
         if (LIST_ENTRY(at, struct snapshot_sender, link)->conn == c)
             LIST_ENTRY(at, struct snapshot_sender, link)->conn = 0;
 }
@@ -370,26 +376,26 @@ void snapshot_send_on_disconnect(struct node *n, peer_conn c)
 /* ---- start and stop of the node -------------------------------------------------------------- */
 
 /* Stops the timers. */
-void snapshot_send_stop(struct node *n)
+void snapshot_send_stop(struct database *d)
 {
-    for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next) {
+    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next) {
         env_timer_disarm(&LIST_ENTRY(at, struct snapshot_sender, link)->timeout);
         env_timer_disarm(&LIST_ENTRY(at, struct snapshot_sender, link)->pause);
     }
 }
 
 /* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
-void snapshot_send_close(struct node *n)
+void snapshot_send_close(struct database *d)
 {
-    for (struct list *at = n->snapshot.senders.next; at != &n->snapshot.senders; at = at->next) {
+    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next) {
         snapshot_source_end(LIST_ENTRY(at, struct snapshot_sender, link)->send);
         LIST_ENTRY(at, struct snapshot_sender, link)->send = NULL;
     }
 }
 
-void snapshot_send_fini(struct node *n)
+void snapshot_send_fini(struct database *d)
 {
-    while (!list_empty(&n->snapshot.senders))
-        sender_free(LIST_ENTRY(n->snapshot.senders.next, struct snapshot_sender, link));
-    ASSERT(n->snapshot.sender_count == 0);
+    while (!list_empty(&d->snapshot.senders))
+        sender_free(LIST_ENTRY(d->snapshot.senders.next, struct snapshot_sender, link));
+    ASSERT(d->snapshot.sender_count == 0);
 }

@@ -53,7 +53,7 @@ static void step_done(struct snapshot_task *t);
 static void move(struct snapshot_take *take, enum snapshot_step to)
 {
     unsigned allowed =
-        steps[take->step].next | (take->task.node->phase != NODE_OPEN ? TO(IDLE) : 0);
+        steps[take->step].next | (take->task.database->phase != NODE_OPEN ? TO(IDLE) : 0);
 
     ASSERT(allowed & (1U << to));
     ASSERT(!take->task.queued);
@@ -65,7 +65,7 @@ static void move(struct snapshot_take *take, enum snapshot_step to)
 static void step_start(struct snapshot_take *take, enum snapshot_step step)
 {
     move(take, step);
-    snapshot_tasks_submit(take->task.node, &take->task, steps[step].lane, snapshot_jobs_run,
+    snapshot_tasks_submit(take->task.database, &take->task, steps[step].lane, snapshot_jobs_run,
                           step_done);
 }
 
@@ -73,18 +73,19 @@ static void step_start(struct snapshot_take *take, enum snapshot_step step)
  * was written during that one. It must be faster than the writers, or the WAL is never empty. */
 static bool is_urgent(const struct snapshot_take *take)
 {
-    const struct node *n = take->task.node;
+    const struct database *d = take->task.database;
 
-    if (n->request.apply.paused || take->final || n->snapshot.replace.step != REPLACE_IDLE ||
-        n->snapshot.install.step != INSTALL_IDLE || n->request.space.reclaim != RECLAIM_IDLE ||
-        n->request.apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
+    if (d->request.apply.paused || take->final || d->snapshot.replace.step != REPLACE_IDLE ||
+        d->snapshot.install.step != INSTALL_IDLE ||
+        d->node->request.space.reclaim != RECLAIM_IDLE ||
+        d->request.apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
         return true;
-    if (take->step == SNAPSHOT_COPY && n->snapshot.sender_count > 0) /* transfers wait for it */
+    if (take->step == SNAPSHOT_COPY && d->snapshot.sender_count > 0) /* transfers wait for it */
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
-    if (n->request.apply.state.load_bytes_since_snapshot >=
-        n->config.limits.load_bytes_since_snapshot)
+    if (d->request.apply.state.load_bytes_since_snapshot >=
+        d->node->config.limits.load_bytes_since_snapshot)
         return true;
     return take->repeats > THROTTLED_REPEATS ||
            (take->repeats > 0 && take->new_bytes <= URGENT_REPEAT_BYTES);
@@ -92,56 +93,57 @@ static bool is_urgent(const struct snapshot_take *take)
 
 static void step_start_throttled(struct snapshot_take *take, enum snapshot_step step)
 {
-    const struct node *n = take->task.node;
-    const bool is_behind = n->request.apply.state.wal_used_bytes > wal_pace_limit(n) / 2 &&
-                           (take->repeats > 0 || wal_pace_is_exceeded(n));
+    const struct database *d = take->task.database;
+    const bool is_behind = d->request.apply.state.wal_used_bytes > wal_pace_limit(d) / 2 &&
+                           (take->repeats > 0 || wal_pace_is_exceeded(d));
 
     ASSERT(steps[step].lane == ENV_LANE_READ);
     move(take, step);
     /* Now the speed of the snapshot matters more than the latency of the log. */
-    if (is_behind && take->throttle.chunk_bytes < BEHIND_CHUNKS * n->config.limits.io_chunk_bytes)
-        take->throttle.chunk_bytes = BEHIND_CHUNKS * n->config.limits.io_chunk_bytes;
+    if (is_behind &&
+        take->throttle.chunk_bytes < BEHIND_CHUNKS * d->node->config.limits.io_chunk_bytes)
+        take->throttle.chunk_bytes = BEHIND_CHUNKS * d->node->config.limits.io_chunk_bytes;
     io_throttle_submit(&take->throttle, is_behind || is_urgent(take), snapshot_jobs_run, step_done);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
 
-static bool wal_is_long(const struct node *n)
+static bool wal_is_long(const struct database *d)
 {
-    return n->live && n->request.apply.state.wal_used_bytes > n->config.db.wal_limit_bytes;
+    return d->live && d->request.apply.state.wal_used_bytes > d->node->config.db.wal_limit_bytes;
 }
 
-static void apply_resume(struct node *n)
+static void apply_resume(struct database *d)
 {
-    if (!n->request.apply.paused)
+    if (!d->request.apply.paused)
         return;
-    n->request.apply.paused = false;
-    log_apply_start_next(n);
-    request_write_resume(n);
+    d->request.apply.paused = false;
+    log_apply_start_next(d);
+    request_write_resume(d);
 }
 
-bool snapshot_take_possible(const struct node *n)
+bool snapshot_take_possible(const struct database *d)
 {
-    return n->phase == NODE_OPEN && n->snapshot.take.step == SNAPSHOT_IDLE &&
-           database_access_allows(n, USE_SNAPSHOT);
+    return d->phase == NODE_OPEN && d->snapshot.take.step == SNAPSHOT_IDLE &&
+           database_access_allows(d, USE_SNAPSHOT);
 }
 
-void snapshot_take_begin(struct node *n)
+void snapshot_take_begin(struct database *d)
 {
-    struct snapshot_take *take = &n->snapshot.take;
+    struct snapshot_take *take = &d->snapshot.take;
 
-    ASSERT(n->db);
+    ASSERT(d->db);
     ASSERT(!take->pinned);
     ASSERT(take->step == SNAPSHOT_IDLE);
     take->journal = JOURNAL_NONE;
     take->result = SNAPSHOT_FAILED;
     take->blocked_ns = 0;
-    n->request.space.snapshot_bytes = n->request.apply.state.bytes_since_snapshot;
+    d->request.snapshot_bytes = d->request.apply.state.bytes_since_snapshot;
     take->obstacle.text[0] = '\0';
     take->manual.started = take->manual.done != NULL;
-    n->request.apply.paused = take->restart_wal = wal_is_long(n);
+    d->request.apply.paused = take->restart_wal = wal_is_long(d);
     step_start(take, SNAPSHOT_CAPTURE);
-    wal_pace_update(n);
+    wal_pace_update(d);
 }
 
 static void manual_reply(struct snapshot_take *take, int rc, const char *why)
@@ -155,40 +157,40 @@ static void manual_reply(struct snapshot_take *take, int rc, const char *why)
 
 static void log_failure(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
 
     ASSERT(take->journal == JOURNAL_NONE);
     ASSERT(take->task.rc != 0);
-    env_error(n->env, "snapshot", "%s", take->task.why.text);
+    env_error(d->env, "snapshot", "%s", take->task.why.text);
     take->obstacle = take->task.why;
-    take->failed_ns = env_now_ns(n->env);
+    take->failed_ns = env_now_ns(d->env);
     if (take->task.rc == ERR_CORRUPT)
-        (void)n->events->damaged(n, take->task.why.text);
-    n->counters.snapshots_failed++;
-    n->counters.snapshots_asked_failed += take->manual.started;
+        (void)d->events->damaged(d, take->task.why.text);
+    d->node->counters.snapshots_failed++;
+    d->node->counters.snapshots_asked_failed += take->manual.started;
 }
 
 static void end(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
     enum snapshot_result result = take->result; /* the reply may start the next snapshot */
 
-    ASSERT(!take->pinned || n->phase != NODE_OPEN);
-    ASSERT(take->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || n->phase != NODE_OPEN);
+    ASSERT(!take->pinned || d->phase != NODE_OPEN);
+    ASSERT(take->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || d->phase != NODE_OPEN);
     move(take, SNAPSHOT_IDLE);
     take->rewrite_all = false;
-    n->request.space.snapshot_bytes = 0;
-    apply_resume(n);
+    d->request.snapshot_bytes = 0;
+    apply_resume(d);
     if (take->manual.started && result == SNAPSHOT_FAILED)
         manual_reply(take, ERR_IO,
                      take->obstacle.text[0] ? take->obstacle.text : "the snapshot failed");
     else if (take->manual.started)
         manual_reply(take, result == SNAPSHOT_DONE ? 0 : ERR_EXISTS, "");
-    bool repeat = result == SNAPSHOT_DONE && !take->restart_wal && wal_is_long(n);
+    bool repeat = result == SNAPSHOT_DONE && !take->restart_wal && wal_is_long(d);
     take->repeats = repeat ? take->repeats + 1 : 0;
-    if ((take->manual.done || repeat) && snapshot_take_possible(n))
-        snapshot_take_begin(n);
-    n->events->job_ended(n); /* the next snapshot may be due */
+    if ((take->manual.done || repeat) && snapshot_take_possible(d))
+        snapshot_take_begin(d);
+    d->events->database_job_ended(d); /* the next snapshot may be due */
 }
 
 /* ---- steps that cannot continue now ---------------------------------------------------------- */
@@ -197,20 +199,20 @@ static void end(struct snapshot_take *take)
  * the obstacle is gone. */
 static void stall(struct snapshot_take *take, const struct err_text *obstacle)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
 
     ASSERT(env_timer_armed(&take->retry));
     if (take->obstacle.text[0] == '\0')
-        env_warn(n->env, "snapshot", "waiting: %s", obstacle->text);
+        env_warn(d->env, "snapshot", "waiting: %s", obstacle->text);
     take->obstacle = *obstacle;
-    n->counters.snapshots_asked_failed += take->manual.done != NULL;
+    d->node->counters.snapshots_asked_failed += take->manual.done != NULL;
     take->manual.started = false;
     manual_reply(take, ERR_BUSY, obstacle->text);
 }
 
-bool snapshot_take_stalled(const struct node *n)
+bool snapshot_take_stalled(const struct database *d)
 {
-    const struct snapshot_take *take = &n->snapshot.take;
+    const struct snapshot_take *take = &d->snapshot.take;
 
     return take->step != SNAPSHOT_IDLE && take->step != SNAPSHOT_RELEASE &&
            take->obstacle.text[0] != '\0';
@@ -219,11 +221,11 @@ bool snapshot_take_stalled(const struct node *n)
 /* Another process reads an older state. */
 static void blocked_by_reader(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
-    uint64_t now_ns = env_now_ns(n->env);
+    struct database *d = take->task.database;
+    uint64_t now_ns = env_now_ns(d->env);
     struct err_text why;
 
-    ASSERT(n->live);
+    ASSERT(d->live);
     ASSERT(take->pinned);
     if (take->blocked_ns == 0)
         take->blocked_ns = now_ns;
@@ -233,7 +235,7 @@ static void blocked_by_reader(struct snapshot_take *take)
     (void)err_set(
         &why, ERR_BUSY,
         "another process has a read transaction open on %s; no snapshot can be taken until it ends",
-        n->db_path);
+        d->db_path);
     stall(take, &why);
 }
 
@@ -241,18 +243,18 @@ static void blocked_by_reader(struct snapshot_take *take)
  * Otherwise a timer repeats it, because a sealed journal cannot be given up; or the node stops. */
 static bool step_succeeded(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
     int rc = take->task.rc;
 
     ASSERT(take->journal >= JOURNAL_SEALED);
     if (rc)
-        apply_resume(n);
-    if (n->phase != NODE_OPEN) {
+        apply_resume(d);
+    if (d->phase != NODE_OPEN) {
         end(take);
         return false;
     }
     if (rc == ERR_CORRUPT)
-        env_halt(n->env, "the journal of the stored snapshot is damaged");
+        env_halt(d->env, "the journal of the stored snapshot is damaged");
     if (rc == 0) {
         take->obstacle.text[0] = '\0';
     } else if (rc == ERR_BUSY && take->step == SNAPSHOT_WAIT_READERS) {
@@ -269,7 +271,7 @@ static void timer_fired(struct env_timer *timer)
     struct snapshot_take *take = timer->ctx;
 
     ASSERT(take->journal >= JOURNAL_SEALED);
-    if (take->task.node->phase != NODE_OPEN)
+    if (take->task.database->phase != NODE_OPEN)
         return;
     if (take->step != SNAPSHOT_COPY)
         step_start(take, take->step);
@@ -285,25 +287,25 @@ static void timer_fired(struct env_timer *timer)
  * applied. There is none if the log starts with configurations of a former cluster, which are
  * ignored (peers_recovery.c), and the first one of this cluster was not applied yet. The snapshot
  * then has no members, as on a node without a configuration. */
-static int state_make(struct node *n, uint64_t index, struct slice db_state)
+static int state_make(struct database *d, uint64_t index, struct slice db_state)
 {
-    const struct conf_list *confs = &n->replication.confs;
-    const struct wire_conf empty = {.cluster_id = n->cluster_id};
+    const struct conf_list *confs = &d->node->replication.confs;
+    const struct wire_conf empty = {.cluster_id = d->node->cluster_id};
     uint32_t i = confs->count;
 
     while (i > 0 && confs->at[i - 1].index > index)
         i--;
-    return snapshot_tasks_encode_state(&n->snapshot.stored.state, i ? confs->at[i - 1].index : 0,
+    return snapshot_tasks_encode_state(d, i ? confs->at[i - 1].index : 0,
                                        i ? &confs->at[i - 1].conf : &empty, db_state);
 }
 
 static void captured(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
 
     ASSERT((take->task.rc == 0) == (take->pinned != NULL));
     if (take->task.rc) {
-        take->index = n->request.apply.state.complete_index;
+        take->index = d->request.apply.state.complete_index;
         log_failure(take);
         end(take);
         return;
@@ -311,17 +313,17 @@ static void captured(struct snapshot_take *take)
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     take->index = m->index;
     take->term = m->term;
-    if (take->index == n->snapshot.stored.index && !take->rewrite_all && !n->snapshot.policy.wanted)
+    if (take->index == d->snapshot.stored.index && !take->rewrite_all && !d->snapshot.policy.wanted)
         take->result = SNAPSHOT_NOTHING_NEW;
     take->new_bytes = db_snapshot_new_bytes(take->pinned);
-    if (take->new_bytes > n->config.limits.io_chunk_bytes) {
+    if (take->new_bytes > d->node->config.limits.io_chunk_bytes) {
         /* Restarting the WAL would take too long; the next snapshot has less to copy. */
-        apply_resume(n);
+        apply_resume(d);
         take->restart_wal = false;
     }
-    bool useful = n->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
-                  m->index >= n->snapshot.stored.index;
-    int rc = useful ? state_make(n, m->index, m->state) : 0;
+    bool useful = d->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
+                  m->index >= d->snapshot.stored.index;
+    int rc = useful ? state_make(d, m->index, m->state) : 0;
     if (rc) {
         take->task.rc = err_set(&take->task.why, rc, "a snapshot at index %llu failed: %s",
                                 (unsigned long long)m->index, err_text_of(rc));
@@ -332,15 +334,15 @@ static void captured(struct snapshot_take *take)
 
 static void written(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct database *d = take->task.database;
 
     ASSERT(take->pinned);
     ASSERT(take->journal != JOURNAL_COPIED);
     if (take->journal == JOURNAL_NONE)
         log_failure(take);
-    if (take->journal == JOURNAL_OPEN && n->phase == NODE_OPEN)
+    if (take->journal == JOURNAL_OPEN && d->phase == NODE_OPEN)
         step_start_throttled(take, SNAPSHOT_WRITE);
-    else if (take->journal == JOURNAL_SEALED && n->live && n->phase == NODE_OPEN)
+    else if (take->journal == JOURNAL_SEALED && d->live && d->phase == NODE_OPEN)
         step_start(take, SNAPSHOT_WAIT_READERS);
     else
         step_start(take, SNAPSHOT_RELEASE);
@@ -360,8 +362,8 @@ static void copy_next(struct snapshot_take *take)
 
 static void released(struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
-    struct db_state *s = &n->request.apply.state;
+    struct database *d = take->task.database;
+    struct db_state *s = &d->request.apply.state;
 
     ASSERT(!take->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
@@ -371,35 +373,44 @@ static void released(struct snapshot_take *take)
         s->bytes_since_snapshot = take->released_state.bytes_since_snapshot;
     s->wal_used_bytes = take->released_state.wal_used_bytes;
     s->wal_has_free_tail = take->released_state.wal_has_free_tail;
-    apply_resume(n);
-    if (take->journal < JOURNAL_SEALED || n->phase != NODE_OPEN)
+    apply_resume(d);
+    if (take->journal < JOURNAL_SEALED || d->phase != NODE_OPEN)
         end(take);
     else
         copy_next(take);
 }
 
-static void finished(struct snapshot_take *take)
+static void compact(const struct snapshot_take *take)
 {
-    struct node *n = take->task.node;
+    struct node *n = take->task.database->node;
 
-    ASSERT(take->journal == JOURNAL_COPIED);
-    ASSERT(!take->pinned);
-    ASSERT(take->index >= n->snapshot.stored.index);
-    take->result = SNAPSHOT_DONE;
-    take->failed_ns = 0;
-    n->snapshot.stored.index = take->index;
-    n->snapshot.stored.term = take->term;
-    n->snapshot.policy.wanted = false;
-    n->counters.snapshots++;
-    n->counters.snapshots_asked += take->manual.started;
     if (take->manual.done && take->manual.started)
         log_compact(n,
                     take->index > take->manual.trailing ? take->index - take->manual.trailing : 0);
     else
         catch_up_compact(n, log_compact_default_index(n, take->index));
     log_compact_for_space(n);
+}
+
+static void finished(struct snapshot_take *take)
+{
+    struct database *d = take->task.database;
+
+    ASSERT(take->journal == JOURNAL_COPIED);
+    ASSERT(!take->pinned);
+    ASSERT(take->index >= d->snapshot.stored.index);
+    take->result = SNAPSHOT_DONE;
+    take->failed_ns = 0;
+    d->snapshot.stored.index = take->index;
+    d->snapshot.stored.term = take->term;
+    d->snapshot.policy.wanted = false;
+    d->node->counters.snapshots++;
+    d->node->counters.snapshots_asked += take->manual.started;
+    if (d->id == 0)
+        compact(take);
+    d->events->databases_changed(d->node);
     if (take->rewrite_all)
-        n->events->repaired(n);
+        d->events->repaired(d);
     end(take);
 }
 
@@ -409,7 +420,7 @@ static void step_done(struct snapshot_task *t)
 
     ASSERT(t->lane == steps[take->step].lane);
     if (take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY)
-        wal_pace_on_progress(t->node, take->chunk_bytes);
+        wal_pace_on_progress(t->database, take->chunk_bytes);
     switch (take->step) {
     case SNAPSHOT_CAPTURE:
         captured(take);
@@ -436,66 +447,67 @@ static void step_done(struct snapshot_task *t)
     case SNAPSHOT_IDLE:
         UNREACHABLE();
     }
-    wal_pace_update(t->node);
+    wal_pace_update(t->database);
 }
 
 /* ---- requests for a snapshot ----------------------------------------------------------------- */
 
 int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
 {
-    struct snapshot_take *take = &n->snapshot.take;
+    struct snapshot_take *take = &n->default_db->snapshot.take;
 
-    if (n->phase != NODE_OPEN || !database_access_allows(n, USE_SNAPSHOT_QUEUE))
+    if (n->phase != NODE_OPEN || !database_access_allows(n->default_db, USE_SNAPSHOT_QUEUE))
         return ERR_NOT_READY;
     if (take->manual.done)
         return ERR_BUSY;
-    if (n->request.apply.state.complete_index == n->snapshot.stored.index &&
-        snapshot_take_possible(n))
+    catalog_save_demand(n);
+    if (n->default_db->request.apply.state.complete_index == n->default_db->snapshot.stored.index &&
+        snapshot_take_possible(n->default_db))
         return ERR_EXISTS;
     take->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
-    snapshot_take_resume(n);
+    snapshot_take_resume(n->default_db);
     return 0;
 }
 
-void snapshot_take_resume(struct node *n)
+void snapshot_take_resume(struct database *d)
 {
-    if (n->snapshot.take.manual.done && snapshot_take_possible(n))
-        snapshot_take_begin(n);
+    if (d->snapshot.take.manual.done && snapshot_take_possible(d))
+        snapshot_take_begin(d);
 }
 
 /* Also for the same index, after a recovery: another node may need the snapshot before anything can
  * be committed. */
-void snapshot_take_request(struct node *n)
+void snapshot_take_request(struct database *d)
 {
-    if (snapshot_take_possible(n) &&
-        (n->request.apply.state.complete_index > n->snapshot.stored.index ||
-         n->snapshot.policy.wanted))
-        snapshot_take_begin(n);
+    if (snapshot_take_possible(d) &&
+        (d->request.apply.state.complete_index > d->snapshot.stored.index ||
+         d->snapshot.policy.wanted))
+        snapshot_take_begin(d);
 }
 
-void snapshot_take_rewrite_all(struct node *n)
+void snapshot_take_rewrite_all(struct database *d)
 {
-    if (!snapshot_take_possible(n))
+    if (!snapshot_take_possible(d))
         return;
-    n->snapshot.take.rewrite_all = true;
-    snapshot_take_begin(n);
+    d->snapshot.take.rewrite_all = true;
+    snapshot_take_begin(d);
 }
 
-const char *snapshot_take_step_name(const struct node *n)
+const char *snapshot_take_step_name(const struct database *d)
 {
-    return steps[n->snapshot.take.step].name;
+    return steps[d->snapshot.take.step].name;
 }
 
-void snapshot_take_cancel(struct node *n)
+void snapshot_take_cancel(struct database *d)
 {
-    ASSERT(n->phase == NODE_STOPPING);
-    env_timer_disarm(&n->snapshot.take.retry);
-    io_throttle_stop(&n->snapshot.take.throttle);
-    manual_reply(&n->snapshot.take, ERR_CANCELED, "the node is stopping");
+    ASSERT(d->phase == NODE_STOPPING);
+    env_timer_disarm(&d->snapshot.take.retry);
+    io_throttle_stop(&d->snapshot.take.throttle);
+    manual_reply(&d->snapshot.take, ERR_CANCELED, "the node is stopping");
 }
 
-void snapshot_take_init(struct node *n)
+void snapshot_take_init(struct database *d)
 {
-    io_throttle_init(&n->snapshot.take.throttle, n, &n->snapshot.take.task);
-    env_timer_init(&n->snapshot.take.retry, n->env, timer_fired, &n->snapshot.take);
+    io_throttle_init(&d->snapshot.take.throttle, d, &d->snapshot.take.task);
+    env_timer_init(&d->snapshot.take.retry, d->env, timer_fired, &d->snapshot.take);
 }

@@ -3,12 +3,15 @@
  * db.
  *
  *   | 'RQS1' | conf index | conf bytes | conf … | db state … |
- *     u32      u64          u32 */
+ *     u32      u64          u32
+ *
+ * Once the cluster has had other databases, that of `default` begins with 'RQS2', and ends with
+ * node.first_database_index as u64. */
 #include "node_int.h"
 #include <rq/db/space.h>
 #include <rq/util/endian.h>
 
-enum { STATE_MAGIC = 0x31535152, STATE_HEAD = 16 };
+enum { STATE_MAGIC = 0x31535152, STATE_MAGIC_DATABASES = 0x32535152, STATE_HEAD = 16 };
 
 static void task_run(struct env_job *job)
 {
@@ -20,27 +23,27 @@ static void task_done(struct env_job *job)
 {
     struct snapshot_tasks *tasks = LIST_ENTRY(job, struct snapshot_tasks, job);
     struct snapshot_task *t = tasks->running;
-    struct node *n = t->node;
+    struct database *d = t->database;
 
     ASSERT(t->queued);
     tasks->running = NULL;
     t->queued = false;
     if (t->rc == ERR_IO) {
-        env_error(n->env, "snapshot", "%s", t->why.text);
+        env_error(d->env, "snapshot", "%s", t->why.text);
         env_halt(
-            n->env,
+            d->env,
             "the stored snapshot of the database cannot be written or read: the machine failed");
     }
     t->done(t);
-    snapshot_tasks_start_next(n);
-    n->events->job_ended(n);
+    snapshot_tasks_start_next(d);
+    d->events->database_job_ended(d);
 }
 
-void snapshot_tasks_start_next(struct node *n)
+void snapshot_tasks_start_next(struct database *d)
 {
-    struct snapshot_tasks *tasks = &n->snapshot.stored;
+    struct snapshot_tasks *tasks = &d->snapshot.stored;
 
-    if (tasks->running || n->phase != NODE_OPEN || list_empty(&tasks->tasks))
+    if (tasks->running || d->phase != NODE_OPEN || list_empty(&tasks->tasks))
         return;
     struct snapshot_task *next = LIST_ENTRY(tasks->tasks.next, struct snapshot_task, link);
     ASSERT(next->queued);
@@ -48,80 +51,95 @@ void snapshot_tasks_start_next(struct node *n)
     tasks->running = next;
     tasks->job.run = task_run;
     tasks->job.done = task_done;
-    env_job_submit(n->env, tasks->running->lane, &tasks->job);
+    database_job_submit(d, tasks->running->lane, &tasks->job);
 }
 
-void snapshot_tasks_submit(struct node *n, struct snapshot_task *t, enum env_lane lane,
+void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env_lane lane,
                            void (*run)(struct snapshot_task *t),
                            void (*done)(struct snapshot_task *t))
 {
     ASSERT(!t->queued);
     ASSERT(lane != ENV_LANE_LOG); /* syncs of the log never wait for a snapshot */
-    t->node = n;
+    t->database = d;
     t->lane = lane;
     t->run = run;
     t->done = done;
     t->queued = true;
     t->rc = 0;
     t->why.text[0] = '\0';
-    list_push_back(&n->snapshot.stored.tasks, &t->link);
-    snapshot_tasks_start_next(n);
+    list_push_back(&d->snapshot.stored.tasks, &t->link);
+    snapshot_tasks_start_next(d);
 }
 
-bool snapshot_tasks_remove_spare(struct node *n)
+bool snapshot_tasks_remove_spare(struct database *d)
 {
     char path[DB_PATH_MAX + 32];
 
-    (void)snprintf(path, sizeof(path), "%s/" DB_SPARE_NAME, n->dir);
-    return env_file_remove(n->env, path) == 0; /* or the next start does */
+    (void)snprintf(path, sizeof(path), "%s/" DB_SPARE_NAME, d->dir);
+    return env_file_remove(d->env, path) == 0; /* or the next start does */
 }
 
-bool snapshot_tasks_await_space(void *node, int rc)
+bool snapshot_tasks_await_space(void *database, int rc)
 {
-    struct node *n = node;
+    struct database *d = database;
 
     if (rc != ERR_NOSPC)
         return false;
-    if (snapshot_tasks_remove_spare(n))
+    if (snapshot_tasks_remove_spare(d))
         return true;
-    env_error(n->env, "store", "no space left in %s to open the new database: free some", n->dir);
-    return env_job_sleep(n->env, ENV_S_NS, &n->snapshot.stored.stopping);
+    env_error(d->env, "store", "no space left in %s to open the new database: free some", d->dir);
+    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot.stored.stopping);
 }
 
-void snapshot_tasks_init(struct node *n)
+void snapshot_tasks_init(struct database *d)
 {
-    list_init(&n->snapshot.stored.tasks);
-    buf_init(&n->snapshot.stored.state, SNAPSHOT_STATE_MAX);
+    list_init(&d->snapshot.stored.tasks);
+    buf_init(&d->snapshot.stored.state, SNAPSHOT_STATE_MAX);
 }
 
-void snapshot_tasks_fini(struct node *n)
+void snapshot_tasks_fini(struct database *d)
 {
-    ASSERT(!n->snapshot.stored.running);
-    buf_fini(&n->snapshot.stored.state);
+    ASSERT(!d->snapshot.stored.running);
+    buf_fini(&d->snapshot.stored.state);
 }
 
 /* ---- state ----------------------------------------------------------------------------------- */
 
-int snapshot_tasks_encode_state(struct buf *out, uint64_t conf_index, const struct wire_conf *conf,
-                                struct slice db_state)
+int snapshot_tasks_encode_state(struct database *d, uint64_t conf_index,
+                                const struct wire_conf *conf, struct slice db_state)
 {
-    uint8_t head[STATE_HEAD] = {0};
+    const struct wire_conf none = {.cluster_id = conf->cluster_id};
+    const uint64_t first = d->id == 0 ? atomic_load(&d->node->first_database_index) : 0;
+    struct buf *out = &d->snapshot.stored.state;
+    uint8_t head[STATE_HEAD] = {0}, tail[sizeof(first)];
 
     buf_reset(out, SNAPSHOT_STATE_MAX);
     (void)buf_append(out, head, sizeof(head));
-    (void)wire_conf_put(out, conf);
+    (void)wire_conf_put(out, d->id == 0 ? conf : &none);
     if (out->failed)
         return out->failed;
-    put_u32(out->data + out->start, STATE_MAGIC);
-    put_u64(out->data + out->start + 4, conf_index);
+    put_u32(out->data + out->start, first ? STATE_MAGIC_DATABASES : STATE_MAGIC);
+    put_u64(out->data + out->start + 4, d->id == 0 ? conf_index : d->id);
     put_u32(out->data + out->start + 12, (uint32_t)(buf_len(out) - sizeof(head)));
-    return buf_append_slice(out, db_state);
+    put_u64(tail, first);
+    (void)buf_append_slice(out, db_state);
+    return buf_append(out, tail, first ? sizeof(tail) : 0);
+}
+
+uint64_t snapshot_tasks_first_database(struct slice state)
+{
+    return state.len >= STATE_HEAD + sizeof(uint64_t) &&
+                   get_u32(state.data) == STATE_MAGIC_DATABASES
+               ? get_u64(state.data + state.len - sizeof(uint64_t))
+               : 0;
 }
 
 int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
                                 struct slice *db_state)
 {
-    if (state.len < STATE_HEAD || get_u32(state.data) != STATE_MAGIC)
+    if (snapshot_tasks_first_database(state))
+        state.len -= sizeof(uint64_t);
+    else if (state.len < STATE_HEAD || get_u32(state.data) != STATE_MAGIC)
         return ERR_CORRUPT;
     size_t len = get_u32(state.data + 12);
     if (len > state.len - STATE_HEAD)
@@ -136,9 +154,9 @@ int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct
 
 static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
-    struct node *n = ctx;
-    return snapshot_page_read(n->snapshot.stored.store, (enum snapshot_set)set, number, dst,
-                              &n->snapshot.stored.why);
+    struct database *d = ctx;
+    return snapshot_page_read(d->snapshot.stored.store, (enum snapshot_set)set, number, dst,
+                              &d->snapshot.stored.why);
 }
 
 static int live_read(void *ctx, void *dst, size_t len, uint64_t offset, size_t *got)
@@ -162,48 +180,50 @@ static int live_repair(void *ctx, uint32_t number, uint32_t crc, void *dst)
 }
 
 /* From now on the stored snapshot accesses the pages of the main file through the database. */
-static void live_begin(struct node *n)
+static void live_begin(struct database *d)
 {
     const struct snapshot_live live = {.read = live_read,
                                        .write = live_write,
                                        .finalize = live_settle,
                                        .repair = live_repair,
-                                       .ctx = n->db};
+                                       .ctx = d->db};
 
-    if (n->live)
-        snapshot_live_begin(n->snapshot.stored.store, &live);
+    if (d->live)
+        snapshot_live_begin(d->snapshot.stored.store, &live);
 }
 
-void snapshot_tasks_close_database(struct node *n)
+void snapshot_tasks_close_database(struct database *d)
 {
-    if (!n->db)
+    if (!d->db)
         return;
-    ASSERT(!n->snapshot.take.pinned);
-    snapshot_live_end(n->snapshot.stored.store);
-    db_close(n->db);
-    n->db = NULL;
+    ASSERT(!d->snapshot.take.pinned);
+    snapshot_live_end(d->snapshot.stored.store);
+    db_close(d->db);
+    d->db = NULL;
 }
 
 /* Describes the content of the stored snapshot for db_open. Borrowed until the stored snapshot
  * changes. */
-static int source_fill(struct node *n, struct db_source *source, struct err_text *why)
+static int source_fill(struct database *d, struct db_source *source, struct err_text *why)
 {
-    const struct snapshot_metadata *m = snapshot_store_now(n->snapshot.stored.store);
+    const struct snapshot_metadata *m = snapshot_store_now(d->snapshot.stored.store);
     struct wire_conf conf;
     uint64_t conf_index;
 
     ASSERT(m->index > 0);
-    *source = (struct db_source){.page = source_page, .ctx = n};
+    *source = (struct db_source){.page = source_page, .ctx = d};
     source->metadata.index = m->index;
     source->metadata.term = m->term;
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
         source->metadata.page_bytes[i] = m->set[i].page_bytes;
         source->metadata.page_count[i] = m->set[i].page_count;
     }
-    if (n->live)
-        source->main_sums = snapshot_sums(n->snapshot.stored.store, SNAPSHOT_MAIN);
+    if (d->live)
+        source->main_sums = snapshot_sums(d->snapshot.stored.store, SNAPSHOT_MAIN);
     int rc = snapshot_tasks_decode_state(m->state, &conf_index, &conf, &source->metadata.state);
-    return rc ? err_set(why, rc, "%s/snapshot: the state beside the pages is malformed", n->dir)
+    if (rc == 0 && d->id != 0 && conf_index != d->id)
+        return err_set(why, ERR_CORRUPT, "%.400s has the files of another database", d->dir);
+    return rc ? err_set(why, rc, "%s/snapshot: the state beside the pages is malformed", d->dir)
               : 0;
 }
 
@@ -211,27 +231,26 @@ static int source_fill(struct node *n, struct db_source *source, struct err_text
 
 static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
-    struct node *n = ctx;
-    int rc = snapshot_page_read(n->snapshot.stored.store, SNAPSHOT_LOAD, number, dst,
-                                &n->snapshot.stored.why);
+    struct database *d = ctx;
+    int rc = snapshot_page_read(d->snapshot.stored.store, SNAPSHOT_LOAD, number, dst,
+                                &d->snapshot.stored.why);
 
     if (rc)
-        env_error(n->env, "store", "%s", n->snapshot.stored.why.text);
-    return rc ? err_set(why, rc, "%s", n->snapshot.stored.why.text) : 0;
+        env_error(d->env, "store", "%s", d->snapshot.stored.why.text);
+    return rc ? err_set(why, rc, "%s", d->snapshot.stored.why.text) : 0;
 }
 
 /* The configuration does not change: there is none between the snapshot and the entry that replaces
  * the main file. */
-static int state_make(struct node *n, struct slice db_state)
+static int state_make(struct database *d, struct slice db_state)
 {
     struct wire_conf conf;
     struct slice old_state;
     uint64_t conf_index;
 
-    int rc = snapshot_tasks_decode_state(snapshot_store_now(n->snapshot.stored.store)->state,
+    int rc = snapshot_tasks_decode_state(snapshot_store_now(d->snapshot.stored.store)->state,
                                          &conf_index, &conf, &old_state);
-    return rc ? rc
-              : snapshot_tasks_encode_state(&n->snapshot.stored.state, conf_index, &conf, db_state);
+    return rc ? rc : snapshot_tasks_encode_state(d, conf_index, &conf, db_state);
 }
 
 /* Chunks that were damaged in memory must not replace an intact database. */
@@ -251,84 +270,87 @@ static bool load_is_intact(const struct snapshot_store *store, struct db_snapsho
 static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_source *source,
                    struct err_text *why)
 {
-    struct node *n = ctx;
+    struct database *d = ctx;
     struct snapshot_metadata next = {.index = m->index, .term = m->term};
 
-    ASSERT(snapshot_store_now(n->snapshot.stored.store)->index + 1 == m->index);
-    snapshot_live_end(n->snapshot.stored.store);
-    int rc = load_is_intact(n->snapshot.stored.store, *m) ? state_make(n, m->state) : ERR_CORRUPT;
-    next.state = buf_slice(&n->snapshot.stored.state);
+    ASSERT(snapshot_store_now(d->snapshot.stored.store)->index < m->index);
+    snapshot_live_end(d->snapshot.stored.store);
+    int rc = load_is_intact(d->snapshot.stored.store, *m) ? state_make(d, m->state) : ERR_CORRUPT;
+    next.state = buf_slice(&d->snapshot.stored.state);
     if (rc == 0)
-        rc = snapshot_replace(n->snapshot.stored.store, &next);
-    while (snapshot_tasks_await_space(n, rc))
-        rc = snapshot_replace(n->snapshot.stored.store, &next);
+        rc = snapshot_replace(d->snapshot.stored.store, &next);
+    while (snapshot_tasks_await_space(d, rc))
+        rc = snapshot_replace(d->snapshot.stored.store, &next);
     if (rc)
-        return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", n->dir,
+        return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", d->dir,
                        err_text_of(rc));
-    n->snapshot.replace.done = true;
+    d->snapshot.replace.done = true;
     do
-        rc = n->live ? snapshot_place_finalize(n->snapshot.stored.store, why) : 0;
-    while (snapshot_tasks_await_space(n, rc));
+        rc = d->live ? snapshot_place_finalize(d->snapshot.stored.store, why) : 0;
+    while (snapshot_tasks_await_space(d, rc));
     if (rc == 0)
-        rc = source_fill(n, source, why);
-    live_begin(n);
+        rc = source_fill(d, source, why);
+    live_begin(d);
     return rc;
 }
 
 /* ---- open, close ----------------------------------------------------------------------------- */
 
-static int open_from(struct node *n, struct err_text *why)
+static int open_from(struct database *d, struct err_text *why)
 {
-    struct db_config config = n->config.db;
+    struct db_config config = d->node->config.db;
     struct db_source source;
 
-    config.path = n->db_path;
-    config.temp_dir = n->dir;
-    config.live = n->live;
-    config.shared = n->live && n->config.db.shared;
+    config.path = d->db_path;
+    config.temp_dir = d->dir;
+    config.live = d->live;
+    config.id = d->id;
+    config.capture = d->capture.cdc ? &d->capture.sink : NULL;
+    config.tag = d->id == 0 ? config.tag : 0;
+    config.shared = d->id == 0 && d->live && d->node->config.db.shared;
 
-    struct main_file_replace *r = &n->snapshot.replace;
-    r->replacer = (struct db_replacer){.ctx = n,
+    struct main_file_replace *r = &d->snapshot.replace;
+    r->replacer = (struct db_replacer){.ctx = d,
                                        .load_page = load_page,
                                        .replace = replace,
                                        .repeats = snapshot_tasks_await_space};
     config.replacer = &r->replacer;
     if (!config.repairer.fetch)
-        config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = n};
+        config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = d};
 
-    config.file_operations = &n->request.apply.file_operations;
-    if (snapshot_store_now(n->snapshot.stored.store)->index == 0)
-        return db_open(n->env, &config, NULL, &n->db, why);
-    int rc = source_fill(n, &source, why);
-    return rc ? rc : db_open(n->env, &config, &source, &n->db, why);
+    config.file_operations = &d->request.apply.file_operations;
+    if (snapshot_store_now(d->snapshot.stored.store)->index == 0)
+        return db_open(d->env, &config, NULL, &d->db, why);
+    int rc = source_fill(d, &source, why);
+    return rc ? rc : db_open(d->env, &config, &source, &d->db, why);
 }
 
 /* Creates the directory of -on-disk-path if it does not exist: it may be on a volatile disk. */
-static int directory_create(struct node *n)
+static int directory_create(struct database *d)
 {
     char directory[DB_PATH_MAX + 32];
     char *slash;
 
-    (void)snprintf(directory, sizeof(directory), "%s", n->db_path);
+    (void)snprintf(directory, sizeof(directory), "%s", d->db_path);
     slash = strrchr(directory, '/');
     if (!slash || slash == directory)
         return 0;
     *slash = '\0';
-    return env_dir_create(n->env, directory);
+    return env_dir_create(d->env, directory);
 }
 
-int snapshot_tasks_open_database(struct node *n, struct err_text *why)
+int snapshot_tasks_open_database(struct database *d, struct err_text *why)
 {
-    ASSERT(!n->db);
-    ASSERT(n->snapshot.stored.store);
-    int rc = n->config.db.path ? directory_create(n) : 0;
+    ASSERT(!d->db);
+    ASSERT(d->snapshot.stored.store);
+    int rc = d->id == 0 && d->node->config.db.path ? directory_create(d) : 0;
     if (rc)
-        return err_set(why, rc, "cannot create the folder of %s: %s", n->db_path, err_text_of(rc));
-    n->snapshot.stored.why.text[0] = '\0';
-    rc = open_from(n, why);
-    if (rc && n->snapshot.stored.why.text[0] != '\0')
-        *why = n->snapshot.stored.why; /* names the damaged page */
+        return err_set(why, rc, "cannot create the folder of %s: %s", d->db_path, err_text_of(rc));
+    d->snapshot.stored.why.text[0] = '\0';
+    rc = open_from(d, why);
+    if (rc && d->snapshot.stored.why.text[0] != '\0')
+        *why = d->snapshot.stored.why; /* names the damaged page */
     if (rc == 0)
-        live_begin(n);
+        live_begin(d);
     return rc;
 }

@@ -12,52 +12,53 @@
 
 enum { PROGRESS_SHARE = 4 }; /* half, and a snapshot writes each page twice */
 
-uint64_t wal_pace_limit(const struct node *n)
+uint64_t wal_pace_limit(const struct database *d)
 {
-    const uint64_t configured = 2 * n->config.db.wal_limit_bytes;
+    const uint64_t configured = 2 * d->node->config.db.wal_limit_bytes;
 
-    return configured > n->config.limits.wal_bytes ? configured : n->config.limits.wal_bytes;
+    return configured > d->node->config.limits.wal_bytes ? configured
+                                                         : d->node->config.limits.wal_bytes;
 }
 
 /* Returns true if waiting helps. In memory, only a snapshot that reads the WAL keeps it from
  * restarting. */
-static bool snapshots_proceed(const struct node *n)
+static bool snapshots_proceed(const struct database *d)
 {
-    const struct snapshot_take *take = &n->snapshot.take;
+    const struct snapshot_take *take = &d->snapshot.take;
 
-    if (!n->live)
+    if (!d->live)
         return take->step == SNAPSHOT_WRITE;
     if (take->obstacle.text[0])
         return false;
     if (take->step == SNAPSHOT_IDLE)
-        return database_access_allows(n, USE_SNAPSHOT) && take->index <= n->snapshot.stored.index;
+        return database_access_allows(d, USE_SNAPSHOT) && take->index <= d->snapshot.stored.index;
     return take->step != SNAPSHOT_WAIT_READERS || take->blocked_ns == 0;
 }
 
-void wal_pace_update(struct node *n)
+void wal_pace_update(struct database *d)
 {
-    struct wal_pace *p = &n->snapshot.wal_pace;
-    const uint64_t bytes = n->request.apply.state.wal_used_bytes;
+    struct wal_pace *p = &d->snapshot.wal_pace;
+    const uint64_t bytes = d->request.apply.state.wal_used_bytes;
 
-    if (bytes <= wal_pace_limit(n) || !snapshots_proceed(n))
+    if (bytes <= wal_pace_limit(d) || !snapshots_proceed(d))
         p->start_bytes = 0;
     else if (p->start_bytes == 0 || bytes < p->last_bytes)
         p->start_bytes = p->allowed_bytes = bytes;
     if (bytes > p->last_bytes + p->growth_bytes)
         p->growth_bytes = bytes - p->last_bytes;
     p->last_bytes = bytes;
-    const bool was_full = n->request.wal_is_full;
-    n->request.wal_is_full = wal_pace_is_exceeded(n) && n->snapshot.take.step != SNAPSHOT_IDLE;
-    PROBE(WAL_DELAYS_WRITES, n->request.wal_is_full);
-    if (was_full && !n->request.wal_is_full && n->phase == NODE_OPEN) {
-        log_apply_start_next(n);
-        request_write_resume(n);
+    const bool was_full = d->request.wal_is_full;
+    d->request.wal_is_full = wal_pace_is_exceeded(d) && d->snapshot.take.step != SNAPSHOT_IDLE;
+    PROBE(WAL_DELAYS_WRITES, d->request.wal_is_full);
+    if (was_full && !d->request.wal_is_full && d->phase == NODE_OPEN) {
+        log_apply_start_next(d);
+        request_write_resume(d);
     }
 }
 
-void wal_pace_on_progress(struct node *n, uint64_t bytes)
+void wal_pace_on_progress(struct database *d, uint64_t bytes)
 {
-    struct wal_pace *p = &n->snapshot.wal_pace;
+    struct wal_pace *p = &d->snapshot.wal_pace;
 
     ASSERT(p->start_bytes <= p->allowed_bytes);
     p->allowed_bytes += bytes / PROGRESS_SHARE;
@@ -65,23 +66,25 @@ void wal_pace_on_progress(struct node *n, uint64_t bytes)
         p->allowed_bytes = 2 * p->start_bytes;
 }
 
-bool wal_pace_is_exceeded(const struct node *n)
+bool wal_pace_is_exceeded(const struct database *d)
 {
-    const struct wal_pace *p = &n->snapshot.wal_pace;
+    const struct wal_pace *p = &d->snapshot.wal_pace;
 
-    return p->start_bytes && n->request.apply.state.wal_used_bytes > p->allowed_bytes &&
-           snapshots_proceed(n);
+    return p->start_bytes && d->request.apply.state.wal_used_bytes > p->allowed_bytes &&
+           snapshots_proceed(d);
 }
 
 /* The size of the entries is estimated by the average. A node that cannot apply any still stores them,
  * because a quorum may need it. */
-bool wal_pace_refuses_entries(const struct node *n)
+bool wal_pace_refuses_entries(const struct database *d)
 {
-    const struct log_store_stat *s = &n->replication.log.stat;
-    const uint64_t waiting = n->request.apply.target - n->applied_index;
+    const struct log_store_stat *s = &d->node->replication.log.stat;
+    const uint64_t waiting =
+        d->node->request.route.target - d->node->routed_index + (d->slot->end - d->slot->first);
 
-    if (n->applied_index + 1 >= n->replication.cache.first || n->view.role != RAFT_FOLLOWER ||
-        !database_access_allows(n, USE_WRITER) || n->request.apply.obstacle.text[0])
+    if (d->applied_index + 1 >= d->node->replication.cache.first ||
+        d->node->view.role != RAFT_FOLLOWER || !database_access_allows(d, USE_WRITER) ||
+        d->request.apply.obstacle.text[0])
         return false;
-    return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > wal_pace_limit(n);
+    return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > wal_pace_limit(d);
 }

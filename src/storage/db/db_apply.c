@@ -36,10 +36,13 @@ static int entry_apply(struct db *d, struct db_entry *e, struct err_text *why)
     struct wire_delta delta;
     struct wire_cmd cmd;
 
-    ASSERT(e->index == d->view.index + 1);
+    ASSERT(e->index > d->view.index);
     ASSERT(d->view.complete_index <= d->view.index);
     e->refused = NULL;
     if (d->view.damaged || (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_open(e->payload, true, &cmd)))
+        return ERR_CORRUPT;
+    if (e->kind == RAFT_ENTRY_NORMAL &&
+        (cmd.kind == WIRE_CMD_CATALOG || wire_cmd_database(e->payload) != d->config.id))
         return ERR_CORRUPT;
     if (e->term > d->view.term) {
         db_writer_end(d);
@@ -63,18 +66,18 @@ int db_apply(struct db *d, struct db_entry *entries, uint32_t count, struct err_
     int rc = 0;
 
     ASSERT(count > 0);
-    ASSERT(entries[0].index == d->view.index + 1);
+    ASSERT(entries[0].index > d->view.index);
     why->text[0] = '\0';
     db_context_query(0);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (buf_len(&d->view.lines) >= LINES_BYTES_MAX)
             (void)db_capture_flush(d);
         rc = entry_apply(d, &entries[i], why);
+        if (rc && rc != DB_PREPARE && why->text[0] == '\0')
+            (void)err_set(why, rc, "entry %llu: %s", (unsigned long long)entries[i].index,
+                          err_text_of(rc));
     }
     (void)db_capture_flush(d);
-    if (rc && rc != DB_PREPARE && why->text[0] == '\0')
-        (void)err_set(why, rc, "entry %llu: %s", (unsigned long long)d->view.index + 1,
-                      err_text_of(rc));
     ASSERT(rc || d->view.index == entries[count - 1].index);
     db_context_idle();
     return rc;

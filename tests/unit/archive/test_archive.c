@@ -200,7 +200,7 @@ static void model_apply(const struct db_entry *e)
 
 static void applied(void *ctx, uint64_t index, uint64_t checksum)
 {
-    const struct log_apply *a = &((struct node *)ctx)->request.apply;
+    const struct log_apply *a = &((struct node *)ctx)->default_db->request.apply;
     for (uint32_t i = 0; i < a->count && a->entries[i].index <= index; i++)
         if (a->entries[i].index > t.last)
             model_apply(&a->entries[i]);
@@ -600,7 +600,8 @@ static void load_large(uint64_t ns_per_byte, unsigned failure_percent, uint64_t 
     struct member *m = leader();
     (void)host_call(m->host, load_begin, m);
     for (uint64_t ms = 0; ms < 1000 * limit_s && t.loads == 0; ms++) {
-        m->node->snapshot.exported.keep_bytes = m->node->request.space.pace.keep_bytes = KEEP_BYTES;
+        m->node->snapshot.exported.keep_bytes = m->node->request.space.archive.keep_bytes =
+            KEEP_BYTES;
         run_ms(1);
     }
     assert_int_equal(t.loads, 1);

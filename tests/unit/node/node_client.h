@@ -9,6 +9,8 @@
 
 struct call {
     /* The caller may set these before submit(). */
+    const char *database;                     /* NULL: `default` */
+    const struct wire_catalog_change *change; /* instead of SQL */
     uint64_t db_timeout_ns;
     bool waits_while_connected, is_query, is_backup;
     bool on_leader; /* a query is forwarded */
@@ -81,6 +83,11 @@ static void call_submit(struct env *e, void *ctx)
         r.f.kind = WIRE_BACKUP;
         r.f.in_parts = true;
     }
+    if (c->change) {
+        buf_truncate(&b, 0);
+        assert_int_equal(wire_cmd_catalog(&b, c->change), 0);
+    }
+    r.f.database = slice_str(c->database ? c->database : "");
     r.f.payload = buf_slice(&b);
     assert_int_equal(node_submit(c->at->node, &r, call_replied, c, &c->ticket), 0);
     buf_fini(&b);
@@ -187,8 +194,9 @@ static bool caught_up(const struct server *s)
 {
     return s->open && s->node->view.leader != 0 &&
            s->node->view.hard.term == t.a.node->view.hard.term &&
-           s->node->applied_index == s->node->view.last_index &&
-           s->node->applied_index == t.a.node->applied_index && !s->node->snapshot.repair.active;
+           s->node->default_db->applied_index == s->node->view.last_index &&
+           s->node->default_db->applied_index == t.a.node->default_db->applied_index &&
+           !s->node->default_db->snapshot.repair.active;
 }
 
 /* Waits until the three nodes have applied the same log. Then they must have the same pages, and
@@ -200,8 +208,8 @@ static UNUSED void expect_everywhere(const char *sql, int64_t value)
     run_ms(1000);
     RUN_UNTIL(caught_up(&t.a) && caught_up(&t.b) && caught_up(&t.c));
     for (int i = 0; i < 3; i++) {
-        assert_int_equal(all[i]->node->request.apply.state.checksum,
-                         t.a.node->request.apply.state.checksum);
+        assert_int_equal(all[i]->node->default_db->request.apply.state.checksum,
+                         t.a.node->default_db->request.apply.state.checksum);
         assert_int_equal(number(all[i], sql), value);
         node_check(all[i]->node);
     }

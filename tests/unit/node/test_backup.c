@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node_int.h"
+#include "node_parts.h"
 #include <cmocka.h>
 #include <env/world.h>
 #include <stdlib.h>
@@ -31,9 +31,9 @@ static struct {
     uint32_t copies; /* files of vacuumed ones */
 } t;
 
-static void job_ended(struct node *n)
+static void job_ended(struct database *d)
 {
-    (void)n;
+    (void)d;
 }
 
 static void apply(enum raft_entry_kind kind, struct slice payload)
@@ -41,9 +41,9 @@ static void apply(enum raft_entry_kind kind, struct slice payload)
     struct err_text why;
     struct db_state s;
 
-    db_state(t.node.db, &s);
+    db_state(t.node.default_db->db, &s);
     struct db_entry e = {.index = s.applied_index + 1, .term = 1, .kind = kind, .payload = payload};
-    assert_int_equal(db_apply(t.node.db, &e, 1, &why), 0);
+    assert_int_equal(db_apply(t.node.default_db->db, &e, 1, &why), 0);
 }
 
 static void on_write(struct db_sink *s, int64_t id, int64_t rows, uint64_t ns)
@@ -66,12 +66,12 @@ static void apply_sql(const char *sql)
     wire_cmd_statement(&b, slice_str(sql));
     assert_int_equal(wire_cmd_finish(&b), 0);
     struct db_write w = {.payload = buf_slice(&b), .sink = &(struct db_sink){.ops = &ops}};
-    db_state(t.node.db, &s);
+    db_state(t.node.default_db->db, &s);
     struct db_batch batch = {
         .term = 1, .proposed_index = s.applied_index, .writes = &w, .count = 1};
-    assert_int_equal(db_write(t.node.db, &batch, &why), 0);
+    assert_int_equal(db_write(t.node.default_db->db, &batch, &why), 0);
     buf_reset(&b, 0);
-    assert_int_equal(db_write_entry(t.node.db, &b, &why), 0);
+    assert_int_equal(db_write_entry(t.node.default_db->db, &b, &why), 0);
     apply(RAFT_ENTRY_NORMAL, buf_slice(&b));
     buf_fini(&b);
 }
@@ -84,7 +84,7 @@ static void open_run(struct env_job *j)
 
     (void)j;
     assert_int_equal(env_dir_create(t.node.env, t.node.dir), 0);
-    assert_int_equal(db_open(t.node.env, &config, NULL, &t.node.db, &why), 0);
+    assert_int_equal(db_open(t.node.env, &config, NULL, &t.node.default_db->db, &why), 0);
     apply(RAFT_ENTRY_NOOP, slice_of(NULL, 0));
     apply_sql("CREATE TABLE a(x)");
     apply_sql("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<200) "
@@ -94,8 +94,8 @@ static void open_run(struct env_job *j)
 static void close_run(struct env_job *j)
 {
     (void)j;
-    db_close(t.node.db);
-    t.node.db = NULL;
+    db_close(t.node.default_db->db);
+    t.node.default_db->db = NULL;
 }
 
 static void note_copy(void *ctx, const char *name)
@@ -118,7 +118,7 @@ static void sweep_run(struct env_job *j)
     assert_int_equal(
         env_file_open(t.node.env, "n/rqlite-backup-temp-77.sqlite", ENV_FILE_CREATE, &f), 0);
     env_file_close(f);
-    request_backup_remove_leftovers(&t.node);
+    request_backup_remove_leftovers(t.node.default_db);
 }
 
 static void job_done(struct env_job *j)
@@ -134,11 +134,12 @@ static void boot(struct env *e, void *ctx)
     n->env = e;
     n->phase = NODE_OPEN;
     strcpy(n->dir, "n");
-    static const struct node_events events = {.job_ended = job_ended};
+    static const struct node_events events = {.database_job_ended = job_ended};
     n->events = &events;
     n->config.limits = limits_complete((struct limits){0});
     n->config.part_bytes = PART_BYTES;
-    list_init(&n->request.paused);
+    request_read_init(n);
+    node_parts_init(n);
     t.job.run = open_run;
     t.job.done = job_done;
     env_job_submit(e, ENV_LANE_APPLY, &t.job);
@@ -164,7 +165,7 @@ static int set_up(void **state)
     t.host = world_host_add(t.world, "n", NULL);
     host_start(t.host, boot, NULL);
     run_ms(1000);
-    return t.node.db ? 0 : -1;
+    return t.node.default_db->db ? 0 : -1;
 }
 
 static void in_lane_now(struct env *e, void *ctx)
@@ -195,7 +196,7 @@ static int tear_down(void **state)
     in_lane(list_run);
     assert_int_equal(t.copies, 0);
     in_lane(close_run);
-    assert_null(t.node.db);
+    assert_null(t.node.default_db->db);
     assert_true(host_call(t.host, free_now, NULL));
     world_destroy(t.world);
     return 0;
@@ -453,7 +454,7 @@ static void test_a_new_database_ends_it(void **state)
 
     (void)state;
     ask(k, WIRE_BACKUP_BINARY);
-    t.node.request.access = ACCESS_INSTALLING;
+    t.node.default_db->request.access = ACCESS_INSTALLING;
     pull(k);
     assert_int_equal(k->ends, 1);
     assert_int_equal(k->rc, ERR_CANCELED);
@@ -468,7 +469,7 @@ static void test_a_stop_ends_it(void **state)
 
     (void)state;
     ask(k, WIRE_BACKUP_SQL);
-    t.node.phase = NODE_STOPPING;
+    t.node.default_db->phase = NODE_STOPPING;
     pull(k);
     assert_int_equal(k->rc, ERR_CANCELED);
     assert_int_equal(t.node.request.backup_count, 0);

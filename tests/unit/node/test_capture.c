@@ -91,7 +91,7 @@ static void consume(struct cdc_reader *r, const struct cdc_chunk *chunk)
     }
     k.reader_row = chunk->missing ? 0 : k.reader_row;
     r->after = chunk->through;
-    cdc_read(t.c.node->capture.cdc, r);
+    cdc_read(t.c.node->default_db->capture.cdc, r);
 }
 
 static void boot_capturing(struct env *e, void *ctx)
@@ -104,7 +104,7 @@ static void boot_capturing(struct env *e, void *ctx)
         return;
     k.reader.done = consume;
     list_init(&k.reader.link);
-    cdc_read(s->node->capture.cdc, &k.reader);
+    cdc_read(s->node->default_db->capture.cdc, &k.reader);
 }
 
 static void ignore(void *ctx, const struct node_answer *a)

@@ -290,7 +290,7 @@ static void test_node_with_an_older_copy_catches_up(void **state)
     assert_true(was_logged("c this node has all entries again"));
     assert_int_equal(status_of(&t.c)->conflict, NODE_CONFLICT_NONE);
     assert_true(status_of(&t.c)->ready);
-    assert_int_equal(t.c.node->applied_index, t.a.node->applied_index);
+    assert_int_equal(t.c.node->default_db->applied_index, t.a.node->default_db->applied_index);
     assert_int_equal(t.c.node->view.hard.missing_index, 0);
     world_destroy(t.world);
 }

@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node_int.h"
+#include "node_parts.h"
 #include <cmocka.h>
 #include <env/world.h>
 
@@ -19,9 +19,9 @@ static struct {
     uint8_t page[SNAPSHOT_PAGE_MIN];
 } t;
 
-static void job_ended(struct node *n)
+static void job_ended(struct database *d)
 {
-    snapshot_install_progress(n);
+    snapshot_install_progress(d);
 }
 
 static void job_done(struct env_job *j)
@@ -34,8 +34,9 @@ static void open_run(struct env_job *j)
     struct err_text why;
 
     (void)j;
-    assert_int_equal(
-        snapshot_store_open(t.node.env, "n1/snapshot", &t.node.snapshot.stored.store, &why), 0);
+    assert_int_equal(snapshot_store_open(t.node.env, "n1/snapshot",
+                                         &t.node.default_db->snapshot.stored.store, &why),
+                     0);
 }
 
 static void turn_run(struct env_turn *turn)
@@ -52,14 +53,12 @@ static void boot(struct env *e, void *ctx)
     n->config.limits = limits_complete((struct limits){0});
     n->phase = NODE_OPEN;
     n->view.hard.term = 1;
-    static const struct node_events events = {.job_ended = job_ended};
+    static const struct node_events events = {.database_job_ended = job_ended,
+                                              .databases_changed = database_pool_wake};
     n->events = &events;
-    list_init(&n->request.read_queue);
-    list_init(&n->request.paused);
+    request_read_init(n);
     env_turn_init(&n->request.turn, e, turn_run, n);
-    snapshot_tasks_init(n);
-    snapshot_take_init(n);
-    snapshot_install_init(n);
+    node_parts_init(n);
     t.job.run = open_run;
     t.job.done = job_done;
     env_job_submit(e, ENV_LANE_READ, &t.job);
@@ -81,22 +80,22 @@ static int set_up(void **state)
     t.host = world_host_add(t.world, "n", NULL);
     host_start(t.host, boot, NULL);
     run_ms(1000);
-    return t.node.snapshot.stored.store ? 0 : -1;
+    return t.node.default_db->snapshot.stored.store ? 0 : -1;
 }
 
 static void close_run(struct env_job *j)
 {
     (void)j;
-    snapshot_sink_end(t.node.snapshot.install.receive);
-    snapshot_store_close(t.node.snapshot.stored.store);
+    snapshot_sink_end(t.node.default_db->snapshot.install.receive);
+    snapshot_store_close(t.node.default_db->snapshot.stored.store);
 }
 
 static void fini_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    snapshot_install_stop(&t.node);
-    snapshot_tasks_fini(&t.node);
+    snapshot_install_stop(t.node.default_db);
+    snapshot_tasks_fini(t.node.default_db);
 }
 
 static void call_run(void (*run)(struct env_job *j));
@@ -141,7 +140,7 @@ static void receive_run(struct env_job *j)
         assert_int_equal(snapshot_update_apply(from, UINT64_MAX, &done), 0);
     }
     assert_int_equal(snapshot_source_begin(from, &s), 0);
-    assert_int_equal(snapshot_sink_begin(t.node.snapshot.stored.store, &t.receive),
+    assert_int_equal(snapshot_sink_begin(t.node.default_db->snapshot.stored.store, &t.receive),
                      0); /* ASSERTs: only one */
     buf_init(&t.chunk, 1 << 20);
     while (!last) {
@@ -158,15 +157,16 @@ static void install_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    snapshot_install_start(&t.node, t.receive);
+    snapshot_install_start(t.node.default_db, t.receive);
 }
 
 static void snapshot_waits(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.snapshot.take.step = SNAPSHOT_COPY; /* sealed, and without space to continue */
-    (void)err_set(&t.node.snapshot.take.obstacle, ERR_NOSPC, "no space left on device");
+    t.node.default_db->snapshot.take.step =
+        SNAPSHOT_COPY; /* sealed, and without space to continue */
+    (void)err_set(&t.node.default_db->snapshot.take.obstacle, ERR_NOSPC, "no space left on device");
 }
 
 static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(void **state)
@@ -177,56 +177,56 @@ static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(vo
         call_run(receive_run);
         assert_true(host_call(t.host, install_now, NULL));
         run_ms(1000);
-        assert_int_equal(t.node.request.access, ACCESS_SERVING);
-        assert_null(t.node.snapshot.install.receive);
+        assert_int_equal(t.node.default_db->request.access, ACCESS_SERVING);
+        assert_null(t.node.default_db->snapshot.install.receive);
     }
-    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
+    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
 }
 
 /* A repair accepts a snapshot of the applied index, which is 0 before the first entry. */
 static void test_a_repair_does_not_install_a_malformed_snapshot(void **state)
 {
     (void)state;
-    t.node.snapshot.repair.active = t.node.snapshot.repair.exclusive = true;
+    t.node.default_db->snapshot.repair.active = t.node.default_db->snapshot.repair.exclusive = true;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
     run_ms(1000);
-    assert_int_equal(t.node.snapshot.install.step, INSTALL_IDLE);
-    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
+    assert_int_equal(t.node.default_db->snapshot.install.step, INSTALL_IDLE);
+    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
 }
 
 static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 {
     (void)state;
-    t.node.applied_index = t.node.request.apply.target = 10;
+    t.node.default_db->applied_index = t.node.routed_index = t.node.request.route.target = 10;
     for (int i = 0; i < 2; i++) {
         call_run(receive_run);
         assert_true(host_call(t.host, install_now, NULL));
         run_ms(1000);
-        assert_int_equal(t.node.request.access, ACCESS_SERVING);
+        assert_int_equal(t.node.default_db->request.access, ACCESS_SERVING);
     }
-    assert_int_equal(t.node.applied_index, 10);
+    assert_int_equal(t.node.default_db->applied_index, 10);
 }
 
 static void test_nothing_is_switched_during_a_read(void **state)
 {
     (void)state;
-    t.node.request.readers_busy = 1;
+    t.node.default_db->request.readers_busy = 1;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
     run_ms(60000);
-    assert_int_equal(t.node.request.access, ACCESS_INSTALLING);
-    assert_int_equal(t.node.snapshot.install.step, INSTALL_WAIT);
-    t.node.request.readers_busy = 0;
+    assert_int_equal(t.node.default_db->request.access, ACCESS_INSTALLING);
+    assert_int_equal(t.node.default_db->snapshot.install.step, INSTALL_WAIT);
+    t.node.default_db->request.readers_busy = 0;
 }
 
 static void look_again(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.request.readers_busy = 0;
-    t.node.snapshot.install.index = 10;
-    snapshot_install_progress(&t.node);
+    t.node.default_db->request.readers_busy = 0;
+    t.node.default_db->snapshot.install.index = 10;
+    snapshot_install_progress(t.node.default_db);
 }
 
 /* The sender follows a leader of a later term. After an install, the log on disk would start above
@@ -235,15 +235,15 @@ static void test_a_snapshot_of_a_later_term_is_dropped(void **state)
 {
     (void)state;
     t.node.view.hard.term = 0; /* the stored snapshot's is 1 */
-    t.node.request.readers_busy = 1;
+    t.node.default_db->request.readers_busy = 1;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
-    assert_int_equal(t.node.request.access, ACCESS_INSTALLING);
+    assert_int_equal(t.node.default_db->request.access, ACCESS_INSTALLING);
     assert_true(host_call(t.host, look_again, NULL));
     run_ms(1000);
-    assert_int_equal(t.node.request.access, ACCESS_SERVING);
-    assert_null(t.node.snapshot.install.receive);
-    assert_int_equal(snapshot_store_now(t.node.snapshot.stored.store)->index, 0);
+    assert_int_equal(t.node.default_db->request.access, ACCESS_SERVING);
+    assert_null(t.node.default_db->snapshot.install.receive);
+    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
 }
 
 int main(void)

@@ -91,7 +91,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     execute("CREATE TABLE t(x)");
     for (int i = 0; i < 20; i++)
         execute("INSERT INTO t VALUES(1)");
-    uint64_t former_index = t.a.node->applied_index;
+    uint64_t former_index = t.a.node->default_db->applied_index;
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
     host_start(t.a.host, boot, &t.a);
@@ -105,13 +105,13 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
         assert_true(world_step(t.world));
     world_link_set(t.world, t.a.host, t.b.host, false);
     run_ms(1000);
-    assert_in_range(t.b.node->snapshot.stored.index, 1, former_index);
+    assert_in_range(t.b.node->default_db->snapshot.stored.index, 1, former_index);
     world_links_heal(t.world);
     run_ms(5000);
     execute("INSERT INTO t VALUES(2)");
     run_ms(5000);
     assert_int_equal(t.b.node->counters.installs, 0); /* by the log */
-    assert_int_equal(t.b.node->applied_index, t.a.node->applied_index);
+    assert_int_equal(t.b.node->default_db->applied_index, t.a.node->default_db->applied_index);
 
     /* And it starts again from that snapshot. */
     host_crash(t.b.host, HOST_CRASH_POWER);
@@ -120,7 +120,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     assert_true(t.b.open);
     execute("INSERT INTO t VALUES(3)");
     run_ms(1000);
-    assert_int_equal(t.b.node->applied_index, t.a.node->applied_index);
+    assert_int_equal(t.b.node->default_db->applied_index, t.a.node->default_db->applied_index);
     assert_int_equal(conf_list_latest(&t.b.node->replication.confs)->count, 2);
     world_destroy(t.world);
 }

@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node_int.h"
+#include "node_parts.h"
 #include <cmocka.h>
 #include <env/world.h>
 #include <stdlib.h>
@@ -106,9 +106,9 @@ static const struct node_codec codec = {.sink_new = codec_new,
 
 /* ---- a node ---------------------------------------------------------------------------------- */
 
-static void job_ended(struct node *n)
+static void job_ended(struct database *d)
 {
-    (void)n;
+    (void)d;
 }
 
 static void open_run(struct env_job *j)
@@ -118,17 +118,17 @@ static void open_run(struct env_job *j)
     struct err_text why;
 
     (void)j;
-    assert_int_equal(db_open(t.node.env, &config, NULL, &t.node.db, &why), 0);
+    assert_int_equal(db_open(t.node.env, &config, NULL, &t.node.default_db->db, &why), 0);
 }
 
 static void close_run(struct env_job *j)
 {
     (void)j;
     for (uint32_t i = 0; i < CONNECTIONS; i++)
-        if (t.node.request.readers[i].reader)
-            db_reader_close(t.node.request.readers[i].reader);
-    db_close(t.node.db);
-    t.node.db = NULL;
+        if (t.node.default_db->request.readers[i].reader)
+            db_reader_close(t.node.default_db->request.readers[i].reader);
+    db_close(t.node.default_db->db);
+    t.node.default_db->db = NULL;
 }
 
 static void job_done(struct env_job *j)
@@ -143,7 +143,7 @@ static void boot(struct env *e, void *ctx)
     (void)ctx;
     n->env = e;
     n->phase = NODE_OPEN;
-    static const struct node_events events = {.job_ended = job_ended};
+    static const struct node_events events = {.database_job_ended = job_ended};
     n->events = &events;
     n->config.codec = &codec;
     n->config.limits = limits_complete((struct limits){0});
@@ -153,9 +153,8 @@ static void boot(struct env *e, void *ctx)
     n->config.read_short_ms = LIMIT_READ_SHORT_MS;
     n->config.read_timeout_ns = 20 * ENV_S_NS;
     n->config.part_bytes = PART_BYTES;
-    n->request.readers = mem_zalloc(CONNECTIONS * sizeof(*n->request.readers));
-    assert_non_null(n->request.readers);
     request_read_init(n);
+    node_parts_init(n);
     t.job.run = open_run;
     t.job.done = job_done;
     env_job_submit(e, ENV_LANE_APPLY, &t.job);
@@ -183,7 +182,7 @@ static int set_up_with(unsigned read_width)
     t.host = world_host_add(t.world, "n", NULL);
     host_start(t.host, boot, NULL);
     run_ms(1000);
-    return t.node.db ? 0 : -1;
+    return t.node.default_db->db ? 0 : -1;
 }
 
 static int set_up(void **state)
@@ -210,19 +209,18 @@ static void free_now(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     request_table_fini(&t.node.request.table);
-    mem_free(t.node.request.readers);
 }
 
 static int tear_down(void **state)
 {
     (void)state;
-    assert_int_equal(t.node.request.readers_busy, 0); /* every test leaves them free */
+    assert_int_equal(t.node.default_db->request.readers_busy, 0); /* every test leaves them free */
     assert_int_equal(t.node.request.reads_running, 0);
     assert_int_equal(t.node.request.parts_count, 0);
     assert_int_equal(t.node.request.table.live_count, 0);
     assert_true(host_call(t.host, close_now, NULL));
     run_ms(1000);
-    assert_null(t.node.db);
+    assert_null(t.node.default_db->db);
     assert_true(host_call(t.host, free_now, NULL));
     world_destroy(t.world);
     return 0;
@@ -359,8 +357,8 @@ static void replace_now(struct env *e, void *ctx)
     ask_now(e, &p->test_request);
     if (p->pulled)
         pull_now(e, p->pulled);
-    t.node.request.access = ACCESS_INSTALLING;
-    request_read_cancel_all(&t.node, p->running);
+    t.node.default_db->request.access = ACCESS_INSTALLING;
+    request_read_cancel_all(t.node.default_db, p->running);
 }
 
 static void test_a_replaced_database_ends_reads_that_pause(void **state)
@@ -464,10 +462,10 @@ static void test_a_cancel_at_any_time_frees_the_connection(void **state)
         ask(k, rows_sql);
         for (uint32_t i = 0; i < pulls; i++)
             pull(k);
-        assert_int_equal(t.node.request.readers_busy, 1);
+        assert_int_equal(t.node.default_db->request.readers_busy, 1);
         assert_true(host_call(t.host, forget_now, k));
         run_ms(1000);
-        assert_int_equal(t.node.request.readers_busy, 0);
+        assert_int_equal(t.node.default_db->request.readers_busy, 0);
         assert_int_equal(k->ends, 0);
     }
 }
@@ -607,10 +605,10 @@ static void test_a_canceled_read_does_not_run_to_its_end(void **state)
     submit(&t.requesters[0], seconds_sql(1));
     submit(&t.requesters[1], seconds_sql(15));
     run_ms(2 * LIMIT_READ_SHORT_MS);
-    assert_int_equal(t.node.request.readers_busy, 2);
+    assert_int_equal(t.node.default_db->request.readers_busy, 2);
     assert_true(host_call(t.host, forget_now, &t.requesters[1]));
     run_ms(3000);
-    assert_int_equal(t.node.request.readers_busy, 0);
+    assert_int_equal(t.node.default_db->request.readers_busy, 0);
     assert_int_equal(t.requesters[1].ends, 0);
 }
 

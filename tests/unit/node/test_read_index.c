@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node_int.h"
+#include "node_parts.h"
 #include <cmocka.h>
 #include <env/world.h>
 #include <stdlib.h>
@@ -48,6 +48,7 @@ static void boot(struct env *e, void *ctx)
     n->view.leader = LEADER;
     n->view.hard.term = 4;
     env_turn_init(&n->request.turn, e, turn_ran, n);
+    node_parts_init(&t.node);
     read_index_init(n);
     list_init(&n->request.confirming);
     request_retry_init(n);
@@ -55,6 +56,7 @@ static void boot(struct env *e, void *ctx)
     for (uint32_t i = 0; i < WAITS; i++) {
         memset(&t.waits[i], 0, sizeof(t.waits[i]));
         t.waits[i].node = n;
+        t.waits[i].database = n->default_db;
         t.waits[i].state = REQUEST_SUBMITTED;
         t.waits[i].args.f.linearizable_timeout_ms = 1000;
         list_init(&t.waits[i].link);
@@ -91,7 +93,7 @@ static void await_four(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.applied_index = 4;
+    t.node.default_db->applied_index = 4;
     for (uint32_t i = 0; i < 4; i++)
         read_index_wait(&t.waits[i], wanted[i]);
 }
@@ -99,9 +101,9 @@ static void await_four(struct env *e, void *ctx)
 static void apply_to(struct env *e, void *ctx)
 {
     (void)e;
-    t.node.applied_index = *(const uint64_t *)ctx;
-    read_index_on_applied(&t.node);
-    read_index_check(&t.node);
+    t.node.default_db->applied_index = *(const uint64_t *)ctx;
+    read_index_on_applied(t.node.default_db);
+    read_index_check(t.node.default_db);
 }
 
 /* Two reads share a request. A third read arrives after the request was sent. */
@@ -122,7 +124,7 @@ static void ask_two_and_one(struct env *e, void *ctx)
     x->term = 4;
     read_index_request(&t.waits[2]);
     read_index_end_of_turn(&t.node);
-    read_index_check(&t.node);
+    read_index_check(t.node.default_db);
 }
 
 struct reply {
@@ -142,7 +144,7 @@ static void answer(struct env *e, void *ctx)
     struct wire_frame f = {WIRE_INDEX_RES, r->stream, buf_slice(&b)};
     read_index_on_reply(&t.node, r->conn, &f);
     buf_fini(&b);
-    read_index_check(&t.node);
+    read_index_check(t.node.default_db);
 }
 
 static void follow_another(struct env *e, void *ctx)
@@ -275,7 +277,7 @@ static void test_a_higher_term_repeats_the_request(void **state)
     w->args.f.level = WIRE_LEVEL_LINEARIZABLE;
     w->read_index.index = 5;
     w->read_index.term = 3;
-    t.node.applied_index = 5;
+    t.node.default_db->applied_index = 5;
     t.node.phase = NODE_OPEN;
     assert_true(host_call(t.host, dispatch, w));
     assert_int_equal(w->state, REQUEST_LEADER_INDEX);

@@ -78,9 +78,10 @@ static void expect_healed(struct server *s)
     execute("UPDATE t SET v = v || '.'");
     run_ms(10000);
     assert_true(s->open);
-    assert_false(s->node->snapshot.repair.active);
-    assert_int_equal(s->node->applied_index, t.a.node->applied_index);
-    assert_int_equal(s->node->request.apply.state.checksum, t.a.node->request.apply.state.checksum);
+    assert_false(s->node->default_db->snapshot.repair.active);
+    assert_int_equal(s->node->default_db->applied_index, t.a.node->default_db->applied_index);
+    assert_int_equal(s->node->default_db->request.apply.state.checksum,
+                     t.a.node->default_db->request.apply.state.checksum);
     node_check(s->node);
 }
 
@@ -102,7 +103,7 @@ static void damaged_at(const char *path, uint64_t at, const char *logged, bool o
     flip(path, at);
     restart();
     if (on_disk) { /* found when it is first read */
-        assert_false(t.c.node->snapshot.repair.active);
+        assert_false(t.c.node->default_db->snapshot.repair.active);
         struct call read = {.is_query = true};
         t.statements_may_fail = true;
         submit(&read, &t.c, UNCHANGED);
@@ -161,11 +162,12 @@ static void test_a_damaged_node_serves_nothing_but_still_votes(void **state)
     host_crash(t.a.host, HOST_CRASH_PROCESS); /* no leader */
     host_crash(t.b.host, HOST_CRASH_PROCESS);
     restart();
-    assert_true(t.c.open && t.c.node->snapshot.repair.exclusive && !t.c.node->db);
+    assert_true(t.c.open && t.c.node->default_db->snapshot.repair.exclusive &&
+                !t.c.node->default_db->db);
     uint64_t last = t.c.node->view.last_index;
     host_start(t.a.host, boot, &t.a); /* two of three are a quorum: the damaged one votes */
     run_ms(20000);
-    assert_false(t.c.node->snapshot.repair.active);
+    assert_false(t.c.node->default_db->snapshot.repair.active);
     assert_true(t.c.node->view.last_index > last);
     host_start(t.b.host, boot, &t.b);
     run_ms(5000);
@@ -200,17 +202,18 @@ static void test_damage_found_at_rest_is_rewritten_from_memory(void **state)
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     t.c.config.snapshot.scrub_ms = 10;
     restart();
-    assert_true(t.c.node->snapshot.scrub.passes > 10);
+    assert_true(t.c.node->default_db->snapshot.scrub.passes > 10);
     flip(MAIN, 4096 + 100);
     run_ms(5000);
     assert_true(was_logged("offset 4096: page 2 is damaged"));
     assert_true(was_logged("repaired: the stored snapshot is valid again"));
     assert_int_equal(t.c.node->counters.installs, 0);
-    assert_false(t.c.node->snapshot.repair.active);
-    uint64_t damaged = t.c.node->snapshot.scrub.damaged, pages = t.c.node->snapshot.scrub.pages;
+    assert_false(t.c.node->default_db->snapshot.repair.active);
+    uint64_t damaged = t.c.node->default_db->snapshot.scrub.damaged,
+             pages = t.c.node->default_db->snapshot.scrub.pages;
     run_ms(5000);
-    assert_int_equal(t.c.node->snapshot.scrub.damaged, damaged);
-    assert_true(t.c.node->snapshot.scrub.pages > pages + 100);
+    assert_int_equal(t.c.node->default_db->snapshot.scrub.damaged, damaged);
+    assert_true(t.c.node->default_db->snapshot.scrub.pages > pages + 100);
     expect_healed(&t.c);
     end();
 }
@@ -345,7 +348,7 @@ static void damage_done(struct env_job *job)
 static void damage_now(struct env *e, void *ctx)
 {
     damage.job = (struct env_job){.run = damage_run, .done = damage_done};
-    damage.db = ((struct server *)ctx)->node->db;
+    damage.db = ((struct server *)ctx)->node->default_db->db;
     damage.copies = 0;
     env_job_submit(e, ENV_LANE_APPLY, &damage.job);
 }
@@ -473,7 +476,7 @@ static void test_the_scrub_ends_in_time_and_fetches_single_pages(void **state)
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     t.c.config.snapshot.scrub_ms = 4000;
     restart();
-    assert_int_equal(t.c.node->snapshot.scrub.passes, 2);
+    assert_int_equal(t.c.node->default_db->snapshot.scrub.passes, 2);
     flip(LIVE, 1400 * 4096);
     run_ms(4500);
     assert_int_equal(t.c.node->counters.repaired_pages, 1);
@@ -495,7 +498,7 @@ static void test_the_scrub_reaches_the_last_pages_despite_restarts(void **state)
     for (int i = 0; i < 8 && t.c.node->counters.repaired_pages == 0; i++) {
         host_crash(t.c.host, HOST_CRASH_PROCESS);
         restart();
-        assert_int_equal(t.c.node->snapshot.scrub.passes, 0);
+        assert_int_equal(t.c.node->default_db->snapshot.scrub.passes, 0);
     }
     assert_int_equal(t.c.node->counters.repaired_pages, 1);
     end();
@@ -516,7 +519,7 @@ static void test_a_passing_read_error_starts_no_repair(void **state)
 static void damage_report(struct env *e, void *ctx)
 {
     (void)e;
-    assert_true(repair_on_damaged_database(((struct server *)ctx)->node, ""));
+    assert_true(repair_on_damaged_database(((struct server *)ctx)->node->default_db, ""));
 }
 
 static void test_a_node_is_repaired_before_any_node_has_a_snapshot(void **state)
@@ -530,7 +533,7 @@ static void test_a_node_is_repaired_before_any_node_has_a_snapshot(void **state)
     t.c.node = NULL;
     host_start(t.c.host, boot, &t.c);
     RUN_UNTIL(t.c.node && t.c.open);
-    assert_int_equal(t.c.node->applied_index, 0);
+    assert_int_equal(t.c.node->default_db->applied_index, 0);
     assert_true(host_call(t.c.host, damage_report, &t.c));
     run_ms(10000);
     assert_int_equal(t.c.node->counters.repairs, 1);
@@ -556,7 +559,8 @@ static void test_a_snapshot_may_be_newer_than_the_stored_term(void **state)
             sim_disk_file_put(disk, paths[i], old, len);
         t.a.node = NULL;
         host_start(t.a.host, boot, &t.a);
-        RUN_UNTIL(t.a.node && t.a.node->db); /* before its election stores another term */
+        RUN_UNTIL(t.a.node &&
+                  t.a.node->default_db->db); /* before its election stores another term */
         assert_int_equal(sim_disk_durable_read(disk, paths[0], now, sizeof(now), 0, &len), 0);
         assert_true(start == 0 || memcmp(now, old, len) != 0);
         run_ms(3000);
@@ -689,7 +693,7 @@ static void test_a_node_completes_its_own_snapshot_from_a_damaged_one(void **sta
         }
         run_ms(120000);
         for (int i = 0; i < 3; i++)
-            assert_false(all[i]->node->snapshot.repair.active);
+            assert_false(all[i]->node->default_db->snapshot.repair.active);
         expect_everywhere("SELECT count(*) FROM t WHERE v = 'changed by hand..'", 1);
         end();
     }
@@ -699,7 +703,7 @@ static void receive_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    snapshot_receive_start(t.c.node, t.a.node->id, t.c.node->applied_index);
+    snapshot_receive_start(t.c.node->default_db, t.a.node->id, t.c.node->default_db->applied_index);
 }
 
 static void test_a_repair_does_not_rely_on_an_earlier_comparison(void **state)
@@ -710,8 +714,8 @@ static void test_a_repair_does_not_rely_on_an_earlier_comparison(void **state)
     run_ms(2000);
     world_link_tune(t.world, t.a.host, t.c.host, 20 * ENV_MS_NS, 0);
     assert_true(host_call(t.c.host, receive_now, NULL));
-    RUN_UNTIL(t.c.node->snapshot.receiver.described);
-    assert_true(t.c.node->snapshot.receiver.active);
+    RUN_UNTIL(t.c.node->default_db->snapshot.receiver.described);
+    assert_true(t.c.node->default_db->snapshot.receiver.active);
     flip(LIVE, 2 * 4096 + 100);
     assert_true(host_call(t.c.host, damage_report, &t.c));
     expect_only_repaired(&t.c);
@@ -748,14 +752,16 @@ static void test_running_nodes_that_all_await_a_repair_apply_their_log_again(voi
     for (int i = 0; i < 8; i++) {
         struct call read = {.is_query = true};
         all_await_a_repair(i % 2, i / 2);
-        const uint64_t term = t.a.node->view.hard.term, applied = t.b.node->applied_index;
-        RUN_UNTIL(t.b.node->applied_index < applied || t.c.node->applied_index < applied);
-        struct server *first = t.b.node->applied_index < applied ? &t.b : &t.c;
+        const uint64_t term = t.a.node->view.hard.term,
+                       applied = t.b.node->default_db->applied_index;
+        RUN_UNTIL(t.b.node->default_db->applied_index < applied ||
+                  t.c.node->default_db->applied_index < applied);
+        struct server *first = t.b.node->default_db->applied_index < applied ? &t.b : &t.c;
         assert_false(node_is_ready(first->node));
-        first->node->request.apply.paused = true;
+        first->node->default_db->request.apply.paused = true;
         submit(&read, first, "SELECT count(*) FROM u");
         assert_true(await(&read) == ERR_NOT_READY || read.reply.value == 3);
-        first->node->request.apply.paused = false;
+        first->node->default_db->request.apply.paused = false;
         expect_everywhere("SELECT count(*) FROM u", 3);
         assert_int_equal(t.a.node->view.hard.term, term + 1);
         assert_int_equal(repairs_begun(), 3);

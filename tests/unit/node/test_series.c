@@ -88,8 +88,8 @@ static void test_followers_combine_their_work_and_catch_up_in_a_pause(void **sta
     (void)lagging();
     s.writing = false;
     run_ms(DELAY_MS * 3 / 2);
-    assert_int_equal(t.b.node->applied_index, t.a.node->view.last_index);
-    assert_int_equal(t.c.node->applied_index, t.a.node->view.last_index);
+    assert_int_equal(t.b.node->default_db->applied_index, t.a.node->view.last_index);
+    assert_int_equal(t.c.node->default_db->applied_index, t.a.node->view.last_index);
 }
 
 /* Several times: a heartbeat can end the wait earlier. */
@@ -148,14 +148,14 @@ static void test_reads_on_the_lagging_follower_do_not_wait_for_a_delay(void **st
     (void)state;
     for (int i = 0; i < 10; i++) {
         struct server *f = lagging();
-        uint64_t index = t.a.node->applied_index;
+        uint64_t index = t.a.node->default_db->applied_index;
         struct node_request r = {.f = {.kind = WIRE_QUERY,
                                        .level = i % 2 ? WIRE_LEVEL_LINEARIZABLE : WIRE_LEVEL_NONE,
                                        .wait_index = i % 2 ? 0 : index}};
         s.read = false;
         assert_true(host_call(f->host, read_now, &r));
         run_ms(DELAY_MS / 2);
-        assert_true(s.read && f->node->applied_index >= index);
+        assert_true(s.read && f->node->default_db->applied_index >= index);
     }
 }
 

@@ -45,7 +45,7 @@ static void abandon_reads(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    assert_false(list_empty(&t.a.node->request.short_reads.batch));
+    assert_false(list_empty(&t.a.node->default_db->request.short_reads.batch));
     for (int i = 0; i < READS; i++)
         node_abandon(t.a.node, tickets[i]);
 }
@@ -91,12 +91,12 @@ static void append_if_changed(const char **last, const char *now)
 static const char *states_after(void (*call)(struct env *, void *), void *ctx)
 {
     seen[0] = '\0';
-    last_step = snapshot_take_step_name(t.a.node);
-    last_access = database_access_name(t.a.node);
+    last_step = snapshot_take_step_name(t.a.node->default_db);
+    last_access = database_access_name(t.a.node->default_db);
     host_post(t.a.host, 0, call, ctx);
     for (int i = 0; i < 500 && world_step(t.world); i++) {
-        append_if_changed(&last_access, database_access_name(t.a.node));
-        append_if_changed(&last_step, snapshot_take_step_name(t.a.node));
+        append_if_changed(&last_access, database_access_name(t.a.node->default_db));
+        append_if_changed(&last_step, snapshot_take_step_name(t.a.node->default_db));
     }
     return seen;
 }

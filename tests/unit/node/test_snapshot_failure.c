@@ -9,8 +9,6 @@ static int sync_fails(void *ctx, uint64_t through)
     return ERR_NOSPC;
 }
 
-static const struct db_capture_sink full_sink = {.sync = sync_fails};
-
 static struct node *begin(int count)
 {
     cluster_begin(count, false, NULL);
@@ -24,13 +22,13 @@ static void test_a_failed_capture_waits_for_new_entries(void **state)
     struct node *n = begin(1);
 
     (void)state;
-    n->config.db.capture = &full_sink;
+    n->default_db->capture.sink.sync = sync_fails;
     execute("INSERT INTO t(x) VALUES(1)");
     run_ms(100);
     assert_in_range(n->counters.snapshots_failed, 1, 3);
-    n->config.db.capture = NULL;
+    n->default_db->capture.sink.sync = NULL;
     execute("INSERT INTO t(x) VALUES(2)");
-    RUN_UNTIL(n->snapshot.stored.index == n->applied_index);
+    RUN_UNTIL(n->default_db->snapshot.stored.index == n->default_db->applied_index);
     world_destroy(t.world);
 }
 
@@ -39,14 +37,14 @@ static void test_the_snapshot_of_a_recovery_is_repeated_after_a_pause(void **sta
     struct node *n = begin(1);
 
     (void)state;
-    n->config.db.capture = &full_sink;
-    n->snapshot.policy.wanted = true;
+    n->default_db->capture.sink.sync = sync_fails;
+    n->default_db->snapshot.policy.wanted = true;
     execute("INSERT INTO t(x) VALUES(1)");
     run_ms(100);
     assert_in_range(n->counters.snapshots_failed, 1, 3);
-    n->config.db.capture = NULL;
+    n->default_db->capture.sink.sync = NULL;
     run_ms(2000);
-    assert_int_equal(n->snapshot.stored.index, n->applied_index);
+    assert_int_equal(n->default_db->snapshot.stored.index, n->default_db->applied_index);
     world_destroy(t.world);
 }
 
@@ -55,7 +53,7 @@ static void test_a_state_that_cannot_be_encoded_is_a_failure(void **state)
     struct node *n = begin(1);
 
     (void)state;
-    buf_init(&n->snapshot.stored.state, 1);
+    buf_init(&n->default_db->snapshot.stored.state, 1);
     execute("INSERT INTO t(x) VALUES(1)");
     run_ms(100);
     assert_in_range(n->counters.snapshots_failed, 1, 3);
@@ -83,7 +81,7 @@ static void test_writes_do_not_wait_for_a_sequence_of_failing_snapshots(void **s
     struct call c = {0};
 
     (void)state;
-    n->config.db.capture = &full_sink;
+    n->default_db->capture.sink.sync = sync_fails;
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk);
     n->request.space.reclaim = RECLAIM_RUNNING;
     n->request.space.write_ns = 0; /* the next write checks the space */

@@ -166,9 +166,10 @@ static void test_vacuum_needs_five_times_the_database(void **state)
     struct sim_disk *disk = host_disk(t.a.host);
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + (uint64_t)LONG_BYTES / 10 * 52;
     execute("VACUUM");
-    assert_int_equal(t.a.node->request.apply.state.counters.vacuums.failed, 0);
+    assert_int_equal(t.a.node->default_db->request.apply.state.counters.vacuums.failed, 0);
     run_ms(10000);
-    assert_int_equal(t.a.node->snapshot.stored.index, t.a.node->applied_index);
+    assert_int_equal(t.a.node->default_db->snapshot.stored.index,
+                     t.a.node->default_db->applied_index);
     assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }

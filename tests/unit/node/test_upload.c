@@ -263,11 +263,11 @@ static void test_without_space_nothing_changes(void **state)
 static bool before_step(void *step)
 {
     if (*(enum snapshot_step *)step == SNAPSHOT_IDLE)
-        return t.a.node->snapshot.replace.step != REPLACE_APPLY;
+        return t.a.node->default_db->snapshot.replace.step != REPLACE_APPLY;
     const struct node *n = t.a.node;
 
-    return n->snapshot.replace.step == REPLACE_IDLE ||
-           n->snapshot.take.step != *(enum snapshot_step *)step;
+    return n->default_db->snapshot.replace.step == REPLACE_IDLE ||
+           n->default_db->snapshot.take.step != *(enum snapshot_step *)step;
 }
 
 static void read_now(struct env *e, void *ctx)
@@ -321,7 +321,7 @@ static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluste
         sim_disk_config(disk)->quota_bytes = 0;
         run_ms(5000);
         expect_read("SELECT * FROM t");
-        assert_int_equal(t.a.node->applied_index, t.b.node->applied_index);
+        assert_int_equal(t.a.node->default_db->applied_index, t.b.node->default_db->applied_index);
         world_destroy(t.world);
     }
 }
@@ -329,7 +329,7 @@ static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluste
 static bool before_chunks(void *ctx)
 {
     (void)ctx;
-    return t.a.node->request.apply.state.load_bytes_since_snapshot == 0;
+    return t.a.node->default_db->request.apply.state.load_bytes_since_snapshot == 0;
 }
 
 static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
@@ -393,7 +393,7 @@ static void cluster_start(void)
 /* Runs until all nodes have installed a file from the log. */
 static void costs_measure(void)
 {
-    const uint64_t before = t.a.node->applied_index;
+    const uint64_t before = t.a.node->default_db->applied_index;
 
     for (int i = 0; i < 3; i++) {
         cost[i].written = bytes_written(servers[i]);
@@ -407,16 +407,16 @@ static void costs_measure(void)
             const struct node *n = servers[i]->node;
             uint64_t used = sim_disk_used_bytes(host_disk(servers[i]->host));
             cost[i].used_most = used > cost[i].used_most ? used : cost[i].used_most;
-            done +=
-                n->snapshot.replace.index > before && n->applied_index >= n->snapshot.replace.index;
+            done += n->default_db->snapshot.replace.index > before &&
+                    n->default_db->applied_index >= n->default_db->snapshot.replace.index;
             assert_int_equal(n->counters.installs, 0);
         }
     }
     run_ms(1000);
     for (int i = 0; i < 3; i++) {
         cost[i].written = bytes_written(servers[i]) - cost[i].written;
-        assert_int_equal(servers[i]->node->request.apply.state.checksum,
-                         t.a.node->request.apply.state.checksum);
+        assert_int_equal(servers[i]->node->default_db->request.apply.state.checksum,
+                         t.a.node->default_db->request.apply.state.checksum);
         print_message("%s: %llu KB written, at most %llu KB used\n", servers[i]->name,
                       (unsigned long long)cost[i].written / 1024,
                       (unsigned long long)cost[i].used_most / 1024);
@@ -462,7 +462,7 @@ static void test_a_slow_follower_needs_no_snapshot(void **state)
 
 static bool before_index(void *index)
 {
-    return t.a.node->applied_index < *(uint64_t *)index;
+    return t.a.node->default_db->applied_index < *(uint64_t *)index;
 }
 
 static void test_a_load_continues_after_a_loss_of_the_quorum(void **state)
@@ -470,7 +470,8 @@ static void test_a_load_continues_after_a_loss_of_the_quorum(void **state)
     (void)state;
     for (uint64_t part = 0; part <= 2; part++) {
         cluster_start();
-        const uint64_t first = t.a.node->applied_index, chunks = file_small.len / PIECE_BYTES;
+        const uint64_t first = t.a.node->default_db->applied_index,
+                       chunks = file_small.len / PIECE_BYTES;
         uint64_t index = first + 2 + (chunks - 8) * part / 2;
         upload_start(file_small, true);
         (void)world_run_while(t.world, 10 * ENV_S_NS, before_index, &index);
@@ -482,7 +483,8 @@ static void test_a_load_continues_after_a_loss_of_the_quorum(void **state)
         host_start(t.b.host, boot, &t.b);
         upload_wait();
         assert_int_equal(up.rc, 0);
-        assert_in_range(t.a.node->applied_index - first, chunks, chunks + 3 * LIMIT_LOAD_WINDOW);
+        assert_in_range(t.a.node->default_db->applied_index - first, chunks,
+                        chunks + 3 * LIMIT_LOAD_WINDOW);
         expect_table();
         world_destroy(t.world);
     }
@@ -540,15 +542,17 @@ static void test_an_interrupted_vacuum_frees_its_space(void **state)
     cluster_start();
     upload_start(file_large, true);
     costs_measure();
-    const uint64_t checksum = t.b.node->request.apply.state.checksum;
+    const uint64_t checksum = t.b.node->default_db->request.apply.state.checksum;
     assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
     (void)world_run_while(t.world, 10 * ENV_S_NS, before_half, NULL);
     assert_false(before_half(NULL));
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     run_ms(10000);
-    assert_int_equal(t.b.node->request.apply.state.checksum, checksum);
-    assert_int_equal(
-        snapshot_store_now(t.b.node->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
+    assert_int_equal(t.b.node->default_db->request.apply.state.checksum, checksum);
+    assert_int_equal(snapshot_store_now(t.b.node->default_db->snapshot.stored.store)
+                         ->set[SNAPSHOT_LOAD]
+                         .page_count,
+                     0);
     world_destroy(t.world);
 }
 
@@ -693,7 +697,7 @@ static void text_add(const char *sql)
 
 static uint64_t loads(void)
 {
-    return t.a.node->request.apply.state.counters.loads;
+    return t.a.node->default_db->request.apply.state.counters.loads;
 }
 
 static void test_a_large_text_is_executed_on_a_copy(void **state)
@@ -728,7 +732,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
         assert_true(host_call(t.a.host, cancel_now, NULL));
         run_ms(1000);
         assert_null(t.a.node->upload);
-        assert_int_equal(t.a.node->request.backup_count, 0);
+        assert_int_equal(t.a.node->default_db->request.backup_count, 0);
         expect_nothing_left();
     }
     assert_int_equal(up.rc, 0);

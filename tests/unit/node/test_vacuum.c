@@ -29,10 +29,10 @@ static void end(bool vacuumed, bool as_file)
                       251);
     run_ms(5000);
     const struct node *n = t.c.node;
-    assert_int_equal(n->request.apply.state.page_count < 300, vacuumed);
-    assert_int_equal(n->snapshot.replace.index != 0, as_file);
-    assert_int_equal(snapshot_store_now(n->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count,
-                     0);
+    assert_int_equal(n->default_db->request.apply.state.page_count < 300, vacuumed);
+    assert_int_equal(n->default_db->snapshot.replace.index != 0, as_file);
+    assert_int_equal(
+        snapshot_store_now(n->default_db->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
     assert_int_equal(repairs_begun(), 0);
     world_destroy(t.world);
 }
@@ -59,7 +59,7 @@ static int vacuum_beside_reader(struct server *at, bool is_backup, bool late)
 
     if (late) {
         submit(&vacuum, &t.a, "VACUUM");
-        RUN_UNTIL(t.b.node->request.apply.state.load_bytes_since_snapshot > 0);
+        RUN_UNTIL(t.b.node->default_db->request.apply.state.load_bytes_since_snapshot > 0);
     }
     if (!is_backup)
         reader = (struct call){.is_query = true, .step = WIRE_STEP_SNAPSHOT, .transaction = 7};
@@ -126,8 +126,10 @@ static void test_without_space_for_a_series_it_succeeds_only_after_the_backup(vo
         begin(true);
         spare_set(&t.c, 3500000);
         assert_int_equal(vacuum_beside_reader(&t.b, true, late), ERR_NOSPC);
-        assert_int_equal(
-            snapshot_store_now(t.c.node->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
+        assert_int_equal(snapshot_store_now(t.c.node->default_db->snapshot.stored.store)
+                             ->set[SNAPSHOT_LOAD]
+                             .page_count,
+                         0);
         spare_set(&t.c, 3500000); /* the log has grown */
         execute_at(&t.a, "VACUUM");
         end(true, true);
@@ -152,7 +154,7 @@ static void test_the_leader_stops_while_it_asks(void **state)
     begin(true);
     links_set(&t.b, false);
     submit(&c, &t.a, "VACUUM");
-    RUN_UNTIL(t.a.node->request.writer.vacuum.survey.asking);
+    RUN_UNTIL(t.a.node->default_db->request.writer.vacuum.survey.asking);
     t.statements_may_fail = true; /* the next leader executes it, and is interrupted */
     stop_a();
     assert_true(answered(&c));
@@ -177,10 +179,10 @@ static void switch_on_a_full_disk(bool again)
     submit(&keyed, &t.a, ENDLESS "INSERT INTO t(x) SELECT randomblob(4000) FROM c LIMIT 200");
     assert_int_equal(await(&keyed), 0);
     submit(&vacuum, &t.a, "VACUUM");
-    RUN_UNTIL(t.a.node->snapshot.replace.step == REPLACE_APPLY);
+    RUN_UNTIL(t.a.node->default_db->snapshot.replace.step == REPLACE_APPLY);
     t.world->config.switch_every = 1;
     RUN_UNTIL(was_logged("replaces the database"));
-    while (t.a.node->snapshot.replace.step != REPLACE_IDLE) {
+    while (t.a.node->default_db->snapshot.replace.step != REPLACE_IDLE) {
         if (again || sim_disk_cache_size(disk, "data/" DB_SPARE_NAME, &size) == 0)
             sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + again;
         assert_true(world_step(t.world));

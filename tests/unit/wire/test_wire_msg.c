@@ -612,7 +612,7 @@ static int snapshot_res_get(struct slice s)
 static void test_snapshot_request_and_chunk_round_trip(void **state)
 {
     (void)state;
-    struct wire_snapshot_req q = {7, 1000, 3, 4, true, true, slice_str("summary")}, p;
+    struct wire_snapshot_req q = {7, 1000, 3, 4, true, true, slice_str("summary"), 0}, p;
     struct wire_snapshot_res a = {.transfer = 7,
                                   .seq = 3,
                                   .packed = true,

@@ -124,7 +124,7 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
     struct slice pages = delta->pages;
     struct wire_page p;
 
-    ASSERT(d->writer.term == 0 && e->index == d->view.index + 1);
+    ASSERT(d->writer.term == 0 && e->index > d->view.index);
     if (delta->flags & WIRE_DELTA_FIRST)
         series_begin(d);
     const struct db_series before = d->series;

@@ -52,7 +52,7 @@ void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
 {
     struct db_view *v = &d->view;
 
-    ASSERT(e->index == v->index + 1 && e->term >= v->term);
+    ASSERT(e->index > v->index && e->term >= v->term);
     v->index = e->index;
     v->term = e->term;
     if (complete) {

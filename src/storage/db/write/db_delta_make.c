@@ -318,6 +318,7 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
     db_exec_context()->writer = true;
     int rc = writer->file.on ? file_put(d, out) : delta_put(d, out);
     if (rc == 0 || rc == DB_MORE) {
+        wire_cmd_set_database(out->data + out->start, d->config.id);
         wire_cmd_seal(out->data + out->start, buf_len(out), writer->wall_ns, d->build);
         writer->next_entry = DB_ENTRY_FURTHER;
         if (!writer->file.on)

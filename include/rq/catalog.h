@@ -1,0 +1,80 @@
+/* catalog.h — the databases of a cluster other than `default`, as of one log index, and the files
+ * that store this list (docs/internals/databases.md).
+ *
+ * The catalog is replicated state: the same entries give the same catalog on every node. Committed
+ * changes cannot be refused for lack of memory, so this module allocates with mem_must_alloc. One
+ * thread at a time may use a catalog. */
+#ifndef RQ_CATALOG_H
+#define RQ_CATALOG_H
+
+#include <rq/env.h>
+#include <rq/wire/catalog.h>
+
+/* Its address stays valid until the database is dropped. */
+struct catalog_record {
+    struct wire_database database; /* the owner of the catalog updates last_index and local */
+    void *ctx;                     /* for the owner; NULL in a new record */
+};
+
+/* Zeros are an empty catalog. */
+struct catalog {
+    uint64_t index;       /* it contains the entries up to here; the owner advances it */
+    uint64_t first_index; /* of the entry that has created the first database; 0: none */
+    uint32_t count, cap;
+    struct catalog_record **by_id, **by_name; /* both ascending */
+    /* Called before the record of a dropped database is freed. It must not use the catalog. May be
+     * NULL. */
+    void (*dropped)(struct catalog *c, struct catalog_record *r);
+};
+
+void catalog_fini(struct catalog *c); /* frees all records, without dropped() */
+
+/* Both return NULL if there is no such database; also for `default`. */
+struct catalog_record *catalog_find(const struct catalog *c, struct slice name);
+struct catalog_record *catalog_find_id(const struct catalog *c, uint64_t id);
+/* Return the first position in by_name, or by_id, whose key is not lower; count if there is none. */
+uint32_t catalog_seek(const struct catalog *c, struct slice name);
+uint32_t catalog_seek_id(const struct catalog *c, uint64_t id);
+
+/* Apply a committed entry of kind WIRE_CMD_CATALOG. index: above c->index, which becomes equal to it.
+ *   returns  0; otherwise nothing else has changed, and why has a text for the client: ERR_EXISTS,
+ *            ERR_NO_DATABASE, ERR_INVALID (it concerns `default`), ERR_TOO_BIG (LIMIT_DATABASES) */
+int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
+                  struct err_text *why);
+
+enum { CATALOG_BYTES_MAX = 32 * 1024 * 1024 }; /* of an encoded catalog */
+/* Append the catalog to out, for a reader whose own catalog has at least the index `since`. Returns
+ * out->failed. */
+int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out) MUST_USE;
+/* Make c equal to an encoded catalog (untrusted), unless that is not newer. own: this node has encoded
+ * it, so its fields `local` apply. Returns 0; ERR_PROTOCOL: nothing has changed. */
+int catalog_merge(struct catalog *c, struct slice encoded, bool own) MUST_USE;
+
+/* ---- files: in run(), one call at a time ------------------------------------------------------ */
+
+struct catalog_files {
+    struct env *env;
+    const char *data_dir; /* borrowed */
+    uint64_t number;      /* of the last version; 0: none was stored */
+    unsigned weak_copy;   /* the other copy has that version durably */
+};
+
+/* Write the directory of a database to out. id: not 0. Any thread. */
+void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap);
+/* Read the stored catalog into the empty c. f: with env and data_dir. Delete no log entry because of
+ * it before it was stored again: its last sync may have failed.
+ *   returns  0 and *saved_index, which is 0 if no catalog was stored; ERR_CORRUPT: both copies are
+ *            damaged; the errors of files. why names them. */
+int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *saved_index,
+                       struct err_text *why) MUST_USE;
+/* Store the result of catalog_encode durably. saved_index: the stored snapshots of its databases contain
+ * all their entries up to here. Returns 0, or the error of a file: then, as after a crash, a load
+ * finds the previous version or this one. */
+int catalog_files_store(struct catalog_files *f, struct slice encoded,
+                        uint64_t saved_index) MUST_USE;
+/* Remove the directories of the databases that were dropped up to the index of a stored catalog.
+ * ids: ascending, those that it contains. Returns 0, or the first error. */
+int catalog_files_prune(const struct catalog_files *f, const uint64_t *ids, uint32_t count,
+                        uint64_t index) MUST_USE;
+
+#endif

@@ -1,0 +1,62 @@
+/* catalog.h — the bytes of the catalog of databases (docs/internals/databases.md): its changes in the
+ * log, and its records in files and messages. Pure: any thread. */
+#ifndef RQ_WIRE_CATALOG_H
+#define RQ_WIRE_CATALOG_H
+
+#include <rq/wire.h>
+
+/* The database that always exists. Its id is 0, and it has no record. */
+#define WIRE_DEFAULT_DATABASE "default"
+
+/* Returns true for 1 to WIRE_DATABASE_MAX lower case letters, digits, '-' and '_'. */
+bool wire_database_name_is_valid(struct slice name);
+
+/* The settings of a database. Each is a number below 2^63; 0: it is not set. */
+enum wire_database_setting {
+    WIRE_DATABASE_INCOMPLETE,   /* it accepts only the load that gives it its first content */
+    WIRE_DATABASE_MAX_BYTES,    /* of its main file */
+    WIRE_DATABASE_STATEMENT_MS, /* for the execution of one request */
+    WIRE_DATABASE_TRANSACTIONS, /* open ones on one node */
+    WIRE_DATABASE_REQUESTS,     /* pending ones on one node */
+    WIRE_DATABASE_SETTINGS,
+};
+
+enum wire_catalog_operation { WIRE_CATALOG_CREATE = 1, WIRE_CATALOG_ALTER, WIRE_CATALOG_DROP };
+
+/* The body of a WIRE_CMD_CATALOG. Names are borrowed. */
+struct wire_catalog_change {
+    enum wire_catalog_operation operation;
+    struct slice name;
+    uint64_t id;           /* ALTER, DROP: refused unless the name has this id; 0: any */
+    struct slice new_name; /* ALTER; empty: it keeps its name */
+    uint8_t given;         /* CREATE, ALTER: bit i is set if settings[i] applies */
+    uint64_t settings[WIRE_DATABASE_SETTINGS];
+};
+/* Build a complete payload on an empty buffer, not yet sealed. Returns 0; ERR_INVALID: a name or a
+ * setting is invalid; b->failed. */
+int wire_cmd_catalog(struct buf *b, const struct wire_catalog_change *c) MUST_USE;
+/* Decode wire_cmd.body. Returns 0, always after a successful wire_cmd_open; or ERR_PROTOCOL. */
+int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c);
+
+struct wire_database {
+    /* Equal on all nodes at one index. */
+    uint64_t id; /* index of the entry that has created it, so it is never reused */
+    char name[WIRE_DATABASE_MAX + 1];
+    uint64_t settings[WIRE_DATABASE_SETTINGS];
+    int64_t created_ns;     /* wall clock */
+    uint64_t altered_index; /* of its last change in the catalog */
+    uint64_t last_index;    /* of its last entry with pages or chunks; 0: it is empty */
+    /* What one node has. */
+    struct wire_database_local {
+        uint64_t stored_index; /* its stored snapshot has at least this index; 0: there is none */
+        uint64_t bytes;        /* of the main file */
+        int64_t written_ns;    /* wall clock of the last change; 0: none */
+    } local;
+};
+/* Append a record; unless `whole`, only its id. Errors are stored in out->failed. */
+void wire_database_put(struct buf *out, const struct wire_database *d, bool whole);
+/* Remove the first record from *rest. The name is empty if it has only an id. Returns 0 or
+ * ERR_PROTOCOL. */
+int wire_database_take(struct slice *rest, struct wire_database *d) MUST_USE;
+
+#endif

@@ -1,0 +1,108 @@
+/* wire_catalog.c — changes and records of the catalog.
+ *
+ *   change:    u8 operation, text name, u64 id, text new name, settings
+ *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
+ *              index, last index, stored index, bytes, written
+ *   settings:  u8 with one bit for each setting that follows as u64 */
+#include "wire_int.h"
+#include <rq/wire/catalog.h>
+
+bool wire_database_name_is_valid(struct slice name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        const uint8_t c = name.data[i];
+        if (!(c >= 'a' && c <= 'z') && !(c >= '0' && c <= '9') && c != '-' && c != '_')
+            return false;
+    }
+    return name.len > 0 && name.len <= WIRE_DATABASE_MAX;
+}
+
+struct slice wire_take_database(struct wire_reader *r)
+{
+    const struct slice name = wire_take_text(r, WIRE_DATABASE_MAX);
+
+    r->bad |= name.len > 0 && !wire_database_name_is_valid(name);
+    return r->bad ? slice_of(NULL, 0) : name;
+}
+
+static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings)
+{
+    wire_give_u8(b, given);
+    for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++)
+        if (given >> i & 1)
+            wire_give_u64(b, settings[i]);
+}
+
+static uint8_t settings_take(struct wire_reader *r, uint64_t *settings)
+{
+    const uint8_t given = wire_take_flags(r, (1 << WIRE_DATABASE_SETTINGS) - 1);
+
+    for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++) {
+        settings[i] = given >> i & 1 ? wire_take_u64(r) : 0;
+        r->bad |= settings[i] > INT64_MAX;
+    }
+    return given;
+}
+
+void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
+{
+    wire_give_u8(b, (uint8_t)c->operation);
+    wire_give_text(b, c->name, WIRE_DATABASE_MAX);
+    wire_give_u64(b, c->id);
+    wire_give_text(b, c->new_name, WIRE_DATABASE_MAX);
+    settings_give(b, c->given, c->settings);
+}
+
+int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
+{
+    struct wire_reader r = wire_reader_of(body);
+    const uint8_t operation = wire_take_u8(&r);
+
+    c->operation = (enum wire_catalog_operation)operation;
+    c->name = wire_take_database(&r);
+    c->id = wire_take_u64(&r);
+    c->new_name = wire_take_database(&r);
+    c->given = settings_take(&r, c->settings);
+    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_DROP || c->name.len == 0 ||
+             (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
+    return wire_reader_end(&r);
+}
+
+void wire_database_put(struct buf *out, const struct wire_database *d, bool whole)
+{
+    unsigned given = 0;
+
+    wire_give_u64(out, d->id);
+    wire_give_text(out, slice_str(whole ? d->name : ""), WIRE_DATABASE_MAX);
+    if (!whole)
+        return;
+    for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++)
+        given |= d->settings[i] ? 1U << i : 0;
+    settings_give(out, (uint8_t)given, d->settings);
+    wire_give_u64(out, (uint64_t)d->created_ns);
+    wire_give_u64(out, d->altered_index);
+    wire_give_u64(out, d->last_index);
+    wire_give_u64(out, d->local.stored_index);
+    wire_give_u64(out, d->local.bytes);
+    wire_give_u64(out, (uint64_t)d->local.written_ns);
+}
+
+int wire_database_take(struct slice *rest, struct wire_database *d)
+{
+    struct wire_reader r = wire_reader_of(*rest);
+
+    *d = (struct wire_database){.id = wire_take_u64(&r)};
+    const struct slice name = wire_take_database(&r);
+    if (name.len > 0) {
+        memcpy(d->name, name.data, name.len);
+        (void)settings_take(&r, d->settings);
+        d->created_ns = (int64_t)wire_take_u64(&r);
+        d->altered_index = wire_take_u64(&r);
+        d->last_index = wire_take_u64(&r);
+        d->local.stored_index = wire_take_u64(&r);
+        d->local.bytes = wire_take_u64(&r);
+        d->local.written_ns = (int64_t)wire_take_u64(&r);
+    }
+    *rest = slice_of(r.at, r.left);
+    return r.bad || d->id == 0 || slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? ERR_PROTOCOL : 0;
+}

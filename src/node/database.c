@@ -1,0 +1,220 @@
+/* database.c — creates, opens, stops and closes one database. node_open.c and node_stop.c use it for
+ * `default`, and database_pool.c for all others.
+ *
+ *   OPENING ─► OPEN ─► STOPPING: requests fail, jobs end ─► STOPPED: its files are closed */
+#include "node_int.h"
+
+static void modules_init(struct database *d)
+{
+    list_init(&d->idle_link);
+    list_init(&d->due_link);
+    list_init(&d->request.write_queue);
+    list_init(&d->request.entry_queue);
+    list_init(&d->request.proposed);
+    list_init(&d->request.indexed);
+    list_init(&d->request.blocked_reads);
+    list_init(&d->snapshot.senders);
+    read_short_init(d);
+    log_apply_init(d);
+    writer_init(d);
+    writer_holder_init(d);
+    snapshot_tasks_init(d);
+    wal_truncate_init(d);
+    snapshot_take_init(d);
+    snapshot_policy_init(d);
+    auto_maintenance_init(d);
+    load_pace_init(d);
+    snapshot_receive_init(d);
+    snapshot_install_init(d);
+    main_file_replace_init(d);
+    repair_init(d);
+}
+
+struct database *database_new(struct database_slot *s)
+{
+    struct node *n = s->node;
+    struct database *d =
+        mem_zalloc(sizeof(*d) + n->config.reader_count * sizeof(struct read_connection));
+    const char *path = s->id == 0 ? n->config.db.path : NULL;
+
+    ASSERT(!s->database);
+    if (!d)
+        return NULL;
+    s->database = d;
+    d->slot = s;
+    d->id = s->id;
+    d->node = n;
+    d->env = n->env;
+    d->events = n->events;
+    d->request.readers = (struct read_connection *)(void *)(d + 1);
+    if (d->id == 0)
+        memcpy(d->dir, n->dir, sizeof(d->dir));
+    else
+        catalog_database_dir(n->dir, d->id, d->dir, sizeof(d->dir));
+    (void)snprintf(d->db_path, sizeof(d->db_path), "%s%s", path ? path : d->dir,
+                   path ? "" : "/db.sqlite");
+    d->live = n->config.db.on_disk && !path;
+    list_push_back(&n->databases.all, &d->link);
+    modules_init(d);
+    return d;
+}
+
+void database_free(struct database *d)
+{
+    ASSERT(!d->db && !d->snapshot.stored.store && !d->request.lane.running);
+    ASSERT(d->users == 0);
+    writer_fini(d);
+    log_apply_fini(d);
+    if (d->capture.cdc)
+        cdc_destroy(d->capture.cdc);
+    snapshot_receive_fini(d);
+    snapshot_send_fini(d);
+    snapshot_tasks_fini(d);
+    list_remove(&d->link);
+    list_remove(&d->due_link);
+    d->slot->database = NULL;
+    mem_free(d);
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+/* A database in memory writes its stored snapshot again instead (repair.c). */
+static bool page_fetch(void *database, enum snapshot_set set, uint32_t number, uint32_t crc,
+                       void *dst)
+{
+    struct database *d = database;
+
+    return d->node->config.db.on_disk &&
+           page_repair_fetch(d, (struct db_page_id){.set = set, .number = number, .crc = crc}, dst);
+}
+
+int database_open_snapshot(struct database *d, struct err_text *why)
+{
+    char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
+    const struct snapshot_place place = {.main_path = main_path,
+                                         .live = d->live,
+                                         .keeps = d->id == 0 && d->node->config.db.shared,
+                                         .fetch = page_fetch,
+                                         .fetch_ctx = d};
+
+    (void)snprintf(path, sizeof(path), "%s/snapshot", d->dir);
+    (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", d->dir);
+    const int rc = snapshot_store_open_placed(d->env, path, &place, &d->snapshot.stored.store, why);
+    if (!d->snapshot.stored.store)
+        return rc;
+    if (rc) /* the record of the snapshot is valid, so its index is known */
+        d->opening.damage = *why;
+    d->snapshot.stored.index = snapshot_store_now(d->snapshot.stored.store)->index;
+    d->snapshot.stored.term = snapshot_store_now(d->snapshot.stored.store)->term;
+    request_backup_remove_leftovers(d);
+    return 0;
+}
+
+int database_open_files(struct database *d, struct err_text *why)
+{
+    struct database_opening *o = &d->opening;
+    const uint64_t stored = d->snapshot.stored.index,
+                   index = stored > o->least_index ? stored : o->least_index;
+    int rc = d->capture.cdc ? cdc_open(d->capture.cdc, d->node->store_id, why) : 0;
+
+    ASSERT(!d->db && d->snapshot.stored.store);
+    if (rc)
+        return rc;
+    if (stored < index)
+        (void)err_set(&o->damage, 0,
+                      "%.400s: the files are missing, or older than this node left them", d->dir);
+    if (!o->damage.text[0]) {
+        rc = snapshot_tasks_open_database(d, why);
+        if (rc == ERR_CORRUPT && stored)
+            o->damage = *why;
+    }
+    /* Other nodes may have valid data (repair.c). */
+    if (o->damage.text[0]) {
+        *why = o->damage;
+        d->request.apply.run_state =
+            (struct db_state){.applied_index = index, .complete_index = index};
+        return o->may_repair ? 0 : ERR_CORRUPT;
+    }
+    if (rc == 0 && d->id == 0) /* for /status */
+        db_settings(d->db, &d->db_settings);
+    if (rc == 0)
+        db_state(d->db, &d->request.apply.run_state);
+    return rc;
+}
+
+void database_start(struct database *d)
+{
+    ASSERT(d->phase == NODE_OPENING);
+    ASSERT(d->db || d->opening.damage.text[0]);
+    d->request.apply.state = d->request.apply.run_state;
+    d->request.apply.captured_index = d->applied_index = d->request.apply.state.applied_index;
+    database_slot_trim(d->slot, d->applied_index);
+    d->opened_index = d->slot->routed_index;
+    d->phase = NODE_OPEN;
+    if (d->opening.damage.text[0])
+        (void)repair_on_damaged_database(d, d->opening.damage.text);
+    scrub_start(d);
+    snapshot_receive_clean_later(d);
+    auto_maintenance_start(d);
+}
+
+/* ---- closing --------------------------------------------------------------------------------- */
+
+void database_stop(struct database *d)
+{
+    struct database_requests *r = &d->request;
+    struct list *const queues[] = {
+        &r->write_queue,   &r->proposed,    &r->short_reads.queue, &r->short_reads.uncached,
+        &r->blocked_reads, &r->entry_queue, &r->holder.waiting,    &r->indexed};
+
+    if (d->phase > NODE_OPEN)
+        return;
+    d->phase = NODE_STOPPING;
+    list_remove(&d->idle_link);
+    access_state_update(d);
+    snapshot_policy_stop(d);
+    auto_maintenance_stop(d);
+    wal_truncate_stop(d);
+    snapshot_take_cancel(d);
+    snapshot_receive_stop(d);
+    if (d->capture.cdc)
+        cdc_stop(d->capture.cdc);
+    snapshot_send_stop(d);
+    repair_stop(d);
+    scrub_stop(d);
+    atomic_store(&d->snapshot.stored.stopping, true);
+    snapshot_install_stop(d);
+    main_file_replace_stop(d);
+    env_timer_disarm(&r->apply.retry);
+    env_timer_disarm(&r->pace.timer);
+    writer_on_step_down(d);
+    for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++)
+        request_pending_cancel_all(queues[i]);
+}
+
+bool database_has_jobs(const struct database *d)
+{
+    const struct database_requests *r = &d->request;
+
+    return r->lane.running || r->apply.busy || r->apply.capture_busy || r->apply.load.busy ||
+           r->writer.state == WRITER_RUNNING || r->writer.vacuum.survey.asking || r->readers_busy ||
+           r->backup_count || r->maintenance.in_lane || r->maintenance.busy ||
+           d->snapshot.stored.running || (d->capture.cdc && !cdc_idle(d->capture.cdc));
+}
+
+void database_close_files(struct database *d)
+{
+    ASSERT(!d->snapshot.stored.running);
+    ASSERT(d->request.backup_count == 0);
+    request_read_close_connections(d);
+    if (d->snapshot.take.pinned)
+        db_snapshot_end(d->snapshot.take.pinned, false);
+    d->snapshot.take.pinned = NULL;
+    snapshot_tasks_close_database(d);
+    if (d->capture.cdc)
+        cdc_close(d->capture.cdc);
+    snapshot_receive_close(d);
+    snapshot_send_close(d);
+    snapshot_store_close(d->snapshot.stored.store);
+    d->snapshot.stored.store = NULL;
+}

@@ -1,0 +1,403 @@
+/* database_pool.c — decides which of the databases other than `default` are open.
+ *
+ *   wanted, by an entry, a request or another member ─► opened, if there is a place
+ *   idle for long, or longest while others are wanted ─► snapshot, if it has changed ─► closed
+ *   dropped ─► its requests fail ─► closed ─► catalog_save.c removes its files
+ *
+ * A database is closed only when its stored snapshot has all its applied entries, because its WAL does
+ * not survive that. Without such databases, nothing here runs. */
+#include "node_int.h"
+
+enum { OPEN_RETRY_MS = 1000, FRAMES_MAX = 64, FRAME_WAIT_MS = 10 * 1000 };
+/* Clients can keep all places in use. Entries must be applied nevertheless. */
+enum { PLACES_FOR_ENTRIES = 2, PLACE_WAIT_MS = 1000 };
+
+static void requests_dispatch(struct database_slot *s)
+{
+    for (struct list *l; (l = list_pop_front(&s->requests));) {
+        list_push_back(&s->node->request.submitted, l);
+        env_turn_schedule(&s->node->request.turn);
+    }
+}
+
+/* ---- closing --------------------------------------------------------------------------------- */
+
+/* The main file alone is then an ordinary SQLite database. */
+static void close_run(struct env_job *job)
+{
+    static const char *const suffixes[] = {"-wal", "-keys", "-keys-wal"};
+    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    char path[sizeof(d->db_path) + 16];
+
+    database_close_files(d);
+    for (size_t i = 0; d->live && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
+        (void)snprintf(path, sizeof(path), "%s%s", d->db_path, suffixes[i]);
+        (void)!env_file_remove(d->env, path); /* or the next open does */
+    }
+}
+
+static void close_done(struct env_job *job)
+{
+    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    struct database_slot *s = d->slot;
+    struct node *n = d->node;
+
+    ASSERT(d->phase == NODE_STOPPED && n->databases.count > 0);
+    disk_reserve_count(d);
+    node_counters_add(d, &n->counters);
+    database_free(d);
+    n->databases.count--;
+    n->counters.databases.closed++;
+    n->snapshot.catalog.has_dropped |= !s->record;
+    if (s->record && s->unsaved_index) /* it could not be opened */
+        (void)database_slot_want(n, s->record);
+    else if (list_empty(&s->wanted_link))
+        database_slot_free(s);
+    database_pool_wake(n);
+    n->events->job_ended(n);
+}
+
+void database_pool_close_if_stopped(struct database *d)
+{
+    if (d->id == 0 || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
+        return;
+    d->phase = NODE_STOPPED;
+    d->opening.job.run = close_run;
+    d->opening.job.done = close_done;
+    database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
+}
+
+static bool is_in_use(const struct database *d)
+{
+    const struct writer *writer = &d->request.writer;
+    const struct database_snapshots *s = &d->snapshot;
+
+    return d->users > 0 || !database_slot_is_empty(d->slot) || d->request.holder.transaction ||
+           writer->state != WRITER_IDLE || writer->needs_entry || writer->unpublished_count > 0 ||
+           writer->barrier_index > d->applied_index || d->request.access != ACCESS_SERVING ||
+           s->repair.active || s->receiver.active || s->sender_count > 0;
+}
+
+/* Returns true if its place will be free soon. */
+static bool close_begin(struct database *d)
+{
+    ASSERT(d->phase == NODE_OPEN);
+    writer_holder_expire(d);
+    if (is_in_use(d))
+        return false;
+    if (d->slot->unsaved_index || d->snapshot.take.step != SNAPSHOT_IDLE)
+        return catalog_save_snapshot(d);
+    database_stop(d);
+    database_pool_close_if_stopped(d);
+    return true;
+}
+
+static void idle_close(struct node *n)
+{
+    struct database_pool *p = &n->databases;
+    const struct list *wanted = &n->request.route.wanted;
+    const uint64_t now_ns = env_now_ns(n->env);
+    uint32_t needed = 0, freed = 0;
+
+    EACH_DATABASE (n, d)
+        needed += d->id != 0 && d->phase <= NODE_OPEN;
+    uint32_t waiting = 0;
+    for (const struct list *l = wanted->next; l != wanted && waiting < NODE_PARALLEL_DATABASES;
+         l = l->next)
+        waiting++;
+    for (struct list *l = p->by_use.next, *next; l != &p->by_use && freed < NODE_PARALLEL_DATABASES;
+         l = next) {
+        struct database *d = LIST_ENTRY(l, struct database, idle_link);
+        next = l->next;
+        if (needed + waiting - freed <= n->config.limits.open_databases &&
+            now_ns - d->used_ns < n->config.limits.database_idle_ms * ENV_MS_NS)
+            break;
+        freed += close_begin(d);
+    }
+}
+
+/* ---- dropping -------------------------------------------------------------------------------- */
+
+/* The catalog is being changed, so replies follow in dropped_stop. */
+static void on_dropped(struct catalog *c, struct catalog_record *record)
+{
+    struct node *n = LIST_ENTRY(c, struct node, catalog);
+    struct database_slot *s = record->ctx;
+
+    n->snapshot.catalog.has_dropped = true;
+    if (!s)
+        return;
+    s->record = NULL;
+    list_remove(&s->wanted_link);
+    requests_dispatch(s);
+    n->databases.has_dropped |= s->database != NULL;
+    if (!s->database)
+        database_slot_free(s);
+}
+
+static void dropped_stop(struct database *d)
+{
+    const struct request_table *t = &d->node->request.table;
+
+    database_stop(d);
+    for (uint32_t i = 0; i < t->cap && d->users > 0; i++) {
+        struct request_pending *req = t->slots[i];
+        if (!req || req->state == REQUEST_FREE || req->database != d)
+            continue;
+        if (req->in_lane)
+            request_pending_interrupt(req, ERR_CANCELED, NULL);
+        else
+            request_pending_fail(req, ERR_CANCELED, NULL);
+    }
+    database_pool_close_if_stopped(d);
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+static void open_run(struct env_job *job)
+{
+    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    struct database_opening *o = &d->opening;
+
+    o->rc = database_open_snapshot(d, &o->why);
+    o->rc = o->rc ? o->rc : database_open_files(d, &o->why);
+}
+
+/* The clients are not told any path. */
+static void open_failed(struct database *d)
+{
+    struct database_slot *s = d->slot;
+    struct err_text text;
+
+    if (d->opening.rc == ERR_IO)
+        env_halt(d->env, "a database cannot be opened: the machine failed");
+    env_log_limited(d->env, &d->node->databases.log, ENV_LOG_ERROR, "store",
+                    "the database %s cannot be opened: %s", database_name(d), d->opening.why.text);
+    s->not_before_ns = env_now_ns(d->env) + OPEN_RETRY_MS * ENV_MS_NS;
+    database_stop(d);
+    (void)err_set(&text, 0, "the database cannot be opened on this node: %s",
+                  err_text_of(d->opening.rc));
+    for (struct list *l; (l = list_pop_front(&s->requests));)
+        request_pending_fail(LIST_ENTRY(l, struct request_pending, link), ERR_NOT_READY, text.text);
+}
+
+static void open_done(struct env_job *job)
+{
+    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    struct node *n = d->node;
+
+    n->databases.opening--;
+    if (d->opening.rc) {
+        open_failed(d);
+    } else if (d->phase == NODE_OPENING) {
+        n->counters.databases.opened++;
+        database_start(d);
+        database_touch(d);
+        log_route_skip(d);
+        database_schedule(d);
+        page_repair_check(d);
+        requests_dispatch(d->slot);
+    }
+    database_pool_wake(n);
+    d->events->database_job_ended(d);
+}
+
+static void wanted_open(struct node *n)
+{
+    struct database_pool *p = &n->databases;
+    struct list *wanted = &n->request.route.wanted;
+    const uint64_t now_ns = env_now_ns(n->env), places = n->config.limits.open_databases;
+
+    if (p->count < places || list_empty(wanted))
+        p->had_place_ns = now_ns;
+    const uint64_t more =
+        now_ns - p->had_place_ns >= PLACE_WAIT_MS * ENV_MS_NS ? PLACES_FOR_ENTRIES : 0;
+    for (struct list *l = wanted->next, *next;
+         l != wanted && p->count < places + more && p->opening < NODE_PARALLEL_DATABASES;
+         l = next) {
+        struct database_slot *s = LIST_ENTRY(l, struct database_slot, wanted_link);
+        const bool only_for_clients = !list_empty(&s->requests) && database_slot_is_empty(s);
+        next = l->next;
+        struct database *d =
+            s->database || now_ns < s->not_before_ns || (p->count >= places && only_for_clients)
+                ? NULL
+                : database_new(s);
+        if (!d)
+            continue;
+        list_remove(l);
+        p->count++;
+        p->opening++;
+        d->opening.least_index = s->record->database.local.stored_index;
+        d->opening.may_repair = repair_possible(n);
+        d->opening.job.run = open_run;
+        d->opening.job.done = open_done;
+        database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
+    }
+}
+
+/* ---- requests of other members --------------------------------------------------------------- */
+
+struct waiting_frame {
+    struct list link;
+    peer_conn conn;
+    uint64_t id, index, until_ns;
+    struct wire_frame frame;
+    uint8_t body[];
+};
+
+/* Returns false if the frame must wait for its database, or for a snapshot of it. */
+static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may_wait)
+{
+    const struct peer_conns_entry *from = peer_conns_find(n, w->conn);
+    struct catalog_record *record = from ? catalog_find_id(&n->catalog, w->id) : NULL;
+    struct database *d = database_find_open(n, w->id);
+
+    if (record)
+        (void)database_slot_want(n, record);
+    if (record && may_wait &&
+        (!d || (d->snapshot.stored.index < w->index && !d->snapshot.repair.exclusive))) {
+        if (d && d->request.apply.state.complete_index < w->index)
+            log_route_skip(d);
+        else if (d)
+            (void)catalog_save_snapshot(d);
+        return false;
+    }
+    if (from && w->frame.kind == WIRE_PAGE_REQ)
+        page_repair_on_request(n, d, from, &w->frame);
+    else if (from && d)
+        snapshot_send_on_request(d, w->conn, &w->frame);
+    else if (from)
+        snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_NO_DATABASE,
+                             "the sender cannot open that database");
+    return true;
+}
+
+void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f)
+{
+    struct waiting_frame now = {
+        .conn = c, .frame = *f, .until_ns = env_now_ns(n->env) + FRAME_WAIT_MS * ENV_MS_NS};
+    struct wire_snapshot_req q;
+
+    if (f->kind == WIRE_PAGE_REQ) {
+        now.id = page_repair_database(f);
+    } else if (wire_snapshot_req_get(f->body, &q) == 0) {
+        now.id = q.database_id;
+        now.index = q.transfer ? 0 : q.index;
+    }
+    if (frame_handle(n, &now,
+                     f->body.len <= NODE_CHUNK_MAX &&
+                         list_length(&n->databases.frames) < FRAMES_MAX))
+        return;
+    struct waiting_frame *w = mem_alloc(sizeof(*w) + f->body.len);
+    if (!w) {
+        (void)frame_handle(n, &now, false);
+        return;
+    }
+    *w = now;
+    w->frame.body.data = memcpy(w->body, f->body.data, f->body.len);
+    list_push_back(&n->databases.frames, &w->link);
+}
+
+static void frames_retry(struct node *n)
+{
+    for (struct list *l = n->databases.frames.next, *next; l != &n->databases.frames; l = next) {
+        struct waiting_frame *w = LIST_ENTRY(l, struct waiting_frame, link);
+        next = l->next;
+        if (n->phase != NODE_OPEN || frame_handle(n, w, env_now_ns(n->env) < w->until_ns)) {
+            list_remove(l);
+            mem_free(w);
+        }
+    }
+}
+
+/* ---- all of it ------------------------------------------------------------------------------- */
+
+static void progress(struct env_timer *timer)
+{
+    struct node *n = timer->ctx;
+
+    ASSERT(n->phase == NODE_OPEN);
+    wanted_open(n);
+    frames_retry(n);
+    if (catalog_fetch_progress(n))
+        snapshot_receive_complete(n->default_db);
+    catalog_save_progress(n);
+    idle_close(n);
+    n->events->job_ended(n);
+}
+
+void database_pool_wake(struct node *n)
+{
+    struct database_pool *p = &n->databases;
+
+    if (n->catalog.first_index)
+        atomic_store(&n->first_database_index, n->catalog.first_index);
+    if (n->phase != NODE_OPEN || atomic_load(&n->first_database_index) == 0)
+        return;
+    if (p->has_dropped) {
+        p->has_dropped = false;
+        EACH_DATABASE (n, d)
+            if (database_slot_is_dropped(d->slot))
+                dropped_stop(d);
+    }
+    wanted_open(n);
+    /* The rest visits all open databases, so one run serves many events. */
+    if (!env_timer_armed(&p->soon))
+        env_timer_arm(&p->soon, ENV_MS_NS);
+    if (!env_timer_armed(&p->check))
+        env_timer_arm(&p->check, n->config.heartbeat_timeout_ms * ENV_MS_NS / 10);
+}
+
+/* `default` gets these calls after each step of Raft. */
+static void check(struct env_timer *timer)
+{
+    struct node *n = timer->ctx;
+
+    log_route_check(n);
+    EACH_DATABASE (n, d) {
+        database_pool_close_if_stopped(d);
+        if (d->id == 0 || d->phase != NODE_OPEN)
+            continue;
+        page_repair_check(d);
+        request_write_resume(d);
+        log_apply_start_next(d);
+    }
+    database_pool_wake(n);
+}
+
+void database_pool_init(struct node *n)
+{
+    struct database_pool *p = &n->databases;
+
+    list_init(&p->all);
+    list_init(&p->by_use);
+    list_init(&p->frames);
+    env_timer_init(&p->soon, n->env, progress, n);
+    env_timer_init(&p->check, n->env, check, n);
+    n->catalog.dropped = on_dropped;
+}
+
+void database_pool_stop(struct node *n)
+{
+    const struct list *slots = &n->request.route.slots;
+
+    ASSERT(n->phase == NODE_STOPPING);
+    env_timer_disarm(&n->databases.soon);
+    env_timer_disarm(&n->databases.check);
+    frames_retry(n);
+    for (struct list *l = slots->next; l != slots; l = l->next)
+        request_pending_cancel_all(&LIST_ENTRY(l, struct database_slot, link)->requests);
+    EACH_DATABASE (n, d)
+        database_stop(d);
+}
+
+void database_pool_fini(struct node *n)
+{
+    struct list *slots = &n->request.route.slots;
+
+    ASSERT(n->databases.count == 0);
+    while (!list_empty(slots))
+        database_slot_free(LIST_ENTRY(slots->next, struct database_slot, link));
+    log_reader_free(&n->request.route.reader);
+    catalog_fini(&n->catalog);
+}

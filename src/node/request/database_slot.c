@@ -1,0 +1,227 @@
+/* database_slot.c — what each database has for itself: its queue of committed entries, and its lane.
+ *
+ * An entry stays in the queue until it is applied. The queue of a database that is far behind has only
+ * indexes, so that database holds little memory, and delays no other. */
+#include "node_int.h"
+
+enum { FIRST_CAP = 8, KEEP_CAP = 4096, HELD_SHARE = 4 };
+
+struct database_slot *database_slot_new(struct node *n, struct catalog_record *record)
+{
+    struct database_slot *s = mem_must_zalloc(sizeof(*s));
+
+    s->node = n;
+    list_init(&s->link);
+    list_init(&s->wanted_link);
+    list_init(&s->requests);
+    if (record) {
+        ASSERT(!record->ctx);
+        record->ctx = s;
+        s->record = record;
+        s->id = record->database.id;
+        list_push_back(&n->request.route.slots, &s->link);
+    }
+    return s;
+}
+
+void database_slot_free(struct database_slot *s)
+{
+    ASSERT(!s->database && list_empty(&s->requests));
+    ASSERT(s->unsaved_index == 0 || !s->record || s->node->phase != NODE_OPEN);
+    database_slot_trim(s, UINT64_MAX);
+    if (s->record)
+        s->record->ctx = NULL;
+    list_remove(&s->link);
+    list_remove(&s->wanted_link);
+    mem_free(s->entries);
+    mem_free(s);
+}
+
+struct database_slot *database_slot_want(struct node *n, struct catalog_record *record)
+{
+    struct database_slot *s = record->ctx ? record->ctx : database_slot_new(n, record);
+
+    if (s->database && s->database->phase <= NODE_OPEN) {
+        database_touch(s->database);
+    } else if (list_empty(&s->wanted_link)) {
+        list_push_back(&n->request.route.wanted, &s->wanted_link);
+        n->events->databases_changed(n);
+    }
+    return s;
+}
+
+/* ---- the queue ------------------------------------------------------------------------------- */
+
+static void room_make(struct database_slot *s)
+{
+    const size_t count = s->end - s->first;
+
+    if (s->end < s->cap)
+        return;
+    s->cap = 2 * count + FIRST_CAP;
+    struct queued_entry *moved = mem_must_alloc(s->cap * sizeof(*moved));
+    if (count > 0)
+        memcpy(moved, s->entries + s->first, count * sizeof(*moved));
+    mem_free(s->entries);
+    s->entries = moved;
+    s->first = 0;
+    s->end = count;
+}
+
+void database_slot_push(struct database_slot *s, uint64_t index, uint64_t term, struct log_entry *e)
+{
+    const struct queued_entry *last = database_slot_is_empty(s) ? NULL : &s->entries[s->end - 1];
+
+    if (last && last->index >= index) {
+        ASSERT(!e);
+        return;
+    }
+    s->end -= last && last->skips && !e;
+    room_make(s);
+    /* The writer recognizes its own entries, and limits their size. */
+    const bool holds =
+        e && (e->of_writer || s->held_bytes <= s->node->config.entry_cache_bytes / HELD_SHARE);
+    s->entries[s->end++] =
+        (struct queued_entry){index, term, holds ? entry_cache_ref(e) : NULL, !e};
+    s->held_bytes += holds ? e->len : 0;
+    s->node->request.route.held_bytes += holds ? e->len : 0;
+}
+
+static void payload_release(struct database_slot *s, struct queued_entry *q)
+{
+    if (!q->entry)
+        return;
+    ASSERT(s->held_bytes >= q->entry->len);
+    s->held_bytes -= q->entry->len;
+    s->node->request.route.held_bytes -= q->entry->len;
+    entry_cache_unref(q->entry);
+    q->entry = NULL;
+}
+
+void database_slot_trim(struct database_slot *s, uint64_t index)
+{
+    while (s->first < s->end && s->entries[s->first].index <= index)
+        payload_release(s, &s->entries[s->first++]);
+    if (s->first < s->end)
+        return;
+    ASSERT(s->held_bytes == 0);
+    s->first = s->end = 0;
+    if (s->cap > KEEP_CAP) {
+        mem_free(s->entries);
+        s->entries = NULL;
+        s->cap = 0;
+    }
+}
+
+void database_slot_rewind(struct database_slot *s, uint64_t index)
+{
+    const uint64_t last = s->id == 0 ? s->node->routed_index : s->routed_index;
+
+    database_slot_trim(s, UINT64_MAX);
+    for (uint64_t i = index < s->unsaved_index ? s->unsaved_index : index + 1; i <= last; i++) {
+        room_make(s);
+        s->entries[s->end++] = (struct queued_entry){.index = i};
+    }
+}
+
+void database_slot_release_payloads(struct database_slot *s)
+{
+    for (size_t i = s->first; i < s->end && s->held_bytes > 0; i++)
+        if (s->entries[i].entry && !s->entries[i].entry->of_writer)
+            payload_release(s, &s->entries[i]);
+}
+
+/* ---- an open database ------------------------------------------------------------------------ */
+
+struct database *database_find_open(const struct node *n, uint64_t id)
+{
+    const struct catalog_record *record = id ? catalog_find_id(&n->catalog, id) : NULL;
+    const struct database_slot *s = record ? record->ctx : NULL;
+    struct database *d = id == 0 ? n->default_db : s ? s->database : NULL;
+
+    return d && d->phase == NODE_OPEN ? d : NULL;
+}
+
+uint64_t database_current_index(const struct database *d)
+{
+    const struct database_slot *s = d->slot;
+
+    if (d->id == 0) /* it advances over every entry */
+        return d->applied_index;
+    const uint64_t index =
+        database_slot_is_empty(s) ? d->node->routed_index : s->entries[s->first].index - 1;
+    return index > d->applied_index ? index : d->applied_index;
+}
+
+const char *database_name(const struct database *d)
+{
+    return d->id == 0        ? WIRE_DEFAULT_DATABASE
+           : d->slot->record ? d->slot->record->database.name
+                             : "(dropped)";
+}
+
+void database_touch(struct database *d)
+{
+    if (d->id == 0 || d->phase != NODE_OPEN)
+        return;
+    d->used_ns = env_now_ns(d->env);
+    list_remove(&d->idle_link);
+    list_push_back(&d->node->databases.by_use, &d->idle_link);
+}
+
+void database_schedule(struct database *d)
+{
+    if (d->node->phase != NODE_OPEN)
+        return;
+    if (d->id != 0 && list_empty(&d->due_link)) /* `default` is visited in every turn */
+        list_push_back(&d->node->request.due, &d->due_link);
+    env_turn_schedule(&d->node->request.turn);
+}
+
+/* ---- the lane -------------------------------------------------------------------------------- */
+
+static void lane_run(struct env_job *job)
+{
+    const struct database_lane *lane = LIST_ENTRY(job, struct database_lane, job);
+
+    lane->running->run(lane->running);
+}
+
+static void lane_start_next(struct database *d)
+{
+    struct database_lane *lane = &d->request.lane;
+
+    lane->running = lane->head;
+    if (!lane->running)
+        return;
+    lane->head = lane->head->next;
+    env_job_submit(d->env, ENV_LANE_READ, &lane->job);
+}
+
+static void lane_done(struct env_job *job)
+{
+    struct database *d = LIST_ENTRY(job, struct database, request.lane.job);
+    struct env_job *ended = d->request.lane.running;
+
+    lane_start_next(d);
+    ended->done(ended); /* may free d */
+}
+
+void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job)
+{
+    struct database_lane *own = &d->request.lane;
+
+    if (lane != ENV_LANE_APPLY || d->id == 0) {
+        env_job_submit(d->env, lane, job);
+        return;
+    }
+    ASSERT(job != own->running);
+    job->next = NULL;
+    *(own->head ? &own->tail->next : &own->head) = job;
+    own->tail = job;
+    if (own->running)
+        return;
+    own->job.run = lane_run;
+    own->job.done = lane_done;
+    lane_start_next(d);
+}

@@ -1,0 +1,212 @@
+/* log_route.c — passes each committed entry to its database, and applies changes of the catalog.
+ *
+ *   committed ─► routed ─┬─► the catalog, at once
+ *                        └─► the queue of its database ─► log_apply.c
+ *
+ * Routing waits for no single database. A database sees nothing of the entries of others, with two
+ * exceptions: each open one learns of a new term, which ends what is unpublished; and `default`
+ * advances over all entries, because its snapshot is also that of Raft. */
+#include "node_int.h"
+
+enum { STEP_ENTRIES = 4096, PAUSE_MAX_MS = 1000 };
+
+void log_route_skip(struct database *d)
+{
+    const struct node *n = d->node;
+
+    if (d->phase != NODE_OPEN || n->request.route.term == 0 || n->routed_index <= d->applied_index)
+        return;
+    database_slot_push(d->slot, n->routed_index, n->request.route.term, NULL);
+    if (d->id != 0)
+        database_schedule(d);
+}
+
+static void advance(struct node *n, uint64_t index, uint64_t term)
+{
+    const bool is_new_term = term != n->request.route.term;
+
+    ASSERT(index > n->routed_index && term >= n->request.route.term);
+    n->routed_index = index;
+    n->request.route.term = term;
+    n->request.route.paused_ns = 0;
+    if (n->catalog.index < index)
+        n->catalog.index = index;
+    if (is_new_term)
+        EACH_DATABASE (n, d)
+            log_route_skip(d);
+}
+
+/* ---- one entry ------------------------------------------------------------------------------- */
+
+/* After a start or a transfer, the catalog can be ahead of the routing. */
+static void catalog_change(struct node *n, uint64_t index, const struct log_entry *e)
+{
+    struct err_text why = {""};
+    struct wire_cmd cmd;
+
+    if (wire_cmd_open(slice_of(e->payload, e->len), true, &cmd))
+        env_halt(n->env, "an entry of the log is damaged in memory");
+    const int rc = index > n->catalog.index ? catalog_apply(&n->catalog, &cmd, index, &why)
+                                            : ERR_LEADERSHIP_LOST;
+    n->request.route.changed = true;
+    advance(n, index, e->term);
+    n->events->databases_changed(n);
+    request_database_on_applied(n, index, rc, why.text);
+}
+
+/* An entry that was proposed while its database was being dropped has no effect. */
+static void named_push(struct node *n, uint64_t id, uint64_t index, struct log_entry *e)
+{
+    struct log_route *r = &n->request.route;
+    struct catalog_record *record = catalog_find_id(&n->catalog, id);
+
+    r->bytes += e->len;
+    if (!record)
+        return;
+    if (record->database.last_index < index)
+        record->database.last_index = index;
+    r->changed = true;
+    const struct database *d = database_find_open(n, id);
+    if (index <= r->saved_index || index <= record->database.local.stored_index ||
+        (d && index <= d->applied_index))
+        return;
+    struct database_slot *s = database_slot_want(n, record);
+    database_slot_push(s, index, e->term, e);
+    s->routed_index = index;
+    s->unsaved_index = s->unsaved_index ? s->unsaved_index : index;
+    if (d)
+        database_schedule(s->database);
+}
+
+static void entry_route(struct node *n, uint64_t index, struct log_entry *e)
+{
+    const struct slice payload = slice_of(e->payload, e->len);
+    const uint64_t id = e->kind == RAFT_ENTRY_NORMAL ? wire_cmd_database(payload) : 0;
+    /* A strong read must neither open its database on every node nor make it need a snapshot. */
+    const bool only_reads = id != 0 && wire_cmd_kind_of(payload) == WIRE_CMD_QUERY;
+
+    if (id == 0 && index > n->default_db->applied_index)
+        database_slot_push(n->default_db->slot, index, e->term, e);
+    else if (id != 0 && !only_reads)
+        named_push(n, id, index, e);
+    advance(n, index, e->term);
+    struct database *d = only_reads ? database_find_open(n, id) : NULL;
+    if (d && !list_empty(&d->request.proposed))
+        log_route_skip(d);
+}
+
+/* ---- all committed entries ------------------------------------------------------------------- */
+
+/* Returns the next entry, borrowed; NULL: it is being read, or must wait. */
+static struct log_entry *entry_next(struct node *n)
+{
+    struct log_route *r = &n->request.route;
+    const uint64_t index = n->routed_index + 1;
+    const enum database_access access = n->default_db->request.access;
+
+    if (index > r->target || r->reader.busy)
+        return NULL;
+    struct log_entry *e = entry_cache_get(&n->replication.cache, index);
+    /* Beyond the limit, many databases would each read the log again. */
+    if (r->held_bytes > n->config.entry_cache_bytes && !list_empty(&r->slots) &&
+        !(e && e->of_writer)) {
+        r->paused_ns = r->paused_ns ? r->paused_ns : env_now_ns(n->env);
+        return NULL;
+    }
+    e = e ? e : log_reader_get(&r->reader, index);
+    if (e || access == ACCESS_INSTALLING ||
+        access == ACCESS_REPAIR_INSTALLING) /* the log may be deleted */
+        return e;
+    log_reader_start_evicted(&r->reader, n, index, r->target);
+    return NULL;
+}
+
+static void route(struct node *n, bool may_reply)
+{
+    struct log_route *r = &n->request.route;
+    uint32_t count = 0;
+
+    if (n->phase != NODE_OPEN || n->routed_index == r->target || r->running)
+        return;
+    r->running = true; /* a reply may cause a Raft step */
+    for (struct log_entry *e; (e = entry_next(n)); count++) {
+        const bool of_catalog = e->kind == RAFT_ENTRY_NORMAL &&
+                                wire_cmd_kind_of(slice_of(e->payload, e->len)) == WIRE_CMD_CATALOG;
+        if (count == STEP_ENTRIES || (of_catalog && !may_reply)) {
+            env_turn_schedule(&n->request.turn);
+            break;
+        }
+        if (of_catalog)
+            catalog_change(n, n->routed_index + 1, e);
+        else
+            entry_route(n, n->routed_index + 1, e);
+    }
+    r->running = false;
+    if (!r->reader.busy && r->reader.count > 0 && !log_reader_get(&r->reader, n->routed_index + 1))
+        log_reader_free(&r->reader);
+    log_route_skip(n->default_db);
+    if (count > 0 && !may_reply && !list_empty(&n->request.read_index.unrouted))
+        env_turn_schedule(&n->request.turn);
+}
+
+void log_route_start_next(struct node *n)
+{
+    route(n, false);
+    log_apply_start_next(n->default_db);
+}
+
+void log_route_end_of_turn(struct node *n)
+{
+    route(n, true);
+    read_index_on_routed(n);
+}
+
+/* The databases that hold the memory may be unable to apply anything. */
+void log_route_check(struct node *n)
+{
+    struct log_route *r = &n->request.route;
+
+    if (r->paused_ns && env_now_ns(n->env) - r->paused_ns >= PAUSE_MAX_MS * ENV_MS_NS) {
+        database_slot_release_payloads(n->default_db->slot);
+        for (struct list *l = r->slots.next; l != &r->slots; l = l->next)
+            database_slot_release_payloads(LIST_ENTRY(l, struct database_slot, link));
+    }
+    log_route_start_next(n);
+}
+
+void log_route_on_committed(struct node *n, uint64_t first, uint64_t last)
+{
+    ASSERT(last <= n->view.commit_index);
+    ASSERT(first == n->request.route.target + 1);
+    n->request.route.target = last;
+    latency_on_commit(n, last);
+}
+
+/* Entries that other databases have not saved are still in the log, and are routed as usual. */
+void log_route_on_installed(struct node *n, uint64_t index, uint64_t term)
+{
+    struct log_route *r = &n->request.route;
+
+    r->target = r->target > index ? r->target : index;
+    if (index <= n->routed_index || index > node_saved_index(n))
+        return;
+    advance(n, index, term);
+    request_database_on_applied(n, index, ERR_LEADERSHIP_LOST, NULL);
+    EACH_DATABASE (n, d)
+        log_route_skip(d);
+    env_turn_schedule(&n->request.turn);
+}
+
+static void entries_read(struct log_reader *l)
+{
+    if (l->rc == ERR_NOMEM || l->count == 0)
+        env_halt(l->node->env, "committed entries cannot be read back for applying");
+    log_route_start_next(l->node);
+}
+
+void log_route_init(struct node *n)
+{
+    n->request.route.reader.done = entries_read;
+    list_init(&n->request.route.slots);
+    list_init(&n->request.route.wanted);
+}

@@ -1,0 +1,149 @@
+/* request_database.c — finds the database that a request names, and proposes changes of the catalog.
+ *
+ * A name is resolved on the node that executes the request, and again each time that the request is
+ * dispatched. The catalog is then as recent as the level of the request demands of the data. A node
+ * calls a name unknown only after it has caught up with the leader, so a database can be used through
+ * any node as soon as its creation is acknowledged. */
+#include "node_int.h"
+
+static uint64_t higher(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static void unknown_name(struct request_pending *req, bool is_local)
+{
+    const struct node *n = req->node;
+    struct wire_forward *f = &req->args.f;
+    const bool is_certain =
+        req->read_index.index || (f->database_id && f->database_id <= n->catalog.index &&
+                                  !catalog_find_id(&n->catalog, f->database_id));
+    struct err_text why;
+
+    if (!is_certain && (!is_local || n->view.leader != 0)) {
+        f->linearizable_timeout_ms =
+            f->linearizable_timeout_ms ? f->linearizable_timeout_ms : f->timeout_ms;
+        read_index_request(req);
+        return;
+    }
+    if (f->database_id)
+        (void)err_set(&why, 0, "the database \"%s\" was dropped or renamed", req->database_name);
+    else
+        (void)err_set(&why, 0, "the database \"%s\" does not exist; PUT /databases/%s creates it",
+                      req->database_name, req->database_name);
+    request_pending_fail(req, ERR_NO_DATABASE, why.text);
+}
+
+static bool record_bind(struct request_pending *req, struct catalog_record *record, bool writes)
+{
+    struct database_slot *s = database_slot_want(req->node, record);
+    struct database *d = s->database;
+
+    ASSERT(!req->database);
+    if (!d || d->phase != NODE_OPEN) {
+        req->state = REQUEST_OPEN;
+        list_remove(&req->link);
+        list_push_back(&s->requests, &req->link);
+        request_pending_set_timeout(req, req->until_ns);
+        return false;
+    }
+    req->database = d;
+    d->users++;
+    if (writes || database_current_index(d) >= d->opened_index ||
+        !database_access_allows(d, USE_WRITER))
+        return true;
+    read_index_wait(req, d->opened_index);
+    return false;
+}
+
+bool request_database_bind(struct request_pending *req, bool writes)
+{
+    struct node *n = req->node;
+    const struct wire_forward *f = &req->args.f;
+    const bool is_local = !writes && f->level == WIRE_LEVEL_NONE;
+    /* A new leader may not have routed a rename or a drop that was acknowledged. */
+    const uint64_t index =
+        higher(higher(req->read_index.index, writes ? 0 : f->wait_index),
+               n->view.role == RAFT_LEADER && !is_local ? n->view.term_start_index : 0);
+
+    if (req->args.finds && f->level == WIRE_LEVEL_LINEARIZABLE && req->read_index.index == 0) {
+        read_index_request(req);
+        return false;
+    }
+    if (index > n->routed_index) {
+        read_index_wait_routed(req, index);
+        return false;
+    }
+    /* A transaction must be able to free the writer of a database that was renamed. */
+    struct catalog_record *record = f->step == WIRE_STEP_ROLLBACK && f->database_id
+                                        ? catalog_find_id(&n->catalog, f->database_id)
+                                        : catalog_find(&n->catalog, f->database);
+    if (f->database.len > 0 &&
+        (!record || (f->database_id && f->database_id != record->database.id))) {
+        unknown_name(req, is_local);
+    } else if (req->args.finds || !record) {
+        request_pending_reply(
+            req, &(struct node_answer){.database_id = record ? record->database.id : 0});
+    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && f->kind != WIRE_LOAD) {
+        request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
+    } else {
+        return record_bind(req, record, writes);
+    }
+    return false;
+}
+
+/* ---- changes of the catalog ------------------------------------------------------------------ */
+
+void request_database_change(struct request_pending *req)
+{
+    struct node *n = req->node;
+    struct raft_in in = {.kind = RAFT_IN_PROPOSE,
+                         .u.propose = {.count = 1, .bytes = &req->payload->len}};
+
+    ASSERT(n->view.role == RAFT_LEADER && !n->request.proposer && !n->request.change);
+    if (n->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
+        request_pending_fail(req, ERR_NOT_READY, n->membership.conflict.text.text);
+    } else if (n->replication.log.full) {
+        request_pending_fail(req, ERR_NOSPC, NULL);
+    } else {
+        n->request.change = req;
+        if (!node_former_is_pending(n))
+            (void)raft_driver_step(n, &in); /* refused during a leadership transfer */
+        const bool refused = n->request.change != NULL;
+        n->request.change = NULL;
+        if (refused)
+            request_retry_until_timeout(req, ERR_NOT_READY, "the leader is changing");
+    }
+}
+
+void request_database_on_appended(struct node *n)
+{
+    struct request_pending *req = n->request.change;
+    struct log_entry *e = req->payload;
+
+    n->request.change = NULL;
+    list_remove(&req->link);
+    wire_cmd_set_database(e->payload, 0);
+    wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
+    request_write_proposed(req, n->view.last_index, &n->request.changes);
+    request_write_cache(n, e);
+}
+
+void request_database_on_applied(struct node *n, uint64_t index, int rc, const char *reason)
+{
+    const struct node_answer a = {.rc = rc,
+                                  .reason = reason,
+                                  .raft_index = index,
+                                  .outcome = rc == ERR_LEADERSHIP_LOST ? WIRE_OUTCOME_UNKNOWN
+                                                                       : WIRE_OUTCOME_NOT_EXECUTED};
+
+    while (!list_empty(&n->request.changes)) {
+        struct request_pending *req =
+            LIST_ENTRY(n->request.changes.next, struct request_pending, link);
+        if (req->index > index)
+            break;
+        ASSERT(req->index == index || rc == ERR_LEADERSHIP_LOST);
+        list_remove(&req->link);
+        request_pending_reply(req, &a);
+    }
+}

@@ -1,0 +1,153 @@
+/* catalog_fetch.c — brings the databases other than `default` up to date when the leader has deleted
+ * entries that this node lacks.
+ *
+ *   the snapshot of `default` is received, with index D ─► fetch the catalog, as of D or later
+ *   ─► for each database that has changed: fetch its snapshot ─► store the catalog
+ *   ─► install the snapshot of `default`, which deletes the log
+ *
+ * So Raft learns of the snapshot only when all databases contain its entries durably. Until then some
+ * are ahead of the log, also after a crash; they skip the entries that they contain. */
+#include "node_int.h"
+#include <rq/util/endian.h>
+
+enum { ASK_MS = 2000, AGAIN_MS = 200, LOG_MS = 10 * 1000 };
+
+/* Returns true if no entry of another database is lost when a snapshot with this index is installed. */
+static bool is_covered(const struct node *n, uint64_t index, uint64_t term)
+{
+    return index <= n->snapshot.catalog.durable_index || index <= n->view.snapshot_index ||
+           (index <= n->view.durable_index && raft_term_at(n->replication.raft, index) == term);
+}
+
+bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+    const uint64_t first_index = snapshot_tasks_first_database(m->state);
+
+    ASSERT(f->index == 0);
+    if (first_index == 0 || first_index > m->index)
+        return false;
+    atomic_store(&n->first_database_index, first_index);
+    n->events->databases_changed(n);
+    if (is_covered(n, m->index, m->term))
+        return false;
+    *f = (struct catalog_fetch){.index = m->index,
+                                .term = m->term,
+                                .from = from,
+                                .fetched_index = f->fetched_index,
+                                .logged_ns = env_now_ns(n->env)};
+    return true;
+}
+
+/* ---- the catalog ----------------------------------------------------------------------------- */
+
+/* Also after a failed transfer, because its database may have been dropped. */
+static void catalog_ask(struct node *n)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+    const uint64_t now_ns = env_now_ns(n->env);
+    uint8_t body[sizeof(uint64_t)];
+
+    if (now_ns < f->ask_ns ||
+        (n->catalog.index >= f->index && f->failures == n->counters.snapshot_receive.failed))
+        return;
+    put_u64(body, n->catalog.index);
+    if (peer_send(n->peers, peer_conns_to(n, f->from), WIRE_CATALOG_REQ, 0,
+                  slice_of(body, sizeof(body))))
+        return;
+    f->ask_ns = now_ns + ASK_MS * ENV_MS_NS;
+    f->failures = n->counters.snapshot_receive.failed;
+}
+
+static void catalog_send(struct node *n, peer_conn c, uint64_t since)
+{
+    struct buf *out =
+        n->catalog.first_index ? peer_frame_begin(n->peers, c, WIRE_CATALOG_RES, 0) : NULL;
+
+    if (!out)
+        return;
+    const size_t before = buf_len(out);
+    if (catalog_encode(&n->catalog, since, out) == 0)
+        n->counters.snapshot_send.bytes += buf_len(out) - before;
+    (void)peer_frame_send(n->peers, c);
+}
+
+void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
+                            const struct wire_frame *frame)
+{
+    if (frame->kind == WIRE_CATALOG_REQ) {
+        if (frame->body.len == sizeof(uint64_t))
+            catalog_send(n, from->conn, get_u64(frame->body.data));
+    } else if (n->snapshot.fetch.index && from->id == n->snapshot.fetch.from) {
+        n->counters.snapshot_receive.bytes += frame->body.len;
+        if (catalog_merge(&n->catalog, frame->body, false))
+            env_warn(n->env, "snapshot", "the received catalog of databases is malformed");
+        n->request.route.changed = true;
+        n->events->databases_changed(n);
+    }
+}
+
+/* ---- the databases --------------------------------------------------------------------------- */
+
+/* Takes the next step towards a stored snapshot with this index. */
+static void database_fetch(struct database *d, uint64_t index)
+{
+    const struct log_apply *a = &d->request.apply;
+    const bool is_usable = !d->snapshot.repair.exclusive;
+
+    if (is_usable && a->state.complete_index >= index) {
+        (void)catalog_save_snapshot(d);
+    } else if ((!is_usable || database_slot_is_empty(d->slot) || a->obstacle.text[0]) &&
+               env_now_ns(d->env) - d->snapshot.receiver.began_ns >= AGAIN_MS * ENV_MS_NS) {
+        snapshot_receive_start(d, d->node->snapshot.fetch.from,
+                               index > d->applied_index ? index : d->applied_index + 1);
+    }
+}
+
+/* Returns true if all have their entries. */
+static bool databases_fetch(struct node *n)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+    const uint32_t first = catalog_seek_id(&n->catalog, f->next_id);
+    uint32_t lacking = 0;
+
+    ASSERT(n->catalog.index >= f->index);
+    for (uint32_t i = first; i < n->catalog.count && lacking < NODE_PARALLEL_DATABASES; i++) {
+        struct catalog_record *r = n->catalog.by_id[i];
+        const uint64_t index =
+            r->database.last_index < f->index ? r->database.last_index : f->index;
+        if (r->database.id > f->index || r->database.local.stored_index >= index) {
+            f->next_id = lacking == 0 ? r->database.id + 1 : f->next_id;
+            continue;
+        }
+        struct database *d = database_slot_want(n, r)->database;
+        lacking++;
+        if (d && d->phase == NODE_OPEN)
+            database_fetch(d, index);
+    }
+    if (env_now_ns(n->env) - f->logged_ns >= LOG_MS * ENV_MS_NS) {
+        f->logged_ns = env_now_ns(n->env);
+        env_log(n->env, "snapshot", "%u of %u databases are up to date", first, n->catalog.count);
+    }
+    return lacking == 0;
+}
+
+bool catalog_fetch_progress(struct node *n)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+
+    if (f->index == 0)
+        return false;
+    if (is_covered(n, f->index, f->term)) {
+        f->index = 0;
+        return true;
+    }
+    if (n->view.leader != 0 && n->view.leader != n->id)
+        f->from = n->view.leader;
+    catalog_ask(n);
+    if (f->fetched_index < f->index && n->catalog.index >= f->index && databases_fetch(n))
+        f->fetched_index = f->index;
+    if (f->fetched_index >= f->index)
+        n->snapshot.catalog.demanded_index = f->fetched_index;
+    return false;
+}

@@ -1,0 +1,195 @@
+/* catalog_save.c — stores the catalog, so that the log can be compacted although it has entries of
+ * many databases.
+ *
+ * The stored catalog has a *saved index*: the snapshots of the databases other than `default` contain
+ * all their entries up to it. The log is never compacted beyond it, and a start routes the entries
+ * after it again. A database takes a snapshot for its own reasons, or before it is closed. Only when
+ * their entries fill much of the log are all made to take one. The files of a dropped database are
+ * removed after a catalog without it is durable. */
+#include "node_int.h"
+
+enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
+
+void catalog_save_note(struct database *d)
+{
+    struct database_slot *s = d->slot;
+    const struct db_state *state = &d->request.apply.state;
+    const uint64_t stored = d->snapshot.stored.index;
+
+    if (!s->record || d->phase != NODE_OPEN || d->snapshot.repair.exclusive)
+        return;
+    struct wire_database_local *local = &s->record->database.local;
+    if (stored > local->stored_index) {
+        local->stored_index = stored;
+        d->node->request.route.changed = true;
+    }
+    if (s->unsaved_index && stored >= s->unsaved_index)
+        s->unsaved_index = stored >= s->routed_index ? 0 : stored + 1;
+    local->bytes = state->page_count * WIRE_PAGE_BYTES;
+    local->written_ns = state->entry_wall_ns;
+}
+
+void catalog_save_demand(struct node *n)
+{
+    if (n->catalog.first_index == 0)
+        return;
+    n->snapshot.catalog.demanded_index = n->routed_index;
+    n->request.route.bytes = 0;
+    n->events->databases_changed(n);
+}
+
+bool catalog_save_is_pending(const struct node *n)
+{
+    return n->snapshot.catalog.demanded_index > n->snapshot.catalog.durable_index;
+}
+
+/* ---- the job --------------------------------------------------------------------------------- */
+
+static void store_run(struct env_job *job)
+{
+    struct catalog_save *s = LIST_ENTRY(job, struct catalog_save, job);
+
+    s->rc = catalog_files_store(&s->files, buf_slice(&s->encoded), s->run_saved_index);
+    s->prune_rc = s->rc == 0 && s->ids
+                      ? catalog_files_prune(&s->files, s->ids, s->id_count, s->run_index)
+                      : 0;
+}
+
+static void store_done(struct env_job *job)
+{
+    struct node *n = LIST_ENTRY(job, struct node, snapshot.catalog.job);
+    struct catalog_save *s = &n->snapshot.catalog;
+
+    ASSERT(s->busy && s->run_saved_index >= n->request.route.saved_index);
+    if (s->rc == ERR_IO)
+        env_halt(n->env, "the catalog of databases cannot be written: the machine failed");
+    if (s->rc || s->prune_rc)
+        env_log_limited(n->env, &s->log, ENV_LOG_ERROR, "store", "%s/databases: %s: %s", n->dir,
+                        s->rc ? "the catalog cannot be written"
+                              : "a dropped database cannot be removed",
+                        err_text_of(s->rc ? s->rc : s->prune_rc));
+    s->has_dropped |= s->ids && s->rc;
+    n->request.route.changed |= s->rc != 0;
+    if (s->rc == 0)
+        n->request.route.saved_index = s->durable_index = s->run_saved_index;
+    s->busy = false;
+    s->stored_ns = env_now_ns(n->env);
+    buf_fini(&s->encoded);
+    mem_free(s->ids);
+    s->ids = NULL;
+    n->events->databases_changed(n);
+    n->events->job_ended(n);
+}
+
+/* The files of a dropped database are in use until it is closed. */
+static void ids_collect(struct node *n)
+{
+    struct catalog_save *s = &n->snapshot.catalog;
+
+    s->run_index = n->catalog.index;
+    EACH_DATABASE (n, d)
+        if (database_slot_is_dropped(d->slot) && d->id <= s->run_index)
+            s->run_index = d->id - 1;
+    s->id_count = n->catalog.count;
+    s->ids = mem_must_alloc(s->id_count * sizeof(*s->ids));
+    for (uint32_t i = 0; i < s->id_count; i++)
+        s->ids[i] = n->catalog.by_id[i]->database.id;
+    s->has_dropped = false;
+}
+
+static void store_start(struct node *n, uint64_t saved_index)
+{
+    struct catalog_save *s = &n->snapshot.catalog;
+
+    ASSERT(!s->busy && saved_index <= n->catalog.index);
+    buf_init(&s->encoded, CATALOG_BYTES_MAX);
+    if (catalog_encode(&n->catalog, 0, &s->encoded)) { /* the next check tries again */
+        buf_fini(&s->encoded);
+        return;
+    }
+    if (s->has_dropped)
+        ids_collect(n);
+    n->request.route.changed = false;
+    s->run_saved_index = saved_index;
+    s->busy = true;
+    s->job.run = store_run;
+    s->job.done = store_done;
+    env_job_submit(n->env, ENV_LANE_READ, &s->job);
+}
+
+/* ---- when ------------------------------------------------------------------------------------ */
+
+bool catalog_save_snapshot(struct database *d)
+{
+    struct snapshot_take *take = &d->snapshot.take;
+    const uint64_t now_ns = env_now_ns(d->env);
+
+    if (take->step == SNAPSHOT_IDLE &&
+        (take->result != SNAPSHOT_FAILED || now_ns >= d->snapshot.policy.demand_ns)) {
+        snapshot_take_request(d);
+        if (take->step != SNAPSHOT_IDLE)
+            d->snapshot.policy.demand_ns = now_ns + RETRY_MS * ENV_MS_NS;
+    }
+    /* A snapshot behind a long write must not keep others from theirs. */
+    return take->step != SNAPSHOT_IDLE && now_ns < d->snapshot.policy.demand_ns;
+}
+
+/* Starts the snapshots that are demanded. Returns the highest possible saved index. */
+static uint64_t snapshots_start(struct node *n)
+{
+    const struct log_route *r = &n->request.route;
+    uint64_t index = n->routed_index;
+    uint32_t running = 0;
+
+    for (struct list *l = r->slots.next; l != &r->slots; l = l->next) {
+        const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
+        if (!s->record || s->unsaved_index == 0)
+            continue;
+        index = s->unsaved_index <= index ? s->unsaved_index - 1 : index;
+        if (s->database && s->unsaved_index <= n->snapshot.catalog.demanded_index &&
+            running < NODE_PARALLEL_DATABASES)
+            running += catalog_save_snapshot(s->database);
+    }
+    if (index < n->snapshot.fetch.fetched_index)
+        index = n->snapshot.fetch.fetched_index;
+    return index > r->saved_index ? index : r->saved_index;
+}
+
+static bool log_is_long(const struct node *n)
+{
+    const struct disk_reserve *space = &n->request.space;
+    const uint64_t bytes = n->request.route.bytes;
+
+    return bytes >= n->config.limits.databases_log_bytes ||
+           (bytes > 0 && disk_reserve_is_near(n) &&
+            (space->low || n->replication.log.full ||
+             bytes + space->others.changed > space->reserve_bytes / 4));
+}
+
+void catalog_save_progress(struct node *n)
+{
+    struct catalog_save *s = &n->snapshot.catalog;
+
+    if (n->catalog.first_index == 0)
+        return;
+    if (log_is_long(n)) {
+        catalog_save_demand(n);
+        s->default_index = n->routed_index;
+    }
+    if (n->default_db->snapshot.stored.index < s->default_index &&
+        n->default_db->applied_index >= s->default_index)
+        (void)catalog_save_snapshot(n->default_db);
+    if (n->default_db->snapshot.install.step == INSTALL_IDLE)
+        log_compact(n, s->compact_index);
+    const uint64_t index = snapshots_start(n);
+    if (s->busy)
+        return;
+    const bool is_awaited =
+        s->durable_index == 0 || (catalog_save_is_pending(n) && index >= s->demanded_index);
+    const bool is_useful = n->request.route.changed || s->has_dropped ||
+                           (s->compact_index > s->durable_index && index > s->durable_index);
+    const uint64_t pause_ms = PAUSE_MS + (uint64_t)n->catalog.count * PAUSE_MS_PER_DATABASE;
+    if ((is_awaited && s->rc == 0) ||
+        (is_useful && env_now_ns(n->env) - s->stored_ns >= pause_ms * ENV_MS_NS))
+        store_start(n, index);
+}

@@ -1,0 +1,269 @@
+/* catalog.c — the catalog in memory: two sorted arrays of the same records.
+ *
+ *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h) */
+#include <rq/catalog.h>
+#include <rq/limits.h>
+#include <rq/util/assert.h>
+#include <rq/util/endian.h>
+#include <rq/util/mem.h>
+#include <stdlib.h>
+
+enum { HEAD_BYTES = 20, FIRST_CAP = 16, POINTER_BYTES = sizeof(struct catalog_record *) };
+
+void catalog_fini(struct catalog *c)
+{
+    for (uint32_t i = 0; i < c->count; i++)
+        mem_free(c->by_id[i]);
+    mem_free(c->by_id);
+    mem_free(c->by_name);
+}
+
+/* ---- searching ------------------------------------------------------------------------------- */
+
+uint32_t catalog_seek(const struct catalog *c, struct slice name)
+{
+    uint32_t low = 0, high = name.len > 0 ? c->count : 0;
+
+    while (low < high) {
+        const uint32_t middle = low + (high - low) / 2;
+        if (strncmp(c->by_name[middle]->database.name, (const char *)name.data, name.len) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+uint32_t catalog_seek_id(const struct catalog *c, uint64_t id)
+{
+    uint32_t low = 0, high = c->count;
+
+    while (low < high) {
+        const uint32_t middle = low + (high - low) / 2;
+        if (c->by_id[middle]->database.id < id)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+struct catalog_record *catalog_find(const struct catalog *c, struct slice name)
+{
+    const uint32_t at = catalog_seek(c, name);
+
+    return at < c->count && slice_equal_str(name, c->by_name[at]->database.name) ? c->by_name[at]
+                                                                                 : NULL;
+}
+
+struct catalog_record *catalog_find_id(const struct catalog *c, uint64_t id)
+{
+    const uint32_t at = catalog_seek_id(c, id);
+
+    return at < c->count && c->by_id[at]->database.id == id ? c->by_id[at] : NULL;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static void array_grow(struct catalog_record ***array, uint32_t count, uint32_t cap)
+{
+    struct catalog_record **grown = mem_must_alloc((size_t)cap * POINTER_BYTES);
+
+    if (count > 0)
+        memcpy(grown, *array, (size_t)count * POINTER_BYTES);
+    mem_free(*array);
+    *array = grown;
+}
+
+static void room_make(struct catalog *c)
+{
+    if (c->count < c->cap)
+        return;
+    c->cap = c->cap ? 2 * c->cap : FIRST_CAP;
+    array_grow(&c->by_id, c->count, c->cap);
+    array_grow(&c->by_name, c->count, c->cap);
+}
+
+static void array_insert(struct catalog_record **array, uint32_t count, uint32_t at,
+                         struct catalog_record *r)
+{
+    memmove(array + at + 1, array + at, (size_t)(count - at) * POINTER_BYTES);
+    array[at] = r;
+}
+
+static void array_remove(struct catalog_record **array, uint32_t count, uint32_t at)
+{
+    ASSERT(at < count);
+    memmove(array + at, array + at + 1, (size_t)(count - at - 1) * POINTER_BYTES);
+}
+
+static void record_link(struct catalog *c, struct catalog_record *r, struct slice name)
+{
+    ASSERT(wire_database_name_is_valid(name) && !catalog_find(c, name));
+    memcpy(r->database.name, name.data, name.len);
+    r->database.name[name.len] = '\0';
+    room_make(c);
+    array_insert(c->by_id, c->count, catalog_seek_id(c, r->database.id), r);
+    array_insert(c->by_name, c->count, catalog_seek(c, name), r);
+    c->count++;
+}
+
+static void record_unlink(struct catalog *c, const struct catalog_record *r)
+{
+    array_remove(c->by_id, c->count, catalog_seek_id(c, r->database.id));
+    array_remove(c->by_name, c->count, catalog_seek(c, slice_str(r->database.name)));
+    c->count--;
+}
+
+static void record_drop(struct catalog *c, struct catalog_record *r)
+{
+    if (c->dropped)
+        c->dropped(c, r);
+    mem_free(r);
+}
+
+static int change_check(const struct catalog *c, const struct wire_catalog_change *change,
+                        struct err_text *why)
+{
+    const bool creates = change->operation == WIRE_CATALOG_CREATE;
+    const struct slice new_name = creates ? change->name : change->new_name;
+    const struct catalog_record *r = catalog_find(c, change->name);
+
+    if (!creates && slice_equal_str(change->name, WIRE_DEFAULT_DATABASE))
+        return err_set(why, ERR_INVALID,
+                       "the database \"default\" cannot be dropped, renamed or given limits");
+    if (!creates && (!r || (change->id && change->id != r->database.id)))
+        return err_set(why, ERR_NO_DATABASE, "the database \"%.*s\" does not exist",
+                       (int)change->name.len, (const char *)change->name.data);
+    if (catalog_find(c, new_name) || slice_equal_str(new_name, WIRE_DEFAULT_DATABASE))
+        return err_set(why, ERR_EXISTS, "the database \"%.*s\" exists already", (int)new_name.len,
+                       (const char *)new_name.data);
+    if (creates && c->count == LIMIT_DATABASES)
+        return err_set(why, ERR_TOO_BIG, "a cluster can have %d databases: drop one first",
+                       LIMIT_DATABASES);
+    return 0;
+}
+
+int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
+                  struct err_text *why)
+{
+    struct wire_catalog_change change;
+
+    ASSERT(cmd->kind == WIRE_CMD_CATALOG && index > c->index);
+    (void)wire_catalog_change_get(cmd->body, &change);
+    c->index = index;
+    const int rc = change_check(c, &change, why);
+    if (rc)
+        return rc;
+    struct catalog_record *r = catalog_find(c, change.name);
+    if (!r) {
+        r = mem_must_zalloc(sizeof(*r));
+        r->database.id = index;
+        r->database.created_ns = cmd->wall_ns;
+        record_link(c, r, change.name);
+        c->first_index = c->first_index ? c->first_index : index;
+    } else if (change.operation == WIRE_CATALOG_DROP) {
+        record_unlink(c, r);
+        record_drop(c, r);
+        return 0;
+    } else if (change.new_name.len > 0) {
+        record_unlink(c, r);
+        record_link(c, r, change.new_name);
+    }
+    for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++)
+        if (change.given >> i & 1)
+            r->database.settings[i] = change.settings[i];
+    r->database.altered_index = index;
+    return 0;
+}
+
+/* ---- the whole catalog ----------------------------------------------------------------------- */
+
+int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out)
+{
+    uint8_t head[HEAD_BYTES];
+
+    put_u64(head, c->index);
+    put_u64(head + 8, c->first_index);
+    put_u32(head + 16, c->count);
+    (void)buf_append(out, head, sizeof(head));
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct wire_database *d = &c->by_id[i]->database;
+        wire_database_put(out, d, d->altered_index > since || d->last_index > since);
+    }
+    return out->failed;
+}
+
+static int name_compare(const void *a, const void *b)
+{
+    const struct catalog_record *const *x = a, *const *y = b;
+
+    return strcmp((*x)->database.name, (*y)->database.name);
+}
+
+/* Fills `next` with new records. Those that have only an id are copied from c. */
+static int records_decode(const struct catalog *c, struct slice rest, struct catalog *next)
+{
+    for (uint64_t last_id = 0; rest.len > 0;) {
+        struct wire_database d;
+        if (next->count == LIMIT_DATABASES || wire_database_take(&rest, &d) || d.id <= last_id ||
+            d.id > next->index || d.last_index > next->index)
+            return ERR_PROTOCOL;
+        const struct catalog_record *known = catalog_find_id(c, d.id);
+        if (!known && (d.name[0] == '\0' || d.id <= c->index))
+            return ERR_PROTOCOL;
+        struct catalog_record *r = mem_must_zalloc(sizeof(*r));
+        r->database = d.name[0] ? d : known->database;
+        room_make(next);
+        next->by_id[next->count] = next->by_name[next->count] = r;
+        next->count++;
+        last_id = d.id;
+    }
+    if (next->count > 1)
+        qsort(next->by_name, next->count, POINTER_BYTES, name_compare);
+    for (uint32_t i = 1; i < next->count; i++)
+        if (name_compare(&next->by_name[i - 1], &next->by_name[i]) == 0)
+            return ERR_PROTOCOL;
+    return 0;
+}
+
+/* The owner has pointers to the records of c, so these take the places of their copies. */
+static void records_adopt(struct catalog *c, struct catalog *next)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        struct catalog_record *r = c->by_id[i], *copy = catalog_find_id(next, r->database.id);
+        if (!copy) {
+            record_drop(c, r);
+            continue;
+        }
+        copy->database.local = r->database.local;
+        r->database = copy->database;
+        next->by_id[catalog_seek_id(next, r->database.id)] = r;
+        next->by_name[catalog_seek(next, slice_str(r->database.name))] = r;
+        mem_free(copy);
+    }
+    c->count = 0;
+}
+
+int catalog_merge(struct catalog *c, struct slice encoded, bool own)
+{
+    if (encoded.len < HEAD_BYTES)
+        return ERR_PROTOCOL;
+    struct catalog next = {.index = get_u64(encoded.data),
+                           .first_index = get_u64(encoded.data + 8),
+                           .dropped = c->dropped};
+    if (next.index <= c->index)
+        return 0;
+    if (next.first_index == 0 || next.first_index > next.index ||
+        records_decode(c, slice_of(encoded.data + HEAD_BYTES, encoded.len - HEAD_BYTES), &next) ||
+        next.count != get_u32(encoded.data + 16)) {
+        catalog_fini(&next);
+        return ERR_PROTOCOL;
+    }
+    for (uint32_t i = 0; !own && i < next.count; i++)
+        next.by_id[i]->database.local = (struct wire_database_local){0};
+    records_adopt(c, &next);
+    catalog_fini(c);
+    *c = next;
+    return 0;
+}

@@ -1,0 +1,201 @@
+/* catalog_files.c — the catalog on disk, and the directories of its databases.
+ *
+ *   <data>/databases/  catalog.a  catalog.b   two equal copies
+ *                      ID/                    one database; its id has 16 hexadecimal digits
+ *
+ *   copy:  | 'RQC1' | crc32c | number | saved index | length | encoded catalog … |
+ *            u32      u32      u64      u64           u64
+ *
+ * The checksum covers what follows it. A copy is overwritten only while the other one is durable. */
+#include <rq/catalog.h>
+#include <rq/util/assert.h>
+#include <rq/util/crc.h>
+#include <rq/util/endian.h>
+#include <rq/util/hex.h>
+#include <rq/util/mem.h>
+#include <stdio.h>
+
+enum {
+    MAGIC = 0x31435152,
+    AT_CRC = 4,
+    AT_NUMBER = 8,
+    AT_SAVED = 16,
+    AT_LENGTH = 24,
+    HEAD_BYTES = 32
+};
+enum { PATH_BYTES = 1400, ID_DIGITS = 16, DEPTH_MAX = 4 };
+
+struct path {
+    char text[PATH_BYTES];
+};
+
+static struct path path_of(const struct catalog_files *f, const char *suffix)
+{
+    struct path p;
+
+    (void)snprintf(p.text, sizeof(p.text), "%s/databases%s", f->data_dir, suffix);
+    return p;
+}
+
+void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap)
+{
+    ASSERT(id != 0);
+    (void)snprintf(out, cap, "%s/databases/%016llx", data_dir, (unsigned long long)id);
+}
+
+/* ---- the two copies -------------------------------------------------------------------------- */
+
+struct copy {
+    bool exists;
+    uint64_t number; /* 0: it is not valid */
+    uint8_t head[HEAD_BYTES];
+    uint8_t *bytes;
+    size_t len;
+};
+
+static int copy_open(const struct catalog_files *f, unsigned copy, unsigned flags,
+                     struct env_file **out)
+{
+    const struct path path = path_of(f, copy ? "/catalog.b" : "/catalog.a");
+
+    return env_file_open(f->env, path.text, flags, out);
+}
+
+static uint32_t copy_crc(const uint8_t *head, struct slice encoded)
+{
+    return crc32c(crc32c(0, head + AT_NUMBER, HEAD_BYTES - AT_NUMBER), encoded.data, encoded.len);
+}
+
+/* A copy that cannot be read counts as damaged. */
+static int copy_read(const struct catalog_files *f, unsigned copy, struct copy *c)
+{
+    struct env_file *file;
+    size_t got = 0;
+    int rc = copy_open(f, copy, 0, &file);
+
+    if (rc)
+        return rc == ERR_NOT_FOUND ? 0 : rc;
+    c->exists = true;
+    if (env_file_read(file, c->head, HEAD_BYTES, 0, &got) == 0 && got == HEAD_BYTES &&
+        get_u32(c->head) == MAGIC && get_u64(c->head + AT_LENGTH) <= CATALOG_BYTES_MAX) {
+        c->len = (size_t)get_u64(c->head + AT_LENGTH);
+        c->bytes = mem_must_alloc(c->len);
+        if (env_file_read(file, c->bytes, c->len, HEAD_BYTES, &got) == 0 && got == c->len &&
+            copy_crc(c->head, slice_of(c->bytes, c->len)) == get_u32(c->head + AT_CRC))
+            c->number = get_u64(c->head + AT_NUMBER);
+    }
+    rc = env_file_sync(file);
+    env_file_close(file);
+    return rc;
+}
+
+int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *saved_index,
+                       struct err_text *why)
+{
+    const struct path dir = path_of(f, "");
+    struct copy copies[2] = {{0}};
+    int rc = copy_read(f, 0, &copies[0]);
+
+    ASSERT(c->index == 0);
+    rc = rc ? rc : copy_read(f, 1, &copies[1]);
+    /* Of two valid versions the older one is used, because the sync of the other may have failed.
+     * Nothing depends on a version before both copies have it. */
+    const unsigned chosen =
+        copies[1].number && (copies[0].number == 0 || copies[1].number < copies[0].number);
+    const struct copy *copy = &copies[chosen];
+    f->number = copy->number;
+    f->weak_copy = copy->number ? !chosen : 0;
+    *saved_index = copy->number ? get_u64(copy->head + AT_SAVED) : 0;
+    if (rc == 0 && (copy->number ? catalog_merge(c, slice_of(copy->bytes, copy->len), true) != 0
+                                 : copies[1].exists))
+        rc = ERR_CORRUPT;
+    if (rc == 0 && copy->number)
+        rc = env_dir_sync(f->env, dir.text);
+    mem_free(copies[0].bytes);
+    mem_free(copies[1].bytes);
+    return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;
+}
+
+int catalog_files_store(struct catalog_files *f, struct slice encoded, uint64_t saved_index)
+{
+    const struct path dir = path_of(f, "");
+    uint8_t head[HEAD_BYTES];
+    int rc = env_dir_create(f->env, dir.text);
+
+    ASSERT(saved_index > 0 && encoded.len <= CATALOG_BYTES_MAX);
+    put_u32(head, MAGIC);
+    put_u64(head + AT_NUMBER, ++f->number);
+    put_u64(head + AT_SAVED, saved_index);
+    put_u64(head + AT_LENGTH, encoded.len);
+    put_u32(head + AT_CRC, copy_crc(head, encoded));
+    for (unsigned i = 0; rc == 0 && i < 2; i++) {
+        struct env_file *file = NULL;
+        rc = copy_open(f, f->weak_copy, ENV_FILE_CREATE, &file);
+        rc = rc ? rc : env_file_write(file, encoded.data, encoded.len, HEAD_BYTES);
+        rc = rc ? rc : env_file_write(file, head, sizeof(head), 0);
+        rc = rc ? rc : env_file_sync(file);
+        env_file_close(file);
+        rc = rc ? rc : env_dir_sync(f->env, dir.text);
+        f->weak_copy ^= rc == 0;
+    }
+    return rc;
+}
+
+/* ---- directories of dropped databases -------------------------------------------------------- */
+
+struct pruning {
+    struct env *env;
+    const uint64_t *ids;
+    uint32_t count;
+    uint64_t index;
+    struct path dir;
+    unsigned depth; /* of dir; 0: it contains the directories of the databases */
+    int rc;
+};
+
+static bool is_dropped(const struct pruning *p, const char *name)
+{
+    uint32_t low = 0, high = p->count;
+    uint64_t id;
+
+    if (strlen(name) != ID_DIGITS || !hex_parse(slice_str(name), &id) || id > p->index)
+        return false;
+    while (low < high) {
+        const uint32_t middle = low + (high - low) / 2;
+        if (p->ids[middle] < id)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low == p->count || p->ids[low] != id;
+}
+
+static bool name_prune(void *ctx, const char *name, const struct env_file_facts *facts)
+{
+    struct pruning *p = ctx;
+
+    if (p->depth == 0 && !is_dropped(p, name))
+        return true;
+    struct pruning inner = *p;
+    int rc = ERR_NAME_TOO_LONG;
+    if (++inner.depth <= DEPTH_MAX &&
+        snprintf(inner.dir.text, PATH_BYTES, "%s/%s", p->dir.text, name) < PATH_BYTES) {
+        if (facts->kind != ENV_KIND_DIRECTORY)
+            rc = env_file_remove(p->env, inner.dir.text);
+        else if ((rc = env_dir_scan(p->env, inner.dir.text, name_prune, &inner)) == 0)
+            rc = env_dir_remove(p->env, inner.dir.text);
+    }
+    p->rc = inner.rc ? inner.rc : rc;
+    return true;
+}
+
+int catalog_files_prune(const struct catalog_files *f, const uint64_t *ids, uint32_t count,
+                        uint64_t index)
+{
+    struct pruning p = {
+        .env = f->env, .ids = ids, .count = count, .index = index, .dir = path_of(f, "")};
+    const int rc = env_dir_scan(f->env, p.dir.text, name_prune, &p);
+
+    ASSERT(f->number > 0);
+    return rc ? rc : p.rc;
+}

@@ -1,0 +1,16 @@
+/* node_parts.h — for tests of single files of src/node: a node with nothing but the struct of `default`. */
+#ifndef NODE_PARTS_H
+#define NODE_PARTS_H
+
+#include "node_int.h"
+
+/* n: zeros, with env, events and config. On its LOOP; the memory ends with the simulated host. */
+static void node_parts_init(struct node *n)
+{
+    database_pool_init(n);
+    log_route_init(n);
+    n->default_db = database_new(database_slot_new(n, NULL));
+    n->default_db->phase = NODE_OPEN;
+}
+
+#endif

@@ -1,0 +1,216 @@
+/* test_databases.c — several databases in one log: they are independent, are closed and opened again,
+ * survive crashes, and reach a member whose entries were deleted. */
+#include "node_client.h"
+
+static struct server *const all[] = {&t.a, &t.b, &t.c};
+static bool on_disk;
+
+static void configure(struct node_config *c)
+{
+    c->limits.open_databases = 2;
+    c->limits.database_idle_ms = 20000;
+    c->segment_bytes = 64 * 1024;
+}
+
+static int change(struct server *at, enum wire_catalog_operation operation, const char *name,
+                  const char *new_name)
+{
+    const struct wire_catalog_change body = {
+        .operation = operation, .name = slice_str(name), .new_name = slice_str(new_name)};
+    struct call c = {.change = &body};
+
+    submit(&c, at, NULL);
+    return await(&c);
+}
+
+static int write_to(struct server *at, const char *name, const char *sql)
+{
+    struct call c = {.database = name};
+
+    submit(&c, at, sql);
+    return await(&c);
+}
+
+/* Returns the number of rows, or an error. */
+static int64_t rows_of(struct server *at, const char *name)
+{
+    struct call c = {.database = name, .is_query = true};
+
+    submit(&c, at, "SELECT count(*) FROM t");
+    return await(&c) ? c.reply.rc : c.reply.value;
+}
+
+static void rows_add(const char *name, int count)
+{
+    for (int i = 0; i < count; i++)
+        assert_int_equal(write_to(&t.a, name, "INSERT INTO t VALUES(randomblob(20000))"), 0);
+}
+
+static void create(const char *name, int rows)
+{
+    assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, name, ""), 0);
+    assert_int_equal(write_to(&t.b, name, "CREATE TABLE t(x)"), 0);
+    rows_add(name, rows);
+}
+
+static void expect_rows(const char *name, int64_t count)
+{
+    run_ms(1000);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(rows_of(all[i], name), count);
+        node_check(all[i]->node);
+    }
+}
+
+static void all_restart(void)
+{
+    for (int i = 0; i < 3; i++)
+        host_crash(all[i]->host, HOST_CRASH_POWER);
+    for (int i = 0; i < 3; i++)
+        host_start(all[i]->host, boot, all[i]);
+    run_ms(8000);
+}
+
+static void log_delete(void)
+{
+    const uint64_t index = t.a.node->view.last_index;
+
+    run_ms(100);
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    RUN_UNTIL(t.a.node->view.snapshot_index >= index);
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    cluster_begin(3, on_disk, configure);
+    create("one", 1);
+    create("two", 2);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    assert_int_equal(repairs_begun(), 0);
+    stop_a();
+    world_destroy(t.world);
+    return 0;
+}
+
+static void test_names_lead_to_their_own_data(void **state)
+{
+    (void)state;
+    assert_int_equal(change(&t.c, WIRE_CATALOG_CREATE, "one", ""), ERR_EXISTS);
+    assert_int_equal(change(&t.c, WIRE_CATALOG_ALTER, "one", "default"), ERR_EXISTS);
+    assert_int_equal(change(&t.c, WIRE_CATALOG_DROP, "default", ""), ERR_INVALID);
+    assert_int_equal(change(&t.c, WIRE_CATALOG_ALTER, "one", "first"), 0);
+    assert_int_equal(change(&t.c, WIRE_CATALOG_DROP, "two", ""), 0);
+    assert_int_equal(write_to(&t.b, "two", "INSERT INTO t VALUES(1)"), ERR_NO_DATABASE);
+    create("two", 3);
+    for (int round = 0; round < 2; round++, all_restart()) {
+        expect_rows("default", 0);
+        expect_rows("one", ERR_NO_DATABASE);
+        expect_rows("first", 1);
+        expect_rows("two", 3);
+    }
+}
+
+static void test_a_long_write_delays_no_other_database(void **state)
+{
+    struct call endless = {.database = "one"};
+
+    (void)state;
+    t.statements_may_fail = true;
+    submit(&endless, &t.a, ENDLESS "INSERT INTO t SELECT i FROM c WHERE i < 0");
+    rows_add("two", 2);
+    execute("INSERT INTO t(x) VALUES(1)");
+    assert_false(answered(&endless));
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
+    assert_int_equal(await(&endless), ERR_NO_DATABASE);
+    expect_rows("two", 4);
+}
+
+static void test_closed_databases_keep_their_rows(void **state)
+{
+    (void)state;
+    create("three", 3);
+    rows_add("one", 4);
+    assert_true(t.a.node->counters.databases.closed >= 2);
+    RUN_UNTIL(t.a.node->databases.count == 0 && t.c.node->databases.count == 0);
+    run_ms(3000);
+    all_restart();
+    assert_int_equal(t.c.node->counters.databases.opened, 0);
+    expect_rows("one", 5);
+    expect_rows("three", 3);
+}
+
+static void test_the_log_keeps_what_a_database_has_not_saved(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++)
+        all[i]->node->config.snapshot.entries = 2;
+    for (int i = 0; i < 20; i++, run_ms(200))
+        execute("INSERT INTO t(x) VALUES(randomblob(30000))");
+    assert_true(t.a.node->counters.snapshots > 5);
+    all_restart();
+    expect_rows("two", 2);
+}
+
+static void test_a_member_gets_only_the_changed_databases(void **state)
+{
+    (void)state;
+    create("same", 30);
+    run_ms(1000);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 1);
+    create("new", 3);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "two", ""), 0);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    expect_everywhere("SELECT count(*) FROM t", 0);
+    assert_in_range(t.c.node->counters.installs, 3, 4);
+    for (int round = 0; round < 2; round++, all_restart()) {
+        expect_rows("one", 2);
+        expect_rows("two", ERR_NO_DATABASE);
+        expect_rows("new", 3);
+        expect_rows("same", 30);
+    }
+}
+
+static void test_a_catch_up_survives_power_failures(void **state)
+{
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 2);
+    create("new", 3);
+    log_delete();
+    for (uint64_t ms = 100; ms < 2000; ms += 70) {
+        host_start(t.c.host, boot, &t.c);
+        run_ms(ms);
+        host_crash(t.c.host, HOST_CRASH_POWER);
+        rows_add("two", 1);
+    }
+    host_start(t.c.host, boot, &t.c);
+    expect_everywhere("SELECT count(*) FROM t", 0);
+    expect_rows("one", 3);
+    expect_rows("two", 30);
+    expect_rows("new", 3);
+}
+
+int main(void)
+{
+#define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+    const struct CMUnitTest tests[] = {
+        T(test_names_lead_to_their_own_data),
+        T(test_a_long_write_delays_no_other_database),
+        T(test_closed_databases_keep_their_rows),
+        T(test_the_log_keeps_what_a_database_has_not_saved),
+        T(test_a_member_gets_only_the_changed_databases),
+        T(test_a_catch_up_survives_power_failures),
+    };
+    const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
+
+    on_disk = true;
+    return failed + cmocka_run_group_tests_name("on disk", tests, NULL, NULL);
+}
