@@ -253,6 +253,7 @@ struct api_request { /* part of its connection; valid until the response */
     const struct http_message *message; /* borrowed from the parser until the response */
     struct slice path;                  /* percent-decoded */
     struct slice path_raw, query_raw;
+    struct slice database; /* a valid name; empty: `default`. `path` lacks its prefix */
     struct api_params params;
     const struct api_route *route;
     const struct auth_basic *basic; /* credentials of the request; NULL: none */
@@ -572,6 +573,7 @@ static inline struct node_request
 api_node_request(const struct api_request *r, enum wire_request_kind kind, struct slice payload)
 {
     return (struct node_request){.f = {.kind = kind,
+                                       .database = r->database,
                                        .level = WIRE_LEVEL_LINEARIZABLE,
                                        .timeout_ms = api_params_timeout_ms(&r->params),
                                        .linearizable_timeout_ms = 10 * 1000,
@@ -676,6 +678,7 @@ void api_snapshot(struct api_request *r);
 void api_history(struct api_request *r);
 void api_running(struct api_request *r);
 void api_running_end(struct api_request *r);
+void api_database(struct api_request *r); /* api_databases.c */
 void api_reap(struct api_request *r);
 
 #endif

@@ -1,11 +1,13 @@
 /* api_route — the order of checks for every request, and the table of endpoints (http-api.md §1.2,
  * §1.5). Called through struct api's dispatch pointer. */
 #include "api_int.h"
+#include <rq/util/text.h>
 
 enum {
     GET = 1U << HTTP_METHOD_GET,
     HEAD = 1U << HTTP_METHOD_HEAD,
     POST = 1U << HTTP_METHOD_POST,
+    PUT = 1U << HTTP_METHOD_PUT,
     DELETE = 1U << HTTP_METHOD_DELETE,
     ANY = ~0U >> 1,
 };
@@ -100,6 +102,42 @@ static const struct api_route *route_find(struct slice path)
     return NULL;
 }
 
+static const struct api_route database_route = {
+    "/databases/NAME", false, true, PUT | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
+
+/* Sets route and database. Returns false after sending the response. */
+static bool route_choose(struct api_request *r)
+{
+    const bool named = text_take(&r->path, "/databases/");
+    size_t len = 0;
+
+    while (named && len < r->path.len && r->path.data[len] != '/')
+        len++;
+    const struct slice name = slice_of(r->path.data, len);
+    if (named && !wire_database_name_is_valid(name)) {
+        api_reply_text(
+            r, 400, "the name of a database has 1 to 63 lower case letters, digits, '-' and '_'");
+        return false;
+    }
+    r->database = slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : name;
+    if (named)
+        r->path = slice_of(r->path.data + len, r->path.len - len);
+    r->route = named && r->path.len == 0 ? &database_route : route_find(r->path);
+    if (r->route)
+        return true;
+    api_reply_empty(r, 404);
+    return false;
+}
+
+static bool route_serves_any_database(const struct api_request *r)
+{
+    void (*const handle)(struct api_request *r) = r->route->handle;
+
+    return !api_params_has(&r->params, API_FLAG_QUEUE) &&
+           (handle == api_database || handle == api_db_execute || handle == api_db_query ||
+            handle == api_db_request || handle == api_backup);
+}
+
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
 static bool route_refuses(struct api_request *r)
 {
@@ -111,6 +149,10 @@ static bool route_refuses(struct api_request *r)
         api_reply_text(r, 400,
                        "this endpoint supports neither an Idempotency-Key nor a condition: use "
                        "/db/execute or /db/request");
+        return true;
+    }
+    if (r->database.len > 0 && !route_serves_any_database(r)) {
+        api_reply_text(r, 501, "not supported: this works only for the database \"default\"");
         return true;
     }
     /* Embedded replicas always name a namespace, and have an error of their own. */
@@ -187,13 +229,8 @@ void api_dispatch(struct api_request *r)
         api_reply(r, &(struct api_reply){.status = 200, .preflight = preflight});
         return;
     }
-    if (route_parse(r) != 0)
+    if (route_parse(r) != 0 || !route_choose(r))
         return;
-    r->route = route_find(r->path);
-    if (!r->route) {
-        api_reply_empty(r, 404);
-        return;
-    }
     r->conn->api->counters[r->route->counter]++;
     route_authorize(r);
 }

@@ -186,6 +186,9 @@ static void refusal_reply(struct api_request *r, int rc, const char *text)
     case ERR_STALE:
         api_db_reply_error(r, 200, "stale read");
         return;
+    case ERR_NO_DATABASE:
+        api_reply_text(r, 404, error_text);
+        return;
     case ERR_ABORTED:
         api_db_reply_error(r, 409, error_text);
         return;
