@@ -49,6 +49,9 @@ typedef void archive_entry_fn(void *ctx, const struct db_entry *e, uint64_t ms);
 /* Calls visit for each entry in the format of rq/node/export.h. Returns 0 or ERR_CORRUPT. Pure. */
 int archive_entries_visit(struct slice entries, archive_entry_fn *visit, void *ctx) MUST_USE;
 
+/* Returns true if such an entry is a command of this database; 0: `default`. Pure. */
+bool archive_entry_is_of(const struct db_entry *e, uint64_t database_id);
+
 struct archive_reader;
 /* path, dir: as for archive_start. Opens nothing yet. Returns NULL without memory. */
 struct archive_reader *archive_reader_create(struct env *e, const char *path, const char *dir);

@@ -86,6 +86,8 @@ static void entry_take(void *ctx, const struct db_entry *e, uint64_t ms)
     if (e->index >= h->before || ms > h->until_ms || e->kind != RAFT_ENTRY_NORMAL ||
         wire_cmd_open(e->payload, true, &cmd) != 0)
         return;
+    if (!archive_entry_is_of(e, 0))
+        return;
     if (cmd.kind == WIRE_CMD_LOAD_INSTALL)
         command_take(h, e->index, ms, slice_str(""), slice_str("-- load of a database file"));
     if (cmd.kind != WIRE_CMD_DELTA)

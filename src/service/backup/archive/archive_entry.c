@@ -32,3 +32,9 @@ int archive_entries_visit(struct slice entries, archive_entry_fn *visit, void *c
     }
     return 0;
 }
+
+bool archive_entry_is_of(const struct db_entry *e, uint64_t database_id)
+{
+    return e->kind == RAFT_ENTRY_NORMAL && wire_cmd_kind_of(e->payload) != WIRE_CMD_CATALOG &&
+           wire_cmd_database(e->payload) == database_id;
+}

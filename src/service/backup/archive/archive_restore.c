@@ -235,6 +235,8 @@ static int segment_part(struct restore *r, struct slice rest)
             rc = save(r);
         if (rc != 0)
             return rc;
+        if (!archive_entry_is_of(&e, 0))
+            e = (struct db_entry){.index = e.index, .term = e.term, .kind = RAFT_ENTRY_NOOP};
         batch[count++] = e;
         r->index = e.index;
         r->term = e.term;
