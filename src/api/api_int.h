@@ -248,12 +248,16 @@ struct api_op {
     void (*upgraded)(struct api_op *op);
 };
 
+struct api_request;
+typedef void api_catalog_fn(struct api_request *r, const struct node_answer *a);
+
 struct api_request { /* part of its connection; valid until the response */
     struct api_conn *conn;
     const struct http_message *message; /* borrowed from the parser until the response */
     struct slice path;                  /* percent-decoded */
     struct slice path_raw, query_raw;
-    struct slice database; /* a valid name; empty: `default`. `path` lacks its prefix */
+    struct slice database;        /* a valid name; empty: `default`. `path` lacks its prefix */
+    api_catalog_fn *catalog_done; /* api_databases.c */
     struct api_params params;
     const struct api_route *route;
     const struct auth_basic *basic; /* credentials of the request; NULL: none */
@@ -678,7 +682,6 @@ void api_snapshot(struct api_request *r);
 void api_history(struct api_request *r);
 void api_running(struct api_request *r);
 void api_running_end(struct api_request *r);
-void api_database(struct api_request *r); /* api_databases.c */
 void api_reap(struct api_request *r);
 
 #endif

@@ -1,6 +1,6 @@
 /* api_route — the order of checks for every request, and the table of endpoints (http-api.md §1.2,
  * §1.5). Called through struct api's dispatch pointer. */
-#include "api_int.h"
+#include "api_databases.h"
 #include <rq/util/text.h>
 
 enum {
@@ -8,6 +8,7 @@ enum {
     HEAD = 1U << HTTP_METHOD_HEAD,
     POST = 1U << HTTP_METHOD_POST,
     PUT = 1U << HTTP_METHOD_PUT,
+    PATCH = 1U << HTTP_METHOD_PATCH,
     DELETE = 1U << HTTP_METHOD_DELETE,
     ANY = ~0U >> 1,
 };
@@ -22,8 +23,16 @@ static void root_handle(struct api_request *r)
         api_root(r);
 }
 
+enum route_scope {
+    CLUSTER,      /* it is refused after /databases/NAME */
+    NEUTRAL,      /* it is the same after /databases/NAME, where clients of libSQL expect it */
+    DATABASE,     /* it concerns the database that the request chooses */
+    ONLY_DEFAULT, /* the same, but any other than `default` is refused */
+};
+
 struct api_route {
     const char *path;
+    enum route_scope scope;
     bool prefix; /* §1.5: "/db/queryX" is "/db/query", as in rqlite */
     bool json;   /* empty responses also have the type JSON */
     int methods;
@@ -34,60 +43,72 @@ struct api_route {
 
 /* The first match is used, so exact paths precede the prefixes that contain them. */
 static const struct api_route route_table[] = {
-    {"/", false, false, ANY, 0, API_COUNT_NONE, root_handle},
-    {"", false, false, ANY, 0, API_COUNT_NONE, root_handle},
-    {"/console", false, false, ANY, 0, API_COUNT_UI, api_console_slash},
-    {API_CONSOLE_STATIC, true, false, GET | HEAD, 0, API_COUNT_UI, api_console},
-    {"/console", true, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
-    {"/db/execute", true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, api_db_execute},
-    {"/db/query", true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
-    {"/db/request", true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/", ONLY_DEFAULT, false, false, ANY, 0, API_COUNT_NONE, root_handle},
+    {"", ONLY_DEFAULT, false, false, ANY, 0, API_COUNT_NONE, root_handle},
+    {"/console", CLUSTER, false, false, ANY, 0, API_COUNT_UI, api_console_slash},
+    {API_CONSOLE_STATIC, CLUSTER, true, false, GET | HEAD, 0, API_COUNT_UI, api_console},
+    {"/console", CLUSTER, true, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
+    {"/db/execute", DATABASE, true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, api_db_execute},
+    {"/db/query", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
+    {"/db/request", DATABASE, true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_request},
-    {"/db/transaction", true, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
-     api_db_transaction},
-    {"/db/pages/read", false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE, api_pages_read},
-    {"/db/pages/write", false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE, API_COUNT_NONE,
-     api_pages_write},
-    {"/db/backup", true, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
+    {"/db/transaction", ONLY_DEFAULT, true, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE,
+     API_COUNT_REQUESTS, api_db_transaction},
+    {"/db/pages/read", ONLY_DEFAULT, false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
+     api_pages_read},
+    {"/db/pages/write", ONLY_DEFAULT, false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE,
+     API_COUNT_NONE, api_pages_write},
+    {"/db/backup", DATABASE, true, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
      api_backup},
-    {"/db/changes", false, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE, api_changes},
-    {"/db/history", false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE, api_history},
-    {"/db/load", true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
-    {"/db/sql", true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
-    {"/v2/pipeline", false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_pipeline},
-    {"/v3/pipeline", false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_pipeline},
-    {"/v3/cursor", false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_cursor},
-    {"/v1/execute", false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_v1_execute},
-    {"/v1/batch", false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_v1_batch},
-    {"/db/running", false, true, GET, AUTH_STATUS | AUTH_QUERY, API_COUNT_NONE, api_running},
-    {"/db/running/", true, true, DELETE, AUTH_STATUS | AUTH_QUERY | AUTH_EXECUTE, API_COUNT_NONE,
-     api_running_end},
-    {"/v1", false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
-    {"/v2", false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
-    {"/v3", false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
-    {"/v3-protobuf", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_protobuf},
-    {"/wal_log.ReplicationLog/", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/proxy.Proxy/", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/info", false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/export/", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/pull-updates", false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/dev/", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
-    {"/v1/namespaces", true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
-    {"/health", false, false, GET, 0, API_COUNT_NUM_READYZ, api_ready},
-    {"/version", false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
-    {"/dump", false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
-    {"/boot", false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
-    {"/snapshot", false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS, api_snapshot},
-    {"/reap", false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
-    {"/remove", true, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
-    {"/status", true, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
-    {"/nodes", true, true, GET, AUTH_STATUS, API_COUNT_NONE, api_nodes},
-    {"/leader", false, true, GET | POST, AUTH_LEADER_OPS, API_COUNT_NONE, api_leader},
-    {"/readyz", true, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
-    {"/licenses", false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
-    {"/metrics", false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
-    {"/debug/vars", false, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
-    {"/debug/pprof", true, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},
+    {"/db/changes", ONLY_DEFAULT, false, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE,
+     api_changes},
+    {"/db/history", ONLY_DEFAULT, false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
+     api_history},
+    {"/db/load", ONLY_DEFAULT, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
+    {"/db/sql", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
+    {"/v2/pipeline", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+     api_hrana_pipeline},
+    {"/v3/pipeline", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+     api_hrana_pipeline},
+    {"/v3/cursor", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+     api_hrana_cursor},
+    {"/v1/execute", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+     api_hrana_v1_execute},
+    {"/v1/batch", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+     api_hrana_v1_batch},
+    {"/db/running", ONLY_DEFAULT, false, true, GET, AUTH_STATUS | AUTH_QUERY, API_COUNT_NONE,
+     api_running},
+    {"/db/running/", ONLY_DEFAULT, true, true, DELETE, AUTH_STATUS | AUTH_QUERY | AUTH_EXECUTE,
+     API_COUNT_NONE, api_running_end},
+    {"/v1", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
+    {"/v2", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
+    {"/v3", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
+    {"/v3-protobuf", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_protobuf},
+    {"/wal_log.ReplicationLog/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE,
+     api_hrana_no_replica},
+    {"/proxy.Proxy/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/info", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/export/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/pull-updates", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/dev/", CLUSTER, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
+    {"/v1/namespaces", CLUSTER, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
+    {"/health", NEUTRAL, false, false, GET, 0, API_COUNT_NUM_READYZ, api_ready},
+    {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
+    {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
+    {"/databases", CLUSTER, false, true, GET, AUTH_DATABASES, API_COUNT_NONE, api_databases},
+    {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
+    {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
+     api_snapshot},
+    {"/reap", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
+    {"/remove", CLUSTER, true, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
+    {"/status", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
+    {"/nodes", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NONE, api_nodes},
+    {"/leader", CLUSTER, false, true, GET | POST, AUTH_LEADER_OPS, API_COUNT_NONE, api_leader},
+    {"/readyz", CLUSTER, true, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
+    {"/licenses", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
+    {"/metrics", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
+    {"/debug/vars", CLUSTER, false, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
+    {"/debug/pprof", CLUSTER, true, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},
 };
 
 static const struct api_route *route_find(struct slice path)
@@ -103,39 +124,33 @@ static const struct api_route *route_find(struct slice path)
 }
 
 static const struct api_route database_route = {
-    "/databases/NAME", false, true, PUT | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
+    "/databases/NAME",          CLUSTER,        false,          true,
+    GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
 
 /* Sets route and database. Returns false after sending the response. */
 static bool route_choose(struct api_request *r)
 {
-    const bool named = text_take(&r->path, "/databases/");
-    size_t len = 0;
+    struct slice rest = r->path_raw; /* not decoded: an escaped slash must not end the name */
+    const bool named = text_take(&rest, "/databases/");
 
-    while (named && len < r->path.len && r->path.data[len] != '/')
-        len++;
-    const struct slice name = slice_of(r->path.data, len);
-    if (named && !wire_database_name_is_valid(name)) {
-        api_reply_text(
-            r, 400, "the name of a database has 1 to 63 lower case letters, digits, '-' and '_'");
-        return false;
-    }
-    r->database = slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : name;
-    if (named)
+    if (named) {
+        const struct slice name = text_cut(&rest, '/');
+        const size_t len = strlen("/databases/") + name.len;
+        if (!wire_database_name_is_valid(name)) {
+            api_reply_text(r, 400, API_DATABASE_NAME_RULE);
+            return false;
+        }
+        r->database = slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : name;
         r->path = slice_of(r->path.data + len, r->path.len - len);
+    }
     r->route = named && r->path.len == 0 ? &database_route : route_find(r->path);
-    if (r->route)
+    if (!r->route)
+        api_reply_empty(r, 404);
+    else if (named && r->path.len > 0 && r->route->scope == CLUSTER)
+        api_reply_text(r, 404, "this endpoint concerns the whole cluster: omit /databases/NAME");
+    else
         return true;
-    api_reply_empty(r, 404);
     return false;
-}
-
-static bool route_serves_any_database(const struct api_request *r)
-{
-    void (*const handle)(struct api_request *r) = r->route->handle;
-
-    return !api_params_has(&r->params, API_FLAG_QUEUE) &&
-           (handle == api_database || handle == api_db_execute || handle == api_db_query ||
-            handle == api_db_request || handle == api_backup);
 }
 
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
@@ -151,7 +166,8 @@ static bool route_refuses(struct api_request *r)
                        "/db/execute or /db/request");
         return true;
     }
-    if (r->database.len > 0 && !route_serves_any_database(r)) {
+    if (r->database.len > 0 &&
+        (route->scope == ONLY_DEFAULT || api_params_has(&r->params, API_FLAG_QUEUE))) {
         api_reply_text(r, 501, "not supported: this works only for the database \"default\"");
         return true;
     }

@@ -1,30 +1,386 @@
-/* api_databases.c — /databases and /databases/NAME: list, show, create and drop databases
- * (docs/use/databases.md). Called by api_route.c. LOOP. */
-#include "api_int.h"
+/* api_databases.c — /databases and /databases/NAME: list, show, create, change and drop databases
+ * (docs/use/databases.md). Called by api_route.c. LOOP.
+ *
+ * A body is validated completely before anything is proposed. Names and limits are read
+ * linearizably, unless the level is none; sizes and times are those of this node. */
+#include "api_databases.h"
 
-static void changed(void *ctx, const struct node_answer *a)
+#include <fnmatch.h>
+#include <rq/util/text.h>
+
+enum { BODY_BYTES_MAX = 16 * 1024, PARAMS_MAX = 64, LISTED_DEFAULT = 1000, LISTED_MAX = 10000 };
+
+static const char *const limit_names[WIRE_DATABASE_SETTINGS] = {
+    [WIRE_DATABASE_MAX_BYTES] = "size",
+    [WIRE_DATABASE_STATEMENT_MS] = "statement_timeout",
+    [WIRE_DATABASE_TRANSACTIONS] = "transactions",
+    [WIRE_DATABASE_REQUESTS] = "requests",
+};
+
+/* ---- requests to src/node -------------------------------------------------------------------- */
+
+void api_database_failed(struct api_request *r, int rc, const char *text)
+{
+    if (!api_leader_refused(r, rc))
+        api_reply_text(r, err_http_status(rc), text_or(text, err_text_of(rc)));
+}
+
+static void answered(void *ctx, const struct node_answer *a)
 {
     struct api_request *r = ctx;
 
     r->ticket = 0;
-    if (a->rc == 0)
-        api_reply_json(r, slice_str("{}"));
-    else if (!api_leader_refused(r, a->rc))
-        api_reply_text(r, err_http_status(a->rc), a->text);
+    r->catalog_done(r, a);
+}
+
+/* rc: of building the payload. */
+static void submit(struct api_request *r, int rc, const struct node_request *request,
+                   api_catalog_fn *done)
+{
+    r->catalog_done = done;
+    rc = rc ? rc : api_submit(r->conn->api, request, answered, r, &r->ticket);
+    buf_reset(&r->conn->payload, 0);
+    if (rc)
+        done(r, &(struct node_answer){.rc = rc,
+                                      .outcome = WIRE_OUTCOME_NOT_EXECUTED,
+                                      .reason = err_text_of(rc),
+                                      .text = err_text_of(rc)});
+}
+
+void api_database_find(struct api_request *r, api_catalog_fn *done)
+{
+    struct buf *payload = &r->conn->payload;
+
+    buf_reset(payload, 0);
+    const int rc = api_body_plain(slice_str(""), WIRE_CMD_QUERY, 0, payload);
+    struct node_request request = api_node_request(r, WIRE_QUERY, buf_slice(payload));
+    request.finds = true;
+    if (r->params.level == WIRE_LEVEL_NONE)
+        request.f.level = WIRE_LEVEL_NONE;
+    submit(r, rc, &request, done);
+}
+
+void api_database_change(struct api_request *r, const struct wire_catalog_change *change,
+                         api_catalog_fn *done)
+{
+    struct buf *payload = &r->conn->payload;
+
+    buf_reset(payload, 0);
+    const int rc = wire_cmd_catalog(payload, change);
+    struct node_request request = api_node_request(r, WIRE_EXECUTE, buf_slice(payload));
+    request.redirect = api_params_has(&r->params, API_FLAG_REDIRECT);
+    submit(r, rc, &request, done);
+}
+
+/* ---- list and show --------------------------------------------------------------------------- */
+
+static struct wire_database default_record(const struct api *a)
+{
+    struct node_status s;
+
+    (void)api_node_status(a, &s);
+    return (struct wire_database){
+        .name = WIRE_DEFAULT_DATABASE,
+        .local = {.bytes = s.db.page_count * WIRE_PAGE_BYTES, .written_ns = s.db.entry_wall_ns}};
+}
+
+bool api_database_record(struct api_request *r, const struct node_answer *found,
+                         struct wire_database *out)
+{
+    const struct api *a = r->conn->api;
+    const struct catalog_record *record =
+        found->rc ? NULL : catalog_find_id(node_catalog(a->node), found->database_id);
+
+    if (found->rc || (!record && r->database.len > 0)) {
+        api_database_failed(r, found->rc ? found->rc : ERR_NO_DATABASE, found->text);
+        return false;
+    }
+    *out = record ? record->database : default_record(a);
+    return true;
+}
+
+static void time_write(struct json_writer *w, const char *key, int64_t wall_ns)
+{
+    char text[API_TIME_TEXT_MAX];
+
+    json_key_str(w, key);
+    if (wall_ns)
+        json_string(w, slice_of(text, api_time_wall_text(wall_ns, text)));
+    else
+        json_null(w);
+}
+
+static void record_write(struct json_writer *w, const struct wire_database *d)
+{
+    char text[32];
+
+    json_object_begin(w);
+    json_key_str(w, "name");
+    json_string_str(w, d->name);
+    json_key_str(w, "id");
+    json_u64(w, d->id);
+    json_key_str(w, "size");
+    json_u64(w, d->local.bytes);
+    time_write(w, "created", d->created_ns);
+    time_write(w, "last_write", d->local.written_ns);
+    json_key_str(w, "limits");
+    json_object_begin(w);
+    for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++) {
+        const uint64_t value = d->settings[i];
+        if (!limit_names[i] || value == 0)
+            continue;
+        json_key_str(w, limit_names[i]);
+        if (i == WIRE_DATABASE_STATEMENT_MS)
+            json_string(w, slice_of(text, http_duration_text((int64_t)(value * ENV_MS_NS), text)));
+        else
+            json_u64(w, value);
+    }
+    json_object_end(w);
+    if (d->settings[WIRE_DATABASE_INCOMPLETE]) {
+        json_key_str(w, "incomplete");
+        json_bool(w, true);
+    }
+    json_object_end(w);
+}
+
+static void document_begin(const struct api_request *r, struct json_writer *w, struct buf *text)
+{
+    buf_init(text, (size_t)LISTED_MAX * 1024);
+    json_writer_init(w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
+}
+
+static void show(struct api_request *r, const struct node_answer *found)
+{
+    struct wire_database d;
+    struct json_writer w;
+    struct buf text;
+
+    if (!api_database_record(r, found, &d))
+        return;
+    document_begin(r, &w, &text);
+    record_write(&w, &d);
+    api_reply_buf(r, API_TYPE_JSON, &text);
+    buf_fini(&text);
+}
+
+struct listing {
+    char match[2 * WIRE_DATABASE_MAX + 2], after[WIRE_DATABASE_MAX + 1];
+    uint64_t limit;
+};
+
+static int listing_parse(struct api_request *r, struct listing *l, struct err_text *why)
+{
+    struct http_param params[PARAMS_MAX];
+    uint32_t count = 0;
+
+    if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, why))
+        return err_set(why, ERR_NOMEM, "out of memory"); /* the router has checked the syntax */
+    for (const struct http_param *p = params; p < params + count; p++) {
+        if (slice_equal_str(p->key, "limit") &&
+            (!text_number(p->value, LISTED_MAX, &l->limit) || l->limit == 0))
+            return err_set(why, ERR_INVALID, "limit must be a number from 1 to %d", LISTED_MAX);
+        if ((slice_equal_str(p->key, "match") &&
+             !text_copy(l->match, sizeof(l->match), p->value)) ||
+            (slice_equal_str(p->key, "after") && !text_copy(l->after, sizeof(l->after), p->value)))
+            return err_set(why, ERR_INVALID, "a parameter is too long");
+    }
+    return 0;
+}
+
+static bool is_listed(const struct listing *l, const char *name)
+{
+    return strcmp(name, l->after) > 0 && fnmatch(l->match, name, 0) == 0;
+}
+
+static void listing_write(struct api_request *r, const struct listing *l, struct json_writer *w)
+{
+    const struct catalog *c = node_catalog(r->conn->api->node);
+    const struct wire_database own = default_record(r->conn->api);
+    const uint32_t own_at = catalog_seek(c, slice_str(own.name));
+    const char *last = "";
+    uint64_t count = 0;
+
+    json_object_begin(w);
+    json_key_str(w, "databases");
+    json_array_begin(w);
+    for (uint32_t i = catalog_seek(c, slice_str(l->after)); i <= c->count && count <= l->limit;
+         i++) {
+        const struct wire_database *d =
+            i == own_at ? &own : &c->by_name[i - (i > own_at)]->database;
+        if (is_listed(l, d->name) && count++ < l->limit) {
+            record_write(w, d);
+            last = d->name;
+        }
+    }
+    json_array_end(w);
+    if (count > l->limit) {
+        json_key_str(w, "next");
+        json_string_str(w, last);
+    }
+    json_object_end(w);
+}
+
+static void list(struct api_request *r, const struct node_answer *found)
+{
+    struct listing l = {.match = "*", .limit = LISTED_DEFAULT};
+    struct json_writer w;
+    struct err_text why;
+    struct buf text;
+
+    const int rc = found->rc ? found->rc : listing_parse(r, &l, &why);
+    if (rc) {
+        api_database_failed(r, rc, found->rc ? found->text : why.text);
+        return;
+    }
+    document_begin(r, &w, &text);
+    listing_write(r, &l, &w);
+    api_reply_buf(r, API_TYPE_JSON, &text);
+    buf_fini(&text);
+}
+
+void api_databases(struct api_request *r)
+{
+    api_database_find(r, list);
+}
+
+/* ---- create, change and drop ----------------------------------------------------------------- */
+
+int api_database_body(struct api_request *r, const struct json_value **first, struct err_text *why)
+{
+    const struct slice body = r->message->body;
+    const struct json_value *root =
+        body.len && body.len <= BODY_BYTES_MAX ? json_value_parse(body, &r->conn->arena) : NULL;
+
+    *first = json_first(root);
+    if (body.len > 0 && (!root || root->kind != JSON_VALUE_OBJECT))
+        return err_set(why, ERR_INVALID, "the body must be a JSON object of at most %d bytes",
+                       BODY_BYTES_MAX);
+    return 0;
+}
+
+int api_database_bad_field(const struct json_value *v, const char *problem, struct err_text *why)
+{
+    char key[64];
+
+    (void)text_copy(key, sizeof(key), v->key);
+    return err_set(why, ERR_INVALID, "\"%s\" %s", key, problem);
+}
+
+static int limit_parse(const struct json_value *v, struct wire_catalog_change *change,
+                       struct err_text *why)
+{
+    int64_t value = 0;
+    unsigned i = 0;
+
+    while (i < WIRE_DATABASE_SETTINGS &&
+           !(limit_names[i] && slice_equal_str(v->key, limit_names[i])))
+        i++;
+    if (i == WIRE_DATABASE_SETTINGS)
+        return api_database_bad_field(
+            v, "is unknown: the limits are size, statement_timeout, transactions and requests",
+            why);
+    if (v->kind != JSON_VALUE_NULL && i == WIRE_DATABASE_STATEMENT_MS) {
+        if (v->text.len == 0 || http_duration_parse(v->text, &value) ||
+            (value != 0 && value < (int64_t)ENV_MS_NS))
+            return api_database_bad_field(v, "must be a duration of at least \"1ms\", or null",
+                                          why);
+        value /= (int64_t)ENV_MS_NS;
+    } else if (v->kind != JSON_VALUE_NULL && (!json_value_i64(v, &value) || value < 0)) {
+        return api_database_bad_field(v, "must be an integer that is not negative, or null", why);
+    }
+    change->given |= (uint8_t)(1U << i);
+    change->settings[i] = (uint64_t)value;
+    return 0;
+}
+
+static int field_parse(const struct json_value *v, struct api_database_plan *plan,
+                       struct err_text *why)
+{
+    const bool creates = plan->change.operation == WIRE_CATALOG_CREATE;
+    int rc = 0;
+
+    if (slice_equal_str(v->key, "limits")) {
+        if (v->kind != JSON_VALUE_OBJECT)
+            return api_database_bad_field(v, "must be an object", why);
+        for (v = v->child; v && rc == 0; v = v->next)
+            rc = limit_parse(v, &plan->change, why);
+    } else if (slice_equal_str(v->key, creates ? "from" : "name")) {
+        if (v->kind != JSON_VALUE_STRING || !wire_database_name_is_valid(v->text))
+            return api_database_bad_field(v, "is invalid: " API_DATABASE_NAME_RULE, why);
+        if (creates)
+            plan->from = v->text;
+        else if (!slice_equal(v->text, plan->change.name))
+            plan->change.new_name = v->text;
+    } else if (creates && slice_equal_str(v->key, "at")) {
+        if (v->text.len == 0)
+            return api_database_bad_field(v, "must be a time or an index of the log", why);
+        plan->at = v->text;
+    } else {
+        return api_database_bad_field(v,
+                                      creates ? "is unknown: the fields are limits, from and at"
+                                              : "is unknown: the fields are name and limits",
+                                      why);
+    }
+    return rc;
+}
+
+static int plan_parse(struct api_request *r, struct api_database_plan *plan, struct err_text *why)
+{
+    const enum wire_catalog_operation operation = plan->change.operation;
+    const struct json_value *v;
+
+    if (api_write_options_refused(r))
+        return err_set(why, ERR_INVALID,
+                       "this endpoint supports neither an Idempotency-Key nor a condition");
+    plan->file =
+        operation == WIRE_CATALOG_CREATE && (r->body_open || api_body_is_sqlite(r->message->body));
+    if (plan->file)
+        return 0;
+    int rc = api_database_body(r, &v, why);
+    if (rc == 0 && operation == WIRE_CATALOG_DROP && v)
+        return api_database_bad_field(v, "is unknown: DELETE has no fields", why);
+    if (rc == 0 && operation == WIRE_CATALOG_ALTER && !v)
+        return err_set(why, ERR_INVALID, "the body must have \"name\" or \"limits\"");
+    for (; v && rc == 0; v = v->next)
+        rc = field_parse(v, plan, why);
+    if (rc == 0 && plan->at.len > 0 && plan->from.len == 0)
+        return err_set(why, ERR_INVALID, "\"at\" requires \"from\"");
+    return rc;
+}
+
+void api_database_changed(struct api_request *r, const struct node_answer *a)
+{
+    if (a->rc)
+        api_database_failed(r, a->rc, a->text);
+    else
+        api_reply(r,
+                  &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
+                                      .content_type = API_TYPE_JSON,
+                                      .parts = {slice_str("{}")}});
+}
+
+void api_database_create_from(struct api_request *r, const struct api_database_plan *plan)
+{
+    (void)plan;
+    api_reply_text(r, 501, "not supported: a new database is empty");
 }
 
 void api_database(struct api_request *r)
 {
-    struct api_conn *c = r->conn;
-    const struct wire_catalog_change change = {
-        .operation =
-            r->message->method == HTTP_METHOD_PUT ? WIRE_CATALOG_CREATE : WIRE_CATALOG_DROP,
-        .name = r->database.len > 0 ? r->database : slice_str(WIRE_DEFAULT_DATABASE)};
+    const enum http_method method = r->message->method;
+    struct api_database_plan plan = {
+        .change = {.operation = method == HTTP_METHOD_PUT      ? WIRE_CATALOG_CREATE
+                                : method == HTTP_METHOD_DELETE ? WIRE_CATALOG_DROP
+                                                               : WIRE_CATALOG_ALTER,
+                   .name = api_database_name(r)}};
+    struct err_text why;
 
-    buf_reset(&c->payload, 0);
-    int rc = wire_cmd_catalog(&c->payload, &change);
-    const struct node_request request = api_node_request(r, WIRE_EXECUTE, buf_slice(&c->payload));
-    rc = rc ? rc : api_submit(c->api, &request, changed, r, &r->ticket);
-    if (rc)
-        api_reply_text(r, err_http_status(rc), err_text_of(rc));
+    if (method == HTTP_METHOD_GET)
+        api_database_find(r, show);
+    else if (plan_parse(r, &plan, &why))
+        api_database_failed(r, ERR_INVALID, why.text);
+    else if (plan.file || plan.from.len > 0)
+        api_database_create_from(r, &plan);
+    else
+        api_database_change(r, &plan.change, api_database_changed);
 }

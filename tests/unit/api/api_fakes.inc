@@ -183,6 +183,13 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
     assert_int_not_equal(transaction, 0);
     fake.releases++;
 }
+const struct catalog *node_catalog(const struct node *n)
+{
+    static const struct catalog empty;
+
+    (void)n;
+    return &empty;
+}
 uint32_t node_http_address(const struct node *n)
 {
     (void)n;

@@ -1,0 +1,50 @@
+/* api_databases.h — reads and changes the catalog for a request (api_databases.c). Private to
+ * src/api. LOOP. */
+#ifndef RQ_API_DATABASES_H
+#define RQ_API_DATABASES_H
+
+#include "api_int.h"
+
+#include <rq/json/value.h>
+
+#define API_DATABASE_NAME_RULE                                                                     \
+    "the name of a database has 1 to 63 lower case letters, digits, '-' and '_'"
+
+static inline struct slice api_database_name(const struct api_request *r)
+{
+    return r->database.len > 0 ? r->database : slice_str(WIRE_DEFAULT_DATABASE);
+}
+
+/* Both use the payload of the connection. They call done() once, possibly before they return, unless
+ * the request is dropped. find: the answer has the id of r->database, and node_catalog is current,
+ * unless the level of r is none. */
+void api_database_find(struct api_request *r, api_catalog_fn *done);
+void api_database_change(struct api_request *r, const struct wire_catalog_change *change,
+                         api_catalog_fn *done);
+/* Copies the record that was found, also for `default`; or responds and returns false. */
+bool api_database_record(struct api_request *r, const struct node_answer *found,
+                         struct wire_database *out);
+/* Both send the response. text: NULL for that of rc. */
+void api_database_changed(struct api_request *r, const struct node_answer *a);
+void api_database_failed(struct api_request *r, int rc, const char *text);
+
+/* Reads a body that is empty or a small JSON object. *first: its first member, or NULL. Returns 0 or
+ * ERR_INVALID. */
+int api_database_body(struct api_request *r, const struct json_value **first,
+                      struct err_text *why) MUST_USE;
+/* Returns ERR_INVALID with a sentence that begins with the key of v. */
+int api_database_bad_field(const struct json_value *v, const char *problem, struct err_text *why);
+
+struct api_database_plan { /* its slices are valid until the response */
+    struct wire_catalog_change change;
+    struct slice from; /* a valid name, also "default"; empty: none */
+    struct slice at;   /* only with from; not validated; empty: now */
+    bool file;         /* the body is the content */
+};
+/* Creates r->database with content, and responds as api_database_changed does. */
+void api_database_create_from(struct api_request *r, const struct api_database_plan *plan);
+
+void api_databases(struct api_request *r); /* GET /databases */
+void api_database(struct api_request *r);  /* /databases/NAME */
+
+#endif
