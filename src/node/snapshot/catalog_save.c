@@ -182,7 +182,7 @@ void catalog_save_progress(struct node *n)
     if (n->default_db->snapshot.install.step == INSTALL_IDLE)
         log_compact(n, s->compact_index);
     const uint64_t index = snapshots_start(n);
-    if (s->busy)
+    if (s->busy || index == 0) /* a new member can have the catalog before any entry */
         return;
     const bool is_awaited =
         s->durable_index == 0 || (catalog_save_is_pending(n) && index >= s->demanded_index);
