@@ -332,8 +332,10 @@ void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_str
 /* ---- loading a database file ----------------------------------------------------------------- */
 
 /* Replaces the database by a file: the caller passes it in chunks. It is stored on disk, checked,
- * proposed in chunks and installed (rq/db.h), by this node or through its leader. One at a time on
- * a node. If two run in a cluster, the one that began later wins. The file is a database or SQL
+ * proposed in chunks and installed (rq/db.h), by this node or through its leader. A node runs one
+ * at a time for each database. If two run in a cluster, the one that began later wins. A drop or a
+ * rename of the database ends it with ERR_NO_DATABASE.
+ * The file is a database or SQL
  * text, either of them possibly compressed with gzip. A database file is created from SQL text.
  *
  *   begin ─► taken ─► give ─► taken ─► give … ─► give(last) ─► done
@@ -342,6 +344,15 @@ void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_str
 struct node_upload;
 enum { NODE_UPLOAD_SHA256_BYTES = 32 };
 struct node_upload_config {
+    struct slice database; /* as in struct wire_forward; copied */
+    uint64_t database_id;  /* the same; 0: the one that has the name at the beginning */
+    /* The database is created first, with these settings (or ERR_EXISTS). It is incomplete until the
+     * file is installed, and is dropped after a failure. Not with `resumable` or text(). */
+    bool creates;
+    uint64_t settings[WIRE_DATABASE_SETTINGS];
+    /* Not empty: the file is a backup of the database with this valid name, which has all
+     * acknowledged writes, and taken() is never called. Copied. */
+    struct slice from;
     bool boot;           /* this node is the complete cluster: a snapshot follows immediately */
     uint64_t bytes;      /* announced size; 0: unknown, unless `empty` */
     uint64_t origin;     /* as in struct wire_load; 0: this is not a restore */
@@ -367,7 +378,7 @@ struct node_upload_config {
     void (*text)(void *ctx, struct slice sql);
     void *ctx;
 };
-/* Returns 0: taken() or done() follows. ERR_BUSY: another load is running (a suspended one is dropped instead); ERR_NOT_FOUND: no suspended load has this user, digest, offset and size; ERR_TOO_BIG,
+/* Returns 0: taken() or done() follows. ERR_BUSY: another load is running (a suspended one is dropped instead); ERR_FULL: too many of other databases are; ERR_NOT_FOUND: no suspended load has this user, digest, offset and size; ERR_TOO_BIG,
  * ERR_NOT_READY, ERR_NOMEM. ask: copied. */
 int node_upload_begin(struct node *n, const struct node_upload_config *ask,
                       struct node_upload **out) MUST_USE;

@@ -64,7 +64,7 @@ static const struct api_route route_table[] = {
      api_changes},
     {"/db/history", ONLY_DEFAULT, false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_history},
-    {"/db/load", ONLY_DEFAULT, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
+    {"/db/load", DATABASE, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
     {"/db/sql", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
     {"/v2/pipeline", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_pipeline},

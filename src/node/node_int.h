@@ -113,6 +113,16 @@ struct node_stop {
     void *ctx;
 };
 
+/* node_upload.c */
+enum { NODE_UPLOADS = 1 + 16 };
+struct node_uploads {
+    struct node_upload *at[NODE_UPLOADS]; /* NULL: free; the first is for `default` */
+    uint32_t count;
+    struct {
+        uint64_t term, index, ns;
+    } searched; /* when this leader last looked for abandoned incomplete databases */
+};
+
 /* node_capture.c */
 struct node_capture {
     struct cdc *cdc; /* NULL: changes are not captured */
@@ -204,7 +214,7 @@ struct node {
     struct env_lock *lock; /* of the data directory */
     struct node_start start;
     struct node_stop stop;
-    struct node_upload *upload; /* NULL: none */
+    struct node_uploads uploads;
     void (*on_applied)(void *ctx, uint64_t index, uint64_t checksum);
     void *on_applied_ctx;
 };
@@ -295,6 +305,7 @@ bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
 void node_stop_progress(struct node *n);
 void node_upload_stop(struct node *n);
+void node_upload_check_catalog(struct node *n); /* after it has changed, and at intervals */
 /* Removes files of a crashed process. LOG. */
 void node_upload_remove_leftovers(struct node *n);
 

@@ -11,7 +11,7 @@ static bool lanes_idle(const struct node *n)
 {
     if (n->start.busy || n->replication.log.busy || n->request.route.reader.busy ||
         n->snapshot.catalog.busy || n->membership.adopt_id || n->request.space.in_lane ||
-        n->upload || n->membership.address_check_count)
+        n->uploads.count || n->membership.address_check_count)
         return false;
     if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;

@@ -18,11 +18,14 @@
  * A resumable load that loses its client before INSTALLING is suspended. It keeps its state and
  * proposes nothing until a client continues it, so it cannot replace later writes by itself.
  *
- * The jobs are in node_upload_file.c. */
+ * A database other than `default` adds FINDING at the beginning and, if the load creates it, COMPLETING
+ * after the installation (node_upload_database.c). The jobs are in node_upload_file.c. */
 #include "node_upload_int.h"
 
-enum { INSTALL_BYTES_PER_MS = 10 * 1024, POLL_MS = 20, PROGRESS_S = 10 };
-enum { AGAIN_MS = 100, INTERRUPTION_MS = 15 * 60 * 1000 };
+enum { INSTALL_BYTES_PER_MS = 10 * 1024, PROGRESS_S = 10 };
+enum { INTERRUPTION_MS = 15 * 60 * 1000 };
+/* Of databases other than `default`. Each takes a thread, and the memory of a connection. */
+enum { LONG_JOBS = 2 };
 
 static void upload_progress(struct node_upload *u);
 static void upload_start(struct node_upload *u);
@@ -42,9 +45,9 @@ static void upload_notify(struct node_upload *u)
                        u->result.served_by);
 }
 
-/* Sets the outcome; only the first one counts. done() is called when the next load may start, or at
- * once if it would otherwise wait for other nodes. */
-static void upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why)
+/* done() is called when the next load may start, or at once if it would otherwise wait for other
+ * nodes. A failed creation first frees its name. */
+void node_upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why)
 {
     if (u->over)
         return;
@@ -54,13 +57,13 @@ static void upload_over(struct node_upload *u, int rc, enum wire_outcome outcome
     u->result.outcome = outcome;
     (void)snprintf(u->result.message, sizeof(u->result.message), "%s",
                    why && why[0] != '\0' ? why : err_text_of(rc));
-    if (u->in_flight > 0)
+    if (u->in_flight > 0 && !u->config.creates)
         upload_notify(u);
 }
 
 static void upload_fail(struct node_upload *u, int rc, const char *why)
 {
-    upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
+    node_upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
 }
 
 static void dropped(void *ctx, const struct node_answer *a)
@@ -73,14 +76,12 @@ static void dropped(void *ctx, const struct node_answer *a)
 static void chunks_drop(const struct node_upload *u)
 {
     const struct wire_load load = {.id = u->id};
-    struct node_request r = {.f = {.kind = WIRE_LOAD,
-                                   .level = WIRE_LEVEL_WEAK,
-                                   .further = true,
-                                   .user = u->config.user,
-                                   .password = u->config.password}};
+    struct node_request r = node_upload_request(u, WIRE_LOAD);
     struct buf payload;
 
-    r.f.timeout_ms = u->config.timeout_ms;
+    r.f.further = true;
+    r.retries = 0;
+    r.waits_while_connected = false;
     buf_init(&payload, 1024);
     if (wire_cmd_load(&payload, WIRE_CMD_LOAD_DROP, &load) == 0) {
         r.f.payload = buf_slice(&payload);
@@ -92,30 +93,57 @@ static void chunks_drop(const struct node_upload *u)
 static void upload_free(struct node_upload *u)
 {
     struct node *n = u->node;
+    struct database *d = u->database ? u->database : n->default_db;
 
-    ASSERT(n->upload == u);
+    ASSERT(n->uploads.at[u->place] == u);
     ASSERT(!u->file);
     ASSERT(!u->job_out);
     ASSERT(u->in_flight == 0);
-    ASSERT(u->copy_ticket == 0);
+    ASSERT(u->copy.ticket == 0);
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
     env_timer_disarm(&u->client.timer);
     if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
-        n->phase == NODE_OPEN)
+        n->phase == NODE_OPEN && !u->config.creates)
         chunks_drop(u);
-    n->upload = NULL;
+    d->users -= d->id != 0;
+    n->uploads.at[u->place] = NULL;
+    n->uploads.count--;
     if (u->next)
         upload_start(u->next);
     upload_notify(u);
     buf_fini(&u->bytes);
     gunzip_free(u->gunzip);
-    mem_wipe(u->credentials, sizeof(u->credentials));
+    mem_wipe(u->client.credentials, sizeof(u->client.credentials));
     mem_free(u);
-    n->events->job_ended(n);
+    n->events->database_job_ended(d);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
+
+static bool has_long_job(const struct node_upload *u)
+{
+    return u && u->place > 0 && u->job_out &&
+           (u->state == UPLOAD_CHECKING || u->state == UPLOAD_REWRITING ||
+            u->state == UPLOAD_EXECUTING);
+}
+
+/* Begins after the place `last`, so that every load gets its turn. */
+static void long_jobs_start(struct node *n, uint32_t last)
+{
+    uint32_t running = 0;
+
+    for (uint32_t i = 0; i < NODE_UPLOADS; i++)
+        running += has_long_job(n->uploads.at[i]) && !n->uploads.at[i]->job_waits;
+    for (uint32_t i = 1; i <= NODE_UPLOADS && running < LONG_JOBS; i++) {
+        struct node_upload *u = n->uploads.at[(last + i) % NODE_UPLOADS];
+        if (!u || !u->job_waits)
+            continue;
+        u->job_waits = false;
+        running++;
+        env_job_submit(n->env, ENV_LANE_READ, &u->job);
+    }
+}
 
 static void job_done(struct env_job *job)
 {
@@ -123,6 +151,7 @@ static void job_done(struct env_job *job)
 
     ASSERT(u->job_out);
     u->job_out = false;
+    long_jobs_start(u->node, u->place);
     if (u->state == UPLOAD_CLOSING) {
         upload_free(u);
         return;
@@ -141,7 +170,11 @@ static void job_submit(struct node_upload *u, void (*run)(struct env_job *job))
     u->why.text[0] = '\0';
     u->job.run = run;
     u->job.done = job_done;
-    env_job_submit(u->node->env, ENV_LANE_READ, &u->job);
+    u->job_waits = has_long_job(u);
+    if (u->job_waits)
+        long_jobs_start(u->node, u->place);
+    else
+        env_job_submit(u->node->env, ENV_LANE_READ, &u->job);
 }
 
 /* ---- disk space of the other members --------------------------------------------------------- */
@@ -160,7 +193,7 @@ static bool members_have_space(struct node_upload *u, uint64_t bytes)
     struct member_survey *s = &u->members;
 
     ASSERT(u->in_flight == 0);
-    if (bytes <= u->members_bytes || bytes < u->node->config.limits.load_bytes_since_snapshot)
+    if (bytes <= u->space.members_bytes || bytes < u->node->config.limits.load_bytes_since_snapshot)
         return true;
     s->answered = member_answered;
     if (!member_survey_step(u->node, s)) {
@@ -177,7 +210,7 @@ static bool members_have_space(struct node_upload *u, uint64_t bytes)
         return false;
     }
     *s = (struct member_survey){0};
-    u->members_bytes = bytes;
+    u->space.members_bytes = bytes;
     return true;
 }
 
@@ -210,8 +243,7 @@ static uint64_t interruption_ns(const struct node_upload *u)
     return (shorter ? u->config.timeout_ms : INTERRUPTION_MS) * ENV_MS_NS;
 }
 
-/* Returns true if a proposal that has failed or was refused is sent again. */
-static bool is_repeated(const struct node_upload *u, const struct node_answer *a)
+bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a)
 {
     /* The next leader begins its own automatic restore. */
     if ((u->notified && !u->client.suspended) || u->config.origin ||
@@ -257,12 +289,12 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
         (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
     if (a->rc == 0 && error.len == 0) {
         proposal_confirmed(u);
-    } else if (is_repeated(u, a)) {
+    } else if (node_upload_repeats(u, a)) {
         u->state = UPLOAD_SENDING;
         u->flow = UPLOAD_REWINDING;
-        u->again_ns = env_now_ns(u->node->env) + AGAIN_MS * ENV_MS_NS;
+        u->again_ns = env_now_ns(u->node->env) + UPLOAD_AGAIN_MS * ENV_MS_NS;
     } else if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
-        upload_over(u, a->rc, a->outcome, a->text);
+        node_upload_over(u, a->rc, a->outcome, a->text);
     } else if (a->rc == ERR_NO_LEADER || a->rc == ERR_LEADERSHIP_LOST) {
         leader_lost(u);
     } else if (a->rc) {
@@ -278,20 +310,12 @@ static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct
 {
     bool first = kind == WIRE_CMD_LOAD_CHUNK && load->at == 0;
     struct buf payload;
-    struct node_request r = {
-        .f = {.kind = WIRE_LOAD,
-              .level = WIRE_LEVEL_WEAK,
-              .timeout_ms = u->config.timeout_ms,
-              .further = !first,
-              .user = u->config.user,
-              .password = u->config.password},
-        .retries = u->config.retries,
-        .waits_while_connected = u->config.waits_while_connected,
-    };
+    struct node_request r = node_upload_request(u, WIRE_LOAD);
 
     ASSERT(!u->over);
     ASSERT(u->in_flight < LIMIT_LOAD_WINDOW);
     ASSERT(u->checksum.bytes >= u->sent);
+    r.f.further = !first;
     if (kind == WIRE_CMD_LOAD_INSTALL)
         r.f.timeout_ms += u->total / INSTALL_BYTES_PER_MS;
     buf_init(&payload, LIMIT_LOAD_CHUNK_BYTES + 1024);
@@ -321,10 +345,10 @@ static void chunk_send(struct node_upload *u)
 
 static bool is_ahead(struct node_upload *u)
 {
-    bool ahead = load_pace_awaits_snapshot(u->node->default_db);
+    bool ahead = load_pace_awaits_snapshot(u->database);
 
     if (ahead && !env_timer_armed(&u->timer))
-        env_timer_arm(&u->timer, POLL_MS * ENV_MS_NS);
+        env_timer_arm(&u->timer, UPLOAD_POLL_MS * ENV_MS_NS);
     return ahead;
 }
 
@@ -365,7 +389,7 @@ static void upload_send(struct node_upload *u)
                                        .at = u->total,
                                        .digest = u->digest,
                                        .sum = u->checksum.sum,
-                                       .if_index = u->copy_index};
+                                       .if_index = u->copy.index};
         u->state = UPLOAD_INSTALLING;
         propose(u, WIRE_CMD_LOAD_INSTALL, &load);
     }
@@ -378,13 +402,13 @@ static void execute_start(struct node_upload *u)
     const struct node *n = u->node;
 
     ASSERT(u->is_text);
-    ASSERT(u->copy_ticket == 0);
+    ASSERT(u->copy.ticket == 0);
     u->state = UPLOAD_EXECUTING;
     u->dump = (struct db_import_dump){
         .text_path = u->body_path,
         .database_path = u->pages_path,
-        .temp_dir = n->dir,
-        .settings = u->config.text ? n->default_db->request.apply.state.settings : 0,
+        .temp_dir = u->database->dir,
+        .settings = u->config.text ? u->database->request.apply.state.settings : 0,
         .memory_bytes = n->config.db.memory_bytes / 2,
         .timeout_ns = n->config.write_timeout_ns,
         .canceled = &u->canceled};
@@ -397,7 +421,7 @@ static void copy_received(void *ctx, const struct node_answer *a)
 
     ASSERT(u->state == UPLOAD_COPYING);
     if (!a->more)
-        u->copy_ticket = 0;
+        u->copy.ticket = 0;
     if (a->rc == 0 && !u->over) {
         buf_truncate(&u->bytes, 0);
         if (buf_append_slice(&u->bytes, a->body) == 0) {
@@ -409,25 +433,60 @@ static void copy_received(void *ctx, const struct node_answer *a)
     env_turn_schedule(&u->turn);
 }
 
-/* The state of this node may be old. Then the installation is refused, like after other writes. */
-static void copy_start(struct node_upload *u)
+static void backup_request(struct node_upload *u, struct node_request r, node_reply_fn *received)
 {
     const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE};
-    struct node_request r = {.f = {.kind = WIRE_BACKUP,
-                                   .level = WIRE_LEVEL_NONE,
-                                   .timeout_ms = u->config.timeout_ms,
-                                   .in_parts = true}};
 
-    ASSERT(u->state == UPLOAD_CHECKING);
-    u->state = UPLOAD_COPYING;
-    u->copy_index = u->node->default_db->applied_index ? u->node->default_db->applied_index : 1;
     buf_truncate(&u->bytes, 0);
     int rc = wire_backup_put(&u->bytes, &backup);
     r.f.payload = buf_slice(&u->bytes);
+    r.f.in_parts = true;
+    r.waits_while_connected = false;
     if (rc == 0)
-        rc = node_submit(u->node, &r, copy_received, u, &u->copy_ticket);
+        rc = node_submit(u->node, &r, received, u, &u->copy.ticket);
+    buf_truncate(&u->bytes, 0);
     if (rc)
         upload_fail(u, rc, NULL);
+}
+
+/* The state of this node may be old. Then the installation is refused, like after other writes. */
+static void copy_start(struct node_upload *u)
+{
+    struct node_request r = node_upload_request(u, WIRE_BACKUP);
+
+    ASSERT(u->state == UPLOAD_CHECKING);
+    u->state = UPLOAD_COPYING;
+    u->copy.index = u->database->applied_index ? u->database->applied_index : 1;
+    r.f.level = WIRE_LEVEL_NONE;
+    backup_request(u, r, copy_received);
+}
+
+/* ---- a fork: the backup of another database takes the place of the client ----------------------- */
+
+static void source_received(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+
+    if (!a->more)
+        u->copy.ticket = 0;
+    if (a->rc == 0) {
+        node_upload_give(u, a->body, !a->more);
+        return;
+    }
+    upload_fail(u, a->rc, a->text);
+    env_turn_schedule(&u->turn);
+}
+
+static void source_request(struct node_upload *u)
+{
+    struct node_request r = node_upload_request(u, WIRE_BACKUP);
+
+    r.f.database = u->config.from;
+    r.f.database_id = 0;
+    if (u->copy.ticket)
+        node_request_next_part(u->node, u->copy.ticket);
+    else
+        backup_request(u, r, source_received);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */
@@ -463,7 +522,12 @@ static void upload_installed(struct node_upload *u)
             snapshot_done(u, rc == ERR_BUSY ? ERR_EXISTS : rc, NULL);
         return;
     }
-    upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+    if (u->target.incomplete) {
+        u->state = UPLOAD_COMPLETING;
+        node_upload_complete(u);
+        return;
+    }
+    node_upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
     upload_progress(u);
 }
 
@@ -472,9 +536,13 @@ static void upload_end(struct node_upload *u)
 {
     ASSERT(u->over);
     ASSERT(u->state != UPLOAD_CLOSING);
-    if (u->copy_ticket)
-        node_abandon(u->node, u->copy_ticket);
-    u->copy_ticket = 0;
+    if (u->copy.ticket)
+        node_abandon(u->node, u->copy.ticket);
+    u->copy.ticket = 0;
+    if (u->job_waits)
+        u->job_out = u->job_waits = false;
+    if (u->target.incomplete)
+        node_upload_drop_incomplete(u);
     if (u->job_out || u->in_flight > 0)
         return;
     u->state = UPLOAD_CLOSING;
@@ -486,16 +554,20 @@ static void upload_opened(struct node_upload *u)
     ASSERT(!u->last);
     ASSERT(buf_len(&u->bytes) == 0);
     u->state = UPLOAD_WAITING;
-    if (!u->notified)
+    if (u->config.from.len > 0)
+        source_request(u);
+    else if (!u->notified)
         u->config.taken(u->config.ctx);
 }
 
 /* Only a leader that has applied its log knows that the database of the cluster is empty. */
-static bool may_have_data(const struct node *n)
+static bool may_have_data(const struct database *d)
 {
-    return n->default_db->request.apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
-           n->default_db->applied_index < n->view.term_start_index ||
-           !database_access_allows(n->default_db, USE_WRITER);
+    const struct node *n = d->node;
+
+    return d->request.apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
+           database_current_index(d) < n->view.term_start_index ||
+           !database_access_allows(d, USE_WRITER);
 }
 
 static void upload_checked(struct node_upload *u)
@@ -504,10 +576,10 @@ static void upload_checked(struct node_upload *u)
     ASSERT(!u->proposed); /* the file is checked before any of it enters the log */
     if (u->state == UPLOAD_CHECKING && u->is_text) {
         if (u->pass_text) {
-            upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+            node_upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
             return;
         }
-        u->written = u->space_checked = 0;
+        u->written = u->space.checked = 0;
         if (u->config.text)
             copy_start(u);
         else
@@ -515,7 +587,8 @@ static void upload_checked(struct node_upload *u)
         return;
     }
     /* Such a file is probably copied without its -wal file, and would remove all data. */
-    if (u->file_facts.wal && u->file_facts.unused && may_have_data(u->node)) {
+    if (u->file_facts.wal && u->file_facts.unused && !u->config.creates &&
+        may_have_data(u->database)) {
         (void)err_set(&u->why, ERR_INVALID, "the database has no tables");
         upload_fail(u, db_import_explain_wal(&u->why), u->why.text);
         return;
@@ -563,6 +636,12 @@ static void upload_step(struct node_upload *u)
         return;
     progress_log(u);
     switch (u->state) {
+    case UPLOAD_FINDING:
+        if (u->in_flight > 0)
+            return;
+        u->state = UPLOAD_OPENING;
+        job_submit(u, node_upload_open_run);
+        return;
     case UPLOAD_OPENING:
         if (members_have_space(u, u->config.bytes))
             upload_opened(u);
@@ -579,11 +658,12 @@ static void upload_step(struct node_upload *u)
     case UPLOAD_CHECKING:
     case UPLOAD_REWRITING:
     case UPLOAD_EXECUTING:
-        upload_checked(u);
+        if (node_upload_hold(u))
+            upload_checked(u);
         return;
     case UPLOAD_COPYING: /* a part was stored */
-        if (u->copy_ticket)
-            node_request_next_part(u->node, u->copy_ticket);
+        if (u->copy.ticket)
+            node_request_next_part(u->node, u->copy.ticket);
         else
             execute_start(u);
         return;
@@ -595,6 +675,7 @@ static void upload_step(struct node_upload *u)
         return;
     case UPLOAD_INSTALLING:
     case UPLOAD_SNAPSHOT:
+    case UPLOAD_COMPLETING:
         if (u->in_flight == 0)
             upload_installed(u);
         return;
@@ -607,8 +688,10 @@ static void upload_step(struct node_upload *u)
 
 static void upload_progress(struct node_upload *u)
 {
-    ASSERT(u->node->upload == u || u->node->upload->next == u);
-    if (u->state == UPLOAD_CLOSING || u->node->upload != u)
+    const struct node_upload *first = u->node->uploads.at[u->place];
+
+    ASSERT(first == u || first->next == u);
+    if (u->state == UPLOAD_CLOSING || first != u)
         return;
     /* Otherwise done() of the job calls this function. */
     if (!u->over && !u->job_out)
@@ -629,13 +712,16 @@ static void upload_poll(struct env_timer *t)
 
 static void upload_start(struct node_upload *u)
 {
-    ASSERT(!u->node->upload);
-    u->node->upload = u;
+    ASSERT(!u->node->uploads.at[u->place]);
+    u->node->uploads.at[u->place] = u;
+    u->node->uploads.count++;
     if (u->node->phase != NODE_OPEN)
         upload_fail(u, ERR_CANCELED, "the node is stopping");
     if (node_awaits_restore(u->node) && u->config.origin == 0)
         upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
-    job_submit(u, node_upload_open_run);
+    if (u->place > 0 && !u->over)
+        node_upload_find(u);
+    upload_progress(u);
 }
 
 /* ---- suspended loads ------------------------------------------------------------------------- */
@@ -685,9 +771,28 @@ static int upload_resume(struct node_upload *u, const struct node_upload_config 
     return 0;
 }
 
+/* Returns the place of the load of that database, or else a free one; NODE_UPLOADS: there is none. */
+static uint32_t place_find(const struct node *n, const struct node_upload_config *ask)
+{
+    uint32_t place = NODE_UPLOADS;
+
+    if (ask->database.len == 0 || slice_equal_str(ask->database, WIRE_DEFAULT_DATABASE))
+        return 0;
+    for (uint32_t i = NODE_UPLOADS - 1; i > 0; i--) {
+        const struct node_upload *u = n->uploads.at[i];
+        if (!u)
+            place = i;
+        else if (!ask->creates && !u->config.creates && !node_upload_lost_database(u) &&
+                 slice_equal(u->config.database, ask->database))
+            return i;
+    }
+    return place;
+}
+
 uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask)
 {
-    struct node_upload *u = n->upload;
+    const uint32_t place = place_find(n, ask);
+    struct node_upload *u = place < NODE_UPLOADS ? n->uploads.at[place] : NULL;
 
     if (!is_resumable_by(u, ask))
         return 0;
@@ -701,42 +806,55 @@ uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *as
 
 /* ---- functions for the client's request ------------------------------------------------------ */
 
+static void text_keep(struct slice *text, void *copy, size_t cap)
+{
+    ASSERT(text->len <= cap);
+    if (text->len > 0)
+        memcpy(copy, text->data, text->len);
+    text->data = copy;
+}
+
 int node_upload_begin(struct node *n, const struct node_upload_config *config,
                       struct node_upload **out)
 {
+    const uint32_t place = place_find(n, config);
+    struct node_upload *former = place < NODE_UPLOADS ? n->uploads.at[place] : NULL;
+
+    ASSERT(!config->creates || (!config->resumable && !config->text));
     if (n->phase != NODE_OPEN)
         return ERR_NOT_READY;
+    if (config->creates && place == 0)
+        return ERR_EXISTS;
     if (config->offset)
-        return upload_resume(n->upload, config, out);
-    if (n->upload && (!n->upload->client.suspended || !n->upload->notified || n->upload->next))
+        return upload_resume(former, config, out);
+    if (former && (!former->client.suspended || !former->notified || former->next))
         return ERR_BUSY;
+    if (place == NODE_UPLOADS)
+        return ERR_FULL;
     if (config->bytes > LIMIT_LOAD_BYTES)
         return ERR_TOO_BIG;
     struct node_upload *u = mem_zalloc(sizeof(*u));
     if (!u)
         return ERR_NOMEM;
-    ASSERT(config->user.len <= WIRE_USER_MAX);
-    ASSERT(config->password.len <= WIRE_PASSWORD_MAX);
     u->node = n;
+    u->place = place;
     u->config = *config;
-    if (config->user.len)
-        memcpy(u->credentials, config->user.data, config->user.len);
-    if (config->password.len)
-        memcpy(u->credentials + config->user.len, config->password.data, config->password.len);
-    u->config.user = slice_of(u->credentials, config->user.len);
-    u->config.password = slice_of(u->credentials + config->user.len, config->password.len);
+    text_keep(&u->config.user, u->client.credentials, WIRE_USER_MAX);
+    text_keep(&u->config.password, u->client.credentials + WIRE_USER_MAX, WIRE_PASSWORD_MAX);
+    text_keep(&u->config.database, u->target.name, sizeof(u->target.name));
+    text_keep(&u->config.from, u->target.from, sizeof(u->target.from));
     u->id =
         env_random_u64(n->env) | UINT64_C(1) << 63 | 1; /* no generation, and no id of a VACUUM */
     u->logged_ns = env_now_ns(n->env);
     buf_init(&u->bytes, LIMIT_HTTP_BODY_BYTES);
     env_turn_init(&u->turn, n->env, upload_turn, u);
     env_timer_init(&u->timer, n->env, upload_poll, u);
-    node_upload_paths(n, u->body_path, u->pages_path, sizeof(u->body_path));
+    node_upload_paths(n, place, u->body_path, u->pages_path, sizeof(u->body_path));
     env_timer_init(&u->client.timer, n->env, client_timer_fired, u);
     *out = u;
-    if (n->upload) {
-        n->upload->next = u;
-        upload_drop(n->upload);
+    if (former) {
+        former->next = u;
+        upload_drop(former);
     } else {
         upload_start(u);
     }
@@ -772,7 +890,7 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
 void node_upload_cancel(struct node_upload *u)
 {
     u->notified = true;
-    if (u->state == UPLOAD_INSTALLING || u->state == UPLOAD_SNAPSHOT)
+    if (u->state >= UPLOAD_INSTALLING)
         return;
     if (is_resumable_by(u, &u->config)) {
         u->client.suspended = true;
@@ -784,12 +902,14 @@ void node_upload_cancel(struct node_upload *u)
 
 void node_upload_stop(struct node *n)
 {
-    struct node_upload *u = n->upload;
-
-    if (!u || u->state == UPLOAD_CLOSING)
-        return;
-    upload_over(u, ERR_CANCELED,
-                u->state == UPLOAD_INSTALLING ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
-                "the node is stopping");
-    upload_end(u);
+    for (uint32_t i = 0; i < NODE_UPLOADS; i++) {
+        struct node_upload *u = n->uploads.at[i];
+        if (!u || u->state == UPLOAD_CLOSING)
+            continue;
+        const bool decides = u->state == UPLOAD_INSTALLING || u->state == UPLOAD_COMPLETING;
+        node_upload_over(u, ERR_CANCELED,
+                         decides ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+                         "the node is stopping");
+        upload_end(u);
+    }
 }

@@ -7,20 +7,37 @@
 
 enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, GUNZIP_BYTES = 256 * 1024 };
 
-void node_upload_paths(const struct node *n, char *body, char *pages, size_t cap)
+#define FILE_PREFIX "rqlite-load-"
+
+void node_upload_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap)
 {
-    (void)snprintf(body, cap, "%s/rqlite-load-body", n->dir);
-    (void)snprintf(pages, cap, "%s/rqlite-load-pages", n->dir);
+    /* "%.0u" prints nothing for 0. */
+    (void)snprintf(body, cap, "%s/" FILE_PREFIX "body%.0u", n->dir, place);
+    (void)snprintf(pages, cap, "%s/" FILE_PREFIX "pages%.0u", n->dir, place);
+}
+
+static void files_remove(const struct node *n, uint32_t place)
+{
+    char body[DB_PATH_MAX + 32], pages[DB_PATH_MAX + 32];
+
+    node_upload_paths(n, place, body, pages, sizeof(body));
+    /* If this fails, the file is removed before the next load. */
+    (void)!env_file_remove(n->env, body);
+    (void)!env_file_remove(n->env, pages);
+}
+
+static void leftover_note(void *found, const char *name)
+{
+    *(bool *)found |= slice_begins_with(slice_str(name), FILE_PREFIX);
 }
 
 void node_upload_remove_leftovers(struct node *n)
 {
-    char body[DB_PATH_MAX + 32], pages[DB_PATH_MAX + 32];
+    bool found = false;
 
-    node_upload_paths(n, body, pages, sizeof(body));
-    /* If this fails, the file is removed before the next load. */
-    (void)!env_file_remove(n->env, body);
-    (void)!env_file_remove(n->env, pages);
+    if (env_dir_list(n->env, n->dir, leftover_note, &found) || found)
+        for (uint32_t place = 0; place < NODE_UPLOADS; place++)
+            files_remove(n, place);
 }
 
 struct offer_paths {
@@ -29,7 +46,7 @@ struct offer_paths {
 
 static void offer_paths_get(const struct node_upload *u, struct offer_paths *out)
 {
-    (void)snprintf(out->dir, sizeof(out->dir), "%s/snapshot", u->node->dir);
+    (void)snprintf(out->dir, sizeof(out->dir), "%s/snapshot", u->database->dir);
     snapshot_load_offer_path(out->dir, u->id, out->file, sizeof(out->file));
 }
 
@@ -40,7 +57,9 @@ void node_upload_close_run(struct env_job *job)
 
     env_file_close(u->file);
     u->file = NULL;
-    node_upload_remove_leftovers(u->node);
+    files_remove(u->node, u->place);
+    if (!u->database)
+        return;
     offer_paths_get(u, &offer);
     (void)!env_file_remove(u->node->env, offer.file); /* or the next start does */
 }
@@ -53,8 +72,8 @@ static int space_check(struct node_upload *u, uint64_t bytes)
     int rc = env_disk_free(u->node->env, u->node->dir, &free_bytes);
     if (rc)
         return err_set(&u->why, rc, "the free disk space is not known: %s", err_text_of(rc));
-    u->space_checked = u->written;
-    u->spare_bytes = free_bytes - need;
+    u->space.checked = u->written;
+    u->space.spare_bytes = free_bytes - need;
     if (free_bytes >= need)
         return 0;
     return err_set(&u->why, ERR_NOSPC, "loading needs %llu MB of free disk space, there are %llu",
@@ -67,7 +86,7 @@ void node_upload_open_run(struct env_job *job)
 
     ASSERT(!u->file);
     (void)SHA256_Init(&u->client.sha256);
-    node_upload_remove_leftovers(u->node);
+    files_remove(u->node, u->place);
     u->rc =
         env_file_open(u->node->env, u->body_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &u->file);
     if (u->rc == 0)
@@ -103,12 +122,12 @@ static int sparse_write(struct node_upload *u, struct slice bytes)
 static void file_append(struct node_upload *u, struct slice bytes)
 {
     ASSERT(u->written <= LIMIT_LOAD_BYTES);
-    ASSERT(u->space_checked <= u->written);
+    ASSERT(u->space.checked <= u->written);
     if (bytes.len == 0)
         return;
     if (bytes.len > LIMIT_LOAD_BYTES - u->written)
         u->rc = err_set(&u->why, ERR_INVALID, "the database is larger than the limit");
-    else if (u->written - u->space_checked >= SPACE_CHECK_BYTES)
+    else if (u->written - u->space.checked >= SPACE_CHECK_BYTES)
         u->rc = space_check(u, 0);
     if (u->rc)
         return;
@@ -203,7 +222,7 @@ void node_upload_copy_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
 
-    ASSERT(u->copy_index > 0);
+    ASSERT(u->copy.index > 0);
     if (!u->file)
         u->rc = env_file_open(u->node->env, u->pages_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE,
                               &u->file);
@@ -221,7 +240,7 @@ void node_upload_execute_run(struct env_job *job)
     u->rc = space_check(u, 0);
     if (u->rc)
         return;
-    uint64_t bytes = u->written + u->spare_bytes;
+    uint64_t bytes = u->written + u->space.spare_bytes;
     u->dump.bytes_max = bytes < LIMIT_LOAD_BYTES ? bytes : LIMIT_LOAD_BYTES;
     u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
     /* If this fails, the file is removed at the end. */

@@ -9,7 +9,10 @@
 #define OPENSSL_SUPPRESS_DEPRECATED /* SHA256_CTX allocates nothing */
 #include <openssl/sha.h>
 
+enum { UPLOAD_POLL_MS = 20, UPLOAD_AGAIN_MS = 100 };
+
 enum upload_state {
+    UPLOAD_FINDING, /* finds or creates a database other than `default` */
     UPLOAD_OPENING,
     UPLOAD_WAITING, /* waits for the next bytes of the client */
     UPLOAD_WRITING,
@@ -21,15 +24,23 @@ enum upload_state {
     UPLOAD_SENDING,
     UPLOAD_INSTALLING,
     UPLOAD_SNAPSHOT,
+    UPLOAD_COMPLETING, /* makes the created database usable */
     UPLOAD_CLOSING,
 };
 
 struct node_upload {
     struct node *node;
     struct node_upload_config config;
-    uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
-    bool notified; /* done() was called or is not wanted */
-    bool over;     /* the outcome below is final: nothing more is proposed */
+    uint32_t place;            /* in node_uploads.at */
+    struct database *database; /* kept open from the end of the check on; NULL before */
+    struct {
+        char name[WIRE_DATABASE_MAX], from[WIRE_DATABASE_MAX];
+        uint64_t wanted_ns;  /* since when the load waits for it to be open; 0: not yet */
+        bool incomplete;     /* the load has created it, and must complete or drop it */
+        uint64_t renewed_ns; /* when the load last told the leader that it still runs */
+    } target;                /* a database other than `default` */
+    bool notified;           /* done() was called or is not wanted */
+    bool over;               /* the outcome below is final: nothing more is proposed */
     struct {
         int rc;
         enum wire_outcome outcome;
@@ -41,6 +52,7 @@ struct node_upload {
     char body_path[DB_PATH_MAX + 32], pages_path[DB_PATH_MAX + 32];
 
     struct {
+        uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
         uint64_t received; /* bytes of the client, before decompression */
         SHA256_CTX sha256; /* of them, if the load is resumable; used by jobs */
         bool suspended;    /* from the loss of a client to the first node_upload_give of the next */
@@ -50,7 +62,7 @@ struct node_upload {
     struct node_upload *next; /* replaces this load, and starts when its files are removed */
 
     struct env_job job;
-    bool job_out;
+    bool job_out, job_waits; /* job_waits: for the long jobs of other loads */
     struct env_file *file;
     struct buf bytes; /* received bytes that are being written, or the chunk that is being read */
     bool last;
@@ -58,12 +70,18 @@ struct node_upload {
     struct db_import file_facts;
     bool is_text, pass_text; /* the file is SQL text; it is in `bytes`, for config.text() */
     atomic_bool canceled;
-    uint64_t copy_ticket; /* of the backup that is being stored; 0: none */
-    uint64_t copy_index;  /* the backup has all changes up to this index; 0: no backup */
+    struct {
+        uint64_t ticket; /* of the backup that is being stored; 0: none */
+        uint64_t index;  /* SQL text: the backup has all changes up to here; 0: no backup */
+    } copy;
     struct db_import_dump dump;
     uint64_t hole_bytes; /* of the received file: pages of zeros, which were not written */
-    uint64_t written, space_checked; /* size of u->file now, and at the last space_check */
-    uint64_t spare_bytes;            /* free disk space beyond the need of that check */
+    uint64_t written;    /* size of u->file */
+    struct {
+        uint64_t checked;       /* `written` at the last space_check */
+        uint64_t spare_bytes;   /* free disk space beyond the need of that check */
+        uint64_t members_bytes; /* the other members have space for so many */
+    } space;
     int rc;
     struct err_text why;
 
@@ -85,11 +103,25 @@ struct node_upload {
     struct env_timer timer; /* continues after a wait for a snapshot or for other members */
     uint64_t logged_ns;     /* the start, or the last line about the progress */
     struct member_survey members;
-    uint64_t members_bytes; /* they have space for so many */
 };
 
 /* The paths of the received file, and of the database that is made from it. */
-void node_upload_paths(const struct node *n, char *body, char *pages, size_t cap);
+void node_upload_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap);
+
+/* Sets the outcome; only the first one counts. */
+void node_upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why);
+/* Returns true if a proposal that has failed or was refused is sent again. */
+bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a);
+
+/* node_upload_database.c */
+/* Returns a request for the database of the load, with the credentials of its client. */
+struct node_request node_upload_request(const struct node_upload *u, enum wire_request_kind kind);
+/* Each submits a request, which counts in in_flight, or ends the load. */
+void node_upload_find(struct node_upload *u); /* sets config.database_id */
+void node_upload_complete(struct node_upload *u);
+void node_upload_drop_incomplete(struct node_upload *u);
+bool node_upload_hold(struct node_upload *u); /* sets `database`; false: not yet, or it has ended */
+bool node_upload_lost_database(const struct node_upload *u);
 
 /* The run() of node_upload.job, in the READ lane. A failure sets rc, and usually `why`. */
 void node_upload_open_run(struct env_job *job);

@@ -29,7 +29,8 @@ struct wire_catalog_change {
     struct slice name;
     uint64_t id;           /* ALTER, DROP: refused unless the name has this id; 0: any */
     struct slice new_name; /* ALTER; empty: it keeps its name */
-    uint8_t given;         /* CREATE, ALTER: bit i is set if settings[i] applies */
+    /* Bit i is set if settings[i] applies. A DROP with INCOMPLETE is refused for a complete database. */
+    uint8_t given;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
 };
 /* Build a complete payload on an empty buffer, not yet sealed. Returns 0; ERR_INVALID: a name or a

@@ -61,6 +61,9 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
     case ERR_DENIED:
         api_auth_denied_remote(r);
         return;
+    case ERR_NO_DATABASE:
+        api_reply_text(r, err_http_status(rc), error_text);
+        return;
     case ERR_SQL:
         api_db_reply_error(r, 200, error_text);
         return;
@@ -201,6 +204,7 @@ static void offset_reply(struct api_request *r, const struct node_upload_config 
 static struct node_upload_config config_of(const struct api_request *r, bool boot)
 {
     return (struct node_upload_config){
+        .database = r->database,
         .boot = boot,
         .bytes = api_body_announced_bytes(r->message),
         .empty = r->message->body.len == 0 && !r->body_open,
@@ -232,7 +236,10 @@ static void upload_begin(struct api_request *r, struct node_upload_config ask)
     }
     if (rc != 0) {
         load_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
-                  rc == ERR_BUSY ? "another load is in progress" : err_text_of(rc), NULL);
+                  rc == ERR_BUSY   ? "another load is in progress"
+                  : rc == ERR_FULL ? "too many loads are in progress, try again"
+                                   : err_text_of(rc),
+                  NULL);
         return;
     }
     op->op.disconnected = load_disconnected;

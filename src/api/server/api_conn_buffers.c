@@ -39,6 +39,9 @@ bool api_body_streams(const struct http_message *m, struct slice start)
     static const char load[] = "/db/load", boot[] = "/boot";
     struct slice path, query;
     http_target_split(m->target, &path, &query);
+    const bool named = text_take(&path, "/databases/");
+    while (named && path.len > 0 && path.data[0] != '/')
+        path = slice_of(path.data + 1, path.len - 1);
     bool loads = text_take(&path, load);
     if (m->method != HTTP_METHOD_POST || (!loads && !slice_equal_str(path, boot)))
         return false;

@@ -84,7 +84,8 @@ bool request_database_bind(struct request_pending *req, bool writes)
     } else if (req->args.finds || !record) {
         request_pending_reply(
             req, &(struct node_answer){.database_id = record ? record->database.id : 0});
-    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && f->kind != WIRE_LOAD) {
+    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] &&
+               (f->kind != WIRE_LOAD || f->database_id == 0)) {
         request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
     } else {
         return record_bind(req, record, writes);

@@ -135,6 +135,9 @@ static int change_check(const struct catalog *c, const struct wire_catalog_chang
     if (!creates && (!r || (change->id && change->id != r->database.id)))
         return err_set(why, ERR_NO_DATABASE, "the database \"%.*s\" does not exist",
                        (int)change->name.len, (const char *)change->name.data);
+    if (change->operation == WIRE_CATALOG_DROP && change->settings[WIRE_DATABASE_INCOMPLETE] &&
+        !r->database.settings[WIRE_DATABASE_INCOMPLETE])
+        return err_set(why, ERR_EXISTS, "the database \"%s\" is complete", r->database.name);
     if (catalog_find(c, new_name) || slice_equal_str(new_name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_EXISTS, "the database \"%.*s\" exists already", (int)new_name.len,
                        (const char *)new_name.data);

@@ -236,7 +236,8 @@ static void write_one(struct member *m)
 
 static void load_taken(void *ctx)
 {
-    node_upload_give(((struct node *)ctx)->upload, slice_of(load_bytes, (size_t)load_size), true);
+    node_upload_give(((struct node *)ctx)->uploads.at[0], slice_of(load_bytes, (size_t)load_size),
+                     true);
 }
 
 static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,

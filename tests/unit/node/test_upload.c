@@ -127,13 +127,13 @@ static void upload_start(struct slice file, bool announced)
 
 static void upload_wait(void)
 {
-    for (int i = 0; i < 100000 && (up.done == 0 || t.a.node->upload); i++) {
+    for (int i = 0; i < 100000 && (up.done == 0 || t.a.node->uploads.at[0]); i++) {
         (void)world_run_for(t.world, ENV_MS_NS / 2);
         uint64_t now = disk_bytes();
         up.disk_most = now > up.disk_most ? now : up.disk_most;
     }
     assert_int_equal(up.done, 1);
-    assert_null(t.a.node->upload);
+    assert_null(t.a.node->uploads.at[0]);
 }
 
 static void upload_file(struct slice file, bool announced)
@@ -625,9 +625,9 @@ static void test_canceled_at_any_time_it_leaves_nothing(void **state)
         else
             installed++;
         assert_true(host_call(t.a.host, cancel_now, NULL));
-        for (int i = 0; i < 20000 && t.a.node->upload; i++)
+        for (int i = 0; i < 20000 && t.a.node->uploads.at[0]; i++)
             run_ms(1);
-        assert_null(t.a.node->upload);
+        assert_null(t.a.node->uploads.at[0]);
         assert_in_range(up.done, 0, 1);
         run_ms(50);
         expect_nothing_left();
@@ -731,7 +731,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
         (void)world_run_for(t.world, ns);
         assert_true(host_call(t.a.host, cancel_now, NULL));
         run_ms(1000);
-        assert_null(t.a.node->upload);
+        assert_null(t.a.node->uploads.at[0]);
         assert_int_equal(t.a.node->default_db->request.backup_count, 0);
         expect_nothing_left();
     }
@@ -806,7 +806,7 @@ static void test_a_suspended_load_continues_or_is_replaced_or_expires(void **sta
             run_ms(turn % 4 ? 2000 : 4000);
         assert_int_equal(loads(), before);
         if (turn % 4 == 0) {
-            assert_null(t.a.node->upload);
+            assert_null(t.a.node->uploads.at[0]);
         } else {
             resumable.offset = turn % 4 == 3 ? 0 : resumable.offset;
             assert_true(host_call(t.a.host, resumable_now, NULL));

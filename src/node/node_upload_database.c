@@ -1,0 +1,254 @@
+/* node_upload_database.c — ties a load (node_upload.c) to one database, which it may create.
+ *
+ * The name is resolved once, and all later requests have the id. A created database is incomplete, and
+ * so refuses all clients, until its file is installed. The load drops it after a failure. In case it
+ * cannot, it also alters the record at intervals, and the leader drops incomplete databases whose
+ * record stays unchanged. Neither drop has any effect on a database that was completed meanwhile. */
+#include "node_upload_int.h"
+
+enum { RENEW_HEARTBEATS = 10, ABANDONED_HEARTBEATS = 60, DROPS_MAX = 64 };
+
+struct node_request node_upload_request(const struct node_upload *u, enum wire_request_kind kind)
+{
+    return (struct node_request){.f = {.kind = kind,
+                                       .database = u->config.database,
+                                       .database_id = u->config.database_id,
+                                       .level = WIRE_LEVEL_WEAK,
+                                       .timeout_ms = u->config.timeout_ms,
+                                       .linearizable_timeout_ms = u->config.timeout_ms,
+                                       .user = u->config.user,
+                                       .password = u->config.password},
+                                 .retries = u->config.retries,
+                                 .waits_while_connected = u->config.waits_while_connected};
+}
+
+static void fail(struct node_upload *u, int rc, const char *why)
+{
+    node_upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
+    env_turn_schedule(&u->turn);
+}
+
+static void submitted(struct node_upload *u, int rc)
+{
+    if (rc)
+        node_upload_over(
+            u, rc, u->state == UPLOAD_COMPLETING ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+            NULL);
+    else
+        u->in_flight++;
+}
+
+static void answered(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+
+    (void)a;
+    if (!u)
+        return;
+    ASSERT(u->in_flight > 0);
+    u->in_flight--;
+    env_turn_schedule(&u->turn);
+}
+
+/* ---- changes of the catalog ------------------------------------------------------------------ */
+
+static int change_submit(struct node *n, struct node_request r, const struct wire_catalog_change *c,
+                         node_reply_fn *reply, void *ctx)
+{
+    struct buf payload;
+
+    buf_init(&payload, 1024);
+    int rc = wire_cmd_catalog(&payload, c);
+    r.f.payload = buf_slice(&payload);
+    rc = rc ? rc : node_submit(n, &r, reply, ctx, NULL);
+    buf_fini(&payload);
+    return rc;
+}
+
+static void change(struct node_upload *u, enum wire_catalog_operation operation,
+                   node_reply_fn *reply)
+{
+    struct wire_catalog_change c = {.operation = operation,
+                                    .name = u->config.database,
+                                    .id = u->config.database_id,
+                                    .given = 1U << WIRE_DATABASE_INCOMPLETE};
+
+    if (operation == WIRE_CATALOG_CREATE) {
+        memcpy(c.settings, u->config.settings, sizeof(c.settings));
+        c.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
+    }
+    c.settings[WIRE_DATABASE_INCOMPLETE] = operation != WIRE_CATALOG_ALTER;
+    submitted(u, change_submit(u->node, node_upload_request(u, WIRE_EXECUTE), &c, reply, u));
+}
+
+static void created(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+
+    answered(u, a);
+    if (a->rc) {
+        fail(u, a->rc, a->text);
+        return;
+    }
+    u->config.database_id = a->raft_index;
+    u->target.incomplete = true;
+    u->target.renewed_ns = env_now_ns(u->node->env);
+}
+
+static void completed(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+
+    answered(u, a);
+    if (a->rc == 0)
+        u->target.incomplete = false;
+    else if (node_upload_repeats(u, a))
+        u->again_ns = env_now_ns(u->node->env) + UPLOAD_AGAIN_MS * ENV_MS_NS;
+    else /* an earlier attempt may have succeeded */
+        node_upload_over(u, a->rc, WIRE_OUTCOME_UNKNOWN, a->text);
+}
+
+void node_upload_complete(struct node_upload *u)
+{
+    ASSERT(u->target.incomplete && u->in_flight == 0);
+    if (env_now_ns(u->node->env) < u->again_ns)
+        env_timer_arm_at(&u->timer, u->again_ns);
+    else
+        change(u, WIRE_CATALOG_ALTER, completed);
+}
+
+void node_upload_drop_incomplete(struct node_upload *u)
+{
+    ASSERT(u->over && u->config.database_id != 0);
+    u->target.incomplete = false;
+    change(u, WIRE_CATALOG_DROP, answered);
+}
+
+/* ---- the database ---------------------------------------------------------------------------- */
+
+static void found(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+    const struct catalog_record *record = catalog_find_id(&u->node->catalog, a->database_id);
+
+    answered(u, a);
+    if (a->rc)
+        fail(u, a->rc, a->text);
+    else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && u->config.database_id == 0)
+        fail(u, ERR_NOT_READY, "the database is still being created");
+    else
+        u->config.database_id = a->database_id;
+}
+
+void node_upload_find(struct node_upload *u)
+{
+    struct node_request r = node_upload_request(u, WIRE_QUERY);
+
+    r.finds = true;
+    r.f.level = WIRE_LEVEL_LINEARIZABLE;
+    r.f.payload = slice_str("");
+    if (u->config.creates)
+        change(u, WIRE_CATALOG_CREATE, created);
+    else
+        submitted(u, node_submit(u->node, &r, found, u, NULL));
+}
+
+bool node_upload_lost_database(const struct node_upload *u)
+{
+    const struct catalog *c = &u->node->catalog;
+    const struct catalog_record *record = catalog_find(c, u->config.database);
+    const uint64_t id = u->config.database_id;
+
+    return u->state != UPLOAD_FINDING && id != 0 && id <= c->index &&
+           (!record || record->database.id != id);
+}
+
+bool node_upload_hold(struct node_upload *u)
+{
+    struct node *n = u->node;
+    struct catalog_record *record = catalog_find_id(&n->catalog, u->config.database_id);
+    struct database *d = database_find_open(n, u->config.database_id);
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    if (u->database)
+        return true;
+    if (d) {
+        u->database = d;
+        d->users += d->id != 0;
+        return true;
+    }
+    if (record) /* a follower may not have its creation yet */
+        (void)database_slot_want(n, record);
+    u->target.wanted_ns = u->target.wanted_ns ? u->target.wanted_ns : now_ns;
+    if ((now_ns - u->target.wanted_ns) / ENV_MS_NS >= u->config.timeout_ms)
+        fail(u, ERR_TIMEOUT, "timed out waiting for the database to be opened");
+    else
+        env_timer_arm(&u->timer, ENV_MS_NS);
+    return false;
+}
+
+/* ---- at intervals ---------------------------------------------------------------------------- */
+
+static bool has_passed(const struct node *n, uint64_t since_ns, uint64_t heartbeats)
+{
+    return (env_now_ns(n->env) - since_ns) / ENV_MS_NS >=
+           heartbeats * n->config.heartbeat_timeout_ms;
+}
+
+static void renew(struct node_upload *u)
+{
+    const struct wire_catalog_change c = {
+        .operation = WIRE_CATALOG_ALTER, .name = u->config.database, .id = u->config.database_id};
+
+    u->target.renewed_ns = env_now_ns(u->node->env);
+    (void)change_submit(u->node, node_upload_request(u, WIRE_EXECUTE), &c, answered, NULL);
+}
+
+/* The next search repeats a drop that fails. */
+static void abandoned_drop(struct node *n, uint64_t index)
+{
+    const struct node_request r = {.f = {.kind = WIRE_EXECUTE,
+                                         .level = WIRE_LEVEL_WEAK,
+                                         .timeout_ms = n->config.apply_timeout_ms},
+                                   .redirect = true};
+
+    for (uint32_t i = 0, count = 0; i < n->catalog.count && count < DROPS_MAX; i++) {
+        const struct wire_database *d = &n->catalog.by_id[i]->database;
+        if (!d->settings[WIRE_DATABASE_INCOMPLETE] || d->altered_index > index ||
+            d->last_index > index)
+            continue;
+        const struct wire_catalog_change c = {.operation = WIRE_CATALOG_DROP,
+                                              .name = slice_str(d->name),
+                                              .id = d->id,
+                                              .given = 1U << WIRE_DATABASE_INCOMPLETE,
+                                              .settings[WIRE_DATABASE_INCOMPLETE] = 1};
+        env_warn(n->env, "load", "dropping the database %s: its creation was interrupted", d->name);
+        (void)change_submit(n, r, &c, answered, NULL);
+        count++;
+    }
+}
+
+void node_upload_check_catalog(struct node *n)
+{
+    struct node_uploads *all = &n->uploads;
+    const bool same_term = all->searched.term == n->view.hard.term;
+
+    for (uint32_t i = 1; all->count > 0 && i < NODE_UPLOADS; i++) {
+        struct node_upload *u = all->at[i];
+        if (!u || u->over)
+            continue;
+        /* Only its reply tells the outcome of an installation. */
+        if (u->state < UPLOAD_INSTALLING && node_upload_lost_database(u))
+            fail(u, ERR_NO_DATABASE, "the database was dropped or renamed during the load");
+        else if (u->target.incomplete && has_passed(n, u->target.renewed_ns, RENEW_HEARTBEATS))
+            renew(u);
+    }
+    if (n->view.role != RAFT_LEADER ||
+        (same_term && !has_passed(n, all->searched.ns, ABANDONED_HEARTBEATS)))
+        return;
+    if (same_term)
+        abandoned_drop(n, all->searched.index);
+    all->searched.term = n->view.hard.term;
+    all->searched.index = n->catalog.index;
+    all->searched.ns = env_now_ns(n->env);
+}
