@@ -4,8 +4,12 @@ import concurrent.futures
 import gzip
 import hashlib
 import socket
+import time
+
+import pytest
 
 from common import BOTH_MODES, post_file
+from harness import until
 from test_load import follower_of, leftovers, make_file
 from test_resumed_load import drain
 
@@ -14,7 +18,7 @@ SUMMARY = "SELECT count(*), min(marker), max(marker) FROM t"
 
 def create(node, name, body=None):
     response = node.request("PUT", f"/databases/{name}", body, 120)
-    assert response.status in (200, 201), response
+    assert response.status == 201, response
 
 
 def query(node, name, sql=SUMMARY):
@@ -78,3 +82,52 @@ def test_a_suspended_load_belongs_to_its_database(cluster, tmp_path):
     assert post("a", body[a:], a).status == 200
     assert rows(node, "a") == [[6000, "v", "v"]]
     assert rows(node, "b", "SELECT count(*) FROM sqlite_schema") == [[0]]
+
+
+@BOTH_MODES
+def test_files_and_forks_become_new_databases(cluster, tmp_path, flags):
+    nodes = cluster.three(flags)
+    leader, follower = follower_of(nodes)
+    body = make_file(tmp_path / "f", 6000).read_bytes()
+    for bad, status in (body[:-4096], 400), (gzip.compress(b"CREATE nothing;"), 400), ({"from": "unknown"}, 404):
+        assert follower.request("PUT", "/databases/a", bad, 60).status == status
+        assert leader.request("GET", "/databases/a").status == 404
+    create(follower, "a", body)
+    create(follower, "b", {"from": "a", "limits": {"transactions": 7}})
+    assert leader.request("POST", "/databases/b/db/execute", ["DELETE FROM t WHERE id > 2"]).status == 200
+    create(leader, "c", {"from": "b"})
+    create(leader, "empty", {"from": "default"})
+    create(leader, "text", gzip.compress(b"CREATE TABLE t AS SELECT 1 AS marker;"))
+    assert [follower.request("PUT", f"/databases/{name}", {"from": "c"}).status for name in ("a", "default")] == [409, 409]
+    assert leader.request("GET", "/databases/b").json()["limits"] == {"transactions": 7}
+    follower.kill()
+    follower.start().wait_ready()
+    for node in nodes:
+        assert [rows(node, name)[0][0] for name in ("a", "b", "c", "text")] == [6000, 2, 2, 1]
+        assert rows(node, "empty", "SELECT count(*) FROM sqlite_schema") == [[0]]
+
+
+def test_an_interrupted_creation_frees_its_name(cluster, tmp_path):
+    node = cluster.start()
+    body = make_file(tmp_path / "f", 100).read_bytes()
+    with begin(node, "PUT /databases/a", body):
+        until(lambda: node.request("GET", "/databases/a").status == 200, "the incomplete database")
+        for path, content in ("query", ["SELECT 1"]), ("load", b"CREATE TABLE t(x);"), ("load", body):
+            assert "still being created" in node.request("POST", f"/databases/a/db/{path}", content).text
+    until(lambda: node.request("GET", "/databases/a").status == 404, "its removal")
+
+
+@pytest.mark.slow
+def test_only_an_abandoned_creation_is_removed(cluster, tmp_path):
+    node = cluster.start(flags=["-raft-heartbeat-timeout", "100ms", "-raft-leader-lease-timeout", "100ms"])
+    body = make_file(tmp_path / "f", 100).read_bytes()
+    with begin(node, "PUT /databases/lost", body):
+        until(lambda: leftovers(node), "the file")
+        node.kill()
+    node.start().wait_ready()
+    assert not leftovers(node)
+    with begin(node, "PUT /databases/slow", body) as s:
+        until(lambda: node.request("GET", "/databases/lost").status == 404, "its removal", 60)
+        time.sleep(7)  # one more search
+        s.sendall(body[len(body) // 2:])
+        assert s.recv(4096).startswith(b"HTTP/1.1 201")

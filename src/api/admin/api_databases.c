@@ -6,6 +6,7 @@
 #include "api_databases.h"
 
 #include <fnmatch.h>
+#include <rq/util/gzip.h>
 #include <rq/util/text.h>
 
 enum { BODY_BYTES_MAX = 16 * 1024, PARAMS_MAX = 64, LISTED_DEFAULT = 1000, LISTED_MAX = 10000 };
@@ -333,7 +334,8 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
         return err_set(why, ERR_INVALID,
                        "this endpoint supports neither an Idempotency-Key nor a condition");
     plan->file =
-        operation == WIRE_CATALOG_CREATE && (r->body_open || api_body_is_sqlite(r->message->body));
+        operation == WIRE_CATALOG_CREATE &&
+        (r->body_open || api_body_is_sqlite(r->message->body) || gzip_is_start(r->message->body));
     if (plan->file)
         return 0;
     int rc = api_database_body(r, &v, why);
@@ -357,12 +359,6 @@ void api_database_changed(struct api_request *r, const struct node_answer *a)
                   &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
                                       .content_type = API_TYPE_JSON,
                                       .parts = {slice_str("{}")}});
-}
-
-void api_database_create_from(struct api_request *r, const struct api_database_plan *plan)
-{
-    (void)plan;
-    api_reply_text(r, 501, "not supported: a new database is empty");
 }
 
 void api_database(struct api_request *r)

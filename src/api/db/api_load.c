@@ -1,25 +1,30 @@
-/* api_load.c — /db/load and /boot (http-api.md §13.3, §13.4). Passes a database file, a compressed
+/* api_load.c — /db/load and /boot (http-api.md §13.3, §13.4), and the first content of a new database. Passes a database file, a compressed
  * body or a large SQL text to src/node in chunks. The next bytes are requested only when src/node
  * has stored the last ones, so a client that is faster than the disk has to wait. SQL text that
  * fits into one write is handled in api_db.c. */
-#include "api_int.h"
+#include "api_databases.h"
 #include <rq/sql.h>
 #include <rq/util/base64.h>
 #include <rq/util/gzip.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 
+static const char too_many_text[] = "too many loads are in progress, try again";
+
 struct load_op {
     struct api_op op; /* must be the first field */
     struct node_upload *upload;
     bool boot;
-    bool text; /* the body is SQL text that is not compressed */
+    bool text;                     /* the body is SQL text that is not compressed */
+    struct api_database_plan plan; /* of a new database */
+    struct slice database; /* of the request, while the permission for plan.from is checked */
 };
 
 static void load_disconnected(struct api_op *o)
 {
     struct load_op *op = LIST_ENTRY(o, struct load_op, op);
-    node_upload_cancel(op->upload);
+    if (op->upload)
+        node_upload_cancel(op->upload);
     mem_free(op);
 }
 
@@ -237,7 +242,7 @@ static void upload_begin(struct api_request *r, struct node_upload_config ask)
     if (rc != 0) {
         load_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
                   rc == ERR_BUSY   ? "another load is in progress"
-                  : rc == ERR_FULL ? "too many loads are in progress, try again"
+                  : rc == ERR_FULL ? too_many_text
                                    : err_text_of(rc),
                   NULL);
         return;
@@ -290,4 +295,91 @@ void api_boot(struct api_request *r)
         api_reply_text(r, 503, "not single-node");
     else
         upload_begin(r, config_of(r, true));
+}
+
+/* ---- a new database from a file, or from another one ----------------------------------------- */
+
+static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                          const char *served_by)
+{
+    struct load_op *op = ctx;
+    struct api_request *r = api_op_end(&op->op);
+
+    (void)served_by;
+    mem_free(op);
+    if (rc && !wire_changed_nothing(outcome))
+        reply_message(r, 500, "", why, ": the database may have been created nevertheless");
+    else if (rc == 0)
+        api_reply(r,
+                  &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
+                                      .content_type = API_TYPE_JSON,
+                                      .parts = {slice_str("{}")}});
+    else if (!api_leader_refused(r, rc))
+        api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc), why);
+}
+
+static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answer)
+{
+    if (answer != AUTH_QUEUE_YES) {
+        const bool full = answer == AUTH_QUEUE_FULL;
+        api_reply_text(api_op_end(&op->op), full ? 503 : 401,
+                       full ? "too many passwords are being checked, try again"
+                            : "this needs the permission load for the new database, and a fork "
+                              "also backup for its source");
+        mem_free(op);
+    }
+    return answer == AUTH_QUEUE_YES;
+}
+
+static void creation_begin(struct api_request *r, enum auth_queue_result answer)
+{
+    struct load_op *op = LIST_ENTRY(r->op, struct load_op, op);
+    struct node *node = r->conn->api->node;
+
+    r->database = op->database;
+    if (!creation_is_allowed(op, answer))
+        return;
+    if (op->plan.at.len > 0) {
+        api_reply_text(api_op_end(&op->op), 501, "not supported: a fork from a past moment");
+        mem_free(op);
+        return;
+    }
+    struct node_upload_config ask = config_of(r, false);
+    ask.creates = true;
+    memcpy(ask.settings, op->plan.change.settings, sizeof(ask.settings));
+    ask.from = op->plan.from;
+    ask.bytes = op->plan.file ? ask.bytes : 0;
+    ask.done = creation_done;
+    ask.text = NULL;
+    ask.ctx = op;
+    const int rc = node ? node_upload_begin(node, &ask, &op->upload) : ERR_NOT_READY;
+    if (rc)
+        creation_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
+                      rc == ERR_FULL ? too_many_text : err_text_of(rc), NULL);
+    else if (op->plan.file)
+        r->body = load_body;
+}
+
+static void source_authorize(struct api_request *r, enum auth_queue_result answer)
+{
+    struct load_op *op = LIST_ENTRY(r->op, struct load_op, op);
+
+    if (!creation_is_allowed(op, answer))
+        return;
+    r->database =
+        slice_equal_str(op->plan.from, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : op->plan.from;
+    api_auth_check(r, AUTH_BACKUP | AUTH_DELETED_DATA, false, creation_begin);
+}
+
+/* The leader demands the same permissions of the requests that a follower forwards for this. */
+void api_database_create_from(struct api_request *r, const struct api_database_plan *plan)
+{
+    struct load_op *op = api_op_begin(r, sizeof(*op));
+
+    if (!op)
+        return;
+    op->plan = *plan;
+    op->database = r->database;
+    op->op.disconnected = load_disconnected;
+    api_auth_check(r, AUTH_LOAD, false, plan->file ? creation_begin : source_authorize);
 }

@@ -42,6 +42,8 @@ bool api_body_streams(const struct http_message *m, struct slice start)
     const bool named = text_take(&path, "/databases/");
     while (named && path.len > 0 && path.data[0] != '/')
         path = slice_of(path.data + 1, path.len - 1);
+    if (named && path.len == 0 && m->method == HTTP_METHOD_PUT)
+        return start.len == 0 || api_body_is_sqlite(start) || gzip_is_start(start);
     bool loads = text_take(&path, load);
     if (m->method != HTTP_METHOD_POST || (!loads && !slice_equal_str(path, boot)))
         return false;

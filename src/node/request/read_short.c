@@ -220,7 +220,8 @@ void read_short_start(struct request_pending *req)
     const struct wire_forward *f = &req->args.f;
 
     ASSERT(req->args.f.step == WIRE_STEP_NONE && req->class != CLASS_WRITES);
-    ASSERT(req->strong_index <= database_current_index(d) && req->read_index.index <= database_current_index(d));
+    ASSERT(req->strong_index <= database_current_index(d) &&
+           req->read_index.index <= database_current_index(d));
     ASSERT(!req->in_lane && !req->reader);
     if (f->kind == WIRE_PAGES && request_pages_start(req)) {
         request_read_reply(req);
